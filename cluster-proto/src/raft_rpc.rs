@@ -29,7 +29,14 @@ pub enum RaftCall {
     Report,
     /// A member is told what its log counts for: a [`PartRequest`], answered by the [`Part`] it has then.
     Part,
+    /// Any member asks another which process it is, and how far its log goes.
+    Look,
 }
+
+/// Tells the data of one cluster from that of another whose nodes have the same ids and authority: the millisecond in which it
+/// reached [`Level::SETTINGS`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClusterId(pub u64);
 
 /// What the log of a control node counts for. One that is empty, or that lost what it had, has forgotten what it promised:
 /// with its vote a node could be elected that lacks what was accepted.
@@ -45,6 +52,8 @@ pub enum Part {
     Full,
     /// It was taken out of the group, and takes no part until it is added again.
     Removed,
+    /// A copy, or shorter than others know it to have been: it may lack what it promised, and asks them before it takes part.
+    Doubted,
 }
 
 impl Part {
@@ -76,7 +85,7 @@ pub enum PartRequest {
 }
 
 /// What the leader asks every member about once a second, and tells it of all.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReportRequest {
     /// The position of the log after which the digest is wanted.
     pub index: u64,
@@ -84,6 +93,8 @@ pub struct ReportRequest {
     pub found: Option<Comparison>,
     /// What the leader knows of time.
     pub time: LeaderTime,
+    /// The last committed entry that each member is known to have had on its disk.
+    pub had: Vec<(NodeId, u64)>,
 }
 
 /// What the leader tells of time.
@@ -173,6 +184,8 @@ pub enum RaftStream {
     Calls,
     /// Bidirectional: one snapshot, in the format of the storage, and its answer. Nothing after this header is framed.
     Snapshot,
+    /// As [`Self::Calls`], of a member that knows its cluster: a node of another one refuses them all.
+    CallsOf(ClusterId),
 }
 
 /// A call, with a number that comes back in its answer. Answers come in any order.

@@ -163,8 +163,10 @@ impl Node {
         // Without a control role the API has no keys but those that the edge gets over its link.
         let edge_keyring = if roles.control { Keyring::default() } else { api_keyring.clone() };
         let told = ToldLevel::default();
+        let callers_max = open_files::callers_max(&config);
         let api =
-            api::Server::start(&config, mode, api_keyring, health.clone(), handle, told.clone()).await?;
+            api::Server::start(&config, mode, api_keyring, health.clone(), handle, told.clone(), callers_max)
+                .await?;
         tls.extend(api.tls());
         let edge = match roles.edge {
             true => {

@@ -1,7 +1,7 @@
 //! Members that find something else in their data directory than they left there: what they come up with, or why not.
 
 #[path = "../tests/support/mod.rs"]
-mod support;
+pub(crate) mod support;
 
 use std::{
     fs,

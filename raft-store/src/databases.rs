@@ -5,9 +5,13 @@
 
 use std::{error::Error, fs, io, path::Path};
 
+use cluster_proto::raft_rpc::Part;
+
 use crate::{
+    identity,
     log_db::{LogDb, LogMeta},
     open::{DataDir, OpenError},
+    part,
     snapshot::SnapshotStore,
     tables::{self, StateMachine, Tables, TablesOptions},
     type_config::LogId,
@@ -26,7 +30,7 @@ pub(crate) struct Databases {
 
 impl Databases {
     pub(crate) fn open(dir: &DataDir, options: TablesOptions) -> Result<Self, OpenError> {
-        let (log, LogMeta { purged, last, .. }) = open_log(dir)?;
+        let (log, LogMeta { purged, last, part, .. }) = open_log(dir)?;
         let path = dir.path("snapshots");
         let snapshots = SnapshotStore::open(path.clone()).map_err(database("the snapshots", &path))?;
         let (tables, mut machine) = open_tables(dir, options, purged, &snapshots)?;
@@ -38,6 +42,7 @@ impl Databases {
         let applied = machine.applied_position().index;
         let is_ahead = applied > last.map_or(0, |last| last.index);
         snapshots.forget_before(if is_ahead { applied } else { purged.map_or(0, |purged| purged.index) });
+        claim(dir.root(), &log, part).map_err(database("the identity", dir.root()))?;
         dir.complete()?;
         Ok(Self { log, snapshots, tables, machine })
     }
@@ -56,6 +61,16 @@ fn open_log(dir: &DataDir) -> Result<(LogDb, LogMeta), OpenError> {
         io::ErrorKind::InvalidData => dir.lost("the log", LOG, error),
         _ => database("the log", &path)(error),
     })
+}
+
+/// The log of a copy is in doubt before the copy becomes the original.
+fn claim(root: &Path, log: &LogDb, now: Part) -> io::Result<()> {
+    if identity::is_copy(root)? {
+        let mut batch = log.batch();
+        batch.part(part::doubted(now))?;
+        batch.commit().map_err(io::Error::other)?;
+    }
+    identity::renew(root)
 }
 
 /// Damaged ones make room for new ones, if those can be filled again.

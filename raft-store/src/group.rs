@@ -3,6 +3,9 @@
 //! openraft runs on a runtime of its own, so that no load elsewhere delays a heartbeat; RocksDB on threads outside
 //! it (`log-writer`, `apply`).
 
+mod calls;
+#[cfg(test)]
+mod install_tests;
 mod members;
 
 use std::{
@@ -16,11 +19,10 @@ use std::{
     time::Duration,
 };
 
-use bytes::Bytes;
 use cluster_proto::{
-    Level, NodeId,
+    NodeId,
     link::NodeAddresses,
-    raft_rpc::{Clocks, Part, PartRequest, RaftCall},
+    raft_rpc::{Clocks, Part},
 };
 use futures_util::future::join_all;
 use openraft::{Config, SnapshotPolicy, async_runtime::watch::WatchReceiver};
@@ -39,9 +41,9 @@ use crate::{
     level::Raiser,
     log_store::{LogStore, TAIL_LEN_MAX},
     membership::{self, Member, MembershipError},
-    network::{self, AddressBook, Network},
+    network::{AddressBook, Network},
     open::{DataDir, OpenError},
-    part::{Acknowledged, Heard, OwnPart, Returns},
+    part::{Acknowledged, Heard, Inquiry, OwnPart, Returns, Witness},
     proposer::{ProposeError, Proposer},
     raft_log::RaftLog,
     reads::{ReadError, Reads},
@@ -50,7 +52,7 @@ use crate::{
     state_machine::{ApplyProgress, ApplyThread, RaftTables},
     tables::{Position, Tables, TablesOptions},
     telemetry,
-    transport::{SnapshotStream, Transport},
+    transport::Transport,
     type_config::TypeConfig,
 };
 
@@ -61,7 +63,6 @@ const EFFECTS_MAX: usize = 16 * 1024;
 const SHUTDOWN_STEP_MAX: Duration = Duration::from_secs(5);
 /// Somebody waits for the status of the cluster.
 const ASK_MEMBER_MAX: Duration = Duration::from_secs(1);
-const HEARD_LATELY: Duration = Duration::from_secs(1);
 const CATCH_UP_BEFORE_TRANSFER_MAX: Duration = Duration::from_secs(1);
 
 /// How to run a member of the control group. [`Options::new`] gives the defaults.
@@ -144,6 +145,8 @@ struct Inner {
     founded: Arc<AtomicBool>,
     replicas: Replicas,
     part: OwnPart,
+    witness: Witness,
+    obstacles: watch::Receiver<String>,
     heard: Heard,
     clock: Clock,
     running: Mutex<Option<Running>>,
@@ -297,67 +300,14 @@ impl ControlGroup {
         membership::transfer_leader(&self.inner.raft, to, &self.inner.replicas.unfit()).await
     }
 
-    /// The receiving side of [`Transport::call`]; `level` is spoken on the connection.
-    pub async fn handle_call(
-        &self,
-        from: NodeId,
-        level: Level,
-        call: RaftCall,
-        body: Bytes,
-    ) -> Result<Bytes, String> {
-        let replicas = &self.inner.replicas;
-        let answer = match call {
-            RaftCall::Report => replicas.answer(&body),
-            RaftCall::Part => self.turn_part(from, &body).await,
-            RaftCall::TransferLeader if replicas.refuses_lead(&body) => Err("its tables differ".to_owned()),
-            _ => match self.takes_part(level).await {
-                Ok(()) => {
-                    if call == RaftCall::AppendEntries {
-                        self.inner.heard.note(from);
-                    }
-                    network::serve(&self.inner.raft, call, &body).await
-                }
-                Err(reason) => Err(reason),
-            },
-        };
-        if let Err(error) = &answer {
-            tracing::debug!(%from, ?call, %error, "a raft call failed");
-        }
-        answer
-    }
-
-    async fn turn_part(&self, from: NodeId, request: &Bytes) -> Result<Bytes, String> {
-        if network::request::<PartRequest>(request)? == PartRequest::Asks {
-            // Who has no leader itself may have missed that it was added.
-            let is_led = self.inner.leadership.borrow().is_leader || self.inner.heard.ago() < HEARD_LATELY;
-            let is_member = !is_led || self.members().iter().any(|member| member.id == from);
-            return network::answer(&if is_member { Part::Full } else { Part::Removed });
-        }
-        let term = self.inner.raft.metrics().borrow_watched().current_term;
-        let answer = self.inner.part.answer(request, term).await;
-        self.inner.replicas.part_turned();
-        answer
-    }
-
-    async fn takes_part(&self, level: Level) -> Result<(), String> {
-        if self.inner.part.now().counts() {
-            return Ok(());
-        }
-        let admitted = self.inner.part.admits(level).await;
-        self.inner.replicas.part_turned();
-        admitted
-    }
-
     /// What the log of this member counts for.
     pub fn part(&self) -> watch::Receiver<Part> {
         self.inner.part.watch()
     }
 
-    /// The receiving side of [`Transport::open_snapshot`].
-    pub async fn receive_snapshot(&self, stream: SnapshotStream) -> Result<(), String> {
-        self.takes_part(Level::SETTINGS).await?;
-        let differs = self.inner.replicas.differs();
-        network::serve_snapshot(&self.inner.raft, &self.inner.snapshots, differs, stream).await
+    /// What this member found of the voters when it last had no leader, in words; empty: nothing is wrong with them.
+    pub fn obstacles(&self) -> String {
+        self.inner.obstacles.borrow().clone()
     }
 
     /// Becomes `Some` when this member is of no use any more and the process must exit.
@@ -488,7 +438,9 @@ impl Running {
         let may_lead = differs_since.is_none() && part.now().counts();
         let config = Config { enable_elect: may_lead, ..config(options)? };
         let (book, acknowledged) = (AddressBook::default(), Acknowledged::default());
+        let witness = Witness { log: storage.log.clone(), transport: transport.clone(), book: book.clone() };
         let network = Network {
+            witness: witness.clone(),
             own: options.node,
             transport: transport.clone(),
             book: book.clone(),
@@ -548,6 +500,7 @@ impl Running {
             leadership: leadership.clone(),
             mark,
             mender,
+            witness: witness.clone(),
             heartbeat: options.heartbeat,
             clock: clock.clone(),
             proposer: proposer.clone(),
@@ -572,11 +525,21 @@ impl Running {
             raft: raft.clone(),
             transport: transport.clone(),
             replicas: replicas.clone(),
-            own: part.clone(),
             acknowledged,
             leadership: leadership.clone(),
-            heard: heard.clone(),
         };
+        let (found, obstacles) = watch::channel(String::new());
+        let inquiry = Inquiry {
+            raft: raft.clone(),
+            transport: transport.clone(),
+            replicas: replicas.clone(),
+            own: part.clone(),
+            leadership: leadership.clone(),
+            heard: heard.clone(),
+            clock: clock.clone(),
+            obstacles: found,
+        };
+        runtime.spawn(inquiry.run());
         runtime.spawn(returns.run());
         runtime.spawn(watcher.run());
         let snapshots = storage.snapshots.clone();
@@ -598,6 +561,8 @@ impl Running {
             founded,
             replicas,
             part,
+            witness,
+            obstacles,
             heard,
             clock,
             running: Mutex::new(None),

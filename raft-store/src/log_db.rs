@@ -2,7 +2,7 @@
 
 use std::{io, path::Path};
 
-use cluster_proto::{codec::decode_value, raft_rpc::Part};
+use cluster_proto::{NodeId, codec::decode_value, raft_rpc::Part};
 use rocksdb::{
     BlockBasedOptions, ColumnFamily, ColumnFamilyDescriptor, DB, DBCompressionType, DBRecoveryMode,
     ErrorKind, IteratorMode, Options, ReadOptions, WriteBatch, WriteOptions,
@@ -22,6 +22,8 @@ const COMMITTED: &[u8] = b"committed";
 const PURGED: &[u8] = b"purged";
 /// A [`Part`]. Releases before level 7 neither write nor read it.
 const PART: &[u8] = b"part";
+/// How far the log of each member is known to have gone; the same holds for it.
+const HAD: &[u8] = b"had";
 
 /// Small, so that RocksDB's own log files are recycled early and a restart replays little.
 const WRITE_BUFFER_LEN: usize = 32 * 1024 * 1024;
@@ -34,7 +36,7 @@ pub(crate) struct LogDb {
 }
 
 /// Everything that is not an entry, as found on disk.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct LogMeta {
     pub(crate) vote: Option<Vote>,
     pub(crate) committed: Option<LogId>,
@@ -45,7 +47,9 @@ pub(crate) struct LogMeta {
     /// The last entry; `purged` if there is none.
     pub(crate) last: Option<LogId>,
     /// What it counts for.
-    pub(crate) part: Option<Part>,
+    pub(crate) part: Part,
+    /// See [`crate::part::Witness`].
+    pub(crate) had: Vec<(NodeId, u64)>,
 }
 
 /// What a read found.
@@ -60,7 +64,7 @@ pub(crate) struct Found {
 impl LogDb {
     /// Creates one if there is none. One that lacks something it was told to keep is [`io::ErrorKind::InvalidData`].
     pub(crate) fn open(dir: &Path) -> io::Result<Self> {
-        if let Some(Cut { file, at, len }) = wal::mend(dir)? {
+        for Cut { file, at, len } in wal::mend_manifest(dir)?.into_iter().chain(wal::mend(dir)?) {
             tracing::warn!(
                 file = %file.display(),
                 at,
@@ -92,13 +96,17 @@ impl LogDb {
             Some((key, record)) => Some(log_record::decode(index_of(&key)?, &record)?.log_id),
             None => None,
         };
+        let (vote, last) = (self.meta(VOTE)?, last.max(purged));
+        // Whoever voted or stored an entry took part; older releases did not write it down.
+        let part = if vote.is_none() && last.is_none() { Part::Empty } else { Part::Full };
         Ok(LogMeta {
-            vote: self.meta(VOTE)?,
+            vote,
             committed: self.meta(COMMITTED)?,
             purged,
             first,
-            last: last.max(purged),
-            part: self.meta(PART)?,
+            last,
+            part: self.meta(PART)?.unwrap_or(part),
+            had: self.meta(HAD)?.unwrap_or_default(),
         })
     }
 
@@ -181,6 +189,12 @@ impl LogBatch<'_> {
     pub(crate) fn part(&mut self, part: Part) -> io::Result<()> {
         self.sync = true;
         self.put_meta(PART, &part)
+    }
+
+    /// Synced, as every write that others follow: see [`wal`].
+    pub(crate) fn had(&mut self, had: &[(NodeId, u64)]) -> io::Result<()> {
+        self.sync = true;
+        self.put_meta(HAD, &had)
     }
 
     /// A hint for the next start: what was committed is found again by the next leader, so no sync of its own.

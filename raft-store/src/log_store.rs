@@ -14,7 +14,7 @@ use std::{
     thread::JoinHandle,
 };
 
-use cluster_proto::raft_rpc::Part;
+use cluster_proto::{NodeId, raft_rpc::Part};
 use futures_util::{
     Stream, StreamExt, TryStreamExt,
     stream::{self, BoxStream},
@@ -57,6 +57,7 @@ struct Shared {
 struct State {
     vote: Option<Vote>,
     part: Part,
+    had: Vec<(NodeId, u64)>,
     committed: Option<LogId>,
     purged: Option<LogId>,
     /// Index of the first entry; where it will be, in an empty log.
@@ -78,12 +79,10 @@ impl LogStore {
     ) -> io::Result<(Self, JoinHandle<()>)> {
         let meta = db.load()?;
         let next = meta.last.map_or(0, |last| last.index + 1);
-        // Whoever voted or stored an entry took part; older releases did not write it down.
-        let is_empty = meta.vote.is_none() && meta.last.is_none();
-        let part = meta.part.unwrap_or(if is_empty { Part::Empty } else { Part::Full });
         let state = Arc::new(Mutex::new(State {
             vote: meta.vote,
-            part,
+            part: meta.part,
+            had: meta.had,
             committed: meta.committed,
             purged: meta.purged,
             begin: meta.purged.map_or(0, |purged| purged.index + 1).max(meta.first.unwrap_or(next)),
@@ -127,6 +126,30 @@ impl LogStore {
     /// What this log counts for.
     pub(crate) fn part(&self) -> Part {
         self.state().part
+    }
+
+    /// Its last entry.
+    pub(crate) fn last(&self) -> Option<LogId> {
+        self.state().last
+    }
+
+    /// The vote on its disk.
+    pub(crate) fn vote(&self) -> Option<Vote> {
+        self.state().vote
+    }
+
+    /// How far the log of a member is known to have gone.
+    pub(crate) fn had(&self, member: NodeId) -> Option<u64> {
+        self.state().had.iter().find(|(node, _)| *node == member).map(|(_, index)| *index)
+    }
+
+    /// Replaces that for all members; nobody waits for the disk.
+    pub(crate) fn set_had(&self, had: &[(NodeId, u64)]) {
+        let mut state = self.state();
+        if state.had != had {
+            state.had = had.to_vec();
+            self.shared.writer.submit(Op::Had(had.to_vec()));
+        }
     }
 
     /// Whether neither an entry nor a vote was ever stored.

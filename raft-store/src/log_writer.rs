@@ -10,7 +10,7 @@ use std::{
     time::Instant,
 };
 
-use cluster_proto::raft_rpc::Part;
+use cluster_proto::{NodeId, raft_rpc::Part};
 use openraft::storage::IOFlushed;
 use tokio::sync::oneshot;
 
@@ -36,6 +36,8 @@ pub(crate) enum Op {
         part: Part,
         done: oneshot::Sender<io::Result<()>>,
     },
+    /// See [`crate::part::Witness`]; once a second at most.
+    Had(Vec<(NodeId, u64)>),
     /// Removes this index and all behind it. An append follows, whose callback covers it.
     Truncate {
         from: u64,
@@ -178,6 +180,7 @@ fn add(batch: &mut LogBatch<'_>, op: &Op) -> io::Result<()> {
         Op::Append { entries, .. } => entries.iter().try_for_each(|entry| batch.put(entry)),
         Op::Vote { vote, .. } => batch.vote(vote),
         Op::Part { part, .. } => batch.part(*part),
+        Op::Had(had) => batch.had(had),
         Op::Truncate { from } => {
             batch.truncate(*from);
             Ok(())
@@ -193,7 +196,7 @@ fn complete(op: Op, outcome: Result<(), &str>) {
         Op::Append { done, .. } => done.io_completed(result),
         // Nobody waits any more when openraft stops in between.
         Op::Vote { done, .. } | Op::Part { done, .. } => drop(done.send(result)),
-        Op::Truncate { .. } | Op::Purge { .. } => {}
+        Op::Had(_) | Op::Truncate { .. } | Op::Purge { .. } => {}
     }
 }
 

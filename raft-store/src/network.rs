@@ -24,7 +24,7 @@ use serde::{Serialize, de::DeserializeOwned};
 
 use crate::{
     group::Raft,
-    part::Acknowledged,
+    part::{Acknowledged, Witness},
     snapshot::{SnapshotDir, SnapshotStore},
     snapshot_stream,
     transport::{SnapshotStream, Transport, TransportError},
@@ -38,6 +38,8 @@ const SLOWEST_BYTES_PER_S: usize = 32 * 1024;
 /// Without entries there is nothing to fsync: it tells how far the log is committed, to nodes at any distance. For the answer
 /// to a heartbeat openraft itself waits no longer than the heartbeat interval.
 const EMPTY_APPEND_TIMEOUT: Duration = Duration::from_secs(1);
+/// For a question beside Raft's, and two round trips on top of it.
+const ASK_TIMEOUT: Duration = Duration::from_millis(800);
 
 type RpcError = RPCError<TypeConfig>;
 
@@ -51,7 +53,7 @@ impl AddressBook {
         *self.0.write().unwrap_or_else(PoisonError::into_inner) = members;
     }
 
-    fn of(&self, node: NodeId) -> Option<Arc<NodeAddresses>> {
+    pub(crate) fn of(&self, node: NodeId) -> Option<Arc<NodeAddresses>> {
         self.0.read().unwrap_or_else(PoisonError::into_inner).get(&node).cloned()
     }
 }
@@ -63,6 +65,7 @@ pub(crate) struct Network {
     pub(crate) transport: Arc<dyn Transport>,
     pub(crate) book: AddressBook,
     pub(crate) acknowledged: Acknowledged,
+    pub(crate) witness: Witness,
 }
 
 impl RaftNetworkFactory<TypeConfig> for Network {
@@ -100,6 +103,18 @@ impl Peer {
         decode_value(&answer).map_err(|e| RPCError::Network(NetworkError::new(&e)))
     }
 
+    async fn ask_vote(
+        &self,
+        call: RaftCall,
+        request: &VoteRequest<TypeConfig>,
+        limit: Duration,
+    ) -> Result<VoteResponse<TypeConfig>, RpcError> {
+        let answer: VoteResponse<TypeConfig> = self.call(call, request, limit).await?;
+        let checked = self.network.witness.check(self.target, answer.last_log_id).await;
+        checked.map_err(|reason| RPCError::Unreachable(Unreachable::new(&io::Error::other(reason))))?;
+        Ok(answer)
+    }
+
     fn rpc_error(&self, call: RaftCall, limit: Duration, error: &TransportError) -> RpcError {
         match error {
             // Unreachable makes openraft back off, the others make it try again at once.
@@ -109,7 +124,9 @@ impl Peer {
             TransportError::Broken { .. } => RPCError::Network(NetworkError::new(error)),
             TransportError::Timeout { .. } => RPCError::Timeout(Timeout {
                 action: match call {
-                    RaftCall::AppendEntries | RaftCall::Report | RaftCall::Part => RPCTypes::AppendEntries,
+                    RaftCall::AppendEntries | RaftCall::Report | RaftCall::Part | RaftCall::Look => {
+                        RPCTypes::AppendEntries
+                    }
                     RaftCall::InstallSnapshot => RPCTypes::InstallSnapshot,
                     RaftCall::TransferLeader => RPCTypes::TransferLeader,
                     RaftCall::Vote | RaftCall::PreVote => RPCTypes::Vote,
@@ -167,7 +184,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
-        self.call(RaftCall::Vote, &rpc, option.soft_ttl()).await
+        self.ask_vote(RaftCall::Vote, &rpc, option.soft_ttl()).await
     }
 
     async fn pre_vote(
@@ -175,7 +192,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
-        self.call(RaftCall::PreVote, &rpc, option.soft_ttl()).await
+        self.ask_vote(RaftCall::PreVote, &rpc, option.soft_ttl()).await
     }
 
     async fn full_snapshot(
@@ -201,6 +218,19 @@ impl RaftNetworkV2<TypeConfig> for Peer {
     }
 }
 
+/// A call that is not Raft's, to a node whose release knows it.
+pub(crate) async fn ask<A: DeserializeOwned>(
+    transport: &dyn Transport,
+    (node, addresses): (NodeId, &NodeAddresses),
+    call: RaftCall,
+    request: &impl Serialize,
+) -> Result<A, String> {
+    let body = postcard::to_stdvec(request).map_err(|e| e.to_string())?;
+    let limit = ASK_TIMEOUT + 2 * transport.round_trip(node).unwrap_or_default();
+    let answer = transport.call(node, addresses, call, Bytes::from(body), limit).await;
+    decode_value(&answer.map_err(|e| e.to_string())?).map_err(|e| e.to_string())
+}
+
 /// The receiving side of [`Peer`]'s calls.
 pub(crate) async fn serve(raft: &Raft, call: RaftCall, body: &Bytes) -> Result<Bytes, String> {
     match call {
@@ -209,7 +239,7 @@ pub(crate) async fn serve(raft: &Raft, call: RaftCall, body: &Bytes) -> Result<B
         RaftCall::PreVote => reply(raft.pre_vote(request(body)?).await),
         RaftCall::TransferLeader => reply(raft.handle_transfer_leader(request(body)?).await),
         RaftCall::InstallSnapshot => Err("snapshots come on streams of their own".to_owned()),
-        RaftCall::Report | RaftCall::Part => Err("this is no call of Raft".to_owned()),
+        RaftCall::Report | RaftCall::Part | RaftCall::Look => Err("this is no call of Raft".to_owned()),
     }
 }
 

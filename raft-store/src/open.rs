@@ -4,6 +4,7 @@
 //! LOCK       held while a process uses the directory
 //! VERSION    format of everything below; written when all of it is there
 //! NODE       id of the node it belongs to
+//! IDENTITY   tells the directory from a copy of it
 //! DIFFERS    only while its tables are known to differ from those of the others
 //! log/       RocksDB: log, vote
 //! tables/    RocksDB: the replicated state
@@ -185,6 +186,10 @@ impl DataDir {
     /// Why the node cannot start with `what` as it is.
     pub(crate) fn lost(&self, what: &'static str, name: &str, reason: impl Display) -> OpenError {
         OpenError::Lost { what, path: self.path(name), reason: reason.to_string(), dir: self.root.clone() }
+    }
+
+    pub(crate) fn root(&self) -> &Path {
+        &self.root
     }
 
     pub(crate) fn path(&self, name: &str) -> PathBuf {

@@ -4,7 +4,11 @@
 use std::{fmt, future::Future, pin::Pin, time::Duration};
 
 use bytes::Bytes;
-use cluster_proto::{Level, NodeId, link::NodeAddresses, raft_rpc::RaftCall};
+use cluster_proto::{
+    Level, NodeId,
+    link::NodeAddresses,
+    raft_rpc::{ClusterId, RaftCall},
+};
 use tokio::io::{AsyncRead, AsyncWrite};
 
 /// A boxed future, so that [`Transport`] can be a trait object.
@@ -12,6 +16,9 @@ pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 /// Carries Raft calls to other control nodes.
 pub trait Transport: Send + Sync + fmt::Debug + 'static {
+    /// Says it on every connection from now on, so that nodes with the data of another cluster refuse them.
+    fn speak_for(&self, cluster: ClusterId);
+
     /// The highest level that both this node and `target` know; absent while they have no connection.
     fn level(&self, target: NodeId) -> Option<Level>;
 

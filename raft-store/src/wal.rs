@@ -5,6 +5,8 @@
 //! from damage to what was promised. We can: one batch is written at a time, and nobody is told of it before it is whole on
 //! disk. So the last record of the last file may be cut off, and no other.
 //!
+//! The same goes for the MANIFEST, in which RocksDB lists its files: it removes none before the record that allows it is synced.
+//!
 //! A file is a row of blocks of 32 KiB, and a record one fragment or several, none of which crosses a block's border:
 //!
 //! ```text
@@ -19,6 +21,8 @@ use std::{
 
 const BLOCK_LEN: usize = 32 * 1024;
 const HEADER_LEN: usize = 7;
+/// The least that a disk writes, or does not.
+const SECTOR_LEN: usize = 512;
 
 /// Kinds of fragments. Others, which a RocksDB with other settings writes, are whole records, too.
 const WHOLE: u8 = 1;
@@ -52,13 +56,28 @@ pub(crate) fn mend(dir: &Path) -> io::Result<Option<Cut>> {
             End::Torn { .. } | End::Whole => {}
         }
     }
-    let Some((path, at)) = cut else { return Ok(None) };
+    cut.map(|(path, at)| cut_off(path, at)).transpose()
+}
+
+/// Cuts off the last record of the MANIFEST where a sector of it was never written. One that is damaged otherwise may have been
+/// acted on, and stays for RocksDB to refuse, as does whatever cannot be read here.
+pub(crate) fn mend_manifest(dir: &Path) -> io::Result<Option<Cut>> {
+    let Ok(current) = fs::read_to_string(dir.join("CURRENT")) else { return Ok(None) };
+    let path = dir.join(current.trim());
+    let Ok(bytes) = fs::read(&path) else { return Ok(None) };
+    let End::Torn { at } = end_of(&bytes[..])? else { return Ok(None) };
+    let (first, rest) = bytes.split_at((at as usize + 1).next_multiple_of(SECTOR_LEN).min(bytes.len()));
+    let mut sectors = rest.chunks(SECTOR_LEN).chain([&first[at as usize..]]);
+    sectors.any(|sector| sector.iter().all(|byte| *byte == 0)).then(|| cut_off(&path, at)).transpose()
+}
+
+fn cut_off(path: &Path, at: u64) -> io::Result<Cut> {
     let file = File::options().write(true).open(path)?;
     let len = file.metadata()?.len() - at;
     file.set_len(at)?;
     // DURABILITY: RocksDB goes on with a new file, and this one is then no longer the last.
     file.sync_all()?;
-    Ok(Some(Cut { file: path.clone(), at, len }))
+    Ok(Cut { file: path.to_owned(), at, len })
 }
 
 /// In the order they were written; none in a directory that is not there yet.
@@ -342,5 +361,24 @@ mod tests {
         let earlier = several();
         damage(&earlier, 0);
         assert_eq!(last_index(&earlier).expect_err("damaged").kind(), io::ErrorKind::InvalidData);
+    }
+
+    #[test]
+    fn a_last_record_of_the_manifest_is_taken_back_if_it_is_torn_and_not_if_it_is_damaged() {
+        let opened = |spoil: fn(&mut [u8])| {
+            let dir = log(&[10, 10]);
+            let current = fs::read_to_string(dir.path().join("CURRENT")).expect("read");
+            let path = dir.path().join(current.trim());
+            let (mut bytes, body) = (fs::read(&path).expect("read"), [7; PAGE_LEN]);
+            bytes.extend(checksum(WHOLE, &body).to_le_bytes());
+            bytes.extend((PAGE_LEN as u16).to_le_bytes());
+            bytes.push(WHOLE);
+            bytes.extend(body);
+            spoil(&mut bytes[PAGE_LEN..]);
+            fs::write(&path, bytes).expect("write");
+            last_index(&dir).map_err(|error| error.kind())
+        };
+        assert_eq!(opened(|page| page.fill(0)), Ok(2));
+        assert_eq!(opened(|page| page[0] ^= 1), Err(io::ErrorKind::InvalidData));
     }
 }

@@ -47,6 +47,8 @@ pub struct Member {
     pub tables: Standing,
     /// For so long it has not answered the leader.
     pub silent: Duration,
+    /// What became of the last question then.
+    pub why_silent: String,
     /// What its log counts for, as it told the leader.
     pub part: Option<Part>,
 }

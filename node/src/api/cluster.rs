@@ -245,6 +245,7 @@ fn log(member: Option<&Member>) -> &'static str {
         Some(Part::Lost) => "lost",
         Some(Part::Returning) => "returning",
         Some(Part::Removed) => "removed",
+        Some(Part::Doubted) => "doubted",
     }
 }
 
@@ -254,11 +255,18 @@ fn wanting(members: &[Member], last: u64) -> String {
         let id = member.id;
         let behind = member.matched.map_or(0, |matched| last.saturating_sub(matched));
         if member.silent >= SILENT_AFTER {
-            return Some(format!("node {id} has not answered for {} s", member.silent.as_secs()));
+            return Some(format!(
+                "node {id} has not answered for {} s ({})",
+                member.silent.as_secs(),
+                member.why_silent
+            ));
         }
         match member.part {
             Some(Part::Empty | Part::Lost | Part::Returning) if member.voter || behind > 0 => {
                 Some(format!("node {id} lost its log and is being brought back"))
+            }
+            Some(Part::Doubted) => {
+                Some(format!("node {id} runs on a copy of its data, and catches up before it counts"))
             }
             _ if behind > CAUGHT_UP_WITHIN_ENTRIES => Some(format!("node {id} is {behind} entries behind")),
             _ => None,
@@ -459,6 +467,7 @@ mod tests {
             release: None,
             tables: Standing::Unknown,
             silent: Duration::ZERO,
+            why_silent: String::new(),
             part: None,
         }
     }
@@ -466,13 +475,17 @@ mod tests {
     #[test]
     fn who_does_not_answer_or_lost_its_log_or_is_far_behind_is_named() {
         let caught_up = |id| Member { matched: Some(5_000), part: Some(Part::Full), ..member(id, None) };
-        let silent = Member { silent: Duration::from_secs(75), ..caught_up(1) };
+        let silent = Member {
+            silent: Duration::from_secs(75),
+            why_silent: "no connection".to_owned(),
+            ..caught_up(1)
+        };
         let behind = Member { matched: Some(2_000), ..caught_up(2) };
         let emptied = Member { part: Some(Part::Lost), ..caught_up(3) };
         assert_eq!(wanting(&[caught_up(1), caught_up(2), caught_up(3)], 5_001), "");
         assert_eq!(
             wanting(&[silent, behind, emptied], 5_001),
-            "node 1 has not answered for 75 s; node 2 is 3001 entries behind; node 3 lost its log and is being brought back"
+            "node 1 has not answered for 75 s (no connection); node 2 is 3001 entries behind; node 3 lost its log and is being brought back"
         );
     }
 

@@ -13,14 +13,14 @@ use rustls::{
     server::{ClientHello, NoServerSessionStorage, ResolvesServerCert, WebPkiClientVerifier},
     sign::CertifiedKey,
 };
-use tokio::{
-    net::{TcpListener, TcpStream},
-    sync::{Semaphore, mpsc},
-};
+use tokio::sync::{Semaphore, mpsc};
 use tokio_rustls::{TlsAcceptor, server::TlsStream};
 use tokio_stream::wrappers::ReceiverStream;
 
-use super::server::{NODE_NAME, ServerTls, TlsError};
+use super::{
+    door::{Admitted, Door},
+    server::{NODE_NAME, ServerTls, TlsError},
+};
 use crate::transport::tls::TlsSlot;
 
 /// A client that needs longer for its handshake holds a place for nothing.
@@ -29,21 +29,19 @@ const HANDSHAKE_WITHIN: Duration = Duration::from_secs(10);
 const HANDSHAKES_MAX: usize = 256;
 /// Accepted connections waiting for the server, which takes them at once.
 const ACCEPTED_MAX: usize = 16;
-/// After a failed accept (no file descriptors left), so that the loop does not spin.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// Connections with TLS, as they finish their handshakes. Ends when dropped.
 pub(super) fn tls(
-    listener: TcpListener,
+    mut door: Door,
     slot: Arc<TlsSlot>,
-) -> impl Stream<Item = std::io::Result<TlsStream<TcpStream>>> {
+) -> impl Stream<Item = std::io::Result<TlsStream<Admitted>>> {
     let (ready, accepted) = mpsc::channel(ACCEPTED_MAX);
     tokio::spawn(async move {
         let room = Arc::new(Semaphore::new(HANDSHAKES_MAX));
         loop {
             let Ok(permit) = Arc::clone(&room).acquire_owned().await else { return };
             let stream = tokio::select! {
-                stream = accept(&listener) => stream,
+                stream = door.accept() => stream,
                 () = ready.closed() => return,
             };
             let (acceptor, ready) = (TlsAcceptor::from(slot.current()), ready.clone());
@@ -62,27 +60,11 @@ pub(super) fn tls(
 }
 
 /// Connections in clear.
-pub(super) fn plain(listener: TcpListener) -> impl Stream<Item = std::io::Result<TcpStream>> {
-    futures_util::stream::unfold(listener, |listener| async move {
-        let stream = accept(&listener).await;
-        Some((Ok(stream), listener))
+pub(super) fn plain(door: Door) -> impl Stream<Item = std::io::Result<Admitted>> {
+    futures_util::stream::unfold(door, |mut door| async move {
+        let stream = door.accept().await;
+        Some((Ok(stream), door))
     })
-}
-
-async fn accept(listener: &TcpListener) -> TcpStream {
-    loop {
-        match listener.accept().await {
-            Ok((stream, _)) => {
-                // Small answers must not wait for more. A socket that refuses is about to fail anyway.
-                let _ = stream.set_nodelay(true);
-                return stream;
-            }
-            Err(error) => {
-                tracing::warn!(%error, "accept API connection");
-                tokio::time::sleep(ACCEPT_PAUSE).await;
-            }
-        }
-    }
 }
 
 /// Client certificates are optional: nodes and operators have one, back-ends have tokens.

@@ -26,6 +26,7 @@ mod bulk;
 mod channels;
 mod clocks;
 mod cluster;
+mod door;
 mod explain;
 pub mod forward;
 mod json;

@@ -6,7 +6,7 @@ use cluster_proto::admin::{
     DESCRIPTORS, apps_server::AppsServer, cluster_server::ClusterServer, pushes_server::PushesServer,
     terminals_server::TerminalsServer,
 };
-use tokio::{net::TcpListener, sync::watch};
+use tokio::sync::watch;
 use tonic::{service::Routes, transport};
 use tonic_health::{ServingStatus, server::HealthReporter};
 
@@ -14,6 +14,7 @@ use super::{
     Control, Gate,
     backend::{Leadership, Member},
     channels::Channels,
+    door::Door,
     forward::{Forward, REQUEST_LEN_MAX, Remote, Target},
     json::Json,
     listener,
@@ -82,7 +83,7 @@ pub enum ServeError {
 
 /// A server about to serve.
 pub(super) struct Bound {
-    listener: TcpListener,
+    door: Door,
     tls: Option<Arc<TlsSlot>>,
     forward: Forward,
     gate: Gate,
@@ -93,7 +94,7 @@ impl Bound {
     /// `tls` absent: in clear. `channels` are for calls passed on, `target` says where calls are answered, `health` what
     /// `grpc.health.v1` tells.
     pub(super) fn new(
-        listener: TcpListener,
+        door: Door,
         tls: Option<Arc<TlsSlot>>,
         channels: Channels,
         gate: Gate,
@@ -102,7 +103,7 @@ impl Bound {
         older: Older,
     ) -> Self {
         let forward = Forward::new(target, channels, gate.clone(), older);
-        Self { listener, tls, forward, gate, health }
+        Self { door, tls, forward, gate, health }
     }
 
     /// Serves until `stop` resolves, then finishes the calls in flight. `services` is absent on a node without the
@@ -133,10 +134,8 @@ impl Bound {
             .add_routes(routes);
         let serve = async {
             match self.tls {
-                Some(tls) => {
-                    router.serve_with_incoming_shutdown(listener::tls(self.listener, tls), stop).await?
-                }
-                None => router.serve_with_incoming_shutdown(listener::plain(self.listener), stop).await?,
+                Some(tls) => router.serve_with_incoming_shutdown(listener::tls(self.door, tls), stop).await?,
+                None => router.serve_with_incoming_shutdown(listener::plain(self.door), stop).await?,
             }
             Ok(())
         };

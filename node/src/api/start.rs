@@ -20,6 +20,7 @@ use super::{
     auth::{Clock as _, SystemClock},
     channels::Channels,
     cluster,
+    door::Door,
     forward::{Remote, Target},
     listener,
     older::Older,
@@ -72,6 +73,7 @@ impl Server {
         health: Health,
         control: Option<C>,
         told: ToldLevel,
+        connections_max: usize,
     ) -> anyhow::Result<Self> {
         let listener = TcpListener::bind(config.api.address).await;
         let listener = listener.with_context(|| config::explain_bind("api.address", config.api.address))?;
@@ -93,7 +95,8 @@ impl Server {
         let services = control.map(|control| {
             Services::new(control, gate.clone(), config.push.ttl_max).allowing_http(allow_http)
         });
-        let bound = Bound::new(listener, slot, channels, gate, watched, health, older);
+        let bound =
+            Bound::new(Door::new(listener, connections_max), slot, channels, gate, watched, health, older);
         let (stop, stopped) = oneshot::channel::<()>();
         let serving = tokio::spawn(async move {
             let stopped = async {

@@ -1,8 +1,10 @@
 //! What can be typed.
 
-use std::{net::SocketAddr, path::PathBuf, time::Duration};
+use std::{ffi::OsString, net::SocketAddr, path::PathBuf, time::Duration};
 
-use clap::{Args, Parser, Subcommand, ValueEnum};
+use clap::{
+    Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand, ValueEnum, parser::ValueSource,
+};
 use cluster_proto::{Audience, admin};
 use fabric_core::audience;
 
@@ -19,6 +21,19 @@ use crate::{
 pub(super) struct Cli {
     #[command(subcommand)]
     pub command: Command,
+}
+
+impl Cli {
+    /// Reads a command line.
+    pub(super) fn read(line: impl IntoIterator<Item: Into<OsString> + Clone>) -> Result<Self, clap::Error> {
+        let typed = Self::command().try_get_matches_from(line)?;
+        let mut cli = Self::from_arg_matches(&typed)?;
+        if let Command::Cluster { command: ClusterCommand::Add { is_limited, .. }, .. } = &mut cli.command {
+            let source = typed.subcommand().and_then(|(_, typed)| typed.value_source("timeout"));
+            *is_limited = source == Some(ValueSource::CommandLine);
+        }
+        Ok(cli)
+    }
 }
 
 /// Options of every command that calls a cluster.
@@ -188,11 +203,14 @@ pub(super) enum ClusterCommand {
         #[arg(long)]
         local: bool,
     },
-    /// Adds a control node as learner; returns when it has caught up
+    /// Adds a control node as learner; returns when it has caught up, or after --timeout if that is given
     Add {
         /// The node, which must be running
         #[arg(long, value_name = "id=N,link=ADDR,api=ADDR[,mqtt=ADDR]", value_parser = NodeSpec::parse)]
         node: NodeSpec,
+        /// --timeout was typed: its default is too short for a snapshot.
+        #[arg(skip)]
+        is_limited: bool,
     },
     /// Makes a learner a voter
     Promote {
@@ -204,8 +222,8 @@ pub(super) enum ClusterCommand {
         /// Node id
         id: u64,
     },
-    /// Lets the control node at --api vote although its data directory was emptied: only for a cluster that finds no leader
-    /// without it. What only emptied nodes had is lost; needs --ca, --cert and --key of an operator
+    /// Lets the control node at --api vote although its data directory was emptied or is a copy: only for a cluster that
+    /// finds no leader without it. What only the lost directories had is lost; needs --ca, --cert and --key of an operator
     AcceptLoss,
     /// What holds for the whole cluster; with values, changes these first
     Settings(SettingsArgs),

@@ -40,13 +40,7 @@ pub(super) async fn run(command: ClusterCommand, client: &mut Client, out: &mut 
             }
             show(status, out)
         }
-        ClusterCommand::Add { node } => {
-            let request = admin::AddNodeRequest { node: Some(node.into_proto()) };
-            let status = client.call(Repeat::Never, request, |channel, request| async move {
-                client::cluster(channel).add_node(request).await
-            });
-            show(status.await?, out)
-        }
+        ClusterCommand::Add { node, is_limited } => show(add(node, is_limited, client).await?, out),
         ClusterCommand::Promote { id } => {
             let status =
                 client.call(Repeat::Never, admin::NodeRequest { id }, |channel, request| async move {
@@ -80,6 +74,25 @@ pub(super) async fn run(command: ClusterCommand, client: &mut Client, out: &mut 
             show(next_leader(before.term, client).await?, out)
         }
     }
+}
+
+/// The leader goes on with it when nobody waits any more.
+async fn add(
+    node: NodeSpec,
+    is_limited: bool,
+    client: &mut Client,
+) -> Result<admin::ClusterStatusResponse, Failure> {
+    let (id, within) = (node.id, if is_limited { client.within() } else { Duration::MAX });
+    let request = admin::AddNodeRequest { node: Some(node.into_proto()) };
+    let added = client.call(Repeat::Never, request, |channel, request| async move {
+        client::cluster(channel).add_node(request).await
+    });
+    tokio::time::timeout(within, added).await.unwrap_or_else(|_| {
+        Err(Failure::Unknown(format!(
+            "node {id} has not caught up within {within:?}: if it runs at its link address, `carillon cluster status` shows how \
+             far it is; this command can be repeated"
+        )))
+    })
 }
 
 /// A leader of the first release knows no levels; the node that was asked may be newer.
@@ -179,11 +192,23 @@ impl NodeSpec {
 fn show(status: admin::ClusterStatusResponse, out: &mut Out) -> Result<(), Failure> {
     let json = Json::from(status);
     out.result(&json, || {
-        let rows: Vec<_> = json.nodes.iter().map(|node| node.row(json.leader)).collect();
+        let leader = json.nodes.iter().find(|node| Some(node.id) == json.leader);
+        let rows: Vec<_> = json.nodes.iter().map(|node| node.row(leader)).collect();
         let head =
             json.leader.map_or_else(|| "no leader".to_owned(), |leader| format!("leader: node {leader}"));
-        let columns =
-            ["NODE", "MEMBER", "EDGE", "TERMINALS", "LOG", "RELEASE", "LEVEL", "API", "LINK", "MQTT"];
+        let columns = [
+            "NODE",
+            "MEMBER",
+            "EDGE",
+            "TERMINALS",
+            "LOG",
+            "BEHIND",
+            "RELEASE",
+            "LEVEL",
+            "API",
+            "LINK",
+            "MQTT",
+        ];
         let (level, upgrade) = match json.level {
             0 => (
                 String::new(),
@@ -264,14 +289,22 @@ impl From<admin::NodeStatus> for NodeJson {
 }
 
 impl NodeJson {
-    fn row(&self, leader: Option<u64>) -> Vec<String> {
-        let member = if leader == Some(self.id) { "leader".to_owned() } else { self.member.clone() };
+    fn row(&self, leader: Option<&Self>) -> Vec<String> {
+        let member = if leader.is_some_and(|leader| leader.id == self.id) {
+            "leader".to_owned()
+        } else {
+            self.member.clone()
+        };
+        // Only the leader knows, and only of those who have answered it.
+        let behind =
+            leader.filter(|_| self.matched > 0).map(|leader| leader.matched.saturating_sub(self.matched));
         vec![
             self.id.to_string(),
             member,
             if self.edge_linked { "linked" } else { "-" }.to_owned(),
             self.terminals.to_string(),
             self.matched.max(self.applied).to_string(),
+            behind.map_or_else(|| "-".to_owned(), |entries| entries.to_string()),
             if self.release.is_empty() { "-".to_owned() } else { self.release.clone() },
             if self.level == 0 { "-".to_owned() } else { self.level.to_string() },
             self.api.clone(),

@@ -29,7 +29,7 @@ mod tests;
 
 use std::{fmt, process::ExitCode};
 
-use clap::{CommandFactory as _, Parser as _};
+use clap::CommandFactory as _;
 
 pub use self::files::write_secret;
 pub(crate) use self::output::time;
@@ -91,7 +91,7 @@ impl From<std::io::Error> for Failure {
 
 /// Parses the command line of this process, runs it, and says how it ended.
 pub fn main() -> ExitCode {
-    let cli = match Cli::try_parse() {
+    let cli = match Cli::read(std::env::args_os()) {
         Ok(cli) => cli,
         Err(error) => {
             // Help and version are not failures; everything else is usage (2). Nobody to tell if this fails.
@@ -134,7 +134,7 @@ fn run(cli: Cli) -> Result<(), Failure> {
 /// As typed, for tests with servers.
 #[cfg(test)]
 pub(crate) async fn run_line(line: &[&str]) -> Result<(), Failure> {
-    call(Cli::try_parse_from(line).expect("a valid command line").command).await
+    call(Cli::read(line).expect("a valid command line").command).await
 }
 
 async fn call(command: Command) -> Result<(), Failure> {

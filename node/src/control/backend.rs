@@ -305,6 +305,7 @@ impl Control for ControlHandle {
 
 fn member(m: raft_store::Member, replicas: &[Replica]) -> Member {
     let replica = replicas.iter().find(|replica| replica.node == m.id);
+    let silent = replica.and_then(|replica| replica.silent.as_ref());
     Member {
         id: m.id,
         addresses: m.addresses,
@@ -313,9 +314,8 @@ fn member(m: raft_store::Member, replicas: &[Replica]) -> Member {
         level: m.level,
         release: replica.and_then(|replica| Some(replica.report.as_ref()?.release.clone())),
         tables: replica.map_or(Standing::Unknown, |replica| replica.standing),
-        silent: replica
-            .and_then(|replica| replica.silent_since)
-            .map_or(Duration::ZERO, |since| since.elapsed()),
+        silent: silent.map_or(Duration::ZERO, |silent| silent.since.elapsed()),
+        why_silent: silent.map(|silent| silent.why.clone()).unwrap_or_default(),
         part: replica.and_then(|replica| Some(replica.report.as_ref()?.part)),
     }
 }

@@ -12,6 +12,7 @@ use crate::{
 
 /// While there is no leader, the reason may change without a word.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
+const LAST_RESORT: &str = "if no majority has its data any more: `carillon cluster accept-loss`";
 
 /// Ends with the control group.
 pub(super) async fn watch(control: ControlHandle, health: Health) {
@@ -23,7 +24,11 @@ pub(super) async fn watch(control: ControlHandle, health: Health) {
             Some(_) => health.met(Condition::Leader),
             None => {
                 let part = *control.group().part().borrow();
-                health.unmet(Condition::Leader, why_no_leader(own, part));
+                let why = match control.group().obstacles() {
+                    obstacles if obstacles.is_empty() || part == Part::Removed => why_no_leader(own, part),
+                    obstacles => format!("{}; {obstacles}", why_no_leader(own, part)),
+                };
+                health.unmet(Condition::Leader, why);
             }
         }
         tokio::select! {
@@ -38,10 +43,17 @@ pub(super) async fn watch(control: ControlHandle, health: Health) {
 /// `part`: what the log of this node counts for.
 fn why_no_leader(own: NodeId, part: Part) -> String {
     match part {
-        Part::Empty => "this node has no data: `carillon cluster init` founds a cluster, `carillon cluster add` takes it into \
-                        one, and a cluster that it belonged to brings it back by itself"
-            .to_owned(),
-        Part::Lost => format!("node {own} lost its data, and its cluster is bringing it back"),
+        Part::Empty => format!(
+            "this node has no data: `carillon cluster init` founds a cluster, `carillon cluster add` takes it into one, and a \
+             cluster that it belonged to brings it back by itself, unless node {own} runs elsewhere already ({LAST_RESORT})"
+        ),
+        Part::Lost => {
+            format!("node {own} lost its data, and its cluster is bringing it back ({LAST_RESORT})")
+        }
+        Part::Doubted => format!(
+            "the data directory of node {own} is a copy: it votes when a leader or all voters have told it what it lacks \
+             ({LAST_RESORT})"
+        ),
         Part::Removed => format!(
             "node {own} was removed from the cluster: stop it, or add it again with `carillon cluster add`"
         ),
@@ -61,6 +73,7 @@ mod tests {
             (Part::Empty, "cluster init"),
             (Part::Full, "no majority"),
             (Part::Lost, "is bringing it back"),
+            (Part::Doubted, "accept-loss"),
             (Part::Removed, "node 1 was removed"),
         ] {
             let why = why_no_leader(NodeId(1), part);

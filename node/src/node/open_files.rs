@@ -5,10 +5,13 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::config::{Config, Mqtt};
 
-/// Kept from terminals on a node with a control role, for databases, snapshots, links and calls of the API.
+/// Kept from terminals on a node with a control role, for databases, snapshots, links and calls of the API; and one in
+/// 32 on top, for more calls.
 const RESERVE_CONTROL: u64 = 5_120;
 /// The same on the others, which store nothing.
 const RESERVE_EDGE: u64 = 512;
+/// Kept from callers of the API, too. Where there are few, three eighths of them.
+const RESERVE_DATABASES: u64 = 4_608;
 
 /// Takes as many files as the system allows: the usual soft limit of 1,024 is for programs that use `select`.
 pub(super) fn raise_limit() {
@@ -24,7 +27,7 @@ pub(super) fn connections_max(config: &Config) -> usize {
     let Some(limit) = getrlimit(Resource::Nofile).current else { return wanted };
     let reserve = reserve(limit, config.node.roles.control);
     let max = wanted.min(usize::try_from(limit - reserve).unwrap_or(usize::MAX));
-    let needed = (wanted as u64).saturating_add(reserve);
+    let needed = (wanted as u64).saturating_add(RESERVE_CONTROL).div_ceil(31).saturating_mul(32);
     if max == wanted {
         return max;
     }
@@ -41,9 +44,21 @@ pub(super) fn connections_max(config: &Config) -> usize {
     max
 }
 
+/// Most connections to the API at a time.
+pub(super) fn callers_max(config: &Config) -> usize {
+    let limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
+    let terminals = if config.node.roles.edge { config.mqtt.connections_max as u64 } else { 0 };
+    let max = if config.node.roles.control { left_for_callers(limit, terminals) } else { limit };
+    usize::try_from(max).unwrap_or(usize::MAX)
+}
+
+fn left_for_callers(limit: u64, terminals_wanted: u64) -> u64 {
+    limit.saturating_sub(terminals_wanted).max(reserve(limit, true)) - (limit / 8 * 3).min(RESERVE_DATABASES)
+}
+
 /// Files that terminals do not get. Where there are few, half of them.
 fn reserve(limit: u64, has_control: bool) -> u64 {
-    (limit / 2).min(if has_control { RESERVE_CONTROL } else { RESERVE_EDGE })
+    (limit / 2).min(if has_control { RESERVE_CONTROL + limit / 32 } else { RESERVE_EDGE })
 }
 
 #[cfg(test)]
@@ -65,8 +80,15 @@ mod tests {
 
     #[test]
     fn a_control_node_keeps_files_for_its_databases_and_few_are_shared_evenly() {
-        assert_eq!(reserve(1_048_576, true), 5_120);
+        assert_eq!(reserve(1_048_576, true), 37_888);
         assert_eq!(reserve(1_048_576, false), 512);
         assert_eq!(reserve(1_024, true), 512);
+    }
+
+    #[test]
+    fn callers_get_what_terminals_and_databases_leave() {
+        assert_eq!(left_for_callers(1_024, 1_000_000), 128);
+        assert_eq!(left_for_callers(524_288, 1_000_000), 16_896);
+        assert_eq!(left_for_callers(524_288, 0), 519_680);
     }
 }

@@ -1,7 +1,10 @@
 //! The control group answers the calls.
 
 use bytes::Bytes;
-use cluster_proto::{Level, NodeId, raft_rpc::RaftCall};
+use cluster_proto::{
+    Level, NodeId,
+    raft_rpc::{ClusterId, RaftCall},
+};
 use raft_store::{
     ControlGroup,
     transport::{BoxFuture, SnapshotStream},
@@ -22,6 +25,10 @@ impl RaftHandler for ControlGroup {
 
     fn snapshot(&self, stream: SnapshotStream) -> BoxFuture<'_, Result<(), String>> {
         Box::pin(self.receive_snapshot(stream))
+    }
+
+    fn cluster_id(&self) -> Option<ClusterId> {
+        self.tables().cluster_id()
     }
 
     fn members(&self) -> Vec<NodeId> {

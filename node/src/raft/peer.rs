@@ -12,11 +12,14 @@
 //! Dialling is a task of its own: Raft's calls time out after some ten milliseconds, and on a busy machine no
 //! handshake would ever finish if it ended with the call that asked for it.
 
-use std::time::Duration;
+use std::{
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
 use cluster_proto::{
     Level, NodeId,
-    raft_rpc::{RaftCall, RaftFrame, RaftStream},
+    raft_rpc::{ClusterId, RaftCall, RaftFrame, RaftStream},
 };
 use tokio::{
     sync::{mpsc, watch},
@@ -45,6 +48,13 @@ const HEARTBEAT_LEN_MAX: usize = 128;
 const URGENT_PRIORITY: i32 = 2;
 const APPEND_PRIORITY: i32 = 1;
 
+/// Who dials.
+#[derive(Clone, Debug)]
+pub(super) struct Caller {
+    pub(super) endpoint: Endpoint,
+    pub(super) cluster: Arc<OnceLock<ClusterId>>,
+}
+
 /// A target of calls. Its task ends, and its connection closes, when it is dropped.
 #[derive(Debug)]
 pub(super) struct Peer {
@@ -72,11 +82,11 @@ pub(super) struct Link {
 }
 
 impl Peer {
-    pub(super) fn new(endpoint: Endpoint, target: NodeId, address: String) -> Self {
+    pub(super) fn new(caller: Caller, target: NodeId, address: String) -> Self {
         let (demand, demanded) = mpsc::channel(1);
         let (publish, state) = watch::channel(State::Idle);
-        let runtime = endpoint.runtime().clone();
-        runtime.spawn(keep(endpoint, target, address.clone(), demanded, publish));
+        let runtime = caller.endpoint.runtime().clone();
+        runtime.spawn(keep(caller, target, address.clone(), demanded, publish));
         Self { target, address, demand, state }
     }
 
@@ -131,14 +141,11 @@ impl Link {
         self.level
     }
 
-    /// Where a call travels: votes and heartbeats never behind entries.
+    /// Where a call travels: nothing small behind entries, which may take long on a slow line.
     pub(super) fn lane(&self, frame: &RaftFrame) -> &mpsc::Sender<Call> {
         match frame.call {
-            RaftCall::AppendEntries if frame.body.len() <= HEARTBEAT_LEN_MAX => &self.urgent,
-            RaftCall::Vote | RaftCall::PreVote | RaftCall::TransferLeader => &self.urgent,
-            RaftCall::AppendEntries | RaftCall::InstallSnapshot | RaftCall::Report | RaftCall::Part => {
-                &self.append
-            }
+            RaftCall::AppendEntries if frame.body.len() > HEARTBEAT_LEN_MAX => &self.append,
+            _ => &self.urgent,
         }
     }
 
@@ -156,7 +163,7 @@ impl Link {
 
 /// Dials on demand and publishes the outcome, until the [`Peer`] is dropped.
 async fn keep(
-    endpoint: Endpoint,
+    caller: Caller,
     target: NodeId,
     address: String,
     mut demand: mpsc::Receiver<()>,
@@ -164,7 +171,7 @@ async fn keep(
 ) {
     let mut backoff = BACKOFF_MIN;
     while demand.recv().await.is_some() {
-        let failure = match dial(&endpoint, target, &address).await {
+        let failure = match dial(&caller, target, &address).await {
             Ok(link) => {
                 info!(node = %target, %address, "connected for Raft");
                 hold(&link, &state).await
@@ -200,26 +207,36 @@ async fn hold(link: &Link, state: &watch::Sender<State>) -> Option<String> {
     }
 }
 
-async fn dial(endpoint: &Endpoint, target: NodeId, address: &str) -> Result<Link, String> {
+async fn dial(caller: &Caller, target: NodeId, address: &str) -> Result<Link, String> {
     let connecting = async {
-        let connection = endpoint.connect(address, Alpn::Raft).await.map_err(|e| e.to_string())?;
+        let connection = caller.endpoint.connect(address, Alpn::Raft).await.map_err(|e| e.to_string())?;
         if connection.peer.node != target {
             connection.quic.close(close::REFUSED, b"another node was expected");
             return Err(format!("{address} answered as {}", connection.peer));
         }
-        open_lanes(connection).await.map_err(|e| e.to_string())
+        let cluster = caller.cluster.get().copied().filter(|_| connection.level >= Level::SETTINGS);
+        open_lanes(connection, cluster.map_or(RaftStream::Calls, RaftStream::CallsOf))
+            .await
+            .map_err(|e| e.to_string())
     };
     timeout(DIAL_TIMEOUT, connecting).await.unwrap_or_else(|_| Err(format!("{address} does not answer")))
 }
 
-async fn open_lanes(Connection { level, quic: connection, .. }: Connection) -> Result<Link, FrameError> {
-    let urgent = open_lane(&connection, URGENT_PRIORITY).await?;
-    let append = open_lane(&connection, APPEND_PRIORITY).await?;
+async fn open_lanes(
+    Connection { level, quic: connection, .. }: Connection,
+    header: RaftStream,
+) -> Result<Link, FrameError> {
+    let urgent = open_lane(&connection, header, URGENT_PRIORITY).await?;
+    let append = open_lane(&connection, header, APPEND_PRIORITY).await?;
     Ok(Link { connection, level, urgent, append })
 }
 
-async fn open_lane(connection: &quinn::Connection, priority: i32) -> Result<mpsc::Sender<Call>, FrameError> {
-    let (sender, receiver) = frames::open_bi(connection, &RaftStream::Calls).await?;
+async fn open_lane(
+    connection: &quinn::Connection,
+    header: RaftStream,
+    priority: i32,
+) -> Result<mpsc::Sender<Call>, FrameError> {
+    let (sender, receiver) = frames::open_bi(connection, &header).await?;
     sender.set_priority(priority);
     let (calls, queue) = mpsc::channel(lane::QUEUE_MAX);
     tokio::spawn(lane::run(connection.clone(), sender, receiver, queue));

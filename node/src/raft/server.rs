@@ -6,7 +6,8 @@
 //! 2. Vote, PreVote and TransferLeader are refused from a node that this node knows to have been *removed*: it was
 //!    a member in a membership seen here, and is not in the current one. It has missed its removal and must not
 //!    disturb elections. Node ids are never reused, so it does not come back under this one.
-//! 3. Everything else is served.
+//! 3. Nothing is served of a node that has the data of another cluster.
+//! 4. Everything else is served.
 //!
 //! Not "current members only", because this node's membership may be older than the caller's. A member that was
 //! down while another was added does not know the newcomer; if that one leads, its AppendEntries are the only way
@@ -23,7 +24,7 @@ use std::{
 use bytes::Bytes;
 use cluster_proto::{
     Level, NodeId,
-    raft_rpc::{RaftAnswer, RaftCall, RaftRequest, RaftStream},
+    raft_rpc::{ClusterId, RaftAnswer, RaftCall, RaftRequest, RaftStream},
 };
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use raft_store::transport::{BoxFuture, SnapshotStream};
@@ -60,6 +61,9 @@ pub trait RaftHandler: Send + Sync + 'static {
 
     /// Voters and learners as this node knows them; empty while it belongs to no group.
     fn members(&self) -> Vec<NodeId>;
+
+    /// Whose data this node has, if it knows.
+    fn cluster_id(&self) -> Option<ClusterId>;
 }
 
 /// Serves Raft connections. Cheap to clone.
@@ -77,6 +81,11 @@ pub enum Refusal {
     /// It was a member once.
     #[error("node {0} was removed from the control group")]
     Removed(NodeId),
+    /// Either may be the one that is wrong.
+    #[error(
+        "its data directory is of another cluster than that of node {0}: put the right one in place of the wrong one, or empty that"
+    )]
+    OtherCluster(NodeId),
 }
 
 /// Remembers who was a member, for rule 2. Empty after a restart: then a removed node is a stranger, served until
@@ -91,7 +100,11 @@ impl Admission {
         self.seen.extend(members);
         let elects = match call {
             RaftCall::Vote | RaftCall::PreVote | RaftCall::TransferLeader => true,
-            RaftCall::AppendEntries | RaftCall::InstallSnapshot | RaftCall::Report | RaftCall::Part => false,
+            RaftCall::AppendEntries
+            | RaftCall::InstallSnapshot
+            | RaftCall::Report
+            | RaftCall::Part
+            | RaftCall::Look => false,
         };
         let removed = !members.is_empty() && !members.contains(&from) && self.seen.contains(&from);
         if elects && removed { Err(Refusal::Removed(from)) } else { Ok(()) }
@@ -150,7 +163,11 @@ impl Inner {
         snapshots: Arc<Semaphore>,
     ) {
         let served = match stream.header {
-            RaftStream::Calls => self.serve_calls(from, stream).await,
+            RaftStream::CallsOf(theirs) if self.handler.cluster_id().is_some_and(|own| own != theirs) => {
+                snapshots.close();
+                refuse_calls(stream, Refusal::OtherCluster(from.0)).await
+            }
+            RaftStream::Calls | RaftStream::CallsOf(_) => self.serve_calls(from, stream).await,
             RaftStream::Snapshot => self.serve_snapshot(from.0, stream, &snapshots).await,
         };
         let Err(reason) = served else { return };
@@ -217,7 +234,9 @@ impl Inner {
         let Ok(_permit) = snapshots.try_acquire() else {
             // Dropping the halves resets both directions.
             drop(snapshot_io::stream(sender, receiver));
-            warn!(node = %from, "refused a snapshot beside another one");
+            if !snapshots.is_closed() {
+                warn!(node = %from, "refused a snapshot beside another one");
+            }
             return Ok(());
         };
         info!(node = %from, "a snapshot is under way");
@@ -226,6 +245,16 @@ impl Inner {
         }
         Ok(())
     }
+}
+
+/// The connection stays: the caller would dial again and again, and tell of each time.
+async fn refuse_calls(stream: Accepted<RaftStream>, refusal: Refusal) -> Result<(), FrameError> {
+    let (mut sender, mut receiver) = stream.into_bi()?;
+    while let Some(RaftRequest { id, .. }) = receiver.recv().await? {
+        push_answer(&mut sender, RaftAnswer { id, result: Err(refusal.to_string()) })?;
+        sender.flush().await?;
+    }
+    Ok(())
 }
 
 fn push_answer(sender: &mut FrameSender<RaftAnswer>, answer: RaftAnswer) -> Result<(), FrameError> {

@@ -7,7 +7,11 @@ use std::{
 };
 
 use bytes::Bytes;
-use cluster_proto::{Level, NodeId, link::NodeAddresses, raft_rpc::RaftCall};
+use cluster_proto::{
+    Level, NodeId,
+    link::NodeAddresses,
+    raft_rpc::{ClusterId, RaftCall},
+};
 use raft_store::transport::{BoxFuture, SnapshotStream, Transport, TransportError};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -61,6 +65,10 @@ impl RaftHandler for Echo {
             stream.writer.write_all(b"received").await.map_err(|e| e.to_string())?;
             stream.writer.shutdown().await.map_err(|e| e.to_string())
         })
+    }
+
+    fn cluster_id(&self) -> Option<ClusterId> {
+        Some(ClusterId(1))
     }
 
     fn members(&self) -> Vec<NodeId> {
@@ -250,7 +258,21 @@ impl RaftHandler for Reader {
         })
     }
 
+    fn cluster_id(&self) -> Option<ClusterId> {
+        None
+    }
+
     fn members(&self) -> Vec<NodeId> {
         Vec::new()
     }
+}
+
+#[tokio::test]
+async fn calls_of_another_cluster_are_refused_and_those_of_the_same_are_served() {
+    let (same, other) = (Pair::new(), Pair::new());
+    same.transport.speak_for(ClusterId(1));
+    other.transport.speak_for(ClusterId(2));
+    assert_eq!(same.call(RaftCall::Vote, "hello").await.expect("answer"), "2:hello");
+    let refused = other.call(RaftCall::Vote, "hello").await.expect_err("refused");
+    assert!(refused.to_string().contains("of another cluster"), "{refused}");
 }

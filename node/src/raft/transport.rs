@@ -11,7 +11,7 @@ use bytes::Bytes;
 use cluster_proto::{
     Level, NodeId,
     link::NodeAddresses,
-    raft_rpc::{RaftCall, RaftFrame, RaftStream},
+    raft_rpc::{ClusterId, RaftCall, RaftFrame, RaftStream},
 };
 use raft_store::transport::{BoxFuture, SnapshotStream, Transport, TransportError};
 use tokio::{
@@ -21,7 +21,7 @@ use tokio::{
 
 use super::{
     lane::Call,
-    peer::{Link, Peer},
+    peer::{Caller, Link, Peer},
     snapshot_io,
 };
 use crate::transport::{Endpoint, frames};
@@ -36,7 +36,7 @@ const NOT_IN_TIME: &str = "no connection in time";
 
 /// Carries Raft calls over the node's QUIC endpoint.
 pub struct QuicTransport {
-    endpoint: Endpoint,
+    caller: Caller,
     /// One per target. A node that moved gets a new one; the old one's connection closes when its last call ends.
     peers: Mutex<BTreeMap<NodeId, Arc<Peer>>>,
 }
@@ -44,15 +44,18 @@ pub struct QuicTransport {
 impl QuicTransport {
     /// Dials through `endpoint`.
     pub fn new(endpoint: Endpoint) -> Self {
-        Self { endpoint, peers: Mutex::new(BTreeMap::new()) }
+        Self { caller: Caller { endpoint, cluster: Arc::default() }, peers: Mutex::new(BTreeMap::new()) }
     }
 
-    fn peer(&self, target: NodeId, address: &str) -> Arc<Peer> {
+    /// `is_question`: it may be asked at an address that is not the member's, which must not cost the member its connection.
+    fn peer(&self, target: NodeId, address: &str, is_question: bool) -> Arc<Peer> {
         let mut peers = self.peers.lock().unwrap_or_else(PoisonError::into_inner);
+        let new = || Arc::new(Peer::new(self.caller.clone(), target, address.to_owned()));
         match peers.get(&target) {
             Some(peer) if peer.address() == address => Arc::clone(peer),
+            Some(peer) if is_question && peer.level().is_some() => new(),
             _ => {
-                let peer = Arc::new(Peer::new(self.endpoint.clone(), target, address.to_owned()));
+                let peer = new();
                 peers.insert(target, Arc::clone(&peer));
                 peer
             }
@@ -109,6 +112,10 @@ fn unreachable(peer: &Peer, reason: String) -> TransportError {
 }
 
 impl Transport for QuicTransport {
+    fn speak_for(&self, cluster: ClusterId) {
+        self.caller.cluster.get_or_init(|| cluster);
+    }
+
     fn level(&self, target: NodeId) -> Option<Level> {
         let peers = self.peers.lock().unwrap_or_else(PoisonError::into_inner);
         peers.get(&target).and_then(|peer| peer.level())
@@ -126,7 +133,7 @@ impl Transport for QuicTransport {
     ) -> BoxFuture<'a, Result<Level, TransportError>> {
         let deadline = Instant::now() + ASK_LEVEL_TIMEOUT;
         Box::pin(async move {
-            let peer = self.peer(target, &addresses.link);
+            let peer = self.peer(target, &addresses.link, true);
             link(&peer, deadline).await.map(|link| link.level())
         })
     }
@@ -141,7 +148,7 @@ impl Transport for QuicTransport {
     ) -> BoxFuture<'a, Result<Bytes, TransportError>> {
         let deadline = Instant::now() + timeout;
         Box::pin(async move {
-            let peer = self.peer(target, &addresses.link);
+            let peer = self.peer(target, &addresses.link, call == RaftCall::Look);
             self.call_until(&peer, RaftFrame { group: GROUP, call, body }, deadline).await
         })
     }
@@ -152,7 +159,7 @@ impl Transport for QuicTransport {
         addresses: &'a NodeAddresses,
     ) -> BoxFuture<'a, Result<SnapshotStream, TransportError>> {
         Box::pin(async move {
-            let peer = self.peer(target, &addresses.link);
+            let peer = self.peer(target, &addresses.link, false);
             self.snapshot(&peer).await
         })
     }

@@ -4,7 +4,6 @@
 //! clocks of all members once a second, with the question it asks about their tables ([`compare`]). Whoever has another time
 //! than the majority does not lead.
 
-mod alarm;
 mod compare;
 mod log_time;
 pub(crate) mod machine;
@@ -20,16 +19,18 @@ use cluster_proto::{
     NodeId,
     raft_rpc::{Clocks, LeaderTime, MemberTime},
 };
-use tokio::sync::watch;
+use tokio::{sync::watch, time::Instant};
 
+pub(crate) use self::{compare::Sight, log_time::Keeper};
 use self::{
-    alarm::{Alarm, Say},
     log_time::{LogTime, Seen},
     machine::{MachineClock, Reading},
     sleep::Sleep,
 };
-pub(crate) use self::{compare::Sight, log_time::Keeper};
-use crate::telemetry;
+use crate::{
+    alarm::{Alarm, Say},
+    telemetry,
+};
 
 /// What a leader found counts for so long: it compares once a second. Without one, also a member with a wrong clock may have to
 /// lead, because it has what others lack; the time of the log does not depend on it.
@@ -214,22 +215,24 @@ impl Clock {
         let ahead_ms = own_ms.filter(|_| clocks.agreed).map_or(0, |(_, ahead_ms)| *ahead_ms);
         telemetry::clock_ahead(ahead_ms);
         let is_wrong = clocks.agreed && clocks.off().any(|(node, _)| node == self.shared.node);
-        match found.own.look(now_ms, is_wrong) {
-            Some(Say::Wrong) => tracing::warn!(
+        match found.own.look(Instant::now(), is_wrong) {
+            Some(Say::Wrong { seconds, .. }) => tracing::warn!(
+                seconds,
                 ahead_ms,
                 "the clock of this node differs from those of most control nodes: it does not lead. Set it, and keep it \
                  right with NTP"
             ),
-            Some(Say::RightAgain) => tracing::info!("the clock of this node is right again"),
+            Some(Say::RightAgain { .. }) => tracing::info!("the clock of this node is right again"),
             None => {}
         }
-        match found.all.look(now_ms, !clocks.agreed && clocks.off().next().is_some()) {
-            Some(Say::Wrong) => tracing::warn!(
+        match found.all.look(Instant::now(), !clocks.agreed && clocks.off().next().is_some()) {
+            Some(Say::Wrong { seconds, .. }) => tracing::warn!(
+                seconds,
                 ahead_ms = ?clocks.ahead_ms,
                 "the clocks of the control nodes differ, and no majority has the same time: set them, and keep them right \
                  with NTP"
             ),
-            Some(Say::RightAgain) => {
+            Some(Say::RightAgain { .. }) => {
                 tracing::info!("a majority of the control nodes has the same time again")
             }
             None => {}

@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 
 use super::ControlGroup;
 use crate::{
-    membership::{self, MembershipError},
+    membership::{self, Member, MembershipError},
     part,
 };
 
@@ -39,10 +39,14 @@ impl ControlGroup {
     /// Adds a node that receives the log and does not vote.
     pub async fn add_learner(&self, id: NodeId, addresses: NodeAddresses) -> Result<(), MembershipError> {
         let level = self.check_level(id, &addresses).await?;
-        let is_new = !self.members().iter().any(|member| member.id == id);
+        let known = self.members().into_iter().find(|member| member.id == id);
+        if level >= Level::SETTINGS {
+            let checked = self.check_newcomer(id, &addresses, known.as_ref()).await;
+            checked.map_err(|reason| MembershipError::Declined { node: id, reason })?;
+        }
         let (raft, to) = (self.inner.raft.clone(), addresses.clone());
         finished(async move { membership::add_learner(&raft, id, to).await }).await?;
-        if is_new {
+        if known.is_none() {
             let term = self.inner.leadership.borrow().term;
             let request = PartRequest::Leads { term, part: Part::Full };
             // `Returns` says it again.
@@ -51,6 +55,24 @@ impl ControlGroup {
             }
         }
         Ok(())
+    }
+
+    /// A node of another cluster does not answer, and a member has not moved while it answers where it was.
+    async fn check_newcomer(
+        &self,
+        id: NodeId,
+        addresses: &NodeAddresses,
+        known: Option<&Member>,
+    ) -> Result<(), String> {
+        let transport = &*self.inner.transport;
+        let new = part::look(transport, (id, addresses), None).await?;
+        let Some(before) = known.map(|member| &member.addresses) else { return Ok(()) };
+        match part::look(transport, (id, before), None).await {
+            Ok(old) if old.process != new.process => {
+                Err(format!("node {id} runs already, at {}: stop that process first", before.link))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Makes a learner that has caught up a voter.

@@ -1,37 +1,73 @@
 //! What the log of this member counts for, and who may change that.
 
-use std::sync::Arc;
+use std::{
+    hash::{BuildHasher as _, RandomState},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+};
 
 use bytes::Bytes;
 use cluster_proto::{
     Level,
     raft_rpc::{Part, PartRequest},
 };
-use tokio::sync::{Mutex, watch};
+use serde::{Deserialize, Serialize};
+use tokio::sync::watch;
 
-use crate::{log_store::LogStore, network};
+use crate::{
+    log_store::LogStore,
+    network,
+    type_config::{LogId, Vote},
+};
 
 /// Clones share it.
 #[derive(Clone)]
 pub(crate) struct OwnPart {
     log: LogStore,
+    process: u64,
     now: Arc<watch::Sender<Part>>,
+    trust: Arc<Mutex<Trust>>,
     /// One change at a time.
-    turning: Arc<Mutex<()>>,
+    turning: Arc<tokio::sync::Mutex<()>>,
+}
+
+/// What this process knows of its log, which cannot be set back while it runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Trust {
+    /// No more than the disk says.
+    Unchecked,
+    /// It is in doubt, and whatever it promised is in every log that goes this far.
+    Within(Option<LogId>),
+    /// It was let in, and may lack what an earlier one had.
+    Vouched,
+}
+
+/// The answer to [`RaftCall::Look`]. The question is how far the caller knows this log to have gone.
+///
+/// [`RaftCall::Look`]: cluster_proto::raft_rpc::RaftCall::Look
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct Looked {
+    /// Drawn at its start: two that answer for one node id differ in it.
+    pub(crate) process: u64,
+    pub(crate) part: Part,
+    /// Its votes allow for what it lacks.
+    pub(crate) is_checked: bool,
+    pub(crate) vote: Option<Vote>,
+    pub(crate) last: Option<LogId>,
 }
 
 impl OwnPart {
     pub(crate) fn new(log: LogStore) -> Self {
         let now = log.part();
-        match now {
-            Part::Empty => tracing::info!(
-                "the data directory is empty: this node takes part when a cluster is founded with it, or lets it in"
-            ),
-            Part::Lost => tracing::warn!("{LOST}"),
-            Part::Removed => tracing::warn!("{REMOVED}"),
-            Part::Returning | Part::Full => {}
+        if !now.counts() {
+            say(now);
         }
-        Self { log, now: Arc::new(watch::Sender::new(now)), turning: Arc::default() }
+        Self {
+            log,
+            process: RandomState::new().hash_one(()),
+            now: Arc::new(watch::Sender::new(now)),
+            trust: Arc::new(Mutex::new(Trust::Unchecked)),
+            turning: Arc::default(),
+        }
     }
 
     pub(crate) fn now(&self) -> Part {
@@ -47,11 +83,57 @@ impl OwnPart {
     pub(crate) async fn admits(&self, level: Level) -> Result<(), String> {
         match self.now() {
             Part::Returning | Part::Full => Ok(()),
-            Part::Empty if level < Level::SETTINGS => self.turn(Part::Full).await,
+            Part::Doubted if self.floor().is_some() => Ok(()),
+            Part::Empty | Part::Removed | Part::Doubted if level < Level::SETTINGS => {
+                self.turn(Part::Full).await
+            }
             Part::Empty => Err("its data directory is empty, and it was not let in yet".to_owned()),
             Part::Lost => Err("it lost its log, and is being brought back".to_owned()),
-            Part::Removed if level < Level::SETTINGS => self.turn(Part::Full).await,
+            Part::Doubted => Err("its data directory may be an older copy".to_owned()),
             Part::Removed => Err("it was removed, and not added again".to_owned()),
+        }
+    }
+
+    /// While in doubt: how far the log of whom it votes for must go, once that is known.
+    pub(crate) fn floor(&self) -> Option<Option<LogId>> {
+        match *self.trust() {
+            Trust::Within(floor) => Some(floor),
+            Trust::Unchecked | Trust::Vouched => None,
+        }
+    }
+
+    /// No voter has more than this.
+    pub(crate) fn set_floor(&self, floor: Option<LogId>) {
+        if self.now() == Part::Doubted {
+            *self.trust() = Trust::Within(floor);
+        }
+    }
+
+    /// The doubt ends when the log has reached its floor.
+    pub(crate) async fn settle(&self) -> Result<(), String> {
+        let has_all = || self.floor().is_some_and(|floor| self.log.last() >= floor);
+        self.turn_by(|now| Ok(if now == Part::Doubted && has_all() { Part::Full } else { now })).await
+    }
+
+    /// Another member knows that this log went so far.
+    pub(crate) async fn had(&self, index: Option<u64>) -> Result<(), String> {
+        let is_short = || *self.trust() == Trust::Unchecked && self.log.last().map(|last| last.index) < index;
+        self.turn_by(|now| Ok(if is_short() { doubted(now) } else { now })).await
+    }
+
+    /// Another process speaks for this member.
+    pub(crate) async fn doubt(&self) -> Result<(), String> {
+        self.turn_by(|now| Ok(doubted(now))).await
+    }
+
+    pub(crate) fn looked(&self) -> Looked {
+        let is_checked = *self.trust() != Trust::Unchecked;
+        Looked {
+            process: self.process,
+            part: self.now(),
+            is_checked,
+            vote: self.log.vote(),
+            last: self.log.last(),
         }
     }
 
@@ -64,24 +146,22 @@ impl OwnPart {
     }
 
     async fn told(&self, request: PartRequest, term: u64) -> Result<(), String> {
-        let part = match request {
-            PartRequest::MayFound if self.log.is_blank() => return Ok(()),
-            PartRequest::Founds if self.log.is_blank() => Part::Full,
+        self.turn_by(|now| match request {
+            PartRequest::MayFound if self.log.is_blank() => Ok(now),
+            PartRequest::Founds if self.log.is_blank() => Ok(Part::Full),
             PartRequest::MayFound | PartRequest::Founds => {
-                return Err("it belongs to a control group already".to_owned());
+                Err("it belongs to a control group already".to_owned())
             }
-            PartRequest::LetsIn if self.now().counts() => return Ok(()),
-            PartRequest::LetsIn => Part::Full,
-            PartRequest::Asks => return Err("this is for others to answer".to_owned()),
+            PartRequest::LetsIn if now.counts() => Ok(now),
+            PartRequest::LetsIn => Ok(Part::Full),
+            PartRequest::Asks => Err("this is for others to answer".to_owned()),
             PartRequest::Leads { term: asked, .. } if asked < term => {
-                return Err(format!("it knows term {term}, which is later than {asked}"));
+                Err(format!("it knows term {term}, which is later than {asked}"))
             }
-            PartRequest::Leads { part, .. } if may_turn(self.now(), part) => part,
-            PartRequest::Leads { part, .. } => {
-                return Err(format!("its log is {:?}, and cannot become {part:?}", self.now()));
-            }
-        };
-        self.turn(part).await
+            PartRequest::Leads { part, .. } if may_turn(now, part) => Ok(part),
+            PartRequest::Leads { part, .. } => Err(format!("its log is {now:?}, and cannot become {part:?}")),
+        })
+        .await
     }
 
     /// Founds a group, or asks whether it may.
@@ -94,7 +174,7 @@ impl OwnPart {
         match self.now() {
             Part::Full | Part::Returning => Err("it has lost nothing that anybody knows of".to_owned()),
             Part::Removed => Err(REMOVED.to_owned()),
-            Part::Empty | Part::Lost => self.turn(Part::Full).await,
+            Part::Empty | Part::Lost | Part::Doubted => self.turn(Part::Full).await,
         }
     }
 
@@ -104,27 +184,54 @@ impl OwnPart {
     }
 
     async fn turn(&self, part: Part) -> Result<(), String> {
+        self.turn_by(|_| Ok(part)).await
+    }
+
+    async fn turn_by(&self, next: impl FnOnce(Part) -> Result<Part, String>) -> Result<(), String> {
         let _one = self.turning.lock().await;
+        let part = next(self.now())?;
         if self.now() == part {
             return Ok(());
         }
         self.log.set_part(part).await.map_err(|e| format!("write down what the log counts for: {e}"))?;
-        match part {
-            Part::Lost => tracing::error!("{LOST}"),
-            Part::Returning => {
-                tracing::info!("this node is sent what it lost, and votes again when it has all")
-            }
-            Part::Full => tracing::info!("this node takes part in the control group"),
-            Part::Removed => tracing::error!("{REMOVED}"),
-            Part::Empty => {}
-        }
+        say(part);
+        *self.trust() = if part.counts() { Trust::Vouched } else { Trust::Unchecked };
         self.now.send_replace(part);
         Ok(())
     }
+
+    fn trust(&self) -> MutexGuard<'_, Trust> {
+        self.trust.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
-const LOST: &str = "the data directory of this node was emptied or set back to an older copy: what it had promised is gone, so it \
-                    does not vote until the others have brought it back";
+/// What a log counts for that may be older than it was.
+pub(crate) fn doubted(now: Part) -> Part {
+    match now {
+        Part::Full => Part::Doubted,
+        Part::Returning => Part::Lost,
+        Part::Empty | Part::Lost | Part::Removed | Part::Doubted => now,
+    }
+}
+
+fn say(part: Part) {
+    match part {
+        Part::Empty => tracing::info!(
+            "the data directory is empty: this node takes part when a cluster is founded with it, or lets it in"
+        ),
+        Part::Doubted => tracing::warn!(
+            "the data directory of this node is a copy, and may lack what the node has promised: it asks the others before it \
+             votes"
+        ),
+        Part::Lost => tracing::error!(
+            "the data directory of this node was emptied or set back to an older copy: what it had promised is gone, so it \
+             does not vote until the others have brought it back"
+        ),
+        Part::Returning => tracing::info!("this node is sent what it lost, and votes again when it has all"),
+        Part::Full => tracing::info!("this node takes part in the control group"),
+        Part::Removed => tracing::error!("{REMOVED}"),
+    }
+}
 
 const REMOVED: &str =
     "this node was removed from the control group: stop it, or add it again with `carillon cluster add`";
@@ -132,11 +239,9 @@ const REMOVED: &str =
 /// Who lost what it had counts again only once it is no voter, or a vote it has forgotten would count twice.
 fn may_turn(now: Part, to: Part) -> bool {
     let allowed: &[Part] = match now {
-        Part::Empty => &[Part::Lost, Part::Full],
+        Part::Empty | Part::Returning | Part::Removed | Part::Doubted => &[Part::Lost, Part::Full],
         Part::Lost => &[Part::Returning],
-        Part::Returning => &[Part::Lost, Part::Full],
         Part::Full => &[Part::Lost],
-        Part::Removed => &[Part::Lost, Part::Full],
     };
     now == to || allowed.contains(&to)
 }

@@ -2,42 +2,47 @@
 
 use std::{sync::Arc, time::Duration};
 
-use bytes::Bytes;
 use cluster_proto::{
     Level, NodeId,
-    codec::decode_value,
     link::NodeAddresses,
     raft_rpc::{Part, PartRequest, RaftCall},
 };
-use futures_util::future::join_all;
 use tokio::{
     sync::watch,
     time::{MissedTickBehavior, interval},
 };
 
-use super::{Acknowledged, Heard, OwnPart};
+use super::{Acknowledged, look};
 use crate::{
     Leadership,
     group::Raft,
     membership::{self, Member, MembershipError},
+    network,
     replicas::Replicas,
     transport::Transport,
 };
 
 const EVERY: Duration = Duration::from_secs(1);
-/// Elections are over sooner.
-const ALONE_AFTER: Duration = Duration::from_secs(2);
-const ANSWER_MAX: Duration = Duration::from_secs(1);
 
 /// See the module.
 pub(crate) struct Returns {
     pub(crate) raft: Raft,
     pub(crate) transport: Arc<dyn Transport>,
     pub(crate) replicas: Replicas,
-    pub(crate) own: OwnPart,
     pub(crate) acknowledged: Acknowledged,
     pub(crate) leadership: watch::Receiver<Leadership>,
-    pub(crate) heard: Heard,
+}
+
+/// What a member is to the group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Role {
+    Learner,
+    /// A voter, and the others are a majority without it.
+    Spare,
+    /// They are not, so its vote cannot be taken away.
+    Needed,
+    /// One of two voters, both of which have all that was accepted.
+    OfTwo,
 }
 
 /// What is done about a member.
@@ -72,26 +77,36 @@ impl Returns {
                 }
             }
             was_joint = is_joint;
-            let members = membership::members(&self.raft, &*self.transport);
             if now.is_leader {
-                self.look(now.term, &members).await;
-            } else if self.heard.ago() > ALONE_AFTER {
-                self.ask(&members).await;
-                self.let_in_the_other(&members).await;
+                self.look(now.term, &membership::members(&self.raft, &*self.transport)).await;
             }
         }
     }
 
     async fn look(&self, term: u64, members: &[Member]) {
         let own = NodeId(*self.raft.node_id());
-        let voters = members.iter().filter(|member| member.voter).count();
         for member in members.iter().filter(|member| member.id != own) {
             let Some(part) = self.replicas.part_of(member.id) else { continue };
             let has_lost = self.acknowledged.has_lost(member.id);
-            let Some(step) = step(member.voter, voters == 2, part, has_lost) else { continue };
+            let Some(step) = step(self.role(member, members), part, has_lost) else { continue };
             if let Err(reason) = self.take(step, term, member).await {
                 tracing::debug!(node = %member.id, ?step, reason, "not yet");
             }
+        }
+    }
+
+    fn role(&self, member: &Member, members: &[Member]) -> Role {
+        let is_whole = |voter: &&Member| {
+            let counts =
+                self.replicas.part_of(voter.id).map_or(voter.level == Some(Level::FIRST), Part::counts);
+            voter.id != member.id && counts && !self.acknowledged.has_lost(voter.id)
+        };
+        let voters = members.iter().filter(|member| member.voter);
+        match voters.clone().count() {
+            _ if !member.voter => Role::Learner,
+            2 => Role::OfTwo,
+            all if 2 * voters.filter(is_whole).count() > all => Role::Spare,
+            _ => Role::Needed,
         }
     }
 
@@ -99,6 +114,10 @@ impl Returns {
         let refused = |error: MembershipError| error.to_string();
         match step {
             Step::Exclude => {
+                let now = look(&*self.transport, (member.id, &member.addresses), None).await?;
+                if now.is_checked && !self.acknowledged.has_lost(member.id) {
+                    return Err("it has found its way since it reported".to_owned());
+                }
                 tracing::warn!(
                     node = %member.id,
                     "a control node lost its log: its data directory was emptied or set back. It is brought back from the others"
@@ -125,32 +144,6 @@ impl Returns {
         }
     }
 
-    /// Of two voters both have all that was accepted, so the other one may vote with an empty log, and must: without it there
-    /// is no leader that could bring it back.
-    async fn let_in_the_other(&self, members: &[Member]) {
-        let own = NodeId(*self.raft.node_id());
-        let (own_vote, others): (Vec<_>, Vec<_>) =
-            members.iter().filter(|member| member.voter).partition(|member| member.id == own);
-        if let ([_], [other]) = (&own_vote[..], &others[..])
-            && let Err(reason) = self.tell(other, PartRequest::LetsIn).await
-        {
-            tracing::debug!(node = %other.id, reason, "the only other voter does not answer");
-        }
-    }
-
-    /// Who was away when it was removed is told by nobody, and finds no leader.
-    async fn ask(&self, members: &[Member]) {
-        let own = NodeId(*self.raft.node_id());
-        let others = members.iter().filter(|member| member.id != own);
-        let answers = join_all(others.map(|member| self.tell(member, PartRequest::Asks))).await;
-        if answers.contains(&Ok(Some(Part::Removed)))
-            && let Err(reason) = self.own.removed().await
-        {
-            tracing::warn!(reason, "that this node was removed was not written down");
-        }
-        self.replicas.part_turned();
-    }
-
     async fn tell(&self, member: &Member, request: PartRequest) -> Result<Option<Part>, String> {
         // Without a connection nobody knows what it understands.
         let level = member.level.ok_or("it is not connected")?;
@@ -168,24 +161,24 @@ pub(crate) async fn tell(
     if level < Level::SETTINGS {
         return Ok(None);
     }
-    let body = postcard::to_stdvec(&request).map_err(|e| e.to_string())?;
-    let told = transport.call(node, addresses, RaftCall::Part, Bytes::from(body), ANSWER_MAX).await;
-    decode_value(&told.map_err(|e| e.to_string())?).map(Some).map_err(|e| e.to_string())
+    network::ask(transport, (node, addresses), RaftCall::Part, &request).await.map(Some)
 }
 
-/// `has_lost`: it answered that it lacks what it had, though it takes itself for whole.
-fn step(is_voter: bool, of_two: bool, part: Part, has_lost: bool) -> Option<Step> {
-    match part {
-        Part::Empty | Part::Lost if is_voter && of_two => Some(Step::LetIn(Part::Full)),
-        Part::Empty if is_voter => Some(Step::Exclude),
-        Part::Lost if is_voter => Some(Step::Demote),
-        Part::Full | Part::Returning if has_lost && is_voter && !of_two => Some(Step::Exclude),
-        Part::Full | Part::Returning if has_lost => Some(Step::LetIn(part)),
-        Part::Returning if is_voter => Some(Step::Confirm),
-        Part::Returning => Some(Step::Promote),
-        Part::Lost => Some(Step::LetIn(Part::Returning)),
-        Part::Empty | Part::Removed => Some(Step::LetIn(Part::Full)),
-        Part::Full => None,
+/// `has_lost`: it answered that it lacks what it had, though it takes entries.
+fn step(role: Role, part: Part, has_lost: bool) -> Option<Step> {
+    use Part::{Doubted, Empty, Full, Lost, Removed, Returning};
+    match (part, role) {
+        (Empty | Lost | Doubted, Role::OfTwo) | (Empty | Doubted, Role::Learner) | (Removed, _) => {
+            Some(Step::LetIn(Full))
+        }
+        (Empty | Doubted, Role::Spare) => Some(Step::Exclude),
+        (Full | Returning, Role::Spare) if has_lost => Some(Step::Exclude),
+        (Full | Returning | Doubted, _) if has_lost => Some(Step::LetIn(part)),
+        (Lost, Role::Spare) => Some(Step::Demote),
+        (Lost, Role::Learner) => Some(Step::LetIn(Returning)),
+        (Returning, Role::Learner) => Some(Step::Promote),
+        (Returning, _) => Some(Step::Confirm),
+        (Empty | Lost | Doubted, Role::Needed) | (Full, _) => None,
     }
 }
 
@@ -194,16 +187,16 @@ mod tests {
     use super::*;
 
     /// Takes steps until none is left.
-    fn steps(mut is_voter: bool, of_two: bool, mut part: Part, mut has_lost: bool) -> Vec<Step> {
+    fn steps(mut role: Role, mut part: Part, mut has_lost: bool) -> Vec<Step> {
         let mut taken = Vec::new();
-        while let Some(step) = step(is_voter, of_two, part, has_lost) {
+        while let Some(step) = step(role, part, has_lost) {
             taken.push(step);
             match step {
                 Step::Exclude => part = Part::Lost,
-                Step::Demote => is_voter = false,
+                Step::Demote => role = Role::Learner,
                 Step::LetIn(then) => (part, has_lost) = (then, false),
                 Step::Confirm => part = Part::Full,
-                Step::Promote => is_voter = true,
+                Step::Promote => role = Role::Spare,
             }
             assert!(taken.len() < 10, "{taken:?}");
         }
@@ -213,25 +206,31 @@ mod tests {
     #[test]
     fn a_voter_that_lost_its_log_is_no_voter_while_it_gets_it_back() {
         let way = [Step::Exclude, Step::Demote, Step::LetIn(Part::Returning), Step::Promote, Step::Confirm];
-        assert_eq!(steps(true, false, Part::Empty, false), way, "emptied");
-        assert_eq!(steps(true, false, Part::Full, true), way, "set back");
+        assert_eq!(steps(Role::Spare, Part::Empty, false), way, "emptied");
+        assert_eq!(steps(Role::Spare, Part::Full, true), way, "set back");
     }
 
     #[test]
     fn a_learner_stays_one_whatever_it_lost() {
-        assert_eq!(steps(false, false, Part::Empty, false), [Step::LetIn(Part::Full)]);
-        assert_eq!(steps(false, false, Part::Full, true), [Step::LetIn(Part::Full)]);
+        assert_eq!(steps(Role::Learner, Part::Empty, false), [Step::LetIn(Part::Full)]);
+        assert_eq!(steps(Role::Learner, Part::Full, true), [Step::LetIn(Part::Full)]);
     }
 
     #[test]
     fn of_two_voters_the_other_has_everything_and_needs_the_vote() {
-        assert_eq!(steps(true, true, Part::Empty, false), [Step::LetIn(Part::Full)]);
+        assert_eq!(steps(Role::OfTwo, Part::Empty, false), [Step::LetIn(Part::Full)]);
     }
 
     #[test]
     fn who_lost_nothing_is_left_alone() {
-        for is_voter in [true, false] {
-            assert_eq!(steps(is_voter, false, Part::Full, false), []);
+        for role in [Role::Learner, Role::Spare, Role::Needed, Role::OfTwo] {
+            assert_eq!(steps(role, Part::Full, false), []);
         }
+    }
+
+    #[test]
+    fn a_vote_that_is_needed_waits_for_an_operator_and_is_not_taken_away_after_that() {
+        assert_eq!(steps(Role::Needed, Part::Empty, false), []);
+        assert_eq!(steps(Role::Needed, Part::Full, true), [Step::LetIn(Part::Full)]);
     }
 }

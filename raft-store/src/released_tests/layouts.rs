@@ -20,6 +20,7 @@ use super::{
 use crate::{
     CommandBatch, CommandBody,
     command::{OnLow, Pace},
+    part::Looked,
     receipts::At,
     snapshot_stream, tables,
     type_config::{Entry, LogId, Proposal, SnapshotMeta, StoredMembership, TypeConfig, Vote},
@@ -65,6 +66,7 @@ fn raft() -> String {
         .with::<Vote>()
         .with::<Part>()
         .with::<LogId>()
+        .with::<Looked>()
         .with::<EntryPayload<Proposal, u64, NodeAddresses>>()
         .with::<Entry>()
         .with::<StoredMembership>()

@@ -6,9 +6,10 @@ use std::{collections::BTreeMap, time::Duration};
 use cluster_proto::NodeId;
 use tokio::time::Instant;
 
-const TOLD_EVERY: Duration = Duration::from_secs(3_600);
-/// Seconds in a row: a machine that is busy for a moment is not far away.
-const SEEN_MIN: u32 = 5;
+use crate::alarm::{Alarm, Say};
+
+/// A machine that is busy for a moment is not far away.
+const FAR_AFTER: Duration = Duration::from_secs(4);
 /// Election time-outs in heartbeats, as the defaults have them.
 const ELECTION: (u32, u32) = (6, 8);
 
@@ -16,13 +17,7 @@ const ELECTION: (u32, u32) = (6, 8);
 #[derive(Debug)]
 pub(super) struct Distance {
     heartbeat: Duration,
-    far: BTreeMap<NodeId, Far>,
-}
-
-#[derive(Debug, Default)]
-struct Far {
-    seen: u32,
-    told_at: Option<Instant>,
+    far: BTreeMap<NodeId, Alarm>,
 }
 
 impl Distance {
@@ -32,17 +27,9 @@ impl Distance {
 
     /// Takes in how long the way to a member and back takes; what it needs, if that is to be said now.
     pub(super) fn look(&mut self, now: Instant, member: NodeId, round_trip: Duration) -> Option<Needed> {
-        let far = self.far.entry(member).or_default();
-        if round_trip <= self.heartbeat {
-            far.seen = 0;
-            return None;
-        }
-        far.seen += 1;
-        let is_news = far.told_at.is_none_or(|at| now - at >= TOLD_EVERY);
-        (far.seen >= SEEN_MIN && is_news).then(|| {
-            far.told_at = Some(now);
-            Needed::for_round_trip(round_trip)
-        })
+        let far = self.far.entry(member).or_insert_with(|| Alarm::after(FAR_AFTER));
+        let say = far.look(now, round_trip > self.heartbeat);
+        matches!(say, Some(Say::Wrong { .. })).then(|| Needed::for_round_trip(round_trip))
     }
 }
 
@@ -69,16 +56,16 @@ mod tests {
     const MS: Duration = Duration::from_millis(1);
 
     #[test]
-    fn who_is_farther_than_a_heartbeat_is_told_of_once_an_hour_with_what_it_needs() {
+    fn who_is_farther_than_a_heartbeat_is_told_of_with_what_it_needs() {
         let (mut distance, begin) = (Distance::new(50 * MS), Instant::now());
         let mut told = Vec::new();
-        for second in 0..4_000 {
+        for second in 0..60 {
             if let Some(needed) = distance.look(begin + second * 1_000 * MS, MEMBER, 120 * MS) {
                 told.push((second, needed));
             }
         }
         let needed = Needed { heartbeat: 180 * MS, election: (1_080 * MS, 1_440 * MS) };
-        assert_eq!(told, [(4, needed), (3_604, needed)]);
+        assert_eq!(told, [(4, needed), (34, needed)]);
     }
 
     #[test]

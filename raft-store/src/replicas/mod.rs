@@ -32,7 +32,7 @@ use std::{
 use bytes::Bytes;
 use cluster_proto::{
     Level, NodeId,
-    raft_rpc::{Comparison, LeaderTime, Part, Report, ReportRequest},
+    raft_rpc::{Comparison, Part, Report, ReportRequest},
 };
 use tokio::{sync::watch, time::Instant};
 
@@ -40,6 +40,7 @@ pub(crate) use self::{mark::Mark, mend::Mender, watcher::Watcher};
 pub use self::{
     own::Agreement,
     rounds::{Replica, Standing},
+    silence::Silent,
 };
 use self::{own::Own, rounds::Rounds};
 use crate::{
@@ -108,10 +109,9 @@ impl Replicas {
     /// The receiving side of [`RaftCall::Report`].
     ///
     /// [`RaftCall::Report`]: cluster_proto::raft_rpc::RaftCall::Report
-    pub(crate) fn answer(&self, question: &Bytes) -> Result<Bytes, String> {
-        let question: ReportRequest = network::request(question)?;
+    pub(crate) fn answer(&self, question: &ReportRequest) -> Report {
         self.shared.clock.hear(&question.time);
-        network::answer(&self.report(&question))
+        self.report(question)
     }
 
     /// Answers the leader, after listening to it.
@@ -144,7 +144,8 @@ impl Replicas {
 
     /// Whether a call to take the lead is for this member, which must not.
     pub(crate) fn refuses_lead(&self, transfer: &Bytes) -> bool {
-        self.differs() && network::successor(transfer) == Some(self.shared.node)
+        (self.differs() || !self.shared.part.now().counts())
+            && network::successor(transfer) == Some(self.shared.node)
     }
 
     /// Members that must not lead, as far as this one knows.
@@ -191,13 +192,13 @@ impl Replicas {
     /// Who does not lead knows itself alone.
     fn know_own_alone(&self) {
         let index = self.shared.tables.applied().index;
-        let report = self.report(&ReportRequest { index, found: None, time: LeaderTime::default() });
+        let report = self.report(&ReportRequest { index, ..ReportRequest::default() });
         let standing = match self.own().agreement() {
             Agreement::Agrees => Standing::Unknown,
             Agreement::Differs { .. } => Standing::Differs,
             Agreement::Undecided { .. } => Standing::Undecided,
         };
-        self.know(vec![Replica { node: self.node(), report: Some(report), standing, silent_since: None }]);
+        self.know(vec![Replica { node: self.node(), report: Some(report), standing, silent: None }]);
     }
 
     /// Who has other tables, if these are wrong.

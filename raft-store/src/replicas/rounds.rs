@@ -4,12 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_proto::{
     NodeId,
-    raft_rpc::{Comparison, LeaderTime, Report, ReportRequest},
+    raft_rpc::{Comparison, Report, ReportRequest},
 };
 
-use tokio::time::Instant;
-
-use super::compare::compare;
+use super::{Silent, compare::compare};
 
 /// A member as the leader knows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -20,8 +18,8 @@ pub struct Replica {
     pub report: Option<Report>,
     /// Whether its tables are those of the others.
     pub standing: Standing,
-    /// Since when it has not answered the leader.
-    pub silent_since: Option<Instant>,
+    /// Whether it does not answer the leader.
+    pub silent: Option<Silent>,
 }
 
 /// What is known of a member's tables.
@@ -51,7 +49,7 @@ impl Rounds {
         let forgotten_soon = remembered_from.midpoint(applied);
         let reached = self.reports.values().map(|report| report.applied).filter(|at| *at >= forgotten_soon);
         let (index, found) = (reached.fold(applied, u64::min), self.found.clone());
-        ReportRequest { index, found, time: LeaderTime::default() }
+        ReportRequest { index, found, ..ReportRequest::default() }
     }
 
     /// Takes in who answered about `index`, this member among them.
@@ -72,7 +70,7 @@ impl Rounds {
             node,
             report: self.reports.get(&node).cloned(),
             standing: self.standing(node),
-            silent_since: None,
+            silent: None,
         };
         members.into_iter().map(replica).collect()
     }

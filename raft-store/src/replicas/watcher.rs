@@ -7,10 +7,8 @@ use std::{
     time::Duration,
 };
 
-use bytes::Bytes;
 use cluster_proto::{
     Level, NodeId,
-    codec::decode_value,
     raft_rpc::{RaftCall, Report, ReportRequest},
 };
 use futures_util::future::join_all;
@@ -24,7 +22,7 @@ use super::{
     Agreement, Mark, Mender, Replica, Replicas,
     distance::{Distance, Needed},
     rounds::Rounds,
-    silence::{Silence, Word},
+    silence::Silence,
 };
 use crate::{
     Command, CommandBody,
@@ -32,12 +30,11 @@ use crate::{
     leadership::Leadership,
     membership::{self, Member},
     network,
+    part::Witness,
     proposer::Proposer,
 };
 
 const EVERY: Duration = Duration::from_secs(1);
-/// Who does not answer within this is not compared this time.
-const ANSWER_MAX: Duration = Duration::from_millis(800);
 /// A leader that does not know the time of the log writes nothing until it does.
 const WITHOUT_TIME_EVERY: Duration = Duration::from_millis(100);
 /// Schedules that follow the time in one entry.
@@ -52,6 +49,7 @@ pub(crate) struct Watcher {
     pub(crate) heartbeat: Duration,
     pub(crate) clock: Clock,
     pub(crate) proposer: Proposer,
+    pub(crate) witness: Witness,
 }
 
 impl Watcher {
@@ -71,6 +69,9 @@ impl Watcher {
                 Ok(()) = agreement.changed() => {}
                 Ok(()) = leadership.changed() => {}
                 () = sleep(WITHOUT_TIME_EVERY), if lacks_time => {}
+            }
+            if let Some(cluster) = self.mender.tables.cluster_id() {
+                self.mender.transport.speak_for(cluster);
             }
             let now = agreement.borrow_and_update().clone();
             self.remember(&now, &mut is_marked).await;
@@ -116,28 +117,27 @@ impl Watcher {
     /// Asks all members that can answer, and compares.
     async fn compare(&self, rounds: &mut Rounds, silence: &mut Silence, keeper: &mut Keeper) {
         let members = self.members();
-        let question = self.replicas.question(rounds);
-        let own = (self.replicas.node(), self.replicas.report(&question));
-        let others = members.iter().filter(|member| member.id != own.0);
-        let answers = join_all(others.map(|member| self.ask(member, &question))).await;
-        let (mut sights, mut reports) = (vec![self.clock.sight()], BTreeMap::from([own]));
-        for (sight, report) in answers.into_iter().flatten() {
-            reports.insert(sight.node, report);
-            sights.push(sight);
-        }
+        let had = self.witness.note_acknowledged(&self.mender.raft);
+        let question = ReportRequest { had, ..self.replicas.question(rounds) };
+        let own = self.replicas.node();
+        let others = members.iter().filter(|member| member.id != own);
+        let mut reports = BTreeMap::from([(own, self.replicas.report(&question))]);
+        let answers = join_all(others.clone().map(|member| self.ask(member, &question))).await;
+        let mut sights = vec![self.clock.sight()];
         let ids: Vec<_> = members.iter().map(|member| member.id).collect();
         silence.keep(&ids);
-        for member in &members {
-            // An older release does not report; it is there as long as it is connected.
-            let is_there = member.level.is_some_and(|level| level < Level::SETTINGS);
-            let word = silence.asked(Instant::now(), member.id, is_there || reports.contains_key(&member.id));
-            tell(member.id, word);
+        for (member, answer) in others.zip(answers) {
+            silence.asked(member.id, answer.as_ref().err().cloned());
+            if let Ok(Some((sight, report))) = answer {
+                reports.insert(member.id, report);
+                sights.push(sight);
+            }
         }
         self.keep_time(keeper, &members, &sights, &reports).await;
         let voters = members.iter().filter(|member| member.voter).map(|member| member.id).collect();
         self.replicas.hear(rounds.answered(question.index, reports, &voters));
         let known = rounds.replicas(ids).into_iter();
-        let since = |replica: Replica| Replica { silent_since: silence.since(replica.node), ..replica };
+        let since = |replica: Replica| Replica { silent: silence.of(replica.node), ..replica };
         self.replicas.know(known.map(since).collect());
     }
 
@@ -146,11 +146,12 @@ impl Watcher {
             let round_trip = self.mender.transport.round_trip(member.id);
             let needed = round_trip.and_then(|way| distance.look(Instant::now(), member.id, way));
             if let Some(Needed { heartbeat, election: (min, max) }) = needed {
+                let [heartbeat, min, max] = [heartbeat, min, max].map(|time| time.as_millis());
                 tracing::warn!(
                     node = %member.id,
                     ?round_trip,
                     "a control node is farther away than the settings allow: pushes may be refused. Set `raft.heartbeat` to \
-                     {heartbeat:?}, `raft.election_timeout_min` to {min:?} and `raft.election_timeout_max` to {max:?} on all \
+                     {heartbeat}ms, `raft.election_timeout_min` to {min}ms and `raft.election_timeout_max` to {max}ms on all \
                      control nodes, or more"
                 );
             }
@@ -187,18 +188,21 @@ impl Watcher {
         }
     }
 
-    async fn ask(&self, member: &Member, question: &ReportRequest) -> Option<(Sight, Report)> {
-        // A release that does not know the call would give up the connection.
-        member.level.filter(|level| *level >= Level::SETTINGS)?;
-        let body = Bytes::from(postcard::to_stdvec(question).ok()?);
-        let asked_ms = self.clock.boot_ms();
-        let asked =
-            self.mender.transport.call(member.id, &member.addresses, RaftCall::Report, body, ANSWER_MAX);
-        let answer =
-            asked.await.inspect_err(|error| tracing::debug!(%error, "a member does not report")).ok()?;
-        let report: Report = decode_value(&answer).ok()?;
+    /// An older release does not report, and would give up the connection; it is there as long as it is connected.
+    async fn ask(
+        &self,
+        member: &Member,
+        question: &ReportRequest,
+    ) -> Result<Option<(Sight, Report)>, String> {
+        let level = member.level.ok_or_else(|| format!("no connection to {}", member.addresses.link))?;
+        if level < Level::SETTINGS {
+            return Ok(None);
+        }
+        let (transport, asked_ms) = (&*self.mender.transport, self.clock.boot_ms());
+        let report: Report =
+            network::ask(transport, (member.id, &member.addresses), RaftCall::Report, question).await?;
         let (wall_ms, answered_ms) = (report.time.wall_ms, self.clock.boot_ms());
-        Some((Sight { node: member.id, wall_ms, asked_ms, answered_ms }, report))
+        Ok(Some((Sight { node: member.id, wall_ms, asked_ms, answered_ms }, report)))
     }
 
     fn members(&self) -> Vec<Member> {
@@ -232,18 +236,6 @@ impl Watcher {
             }
         }
         self.replicas.set_mending(false);
-    }
-}
-
-fn tell(member: NodeId, word: Option<Word>) {
-    match word {
-        Some(Word::Silent(length)) => {
-            tracing::warn!(node = %member, seconds = length.as_secs(), "a control node does not answer")
-        }
-        Some(Word::Back(length)) => {
-            tracing::info!(node = %member, seconds = length.as_secs(), "a control node answers again")
-        }
-        None => {}
     }
 }
 

@@ -81,6 +81,7 @@ mod tag {
     pub(super) const APP_COUNT: u8 = 0x08;
     pub(super) const SETTINGS: u8 = 0x09;
     pub(super) const TIME: u8 = 0x0a;
+    pub(super) const CLUSTER_ID: u8 = 0x0b;
 
     pub(super) const TERMINAL_ID: u8 = 0x10;
     pub(super) const TERMINAL: u8 = 0x11;
@@ -205,6 +206,11 @@ pub(crate) fn format() -> Key {
 /// The settings of the cluster.
 pub(crate) fn settings() -> Key {
     Builder::new(tag::SETTINGS).done()
+}
+
+/// What tells this cluster from others.
+pub(crate) fn cluster_id() -> Key {
+    Builder::new(tag::CLUSTER_ID).done()
 }
 
 /// How the time of the log stands to the true one.

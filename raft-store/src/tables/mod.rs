@@ -58,7 +58,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use cluster_proto::{AppId, Level, PushId, link::Lane};
+use cluster_proto::{AppId, Level, PushId, link::Lane, raft_rpc::ClusterId};
 
 #[cfg(test)]
 pub(crate) use self::value::with_stored;
@@ -110,6 +110,7 @@ pub(crate) struct Agreed {
     pub(crate) level: Level,
     pub(crate) settings: ClusterSettings,
     pub(crate) time: TimeRow,
+    pub(crate) id: Option<ClusterId>,
 }
 
 /// Opens the tables under `path`, creating them if there are none.
@@ -301,6 +302,11 @@ impl Tables {
         self.shared.read().agreed.level
     }
 
+    /// Whose tables these are; known from [`Level::SETTINGS`] on.
+    pub fn cluster_id(&self) -> Option<ClusterId> {
+        self.shared.read().agreed.id
+    }
+
     /// What apply goes by.
     pub fn settings(&self) -> ClusterSettings {
         self.shared.read().agreed.settings
@@ -389,7 +395,12 @@ impl View {
         let mut view = Self {
             db: Arc::new(db),
             head: Head::default(),
-            agreed: Agreed { level: Level::FIRST, settings: options.settings, time: TimeRow::default() },
+            agreed: Agreed {
+                level: Level::FIRST,
+                settings: options.settings,
+                time: TimeRow::default(),
+                id: None,
+            },
             digests: RecentDigests::new(0, 0),
             cache: Mutex::new(BlockCache::new(options.cache_bytes)),
             owed: Mutex::default(),
@@ -400,6 +411,7 @@ impl View {
         if let Some(settings) = read(&view, &keys::settings())? {
             view.agreed.settings = settings;
         }
+        view.agreed.id = read(&view, &keys::cluster_id())?;
         view.agreed.time = read(&view, &keys::time())?.unwrap_or_default();
         match read(&view, &keys::head())? {
             Some(head) => view.head = head,

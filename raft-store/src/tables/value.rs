@@ -6,6 +6,7 @@ use cluster_proto::{
     TerminalNo,
     codec::decode_value,
     link::{OutboundStage, SubscriptionOptions},
+    raft_rpc::ClusterId,
 };
 use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
@@ -96,6 +97,7 @@ stored! {
     AppCount => "count of an app",
     ClusterSettings => "settings of the cluster",
     TimeRow => "time",
+    ClusterId => "id of the cluster",
 }
 
 #[cfg(test)]

@@ -13,8 +13,9 @@ use std::{
 
 use bytes::Bytes;
 use cluster_proto::{
-    AppId, Audience, Level, Message, MessageProperties, NodeId, PushKind, Qos, link::NodeAddresses,
-    raft_rpc::RaftCall,
+    AppId, Audience, Level, Message, MessageProperties, NodeId, PushKind, Qos,
+    link::NodeAddresses,
+    raft_rpc::{ClusterId, RaftCall},
 };
 use raft_store::{
     Applied, Command, CommandBody, ControlGroup, Leadership, OpenError, Options, Positions, ProposeError,
@@ -106,6 +107,8 @@ struct Wire {
 }
 
 impl Transport for Wire {
+    fn speak_for(&self, _: ClusterId) {}
+
     fn level(&self, target: NodeId) -> Option<Level> {
         self.wires.reach(self.own, target).ok().map(|_| self.wires.level_between(self.own, target))
     }

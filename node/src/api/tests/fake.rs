@@ -619,6 +619,7 @@ fn member(id: NodeId) -> Member {
         release: None,
         tables: Standing::Unknown,
         silent: Duration::ZERO,
+        why_silent: String::new(),
         part: None,
     }
 }

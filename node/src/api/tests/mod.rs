@@ -64,7 +64,15 @@ impl Node {
             let listener = TcpListener::from_std(listener).expect("listener");
             let channels = Channels::new(tls.as_ref());
             let (health, older) = (Health::new(&[]), Older::told(ToldLevel::default()));
-            let bound = Bound::new(listener, tls.map(slot), channels, gate, watched, health, older);
+            let bound = Bound::new(
+                super::door::Door::new(listener, usize::MAX),
+                tls.map(slot),
+                channels,
+                gate,
+                watched,
+                health,
+                older,
+            );
             bound.serve(Some(services), std::future::pending()).await.expect("serve");
         });
         Self { address, target, runtime: Some(runtime), fake }

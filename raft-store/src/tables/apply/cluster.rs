@@ -1,6 +1,6 @@
 //! What the control group has agreed on: its level, its settings, and what time it is.
 
-use cluster_proto::{Level, PushId};
+use cluster_proto::{Level, PushId, raft_rpc::ClusterId};
 
 use crate::{
     Applied, Effect,
@@ -21,6 +21,9 @@ pub(super) fn raise(
         txn.agreed.level = level;
         if before < Level::SETTINGS {
             set(txn, settings);
+            let id = ClusterId(txn.head.at_ms);
+            txn.put(keys::cluster_id(), &id);
+            txn.agreed.id = Some(id);
         }
     }
     Ok(Applied::Done)

@@ -1,11 +1,7 @@
 //! Machines that are silent, cut off or doubled, against real processes. A process that is stopped takes connections and says
 //! nothing.
-#![allow(clippy::unwrap_used, reason = "test code: a panic is a failed test")]
 
-use std::{
-    env, fs,
-    path::{Path, PathBuf},
-};
+use std::fs;
 
 use chaos_tests::{
     api::Api,
@@ -14,23 +10,7 @@ use chaos_tests::{
 };
 use cluster_proto::admin::NewTerminal;
 
-const IS_LEADER: &str = "carillon_raft_is_leader";
-
-fn directory(name: &str) -> PathBuf {
-    env::temp_dir().join(format!("carillon-{name}-{}", std::process::id()))
-}
-
-/// Another process with the id and certificate of `first`, as after a copied configuration.
-fn twin_of(first: &Node, control: &Node, dir: &Path) -> Node {
-    let twin = Node::new(first.id, false, &find_binary().unwrap(), &dir.join("twin")).unwrap();
-    fs::create_dir_all(twin.certs()).unwrap();
-    for file in ["node.pem", "node.key"] {
-        fs::copy(first.certs().join(file), twin.certs().join(file)).unwrap();
-    }
-    let (seeds, api) = ([Node::address(control.ports.link)], [Node::address(control.ports.api)]);
-    twin.write_config(&dir.join("certs"), &seeds, &api, Doors::default()).unwrap();
-    twin
-}
+use crate::{IS_LEADER, copy, described, directory, end, is_unready, operate, twin_of};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_second_process_with_a_node_id_is_refused_until_the_first_has_ended() {
@@ -60,8 +40,7 @@ async fn a_second_process_with_a_node_id_is_refused_until_the_first_has_ended() 
     cluster.node(2).kill().await.unwrap();
     twin.wait_for("/readyz", LIMIT).await.unwrap();
     twin.stop().await.unwrap();
-    cluster.stop().await.unwrap();
-    fs::remove_dir_all(dir).unwrap();
+    end(cluster, dir).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -91,8 +70,7 @@ async fn a_leader_that_is_cut_off_says_so_and_leads_again_when_a_majority_is_bac
         led(&cluster.nodes[0]).await + led(&cluster.nodes[1]).await + led(&cluster.nodes[2]).await == 1.0
     })
     .await;
-    cluster.stop().await.unwrap();
-    fs::remove_dir_all(dir).unwrap();
+    end(cluster, dir).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -108,8 +86,7 @@ async fn a_silent_follower_holds_up_no_push_through_a_node_without_the_control_r
         api.push_at(3, push).await.unwrap();
     }
     cluster.node(1).resume().unwrap();
-    cluster.stop().await.unwrap();
-    fs::remove_dir_all(dir).unwrap();
+    end(cluster, dir).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -122,6 +99,60 @@ async fn a_removed_control_node_that_still_runs_says_so() {
         page.starts_with("HTTP/1.1 503") && page.contains("leader: node 3 was removed from the cluster")
     })
     .await;
-    cluster.stop().await.unwrap();
-    fs::remove_dir_all(dir).unwrap();
+    end(cluster, dir).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_second_control_process_with_a_copy_of_the_data_is_told_and_does_not_take_the_place_of_the_first() {
+    let dir = directory("control-twin");
+    let mut cluster = Cluster::start(&dir, 3, 0).await.unwrap();
+    let mut twin = twin_of(&cluster.nodes[2], &cluster.nodes[0], &dir);
+    cluster.node(3).stop().await.unwrap();
+    copy(&cluster.node(3).data_dir(), &twin.data_dir());
+    cluster.heal().unwrap();
+    cluster.wait_ready().await.unwrap();
+    twin.start().unwrap();
+    let told = format!("node 3 runs already, at {}: stop", Node::address(cluster.node(3).ports.link));
+    is_unready(&twin, &format!("{told} this process")).await;
+    let (code, said) = operate(&dir, &cluster.nodes[0], &["add", "--node", &described(&twin)]).await;
+    assert!(code == 1 && said.contains(&told), "{code}: {said}");
+
+    // Without the first it has moved.
+    cluster.node(3).stop().await.unwrap();
+    let (code, said) = operate(&dir, &cluster.nodes[0], &["add", "--node", &described(&twin)]).await;
+    assert_eq!(code, 0, "{said}");
+    twin.wait_for("/readyz", LIMIT).await.unwrap();
+    twin.stop().await.unwrap();
+    end(cluster, dir).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_missing_follower_is_named_in_the_status_and_in_few_lines_of_the_log() {
+    let dir = directory("missing");
+    let mut cluster = Cluster::start(&dir, 3, 0).await.unwrap();
+    cluster.node(3).stop().await.unwrap();
+    let warnings = || {
+        let logs = cluster.nodes[..2].iter().map(|node| fs::read_to_string(node.log_path()).unwrap());
+        logs.map(|log| log.matches(" WARN ").count() + log.matches(" ERROR ").count()).sum::<usize>()
+    };
+    let before = warnings();
+    until("it is named", async || {
+        assert!(warnings() - before < 20, "the log is flooded");
+        operate(&dir, &cluster.nodes[0], &["status"]).await.1.contains("node 3 has not answered for")
+    })
+    .await;
+    end(cluster, dir).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_is_not_started_is_not_added_and_not_waited_for_beyond_the_timeout() {
+    let dir = directory("not-started");
+    let cluster = Cluster::start(&dir, 1, 0).await.unwrap();
+    let absent = described(&Node::new(2, true, &find_binary().unwrap(), &dir).unwrap());
+    let (code, said) = operate(&dir, &cluster.nodes[0], &["add", "--node", &absent, "--timeout", "1s"]).await;
+    assert!(code == 3 && said.contains("within 1s"), "{code}: {said}");
+    let (code, said) = operate(&dir, &cluster.nodes[0], &["add", "--node", &absent]).await;
+    assert!(code == 1 && said.contains("node 2 does not answer, and nothing was changed"), "{code}: {said}");
+    assert_eq!(Api::new(&cluster).unwrap().cluster_status().await.unwrap().nodes.len(), 1);
+    end(cluster, dir).await;
 }

@@ -1,0 +1,185 @@
+//! Data directories that are emptied, set back, moved, or mixed up.
+
+use std::{fs, os::unix::fs::PermissionsExt as _, path::Path};
+
+use chaos_tests::{
+    api::Api,
+    back_end::{BackEnd, push_to, until},
+    cluster::{Cluster, find_binary},
+};
+
+use crate::{copy, directory, end, is_unready, operate};
+
+async fn push(cluster: &Cluster, text: &str) -> u64 {
+    BackEnd::new(cluster).unwrap().push(push_to("all", text)).await.unwrap().push
+}
+
+async fn kill_all(cluster: &mut Cluster) {
+    for node in &mut cluster.nodes {
+        node.kill().await.unwrap();
+    }
+}
+
+/// Starts who does not run. In the end all vote, and the push is there.
+async fn check_whole(cluster: &mut Cluster, push: u64) {
+    cluster.heal().unwrap();
+    cluster.wait_ready().await.unwrap();
+    let api = Api::new(cluster).unwrap();
+    api.status(push).await.expect("the push that was accepted");
+    until("all vote", async || {
+        let nodes = api.cluster_status().await.unwrap().nodes;
+        let end = nodes.iter().map(|node| node.matched).max();
+        nodes.iter().all(|node| node.member == "voter" && node.log == "full" && Some(node.matched) == end)
+    })
+    .await;
+}
+
+/// A push that nodes 1 and 3 have; then 1 loses it, and is a majority with 2 while 3 is away.
+async fn lose_on_node_1(cluster: &mut Cluster, lose: impl FnOnce(&Path)) -> u64 {
+    cluster.node(2).stop().await.unwrap();
+    let push = push(cluster, "on two disks").await;
+    kill_all(cluster).await;
+    lose(&cluster.node(1).data_dir());
+    for id in [1, 2] {
+        cluster.node(id).start().unwrap();
+    }
+    until("node 2 waits for node 3", async || {
+        let page = cluster.nodes[1].page("/readyz").await.unwrap_or_default();
+        assert!(!page.starts_with("HTTP/1.1 200"), "nodes 1 and 2 elected a leader that lacks the push");
+        page.contains("node 3 at")
+    })
+    .await;
+    push
+}
+
+async fn back_up_node_1(cluster: &mut Cluster, to: &Path) {
+    cluster.node(1).stop().await.unwrap();
+    copy(&cluster.node(1).data_dir(), to);
+    cluster.node(1).start().unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_emptied_voter_loses_no_push() {
+    let dir = directory("emptied");
+    let mut cluster = Cluster::start(&dir, 3, 0).await.unwrap();
+    let push = lose_on_node_1(&mut cluster, |data| fs::remove_dir_all(data).unwrap()).await;
+    check_whole(&mut cluster, push).await;
+    end(cluster, dir).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_voter_set_back_to_a_copy_of_its_files_loses_no_push_though_nobody_who_runs_saw_it_go_on() {
+    let dir = directory("set-back");
+    let mut cluster = Cluster::start(&dir, 3, 0).await.unwrap();
+    cluster.node(2).stop().await.unwrap();
+    back_up_node_1(&mut cluster, &dir.join("backup")).await;
+    let push = lose_on_node_1(&mut cluster, |data| copy(&dir.join("backup"), data)).await;
+    is_unready(&cluster.nodes[0], "is a copy").await;
+    check_whole(&mut cluster, push).await;
+    end(cluster, dir).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_voter_set_back_with_its_whole_disk_is_found_out_by_one_that_saw_it_go_on() {
+    let dir = directory("old-disk");
+    let mut cluster = Cluster::start(&dir, 3, 0).await.unwrap();
+    let first = push(&cluster, "first").await;
+    // The files that come back are the originals, as on a snapshot of the device.
+    cluster.node(1).stop().await.unwrap();
+    fs::rename(cluster.node(1).data_dir(), dir.join("old")).unwrap();
+    check_whole(&mut cluster, first).await;
+    let put_back = |data: &Path| {
+        fs::remove_dir_all(data).unwrap();
+        fs::rename(dir.join("old"), data).unwrap();
+    };
+    let push = lose_on_node_1(&mut cluster, put_back).await;
+    check_whole(&mut cluster, push).await;
+    end(cluster, dir).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_cluster_whose_directories_were_all_copied_goes_on_from_the_newest_without_an_operator() {
+    let dir = directory("all-copied");
+    let mut cluster = Cluster::start(&dir, 3, 0).await.unwrap();
+    cluster.node(2).stop().await.unwrap();
+    back_up_node_1(&mut cluster, &dir.join("1")).await;
+    let push = push(&cluster, "in one copy").await;
+    kill_all(&mut cluster).await;
+    for node in &cluster.nodes {
+        let backup = dir.join(node.id.to_string());
+        if node.id != 1 {
+            copy(&node.data_dir(), &backup);
+        }
+        copy(&backup, &node.data_dir());
+    }
+    check_whole(&mut cluster, push).await;
+    end(cluster, dir).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_whose_followers_were_both_emptied_names_the_command_and_goes_on_after_it() {
+    let dir = directory("both-emptied");
+    let mut cluster = Cluster::start(&dir, 3, 0).await.unwrap();
+    let push = push(&cluster, "on the leader").await;
+    let leader = BackEnd::new(&cluster).unwrap().leader().await.unwrap();
+    let followers = [leader % 3 + 1, (leader + 1) % 3 + 1];
+    for id in followers {
+        cluster.node(id).kill().await.unwrap();
+        fs::remove_dir_all(cluster.node(id).data_dir()).unwrap();
+    }
+    cluster.heal().unwrap();
+    for id in followers {
+        is_unready(cluster.node(leader), &format!("node {id} lost its data")).await;
+    }
+    let (code, said) = operate(&dir, cluster.node(followers[0]), &["accept-loss"]).await;
+    assert_eq!(code, 0, "{said}");
+    check_whole(&mut cluster, push).await;
+    end(cluster, dir).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_directory_of_an_earlier_cluster_with_the_same_nodes_takes_no_part() {
+    let dir = directory("other-cluster");
+    let mut cluster = Cluster::start(&dir, 3, 0).await.unwrap();
+    let has_its_id = async |cluster: &Cluster| {
+        for node in &cluster.nodes {
+            until("the level is raised", async || node.metric("carillon_level").await.unwrap() > 6.0).await;
+        }
+    };
+    has_its_id(&cluster).await;
+    cluster.node(3).stop().await.unwrap();
+    kill_all(&mut cluster).await;
+    for node in &cluster.nodes {
+        fs::rename(node.data_dir(), dir.join(node.id.to_string())).unwrap();
+    }
+    fs::remove_file(dir.join("admin.token")).unwrap();
+    cluster.begin(&find_binary().unwrap()).await.unwrap();
+    has_its_id(&cluster).await;
+
+    cluster.node(3).stop().await.unwrap();
+    let push = push(&cluster, "of the second cluster").await;
+    fs::remove_dir_all(cluster.node(3).data_dir()).unwrap();
+    fs::rename(dir.join("3"), cluster.node(3).data_dir()).unwrap();
+    cluster.node(3).start().unwrap();
+    is_unready(cluster.node(3), "of another cluster").await;
+    until("the status says so", async || {
+        operate(&dir, &cluster.nodes[0], &["status"]).await.1.contains("of another cluster")
+    })
+    .await;
+
+    cluster.node(3).stop().await.unwrap();
+    fs::remove_dir_all(cluster.node(3).data_dir()).unwrap();
+    check_whole(&mut cluster, push).await;
+    end(cluster, dir).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn what_a_node_stores_is_closed_to_other_users() {
+    let dir = directory("private");
+    let cluster = Cluster::start(&dir, 1, 0).await.unwrap();
+    for name in [".", "log", "log/CURRENT", "tables/current"] {
+        let mode = fs::metadata(cluster.nodes[0].data_dir().join(name)).unwrap().permissions().mode();
+        assert_eq!(mode & 0o077, 0, "{name}");
+    }
+    end(cluster, dir).await;
+}

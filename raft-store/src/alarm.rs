@@ -1,0 +1,88 @@
+//! What is wrong is said when it has lasted a moment, then ever more rarely, and when it is over.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+/// Between two lines passes as much time as it has lasted, within these bounds.
+const AGAIN_AFTER_MIN: Duration = Duration::from_secs(30);
+const AGAIN_AFTER_MAX: Duration = Duration::from_secs(3_600);
+
+/// See the module. The default has no patience.
+#[derive(Debug, Default)]
+pub(crate) struct Alarm {
+    patience: Duration,
+    wrong: Option<Wrong>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Wrong {
+    since: Instant,
+    /// How long it has lasted when the next line is due.
+    next: Duration,
+    times: u64,
+}
+
+/// What there is to say.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Say {
+    /// For so long, and at so many looks in a row.
+    Wrong { seconds: u64, times: u64 },
+    /// After so long.
+    RightAgain { seconds: u64 },
+}
+
+impl Alarm {
+    /// What is over sooner is no news.
+    pub(crate) fn after(patience: Duration) -> Self {
+        Self { patience, wrong: None }
+    }
+
+    pub(crate) fn look(&mut self, now: Instant, is_wrong: bool) -> Option<Say> {
+        if !is_wrong {
+            let said = self.wrong.take().filter(|wrong| wrong.next > self.patience)?;
+            return Some(Say::RightAgain { seconds: (now - said.since).as_secs() });
+        }
+        let wrong = self.wrong.get_or_insert(Wrong { since: now, next: self.patience, times: 0 });
+        wrong.times += 1;
+        let length = now - wrong.since;
+        (length >= wrong.next).then(|| {
+            wrong.next = length + length.clamp(AGAIN_AFTER_MIN, AGAIN_AFTER_MAX);
+            Say::Wrong { seconds: length.as_secs(), times: wrong.times }
+        })
+    }
+
+    /// Since when it is wrong.
+    pub(crate) fn since(&self) -> Option<Instant> {
+        self.wrong.map(|wrong| wrong.since)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    #[test]
+    fn it_is_said_soon_then_ever_more_rarely_with_a_count_and_when_it_is_over() {
+        let (mut alarm, begin) = (Alarm::after(3 * SECOND), Instant::now());
+        let said: Vec<_> = (0..200).filter_map(|second| alarm.look(begin + second * SECOND, true)).collect();
+        assert_eq!(said, [3, 33, 66, 132].map(|seconds| Say::Wrong { seconds, times: seconds + 1 }));
+        assert_eq!(alarm.since(), Some(begin));
+        assert_eq!(alarm.look(begin + 200 * SECOND, false), Some(Say::RightAgain { seconds: 200 }));
+        assert_eq!((alarm.look(begin + 201 * SECOND, false), alarm.since()), (None, None));
+    }
+
+    #[test]
+    fn a_moment_is_no_news_and_its_end_neither() {
+        let (mut alarm, begin) = (Alarm::after(3 * SECOND), Instant::now());
+        assert!((0..100).all(|second| alarm.look(begin + second * SECOND, second % 4 != 0).is_none()));
+    }
+
+    #[test]
+    fn a_line_comes_at_least_once_an_hour() {
+        let (mut alarm, begin) = (Alarm::default(), Instant::now());
+        assert!((0..100).all(|hour| alarm.look(begin + hour * 3_600 * SECOND, true).is_some()));
+    }
+}

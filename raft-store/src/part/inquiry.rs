@@ -1,0 +1,176 @@
+//! What a member asks the voters when it hears no leader, or doubts its own log.
+//!
+//! Whatever a doubted member helped to commit is on another voter, too. So when all have said how far their logs go and whom
+//! they voted for, it can vote as the one would that has most: nobody is elected who lacks what was accepted. It asks at its own
+//! address as well, where another process may answer for it.
+
+use std::{cmp::Ordering, sync::Arc, time::Duration};
+
+use cluster_proto::{
+    Level, NodeId,
+    link::NodeAddresses,
+    raft_rpc::{Part, PartRequest, RaftCall},
+};
+use futures_util::future::join_all;
+use openraft::{async_runtime::watch::WatchReceiver as _, raft::VoteRequest};
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep},
+};
+
+use super::{Heard, Looked, OwnPart, tell};
+use crate::{
+    Leadership,
+    alarm::{Alarm, Say},
+    clock::Clock,
+    group::Raft,
+    leadership,
+    membership::{self, Member},
+    network,
+    replicas::Replicas,
+    transport::Transport,
+    type_config::Vote,
+};
+
+const EVERY: Duration = Duration::from_secs(1);
+/// The group may be waiting for this vote.
+const IN_DOUBT_EVERY: Duration = Duration::from_millis(100);
+/// Elections are over sooner.
+const ALONE_AFTER: Duration = Duration::from_secs(2);
+
+/// See the module.
+pub(crate) struct Inquiry {
+    pub(crate) raft: Raft,
+    pub(crate) transport: Arc<dyn Transport>,
+    pub(crate) replicas: Replicas,
+    pub(crate) own: OwnPart,
+    pub(crate) leadership: watch::Receiver<Leadership>,
+    pub(crate) heard: Heard,
+    pub(crate) clock: Clock,
+    /// What was found to be in the way; empty: nothing.
+    pub(crate) obstacles: watch::Sender<String>,
+}
+
+impl Inquiry {
+    /// Until Raft ends.
+    pub(crate) async fn run(self) {
+        let mut alarm = Alarm::after(ALONE_AFTER);
+        while self.leadership.has_changed().is_ok() {
+            sleep(if self.own.now() == Part::Doubted { IN_DOUBT_EVERY } else { EVERY }).await;
+            let why = self.round().await.err().unwrap_or_default();
+            self.replicas.part_turned();
+            if let Some(Say::Wrong { seconds, .. }) = alarm.look(Instant::now(), !why.is_empty()) {
+                tracing::warn!(seconds, why, "this node has no leader");
+            }
+            self.obstacles.send_replace(why);
+        }
+    }
+
+    async fn round(&self) -> Result<(), String> {
+        let needs_floor = self.own.now() == Part::Doubted && self.own.floor().is_none();
+        self.own.settle().await?;
+        let mut voters = membership::members(&self.raft, &*self.transport);
+        voters.retain(|member| member.voter);
+        if voters.is_empty() || !(needs_floor || self.is_alone()) {
+            return Ok(());
+        }
+        let answers = self.look_at(&voters).await?;
+        if needs_floor {
+            self.vote_as_the_furthest(&answers).await?;
+        }
+        self.own.settle().await
+    }
+
+    fn is_alone(&self) -> bool {
+        let led = leadership::last_led(&self.raft.metrics().borrow_watched(), &self.clock);
+        led.map_or(self.heard.ago(), |(_, ago)| ago) > ALONE_AFTER
+    }
+
+    /// The logs of all voters, or what is wrong with those that have none to show.
+    async fn look_at(&self, voters: &[Member]) -> Result<Vec<Looked>, String> {
+        let (own, here) = (NodeId(*self.raft.node_id()), self.own.looked());
+        if matches!(voters, [only] if only.id == own) {
+            return Ok(vec![here]);
+        }
+        let asked = voters.iter().map(|voter| look(&*self.transport, (voter.id, &voter.addresses), None));
+        let (mut logs, mut obstacles) = (vec![here], Vec::new());
+        for (voter, answer) in voters.iter().zip(join_all(asked).await) {
+            match answer {
+                Ok(there) if voter.id == own && there.process != here.process => {
+                    self.own.doubt().await?;
+                    return Err(runs_already(own, &voter.addresses));
+                }
+                Ok(_) if voter.id == own => {}
+                Ok(there) => {
+                    let is_the_other = voters.len() == 2 && voters.iter().any(|voter| voter.id == own);
+                    match self.speak_with(voter, there, is_the_other).await {
+                        Ok(()) => logs.push(there),
+                        Err(why) => obstacles.push(why),
+                    }
+                }
+                Err(why) => obstacles.push(why),
+            }
+        }
+        if obstacles.is_empty() { Ok(logs) } else { Err(obstacles.join("; ")) }
+    }
+
+    /// `is_the_other`: of two voters.
+    async fn speak_with(&self, voter: &Member, there: Looked, is_the_other: bool) -> Result<(), String> {
+        let tell = |request| tell(&*self.transport, (voter.id, &voter.addresses), Level::SETTINGS, request);
+        // Who was away when it was removed is told by nobody.
+        if tell(PartRequest::Asks).await? == Some(Part::Removed) {
+            self.own.removed().await?;
+        }
+        match there.part {
+            Part::Full | Part::Returning | Part::Doubted => Ok(()),
+            Part::Removed => Err(format!("node {} was removed", voter.id)),
+            // Both of two have all that was accepted, so it may vote with an empty log, and must: without it there is no leader
+            // that could bring it back.
+            Part::Empty | Part::Lost if is_the_other && self.own.now().counts() => {
+                tell(PartRequest::LetsIn).await.map(drop)
+            }
+            Part::Empty | Part::Lost => Err(format!(
+                "node {} lost its data (if no majority has any: `carillon cluster accept-loss --api {}`)",
+                voter.id, voter.addresses.api
+            )),
+        }
+    }
+
+    /// Takes over the latest vote, which it may have given and forgotten, and the end of the longest log as its floor.
+    async fn vote_as_the_furthest(&self, logs: &[Looked]) -> Result<(), String> {
+        let floor = logs.iter().filter_map(|log| log.last).max();
+        let votes = logs.iter().filter_map(|log| log.vote);
+        // Candidates of one term have no order.
+        if let Some(latest) = votes.max_by(|a, b| a.partial_cmp(b).unwrap_or(Ordering::Equal)) {
+            let vote = Vote { committed: false, ..latest };
+            let request = VoteRequest { vote, last_log_id: floor, leadership_transfer: true };
+            let now = self.raft.vote(request).await.map_err(|e| e.to_string())?.vote;
+            if now.leader_id.term < latest.leader_id.term {
+                return Err(format!("this node has not taken over term {} yet", latest.leader_id.term));
+            }
+        }
+        self.own.set_floor(floor);
+        Ok(())
+    }
+}
+
+fn runs_already(node: NodeId, addresses: &NodeAddresses) -> String {
+    format!(
+        "node {node} runs already, at {}: stop this process, or give it a node.id, a certificate and an empty data directory of \
+         its own",
+        addresses.link
+    )
+}
+
+/// Asks a node for its log, which is known to have gone as far as `had`.
+pub(crate) async fn look(
+    transport: &dyn Transport,
+    (node, addresses): (NodeId, &NodeAddresses),
+    had: Option<u64>,
+) -> Result<Looked, String> {
+    let level = transport.ask_level(node, addresses).await.map_err(|e| e.to_string())?;
+    if level < Level::SETTINGS {
+        return Err(format!("node {node} is of release {}, which tells nothing of its log", level.release()));
+    }
+    network::ask(transport, (node, addresses), RaftCall::Look, &had).await
+}

@@ -1,0 +1,50 @@
+//! How far the log of each member went, as every member keeps it on its own disk.
+//!
+//! The leader tells it once a second. A committed entry never leaves the end of a log, so one that ends before it was set back,
+//! with its whole machine perhaps, and may lack later promises too. That is noticed in elections, also when all have restarted.
+
+use std::sync::Arc;
+
+use cluster_proto::NodeId;
+use openraft::async_runtime::watch::WatchReceiver as _;
+
+use super::look;
+use crate::{
+    group::Raft, log_store::LogStore, network::AddressBook, transport::Transport, type_config::LogId,
+};
+
+/// See the module. Clones share it.
+#[derive(Clone)]
+pub(crate) struct Witness {
+    pub(crate) log: LogStore,
+    pub(crate) transport: Arc<dyn Transport>,
+    pub(crate) book: AddressBook,
+}
+
+impl Witness {
+    /// The leader's part: adds what members have acknowledged to it, and answers what all are to be told.
+    pub(crate) fn note_acknowledged(&self, raft: &Raft) -> Vec<(NodeId, u64)> {
+        let now = raft.metrics().borrow_watched().clone();
+        let committed = now.local_committed.map(|at| at.index);
+        let had = |id: u64| {
+            let matched = now.replication.as_ref().and_then(|all| Some((*all.get(&id)?)?.index));
+            Some((NodeId(id), matched.max(self.log.had(NodeId(id))).min(committed)?))
+        };
+        let had: Vec<_> = now.membership_config.membership().nodes().filter_map(|(id, _)| had(*id)).collect();
+        self.log.set_had(&had);
+        had
+    }
+
+    /// Whether a member whose log ends here may elect and be elected. One that does not know what it lacks is told.
+    pub(crate) async fn check(&self, member: NodeId, last: Option<LogId>) -> Result<(), String> {
+        let had = self.log.had(member);
+        if last.map(|last| last.index) >= had {
+            return Ok(());
+        }
+        let addresses = self.book.of(member).ok_or("it is no member")?;
+        match look(&*self.transport, (member, &addresses), had).await?.is_checked {
+            true => Ok(()),
+            false => Err(format!("the log of node {member} is shorter than it was")),
+        }
+    }
+}
