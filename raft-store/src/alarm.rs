@@ -10,7 +10,7 @@ const AGAIN_AFTER_MAX: Duration = Duration::from_secs(3_600);
 
 /// See the module. The default has no patience.
 #[derive(Debug, Default)]
-pub(crate) struct Alarm {
+pub struct Alarm {
     patience: Duration,
     wrong: Option<Wrong>,
 }
@@ -25,20 +25,29 @@ struct Wrong {
 
 /// What there is to say.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Say {
-    /// For so long, and at so many looks in a row.
-    Wrong { seconds: u64, times: u64 },
-    /// After so long.
-    RightAgain { seconds: u64 },
+pub enum Say {
+    /// It is wrong.
+    Wrong {
+        /// For so long.
+        seconds: u64,
+        /// At so many looks in a row.
+        times: u64,
+    },
+    /// It is over.
+    RightAgain {
+        /// After so long.
+        seconds: u64,
+    },
 }
 
 impl Alarm {
     /// What is over sooner is no news.
-    pub(crate) fn after(patience: Duration) -> Self {
+    pub fn after(patience: Duration) -> Self {
         Self { patience, wrong: None }
     }
 
-    pub(crate) fn look(&mut self, now: Instant, is_wrong: bool) -> Option<Say> {
+    /// Takes in how it is now.
+    pub fn look(&mut self, now: Instant, is_wrong: bool) -> Option<Say> {
         if !is_wrong {
             let said = self.wrong.take().filter(|wrong| wrong.next > self.patience)?;
             return Some(Say::RightAgain { seconds: (now - said.since).as_secs() });
@@ -53,7 +62,7 @@ impl Alarm {
     }
 
     /// Since when it is wrong.
-    pub(crate) fn since(&self) -> Option<Instant> {
+    pub fn since(&self) -> Option<Instant> {
         self.wrong.map(|wrong| wrong.since)
     }
 }

@@ -36,6 +36,7 @@ use crate::{
     Applied, ClusterSettings, Command, CommandBody, Effect, MachineClock, SystemClock,
     clock::Clock,
     databases::{Databases, database},
+    heartbeat,
     housekeeping::Housekeeping,
     leadership::{self, Leadership, Positions},
     level::Raiser,
@@ -501,11 +502,12 @@ impl Running {
             mark,
             mender,
             witness: witness.clone(),
-            heartbeat: options.heartbeat,
+            election_timeout: options.election_timeout.0,
             clock: clock.clone(),
             proposer: proposer.clone(),
         };
         runtime.spawn(leadership::follow(raft.clone(), changes, moves, book));
+        runtime.spawn(heartbeat::beat(raft.clone(), leadership.clone(), options.heartbeat));
         runtime.spawn(propose);
         runtime.spawn(read);
         runtime.spawn(housekeeping.run());
@@ -625,7 +627,8 @@ fn config(options: &Options) -> Result<Config, OpenError> {
     let millis = |duration: Duration| duration.as_millis() as u64;
     let config = Config {
         cluster_name: "carillon".to_owned(),
-        heartbeat_interval: millis(options.heartbeat),
+        heartbeat_interval: millis(heartbeat::patience(options)),
+        enable_heartbeat: false,
         election_timeout_min: millis(options.election_timeout.0),
         election_timeout_max: millis(options.election_timeout.1),
         enable_pre_vote: Some(true),

@@ -9,6 +9,7 @@
 //! openraft and RocksDB appear in this crate and nowhere else; sockets do not appear in it: see
 //! [`transport::Transport`].
 
+pub mod alarm;
 pub mod applied;
 pub mod command;
 pub mod effect;
@@ -24,10 +25,10 @@ pub mod tables;
 pub mod telemetry;
 pub mod transport;
 
-mod alarm;
 mod clock;
 mod databases;
 mod disk;
+mod heartbeat;
 mod housekeeping;
 mod identity;
 mod level;

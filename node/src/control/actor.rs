@@ -17,7 +17,10 @@ use cluster_proto::{
     link::{EdgeControl, Hello},
 };
 use futures_util::{FutureExt, StreamExt, stream::FuturesUnordered};
-use raft_store::{Applied, Command, CommandBody, ControlGroup, Effect, LED_WITHIN, Leadership, ProposeError};
+use raft_store::{
+    Applied, Command, CommandBody, ControlGroup, Effect, LED_WITHIN, Leadership, ProposeError,
+    alarm::{Alarm, Say},
+};
 use tokio::{
     sync::{mpsc, watch},
     task::{JoinHandle, yield_now},
@@ -45,6 +48,8 @@ const EVENTS_PER_TURN: usize = 64;
 /// A turn that takes longer is logged, and a majority that has not answered for longer is logged and asked: edges give up
 /// their links after 1.5 s without an answer.
 const SLOW: Duration = Duration::from_millis(750);
+/// A majority that is slow again after so long is news again.
+const SLOW_FORGOTTEN_AFTER: Duration = Duration::from_secs(60);
 /// How long ago a majority answered is looked at this often.
 const LOOK_AT_MAJORITY_EVERY: Duration = Duration::from_millis(250);
 
@@ -105,6 +110,8 @@ pub(crate) struct Actor {
     looked_at_majority: Instant,
     /// An entry that a slow majority is to answer. One at a time: a leader that is cut off gets no answer at all.
     asking: Option<JoinHandle<()>>,
+    asked_at: Option<Instant>,
+    slow: Alarm,
 }
 
 /// What exists only while this node leads.
@@ -144,6 +151,8 @@ impl Actor {
             looked: Instant::now(),
             looked_at_majority: Instant::now(),
             asking: None,
+            asked_at: None,
+            slow: Alarm::default(),
         };
         let handle = ActorHandle {
             links: links_tx,
@@ -244,7 +253,16 @@ impl Actor {
         let is_late = self.group.last_led().is_none_or(|(_, ago)| ago > SLOW);
         let is_asked = self.asking.as_ref().is_some_and(|asking| !asking.is_finished());
         if is_late && !is_asked {
-            tracing::warn!("a majority of the control group is slow to answer its leader");
+            if self.asked_at.replace(Instant::now()).is_some_and(|at| at.elapsed() > SLOW_FORGOTTEN_AFTER) {
+                self.slow = Alarm::default();
+            }
+            if let Some(Say::Wrong { seconds, times }) = self.slow.look(tokio::time::Instant::now(), true) {
+                tracing::warn!(
+                    seconds,
+                    times,
+                    "a majority of the control group is slow to answer its leader"
+                );
+            }
             let group = self.group.clone();
             self.asking = Some(tokio::spawn(async move {
                 // That it is answered is all it is for.

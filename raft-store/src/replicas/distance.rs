@@ -1,5 +1,5 @@
-//! Members that are too far away for the settings: a heartbeat that is not answered within its interval renews no lease, and
-//! without one nothing is accepted.
+//! Members that are too far away for the settings. One heartbeat is on its way at a time, so the last one answered is up to two
+//! round trips old: that must fit into the leader's lease, without which nothing is accepted.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -16,19 +16,19 @@ const ELECTION: (u32, u32) = (6, 8);
 /// See the module.
 #[derive(Debug)]
 pub(super) struct Distance {
-    heartbeat: Duration,
+    round_trip_max: Duration,
     far: BTreeMap<NodeId, Alarm>,
 }
 
 impl Distance {
-    pub(super) fn new(heartbeat: Duration) -> Self {
-        Self { heartbeat, far: BTreeMap::new() }
+    pub(super) fn new(election_timeout: Duration) -> Self {
+        Self { round_trip_max: election_timeout / 2, far: BTreeMap::new() }
     }
 
     /// Takes in how long the way to a member and back takes; what it needs, if that is to be said now.
     pub(super) fn look(&mut self, now: Instant, member: NodeId, round_trip: Duration) -> Option<Needed> {
         let far = self.far.entry(member).or_insert_with(|| Alarm::after(FAR_AFTER));
-        let say = far.look(now, round_trip > self.heartbeat);
+        let say = far.look(now, round_trip > self.round_trip_max);
         matches!(say, Some(Say::Wrong { .. })).then(|| Needed::for_round_trip(round_trip))
     }
 }
@@ -41,9 +41,9 @@ pub(super) struct Needed {
 }
 
 impl Needed {
-    /// Half as much again as the way takes, in steps of 10 ms.
+    /// With room for half as much again, in steps of 10 ms.
     fn for_round_trip(round_trip: Duration) -> Self {
-        let heartbeat = Duration::from_millis((round_trip.as_millis() as u64 * 3 / 2).next_multiple_of(10));
+        let heartbeat = Duration::from_millis((round_trip.as_millis() as u64 / 2).next_multiple_of(10));
         Self { heartbeat, election: (heartbeat * ELECTION.0, heartbeat * ELECTION.1) }
     }
 }
@@ -56,11 +56,11 @@ mod tests {
     const MS: Duration = Duration::from_millis(1);
 
     #[test]
-    fn who_is_farther_than_a_heartbeat_is_told_of_with_what_it_needs() {
-        let (mut distance, begin) = (Distance::new(50 * MS), Instant::now());
+    fn who_is_too_far_is_told_of_with_what_it_needs() {
+        let (mut distance, begin) = (Distance::new(300 * MS), Instant::now());
         let mut told = Vec::new();
         for second in 0..60 {
-            if let Some(needed) = distance.look(begin + second * 1_000 * MS, MEMBER, 120 * MS) {
+            if let Some(needed) = distance.look(begin + second * 1_000 * MS, MEMBER, 350 * MS) {
                 told.push((second, needed));
             }
         }
@@ -70,9 +70,9 @@ mod tests {
 
     #[test]
     fn a_busy_moment_is_no_distance() {
-        let (mut distance, begin) = (Distance::new(50 * MS), Instant::now());
+        let (mut distance, begin) = (Distance::new(300 * MS), Instant::now());
         for second in 0..100 {
-            let round_trip = if second % 5 == 0 { 10 * MS } else { 90 * MS };
+            let round_trip = if second % 5 == 0 { 10 * MS } else { 190 * MS };
             assert_eq!(distance.look(begin + second * 1_000 * MS, MEMBER, round_trip), None);
         }
     }

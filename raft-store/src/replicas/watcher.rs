@@ -46,7 +46,7 @@ pub(crate) struct Watcher {
     pub(crate) leadership: watch::Receiver<Leadership>,
     pub(crate) mark: Mark,
     pub(crate) mender: Mender,
-    pub(crate) heartbeat: Duration,
+    pub(crate) election_timeout: Duration,
     pub(crate) clock: Clock,
     pub(crate) proposer: Proposer,
     pub(crate) witness: Witness,
@@ -59,7 +59,7 @@ impl Watcher {
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut agreement = self.replicas.agreement();
         let (mut rounds, mut silence) = <(Rounds, Silence)>::default();
-        let mut distance = Distance::new(self.heartbeat);
+        let mut distance = Distance::new(self.election_timeout);
         let mut is_marked = self.mark.read().is_some();
         let (mut keeper, mut leadership) = (Keeper::default(), self.leadership.clone());
         loop {
@@ -150,9 +150,10 @@ impl Watcher {
                 tracing::warn!(
                     node = %member.id,
                     ?round_trip,
-                    "a control node is farther away than the settings allow: pushes may be refused. Set `raft.heartbeat` to \
-                     {heartbeat}ms, `raft.election_timeout_min` to {min}ms and `raft.election_timeout_max` to {max}ms on all \
-                     control nodes, or more"
+                    "a control node is farther away than the settings allow, or its machine is overloaded: pushes may be \
+                     refused. Up to a round trip of 500 ms, set `raft.heartbeat` to {heartbeat}ms, \
+                     `raft.election_timeout_min` to {min}ms and `raft.election_timeout_max` to {max}ms on all \
+                     control nodes"
                 );
             }
         }

@@ -36,6 +36,7 @@ pub(crate) struct Wires {
     cut: Mutex<BTreeSet<NodeId>>,
     /// Of an older release; all others know the newest level.
     old: Mutex<BTreeMap<NodeId, Level>>,
+    round_trip: Mutex<Option<Duration>>,
     snapshots: AtomicUsize,
     refuses_snapshots: AtomicBool,
     /// Votes that members declined to give, because they take no part.
@@ -66,6 +67,11 @@ impl Wires {
 
     fn level_of(&self, node: NodeId) -> Level {
         self.old.lock().expect("old").get(&node).copied().unwrap_or(Level::NEWEST)
+    }
+
+    /// Every call takes so much longer.
+    pub(crate) fn set_round_trip(&self, round_trip: Duration) {
+        *self.round_trip.lock().expect("round trip") = Some(round_trip);
     }
 
     /// Lets no snapshot through, or again.
@@ -114,7 +120,7 @@ impl Transport for Wire {
     }
 
     fn round_trip(&self, _: NodeId) -> Option<Duration> {
-        None
+        *self.wires.round_trip.lock().expect("round trip")
     }
 
     fn ask_level<'a>(
@@ -139,6 +145,9 @@ impl Transport for Wire {
             self.wires.called_at.send_if_modified(|at| {
                 at.insert(target, addresses.link.clone()).as_ref() != Some(&addresses.link)
             });
+            if let Some(way) = self.round_trip(target) {
+                tokio::time::sleep(way).await;
+            }
             let group = self.wires.reach(self.own, target)?;
             let answer = timeout(
                 limit,

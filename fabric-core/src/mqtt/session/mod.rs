@@ -197,6 +197,11 @@ impl<M: MessageHandle> Session<M> {
         matches!(self.stage, Stage::Live(_))
     }
 
+    /// Whether CONNACK waits for the leader.
+    pub fn is_binding(&self) -> bool {
+        matches!(self.stage, Stage::Binding(_))
+    }
+
     /// Whether everything is over.
     pub fn is_closed(&self) -> bool {
         matches!(self.stage, Stage::Closed)

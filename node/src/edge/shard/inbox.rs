@@ -132,6 +132,7 @@ impl Shard {
     // ------------------------------------------------------------ the link
 
     fn report(&mut self, link: LinkNo) {
+        self.slots().into_iter().for_each(|slot| self.notice_hang_up(slot));
         let mut report = ShardReport::default();
         for (slot, connection) in &self.connections {
             let Some(no) = connection.no.filter(|_| connection.session.is_live()) else { continue };

@@ -158,6 +158,15 @@ impl Shard {
         }
     }
 
+    /// Who waits for its CONNACK is not read from. Before the next leader is asked, this looks whether it has given up and said
+    /// no more: bound in its absence, it would throw out the connection it has made since, and its will would come twice.
+    pub(super) fn notice_hang_up(&mut self, slot: u32) {
+        let Some(connection) = self.connections.get(slot as usize) else { return };
+        if connection.session.is_binding() && connection.unread.is_empty() {
+            self.read_once(slot, connection.id);
+        }
+    }
+
     fn connection_lost(&mut self, slot: u32, id: u64) {
         let Some(connection) = self.connection(slot, id) else { return };
         if connection.closing_until_ms.is_none() {

@@ -220,3 +220,19 @@ async fn pings_without_end_do_not_hold_up_others_and_what_follows_them_is_read()
     assert_eq!(&buffer[..], b"!");
     assert!(turns > 10, "{turns}");
 }
+
+#[tokio::test]
+async fn who_gave_up_waiting_for_its_connack_is_not_bound_by_the_next_leader() {
+    let mut shard = shard(Limits::default());
+    let (mut client, socket) = open(None).await;
+    let slot = shard.insert(socket, clock::now_ms()).expect("room");
+    client.write_all(CONNECT).expect("write");
+    settle().await;
+    shard.serve(&[slot]);
+    shard.handle(ToShard::Report(Default::default()));
+    assert!(closed(&mut shard).is_none(), "it still waits");
+    drop(client);
+    settle().await;
+    shard.handle(ToShard::Report(Default::default()));
+    assert!(matches!(shard.to_hub[..], [ToHub::Closed(_), ToHub::Report(..)]), "{:?}", shard.to_hub);
+}
