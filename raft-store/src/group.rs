@@ -528,6 +528,7 @@ impl Running {
             transport: transport.clone(),
             replicas: replicas.clone(),
             acknowledged,
+            witness: witness.clone(),
             leadership: leadership.clone(),
         };
         let (found, obstacles) = watch::channel(String::new());

@@ -4,7 +4,7 @@ mod support;
 
 use std::{fs, path::Path, time::Duration};
 
-use cluster_proto::{NodeId, raft_rpc::Part};
+use cluster_proto::{Level, NodeId, raft_rpc::Part};
 use futures_util::FutureExt as _;
 use raft_store::{Applied, ControlGroup, MembershipError, Options, Positions};
 use support::{LIMIT, World, accept_push, addresses, until};
@@ -217,6 +217,21 @@ async fn a_promotion_whose_caller_went_away_is_finished() {
     world.kill(old).await;
     world.write("with-the-new-one").await;
     drop(group);
+    world.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_emptied_voter_does_not_elect_a_node_of_the_first_release_either() {
+    let world = World::start_with(3, usual, &[TWO]).await;
+    world.write("before").await;
+    world.same_everywhere().await;
+    world.stop_all().await;
+    world.empty(ONE);
+    world.start_node(ONE).await;
+    world.start_node(TWO).await;
+    world.wires.votes_declined(3).await;
+    assert_eq!(*world.group(ONE).part().borrow(), Part::Empty);
+    assert_eq!(world.group(TWO).tables().level(), Level::FIRST);
     world.stop_all().await;
 }
 

@@ -8,6 +8,9 @@ use chaos_tests::{
     cluster::{Cluster, find_binary},
 };
 
+use cluster_proto::admin::PushRequest;
+use tokio::net::TcpStream;
+
 use crate::{copy, directory, end, is_unready, operate};
 
 async fn push(cluster: &Cluster, text: &str) -> u64 {
@@ -181,5 +184,36 @@ async fn what_a_node_stores_is_closed_to_other_users() {
         let mode = fs::metadata(cluster.nodes[0].data_dir().join(name)).unwrap().permissions().mode();
         assert_eq!(mode & 0o077, 0, "{name}");
     }
+    end(cluster, dir).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn more_terminals_and_callers_than_there_are_files_leave_the_log_its_own() {
+    let dir = directory("files");
+    let mut cluster = Cluster::start(&dir, 1, 0).await.unwrap();
+    let (node, limited) = (cluster.node(1), dir.join("limited"));
+    let script = format!("#!/bin/sh\nulimit -n 256 && exec '{}' \"$@\"\n", find_binary().unwrap().display());
+    fs::write(&limited, script).unwrap();
+    fs::set_permissions(&limited, fs::Permissions::from_mode(0o700)).unwrap();
+    node.stop().await.unwrap();
+    node.set_binary(&limited);
+    node.start().unwrap();
+    let addresses = [node.ports.mqtt, node.ports.api].map(|port| node.at(port));
+    cluster.wait_ready().await.unwrap();
+    let back_end = BackEnd::new(&cluster).unwrap();
+    back_end.push(push_to("all", "before")).await.unwrap();
+
+    let mut crowd = Vec::new();
+    for address in addresses.into_iter().cycle().take(300) {
+        crowd.push(TcpStream::connect(address).await.unwrap());
+    }
+    // More than the log writes into one file.
+    for n in 0..40 {
+        back_end
+            .push(PushRequest { payload: vec![0; 1_000_000], ..push_to("all", &n.to_string()) })
+            .await
+            .unwrap();
+    }
+    drop(crowd);
     end(cluster, dir).await;
 }

@@ -103,7 +103,7 @@ fn a_node_is_read_in_any_order() {
     let expected = NodeSpec { id: 4, link: "d:1".into(), api: "d:2".into(), mqtt: String::new() };
     let cli = parse("carillon cluster add --node api=d:2,id=4,link=d:1").expect("valid");
     assert!(
-        matches!(cli.command, Command::Cluster { command: ClusterCommand::Add { node }, .. } if node == expected)
+        matches!(cli.command, Command::Cluster { command: ClusterCommand::Add { node, .. }, .. } if node == expected)
     );
 }
 

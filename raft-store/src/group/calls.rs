@@ -24,7 +24,7 @@ impl ControlGroup {
         body: Bytes,
     ) -> Result<Bytes, String> {
         let answer = match call {
-            RaftCall::Report => self.report(&body).await,
+            RaftCall::Report => self.report(from, &body).await,
             RaftCall::Part => self.turn_part(from, &body).await,
             RaftCall::Look => self.show_log(&body).await,
             _ => self.serve_raft(from, level, call, &body).await,
@@ -34,7 +34,7 @@ impl ControlGroup {
 
     /// The receiving side of [`crate::transport::Transport::open_snapshot`].
     pub async fn receive_snapshot(&self, stream: SnapshotStream) -> Result<(), String> {
-        self.takes_part(Level::SETTINGS).await?;
+        self.takes_part(false).await?;
         let differs = self.inner.replicas.differs();
         network::serve_snapshot(&self.inner.raft, &self.inner.snapshots, differs, stream).await
     }
@@ -46,7 +46,7 @@ impl ControlGroup {
         call: RaftCall,
         body: &Bytes,
     ) -> Result<Bytes, String> {
-        self.takes_part(level).await?;
+        self.takes_part(level < Level::SETTINGS && leads_or_founds(call, body)).await?;
         match call {
             RaftCall::AppendEntries => self.inner.heard.note(from),
             RaftCall::Vote | RaftCall::PreVote => {
@@ -68,12 +68,19 @@ impl ControlGroup {
         if self.inner.part.floor().is_some_and(|floor| request.last_log_id < floor) {
             return Err("another voter has more, which this one may have promised to keep".to_owned());
         }
+        let had = self.inner.witness.log.had(self.own().0);
+        if self.inner.part.now() == Part::Returning && request.last_log_id.map(|last| last.index) < had {
+            return Err("it had more than that before it lost its log".to_owned());
+        }
         self.inner.witness.check(candidate, request.last_log_id).await
     }
 
-    async fn report(&self, question: &Bytes) -> Result<Bytes, String> {
+    async fn report(&self, from: NodeId, question: &Bytes) -> Result<Bytes, String> {
         let (question, log): (ReportRequest, _) = (network::request(question)?, &self.inner.witness.log);
-        log.set_had(&question.had);
+        // A leader that does not know of its successor knows less than this member.
+        if self.inner.leadership.borrow().leader.is_none_or(|leader| leader == from) {
+            log.set_had(&question.had);
+        }
         self.inner.part.had(log.had(self.own().0)).await?;
         network::answer(&self.inner.replicas.answer(&question))
     }
@@ -104,12 +111,22 @@ impl ControlGroup {
         answer
     }
 
-    async fn takes_part(&self, level: Level) -> Result<(), String> {
+    async fn takes_part(&self, is_old_leader: bool) -> Result<(), String> {
         if self.inner.part.now().counts() {
             return Ok(());
         }
-        let admitted = self.inner.part.admits(level).await;
+        let admitted = self.inner.part.admits(is_old_leader).await;
         self.inner.replicas.part_turned();
         admitted
+    }
+}
+
+/// A founder asks for votes with nothing in its log but the members.
+fn leads_or_founds(call: RaftCall, body: &Bytes) -> bool {
+    match call {
+        RaftCall::AppendEntries => true,
+        RaftCall::Vote | RaftCall::PreVote => network::request::<VoteRequest<TypeConfig>>(body)
+            .is_ok_and(|request| request.last_log_id.is_some_and(|last| last.index == 0)),
+        _ => false,
     }
 }

@@ -130,8 +130,8 @@ impl Inquiry {
                 tell(PartRequest::LetsIn).await.map(drop)
             }
             Part::Empty | Part::Lost => Err(format!(
-                "node {} lost its data (if no majority has any: `carillon cluster accept-loss --api {}`)",
-                voter.id, voter.addresses.api
+                "node {} lost its data (if no majority has any: `carillon cluster accept-loss`, on copies before empty nodes)",
+                voter.id
             )),
         }
     }

@@ -6,10 +6,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use cluster_proto::{
-    Level,
-    raft_rpc::{Part, PartRequest},
-};
+use cluster_proto::raft_rpc::{Part, PartRequest};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
@@ -78,15 +75,13 @@ impl OwnPart {
         self.now.subscribe()
     }
 
-    /// Whether a call of Raft may be answered. A leader whose release knows nothing of this lets nobody in: whatever is empty
-    /// takes part at once, as it did then.
-    pub(crate) async fn admits(&self, level: Level) -> Result<(), String> {
+    /// Whether a call of Raft may be answered. `is_old_leader`: of one that leads or founds the group, and whose release lets
+    /// nobody in; then this member takes part at once, as it did in that release.
+    pub(crate) async fn admits(&self, is_old_leader: bool) -> Result<(), String> {
         match self.now() {
             Part::Returning | Part::Full => Ok(()),
             Part::Doubted if self.floor().is_some() => Ok(()),
-            Part::Empty | Part::Removed | Part::Doubted if level < Level::SETTINGS => {
-                self.turn(Part::Full).await
-            }
+            Part::Empty | Part::Removed | Part::Doubted if is_old_leader => self.turn(Part::Full).await,
             Part::Empty => Err("its data directory is empty, and it was not let in yet".to_owned()),
             Part::Lost => Err("it lost its log, and is being brought back".to_owned()),
             Part::Doubted => Err("its data directory may be an older copy".to_owned()),
@@ -118,7 +113,7 @@ impl OwnPart {
     /// Another member knows that this log went so far.
     pub(crate) async fn had(&self, index: Option<u64>) -> Result<(), String> {
         let is_short = || *self.trust() == Trust::Unchecked && self.log.last().map(|last| last.index) < index;
-        self.turn_by(|now| Ok(if is_short() { doubted(now) } else { now })).await
+        self.turn_by(|now| Ok(if now == Part::Full && is_short() { Part::Doubted } else { now })).await
     }
 
     /// Another process speaks for this member.

@@ -12,7 +12,7 @@ use tokio::{
     time::{MissedTickBehavior, interval},
 };
 
-use super::{Acknowledged, look};
+use super::{Acknowledged, Witness, look};
 use crate::{
     Leadership,
     group::Raft,
@@ -30,6 +30,7 @@ pub(crate) struct Returns {
     pub(crate) transport: Arc<dyn Transport>,
     pub(crate) replicas: Replicas,
     pub(crate) acknowledged: Acknowledged,
+    pub(crate) witness: Witness,
     pub(crate) leadership: watch::Receiver<Leadership>,
 }
 
@@ -139,6 +140,9 @@ impl Returns {
             Step::Confirm => {
                 tracing::info!(node = %member.id, "a control node that had lost its log votes again");
                 self.tell(member, PartRequest::Leads { term, part: Part::Full }).await.map(drop)
+            }
+            Step::Promote if member.matched < self.witness.log.had(member.id) => {
+                Err("it lacks what it had".to_owned())
             }
             Step::Promote => membership::promote(&self.raft, member.id).await.map_err(refused),
         }
