@@ -34,6 +34,8 @@ const ATTEMPT_LIMIT: Duration = Duration::from_secs(3);
 /// A call is repeated for this long: longer than any fault lasts, restart included.
 const CALL_LIMIT: Duration = Duration::from_secs(90);
 const BETWEEN_ATTEMPTS: Duration = Duration::from_millis(50);
+/// Longer than any clock jumps, so that a node whose clock does keeps its terminals.
+const CREDENTIAL_TTL_S: u64 = 365 * 86_400;
 /// The DNS name in every node's certificate.
 const TLS_NAME: &str = "carillon";
 /// Asks a node for its own view instead of the leader's.
@@ -168,8 +170,13 @@ impl Api {
     /// Registers terminals and returns their tokens, in order.
     pub async fn credentials(&self, terminals: &[Terminal]) -> Result<Vec<String>> {
         let ids = terminals.iter().map(Terminal::to_string).collect();
-        let request =
-            IssueCredentialsRequest { app: String::new(), ids, ttl_s: 0, publish: None, subscribe: None };
+        let request = IssueCredentialsRequest {
+            app: String::new(),
+            ids,
+            ttl_s: CREDENTIAL_TTL_S,
+            publish: None,
+            subscribe: None,
+        };
         let credentials = self.repeat("issue credentials", |channel| {
             let request = self.request(request.clone());
             async move {
@@ -298,7 +305,7 @@ pub(crate) fn bearer(cluster: &Cluster) -> Result<MetadataValue<Ascii>> {
 }
 
 /// Codes that the API's documentation calls an answer. Everything else is nothing done, or unknown.
-fn is_refusal(code: Code) -> bool {
+pub(crate) fn is_refusal(code: Code) -> bool {
     matches!(
         code,
         Code::InvalidArgument

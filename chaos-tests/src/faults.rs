@@ -30,7 +30,7 @@ pub enum Fault {
     Split,
     /// None passes from a control node to the others; what they send arrives.
     OneWayLoss,
-    /// Two control nodes do not reach each other, and each reaches the third.
+    /// The leader and a follower do not reach each other, and each reaches the others.
     Bridge,
     /// One packet in 20 is lost, between any nodes.
     Lose5Percent,

@@ -237,6 +237,11 @@ impl Load {
         Self { stop, tasks }
     }
 
+    /// Fails if one of the tasks did.
+    pub(crate) fn check(&mut self) -> Result<()> {
+        self.tasks.try_join_next().map_or(Ok(()), |ended| ended?)
+    }
+
     /// No new pushes; waits until the outcome of every one that was begun is known.
     pub async fn finish(mut self) -> Result<()> {
         self.stop.send_replace(true);

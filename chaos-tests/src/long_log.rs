@@ -4,65 +4,63 @@
 //! first, and then large ones: pushes to a terminal that nobody registered, which are refused when they are applied, and
 //! leave nothing but their entries.
 
-use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering},
-    },
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail, ensure};
 use cluster_proto::admin::{Audience, PushRequest, TerminalList, audience::Of};
-use tokio::{task::JoinSet, time::sleep};
 use tonic::Code;
 
-use crate::{api::Api, cluster::Node};
+use crate::{
+    api::{Api, is_refusal},
+    cluster::Cluster,
+};
 
-const SMALL: u64 = 9_000;
-const LARGE: u64 = 1_150;
+/// Up to where the log of a node is cut.
+pub(crate) const PURGED: &str = "carillon_raft_index{position=\"purged\"}";
+/// Up to where it is applied.
+pub(crate) const APPLIED: &str = "carillon_raft_index{position=\"applied\"}";
+
+/// Large ones begin in a log of this length: a shorter one is not cut, and a longer one sooner by its count.
+const LARGE_AT: std::ops::Range<f64> = 9_000.0..80_000.0;
+const LARGE: usize = 1_150;
 const LARGE_LEN: usize = 1_000_000;
-/// More would share their entries.
-const AT_ONCE: usize = 2;
-const PURGED_LIMIT: Duration = Duration::from_secs(30);
-const POLL: Duration = Duration::from_millis(100);
+/// Pushes between two looks at the logs.
+const STEP: usize = 50;
+const ATTEMPT_LIMIT: Duration = Duration::from_secs(15);
+const PURGED_LIMIT: Duration = Duration::from_secs(900);
 
-/// Until the log of `leader` does not begin at its beginning any more.
-pub(crate) async fn make(api: &Arc<Api>, leader: &Node) -> Result<()> {
-    refuse(api, leader, SMALL, 0).await?;
-    refuse(api, leader, LARGE, LARGE_LEN).await?;
-    let deadline = Instant::now() + PURGED_LIMIT;
-    while leader.metric("carillon_raft_index{position=\"purged\"}").await? == 0.0 {
-        ensure!(
-            Instant::now() < deadline,
-            "node {} did not purge its log within {PURGED_LIMIT:?}",
-            leader.id
-        );
-        sleep(POLL).await;
+/// Until no log begins at its beginning any more, so that it does not matter who leads.
+pub(crate) async fn make(cluster: &Cluster) -> Result<()> {
+    let (api, deadline) = (Api::patient(cluster, ATTEMPT_LIMIT)?, Instant::now() + PURGED_LIMIT);
+    let mut large = 0;
+    for node in cluster.nodes.iter().filter(|node| node.control) {
+        while node.metric(PURGED).await? == 0.0 {
+            ensure!(
+                Instant::now() < deadline,
+                "node {} did not purge its log within {PURGED_LIMIT:?}",
+                node.id
+            );
+            if large < LARGE && LARGE_AT.contains(&node.metric(APPLIED).await?) {
+                large += add(&api, STEP, LARGE_LEN).await?;
+            } else {
+                add(&api, STEP, 0).await?;
+            }
+        }
     }
     Ok(())
 }
 
-async fn refuse(api: &Arc<Api>, leader: &Node, count: u64, payload_len: usize) -> Result<()> {
-    let made = Arc::new(AtomicU64::new(0));
-    let place = usize::try_from(leader.id - 1)?;
-    let mut tasks = JoinSet::new();
-    for _ in 0..AT_ONCE {
-        let (api, made) = (api.clone(), made.clone());
-        tasks.spawn(async move {
-            while made.fetch_add(1, Ordering::Relaxed) < count {
-                match api.push_at(place, to_nobody(payload_len)).await {
-                    Err(status) if status.code() == Code::NotFound => {}
-                    other => bail!("a push to nobody: {other:?}"),
-                }
-            }
-            Ok(())
-        });
+/// Adds up to so many entries, and says how many: fewer if the leader changes. `api` is of all nodes.
+pub(crate) async fn add(api: &Api, count: usize, payload_len: usize) -> Result<usize> {
+    let place = usize::try_from(api.leader().await? - 1)?;
+    for made in 0..count {
+        match api.push_at(place, to_nobody(payload_len)).await {
+            Err(status) if status.code() == Code::NotFound => {}
+            Err(status) if !is_refusal(status.code()) => return Ok(made),
+            other => bail!("a push to nobody: {other:?}"),
+        }
     }
-    while let Some(ended) = tasks.join_next().await {
-        ended??;
-    }
-    Ok(())
+    Ok(count)
 }
 
 fn to_nobody(payload_len: usize) -> PushRequest {

@@ -14,7 +14,7 @@ use tokio::{task::JoinSet, time::sleep};
 use crate::{
     api::Api,
     checks,
-    cluster::Cluster,
+    cluster::{Cluster, Node},
     evidence::{Digest, Evidence, FinalStatus, Key, Look, Probe, State, Terminal, now_ms},
     load::{Load, World, push_to, push_to_online},
     terminal::{Handle, Profile, retained},
@@ -29,7 +29,10 @@ const PROBE_LIMIT: Duration = Duration::from_secs(15);
 const POLL: Duration = Duration::from_millis(20);
 /// One terminal in so many is offline through a disturbance and its probe.
 const OFFLINE_ONE_IN: u32 = 8;
-const READERS: usize = 4;
+/// Each waits for a round of the control group, which many can share.
+const READERS: usize = 32;
+/// So many of the newest pushes are waited for first: reading all of a long run takes longer than they may.
+const WAITED_FOR: usize = 2_000;
 /// Violations printed of each kind.
 const VIOLATIONS_EACH: usize = 5;
 
@@ -56,6 +59,8 @@ pub struct Run {
     world: Arc<World>,
     handles: Vec<Handle>,
     load: Load,
+    /// How many receptions and probes there were after the last disturbance.
+    told: (usize, usize),
 }
 
 impl Run {
@@ -72,7 +77,7 @@ impl Run {
         let handles: Vec<Handle> = terminals.iter().copied().zip(tokens).map(start).collect();
         wait_online(&handles, &world).await?;
         let load = Load::start(&api, &world, &terminals, seed);
-        Ok(Self { cluster, api, rng: StdRng::seed_from_u64(seed), world, handles, load })
+        Ok(Self { cluster, api, rng: StdRng::seed_from_u64(seed), world, handles, load, told: (0, 0) })
     }
 
     /// Before a disturbance: terminals publish and hang up, and some stay away until the next.
@@ -85,6 +90,7 @@ impl Run {
 
     /// After it: all nodes must become ready, terminals connected, and whoever is must be reached. Says how it went.
     pub async fn recover(&mut self) -> Result<String> {
+        self.load.check().context("the load")?;
         let healing = Instant::now();
         self.cluster.heal()?;
         self.cluster.wait_ready().await?;
@@ -95,7 +101,16 @@ impl Run {
         self.look().await?;
         let digests = Api::new(&self.cluster)?.digests().await;
         self.world.evidence().digests.extend(digests);
-        Ok(format!("ready again after {ready_ms} ms, a push reached everyone in {probe_ms} ms"))
+        self.cluster.nodes.iter_mut().try_for_each(Node::tidy)?;
+        let went = format!("ready again after {ready_ms} ms, a push reached everyone in {probe_ms} ms");
+        Ok([vec![went], self.untimely()].concat().join("; BROKEN: "))
+    }
+
+    fn untimely(&mut self) -> Vec<String> {
+        let evidence = self.world.evidence();
+        let (receptions, probes) =
+            std::mem::replace(&mut self.told, (evidence.receptions.len(), evidence.probes.len()));
+        checks::untimely(&evidence, receptions, probes)
     }
 
     /// Pushes to everybody connected, by name and as whoever is online; how long until the last of them had both.
@@ -152,7 +167,7 @@ impl Run {
         let digests = equal_positions(&self.cluster).await?;
         wait_complete(&self.world).await;
         drop(self.handles);
-        let mut evidence = self.world.evidence().clone();
+        let mut evidence = std::mem::take(&mut *self.world.evidence());
         evidence.finals = finals;
         evidence.digests.extend(digests);
         judge(&evidence, self.cluster).await
@@ -187,9 +202,21 @@ async fn final_statuses(api: &Arc<Api>, world: &World) -> Result<BTreeMap<Key, F
         ids.collect()
     };
     let deadline = Instant::now() + QUIET_LIMIT;
+    let mut unsettled = read_all(api, &known[known.len().saturating_sub(WAITED_FOR)..], deadline).await?;
+    unsettled.retain(|_, status| is_pending(status));
+    let mut finals = read_all(api, &known, deadline).await?;
+    finals.extend(unsettled);
+    Ok(finals)
+}
+
+async fn read_all(
+    api: &Arc<Api>,
+    pushes: &[(Key, u64)],
+    deadline: Instant,
+) -> Result<BTreeMap<Key, FinalStatus>> {
     let mut readers = JoinSet::new();
     for reader in 0..READERS {
-        let mine: Vec<_> = known.iter().copied().skip(reader).step_by(READERS).collect();
+        let mine: Vec<_> = pushes.iter().copied().skip(reader).step_by(READERS).collect();
         readers.spawn(read_final(api.clone(), mine, deadline));
     }
     let mut finals = BTreeMap::new();
@@ -206,17 +233,18 @@ async fn read_final(
 ) -> Result<Vec<(Key, FinalStatus)>> {
     let mut finals = Vec::with_capacity(pushes.len());
     for (key, id) in pushes {
-        while Instant::now() < deadline && pending(&api, id).await? > 0 {
+        let mut status = api.final_status(id).await?;
+        while is_pending(&status) && Instant::now() < deadline {
             sleep(POLL).await;
+            status = api.final_status(id).await?;
         }
-        finals.push((key, api.final_status(id).await?));
+        finals.push((key, status));
     }
     Ok(finals)
 }
 
-async fn pending(api: &Api, id: u64) -> Result<u64> {
-    let counts = api.status(id).await?;
-    Ok(counts.by_state.get(&State::Pending).copied().unwrap_or(0))
+fn is_pending(status: &FinalStatus) -> bool {
+    status.counts.by_state.get(&State::Pending).is_some_and(|count| *count > 0)
 }
 
 /// Replicas reach the same position when nothing is proposed; the digests found there are compared by the check.

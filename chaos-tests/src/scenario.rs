@@ -63,16 +63,17 @@ pub async fn run(options: &Options, mut tell: impl FnMut(String)) -> Result<Repo
     let cluster = start(options).await?;
     let api = Api::new(&cluster)?;
     let mut run = Run::start(cluster, api, options.terminals, options.seed).await?;
-    tell(format!("{} nodes and {} terminals are up", run.cluster.nodes.len(), options.terminals));
+    let (nodes, now) = (run.cluster.nodes.len(), jiff::Timestamp::now());
+    tell(format!("{nodes} nodes and {} terminals are up at {now:.3}", options.terminals));
     let started = Instant::now();
-    for (faults, step) in Schedule::new(options.seed, &options.faults).enumerate() {
+    let (mut schedule, mut put_off) = (Schedule::new(options.seed, &options.faults), None);
+    for faults in 0.. {
         let over = match options.length {
             Length::Faults(count) => faults >= count,
             Length::Time(time) => started.elapsed() >= time,
         };
-        if over {
-            break;
-        }
+        let is_early = matches!(options.length, Length::Time(time) if started.elapsed() < time / 2);
+        let Some(step) = next(&mut schedule, &mut put_off, is_early).filter(|_| !over) else { break };
         run.set_restless();
         let healed = endure(&mut run, step).await.with_context(|| format!("{step}"))?;
         tell(format!("{:4} s  {step}: {healed}", started.elapsed().as_secs()));
@@ -80,6 +81,16 @@ pub async fn run(options: &Options, mut tell: impl FnMut(String)) -> Result<Repo
     let report = run.finish().await?;
     tell(format!("{:4} s  all was quiet", started.elapsed().as_secs()));
     Ok(report)
+}
+
+/// The fault that needs a long log is put off while the run is early: the load may make one by itself, which spares a GiB of
+/// padding, and gives the snapshot something to hold.
+fn next(schedule: &mut Schedule, put_off: &mut Option<Step>, is_early: bool) -> Option<Step> {
+    let mut step = put_off.take_if(|_| !is_early).or_else(|| schedule.next());
+    if is_early && step.is_some_and(|step| step.fault == Fault::CutSnapshot) {
+        *put_off = std::mem::replace(&mut step, schedule.next());
+    }
+    step.or_else(|| put_off.take())
 }
 
 /// With what the faults need, and nothing else.

@@ -182,7 +182,7 @@ impl<'a> Upgrade<'a> {
         let operator = self.options.new.clone();
         self.run.cluster.operate(&operator, &["transfer-leader", &leader.to_string()]).await?;
         if newcomer == Newcomer::WithSnapshot {
-            long_log::make(&self.run.api, self.run.cluster.node(leader)).await?;
+            long_log::make(&self.run.cluster).await?;
         }
         self.run.set_restless();
         let id = self.run.cluster.add_control(&old_release(self.options, 0, 0)).await?;

@@ -46,13 +46,20 @@ fn ahead(clock: c_int) -> i64 {
     }
 }
 
-/// `now` holds what the clock really shows, if the call succeeded.
-pub(super) fn read(clock: c_int, now: *mut Time, result: c_int) -> c_int {
-    if result == 0 {
-        // SAFETY: the kernel has just written there.
-        unsafe { *now = (*now).moved(ahead(clock)) };
+/// `next` puts what the clock really shows into `now`, if it succeeds.
+pub(super) fn read(clock: c_int, now: *mut Time, next: impl Fn() -> c_int) -> c_int {
+    loop {
+        let (by_ns, result) = (ahead(clock), next());
+        if result != 0 {
+            return result;
+        }
+        // If the machine slept just now, the time from before and the difference from after would make it go back.
+        if ahead(clock) == by_ns {
+            // SAFETY: the kernel has just written there.
+            unsafe { *now = (*now).moved(by_ns) };
+            return 0;
+        }
     }
-    result
 }
 
 /// Seconds and microseconds, of `gettimeofday`.

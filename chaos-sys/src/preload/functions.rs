@@ -133,7 +133,7 @@ functions! { next;
     }
 
     fn clock_gettime(clock: c_int, now: *mut Time) -> c_int {
-        clock::read(clock, now, next(clock, now))
+        clock::read(clock, now, || next(clock, now))
     }
     fn gettimeofday(now: *mut Time, zone: *mut c_void) -> c_int {
         clock::read_us(now, next(now, zone))

@@ -60,7 +60,8 @@ fn strikes(trouble: Trouble) -> bool {
     static CALLS: AtomicI64 = AtomicI64::new(0);
     let Some(page) = PAGE.get() else { return false };
     let one_in = page[trouble as usize].load(Ordering::Relaxed);
-    let strikes = one_in > 0 && CALLS.fetch_add(1, Ordering::Relaxed) % one_in == 0;
+    // The last of so many: a node may end over the first that fails, which would always be the same.
+    let strikes = one_in > 0 && CALLS.fetch_add(1, Ordering::Relaxed) % one_in == one_in - 1;
     if strikes {
         count(trouble);
     }

@@ -3,17 +3,19 @@
 //!
 //! Boundary: receptions are written down before the acknowledgement leaves, so the sets are compared with no slack.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::Violation;
 use crate::evidence::{Evidence, Key, Reception, State, Terminal};
 
 pub(super) fn violations(evidence: &Evidence) -> Vec<Violation> {
     let mut found = Vec::new();
+    let acked = acknowledged(&evidence.receptions);
     for observation in &evidence.observations {
-        let acked =
-            acknowledged(&evidence.receptions[..observation.receptions.min(evidence.receptions.len())]);
-        let early = observation.delivered.iter().filter(|t| !acked.contains(&(observation.key, **t)));
+        let is_early = |t: &&Terminal| {
+            acked.get(&(observation.key, **t)).is_none_or(|place| *place >= observation.receptions)
+        };
+        let early = observation.delivered.iter().filter(is_early);
         found.extend(
             early.map(|t| {
                 format!("{:?} was listed as delivered to {t} before it acknowledged", observation.key)
@@ -21,10 +23,9 @@ pub(super) fn violations(evidence: &Evidence) -> Vec<Violation> {
         );
         found.extend(taken_back(evidence, observation.key, &observation.delivered));
     }
-    let acked = acknowledged(&evidence.receptions);
     for (key, status) in &evidence.finals {
         let delivered = status.terminals.get(&State::Delivered).into_iter().flatten();
-        let never = delivered.filter(|terminal| !acked.contains(&(*key, **terminal)));
+        let never = delivered.filter(|terminal| !acked.contains_key(&(*key, **terminal)));
         found.extend(
             never.map(|terminal| {
                 format!("{key:?} ended as delivered to {terminal}, which never acknowledged")
@@ -34,8 +35,13 @@ pub(super) fn violations(evidence: &Evidence) -> Vec<Violation> {
     found
 }
 
-fn acknowledged(receptions: &[Reception]) -> BTreeSet<(Key, Terminal)> {
-    receptions.iter().filter(|r| r.acknowledged).map(|r| (r.key, r.terminal)).collect()
+/// Where among the receptions each was acknowledged first.
+fn acknowledged(receptions: &[Reception]) -> BTreeMap<(Key, Terminal), usize> {
+    let mut first = BTreeMap::new();
+    for (place, reception) in receptions.iter().enumerate().filter(|(_, r)| r.acknowledged) {
+        first.entry((reception.key, reception.terminal)).or_insert(place);
+    }
+    first
 }
 
 fn taken_back(evidence: &Evidence, key: Key, once: &BTreeSet<Terminal>) -> Vec<Violation> {

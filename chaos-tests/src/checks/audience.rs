@@ -3,20 +3,24 @@
 //! Boundary: the audience of an identity push is what was asked for, exactly; that of a topic push, or of one to whoever
 //! is online, is what the status lists, and contains at least every terminal whose SUBACK (CONNACK) came before it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::Violation;
 use crate::evidence::{Evidence, Key, Origin, Push, Terminal};
 
 pub(super) fn violations(evidence: &Evidence) -> Vec<Violation> {
     let mut found = Vec::new();
+    let mut receivers: BTreeMap<Key, BTreeSet<Terminal>> = BTreeMap::new();
+    for reception in &evidence.receptions {
+        receivers.entry(reception.key).or_default().insert(reception.terminal);
+    }
     for (key, push) in &evidence.pushes {
         let listed = listed(evidence, *key);
         if let Some(listed) = &listed {
             let left_out = push.promised.difference(listed);
             found.extend(left_out.map(|terminal| format!("{key:?} {:?} left out {terminal}", push.ids)));
         }
-        found.extend(strangers(evidence, *key, push, listed));
+        found.extend(strangers(&receivers.remove(key).unwrap_or_default(), *key, push, listed));
     }
     let unknown = evidence.receptions.iter().filter(|r| !evidence.pushes.contains_key(&r.key));
     found.extend(unknown.map(|r| format!("{} received {:?}, which nobody pushed", r.terminal, r.key)));
@@ -28,7 +32,7 @@ fn listed(evidence: &Evidence, key: Key) -> Option<BTreeSet<Terminal>> {
 }
 
 fn strangers(
-    evidence: &Evidence,
+    receivers: &BTreeSet<Terminal>,
     key: Key,
     push: &Push,
     listed: Option<BTreeSet<Terminal>>,
@@ -39,8 +43,6 @@ fn strangers(
         // Of a terminal: nobody knows its push id, so nobody can list its audience.
         (_, None) => return Vec::new(),
     };
-    let receivers: BTreeSet<Terminal> =
-        evidence.receptions.iter().filter(|r| r.key == key).map(|r| r.terminal).collect();
     receivers
         .difference(&audience)
         .map(|t| format!("{key:?} {:?} was received by {t}, for whom it is not", push.ids))

@@ -1,6 +1,8 @@
 //! Small made-up evidence for the checkers' own tests.
 
-use crate::evidence::{Counts, Evidence, FinalStatus, Key, Origin, Push, Reception, State, Terminal};
+use crate::evidence::{
+    Counts, Evidence, FinalStatus, Key, Observation, Origin, Push, Reception, State, Terminal,
+};
 
 pub(crate) const ONE: Terminal = Terminal(1);
 pub(crate) const TWO: Terminal = Terminal(2);
@@ -52,4 +54,19 @@ pub(crate) fn clean() -> Evidence {
 #[test]
 fn clean_evidence_passes_every_check() {
     assert_eq!(super::violations(&clean(), 10), Vec::<String>::new());
+}
+
+/// A check that is quadratic takes hours over it.
+#[test]
+fn the_evidence_of_a_long_run_is_judged() {
+    let mut evidence = Evidence::default();
+    for key in (0..50_000).map(Key) {
+        let ended = status(&[(State::Delivered, &[ONE])]);
+        evidence.pushes.insert(key, push(Origin::Identity, key, &[ONE]));
+        evidence.receptions.push(received(ONE, key, key.0));
+        let (counts, receptions) = (ended.counts.clone(), evidence.receptions.len());
+        evidence.observations.push(Observation { key, counts, delivered: [ONE].into(), receptions });
+        evidence.finals.insert(key, ended);
+    }
+    assert_eq!(super::violations(&evidence, 10), Vec::<String>::new());
 }

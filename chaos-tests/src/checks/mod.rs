@@ -16,6 +16,8 @@ mod sessions;
 #[cfg(test)]
 mod made_up;
 
+use std::collections::BTreeSet;
+
 pub use at_least_once::is_complete;
 
 use crate::evidence::Evidence;
@@ -53,4 +55,16 @@ pub fn violations(evidence: &Evidence, each: usize) -> Vec<Violation> {
         }
     }
     all
+}
+
+/// The first of each kind of what came early or late since there were so many receptions and probes. The verdict has these
+/// too; this tells which fault they came with.
+pub(crate) fn untimely(evidence: &Evidence, receptions: usize, probes: usize) -> Vec<Violation> {
+    let receptions = evidence.receptions[receptions..].to_vec();
+    let keys: BTreeSet<_> = receptions.iter().map(|reception| reception.key).collect();
+    let pushes = keys.into_iter().filter_map(|key| Some((key, evidence.pushes.get(&key)?.clone()))).collect();
+    let recent =
+        Evidence { pushes, receptions, probes: evidence.probes[probes..].to_vec(), ..Evidence::default() };
+    let checks = [expiry::violations, schedule::violations, promptness::violations];
+    checks.into_iter().filter_map(|check| check(&recent).into_iter().next()).collect()
 }

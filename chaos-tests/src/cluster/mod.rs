@@ -277,7 +277,7 @@ async fn certificate(binary: &Path, kind: &str, arguments: &[&str], out: &Path) 
 }
 
 async fn run(mut command: Command) -> Result<()> {
-    let output = command.output().await.with_context(|| format!("{command:?}"))?;
+    let output = command.kill_on_drop(true).output().await.with_context(|| format!("{command:?}"))?;
     ensure!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
     Ok(())
 }

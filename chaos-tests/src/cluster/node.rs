@@ -197,6 +197,11 @@ key = "{dir}/certs/node.key"
         machine.lose_power(rng)
     }
 
+    /// See [`Machine::tidy`].
+    pub(crate) fn tidy(&mut self) -> Result<()> {
+        self.machine.iter_mut().try_for_each(Machine::tidy)
+    }
+
     /// It met something that may end it: when it does, it is started again, once.
     pub fn may_end(&mut self) {
         self.may_end = true;
@@ -217,6 +222,7 @@ key = "{dir}/certs/node.key"
         if self.process.is_some() {
             bail!("node {} is running", self.id);
         }
+        self.machine.iter_mut().try_for_each(Machine::prepare)?;
         let log = fs::OpenOptions::new().create(true).append(true).open(self.log_path())?;
         let here = || std::process::Command::new(&self.binary);
         let command = self.place.as_ref().map_or_else(here, |place| place.command(&self.binary));
@@ -362,7 +368,7 @@ async fn get(address: SocketAddrV4, path: &str) -> Result<String> {
     let request = format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).await?;
     let mut answer = Vec::new();
-    // Nothing a health page says is longer.
-    stream.take(64 * 1024).read_to_end(&mut answer).await?;
+    // No page is longer, not even that of the metrics.
+    stream.take(1024 * 1024).read_to_end(&mut answer).await?;
     Ok(String::from_utf8_lossy(&answer).into_owned())
 }

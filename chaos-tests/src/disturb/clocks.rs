@@ -6,6 +6,7 @@ use anyhow::{Result, bail, ensure};
 use rand::{Rng, rngs::StdRng};
 use tokio::time::sleep;
 
+use super::is_met;
 use crate::{cluster::Node, faults::Fault, machine::Trouble, run::Run};
 
 const NS_PER_S: i64 = 1_000_000_000;
@@ -22,8 +23,8 @@ pub(super) async fn disturb(run: &mut Run, fault: Fault, lasts: Duration) -> Res
             let before = met(node)?;
             node.its_machine()?.set(Trouble::WallClock, by_s * NS_PER_S)?;
             sleep(lasts).await;
+            ensure!(is_met(|| Ok(met(node)? > before)).await?, "node {leader} did not look at its clock");
             node.its_machine()?.set(Trouble::WallClock, 0)?;
-            ensure!(met(node)? > before, "node {leader} did not look at its clock");
             Ok(format!("the clock of node {leader} went {by_s} s ahead and back"))
         }
         Fault::DifferentClocks => {
@@ -36,8 +37,12 @@ pub(super) async fn disturb(run: &mut Run, fault: Fault, lasts: Duration) -> Res
             }
             sleep(lasts).await;
             for (node, before) in run.cluster.nodes.iter().zip(before) {
+                ensure!(
+                    is_met(|| Ok(met(node)? > before)).await?,
+                    "node {} did not look at its clock",
+                    node.id
+                );
                 node.its_machine()?.set(Trouble::WallClock, 0)?;
-                ensure!(met(node)? > before, "node {} did not look at its clock", node.id);
             }
             Ok(format!("clocks were ahead by {ahead_s:?} s"))
         }
@@ -52,8 +57,8 @@ pub(super) async fn disturb(run: &mut Run, fault: Fault, lasts: Duration) -> Res
             node.resume()?;
             // It looks at its clocks as soon as it goes on.
             sleep(Duration::from_millis(300)).await;
-            let met = node.its_machine()?.met(Trouble::MonotonicClock)? - before;
-            ensure!(met > 0, "node {leader} did not look at its clocks");
+            let looked = || Ok(node.its_machine()?.met(Trouble::MonotonicClock)? > before);
+            ensure!(is_met(looked).await?, "node {leader} did not look at its clocks");
             Ok(format!("node {leader} slept"))
         }
         _ => bail!("{fault:?} is nothing that happens to a clock"),

@@ -1,16 +1,18 @@
 //! Disks that are full, slow, or fail.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail, ensure};
 use rand::Rng;
 use tokio::time::sleep;
 
-use super::pick;
+use super::{POLL, is_met, pick};
 use crate::{faults::Fault, machine::Trouble, run::Run};
 
 const SLOWER_MS: std::ops::Range<i64> = 5..100;
 const FAILING_ONE_IN: std::ops::Range<i64> = 1..20;
+/// A node that met it at the last moment may still say that it is ready, and end after that.
+const ENDS_WITHIN: Duration = Duration::from_secs(2);
 
 pub(super) async fn disturb(run: &mut Run, fault: Fault, lasts: Duration) -> Result<String> {
     let leader = run.api.leader().await?;
@@ -25,19 +27,27 @@ pub(super) async fn disturb(run: &mut Run, fault: Fault, lasts: Duration) -> Res
         _ => bail!("{fault:?} is nothing that happens to a disk"),
     };
     let node = run.cluster.node(id);
+    if trouble == Trouble::FailingReads {
+        // What a node needs is in memory; it reads when it starts.
+        node.kill().await?;
+    }
     let before = node.its_machine()?.met(trouble)?;
     node.its_machine()?.set(trouble, how)?;
     if trouble != Trouble::SlowDisk {
         node.may_end();
     }
-    if trouble == Trouble::FailingReads {
-        // What a node needs is in memory; it reads when it starts.
-        node.kill().await?;
+    if !node.is_running() {
         node.start()?;
     }
     sleep(lasts).await;
-    node.its_machine()?.set(trouble, 0)?;
-    let met = node.its_machine()?.met(trouble)? - before;
-    ensure!(met > 0, "node {id} asked nothing of its disk");
-    Ok(format!("node {id} met it {met} times"))
+    let machine = node.its_machine()?;
+    ensure!(is_met(|| Ok(machine.met(trouble)? > before)).await?, "node {id} asked nothing of its disk");
+    machine.set(trouble, 0)?;
+    let met = machine.met(trouble)? - before;
+    let deadline = Instant::now() + ENDS_WITHIN;
+    while trouble != Trouble::SlowDisk && node.ended_by_itself().is_none() && Instant::now() < deadline {
+        sleep(POLL).await;
+    }
+    let ended = if node.ended_by_itself().is_some() { " and ended" } else { "" };
+    Ok(format!("node {id} met it {met} times{ended}"))
 }

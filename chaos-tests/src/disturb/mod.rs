@@ -1,4 +1,5 @@
-//! How each fault is done and taken back. A fault that nobody met is an error: it would show nothing.
+//! How each fault is done and taken back. A fault lasts until somebody met it, and is an error if nobody does: it would
+//! show nothing.
 
 mod clocks;
 mod disks;
@@ -6,16 +7,21 @@ mod networks;
 mod power;
 mod processes;
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use rand::Rng;
+use tokio::time::sleep;
 
 use crate::{
     cluster::Node,
     faults::{Fault, Kind},
     run::Run,
 };
+
+/// A fault lasts so much longer at most, for somebody to meet it.
+const MET_LIMIT: Duration = Duration::from_secs(30);
+const POLL: Duration = Duration::from_millis(20);
 
 /// Does it for so long. Says what was seen of it. Processes that it ended or paused are left so.
 pub(crate) async fn disturb(run: &mut Run, fault: Fault, lasts: Duration) -> Result<String> {
@@ -26,6 +32,15 @@ pub(crate) async fn disturb(run: &mut Run, fault: Fault, lasts: Duration) -> Res
         Kind::Disks => disks::disturb(run, fault, lasts).await,
         Kind::Clocks => clocks::disturb(run, fault, lasts).await,
     }
+}
+
+/// Waits until it is so; whether it was in time.
+async fn is_met(is_so: impl Fn() -> Result<bool>) -> Result<bool> {
+    let deadline = Instant::now() + MET_LIMIT;
+    while !is_so()? && Instant::now() < deadline {
+        sleep(POLL).await;
+    }
+    is_so()
 }
 
 /// The id of one of the nodes that are so.

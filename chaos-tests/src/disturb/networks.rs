@@ -6,7 +6,7 @@ use anyhow::{Context, Result, bail, ensure};
 use rand::{Rng, rngs::StdRng, seq::SliceRandom};
 use tokio::time::{sleep, timeout};
 
-use super::pick;
+use super::{MET_LIMIT, POLL, is_met, pick};
 use crate::{
     cluster::find_binary,
     faults::Fault,
@@ -25,8 +25,7 @@ pub(super) async fn disturb(run: &mut Run, fault: Fault, lasts: Duration) -> Res
     match fault {
         Fault::CutNewcomer => return cut_newcomer(run, lasts).await,
         Fault::CutSnapshot => {
-            let leader = run.api.leader().await?;
-            long_log::make(&run.api, run.cluster.node(leader)).await?;
+            long_log::make(&run.cluster).await?;
             return cut_newcomer(run, lasts).await;
         }
         Fault::SmallPackets => return send_small_packets(run, lasts).await,
@@ -50,8 +49,9 @@ pub(super) async fn disturb(run: &mut Run, fault: Fault, lasts: Duration) -> Res
         }
         Fault::OneWayLoss => all_lines(&[any], &nodes).for_each(|(from, to)| switch.set(from, to, Line::CUT)),
         Fault::Bridge => {
-            let control: Vec<u64> = nodes.iter().copied().filter(|id| is_control(run, *id)).collect();
-            cut(switch, &control[..1], &control[1..2]);
+            // Followers have nothing to say to each other.
+            let follower = nodes.iter().find(|id| **id != leader && is_control(run, **id));
+            cut(switch, &[leader], &[*follower.context("no follower")?]);
         }
         Fault::Lose5Percent => everywhere(switch, &nodes, &lossy(5)),
         Fault::Lose20Percent => everywhere(switch, &nodes, &lossy(20)),
@@ -62,9 +62,9 @@ pub(super) async fn disturb(run: &mut Run, fault: Fault, lasts: Duration) -> Res
     if fault != Fault::Flap {
         sleep(lasts).await;
     }
+    ensure!(is_met(|| Ok(switch.suffered() > before)).await?, "no packet was lost or late");
     switch.repair();
     let suffered = switch.suffered() - before;
-    ensure!(suffered > 0, "no packet was lost or late");
     Ok(format!("{suffered} packets were lost or late"))
 }
 
@@ -97,8 +97,9 @@ fn moments(rng: &mut StdRng) -> Vec<[Duration; 2]> {
 }
 
 async fn flap(switch: &Switch, node: u64, others: &[u64], moments: &[[Duration; 2]], lasts: Duration) {
-    let started = Instant::now();
-    for [cut_off, reached] in moments.iter().take_while(|_| started.elapsed() < lasts) {
+    let (started, before) = (Instant::now(), switch.suffered());
+    let goes_on = || started.elapsed() < if switch.suffered() > before { lasts } else { lasts + MET_LIMIT };
+    for [cut_off, reached] in moments.iter().cycle().take_while(|_| goes_on()) {
         cut(switch, &[node], others);
         sleep(*cut_off).await;
         switch.repair();
@@ -110,9 +111,16 @@ async fn send_small_packets(run: &Run, lasts: Duration) -> Result<String> {
     let places = || run.cluster.nodes.iter().filter_map(|node| node.its_place());
     places().try_for_each(|place| place.set_mtu(SMALL_MTU))?;
     let switch = run.cluster.network.as_ref().context("the nodes have no network of their own")?.switch();
-    let (before, _) = (switch.carried(), switch.take_longest());
-    sleep(lasts).await;
-    let (carried, longest) = (switch.carried() - before, switch.take_longest());
+    let deadline = Instant::now() + MET_LIMIT;
+    // Longer ones that were sent before may still be on their way.
+    let (carried, longest) = loop {
+        let (before, _) = (switch.carried(), switch.take_longest());
+        sleep(lasts).await;
+        let (carried, longest) = (switch.carried() - before, switch.take_longest());
+        if (carried > 0 && longest <= SMALL_MTU as usize) || Instant::now() > deadline {
+            break (carried, longest);
+        }
+    };
     places().try_for_each(|place| place.reset_mtu())?;
     ensure!(carried > 0 && longest <= SMALL_MTU as usize, "{carried} packets, of up to {longest} bytes");
     Ok(format!("{carried} packets had up to {longest} bytes"))
@@ -124,17 +132,23 @@ async fn cut_newcomer(run: &mut Run, lasts: Duration) -> Result<String> {
     let id = run.cluster.start_control(&scenario::setup(&binary)).await?;
     let moments = moments(&mut run.rng);
     let leader = run.api.leader().await?;
-    let purged = run.cluster.node(leader).metric("carillon_raft_index{position=\"purged\"}").await?;
+    let purged = run.cluster.node(leader).metric(long_log::PURGED).await?;
     let nodes: Vec<u64> = run.cluster.nodes.iter().map(|node| node.id).collect();
     let switch = run.cluster.network.as_ref().context("the nodes have no network of their own")?.switch();
     let before = switch.suffered();
-    let adding = run.cluster.make_member(&binary, id);
-    let (added, ()) = tokio::join!(adding, flap(switch, id, &nodes, &moments, lasts));
-    if added.is_err() {
+    let mut last = None;
+    let adding = async {
         // Whoever is told that it failed tries again.
-        let again = timeout(ADDED_LIMIT, run.cluster.make_member(&binary, id)).await;
-        again.with_context(|| format!("node {id} is not added after {ADDED_LIMIT:?}"))??;
-    }
+        while let Err(error) = run.cluster.make_member(&binary, id).await {
+            last = Some(format!("{error:#}"));
+            sleep(POLL).await;
+        }
+    };
+    let (added, ()) =
+        tokio::join!(timeout(lasts + ADDED_LIMIT, adding), flap(switch, id, &nodes, &moments, lasts));
+    added.with_context(|| {
+        format!("node {id} is not added after {ADDED_LIMIT:?}; the last answer: {last:?}")
+    })?;
     ensure!(switch.suffered() > before, "no packet was lost");
     let with = if purged > 0.0 { "a snapshot" } else { "the whole log" };
     Ok(format!("node {id} was added with {with}"))

@@ -2,12 +2,29 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail};
 use tokio::time::sleep;
 
 use crate::{cluster::Node, faults::Fault, machine::Loss, run::Run};
 
+/// Now and then everything is synced at that very moment.
+const ATTEMPTS: usize = 20;
+
 pub(super) async fn disturb(run: &mut Run, fault: Fault, lasts: Duration) -> Result<String> {
+    for _ in 0..ATTEMPTS {
+        let loss = strike(run, fault).await?;
+        if !loss.is_nothing() {
+            sleep(lasts).await;
+            return Ok(loss.to_string());
+        }
+        run.cluster.heal()?;
+        run.cluster.wait_ready().await?;
+        sleep(lasts).await;
+    }
+    bail!("everything was synced, {ATTEMPTS} times, so there was nothing to lose")
+}
+
+async fn strike(run: &mut Run, fault: Fault) -> Result<Loss> {
     let leader = run.api.leader().await?;
     let all = fault == Fault::LoseAllPower;
     let mut struck: Vec<&mut Node> =
@@ -18,7 +35,5 @@ pub(super) async fn disturb(run: &mut Run, fault: Fault, lasts: Duration) -> Res
         let lost = node.lose_power(&mut run.rng).await;
         loss = loss.and(lost.with_context(|| format!("the disk of node {}", node.id))?);
     }
-    ensure!(!loss.is_nothing(), "everything was synced, so there was nothing to lose");
-    sleep(lasts).await;
-    Ok(loss.to_string())
+    Ok(loss)
 }

@@ -8,7 +8,7 @@
 //! Of a file, everything up to some length is synced. Writes before that length, over what was there, are taken as done.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fs, io,
     os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
@@ -48,20 +48,6 @@ impl Disk {
             disk.synced.insert(entry.inode, metadata.len());
         })?;
         Ok(disk)
-    }
-
-    /// After what the journal tells, and a power loss.
-    pub(super) fn after(&self, journal: &str, rng: &mut StdRng) -> Result<Self> {
-        let mut reader = Reader::new(self);
-        let mut position = 0;
-        for line in journal.split_inclusive('\n') {
-            // The node may have been killed while it wrote the last one.
-            let Some(complete) = line.strip_suffix('\n') else { break };
-            reader.take(position, complete).with_context(|| format!("the line {complete:?}"))?;
-            position += line.len() as u64;
-        }
-        let kept = rng.random_range(reader.certain..=reader.changes.len());
-        Ok(reader.left(self.names.clone(), kept))
     }
 }
 
@@ -131,7 +117,13 @@ struct Content {
     renamed: Vec<u64>,
 }
 
-struct Reader {
+/// Follows a journal as it grows.
+#[derive(Debug)]
+pub(super) struct Reader {
+    /// So much of it was read.
+    pub(super) position: u64,
+    /// Before the first of `changes`, and after the last.
+    settled: Names,
     now: Names,
     contents: BTreeMap<Inode, Content>,
     /// By position in the journal.
@@ -141,11 +133,51 @@ struct Reader {
 }
 
 impl Reader {
-    fn new(disk: &Disk) -> Self {
+    /// Of a disk as it was when its journal was empty.
+    pub(super) fn new(disk: &Disk) -> Self {
         let content =
             |(inode, synced): (&Inode, &u64)| (*inode, Content { synced: *synced, ..Default::default() });
         let contents = disk.synced.iter().map(content).collect();
-        Self { now: disk.names.clone(), contents, changes: Vec::new(), certain: 0 }
+        let (settled, now) = (disk.names.clone(), disk.names.clone());
+        Self { position: 0, settled, now, contents, changes: Vec::new(), certain: 0 }
+    }
+
+    /// Takes in what follows in the journal.
+    pub(super) fn read(&mut self, more: &str) -> Result<()> {
+        for line in more.split_inclusive('\n') {
+            // The node may be writing the last one, or was killed while it did.
+            let Some(complete) = line.strip_suffix('\n') else { break };
+            self.take(self.position, complete).with_context(|| format!("the line {complete:?}"))?;
+            self.position += line.len() as u64;
+        }
+        let certain = self.changes.drain(..std::mem::take(&mut self.certain));
+        certain.for_each(|(_, change)| change.apply(&mut self.settled));
+        Ok(())
+    }
+
+    /// Takes in the names that there truly are: a node that is killed in a call has made a change, and not written it down.
+    pub(super) fn complete(&mut self, names: &Names) {
+        let position = self.position.saturating_sub(1);
+        let known: BTreeSet<_> = self.now.values().map(|entry| entry.inode).collect();
+        let gone: Vec<_> = self.now.keys().filter(|path| !names.contains_key(*path)).cloned().collect();
+        for (path, entry) in names {
+            if !known.contains(&entry.inode) {
+                self.contents.remove(&entry.inode);
+            }
+            if self.now.get(path) != Some(entry) {
+                self.change(position, Change::Add(path.clone(), *entry));
+            }
+        }
+        gone.into_iter().rev().for_each(|path| self.change(position, Change::Remove(path)));
+    }
+
+    /// What a power loss may leave, or bring back.
+    pub(super) fn needed(&self) -> BTreeSet<Inode> {
+        let added = self.changes.iter().filter_map(|(_, change)| match change {
+            Change::Add(_, entry) => Some(entry),
+            _ => None,
+        });
+        self.settled.values().chain(added).map(|entry| entry.inode).collect()
     }
 
     fn take(&mut self, position: u64, line: &str) -> Result<()> {
@@ -193,6 +225,7 @@ impl Reader {
 
     fn truncate(&mut self, inode: &str, len: u64) -> Result<()> {
         let content = self.content(inode)?;
+        content.is_lost &= len > content.synced;
         content.synced = content.synced.min(len);
         content.written.iter_mut().for_each(|(_, end)| *end = len.min(*end));
         Ok(())
@@ -219,9 +252,11 @@ impl Reader {
         Ok(())
     }
 
-    fn left(self, mut names: Names, kept: usize) -> Disk {
+    /// After what was read, and a power loss.
+    pub(super) fn left(&self, rng: &mut StdRng) -> Disk {
+        let (mut names, kept) = (self.settled.clone(), rng.random_range(0..=self.changes.len()));
         self.changes[..kept].iter().for_each(|(_, change)| change.apply(&mut names));
-        let synced = self.contents.into_iter().map(|(inode, content)| (inode, content.synced)).collect();
+        let synced = self.contents.iter().map(|(inode, content)| (*inode, content.synced)).collect();
         Disk { names, synced, undone: self.changes.len() - kept }
     }
 }
@@ -237,12 +272,17 @@ mod tests {
 
     use super::*;
 
+    fn reader(journal: &str) -> Reader {
+        let root = Entry { inode: 1, is_directory: true };
+        let mut reader = Reader::new(&Disk { names: [(normal("/d"), root)].into(), ..Default::default() });
+        reader.read(journal).unwrap();
+        reader
+    }
+
     /// Everything that may be left, over many seeds: each name with the synced length of its file.
     fn outcomes(journal: &str) -> Vec<Vec<(String, u64)>> {
-        let root = Entry { inode: 1, is_directory: true };
-        let before = Disk { names: [(normal("/d"), root)].into(), ..Default::default() };
         let outcome = |seed| {
-            let disk = before.after(journal, &mut StdRng::seed_from_u64(seed)).unwrap();
+            let disk = reader(journal).left(&mut StdRng::seed_from_u64(seed));
             let files = disk.names.iter().filter(|(_, entry)| !entry.is_directory);
             files.map(|(path, entry)| (path.display().to_string(), disk.synced[&entry.inode])).collect()
         };
@@ -301,6 +341,23 @@ mod tests {
         journal.push_str("write\t2\t200\n");
         journal.push_str(&format!("sync\t2\t{}\n", journal.len()));
         assert_eq!(outcomes(&journal), [named("/d/a", 0)]);
+    }
+
+    #[test]
+    fn a_removed_file_is_needed_until_its_removal_is_certain() {
+        let mut reader = reader("file\t2\t/d/a\nremove\t/d/a\n");
+        assert_eq!(reader.needed(), [1, 2].into());
+        reader.read(&format!("sync\t1\t{}\n", reader.position)).unwrap();
+        assert_eq!(reader.needed(), [1].into());
+    }
+
+    #[test]
+    fn a_rename_that_was_not_written_down_becomes_certain_as_any_other() {
+        let truly = reader("file\t2\t/d/a\n").now;
+        let mut reader = reader("file\t2\t/d/a.new\n");
+        reader.complete(&truly);
+        reader.read(&format!("sync\t1\t{}\n", reader.position)).unwrap();
+        assert_eq!(reader.left(&mut StdRng::seed_from_u64(1)).names, truly);
     }
 
     #[test]

@@ -6,7 +6,9 @@ mod journal;
 mod power;
 
 use std::{
-    fs,
+    fs::{self, File},
+    io::{self, Seek, SeekFrom},
+    os::unix::fs::DirEntryExt,
     path::{Path, PathBuf},
 };
 
@@ -15,7 +17,7 @@ pub use chaos_sys::control::Trouble;
 use chaos_sys::control::{CONTROL, Control, DATA, JOURNAL, REMOVED};
 use rand::rngs::StdRng;
 
-use self::journal::Disk;
+use self::journal::{Disk, Reader};
 pub use self::power::Loss;
 
 /// See the module.
@@ -26,8 +28,7 @@ pub struct Machine {
     data: PathBuf,
     journal: PathBuf,
     removed: PathBuf,
-    /// When the journal was empty.
-    disk: Disk,
+    reader: Reader,
 }
 
 impl Machine {
@@ -39,8 +40,9 @@ impl Machine {
         let library = machine.join("libchaos.so");
         fs::write(&library, chaos_sys::LIBRARY)?;
         let control = Control::create(&machine.join("control"))?;
-        let disk = Disk::as_it_is(&data)?;
-        Ok(Self { control, library, data, journal: machine.join("journal"), removed, disk })
+        let (journal, reader) = (machine.join("journal"), Reader::new(&Disk::as_it_is(&data)?));
+        fs::write(&journal, "")?;
+        Ok(Self { control, library, data, journal, removed, reader })
     }
 
     /// What a node needs in its environment to run on it.
@@ -71,11 +73,36 @@ impl Machine {
 
     /// After the node was killed: its disk is as a power loss at that moment may have left it.
     pub fn lose_power(&mut self, rng: &mut StdRng) -> Result<Loss> {
-        let journal = if self.journal.exists() { fs::read_to_string(&self.journal)? } else { String::new() };
-        let left = self.disk.after(&journal, rng).context("read the journal of a node's disk")?;
+        self.read_journal()?;
+        let left = self.reader.left(rng);
         let loss = power::rebuild(&self.data, &self.removed, &left, rng)?;
         fs::write(&self.journal, "")?;
-        self.disk = Disk::as_it_is(&self.data)?;
+        self.reader = Reader::new(&Disk::as_it_is(&self.data)?);
         Ok(loss)
+    }
+
+    /// Before the node starts: takes in what it did last and could not write down, or not to the end of the line.
+    pub(crate) fn prepare(&mut self) -> Result<()> {
+        self.read_journal()?;
+        File::options().write(true).open(&self.journal)?.set_len(self.reader.position)?;
+        let disk = if self.data.exists() { Disk::as_it_is(&self.data)? } else { Disk::default() };
+        self.reader.complete(&disk.names);
+        Ok(())
+    }
+
+    /// Gives up the removed files that no power loss can bring back. The node may run.
+    pub(crate) fn tidy(&mut self) -> Result<()> {
+        // In this order: the journal then knows of each.
+        let removed = fs::read_dir(&self.removed)?.collect::<io::Result<Vec<_>>>()?;
+        self.read_journal()?;
+        let needed = self.reader.needed();
+        let mut useless = removed.iter().filter(|file| !needed.contains(&file.ino()));
+        Ok(useless.try_for_each(|file| fs::remove_file(file.path()))?)
+    }
+
+    fn read_journal(&mut self) -> Result<()> {
+        let mut journal = File::open(&self.journal)?;
+        journal.seek(SeekFrom::Start(self.reader.position))?;
+        self.reader.read(&io::read_to_string(journal)?).context("read the journal of a node's disk")
     }
 }

@@ -74,11 +74,10 @@ pub(super) fn rebuild(data: &Path, removed: &Path, left: &Disk, rng: &mut StdRng
             let source = source.with_context(|| format!("nothing is left of {}", path.display()))?;
             let synced = left.synced.get(&entry.inode).copied().unwrap_or(0);
             let at_risk = fs::metadata(source)?.len().saturating_sub(synced);
-            if at_risk == 0 {
-                fs::hard_link(source, &target)?;
-            } else {
+            // It stays the file that it was: a node can tell that from a copy.
+            fs::hard_link(source, &target)?;
+            if at_risk > 0 {
                 fs::write(&target, torn(fs::read(source)?, usize::try_from(synced)?, rng))?;
-                fs::set_permissions(&target, fs::metadata(source)?.permissions())?;
                 (loss.files, loss.bytes) = (loss.files + 1, loss.bytes + at_risk);
             }
             placed.insert(entry.inode, target);
@@ -160,6 +159,7 @@ mod tests {
         let loss = rebuild(&data, &removed, &before, &mut StdRng::seed_from_u64(1)).unwrap();
         assert!(loss.is_nothing(), "{loss}");
         assert_eq!(fs::read(data.join("log/old")).unwrap(), b"old");
+        assert_eq!(fs::metadata(data.join("log/old")).unwrap().ino(), inode);
         assert_eq!(fs::read(data.join("VERSION")).unwrap(), b"3");
         assert!(!data.join("other").exists() && fs::read_dir(&removed).unwrap().next().is_none());
         fs::remove_dir_all(dir).unwrap();
