@@ -12,6 +12,8 @@ const KEEP_ALIVE: Duration = Duration::from_secs(5);
 const CONNECT_LIMIT_S: u64 = 3;
 /// Requests that wait for the socket: more than a terminal's in-flight window.
 const REQUESTS: usize = 1_024;
+/// Unless it is told, a client of MQTT 5 makes room for 65,535 messages of its own: 14 MB for each connection.
+const IN_FLIGHT: u16 = 100;
 const SESSION_EXPIRY_S: u32 = 24 * 3_600;
 
 /// How to connect.
@@ -77,7 +79,7 @@ impl Connection {
     pub(super) fn v5(login: &Login) -> Self {
         let mut options =
             v5::MqttOptions::new(&login.id, login.address.ip().to_string(), login.address.port());
-        options.set_clean_start(!login.persistent);
+        options.set_clean_start(!login.persistent).set_outgoing_inflight_upper_limit(IN_FLIGHT);
         options.set_session_expiry_interval(login.persistent.then_some(SESSION_EXPIRY_S));
         options.set_keep_alive(KEEP_ALIVE).set_manual_acks(true).set_connection_timeout(CONNECT_LIMIT_S);
         if let Some(token) = &login.token {
