@@ -94,6 +94,14 @@ impl Api {
         Ok(Self { nodes, token: bearer(cluster)?, turn, attempt_limit, experience })
     }
 
+    /// A client of the node that leads now, for very many calls: no other has to pass them on.
+    pub(crate) async fn of_leader(cluster: &Cluster) -> Result<Self> {
+        let mut api = Self::new(cluster)?;
+        let leader = api.leader().await?;
+        api.nodes.retain(|(id, _)| *id == leader);
+        Ok(api)
+    }
+
     /// What callers saw until now.
     pub fn experience(&self) -> MutexGuard<'_, Experience> {
         self.experience.lock().unwrap_or_else(PoisonError::into_inner)

@@ -11,6 +11,7 @@
 //! - [`machine`]: disks, clocks and power of nodes; [`network`]: what is between them.
 //! - [`released`]: earlier releases, as programs; [`upgrade`]: a run that goes from one of them to this one.
 //! - [`failover`]: how long pushes wait after the leader is killed.
+//! - [`distance`]: how pushes fare when nodes are far apart; [`slow_line`]: a follower catches up over one.
 //!
 //! This crate knows the product by its wire and its command line only, as a user does.
 
@@ -18,6 +19,7 @@ pub mod api;
 pub mod back_end;
 pub mod checks;
 pub mod cluster;
+pub mod distance;
 mod disturb;
 pub mod evidence;
 pub mod failover;
@@ -29,5 +31,6 @@ pub mod network;
 pub mod released;
 pub mod run;
 pub mod scenario;
+pub mod slow_line;
 pub mod terminal;
 pub mod upgrade;

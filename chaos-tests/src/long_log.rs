@@ -20,14 +20,14 @@ pub(crate) const PURGED: &str = "carillon_raft_index{position=\"purged\"}";
 /// Up to where it is applied.
 pub(crate) const APPLIED: &str = "carillon_raft_index{position=\"applied\"}";
 
-/// Large ones begin in a log of this length: a shorter one is not cut, and a longer one sooner by its count.
-const LARGE_AT: std::ops::Range<f64> = 9_000.0..80_000.0;
+/// Large ones begin in a log of this length: a shorter one is not cut.
+const SMALL: f64 = 9_000.0;
 const LARGE: usize = 1_150;
 const LARGE_LEN: usize = 1_000_000;
 /// Pushes between two looks at the logs.
 const STEP: usize = 50;
 const ATTEMPT_LIMIT: Duration = Duration::from_secs(15);
-const PURGED_LIMIT: Duration = Duration::from_secs(900);
+const PURGED_LIMIT: Duration = Duration::from_secs(1_800);
 
 /// Until no log begins at its beginning any more, so that it does not matter who leads.
 pub(crate) async fn make(cluster: &Cluster) -> Result<()> {
@@ -40,7 +40,7 @@ pub(crate) async fn make(cluster: &Cluster) -> Result<()> {
                 "node {} did not purge its log within {PURGED_LIMIT:?}",
                 node.id
             );
-            if large < LARGE && LARGE_AT.contains(&node.metric(APPLIED).await?) {
+            if large < LARGE && node.metric(APPLIED).await? >= SMALL {
                 large += add(&api, STEP, LARGE_LEN).await?;
             } else {
                 add(&api, STEP, 0).await?;

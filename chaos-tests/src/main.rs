@@ -12,11 +12,12 @@ use std::{
 use anyhow::{Result, anyhow, bail, ensure};
 use chaos_tests::{
     cluster::find_binary,
-    failover,
+    distance, failover,
     faults::{Fault, Kind, Selection},
     network, released,
     run::Report,
     scenario::{self, Length},
+    slow_line,
     upgrade::{self, Detours, Newcomer, Order},
 };
 use clap::{Parser, Subcommand};
@@ -80,6 +81,27 @@ enum Command {
         #[arg(long)]
         dir: Option<PathBuf>,
     },
+    /// Measures how pushes fare when nodes are far apart: with the default settings, and with those that their logs name.
+    Distance {
+        /// From any node to another and back, in ms.
+        #[arg(long, value_delimiter = ',', default_value = "20,40,60,100,200,350,700")]
+        round_trips: Vec<u64>,
+        /// No leader is killed.
+        #[arg(long)]
+        idle_only: bool,
+        /// Where nodes keep everything; a temporary directory when not given.
+        #[arg(long)]
+        dir: Option<PathBuf>,
+    },
+    /// Checks that a follower which is some MiB behind catches up over a slow line.
+    SlowLine {
+        /// What the line carries.
+        #[arg(long, default_value_t = 256, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
+        kib_per_s: u32,
+        /// Where nodes keep everything; a temporary directory when not given.
+        #[arg(long)]
+        dir: Option<PathBuf>,
+    },
 }
 
 fn main() -> ExitCode {
@@ -89,6 +111,7 @@ fn main() -> ExitCode {
         Command::Run { only, .. } if wanted(only).iter().any(|fault| fault.kind() == Kind::Networks) => {
             network::enter()
         }
+        Command::Distance { .. } | Command::SlowLine { .. } => network::enter(),
         _ => Ok(()),
     };
     if let Err(error) = &network {
@@ -114,6 +137,16 @@ async fn work(command: Command) -> ExitCode {
                 upgrades(seed, minutes, terminals, dir).await
             }
             Command::Failover { trials, dir } => measure_failover(trials, dir).await,
+            Command::Distance { round_trips, idle_only, dir } => {
+                let (dir, temporary) = directory(dir);
+                distance::run(&dir, &round_trips, idle_only, |line| println!("{line}")).await?;
+                remove(&dir, temporary)
+            }
+            Command::SlowLine { kib_per_s, dir } => {
+                let (dir, temporary) = directory(dir);
+                println!("{}", slow_line::run(&dir, 1_024 * kib_per_s).await?);
+                remove(&dir, temporary)
+            }
         }
     };
     // Dropping the work kills the nodes, paused ones too, which would otherwise stay for ever.

@@ -30,7 +30,7 @@ const POLL: Duration = Duration::from_millis(20);
 /// One terminal in so many is offline through a disturbance and its probe.
 const OFFLINE_ONE_IN: u32 = 8;
 /// Each waits for a round of the control group, which many can share.
-const READERS: usize = 32;
+const READERS: usize = 64;
 /// So many of the newest pushes are waited for first: reading all of a long run takes longer than they may.
 const WAITED_FOR: usize = 2_000;
 /// Violations printed of each kind.
@@ -163,7 +163,8 @@ impl Run {
         self.cluster.wait_ready().await?;
         self.handles.iter().for_each(|handle| handle.set_online(true));
         wait_online(&self.handles, &self.world).await?;
-        let finals = final_statuses(&self.api, &self.world).await?;
+        let api = Arc::new(Api::of_leader(&self.cluster).await?);
+        let finals = final_statuses(&api, &self.world).await?;
         let digests = equal_positions(&self.cluster).await?;
         wait_complete(&self.world).await;
         drop(self.handles);

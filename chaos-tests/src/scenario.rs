@@ -83,8 +83,8 @@ pub async fn run(options: &Options, mut tell: impl FnMut(String)) -> Result<Repo
     Ok(report)
 }
 
-/// The fault that needs a long log is put off while the run is early: the load may make one by itself, which spares a GiB of
-/// padding, and gives the snapshot something to hold.
+/// The fault that needs a long log is put off while the run is early: the load makes a part of that log, and gives the
+/// snapshot something to hold.
 fn next(schedule: &mut Schedule, put_off: &mut Option<Step>, is_early: bool) -> Option<Step> {
     let mut step = put_off.take_if(|_| !is_early).or_else(|| schedule.next());
     if is_early && step.is_some_and(|step| step.fault == Fault::CutSnapshot) {

@@ -13,7 +13,7 @@ use std::{
 use anyhow::{Context, Result, ensure};
 use tokio::process::{Child, Command};
 
-use crate::network::Network;
+use crate::network::{Network, Switch};
 pub use node::{Doors, Node};
 pub use ports::Ports;
 
@@ -140,6 +140,11 @@ impl Cluster {
         command.arg("cluster").args(arguments).args(["--api", &api_of(&self.nodes[0])]);
         command.arg("--ca").arg(self.dir.join("certs/ca.pem")).args(["--token", &self.admin_token]);
         run(command).await
+    }
+
+    /// What carries the packets between the nodes.
+    pub fn switch(&self) -> Result<&Switch> {
+        Ok(self.network.as_ref().context("the nodes have no network of their own")?.switch())
     }
 
     /// The node of this id.

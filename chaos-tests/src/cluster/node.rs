@@ -172,6 +172,12 @@ key = "{dir}/certs/node.key"
         writeln!(file, "{text}").context("write a node's config")
     }
 
+    /// Takes back [`Node::add_config`].
+    pub(crate) fn remove_config(&self, text: &str) -> Result<()> {
+        let path = self.dir.join("carillon.toml");
+        fs::write(&path, fs::read_to_string(&path)?.replace(text, "")).context("write a node's config")
+    }
+
     /// From its next start on its disk and clocks can go wrong.
     pub fn equip(&mut self) -> Result<&Machine> {
         if self.machine.is_none() {

@@ -39,7 +39,7 @@ pub(super) async fn disturb(run: &mut Run, fault: Fault, lasts: Duration) -> Res
     let lossy = |lost_percent| Line { lost_percent, ..Line::default() };
     let moments = moments(&mut run.rng);
 
-    let switch = run.cluster.network.as_ref().context("the nodes have no network of their own")?.switch();
+    let switch = run.cluster.switch()?;
     let before = switch.suffered();
     match fault {
         Fault::CutLeader => cut(switch, &[leader], &nodes),
@@ -53,9 +53,9 @@ pub(super) async fn disturb(run: &mut Run, fault: Fault, lasts: Duration) -> Res
             let follower = nodes.iter().find(|id| **id != leader && is_control(run, **id));
             cut(switch, &[leader], &[*follower.context("no follower")?]);
         }
-        Fault::Lose5Percent => everywhere(switch, &nodes, &lossy(5)),
-        Fault::Lose20Percent => everywhere(switch, &nodes, &lossy(20)),
-        Fault::Delay => everywhere(switch, &nodes, &delay),
+        Fault::Lose5Percent => switch.set_between(&nodes, &lossy(5)),
+        Fault::Lose20Percent => switch.set_between(&nodes, &lossy(20)),
+        Fault::Delay => switch.set_between(&nodes, &delay),
         Fault::Flap => flap(switch, any, &nodes, &moments, lasts).await,
         _ => bail!("{fault:?} is nothing that happens to a network"),
     }
@@ -86,10 +86,6 @@ fn cut(switch: &Switch, some: &[u64], others: &[u64]) {
     }
 }
 
-fn everywhere(switch: &Switch, nodes: &[u64], line: &Line) {
-    all_lines(nodes, nodes).for_each(|(from, to)| switch.set(from, to, line.clone()));
-}
-
 /// How long a node is cut off and reached, in turn.
 fn moments(rng: &mut StdRng) -> Vec<[Duration; 2]> {
     let mut moment = || Duration::from_millis(rng.random_range(FLAP_MS));
@@ -110,7 +106,7 @@ async fn flap(switch: &Switch, node: u64, others: &[u64], moments: &[[Duration; 
 async fn send_small_packets(run: &Run, lasts: Duration) -> Result<String> {
     let places = || run.cluster.nodes.iter().filter_map(|node| node.its_place());
     places().try_for_each(|place| place.set_mtu(SMALL_MTU))?;
-    let switch = run.cluster.network.as_ref().context("the nodes have no network of their own")?.switch();
+    let switch = run.cluster.switch()?;
     let deadline = Instant::now() + MET_LIMIT;
     // Longer ones that were sent before may still be on their way.
     let (carried, longest) = loop {
@@ -134,7 +130,7 @@ async fn cut_newcomer(run: &mut Run, lasts: Duration) -> Result<String> {
     let leader = run.api.leader().await?;
     let purged = run.cluster.node(leader).metric(long_log::PURGED).await?;
     let nodes: Vec<u64> = run.cluster.nodes.iter().map(|node| node.id).collect();
-    let switch = run.cluster.network.as_ref().context("the nodes have no network of their own")?.switch();
+    let switch = run.cluster.switch()?;
     let before = switch.suffered();
     let mut last = None;
     let adding = async {

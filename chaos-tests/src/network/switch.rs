@@ -19,6 +19,8 @@ use rand::{Rng, SeedableRng, rngs::StdRng};
 const PACKET_LEN_MAX: usize = 65_535;
 /// Delayed packets beyond are lost, as in a router.
 const DELAYED_MAX: usize = 10_000;
+/// So are those that would wait longer for their turn on a slow line.
+const QUEUED_MAX: Duration = Duration::from_millis(100);
 
 /// How packets fare from one member to another; the other way is another line.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -27,11 +29,13 @@ pub struct Line {
     pub lost_percent: u32,
     /// The others come later by so many ms, each by another time, so that some overtake others.
     pub delay_ms: Option<Range<u64>>,
+    /// It carries no more; packets wait for their turn.
+    pub bytes_per_s: Option<u32>,
 }
 
 impl Line {
     /// Nothing passes.
-    pub const CUT: Self = Self { lost_percent: 100, delay_ms: None };
+    pub const CUT: Self = Self { lost_percent: 100, delay_ms: None, bytes_per_s: None };
 }
 
 /// See the module.
@@ -53,6 +57,8 @@ struct State {
     devices: BTreeMap<u8, Arc<File>>,
     /// By whom a packet is from and to. Those that are not here are sound.
     lines: BTreeMap<(u8, u8), Line>,
+    /// When each has carried what waits for it.
+    free_at: BTreeMap<(u8, u8), Instant>,
     delayed: BinaryHeap<Reverse<Delayed>>,
     is_closed: bool,
 }
@@ -79,6 +85,7 @@ impl Switch {
             rng: StdRng::seed_from_u64(seed),
             devices: BTreeMap::new(),
             lines: BTreeMap::new(),
+            free_at: BTreeMap::new(),
             delayed: BinaryHeap::new(),
             is_closed: false,
         };
@@ -100,6 +107,13 @@ impl Switch {
     pub fn set(&self, from: u64, to: u64, line: Line) {
         let member = |node| u8::try_from(node).expect("a node of this network");
         self.state().lines.insert((member(from), member(to)), line);
+    }
+
+    /// Changes all lines between these nodes.
+    pub fn set_between(&self, nodes: &[u64], line: &Line) {
+        for from in nodes {
+            nodes.iter().filter(|to| *to != from).for_each(|to| self.set(*from, *to, line.clone()));
+        }
     }
 
     /// Makes every line sound.
@@ -152,7 +166,8 @@ impl Switch {
         let Some(to) = destination(packet) else { return };
         let mut state = self.state();
         let line = state.lines.get(&(from, to)).cloned().unwrap_or_default();
-        match line.fate(&mut state.rng) {
+        let (now, fate) = (Instant::now(), line.fate(&mut state.rng));
+        match line.queue(fate, packet.len(), now, state.free_at.entry((from, to)).or_insert(now)) {
             Fate::Now => {
                 let device = state.devices.get(&to).cloned();
                 drop(state);
@@ -164,7 +179,7 @@ impl Switch {
             }
             Fate::After(delay) if state.delayed.len() < DELAYED_MAX => {
                 let packet = packet.to_vec();
-                state.delayed.push(Reverse(Delayed { due: Instant::now() + delay, to, packet }));
+                state.delayed.push(Reverse(Delayed { due: now + delay, to, packet }));
                 self.delayed.fetch_add(1, Ordering::Relaxed);
                 self.more_delayed.notify_all();
             }
@@ -207,6 +222,20 @@ impl Line {
         let delay = self.delay_ms.clone().map(|range| Duration::from_millis(rng.random_range(range)));
         delay.map_or(Fate::Now, Fate::After)
     }
+
+    /// What its rate adds to the fate of a packet of this length.
+    fn queue(&self, fate: Fate, len: usize, now: Instant, free_at: &mut Instant) -> Fate {
+        let Some(bytes_per_s) = self.bytes_per_s else { return fate };
+        let waits = free_at.saturating_duration_since(now);
+        let delay = match fate {
+            Fate::Now if waits <= QUEUED_MAX => Duration::ZERO,
+            Fate::After(delay) if waits <= QUEUED_MAX => delay,
+            _ => return Fate::Lost,
+        };
+        let Some(takes) = Duration::from_secs(len as u64).checked_div(bytes_per_s) else { return Fate::Lost };
+        *free_at = now + waits + takes;
+        Fate::After(waits + takes + delay)
+    }
 }
 
 /// Where nobody is, or a queue is full, a packet is lost: whoever sent it must live with that.
@@ -237,12 +266,23 @@ mod tests {
 
     #[test]
     fn a_bad_line_loses_its_share_and_delays_the_rest() {
-        let fates = fates(&Line { lost_percent: 20, delay_ms: Some(10..50) });
+        let fates = fates(&Line { lost_percent: 20, delay_ms: Some(10..50), ..Line::default() });
         let lost = fates.iter().filter(|fate| **fate == Fate::Lost).count();
         assert!((150..250).contains(&lost), "{lost} of 1000");
         let within = Duration::from_millis(10)..Duration::from_millis(50);
         assert!(fates.iter().all(|fate| !matches!(fate, Fate::After(delay) if !within.contains(delay))));
         assert!(!fates.contains(&Fate::Now));
+    }
+
+    #[test]
+    fn a_slow_line_carries_one_packet_after_the_other_and_loses_what_its_queue_does_not_hold() {
+        let (line, ms) = (Line { bytes_per_s: Some(25_000), ..Line::default() }, Duration::from_millis);
+        let begin = Instant::now();
+        let mut free_at = begin;
+        let fates =
+            [0, 0, 0, 0, 50, 1_000].map(|at| line.queue(Fate::Now, 1_000, begin + ms(at), &mut free_at));
+        let after = |delay| Fate::After(ms(delay));
+        assert_eq!(fates, [after(40), after(80), after(120), Fate::Lost, after(110), after(40)]);
     }
 
     #[test]

@@ -1,0 +1,63 @@
+//! A follower that is behind, and a line to it on which a full append takes many seconds.
+
+use std::{
+    path::Path,
+    time::{Duration, Instant},
+};
+
+use anyhow::{Result, ensure};
+use tokio::time::sleep;
+
+use crate::{
+    api::Api,
+    cluster::{Cluster, Doors, READY_LIMIT, Setup, find_binary},
+    long_log::{self, APPLIED},
+    network::{Line, Network},
+};
+
+const NODES: u64 = 3;
+/// What it misses: more than one append holds.
+const ENTRIES: usize = 12;
+const ENTRY_LEN: usize = 256 * 1_024;
+/// It may take twice as long as the line needs, and this.
+const SLACK: Duration = Duration::from_secs(10);
+const POLL: Duration = Duration::from_millis(100);
+
+/// Fails unless it catches up. Says how long that took. Needs [`crate::network::enter`].
+pub async fn run(dir: &Path, bytes_per_s: u32) -> Result<String> {
+    let setup =
+        Setup { binary: find_binary()?, control: NODES, edges: 0, doors: Doors::default(), settings: "" };
+    let mut cluster = Cluster::prepare_in(dir, &setup, Some(Network::new(0)?)).await?;
+    cluster.begin(&setup.binary).await?;
+    let api = Api::new(&cluster)?;
+    let follower = api.leader().await? % NODES + 1;
+    cluster.node(follower).kill().await?;
+    let (mut made, deadline) = (0, Instant::now() + READY_LIMIT);
+    while made < ENTRIES {
+        ensure!(Instant::now() < deadline, "the others took {made} entries in {READY_LIMIT:?}");
+        made += long_log::add(&api, ENTRIES - made, ENTRY_LEN).await?;
+    }
+    let wanted = api.digests().await.iter().map(|digest| digest.applied).max().unwrap_or_default();
+
+    let line = Line { bytes_per_s: Some(bytes_per_s), ..Line::default() };
+    for other in 1..=NODES {
+        cluster.switch()?.set_between(&[follower, other], &line);
+    }
+    let (started, needs) = (Instant::now(), Duration::from_secs((ENTRIES * ENTRY_LEN) as u64) / bytes_per_s);
+    let node = cluster.node(follower);
+    node.start()?;
+    node.wait_for("/livez", READY_LIMIT).await?;
+    let limit = 2 * needs + SLACK;
+    while node.metric(APPLIED).await? < wanted as f64 {
+        ensure!(
+            started.elapsed() < limit,
+            "node {follower} did not catch up within {limit:.1?}; the line needs {needs:.1?}"
+        );
+        sleep(POLL).await;
+    }
+    let took = started.elapsed();
+    ensure!(took >= needs, "it took {took:.1?}, so not all of it came over a line that needs {needs:.1?}");
+    cluster.wait_ready().await?;
+    cluster.stop().await?;
+    Ok(format!("node {follower} caught up in {took:.1?}; the line needs {needs:.1?}"))
+}
