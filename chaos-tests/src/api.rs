@@ -34,6 +34,8 @@ const ATTEMPT_LIMIT: Duration = Duration::from_secs(3);
 /// A call is repeated for this long: longer than any fault lasts, restart included.
 const CALL_LIMIT: Duration = Duration::from_secs(90);
 const BETWEEN_ATTEMPTS: Duration = Duration::from_millis(50);
+/// Longer than any clock jumps, so that a node whose clock does keeps its terminals.
+const CREDENTIAL_TTL_S: u64 = 365 * 86_400;
 /// The DNS name in every node's certificate.
 const TLS_NAME: &str = "carillon";
 /// Asks a node for its own view instead of the leader's.
@@ -90,6 +92,14 @@ impl Api {
         let nodes = cluster.nodes.iter().map(channel).collect::<Result<_>>()?;
         let (turn, experience) = (AtomicUsize::new(0), Mutex::default());
         Ok(Self { nodes, token: bearer(cluster)?, turn, attempt_limit, experience })
+    }
+
+    /// A client of the node that leads now, for very many calls: no other has to pass them on.
+    pub(crate) async fn of_leader(cluster: &Cluster) -> Result<Self> {
+        let mut api = Self::new(cluster)?;
+        let leader = api.leader().await?;
+        api.nodes.retain(|(id, _)| *id == leader);
+        Ok(api)
     }
 
     /// What callers saw until now.
@@ -168,8 +178,13 @@ impl Api {
     /// Registers terminals and returns their tokens, in order.
     pub async fn credentials(&self, terminals: &[Terminal]) -> Result<Vec<String>> {
         let ids = terminals.iter().map(Terminal::to_string).collect();
-        let request =
-            IssueCredentialsRequest { app: String::new(), ids, ttl_s: 0, publish: None, subscribe: None };
+        let request = IssueCredentialsRequest {
+            app: String::new(),
+            ids,
+            ttl_s: CREDENTIAL_TTL_S,
+            publish: None,
+            subscribe: None,
+        };
         let credentials = self.repeat("issue credentials", |channel| {
             let request = self.request(request.clone());
             async move {
@@ -298,7 +313,7 @@ pub(crate) fn bearer(cluster: &Cluster) -> Result<MetadataValue<Ascii>> {
 }
 
 /// Codes that the API's documentation calls an answer. Everything else is nothing done, or unknown.
-fn is_refusal(code: Code) -> bool {
+pub(crate) fn is_refusal(code: Code) -> bool {
     matches!(
         code,
         Code::InvalidArgument
