@@ -93,8 +93,19 @@ pub struct ReportRequest {
     pub found: Option<Comparison>,
     /// What the leader knows of time.
     pub time: LeaderTime,
-    /// The last committed entry that each member is known to have had on its disk.
-    pub had: Vec<(NodeId, u64)>,
+    /// What is known of each member.
+    pub had: Vec<Had>,
+}
+
+/// What a member had, as the others keep it for the day when its own disk does not.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Had {
+    /// Which.
+    pub node: NodeId,
+    /// The last committed entry that was on its disk.
+    pub index: Option<u64>,
+    /// A vote. If it has none now, that was taken for the time in which it is brought back.
+    pub vote: bool,
 }
 
 /// What the leader tells of time.

@@ -2,7 +2,10 @@
 
 use std::{io, path::Path};
 
-use cluster_proto::{NodeId, codec::decode_value, raft_rpc::Part};
+use cluster_proto::{
+    codec::decode_value,
+    raft_rpc::{Had, Part},
+};
 use rocksdb::{
     BlockBasedOptions, ColumnFamily, ColumnFamilyDescriptor, DB, DBCompressionType, DBRecoveryMode,
     ErrorKind, IteratorMode, Options, ReadOptions, WriteBatch, WriteOptions,
@@ -49,7 +52,7 @@ pub(crate) struct LogMeta {
     /// What it counts for.
     pub(crate) part: Part,
     /// See [`crate::part::Witness`].
-    pub(crate) had: Vec<(NodeId, u64)>,
+    pub(crate) had: Vec<Had>,
 }
 
 /// What a read found.
@@ -192,7 +195,7 @@ impl LogBatch<'_> {
     }
 
     /// Synced, as every write that others follow: see [`wal`].
-    pub(crate) fn had(&mut self, had: &[(NodeId, u64)]) -> io::Result<()> {
+    pub(crate) fn had(&mut self, had: &[Had]) -> io::Result<()> {
         self.sync = true;
         self.put_meta(HAD, &had)
     }

@@ -14,7 +14,7 @@ use std::{
     thread::JoinHandle,
 };
 
-use cluster_proto::{NodeId, raft_rpc::Part};
+use cluster_proto::raft_rpc::{Had, Part};
 use futures_util::{
     Stream, StreamExt, TryStreamExt,
     stream::{self, BoxStream},
@@ -57,7 +57,7 @@ struct Shared {
 struct State {
     vote: Option<Vote>,
     part: Part,
-    had: Vec<(NodeId, u64)>,
+    had: Vec<Had>,
     committed: Option<LogId>,
     purged: Option<LogId>,
     /// Index of the first entry; where it will be, in an empty log.
@@ -138,13 +138,13 @@ impl LogStore {
         self.state().vote
     }
 
-    /// How far the log of a member is known to have gone.
-    pub(crate) fn had(&self, member: NodeId) -> Option<u64> {
-        self.state().had.iter().find(|(node, _)| *node == member).map(|(_, index)| *index)
+    /// See [`crate::part::Witness`].
+    pub(crate) fn had(&self) -> Vec<Had> {
+        self.state().had.clone()
     }
 
     /// Replaces that for all members; nobody waits for the disk.
-    pub(crate) fn set_had(&self, had: &[(NodeId, u64)]) {
+    pub(crate) fn set_had(&self, had: &[Had]) {
         let mut state = self.state();
         if state.had != had {
             state.had = had.to_vec();

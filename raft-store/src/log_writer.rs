@@ -10,7 +10,7 @@ use std::{
     time::Instant,
 };
 
-use cluster_proto::{NodeId, raft_rpc::Part};
+use cluster_proto::raft_rpc::{Had, Part};
 use openraft::storage::IOFlushed;
 use tokio::sync::oneshot;
 
@@ -37,7 +37,7 @@ pub(crate) enum Op {
         done: oneshot::Sender<io::Result<()>>,
     },
     /// See [`crate::part::Witness`]; once a second at most.
-    Had(Vec<(NodeId, u64)>),
+    Had(Vec<Had>),
     /// Removes this index and all behind it. An append follows, whose callback covers it.
     Truncate {
         from: u64,

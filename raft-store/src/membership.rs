@@ -81,7 +81,7 @@ pub enum MembershipError {
     },
     /// Whether it can take part is not known.
     #[error(
-        "node {node} does not answer, and nothing was changed: start it first, and check its link address ({reason})"
+        "node {node} does not answer, and nothing was changed: start it first, and check its addresses ({reason})"
     )]
     Silent {
         /// Which.
@@ -90,7 +90,7 @@ pub enum MembershipError {
         reason: String,
     },
     /// It does not let itself be made a member.
-    #[error("node {node} does not take part, and nothing was changed: {reason}")]
+    #[error("nothing was changed about node {node}: {reason}")]
     Declined {
         /// Which.
         node: NodeId,

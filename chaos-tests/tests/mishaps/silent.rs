@@ -6,7 +6,7 @@ use std::fs;
 use chaos_tests::{
     api::Api,
     back_end::{BackEnd, Device, LIMIT, push_to, until},
-    cluster::{Cluster, Doors, Node, find_binary},
+    cluster::{Cluster, Doors, Node, Setup, find_binary},
 };
 use cluster_proto::admin::NewTerminal;
 
@@ -154,5 +154,32 @@ async fn a_node_that_is_not_started_is_not_added_and_not_waited_for_beyond_the_t
     let (code, said) = operate(&dir, &cluster.nodes[0], &["add", "--node", &absent]).await;
     assert!(code == 1 && said.contains("node 2 does not answer, and nothing was changed"), "{code}: {said}");
     assert_eq!(Api::new(&cluster).unwrap().cluster_status().await.unwrap().nodes.len(), 1);
+    end(cluster, dir).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_cluster_is_not_founded_with_any_address_that_is_wrong_and_then_with_the_right_ones() {
+    let (dir, binary) = (directory("wrong-address"), find_binary().unwrap());
+    let nobody = Node::new(3, true, &binary, &dir).unwrap().ports;
+    let setup = Setup { binary, control: 2, edges: 0, doors: Doors::default(), settings: "" };
+    let mut cluster = Cluster::prepare(&dir, &setup).await.unwrap();
+    cluster.heal().unwrap();
+    let [one, two] = &cluster.nodes[..] else { unreachable!() };
+    one.wait_listening(LIMIT).await.unwrap();
+    let init = async |right: u16, typed: u16| {
+        let nodes = [one, two].map(|node| described(node).replace(&right.to_string(), &typed.to_string()));
+        operate(&dir, one, &["init", "--timeout", "50s", "--node", &nodes[0], "--node", &nodes[1]]).await
+    };
+    let refused = async |right, wrong| {
+        let (code, said) = init(right, wrong).await;
+        assert!(code == 1 && said.contains(&Node::address(wrong)), "{code}: {said}");
+    };
+    tokio::join!(
+        refused(one.ports.link, nobody.link),
+        refused(two.ports.link, nobody.link),
+        refused(two.ports.api, nobody.api)
+    );
+    let (code, said) = init(one.ports.link, one.ports.link).await;
+    assert_eq!(code, 0, "{said}");
     end(cluster, dir).await;
 }

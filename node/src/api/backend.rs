@@ -179,6 +179,8 @@ pub trait Control: Clone + Send + Sync + 'static {
     fn ask_members(&self) -> impl Future<Output = Vec<Member>> + Send;
     /// The clocks of the members, as the leader compared them last.
     fn clocks(&self) -> Clocks;
+    /// What this node finds of the voters while it has no leader, in words.
+    fn obstacles(&self) -> String;
     /// The disk is nearly full: new pushes are refused.
     fn is_disk_full(&self) -> bool;
     /// What the control group does together.

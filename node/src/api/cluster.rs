@@ -173,7 +173,10 @@ impl<C: Control> Services<C> {
             level: self.control.level().number(),
             upgrade: unfinished(self.control.level(), &members),
             tables: different(&members),
-            members: wanting(&members, self.control.position().index),
+            members: match leadership.leader {
+                Some(_) => wanting(&members, self.control.position().index),
+                None => self.control.obstacles(),
+            },
             clocks: clocks::wrong(&self.control.clocks()),
         }
     }

@@ -50,7 +50,7 @@ pub fn no_leader(_: ReadError) -> Status {
 
 /// The cluster was not founded.
 pub fn not_initialised() -> Status {
-    Reason::ClusterNotInitialised.status("the cluster is not initialised: run `carillon cluster init` once")
+    Reason::ClusterNotInitialised.status("the cluster is not initialised: run `carillon cluster init` once; or this node has lost its data: then ask another")
 }
 
 /// A push that is not there, or belongs to another app.

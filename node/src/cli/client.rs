@@ -36,6 +36,8 @@ pub(super) enum Repeat {
     Read,
     /// It changes the same thing again: idempotency key, registration.
     Same,
+    /// The same, and the node may take long to refuse it: one try has all the time that is left.
+    Slow,
     /// Made twice it may fail the second time, or do more: once only.
     Never,
 }
@@ -104,6 +106,8 @@ impl Client {
     {
         let began = Instant::now();
         let (mut lost, mut failed, mut reached) = (None, 0, false);
+        // The last try may be too short for the answer that says what is wrong.
+        let mut before = String::new();
         loop {
             if !self.answers {
                 self.find(failed > 0).await;
@@ -112,7 +116,8 @@ impl Client {
             let left = self.within.saturating_sub(began.elapsed());
             let within = match repeat {
                 Repeat::Never => Duration::MAX,
-                _ => left.clamp(TRY_AT_LEAST, TRY_WITHIN),
+                Repeat::Slow => left.max(TRY_AT_LEAST),
+                Repeat::Read | Repeat::Same => left.clamp(TRY_AT_LEAST, TRY_WITHIN),
             };
             let tried = self.attempt(within, request, &send).await;
             self.answers = matches!(tried, Tried::Done(_) | Tried::Refused(_));
@@ -121,11 +126,12 @@ impl Client {
                 Tried::Refused(status) => return Err(refused(&status)),
                 Tried::Lost(why) if repeat == Repeat::Never => return Err(unknown(&why)),
                 Tried::Lost(why) => {
+                    let why = format!("{why}{before}");
                     (lost, reached) = (Some(why.clone()), true);
                     why
                 }
                 Tried::NotDone(why) => {
-                    reached = true;
+                    (before, reached) = (format!("; before that, {why}"), true);
                     why
                 }
                 Tried::NotReached(why) => why,
@@ -135,7 +141,7 @@ impl Client {
             let patience = if reached { self.within } else { self.within.min(UNREACHED_WITHIN) };
             if began.elapsed() >= patience {
                 return Err(match lost {
-                    Some(why) if repeat == Repeat::Same => unknown(&why),
+                    Some(why) if repeat != Repeat::Read => unknown(&why),
                     _ => Failure::Refused(format!("{last}{}", self.advice())),
                 });
             }

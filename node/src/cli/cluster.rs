@@ -89,8 +89,8 @@ async fn add(
     });
     tokio::time::timeout(within, added).await.unwrap_or_else(|_| {
         Err(Failure::Unknown(format!(
-            "node {id} has not caught up within {within:?}: if it runs at its link address, `carillon cluster status` shows how \
-             far it is; this command can be repeated"
+            "node {id} has not answered at these addresses, or not caught up, within {within:?}: `carillon cluster status` shows \
+             whether it is a learner, and how far it is; this command can be repeated"
         )))
     })
 }
@@ -146,7 +146,7 @@ async fn init(
     };
     let count = nodes.len();
     // Founding can be repeated until it has answered.
-    let answer = client.call(Repeat::Same, admin::InitRequest { nodes }, |channel, request| async move {
+    let answer = client.call(Repeat::Slow, admin::InitRequest { nodes }, |channel, request| async move {
         client::cluster(channel).init(request).await
     });
     let token = answer.await?.admin_token;

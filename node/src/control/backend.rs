@@ -8,6 +8,7 @@ use cluster_proto::{
     link::{NodeAddresses, UnbindReason},
     raft_rpc::Clocks,
 };
+use futures_util::future::try_join_all;
 use raft_store::{
     Applied, ClusterSettings, Command, CommandBody, MembershipError as GroupMembershipError, Positions,
     ProposeError as GroupProposeError, Refusal, Replica, Standing,
@@ -17,7 +18,7 @@ use raft_store::{
 };
 use tokio::sync::watch;
 
-use super::{ControlHandle, EdgeInfo};
+use super::{ControlHandle, EdgeInfo, newcomers::check_api};
 use crate::api::{
     Control,
     backend::{
@@ -45,6 +46,10 @@ impl Control for ControlHandle {
         let members = self.group().ask_members().await;
         let replicas = self.group().replicas();
         members.into_iter().map(|m| member(m, &replicas.borrow())).collect()
+    }
+
+    fn obstacles(&self) -> String {
+        self.group().obstacles()
     }
 
     fn clocks(&self) -> Clocks {
@@ -116,6 +121,8 @@ impl Control for ControlHandle {
     }
 
     async fn initialize(&self, nodes: Vec<(NodeId, NodeAddresses)>) -> Result<(), MembershipError> {
+        let checks = nodes.iter().map(|(id, addresses)| check_api(self.group(), *id, addresses));
+        try_join_all(checks).await.map_err(membership_error)?;
         self.group().initialize(nodes).await.map_err(membership_error)
     }
 
@@ -124,6 +131,7 @@ impl Control for ControlHandle {
     }
 
     async fn add_learner(&self, id: NodeId, addresses: NodeAddresses) -> Result<(), MembershipError> {
+        check_api(self.group(), id, &addresses).await.map_err(membership_error)?;
         self.group().add_learner(id, addresses).await.map_err(membership_error)
     }
 

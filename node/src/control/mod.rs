@@ -15,5 +15,6 @@ mod handle;
 pub(crate) mod leader;
 pub(crate) mod leadership;
 pub(crate) mod link_server;
+mod newcomers;
 
 pub use handle::{ControlHandle, EdgeInfo};

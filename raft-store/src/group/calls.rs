@@ -68,7 +68,7 @@ impl ControlGroup {
         if self.inner.part.floor().is_some_and(|floor| request.last_log_id < floor) {
             return Err("another voter has more, which this one may have promised to keep".to_owned());
         }
-        let had = self.inner.witness.log.had(self.own().0);
+        let had = self.inner.witness.index(self.own().0);
         if self.inner.part.now() == Part::Returning && request.last_log_id.map(|last| last.index) < had {
             return Err("it had more than that before it lost its log".to_owned());
         }
@@ -76,12 +76,12 @@ impl ControlGroup {
     }
 
     async fn report(&self, from: NodeId, question: &Bytes) -> Result<Bytes, String> {
-        let (question, log): (ReportRequest, _) = (network::request(question)?, &self.inner.witness.log);
+        let (question, witness): (ReportRequest, _) = (network::request(question)?, &self.inner.witness);
         // A leader that does not know of its successor knows less than this member.
         if self.inner.leadership.borrow().leader.is_none_or(|leader| leader == from) {
-            log.set_had(&question.had);
+            witness.log.set_had(&question.had);
         }
-        self.inner.part.had(log.had(self.own().0)).await?;
+        self.inner.part.had(witness.index(self.own().0)).await?;
         network::answer(&self.inner.replicas.answer(&question))
     }
 
@@ -98,7 +98,7 @@ impl ControlGroup {
             let leader = self.inner.leadership.borrow().leader;
             let is_led = leader.and_then(|leader| self.heard(leader)).is_some_and(|ago| ago < HEARD_LATELY);
             let is_listed = self.members().iter().any(|member| member.id == from)
-                || self.inner.witness.log.had(from).is_some();
+                || self.inner.witness.index(from).is_some();
             return network::answer(&if (leads || is_led) && !is_listed {
                 Part::Removed
             } else {

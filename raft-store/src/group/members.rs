@@ -19,9 +19,19 @@ use crate::{
 const ASK_AGAIN_AFTER: Duration = Duration::from_millis(200);
 
 impl ControlGroup {
+    /// See [`crate::Options::answer_within`].
+    pub fn answer_within(&self) -> Duration {
+        self.inner.answer_within
+    }
+
     /// Founds the control group; once, on one node. All answer first, or nothing is changed anywhere.
     pub async fn initialize(&self, nodes: Vec<(NodeId, NodeAddresses)>) -> Result<(), MembershipError> {
-        let own = self.own().0;
+        let (own, advertised) = self.own();
+        // Where it says that it is, it may not be reached from its own machine.
+        if let Some((_, named)) = nodes.iter().find(|(id, named)| *id == own && named.link != advertised.link)
+        {
+            self.answers(own, named).await?;
+        }
         let others: Vec<_> = nodes.iter().filter(|(id, _)| *id != own).collect();
         let levels = try_join_all(others.iter().map(|(id, addresses)| self.answers(*id, addresses))).await?;
         for request in [PartRequest::MayFound, PartRequest::Founds] {
@@ -43,6 +53,9 @@ impl ControlGroup {
         if level >= Level::SETTINGS {
             let checked = self.check_newcomer(id, &addresses, known.as_ref()).await;
             checked.map_err(|reason| MembershipError::Declined { node: id, reason })?;
+        }
+        if known.is_none() {
+            self.inner.witness.forget(id);
         }
         let (raft, to) = (self.inner.raft.clone(), addresses.clone());
         finished(async move { membership::add_learner(&raft, id, to).await }).await?;

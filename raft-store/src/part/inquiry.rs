@@ -101,6 +101,11 @@ impl Inquiry {
                     return Err(runs_already(own, &voter.addresses));
                 }
                 Ok(_) if voter.id == own => {}
+                Err(_) if voter.id == own => obstacles.push(format!(
+                    "this node does not answer at {}, where the others look for it: if it has moved, tell them with `carillon \
+                     cluster add`",
+                    voter.addresses.link
+                )),
                 Ok(there) => {
                     let is_the_other = voters.len() == 2 && voters.iter().any(|voter| voter.id == own);
                     match self.speak_with(voter, there, is_the_other).await {

@@ -38,6 +38,8 @@ pub(crate) struct Returns {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Role {
     Learner,
+    /// A learner that was a voter, whatever its own disk says.
+    Demoted,
     /// A voter, and the others are a majority without it.
     Spare,
     /// They are not, so its vote cannot be taken away.
@@ -104,6 +106,7 @@ impl Returns {
         };
         let voters = members.iter().filter(|member| member.voter);
         match voters.clone().count() {
+            _ if !member.voter && self.witness.had_vote(member.id) => Role::Demoted,
             _ if !member.voter => Role::Learner,
             2 => Role::OfTwo,
             all if 2 * voters.filter(is_whole).count() > all => Role::Spare,
@@ -141,7 +144,7 @@ impl Returns {
                 tracing::info!(node = %member.id, "a control node that had lost its log votes again");
                 self.tell(member, PartRequest::Leads { term, part: Part::Full }).await.map(drop)
             }
-            Step::Promote if member.matched < self.witness.log.had(member.id) => {
+            Step::Promote if member.matched < self.witness.index(member.id) => {
                 Err("it lacks what it had".to_owned())
             }
             Step::Promote => membership::promote(&self.raft, member.id).await.map_err(refused),
@@ -175,12 +178,12 @@ fn step(role: Role, part: Part, has_lost: bool) -> Option<Step> {
         (Empty | Lost | Doubted, Role::OfTwo) | (Empty | Doubted, Role::Learner) | (Removed, _) => {
             Some(Step::LetIn(Full))
         }
-        (Empty | Doubted, Role::Spare) => Some(Step::Exclude),
+        (Empty | Doubted, Role::Spare | Role::Demoted) => Some(Step::Exclude),
         (Full | Returning, Role::Spare) if has_lost => Some(Step::Exclude),
         (Full | Returning | Doubted, _) if has_lost => Some(Step::LetIn(part)),
         (Lost, Role::Spare) => Some(Step::Demote),
-        (Lost, Role::Learner) => Some(Step::LetIn(Returning)),
-        (Returning, Role::Learner) => Some(Step::Promote),
+        (Lost, Role::Learner | Role::Demoted) => Some(Step::LetIn(Returning)),
+        (Returning, Role::Learner) | (Returning | Full, Role::Demoted) => Some(Step::Promote),
         (Returning, _) => Some(Step::Confirm),
         (Empty | Lost | Doubted, Role::Needed) | (Full, _) => None,
     }
@@ -197,7 +200,7 @@ mod tests {
             taken.push(step);
             match step {
                 Step::Exclude => part = Part::Lost,
-                Step::Demote => role = Role::Learner,
+                Step::Demote => role = Role::Demoted,
                 Step::LetIn(then) => (part, has_lost) = (then, false),
                 Step::Confirm => part = Part::Full,
                 Step::Promote => role = Role::Spare,
@@ -236,5 +239,12 @@ mod tests {
     fn a_vote_that_is_needed_waits_for_an_operator_and_is_not_taken_away_after_that() {
         assert_eq!(steps(Role::Needed, Part::Empty, false), []);
         assert_eq!(steps(Role::Needed, Part::Full, true), [Step::LetIn(Part::Full)]);
+    }
+
+    #[test]
+    fn who_loses_its_disk_again_while_it_is_brought_back_still_gets_its_vote() {
+        for part in [Part::Empty, Part::Doubted, Part::Full] {
+            assert!(steps(Role::Demoted, part, false).contains(&Step::Promote), "{part:?}");
+        }
     }
 }

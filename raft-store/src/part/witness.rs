@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use cluster_proto::NodeId;
+use cluster_proto::{NodeId, raft_rpc::Had};
 use openraft::async_runtime::watch::WatchReceiver as _;
 
 use super::look;
@@ -22,22 +22,44 @@ pub(crate) struct Witness {
 }
 
 impl Witness {
+    /// How far the log of a member went.
+    pub(crate) fn index(&self, member: NodeId) -> Option<u64> {
+        self.log.had().iter().find(|had| had.node == member)?.index
+    }
+
+    pub(crate) fn had_vote(&self, member: NodeId) -> bool {
+        self.log.had().iter().any(|had| had.node == member && had.vote)
+    }
+
+    /// It is added anew.
+    pub(crate) fn forget(&self, member: NodeId) {
+        let mut had = self.log.had();
+        had.retain(|had| had.node != member);
+        self.log.set_had(&had);
+    }
+
     /// The leader's part: adds what members have acknowledged to it, and answers what all are to be told.
-    pub(crate) fn note_acknowledged(&self, raft: &Raft) -> Vec<(NodeId, u64)> {
+    pub(crate) fn note_acknowledged(&self, raft: &Raft) -> Vec<Had> {
         let now = raft.metrics().borrow_watched().clone();
         let committed = now.local_committed.map(|at| at.index);
+        let members = now.membership_config.membership();
         let had = |id: u64| {
             let matched = now.replication.as_ref().and_then(|all| Some((*all.get(&id)?)?.index));
-            Some((NodeId(id), matched.max(self.log.had(NodeId(id))).min(committed)?))
+            let (node, is_voter) = (NodeId(id), members.voter_ids().any(|voter| voter == id));
+            Had {
+                node,
+                index: matched.max(self.index(node)).min(committed),
+                vote: is_voter || self.had_vote(node),
+            }
         };
-        let had: Vec<_> = now.membership_config.membership().nodes().filter_map(|(id, _)| had(*id)).collect();
+        let had: Vec<_> = members.nodes().map(|(id, _)| had(*id)).collect();
         self.log.set_had(&had);
         had
     }
 
     /// Whether a member whose log ends here may elect and be elected. One that does not know what it lacks is told.
     pub(crate) async fn check(&self, member: NodeId, last: Option<LogId>) -> Result<(), String> {
-        let had = self.log.had(member);
+        let had = self.index(member);
         if last.map(|last| last.index) >= had {
             return Ok(());
         }

@@ -346,6 +346,10 @@ impl Control for Fake {
         self.members()
     }
 
+    fn obstacles(&self) -> String {
+        String::new()
+    }
+
     fn clocks(&self) -> Clocks {
         Clocks::default()
     }
