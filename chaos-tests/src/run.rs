@@ -120,14 +120,20 @@ impl Run {
         let from = world.evidence().receptions.len();
         let named = push_to(api, world, connected.clone()).await?;
         let named = Probe { key: named, accepted_at_ms: now_ms(), connected };
+        self.wait_arrived(&named, from, started).await;
+        // Only now: a CONNECT that waited in a paused node may take a terminal's place for a moment, and it is not online then.
+        wait_online(&self.handles, world).await?;
         let online = push_to_online(api, world, named.connected.clone()).await?;
         let online = Probe { key: online, accepted_at_ms: now_ms(), ..named.clone() };
-        let probes = [named, online];
-        while started.elapsed() < PROBE_LIMIT && !probes.iter().all(|probe| self.has_arrived(probe, from)) {
+        self.wait_arrived(&online, from, started).await;
+        world.evidence().probes.extend([named, online]);
+        Ok(started.elapsed().as_millis())
+    }
+
+    async fn wait_arrived(&self, probe: &Probe, from: usize, started: Instant) {
+        while started.elapsed() < PROBE_LIMIT && !self.has_arrived(probe, from) {
             sleep(POLL).await;
         }
-        world.evidence().probes.extend(probes);
-        Ok(started.elapsed().as_millis())
     }
 
     fn has_arrived(&self, probe: &Probe, from: usize) -> bool {
