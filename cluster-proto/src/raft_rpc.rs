@@ -79,7 +79,10 @@ pub enum PartRequest {
     Founds,
     /// Who finds no leader asks the others whether it is still a member; who knows the leader answers with [`Part::Full`] or
     /// [`Part::Removed`].
-    Asks,
+    Asks {
+        /// Index of the membership that it knows: only a later one can have removed it.
+        members_at: Option<u64>,
+    },
     /// Nothing is lost by it, or an operator knows what is: the log counts, whatever it lacks.
     LetsIn,
 }

@@ -367,6 +367,7 @@ fn group_options(config: &Config) -> Options {
         settings: cluster_settings::of(config),
         cache_bytes: config.storage.cache.0 as usize,
         disk_reserve_bytes: config.storage.disk_reserve.0,
+        has_peers: config.cluster.seeds.len() > 1,
         release: crate::release().to_owned(),
         ..Options::new(config.node_id(), config.advertised(), config.node.data_dir.clone())
     }

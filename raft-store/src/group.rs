@@ -95,6 +95,8 @@ pub struct Options {
     pub release: String,
     /// A node that is added, or founds the group with this one, may be so long in starting.
     pub answer_within: Duration,
+    /// It is configured for a group of several: a copy in which it is alone is from before the group grew.
+    pub has_peers: bool,
     /// The clocks of this machine.
     pub clock: Arc<dyn MachineClock>,
 }
@@ -116,6 +118,7 @@ impl Options {
             disk_reserve_bytes: 1024 * 1024 * 1024,
             release: env!("CARGO_PKG_VERSION").to_owned(),
             answer_within: Duration::from_secs(10),
+            has_peers: false,
             clock: Arc::new(SystemClock),
         }
     }
@@ -140,7 +143,7 @@ struct Inner {
     reads: Reads,
     leadership: watch::Receiver<Leadership>,
     positions: watch::Receiver<Positions>,
-    failed: watch::Receiver<Option<String>>,
+    failed: watch::Sender<Option<String>>,
     disk_full: Arc<AtomicBool>,
     /// By this node, since it started.
     founded: Arc<AtomicBool>,
@@ -313,7 +316,7 @@ impl ControlGroup {
 
     /// Becomes `Some` when this member is of no use any more and the process must exit.
     pub fn failed(&self) -> watch::Receiver<Option<String>> {
-        self.inner.failed.clone()
+        self.inner.failed.subscribe()
     }
 
     /// Whether [`Effect::Revoked`], [`Effect::Deleted`] or [`Effect::KeysChanged`] was dropped since this was asked last,
@@ -462,7 +465,7 @@ impl Running {
         let disk_full = Arc::new(AtomicBool::new(false));
         let (changes, leadership) = watch::channel(Leadership::default());
         let (moves, positions) = watch::channel(Positions::default());
-        let (fail, failed) = watch::channel(None);
+        let failed = watch::Sender::new(None);
         let log = RaftLog {
             raft: raft.clone(),
             tables: tables.clone(),
@@ -485,7 +488,7 @@ impl Running {
             leadership: leadership.clone(),
             positions: positions.clone(),
             clock: clock.clone(),
-            failed: fail.clone(),
+            failed: failed.clone(),
         };
         let mender = Mender {
             raft: raft.clone(),
@@ -494,7 +497,7 @@ impl Running {
             snapshots: storage.snapshots.clone(),
             tables: tables.clone(),
             options: tables_options(options),
-            failed: fail,
+            failed: failed.clone(),
         };
         let watcher = Watcher {
             replicas: replicas.clone(),
@@ -540,6 +543,7 @@ impl Running {
             leadership: leadership.clone(),
             heard: heard.clone(),
             clock: clock.clone(),
+            has_peers: options.has_peers,
             obstacles: found,
         };
         runtime.spawn(inquiry.run());

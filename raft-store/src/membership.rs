@@ -124,6 +124,11 @@ pub(crate) fn members(raft: &Raft, transport: &dyn Transport) -> Vec<Member> {
     listed(raft).into_iter().map(|member| Member { level: level(member.id), ..member }).collect()
 }
 
+/// Index of the newest membership here.
+pub(crate) fn index(raft: &Raft) -> Option<u64> {
+    raft.metrics().borrow_watched().membership_config.log_id().map(|at| at.index)
+}
+
 /// Without their levels.
 fn listed(raft: &Raft) -> Vec<Member> {
     let metrics = raft.metrics().borrow_watched().clone();

@@ -231,18 +231,6 @@ pub(crate) async fn ask<A: DeserializeOwned>(
     decode_value(&answer.map_err(|e| e.to_string())?).map_err(|e| e.to_string())
 }
 
-/// The receiving side of [`Peer`]'s calls.
-pub(crate) async fn serve(raft: &Raft, call: RaftCall, body: &Bytes) -> Result<Bytes, String> {
-    match call {
-        RaftCall::AppendEntries => reply(raft.append_entries(request(body)?).await),
-        RaftCall::Vote => reply(raft.vote(request(body)?).await),
-        RaftCall::PreVote => reply(raft.pre_vote(request(body)?).await),
-        RaftCall::TransferLeader => reply(raft.handle_transfer_leader(request(body)?).await),
-        RaftCall::InstallSnapshot => Err("snapshots come on streams of their own".to_owned()),
-        RaftCall::Report | RaftCall::Part | RaftCall::Look => Err("this is no call of Raft".to_owned()),
-    }
-}
-
 /// The receiving side of [`Peer::send_snapshot`].
 pub(crate) async fn serve_snapshot(
     raft: &Raft,
@@ -301,7 +289,7 @@ pub(crate) fn request<T: DeserializeOwned>(body: &Bytes) -> Result<T, String> {
     decode_value(body).map_err(|e| format!("malformed request: {e}"))
 }
 
-fn reply<T: Serialize, E: std::fmt::Display>(result: Result<T, E>) -> Result<Bytes, String> {
+pub(crate) fn reply<T: Serialize, E: std::fmt::Display>(result: Result<T, E>) -> Result<Bytes, String> {
     answer(&result.map_err(|e| e.to_string())?)
 }
 

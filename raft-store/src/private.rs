@@ -9,6 +9,7 @@ use std::{
 
 /// What the group and everybody else may do.
 const OTHERS: u32 = 0o077;
+const DATABASES: [&str; 3] = ["log", "tables", "snapshots"];
 
 /// Creates a directory, if it is not there, that nobody else can look into.
 pub(crate) fn create_dir(path: &Path) -> io::Result<()> {
@@ -24,7 +25,10 @@ pub(crate) fn close(root: &Path) -> io::Result<Vec<String>> {
     let mut found = Vec::new();
     for entry in fs::read_dir(root)? {
         let entry = entry?;
-        if close_tree(&entry.path()) && is_open {
+        // A link leads to what is not ours, unless a database was put elsewhere with it.
+        let is_ours =
+            !entry.file_type()?.is_symlink() || DATABASES.iter().any(|name| entry.file_name() == *name);
+        if is_ours && close_tree(&entry.path()) && is_open {
             found.push(entry.file_name().to_string_lossy().into_owned());
         }
     }
@@ -82,5 +86,14 @@ mod tests {
         open_to_all(root.path(), 0o700);
         assert_eq!(close(root.path()).expect("close"), [""; 0]);
         assert_eq!(mode(&root.path().join("VERSION")), 0o600);
+    }
+
+    #[test]
+    fn where_a_link_leads_stays_as_it_is() {
+        let (dir, other) = (tempfile::tempdir().expect("temp"), tempfile::tempdir().expect("temp"));
+        fs::set_permissions(other.path(), Permissions::from_mode(0o755)).expect("open it");
+        std::os::unix::fs::symlink(other.path(), dir.path().join("link")).expect("link");
+        close(dir.path()).expect("close");
+        assert_eq!(fs::metadata(other.path()).expect("metadata").permissions().mode() & 0o777, 0o755);
     }
 }

@@ -250,7 +250,7 @@ async fn promote_when_caught_up(world: &World, id: NodeId) {
 #[tokio::test(flavor = "multi_thread")]
 async fn answers_that_take_longer_than_from_one_heartbeat_to_the_next_confirm_the_leader() {
     let world = World::start(3, |_| {}).await;
-    world.wires.set_round_trip(std::time::Duration::from_millis(80));
+    world.wires.set_round_trip(Duration::from_millis(80));
     let read = async { while world.leader(&[]).await.1.linearize().await.is_err() {} };
     tokio::time::timeout(support::LIMIT, read).await.expect("a majority confirms a read");
     world.write("far away").await;

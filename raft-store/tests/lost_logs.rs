@@ -235,6 +235,62 @@ async fn an_emptied_voter_does_not_elect_a_node_of_the_first_release_either() {
     world.stop_all().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_disk_that_turns_up_after_it_was_given_up_ends_its_own_member_and_no_other() {
+    let world = World::start(3, usual).await;
+    world.same_everywhere().await;
+    world.kill(THREE).await;
+    for n in 0..3 {
+        world.stop_all().await;
+        world.start_node(ONE).await;
+        world.start_node(TWO).await;
+        world.write(&format!("given-up-{n}")).await;
+    }
+    world.stop_all().await;
+    world.empty(TWO);
+    world.start_node(THREE).await;
+    world.start_node(TWO).await.accept_loss().await.expect("accepted");
+    world.write("since").await;
+    let mut failed = world.start_node(ONE).await.failed();
+    let why = timeout(LIMIT, failed.wait_for(Option::is_some)).await.expect("in time").expect("runs").clone();
+    assert!(why.as_ref().is_some_and(|why| why.contains("empty it")), "{why:?}");
+    world.kill(ONE).await;
+    world.write("after").await;
+    world.same_everywhere().await;
+    world.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_copy_from_before_the_group_grew_does_not_lead_alone() {
+    let world = World::start(1, |options| options.has_peers = true).await;
+    world.stop_all().await;
+    let copy = tempfile::tempdir().expect("temp");
+    copy_dir(&world.dir(ONE), copy.path());
+    world.empty(ONE);
+    copy_dir(copy.path(), &world.dir(ONE));
+    let alone = world.start_node(ONE).await;
+    while !alone.obstacles().contains("the only voter") {
+        assert_eq!(*alone.part().borrow(), Part::Doubted);
+        tokio::task::yield_now().await;
+    }
+    alone.accept_loss().await.expect("accepted");
+    world.write("by-order").await;
+    drop(alone);
+    world.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_voter_without_which_no_majority_answers_is_not_removed() {
+    let world = World::start(3, usual).await;
+    world.kill(THREE).await;
+    let (leader, group) = world.leader(&[]).await;
+    let refused = group.remove(if leader == ONE { TWO } else { ONE }).await;
+    assert!(matches!(refused, Err(MembershipError::Declined { .. })), "{refused:?}");
+    group.remove(THREE).await.expect("the one that is gone");
+    drop(group);
+    world.stop_all().await;
+}
+
 fn copy_dir(from: &Path, to: &Path) {
     fs::create_dir_all(to).expect("create");
     for entry in fs::read_dir(from).expect("read") {

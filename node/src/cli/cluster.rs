@@ -70,8 +70,9 @@ pub(super) async fn run(command: ClusterCommand, client: &mut Client, out: &mut 
             let asked = client.call(Repeat::Never, request, |channel, request| async move {
                 client::cluster(channel).transfer_leader(request).await
             });
-            asked.await?;
-            show(next_leader(before.term, client).await?, out)
+            let answer = asked.await?;
+            let stays = id.is_some() && id == before.leader;
+            show(if stays { answer } else { next_leader(before.term, client).await? }, out)
         }
     }
 }

@@ -17,13 +17,15 @@ const LAST_RESORT: &str = "if no majority has its data any more: `carillon clust
 /// Ends with the control group.
 pub(super) async fn watch(control: ControlHandle, health: Health) {
     let mut leadership = control.leadership();
+    let mut parts = control.group().part();
     let (own, _) = control.group().own();
     loop {
-        let leader = leadership.borrow_and_update().leader;
+        let part = *parts.borrow_and_update();
+        // Who replaces one disk after the other goes on when the node is ready: not before it votes again.
+        let leader = leadership.borrow_and_update().leader.filter(|_| part == Part::Full);
         match leader {
             Some(_) => health.met(Condition::Leader),
             None => {
-                let part = *control.group().part().borrow();
                 let why = match control.group().obstacles() {
                     obstacles if obstacles.is_empty() || part == Part::Removed => why_no_leader(own, part),
                     obstacles => format!("{}; {obstacles}", why_no_leader(own, part)),
@@ -35,6 +37,7 @@ pub(super) async fn watch(control: ControlHandle, health: Health) {
             changed = leadership.changed() => if changed.is_err() {
                 return;
             },
+            Ok(()) = parts.changed() => {}
             () = sleep(LOOK_EVERY), if leader.is_none() => {}
         }
     }
@@ -57,9 +60,8 @@ fn why_no_leader(own: NodeId, part: Part) -> String {
         Part::Removed => format!(
             "node {own} was removed from the cluster: stop it, or add it again with `carillon cluster add`"
         ),
-        Part::Full | Part::Returning => {
-            "no leader is known: no majority of the control nodes is reached".to_owned()
-        }
+        Part::Returning => format!("node {own} is being sent what it lost, and does not vote yet"),
+        Part::Full => "no leader is known: no majority of the control nodes is reached".to_owned(),
     }
 }
 

@@ -7,10 +7,10 @@ use tracing_subscriber::{EnvFilter, fmt, util::SubscriberInitExt as _};
 use crate::config::{Log, LogFormat};
 
 /// What the level `info` is: Carillon says itself who leads, who joins and who does not answer. openraft warns of each call that
-/// fails, some twenty times a second for a member that is down, and has an error for each that comes while it stops.
-const INFO: &str = "info,openraft=error,openraft::raft::raft_inner=off";
+/// fails, some twenty times a second for a member that is down, and logs as an error what it answers its caller.
+const INFO: &str = "info,openraft=error,openraft::raft=off";
 /// The same for `warn`.
-const WARN: &str = "warn,openraft=error,openraft::raft::raft_inner=off";
+const WARN: &str = "warn,openraft=error,openraft::raft=off";
 
 /// Sets up the process's log; call once. A second call changes nothing.
 pub fn init(config: &Log) {

@@ -7,12 +7,17 @@ use cluster_proto::{
     Level, NodeId,
     raft_rpc::{Part, PartRequest, RaftCall, ReportRequest},
 };
-use openraft::{async_runtime::watch::WatchReceiver as _, raft::VoteRequest};
+use openraft::{
+    async_runtime::watch::WatchReceiver as _,
+    raft::{AppendEntriesRequest, VoteRequest},
+};
 
 use super::ControlGroup;
-use crate::{network, transport::SnapshotStream, type_config::TypeConfig};
+use crate::{membership, network, transport::SnapshotStream, type_config::TypeConfig};
 
 const HEARD_LATELY: Duration = Duration::from_secs(1);
+const GIVEN_UP: &str = "the data directory holds entries that the cluster has gone on without, as after `carillon cluster \
+                        accept-loss`: empty it";
 
 impl ControlGroup {
     /// The receiving side of [`crate::transport::Transport::call`]; `level` is spoken on the connection.
@@ -47,24 +52,40 @@ impl ControlGroup {
         body: &Bytes,
     ) -> Result<Bytes, String> {
         self.takes_part(level < Level::SETTINGS && leads_or_founds(call, body)).await?;
+        let raft = &self.inner.raft;
         match call {
-            RaftCall::AppendEntries => self.inner.heard.note(from),
-            RaftCall::Vote | RaftCall::PreVote => {
-                self.check_candidate(from, &network::request(body)?).await?
-            }
+            RaftCall::AppendEntries => self.append(from, network::request(body)?).await,
+            RaftCall::Vote => network::reply(raft.vote(self.candidacy(from, body).await?).await),
+            RaftCall::PreVote => network::reply(raft.pre_vote(self.candidacy(from, body).await?).await),
             RaftCall::TransferLeader if self.inner.replicas.refuses_lead(body) => {
-                return Err("its tables differ, or its log is in doubt".to_owned());
+                Err("its tables differ, or its log is in doubt".to_owned())
             }
-            _ => {}
+            RaftCall::TransferLeader => {
+                network::reply(raft.handle_transfer_leader(network::request(body)?).await)
+            }
+            _ => Err("snapshots come on streams of their own".to_owned()),
         }
-        network::serve(&self.inner.raft, call, body).await
     }
 
-    async fn check_candidate(
-        &self,
-        candidate: NodeId,
-        request: &VoteRequest<TypeConfig>,
-    ) -> Result<(), String> {
+    async fn append(&self, from: NodeId, append: AppendEntriesRequest<TypeConfig>) -> Result<Bytes, String> {
+        let committed = self.inner.raft.metrics().borrow_watched().local_committed;
+        let mut theirs =
+            append.prev_log_id.into_iter().chain(append.entries.iter().map(|entry| entry.log_id));
+        // No leader has a later term in the place of what is committed, unless it was deposed before.
+        let is_deposed = || self.inner.witness.log.vote().is_some_and(|vote| vote > append.vote);
+        if committed.is_some_and(|ours| theirs.any(|theirs| theirs > ours && theirs.index <= ours.index))
+            && !is_deposed()
+        {
+            self.inner.failed.send_replace(Some(GIVEN_UP.to_owned()));
+            return Err(GIVEN_UP.to_owned());
+        }
+        self.inner.heard.note(from);
+        network::reply(self.inner.raft.append_entries(append).await)
+    }
+
+    /// The request for a vote, unless more speaks against it than Raft knows.
+    async fn candidacy(&self, candidate: NodeId, request: &Bytes) -> Result<VoteRequest<TypeConfig>, String> {
+        let request: VoteRequest<TypeConfig> = network::request(request)?;
         if self.inner.part.floor().is_some_and(|floor| request.last_log_id < floor) {
             return Err("another voter has more, which this one may have promised to keep".to_owned());
         }
@@ -72,7 +93,8 @@ impl ControlGroup {
         if self.inner.part.now() == Part::Returning && request.last_log_id.map(|last| last.index) < had {
             return Err("it had more than that before it lost its log".to_owned());
         }
-        self.inner.witness.check(candidate, request.last_log_id).await
+        self.inner.witness.check(candidate, request.last_log_id).await?;
+        Ok(request)
     }
 
     async fn report(&self, from: NodeId, question: &Bytes) -> Result<Bytes, String> {
@@ -92,13 +114,13 @@ impl ControlGroup {
     }
 
     async fn turn_part(&self, from: NodeId, request: &Bytes) -> Result<Bytes, String> {
-        if network::request::<PartRequest>(request)? == PartRequest::Asks {
-            // Who has no leader itself, or is still catching up, may have missed that it was added.
+        if let PartRequest::Asks { members_at } = network::request(request)? {
+            // Who has no leader itself may have missed that it was added.
             let leads = self.last_led().is_some_and(|(_, ago)| ago < HEARD_LATELY);
             let leader = self.inner.leadership.borrow().leader;
             let is_led = leader.and_then(|leader| self.heard(leader)).is_some_and(|ago| ago < HEARD_LATELY);
-            let is_listed = self.members().iter().any(|member| member.id == from)
-                || self.inner.witness.index(from).is_some();
+            let is_listed = membership::index(&self.inner.raft) <= members_at
+                || self.members().iter().any(|member| member.id == from);
             return network::answer(&if (leads || is_led) && !is_listed {
                 Part::Removed
             } else {

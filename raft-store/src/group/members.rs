@@ -7,13 +7,15 @@ use cluster_proto::{
     link::NodeAddresses,
     raft_rpc::{Part, PartRequest},
 };
-use futures_util::future::try_join_all;
+use futures_util::future::{join_all, try_join_all};
+use openraft::raft::VoteRequest;
 use tokio::time::{Instant, sleep};
 
 use super::ControlGroup;
 use crate::{
     membership::{self, Member, MembershipError},
     part,
+    type_config::Vote,
 };
 
 const ASK_AGAIN_AFTER: Duration = Duration::from_millis(200);
@@ -101,9 +103,34 @@ impl ControlGroup {
     /// Lets this member vote although it lost its log: for a group that has no majority without it. What only lost members had
     /// is gone.
     pub async fn accept_loss(&self) -> Result<(), MembershipError> {
+        if matches!(self.inner.part.now(), Part::Empty | Part::Lost | Part::Doubted) {
+            self.leave_lost_terms_behind().await?;
+        }
         let accepted = self.inner.part.accept_loss().await;
         self.inner.replicas.part_turned();
         accepted.map_err(|reason| MembershipError::Declined { node: self.own().0, reason })
+    }
+
+    /// A lost disk may turn up with later terms than the survivors know, and would be elected. No group has had an election in
+    /// every minute since 1970: this member votes for nobody in that term, and the others go on from there.
+    async fn leave_lost_terms_behind(&self) -> Result<(), MembershipError> {
+        let vote = Vote::new(self.inner.clock.read().wall_ms / 60_000, 0);
+        let request =
+            VoteRequest { vote, last_log_id: self.inner.part.looked().last, leadership_transfer: true };
+        self.inner.raft.vote(request).await.map(drop).map_err(|_| MembershipError::Stopped)
+    }
+
+    /// Whether a majority of the other voters is there: if not, the removal could never be finished, nor taken back.
+    async fn can_spare(&self, id: NodeId) -> bool {
+        let others = self.members().into_iter().filter(|member| member.voter && member.id != id);
+        let helps = |voter: Member| async move {
+            let looked = part::look(&*self.inner.transport, (voter.id, &voter.addresses), None);
+            voter.id == self.own().0
+                || voter.level == Some(Level::FIRST)
+                || looked.await.is_ok_and(|log| log.part.counts())
+        };
+        let others = join_all(others.map(helps)).await;
+        others.is_empty() || 2 * others.iter().filter(|helps| **helps).count() > others.len()
     }
 
     async fn tell_part(
@@ -141,6 +168,11 @@ impl ControlGroup {
 
     /// Removes a member.
     pub async fn remove(&self, id: NodeId) -> Result<(), MembershipError> {
+        if !self.can_spare(id).await {
+            let reason =
+                "no majority of the other voters answers: remove those first that are gone".to_owned();
+            return Err(MembershipError::Declined { node: id, reason });
+        }
         let (raft, unfit) = (self.inner.raft.clone(), self.inner.replicas.unfit());
         finished(async move { membership::remove(&raft, id, &unfit).await }).await
     }

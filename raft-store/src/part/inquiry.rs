@@ -47,6 +47,8 @@ pub(crate) struct Inquiry {
     pub(crate) leadership: watch::Receiver<Leadership>,
     pub(crate) heard: Heard,
     pub(crate) clock: Clock,
+    /// See [`crate::Options::has_peers`].
+    pub(crate) has_peers: bool,
     /// What was found to be in the way; empty: nothing.
     pub(crate) obstacles: watch::Sender<String>,
 }
@@ -90,6 +92,9 @@ impl Inquiry {
     async fn look_at(&self, voters: &[Member]) -> Result<Vec<Looked>, String> {
         let (own, here) = (NodeId(*self.raft.node_id()), self.own.looked());
         if matches!(voters, [only] if only.id == own) {
+            if here.part == Part::Doubted && self.has_peers {
+                return Err("in this copy the node is the only voter, but `cluster.seeds` names several: start the others".to_owned());
+            }
             return Ok(vec![here]);
         }
         let asked = voters.iter().map(|voter| look(&*self.transport, (voter.id, &voter.addresses), None));
@@ -123,7 +128,8 @@ impl Inquiry {
     async fn speak_with(&self, voter: &Member, there: Looked, is_the_other: bool) -> Result<(), String> {
         let tell = |request| tell(&*self.transport, (voter.id, &voter.addresses), Level::SETTINGS, request);
         // Who was away when it was removed is told by nobody.
-        if tell(PartRequest::Asks).await? == Some(Part::Removed) {
+        if tell(PartRequest::Asks { members_at: membership::index(&self.raft) }).await? == Some(Part::Removed)
+        {
             self.own.removed().await?;
         }
         match there.part {

@@ -149,7 +149,7 @@ impl OwnPart {
             }
             PartRequest::LetsIn if now.counts() => Ok(now),
             PartRequest::LetsIn => Ok(Part::Full),
-            PartRequest::Asks => Err("this is for others to answer".to_owned()),
+            PartRequest::Asks { .. } => Err("this is for others to answer".to_owned()),
             PartRequest::Leads { term: asked, .. } if asked < term => {
                 Err(format!("it knows term {term}, which is later than {asked}"))
             }

@@ -9,7 +9,7 @@ use cluster_proto::{
 };
 use tokio::{
     sync::watch,
-    time::{MissedTickBehavior, interval},
+    time::{MissedTickBehavior, interval, timeout},
 };
 
 use super::{Acknowledged, Witness, look};
@@ -23,6 +23,8 @@ use crate::{
 };
 
 const EVERY: Duration = Duration::from_secs(1);
+/// A step may wait for a majority that only the step for another member brings.
+const STEP_MAX: Duration = Duration::from_secs(4);
 
 /// See the module.
 pub(crate) struct Returns {
@@ -75,7 +77,7 @@ impl Returns {
             let is_joint = now.is_leader && membership::is_joint(&self.raft);
             if is_joint && was_joint {
                 // Whoever began this change is gone.
-                if let Err(error) = membership::finish(&self.raft).await {
+                if let Ok(Err(error)) = timeout(STEP_MAX, membership::finish(&self.raft)).await {
                     tracing::debug!(%error, "a membership change is not finished yet");
                 }
             }
@@ -92,7 +94,7 @@ impl Returns {
             let Some(part) = self.replicas.part_of(member.id) else { continue };
             let has_lost = self.acknowledged.has_lost(member.id);
             let Some(step) = step(self.role(member, members), part, has_lost) else { continue };
-            if let Err(reason) = self.take(step, term, member).await {
+            if let Ok(Err(reason)) = timeout(STEP_MAX, self.take(step, term, member)).await {
                 tracing::debug!(node = %member.id, ?step, reason, "not yet");
             }
         }

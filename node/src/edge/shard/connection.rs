@@ -32,6 +32,8 @@ pub(crate) struct Connection {
     pub(super) blocked: bool,
     /// The terminal hears nothing any more: nothing is written, and the connection ends when everything it said is read.
     pub(super) write_failed: bool,
+    /// Its CONNECT has waited through the loss of a link.
+    pub(super) outlived_link: bool,
     /// Has output that no write was tried for yet; then it is listed in [`Shard::dirty`].
     pub(super) dirty: bool,
     /// The session is over; what was said is still being written, until this time.
@@ -54,7 +56,8 @@ impl Connection {
     /// publishes too fast, nor while so many answers are unread that more would only pile up: then TCP slows the
     /// terminal down. A closing connection is read, and what comes is dropped, to see the end.
     pub(super) fn wants_read(&self) -> bool {
-        self.closing_until_ms.is_some() || (self.may_decode() && self.out.len() < OUT_PAUSE)
+        let may_hang_up = self.outlived_link && self.session.is_binding() && self.unread.is_empty();
+        self.closing_until_ms.is_some() || may_hang_up || (self.may_decode() && self.out.len() < OUT_PAUSE)
     }
 
     /// Whether the next packet may be taken.

@@ -158,13 +158,18 @@ impl Shard {
         }
     }
 
-    /// Who waits for its CONNACK is not read from. Before the next leader is asked, this looks whether it has given up and said
-    /// no more: bound in its absence, it would throw out the connection it has made since, and its will would come twice.
+    /// Who waits for its CONNACK is not read from: it may have closed its own direction, and still listen. But who waits for the
+    /// next leader may have given up: bound in its absence, it would throw out the connection it has made since, and its will
+    /// would come twice.
     pub(super) fn notice_hang_up(&mut self, slot: u32) {
-        let Some(connection) = self.connections.get(slot as usize) else { return };
-        if connection.session.is_binding() && connection.unread.is_empty() {
-            self.read_once(slot, connection.id);
-        }
+        let Some(connection) = self.connections.get_mut(slot as usize).filter(|it| it.session.is_binding())
+        else {
+            return;
+        };
+        connection.outlived_link = true;
+        connection.call();
+        let id = connection.id;
+        self.read_ready(slot, id);
     }
 
     fn connection_lost(&mut self, slot: u32, id: u64) {

@@ -202,6 +202,7 @@ impl Shard {
             counted: false,
             blocked: false,
             write_failed: false,
+            outlived_link: false,
             dirty: false,
             closing_until_ms: None,
             armed_ms: u64::MAX,
