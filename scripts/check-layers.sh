@@ -48,11 +48,12 @@ ours cluster-proto
 ours fabric-core cluster-proto
 ours raft-store  fabric-core cluster-proto
 ours carillon-commit
-ours carillon    raft-store fabric-core cluster-proto carillon-commit
+ours carillon-text
+ours carillon    raft-store fabric-core cluster-proto carillon-commit carillon-text
 ours chaos-sys
 ours chaos-tests cluster-proto chaos-sys
 ours conformance-tests chaos-tests
-ours load-test   cluster-proto
+ours load-test   cluster-proto carillon-text
 free fabric-core tokio quinn tonic rustls socket2 rand openraft rocksdb
 free raft-store  quinn tonic rustls rumqttd
 

@@ -41,6 +41,7 @@ have_libclang() {
 missing_packages() {
   command -v g++           >/dev/null || echo g++
   have_libclang                       || echo libclang-dev
+  command -v openssl >/dev/null || echo openssl
   command -v mosquitto_sub >/dev/null || echo mosquitto-clients
   command -v curl          >/dev/null || echo curl
   command -v jq            >/dev/null || echo jq

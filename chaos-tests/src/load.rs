@@ -214,7 +214,7 @@ impl Plan {
 fn halves() -> Pace {
     let half = Stage { upto: 5_000, wait_ms: 300, delivered_min: 0 };
     let stages = vec![half, Stage { upto: 10_000, wait_ms: 0, delivered_min: 0 }];
-    Pace::Stages(Stages { stages, on_low: 0 })
+    Pace::Stages(Stages { stages, ..Default::default() })
 }
 
 /// The tasks that push and observe. Dropping it ends them at once; [`Load::finish`] lets what was begun end.

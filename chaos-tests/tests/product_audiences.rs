@@ -358,7 +358,7 @@ impl World {
             assert_eq!(device.received(), expected, "{id}");
         }
         for n in [ONLINE, ONLINE + 1, REGISTERED - 1] {
-            let request = GetTerminalRequest { app: String::new(), id: id(n) };
+            let request = GetTerminalRequest { id: id(n), ..Default::default() };
             let terminal = self.back_end.call(request, |channel, request| async move {
                 TerminalsClient::new(channel).get(request).await
             });

@@ -374,7 +374,7 @@ impl World {
 
     /// How sets name a terminal.
     async fn number(&self, n: u32) -> Id {
-        let request = GetTerminalRequest { app: String::new(), id: id(n) };
+        let request = GetTerminalRequest { id: id(n), ..Default::default() };
         let terminal = self.back_end.call(request, |channel, request| async move {
             TerminalsClient::new(channel).get(request).await
         });

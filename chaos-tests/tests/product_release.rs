@@ -173,7 +173,10 @@ async fn a_roll_out_is_held_resumed_and_halted(world: &World) {
     let stages = |on_low: OnLow| {
         let half = Stage { upto: 5_000, wait_ms: 1_000, delivered_min: 10_000 };
         let stages = vec![half, Stage { upto: 10_000, wait_ms: 0, delivered_min: 0 }];
-        Release { at: String::new(), pace: Some(Pace::Stages(Stages { stages, on_low: on_low as i32 })) }
+        Release {
+            at: String::new(),
+            pace: Some(Pace::Stages(Stages { stages, on_low: on_low as i32, count_offline: true })),
+        }
     };
     let is = |phase: ReleasePhase| move |status: &StatusResponse| status.release.unwrap().phase() == phase;
     let held = world.push("carefully", stages(OnLow::Hold)).await;

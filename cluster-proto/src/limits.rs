@@ -3,6 +3,8 @@
 
 use std::time::Duration;
 
+use crate::Level;
+
 /// Longest terminal id, bytes.
 pub const TERMINAL_ID_LEN_MAX: usize = 256;
 /// Longest topic or filter, bytes. [MQTT-4.7.3-3] allows 65,535; every table key carries it, so less is kept.
@@ -44,10 +46,10 @@ pub const STAGES_MAX: usize = 32;
 
 /// How far ahead a push may be scheduled.
 pub const SCHEDULE_AHEAD_MAX: Duration = Duration::from_secs(366 * 24 * 3_600);
-/// Most subscriptions of one session.
-pub const SUBSCRIPTIONS_PER_SESSION_MAX: usize = 1_000;
-/// Most filters in one SUBSCRIBE or UNSUBSCRIBE.
-pub const FILTERS_PER_PACKET_MAX: usize = 256;
+/// Subscriptions that one session may have, unless its app or the edge's config says otherwise.
+pub const SUBSCRIPTIONS_PER_SESSION_DEFAULT: usize = 20_000;
+/// Most subscriptions that travel together where a session has more: a megabyte, with the longest filters.
+pub const SUBSCRIPTIONS_PER_PART_MAX: usize = 1_000;
 /// Most pushes a terminal may be owed; beyond, it gets dropped(over quota).
 pub const OWED_PER_TERMINAL_MAX: usize = 10_000;
 /// Pushes handed out to one terminal and not acknowledged: the bound on duplicates after the loss of an edge.
@@ -69,6 +71,8 @@ pub const APP_RECEIPTS_PER_PUBLISH_MAX: usize = 1_000;
 pub const IDEMPOTENCY_KEY_LEN_MAX: usize = 128;
 /// Default time a push stays deliverable.
 pub const PUSH_TTL_DEFAULT: Duration = Duration::from_secs(24 * 3600);
+/// Default time in which those who are connected take a push that is now or never.
+pub const PUSH_TTL_NOW: Duration = Duration::from_secs(10);
 /// Longest time a push stays deliverable.
 pub const PUSH_TTL_MAX: Duration = Duration::from_secs(28 * 24 * 3600);
 /// Longest session expiry; a terminal that asks for more (or for ever) gets this, and is told (MQTT 5).
@@ -76,3 +80,8 @@ pub const SESSION_EXPIRY_MAX: Duration = Duration::from_secs(30 * 24 * 3600);
 /// Most bytes of retained messages in one answer, unless one alone is larger. A subscriber that does not read holds one
 /// answer: no more than what is on its way to its socket.
 pub const RETAINED_PAGE_LEN_MAX: usize = 64 * 1024;
+
+/// Most subscriptions of one session that a cluster of this level keeps.
+pub const fn subscriptions_per_session_max(level: Level) -> usize {
+    if level.number() < Level::SETTINGS.number() { 1_000 } else { 100_000 }
+}

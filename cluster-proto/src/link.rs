@@ -288,6 +288,9 @@ pub enum LeaderControl {
     LifeOver(Incarnation),
     /// In place of [`LeaderControl::Peers`], with what is spoken at each address. From [`Level::SETTINGS`] on.
     PeerListeners(Vec<(ListenerKind, String)>),
+    /// How many subscriptions a session may have, of all apps that say so; now and after every change. From
+    /// [`Level::SETTINGS`] on.
+    SubscriptionQuotas(Vec<(AppId, u32)>),
 }
 
 /// Counters of an edge since it started, or of all linked edges together; what `$SYS` shows.
@@ -596,6 +599,8 @@ pub enum SessionReplyBody {
         /// There may be more: ask again after this topic.
         next: Option<String>,
     },
+    /// No answer yet: further subscriptions of the [`Self::Bound`] that follows at once. From [`Level::SETTINGS`] on.
+    Subscriptions(Vec<Subscription>),
 }
 
 /// A binding.

@@ -80,7 +80,7 @@ impl Server {
         server
     }
 
-    /// Until it takes connections and answers CONNECT.
+    /// Until it answers CONNECT, and has a token for its administrator.
     fn wait(&self) {
         let deadline = Instant::now() + START_LIMIT;
         while TcpStream::connect(self.mqtt).is_err() {
@@ -90,7 +90,7 @@ impl Server {
         loop {
             let connect = crate::build::Connect::new(crate::V311, &crate::unique("wait"));
             let (_, answer) = crate::client::Client::ask(self.mqtt, &connect);
-            if answer.reason == 0 {
+            if answer.reason == 0 && self.dir.join("data/admin.token").exists() {
                 return;
             }
             assert!(Instant::now() < deadline, "no leader after {START_LIMIT:?}: {}", self.log());

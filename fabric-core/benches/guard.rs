@@ -80,6 +80,7 @@ fn guard_connect(openings: Vec<Opening>) -> Vec<Terminal> {
 fn opening(n: u16) -> Opening {
     let (id, no) = (format!("terminal-{n:04}"), Some(TerminalNo(n.into())));
     let connect = Connect {
+        is_bridge: false,
         version: ProtocolVersion::V5,
         clean_start: false,
         keep_alive_s: 60,

@@ -5,7 +5,6 @@
 
 use std::{
     cell::Cell,
-    fs,
     rc::Rc,
     time::{Duration, Instant},
 };
@@ -67,7 +66,8 @@ struct Node {
 impl Api {
     pub(crate) async fn connect(access: &Access) -> Result<Self> {
         let tls = access.ca.as_ref().map(|path| {
-            let ca = fs::read(path).with_context(|| format!("read the authority {}", path.display()))?;
+            let ca = carillon_text::read(path)
+                .with_context(|| format!("read the authority {}", path.display()))?;
             let tls = ClientTlsConfig::new().ca_certificate(Certificate::from_pem(ca));
             Ok::<_, anyhow::Error>(tls.domain_name(TLS_NAME))
         });

@@ -22,6 +22,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::latency::Latencies;
 
+/// Of a line in a file of credentials: three strings of MQTT.
+pub(crate) const CREDENTIAL_LEN_MAX: usize = 3 * 64 * 1024;
+
 /// What a worker is, told first.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Assignment {

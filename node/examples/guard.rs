@@ -114,6 +114,7 @@ fn message(qos: Qos) -> Outgoing {
 fn live(n: u32) -> Session<Outgoing> {
     let (id, no) = (format!("terminal-{n:04}"), Some(TerminalNo(n)));
     let connect = Connect {
+        is_bridge: false,
         version: ProtocolVersion::V311,
         clean_start: false,
         keep_alive_s: 60,

@@ -28,10 +28,11 @@ use tokio::{
     task::JoinHandle,
 };
 
+pub use self::certificates::{check_certificates, open_keys};
 use crate::{
     api,
     auth::Keyring,
-    config::{self, Config, DevOptions},
+    config::{self, Config},
     control::{ControlHandle, actor::Actor, leader::Settings, link_server},
     edge::{Dialler, EdgeHandle, Readiness},
     level::ToldLevel,
@@ -94,8 +95,7 @@ pub async fn run(config: Config, threads: Threads) -> anyhow::Result<()> {
 }
 
 /// Runs one node with both roles on embedded defaults: founds its cluster of one on first start.
-pub async fn dev(options: DevOptions, threads: Threads) -> anyhow::Result<()> {
-    let config = Config::dev(&options);
+pub async fn dev(config: Config, threads: Threads) -> anyhow::Result<()> {
     let data_dir = config.node.data_dir.clone();
     std::fs::create_dir_all(&data_dir).with_context(|| format!("create {}", data_dir.display()))?;
     let certificates = Certificates::ephemeral(&data_dir.join("certs"), config.node_id())?;
@@ -135,6 +135,7 @@ impl Node {
         let metrics = telemetry::metrics::install()?;
         let roles = Roles { control: config.node.roles.control, edge: config.node.roles.edge };
         certificates::check_identity(&config, &certificates)?;
+        open_keys(&config).iter().for_each(|warning| tracing::warn!("{warning}"));
         let health = Health::new(&conditions(roles));
         let http = listen_tcp(config.http.address, "http.address").await?;
         let mut background =
@@ -196,6 +197,7 @@ impl Node {
             false => None,
         };
         background.push(tokio::spawn(certificates::reload_on_hangup(tls)));
+        background.push(tokio::spawn(certificates::watch_refusals(endpoint.clone(), health.clone())));
         health.met(Condition::Serving);
         Ok(Self { config, health, endpoint, control, edge, api, background })
     }

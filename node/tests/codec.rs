@@ -273,17 +273,6 @@ fn lists_without_end_are_refused_before_they_become_memory() {
     publish.put_slice(&[0xF5, 0xFF, 0x0F]);
     publish.resize(4 + 0x3FFFF, 0);
     assert_eq!(refused(&publish, Some(V5)), Reason::PACKET_TOO_LARGE);
-    for (first, filter) in [(0x82, &b"\0\x01a\0"[..]), (0xA2, b"\0\x01a")] {
-        let packet = |count: usize| {
-            let mut packet = BytesMut::from(&[first][..]);
-            let len = 2 + count * filter.len();
-            packet.put_slice(&[(len & 0x7F) as u8 | 0x80, (len >> 7) as u8, 0, 1]);
-            (0..count).for_each(|_| packet.put_slice(filter));
-            packet
-        };
-        assert!(matches!(decoded(&packet(256), Some(V311)), Ok(Some(_))));
-        assert_eq!(refused(&packet(257), Some(V311)), Reason::QUOTA_EXCEEDED);
-    }
 }
 
 #[test]
@@ -511,7 +500,7 @@ proptest! {
         prop_assert_eq!(buffer.len(), 2 * len);
 
         let mut properties = if v5 { message.properties } else { MessageProperties::default() };
-        properties.user_properties.extend(push.map(|push| ("carillon-push".to_owned(), push.to_string())));
+        properties.user_properties.splice(..0, push.map(|push| ("carillon-push".to_owned(), push.to_string())));
         let known = alias.is_some_and(|alias| alias.known);
         let expected = Publish {
             dup, qos, retain, packet_id, payload: message.payload.clone(),

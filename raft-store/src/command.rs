@@ -302,6 +302,18 @@ pub enum CommandBody {
         /// Bounds the work of one entry: schedules looked at.
         limit: u32,
     },
+    /// Sets how many subscriptions each session of an app may have. Edges hold them to it.
+    SetSubscriptionQuota {
+        /// The app.
+        app: AppId,
+        /// 0: as each edge is configured.
+        most: u32,
+    },
+    /// As [`Self::AcceptPush`], now or never: whoever is not among [`AcceptPush::online`] is dropped (offline) at once.
+    AcceptPushNow(AcceptPush),
+    /// As [`Self::ReleasePushes`], of those of these that are due: each with how many could have got it so far, which the
+    /// leader knows and apply does not ([`Pace::StagesOfReached`]).
+    ReleaseReached(Vec<(PushId, u64)>),
 }
 
 impl CommandBody {
@@ -320,7 +332,6 @@ impl CommandBody {
             | Self::Subscribe { .. }
             | Self::Unsubscribe { .. }
             | Self::ExpireSessions { .. }
-            | Self::AcceptPush(_)
             | Self::RecordReceipts { .. }
             | Self::ExpirePushes { .. }
             | Self::CancelPush { .. }
@@ -345,9 +356,19 @@ impl CommandBody {
             | Self::DeleteTerminals { .. }
             | Self::RecordSeen { .. }
             | Self::RecordAppReceipts(_) => Level::FIRST,
+            Self::AcceptPush(push) => match push.options.release.as_ref().map(|plan| &plan.pace) {
+                None | Some(Pace::AtOnce | Pace::PerSecond(_) | Pace::Over(_) | Pace::Stages { .. }) => {
+                    Level::FIRST
+                }
+                Some(Pace::StagesOfReached { .. }) => Level::SETTINGS,
+            },
             // Whoever does not know the new level must not take part in it.
             Self::Raise { level, .. } => *level,
-            Self::ChangeSettings(_) | Self::SetTime { .. } => Level::SETTINGS,
+            Self::ChangeSettings(_)
+            | Self::SetTime { .. }
+            | Self::SetSubscriptionQuota { .. }
+            | Self::AcceptPushNow(_)
+            | Self::ReleaseReached(_) => Level::SETTINGS,
         }
     }
 }
@@ -560,6 +581,13 @@ pub enum Pace {
         /// Ascending; the last is everyone. At most [`cluster_proto::limits::STAGES_MAX`].
         stages: Vec<Stage>,
         /// What happens if it went badly.
+        on_low: OnLow,
+    },
+    /// The same, where [`Stage::delivered_min`] is a share of those who could have got it, not of all released.
+    StagesOfReached {
+        /// As above.
+        stages: Vec<Stage>,
+        /// As above.
         on_low: OnLow,
     },
 }

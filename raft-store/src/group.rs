@@ -207,7 +207,9 @@ impl ControlGroup {
     /// they come with something else: that must not be held up.
     pub async fn propose_all(&self, commands: Vec<Command>) -> Result<Vec<Applied>, ProposeError> {
         if self.disk_full()
-            && commands.iter().all(|command| matches!(command.body, CommandBody::AcceptPush(_)))
+            && commands.iter().all(|command| {
+                matches!(command.body, CommandBody::AcceptPush(_) | CommandBody::AcceptPushNow(_))
+            })
         {
             return Err(ProposeError::DiskFull);
         }

@@ -6,7 +6,7 @@ mod world;
 use std::collections::BTreeSet;
 
 use cluster_proto::{
-    AppId, Audience, DropReason, Outcome, PushKind, State, TerminalNo, TerminalSet, Will, link::Lane,
+    AppId, Audience, DropReason, Level, Outcome, PushKind, State, TerminalNo, TerminalSet, Will, link::Lane,
 };
 use raft_store::{
     Applied, Command, CommandBody, Effect, Refusal,
@@ -21,12 +21,14 @@ use world::{
 const OTHER: AppId = AppId(2);
 
 /// The rows that every cluster has, or that are of no app: position, versions, the default app, edges and what they were
-/// refused, numbers to lend, who was seen.
-const OF_NO_APP: [u8; 8] = [0x00, 0x01, 0x03, 0x04, 0x06, 0x07, 0x14, 0x18];
+/// refused, settings, numbers to lend, who was seen.
+const OF_NO_APP: [u8; 10] = [0x00, 0x01, 0x03, 0x04, 0x06, 0x07, 0x09, 0x0b, 0x14, 0x18];
 
 #[test]
 fn a_deleted_app_leaves_nothing_whatever_was_in_it() {
-    for (seed, limit) in [(1, 1), (2, 7), (3, 1_000), (4, 64)] {
+    for (seed, limit, is_raised) in
+        [(1, 1, false), (2, 7, true), (3, 1_000, false), (4, 64, true), (5, 1, true)]
+    {
         let (shadow_dir, dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         let (shadow, mut shadow_machine) = tables::open(shadow_dir.path(), TablesOptions::default()).unwrap();
         let (tables, mut machine) = tables::open(dir.path(), TablesOptions::default()).unwrap();
@@ -54,6 +56,11 @@ fn a_deleted_app_leaves_nothing_whatever_was_in_it() {
             let batch = raft_store::CommandBatch { at_ms: 0, commands: vec![Command::own(body)] };
             machine.apply(vec![(position, Some(batch))], None, &mut Vec::new()).unwrap().remove(0).remove(0)
         };
+        if is_raised {
+            apply(CommandBody::Raise { level: Level::NEWEST, settings: Default::default() });
+            apply(CommandBody::SetSubscriptionQuota { app: OTHER, most: 7 });
+            apply(CommandBody::DeleteTerminals { app: OTHER, terminals: set(0..10) });
+        }
         assert_eq!(apply(CommandBody::DeleteApp { app: OTHER }), Applied::Done);
         assert_eq!(
             (tables.app_by_name("other"), tables.has_app(OTHER), tables.app_record(OTHER)),

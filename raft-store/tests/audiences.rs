@@ -4,8 +4,8 @@
 mod world;
 
 use cluster_proto::{
-    AppId, Audience, DropReason, Outcome, PushId, PushKind, Qos, State, TerminalNo, TerminalSet,
-    limits::{SMALL_AUDIENCE_MAX, SUBSCRIPTIONS_PER_SESSION_MAX},
+    AppId, Audience, DropReason, Level, Outcome, PushId, PushKind, Qos, State, TerminalNo, TerminalSet,
+    limits::{SMALL_AUDIENCE_MAX, subscriptions_per_session_max},
     link::{Receipt, Subscription, SubscriptionOptions, WillFate},
 };
 use raft_store::{Applied, CommandBody, Effect, Refusal, command::Holder};
@@ -260,12 +260,12 @@ fn a_session_refuses_more_subscriptions_than_the_most_and_keeps_what_it_has() {
         };
         CommandBody::Subscribe { holder: holder(1), subscriptions: range.map(subscription).collect() }
     };
-    store.apply(subscriptions(0..SUBSCRIPTIONS_PER_SESSION_MAX));
+    store.apply(subscriptions(0..subscriptions_per_session_max(Level::FIRST)));
     let refused = Applied::Refused(Refusal::TooManySubscriptions);
     assert_eq!(store.apply(subscriptions(999..1001)), refused);
     assert!(matches!(store.apply(subscriptions(0..3)), Applied::Session { .. }), "replacing is not adding");
     let no = TerminalNo::UNREGISTERED_FIRST;
-    assert_eq!(store.tables.subscriptions(no).len(), SUBSCRIPTIONS_PER_SESSION_MAX);
+    assert_eq!(store.tables.subscriptions(no).len(), subscriptions_per_session_max(Level::FIRST));
 }
 
 #[test]
@@ -280,4 +280,32 @@ fn an_older_connection_cannot_take_a_session_back() {
     );
     assert!(matches!(store.apply(open(6)), Applied::Session { present: true, .. }));
     assert!(matches!(store.apply(open(6)), Applied::Session { present: true, .. }));
+}
+
+/// Whatever was summed up by those who asked before: `runs.rs`.
+#[test]
+fn what_terminals_are_owed_of_many_broad_pushes_is_exact_while_they_acknowledge() {
+    use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
+
+    let (mut store, mut rng) = (Store::new(), StdRng::seed_from_u64(19));
+    store.register(200);
+    let mut owed = [const { Vec::new() }; 4];
+    for _ in 0..600 {
+        let place = rng.random_range(0..owed.len());
+        let no = TerminalNo(place as u32 + 1);
+        if rng.random_bool(0.2) {
+            let push = store.push(PushKind::Identity, Audience::All);
+            owed.iter_mut().for_each(|pushes| pushes.push(push));
+        } else if !owed[place].is_empty() && rng.random_ratio(place as u32 + 1, 4) {
+            let push = owed[place].remove(rng.random_range(0..owed[place].len()));
+            store.deliver(push, no);
+        }
+        let last = store.tables.applied().last_push;
+        let after = PushId(rng.random_range(0..=last.0) * rng.random_range(0..2));
+        let found = store.tables.owed(no, after, last, 0, 1_000).into_iter().map(|row| row.push);
+        assert!(found.eq(owed[place].iter().copied().filter(|push| *push > after)));
+        if rng.random_bool(0.3) {
+            assert_eq!(store.tables.owed_len(no, 1_000), owed[place].len());
+        }
+    }
 }

@@ -107,7 +107,8 @@ impl<'a> Parser<'a> {
         inside: fn(&mut Self) -> Result<Audience, ParseError>,
     ) -> Result<Audience, ParseError> {
         self.nesting += 1;
-        if self.nesting > AUDIENCE_DEPTH_MAX {
+        // Only bounds the recursion: `not (` is one level of the expression, whose depth is looked at when it is whole.
+        if self.nesting > 2 * AUDIENCE_DEPTH_MAX {
             return Err(self.too_large(start, format!("nested more than {AUDIENCE_DEPTH_MAX} deep")));
         }
         let inside = inside(self)?;
@@ -496,9 +497,12 @@ mod tests {
     fn an_expression_that_is_too_large_is_refused_where_it_gets_so() {
         let deep = |len: usize| format!("{}all{}", "(".repeat(len), ")".repeat(len));
         assert!(parse(&deep(AUDIENCE_DEPTH_MAX)).is_ok());
-        assert!(wrong(&deep(AUDIENCE_DEPTH_MAX + 1)).contains("deep at character 17"));
-        assert!(wrong(&"(".repeat(1_000_000)).contains("deep at character 17"));
-        assert!(wrong(&"not ".repeat(1_000_000)).contains("deep at character 65"));
+        assert!(wrong(&deep(2 * AUDIENCE_DEPTH_MAX + 1)).contains("deep at character 33"));
+        let negated = |len: usize| format!("{}all{}", "not (".repeat(len), ")".repeat(len));
+        assert!(parse(&negated(AUDIENCE_DEPTH_MAX - 1)).is_ok(), "as deep as in a message");
+        assert!(wrong(&negated(AUDIENCE_DEPTH_MAX)).contains("nested 17 deep, the most is 16"));
+        assert!(wrong(&"(".repeat(1_000_000)).contains("deep at character 33"));
+        assert!(wrong(&"not ".repeat(1_000_000)).contains("deep at character 129"));
         let wide = vec!["all"; AUDIENCE_NODES_MAX].join(" or ");
         assert!(wrong(&wide).starts_with("the expression has 257 parts, the most is 256 at character 1"));
         assert!(wrong(&format!("{wide} or all")).starts_with("more than 256 parts at character 1793"));

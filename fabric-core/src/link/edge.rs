@@ -390,8 +390,9 @@ impl EdgeLink {
 
     /// A frame on the session stream.
     pub fn handle_session_reply(&mut self, reply: SessionReply) {
+        let Some(body) = self.requests.whole(reply.body) else { return };
         if self.requests.answer(reply.request) {
-            let answer = SessionAnswer::Reply(reply.body);
+            let answer = SessionAnswer::Reply(body);
             self.outputs.push_back(EdgeOutput::SessionAnswered { request: reply.request, answer });
         }
     }

@@ -54,7 +54,7 @@ impl Presence {
         self.by_app.get(&app).copied().unwrap_or(0)
     }
 
-    /// Some bindings of an app, at most `limit`. Looks at those of all apps.
+    /// Some bindings of an app, at most `limit`. Looks at those of all apps, until it has them.
     pub fn of_app(&self, app: AppId, limit: usize) -> Vec<(Who, Binding)> {
         let named = self.named.iter().map(|((app, id), binding)| (Who::Named(*app, id.clone()), *binding));
         let numbered = self.pages.iter().flat_map(|(number, page)| {
@@ -62,6 +62,7 @@ impl Presence {
             let slots = page.slots.iter().zip(first..);
             slots.filter_map(|(slot, no)| Some((Who::Numbered(TerminalNo(no)), (*slot)?)))
         });
+        let limit = limit.min(self.connected(app) as usize);
         named.chain(numbered).filter(|(_, binding)| binding.app == app).take(limit).collect()
     }
 

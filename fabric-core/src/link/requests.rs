@@ -4,7 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_proto::{
     Epoch,
-    link::{Bind, SessionRequest, SessionRequestBody, Subscribe, Unbind, Unsubscribe, WillFate},
+    link::{
+        Bind, SessionReplyBody, SessionRequest, SessionRequestBody, Subscribe, Subscription, Unbind,
+        Unsubscribe, WillFate,
+    },
 };
 
 /// Requests kept until answered and sent again, in the order first asked, on a new link. Subscribe and Unsubscribe
@@ -16,6 +19,8 @@ pub struct Requests {
     heard: BTreeSet<u64>,
     /// Binds sent on this link and then given up: whoever hears the answer ends the binding.
     given_up: BTreeSet<u64>,
+    /// Of the Bound that comes next on this link.
+    subscriptions: Vec<Subscription>,
     /// Requests up to here were sent, on this link or an earlier one.
     sent_upto: u64,
     next_request: u64,
@@ -30,6 +35,7 @@ impl Requests {
             kept: BTreeMap::new(),
             heard: BTreeSet::new(),
             given_up: BTreeSet::new(),
+            subscriptions: Vec::new(),
             sent_upto: 0,
             next_request: 1,
             next_seq: 1,
@@ -59,6 +65,21 @@ impl Requests {
         Some(SessionRequest { request, body })
     }
 
+    /// Puts a reply together that comes in parts; `None`: more of it follows.
+    pub fn whole(&mut self, mut body: SessionReplyBody) -> Option<SessionReplyBody> {
+        match &mut body {
+            SessionReplyBody::Subscriptions(part) => {
+                self.subscriptions.append(part);
+                return None;
+            }
+            SessionReplyBody::Bound(bound) => {
+                bound.subscriptions.extend(std::mem::take(&mut self.subscriptions))
+            }
+            _ => {}
+        }
+        Some(body)
+    }
+
     /// Answered, or given up: whether it was waiting.
     pub fn answer(&mut self, request: u64) -> bool {
         self.given_up.remove(&request);
@@ -86,6 +107,7 @@ impl Requests {
     /// A new link: only what is kept is answered on it.
     pub fn rewind(&mut self) {
         self.heard.clear();
+        self.subscriptions = Vec::new();
         for request in std::mem::take(&mut self.given_up) {
             self.end_instead(request);
         }
@@ -165,7 +187,10 @@ fn seq_mut(body: &mut SessionRequestBody) -> Option<&mut u64> {
 
 #[cfg(test)]
 mod tests {
-    use cluster_proto::{AppId, TerminalId, TerminalNo, link::RetainedAsk};
+    use cluster_proto::{
+        AppId, Qos, TerminalId, TerminalNo,
+        link::{Bound, RetainedAsk, SubscriptionOptions},
+    };
 
     use super::*;
 
@@ -246,5 +271,32 @@ mod tests {
         };
         assert!(requests.push(pull).is_some());
         assert!(requests.is_empty());
+    }
+
+    #[test]
+    fn parts_belong_to_the_next_bound_of_their_link_and_to_no_other() {
+        let held = |filter: &str| Subscription {
+            filter: filter.to_owned(),
+            qos: Qos::AtLeastOnce,
+            options: SubscriptionOptions::default(),
+        };
+        let bound = |subscriptions| {
+            SessionReplyBody::Bound(Bound {
+                no: None,
+                epoch: Epoch::default(),
+                session_present: true,
+                session: None,
+                session_expiry_s: 1,
+                subscriptions,
+                outbound: Vec::new(),
+                inbound: Vec::new(),
+            })
+        };
+        let mut requests = Requests::new(8);
+        assert_eq!(requests.whole(SessionReplyBody::Subscriptions(vec![held("lost")])), None);
+        requests.rewind();
+        assert_eq!(requests.whole(SessionReplyBody::Subscriptions(vec![held("b")])), None);
+        assert_eq!(requests.whole(bound(vec![held("a")])), Some(bound(vec![held("a"), held("b")])));
+        assert_eq!(requests.whole(bound(Vec::new())), Some(bound(Vec::new())));
     }
 }

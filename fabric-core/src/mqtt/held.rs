@@ -9,7 +9,10 @@ use super::{
     action::{Action, Shared},
     session::Matching,
 };
-use crate::subscriptions::{Filter, filter};
+use crate::subscriptions::{Filter, FilterTree, filter};
+
+/// So many subscriptions are searched one by one; a session with more has an index.
+pub(super) const SEARCHED_MAX: usize = 32;
 
 /// A subscription that is in effect.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -50,7 +53,7 @@ impl Held {
         &self.filter[usize::from(self.plain_at)..]
     }
 
-    fn matches(&self, topic: &str) -> bool {
+    pub(super) fn matches(&self, topic: &str) -> bool {
         filter::matches(topic, self.plain())
     }
 
@@ -79,6 +82,37 @@ pub(super) struct Subscriptions {
     held: Vec<Held>,
     /// Some subscription makes a difference beyond whether it matches: then deliveries look at each of them.
     look_at_each: bool,
+    index: Option<Box<Index>>,
+}
+
+/// What spares a session with many subscriptions to look at all of them.
+#[derive(Clone, Debug, Default)]
+struct Index {
+    /// By the filter as subscribed: no topic matches one of a shared subscription.
+    places: FilterTree<usize>,
+    kinds: Kinds,
+}
+
+/// How many subscriptions there are of the kinds that make a difference.
+#[derive(Clone, Copy, Debug, Default)]
+struct Kinds {
+    best_effort: i32,
+    replicated: i32,
+    special: i32,
+}
+
+impl Kinds {
+    fn of(all: &[Held]) -> Self {
+        let mut kinds = Self::default();
+        all.iter().for_each(|held| kinds.count(held, 1));
+        kinds
+    }
+
+    fn count(&mut self, held: &Held, by: i32) {
+        self.best_effort += by * i32::from(held.best_effort);
+        self.replicated += by * i32::from(!held.best_effort && !held.is_shared());
+        self.special += by * i32::from(held.is_special());
+    }
 }
 
 impl Subscriptions {
@@ -91,23 +125,52 @@ impl Subscriptions {
     }
 
     pub(super) fn get(&self, filter: &str) -> Option<&Held> {
-        self.held.iter().find(|held| &*held.filter == filter)
+        self.held.get(self.place(filter)?)
+    }
+
+    fn place(&self, filter: &str) -> Option<usize> {
+        match &self.index {
+            Some(index) => index.places.get(filter).copied(),
+            None => self.held.iter().position(|held| &*held.filter == filter),
+        }
+    }
+
+    fn add(&mut self, held: Held) {
+        if self.index.is_none() && self.held.len() == SEARCHED_MAX {
+            let mut places = FilterTree::new();
+            for (place, held) in self.held.iter().enumerate() {
+                places.insert(&held.filter, place);
+            }
+            self.index = Some(Box::new(Index { places, kinds: Kinds::of(&self.held) }));
+        }
+        match &mut self.index {
+            Some(index) => {
+                index.places.insert(&held.filter, self.held.len());
+                index.kinds.count(&held, 1);
+            }
+            None => self.held.reserve_exact(1),
+        }
+        self.held.push(held);
+    }
+
+    fn take(&mut self, filter: &str) -> Option<Held> {
+        let place = self.place(filter)?;
+        let Some(index) = &mut self.index else { return Some(self.held.remove(place)) };
+        let held = self.held.swap_remove(place);
+        index.places.remove(filter);
+        index.kinds.count(&held, -1);
+        if let Some(moved) = self.held.get(place) {
+            index.places.insert(&moved.filter, place);
+        }
+        Some(held)
     }
 
     /// [MQTT-3.8.4-3]: replaces a subscription with the same filter; says whether there was one.
     pub(super) fn hold<M>(&mut self, held: Held, out: &mut Vec<Action<M>>) -> bool {
         let (filter, best_effort, shared) = (held.filter.clone(), held.best_effort, held.is_shared());
-        let replaced = match self.held.iter_mut().find(|old| old.filter == held.filter) {
-            Some(old) => {
-                let group = old.group;
-                Some(std::mem::replace(old, Held { group, ..held }).best_effort)
-            }
-            None => {
-                self.held.reserve_exact(1);
-                self.held.push(held);
-                None
-            }
-        };
+        let old = self.take(&filter);
+        self.add(Held { group: old.as_ref().and_then(|old| old.group), ..held });
+        let replaced = old.map(|old| old.best_effort);
         self.look();
         // Pushes for a shared subscription name the member: the index has nothing to find.
         if !shared && replaced != Some(best_effort) {
@@ -121,8 +184,7 @@ impl Subscriptions {
     }
 
     pub(super) fn release<M>(&mut self, filter: &str, out: &mut Vec<Action<M>>) {
-        let Some(place) = self.held.iter().position(|held| &*held.filter == filter) else { return };
-        let held = self.held.remove(place);
+        let Some(held) = self.take(filter) else { return };
         self.look();
         if !held.is_shared() {
             out.push(Action::Unsubscribed { filter: held.filter, best_effort: held.best_effort });
@@ -136,12 +198,8 @@ impl Subscriptions {
     }
 
     fn look(&mut self) {
-        let (mut best_effort, mut replicated) = (false, false);
-        for held in self.held.iter().filter(|held| !held.is_shared()) {
-            best_effort |= held.best_effort;
-            replicated |= !held.best_effort;
-        }
-        self.look_at_each = (best_effort && replicated) || self.held.iter().any(Held::is_special);
+        let kinds = self.index.as_ref().map_or_else(|| Kinds::of(&self.held), |index| index.kinds);
+        self.look_at_each = (kinds.best_effort > 0 && kinds.replicated > 0) || kinds.special > 0;
     }
 
     /// The QoS a push is delivered with: at most its own and what was granted ([MQTT-3.8.4-8]), the highest of the
@@ -220,8 +278,17 @@ impl Subscriptions {
         message: &'a Message,
         own: bool,
     ) -> impl Iterator<Item = &'a Held> + use<'a> {
-        self.held
+        let mut found = Vec::new();
+        let searched = match &self.index {
+            Some(index) => {
+                index.places.for_each_match(&message.topic, |place| found.push(&self.held[*place]));
+                &[]
+            }
+            None => self.held.as_slice(),
+        };
+        searched
             .iter()
+            .chain(found)
             .filter(|held| !held.is_shared() && held.matches(&message.topic))
             .filter(move |held| !own || !held.options.no_local)
     }

@@ -5,6 +5,7 @@ use std::collections::{BTreeSet, VecDeque};
 use cluster_proto::Qos;
 
 use super::{action::RequestNo, reason::Reason};
+use crate::subscriptions::{Filter, filter};
 
 /// Answers leave in the order the packets came ([MQTT-4.6.0-2], [MQTT-4.6.0-3]). An MQTT 5 terminal is held to the
 /// Receive Maximum we announce; to others reading stops while so many wait for their commit, and packet ids bound the
@@ -36,6 +37,8 @@ struct Entry {
     qos: Qos,
     request: RequestNo,
     answer: Option<Reason>,
+    /// Of a message that is being committed.
+    topic: Option<Box<str>>,
 }
 
 /// What a PUBLISH with a packet id is.
@@ -95,8 +98,29 @@ impl Inbound {
 
     /// `answer` is known at once for what never goes to the leader; it still waits for its turn.
     pub(super) fn push(&mut self, packet_id: u16, qos: Qos, request: RequestNo, answer: Option<Reason>) {
-        self.entries.push_back(Entry { packet_id, qos, request, answer });
+        self.entries.push_back(Entry { packet_id, qos, request, answer, topic: None });
         self.used = self.used.saturating_add(1);
+    }
+
+    /// The same of a message that goes to the leader.
+    pub(super) fn push_message(&mut self, packet_id: u16, qos: Qos, request: RequestNo, topic: &str) {
+        self.entries.push_back(Entry { packet_id, qos, request, answer: None, topic: Some(topic.into()) });
+        self.used = self.used.saturating_add(1);
+    }
+
+    /// Whether a message waits for its answer that a subscription with this filter would get.
+    pub(super) fn matches(&self, asked: &str) -> bool {
+        if self.entries.is_empty() {
+            return false;
+        }
+        let Ok(Filter::Plain(plain) | Filter::Shared { filter: plain, .. }) = filter::validate_filter(asked)
+        else {
+            return false;
+        };
+        self.entries
+            .iter()
+            .filter_map(|entry| entry.topic.as_deref())
+            .any(|topic| filter::matches(topic, plain))
     }
 
     pub(super) fn answer(&mut self, request: RequestNo, answer: Reason) {

@@ -63,6 +63,8 @@ pub enum Packet {
 pub struct Connect {
     /// From protocol name and level.
     pub version: ProtocolVersion,
+    /// The protocol level has the bit by which another broker says so, before MQTT 5.
+    pub is_bridge: bool,
     /// Clean Start, in 3.1.1 Clean Session.
     pub clean_start: bool,
     /// Seconds; 0: none.

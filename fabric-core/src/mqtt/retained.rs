@@ -1,6 +1,6 @@
 //! Retained messages that new subscriptions are to get, asked for page by page.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
 use cluster_proto::Qos;
 
@@ -26,6 +26,8 @@ pub(super) struct Ask {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Asks {
     asks: VecDeque<Ask>,
+    /// Of all of them, so that thousands are not searched for each new one.
+    filters: BTreeSet<Box<str>>,
     /// Under way.
     request: Option<Request>,
     /// Refused, for want of a leader: until there is one again.
@@ -43,11 +45,15 @@ impl Asks {
     /// Begins for a subscription, or again for one that was asked for before.
     pub(super) fn add(&mut self, ask: Ask) {
         self.remove(&ask.filter);
+        self.filters.insert(ask.filter.clone());
         self.asks.push_back(ask);
     }
 
     /// The subscription was given up.
     pub(super) fn remove(&mut self, filter: &str) {
+        if !self.filters.remove(filter) {
+            return;
+        }
         let Some(at) = self.asks.iter().position(|ask| *ask.filter == *filter) else { return };
         self.asks.remove(at);
         if at == 0
@@ -79,7 +85,7 @@ impl Asks {
             return None;
         }
         match next {
-            None => self.asks.pop_front(),
+            None => self.pop(),
             Some(_) => {
                 let ask = self.asks.front_mut()?;
                 ask.after = next;
@@ -98,8 +104,12 @@ impl Asks {
     /// Never: nothing comes for this subscription.
     pub(super) fn refused(&mut self, request: RequestNo) {
         if self.ends(request) {
-            self.asks.pop_front();
+            self.pop();
         }
+    }
+
+    fn pop(&mut self) -> Option<Ask> {
+        self.asks.pop_front().inspect(|ask| drop(self.filters.take(&ask.filter)))
     }
 
     /// Whether `request`, which is answered, was for the first ask.

@@ -118,7 +118,7 @@ fn too_many_requests_at_a_time_stop_reading_and_the_keep_alive_with_it() {
 fn a_packet_id_in_use_is_told_to_version_5() {
     for version in [V5, V311] {
         let mut terminal = Terminal::live(version);
-        terminal.publish(publish(QOS1, 3, "a"));
+        terminal.publish(publish(QOS1, 3, "c"));
         terminal.send(subscribe(4, &[("a", QOS1)]));
         for packet_id in [3, 4] {
             let out = terminal.send(subscribe(packet_id, &[("b", QOS1)]));
@@ -186,4 +186,49 @@ fn what_could_not_be_answered_within_the_maximum_packet_size_is_not_done() {
             assert_eq!(told, (!fits).then_some(Reason::PACKET_TOO_LARGE), "{out:?}");
         }
     }
+}
+
+#[test]
+fn a_publish_behind_a_subscribe_waits_for_its_commit_and_nothing_is_read_meanwhile() {
+    let mut terminal = Terminal::live(V5);
+    let asked = terminal.send(subscribe(1, &[("answer", QOS1)]));
+    assert!(terminal.session.may_read(), "who waits for SUBACK is not held up");
+    assert_eq!((terminal.publish(publish(QOS1, 2, "request")), terminal.session.may_read()), (vec![], false));
+    let out = terminal.changed(&asked);
+    assert!(matches!(out.last(), Some(Action::Accept(_))) && terminal.session.may_read(), "{out:?}");
+}
+
+#[test]
+fn a_subscribe_waits_only_for_publishes_that_it_would_get() {
+    let mut terminal = Terminal::passing(V5);
+    let asked = terminal.publish(publish(QOS1, 1, "a/b"));
+    assert_eq!(codes(&terminal.send(subscribe(2, &[("c", QOS0)]))), [Reason::SUCCESS]);
+    assert_eq!(terminal.send(subscribe(3, &[("a/+", QOS0)])), []);
+    let out = terminal.accepted(&asked);
+    assert!(matches!(&out[..], [Action::Send(Packet::PubAck(_)), Action::Subscribe { .. }]), "{out:?}");
+}
+
+/// [MQTT-3.3.4-3], [MQTT-3.8.4-8].
+#[test]
+fn a_push_that_overtakes_the_answer_to_its_subscription_is_written_after_it() {
+    let mut terminal = Terminal::passing(V5);
+    let options = SubscriptionOptions { identifier: Some(7), ..SubscriptionOptions::default() };
+    let filters = vec![subscription("news/#", QOS2, options)];
+    let asked = terminal.send(Packet::Subscribe(Subscribe { packet_id: 1, filters }));
+    assert_eq!(terminal.queue(queued(1, message(QOS2))), []);
+    let out = terminal.changed(&asked);
+    let is_as_asked = |action: &Out| matches!(action, Action::Deliver(Delivery { qos: QOS2, subscription_ids, .. }) if **subscription_ids == [7]);
+    assert!(out.iter().any(is_as_asked), "{out:?}");
+}
+
+#[test]
+fn at_the_quota_a_subscribe_gets_the_place_that_the_unsubscribe_before_it_frees() {
+    let mut terminal = Terminal::live(V5);
+    terminal.session.limit_subscriptions(1);
+    let asked = terminal.send(subscribe(1, &[("a", QOS1)]));
+    terminal.changed(&asked);
+    let asked = terminal.send(unsubscribe(2, &["a"]));
+    assert_eq!(terminal.send(subscribe(3, &[("b", QOS1)])), []);
+    let out = terminal.changed(&asked);
+    assert!(matches!(out.last(), Some(Action::Subscribe { .. })), "{out:?}");
 }

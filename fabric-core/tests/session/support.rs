@@ -222,6 +222,7 @@ pub(crate) fn receipt(push: u64, outcome: Outcome) -> Out {
 pub(crate) fn connect(version: ProtocolVersion) -> Connect {
     Connect {
         version,
+        is_bridge: false,
         clean_start: false,
         keep_alive_s: 60,
         client_id: "tv-1".to_owned(),

@@ -3,16 +3,18 @@
 use std::{
     env,
     fs::{self, File, OpenOptions},
-    io::{self, BufRead as _, BufReader, BufWriter, Write as _},
+    io::{self, BufWriter, Write as _},
     os::unix::fs::OpenOptionsExt as _,
     path::{Path, PathBuf},
 };
 
 use anyhow::{Context as _, Result, ensure};
+use carillon_text::Lines;
 
 use crate::{
     clock::now_ns,
     push_api::{Api, TERMINALS_PER_CALL},
+    step::CREDENTIAL_LEN_MAX,
 };
 
 #[derive(Debug)]
@@ -55,7 +57,7 @@ impl Credentials {
     pub(crate) fn ids(&self, count: u32) -> Result<Vec<String>> {
         let path = self.path.display();
         let file = File::open(&self.path).with_context(|| format!("read the credentials in {path}"))?;
-        let lines = BufReader::new(file).lines().take(count as usize);
+        let lines = Lines::new(file, CREDENTIAL_LEN_MAX)?.take(count as usize);
         let ids: Vec<_> = lines.map(|line| line.map(|line| client_id(&line))).collect::<io::Result<_>>()?;
         ensure!(ids.len() == count as usize, "{path} has {} lines, and there are {count} clients", ids.len());
         Ok(ids)

@@ -89,7 +89,7 @@ impl Site {
 
     fn of_cluster(dir: &Path, carrier: Carrier) -> Result<Self> {
         let path = dir.join("cluster.json");
-        let text = fs::read_to_string(&path).with_context(|| {
+        let text = carillon_text::read(&path).with_context(|| {
             format!(
                 "read {}; `scripts/cluster.sh up --dir {}` starts a cluster",
                 path.display(),
@@ -202,7 +202,7 @@ fn is_this_machine(address: &str) -> bool {
 }
 
 fn read_token(path: &Path) -> Result<String> {
-    let text = fs::read_to_string(path).with_context(|| format!("read the token in {}", path.display()))?;
+    let text = carillon_text::read(path).with_context(|| format!("read the token in {}", path.display()))?;
     Ok(text.trim().to_owned())
 }
 

@@ -48,7 +48,7 @@ pub(crate) fn run(args: ReportArgs) -> Result<()> {
 
 /// A result that was kept.
 pub(crate) fn read(path: &Path) -> Result<Outcome> {
-    let text = fs::read_to_string(path).with_context(|| format!("read the result {}", path.display()))?;
+    let text = carillon_text::read(path).with_context(|| format!("read the result {}", path.display()))?;
     serde_json::from_str(&text).with_context(|| {
         format!("{} is no result: it must hold what one run with --json printed", path.display())
     })

@@ -1,12 +1,9 @@
 //! Clients that are alike: who they are, what they subscribe to, and what has come to them.
 
-use std::{
-    fs::File,
-    io::{BufRead as _, BufReader},
-    path::Path,
-};
+use std::{fs::File, path::Path};
 
 use anyhow::{Context as _, ensure};
+use carillon_text::Lines;
 
 use super::{encode, streams::Streams};
 use crate::step::{self, Assignment, GroupName, Version};
@@ -94,7 +91,8 @@ pub(super) fn numbered(template: &str, number: u32) -> String {
 /// Only those of this worker: the file may have a million.
 fn logins(path: &Path, group: &step::Group) -> anyhow::Result<Vec<Login>> {
     let first = group.first_credential as usize + group.numbers.start as usize;
-    let lines = BufReader::new(File::open(path)?).lines().skip(first).take(group.numbers.len());
+    let lines =
+        Lines::new(File::open(path)?, step::CREDENTIAL_LEN_MAX)?.skip(first).take(group.numbers.len());
     let mut logins = Vec::new();
     for (line, at) in lines.zip(first + 1..) {
         let login = login(&line?);
@@ -133,6 +131,11 @@ mod tests {
         };
         let expected = Login { id: "c".into(), user: "u".into(), password: "3,4".into() };
         assert_eq!(logins(&path, &group(1..2)).expect("it is there"), [expected]);
+        fs::write(&path, "\u{feff}a,u,1\r\n").expect("write");
+        assert_eq!(
+            logins(&path, &step::Group { first_credential: 0, ..group(0..1) }).expect("read")[0].id,
+            "a"
+        );
         let error = logins(&path, &group(1..3)).expect_err("one is missing");
         assert!(error.to_string().contains("at least 4"), "{error}");
     }

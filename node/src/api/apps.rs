@@ -1,9 +1,10 @@
 //! The service of apps.
 
 use cluster_proto::{
-    AppId,
+    AppId, Level,
     admin::{self, apps_server::Apps},
     credential::{AUDIENCE_API, ApiClaims, Scope},
+    limits::subscriptions_per_session_max,
 };
 use raft_store::{
     Applied, CommandBody,
@@ -34,10 +35,14 @@ impl<C: Control> Apps for Services<C> {
         self.gate.allow(&request, Scope::Admin)?.everywhere()?;
         let admin::CreateAppRequest { name, quotas } = request.into_inner();
         validate::new_app(&name)?;
+        let subscriptions = subscriptions(quotas)?.filter(|_| self.control.app(&name).is_none());
         let quotas = Quotas::default().changed(&change(quotas));
         let body = CommandBody::CreateApp { name: name.clone(), quotas };
         match self.control.propose(body).await.map_err(status::propose)? {
-            Applied::App(id) => self.describe_app(id, name).await.map(Response::new),
+            Applied::App(app) => {
+                self.limit_subscriptions(app, subscriptions).await.map_err(status::done_but)?;
+                self.describe_app(app, name).await.map(Response::new)
+            }
             other => Err(status::unexpected(&other)),
         }
     }
@@ -59,6 +64,7 @@ impl<C: Control> Apps for Services<C> {
         let admin::UpdateAppRequest { name, quotas } = request.into_inner();
         let name = validate::app_name(&name).to_owned();
         let app = self.app(&name).await?;
+        self.limit_subscriptions(app, subscriptions(quotas)?).await?;
         let body = CommandBody::SetQuotas { app, change: change(quotas) };
         match self.control.propose(body).await.map_err(status::propose)? {
             Applied::Done => self.describe_app(app, name).await.map(Response::new),
@@ -179,9 +185,22 @@ impl<C: Control> Apps for Services<C> {
 }
 
 impl<C: Control> Services<C> {
+    async fn limit_subscriptions(&self, app: AppId, most: Option<u32>) -> Result<(), Status> {
+        let Some(most) = most else { return Ok(()) };
+        match self
+            .control
+            .propose(CommandBody::SetSubscriptionQuota { app, most })
+            .await
+            .map_err(status::propose)?
+        {
+            Applied::Done => Ok(()),
+            other => Err(status::unexpected(&other)),
+        }
+    }
+
     async fn describe_app(&self, app: AppId, name: String) -> Result<admin::App, Status> {
         let connections = self.control.connected(app).await;
-        let AppRecord { quotas, terminals, stored_bytes } =
+        let AppRecord { quotas, subscriptions_max, terminals, stored_bytes } =
             self.control.app_record(app).ok_or_else(|| status::no_app(&name))?;
         let quotas = admin::Quotas {
             terminals: Some(quotas.terminals),
@@ -189,8 +208,19 @@ impl<C: Control> Services<C> {
             pushes_per_s: Some(quotas.pushes_per_s),
             pushes_burst: Some(quotas.pushes_burst),
             stored_bytes: Some(quotas.stored_bytes),
+            subscriptions: Some(subscriptions_max).filter(|most| *most > 0),
         };
         Ok(admin::App { id: app.0, name, quotas: Some(quotas), terminals, stored_bytes, connections })
+    }
+}
+
+fn subscriptions(quotas: Option<admin::Quotas>) -> Result<Option<u32>, Status> {
+    let most = subscriptions_per_session_max(Level::NEWEST);
+    match quotas.and_then(|quotas| quotas.subscriptions) {
+        Some(asked) if asked as usize > most => {
+            Err(validate::too_much("quotas.subscriptions", asked as usize, most, "subscriptions"))
+        }
+        asked => Ok(asked),
     }
 }
 

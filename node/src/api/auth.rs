@@ -2,7 +2,7 @@
 //!
 //! A caller is known by an API token (`authorization: Bearer …`) or by an operator's client certificate. A control
 //! node that passes on an operator's call says so in a header, which counts only with that node's own certificate:
-//! an edge cannot make itself an operator.
+//! an edge cannot make itself an operator. A certificate counts until its end, not for as long as its connection lasts.
 
 use std::{
     sync::Arc,
@@ -21,11 +21,16 @@ use tonic::{
 use super::{reason::Reason, status};
 use crate::{
     auth::{ApiTokenCache, Keyring},
-    transport::identity::{Identity, Peer},
+    transport::{
+        identity::{Identity, Peer},
+        tls::Shown,
+    },
 };
 
 /// Set by a control node on the call of an operator that it passes on.
 pub const OPERATOR_HEADER: &str = "carillon-operator";
+/// Beside it: when that operator's certificate ends, Unix seconds.
+pub(super) const OPERATOR_UNTIL_HEADER: &str = "carillon-operator-until";
 
 /// Verified tokens remembered, 36 bytes each.
 const TOKENS_MAX: usize = 4_096;
@@ -196,10 +201,20 @@ impl Gate {
         }
     }
 
+    /// If the call comes from an operator whose certificate has not ended: when it will, Unix seconds.
+    pub(super) fn operator(&self, headers: &HeaderMap, extensions: &Extensions) -> Option<u64> {
+        operator_until_s(headers, extensions).filter(|until_s| self.now_ms() / 1_000 <= *until_s)
+    }
+
     /// The caller of a raw request, whatever it may do.
     pub fn caller(&self, headers: &HeaderMap, extensions: &Extensions) -> Result<Caller, Status> {
-        if is_operator(headers, extensions) {
-            return Ok(Caller::operator());
+        match operator_until_s(headers, extensions) {
+            Some(until_s) if self.now_ms() / 1_000 <= until_s => return Ok(Caller::operator()),
+            Some(_) if !headers.contains_key(AUTHORIZATION) => {
+                let why = "the operator's certificate has expired: `carillon certs operator` makes a new one";
+                return Err(Reason::OperatorNeeded.status(why));
+            }
+            _ => {}
         }
         if !self.has_keys() {
             return Err(status::not_initialised());
@@ -244,19 +259,17 @@ impl Caller {
     }
 }
 
-/// Whether the call comes from an operator, directly or through a control node.
-pub(super) fn is_operator(headers: &HeaderMap, extensions: &Extensions) -> bool {
-    match peer(extensions) {
-        Some(Peer::Operator) => true,
-        Some(Peer::Node(Identity { roles, .. })) => roles.control && headers.contains_key(OPERATOR_HEADER),
-        None => false,
-    }
-}
-
-/// Whom the verified client certificate names.
-fn peer(extensions: &Extensions) -> Option<Peer> {
-    let certificates = extensions.get::<TlsConnectInfo<TcpConnectInfo>>()?.peer_certs()?;
-    Peer::from_certificate(certificates.first()?).ok()
+/// If the call comes from an operator, directly or through a control node: the end of the certificates it rests on.
+fn operator_until_s(headers: &HeaderMap, extensions: &Extensions) -> Option<u64> {
+    let chain = extensions.get::<TlsConnectInfo<TcpConnectInfo>>()?.peer_certs()?;
+    let told = match Peer::from_certificate(chain.first()?).ok()? {
+        Peer::Operator => None,
+        Peer::Node(Identity { roles, .. }) if roles.control && headers.contains_key(OPERATOR_HEADER) => {
+            headers.get(OPERATOR_UNTIL_HEADER).and_then(|until| until.to_str().ok()?.parse().ok())
+        }
+        Peer::Node(_) => return None,
+    };
+    Some(Shown::of(chain.first()?)?.until_s.min(told.unwrap_or(u64::MAX)))
 }
 
 fn bearer(headers: &HeaderMap) -> Result<&str, Status> {

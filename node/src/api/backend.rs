@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, future::Future, time::Duration};
 
 use cluster_proto::{
-    AppId, AppReceipt, Audience, Level, NodeId, PushId, State, TerminalId, TerminalNo, TerminalSet,
+    AppId, AppReceipt, Audience, Level, NodeId, PushId, Qos, State, TerminalId, TerminalNo, TerminalSet,
     link::NodeAddresses,
     raft_rpc::{Clocks, Part},
 };
@@ -110,6 +110,8 @@ pub struct PushView {
     pub app: AppId,
     /// Its topic.
     pub topic: String,
+    /// As it was accepted.
+    pub qos: Qos,
     /// Milliseconds since the epoch.
     pub accepted_at_ms: u64,
     /// Milliseconds since the epoch.
@@ -249,6 +251,8 @@ pub trait Control: Clone + Send + Sync + 'static {
     fn last_seen(&self, terminals: &TerminalSet) -> BTreeMap<TerminalNo, u32>;
     /// The ids behind numbers in ascending order, registered or lent.
     fn terminal_ids(&self, nos: &[TerminalNo]) -> Vec<Option<TerminalId>>;
+    /// The number that a terminal had when it was deleted.
+    fn former_no(&self, app: AppId, id: &TerminalId) -> Option<TerminalNo>;
     /// Credentials of this terminal issued at or before this (seconds since the epoch) are void.
     fn revoked_until(&self, app: AppId, id: &TerminalId) -> u64;
     /// Whether it has a session that outlives its connection.

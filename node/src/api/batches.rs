@@ -7,7 +7,7 @@ use std::{
 };
 
 use cluster_proto::{
-    TerminalSet,
+    Audience, Qos, TerminalSet,
     admin::{self, PushResult},
     credential::Scope,
 };
@@ -27,18 +27,24 @@ use super::{
     Control,
     auth::{Caller, LastingCaller},
     reason::{self, Reason},
+    release,
     server::Services,
-    status, validate,
+    status, unsaid, validate,
+    window::Window,
 };
 
-/// Pushes of one stream that are worked on at a time.
-const IN_FLIGHT_MAX: usize = 256;
 /// Answers of one stream that its caller has not taken.
 const ANSWERS_MAX: usize = 64;
 
-/// Who is online, asked at most once for all pushes of a call.
+/// Who is online, asked at most once for all pushes of a window.
 #[derive(Debug, Default)]
 pub(super) struct Online(Option<TerminalSet>);
+
+/// A push that may be proposed.
+struct Checked {
+    accept: AcceptPush,
+    now_or_never: bool,
+}
 
 impl<C: Control> Services<C> {
     /// One push, from the request to its answer.
@@ -46,9 +52,10 @@ impl<C: Control> Services<C> {
         &self,
         caller: &Caller,
         request: admin::PushRequest,
+        qos_default: Qos,
     ) -> Result<admin::PushResponse, Status> {
-        let accept = self.checked(caller, request, &mut Online::default()).await?;
-        self.accept(caller, accept).await
+        let checked = self.checked(caller, request, qos_default).await;
+        self.accept(caller, self.with_online(checked, &mut Online::default()).await?).await
     }
 
     /// The command of a request that this caller may make.
@@ -56,52 +63,104 @@ impl<C: Control> Services<C> {
         &self,
         caller: &Caller,
         request: admin::PushRequest,
-        online: &mut Online,
-    ) -> Result<AcceptPush, Status> {
+        qos_default: Qos,
+    ) -> Result<Checked, Status> {
         let name = validate::app_name(&request.app).to_owned();
         caller.in_app(&name)?;
         let app = self.app(&name).await?;
-        let mut accept = validate::push(request, app, self.push_limits(), self.gate.now_ms())?;
+        let now_or_never = request.now_or_never;
+        let mut accept = validate::push(request, app, self.push_limits(qos_default), self.gate.now_ms())?;
+        if let Some(plan) = &mut accept.options.release {
+            release::for_level(plan, self.control.level());
+        }
         if self.control.is_disk_full() {
             return Err(status::disk_full());
         }
         self.control.admit(app).await.map_err(status::too_fast)?;
-        if accept.audience.mentions_online() {
-            if online.0.is_none() {
-                online.0 = self.online_for(&accept.audience).await?;
-            }
-            accept.online.clone_from(&online.0);
-        }
-        Ok(accept)
+        Ok(Checked { accept, now_or_never })
     }
 
-    async fn accept(&self, caller: &Caller, accept: AcceptPush) -> Result<admin::PushResponse, Status> {
-        let app = accept.message.app;
-        match self.control.propose(CommandBody::AcceptPush(accept)).await.map_err(status::propose)? {
+    /// Fills in who is online, where that matters.
+    async fn with_online(
+        &self,
+        checked: Result<Checked, Status>,
+        online: &mut Online,
+    ) -> Result<Checked, Status> {
+        let Checked { mut accept, now_or_never } = checked?;
+        if now_or_never || accept.audience.mentions_online() {
+            if online.0.is_none() {
+                online.0 = self.online_for(&Audience::Online).await?;
+            }
+            accept.online = online.0.as_ref().map(|online| self.those_that_matter(&accept, online));
+        }
+        Ok(Checked { accept, now_or_never })
+    }
+
+    /// Who is online goes into the log: for a push to a few, not a million others.
+    fn those_that_matter(&self, accept: &AcceptPush, online: &TerminalSet) -> TerminalSet {
+        let AcceptPush { audience, message, .. } = accept;
+        let meant = (!audience.mentions_online())
+            .then(|| self.control.resolve(audience, message.app, &message.topic, None).ok())
+            .flatten();
+        meant.map_or_else(|| online.clone(), |meant| TerminalSet(meant.0 & &online.0))
+    }
+
+    async fn accept(&self, caller: &Caller, checked: Checked) -> Result<admin::PushResponse, Status> {
+        let Checked { accept, now_or_never } = checked;
+        let (app, qos) = (accept.message.app, accept.message.qos);
+        let command =
+            if now_or_never { CommandBody::AcceptPushNow(accept) } else { CommandBody::AcceptPush(accept) };
+        match self.control.propose(command).await.map_err(status::propose)? {
             Applied::Accepted { push, audience, repeated } => {
                 tracing::debug!(%push, audience, repeated, %app, caller = caller.name, "push accepted");
-                Ok(admin::PushResponse { push: push.0, audience, repeated })
+                // The first release gave 0 to what is unsaid.
+                let qos = repeated.then(|| self.control.push(push)).flatten().map_or(qos, |first| first.qos);
+                let online_only = now_or_never || qos == Qos::AtMostOnce;
+                Ok(admin::PushResponse { push: push.0, audience, repeated, online_only })
             }
             other => Err(status::unexpected(&other)),
         }
     }
 
-    /// All are checked first, and then proposed together in their order: the proposer gathers them into entries.
+    /// All are checked first, and then proposed in their order, a window at a time: the proposer gathers them into entries.
     pub(super) async fn batch(
         &self,
         request: Request<admin::PushBatchRequest>,
     ) -> Result<admin::PushBatchResponse, Status> {
         let caller = self.gate.allow(&request, Scope::Push)?;
-        let requests = validate::batch(request.into_inner())?;
-        let (mut online, mut checked) = (Online::default(), Vec::with_capacity(requests.len()));
-        for request in requests {
-            checked.push(self.checked(&caller, request, &mut online).await);
+        let (metadata, _, request) = request.into_parts();
+        let requests = validate::batch(request)?;
+        let mut checked = Vec::with_capacity(requests.len());
+        for (place, request) in requests.into_iter().enumerate() {
+            checked.push(self.checked(&caller, request, unsaid::qos(&metadata, place)).await);
         }
-        let mut accepted = Vec::with_capacity(checked.len());
-        for accept in checked {
-            accepted.push(begin(async { self.accept(&caller, accept?).await }).await);
+        let (mut window, mut results) = (Window::default(), Vec::with_capacity(checked.len()));
+        let mut checked = checked.into_iter();
+        while checked.len() > 0 {
+            let (mut begun, mut room, mut online) = (Vec::new(), window.len(), Online::default());
+            while room > 0
+                && let Some(push) = checked.next()
+            {
+                // One that names its terminals is as large as its work, and the call is bounded.
+                let is_open =
+                    push.as_ref().is_ok_and(|push| !matches!(push.accept.audience, Audience::Terminals(_)));
+                room -= usize::from(is_open);
+                let push = self.with_online(push, &mut online).await;
+                begun.push(begin(async { self.accept(&caller, push?).await }).await);
+            }
+            let answers = join_all(begun.into_iter().map(finish)).await;
+            answers.iter().flatten().for_each(|answer| window.accepted(answer.audience));
+            // Its caller repeats such a one, and the rest must not get ahead of it.
+            let stop = answers
+                .iter()
+                .filter_map(|answer| answer.as_ref().err())
+                .find(|status| is_passing(status))
+                .cloned();
+            results.extend(answers);
+            if let Some(stop) = stop {
+                results.extend(checked.by_ref().map(|push| Err(push.err().unwrap_or_else(|| stop.clone()))));
+            }
         }
-        let results = join_all(accepted.into_iter().map(finish)).await;
         if results.iter().all(is_unavailable)
             && let Some(Err(status)) = results.first()
         {
@@ -135,7 +194,7 @@ impl<C: Control> Services<C> {
         mut requests: Streaming<admin::PushRequest>,
         answers: &mpsc::Sender<Result<PushResult, Status>>,
     ) -> Result<(), Status> {
-        let mut count = 0;
+        let (mut count, mut window) = (0, Window::default());
         let mut in_flight = FuturesUnordered::new();
         // Why nothing more is taken; what was taken is answered first.
         let mut end = None;
@@ -144,6 +203,7 @@ impl<C: Control> Services<C> {
                 biased;
                 Some(answer) = in_flight.next() => {
                     let answer: PushResult = answer;
+                    answer.response.iter().for_each(|response| window.accepted(response.audience));
                     if answer.code == Code::Unavailable as u32 && !self.control.leadership().borrow().is_leader {
                         end = Some(Err(status::leader_changed("open another stream")));
                     }
@@ -152,11 +212,11 @@ impl<C: Control> Services<C> {
                     }
                 }
                 request = caller.next(&mut requests),
-                    if end.is_none() && in_flight.len() < IN_FLIGHT_MAX => match request {
+                    if end.is_none() && in_flight.len() < window.len() => match request {
                     Ok(Some(request)) => {
                         let (services, caller, index) = (self, caller.known().clone(), count);
                         count += 1;
-                        let answer = async move { services.push_one(&caller, request).await };
+                        let answer = async move { services.push_one(&caller, request, Qos::AtMostOnce).await };
                         let begun = begin(answer).await;
                         in_flight.push(async move { result(index, finish(begun).await) });
                     }
@@ -191,6 +251,12 @@ where
     (&mut begun).await;
     let answer = Pin::new(&mut begun).take_output();
     answer.unwrap_or_else(|| Err(Reason::Internal.status("a push was answered twice")))
+}
+
+/// Whether the log took nothing at that moment, whatever the push.
+fn is_passing(status: &Status) -> bool {
+    matches!(status.code(), Code::Unavailable | Code::Unknown)
+        || reason::info(status).reason == Reason::TooManyCalls.name()
 }
 
 fn is_unavailable(answer: &Result<admin::PushResponse, Status>) -> bool {

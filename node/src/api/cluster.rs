@@ -17,7 +17,6 @@ use tonic::{Request, Response, Status};
 
 use super::{
     Control,
-    auth::is_operator,
     backend::{Edge, Member},
     clocks,
     reason::Reason,
@@ -27,6 +26,8 @@ use super::{
 };
 use crate::auth::{self, IssueError};
 
+/// A new cluster takes some tenths of a second for it.
+const RAISED_WITHIN: Duration = Duration::from_secs(2);
 /// Of [`Level::FIRST`].
 const FIRST_RELEASE: &str = "0.1.0";
 /// The app that exists from the start.
@@ -52,7 +53,7 @@ impl<C: Control> Cluster for Services<C> {
         request: Request<admin::InitRequest>,
     ) -> Result<Response<admin::InitResponse>, Status> {
         // A cluster that is not founded has no tokens to ask for.
-        if !is_operator(request.metadata().as_ref(), request.extensions()) {
+        if self.gate.operator(request.metadata().as_ref(), request.extensions()).is_none() {
             return Err(Reason::OperatorNeeded.status(
                 "founding a cluster needs an operator certificate: `carillon certs operator` makes one",
             ));
@@ -121,7 +122,7 @@ impl<C: Control> Cluster for Services<C> {
         request: Request<admin::AcceptLossRequest>,
     ) -> Result<Response<admin::AcceptLossResponse>, Status> {
         // Without a leader there may be no tokens to ask for.
-        if !is_operator(request.metadata().as_ref(), request.extensions()) {
+        if self.gate.operator(request.metadata().as_ref(), request.extensions()).is_none() {
             return Err(Reason::OperatorNeeded.status("this needs an operator certificate"));
         }
         tracing::warn!("this node is to vote although it lost its log");
@@ -343,6 +344,10 @@ pub async fn found<C: Control>(
         let body = CommandBody::CreateApp { name: APP_DEFAULT.to_owned(), quotas: Quotas::default() };
         control.propose(body).await.map_err(status::propose)?;
     }
+    // Whoever is told that it is founded may use all of this release at once; unless a founder is of an older one.
+    let mut positions = control.positions();
+    let raised = async { while control.level() < Level::NEWEST && positions.changed().await.is_ok() {} };
+    let _ = tokio::time::timeout(RAISED_WITHIN, raised).await;
     let key = auth::generate_key(&mut rand::rng());
     match control.propose(CommandBody::InstallKey(key.clone())).await.map_err(status::propose)? {
         Applied::Done => admin_token(&key, now_s).map_err(|error| status::issue(&error)),

@@ -73,6 +73,15 @@ impl Door {
     }
 }
 
+impl Admitted {
+    /// What the caller begins with; it stays to be read. 0 if it has left.
+    pub(super) async fn first_byte(&self) -> io::Result<u8> {
+        let mut first = [0];
+        self.stream.peek(&mut first).await?;
+        Ok(first[0])
+    }
+}
+
 impl Connected for Admitted {
     type ConnectInfo = TcpConnectInfo;
 

@@ -1,7 +1,7 @@
 //! Why one terminal has or has not got a push.
 
 use cluster_proto::{
-    AppId, AppReceipt, DropReason, PushId, State, TerminalId, TerminalNo,
+    AppId, AppReceipt, DropReason, PushId, Qos, State, TerminalId, TerminalNo,
     admin::{ExplainResponse, Explanation, TargetState},
     limits::OWED_PER_TERMINAL_MAX,
 };
@@ -39,6 +39,9 @@ impl<C: Control> Services<C> {
         let (explanation, mut words) = match (&place, &view.release) {
             (Place::Own(State::Pending), Some(release)) if dispatched_as.is_none() => {
                 (Explanation::NotReleased, not_released(release))
+            }
+            (Place::Own(State::Dropped(DropReason::Offline)), _) if view.qos != Qos::AtMostOnce => {
+                (Explanation::WasOffline, "it was not connected, and the push was now or never".to_owned())
             }
             _ => explain(&place, &holding, owed_before),
         };

@@ -20,7 +20,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, request::Parts};
+use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, header::AUTHORIZATION, request::Parts};
 use metrics::{counter, histogram};
 use tokio::{
     sync::watch,
@@ -32,10 +32,11 @@ use tower::{Layer, Service, ServiceExt as _};
 use super::{
     Gate,
     answering::Answering,
-    auth::{OPERATOR_HEADER, is_operator},
+    auth::{OPERATOR_HEADER, OPERATOR_UNTIL_HEADER},
     body::{self, Sent, Watched},
     channels::{Channels, READY_WITHIN},
     older::{self, Older},
+    reason::Reason,
     status,
 };
 use crate::telemetry::metrics::{API_CALL_SECONDS, API_CALLS_TOTAL, API_FORWARDED_TOTAL, API_UNKNOWN_TOTAL};
@@ -53,6 +54,8 @@ const HOPS_HEADER: &str = "carillon-hops";
 /// A node without the control role to a control node, and from there to the leader, and once more for a leader that
 /// has just changed.
 const HOPS_MAX: u8 = 3;
+/// In the metadata of a refusal: the addresses, with commas, at which an operator is to call instead.
+pub const CONTROL_API: &str = "control_api";
 /// Asks for the answer of this very node.
 pub const LOCAL_HEADER: &str = "carillon-local";
 
@@ -159,7 +162,8 @@ struct Call {
     parts: Parts,
     bytes: Bytes,
     kind: Kind,
-    operator: bool,
+    /// The end of its caller's certificate, if that is an operator.
+    operator: Option<u64>,
     hops: u8,
 }
 
@@ -184,11 +188,18 @@ impl Forward {
         S::Future: Send,
     {
         let (parts, body) = request.into_parts();
-        let operator = is_operator(&parts.headers, &parts.extensions);
+        let operator = self.gate.operator(&parts.headers, &parts.extensions);
         let target = self.target.borrow().clone();
         // Who is nobody is told here: the leader's time and this node's memory are for callers.
         if self.gate.has_keys() {
             self.gate.caller(&parts.headers, &parts.extensions)?;
+        }
+        if let Target::Any(remotes) = &target
+            && operator.is_some()
+            && !remotes.is_empty()
+            && !parts.headers.contains_key(AUTHORIZATION)
+        {
+            return Err(send_on(remotes));
         }
         let local = parts.headers.contains_key(LOCAL_HEADER) || target == Target::Nowhere;
         if kind == Kind::View && local && !matches!(target, Target::Any(_)) {
@@ -399,7 +410,8 @@ impl Call {
     fn mark(&self, headers: &mut HeaderMap) {
         headers.insert(HeaderName::from_static(HOPS_HEADER), HeaderValue::from(u16::from(self.hops) + 1));
         headers.remove(OPERATOR_HEADER);
-        if self.operator {
+        if let Some(until_s) = self.operator {
+            headers.insert(HeaderName::from_static(OPERATOR_UNTIL_HEADER), HeaderValue::from(until_s));
             headers.insert(HeaderName::from_static(OPERATOR_HEADER), HeaderValue::from_static("1"));
         }
     }
@@ -422,6 +434,14 @@ where
         Ok(response) => Ok(response),
         Err(never) => match never {},
     }
+}
+
+/// Edges face the world: if their word made a caller an operator, whoever takes one would own the cluster.
+fn send_on(remotes: &[Remote]) -> Status {
+    let addresses = remotes.iter().map(|remote| remote.api.as_str()).collect::<Vec<_>>().join(",");
+    let why =
+        format!("an edge cannot vouch for an operator: show the certificate at {addresses}, or a token here");
+    Reason::TokenMissing.status_with([(CONTROL_API, addresses)], why)
 }
 
 /// A node that does not know a method which came after the first release may be of that one.

@@ -3,9 +3,14 @@
 //! The listener has two certificates: the node's own, which other nodes and our command line verify by its fixed
 //! name, and possibly another for clients out there, chosen by the name the client asks for.
 
-use std::{sync::Arc, time::Duration};
+use std::{convert::Infallible, sync::Arc, time::Duration};
 
 use futures_util::Stream;
+use hyper::service::service_fn;
+use hyper_util::{
+    rt::{TokioExecutor, TokioIo},
+    server::conn::auto,
+};
 use rustls::{
     RootCertStore, ServerConfig,
     crypto::CryptoProvider,
@@ -19,6 +24,8 @@ use tokio_stream::wrappers::ReceiverStream;
 
 use super::{
     door::{Admitted, Door},
+    json,
+    reason::Reason,
     server::{NODE_NAME, ServerTls, TlsError},
 };
 use crate::transport::tls::TlsSlot;
@@ -46,7 +53,7 @@ pub(super) fn tls(
             };
             let (acceptor, ready) = (TlsAcceptor::from(slot.current()), ready.clone());
             tokio::spawn(async move {
-                match tokio::time::timeout(HANDSHAKE_WITHIN, acceptor.accept(stream)).await {
+                match tokio::time::timeout(HANDSHAKE_WITHIN, handshake(acceptor, stream)).await {
                     // The server is gone when nobody takes it: so is the client.
                     Ok(Ok(stream)) => drop(ready.send(Ok(stream)).await),
                     Ok(Err(error)) => tracing::debug!(%error, "TLS handshake"),
@@ -57,6 +64,21 @@ pub(super) fn tls(
         }
     });
     ReceiverStream::new(accepted)
+}
+
+async fn handshake(acceptor: TlsAcceptor, stream: Admitted) -> std::io::Result<TlsStream<Admitted>> {
+    // Every method of HTTP begins so, and no record of TLS.
+    if !stream.first_byte().await?.is_ascii_uppercase() {
+        return acceptor.accept(stream).await;
+    }
+    let refuse = service_fn(|request: http::Request<_>| async move {
+        let why = "this port speaks TLS, and the call came in clear: use https and the authority of the cluster (the CLI: --ca)";
+        Ok::<_, Infallible>(json::refuse(request.headers(), Reason::RequestMalformed.status(why)))
+    });
+    let mut server = auto::Builder::new(TokioExecutor::new());
+    server.http1().keep_alive(false);
+    server.serve_connection(TokioIo::new(stream), refuse).await.map_err(std::io::Error::other)?;
+    Err(std::io::Error::other("the caller spoke in clear"))
 }
 
 /// Connections in clear.

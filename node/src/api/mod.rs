@@ -42,12 +42,15 @@ mod settings;
 mod start;
 pub mod status;
 mod terminals;
+mod unsaid;
 mod validate;
 mod webhooks;
+mod window;
 
 #[cfg(test)]
 mod tests;
 
+pub(crate) use self::json::from_json;
 pub use auth::Gate;
 pub use backend::Control;
 pub use cluster::{admin_token, found};

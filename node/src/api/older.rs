@@ -64,7 +64,7 @@ fn api_of(level: Level) -> Option<&'static DescriptorPool> {
 }
 
 /// The API of this program.
-fn own_api() -> Option<&'static DescriptorPool> {
+pub(super) fn own_api() -> Option<&'static DescriptorPool> {
     static OWN: OnceLock<Option<DescriptorPool>> = OnceLock::new();
     OWN.get_or_init(|| DescriptorPool::decode(admin::DESCRIPTORS).ok()).as_ref()
 }

@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use cluster_proto::{
-    AppId, AppReceipt, Audience, DropReason, PushId, State, TerminalId, TerminalNo, TerminalSet,
+    AppId, AppReceipt, Audience, DropReason, PushId, Qos, State, TerminalId, TerminalNo, TerminalSet,
     admin::{self, TargetState, pushes_server::Pushes},
     credential::Scope,
 };
 use futures_util::stream::{BoxStream, StreamExt as _, unfold};
 use raft_store::{Applied, CommandBody};
-use tokio::time::{Interval, MissedTickBehavior};
+use tokio::time::{Instant, Interval, MissedTickBehavior};
 use tonic::{Request, Response, Status, Streaming};
 
 use super::{
@@ -17,9 +17,10 @@ use super::{
     auth::{Caller, LastingCaller},
     backend::{Counts, PushView},
     reason::Reason,
+    receipts::SILENT_MAX,
     release,
     server::Services,
-    status,
+    status, unsaid,
     validate::{self, PushLimits},
 };
 
@@ -40,7 +41,8 @@ impl<C: Control> Pushes for Services<C> {
         request: Request<admin::PushRequest>,
     ) -> Result<Response<admin::PushResponse>, Status> {
         let caller = self.gate.allow(&request, Scope::Push)?;
-        self.push_one(&caller, request.into_inner()).await.map(Response::new)
+        let qos_default = unsaid::qos(request.metadata(), 0);
+        self.push_one(&caller, request.into_inner(), qos_default).await.map(Response::new)
     }
 
     async fn push_batch(
@@ -176,7 +178,11 @@ impl<C: Control> Pushes for Services<C> {
             Listed::Reported(what) => self.control.reported(push, what).unwrap_or_default(),
         };
         if let Some(after) = after {
-            targets.0.remove_range(..=self.number_of(app, push, &after)?.0);
+            // It may have been deleted since it was listed.
+            let former =
+                self.control.former_no(app, &after).filter(|no| self.control.state_of(push, *no).is_some());
+            let last = former.map_or_else(|| self.number_of(app, push, &after), Ok)?;
+            targets.0.remove_range(..=last.0);
         }
         let limit = if request.limit == 0 { usize::MAX } else { request.limit as usize };
         Ok(Response::new(pages(self.control.clone(), targets, limit).boxed()))
@@ -379,12 +385,16 @@ impl<C: Control> Watch<C> {
 
     /// The position moves with every entry of anybody; only then is it worth to ask again.
     async fn change(&mut self) -> Result<admin::StatusResponse, Status> {
+        let began = Instant::now();
         loop {
             self.tick.tick().await;
             if !self.services.control.leadership().borrow().is_leader {
                 return Err(status::leader_changed("watch again"));
             }
             self.caller.now()?;
+            if began.elapsed() >= SILENT_MAX {
+                return Ok(self.last.clone());
+            }
             if self.services.control.position().index == self.last.log_index {
                 continue;
             }
@@ -408,9 +418,9 @@ impl<C: Control> Services<C> {
         Self { control, gate, ttl_max, allow_http: false }
     }
 
-    pub(super) fn push_limits(&self) -> PushLimits {
+    pub(super) fn push_limits(&self, qos_default: Qos) -> PushLimits {
         let ttl_default = Duration::from_millis(self.control.settings().ttl_default_ms);
-        PushLimits { ttl_default: ttl_default.min(self.ttl_max), ttl_max: self.ttl_max }
+        PushLimits { ttl_default: ttl_default.min(self.ttl_max), ttl_max: self.ttl_max, qos_default }
     }
 
     /// Webhooks may be posted to without TLS.

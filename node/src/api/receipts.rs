@@ -16,6 +16,9 @@ use crate::receipts::{GoingDown, Reader, Told};
 /// Once something happened, what follows is gathered for so long: a busy log wakes every stream only so often.
 const GATHER: Duration = Duration::from_millis(20);
 
+/// A stream says something at least so often: proxies cut what is silent, some after 30 s.
+pub(super) const SILENT_MAX: Duration = Duration::from_secs(20);
+
 /// Whether the caller may still read what it reads.
 pub(super) type Still = dyn Fn() -> Result<(), Status> + Send + Sync;
 
@@ -42,6 +45,7 @@ impl<C: Control> Services<C> {
             leadership: self.control.leadership(),
             positions: self.control.positions(),
             opening: Some(self.opening(app, place)),
+            said: Default::default(),
             until: request.until_now.then_some(end),
             still,
             looked_at: Instant::now(),
@@ -88,6 +92,8 @@ struct Stream<C> {
     leadership: watch::Receiver<Leadership>,
     positions: watch::Receiver<Positions>,
     opening: Option<admin::ReceiptsResponse>,
+    /// Where the last message left the stream, without its deltas.
+    said: admin::ReceiptsResponse,
     /// Ends before deltas of this log index.
     until: Option<u64>,
     still: Box<Still>,
@@ -100,15 +106,20 @@ impl<C: Control> Stream<C> {
         if self.is_over {
             return None;
         }
-        if let Some(opening) = self.opening.take() {
-            return Some((Ok(opening), self));
+        let answer = match self.opening.take() {
+            Some(opening) => Ok(opening),
+            None => self.told().await.transpose()?,
+        };
+        if let Ok(admin::ReceiptsResponse { cursor, log_index, began_at, .. }) = &answer {
+            (self.said.cursor, self.said.log_index, self.said.began_at) =
+                (cursor.clone(), *log_index, *began_at);
         }
-        let answer = self.told().await.transpose()?;
         self.is_over = answer.is_err();
         Some((answer, self))
     }
 
     async fn told(&mut self) -> Result<Option<admin::ReceiptsResponse>, Status> {
+        let began = Instant::now();
         loop {
             if !self.leadership.borrow().is_leader {
                 return Err(status::leader_changed("call again with the last cursor"));
@@ -125,6 +136,7 @@ impl<C: Control> Stream<C> {
                 }
                 Ok(Some(told)) => return Ok(Some(response(told))),
                 Ok(None) if self.until.is_some() => return Ok(None),
+                Ok(None) if began.elapsed() >= SILENT_MAX => return Ok(Some(self.said.clone())),
                 Ok(None) => self.wait().await?,
                 Err(GoingDown) => return Err(status::going_down()),
             }

@@ -1,7 +1,7 @@
 //! When, and in which parts, a push is handed out: what a request may ask, and what a status says.
 
 use cluster_proto::{
-    Qos, admin,
+    Level, Qos, admin,
     admin::release::Pace as Asked,
     limits::{SCHEDULE_AHEAD_MAX, STAGES_MAX},
 };
@@ -41,6 +41,15 @@ pub(super) fn plan(asked: admin::Release, qos: Qos, now_ms: u64) -> Result<Relea
         Some(Asked::Stages(stages)) => self::stages(stages, qos, ahead_max_ms)?,
     };
     Ok(ReleasePlan { not_before_ms, pace })
+}
+
+/// Until the upgrade is finished, stages count as the first release counts.
+pub(super) fn for_level(plan: &mut ReleasePlan, level: Level) {
+    if let Pace::StagesOfReached { stages, on_low } = &mut plan.pace
+        && level < Level::SETTINGS
+    {
+        plan.pace = Pace::Stages { stages: std::mem::take(stages), on_low: *on_low };
+    }
 }
 
 /// Milliseconds since the epoch; before it: 0.
@@ -105,7 +114,11 @@ fn stages(asked: admin::Stages, qos: Qos, wait_max_ms: u64) -> Result<Pace, Stat
         let why = format!("release.stages: the last is everyone (upto {WHOLE}), not {before}");
         return Err(invalid("stages", why));
     }
-    Ok(Pace::Stages { stages, on_low })
+    Ok(if asked.count_offline {
+        Pace::Stages { stages, on_low }
+    } else {
+        Pace::StagesOfReached { stages, on_low }
+    })
 }
 
 /// How far a push is released.
@@ -157,7 +170,8 @@ mod tests {
             wait_ms: *wait_ms,
             delivered_min: *delivered_min,
         };
-        let stages = admin::Stages { stages: stages.iter().map(stage).collect(), on_low: 0 };
+        let stages =
+            admin::Stages { stages: stages.iter().map(stage).collect(), on_low: 0, count_offline: true };
         plan(admin::Release { at: String::new(), pace: Some(Asked::Stages(stages)) }, qos, 0)
     }
 

@@ -1,11 +1,6 @@
 //! Starts and stops the API of a node, from its config.
 
-use std::{
-    net::SocketAddr,
-    path::{Path, PathBuf},
-    sync::Arc,
-    time::Duration,
-};
+use std::{net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 
 use anyhow::Context as _;
 use cluster_proto::{NodeId, link::NodeAddresses};
@@ -34,7 +29,8 @@ use crate::{
     transport::{
         Certificates,
         certs::CertificatePaths,
-        tls::{Loaded, Reload, TlsSlot, Validity, certified},
+        pem::Pair,
+        tls::{Loaded, Reload, TlsSlot, Validity},
     },
 };
 
@@ -215,11 +211,12 @@ impl CertificateFiles {
 
     fn read(&self) -> anyhow::Result<(ServerTls, Vec<Validity>)> {
         let node = Certificates::load(&self.node)?;
-        let mut certificates = vec![certified(&self.node.cert, &self.node.key)?.1];
+        let mut certificates = vec![Pair::read(&self.node.cert, &self.node.key)?.validity];
         let mut public = None;
         if let Some((cert, key)) = &self.public {
-            certificates.push(certified(cert, key)?.1);
-            public = Some((read("api.tls_cert", cert)?, read("api.tls_key", key)?));
+            let pair = Pair::read(cert, key)?;
+            certificates.push(pair.validity);
+            public = Some((pair.cert_text.into_bytes(), pair.key_text.into_bytes()));
         }
         let tls = ServerTls { ca: node.ca_pem, node_cert: node.cert_pem, node_key: node.key_pem, public };
         Ok((tls, certificates))
@@ -229,8 +226,4 @@ impl CertificateFiles {
         let (tls, certificates) = self.read()?;
         Ok(Loaded { config: listener::config(&tls)?, certificates })
     }
-}
-
-fn read(key: &str, path: &Path) -> anyhow::Result<Vec<u8>> {
-    std::fs::read(path).with_context(|| format!("read {} (`{key}`)", path.display()))
 }

@@ -93,7 +93,8 @@ impl<C: Control> Terminals for Services<C> {
         self.control.linearize().await.map_err(status::no_leader)?;
         let view = self.control.terminal(app, &id).ok_or_else(|| status::no_terminal(&id))?;
         let last_seen = self.control.last_seen(&TerminalSet::one(view.no));
-        Ok(Response::new(self.describe(&name, app, view, &last_seen).await))
+        let owed = self.owed(TerminalSet::one(view.no)).await?;
+        Ok(Response::new(self.describe(&name, app, view, &last_seen, &owed).await))
     }
 
     async fn list(
@@ -110,7 +111,16 @@ impl<C: Control> Terminals for Services<C> {
             Some(audience) => {
                 let meant = self.meant(app, audience::of_terminals(Some(audience))?).await?;
                 let after = match after {
-                    Some(id) => self.control.terminal(app, &id).ok_or_else(|| status::no_terminal(&id))?.no,
+                    Some(id) => {
+                        // It may have been deleted since it was listed.
+                        let no = self
+                            .control
+                            .terminal(app, &id)
+                            .map(|view| view.no)
+                            .filter(|no| no.is_registered());
+                        no.or_else(|| self.control.former_no(app, &id))
+                            .ok_or_else(|| status::no_terminal(&id))?
+                    }
                     None => TerminalNo(0),
                 };
                 Order::Of(meant, after)
@@ -129,13 +139,22 @@ impl<C: Control> Terminals for Services<C> {
         &self,
         request: Request<admin::GetTerminalRequest>,
     ) -> Result<Response<admin::SubscriptionsResponse>, Status> {
+        let after = request.get_ref().after.clone();
         let (_, app, id) = self.one(request, Scope::Read).await?;
         self.control.linearize().await.map_err(status::no_leader)?;
         let view = self.control.terminal(app, &id).ok_or_else(|| status::no_terminal(&id))?;
-        let subscriptions = self.control.subscriptions(view.no).into_iter();
-        let subscriptions =
-            subscriptions.map(|(filter, qos)| admin::Subscription { filter, qos: u32::from(qos) }).collect();
-        Ok(Response::new(admin::SubscriptionsResponse { subscriptions }))
+        let (mut answer, mut len) = (admin::SubscriptionsResponse::default(), 0);
+        for (filter, qos) in
+            self.control.subscriptions(view.no).into_iter().filter(|(filter, _)| *filter > after)
+        {
+            if let Some(last) = answer.subscriptions.last().filter(|_| len >= 2 * MESSAGE_LEN) {
+                answer.next.clone_from(&last.filter);
+                break;
+            }
+            len += filter.len() + 8;
+            answer.subscriptions.push(admin::Subscription { filter, qos: qos.into() });
+        }
+        Ok(Response::new(answer))
     }
 
     async fn kick(
@@ -230,12 +249,20 @@ impl<C: Control> Services<C> {
         ids.into_iter().map(number).collect()
     }
 
+    /// How many pushes each is owed. Outside the runtime's own threads: the sets of thousands may have to be read.
+    async fn owed(&self, nos: TerminalSet) -> Result<BTreeMap<TerminalNo, usize>, Status> {
+        let control = self.control.clone();
+        let count = move || nos.iter().map(|no| (no, control.owed_len(no, OWED_PER_TERMINAL_MAX))).collect();
+        tokio::task::spawn_blocking(count).await.map_err(|_| status::going_down())
+    }
+
     async fn describe(
         &self,
         name: &str,
         app: AppId,
         view: TerminalView,
         last_seen: &BTreeMap<TerminalNo, u32>,
+        owed: &BTreeMap<TerminalNo, usize>,
     ) -> admin::Terminal {
         let edge = self.control.presence(app, &view.id).await;
         admin::Terminal {
@@ -245,7 +272,7 @@ impl<C: Control> Services<C> {
             online: edge.is_some(),
             edge: edge.map_or(0, |edge| edge.0),
             registered_at_ms: view.registered_at_ms,
-            owed: self.control.owed_len(view.no, OWED_PER_TERMINAL_MAX) as u64,
+            owed: owed.get(&view.no).map_or(0, |owed| *owed as u64),
             session: self.control.has_session(view.no),
             alias: view.alias.unwrap_or_default(),
             last_seen_ms: match (edge, last_seen.get(&view.no)) {
@@ -289,11 +316,15 @@ impl<C: Control> Pages<C> {
         }
         let nos = self.read.as_slice().iter().map(|view| view.no).collect();
         let last_seen = self.services.control.last_seen(&nos);
+        let owed = match self.services.owed(nos).await {
+            Ok(owed) => owed,
+            Err(status) => return Some((Err(status), self)),
+        };
         let (mut terminals, mut len) = (Vec::with_capacity(self.read.len()), 0);
         while len < MESSAGE_LEN
             && let Some(view) = self.read.next()
         {
-            let terminal = self.services.describe(&self.name, self.app, view, &last_seen).await;
+            let terminal = self.services.describe(&self.name, self.app, view, &last_seen, &owed).await;
             len += terminal.encoded_len();
             terminals.push(terminal);
         }

@@ -7,12 +7,13 @@ use cluster_proto::{
     AppId, Audience, Message, MessageProperties, Qos, TerminalId, admin,
     audience::{check_alias, check_tag_key, check_tag_value},
     limits::{
-        IDEMPOTENCY_KEY_LEN_MAX, PAYLOAD_LEN_MAX, PROPERTIES_LEN_MAX, TAGS_MAX, TERMINALS_PER_CALL_MAX,
+        IDEMPOTENCY_KEY_LEN_MAX, PAYLOAD_LEN_MAX, PROPERTIES_LEN_MAX, PUSH_TTL_NOW, TAGS_MAX,
+        TERMINALS_PER_CALL_MAX,
     },
 };
 use fabric_core::subscriptions::{
     Filter,
-    filter::{validate_filter, validate_topic},
+    filter::{is_sys_topic, validate_filter, validate_topic},
 };
 use prost::Message as _;
 use raft_store::command::{AcceptPush, IdempotencyKey, LabelChange, NewTerminal, PushOptions};
@@ -43,6 +44,8 @@ pub(super) struct PushLimits {
     pub ttl_default: Duration,
     /// The longest.
     pub ttl_max: Duration,
+    /// What a `qos` of 0 stands for: see [`super::unsaid`].
+    pub qos_default: Qos,
 }
 
 /// What a dry run asks.
@@ -68,14 +71,27 @@ pub(super) fn push(
     limits: PushLimits,
     now_ms: u64,
 ) -> Result<AcceptPush, Status> {
-    let ttl_ms = ttl(request.ttl_ms, limits)?;
+    if request.now_or_never && request.release.is_some() {
+        let why = "a push that is now or never has no schedule, pace or stages: leave one of the two out";
+        return Err(invalid(Reason::FieldsConflict, "now_or_never", why));
+    }
+    let ttl_default =
+        if request.now_or_never { PUSH_TTL_NOW.min(limits.ttl_max) } else { limits.ttl_default };
+    let ttl_ms = ttl(request.ttl_ms, PushLimits { ttl_default, ..limits })?;
     text_as_payload(&mut request)?;
     let idempotency = idempotency(&mut request)?;
     let options = options(&mut request)?;
     let audience = audience::read(request.audience)?;
     check_topic("topic", &request.topic)?;
+    if is_sys_topic(&request.topic) {
+        return Err(wrong(
+            Reason::TopicInvalid,
+            "topic",
+            "$SYS is Carillon's own; name a topic that is not below it",
+        ));
+    }
     check_payload(&request.payload)?;
-    let qos = qos(request.qos)?;
+    let qos = qos(request.qos)?.max(limits.qos_default);
     let release = request.release.take().map(|asked| release::plan(asked, qos, now_ms)).transpose()?;
     let message = Message {
         app,
@@ -342,6 +358,13 @@ pub(super) fn new_app(name: &str) -> Result<(), Status> {
             format!("an app name has 1 to {APP_NAME_LEN_MAX} of the characters a-z 0-9 - _ ., not {name:?}");
         return Err(invalid(Reason::FieldInvalid, "name", why));
     }
+    if name.chars().all(|c| c == '.') {
+        return Err(wrong(
+            Reason::FieldInvalid,
+            "name",
+            "no path of a URL can name an app of dots alone; add a letter",
+        ));
+    }
     Ok(())
 }
 
@@ -399,8 +422,11 @@ mod tests {
     use super::*;
     use crate::api::reason;
 
-    const LIMITS: PushLimits =
-        PushLimits { ttl_default: Duration::from_secs(60), ttl_max: Duration::from_secs(3_600) };
+    const LIMITS: PushLimits = PushLimits {
+        ttl_default: Duration::from_secs(60),
+        ttl_max: Duration::from_secs(3_600),
+        qos_default: Qos::AtMostOnce,
+    };
 
     fn request() -> admin::PushRequest {
         admin::PushRequest {

@@ -62,8 +62,9 @@ pub(super) async fn run(command: AppCommand, client: &mut Client, out: &mut Out)
 
 impl From<QuotaArgs> for admin::Quotas {
     fn from(given: QuotaArgs) -> Self {
-        let QuotaArgs { terminals, connections, pushes_per_s, pushes_burst, stored_bytes } = given;
-        Self { terminals, connections, pushes_per_s, pushes_burst, stored_bytes }
+        let QuotaArgs { terminals, connections, pushes_per_s, pushes_burst, stored_bytes, subscriptions } =
+            given;
+        Self { terminals, connections, pushes_per_s, pushes_burst, stored_bytes, subscriptions }
     }
 }
 
@@ -81,6 +82,7 @@ fn json(app: &admin::App) -> serde_json::Value {
             "pushes_per_s": quotas.pushes_per_s(),
             "pushes_burst": quotas.pushes_burst(),
             "stored_bytes": quotas.stored_bytes(),
+            "subscriptions": quotas.subscriptions(),
         },
     })
 }
@@ -101,6 +103,7 @@ fn show(app: &admin::App, out: &mut Out) -> Result<(), Failure> {
             of("stored bytes", app.stored_bytes.to_string(), quotas.stored_bytes()),
             of("pushes a second", String::new(), quotas.pushes_per_s()),
             of("pushes at once", String::new(), quotas.pushes_burst()),
+            of("subscriptions a session", String::new(), quotas.subscriptions().into()),
         ];
         table(&[&app.name.to_uppercase(), "HAS", "MAY HAVE"], &rows)
     })

@@ -171,7 +171,7 @@ pub(super) struct NodeArgs {
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ConfigCommand {
-    /// Tells everything that is wrong with a config
+    /// Tells everything that is wrong with a config, then the first certificate or key that is of no use
     Check(ConfigArgs),
     /// Prints the effective values: defaults, file, environment
     Print(ConfigArgs),
@@ -276,7 +276,7 @@ pub(super) enum TerminalCommand {
         #[arg(long, value_name = "NAME", conflicts_with = "from_file")]
         alias: Option<String>,
         /// Terminals, one a line: an id and tags as KEY=VALUE, separated by spaces, or JSON as
-        /// {"id": "tv-1", "tags": {"os": "tv"}, "alias": "user 7"}
+        /// {"id": "tv-1", "tags": {"os": "tv"}, "alias": "user 7"}; or CSV with a header: id, alias, and the keys of tags
         #[arg(long, value_name = "FILE")]
         from_file: Option<PathBuf>,
     },
@@ -342,11 +342,11 @@ pub(super) enum TerminalCommand {
         /// How long it is valid
         #[arg(long, value_name = "DURATION", default_value = "24h", value_parser = parse_duration)]
         ttl: Duration,
-        /// Terminal ids, one a line
+        /// Terminal ids, one a line, or any list that `terminal register` takes: its ids alone count
         #[arg(long, value_name = "IDS", requires = "out")]
         from_file: Option<PathBuf>,
         /// Where to write "clientid username password" lines (mode 0600)
-        #[arg(long, value_name = "FILE", requires = "from_file")]
+        #[arg(long, value_name = "FILE")]
         out: Option<PathBuf>,
         #[command(flatten)]
         may: Permissions,
@@ -359,7 +359,7 @@ pub(super) enum TerminalCommand {
 }
 
 /// What says something of one push.
-const PUSH_ARGS: [&str; 18] = [
+const PUSH_ARGS: [&str; 19] = [
     "to",
     "dry_run",
     "topic",
@@ -377,6 +377,7 @@ const PUSH_ARGS: [&str; 18] = [
     "over",
     "stages",
     "halt",
+    "count_offline",
     "idempotency_key",
 ];
 
@@ -389,8 +390,8 @@ pub(super) struct PushArgs {
     /// Push nothing: tell how many the audience is now, and some of them
     #[arg(long)]
     pub dry_run: bool,
-    /// Many pushes, each a line of JSON with the names of these options: {"to": "all", "topic": "news", "payload": "hi"};
-    /// - for standard input
+    /// Many pushes, as lines or an array of JSON objects with the names of these options, {"to": "all", "topic": "news",
+    /// "payload": "hi"}, or as the HTTP API takes them; - for standard input
     #[arg(long, value_name = "F|-", conflicts_with_all = PUSH_ARGS)]
     pub batch: Option<PathBuf>,
     /// What terminals see; no wildcards
@@ -399,7 +400,7 @@ pub(super) struct PushArgs {
     /// At most once, at least once, exactly once
     #[arg(long, value_name = "0|1|2", default_value_t = 1, value_parser = clap::value_parser!(u32).range(0..=2))]
     pub qos: u32,
-    /// How long it stays deliverable; without it, the server's default
+    /// How long it stays deliverable; 0s: now or never, for those who are connected; without it, the server's default
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     pub ttl: Option<Duration>,
     /// The message
@@ -444,13 +445,16 @@ pub(super) struct ReleaseArgs {
     /// Hand it out evenly over this time
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, conflicts_with = "stages")]
     pub over: Option<Duration>,
-    /// Hand it out in stages, each with the time after which it is looked at how many of all released have it, and the
+    /// Hand it out in stages, each with the time after which it is looked at how many have it of those who could, and the
     /// least share that lets the next follow: 5%/10m/90%,25%/1h/95%,100%
     #[arg(long, value_name = "STAGES", value_delimiter = ',', value_parser = release::stage)]
     pub stages: Vec<admin::Stage>,
     /// If fewer have it, recall it; without this it waits for `resume` or `cancel`
     #[arg(long, requires = "stages")]
     pub halt: bool,
+    /// The least share is one of all who are released, those who are offline too
+    #[arg(long, requires = "stages")]
+    pub count_offline: bool,
 }
 
 #[derive(Debug, Args)]
@@ -582,6 +586,9 @@ pub(super) struct QuotaArgs {
     /// Most bytes of messages: of pushes until they are purged, and retained
     #[arg(long, value_name = "N")]
     pub stored_bytes: Option<u64>,
+    /// Most subscriptions of each session, up to 100000; 0: as mqtt.subscriptions_per_session says
+    #[arg(long, value_name = "N")]
+    pub subscriptions: Option<u32>,
 }
 
 #[derive(Debug, Subcommand)]

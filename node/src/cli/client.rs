@@ -11,8 +11,9 @@ use tonic::{
 
 use super::{Failure, args::Shared, files};
 use crate::{
-    api::{answering, reason, server::NODE_NAME, status},
+    api::{answering, forward::CONTROL_API, reason, server::NODE_NAME, status},
     config::{ADMIN_TOKEN_FILE, DATA_DIR},
+    transport::pem,
 };
 
 const CONNECT_WITHIN: Duration = Duration::from_secs(2);
@@ -52,7 +53,10 @@ pub(super) struct Client {
     answers: bool,
     token: Option<MetadataValue<Ascii>>,
     within: Duration,
-    is_clear: bool,
+    tls: Option<ClientTlsConfig>,
+    shows_certificate: bool,
+    /// The nodes are those that an edge has named.
+    was_sent_on: bool,
 }
 
 struct Node {
@@ -88,7 +92,9 @@ impl Client {
             token: token
                 .map_err(|_| Failure::Usage("the token has characters that no token has".to_owned()))?,
             within: shared.timeout,
-            is_clear: tls.is_none(),
+            tls,
+            shows_certificate: shared.cert.is_some(),
+            was_sent_on: false,
         })
     }
 
@@ -123,6 +129,7 @@ impl Client {
             self.answers = matches!(tried, Tried::Done(_) | Tried::Refused(_));
             let last = match tried {
                 Tried::Done(answer) => return Ok(answer),
+                Tried::Refused(status) if self.follow(&status)? => continue,
                 Tried::Refused(status) => return Err(refused(&status)),
                 Tried::Lost(why) if repeat == Repeat::Never => return Err(unknown(&why)),
                 Tried::Lost(why) => {
@@ -149,6 +156,18 @@ impl Client {
                 tokio::time::sleep(PAUSE).await;
             }
         }
+    }
+
+    /// An edge cannot vouch for an operator, and names the nodes that can; says whether this is such a refusal.
+    fn follow(&mut self, refusal: &Status) -> Result<bool, Failure> {
+        let named = reason::info(refusal).metadata.remove(CONTROL_API).filter(|_| !self.was_sent_on);
+        let Some(named) = named.filter(|named| !named.is_empty() && self.tls.is_some()) else {
+            return Ok(false);
+        };
+        self.nodes =
+            named.split(',').map(|address| node(address, self.tls.as_ref())).collect::<Result<_, _>>()?;
+        (self.at, self.answers, self.was_sent_on) = (0, false, true);
+        Ok(true)
     }
 
     /// Of several nodes, one that answers: a machine that stands still takes connections and says nothing. `elsewhere`: the
@@ -235,8 +254,10 @@ impl Client {
     }
 
     fn advice(&self) -> &'static str {
-        if self.is_clear {
+        if self.tls.is_none() {
             " (calls are made in clear: a cluster outside `carillon dev` needs --ca)"
+        } else if self.shows_certificate {
+            " (a node hangs up on a --cert of another authority)"
         } else {
             ""
         }
@@ -308,10 +329,14 @@ fn tls(shared: &Shared) -> Result<Option<ClientTlsConfig>, Failure> {
         return Ok(None);
     };
     // Every node's certificate carries this name, so that an address may change.
-    let mut tls =
-        ClientTlsConfig::new().ca_certificate(Certificate::from_pem(files::read(ca)?)).domain_name(NODE_NAME);
+    let mut tls = ClientTlsConfig::new()
+        .ca_certificate(Certificate::from_pem(pem::Authorities::read(ca)?.text))
+        .domain_name(NODE_NAME);
     if let (Some(cert), Some(key)) = (&shared.cert, &shared.key) {
-        tls = tls.identity(Identity::from_pem(files::read(cert)?, files::read(key)?));
+        let pair = pem::Pair::read(cert, key)?;
+        // A node only hangs up on it.
+        pair.validity.check_now()?;
+        tls = tls.identity(Identity::from_pem(pair.cert_text, pair.key_text));
     }
     Ok(Some(tls))
 }
@@ -338,8 +363,8 @@ fn node(address: &str, tls: Option<&ClientTlsConfig>) -> Result<Node, Failure> {
 fn token(shared: &Shared, addresses: &[&str]) -> Result<Option<String>, Failure> {
     if let Some(token) = shared.token.as_deref().filter(|token| !token.is_empty()) {
         return match token.strip_prefix('@') {
-            Some(path) => read_token(&PathBuf::from(path)).map(Some),
-            None => Ok(Some(token.trim().to_owned())),
+            Some(path) => Ok(Some(files::read_secret(&PathBuf::from(path))?)),
+            None => Ok(Some(token.trim_start_matches('\u{feff}').trim().to_owned())),
         };
     }
     if shared.cert.is_some() || !addresses.iter().all(|address| is_this_machine(address)) {
@@ -347,12 +372,7 @@ fn token(shared: &Shared, addresses: &[&str]) -> Result<Option<String>, Failure>
     }
     let dirs = std::env::var_os("CARILLON_DATA_DIR").into_iter().chain([DATA_DIR.into()]);
     let found = dirs.map(|dir| PathBuf::from(dir).join(ADMIN_TOKEN_FILE)).find(|path| path.exists());
-    found.map(|path| read_token(&path)).transpose()
-}
-
-fn read_token(path: &std::path::Path) -> Result<String, Failure> {
-    let text = std::fs::read_to_string(path).map_err(|error| files::named(path, &error))?;
-    Ok(text.trim().to_owned())
+    Ok(found.map(|path| files::read_secret(&path)).transpose()?)
 }
 
 fn is_this_machine(address: &str) -> bool {

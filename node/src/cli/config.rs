@@ -5,14 +5,19 @@ use serde_json::json;
 use super::{
     Failure,
     args::{ConfigArgs, ConfigCommand},
-    output::Out,
+    output::{Out, note},
 };
-use crate::config::{Config, ConfigError, Purpose, example, print};
+use crate::{
+    config::{Config, ConfigError, Purpose, example, print, variables},
+    node,
+};
 
 pub(super) fn run(command: ConfigCommand, out: &mut Out) -> Result<(), Failure> {
     match command {
         ConfigCommand::Check(args) => {
-            load(&args, Purpose::Run)?;
+            let config = load(&args, Purpose::Run)?;
+            node::check_certificates(&config)?;
+            node::open_keys(&config).iter().for_each(|warning| note(warning));
             out.result(&json!({ "valid": true }), || "the config is valid".to_owned())
         }
         ConfigCommand::Print(args) => {
@@ -27,11 +32,11 @@ pub(super) fn run(command: ConfigCommand, out: &mut Out) -> Result<(), Failure> 
 }
 
 fn load(args: &ConfigArgs, purpose: Purpose) -> Result<Config, Failure> {
-    Config::load(args.config.as_deref(), std::env::vars(), purpose).map_err(|error| Failure::from(&error))
+    Ok(Config::load(args.config.as_deref(), variables()?, purpose)?)
 }
 
-impl From<&ConfigError> for Failure {
-    fn from(error: &ConfigError) -> Self {
+impl From<ConfigError> for Failure {
+    fn from(error: ConfigError) -> Self {
         match error.problems() {
             [one] => Self::Refused(one.to_string()),
             _ => Self::Refused(format!("the config has {} problems:\n{error}", error.problems().len())),

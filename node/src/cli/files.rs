@@ -1,4 +1,4 @@
-//! Secrets on disk.
+//! Files that are read, and secrets on disk.
 
 use std::{
     fs::{self, File, OpenOptions},
@@ -6,6 +6,8 @@ use std::{
     os::unix::fs::OpenOptionsExt as _,
     path::{Path, PathBuf},
 };
+
+use serde::de::DeserializeOwned;
 
 /// A file that only its owner can read. Appears under its name when it is complete, and not before.
 #[derive(Debug)]
@@ -66,6 +68,19 @@ pub fn write_secret(path: &Path, secret: &str) -> io::Result<()> {
 /// An error of the file system, with the file.
 pub(super) fn named(path: &Path, error: &io::Error) -> io::Error {
     io::Error::new(error.kind(), format!("{}: {error}", path.display()))
+}
+
+/// The one line of a file that holds a secret.
+pub(super) fn read_secret(path: &Path) -> io::Result<String> {
+    Ok(carillon_text::read(path).map_err(|error| named(path, &error))?.trim().to_owned())
+}
+
+/// One object of a file; the error names the field.
+pub(super) fn json<T: DeserializeOwned>(object: &str) -> Result<T, String> {
+    serde_path_to_error::deserialize(&mut serde_json::Deserializer::from_str(object)).map_err(|error| {
+        // Lines count from that of the object, which the caller names.
+        error.to_string().replace(" at line 1 column ", " at column ").replace(" at line ", " at its line ")
+    })
 }
 
 /// Reads a file; the error names it.

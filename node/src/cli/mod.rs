@@ -5,7 +5,8 @@
 //!
 //! - `args`: what can be typed.
 //! - `client`: calls to a cluster, over several addresses, repeated where that is safe.
-//! - one file per group of commands; `output`: tables, JSON, times; `files`: secrets on disk.
+//! - one file per group of commands; `output`: tables, JSON, times; `files`: what is read, and secrets on disk;
+//!   `list` and `csv`: lists of terminals.
 
 mod apps;
 mod args;
@@ -13,7 +14,9 @@ mod certs;
 mod client;
 mod cluster;
 mod config;
+mod csv;
 mod files;
+mod list;
 mod nodes;
 mod output;
 mod pushes;

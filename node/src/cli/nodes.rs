@@ -5,14 +5,13 @@ use super::{
     args::{DevArgs, NodeArgs},
 };
 use crate::{
-    config::{Config, DevOptions, Log, LogFormat, LogLevel, Purpose},
+    config::{Config, DATA_DIR, DevOptions, LogLevel, Purpose, variables},
     node, telemetry,
 };
 
 pub(super) fn dev(args: DevArgs) -> Result<(), Failure> {
-    telemetry::logging::init(&Log { level: LogLevel(args.log_level), format: LogFormat::Text });
     let options = DevOptions {
-        data_dir: Some(args.data_dir),
+        data_dir: Some(args.data_dir).filter(|typed| typed.as_os_str() != DATA_DIR),
         mqtt: args.mqtt,
         ws: args.ws,
         api: args.api,
@@ -20,12 +19,14 @@ pub(super) fn dev(args: DevArgs) -> Result<(), Failure> {
         link: args.link,
         anonymous: args.anonymous,
     };
-    Ok(node::block_on(true, |threads| node::dev(options, threads))?)
+    let mut config = Config::dev_with(&options, variables()?)?;
+    config.log.level = LogLevel(args.log_level);
+    telemetry::logging::init(&config.log);
+    Ok(node::block_on(true, |threads| node::dev(config, threads))?)
 }
 
 pub(super) fn node(args: NodeArgs) -> Result<(), Failure> {
-    let config = Config::load(Some(&args.config), std::env::vars(), Purpose::Run);
-    let config = config.map_err(|error| Failure::from(&error))?;
+    let config = Config::load(Some(&args.config), variables()?, Purpose::Run)?;
     telemetry::logging::init(&config.log);
     Ok(node::block_on(config.node.roles.control, |threads| node::run(config, threads))?)
 }

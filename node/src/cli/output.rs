@@ -47,9 +47,21 @@ impl Out {
 
     /// A line, or several.
     pub(super) fn text(&mut self, text: &str) {
+        self.part(&format!("{}\n", text.trim_end_matches('\n')));
+    }
+
+    /// Some items of a JSON array that is printed as it comes, between two [`Self::part`]s.
+    pub(super) fn items<T: Serialize>(&mut self, items: &[T], are_first: bool) -> Result<(), Failure> {
+        let array = serde_json::to_string(items).map_err(|error| Failure::Refused(error.to_string()))?;
+        let comma = if are_first || items.is_empty() { "" } else { "," };
+        self.part(&format!("{comma}{}", &array[1..array.len() - 1]));
+        Ok(())
+    }
+
+    /// A part of a line.
+    pub(super) fn part(&mut self, text: &str) {
         let mut stdout = io::stdout().lock();
-        let written = writeln!(stdout, "{}", text.trim_end_matches('\n')).and_then(|()| stdout.flush());
-        if written.is_err() {
+        if stdout.write_all(harmless(text).as_bytes()).and_then(|()| stdout.flush()).is_err() {
             // The reader has gone (`carillon … | head`): there is nobody to go on for.
             process::exit(0);
         }
@@ -58,26 +70,72 @@ impl Out {
 
 /// Tells why a command failed.
 pub(super) fn complain(failure: &Failure) {
-    // Nobody is left to hear of a failure to write this.
-    let _ = writeln!(io::stderr().lock(), "carillon: {failure}");
+    note(&format!("carillon: {failure}"));
 }
 
 /// A note beside the output.
 pub(super) fn note(text: &str) {
-    let _ = writeln!(io::stderr().lock(), "{text}");
+    // Nobody is left to hear of a failure to write this.
+    let _ = writeln!(io::stderr().lock(), "{}", harmless(text));
+}
+
+/// Whether a character commands a screen, or cannot be seen on it.
+pub(super) fn is_hidden(character: char) -> bool {
+    character.is_control()
+        || matches!(character, '\u{200b}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{2069}' | '\u{feff}')
+}
+
+/// Whatever is printed: nothing but the ends of its lines commands the screen. In JSON it means the same.
+fn harmless(text: &str) -> String {
+    let mut shown = String::with_capacity(text.len());
+    for character in text.chars() {
+        match character != '\n' && is_hidden(character) {
+            true => shown.push_str(&format!("\\u{:04x}", u32::from(character))),
+            false => shown.push(character),
+        }
+    }
+    shown
+}
+
+/// A cell, in quotes where it could pass for more than one: users and devices name what stands there.
+fn cell(text: &str) -> String {
+    let inside = text.trim_start_matches(' ');
+    let is_plain = !inside.contains(is_hidden) && !inside.contains("  ") && !inside.starts_with('"');
+    if is_plain { text.to_owned() } else { format!("{text:?}") }
 }
 
 /// Columns as wide as their widest cell.
 pub(super) fn table(head: &[&str], rows: &[Vec<String>]) -> String {
-    let head: Vec<_> = head.iter().map(|cell| (*cell).to_owned()).collect();
-    let all: Vec<_> = std::iter::once(&head).chain(rows).collect();
-    let width = |column: usize| all.iter().filter_map(|row| row.get(column)).map(|c| c.chars().count()).max();
-    let widths: Vec<_> = (0..head.len()).map(|column| width(column).unwrap_or(0)).collect();
-    let line = |row: &&Vec<String>| {
-        let cells = row.iter().zip(&widths).map(|(cell, width)| format!("{cell:width$}"));
-        cells.collect::<Vec<_>>().join("  ").trim_end().to_owned()
-    };
-    all.iter().map(line).collect::<Vec<_>>().join("\n")
+    Table::new(head).lines(rows)
+}
+
+/// A table that is printed as it comes: its columns grow with the widest cell so far.
+pub(super) struct Table {
+    head: Option<Vec<String>>,
+    widths: Vec<usize>,
+}
+
+impl Table {
+    pub(super) fn new(head: &[&str]) -> Self {
+        Self { head: Some(head.iter().map(|cell| (*cell).to_owned()).collect()), widths: vec![0; head.len()] }
+    }
+
+    /// The first come with the head.
+    pub(super) fn lines(&mut self, rows: &[Vec<String>]) -> String {
+        let rows = rows.iter().map(|row| row.iter().map(|text| cell(text)).collect());
+        let all: Vec<Vec<String>> = self.head.take().into_iter().chain(rows).collect();
+        for row in &all {
+            row.iter()
+                .zip(&mut self.widths)
+                .for_each(|(cell, width)| *width = cell.chars().count().max(*width));
+        }
+        let line = |row: &Vec<String>| {
+            let pad =
+                |(cell, width): (&String, &usize)| cell.clone() + &" ".repeat(width - cell.chars().count());
+            row.iter().zip(&self.widths).map(pad).collect::<Vec<_>>().join("  ").trim_end().to_owned()
+        };
+        all.iter().map(line).collect::<Vec<_>>().join("\n")
+    }
 }
 
 /// `2026-11-23 14:05:09 UTC`.

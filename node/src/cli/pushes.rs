@@ -4,7 +4,10 @@ mod batch;
 
 use std::{io::Read as _, time::Duration};
 
-use cluster_proto::{Audience, admin, limits::PAYLOAD_LEN_MAX};
+use cluster_proto::{
+    Audience, admin,
+    limits::{PAYLOAD_LEN_MAX, PUSH_TTL_NOW},
+};
 use fabric_core::audience::Text;
 use serde::Serialize;
 use serde_json::json;
@@ -38,6 +41,7 @@ pub(super) async fn push(args: PushArgs, client: &mut Client, out: &mut Out) -> 
         topic: args.topic.unwrap_or_default(),
         qos: args.qos,
         ttl_ms: ttl_ms(args.ttl),
+        now_or_never: args.ttl == Some(Duration::ZERO),
         release: release::asked(args.release),
         idempotency_key: args.idempotency_key.unwrap_or_else(random_key),
         text: String::new(),
@@ -52,11 +56,17 @@ pub(super) async fn push(args: PushArgs, client: &mut Client, out: &mut Out) -> 
         )),
         other => other,
     })?;
-    let json = Pushed { push: answer.push, audience: answer.audience, repeated: answer.repeated };
+    let json = Pushed {
+        push: answer.push,
+        audience: answer.audience,
+        repeated: answer.repeated,
+        online_only: answer.online_only,
+    };
     out.result(&json, || {
         let known = if answer.repeated { " (it was accepted before)" } else { "" };
         let (s, push) = (if answer.audience == 1 { "" } else { "s" }, answer.push);
-        format!("push {push} is accepted for {} terminal{s}{known}", answer.audience)
+        let only = if answer.online_only { "; whoever is not connected will not get it" } else { "" };
+        format!("push {push} is accepted for {} terminal{s}{known}{only}", answer.audience)
     })
 }
 
@@ -76,7 +86,9 @@ async fn dry_run(args: PushArgs, client: &mut Client, out: &mut Out) -> Result<(
     })
 }
 
+/// Of now or never it is said, though it is the default: a node of the first release would keep the push for a day.
 fn ttl_ms(ttl: Option<Duration>) -> u64 {
+    let ttl = ttl.map(|ttl| if ttl.is_zero() { PUSH_TTL_NOW } else { ttl });
     ttl.map_or(0, |ttl| u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX))
 }
 
@@ -94,6 +106,7 @@ struct Pushed {
     push: u64,
     audience: u64,
     repeated: bool,
+    online_only: bool,
 }
 
 fn payload(args: &PushArgs) -> Result<Vec<u8>, Failure> {
@@ -268,15 +281,21 @@ async fn terminals(
         client::pushes(channel).list_targets(request).await
     });
     let mut stream = stream.await?;
-    let mut all = Vec::new();
+    let mut are_first = true;
+    if out.is_json() {
+        out.part(&format!(r#"{{"push":{push},"terminals":["#));
+    }
     while let Some(page) = stream.message().await.map_err(|status| refused(&status))? {
         if out.is_json() {
-            all.extend(page.ids);
+            out.items(&page.ids, std::mem::take(&mut are_first))?;
         } else {
             out.text(&page.ids.join("\n"));
         }
     }
-    if out.is_json() { out.json(&json!({ "push": push, "terminals": all })) } else { Ok(()) }
+    if out.is_json() {
+        out.text("]}");
+    }
+    Ok(())
 }
 
 fn to_proto(state: TargetState) -> admin::TargetState {

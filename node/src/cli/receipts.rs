@@ -30,6 +30,9 @@ pub(super) async fn run(args: ReceiptsArgs, client: &mut Client, out: &mut Out) 
         let mut stream = stream.await?;
         loop {
             match stream.message().await {
+                // A sign of life.
+                Ok(Some(message))
+                    if !is_first && message.deltas.is_empty() && message.cursor == request.cursor => {}
                 Ok(Some(message)) => {
                     (request.cursor, request.from_now) = (message.cursor.clone(), false);
                     show(message, is_first, out)?;

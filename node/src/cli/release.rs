@@ -36,13 +36,13 @@ fn share(text: &str) -> Result<u32, String> {
 /// What the options ask; `None`: at once, to everyone.
 pub(super) fn asked(args: ReleaseArgs) -> Option<admin::Release> {
     use admin::release::Pace;
-    let ReleaseArgs { at, per_second, over, stages, halt } = args;
+    let ReleaseArgs { at, per_second, over, stages, halt, count_offline } = args;
     let on_low = if halt { admin::OnLow::Halt } else { admin::OnLow::Hold };
     let pace = match (per_second, over) {
         (Some(per_second), _) => Some(Pace::PerSecond(per_second)),
         (None, Some(over)) => Some(Pace::OverMs(u64::try_from(over.as_millis()).unwrap_or(u64::MAX))),
         (None, None) if stages.is_empty() => None,
-        (None, None) => Some(Pace::Stages(admin::Stages { stages, on_low: on_low as i32 })),
+        (None, None) => Some(Pace::Stages(admin::Stages { stages, on_low: on_low as i32, count_offline })),
     };
     let release = admin::Release { at: at.unwrap_or_default(), pace };
     (release != admin::Release::default()).then_some(release)

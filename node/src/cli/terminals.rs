@@ -11,8 +11,9 @@ use super::{
     Failure,
     args::{Permissions, TerminalCommand},
     client::{self, Client, Repeat, refused},
-    files::{self, PrivateFile},
-    output::{Out, note, table, time},
+    files::PrivateFile,
+    list::List,
+    output::{Out, Table, note, table, time},
     registration,
 };
 
@@ -51,10 +52,22 @@ pub(super) async fn run(command: TerminalCommand, client: &mut Client, out: &mut
         TerminalCommand::Subscriptions { id } => subscriptions(id, client, out).await,
         TerminalCommand::Kick { id } => kick(id, client, out).await,
         TerminalCommand::Revoke { id } => revoke(id, client, out).await,
-        TerminalCommand::Credential { id: Some(id), ttl, may, .. } => {
+        TerminalCommand::Credential { id: Some(id), ttl, may, out: None, .. } => {
             credential(id, &Asked { ttl, may }, client, out).await
         }
-        TerminalCommand::Credential { ttl, may, from_file: Some(ids), out: Some(file), .. } => {
+        TerminalCommand::Credential { id: Some(id), ttl, may, out: Some(file), .. } => {
+            credentials(
+                &[without_spaces(id).map_err(Failure::Usage)?],
+                &file,
+                &Asked { ttl, may },
+                client,
+                out,
+            )
+            .await
+        }
+        TerminalCommand::Credential { ttl, may, from_file: Some(list), out: Some(file), .. } => {
+            let ids = registration::open(&list).and_then(ids);
+            let ids = ids.map_err(|why| Failure::Refused(format!("{}: {why}", list.display())))?;
             credentials(&ids, &file, &Asked { ttl, may }, client, out).await
         }
         TerminalCommand::Credential { .. } => {
@@ -162,26 +175,43 @@ async fn list(
         client::terminals(channel).list(request).await
     });
     let mut stream = stream.await?;
-    let mut all = Vec::new();
-    while let Some(page) = stream.message().await.map_err(|status| refused(&status))? {
-        all.extend(page.terminals.into_iter().map(Known::from));
+    let mut table = Table::new(&["TERMINAL", "NUMBER", "ONLINE", "LAST SEEN", "OWED", "TAGS"]);
+    let (mut count, mut last) = (0, None);
+    if out.is_json() {
+        out.part(r#"{"terminals":["#);
     }
-    out.result(&json!({ "terminals": all }), || {
-        let rows: Vec<_> = all.iter().map(Known::row).collect();
-        table(&["TERMINAL", "NUMBER", "ONLINE", "LAST SEEN", "OWED", "TAGS"], &rows)
-    })?;
-    if let Some(last) = all.last().filter(|_| !out.is_json() && limit != 0 && all.len() >= limit as usize) {
-        note(&format!("There may be more: --after {} or --limit 0", last.id));
+    while let Some(page) = stream.message().await.map_err(|status| refused(&status))? {
+        let mut page: Vec<_> = page.terminals.into_iter().map(Known::from).collect();
+        match out.is_json() {
+            true => out.items(&page, count == 0)?,
+            false => out.text(&table.lines(&page.iter().map(Known::row).collect::<Vec<_>>())),
+        }
+        (count, last) = (count + page.len(), page.pop());
+    }
+    match last {
+        _ if out.is_json() => out.text("]}"),
+        None => out.text(&table.lines(&[])),
+        Some(last) if count == limit as usize => {
+            note(&format!("There may be more: --after {} or --limit 0", last.id))
+        }
+        Some(_) => {}
     }
     Ok(())
 }
 
 async fn subscriptions(id: String, client: &mut Client, out: &mut Out) -> Result<(), Failure> {
-    let request = one(id, client);
-    let answer = client.call(Repeat::Read, request, |channel, request| async move {
-        client::terminals(channel).subscriptions(request).await
-    });
-    let subscriptions = answer.await?.subscriptions;
+    let (mut request, mut subscriptions) = (one(id, client), Vec::new());
+    loop {
+        let page = client.call(Repeat::Read, request.clone(), |channel, request| async move {
+            client::terminals(channel).subscriptions(request).await
+        });
+        let page = page.await?;
+        subscriptions.extend(page.subscriptions);
+        request.after = page.next;
+        if request.after.is_empty() {
+            break;
+        }
+    }
     let json: Vec<_> = subscriptions.iter().map(|s| json!({ "filter": s.filter, "qos": s.qos })).collect();
     out.result(&json!({ "subscriptions": json }), || {
         let rows: Vec<_> = subscriptions.iter().map(|s| vec![s.filter.clone(), s.qos.to_string()]).collect();
@@ -238,15 +268,12 @@ async fn credential(id: String, asked: &Asked, client: &mut Client, out: &mut Ou
 }
 
 async fn credentials(
-    ids: &Path,
+    all: &[String],
     file: &Path,
     asked: &Asked,
     client: &mut Client,
     out: &mut Out,
 ) -> Result<(), Failure> {
-    let text = String::from_utf8(files::read(ids)?)
-        .map_err(|_| Failure::Refused(format!("{} is not UTF-8 text", ids.display())))?;
-    let all = id_lines(&text).map_err(|why| Failure::Refused(format!("{}: {why}", ids.display())))?;
     let mut written = PrivateFile::create(file)?;
     for chunk in all.chunks(CREDENTIALS_PER_CALL) {
         for credential in issue(chunk.to_vec(), asked, client).await? {
@@ -259,19 +286,23 @@ async fn credentials(
     })
 }
 
-/// Ids, one a line; empty lines are skipped. The output is split at spaces, so an id must have none.
-fn id_lines(text: &str) -> Result<Vec<String>, String> {
+fn ids(mut list: List<'_>) -> Result<Vec<String>, String> {
     let mut ids = Vec::new();
-    for (at, line) in text.lines().enumerate() {
-        let id = line.trim();
-        if id.contains(char::is_whitespace) {
-            return Err(format!("line {}: an id with a space cannot be written to this file", at + 1));
-        }
-        if !id.is_empty() {
-            ids.push(id.to_owned());
-        }
+    while let Some(terminal) = list.next() {
+        ids.push(without_spaces(terminal?.id).map_err(|why| format!("line {}: {why}", list.line()))?);
     }
     if ids.is_empty() { Err("no id in it".to_owned()) } else { Ok(ids) }
+}
+
+/// The lines of a file of credentials are split at spaces.
+fn without_spaces(id: String) -> Result<String, String> {
+    match id.contains(char::is_whitespace) {
+        true => {
+            Err("an id with a space cannot be written to this file: ask for it alone, without --out"
+                .to_owned())
+        }
+        false => Ok(id),
+    }
 }
 
 /// A call's credentials, complete: one that breaks in the middle is made again.
@@ -299,7 +330,7 @@ async fn issue(
 }
 
 fn one(id: String, client: &Client) -> admin::GetTerminalRequest {
-    admin::GetTerminalRequest { app: client.app.clone(), id }
+    admin::GetTerminalRequest { app: client.app.clone(), id, after: String::new() }
 }
 
 #[derive(Debug, Serialize)]
@@ -358,8 +389,9 @@ mod tests {
 
     #[test]
     fn ids_are_read_one_a_line() {
+        let id_lines = |text: &str| List::new(text.as_bytes()).and_then(ids);
         assert_eq!(id_lines("tv-1\r\n\n  tv-2\n"), Ok(vec!["tv-1".to_owned(), "tv-2".to_owned()]));
-        assert!(id_lines("tv-1\ntv 2").expect_err("space").starts_with("line 2:"));
+        assert!(id_lines("id\ntv 2").expect_err("space").starts_with("line 2:"));
         assert!(id_lines("\n").is_err());
     }
 }

@@ -99,10 +99,7 @@ fn signed_twice(until_ms: u64) -> String {
 /// As typed, or from a file.
 fn read_secret(text: String) -> Result<String, Failure> {
     match text.strip_prefix('@') {
-        Some(path) => {
-            let bytes = files::read(std::path::Path::new(path))?;
-            Ok(String::from_utf8_lossy(&bytes).trim().to_owned())
-        }
+        Some(path) => Ok(files::read_secret(std::path::Path::new(path))?),
         None => Ok(text),
     }
 }

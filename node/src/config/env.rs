@@ -1,10 +1,24 @@
 //! Overrides from the environment: `CARILLON_MQTT__ADDRESS` for `mqtt.address`.
 
-use super::{file::Found, value::Raw};
+use super::{ConfigError, Problem, file::Found, value::Raw};
 
 const PREFIX: &str = "CARILLON_";
 /// Between section and key. Names without it (`CARILLON_API`, `CARILLON_TOKEN`) are the command line's.
 const SEPARATOR: &str = "__";
+
+/// The variables of this process that are settings. All others may hold whatever bytes they like.
+pub fn variables() -> Result<impl Iterator<Item = (String, String)>, ConfigError> {
+    let named = std::env::vars_os().map(|(name, value)| (name.to_string_lossy().into_owned(), value));
+    let ours = named.filter(|(name, _)| name.starts_with(PREFIX) && name.contains(SEPARATOR));
+    let read = ours.map(|(name, value)| match value.into_string() {
+        // A file of variables may have been saved with the line ends of Windows.
+        Ok(value) => Ok((name, value.trim_end_matches('\r').to_owned())),
+        Err(_) => {
+            Err(ConfigError(vec![Problem::new(format!("the value of {name} is not UTF-8: set it anew"))]))
+        }
+    });
+    Ok(read.collect::<Result<Vec<_>, _>>()?.into_iter())
+}
 
 /// The settings among these variables, in the order of their names.
 pub(super) fn settings(variables: impl Iterator<Item = (String, String)>) -> Vec<Found> {

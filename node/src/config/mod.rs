@@ -26,6 +26,7 @@ use std::{
 use cluster_proto::{NodeId, limits, link::NodeAddresses};
 
 pub use self::{
+    env::variables,
     mqtt::{CertificatePair, ClientAuth, ClientIdentity, Mqtt, ProxyProtocol},
     print::{example, print},
     validate::{Purpose, explain_bind},
@@ -333,7 +334,7 @@ impl Config {
         purpose: Purpose,
     ) -> Result<Self, ConfigError> {
         let text = match path {
-            Some(path) => Some((path, std::fs::read_to_string(path).map_err(|e| cannot_read(path, &e))?)),
+            Some(path) => Some((path, carillon_text::read(path).map_err(|e| cannot_read(path, &e))?)),
             None => None,
         };
         let mut found = match &text {
@@ -341,7 +342,7 @@ impl Config {
             None => Vec::new(),
         };
         found.extend(env::settings(variables));
-        let config = Self::from_settings(&found)?;
+        let config = Self::default().with(&found)?;
         let problems = validate::problems(&config, purpose);
         if problems.is_empty() { Ok(config) } else { Err(ConfigError(problems)) }
     }
@@ -360,6 +361,48 @@ impl Config {
         config.http.address = options.http.unwrap_or(here(HTTP_PORT));
         config.link.address = options.link.unwrap_or(here(LINK_PORT));
         config
+    }
+
+    /// The same with these variables, each obeyed or refused.
+    pub fn dev_with(
+        options: &DevOptions,
+        variables: impl Iterator<Item = (String, String)>,
+    ) -> Result<Self, ConfigError> {
+        let found = env::settings(variables);
+        let config = Self::dev(options).with(&found)?;
+        let mut problems = validate::problems(&config, Purpose::Print);
+        let plain = Self::dev(options);
+        for file::Found { key, origin, .. } in &found {
+            let overrules = match key.as_str() {
+                "node.id"
+                | "node.roles"
+                | "cluster.seeds"
+                | "cluster.control_api"
+                | "api.tls_cert"
+                | "api.tls_key"
+                | "tls.ca"
+                | "tls.cert"
+                | "tls.key" => {
+                    problems.push(Problem(format!(
+                        "`carillon dev` is one node with certificates of its own, and cannot obey {origin}: unset it, or run `carillon node`"
+                    )));
+                    continue;
+                }
+                "node.data_dir" => options.data_dir.is_some() && config.node.data_dir != plain.node.data_dir,
+                "mqtt.address" => options.mqtt.is_some() && config.mqtt.address != plain.mqtt.address,
+                "mqtt.ws_address" => options.ws.is_some() && config.mqtt.ws_address != plain.mqtt.ws_address,
+                "mqtt.anonymous" => options.anonymous && !config.mqtt.anonymous,
+                "api.address" => options.api.is_some_and(|typed| typed != config.api.address),
+                "http.address" => options.http.is_some_and(|typed| typed != config.http.address),
+                "link.address" => options.link.is_some_and(|typed| typed != config.link.address),
+                _ => false,
+            };
+            problems.extend(
+                overrules
+                    .then(|| Problem(format!("{origin} and an option say different things: leave one out"))),
+            );
+        }
+        if problems.is_empty() { Ok(config) } else { Err(ConfigError(problems)) }
     }
 
     /// The node's id.
@@ -390,8 +433,8 @@ impl Config {
         self.origins.0.get(key).map(String::as_str)
     }
 
-    fn from_settings(found: &[file::Found]) -> Result<Self, ConfigError> {
-        let mut config = Self::default();
+    fn with(self, found: &[file::Found]) -> Result<Self, ConfigError> {
+        let mut config = self;
         let mut problems = Vec::new();
         for setting in found {
             match options::find(&setting.key) {

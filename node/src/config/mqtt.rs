@@ -113,7 +113,7 @@ impl Default for Mqtt {
             receive_max: 128,
             inflight_max: limits::INFLIGHT_PER_TERMINAL_MAX,
             topic_alias_max: 32,
-            subscriptions_per_session: limits::SUBSCRIPTIONS_PER_SESSION_MAX,
+            subscriptions_per_session: limits::SUBSCRIPTIONS_PER_SESSION_DEFAULT,
             session_expiry_max: limits::SESSION_EXPIRY_MAX,
             retained_max: 1_000_000,
             retained_bytes_max: ByteSize::mib(1_024),

@@ -79,7 +79,7 @@ settings! {
     mqtt.receive_max: "PUBLISH packets of QoS 1 and 2 a terminal may have under way.";
     mqtt.inflight_max: "Pushes on their way to one terminal and not acknowledged.";
     mqtt.topic_alias_max: "Topic aliases of one connection, in each direction. 0: none.";
-    mqtt.subscriptions_per_session: "Most subscriptions of one session.";
+    mqtt.subscriptions_per_session: "Most subscriptions of one session, unless its app has a quota of them.";
     mqtt.session_expiry_max: "Longest time a session outlives its connection.";
     mqtt.retained_max: "Most retained messages of one app. The cluster begins with the leader's; then `carillon cluster settings` changes it.";
     mqtt.retained_bytes_max: "Most bytes of these; as above.";

@@ -423,7 +423,7 @@ impl Batch {
     }
 }
 
-/// About how long a command is: what carries payloads or sets is counted, the rest is small.
+/// About how long a command is: what carries payloads, filters or sets is counted, the rest is small.
 fn size(command: &Command) -> usize {
     match &command.body {
         CommandBody::AcceptPush(accept) => accept.message.size(),
@@ -440,6 +440,12 @@ fn size(command: &Command) -> usize {
         }
         CommandBody::ExpirePushes { pushes } => pushes.iter().map(|(_, set)| set.0.serialized_size()).sum(),
         CommandBody::RecordAppReceipts(receipts) => receipts.size(),
+        CommandBody::Subscribe { subscriptions, .. } => {
+            256 + subscriptions.iter().map(|wanted| 16 + wanted.filter.len()).sum::<usize>()
+        }
+        CommandBody::Unsubscribe { filters, .. } => {
+            256 + filters.iter().map(|filter| 2 + filter.len()).sum::<usize>()
+        }
         _ => 256,
     }
 }

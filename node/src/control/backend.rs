@@ -188,6 +188,10 @@ impl Control for ControlHandle {
         self.group().tables().terminal_ids(nos)
     }
 
+    fn former_no(&self, app: AppId, id: &TerminalId) -> Option<TerminalNo> {
+        self.group().tables().former_no(app, id)
+    }
+
     fn revoked_until(&self, app: AppId, id: &TerminalId) -> u64 {
         self.group().tables().revoked_until(app, id)
     }
@@ -209,6 +213,7 @@ impl Control for ControlHandle {
         let tables = self.group().tables();
         tables.push(push).map(|record| PushView {
             app: record.message.app,
+            qos: record.message.qos,
             topic: record.message.topic.clone(),
             accepted_at_ms: tables.true_ms(record.accepted_at_ms),
             expires_at_ms: tables.true_ms(record.expires_at_ms),

@@ -6,7 +6,10 @@ use cluster_proto::{AppId, TerminalId, TerminalNo, credential::TerminalClaims};
 use fabric_core::mqtt::{AuthRefusal, Credentials, Grant, Permissions};
 
 use super::shared::EdgeShared;
-use crate::auth::{AuthError, TokenCache};
+use crate::{
+    auth::{AuthError, TokenCache},
+    transport::tls::Shown,
+};
 
 /// Verified credentials remembered by a shard, at most 36 bytes each.
 const TOKENS_MAX: usize = 256 * 1024;
@@ -34,19 +37,21 @@ impl Authenticator {
         self.revocations.add(app, terminal, issued_until);
     }
 
-    /// Whether these credentials let somebody in, and as whom. `certified` is the name in the certificate that the
+    /// Whether these credentials let somebody in, and as whom. `certified` is the certificate that the
     /// terminal showed, where it lets somebody in by itself.
     pub(crate) fn authenticate(
         &mut self,
         shared: &EdgeShared,
         credentials: Credentials,
-        certified: Option<&str>,
+        certified: Option<&Shown>,
         now_ms: u64,
         wall_s: u64,
     ) -> Result<Grant, AuthRefusal> {
         match &credentials.password {
             Some(token) => self.by_token(shared, token, credentials.user_name.as_deref(), now_ms, wall_s),
-            None if certified.is_some() => by_certificate(certified, credentials.user_name.as_deref()),
+            None if let Some(shown) = certified.filter(|shown| shown.common_name.is_some()) => {
+                self.unless_void(by_certificate(shown, credentials.user_name.as_deref())?)
+            }
             None if shared.anonymous => anonymous(shared, credentials),
             None => Err(AuthRefusal::BadCredential),
         }
@@ -83,7 +88,10 @@ impl Authenticator {
         if user_name.is_some_and(|name| name != claims.app) {
             return Err(AuthRefusal::NotAuthorized);
         }
-        let grant = grant_of(claims, now_ms, wall_s)?;
+        self.unless_void(grant_of(claims, now_ms, wall_s)?)
+    }
+
+    fn unless_void(&self, grant: Grant) -> Result<Grant, AuthRefusal> {
         if self.revocations.is_void(grant.app, &grant.terminal, grant.credential_issued_at) {
             return Err(AuthRefusal::NotAuthorized);
         }
@@ -127,15 +135,16 @@ fn grant_of(claims: TerminalClaims, now_ms: u64, wall_s: u64) -> Result<Grant, A
     })
 }
 
-/// A certificate names a terminal and no app.
-fn by_certificate(name: Option<&str>, user_name: Option<&str>) -> Result<Grant, AuthRefusal> {
-    let terminal = TerminalId::new(name.unwrap_or_default()).map_err(|_| AuthRefusal::BadCredential)?;
+/// A certificate names a terminal and no app. It is a credential that was issued when it began, and is revoked as one.
+fn by_certificate(shown: &Shown, user_name: Option<&str>) -> Result<Grant, AuthRefusal> {
+    let terminal = TerminalId::new(shown.common_name.as_deref().unwrap_or_default())
+        .map_err(|_| AuthRefusal::BadCredential)?;
     if !matches!(user_name, None | Some("" | "default")) {
         return Err(AuthRefusal::NotAuthorized);
     }
     let permissions = Permissions::everything();
-    let app = AppId::DEFAULT;
-    Ok(Grant { app, terminal, no: None, credential_issued_at: 0, expires_at_ms: None, permissions })
+    let (app, credential_issued_at) = (AppId::DEFAULT, shown.from_s.max(1));
+    Ok(Grant { app, terminal, no: None, credential_issued_at, expires_at_ms: None, permissions })
 }
 
 fn anonymous(shared: &EdgeShared, credentials: Credentials) -> Result<Grant, AuthRefusal> {
@@ -269,9 +278,10 @@ mod tests {
     fn a_certificate_that_lets_somebody_in_names_the_terminal_and_a_bad_credential_beside_it_is_not_forgiven()
     {
         let mut fixture = fixture(false);
-        let mut ask = |name, user, password| {
+        let mut ask = |name: &str, user, password| {
+            let shown = Shown { common_name: Some(name.into()), from_s: 1_000, until_s: 2_000 };
             let credentials = credentials(user, password);
-            fixture.authenticator.authenticate(&fixture.shared, credentials, Some(name), 50, 1_500)
+            fixture.authenticator.authenticate(&fixture.shared, credentials, Some(&shown), 50, 1_500)
         };
         let grant = ask("tv-9", None, None).expect("granted");
         assert_eq!((grant.app, grant.terminal.as_str(), grant.no), (AppId::DEFAULT, "tv-9", None));

@@ -9,7 +9,7 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
-use cluster_proto::{AppId, NodeId, link::Stats};
+use cluster_proto::{AppId, Level, NodeId, limits::subscriptions_per_session_max, link::Stats};
 use fabric_core::mqtt::SessionConfig;
 
 use super::{Limits, gate::Gate, interest::Interest, listener::Kind};
@@ -28,6 +28,9 @@ pub(crate) struct EdgeShared {
     draining: AtomicBool,
     /// MQTT user names choose an app.
     apps: ArcSwap<HashMap<String, AppId>>,
+    /// Subscriptions that a session may have, of the apps that say; and the most that the cluster keeps.
+    subscription_quotas: ArcSwap<HashMap<AppId, u32>>,
+    subscriptions_kept: AtomicUsize,
     /// By shard, each written by its shard alone.
     interests: Vec<Arc<Interest>>,
     /// By shard, each written by its shard alone.
@@ -103,6 +106,8 @@ impl EdgeShared {
             forward_transient: AtomicBool::new(false),
             draining: AtomicBool::new(false),
             apps: ArcSwap::default(),
+            subscription_quotas: ArcSwap::default(),
+            subscriptions_kept: AtomicUsize::new(subscriptions_per_session_max(Level::FIRST)),
             interests: (0..shards).map(|_| Arc::default()).collect(),
             stats: (0..shards).map(|_| ShardStats::default()).collect(),
             peers: ArcSwap::default(),
@@ -142,6 +147,22 @@ impl EdgeShared {
 
     pub(crate) fn set_apps(&self, apps: Vec<(AppId, String)>) {
         self.apps.store(Arc::new(apps.into_iter().map(|(id, name)| (name, id)).collect()));
+    }
+
+    /// How many subscriptions a session of an app may have.
+    pub(crate) fn subscriptions_max(&self, app: AppId) -> usize {
+        let quota = self.subscription_quotas.load().get(&app).map(|quota| *quota as usize);
+        quota
+            .unwrap_or(self.session_config.subscriptions_max)
+            .min(self.subscriptions_kept.load(Ordering::Relaxed))
+    }
+
+    pub(crate) fn set_subscription_quotas(&self, quotas: Vec<(AppId, u32)>) {
+        self.subscription_quotas.store(Arc::new(quotas.into_iter().collect()));
+    }
+
+    pub(crate) fn set_level(&self, level: Level) {
+        self.subscriptions_kept.store(subscriptions_per_session_max(level), Ordering::Relaxed);
     }
 
     /// What a shard has subscribers for.

@@ -1,13 +1,20 @@
 //! The certificate of this node: whether it is its own, and SIGHUP, which has it read again, as all others.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, os::unix::fs::PermissionsExt as _, sync::Arc, time::Duration};
 
 use anyhow::Context as _;
 use tokio::signal::unix::{SignalKind, signal};
 
+use super::edge;
 use crate::{
     config::Config,
-    transport::{Certificates, Endpoint, LinkTls, Roles, certs::CertificatePaths, tls::Reload},
+    telemetry::{Condition, Health},
+    transport::{
+        Certificates, Endpoint, LinkTls, Roles,
+        certs::CertificatePaths,
+        pem::{Authorities, Pair},
+        tls::Reload,
+    },
 };
 
 /// Where it lies.
@@ -29,6 +36,39 @@ pub(super) fn of_links(
     LinkTls::new(endpoint.clone(), paths, certificates, move |renewed| check_identity(&config, renewed))
 }
 
+/// For `carillon config check`: reads every certificate and key as a start does. What a start only warns of, since it may be
+/// the clock that is wrong, is an error here.
+pub fn check_certificates(config: &Config) -> anyhow::Result<()> {
+    let paths = paths(config)?;
+    let certificates = Certificates::load(&paths)?;
+    check_identity(config, &certificates)?;
+    LinkTls::check(&paths, &certificates)?;
+    if let Some((cert, key)) = config.api.tls_cert.as_ref().zip(config.api.tls_key.as_ref()) {
+        Pair::read(cert, key)?.validity.check_now()?;
+    }
+    if let Some(tls) = edge::terminal_tls(config)?.filter(|_| config.node.roles.edge) {
+        tls.load()?.certificates.iter().try_for_each(|validity| validity.check_now())?;
+    }
+    if let Some(path) = config.webhook.ca.as_ref().filter(|_| config.node.roles.control) {
+        Authorities::read(path)?;
+    }
+    Ok(())
+}
+
+/// A warning for each key that everybody on the machine may read. A group may be meant to.
+pub fn open_keys(config: &Config) -> Vec<String> {
+    let by_name = config.mqtt.tls_certs_by_name.iter().map(|pair| &pair.key);
+    let keys: BTreeSet<_> = [&config.tls.key, &config.api.tls_key, &config.mqtt.tls_key]
+        .into_iter()
+        .flatten()
+        .chain(by_name)
+        .collect();
+    let open = keys
+        .into_iter()
+        .filter(|key| key.metadata().is_ok_and(|found| found.permissions().mode() & 0o004 != 0));
+    open.map(|key| format!("the key {} is readable by others: `chmod 600` it", key.display())).collect()
+}
+
 /// The certificate and the config must speak of the same node.
 pub(super) fn check_identity(config: &Config, certificates: &Certificates) -> anyhow::Result<()> {
     let roles = Roles { control: config.node.roles.control, edge: config.node.roles.edge };
@@ -44,6 +84,20 @@ pub(super) fn check_identity(config: &Config, certificates: &Certificates) -> an
         "the certificate of tls.cert does not allow the roles of node.roles; make one with `carillon certs node`"
     );
     Ok(())
+}
+
+/// A node that reaches no leader says so if certificates are refused. One that does is ready, whatever strangers show it.
+pub(super) async fn watch_refusals(endpoint: Endpoint, health: Health) {
+    let (unmet, mut tick) = (health.watch(), tokio::time::interval(Duration::from_secs(1)));
+    loop {
+        tick.tick().await;
+        let is_alone =
+            [Condition::Leader, Condition::Link].iter().any(|way| unmet.borrow().contains_key(way));
+        match endpoint.refusal().filter(|_| is_alone) {
+            Some(why) => health.unmet(Condition::Certificate, why),
+            None => health.met(Condition::Certificate),
+        }
+    }
 }
 
 /// SIGHUP: certificates are read again. Those in use stay where the new ones cannot be used. Without certificates the

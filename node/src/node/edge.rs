@@ -124,6 +124,11 @@ fn listeners(config: &Config, tls: Option<Arc<TlsSlot>>) -> Listeners {
 
 /// What terminals see on the listeners with TLS: certificates of their own, or else the node's.
 pub(super) fn mqtt_tls(config: &Config) -> anyhow::Result<Option<Arc<TlsSlot>>> {
+    terminal_tls(config)?.map(|tls| TlsSlot::new("mqtt", move || tls.load())).transpose()
+}
+
+/// Where that lies.
+pub(super) fn terminal_tls(config: &Config) -> anyhow::Result<Option<TerminalTls>> {
     let mqtt = &config.mqtt;
     if !mqtt.has_tls() {
         return Ok(None);
@@ -139,7 +144,7 @@ pub(super) fn mqtt_tls(config: &Config) -> anyhow::Result<Option<Arc<TlsSlot>>> 
         by_name: mqtt.tls_certs_by_name.iter().map(|pair| (pair.cert.clone(), pair.key.clone())).collect(),
         clients,
     };
-    Ok(Some(TlsSlot::new("mqtt", move || tls.load())?))
+    Ok(Some(tls))
 }
 
 #[cfg(test)]

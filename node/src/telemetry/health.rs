@@ -20,6 +20,8 @@ pub enum Condition {
     Storage,
     /// The control member's tables are those of the others.
     Tables,
+    /// It is not for certificates that it reaches no leader.
+    Certificate,
 }
 
 /// Shared by all who know a part of it. Begins with every required condition unmet.

@@ -7,10 +7,11 @@ use tracing_subscriber::{EnvFilter, fmt, util::SubscriberInitExt as _};
 use crate::config::{Log, LogFormat};
 
 /// What the level `info` is: Carillon says itself who leads, who joins and who does not answer. openraft warns of each call that
-/// fails, some twenty times a second for a member that is down, and logs as an error what it answers its caller.
-const INFO: &str = "info,openraft=error,openraft::raft=off";
+/// fails, some twenty times a second for a member that is down, and logs as an error what it answers its caller. rustls
+/// warns of each terminal that names the server by its address.
+const INFO: &str = "info,openraft=error,openraft::raft=off,rustls::msgs=error";
 /// The same for `warn`.
-const WARN: &str = "warn,openraft=error,openraft::raft=off";
+const WARN: &str = "warn,openraft=error,openraft::raft=off,rustls::msgs=error";
 
 /// Sets up the process's log; call once. A second call changes nothing.
 pub fn init(config: &Log) {

@@ -17,9 +17,12 @@ use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose, SanType, string::Ia5String,
 };
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
-use super::identity::{Identity, IdentityError, Peer, Roles};
+use super::{
+    identity::{Identity, IdentityError, Peer, Roles},
+    pem::{self, Authorities, Pair},
+};
 
 /// The DNS name every node certificate carries and every dialling node verifies.
 pub const SERVER_NAME: &str = "carillon";
@@ -78,6 +81,14 @@ pub enum CertsError {
         path: PathBuf,
         /// What was expected.
         what: &'static str,
+    },
+    /// What it holds cannot be used.
+    #[error("{path}: {why}", path = .path.display())]
+    Unusable {
+        /// Which.
+        path: PathBuf,
+        /// And what to do.
+        why: String,
     },
     /// A second authority would make every certificate of the first worthless.
     #[error("{path} exists: a cluster has one authority", path = .0.display())]
@@ -148,17 +159,16 @@ pub fn write_operator(dir: &Path) -> Result<CertificatePaths, CertsError> {
 impl Certificates {
     /// Reads a certificate of a node and checks that it is one.
     pub fn load(paths: &CertificatePaths) -> Result<Self, CertsError> {
-        let (ca_pem, cert_pem, key_pem) = (read(&paths.ca)?, read(&paths.cert)?, read(&paths.key)?);
-        let chain = parse_chain(&paths.cert, &cert_pem)?;
+        let (authorities, pair) = (Authorities::read(&paths.ca)?, Pair::read(&paths.cert, &paths.key)?);
+        let chain = pair.certified.cert.clone();
         let peer = Peer::from_certificate(&chain[0])
             .map_err(|source| CertsError::Identity { path: paths.cert.clone(), source })?;
         Ok(Self {
-            ca: parse_chain(&paths.ca, &ca_pem)?,
-            key: PrivateKeyDer::from_pem_slice(&key_pem)
-                .map_err(|_| CertsError::Pem { path: paths.key.clone(), what: "private key" })?,
-            ca_pem,
-            cert_pem,
-            key_pem,
+            ca: authorities.certificates,
+            key: pair.key,
+            ca_pem: authorities.text.into_bytes(),
+            cert_pem: pair.cert_text.into_bytes(),
+            key_pem: pair.key_text.into_bytes(),
             chain,
             peer,
         })
@@ -236,9 +246,9 @@ pub(crate) fn sign_node(
 fn sign(dir: &Path, name: &str, mut params: CertificateParams) -> Result<CertificatePaths, CertsError> {
     let paths = CertificatePaths::in_dir(dir, name);
     let ca_key_path = dir.join(AUTHORITY_KEY_FILE);
-    let ca_key = KeyPair::from_pem(&read_text(&ca_key_path)?)
+    let ca_key = KeyPair::try_from(&pem::private_key(&ca_key_path, &pem::text(&ca_key_path)?)?)
         .map_err(|_| CertsError::Pem { path: ca_key_path, what: "private key" })?;
-    let issuer = Issuer::from_ca_cert_pem(&read_text(&paths.ca)?, ca_key)
+    let issuer = Issuer::from_ca_cert_pem(&Authorities::read(&paths.ca)?.text, ca_key)
         .map_err(|_| CertsError::Pem { path: paths.ca.clone(), what: "authority certificate" })?;
     params.use_authority_key_identifier_extension = true;
     let key = KeyPair::generate()?;
@@ -270,20 +280,6 @@ fn alt_name(host: &str) -> Result<SanType, CertsError> {
 
 fn ia5(text: &str) -> Result<Ia5String, CertsError> {
     Ia5String::try_from(text).map_err(|_| CertsError::BadHost(text.to_owned()))
-}
-
-pub(super) fn parse_chain(path: &Path, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, CertsError> {
-    let bad = || CertsError::Pem { path: path.to_owned(), what: "certificate" };
-    let chain: Vec<_> = CertificateDer::pem_slice_iter(pem).collect::<Result<_, _>>().map_err(|_| bad())?;
-    if chain.is_empty() { Err(bad()) } else { Ok(chain) }
-}
-
-pub(super) fn read(path: &Path) -> Result<Vec<u8>, CertsError> {
-    fs::read(path).map_err(|source| CertsError::File { path: path.to_owned(), source })
-}
-
-fn read_text(path: &Path) -> Result<String, CertsError> {
-    fs::read_to_string(path).map_err(|source| CertsError::File { path: path.to_owned(), source })
 }
 
 fn write_private(path: &Path, text: &str) -> Result<(), CertsError> {

@@ -34,16 +34,17 @@ impl LinkTls {
     ) -> anyhow::Result<Self> {
         let slot = Self { endpoint, paths, is_ours: Box::new(is_ours) };
         let validity = Validity::of(&slot.paths.cert, &certificates.chain)?;
-        if let Err(error) = slot.check(certificates, &validity) {
+        if let Err(error) = Self::check(&slot.paths, certificates) {
             tracing::warn!(listener = LISTENER, "other nodes will refuse this one: {error:#}");
         }
         tell(LISTENER, &[validity], now_s());
         Ok(slot)
     }
 
-    fn check(&self, certificates: &Certificates, validity: &Validity) -> anyhow::Result<()> {
-        validity.check(now_s())?;
-        let CertificatePaths { ca, cert, .. } = &self.paths;
+    /// Whether other nodes take them now.
+    pub fn check(paths: &CertificatePaths, certificates: &Certificates) -> anyhow::Result<()> {
+        let CertificatePaths { ca, cert, .. } = paths;
+        Validity::of(cert, &certificates.chain)?.check_now()?;
         setup::verify(certificates)
             .with_context(|| format!("{} does not fit {}", cert.display(), ca.display()))
     }
@@ -58,7 +59,7 @@ impl Reload for LinkTls {
         let certificates = Certificates::load(&self.paths)?;
         (self.is_ours)(&certificates)?;
         let validity = Validity::of(&self.paths.cert, &certificates.chain)?;
-        self.check(&certificates, &validity)?;
+        Self::check(&self.paths, &certificates)?;
         self.endpoint.renew(&certificates).with_context(|| format!("use {}", self.paths.cert.display()))?;
         tell(LISTENER, &[validity], now_s());
         Ok(())

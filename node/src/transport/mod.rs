@@ -2,6 +2,7 @@
 //!
 //! - [`certs`]: the cluster's certificate authority and the certificates it signs.
 //! - [`identity`]: who a certificate says its holder is.
+//! - [`pem`]: certificates and keys from files, or why not.
 //! - [`quic`]: one [`Endpoint`] per node, server and client at once.
 //! - [`tls`]: TLS over TCP towards clients, read again while the node runs.
 //! - `link_tls`: the same for what nodes show each other.
@@ -13,6 +14,7 @@ pub mod certs;
 pub mod frames;
 pub mod identity;
 mod link_tls;
+pub mod pem;
 pub mod quic;
 mod setup;
 pub mod tls;

@@ -44,6 +44,8 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 const STRANGERS_TOLD_EVERY: Duration = Duration::from_secs(60);
 /// So many addresses and reasons at most within that time.
 const STRANGERS_MAX: usize = 64;
+/// Longer than nodes wait between two tries.
+const REFUSAL_TOLD_FOR: Duration = Duration::from_secs(10);
 /// Close waits this long for peers to hear of it.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -108,6 +110,8 @@ struct Dialling {
 /// Tells of nodes with which no handshake succeeds before an operator does something, and not with each of their tries.
 #[derive(Debug, Default)]
 struct Strangers {
+    /// The last handshake that failed for a certificate.
+    refusal: std::sync::Mutex<Option<(Instant, String)>>,
     /// When each address was told of last, for each alert of either end.
     told_at: std::sync::Mutex<BTreeMap<(IpAddr, u8, bool), Instant>>,
 }
@@ -270,6 +274,12 @@ impl Endpoint {
         })))
     }
 
+    /// Why a handshake has failed for a certificate just now, at either end.
+    pub fn refusal(&self) -> Option<String> {
+        let refusal = self.0.strangers.refusal.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        refusal.filter(|(at, _)| at.elapsed() < REFUSAL_TOLD_FOR).map(|(_, why)| why)
+    }
+
     /// Shows and trusts these from the next connection on, dialled or accepted; open ones go on.
     pub fn renew(&self, certificates: &Certificates) -> Result<(), BindError> {
         let roots = Arc::new(setup::roots(certificates)?);
@@ -382,7 +392,7 @@ impl Strangers {
                         "a node refuses the certificate of this one: look at tls.cert here and tls.ca there, then send SIGHUP"
                     );
                 }
-                format!("it refuses the certificate of this node: {why}")
+                self.refused(remote, format!("it refuses the certificate of this node: {why}"))
             }
             _ => {
                 if is_due() {
@@ -392,9 +402,18 @@ impl Strangers {
                         "the certificate of another node is refused: look at tls.cert there and tls.ca here, then send SIGHUP"
                     );
                 }
-                format!("its certificate is refused: {why}")
+                self.refused(remote, format!("its certificate is refused: {why}"))
             }
         }
+    }
+
+    fn refused(&self, remote: SocketAddr, why: String) -> String {
+        let told = format!(
+            "the node at {remote}: {}; look at tls.cert and tls.ca of both",
+            why.replace(char::is_control, " ")
+        );
+        *self.refusal.lock().unwrap_or_else(PoisonError::into_inner) = Some((Instant::now(), told));
+        why
     }
 
     fn is_due(&self, remote: IpAddr, alert: &Alert) -> bool {

@@ -12,9 +12,9 @@ use std::{
 use arc_swap::ArcSwap;
 use metrics::{describe_gauge, gauge};
 use rustls::{
-    RootCertStore, ServerConfig,
+    ServerConfig,
     crypto::ring::Ticketer,
-    pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
+    pki_types::CertificateDer,
     server::{
         ClientHello, NoServerSessionStorage, ResolvesServerCert, WebPkiClientVerifier,
         danger::ClientCertVerifier,
@@ -24,7 +24,8 @@ use rustls::{
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
 use super::{
-    certs::{CertsError, parse_chain, read},
+    certs::CertsError,
+    pem::{Authorities, Pair},
     provider,
 };
 
@@ -133,6 +134,11 @@ impl Validity {
         Ok(Self { file: file.to_owned(), from_s, until_s })
     }
 
+    /// Whether it is good now.
+    pub fn check_now(&self) -> Result<(), CertsError> {
+        self.check(now_s())
+    }
+
     pub(super) fn check(&self, now_s: i64) -> Result<(), CertsError> {
         let path = self.file.clone();
         match now_s {
@@ -186,7 +192,7 @@ impl TerminalTls {
     pub fn load(&self) -> anyhow::Result<Loaded> {
         let mut certificates = Vec::new();
         let mut certified = |(cert, key): &(PathBuf, PathBuf)| -> Result<_, CertsError> {
-            let (certified, validity) = certified(cert, key)?;
+            let Pair { certified, validity, .. } = Pair::read(cert, key)?;
             certificates.push(validity);
             Ok(certified)
         };
@@ -217,22 +223,8 @@ impl TerminalTls {
     }
 }
 
-/// A chain with its key, which must belong together.
-pub fn certified(cert: &Path, key: &Path) -> Result<(Arc<CertifiedKey>, Validity), CertsError> {
-    let chain = parse_chain(cert, &read(cert)?)?;
-    let validity = Validity::of(cert, &chain)?;
-    let unusable = || CertsError::Pem { path: key.to_owned(), what: "private key for its certificate" };
-    let private = PrivateKeyDer::from_pem_slice(&read(key)?).map_err(|_| unusable())?;
-    let certified = CertifiedKey::from_der(chain, private, &provider()).map_err(|_| unusable())?;
-    Ok((Arc::new(certified), validity))
-}
-
 fn verifier(clients: &Clients) -> anyhow::Result<Arc<dyn ClientCertVerifier>> {
-    let mut roots = RootCertStore::empty();
-    for ca in parse_chain(&clients.ca, &read(&clients.ca)?)? {
-        let unusable = |_| CertsError::Pem { path: clients.ca.clone(), what: "authority certificate" };
-        roots.add(ca).map_err(unusable)?;
-    }
+    let roots = Authorities::read(&clients.ca)?.roots;
     let builder = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider());
     let builder = if clients.required { builder } else { builder.allow_unauthenticated() };
     Ok(builder.build()?)
@@ -288,11 +280,24 @@ fn names(file: &Path, chain: &[CertificateDer<'_>]) -> Result<Vec<String>, Certs
     if names.is_empty() { Err(unusable()) } else { Ok(names) }
 }
 
-/// The common name of a client's certificate, which the handshake has verified.
-pub(crate) fn common_name(certificate: &CertificateDer<'_>) -> Option<String> {
-    let (_, certificate) = X509Certificate::from_der(certificate).ok()?;
-    let name = certificate.subject().iter_common_name().next()?;
-    name.as_str().ok().map(str::to_owned)
+/// What counts of a client's certificate, which the handshake has verified.
+#[derive(Clone, Debug)]
+pub(crate) struct Shown {
+    pub(crate) common_name: Option<Box<str>>,
+    /// Unix seconds.
+    pub(crate) from_s: u64,
+    pub(crate) until_s: u64,
+}
+
+impl Shown {
+    pub(crate) fn of(certificate: &CertificateDer<'_>) -> Option<Self> {
+        let (_, certificate) = X509Certificate::from_der(certificate).ok()?;
+        let name = certificate.subject().iter_common_name().next();
+        let validity = certificate.validity();
+        let [from_s, until_s] = [validity.not_before, validity.not_after]
+            .map(|time| u64::try_from(time.timestamp()).unwrap_or(0));
+        Some(Self { common_name: name.and_then(|name| name.as_str().ok()).map(Into::into), from_s, until_s })
+    }
 }
 
 /// A TLS error as one of I/O.

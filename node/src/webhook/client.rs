@@ -19,13 +19,13 @@ use hyper_util::{
     rt::{TokioExecutor, TokioTimer},
 };
 use jiff::{Timestamp, fmt::rfc2822};
-use rustls::{
-    ClientConfig, RootCertStore,
-    pki_types::{CertificateDer, pem::PemObject as _},
-};
+use rustls::{ClientConfig, RootCertStore};
 
 use super::{batch::Post, sign::Signer};
-use crate::{api::forward::chain, transport::provider};
+use crate::{
+    api::forward::chain,
+    transport::{pem::Authorities, provider},
+};
 
 const URL_LEN_MAX: usize = 2_048;
 /// Of an answer, so that its connection can be used again; one with more is closed.
@@ -122,10 +122,7 @@ impl Client {
         let system = rustls_native_certs::load_native_certs();
         roots.add_parsable_certificates(system.certs);
         if let Some(path) = ca {
-            let read = || format!("read {} (`webhook.ca`)", path.display());
-            for certificate in CertificateDer::pem_file_iter(path).with_context(read)? {
-                roots.add(certificate.with_context(read)?).with_context(read)?;
-            }
+            roots.extend(Authorities::read(path).context("`webhook.ca`")?.roots.roots);
         }
         let tls = ClientConfig::builder_with_provider(provider())
             .with_safe_default_protocol_versions()?

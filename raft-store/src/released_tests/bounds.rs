@@ -6,8 +6,8 @@
 use cluster_proto::{
     AppId, Audience, Level, Outcome, PushId, PushKind, Qos, TerminalNo, TerminalSet, Will,
     limits::{
-        PUSH_TTL_MAX, SEEN_DAYS_MAX, SMALL_AUDIENCE_MAX, SUBSCRIPTIONS_PER_SESSION_MAX, TAGS_MAX,
-        TOPIC_LEN_MAX, TOPIC_LEVELS_MAX,
+        PUSH_TTL_MAX, SEEN_DAYS_MAX, SMALL_AUDIENCE_MAX, TAGS_MAX, TOPIC_LEN_MAX, TOPIC_LEVELS_MAX,
+        subscriptions_per_session_max,
     },
     link::{Lane, Subscription, SubscriptionOptions, WillFate},
 };
@@ -124,9 +124,10 @@ fn labels_and_subscriptions(store: &mut Store) {
         store.apply(CommandBody::UpdateTerminals { app: AppId::DEFAULT, terminals, change });
     }
     let (many, long) = (connection(1, 2, 1), connection(2, 2, 1));
-    for filters in
-        [0..SUBSCRIPTIONS_PER_SESSION_MAX, SUBSCRIPTIONS_PER_SESSION_MAX..SUBSCRIPTIONS_PER_SESSION_MAX + 1]
-    {
+    for filters in [
+        0..subscriptions_per_session_max(Level::FIRST),
+        subscriptions_per_session_max(Level::FIRST)..subscriptions_per_session_max(Level::FIRST) + 1,
+    ] {
         let subscription = |n| Subscription {
             filter: format!("{n}"),
             qos: Qos::AtLeastOnce,

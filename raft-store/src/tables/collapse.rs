@@ -157,7 +157,8 @@ pub(crate) fn collapsing(tables: &impl Read, after: PushId, limit: usize) -> Res
     let mut pushes = Vec::new();
     if limit > 0 {
         let end = keys::prefix_end(&keys::all_collapsing());
-        tables.scan(&keys::after(keys::collapsing(after)), end, &mut |key, _| {
+        let from = if after.0 == 0 { keys::all_collapsing() } else { keys::after(keys::collapsing(after)) };
+        tables.scan(&from, end, &mut |key, _| {
             pushes.extend(keys::push_of(key));
             Ok(pushes.len() < limit)
         })?;

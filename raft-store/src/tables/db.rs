@@ -10,7 +10,7 @@ use std::{
     fs,
     io::{self, Write as _},
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{Arc, Mutex},
 };
 
 use cluster_proto::PushId;
@@ -23,8 +23,9 @@ use rocksdb::{
 use super::{
     blocks::BlockSets,
     error::{OpenError, StoreError},
+    fronts::Fronts,
     keys::{self, Family, Key},
-    merge,
+    lock, merge,
 };
 use crate::{disk, open::ROCKSDB_FILES};
 
@@ -52,6 +53,8 @@ const OPEN_FILES_MAX: i32 = 4096;
 pub(super) struct Db {
     rocks: DB,
     pub(super) directory: PathBuf,
+    /// Searches and commits exclude each other, by the lock of the view.
+    pub(super) fronts: Mutex<Fronts>,
 }
 
 impl Db {
@@ -87,7 +90,7 @@ impl Db {
                 OpenError::Store(error.into())
             }
         })?;
-        Ok(Self { rocks, directory: directory.to_path_buf() })
+        Ok(Self { rocks, directory: directory.to_path_buf(), fronts: Mutex::default() })
     }
 
     pub(super) fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
@@ -96,9 +99,14 @@ impl Db {
 
     /// An iterator at the first key of `from..end`; both must lie in one family.
     pub(super) fn iterator(&self, from: &[u8], end: Key) -> Result<DBRawIterator<'_>, StoreError> {
-        let options = range_options(from, end);
+        let front = keys::queue_of(from).and_then(|_| lock(&self.fronts).of(from, &end));
+        let options = range_options(from, end.clone());
         let mut iterator = self.rocks.raw_iterator_cf_opt(self.family(Family::of(from))?, options);
-        iterator.seek(from);
+        iterator.seek(front.as_deref().unwrap_or(from));
+        if front.is_some() {
+            iterator.status()?;
+            lock(&self.fronts).advance(from, iterator.key().map_or(end, Key::from));
+        }
         Ok(iterator)
     }
 

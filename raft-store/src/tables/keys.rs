@@ -82,6 +82,7 @@ mod tag {
     pub(super) const SETTINGS: u8 = 0x09;
     pub(super) const TIME: u8 = 0x0a;
     pub(super) const CLUSTER_ID: u8 = 0x0b;
+    pub(super) const SUBSCRIPTION_QUOTA: u8 = 0x0c;
 
     pub(super) const TERMINAL_ID: u8 = 0x10;
     pub(super) const TERMINAL: u8 = 0x11;
@@ -92,6 +93,7 @@ mod tag {
     pub(super) const TAGGED: u8 = 0x16;
     pub(super) const ALIASED: u8 = 0x17;
     pub(super) const SEEN: u8 = 0x18;
+    pub(super) const FORMER_NO: u8 = 0x19;
 
     pub(super) const SESSION: u8 = 0x20;
     pub(super) const SUBSCRIPTION: u8 = 0x21;
@@ -193,6 +195,31 @@ impl Builder {
     }
 }
 
+/// What all keys of its queue begin with, of a row that is in one: see [`super::fronts`].
+pub(crate) fn queue_of(key: &[u8]) -> Option<&[u8]> {
+    match *key.first()? {
+        tag::LENT_WAITING
+        | tag::SESSION_EXPIRY
+        | tag::WILL_DUE
+        | tag::EXPIRY
+        | tag::RETENTION
+        | tag::WITHDRAWN
+        | tag::COLLAPSE
+        | tag::COLLAPSING
+        | tag::RELEASE_DUE
+        | tag::HALTED
+        | tag::RETAINED_EXPIRY => key.get(..1),
+        // By app, or by block.
+        tag::TERMINAL_ID
+        | tag::REVOKED
+        | tag::FORMER_NO
+        | tag::RETAINED
+        | tag::RECEIPTS
+        | tag::BLOCK_OWED => key.get(..5),
+        _ => None,
+    }
+}
+
 /// The applied position, digest and counters.
 pub(crate) fn head() -> Key {
     Builder::new(tag::HEAD).done()
@@ -236,6 +263,16 @@ pub(crate) fn apps() -> Key {
 /// app → how much it has.
 pub(crate) fn app_count(app: AppId) -> Key {
     Builder::new(tag::APP_COUNT).u32(app.0).done()
+}
+
+/// app → how many subscriptions each of its sessions may have.
+pub(crate) fn subscription_quota(app: AppId) -> Key {
+    Builder::new(tag::SUBSCRIPTION_QUOTA).u32(app.0).done()
+}
+
+/// All of them.
+pub(crate) fn subscription_quotas() -> Key {
+    Builder::new(tag::SUBSCRIPTION_QUOTA).done()
 }
 
 /// name → app.
@@ -286,6 +323,16 @@ pub(crate) fn terminal(no: TerminalNo) -> Key {
 /// (app, terminal id) → credentials issued up to this are void. By id: it may be revoked before it is registered.
 pub(crate) fn revoked(app: AppId, id: &TerminalId) -> Key {
     Builder::new(tag::REVOKED).u32(app.0).tail(id.as_str())
+}
+
+/// (app, id) → the number that a deleted terminal had: a list that ended with it goes on there.
+pub(crate) fn former_no(app: AppId, id: &TerminalId) -> Key {
+    Builder(former_nos(app)).tail(id.as_str())
+}
+
+/// All of an app.
+pub(crate) fn former_nos(app: AppId) -> Key {
+    Builder::new(tag::FORMER_NO).u32(app.0).done()
 }
 
 /// All revocations of an app's terminals.

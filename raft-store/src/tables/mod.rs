@@ -24,6 +24,7 @@ mod db;
 mod digest;
 mod error;
 mod exchanges;
+mod fronts;
 mod groups;
 mod key;
 mod keys;
@@ -42,6 +43,7 @@ mod refusals;
 mod release;
 mod resolve;
 mod retained;
+mod runs;
 mod seen;
 mod sessions;
 mod small;
@@ -71,6 +73,7 @@ use self::{
     memory::Memory,
     owed_cache::OwedCache,
     recent::RecentDigests,
+    runs::Runs,
     txn::{Outcome, Txn},
     value::{AppRow, Head, Stored as _, TimeRow},
 };
@@ -164,6 +167,7 @@ struct View {
     digests: RecentDigests,
     cache: Mutex<BlockCache>,
     owed: Mutex<OwedCache>,
+    runs: Mutex<Runs>,
     groups: GroupIndex,
     /// Every terminal that connects is one of an app.
     apps: BTreeMap<AppId, AppRow>,
@@ -369,6 +373,8 @@ impl Shared {
     fn commit(&self, outcome: Outcome, digests: Vec<u128>) -> Result<(), StoreError> {
         let mut view = self.write();
         view.db.write(outcome.batch)?;
+        outcome.queued.into_iter().for_each(|key| lock(&view.db.fronts).written(key));
+        lock(&view.runs).changed(outcome.blocks.keys().chain(&outcome.outdated));
         view.digests.extend(digests);
         lock(&view.owed).forget(&outcome.owed);
         (view.head, view.agreed) = (outcome.head, outcome.agreed);
@@ -404,6 +410,7 @@ impl View {
             digests: RecentDigests::new(0, 0),
             cache: Mutex::new(BlockCache::new(options.cache_bytes)),
             owed: Mutex::default(),
+            runs: Mutex::default(),
             groups: GroupIndex::default(),
             apps: BTreeMap::new(),
         };

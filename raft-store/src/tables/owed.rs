@@ -16,6 +16,7 @@ use super::{
     owed_cache::{Kept, KeptRows},
     records::OwedRow,
     release,
+    runs::Search,
     txn::Txn,
     value::{OwedValue, Stored as _},
 };
@@ -76,18 +77,20 @@ pub(crate) fn whom(view: &View, nos: &[TerminalNo]) -> Result<TerminalSet, Store
 }
 
 /// As [`list`], in the order in which a terminal gets them: urgent ones first, each priority from behind its own `after`.
+/// `None`: `patience` ([`Search`]) was not enough.
 pub(crate) fn page(
     view: &View,
     no: TerminalNo,
     (after, upto): (After, PushId),
     now_ms: u64,
     limit: usize,
-) -> Result<Vec<OwedRow>, StoreError> {
+    patience: usize,
+) -> Result<Option<Vec<OwedRow>>, StoreError> {
     let own = OwedRows::of(view, &keys::owed_all(no), false)?;
-    let mut rows = Rows::with(view, no, now_ms, own)?;
+    let mut rows = Rows { view, no, now_ms, own, of_block: Search::new(view, no, patience)? };
     let mut owed = rows.of_priority(true, (after.urgent, upto), limit)?;
     owed.extend(rows.of_priority(false, (after.ordinary, upto), limit - owed.len())?);
-    Ok(owed)
+    Ok((!rows.of_block.has_given_up()).then_some(owed))
 }
 
 /// How many come before `push`.
@@ -113,18 +116,18 @@ struct Rows<'a> {
     no: TerminalNo,
     now_ms: u64,
     own: OwedRows<'a>,
-    of_block: OwedRows<'a>,
+    of_block: Search<'a>,
 }
 
 /// The rows of one prefix.
-enum OwedRows<'a> {
+pub(super) enum OwedRows<'a> {
     Kept(KeptRows),
     Stored(Steps<'a>),
 }
 
 impl<'a> OwedRows<'a> {
     /// Whoever connects asks for those of a block, nothing or not; that a terminal has nothing is seldom asked twice.
-    fn of(view: &'a View, all: &Key, is_kept_empty: bool) -> Result<Self, StoreError> {
+    pub(super) fn of(view: &'a View, all: &Key, is_kept_empty: bool) -> Result<Self, StoreError> {
         let end = keys::prefix_end(all);
         let kept = lock(&view.owed).get(all);
         let kept = match kept {
@@ -145,7 +148,7 @@ impl<'a> OwedRows<'a> {
     }
 
     /// As [`Steps::visit`].
-    fn visit(&mut self, from: &[u8], end: &[u8], visit: Visit<'_>) -> Result<(), StoreError> {
+    pub(super) fn visit(&mut self, from: &[u8], end: &[u8], visit: Visit<'_>) -> Result<(), StoreError> {
         match self {
             Self::Kept(rows) => rows.visit(from, end, visit),
             Self::Stored(rows) => rows.visit(from, end, visit),
@@ -158,12 +161,7 @@ impl<'a> Rows<'a> {
     fn new(view: &'a View, no: TerminalNo, now_ms: u64) -> Result<Self, StoreError> {
         let all = keys::owed_all(no);
         let own = OwedRows::Stored(view.db.steps(&all, keys::prefix_end(&all))?);
-        Self::with(view, no, now_ms, own)
-    }
-
-    fn with(view: &'a View, no: TerminalNo, now_ms: u64, own: OwedRows<'a>) -> Result<Self, StoreError> {
-        let of_block = OwedRows::of(view, &keys::block_owed_all(no.block()), true)?;
-        Ok(Self { view, no, now_ms, own, of_block })
+        Ok(Self { view, no, now_ms, own, of_block: Search::new(view, no, usize::MAX)? })
     }
 
     /// Urgent ones are asked for first.
@@ -197,37 +195,36 @@ impl<'a> Rows<'a> {
         }
         let in_rows = owed.len();
         let block = no.block();
-        let visit: Visit<'_> = &mut |key, bytes| {
+        let end = keys::after(keys::block_pending(urgent, block, upto));
+        // From the begin of the lot, as those who count: both find the same runs.
+        let from = if after.0 == 0 {
+            keys::block_pendings(urgent, block)
+        } else {
+            keys::block_pending(urgent, block, first)
+        };
+        of_block.visit(from, &end, &mut |key, bytes, sets| {
             let (push, value) = (push_of(key)?, OwedValue::decode(key, bytes)?);
-            if is_live(&value) {
-                let sets = view.block(push, block)?;
-                if sets.pending.contains(no.0) && !is_replaced(view, &value, push, no)? {
-                    let (qos0, expires_at_ms) = (sets.qos0.contains(no.0), value.expires_at_ms);
-                    owed.push(OwedRow { push, of: push, urgent, qos0, expires_at_ms });
-                }
+            if is_live(&value) && !is_replaced(view, &value, push, no)? {
+                let (qos0, expires_at_ms) = (sets.qos0.contains(no.0), value.expires_at_ms);
+                owed.push(OwedRow { push, of: push, urgent, qos0, expires_at_ms });
             }
             Ok(owed.len() - in_rows < limit)
-        };
-        let end = keys::after(keys::block_pending(urgent, block, upto));
-        of_block.visit(&keys::block_pending(urgent, block, first), &end, visit)?;
+        })?;
         // Of those with a plan all are looked at: they lie by their own ids, not by those of their waves.
-        let visit: Visit<'_> = &mut |key, bytes| {
+        let planned = keys::block_planneds(urgent, block);
+        let end = keys::prefix_end(&planned);
+        of_block.visit(planned, &end, &mut |key, bytes, sets| {
             let (of, value) = (push_of(key)?, OwedValue::decode(key, bytes)?);
-            if is_live(&value) {
-                let sets = view.block(of, block)?;
-                if sets.pending.contains(no.0)
-                    && let Some((push, _)) = release::wave_with(view, of, no)?
-                    && (first..=upto).contains(&push)
-                    && !is_replaced(view, &value, of, no)?
-                {
-                    let (qos0, expires_at_ms) = (sets.qos0.contains(no.0), value.expires_at_ms);
-                    owed.push(OwedRow { push, of, urgent, qos0, expires_at_ms });
-                }
+            if is_live(&value)
+                && let Some((push, _)) = release::wave_with(view, of, no)?
+                && (first..=upto).contains(&push)
+                && !is_replaced(view, &value, of, no)?
+            {
+                let (qos0, expires_at_ms) = (sets.qos0.contains(no.0), value.expires_at_ms);
+                owed.push(OwedRow { push, of, urgent, qos0, expires_at_ms });
             }
             Ok(true)
-        };
-        let planned = keys::block_planneds(urgent, block);
-        of_block.visit(&planned, &keys::prefix_end(&planned), visit)?;
+        })?;
         owed.sort_unstable_by_key(|row| row.push);
         owed.truncate(limit);
         Ok(owed)
@@ -252,16 +249,20 @@ fn small_len(tables: &impl Read, no: TerminalNo, limit: usize) -> Result<usize, 
     Ok(urgent + tables.keys(&keys::owed_by(false, no), limit - urgent)?.len())
 }
 
-/// How many pushes are pending for a terminal, counted up to `limit`.
-pub(crate) fn len(tables: &impl Read, no: TerminalNo, limit: usize) -> Result<usize, StoreError> {
-    let mut len = tables.keys(&keys::owed_all(no), limit)?.len();
-    if len < limit {
-        tables.scan_prefix(&keys::block_owed_all(no.block()), &mut |key, _| {
-            len += usize::from(tables.block(push_of(key)?, no.block())?.pending.contains(no.0));
-            Ok(len < limit)
-        })?;
+/// How many pushes are pending for a terminal, counted up to `limit`. `None` as of [`page`].
+pub(crate) fn len(
+    view: &View,
+    no: TerminalNo,
+    limit: usize,
+    patience: usize,
+) -> Result<Option<usize>, StoreError> {
+    let mut len = view.keys(&keys::owed_all(no), limit)?.len();
+    let mut of_block = Search::new(view, no, patience)?;
+    for urgent in [true, false] {
+        len += of_block.count(keys::block_pendings(urgent, no.block()))?;
+        len += of_block.count(keys::block_planneds(urgent, no.block()))?;
     }
-    Ok(len)
+    Ok((!of_block.has_given_up()).then_some(len.min(limit)))
 }
 
 /// The push of a row, also if that is of a wave.

@@ -28,7 +28,7 @@ use super::{
     refusals,
     release::{self, Waves},
     resolve::{self, About},
-    retained, seen, subscriptions,
+    retained, runs, seen, subscriptions,
     value::{
         AppRow, CollapseRow, EdgeRow, Labels, OldSecrets, PushRow, ReceiptCount, SessionRow, Stored as _,
         TerminalRow, WebhookRow,
@@ -60,7 +60,13 @@ impl Tables {
             let Some(row) = view.app(app) else { return Ok(None) };
             let (count, retained) = (apps::count(view, app)?, retained::count(view, app)?);
             let stored_bytes = count.bytes + retained.bytes;
-            Ok(Some(AppRecord { quotas: row.quotas, terminals: count.terminals, stored_bytes }))
+            let subscriptions_max = read(view, &keys::subscription_quota(app))?.unwrap_or(0);
+            Ok(Some(AppRecord {
+                quotas: row.quotas,
+                subscriptions_max,
+                terminals: count.terminals,
+                stored_bytes,
+            }))
         })
     }
 
@@ -74,6 +80,19 @@ impl Tables {
         let view = self.shared.read();
         let quotas = view.apps.iter().map(|(app, row)| (*app, row.quotas));
         quotas.filter(|(_, quotas)| *quotas != Quotas::default()).collect()
+    }
+
+    /// How many subscriptions a session may have, of the apps that say.
+    pub fn subscription_quotas(&self) -> Vec<(AppId, u32)> {
+        self.ask(|view| {
+            let mut quotas = Vec::new();
+            view.scan_prefix(&keys::subscription_quotas(), &mut |key, bytes| {
+                let app = keys::app_of(key).ok_or_else(|| StoreError::damaged("quota key", key))?;
+                quotas.push((app, u32::decode(key, bytes)?));
+                Ok(true)
+            })?;
+            Ok(quotas)
+        })
     }
 
     /// The apps that are deleted and not wholly removed.
@@ -130,6 +149,11 @@ impl Tables {
     /// Their ids alone.
     pub fn terminal_ids(&self, nos: &[TerminalNo]) -> Vec<Option<TerminalId>> {
         self.holders(nos).into_iter().map(|holder| holder.map(|(_, id)| id)).collect()
+    }
+
+    /// The number that a terminal had when it was deleted.
+    pub fn former_no(&self, app: AppId, id: &TerminalId) -> Option<TerminalNo> {
+        self.ask(|view| read(view, &keys::former_no(app, id)))
     }
 
     /// Credentials of the terminal issued at or before this, seconds since the epoch, are void.
@@ -379,6 +403,9 @@ impl Tables {
 
     /// What a terminal is to be handed next: pushes as in [`Tables::owed`], urgent ones first, each priority from behind
     /// its own last.
+    ///
+    /// `None`: too many broad pushes had to be read for one turn. The next `turn` (from 1) goes on from
+    /// what this one has found.
     pub fn owed_page(
         &self,
         no: TerminalNo,
@@ -386,8 +413,9 @@ impl Tables {
         upto: PushId,
         now_ms: u64,
         limit: usize,
-    ) -> Vec<OwedRow> {
-        self.ask(|view| owed::page(view, no, (after, upto), now_ms, limit))
+        turn: usize,
+    ) -> Option<Vec<OwedRow>> {
+        self.ask(|view| owed::page(view, no, (after, upto), now_ms, limit, runs::patience(turn)))
     }
 
     /// How many of those come before `push`, which is one of them, counted up to `limit`.
@@ -397,7 +425,9 @@ impl Tables {
 
     /// How many pushes are pending for a terminal, counted up to `limit`.
     pub fn owed_len(&self, no: TerminalNo, limit: usize) -> usize {
-        self.ask(|view| owed::len(view, no, limit))
+        // In turns, between which apply goes on.
+        let mut turns = (1..).take_while(|_| self.failure().is_none());
+        turns.find_map(|turn| self.ask(|view| owed::len(view, no, limit, runs::patience(turn)))).unwrap_or(0)
     }
 
     /// The next `limit` pushes and waves in `after+1..=upto`, without those that are pending nowhere or withdrawn: what a
@@ -425,7 +455,9 @@ impl Tables {
             let mut pushes = Vec::new();
             if limit > 0 {
                 let end = keys::prefix_end(&keys::withdrawns());
-                view.scan(&keys::after(keys::withdrawn(after)), end, &mut |key, _| {
+                let from =
+                    if after.0 == 0 { keys::withdrawns() } else { keys::after(keys::withdrawn(after)) };
+                view.scan(&from, end, &mut |key, _| {
                     pushes.extend(keys::push_of(key));
                     Ok(pushes.len() < limit)
                 })?;
@@ -474,10 +506,14 @@ impl Tables {
         self.time().next.is_some()
     }
 
-    /// Whether the release of a push goes on at `now_ms`.
-    pub fn releases_due(&self, now_ms: u64) -> bool {
-        let end = keys::release_due(now_ms.saturating_add(1), PushId(0));
-        self.ask(|view| view.any(&keys::releases_due(), end))
+    /// The pushes whose release goes on at `now_ms`; with each, whether that depends on how many could have got it.
+    pub fn releases_due(&self, now_ms: u64, limit: usize) -> Vec<(PushId, bool)> {
+        self.ask(|view| {
+            let asks = |push| {
+                Ok((push, PushSets::open(view, push)?.is_some_and(|sets| release::asks_who_could(&sets))))
+            };
+            release::due(view, now_ms, limit)?.into_iter().map(asks).collect()
+        })
     }
 
     /// Pushes whose roll-out went badly and that are not recalled yet, with their app, in id order.

@@ -63,6 +63,8 @@ pub enum Standing {
 pub struct AppRecord {
     /// How much it may have.
     pub quotas: Quotas,
+    /// Subscriptions that each of its sessions may have; 0: it does not say.
+    pub subscriptions_max: u32,
     /// Registered terminals.
     pub terminals: u64,
     /// Bytes of messages: of pushes that are kept, and retained.

@@ -31,6 +31,8 @@ use crate::{
 const WAVES_MAX: u64 = 4_096;
 /// A pace is kept from second to second, not within one.
 const STEP_MS: u64 = 1_000;
+/// A stage that has reached nobody is looked at again after so long.
+const NOBODY_REACHED_MS: u64 = 10_000;
 /// The whole, in hundredths of a percent.
 const WHOLE: u64 = 10_000;
 
@@ -133,23 +135,50 @@ fn schedule(txn: &mut Txn<'_>, sets: &mut PushSets, due_ms: u64) -> Result<(), S
     Ok(())
 }
 
-/// Goes on with the releases that are due at the time of the entry.
-pub(crate) fn advance_due(txn: &mut Txn<'_>, limit: u32) -> Result<(), StoreError> {
+/// The pushes whose release goes on at a time.
+pub(crate) fn due(tables: &impl Read, now_ms: u64, limit: usize) -> Result<Vec<PushId>, StoreError> {
     let mut due = Vec::new();
     if limit > 0 {
-        let end = keys::release_due(txn.now_ms().saturating_add(1), PushId(0));
-        txn.scan(&keys::releases_due(), end, &mut |key, _| {
+        let end = keys::release_due(now_ms.saturating_add(1), PushId(0));
+        tables.scan(&keys::releases_due(), end, &mut |key, _| {
             due.push(owed::push_of(key)?);
-            Ok(due.len() < limit as usize)
+            Ok(due.len() < limit)
         })?;
     }
-    for push in due {
-        if let Some(mut sets) = PushSets::open(txn, push)? {
-            advance(txn, &mut sets, false)?;
-            sets.close(txn)?;
-        }
+    Ok(due)
+}
+
+/// Goes on with the releases that are due at the time of the entry.
+pub(crate) fn advance_due(txn: &mut Txn<'_>, limit: u32) -> Result<(), StoreError> {
+    due(txn, txn.now_ms(), limit as usize)?.into_iter().try_for_each(|push| advance_if_due(txn, push, None))
+}
+
+/// `reached`: how many could have got it so far. Where that is asked and not said, it stays due.
+pub(crate) fn advance_if_due(
+    txn: &mut Txn<'_>,
+    push: PushId,
+    reached: Option<u64>,
+) -> Result<(), StoreError> {
+    let Some(mut sets) = PushSets::open(txn, push)? else { return Ok(()) };
+    let is_due =
+        |release: &ReleaseRow| release.phase == ReleasePhase::Waiting && release.due_ms <= txn.now_ms();
+    let Some(release) = sets.row.release.filter(is_due) else { return Ok(()) };
+    match reached {
+        _ if !asks_who_could(&sets) => advance(txn, &mut sets, Some(release.released))?,
+        // Nothing is known of how it goes until one of them connects.
+        Some(0) => wait_until(txn, &mut sets, txn.now_ms() + NOBODY_REACHED_MS),
+        Some(reached) => advance(txn, &mut sets, Some(reached))?,
+        None => return Ok(()),
     }
-    Ok(())
+    sets.close(txn)
+}
+
+/// Whether its next stage depends on how many could have got it.
+pub(crate) fn asks_who_could(sets: &PushSets) -> bool {
+    let Some((plan, release)) = sets.row.options.release.as_ref().zip(sets.row.release) else { return false };
+    let Pace::StagesOfReached { stages, .. } = &plan.pace else { return false };
+    let before = (release.next as usize).checked_sub(1).and_then(|before| stages.get(before));
+    release.released > 0 && before.is_some_and(|stage| stage.delivered_min > 0)
 }
 
 /// Releases no more until [`resume`].
@@ -169,7 +198,7 @@ pub(crate) fn resume(txn: &mut Txn<'_>, sets: &mut PushSets) -> Result<(), Store
             if txn.now_ms() < begins_ms && !has_begun(sets) {
                 return schedule(txn, sets, begins_ms);
             }
-            advance(txn, sets, true)
+            advance(txn, sets, None)
         }
         _ => Ok(()),
     }
@@ -194,8 +223,8 @@ pub(crate) fn remove_waves(txn: &mut Txn<'_>, sets: &PushSets) -> Result<(), Sto
     Ok(())
 }
 
-/// The next wave, and when the one after it is due. `anyway`: without a look at how many have it.
-fn advance(txn: &mut Txn<'_>, sets: &mut PushSets, anyway: bool) -> Result<(), StoreError> {
+/// The next wave, and when the one after it is due. `of`: what those who have it are a share of; absent: without a look at them.
+fn advance(txn: &mut Txn<'_>, sets: &mut PushSets, of: Option<u64>) -> Result<(), StoreError> {
     let Some((plan, release)) = sets.row.options.release.clone().zip(sets.row.release) else { return Ok(()) };
     match plan.pace {
         Pace::AtOnce => {
@@ -210,10 +239,10 @@ fn advance(txn: &mut Txn<'_>, sets: &mut PushSets, anyway: bool) -> Result<(), S
             let waves = (period_ms / STEP_MS).clamp(1, WAVES_MAX);
             advance_by(txn, sets, sets.row.audience_len.div_ceil(waves).max(1), period_ms / waves)?;
         }
-        Pace::Stages { stages, on_low } => {
+        Pace::Stages { stages, on_low } | Pace::StagesOfReached { stages, on_low } => {
             let at = release.next as usize;
             let before = at.checked_sub(1).and_then(|before| stages.get(before));
-            if let Some(share) = before.filter(|_| !anyway).and_then(|stage| too_low(sets, stage)) {
+            if let Some(share) = before.zip(of).and_then(|(stage, of)| too_low(sets, stage, of)) {
                 match on_low {
                     OnLow::Hold => set_phase(txn, sets, ReleasePhase::HeldLow(share)),
                     OnLow::Halt => {
@@ -243,10 +272,9 @@ fn advance(txn: &mut Txn<'_>, sets: &mut PushSets, anyway: bool) -> Result<(), S
     Ok(())
 }
 
-/// The share of those released who have acknowledged, if it is below what the stage wants.
-fn too_low(sets: &PushSets, stage: &Stage) -> Option<u16> {
-    let released = sets.row.release.map_or(0, |release| release.released);
-    let share = (sets.count(State::Delivered) * WHOLE).checked_div(released)?.min(WHOLE) as u16;
+/// The share of so many who have acknowledged, if it is below what the stage wants.
+fn too_low(sets: &PushSets, stage: &Stage, of: u64) -> Option<u16> {
+    let share = (sets.count(State::Delivered) * WHOLE).checked_div(of)?.min(WHOLE) as u16;
     (share < stage.delivered_min).then_some(share)
 }
 

@@ -232,6 +232,18 @@ pub(crate) fn removable(txn: &Txn<'_>, nos: &[TerminalNo]) -> Result<usize, Stor
     Ok(nos.len())
 }
 
+/// The same of sessions that end, by their subscriptions.
+pub(crate) fn endable(txn: &Txn<'_>, nos: &[TerminalNo]) -> Result<usize, StoreError> {
+    let mut left = REMOVED_ROWS_MAX;
+    for (n, no) in nos.iter().enumerate() {
+        left -= txn.keys(&keys::subscriptions(*no), left)?.len();
+        if left == 0 {
+            return Ok(n.max(1));
+        }
+    }
+    Ok(nos.len())
+}
+
 /// Settles everything that terminals are owed, in flight or not.
 pub(crate) fn settle_owed(
     txn: &mut Txn<'_>,

@@ -149,6 +149,8 @@ pub(super) struct Outcome {
     pub(super) apps: Vec<AppId>,
     /// Prefixes of the rows that changed of what terminals and blocks are owed.
     pub(super) owed: Vec<Prefix>,
+    /// Of each queue that got rows, the first of them.
+    pub(super) queued: Vec<Key>,
 }
 
 impl<'a> Txn<'a> {
@@ -464,7 +466,18 @@ impl<'a> Txn<'a> {
         let apps = self.slice.range(keys::apps()..keys::prefix_end(&keys::apps()));
         let apps = apps.filter_map(|(key, _)| keys::app_of(key)).collect();
         let (mut batch, mut owed) = (WriteBatch::default(), Vec::new());
+        let (mut queued, withdrawns) = (Vec::<Key>::new(), keys::withdrawns());
         for (key, change) in self.slice {
+            if let Some(queue) = keys::queue_of(&key) {
+                if matches!(change, Change::Put { .. }) {
+                    queued.extend(
+                        queued.last().is_none_or(|last| !last.starts_with(queue)).then(|| key.clone()),
+                    );
+                } else if queue == &withdrawns[..] && self.db.get(&key)?.is_none() {
+                    // Most are settled by the entry that withdraws them; a mark of each would lie behind the few that wait.
+                    continue;
+                }
+            }
             if Family::of(&key) == Family::Owed && owed.last() != Some(&prefix(&key)) {
                 owed.push(prefix(&key));
             }
@@ -481,7 +494,7 @@ impl<'a> Txn<'a> {
         let (head, agreed, group_changes) = (self.head, self.agreed, self.group_changes);
         let outdated = self.unread.into_inner().into_keys().collect();
         let blocks = self.blocks.into_inner();
-        Ok(Outcome { batch, head, agreed, blocks, outdated, group_changes, apps, owed })
+        Ok(Outcome { batch, head, agreed, blocks, outdated, group_changes, apps, owed, queued })
     }
 
     /// A row as the database has it, which no change of this slice touches before its end.

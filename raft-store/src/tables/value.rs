@@ -185,6 +185,8 @@ pub(crate) enum Removal {
     Numbers(PushId, TerminalNo),
     /// Its retained messages and revocations.
     Rest,
+    /// Before all of these, from [`cluster_proto::Level::SETTINGS`] on: what is pending of its pushes, after this one.
+    Pending(PushId),
 }
 
 /// How much an app has, besides what it retains.

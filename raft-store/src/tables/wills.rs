@@ -8,7 +8,7 @@
 //!   └─► discarded: DISCONNECT, or another connection resumes the session before the delay is over
 //! ```
 
-use cluster_proto::{TerminalNo, Will, limits::PUSH_TTL_MAX};
+use cluster_proto::{Level, TerminalNo, Will, limits::PUSH_TTL_MAX};
 
 use super::{
     accept, apps,
@@ -26,7 +26,12 @@ use crate::command::PushOptions;
 pub(crate) fn set(txn: &mut Txn<'_>, no: TerminalNo, session: &mut SessionRow, will: Option<&Will>) {
     discard(txn, no, session);
     if let Some(will) = will {
-        txn.put(keys::will(no), will);
+        let mut will = will.clone();
+        if txn.level() >= Level::SETTINGS && session.expiry_s > 0 {
+            // For No Local: its edge does not know a number that is lent.
+            will.message.publisher = Some(no);
+        }
+        txn.put(keys::will(no), &will);
         session.will = WillState::Held;
     }
 }

@@ -141,7 +141,7 @@ impl Model {
         let record = tables.app_record(AppId::DEFAULT).unwrap();
         let stored_bytes = self.stored_bytes() + self.retained_bytes();
         let terminals = self.numbers.labels.len() as u64;
-        assert_eq!(record, AppRecord { quotas: self.quotas, terminals, stored_bytes });
+        assert_eq!(record, AppRecord { quotas: self.quotas, subscriptions_max: 0, terminals, stored_bytes });
         let everyone: TerminalSet = self.numbers.labels.keys().copied().map(TerminalNo).collect();
         let mut last = BTreeMap::new();
         for (day, seen) in self.numbers.seen.range(..=(self.at_ms / DAY_MS) as u32) {
@@ -220,7 +220,9 @@ impl Model {
         expected.sort_by_key(|push| (!self.pushes.kept[&self.whole(*push)].urgent, *push));
         let (mut after, mut pulled) = (After::default(), Vec::new());
         loop {
-            let page = tables.owed_page(no, after, PushId(u64::MAX), self.at_ms, 2);
+            let page = (1..)
+                .find_map(|turn| tables.owed_page(no, after, PushId(u64::MAX), self.at_ms, 2, turn))
+                .unwrap();
             for row in &page {
                 assert_eq!(row.urgent, self.pushes.kept[&row.of].urgent);
                 *if row.urgent { &mut after.urgent } else { &mut after.ordinary } = row.push;

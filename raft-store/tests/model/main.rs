@@ -289,6 +289,9 @@ impl Model {
             CommandBody::Raise { .. } | CommandBody::ChangeSettings(_) => {
                 unreachable!("tests/levels.rs has them")
             }
+            CommandBody::SetSubscriptionQuota { .. }
+            | CommandBody::AcceptPushNow(_)
+            | CommandBody::ReleaseReached(_) => unreachable!("the model is of the first level"),
             CommandBody::SetTime { .. } => unreachable!("tests/time.rs has it"),
             CommandBody::RecordAppReceipts(_) => panic!("never drawn: tests/app_receipts.rs has their model"),
         }

@@ -137,6 +137,7 @@ impl Model {
                 let waves = (ms / 1_000).max(1);
                 paced(len.div_ceil(waves).max(1), ms / waves)
             }
+            Pace::StagesOfReached { .. } => unreachable!("the model is of the first level"),
             Pace::Stages { stages, on_low } => {
                 let before = (next as usize).checked_sub(1).map(|before| stages[before]);
                 if let Some(before) = before.filter(|_| !anyway && released > 0) {

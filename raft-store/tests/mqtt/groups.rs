@@ -1,8 +1,8 @@
 //! Shared subscription groups (MQTT section 4.8.2).
 
 use cluster_proto::{
-    AppId, DropReason, PushId, Qos, State, TerminalId, TerminalNo,
-    limits::{SUBSCRIPTIONS_PER_SESSION_MAX, TERMINAL_ID_LEN_MAX},
+    AppId, DropReason, Level, PushId, Qos, State, TerminalId, TerminalNo,
+    limits::{TERMINAL_ID_LEN_MAX, subscriptions_per_session_max},
     link::{Subscription, SubscriptionOptions, WillFate},
 };
 use raft_store::{
@@ -188,9 +188,12 @@ fn shared_subscriptions_count_as_subscriptions_of_their_session() {
         let holder = connection(1, 1, 1);
         CommandBody::Subscribe { holder, subscriptions: range.map(subscription).collect() }
     };
-    store.apply(filters(0..SUBSCRIPTIONS_PER_SESSION_MAX));
+    store.apply(filters(0..subscriptions_per_session_max(Level::FIRST)));
     assert_eq!(store.apply(filters(999..1001)), Applied::Refused(Refusal::TooManySubscriptions));
-    assert_eq!(store.tables.groups_of(store.no(&connection(1, 1, 1))).len(), SUBSCRIPTIONS_PER_SESSION_MAX);
+    assert_eq!(
+        store.tables.groups_of(store.no(&connection(1, 1, 1))).len(),
+        subscriptions_per_session_max(Level::FIRST)
+    );
 }
 
 #[test]

@@ -1,12 +1,15 @@
 //! What only replays draw: signing keys, webhooks, what applications report, and an app that comes and goes.
 
 use cluster_proto::{
-    AppId, AppReceipt, Audience, Level, Message, PushId, Qos,
+    AppId, AppReceipt, Audience, Level, Message, PushId, PushKind, Qos, TerminalNo,
     link::{AppReceipts, Lane, PushName, Subscription, SubscriptionOptions},
 };
 use raft_store::{
     ClusterSettings, Command, CommandBody, SettingsChange,
-    command::{Holder, NewTerminal, OpenSession, QuotaChange, Quotas, SigningKey, Webhook},
+    command::{
+        Holder, NewTerminal, OnLow, OpenSession, Pace, QuotaChange, Quotas, ReleasePlan, SigningKey, Stage,
+        Webhook,
+    },
     receipts::ReceiptCursor,
     tables::ReleasePhase,
 };
@@ -45,9 +48,34 @@ impl Generator {
                 CommandBody::SetQuotas { app: AppId::DEFAULT, change }
             }
             9 => self.agreement(),
+            10 if self.tables.level() >= Level::SETTINGS => self.of_level_7(),
             _ => self.other_app(),
         };
         self.numbered(body)
+    }
+
+    fn of_level_7(&mut self) -> CommandBody {
+        let mut push = accept(message(PushKind::Identity, "a", None), Audience::All);
+        match self.rng.random_range(0..6) {
+            0 => CommandBody::SetSubscriptionQuota { app: AppId::DEFAULT, most: self.rng.random_range(0..3) },
+            1 => {
+                push.online = Some((0..200).step_by(self.rng.random_range(1..9)).map(TerminalNo).collect());
+                CommandBody::AcceptPushNow(push)
+            }
+            2 => {
+                let stages =
+                    [5_000, 10_000].map(|upto| Stage { upto, wait_ms: 1, delivered_min: 100 }).into();
+                let pace = Pace::StagesOfReached { stages, on_low: OnLow::Hold };
+                push.options.release = Some(ReleasePlan { not_before_ms: 0, pace });
+                CommandBody::AcceptPush(push)
+            }
+            _ => {
+                let due = self.tables.releases_due(u64::MAX, 4).into_iter();
+                CommandBody::ReleaseReached(
+                    due.map(|(push, _)| (push, self.rng.random_range(0..3))).collect(),
+                )
+            }
+        }
     }
 
     /// The first raises the level, soon after the start.

@@ -5,7 +5,7 @@ use cluster_proto::{
     link::{Bound, RefuseReason},
 };
 
-use super::{Context, Farewell, Live, Session, Stage, auth, will};
+use super::{Context, Farewell, Live, Session, Stage, auth, bridge, will};
 use crate::mqtt::{
     action::{Action, Close, Credentials, Grant, MessageHandle, Moment, Queued},
     aliases,
@@ -43,6 +43,7 @@ impl<M: MessageHandle> Session<M> {
         out: &mut Vec<Action<M>>,
     ) {
         self.cx.version = connect.version;
+        self.cx.is_bridge = connect.is_bridge;
         self.cx.problem_information = connect.properties.request_problem_information.unwrap_or(true);
         self.cx.enhanced = connect.properties.authentication_method.is_some();
         let packet_len_max = connect.properties.packet_len_max.unwrap_or(u32::MAX);
@@ -82,7 +83,7 @@ impl<M: MessageHandle> Session<M> {
                 .iter()
                 .any(|(name, value)| name == PUSH_PROPERTY_ASKED && value == "1"),
             response_information: properties.request_response_information.unwrap_or(false),
-            will: connect.will,
+            will: connect.will.filter(|will| !bridge::is_notice(&will.topic)),
         };
         Ok((opening, Credentials { client_id, assigned_id, user_name: connect.user_name, password }))
     }

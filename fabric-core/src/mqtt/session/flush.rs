@@ -1,15 +1,15 @@
 //! Handing out what is queued, as far as window and room go.
 
-use cluster_proto::{DropReason, Outcome, PushId, Qos, link::Step};
+use cluster_proto::{DropReason, Message, Outcome, PushId, Qos, link::Step};
 
-use super::{Context, Live, exchange::push_receipt};
+use super::{Context, Live, exchange::push_receipt, order::awaits_suback};
 use crate::mqtt::{
     action::{Action, Delivery, MessageHandle, Moment, Queued},
     aliases,
     deliveries::{Origin, Waiting},
     held::View,
     in_flight::Phase,
-    size::{OwnProperties, publish_len},
+    size::{OwnProperties, PUSH_PROPERTY, publish_len},
 };
 
 /// A PUBLISH without status, or with everything decided.
@@ -31,6 +31,7 @@ impl<M: MessageHandle> Live<M> {
     pub(super) fn has_waiting(&self) -> bool {
         let Some(next) = self.deliveries.queue.front().filter(|next| next.is_here()) else { return false };
         match (next.qos, next.packet_id) {
+            _ if awaits_suback(next, &self.pending) => false,
             (Qos::AtMostOnce, _) => true,
             (_, Some(packet_id)) => self.deliveries.window.may_write(packet_id),
             (Qos::ExactlyOnce, None) if self.is_recorded() => false,
@@ -70,7 +71,7 @@ impl<M: MessageHandle> Live<M> {
         let mut room = self.deliveries.window.room();
         let (deliveries, requests) = (&mut self.deliveries, &mut self.requests);
         for waiting in &mut deliveries.queue {
-            if room == 0 {
+            if room == 0 || awaits_suback(waiting, &self.pending) {
                 return;
             }
             let Some(message) = &waiting.queued.message else { return };
@@ -170,7 +171,7 @@ impl<M: MessageHandle> Live<M> {
         out: &mut Vec<Action<M>>,
     ) -> Result<usize, TooLarge> {
         let Outgoing { push, message, qos, dup, expires_at_ms, view } = outgoing;
-        let push = push.filter(|_| self.asks_for_push);
+        let push = if self.asks_for_push { push.or_else(|| no_push(message.message())) } else { None };
         let subscription_ids = if cx.version.is_v5() { view.identifiers } else { Box::default() };
         let alias = aliases::find(self.aliases.as_deref(), &message.message().topic, self.alias_maximum);
         let expires_at_ms = expires_at_ms.filter(|_| message.message().tells_expiry);
@@ -210,6 +211,11 @@ impl<M: MessageHandle> Live<M> {
         let Some(message) = &queued.message else { return Qos::AtMostOnce };
         self.subscriptions.effective_qos(message.message(), self.no, queued.qos0, queued.shared)
     }
+}
+
+/// The first [`PUSH_PROPERTY`] is always Carillon's own: where a sender has put one into what is no push, it says 0.
+fn no_push(message: &Message) -> Option<PushId> {
+    message.properties.user_properties.iter().any(|(name, _)| name == PUSH_PROPERTY).then_some(PushId(0))
 }
 
 /// The length of a PUBLISH without identifiers and alias: if that is too large, it need not be begun.

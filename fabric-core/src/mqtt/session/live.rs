@@ -2,10 +2,10 @@
 
 use cluster_proto::{
     DropReason, Outcome, PushId, Qos, SessionId, TerminalNo,
-    link::{Bound, Unacknowledged, WillFate},
+    link::{Bound, Unacknowledged, UnbindReason, WillFate},
 };
 
-use super::{Context, subscribe::Pending};
+use super::{Context, order::PutOff, subscribe::Pending};
 use crate::mqtt::{
     action::{Action, Close, MessageHandle, Moment, RequestNo},
     aliases::Aliases,
@@ -35,6 +35,10 @@ pub(super) struct Live<M> {
     pub(super) subscriptions: Subscriptions,
     /// Waiting for the leader; at most [`REQUESTS_MAX`].
     pub(super) pending: Vec<Pending>,
+    /// Nothing is read behind it.
+    pub(super) put_off: Option<Box<PutOff>>,
+    /// See [`super::Session::hurry`].
+    pub(super) hurries: bool,
     /// Retained messages that are still to come.
     pub(super) asks: Option<Box<Asks>>,
     pub(super) aliases: Option<Box<Aliases>>,
@@ -85,6 +89,8 @@ impl<M: MessageHandle> Live<M> {
             inbound: Inbound::default(),
             subscriptions: Subscriptions::default(),
             pending: Vec::new(),
+            put_off: None,
+            hurries: false,
             asks: None,
             aliases: None,
             alias_maximum: 0,
@@ -102,7 +108,7 @@ impl<M: MessageHandle> Live<M> {
     pub(super) fn may_read(&self, cx: &Context) -> bool {
         // An MQTT 5 terminal knows the Receive Maximum, and is held to it instead.
         let room = cx.version.is_v5() || self.inbound.waiting() < usize::from(cx.config.receive_maximum);
-        room && self.pending.len() < REQUESTS_MAX
+        room && self.pending.len() < REQUESTS_MAX && self.put_off.is_none()
     }
 
     pub(super) fn deadline(&self, cx: &Context) -> Option<u64> {
@@ -129,13 +135,17 @@ impl<M: MessageHandle> Live<M> {
     ) -> Result<(), CloseCause> {
         self.keep_alive.heard(at.ms);
         match packet {
-            Packet::Publish(publish) => self.handle_publish(cx, at, *publish, out),
+            // The shell has read on though it may not.
+            Packet::Publish(_) | Packet::Subscribe(_) | Packet::Unsubscribe(_) if self.put_off.is_some() => {
+                Err(CloseCause::Peer(Reason::QUOTA_EXCEEDED))
+            }
+            Packet::Publish(publish) => self.publish_in_turn(cx, at, publish, out),
             Packet::PubRel(ack) => self.handle_pubrel(ack, out),
             Packet::PubAck(ack) => self.handle_puback(cx, at, ack, out),
             Packet::PubRec(ack) => self.handle_pubrec(cx, at, ack, out),
             Packet::PubComp(ack) => self.handle_pubcomp(cx, at, ack, out),
-            Packet::Subscribe(subscribe) => self.handle_subscribe(cx, at, subscribe, out),
-            Packet::Unsubscribe(unsubscribe) => self.handle_unsubscribe(cx, unsubscribe, out),
+            Packet::Subscribe(subscribe) => self.subscribe_in_turn(cx, at, subscribe, out),
+            Packet::Unsubscribe(unsubscribe) => self.unsubscribe_in_turn(cx, unsubscribe, out),
             Packet::PingReq => {
                 out.push(Action::Send(Packet::PingResp));
                 Ok(())
@@ -191,8 +201,10 @@ impl<M: MessageHandle> Live<M> {
             out.push(Action::Receipt { push, outcome, group });
         }
         self.subscriptions.release_all(out);
-        let (session_expiry_s, will) = (self.session_expiry_s, self.will);
-        Close { cause, bound: true, session_expiry_s, will, unacknowledged }
+        // Who is locked out has no last word.
+        let will =
+            if cause == CloseCause::Unbound(UnbindReason::Revoked) { WillFate::Discard } else { self.will };
+        Close { cause, bound: true, session_expiry_s: self.session_expiry_s, will, unacknowledged }
     }
 
     /// QoS 1, written over this connection or an earlier one, and not acknowledged ([MQTT-4.4.0-1]).

@@ -2,12 +2,14 @@
 
 mod app_receipt;
 mod auth;
+mod bridge;
 mod connack;
 mod connect;
 mod deliver;
 mod exchange;
 mod flush;
 mod live;
+mod order;
 mod publish;
 mod resume;
 mod retain;
@@ -19,7 +21,7 @@ use std::sync::Arc;
 use cluster_proto::{
     PushId, SessionId, TerminalNo,
     limits::{
-        INFLIGHT_PER_TERMINAL_MAX, MQTT_PACKET_LEN_MAX, SESSION_EXPIRY_MAX, SUBSCRIPTIONS_PER_SESSION_MAX,
+        INFLIGHT_PER_TERMINAL_MAX, MQTT_PACKET_LEN_MAX, SESSION_EXPIRY_MAX, SUBSCRIPTIONS_PER_SESSION_DEFAULT,
     },
     link::{PublishOutcome, RefuseReason, UnbindReason, WillFate},
 };
@@ -53,7 +55,7 @@ pub struct SessionConfig {
     pub inflight_max: u16,
     /// Topic aliases a terminal may use.
     pub topic_alias_maximum: u16,
-    /// Most subscriptions of a session.
+    /// Most subscriptions of a session, until [`Session::limit_subscriptions`].
     pub subscriptions_max: usize,
     /// What an MQTT 5 terminal is told that asks for Response Information.
     pub response_information: Option<String>,
@@ -70,7 +72,7 @@ impl Default for SessionConfig {
             receive_maximum: 128,
             inflight_max: INFLIGHT_PER_TERMINAL_MAX as u16,
             topic_alias_maximum: 32,
-            subscriptions_max: SUBSCRIPTIONS_PER_SESSION_MAX,
+            subscriptions_max: SUBSCRIPTIONS_PER_SESSION_DEFAULT,
             response_information: None,
         }
     }
@@ -146,6 +148,9 @@ struct Context {
     enhanced: bool,
     /// Request Problem Information: reason strings are welcome.
     problem_information: bool,
+    /// It is another broker: see [`bridge`].
+    is_bridge: bool,
+    subscriptions_max: u32,
 }
 
 #[derive(Debug)]
@@ -166,6 +171,8 @@ impl<M: MessageHandle> Session<M> {
     pub fn new(config: Arc<SessionConfig>, now_ms: u64, random: u128) -> Self {
         let deadline_ms = now_ms.saturating_add(config.connect_timeout_ms);
         let cx = Context {
+            subscriptions_max: u32::try_from(config.subscriptions_max).unwrap_or(u32::MAX),
+            is_bridge: false,
             config,
             version: ProtocolVersion::V311,
             grant: None,
@@ -284,6 +291,11 @@ impl<M: MessageHandle> Session<M> {
         self.end_if_err(result, out);
     }
 
+    /// From now on it gets no more subscriptions than these. What it has beyond stays.
+    pub fn limit_subscriptions(&mut self, most: usize) {
+        self.cx.subscriptions_max = u32::try_from(most).unwrap_or(u32::MAX);
+    }
+
     /// Bytes came that are no packet.
     pub fn handle_malformed(&mut self, malformed: Malformed, out: &mut Vec<Action<M>>) {
         if let Stage::AwaitConnect { .. } = self.stage {
@@ -340,6 +352,7 @@ impl<M: MessageHandle> Session<M> {
     ) {
         let Stage::Live(live) = &mut self.stage else { return };
         let result = live.handle_published(&self.cx, at, request, result, out);
+        let result = result.and_then(|()| live.go_on(&self.cx, at, out));
         self.end_if_err(result, out);
     }
 
@@ -353,6 +366,7 @@ impl<M: MessageHandle> Session<M> {
     ) {
         let Stage::Live(live) = &mut self.stage else { return };
         let result = live.handle_changed(&self.cx, at, request, result, out);
+        let result = result.and_then(|()| live.go_on(&self.cx, at, out));
         self.end_if_err(result, out);
     }
 

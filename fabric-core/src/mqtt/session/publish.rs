@@ -6,7 +6,7 @@ use cluster_proto::{
     link::{AppReceipts, PublishOutcome, RefuseReason},
 };
 
-use super::{Context, Live, app_receipt};
+use super::{Context, Live, app_receipt, bridge};
 use crate::{
     mqtt::{
         action::{Action, Incoming, MessageHandle, Moment, RequestNo},
@@ -29,7 +29,9 @@ impl<M: MessageHandle> Live<M> {
         if publish.qos == Qos::AtMostOnce {
             // Neither version can refuse a QoS 0 PUBLISH: accepting it in silence would be a lie ([MQTT-3.3.5-2]
             // allows to close).
-            refusal(cx, &publish).map_or(Ok(()), |reason| Err(CloseCause::Peer(reason)))?;
+            if let Some(reason) = refusal(cx, &publish) {
+                return if reason.is_error() { Err(CloseCause::Peer(reason)) } else { Ok(()) };
+            }
             match app_receipt::of_topic(&publish.topic) {
                 Some(what) => drop(self.report(cx, what, &publish, None, out)),
                 None => self.relay(cx, at, publish, out),
@@ -76,7 +78,7 @@ impl<M: MessageHandle> Live<M> {
                 if ignored.is_some() { self.acknowledge(cx, out) } else { Ok(()) }
             }
             None => {
-                self.inbound.push(packet_id, qos, request, None);
+                self.inbound.push_message(packet_id, qos, request, &publish.topic);
                 let ttl_ms = publish.expiry_s.map(|seconds| u64::from(seconds) * 1_000);
                 let exchange = (qos == Qos::ExactlyOnce && self.is_recorded()).then_some(packet_id);
                 let message = self.message(cx, publish);
@@ -84,7 +86,7 @@ impl<M: MessageHandle> Live<M> {
                 Ok(())
             }
             // 3.1.1 cannot refuse any.
-            Some(reason) if !cx.version.is_v5() => Err(CloseCause::Peer(reason)),
+            Some(reason) if reason.is_error() && !cx.version.is_v5() => Err(CloseCause::Peer(reason)),
             Some(reason) => {
                 self.inbound.push(packet_id, qos, request, Some(reason));
                 self.acknowledge(cx, out)
@@ -217,8 +219,7 @@ fn check(publish: &Publish) -> Result<(), Reason> {
         return Err(Reason::PROTOCOL_ERROR);
     }
     check_topic(&publish.topic)?;
-    if publish.properties.response_topic.as_deref().is_some_and(filter::is_wildcard) {
-        // [MQTT-3.3.2-14].
+    if !response_topic_is_a_topic(&publish.properties) {
         return Err(Reason::PROTOCOL_ERROR);
     }
     if publish.payload.len() > PAYLOAD_LEN_MAX {
@@ -231,7 +232,7 @@ fn check_topic(topic: &str) -> Result<(), Reason> {
     filter::validate_topic(topic).map_err(|_| Reason::TOPIC_NAME_INVALID)
 }
 
-/// What a PUBLISH of MQTT 5 is told in PUBACK or PUBREC.
+/// Why a PUBLISH goes no further: what MQTT 5 is told in PUBACK or PUBREC.
 fn refusal(cx: &Context, publish: &Publish) -> Option<Reason> {
     let permitted = cx.grant.as_ref().is_some_and(|grant| grant.permissions.may_publish(&publish.topic));
     if filter::is_share_topic(&publish.topic) {
@@ -241,7 +242,11 @@ fn refusal(cx: &Context, publish: &Publish) -> Option<Reason> {
         // Reporting needs no permission; there is nothing else to publish there.
         app_receipt::of_topic(&publish.topic).is_none().then_some(Reason::NOT_AUTHORIZED)
     } else if filter::is_sys_topic(&publish.topic) || !permitted {
-        Some(Reason::NOT_AUTHORIZED)
+        Some(if bridge::is_notice(&publish.topic) {
+            Reason::NO_MATCHING_SUBSCRIBERS
+        } else {
+            Reason::NOT_AUTHORIZED
+        })
     } else if !properties_len_allowed(&publish.properties) {
         Some(Reason::QUOTA_EXCEEDED)
     } else if !payload_is_what_it_says(&publish.properties, &publish.payload) {
@@ -249,6 +254,11 @@ fn refusal(cx: &Context, publish: &Publish) -> Option<Reason> {
     } else {
         None
     }
+}
+
+/// Whoever answered to any other would lose its connection ([MQTT-3.3.2-14], [MQTT-4.7.3-1]).
+pub(super) fn response_topic_is_a_topic(properties: &MessageProperties) -> bool {
+    properties.response_topic.as_deref().is_none_or(|topic| filter::validate_topic(topic).is_ok())
 }
 
 /// Payload Format Indicator 1 says UTF-8.

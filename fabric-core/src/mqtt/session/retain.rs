@@ -30,7 +30,8 @@ impl<M: MessageHandle> Session<M> {
         match result {
             Ok((messages, next)) => {
                 if let Some(ask) = asks.answered(request, next) {
-                    live.queue_retained(&ask, messages);
+                    // A bridge that was started anew has lost what it brought.
+                    live.queue_retained(&Ask { no_local: ask.no_local && !cx.is_bridge, ..ask }, messages);
                 }
             }
             Err(RefuseReason::Unavailable | RefuseReason::Stale) => asks.park(request),

@@ -3,17 +3,19 @@
 //! A subscription that can make the session an audience member is replicated before SUBACK. A QoS 0 subscription of
 //! a session that ends with its connection is best effort: it takes effect here, at once.
 
+use std::collections::BTreeSet;
+
 use cluster_proto::{
     Qos,
-    limits::FILTERS_PER_PACKET_MAX,
+    limits::SUBSCRIPTIONS_PER_PART_MAX,
     link::{RefuseReason, SubscriptionOptions},
 };
 
-use super::{Changed, Context, Live, live::REQUESTS_MAX, retain::UPTO_NOW};
+use super::{Changed, Context, Live, bridge, live::REQUESTS_MAX, retain::UPTO_NOW};
 use crate::{
     mqtt::{
         action::{Action, MessageHandle, Moment, RequestNo},
-        held::Held,
+        held::{Held, SEARCHED_MAX},
         packet::{Codes, Packet, Subscribe, SubscribeFilter, Unsubscribe},
         reason::{self, CloseCause, Reason},
         size::codes_len,
@@ -32,13 +34,36 @@ pub(super) struct Pending {
 /// What the leader is asked for, with the place of each filter in the answer.
 #[derive(Debug)]
 enum Change {
-    Subscribe(Vec<(usize, Held)>),
+    Subscribe(Adding),
     Unsubscribe(Vec<(usize, Box<str>)>),
 }
 
+/// Subscriptions of one packet that are being replicated.
+#[derive(Debug, Default)]
+struct Adding {
+    held: Vec<(usize, Held)>,
+    filters: BTreeSet<Box<str>>,
+    /// How many of them take a place that the session did not use.
+    new: usize,
+}
+
 impl Pending {
+    fn adding(&self) -> Option<&Adding> {
+        match &self.change {
+            Change::Subscribe(adding) => Some(adding),
+            Change::Unsubscribe(_) => None,
+        }
+    }
+
     fn adds(&self, filter: &str) -> bool {
-        matches!(&self.change, Change::Subscribe(held) if held.iter().any(|(_, held)| &*held.filter == filter))
+        self.adding().is_some_and(|adding| adding.filters.contains(filter))
+    }
+
+    /// Whether it may add a subscription to this topic. Thousands are not searched to spare a push the time of a commit.
+    pub(super) fn matches(&self, topic: &str) -> bool {
+        self.adding().is_some_and(|Adding { held, .. }| {
+            held.len() > SEARCHED_MAX || held.iter().any(|(_, held)| held.matches(topic))
+        })
     }
 
     fn answered(self) -> Packet {
@@ -50,7 +75,7 @@ impl Pending {
 
     fn refuse(&mut self, reason: Reason) {
         let places: Vec<usize> = match &self.change {
-            Change::Subscribe(held) => held.iter().map(|(place, _)| *place).collect(),
+            Change::Subscribe(adding) => adding.held.iter().map(|(place, _)| *place).collect(),
             Change::Unsubscribe(filters) => filters.iter().map(|(place, _)| *place).collect(),
         };
         for place in places {
@@ -60,11 +85,13 @@ impl Pending {
 }
 
 impl<M: MessageHandle> Live<M> {
+    /// `follows`: see [`super::order::PutOff::Subscribe`].
     pub(super) fn handle_subscribe(
         &mut self,
         cx: &Context,
         at: Moment,
         subscribe: Subscribe,
+        follows: &[bool],
         out: &mut Vec<Action<M>>,
     ) -> Result<(), CloseCause> {
         self.check_request(cx, subscribe.filters.len())?;
@@ -74,37 +101,40 @@ impl<M: MessageHandle> Live<M> {
             return Ok(());
         }
         let mut codes = Vec::with_capacity(subscribe.filters.len());
-        let mut replicated: Vec<(usize, Held)> = Vec::new();
-        for asked in subscribe.filters {
-            match self.grant(cx, asked, replicated.len())? {
+        let mut adding = Adding::default();
+        for (asked, follows) in subscribe.filters.into_iter().zip(follows) {
+            match self.grant(cx, asked, &adding)? {
                 Ok(held) => {
                     codes.push(Reason(held.qos as u8));
-                    if held.best_effort && !replicated.iter().any(|(_, other)| other.filter == held.filter) {
+                    if held.best_effort && !follows {
                         self.hold(held, UPTO_NOW, out);
                     } else {
-                        replicated.push((codes.len() - 1, held.replicated()));
+                        let is_new =
+                            self.subscriptions.get(&held.filter).is_none() && !self.adds(&held.filter);
+                        adding.new += usize::from(adding.filters.insert(held.filter.clone()) && is_new);
+                        adding.held.push((codes.len() - 1, held.replicated()));
                     }
                 }
                 Err(reason) => codes.push(reason),
             }
         }
         let answer = Codes { packet_id: subscribe.packet_id, codes };
-        if replicated.is_empty() {
+        if adding.held.is_empty() {
             out.push(Action::Send(Packet::SubAck(answer)));
             self.flush(cx, at, out);
             return Ok(());
         }
         let request = self.requests.next();
-        let subscriptions = replicated.iter().map(|(_, held)| held.subscription()).collect();
-        self.pending.push(Pending { request, answer, change: Change::Subscribe(replicated) });
+        let subscriptions = adding.held.iter().map(|(_, held)| held.subscription()).collect();
+        self.pending.push(Pending { request, answer, change: Change::Subscribe(adding) });
         out.push(Action::Subscribe { request, subscriptions });
         Ok(())
     }
 
-    /// Over these bounds nothing is answered: a terminal that pipelines respects `may_read` through its shell. Nor is
+    /// Over this bound nothing is answered: a terminal that pipelines respects `may_read` through its shell. Nor is
     /// anything done that could not be answered ([MQTT-3.1.2-24]).
     fn check_request(&self, cx: &Context, filters: usize) -> Result<(), CloseCause> {
-        if filters > FILTERS_PER_PACKET_MAX || self.pending.len() >= REQUESTS_MAX {
+        if self.pending.len() >= REQUESTS_MAX {
             return Err(CloseCause::Peer(Reason::QUOTA_EXCEEDED));
         }
         if cx.version.is_v5() && codes_len(filters) > self.packet_len_max as usize {
@@ -114,9 +144,24 @@ impl<M: MessageHandle> Live<M> {
     }
 
     /// An MQTT 5 terminal is told that it uses a packet id twice ([MQTT-2.2.1-3]).
-    fn is_in_use(&self, cx: &Context, packet_id: u16) -> bool {
+    pub(super) fn is_in_use(&self, cx: &Context, packet_id: u16) -> bool {
         let used = self.inbound.uses(packet_id);
         cx.version.is_v5() && (used || self.pending.iter().any(|p| p.answer.packet_id == packet_id))
+    }
+
+    fn adds(&self, filter: &str) -> bool {
+        self.pending.iter().any(|pending| pending.adds(filter))
+    }
+
+    /// Whether so many more might fit only when an UNSUBSCRIBE is answered.
+    pub(super) fn may_need_freed_places(&self, cx: &Context, more: usize) -> bool {
+        self.pending.iter().any(|pending| pending.adding().is_none())
+            && self.places_taken() + more > cx.subscriptions_max as usize
+    }
+
+    fn places_taken(&self) -> usize {
+        self.subscriptions.len()
+            + self.pending.iter().filter_map(Pending::adding).map(|adding| adding.new).sum::<usize>()
     }
 
     /// The subscription to hold, or the code that says why not.
@@ -124,7 +169,7 @@ impl<M: MessageHandle> Live<M> {
         &self,
         cx: &Context,
         asked: SubscribeFilter,
-        adding: usize,
+        adding: &Adding,
     ) -> Result<Result<Held, Reason>, CloseCause> {
         let (plain, shared) = match filter::validate_filter(&asked.filter) {
             Err(_) => return Ok(Err(Reason::TOPIC_FILTER_INVALID)),
@@ -140,10 +185,13 @@ impl<M: MessageHandle> Live<M> {
             return Ok(Err(Reason::NOT_AUTHORIZED));
         }
         let SubscribeFilter { filter, qos, options } = asked;
-        let (held, adds) = (self.subscriptions.get(&filter), self.pending.iter().any(|p| p.adds(&filter)));
-        let pending: usize = self.pending.iter().map(Pending::len).sum();
-        let count = self.subscriptions.len() + pending + adding;
-        if held.is_none() && count >= cx.config.subscriptions_max {
+        let options = if cx.is_bridge { bridge::options(options, shared) } else { options };
+        let (held, adds) =
+            (self.subscriptions.get(&filter), adding.filters.contains(&*filter) || self.adds(&filter));
+        let (count, most) = (self.places_taken() + adding.new, cx.subscriptions_max as usize);
+        // One that is named again and again takes no place, but the leader's time.
+        let repeats_too_often = adding.held.len() - adding.filters.len() >= most;
+        if (held.is_none() && !adds && count >= most) || repeats_too_often {
             return Ok(Err(Reason::QUOTA_EXCEEDED));
         }
         let replicated = shared || adds || held.is_some_and(|held| !held.best_effort);
@@ -169,9 +217,9 @@ impl<M: MessageHandle> Live<M> {
             return Ok(());
         }
         let mut codes = Vec::with_capacity(unsubscribe.filters.len());
-        let mut replicated = Vec::new();
+        let (mut replicated, mut named) = (Vec::new(), BTreeSet::new());
         for asked in unsubscribe.filters {
-            let pending = self.pending.iter().any(|p| p.adds(&asked));
+            let pending = self.adds(&asked);
             match self.subscriptions.get(&asked).map(|held| held.best_effort) {
                 _ if filter::validate_filter(&asked).is_err() => codes.push(Reason::TOPIC_FILTER_INVALID),
                 Some(true) if !pending => {
@@ -179,6 +227,7 @@ impl<M: MessageHandle> Live<M> {
                     codes.push(Reason::SUCCESS);
                 }
                 None if !pending => codes.push(Reason::NO_SUBSCRIPTION_EXISTED),
+                _ if !named.insert(asked.clone()) => codes.push(Reason::NO_SUBSCRIPTION_EXISTED),
                 _ => {
                     codes.push(Reason::SUCCESS);
                     replicated.push((codes.len() - 1, asked.into_boxed_str()));
@@ -219,6 +268,9 @@ impl<M: MessageHandle> Live<M> {
             Ok(changed) => {
                 self.apply(&pending.change, changed.index, out);
                 self.adopt(changed);
+                if pending.adding().is_some() {
+                    self.decide_again();
+                }
             }
             // 3.1.1 cannot refuse an UNSUBSCRIBE, and must not be told that it was done.
             Err(_) if !cx.version.is_v5() && matches!(pending.change, Change::Unsubscribe(_)) => {
@@ -233,7 +285,9 @@ impl<M: MessageHandle> Live<M> {
 
     fn apply(&mut self, change: &Change, index: u64, out: &mut Vec<Action<M>>) {
         match change {
-            Change::Subscribe(held) => held.iter().for_each(|(_, held)| self.hold(held.clone(), index, out)),
+            Change::Subscribe(adding) => {
+                adding.held.iter().for_each(|(_, held)| self.hold(held.clone(), index, out))
+            }
             Change::Unsubscribe(filters) => filters.iter().for_each(|(_, filter)| self.release(filter, out)),
         }
     }
@@ -249,7 +303,7 @@ impl<M: MessageHandle> Live<M> {
         for held in best_effort.iter().chain(&replicated) {
             self.release(&held.filter, out);
         }
-        for held in replicated.chunks(FILTERS_PER_PACKET_MAX) {
+        for held in replicated.chunks(SUBSCRIPTIONS_PER_PART_MAX) {
             // Nothing waits for the answer: where the leader cannot, the next connection asks again.
             let request = self.requests.next();
             let filters = held.iter().map(|held| held.filter.to_string()).collect();
@@ -274,14 +328,5 @@ impl<M: MessageHandle> Live<M> {
     fn release(&mut self, filter: &str, out: &mut Vec<Action<M>>) {
         self.forget_retained(filter);
         self.subscriptions.release(filter, out);
-    }
-}
-
-impl Pending {
-    fn len(&self) -> usize {
-        match &self.change {
-            Change::Subscribe(held) => held.len(),
-            Change::Unsubscribe(_) => 0,
-        }
     }
 }

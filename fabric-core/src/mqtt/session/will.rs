@@ -2,7 +2,7 @@
 
 use cluster_proto::{Message, PushKind, Will as Kept, limits::PAYLOAD_LEN_MAX};
 
-use super::publish::{payload_is_what_it_says, properties_len_allowed};
+use super::publish::{payload_is_what_it_says, properties_len_allowed, response_topic_is_a_topic};
 use crate::{
     mqtt::{action::Grant, packet::Will, reason::Reason},
     subscriptions::filter,
@@ -13,7 +13,7 @@ pub(super) fn check(will: &Will) -> Result<(), Reason> {
     if filter::validate_topic(&will.topic).is_err() || filter::is_share_topic(&will.topic) {
         return Err(Reason::TOPIC_NAME_INVALID);
     }
-    if will.properties.response_topic.as_deref().is_some_and(filter::is_wildcard) {
+    if !response_topic_is_a_topic(&will.properties) {
         return Err(Reason::PROTOCOL_ERROR);
     }
     if will.payload.len() > PAYLOAD_LEN_MAX {

@@ -30,7 +30,7 @@ use bytes::Bytes;
 use cluster_proto::admin::DESCRIPTORS;
 use http::{
     HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Version,
-    header::{AUTHORIZATION, CONTENT_TYPE, TE},
+    header::{AUTHORIZATION, CONTENT_ENCODING, CONTENT_TYPE, TE},
     request::Parts,
 };
 use http_body_util::Full;
@@ -38,11 +38,12 @@ use prost_reflect::DescriptorPool;
 use tonic::{Status, body::Body};
 use tower::{Layer, Service, ServiceExt as _};
 
+pub(crate) use self::request::from_json;
 use self::{
     answer::Refusal,
     routes::{Found, Route, Routes},
 };
-use super::{Gate, forward::LOCAL_HEADER, reason::Reason};
+use super::{Gate, forward::LOCAL_HEADER, reason::Reason, unsaid};
 
 /// Where the OpenAPI document is.
 const DOCUMENT: &str = "/openapi.json";
@@ -131,10 +132,17 @@ impl Json {
             }
         };
         self.know(&parts.headers)?;
-        check_type(&parts)?;
         let body = request::read(body).await?;
-        let message = request::message(route, &bound, parts.uri.query().unwrap_or_default(), &body)?;
-        let response = match inner.oneshot(call(route, &parts.headers, message)).await {
+        // Of no body, clients say that it is a form.
+        if !body.is_empty() {
+            check_type(&parts, &body)?;
+        }
+        let (body, query) = (request::text(route, &body)?, parts.uri.query().unwrap_or_default());
+        let mut call = call(route, &parts.headers, request::message(route, &bound, query, &body)?);
+        if let Some(digits) = unsaid::header(route.rpc.input().name(), query, &body) {
+            call.headers_mut().insert(unsaid::HEADER, digits);
+        }
+        let response = match inner.oneshot(call).await {
             Ok(response) => response,
             Err(never) => match never {},
         };
@@ -152,12 +160,31 @@ impl Json {
     }
 }
 
+/// A refusal, as the caller of a request with these headers reads one.
+pub(super) fn refuse(headers: &HeaderMap, status: Status) -> Response<Body> {
+    if is_grpc(headers) { status.into_http() } else { Refusal::from(status).into_http() }
+}
+
 fn is_grpc(headers: &HeaderMap) -> bool {
     headers.get(CONTENT_TYPE).is_some_and(|value| value.as_bytes().starts_with(GRPC.as_bytes()))
 }
 
 /// A body is JSON, and says so or nothing.
-fn check_type(parts: &Parts) -> Result<(), Refusal> {
+fn check_type(parts: &Parts, body: &[u8]) -> Result<(), Refusal> {
+    let is_known = |said: &HeaderValue| {
+        ["gzip", "x-gzip", "identity"]
+            .iter()
+            .any(|known| said.as_bytes().eq_ignore_ascii_case(known.as_bytes()))
+    };
+    if let Some(packed) = parts
+        .headers
+        .get(CONTENT_ENCODING)
+        .filter(|said| !is_known(said) && std::str::from_utf8(body).is_err())
+    {
+        return Err(unsupported(&format!(
+            "the body is packed with {packed:?}: send it as it is, or with gzip"
+        )));
+    }
     let Some(value) = parts.headers.get(CONTENT_TYPE) else { return Ok(()) };
     let essence = value.to_str().unwrap_or_default().split(';').next().unwrap_or_default().trim();
     if essence.eq_ignore_ascii_case("application/json") {

@@ -1,5 +1,7 @@
 //! Path, query and body as the message of a method, by the JSON mapping of proto3.
 
+use std::borrow::Cow;
+
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use bytes::{BufMut as _, Bytes, BytesMut};
 use prost::Message as _;
@@ -13,6 +15,7 @@ use super::{
 use crate::api::{
     body::{self, Incomplete},
     forward::REQUEST_LEN_MAX,
+    older,
     reason::Reason,
     status,
 };
@@ -35,12 +38,51 @@ pub(super) async fn read(body: Body) -> Result<Bytes, Refusal> {
     })
 }
 
+/// A body as the text of one object. An array is the list of a message that has one list of messages.
+pub(super) fn text<'a>(route: &Route, body: &'a [u8]) -> Result<Cow<'a, str>, Status> {
+    let text = carillon_text::decode(body, REQUEST_LEN_MAX)
+        .map_err(|error| malformed(format!("the body: {error}")))?;
+    if !text.trim_start().starts_with('[') {
+        return Ok(text);
+    }
+    let lists: Vec<_> = route
+        .rpc
+        .input()
+        .fields()
+        .filter(|field| field.is_list() && field.kind().as_message().is_some())
+        .collect();
+    match &lists[..] {
+        [list] => Ok(format!("{{\"{}\":{text}}}", list.name()).into()),
+        _ => Err(malformed(format!("the body is an array: {} takes one object", route.template))),
+    }
+}
+
+/// A message of the API, by its full name, from JSON.
+pub(crate) fn from_json<T: prost::Message + Default>(name: &str, text: &str) -> Result<T, String> {
+    let descriptor = older::own_api().and_then(|api| api.get_message_by_name(name));
+    let message = parse(descriptor.ok_or_else(|| format!("there is no message {name}"))?, text)?;
+    message.transcode_to().map_err(|error| error.to_string())
+}
+
+/// The error names the field.
+fn parse(descriptor: MessageDescriptor, text: &str) -> Result<DynamicMessage, String> {
+    let (mut json, mut track) = (serde_json::Deserializer::from_str(text), serde_path_to_error::Track::new());
+    let message = DynamicMessage::deserialize(
+        descriptor,
+        serde_path_to_error::Deserializer::new(&mut json, &mut track),
+    );
+    let message =
+        message.map_err(|error| serde_path_to_error::Error::new(track.path(), error).to_string())?;
+    json.end().map_err(|error| format!("{error}: it is one JSON value, not one a line"))?;
+    Ok(message)
+}
+
 /// The message of a call, framed as gRPC frames it.
 pub(super) fn message(
     route: &Route,
     bound: &[(&str, String)],
     query: &str,
-    body: &[u8],
+    body: &str,
 ) -> Result<Bytes, Status> {
     let mut message = from_body(route, body)?;
     for (field, value) in bound {
@@ -61,9 +103,9 @@ pub(super) fn message(
     Ok(framed.freeze())
 }
 
-fn from_body(route: &Route, body: &[u8]) -> Result<DynamicMessage, Status> {
+fn from_body(route: &Route, body: &str) -> Result<DynamicMessage, Status> {
     let descriptor = route.rpc.input();
-    if body.iter().all(u8::is_ascii_whitespace) {
+    if body.trim().is_empty() {
         return Ok(DynamicMessage::new(descriptor));
     }
     if !route.takes_body {
@@ -72,14 +114,10 @@ fn from_body(route: &Route, body: &[u8]) -> Result<DynamicMessage, Status> {
             route.http, route.template
         )));
     }
-    if nests_too_deep(body) {
+    if nests_too_deep(body.as_bytes()) {
         return Err(malformed(format!("the body has objects nested more than {NESTED_MAX} deep")));
     }
-    let wrong = |error: serde_json::Error| malformed(format!("the body: {error}"));
-    let mut json = serde_json::Deserializer::from_slice(body);
-    let message = DynamicMessage::deserialize(descriptor, &mut json).map_err(wrong)?;
-    json.end().map_err(wrong)?;
-    Ok(message)
+    parse(descriptor, body).map_err(|why| malformed(format!("the body: {why}")))
 }
 
 /// Looks at brackets only; that it is JSON is seen later.
@@ -188,7 +226,7 @@ mod tests {
         let Found::Route(route, bound) = routes.find(&method, path).expect("decodes") else {
             panic!("no route {path}");
         };
-        let framed = message(route, &bound, query, body.as_bytes());
+        let framed = text(route, body.as_bytes()).and_then(|body| message(route, &bound, query, &body));
         let framed = framed.map_err(|status| {
             assert_eq!(status.code(), tonic::Code::InvalidArgument);
             status.message().to_owned()
@@ -231,12 +269,12 @@ mod tests {
             (r#"{"qos": "high"}"#, "line 1 column"),
             (r#"{"qos": 1"#, "EOF"),
             (r#"{"qos": 1} {}"#, "trailing characters"),
-            (r#"[]"#, "invalid type"),
+            (r#"[]"#, "takes one object"),
             (r#"{"payload": "%"}"#, "base64"),
             (r#"{"audience": {"all": {}, "topic": {}}}"#, "multiple fields"),
         ] {
             let refused = push(body).expect_err(body);
-            assert!(refused.starts_with("the body: ") && refused.contains(said), "{body}: {refused}");
+            assert!(refused.starts_with("the body") && refused.contains(said), "{body}: {refused}");
         }
         let deep = format!(r#"{{"audience":{{"not":{}"#, r#"{"not":"#.repeat(NESTED_MAX));
         assert!(push(&deep).expect_err("deep").contains("nested"));

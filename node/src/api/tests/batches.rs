@@ -114,6 +114,18 @@ async fn an_unknown_outcome_is_that_of_its_push_and_of_no_other() {
 }
 
 #[tokio::test]
+async fn nothing_of_a_batch_gets_ahead_of_what_the_log_did_not_take() {
+    let node = Node::leading(Fake::founded());
+    let mut client = PushesClient::new(node.channel().await);
+    node.fake.fail(Some(ProposeError::Full));
+    let requests = vec![push("a"); 100];
+    let request = with_admin(&node.fake, admin::PushBatchRequest { requests });
+    let results = client.push_batch(request).await.expect("answered").into_inner().results;
+    assert_eq!(codes(&results), [Code::ResourceExhausted; 100]);
+    assert_eq!(node.fake.waiting.available_permits(), 16, "only the first window was proposed");
+}
+
+#[tokio::test]
 async fn a_batch_of_which_nothing_was_done_goes_to_the_next_leader() {
     let leader = Node::leading(Fake::founded());
     let follower = Node::behind(&leader);
@@ -152,13 +164,13 @@ async fn a_stream_answers_every_push_and_ends_with_its_caller_on_every_node() {
 }
 
 #[tokio::test]
-async fn a_stream_works_on_so_many_and_no_more() {
+async fn a_stream_begins_with_so_many_and_no_more() {
     let node = Node::leading(Fake::founded());
     node.fake.hold_proposals().await;
     let mut client = PushesClient::new(node.channel().await);
     let request = with_admin(&node.fake, stream::iter(vec![push("a"); 400]));
     let call = tokio::spawn(async move { client.push_stream(request).await });
-    node.fake.waiting.acquire_many(256).await.expect("open").forget();
+    timeout(LIMIT, node.fake.waiting.acquire_many(16)).await.expect("in time").expect("open").forget();
     assert!(timeout(Duration::from_millis(200), node.fake.waiting.acquire()).await.is_err());
     call.abort();
 }

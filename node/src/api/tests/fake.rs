@@ -466,7 +466,7 @@ impl Control for Fake {
         let state = self.lock();
         let quotas = *state.quotas.get(&app).unwrap_or(&Quotas::default());
         let terminals = state.terminals.keys().filter(|(of, _)| *of == app).count() as u64;
-        Some(AppRecord { quotas, terminals, stored_bytes: 9 })
+        Some(AppRecord { quotas, subscriptions_max: 0, terminals, stored_bytes: 9 })
     }
 
     fn terminal(&self, app: AppId, id: &TerminalId) -> Option<TerminalView> {
@@ -492,6 +492,10 @@ impl Control for Fake {
         nos.iter().map(|no| self.terminal_id(*no)).collect()
     }
 
+    fn former_no(&self, _: AppId, _: &TerminalId) -> Option<TerminalNo> {
+        None
+    }
+
     fn revoked_until(&self, _: AppId, id: &TerminalId) -> u64 {
         self.lock().revoked.get(id).copied().unwrap_or(0)
     }
@@ -514,6 +518,7 @@ impl Control for Fake {
         let topic = push.message.topic.clone();
         Some(PushView {
             app: push.message.app,
+            qos: push.message.qos,
             topic,
             accepted_at_ms: 1,
             expires_at_ms: 1 + push.ttl_ms,

@@ -18,7 +18,7 @@ use crate::api::{apps::API_TOKEN_TTL_MAX_S, forward::REQUEST_LEN_MAX, validate};
 mod kept;
 
 /// Together they have every field that a push can have.
-const REQUESTS: [&str; 8] = [
+const REQUESTS: [&str; 10] = [
     r#"{"audience":{"all":{}},"topic":"news","payload":"aGk="}"#,
     r#"{"audience":{"all":{}},"topic":"news","text":"hi"}"#,
     r#"{"app":"shop","audience":{"topic":{}},"topic":"news","qos":2,"ttlMs":"60000","priority":"URGENT","collapseKey":"score"}"#,
@@ -27,6 +27,8 @@ const REQUESTS: [&str; 8] = [
     r#"{"audience":{"all":{}},"topic":"news","release":{"at":"1970-01-02T00:00:00Z","perSecond":5}}"#,
     r#"{"audience":{"all":{}},"topic":"news","release":{"overMs":"60000"}}"#,
     r#"{"audience":{"all":{}},"topic":"news","qos":1,"release":{"stages":{"stages":[{"upto":500,"waitMs":"60000","deliveredMin":9000},{"upto":10000}],"onLow":"HALT"}}}"#,
+    r#"{"audience":{"all":{}},"topic":"news","nowOrNever":true}"#,
+    r#"{"audience":{"all":{}},"topic":"news","release":{"stages":{"stages":[{"upto":10000}],"countOffline":true}}}"#,
 ];
 
 #[test]
@@ -34,7 +36,11 @@ fn a_push_that_is_made_again_after_an_upgrade_has_the_digest_it_had() {
     let digest = |json: &&str| {
         let mut request: PushRequest = message(json).transcode_to().expect("a push");
         request.idempotency_key = "k".to_owned();
-        let limits = validate::PushLimits { ttl_default: TTL_MAX, ttl_max: TTL_MAX };
+        let limits = validate::PushLimits {
+            ttl_default: TTL_MAX,
+            ttl_max: TTL_MAX,
+            qos_default: cluster_proto::Qos::AtLeastOnce,
+        };
         let accepted = validate::push(request, AppId::DEFAULT, limits, 0).expect("valid");
         format!("{json} {:032x}", accepted.idempotency.expect("a key").digest)
     };

@@ -310,7 +310,7 @@ async fn apps_are_listed_in_parts() {
 async fn a_credential_issued_right_after_a_revocation_is_valid() {
     let node = Node::leading(Fake::founded());
     let mut client = TerminalsClient::new(node.channel().await);
-    let id = || admin::GetTerminalRequest { app: String::new(), id: "tv-1".to_owned() };
+    let id = || admin::GetTerminalRequest { id: "tv-1".to_owned(), ..Default::default() };
     let until = client.revoke(admin(&node.fake, id())).await.expect("revoke").into_inner().issued_until;
     let request = admin::IssueCredentialsRequest { ids: vec!["tv-1".to_owned()], ..Default::default() };
     let mut stream = client.issue_credentials(admin(&node.fake, request)).await.expect("issue").into_inner();
@@ -385,7 +385,7 @@ async fn an_audience_of_who_is_online_waits_for_a_leader_who_knows() {
 async fn a_terminal_s_alias_and_tags_are_replaced_only_where_they_are_given() {
     let node = Node::leading(Fake::founded());
     let mut client = TerminalsClient::new(node.channel().await);
-    let get = || admin::GetTerminalRequest { app: String::new(), id: "tv-1".to_owned() };
+    let get = || admin::GetTerminalRequest { id: "tv-1".to_owned(), ..Default::default() };
     for (tags, alias, expected) in [
         (&[("os", "tv"), ("vip", "yes")][..], Some("user-7"), (2, "user-7")),
         (&[], None, (2, "user-7")),

@@ -187,3 +187,17 @@ async fn a_certificate_of_another_authority_is_no_certificate() {
     };
     assert!(failed);
 }
+
+#[tokio::test]
+async fn an_operator_is_none_after_the_end_of_its_certificate_on_a_connection_that_is_open() {
+    let authority = Authority::new();
+    let leader = Node::start_with(Fake::founded(), Target::Here, Some(authority.server(1)));
+    let operator = authority.operator();
+    let channel = connect(&leader, &operator.ca, Some(&operator)).await;
+    create(channel.clone(), Request::new(app("new"))).await.expect("allowed");
+    leader.fake.clock.pass(certs::VALIDITY_DEFAULT.as_millis() as u64 + 2_000);
+    assert_eq!(
+        create(channel, Request::new(app("new"))).await.expect_err("over").code(),
+        Code::PermissionDenied
+    );
+}

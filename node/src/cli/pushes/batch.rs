@@ -1,21 +1,22 @@
-//! `carillon push --batch`: a line of JSON for each push, a line of output for each answer.
+//! `carillon push --batch`: a JSON object for each push, a line of output for each answer.
 
 use std::{
-    io::{BufRead, BufReader},
+    io::Read,
     path::Path,
     time::{Duration, Instant},
 };
 
+use carillon_text::{Lines, Record, Records};
 use cluster_proto::{Audience, admin};
 use fabric_core::audience::{self, Text};
 use prost::Message as _;
-use serde::Deserialize;
+use serde::{Deserialize, de::IgnoredAny};
 use serde_json::json;
 use tonic::Code;
 
 use super::{Client, Failure, Out, Repeat, client, files, priority, random_key, release, ttl_ms};
 use crate::{
-    api::{reason::Reason, status::code_name},
+    api::{self, reason::Reason, status::code_name},
     cli::args::ReleaseArgs,
     config::parse_duration,
 };
@@ -24,39 +25,45 @@ use crate::{
 const PUSHES_MAX: usize = 1_000;
 /// Less than the server takes, so that what a call adds fits.
 const LEN_MAX: usize = 4 * 1024 * 1024 - 64 * 1024;
-/// The longest line: a payload of 1 MiB in which every character is escaped.
-const LINE_LEN_MAX: usize = 8 * 1024 * 1024;
+/// The longest line: an array of pushes may stand in one.
+const LINE_LEN_MAX: usize = 32 * 1024 * 1024;
 /// Before what was not done is pushed again.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// One line, with the names of the options of `carillon push`.
+/// One line, with the names of the options of `carillon push`, spelt as there or as in the HTTP API.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 struct Line {
     to: String,
     topic: String,
-    #[serde(default)]
+    #[serde(default, alias = "text")]
     payload: String,
     #[serde(default = "at_least_once")]
     qos: u32,
     ttl: Option<String>,
+    #[serde(alias = "content_type", alias = "contentType")]
     content_type: Option<String>,
+    #[serde(alias = "response_topic", alias = "responseTopic")]
     response_topic: Option<String>,
     /// NAME=VALUE, as --user-property.
-    #[serde(default)]
+    #[serde(default, alias = "user_properties", alias = "userProperties", alias = "user-property")]
     user_properties: Vec<String>,
     #[serde(default)]
     urgent: bool,
-    #[serde(default)]
+    #[serde(default, alias = "collapse_key", alias = "collapseKey")]
     collapse_key: String,
+    #[serde(alias = "idempotency_key", alias = "idempotencyKey")]
     idempotency_key: Option<String>,
     at: Option<String>,
+    #[serde(alias = "per_second", alias = "perSecond")]
     per_second: Option<u32>,
     over: Option<String>,
     /// As --stages: with commas.
     stages: Option<String>,
     #[serde(default)]
     halt: bool,
+    #[serde(default, alias = "count_offline", alias = "countOffline")]
+    count_offline: bool,
 }
 
 impl Line {
@@ -69,6 +76,9 @@ impl Line {
         if self.halt && self.stages.is_none() {
             return Err("halt needs stages".to_owned());
         }
+        if self.count_offline && self.stages.is_none() {
+            return Err("count-offline needs stages".to_owned());
+        }
         let over = self.over.as_deref().map(parse_duration).transpose();
         let stages = self.stages.iter().flat_map(|text| text.split(',')).map(release::stage);
         Ok(ReleaseArgs {
@@ -77,6 +87,7 @@ impl Line {
             over: over.map_err(|error| format!("over: {error}"))?,
             stages: stages.collect::<Result<_, _>>().map_err(|error| format!("stages: {error}"))?,
             halt: self.halt,
+            count_offline: self.count_offline,
         })
     }
 }
@@ -101,21 +112,22 @@ struct Tally {
 }
 
 pub(super) async fn push(path: &Path, client: &mut Client, out: &mut Out) -> Result<(), Failure> {
-    let mut lines = open(path)?;
-    let (mut tally, mut count) = (Tally::default(), 0);
-    let mut asked = Vec::new();
-    let mut len = 0;
-    while let Some(text) = next_line(&mut *lines, count + 1)? {
-        count += 1;
-        if text.trim().is_empty() {
-            continue;
-        }
-        let request = match request(&text, &client.app) {
-            Ok(request) => request,
+    let (mut tally, mut asked, mut len) = (Tally::default(), Vec::new(), 0);
+    for record in open(path)? {
+        let read = record.map_err(|error| error.to_string()).and_then(|(line, record)| match record {
+            Record::Object(text) => {
+                Ok((line, request(&text, &client.app).map_err(|why| format!("line {line}: {why}"))?))
+            }
+            Record::Line(_) => Err(format!(
+                "line {line}: a push is a JSON object, as {{\"to\": \"all\", \"topic\": \"news\"}}"
+            )),
+        });
+        let (line, request) = match read {
+            Ok(read) => read,
             Err(why) => {
                 // What came before is pushed, and its outcome told.
                 call(asked, client, out, &mut tally).await?;
-                let why = format!("line {count}: {why}; neither it nor what follows is pushed");
+                let why = format!("{why}; neither it nor what follows is pushed");
                 return Err(Failure::Usage(why));
             }
         };
@@ -125,7 +137,7 @@ pub(super) async fn push(path: &Path, client: &mut Client, out: &mut Out) -> Res
             len = 0;
         }
         len += more;
-        asked.push(Asked { line: count, request });
+        asked.push(Asked { line, request });
     }
     call(asked, client, out, &mut tally).await?;
     tally.end()
@@ -192,9 +204,11 @@ impl Tally {
         let line = asked.line;
         if let Some(answer) = result.response.filter(|_| code == Code::Ok) {
             self.accepted += 1;
-            let admin::PushResponse { push, audience, repeated } = answer;
-            let json = json!({ "line": line, "push": push, "audience": audience, "repeated": repeated });
-            return out.result(&json, || format!("line {line}: push {push} is accepted for {audience}"));
+            let admin::PushResponse { push, audience, repeated, online_only } = answer;
+            let json = json!({ "line": line, "push": push, "audience": audience, "repeated": repeated, "online_only": online_only });
+            let only = if online_only { ", if online" } else { "" };
+            return out
+                .result(&json, || format!("line {line}: push {push} is accepted for {audience}{only}"));
         }
         let (counter, word) = match code {
             Code::Unknown => (&mut self.unknown, "unknown"),
@@ -220,28 +234,42 @@ impl Tally {
     }
 }
 
-fn open(path: &Path) -> Result<Box<dyn BufRead + Send>, Failure> {
-    if path.as_os_str() == "-" {
-        return Ok(Box::new(BufReader::new(std::io::stdin())));
-    }
-    let file = std::fs::File::open(path).map_err(|error| files::named(path, &error))?;
-    Ok(Box::new(BufReader::new(file)))
+fn open(path: &Path) -> Result<Records<'static>, Failure> {
+    let source: Box<dyn Read + Send> = match path.as_os_str() == "-" {
+        true => Box::new(std::io::stdin()),
+        false => Box::new(std::fs::File::open(path).map_err(|error| files::named(path, &error))?),
+    };
+    let lines = Lines::new(source, LINE_LEN_MAX)
+        .map_err(|error| Failure::Usage(files::named(path, &error).to_string()))?;
+    Ok(Records::new(lines))
 }
 
-fn next_line(lines: &mut dyn BufRead, line: usize) -> Result<Option<String>, Failure> {
-    let mut text = Vec::new();
-    std::io::Read::take(&mut *lines, LINE_LEN_MAX as u64).read_until(b'\n', &mut text)?;
-    if text.len() == LINE_LEN_MAX {
-        return Err(Failure::Usage(format!("line {line} is longer than {LINE_LEN_MAX} bytes")));
-    }
-    if text.is_empty() {
-        return Ok(None);
-    }
-    String::from_utf8(text).map(Some).map_err(|_| Failure::Usage(format!("line {line} is not UTF-8")))
+/// What tells a push as the HTTP API takes it from a [`Line`].
+#[derive(Deserialize)]
+struct Said {
+    audience: Option<IgnoredAny>,
+    qos: Option<IgnoredAny>,
 }
 
 fn request(text: &str, app: &str) -> Result<admin::PushRequest, String> {
-    let line: Line = serde_json::from_str(text).map_err(|error| error.to_string())?;
+    let said: Said = files::json(text)?;
+    if said.audience.is_none() {
+        return of_line(files::json(text)?, app);
+    }
+    let mut request: admin::PushRequest = api::from_json("carillon.v1.PushRequest", text)?;
+    if said.qos.is_none() {
+        request.qos = at_least_once();
+    }
+    if request.app.is_empty() {
+        app.clone_into(&mut request.app);
+    }
+    if request.idempotency_key.is_empty() {
+        request.idempotency_key = random_key();
+    }
+    Ok(request)
+}
+
+fn of_line(line: Line, app: &str) -> Result<admin::PushRequest, String> {
     let to: Audience = audience::parse(&line.to).map_err(|error| format!("to: {error}"))?;
     let ttl = line.ttl.as_deref().map(parse_duration).transpose().map_err(|error| format!("ttl: {error}"))?;
     let release = release::asked(line.release()?);
@@ -258,6 +286,7 @@ fn request(text: &str, app: &str) -> Result<admin::PushRequest, String> {
         payload: line.payload.into_bytes(),
         qos: line.qos,
         ttl_ms: ttl_ms(ttl),
+        now_or_never: ttl == Some(Duration::ZERO),
         idempotency_key: line.idempotency_key.unwrap_or_else(random_key),
         properties: Some(admin::Properties {
             content_type: line.content_type,

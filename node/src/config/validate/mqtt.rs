@@ -48,7 +48,7 @@ impl Check {
                 limits::SESSION_EXPIRY_MAX.as_secs() / 86_400
             )
         });
-        let most = limits::SUBSCRIPTIONS_PER_SESSION_MAX;
+        let most = limits::subscriptions_per_session_max(cluster_proto::Level::NEWEST);
         self.that((1..=most).contains(&mqtt.subscriptions_per_session), || {
             format!("`mqtt.subscriptions_per_session` must be 1 to {most}")
         });

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use cluster_proto::{
-    AppId, TerminalId, TerminalNo,
+    AppId, Level, TerminalId, TerminalNo,
     link::{LeaderControl, UnbindReason, WillFate},
 };
 use fabric_core::{
@@ -15,7 +15,7 @@ use raft_store::{
     command::{Holder, Quotas},
 };
 
-use super::{Action, Chore, Leader, Now, Waiting, bind::Job};
+use super::{Action, Chore, Leader, Now, Phase, Waiting, bind::Job};
 
 /// Rows looked at, and terminals removed, by one step of the removal of an app.
 const REMOVED_PER_CHORE: u32 = 1_000;
@@ -29,11 +29,13 @@ pub(super) const REMOVE_EVERY_MS: u64 = 1_000;
 pub(super) struct AppLimits {
     quotas: BTreeMap<AppId, Quotas>,
     rates: BTreeMap<AppId, TokenBucket>,
+    /// As edges were told last.
+    subscriptions: Vec<(AppId, u32)>,
 }
 
 impl AppLimits {
     pub(super) fn new(quotas: BTreeMap<AppId, Quotas>) -> Self {
-        Self { quotas, rates: BTreeMap::new() }
+        Self { quotas, ..Self::default() }
     }
 
     /// Takes a push of an app in, or says for how many milliseconds it must wait.
@@ -58,6 +60,20 @@ impl Leader {
         self.limits.quotas = self.tables.quotas();
         let quotas = &self.limits.quotas;
         self.limits.rates.retain(|app, _| quotas.get(app).is_some_and(|quotas| quotas.pushes_per_s > 0));
+        self.follow_subscription_quotas();
+    }
+
+    /// Edges hold sessions to them, filter by filter. Answers what they are.
+    pub(super) fn follow_subscription_quotas(&mut self) -> LeaderControl {
+        let quotas = self.tables.subscription_quotas();
+        let frame = LeaderControl::SubscriptionQuotas(quotas.clone());
+        if quotas != self.limits.subscriptions {
+            self.limits.subscriptions = quotas;
+            let told = self.edges.values().filter(|edge| edge.caller.level >= Level::SETTINGS);
+            let links = told.filter(|edge| edge.phase != Phase::Starting).filter_map(|edge| edge.link);
+            self.actions.extend(links.map(|link| Action::Control(link, frame.clone())));
+        }
+        frame
     }
 
     /// Charges a push to its app, or says for how many milliseconds it must wait. A new leader begins with full buckets.

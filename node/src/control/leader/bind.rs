@@ -10,7 +10,8 @@
 //! told that it is stale.
 
 use cluster_proto::{
-    AppId, Epoch, NodeId, SessionId, TerminalId, TerminalNo,
+    AppId, Epoch, Level, NodeId, SessionId, TerminalId, TerminalNo,
+    limits::{FRAME_LEN_MAX, SUBSCRIPTIONS_PER_PART_MAX},
     link::{
         Bind, Bound, LeaderControl, Outbound, RefuseReason, SessionReply, SessionReplyBody, Subscription,
         Unacknowledged, Unbind, UnbindReason,
@@ -198,12 +199,12 @@ impl Leader {
         }
     }
 
-    /// Some of the binds that may have nothing more to wait for go on; says whether there are others.
+    /// Some of the binds that may have nothing more to wait for go on, and a pull that takes long; says whether there are others.
     pub(crate) fn advance_binds(&mut self, now: Now) -> bool {
         let some = self.going_on.len().min(ADVANCED_TOGETHER_MAX);
         let keys: Vec<_> = self.going_on.drain(..some).collect();
         keys.iter().for_each(|key| self.advance_bind(now, key));
-        !self.going_on.is_empty()
+        self.advance_pulls(now) || !self.going_on.is_empty()
     }
 
     fn advance_bind(&mut self, now: Now, key: &(AppId, TerminalId)) {
@@ -326,6 +327,10 @@ impl Leader {
             Stage::Admitted => None,
             _ => self.shuts_out(&current, bound.is_some()),
         };
+        let in_parts = self.edges.get(&current.edge).is_some_and(|edge| edge.caller.level >= Level::SETTINGS);
+        // The terminal finds its session at an edge that is upgraded.
+        let shut_out =
+            shut_out.or((!in_parts && !opened.fits_a_frame()).then_some(RefuseReason::Unavailable));
         if let Some(reason) = shut_out.filter(|_| still_linked) {
             if opened.session.is_some() {
                 self.close_session_of(&current, opened.expiry_s);
@@ -354,13 +359,18 @@ impl Leader {
             });
             self.set_binding(who, Binding { app: key.0, edge: current.edge, epoch, live: false });
             no.into_iter().for_each(|no| self.refresh_member(no));
+            let mut subscriptions = opened.subscriptions;
+            while in_parts && subscriptions.len() > SUBSCRIPTIONS_PER_PART_MAX {
+                let part = subscriptions.split_off(subscriptions.len() - SUBSCRIPTIONS_PER_PART_MAX);
+                self.reply(current.link, current.request, SessionReplyBody::Subscriptions(part));
+            }
             let bound = Bound {
                 no,
                 epoch,
                 session_present: opened.present,
                 session: opened.session,
                 session_expiry_s: opened.expiry_s,
-                subscriptions: opened.subscriptions,
+                subscriptions,
                 outbound,
                 inbound: opened.inbound,
             };
@@ -474,4 +484,11 @@ struct Opened {
     subscriptions: Vec<Subscription>,
     outbound: Vec<Outbound>,
     inbound: Vec<u16>,
+}
+
+impl Opened {
+    /// With room to spare for all else.
+    fn fits_a_frame(&self) -> bool {
+        self.subscriptions.iter().map(|held| held.filter.len() + 16).sum::<usize>() <= FRAME_LEN_MAX / 2
+    }
 }

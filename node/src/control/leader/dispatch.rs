@@ -6,7 +6,7 @@ use std::{
 };
 
 use cluster_proto::{
-    DropReason, Message, NodeId, Outcome, PushId, Qos, TerminalSet,
+    AppId, DropReason, Message, NodeId, Outcome, PushId, Qos, TerminalSet,
     limits::{INLINE_PAYLOAD_LEN_MAX, SMALL_AUDIENCE_MAX},
     link::{Deliver, FilterUse, PushDelivery, Receipt, Transient},
 };
@@ -116,9 +116,9 @@ impl Leader {
         parts
     }
 
-    /// Whether some edge shows the message to subscribers that are in no audience.
-    pub(super) fn is_shown(&self, message: &Message) -> bool {
-        self.best_effort_edges(message).next().is_some()
+    /// Whether some edge shows messages on a topic to subscribers that are in no audience.
+    pub(super) fn is_shown(&self, app: AppId, topic: &str) -> bool {
+        self.filters.matching(app, topic, FilterUse::BestEffort).next().is_some()
     }
 
     fn best_effort_edges(&self, message: &Message) -> impl Iterator<Item = NodeId> {

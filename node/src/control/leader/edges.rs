@@ -185,6 +185,8 @@ impl Leader {
         };
         if let Some(link) = edge.link {
             self.actions.push(Action::Control(link, LeaderControl::Level(self.agreed.0)));
+            let quotas = self.follow_subscription_quotas();
+            self.actions.push(Action::Control(link, quotas));
         }
     }
 

@@ -143,7 +143,10 @@ impl Leader {
         let Publish { seq, body, .. } = publish;
         let Some(origin) = self.origin(link, Lane::Publish, seq) else { return };
         let refused = self.refuses(now, &body);
-        let shown = matches!(&body, PublishBody::Push { message, .. } if self.is_shown(message));
+        let topic = match &body {
+            PublishBody::Push { message, .. } => Some((message.app, message.topic.as_str().into())),
+            _ => None,
+        };
         let body = match body {
             // Its number is used up, so that the lane has no gap.
             _ if refused.is_some() => CommandBody::Nothing,
@@ -163,7 +166,7 @@ impl Leader {
         };
         self.propose(
             Command { origin: Some(origin), body },
-            Waiting::Published { link, seq, refused, shown },
+            Waiting::Published { link, seq, refused, topic },
         );
     }
 
@@ -185,16 +188,19 @@ impl Leader {
         &mut self,
         link: LinkId,
         seq: u64,
-        (refused, shown): (Option<RefuseReason>, bool),
+        refused: Option<RefuseReason>,
+        topic: Option<(AppId, Box<str>)>,
         result: Result<Applied, ProposeError>,
     ) {
+        // Asked now, as by dispatch: a filter that was subscribed to just before may have come behind the PUBLISH.
+        let is_shown = || topic.as_ref().is_some_and(|(app, topic)| self.is_shown(*app, topic));
         let result = match (result, refused) {
             // Proposed before: whether it was refused then, the tables remember.
             (Ok(Applied::Duplicate), reason) if self.was_refused(link, Lane::Publish, seq) => {
                 Err(reason.unwrap_or(RefuseReason::Quota))
             }
             (Ok(Applied::Done), Some(reason)) => Err(reason),
-            (Ok(Applied::Accepted { audience: 0, repeated: false, .. }), _) if !shown => {
+            (Ok(Applied::Accepted { audience: 0, repeated: false, .. }), _) if !is_shown() => {
                 Ok(PublishOutcome::NoSubscribers)
             }
             (Ok(Applied::Reported { known: 0 }), _) => Ok(PublishOutcome::NoSubscribers),

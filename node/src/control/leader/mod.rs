@@ -259,8 +259,8 @@ enum Waiting {
         seq: u64,
         /// Refused by the leader: only its number is used up.
         refused: Option<RefuseReason>,
-        /// Some edge shows it to subscribers that are in no audience.
-        shown: bool,
+        /// Of a push.
+        topic: Option<(AppId, Box<str>)>,
     },
     Receipts {
         link: LinkId,
@@ -345,6 +345,8 @@ pub(crate) struct Leader {
     dispatch_waits: bool,
     /// Pulls that came to a push that is being taken back: they are answered when that is decided.
     pulls: BTreeMap<(PushId, TerminalNo), Pull>,
+    /// Pulls that take more than one turn; a terminal has one pull at a time.
+    long_pulls: VecDeque<(TerminalNo, Pull)>,
     /// Where the next look for replaced pushes in flight begins.
     replaced_from: PushId,
     /// The last push of the tables at the last rescan: by the next one it must have been dispatched.
@@ -413,6 +415,7 @@ impl Leader {
             collapsing: BTreeMap::new(),
             dispatch_waits: false,
             pulls: BTreeMap::new(),
+            long_pulls: VecDeque::new(),
             replaced_from: PushId(0),
             rescan_mark: dispatched,
             binds: BTreeMap::new(),
@@ -508,16 +511,11 @@ impl Leader {
             Waiting::Bind(app, terminal) => self.bind_committed(now, (app, terminal), result),
             Waiting::Detached(link, request) => self.detached(link, request, &result),
             Waiting::Changed(change) => self.subscriptions_changed(&change, result),
-            Waiting::Published { link, seq, refused, shown } => {
-                self.published(link, seq, (refused, shown), result);
+            Waiting::Published { link, seq, refused, topic } => {
+                self.published(link, seq, refused, topic, result);
             }
             Waiting::Receipts { link, receipts } => self.receipts_committed(link, &receipts, result),
-            Waiting::Withdrawn(pushes) => {
-                self.chores.insert(Chore::ExpirePushes, 0);
-                if result.is_ok() {
-                    pushes.into_iter().for_each(|push| self.withdraw(push));
-                }
-            }
+            Waiting::Withdrawn(pushes) => self.expired(now, &pushes, &result),
             Waiting::Cancelled(push, reply) => self.cancelled(now, push, reply, result),
             Waiting::Recalled(push) => self.recalled(now, push, &result),
             Waiting::Collapsed(by) => self.collapsed(now, by, &result),
@@ -529,6 +527,9 @@ impl Leader {
             Waiting::Seen(day, terminals) => self.seen_recorded(now, day, terminals, &result),
             Waiting::Chore(chore) => {
                 self.chores.insert(chore, 0);
+                if chore == Chore::RemoveApps && result.is_ok() {
+                    self.remove_apps(now);
+                }
             }
             Waiting::Nothing => {}
         }

@@ -19,6 +19,8 @@ pub(super) struct Pull {
     epoch: Epoch,
     after: After,
     max: u16,
+    /// Which try this is.
+    turn: usize,
 }
 
 impl Leader {
@@ -32,18 +34,34 @@ impl Leader {
         after: After,
         max: u16,
     ) {
+        self.pull(now, no, Pull { link, epoch, after, max, turn: 1 });
+    }
+
+    /// Gives a long pull its next turn; says whether there are more.
+    pub(super) fn advance_pulls(&mut self, now: Now) -> bool {
+        if let Some((no, pull)) = self.long_pulls.pop_front() {
+            self.pull(now, no, Pull { turn: pull.turn + 1, ..pull });
+        }
+        !self.long_pulls.is_empty()
+    }
+
+    fn pull(&mut self, now: Now, no: TerminalNo, pull: Pull) {
+        let Pull { link, epoch, after, max, turn } = pull;
         let Some((edge, _)) = self.edge_of(link) else { return };
         if self.presence.numbered(no).is_none_or(|b| b.epoch != epoch || b.edge != edge) {
             return; // an old binding's question
         }
         let limit = usize::from(max).min(OWED_PER_PULL_MAX);
-        let mut rows = self.tables.owed_page(no, after, self.dispatched, now.wall_ms, limit);
+        let Some(mut rows) = self.tables.owed_page(no, after, self.dispatched, now.wall_ms, limit, turn)
+        else {
+            return self.long_pulls.push_back((no, pull));
+        };
         // Passed over, a push could not come later on this connection: where it is not certain yet that it is taken back,
         // the page ends before it, and the next begins when that is decided.
         let undecided = rows.iter().enumerate().find(|(_, row)| self.is_taken_back(row.of, no));
         let undecided = undecided.map(|(at, row)| (at, row.of));
         if let Some((0, push)) = undecided {
-            self.pulls.insert((push, no), Pull { link, epoch, after, max });
+            self.pulls.insert((push, no), pull);
             return;
         }
         rows.truncate(undecided.map_or(limit, |(at, _)| at));
@@ -64,8 +82,8 @@ impl Leader {
         let waiting = self.pulls.range((push, TerminalNo(0))..=(push, TerminalNo(u32::MAX)));
         let nos: Vec<_> = waiting.map(|((_, no), _)| *no).collect();
         for no in nos {
-            if let Some(Pull { link, epoch, after, max }) = self.pulls.remove(&(push, no)) {
-                self.handle_pull(now, link, no, epoch, after, max);
+            if let Some(pull) = self.pulls.remove(&(push, no)) {
+                self.pull(now, no, pull);
             }
         }
     }

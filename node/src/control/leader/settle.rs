@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 
 use cluster_proto::{
-    AppId, NodeId, Outcome, PushId, State, TerminalNo, TerminalSet,
+    AppId, DropReason, NodeId, Outcome, PushId, State, TerminalNo, TerminalSet,
     link::{Deliver, Receipt},
 };
 use raft_store::{Applied, Command, CommandBody, ProposeError, Refusal, tables::Counts};
@@ -79,6 +79,17 @@ impl Leader {
         self.propose(Command::own(CommandBody::ExpirePushes { pushes }), Waiting::Withdrawn(due));
     }
 
+    /// An expiry is answered. Where more may be due, the next follows at once: others have had their turn in between.
+    pub(super) fn expired(&mut self, now: Now, pushes: &[PushId], result: &Result<Applied, ProposeError>) {
+        self.chores.insert(Chore::ExpirePushes, 0);
+        if result.is_ok() {
+            pushes.iter().for_each(|push| self.withdraw(*push));
+            if pushes.len() == PUSHES_PER_CHORE {
+                self.expire_pushes(now);
+            }
+        }
+    }
+
     fn expire_sessions(&mut self, now: Now) {
         if self.tables.sessions_due(now.wall_ms) {
             self.under_way(now, Chore::ExpireSessions);
@@ -88,11 +99,36 @@ impl Leader {
     }
 
     fn release_pushes(&mut self, now: Now) {
-        if self.tables.releases_due(now.wall_ms) {
-            self.under_way(now, Chore::ReleasePushes);
-            let body = CommandBody::ReleasePushes { limit: RELEASES_PER_CHORE };
-            self.propose(Command::own(body), Waiting::Chore(Chore::ReleasePushes));
+        let mut due = self.tables.releases_due(now.wall_ms, RELEASES_PER_CHORE as usize);
+        let asks_who_could = due.iter().any(|(_, asks)| *asks);
+        due.retain(|(_, asks)| !asks || self.presence_is_whole());
+        if due.is_empty() {
+            return;
         }
+        self.under_way(now, Chore::ReleasePushes);
+        let reached = |(push, asks)| (push, if asks { self.reached(push) } else { 0 });
+        let body = match asks_who_could {
+            true => CommandBody::ReleaseReached(due.into_iter().map(reached).collect()),
+            false => CommandBody::ReleasePushes { limit: RELEASES_PER_CHORE },
+        };
+        self.propose(Command::own(body), Waiting::Chore(Chore::ReleasePushes));
+    }
+
+    /// How many could have got a push that is released in parts: who answered it, is connected, or was handed it and left.
+    fn reached(&self, push: PushId) -> u64 {
+        let answers = [
+            State::Delivered,
+            State::Sent,
+            State::Dropped(DropReason::Refused),
+            State::Dropped(DropReason::TooLarge),
+        ];
+        let answered =
+            self.tables.counts(push).map_or(0, |counts| answers.iter().map(|state| counts.of(*state)).sum());
+        let online = self.online().unwrap_or_default();
+        let silent = |(wave, pending): (PushId, TerminalSet)| {
+            pending.0.intersection_len(&(&online.0 | &self.handed.of(wave).0))
+        };
+        answered + self.tables.pending_by_id(push).into_iter().map(silent).sum::<u64>()
     }
 
     /// Roll-outs that went badly. One at a time: there are few.

@@ -78,6 +78,7 @@ fn connect(parts: ConnectParts<'_>) -> Result<Packet, Malformed> {
         wire::Packet::Connect(connect, properties, will, will_properties, _) => {
             Ok(Packet::Connect(Box::new(Connect {
                 version: parts.version,
+                is_bridge: parts.is_bridge,
                 clean_start: connect.clean_session,
                 keep_alive_s: connect.keep_alive,
                 client_id: connect.client_id,

@@ -1,7 +1,7 @@
 //! What a packet must look like before `rumqttd` sees it.
 
 use bytes::Bytes;
-use cluster_proto::{Qos, limits::FILTERS_PER_PACKET_MAX};
+use cluster_proto::Qos;
 use fabric_core::mqtt::{
     Malformed, ProtocolVersion, Reason,
     packet::{Ack, Auth, Disconnect},
@@ -71,6 +71,7 @@ pub(super) struct PublishParts {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ConnectParts<'a> {
     pub(super) version: ProtocolVersion,
+    pub(super) is_bridge: bool,
     pub(super) flags: u8,
     /// From keep alive to the will: what `rumqttd` is given.
     pub(super) middle: &'a [u8],
@@ -141,9 +142,9 @@ pub(super) fn check(header: Header, body: &[u8], version: Option<ProtocolVersion
 
 fn check_connect(header: Header, body: &[u8]) -> Result<ConnectParts<'_>> {
     let mut cursor = Cursor { bytes: body, v5: false };
-    let version = protocol_version(&mut cursor)?;
+    let (version, is_bridge) = protocol_version(&mut cursor)?;
     cursor.v5 = version.is_v5();
-    let parts = check_connect_of(version, &mut cursor);
+    let parts = check_connect_of(version, is_bridge, &mut cursor);
     let non_minimal = cursor.v5 && !header.minimal;
     match parts {
         Ok(_) if non_minimal => Err(Malformed::packet("remaining length longer than needed")),
@@ -152,25 +153,34 @@ fn check_connect(header: Header, body: &[u8]) -> Result<ConnectParts<'_>> {
     .map_err(|malformed| Malformed { version: Some(version), ..malformed })
 }
 
-fn protocol_version(cursor: &mut Cursor<'_>) -> Result<ProtocolVersion> {
+/// And whether the level has its highest bit, by which a bridge says that it is one.
+fn protocol_version(cursor: &mut Cursor<'_>) -> Result<(ProtocolVersion, bool)> {
     let name = cursor.binary()?;
     if name != b"MQTT" && name != b"MQIsdp" {
         return Err(Malformed::protocol("protocol name is not MQTT"));
     }
     match (name.len(), cursor.u8()?) {
-        (6, 3) => Ok(ProtocolVersion::V31),
-        (4, 4) => Ok(ProtocolVersion::V311),
-        (4, 5) => Ok(ProtocolVersion::V5),
+        (6, level @ (3 | 0x83)) => Ok((ProtocolVersion::V31, level != 3)),
+        (4, level @ (4 | 0x84)) => Ok((ProtocolVersion::V311, level != 4)),
+        (4, 5) => Ok((ProtocolVersion::V5, false)),
         (_, level) => {
             // Answered in the nearest version we speak.
-            let version = if level > 5 { ProtocolVersion::V5 } else { ProtocolVersion::V311 };
+            let version = if level > 5 && !matches!(level, 0x80..=0x84) {
+                ProtocolVersion::V5
+            } else {
+                ProtocolVersion::V311
+            };
             let what = "unsupported protocol version";
             Err(Malformed { reason: Reason::UNSUPPORTED_VERSION, what, version: Some(version) })
         }
     }
 }
 
-fn check_connect_of<'a>(version: ProtocolVersion, cursor: &mut Cursor<'a>) -> Result<ConnectParts<'a>> {
+fn check_connect_of<'a>(
+    version: ProtocolVersion,
+    is_bridge: bool,
+    cursor: &mut Cursor<'a>,
+) -> Result<ConnectParts<'a>> {
     let flags = cursor.u8()?;
     check_connect_flags(version, flags)?;
     let from = cursor.bytes;
@@ -190,7 +200,7 @@ fn check_connect_of<'a>(version: ProtocolVersion, cursor: &mut Cursor<'a>) -> Re
     let user_name = if flags & 0x80 != 0 { Some(cursor.string()?) } else { None };
     let password = if flags & 0x40 != 0 { Some(cursor.binary()?) } else { None };
     cursor.end()?;
-    Ok(ConnectParts { version, flags, middle, user_name, password })
+    Ok(ConnectParts { version, is_bridge, flags, middle, user_name, password })
 }
 
 fn check_connect_flags(version: ProtocolVersion, flags: u8) -> Result<()> {
@@ -258,9 +268,7 @@ fn check_subscribe(mut cursor: Cursor<'_>) -> Result<Checked<'_>> {
         return Err(Malformed::protocol("SUBSCRIBE without filters"));
     }
     let reserved = if cursor.v5 { 0xC0 } else { 0xFC };
-    let mut count = 0;
     while !cursor.bytes.is_empty() {
-        count_filter(&mut count)?;
         cursor.string()?;
         let options = cursor.u8()?;
         if options & reserved != 0 || options & 0x03 == 3 {
@@ -283,21 +291,10 @@ fn check_unsubscribe(mut cursor: Cursor<'_>) -> Result<Checked<'_>> {
         // [MQTT-3.10.3-2].
         return Err(Malformed::protocol("UNSUBSCRIBE without filters"));
     }
-    let mut count = 0;
     while !cursor.bytes.is_empty() {
-        count_filter(&mut count)?;
         cursor.string()?;
     }
     Ok(Checked::Other)
-}
-
-/// Refused before each of them becomes a string.
-fn count_filter(count: &mut usize) -> Result<()> {
-    *count += 1;
-    if *count <= FILTERS_PER_PACKET_MAX {
-        return Ok(());
-    }
-    Err(Malformed { reason: Reason::QUOTA_EXCEEDED, what: "too many filters in one packet", version: None })
 }
 
 fn check_disconnect(mut cursor: Cursor<'_>) -> Result<Checked<'_>> {

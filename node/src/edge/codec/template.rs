@@ -177,6 +177,12 @@ impl PublishTemplate {
             buffer.put_u16(own.packet_id);
         }
         put_varint(buffer, properties_len);
+        // Before the sender's user properties, which may have the same name and stay ([MQTT-3.3.2-17]).
+        if let Some(push) = push {
+            buffer.put_u8(0x26);
+            put_text(buffer, PUSH_PROPERTY);
+            put_text(buffer, &push.0.to_string());
+        }
         let from = buffer.len();
         buffer.put_slice(properties);
         if *expiry_at > 0 {
@@ -190,11 +196,6 @@ impl PublishTemplate {
         for id in subscription_ids {
             buffer.put_u8(0x0B);
             put_varint(buffer, *id as usize);
-        }
-        if let Some(push) = push {
-            buffer.put_u8(0x26);
-            put_text(buffer, PUSH_PROPERTY);
-            put_text(buffer, &push.0.to_string());
         }
     }
 }

@@ -43,6 +43,7 @@ impl Hub {
     /// What every control node knows.
     pub(super) fn follow_level(&self, level: Level) {
         self.level.set(level);
+        self.shared.set_level(level);
         gauge!(names::LEVEL).set(f64::from(level.number()));
     }
 
@@ -61,6 +62,7 @@ impl Hub {
                 self.shared.set_peers(addresses.into_iter().map(|address| (Kind::Tcp, address)).collect());
             }
             LeaderControl::PeerListeners(peers) => self.shared.set_peers(peers),
+            LeaderControl::SubscriptionQuotas(quotas) => self.shared.set_subscription_quotas(quotas),
             LeaderControl::Level(level) => self.follow_level(level),
             // The machine keeps these to itself.
             LeaderControl::Welcome(_)

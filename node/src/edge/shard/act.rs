@@ -121,11 +121,12 @@ impl Shard {
         if self.shared.is_draining() {
             return self.send_away(slot);
         }
-        let certified =
-            self.connections.get(slot as usize).and_then(|connection| connection.socket.client_name());
-        let certified = certified.filter(|_| self.shared.limits.certificates_let_in);
+        let shown =
+            self.connections.get(slot as usize).and_then(|connection| connection.socket.certificate());
+        let certified = shown.filter(|_| self.shared.limits.certificates_let_in);
         let (now_ms, wall_s) = (self.now_ms, clock::wall_s());
         let result = self.authenticator.authenticate(&self.shared, credentials, certified, now_ms, wall_s);
+        let result = result.map(|grant| self.within_certificate(slot, grant));
         self.with_session(slot, |session, at, out| session.handle_authenticated(at, result, out));
     }
 
@@ -147,6 +148,7 @@ impl Shard {
 
     fn reauthenticate(&mut self, slot: u32, token: &[u8]) {
         let result = self.authenticator.reauthenticate(&self.shared, token, self.now_ms, clock::wall_s());
+        let result = result.map(|grant| self.within_certificate(slot, grant));
         self.with_session(slot, |session, at, out| session.handle_reauthenticated(at, result, out));
         // The session refuses a credential of another terminal, and is closed then.
         let live = self.connections.get(slot as usize).filter(|connection| connection.session.is_live());
@@ -155,6 +157,15 @@ impl Shard {
             return;
         };
         self.ask(slot, |conn, app, terminal| ToHub::Reauthenticated { conn, app, terminal, issued_at });
+    }
+
+    /// No connection outlives the certificate it has shown.
+    fn within_certificate(&self, slot: u32, grant: Grant) -> Grant {
+        let shown =
+            self.connections.get(slot as usize).and_then(|connection| connection.socket.certificate());
+        let left_s = shown.map(|shown| (shown.until_s + 1).saturating_sub(clock::wall_s()));
+        let ends_ms = left_s.map(|left_s| self.now_ms.saturating_add(left_s.saturating_mul(1_000)));
+        Grant { expires_at_ms: grant.expires_at_ms.into_iter().chain(ends_ms).min(), ..grant }
     }
 
     fn grant_of(&self, slot: u32) -> Option<&Grant> {

@@ -40,6 +40,9 @@ impl Shard {
             ToShard::Recorded(conn, request) => self.recorded(conn, request),
             ToShard::Retained(conn, request, page) => self.retained(conn, request, page),
             ToShard::Close(conn, cause) => {
+                if cause == CloseCause::Unbound(UnbindReason::TakenOver) {
+                    self.hear_out(conn.slot, conn.connection);
+                }
                 if self.connection(conn.slot, conn.connection).is_some() {
                     self.with_session(conn.slot, |session, _, out| session.close(cause, out));
                 }

@@ -124,6 +124,8 @@ impl Shard {
                     is_answered = publish.qos != Qos::AtMostOnce;
                     self.stats.publishes_received += 1;
                     self.meter(slot, before - buffer.len());
+                } else if let Packet::Subscribe(_) = &packet {
+                    self.limit_subscriptions(slot);
                 }
                 if is_answered {
                     // The answer comes behind what was published before.
@@ -143,6 +145,15 @@ impl Shard {
         }
     }
 
+    /// The quota of its app may have changed since it connected.
+    fn limit_subscriptions(&mut self, slot: u32) {
+        if let Some(connection) = self.connections.get_mut(slot as usize)
+            && let Some(app) = connection.session.grant().map(|grant| grant.app)
+        {
+            connection.session.limit_subscriptions(self.shared.subscriptions_max(app));
+        }
+    }
+
     /// An answer came: packets that had to wait for it go on.
     pub(super) fn read_on(&mut self, slot: u32) {
         let Some(connection) = self.connections.get_mut(slot as usize) else { return };
@@ -155,6 +166,17 @@ impl Shard {
             let id = connection.id;
             let mut unread = std::mem::take(&mut connection.unread);
             self.handle_bytes(slot, id, &mut unread);
+        }
+    }
+
+    /// A terminal that is back already may have said its last words here, behind a packet that was put off.
+    pub(super) fn hear_out(&mut self, slot: u32, id: u64) {
+        if self.connection(slot, id).is_some()
+            && self.with_session(slot, |session, at, out| session.hurry(at, out)) == Some(true)
+        {
+            self.read_on(slot);
+            self.read_ready(slot, id);
+            self.show_run();
         }
     }
 

@@ -41,8 +41,8 @@ pub(crate) struct Socket {
     websocket: Option<Box<WebSocket>>,
     /// The last read stopped for its limit: there may be more than TCP knows of.
     has_more: bool,
-    /// The common name of the certificate the terminal showed.
-    client_name: Option<Box<str>>,
+    /// The certificate the terminal showed.
+    certificate: Option<Box<tls::Shown>>,
     /// Held for as long as the connection lives.
     place: Place,
 }
@@ -118,9 +118,9 @@ impl Link {
         Ok(())
     }
 
-    fn client_name(&self) -> Option<Box<str>> {
+    fn certificate(&self) -> Option<Box<tls::Shown>> {
         let certificates = self.tls.as_ref()?.peer_certificates()?;
-        tls::common_name(certificates.first()?).map(String::into_boxed_str)
+        tls::Shown::of(certificates.first()?).map(Box::new)
     }
 
     /// Appends what can be read at once, up to `len_max` or a little more. `Ok(0)` is the end.
@@ -172,11 +172,11 @@ impl Link {
 impl Socket {
     /// `link` has done its handshakes; `frame_len_max` is given where it carries WebSocket frames.
     pub(super) fn new(link: Link, place: Place, frame_len_max: Option<u64>) -> Self {
-        let client_name = link.client_name();
+        let certificate = link.certificate();
         let websocket = frame_len_max.map(|len| Box::new(WebSocket::new(len)));
         // What came with the end of a handshake is in TLS already.
         let has_more = link.tls.is_some();
-        Self { link, websocket, has_more, client_name, place }
+        Self { link, websocket, has_more, certificate, place }
     }
 
     /// Of the listener it came to.
@@ -194,9 +194,9 @@ impl Socket {
         self.place.peer()
     }
 
-    /// The common name of the terminal's certificate, verified in the handshake.
-    pub(crate) fn client_name(&self) -> Option<&str> {
-        self.client_name.as_deref()
+    /// The terminal's certificate, verified in the handshake.
+    pub(crate) fn certificate(&self) -> Option<&tls::Shown> {
+        self.certificate.as_deref()
     }
 
     /// Appends what can be read at once, up to `len_max` or a little more. `Ok(0)` is the end.

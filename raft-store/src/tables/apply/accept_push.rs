@@ -1,17 +1,21 @@
 //! Accepting a push, unless it was accepted before: the same call of a back-end, or the same QoS 2 PUBLISH.
 
+use std::sync::Arc;
+
 use cluster_proto::{
-    AppId,
+    AppId, DropReason, State, TerminalNo,
     link::{Inbound, Origin},
 };
 
 use crate::{
-    Applied, Refusal,
+    Applied, Effect, Refusal,
     command::{AcceptPush, IdempotencyKey},
     tables::{
         accept, apps,
+        db::Read as _,
         error::StoreError,
         exchanges, keys,
+        push::PushSets,
         resolve::{self, About},
         retained::{self, Live},
         sessions,
@@ -63,6 +67,31 @@ pub(super) fn accept(
         exchanges::accept(txn, exchange, &InboundRow { push, audience: len });
     }
     Ok(Applied::Accepted { push, audience: len, repeated: false })
+}
+
+/// Now or never. A shared subscription group has the push's time to live to find a member.
+pub(super) fn accept_now(txn: &mut Txn<'_>, push: AcceptPush) -> Result<Applied, StoreError> {
+    let online = push.online.clone().unwrap_or_default();
+    let answer = accept(txn, None, push)?;
+    let Applied::Accepted { push, repeated: false, .. } = answer else { return Ok(answer) };
+    let Some(mut sets) = PushSets::open(txn, push)?.filter(|sets| sets.row.settled_at_ms.is_none()) else {
+        return Ok(answer);
+    };
+    let mut offline = sets.in_state(txn, State::Pending)? - online.0;
+    let lent: Vec<_> = offline.iter().rev().map(TerminalNo).take_while(|no| !no.is_registered()).collect();
+    for no in lent {
+        if txn.get(&keys::group(no))?.is_some() {
+            offline.remove(no.0);
+        }
+    }
+    sets.settle(txn, &offline, State::Dropped(DropReason::Offline))?;
+    sets.close(txn)?;
+    if let Some(Effect::Accepted(accepted)) = txn.effects.last_mut()
+        && accepted.push == push
+    {
+        Arc::make_mut(accepted).pending.0 -= offline;
+    }
+    Ok(answer)
 }
 
 /// PUBREL: the packet id is free for another message.

@@ -1,6 +1,6 @@
 //! Apps and signing keys.
 
-use cluster_proto::AppId;
+use cluster_proto::{AppId, Level, PushId};
 
 use crate::{
     Applied, Effect, Refusal,
@@ -48,6 +48,22 @@ pub(super) fn set_quotas(txn: &mut Txn<'_>, app: AppId, change: &QuotaChange) ->
     Ok(Applied::Done)
 }
 
+pub(super) fn set_subscription_quota(
+    txn: &mut Txn<'_>,
+    app: AppId,
+    most: u32,
+) -> Result<Applied, StoreError> {
+    if apps::find(txn, app)?.is_none() {
+        return Ok(Applied::Refused(Refusal::UnknownApp));
+    }
+    match most {
+        0 => txn.delete(keys::subscription_quota(app)),
+        _ => txn.put(keys::subscription_quota(app), &most),
+    }
+    txn.effects.push(Effect::AppsChanged);
+    Ok(Applied::Done)
+}
+
 /// From now on the app is not found: what is of it is removed step by step ([`super::removal`]), and its name and its
 /// row go last. Its number is never given again, so that nothing issued for it lets anybody in.
 pub(super) fn delete(txn: &mut Txn<'_>, app: AppId) -> Result<Applied, StoreError> {
@@ -55,7 +71,8 @@ pub(super) fn delete(txn: &mut Txn<'_>, app: AppId) -> Result<Applied, StoreErro
         return Ok(Applied::Refused(Refusal::DefaultApp));
     }
     let Some(mut row) = apps::find(txn, app)? else { return Ok(Applied::Refused(Refusal::UnknownApp)) };
-    row.removal = Some(Removal::Terminals);
+    row.removal =
+        Some(if txn.level() >= Level::SETTINGS { Removal::Pending(PushId(0)) } else { Removal::Terminals });
     txn.put(keys::app(app), &row);
     txn.effects.push(Effect::Revoked { app, terminal: None, issued_until: u64::MAX });
     txn.effects.push(Effect::AppsChanged);

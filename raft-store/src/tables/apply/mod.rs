@@ -82,6 +82,7 @@ fn body(txn: &mut Txn<'_>, origin: Option<&Origin>, body: CommandBody) -> Result
         CommandBody::Unsubscribe { holder, filters } => sessions::unsubscribe(txn, &holder, &filters),
         CommandBody::ExpireSessions { limit } => sessions::expire(txn, limit),
         CommandBody::AcceptPush(push) => accept_push::accept(txn, origin, push),
+        CommandBody::AcceptPushNow(push) => accept_push::accept_now(txn, push),
         CommandBody::RecordReceipts { items, steps } => receipts::record(txn, origin, &items, &steps),
         CommandBody::ExpirePushes { pushes } => pushes::expire(txn, &pushes),
         CommandBody::CancelPush { app, push, in_flight } => pushes::cancel(txn, app, push, &in_flight),
@@ -95,6 +96,7 @@ fn body(txn: &mut Txn<'_>, origin: Option<&Origin>, body: CommandBody) -> Result
             pushes::collapse(txn, by, &pushes, released, next)
         }
         CommandBody::ReleasePushes { limit } => pushes::release(txn, limit),
+        CommandBody::ReleaseReached(reached) => pushes::release_reached(txn, &reached),
         CommandBody::HoldPush { app, push } => pushes::hold(txn, app, push),
         CommandBody::ResumePush { app, push } => pushes::resume(txn, app, push),
         CommandBody::PurgeReceipts { before_ms, bytes_max, limit } => {
@@ -106,6 +108,7 @@ fn body(txn: &mut Txn<'_>, origin: Option<&Origin>, body: CommandBody) -> Result
             webhooks::advance(txn, app, generation, place, is_gone)
         }
         CommandBody::SetQuotas { app, change } => apps::set_quotas(txn, app, &change),
+        CommandBody::SetSubscriptionQuota { app, most } => apps::set_subscription_quota(txn, app, most),
         CommandBody::DeleteApp { app } => apps::delete(txn, app),
         CommandBody::RemoveApp { app, limit } => removal::step(txn, app, limit),
         CommandBody::UpdateTerminals { app, terminals, change } => {

@@ -96,6 +96,13 @@ pub(super) fn release(txn: &mut Txn<'_>, limit: u32) -> Result<Applied, StoreErr
     Ok(Applied::Done)
 }
 
+pub(super) fn release_reached(txn: &mut Txn<'_>, reached: &[(PushId, u64)]) -> Result<Applied, StoreError> {
+    for (push, reached) in reached {
+        release::advance_if_due(txn, *push, Some(*reached))?;
+    }
+    Ok(Applied::Done)
+}
+
 pub(super) fn hold(txn: &mut Txn<'_>, app: AppId, push: PushId) -> Result<Applied, StoreError> {
     let mut sets = match with_plan(txn, app, push)? {
         Ok(sets) => sets,

@@ -2,12 +2,12 @@
 //! stands in the row of the app.
 //!
 //! ```text
-//!  Terminals ──► Pushes ──► Numbers ──► Rest ──► gone, and its name is free
+//!  Pending ──► Terminals ──► Pushes ──► Numbers ──► Rest ──► gone, and its name is free
 //! ```
-//! Terminals and clients go first, so that every push is settled when it is removed; lent numbers return last, when no
+//! Each push is settled once for all its terminals, not once for every few of them that go. Lent numbers return last, when no
 //! push can name them.
 
-use cluster_proto::{AppId, PushId, TerminalNo};
+use cluster_proto::{AppId, DropReason, Level, PushId, State, TerminalNo};
 
 use super::{pushes, terminals, webhooks};
 use crate::{
@@ -17,7 +17,9 @@ use crate::{
         db::Read as _,
         error::StoreError,
         keys::{self, Key},
-        numbers, owed, retained, sessions,
+        numbers, owed,
+        push::PushSets,
+        retained, sessions,
         txn::Txn,
         value::{AppRow, PushRow, Removal, Stored as _, TerminalRow},
     },
@@ -28,6 +30,7 @@ pub(super) fn step(txn: &mut Txn<'_>, app: AppId, limit: u32) -> Result<Applied,
     let (Some(removal), 1..) = (row.removal, limit) else { return Ok(Applied::Done) };
     let limit = limit as usize;
     let next = match removal {
+        Removal::Pending(after) => settle_pushes(txn, app, after, limit)?,
         // Each has some rows of its own, and may be owed thousands of pushes.
         Removal::Terminals => remove_terminals(txn, app, limit.div_ceil(8))?,
         Removal::Pushes(after) => remove_pushes(txn, app, after, limit)?,
@@ -61,20 +64,43 @@ fn remove_terminals(txn: &mut Txn<'_>, app: AppId, limit: usize) -> Result<Remov
     Ok(if is_last { Removal::Pushes(PushId(0)) } else { Removal::Terminals })
 }
 
-/// Its pushes among the next ones of all apps.
-fn remove_pushes(txn: &mut Txn<'_>, app: AppId, after: PushId, limit: usize) -> Result<Removal, StoreError> {
+/// Its pushes among the next ones of all apps, each with when it was settled; and the last that was looked at, unless there
+/// are no more.
+type Next = (Vec<(PushId, Option<u64>)>, Option<PushId>);
+
+fn next_pushes(txn: &Txn<'_>, app: AppId, after: PushId, limit: usize) -> Result<Next, StoreError> {
     let first = after.max(PushId::new(GROUP, txn.head.oldest_push.saturating_sub(1)));
-    let (mut found, mut last, mut looked_at) = (Vec::new(), after, 0);
+    let (mut found, mut last, mut work) = (Vec::new(), after, 0);
     let end = keys::push(PushId::new(GROUP, txn.head.last_push + 1));
     txn.scan(&keys::after(keys::push(first)), end, &mut |key, bytes| {
         let row = PushRow::decode(key, bytes)?;
         last = owed::push_of(key)?;
-        looked_at += 1;
+        work += 1;
         if row.app == app {
             found.push((last, row.settled_at_ms));
+            if txn.level() >= Level::SETTINGS {
+                // Rows of a small push, blocks of a broad one.
+                work += (row.audience_len.min(64) / 4 + row.audience_len / 4_096) as usize;
+            }
         }
-        Ok(looked_at < limit)
+        Ok(work < limit)
     })?;
+    Ok((found, (work >= limit).then_some(last)))
+}
+
+fn settle_pushes(txn: &mut Txn<'_>, app: AppId, after: PushId, limit: usize) -> Result<Removal, StoreError> {
+    let (found, last) = next_pushes(txn, app, after, limit)?;
+    for (push, _) in found.into_iter().filter(|(_, settled_at_ms)| settled_at_ms.is_none()) {
+        let Some(mut sets) = PushSets::open(txn, push)? else { continue };
+        let pending = sets.in_state(txn, State::Pending)?;
+        sets.settle(txn, &pending, State::Dropped(DropReason::TerminalDeleted))?;
+        sets.close(txn)?;
+    }
+    Ok(last.map_or(Removal::Terminals, Removal::Pending))
+}
+
+fn remove_pushes(txn: &mut Txn<'_>, app: AppId, after: PushId, limit: usize) -> Result<Removal, StoreError> {
+    let (found, last) = next_pushes(txn, app, after, limit)?;
     for (push, settled_at_ms) in found {
         debug_assert!(settled_at_ms.is_some(), "a push to nobody is settled");
         pushes::remove(txn, push)?;
@@ -82,10 +108,10 @@ fn remove_pushes(txn: &mut Txn<'_>, app: AppId, after: PushId, limit: usize) -> 
             txn.delete(keys::retention(at_ms, push));
         }
     }
-    if looked_at < limit {
+    let Some(last) = last else {
         pushes::find_oldest(txn)?;
         return Ok(Removal::Numbers(PushId(0), TerminalNo(0)));
-    }
+    };
     Ok(Removal::Pushes(last))
 }
 
@@ -118,7 +144,7 @@ fn return_numbers(
 /// Whether nothing is left.
 fn remove_rest(txn: &mut Txn<'_>, app: AppId, limit: usize) -> Result<bool, StoreError> {
     let mut left = limit;
-    for all in [keys::revocations(app), keys::receipts_of(app)] {
+    for all in [keys::revocations(app), keys::former_nos(app), keys::receipts_of(app)] {
         let some = txn.keys(&all, left)?;
         left -= some.len();
         some.into_iter().for_each(|key| txn.delete(key));
@@ -127,6 +153,9 @@ fn remove_rest(txn: &mut Txn<'_>, app: AppId, limit: usize) -> Result<bool, Stor
 }
 
 fn finish(txn: &mut Txn<'_>, app: AppId, name: &str) -> Result<Applied, StoreError> {
+    if txn.level() >= Level::SETTINGS {
+        txn.delete(keys::subscription_quota(app));
+    }
     txn.delete(keys::app_count(app));
     txn.delete(keys::retained_count(app));
     txn.delete(keys::receipt_count(app));

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use cluster_proto::{
-    TerminalNo,
-    limits::SUBSCRIPTIONS_PER_SESSION_MAX,
+    Level, TerminalNo,
+    limits::subscriptions_per_session_max,
     link::{Subscription, Unacknowledged, WillFate},
 };
 
@@ -110,7 +110,7 @@ pub(super) fn subscribe(
         return Ok(Applied::Refused(Refusal::Stale));
     }
     let wanted: Vec<_> = wanted.iter().filter(|wanted| subscriptions::is_valid(&wanted.filter)).collect();
-    if count_after(txn, &found, &wanted)? > SUBSCRIPTIONS_PER_SESSION_MAX {
+    if count_after(txn, &found, &wanted)? > subscriptions_per_session_max(txn.level()) {
         return Ok(Applied::Refused(Refusal::TooManySubscriptions));
     }
     let (no, mut row) = match found {
@@ -164,6 +164,9 @@ pub(super) fn expire(txn: &mut Txn<'_>, limit: u32) -> Result<Applied, StoreErro
             due.extend(keys::no_of(key));
             Ok(due.len() < limit as usize)
         })?;
+    }
+    if txn.level() >= Level::SETTINGS {
+        due.truncate(sessions::endable(txn, &due)?);
     }
     sessions::end(txn, &due)?;
     Ok(Applied::Done)

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cluster_proto::{AppId, DropReason, State, TerminalId, TerminalNo, TerminalSet, limits::TAGS_MAX};
+use cluster_proto::{AppId, DropReason, Level, State, TerminalId, TerminalNo, TerminalSet, limits::TAGS_MAX};
 use roaring::RoaringBitmap;
 
 use super::app_exists;
@@ -16,7 +16,8 @@ use crate::{
         error::StoreError,
         keys, labels, numbers, seen, sessions,
         txn::Txn,
-        value::{self, AppRow, Labels, TerminalRow},
+        value::{self, AppRow, Labels, SessionRow, TerminalRow},
+        wills,
     },
 };
 
@@ -109,8 +110,11 @@ pub(super) fn delete(txn: &mut Txn<'_>, app: AppId, terminals: &TerminalSet) -> 
         let before = txn.read::<u64>(&keys::revoked(app, id))?.unwrap_or(0);
         issued_until = issued_until.max(before.saturating_add(1));
     }
-    for (_, id) in &deleted {
+    for (no, id) in &deleted {
         txn.put(keys::revoked(app, id), &issued_until);
+        if txn.level() >= Level::SETTINGS {
+            txn.put(keys::former_no(app, id), no);
+        }
     }
     let changed = deleted.len() as u64;
     if changed > 0 {
@@ -189,6 +193,9 @@ pub(super) fn revoke(
             let key = keys::revoked(app, id);
             let until = txn.read::<u64>(&key)?.unwrap_or(0).max(issued_until);
             txn.put(key, &until);
+            if txn.level() >= Level::SETTINGS {
+                discard_will(txn, app, id)?;
+            }
         }
         None => {
             row.revoked_until = row.revoked_until.max(issued_until);
@@ -197,6 +204,17 @@ pub(super) fn revoke(
     }
     txn.effects.push(Effect::Revoked { app, terminal, issued_until });
     Ok(Applied::Done)
+}
+
+/// Who is locked out has no last word, also if its connection has ended before.
+fn discard_will(txn: &mut Txn<'_>, app: AppId, id: &TerminalId) -> Result<(), StoreError> {
+    if let Some(no) = numbers::find(txn, app, id)?
+        && let Some(mut session) = txn.read::<SessionRow>(&keys::session(no))?
+    {
+        wills::discard(txn, no, &mut session);
+        txn.put(keys::session(no), &session);
+    }
+    Ok(())
 }
 
 fn add(txn: &mut Txn<'_>, app: AppId, terminal: &NewTerminal) -> Result<TerminalNo, StoreError> {

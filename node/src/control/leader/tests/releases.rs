@@ -216,3 +216,25 @@ fn a_qos_0_wave_is_dropped_for_whoever_is_offline() {
     w.pass(1_100);
     assert!(w.state_has(push, offline, nos[2]));
 }
+
+#[test]
+fn a_stage_that_has_reached_nobody_lasts_and_who_left_with_the_push_counts_against_it() {
+    let mut w = World::new();
+    w.apply(CommandBody::Raise { level: Level::NEWEST, settings: Default::default() });
+    w.register(&IDS);
+    let stages = [9_999, 10_000].map(|upto| Stage { upto, wait_ms: 2_000, delivered_min: 5_000 }).into();
+    let CommandBody::AcceptPush(staged) = paced(Pace::StagesOfReached { stages, on_low: OnLow::Hold }) else {
+        unreachable!("a push")
+    };
+    let push = push(&mut w, CommandBody::AcceptPush(AcceptPush { ttl_ms: 60_000, ..staged }));
+    w.pass(200);
+    w.pass(2_100);
+    w.pass(9_000);
+    assert_eq!(phase(&w, push), ReleasePhase::Waiting);
+    let a = w.link_edge(1);
+    let client = w.connect(a, w.bind("tv-1"));
+    assert_eq!(w.pull(a, client.no(), client.bound.epoch, PushId(0)).pushes.len(), 1);
+    w.unbind(&client, 0);
+    w.pass(1_100);
+    assert_eq!(phase(&w, push), ReleasePhase::HeldLow(0));
+}

@@ -1,0 +1,145 @@
+//! Packets take effect in the order the terminal sent them.
+//!
+//! Publishes and changes of subscriptions reach the leader on ways of their own, and some never leave the edge. So one that
+//! could overtake an earlier one is put off until that is answered, and nothing is read meanwhile. A terminal that waits for
+//! its answers never meets this.
+
+use cluster_proto::{Message, PushKind};
+
+use super::{Context, Live, Session, subscribe::Pending};
+use crate::mqtt::{
+    action::{Action, MessageHandle, Moment},
+    deliveries::{Origin, Waiting},
+    packet::{Publish, Subscribe, Unsubscribe},
+    reason::CloseCause,
+};
+
+/// Pairs of a filter and a topic that are compared for one packet; further filters are taken to match.
+const COMPARED_MAX: usize = 64 * 1024;
+
+/// A packet that waits for the answers to earlier ones.
+#[derive(Debug)]
+pub(super) enum PutOff {
+    /// For every change of subscriptions: on whatever topic, it may be a request whose response they are made for.
+    Publish(Box<Publish>),
+    /// For everything before it. With each filter, whether it matches one of those publishes: only the log can tell then what came
+    /// before the subscription, so it is replicated.
+    Subscribe(Subscribe, Vec<bool>),
+    /// For the publishes before it.
+    Unsubscribe(Unsubscribe),
+}
+
+impl<M: MessageHandle> Session<M> {
+    /// Another connection takes over, and no answer will reach this one: nothing waits for one any more. Says whether something
+    /// did. Then the shell reads what was sent behind it, which may be a DISCONNECT, before it closes.
+    pub fn hurry(&mut self, at: Moment, out: &mut Vec<Action<M>>) -> bool {
+        let Some((cx, live)) = self.live_mut().filter(|(_, live)| live.put_off.is_some()) else {
+            return false;
+        };
+        live.hurries = true;
+        let result = live.go_on(cx, at, out);
+        self.end_if_err(result, out);
+        true
+    }
+}
+
+impl<M: MessageHandle> Live<M> {
+    pub(super) fn publish_in_turn(
+        &mut self,
+        cx: &Context,
+        at: Moment,
+        publish: Box<Publish>,
+        out: &mut Vec<Action<M>>,
+    ) -> Result<(), CloseCause> {
+        if self.pending.is_empty() || self.hurries {
+            return self.handle_publish(cx, at, *publish, out);
+        }
+        self.put_off = Some(Box::new(PutOff::Publish(publish)));
+        Ok(())
+    }
+
+    pub(super) fn subscribe_in_turn(
+        &mut self,
+        cx: &Context,
+        at: Moment,
+        subscribe: Subscribe,
+        out: &mut Vec<Action<M>>,
+    ) -> Result<(), CloseCause> {
+        let follows: Vec<_> = self.follows(subscribe.filters.iter().map(|asked| &*asked.filter)).collect();
+        let waits = follows.contains(&true) || self.may_need_freed_places(cx, follows.len());
+        if !waits || self.hurries || self.is_in_use(cx, subscribe.packet_id) {
+            return self.handle_subscribe(cx, at, subscribe, &follows, out);
+        }
+        self.put_off = Some(Box::new(PutOff::Subscribe(subscribe, follows)));
+        Ok(())
+    }
+
+    pub(super) fn unsubscribe_in_turn(
+        &mut self,
+        cx: &Context,
+        unsubscribe: Unsubscribe,
+        out: &mut Vec<Action<M>>,
+    ) -> Result<(), CloseCause> {
+        let follows = self.follows(unsubscribe.filters.iter().map(String::as_str)).any(|follows| follows);
+        if !follows || self.hurries || self.is_in_use(cx, unsubscribe.packet_id) {
+            return self.handle_unsubscribe(cx, unsubscribe, out);
+        }
+        self.put_off = Some(Box::new(PutOff::Unsubscribe(unsubscribe)));
+        Ok(())
+    }
+
+    /// Of each filter, whether it may match a publish that is not answered.
+    fn follows<'a>(&self, filters: impl Iterator<Item = &'a str>) -> impl Iterator<Item = bool> {
+        let waiting = self.inbound.waiting();
+        filters.enumerate().map(move |(n, filter)| n * waiting > COMPARED_MAX || self.inbound.matches(filter))
+    }
+
+    /// An answer came: what was put off takes effect, if it waits for no other.
+    pub(super) fn go_on(
+        &mut self,
+        cx: &Context,
+        at: Moment,
+        out: &mut Vec<Action<M>>,
+    ) -> Result<(), CloseCause> {
+        let due = self.put_off.take_if(|put_off| match **put_off {
+            _ if self.hurries => true,
+            PutOff::Publish(_) => self.pending.is_empty(),
+            PutOff::Subscribe(..) => self.inbound.waiting() == 0 && self.pending.is_empty(),
+            PutOff::Unsubscribe(_) => self.inbound.waiting() == 0,
+        });
+        match due.map(|due| *due) {
+            Some(PutOff::Publish(publish)) => self.handle_publish(cx, at, *publish, out),
+            Some(PutOff::Subscribe(subscribe, follows)) => {
+                self.handle_subscribe(cx, at, subscribe, &follows, out)
+            }
+            Some(PutOff::Unsubscribe(unsubscribe)) => self.handle_unsubscribe(cx, unsubscribe, out),
+            None => Ok(()),
+        }
+    }
+
+    /// Subscriptions came into effect: what waited for them gets the QoS they grant ([MQTT-3.8.4-8]).
+    pub(super) fn decide_again(&mut self) {
+        for place in 0..self.deliveries.queue.len() {
+            let waiting = &self.deliveries.queue[place];
+            if is_undecided(waiting) {
+                self.deliveries.queue[place] = self.waiting(waiting.queued.clone());
+                self.deliveries.unbegun = true;
+            }
+        }
+    }
+}
+
+/// Whether a push may come from a subscription whose answer it has overtaken: it is written when that has come, with the
+/// subscription's options ([MQTT-3.3.4-3], [MQTT-3.3.1-13]).
+pub(super) fn awaits_suback<M: MessageHandle>(waiting: &Waiting<M>, pending: &[Pending]) -> bool {
+    let is_asked_for = |message: &Message| {
+        message.kind == PushKind::Topic && pending.iter().any(|pending| pending.matches(&message.topic))
+    };
+    !pending.is_empty()
+        && is_undecided(waiting)
+        && waiting.queued.message.as_ref().is_some_and(|message| is_asked_for(message.message()))
+}
+
+fn is_undecided<M>(waiting: &Waiting<M>) -> bool {
+    waiting.origin == Origin::Push && waiting.packet_id.is_none()
+}

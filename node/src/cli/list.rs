@@ -1,0 +1,274 @@
+//! Lists of terminals, as people keep them: words, JSON, or CSV with a header. What could mean two things is refused with
+//! the question.
+
+use std::{collections::HashMap, io::Read};
+
+use carillon_text::{Lines, Record, Records};
+use cluster_proto::{
+    TerminalId,
+    admin::NewTerminal,
+    audience::{check_alias, check_tag_key, check_tag_value},
+    limits::TAGS_MAX,
+};
+use serde::Deserialize;
+
+use super::{csv::Columns, files, output::is_hidden};
+
+/// An array of some hundred thousand terminals may stand in one line.
+const LINE_LEN_MAX: usize = 32 * 1024 * 1024;
+/// What the first line of a list is made of that is its header rather than a terminal.
+const HEADER_WORDS: [&str; 13] = [
+    "host",
+    "device",
+    "terminal",
+    "client",
+    "serial",
+    "number",
+    "name",
+    "identifier",
+    "uuid",
+    "imei",
+    "mac",
+    "address",
+    "id",
+];
+const ASK_FOR_HEADER: &str = "If this is a table, make its first line a header that calls the column of the ids `id` \
+    (`alias` is the alias, other columns are tags). If it is an id, write it as JSON: {\"id\": \"...\"}";
+
+/// The terminals of a list, each valid.
+pub(super) struct List<'a> {
+    records: Records<'a>,
+    /// Once there was a header.
+    columns: Option<Box<Columns>>,
+    is_at_its_begin: bool,
+    /// Of the last terminal.
+    line: usize,
+}
+
+/// A terminal as JSON has it.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Written {
+    id: String,
+    #[serde(default)]
+    tags: HashMap<String, String>,
+    alias: Option<String>,
+}
+
+impl<'a> List<'a> {
+    pub(super) fn new(source: impl Read + Send + 'a) -> Result<Self, String> {
+        let lines = Lines::new(source, LINE_LEN_MAX).map_err(|error| error.to_string())?;
+        Ok(Self { records: Records::new(lines), columns: None, is_at_its_begin: true, line: 0 })
+    }
+
+    /// Of the last terminal that was read.
+    pub(super) fn line(&self) -> usize {
+        self.line
+    }
+
+    /// `None`: the line holds none.
+    fn terminal(&mut self, record: Record) -> Result<Option<NewTerminal>, String> {
+        let line = match record {
+            Record::Object(json) => {
+                self.is_at_its_begin = false;
+                let Written { id, tags, alias } = files::json(&json)?;
+                return Ok(Some(NewTerminal { id, tags, alias }));
+            }
+            Record::Line(line) => line,
+        };
+        if let Some(columns) = &mut self.columns {
+            return columns.row(&line)?.map(as_meant).transpose();
+        }
+        if self.is_at_its_begin {
+            // What tells a spreadsheet the separator, or an empty row.
+            if line.trim().len() <= 5 && line.starts_with("sep=") || line.trim_matches([',', ';']).is_empty()
+            {
+                return Ok(None);
+            }
+            self.is_at_its_begin = false;
+            self.columns = Columns::of_header(&line)?.map(Box::new);
+            if self.columns.is_some() {
+                return Ok(None);
+            }
+            if may_be_header(&line) {
+                return Err(format!("is {:?} a terminal, or a header? {ASK_FOR_HEADER}", begin_of(&line)));
+            }
+        }
+        words(&line).and_then(as_meant).map(Some)
+    }
+}
+
+impl Iterator for List<'_> {
+    type Item = Result<NewTerminal, String>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        loop {
+            let record = match self.columns {
+                Some(_) => self.records.next_line()?.map(|(number, line)| (number, Record::Line(line))),
+                None => self.records.next()?,
+            };
+            let (line, record) = match record {
+                Ok(record) => record,
+                Err(error) => return Some(Err(error.to_string())),
+            };
+            self.line = line;
+            if let Some(terminal) = self.terminal(record).transpose() {
+                return Some(terminal.and_then(checked).map_err(|why| format!("line {line}: {why}")));
+            }
+        }
+    }
+}
+
+/// An id and tags.
+fn words(line: &str) -> Result<NewTerminal, String> {
+    let mut words = line.split_whitespace();
+    let id = words.next().unwrap_or_default().to_owned();
+    if id.contains([',', ';', '"']) || id.eq_ignore_ascii_case("id") {
+        return Err(format!("is {:?} an id, or a part of a table? {ASK_FOR_HEADER}", begin_of(&id)));
+    }
+    let tag = |word: &str| match word.split_once('=') {
+        Some((_, value))
+            if value.split([',', ';']).skip(1).any(|next| next.is_empty() || next.contains('=')) =>
+        {
+            Err(format!(
+                "is {:?} one tag? If so, write the terminal as JSON; tags are separated by spaces alone",
+                begin_of(word)
+            ))
+        }
+        Some((key, value)) if !value.starts_with('"') => Ok((key.to_owned(), value.to_owned())),
+        _ => Err(format!(
+            "{:?} is no tag: after the id come KEY=VALUE, without quotes. {ASK_FOR_HEADER}",
+            begin_of(word)
+        )),
+    };
+    Ok(NewTerminal { id, tags: words.map(tag).collect::<Result<_, _>>()?, alias: None })
+}
+
+/// `Device ID`, `serial_number`, `clientIds`.
+fn may_be_header(line: &str) -> bool {
+    let letters = line.to_lowercase().replace([' ', '_', '-'], "");
+    let rest = HEADER_WORDS.iter().fold(letters.clone(), |rest, word| rest.replace(word, ""));
+    let names_ids =
+        ["-ID", "_ID", "_id"].iter().any(|end| line.trim_end().ends_with(end)) && !line.contains('=');
+    names_ids || (rest != letters && matches!(rest.as_str(), "" | "s"))
+}
+
+/// Refuses ids that are valid, and hardly what was meant. JSON can say them.
+fn as_meant(terminal: NewTerminal) -> Result<NewTerminal, String> {
+    let id = begin_of(&terminal.id);
+    if terminal.id.contains(is_hidden) {
+        return Err(format!("the id {id:?} has a character that cannot be seen: remove it"));
+    }
+    if is_decoration(id) {
+        return Err(format!(
+            "is {id:?} an id? If so, write the list as JSON: {{\"id\": \"...\"}}; otherwise remove the line"
+        ));
+    }
+    if id.split_whitespace().skip(1).any(|word| word.contains('=')) {
+        return Err(format!("is {id:?} an id with tags? Below a header each tag has a column of its own"));
+    }
+    let is_rounded = |cell: &&String| cell.contains("E+") && cell.replace(',', ".").parse::<f64>().is_ok();
+    let rounded =
+        [&terminal.id].into_iter().chain(&terminal.alias).chain(terminal.tags.values()).find(is_rounded);
+    match rounded {
+        Some(cell) => Err(format!(
+            "{} is a long number that a spreadsheet has rounded: format its column as text",
+            begin_of(cell)
+        )),
+        None => Ok(terminal),
+    }
+}
+
+/// A comment, a fence or a rule; a formula, an error or the sum of a spreadsheet.
+fn is_decoration(id: &str) -> bool {
+    id.starts_with(['#', '`', '='])
+        || (id.contains("--") && !id.contains(char::is_alphanumeric))
+        || id.eq_ignore_ascii_case("total")
+}
+
+/// As the cluster will: nothing is registered of a list that it would refuse half way.
+fn checked(terminal: NewTerminal) -> Result<NewTerminal, String> {
+    TerminalId::new(&terminal.id).map_err(|error| error.to_string())?;
+    if terminal.tags.len() > TAGS_MAX {
+        return Err(format!("there are {} tags, the most is {TAGS_MAX}", terminal.tags.len()));
+    }
+    for (key, value) in &terminal.tags {
+        let checked = check_tag_key(key).and_then(|()| check_tag_value(value));
+        checked.map_err(|error| format!("{:?}: {error}", begin_of(key)))?;
+    }
+    let alias = terminal.alias.as_deref().filter(|alias| !alias.is_empty());
+    alias.map_or(Ok(()), check_alias).map_err(|error| error.to_string())?;
+    Ok(terminal)
+}
+
+/// Enough of it for a message.
+fn begin_of(text: &str) -> &str {
+    &text[..text.floor_char_boundary(60)]
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use super::*;
+
+    fn read(text: &str) -> Result<Vec<String>, String> {
+        let told = |terminal: NewTerminal| {
+            format!("{} {:?} {:?}", terminal.id, terminal.alias, BTreeMap::from_iter(terminal.tags))
+        };
+        List::new(text.as_bytes())?.map(|terminal| terminal.map(told)).collect()
+    }
+
+    #[test]
+    fn a_table_is_the_same_however_it_was_saved() {
+        let meant = [r#"meter-1 Some("Ann") {"room": "Hall, \"east\""}"#, "meter-2 None {}"];
+        for text in [
+            "id,alias,room\nmeter-1,Ann,\"Hall, \"\"east\"\"\"\nmeter-2,,\n",
+            "\u{feff}sep=;\r\nID;Alias;room;\r\nmeter-1;Ann;\"Hall, \"\"east\"\"\";\r\n;;;\r\nmeter-2;;;\r\n",
+            "room\t id \talias\nHall, \"east\"\t meter-1\tAnn\n\nroom\tid\talias\n\tmeter-2\t",
+            "\"id\", \"alias\", \"room\"\n\"meter-1\", \"Ann\", \"Hall, \"\"east\"\"\"\n\"meter-2\", \"\", \"\"",
+            r#"[{"id": "meter-1", "alias": "Ann", "tags": {"room": "Hall, \"east\""}}, {"id": "meter-2"}]"#,
+        ] {
+            assert_eq!(read(text).expect(text), meant, "{text}");
+        }
+    }
+
+    #[test]
+    fn words_and_json_stand_side_by_side() {
+        let read = read("\u{feff}tv-1\tos=tv city=x=y,z\n\n{\"id\": \"tv, 2\"}\n  device ").expect("read");
+        assert_eq!(read, [r#"tv-1 None {"city": "x=y,z", "os": "tv"}"#, "tv, 2 None {}", "device None {}"]);
+    }
+
+    #[test]
+    fn what_is_wrong_or_could_mean_two_things_is_told_with_its_line() {
+        for (text, said) in [
+            ("meter-1;Kitchen", "line 1: is \"meter-1;Kitchen\" an id, or a part of a table?"),
+            ("\"meter-1\"", "line 1: is"),
+            ("Device_ID\nmeter-1", "line 1: is \"Device_ID\" a terminal, or a header?"),
+            ("Export\nid\nmeter-1", "line 2: is \"id\" an id"),
+            ("a\nmeter-1\tKitchen", "line 2: \"Kitchen\" is no tag"),
+            ("id,room\na,b,c", "line 2: column 3 has no name"),
+            ("id,room\na,b\nTotal: 1", "line 3: it has 1 of the 2 columns"),
+            ("id,room\na,\"b", "line 2: a quote is not closed"),
+            ("id,room,room", "line 1: two columns are called \"room\""),
+            ("id,room\n,b", "line 2: "),
+            ("Geräte-ID\na", "line 1: is \"Geräte-ID\" a terminal, or a header?"),
+            ("```json\n{\"id\": \"a\"}", "line 1: is \"```json\" an id?"),
+            ("id\n--\na", "line 2: is \"--\" an id?"),
+            ("id,room\na,1\nTotal,1", "line 3: is \"Total\" an id?"),
+            ("id\n#N/A", "line 2: is \"#N/A\" an id?"),
+            ("id\na os=tv", "line 2: is \"a os=tv\" an id with tags?"),
+            ("id,tags\na,os=tv", "line 2: the column \"tags\" would be one tag"),
+            ("id,alias\na,4.91701E+11", "line 2: 4.91701E+11 is a long number"),
+            ("a os=tv, floor=2", "line 1: is \"os=tv,\" one tag?"),
+            ("a os=tv;floor=2", "line 1: is \"os=tv;floor=2\" one tag?"),
+            ("id\n3.52099E+14", "line 2: 3.52099E+14 is a long number"),
+            ("a\u{200b}", "line 1: the id \"a\\u{200b}\" has"),
+            (r#"{"id": 7}"#, "line 1: id: invalid type"),
+            (&format!("a\n{}", "b".repeat(257)), "line 2: "),
+        ] {
+            let why = read(text).expect_err(text);
+            assert!(why.starts_with(said), "{why}");
+        }
+    }
+}
