@@ -9,6 +9,8 @@ mod connect;
 mod disconnect;
 mod flow_control;
 mod malformed;
+mod order;
+mod others;
 mod permissions;
 mod properties;
 mod publish;
