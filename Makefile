@@ -14,7 +14,7 @@ DIR    ?= .cluster
 MINUTES ?= 5
 FUZZ_TARGETS := decode_v3 decode_v5 session
 
-.PHONY: help setup build demo test interop load-test bench bench-status bench-guard million released cluster cluster-down chaos test-upgrade fuzz fuzz-smoke ci fix fmt-check clippy layers links check-guide doc
+.PHONY: help setup build demo test interop load-test bench bench-status bench-growth bench-guard million released cluster cluster-down chaos test-upgrade fuzz fuzz-smoke ci fix fmt-check clippy layers links check-guide doc
 
 help: ## this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -84,6 +84,11 @@ bench-status: build ## what the status of broad pushes costs, with 10 million te
 	@. scripts/env.sh && cargo bench --profile release --workspace --bench status -- \
 	  --carillon "$$CARGO_TARGET_DIR/release/carillon" \
 	  $(if $(TERMINALS),--terminals $(TERMINALS),--terminals 10000000 --docs $(CURDIR)/docs/benchmarks.md)
+
+bench-growth: ## what is kept must cost nothing: four cases at N and 10 N, docs/benchmarks.md; ONLY=idle,owed,delete,batch
+	@$(SETUP)
+	@$(RELEASE) --bin carillon --bin carillon-chaos
+	@. scripts/env.sh && "$$CARGO_TARGET_DIR/release/carillon-chaos" growth $(if $(ONLY),--only $(ONLY))
 
 bench-guard: ## instructions of the hot paths against the stored ones; UPDATE=1 stores new ones
 	@scripts/setup.sh --bench

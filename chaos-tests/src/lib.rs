@@ -24,6 +24,7 @@ mod disturb;
 pub mod evidence;
 pub mod failover;
 pub mod faults;
+pub mod growth;
 pub mod load;
 mod long_log;
 pub mod machine;

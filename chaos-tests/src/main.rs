@@ -14,7 +14,7 @@ use chaos_tests::{
     cluster::find_binary,
     distance, failover,
     faults::{Fault, Kind, Selection},
-    network, released,
+    growth, network, released,
     run::Report,
     scenario::{self, Length},
     slow_line,
@@ -93,6 +93,12 @@ enum Command {
         #[arg(long)]
         dir: Option<PathBuf>,
     },
+    /// Checks that what is kept costs nothing while nobody asks for it: each case at one size and at ten times that.
+    Growth {
+        /// Only these.
+        #[arg(long, value_delimiter = ',')]
+        only: Vec<growth::Case>,
+    },
     /// Checks that a follower which is some MiB behind catches up over a slow line.
     SlowLine {
         /// What the line carries.
@@ -141,6 +147,11 @@ async fn work(command: Command) -> ExitCode {
                 let (dir, temporary) = directory(dir);
                 distance::run(&dir, &round_trips, idle_only, |line| println!("{line}")).await?;
                 remove(&dir, temporary)
+            }
+            Command::Growth { only } => {
+                let (dir, temporary) = directory(None);
+                let result = growth::run(&dir, &only, |line| println!("{line}")).await;
+                remove(&dir, temporary).and(result)
             }
             Command::SlowLine { kib_per_s, dir } => {
                 let (dir, temporary) = directory(dir);

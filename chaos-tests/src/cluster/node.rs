@@ -248,6 +248,14 @@ key = "{dir}/certs/node.key"
         Ok(())
     }
 
+    /// The time that the threads of its process have run, those that have ended too, in steps of 10 ms.
+    pub(crate) fn cpu(&self) -> Result<Duration> {
+        let pid = self.process.as_ref().and_then(Child::id).context("the process is gone")?;
+        let stat = fs::read_to_string(format!("/proc/{pid}/stat"))?;
+        let ticks = stat.rsplit(") ").next().unwrap_or_default().split(' ').skip(11).take(2);
+        Ok(Duration::from_millis(10 * ticks.map(str::parse::<u64>).sum::<Result<u64, _>>()?))
+    }
+
     /// Whether there is a process that can answer (a paused one cannot).
     pub fn is_running(&self) -> bool {
         self.process.is_some() && !self.paused

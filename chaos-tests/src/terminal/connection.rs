@@ -18,26 +18,26 @@ const SESSION_EXPIRY_S: u32 = 24 * 3_600;
 
 /// How to connect.
 #[derive(Clone, Debug)]
-pub(super) struct Login {
-    pub(super) id: String,
+pub(crate) struct Login {
+    pub(crate) id: String,
     /// None: without credentials.
-    pub(super) token: Option<String>,
-    pub(super) address: SocketAddrV4,
-    pub(super) persistent: bool,
-    pub(super) will: Option<Message>,
+    pub(crate) token: Option<String>,
+    pub(crate) address: SocketAddrV4,
+    pub(crate) persistent: bool,
+    pub(crate) will: Option<Message>,
 }
 
 /// Something to publish with QoS 1.
 #[derive(Clone, Debug)]
-pub(super) struct Message {
-    pub(super) topic: String,
-    pub(super) payload: Vec<u8>,
-    pub(super) retain: bool,
+pub(crate) struct Message {
+    pub(crate) topic: String,
+    pub(crate) payload: Vec<u8>,
+    pub(crate) retain: bool,
 }
 
 /// What arrived.
 #[derive(Debug)]
-pub(super) enum Incoming {
+pub(crate) enum Incoming {
     Connected { session_present: bool },
     Subscribed,
     Published,
@@ -47,19 +47,19 @@ pub(super) enum Incoming {
 
 /// What is needed to acknowledge a message.
 #[derive(Debug)]
-pub(super) enum Receipt {
+pub(crate) enum Receipt {
     V4(rumqttc::Publish),
     V5(v5::mqttbytes::v5::Publish),
 }
 
 /// The connection. Dropping it closes the socket without a DISCONNECT.
-pub(super) enum Connection {
+pub(crate) enum Connection {
     V4(rumqttc::AsyncClient, Box<rumqttc::EventLoop>),
     V5(v5::AsyncClient, Box<v5::EventLoop>),
 }
 
 impl Connection {
-    pub(super) fn v4(login: &Login) -> Self {
+    pub(crate) fn v4(login: &Login) -> Self {
         let mut options =
             rumqttc::MqttOptions::new(&login.id, login.address.ip().to_string(), login.address.port());
         options.set_clean_session(!login.persistent).set_keep_alive(KEEP_ALIVE).set_manual_acks(true);
@@ -76,14 +76,15 @@ impl Connection {
         Self::V4(client, Box::new(events))
     }
 
-    pub(super) fn v5(login: &Login) -> Self {
+    pub(crate) fn v5(login: &Login) -> Self {
         let mut options =
             v5::MqttOptions::new(&login.id, login.address.ip().to_string(), login.address.port());
         options.set_clean_start(!login.persistent).set_outgoing_inflight_upper_limit(IN_FLIGHT);
         options.set_session_expiry_interval(login.persistent.then_some(SESSION_EXPIRY_S));
         options.set_keep_alive(KEEP_ALIVE).set_manual_acks(true).set_connection_timeout(CONNECT_LIMIT_S);
         if let Some(token) = &login.token {
-            options.set_credentials("default", token);
+            // MQTT 5 needs no user name: the credential names its app.
+            options.set_credentials("", token);
         }
         if let Some(Message { topic, payload, retain }) = login.will.clone() {
             let qos = v5::mqttbytes::QoS::AtLeastOnce;
@@ -94,7 +95,7 @@ impl Connection {
     }
 
     /// The next thing that happens; an error ends the connection. The first is CONNACK.
-    pub(super) async fn next(&mut self) -> Result<Incoming> {
+    pub(crate) async fn next(&mut self) -> Result<Incoming> {
         match self {
             Self::V4(_, events) => match events.poll().await? {
                 rumqttc::Event::Incoming(packet) => incoming_v4(packet),
@@ -107,7 +108,7 @@ impl Connection {
         }
     }
 
-    pub(super) fn subscribe(&self, filters: &[String]) -> Result<()> {
+    pub(crate) fn subscribe(&self, filters: &[String]) -> Result<()> {
         match self {
             Self::V4(client, _) => {
                 let filters =
@@ -124,7 +125,7 @@ impl Connection {
         Ok(())
     }
 
-    pub(super) fn publish(&self, message: Message) -> Result<()> {
+    pub(crate) fn publish(&self, message: Message) -> Result<()> {
         let Message { topic, payload, retain } = message;
         match self {
             Self::V4(client, _) => client.try_publish(topic, QoS::AtLeastOnce, retain, payload)?,
@@ -135,7 +136,7 @@ impl Connection {
         Ok(())
     }
 
-    pub(super) fn acknowledge(&self, receipt: &Receipt) -> Result<()> {
+    pub(crate) fn acknowledge(&self, receipt: &Receipt) -> Result<()> {
         match (self, receipt) {
             (Self::V4(client, _), Receipt::V4(publish)) => Ok(client.try_ack(publish)?),
             (Self::V5(client, _), Receipt::V5(publish)) => Ok(client.try_ack(publish)?),

@@ -1,6 +1,6 @@
 //! Terminals of the run: they write down what they receive before they acknowledge it, and come back after every loss.
 
-mod connection;
+pub(crate) mod connection;
 mod newcomer;
 
 use std::{

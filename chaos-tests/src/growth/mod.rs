@@ -1,0 +1,99 @@
+//! Whether cost grows with the work, and not with what merely lies there: each case on a fresh node at one size and at ten
+//! times that, with somebody beside it who must not notice.
+
+mod site;
+
+use std::{path::Path, time::Duration};
+
+use anyhow::{Result, ensure};
+use clap::ValueEnum;
+use tokio::time::sleep;
+
+use self::site::{Cost, Site};
+
+const WAIT_MAX: Duration = Duration::from_millis(250);
+const ONE_PART: &str = r#""to": "tag:part=0""#;
+const IDLE: Duration = Duration::from_secs(15);
+
+/// What is measured.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Case {
+    /// Doing nothing, after 12,000 pushes have expired.
+    Idle,
+    /// After a restart, with 1,000 pushes pending for a seventh of 100,000 terminals: listing 100, and connecting 10.
+    Owed,
+    /// Deleting an app of 10,000 terminals with 1,000 pushes pending, each for 1,429 of them at either size.
+    Delete,
+    /// A batch of 200 pushes to a seventh of a million terminals.
+    Batch,
+}
+
+impl Case {
+    /// How many times the CPU the larger size may take.
+    fn ratio_max(self) -> f64 {
+        if self == Self::Idle { 2.0 } else { 15.0 }
+    }
+
+    async fn cost(self, site: &mut Site, times: u32) -> Result<Cost> {
+        match self {
+            Self::Idle => {
+                site.register(1_000, 7).await?;
+                let last = site.push(12_000 * times, r#""to": "terminal:t{n}", "ttl": "1s""#).await?;
+                site.command(&format!("status {last} --watch")).await?;
+                site.measure(async {
+                    sleep(IDLE).await;
+                    Ok(())
+                })
+                .await
+            }
+            Self::Owed => {
+                site.register(100_000, 7).await?;
+                site.push(1_000 * times, ONE_PART).await?;
+                site.restart().await?;
+                site.measure(async {
+                    for n in 1..=10 {
+                        site.catch_up(&format!("t{}", 7 * n + 1)).await?;
+                    }
+                    site.command("terminal list").await.map(drop)
+                })
+                .await
+            }
+            Self::Delete => {
+                site.register(10_000 * times, 7 * times).await?;
+                site.push(1_000 * times, ONE_PART).await?;
+                site.restart().await?;
+                site.measure(site.delete_app()).await
+            }
+            Self::Batch => {
+                site.register(1_000_000, 7).await?;
+                site.restart().await?;
+                site.measure(async { site.push(200 * times, ONE_PART).await.map(drop) }).await
+            }
+        }
+    }
+}
+
+/// Runs these cases, or all.
+pub async fn run(dir: &Path, only: &[Case], mut tell: impl FnMut(String)) -> Result<()> {
+    let mut failed = Vec::new();
+    for case in if only.is_empty() { Case::value_variants() } else { only } {
+        let mut costs = Vec::new();
+        for times in [1, 10] {
+            let mut site = Site::start(&dir.join(format!("{case:?}-{times}"))).await?;
+            let cost = Box::pin(case.cost(&mut site, times)).await?;
+            site.stop().await?;
+            tell(format!(
+                "{case:?}, {times} N: {:.2?} of CPU in {:.1?}; others waited at most {:.0?}",
+                cost.cpu, cost.took, cost.waited
+            ));
+            costs.push(cost);
+        }
+        let ratio = costs[1].cpu.div_duration_f64(costs[0].cpu);
+        tell(format!("{case:?}: {ratio:.1} times the CPU, of at most {}", case.ratio_max()));
+        if ratio > case.ratio_max() || costs.iter().any(|cost| cost.waited > WAIT_MAX) {
+            failed.push(case);
+        }
+    }
+    ensure!(failed.is_empty(), "{failed:?}: the cost grows too fast, or others waited over {WAIT_MAX:?}");
+    Ok(())
+}

@@ -1,0 +1,157 @@
+//! One node with an app that is worked on, by the command line, and a terminal of another app beside it.
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    time::{Duration, Instant},
+};
+
+use anyhow::{Context as _, Result, ensure};
+use cluster_proto::admin::{Audience, PushRequest, audience::Of};
+use tokio::{
+    process::Command,
+    sync::watch,
+    time::{sleep, timeout},
+};
+
+use crate::{
+    api::Api,
+    cluster::{Cluster, Doors, Node, find_binary},
+    terminal::connection::{Connection, Incoming, Login},
+};
+
+const APP: &str = "grows";
+/// More often than once a second, so that no wait of a quarter of a second falls between two.
+const PUSH_EVERY: Duration = Duration::from_millis(200);
+const LIMIT: Duration = Duration::from_secs(600);
+
+/// What some work has cost.
+#[derive(Debug)]
+pub(super) struct Cost {
+    pub(super) cpu: Duration,
+    pub(super) took: Duration,
+    /// The longest time from a push of the other app to its terminal.
+    pub(super) waited: Duration,
+}
+
+pub(super) struct Site {
+    cluster: Cluster,
+    dir: PathBuf,
+}
+
+impl Site {
+    pub(super) async fn start(dir: &Path) -> Result<Self> {
+        let cluster = Cluster::start_with(dir, 1, 0, Doors { anonymous: true, websocket: false }).await?;
+        let site = Self { cluster, dir: dir.to_owned() };
+        site.command(&format!("app create {APP}")).await?;
+        Ok(site)
+    }
+
+    /// What was prepared is on disk then, at either size, and nothing of it in memory.
+    pub(super) async fn restart(&mut self) -> Result<()> {
+        self.cluster.node(1).stop().await?;
+        self.cluster.heal()?;
+        self.cluster.wait_ready().await
+    }
+
+    pub(super) async fn stop(self) -> Result<()> {
+        self.cluster.stop().await?;
+        Ok(fs::remove_dir_all(self.dir)?)
+    }
+
+    /// What `carillon` prints with these words.
+    pub(super) async fn command(&self, line: &str) -> Result<String> {
+        let mut command = Command::new(find_binary()?);
+        command.current_dir(&self.dir).kill_on_drop(true).args(line.split(' ')).env("CARILLON_APP", APP);
+        command.args(["--api", &Node::address(self.node().ports.api), "--ca", "certs/ca.pem"]);
+        let output = command.env("CARILLON_TOKEN", &self.cluster.admin_token).output().await?;
+        ensure!(output.status.success(), "carillon {line}: {}", String::from_utf8_lossy(&output.stderr));
+        Ok(String::from_utf8(output.stdout)?)
+    }
+
+    /// `t0` and so on, in so many equal parts.
+    pub(super) async fn register(&self, count: u32, parts: u32) -> Result<()> {
+        fs::write(
+            self.dir.join("list"),
+            (0..count).map(|n| format!("t{n} part={}\n", n % parts)).collect::<String>(),
+        )?;
+        self.command("terminal register --from-file list").await.map(drop)
+    }
+
+    /// So many with these fields, in which `{n}` goes round from 0 to 999; answers the last.
+    pub(super) async fn push(&self, count: u32, fields: &str) -> Result<String> {
+        let line =
+            |n: u32| format!("{{\"topic\": \"a\", {}}}\n", fields.replace("{n}", &(n % 1_000).to_string()));
+        fs::write(self.dir.join("batch"), (0..count).map(line).collect::<String>())?;
+        let answers = self.command("push --batch batch").await?;
+        Ok(answers
+            .rsplit("push ")
+            .next()
+            .and_then(|last| last.split(' ').next())
+            .context("no answer")?
+            .to_owned())
+    }
+
+    /// Connects a terminal that is owed nothing but one new push, until it has that.
+    pub(super) async fn catch_up(&self, terminal: &str) -> Result<()> {
+        self.command(&format!("push --to terminal:{terminal} --topic a")).await?;
+        let credential = self.command(&format!("terminal credential {terminal}")).await?;
+        let token = credential.split('"').skip_while(|word| *word != "token").nth(2).context("no token")?;
+        receive(&mut self.connection(terminal, Some(token.to_owned()))).await
+    }
+
+    /// Until its name is free.
+    pub(super) async fn delete_app(&self) -> Result<()> {
+        self.command(&format!("app delete {APP} --confirm {APP}")).await?;
+        while self.command(&format!("app create {APP}")).await.is_err() {
+            sleep(PUSH_EVERY).await;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn measure(&self, work: impl Future<Output = Result<()>>) -> Result<Cost> {
+        self.command("terminal register beside --app default").await?;
+        let (api, mut beside) = (Api::patient(&self.cluster, LIMIT)?, self.connection("beside", None));
+        let audience = Some(Audience { of: Some(Of::Expression("terminal:beside".to_owned())) });
+        let push = PushRequest { audience, topic: "a".to_owned(), qos: 1, ..PushRequest::default() };
+        let mut wait = async || {
+            let began = Instant::now();
+            api.push_at(0, push.clone()).await?;
+            receive(&mut beside).await.map(|()| began.elapsed())
+        };
+        wait().await?;
+        let (done, cpu, began) = (watch::Sender::new(false), self.node().cpu()?, Instant::now());
+        let work = async {
+            timeout(LIMIT, work).await.context("it does not end")??;
+            done.send_replace(true);
+            anyhow::Ok((self.node().cpu()? - cpu, began.elapsed()))
+        };
+        let waits = async {
+            let mut longest = Duration::ZERO;
+            while !*done.borrow() {
+                longest = longest.max(wait().await?);
+                sleep(PUSH_EVERY).await;
+            }
+            Ok(longest)
+        };
+        let ((cpu, took), waited) = tokio::try_join!(Box::pin(work), Box::pin(waits))?;
+        Ok(Cost { cpu, took, waited })
+    }
+
+    fn connection(&self, id: &str, token: Option<String>) -> Connection {
+        let address = self.node().at(self.node().ports.mqtt);
+        Connection::v5(&Login { id: id.to_owned(), token, address, persistent: false, will: None })
+    }
+
+    fn node(&self) -> &Node {
+        &self.cluster.nodes[0]
+    }
+}
+
+async fn receive(connection: &mut Connection) -> Result<()> {
+    loop {
+        if let Incoming::Message { receipt, .. } = connection.next().await? {
+            return connection.acknowledge(&receipt);
+        }
+    }
+}
