@@ -120,9 +120,13 @@ fn what_a_client_said_before_it_left_takes_effect_though_it_is_back_at_once() {
     let (topic, mut another) = (unique("last"), open(V5));
     another.subscribe(&topic, 0);
     let connect = Connect::new(V5, &unique("hasty")).will(Will::new(&topic, "will"));
-    let said = [subscribe("commands", 1), publish(&topic, 0).bytes(V5), vec![0xe0, 0]].concat();
+    let (ping, disconnect) = (vec![0xc0, 0], vec![0xe0, 0]);
+    let said = [ping, subscribe("commands", 1), publish(&topic, 0).bytes(V5), disconnect].concat();
     for _ in 0..TRIES {
-        Client::open_with(mqtt(), &connect).0.send(&said);
+        let mut client = Client::open_with(mqtt(), &connect).0;
+        client.send(&said);
+        // So it has arrived: between two connections there is no order.
+        assert_eq!(client.receive(), Packet::Pingresp);
     }
     assert_eq!([(); TRIES].map(|()| another.take().text()), ["x"; TRIES]);
 }
