@@ -1,11 +1,29 @@
 //! The claims inside tokens. Tokens are JWTs signed by the control group's own keys (EdDSA, `kid` in the header).
 
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 /// Audience claim of a terminal credential.
 pub const AUDIENCE_TERMINAL: &str = "carillon-terminal";
 /// Audience claim of an API token.
 pub const AUDIENCE_API: &str = "carillon-api";
+
+/// A key that signs credentials. Replicated in the control group, never leaves it, never logged.
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+pub struct SigningKey {
+    /// Goes into the header of every token.
+    pub kid: String,
+    /// PKCS#8 DER of the Ed25519 private key.
+    pub pkcs8: Bytes,
+    /// The public half.
+    pub ed25519: [u8; 32],
+}
+
+impl std::fmt::Debug for SigningKey {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("SigningKey").field("kid", &self.kid).finish_non_exhaustive()
+    }
+}
 
 /// Claims of a terminal credential: the password of MQTT CONNECT.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -7,6 +7,7 @@
 //! ([`CommandBody::since`]).
 
 use bytes::Bytes;
+pub use cluster_proto::credential::SigningKey;
 use cluster_proto::{
     AppId, Audience, Incarnation, Level, Message, NodeId, PushId, TerminalId, TerminalNo, TerminalSet, Will,
     link::{AppReceipts, ExchangeStep, Inbound, Origin, Receipt, Subscription, Unacknowledged, WillFate},
@@ -461,23 +462,6 @@ pub struct LabelChange {
     pub remove: Vec<String>,
     /// Replaces the alias, by an empty one with none; absent: leaves it.
     pub alias: Option<String>,
-}
-
-/// A key that signs credentials. Replicated in the control group, never leaves it, never logged.
-#[derive(Clone, PartialEq, Serialize, Deserialize)]
-pub struct SigningKey {
-    /// Goes into the header of every token.
-    pub kid: String,
-    /// PKCS#8 DER of the Ed25519 private key.
-    pub pkcs8: Bytes,
-    /// The public half.
-    pub ed25519: [u8; 32],
-}
-
-impl std::fmt::Debug for SigningKey {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("SigningKey").field("kid", &self.kid).finish_non_exhaustive()
-    }
 }
 
 /// A terminal to register.
