@@ -41,7 +41,7 @@ above() { awk -v a="$1" -v b="$2" 'BEGIN { exit !(a > b) }'; }
 
 core=$(built bench --profile release --no-run -p fabric-core --bench guard)
 store=$(built bench --profile release --no-run -p raft-store --bench guard)
-edge=$(built build --release -p carillon --example guard)
+edge=$(built build --release -p edge --example guard)
 
 scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT

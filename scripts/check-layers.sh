@@ -49,12 +49,17 @@ ours fabric-core cluster-proto
 ours raft-store  fabric-core cluster-proto
 ours carillon-commit
 ours carillon-text
-ours carillon    raft-store fabric-core cluster-proto carillon-commit carillon-text
+ours net         cluster-proto carillon-text
+ours edge        net fabric-core cluster-proto
+ours control     net raft-store fabric-core cluster-proto
+ours carillon    control edge net raft-store fabric-core cluster-proto carillon-commit carillon-text
 ours chaos-sys
 ours chaos-tests cluster-proto chaos-sys
 ours conformance-tests chaos-tests
 ours load-test   cluster-proto carillon-text
 free fabric-core tokio quinn tonic rustls socket2 rand openraft rocksdb
+free edge        openraft rocksdb tonic
+free control     rumqttd tonic
 free raft-store  quinn tonic rustls rumqttd
 
 [ "$broken" -eq 0 ] || exit 1

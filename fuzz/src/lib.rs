@@ -2,9 +2,9 @@
 
 #![allow(clippy::unwrap_used, reason = "a panic is a finding")]
 
-/// The edge's codec, from its own sources: it needs nothing else of `node`, and linking RocksDB into every fuzz target
+/// The edge's codec, from its own sources: it needs nothing else of `edge`, and instrumenting QUIC and TLS for the targets
 /// would cost minutes.
-#[path = "../../node/src/edge/codec/mod.rs"]
+#[path = "../../edge/src/codec/mod.rs"]
 #[allow(dead_code, reason = "the targets use a part of it")]
 pub mod codec;
 

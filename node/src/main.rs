@@ -2,8 +2,9 @@
 
 use std::process::ExitCode;
 
-use carillon::{cli, version};
+use carillon::cli;
 use mimalloc::MiMalloc;
+use net::version;
 
 /// RocksDB's memory comes from it too: it takes the place of `malloc` (`docs/decisions/0009-allocator.md`).
 #[global_allocator]

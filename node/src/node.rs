@@ -7,14 +7,22 @@
 
 mod certificates;
 mod cluster_settings;
-mod edge;
-mod local_link;
+mod edge_role;
 mod membership;
 mod open_files;
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use anyhow::Context as _;
+use control::{
+    ControlHandle, Settings,
+    raft::{QuicTransport, RaftServer},
+};
+use edge::{EdgeHandle, Readiness};
+use net::{
+    Certificates, Endpoint, Identity, Roles, level::ToldLevel, link::Dialler, quic::Alpn, tls::Reload,
+    tokens::Keyring,
+};
 use raft_store::{Agreement, ControlGroup, Options};
 use rustix::{
     fs::Mode,
@@ -31,14 +39,8 @@ use tokio::{
 pub use self::certificates::{check_certificates, open_keys};
 use crate::{
     api,
-    auth::Keyring,
     config::{self, Config},
-    control::{ControlHandle, actor::Actor, leader::Settings, link_server},
-    edge::{Dialler, EdgeHandle, Readiness},
-    level::ToldLevel,
-    raft::{QuicTransport, RaftServer},
     telemetry::{self, Condition, Health, http::Pages},
-    transport::{Certificates, Endpoint, Identity, Roles, quic::Alpn, tls::Reload},
     webhook,
 };
 
@@ -121,6 +123,7 @@ struct Node {
 
 struct Control {
     handle: ControlHandle,
+    webhooks: webhook::WebhookStates,
     actor: JoinHandle<()>,
 }
 
@@ -156,7 +159,7 @@ impl Node {
             }
             false => None,
         };
-        let handle = control.as_ref().map(|control| control.handle.clone());
+        let handle = control.as_ref().map(|control| (control.handle.clone(), control.webhooks.clone()));
         if let Some(Control { handle, .. }) = &control {
             background.push(tokio::spawn(membership::watch(handle.clone(), health.clone())));
             background.push(tokio::spawn(watch_tables(handle.group().agreement(), health.clone())));
@@ -171,18 +174,18 @@ impl Node {
         tls.extend(api.tls());
         let edge = match roles.edge {
             true => {
-                let mqtt = edge::mqtt_tls(&config)?;
+                let mqtt = edge_role::mqtt_tls(&config)?;
                 tls.extend(mqtt.clone().map(|tls| tls as Arc<dyn Reload>));
                 let dialler = match &control {
                     Some(control) => {
                         let edge = Identity { node: config.node_id(), roles };
-                        let open = local_link::opener(control.handle.clone(), edge);
+                        let open = control::local_links(control.handle.clone(), edge);
                         Dialler::with_own(endpoint.clone(), config.advertised().link, open)
                     }
                     None => endpoint.clone().into(),
                 };
                 Some(
-                    edge::start(
+                    edge_role::start(
                         &config,
                         mqtt,
                         dialler,
@@ -288,13 +291,17 @@ impl Control {
             receipts_retention_ms: millis(config.receipts.retention),
             receipts_bytes_max: config.receipts.bytes_max.0,
         };
-        let (actor, links) = Actor::new(config.node_id(), group.clone(), effects, settings, keyring);
         let raft = RaftServer::new(Arc::new(group.clone()));
-        let handle = ControlHandle::new(group, links);
+        let (handle, actor) = ControlHandle::new(group, effects, settings, keyring);
+        let webhooks = webhook::WebhookStates::default();
         let accept = accept_connections(endpoint.clone(), raft, handle.clone());
-        background.push(tokio::spawn(webhook::run(handle.clone(), webhook::Settings::of(&config.webhook)?)));
+        background.push(tokio::spawn(webhook::run(
+            handle.clone(),
+            webhook::Settings::of(&config.webhook)?,
+            webhooks.clone(),
+        )));
         background.push(threads.network.spawn(accept));
-        Ok(Self { handle, actor: threads.hub.spawn(actor.run()) })
+        Ok(Self { handle, webhooks, actor: threads.hub.spawn(actor) })
     }
 }
 
@@ -305,7 +312,7 @@ async fn accept_connections(endpoint: Endpoint, raft: RaftServer, handle: Contro
         tokio::spawn(async move {
             match connection.alpn {
                 Alpn::Raft => raft.serve(connection).await,
-                Alpn::Link => link_server::serve(handle, connection).await,
+                Alpn::Link => control::serve_link(handle, connection).await,
             }
         });
     }
@@ -370,7 +377,7 @@ fn group_options(config: &Config) -> Options {
         cache_bytes: config.storage.cache.0 as usize,
         disk_reserve_bytes: config.storage.disk_reserve.0,
         has_peers: config.cluster.seeds.len() > 1,
-        release: crate::release().to_owned(),
+        release: net::version::release().to_owned(),
         ..Options::new(config.node_id(), config.advertised(), config.node.data_dir.clone())
     }
 }

@@ -6,6 +6,7 @@ use cluster_proto::{
     credential::{AUDIENCE_API, ApiClaims, Scope},
     limits::subscriptions_per_session_max,
 };
+use net::tokens;
 use raft_store::{
     Applied, CommandBody,
     command::{QuotaChange, Quotas},
@@ -20,7 +21,6 @@ use super::{
     status,
     validate::{self, invalid},
 };
-use crate::auth;
 
 /// A token for a back-end is renewed at least this often.
 pub(super) const API_TOKEN_TTL_MAX_S: u64 = 366 * 24 * 3_600;
@@ -178,7 +178,7 @@ impl<C: Control> Apps for Services<C> {
         };
         let claims = claims(request, app, self.gate.now_ms() / 1_000)?;
         let key = self.control.signing_key().ok_or_else(status::not_initialised)?;
-        let token = auth::issue_api(&key, &claims).map_err(|error| status::issue(&error))?;
+        let token = tokens::issue_api(&key, &claims).map_err(|error| status::issue(&error))?;
         tracing::info!(holder = claims.sub, app = ?claims.app, scopes = ?claims.scopes, caller = caller.name, "issue API token");
         Ok(Response::new(admin::IssueTokenResponse { token, expires: claims.exp }))
     }

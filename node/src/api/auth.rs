@@ -12,6 +12,11 @@ use std::{
 use cluster_proto::{AppId, credential::Scope};
 use futures_util::stream::{Stream, StreamExt as _};
 use http::{Extensions, HeaderMap, header::AUTHORIZATION};
+use net::{
+    identity::{Identity, Peer},
+    tls::Shown,
+    tokens::{ApiTokenCache, Keyring},
+};
 use tokio::time::timeout;
 use tonic::{
     Request, Status,
@@ -19,13 +24,6 @@ use tonic::{
 };
 
 use super::{reason::Reason, status};
-use crate::{
-    auth::{ApiTokenCache, Keyring},
-    transport::{
-        identity::{Identity, Peer},
-        tls::Shown,
-    },
-};
 
 /// Set by a control node on the call of an operator that it passes on.
 pub const OPERATOR_HEADER: &str = "carillon-operator";

@@ -4,29 +4,18 @@ use std::{collections::BTreeMap, future::Future, time::Duration};
 
 use cluster_proto::{
     AppId, AppReceipt, Audience, Level, NodeId, PushId, Qos, State, TerminalId, TerminalNo, TerminalSet,
+    credential::SigningKey,
     link::NodeAddresses,
     raft_rpc::{Clocks, Part},
 };
+pub use control::Holding;
+pub use raft_store::Leadership;
 use raft_store::{
     Applied, ClusterSettings, CommandBody, Positions, Refusal, Standing,
-    command::SigningKey,
     receipts::{PageLimits, ReceiptCursor, ReceiptPage},
     tables::{AppRecord, ReleaseRecord, WebhookRecord},
 };
 use tokio::sync::watch;
-
-use crate::webhook::WebhookState;
-
-/// Who leads, as this member knows.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Leadership {
-    /// Raft term.
-    pub term: u64,
-    /// The leader, if one is known.
-    pub leader: Option<NodeId>,
-    /// This member leads, and everything committed before is applied here.
-    pub is_leader: bool,
-}
 
 /// A control member.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -66,17 +55,6 @@ pub struct Edge {
     pub level: Level,
     /// Its release, if it told.
     pub release: Option<String>,
-}
-
-/// What the leader knows of a terminal and a push.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Holding {
-    /// The edge the terminal is connected to.
-    pub edge: Option<NodeId>,
-    /// That edge may hold the push, not answered.
-    pub holds: bool,
-    /// Every edge has told what it holds.
-    pub known: bool,
 }
 
 /// How far the tables are.
@@ -305,6 +283,4 @@ pub trait Control: Clone + Send + Sync + 'static {
     fn named_at(&self, no: TerminalNo, at_ms: u64) -> Option<TerminalId>;
     /// An app's webhook.
     fn webhook(&self, app: AppId) -> Option<WebhookRecord>;
-    /// How its delivery goes; known to the leader.
-    fn webhook_state(&self, app: AppId) -> Option<WebhookState>;
 }

@@ -5,14 +5,12 @@ use std::{collections::BTreeSet, time::Duration};
 use cluster_proto::{
     Level, NodeId,
     admin::{self, cluster_server::Cluster},
-    credential::{AUDIENCE_API, ApiClaims, Scope},
+    credential::{AUDIENCE_API, ApiClaims, Scope, SigningKey},
     link::NodeAddresses,
     raft_rpc::Part,
 };
-use raft_store::{
-    Agreement, Applied, CommandBody, Standing,
-    command::{Quotas, SigningKey},
-};
+use net::tokens::{self, IssueError};
+use raft_store::{Agreement, Applied, CommandBody, Standing, command::Quotas};
 use tonic::{Request, Response, Status};
 
 use super::{
@@ -24,7 +22,6 @@ use super::{
     status,
     validate::invalid,
 };
-use crate::auth::{self, IssueError};
 
 /// A new cluster takes some tenths of a second for it.
 const RAISED_WITHIN: Duration = Duration::from_secs(2);
@@ -348,7 +345,7 @@ pub async fn found<C: Control>(
     let mut positions = control.positions();
     let raised = async { while control.level() < Level::NEWEST && positions.changed().await.is_ok() {} };
     let _ = tokio::time::timeout(RAISED_WITHIN, raised).await;
-    let key = auth::generate_key(&mut rand::rng());
+    let key = tokens::generate_key(&mut rand::rng());
     match control.propose(CommandBody::InstallKey(key.clone())).await.map_err(status::propose)? {
         Applied::Done => admin_token(&key, now_s).map_err(|error| status::issue(&error)),
         other => Err(status::unexpected(&other)),
@@ -366,7 +363,7 @@ pub fn admin_token(key: &SigningKey, now_s: u64) -> Result<String, IssueError> {
         iat: now_s,
         exp: now_s + ADMIN_TOKEN_TTL_S,
     };
-    auth::issue_api(key, &claims)
+    tokens::issue_api(key, &claims)
 }
 
 /// Until this node leads, or another one does.

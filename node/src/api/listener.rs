@@ -11,6 +11,7 @@ use hyper_util::{
     rt::{TokioExecutor, TokioIo},
     server::conn::auto,
 };
+use net::tls::TlsSlot;
 use rustls::{
     RootCertStore, ServerConfig,
     crypto::CryptoProvider,
@@ -28,7 +29,6 @@ use super::{
     reason::Reason,
     server::{NODE_NAME, ServerTls, TlsError},
 };
-use crate::transport::tls::TlsSlot;
 
 /// A client that needs longer for its handshake holds a place for nothing.
 const HANDSHAKE_WITHIN: Duration = Duration::from_secs(10);

@@ -15,6 +15,7 @@
 //! - `pushes` (with `batches`, `explain`, `receipts`), `terminals`, `apps` (with `webhooks`), `cluster`: the services; `validate`: what requests must
 //!   be, `audience`: what they may say about whom a push is for.
 
+mod adapter;
 pub(crate) mod answering;
 mod apps;
 mod audience;
@@ -31,6 +32,7 @@ mod explain;
 pub mod forward;
 mod json;
 mod listener;
+mod newcomers;
 mod older;
 mod pushes;
 pub mod reason;

@@ -10,13 +10,13 @@ use cluster_proto::{
     admin,
     level::{Level, RELEASED},
 };
+use net::level::ToldLevel;
 use prost_reflect::{
     DescriptorPool, DynamicMessage, FieldDescriptor, MethodDescriptor, ReflectMessage as _, Value,
 };
 use tonic::Status;
 
 use super::status;
-use crate::level::ToldLevel;
 
 /// What precedes a message on the wire: not compressed, and its length.
 const PREFIX_LEN: usize = 5;

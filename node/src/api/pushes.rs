@@ -415,7 +415,7 @@ impl<C: Control> Services<C> {
     pub fn new(control: C, gate: Gate, ttl_max: Duration) -> Self {
         let tables = control.clone();
         let gate = gate.knowing_apps(move |name| tables.app(name));
-        Self { control, gate, ttl_max, allow_http: false }
+        Self { control, gate, ttl_max, allow_http: false, deliveries: Default::default() }
     }
 
     pub(super) fn push_limits(&self, qos_default: Qos) -> PushLimits {

@@ -6,6 +6,7 @@ use cluster_proto::admin::{
     DESCRIPTORS, apps_server::AppsServer, cluster_server::ClusterServer, pushes_server::PushesServer,
     terminals_server::TerminalsServer,
 };
+use net::tls::TlsSlot;
 use tokio::sync::watch;
 use tonic::{service::Routes, transport};
 use tonic_health::{ServingStatus, server::HealthReporter};
@@ -20,7 +21,7 @@ use super::{
     listener,
     older::Older,
 };
-use crate::{telemetry::Health, transport::tls::TlsSlot};
+use crate::telemetry::Health;
 
 /// The name every node certificate carries.
 pub const NODE_NAME: &str = "carillon";
@@ -38,6 +39,7 @@ const LOOK_AGAIN: Duration = Duration::from_millis(100);
 pub struct Services<C> {
     pub(super) control: C,
     pub(super) gate: Gate,
+    pub(super) deliveries: crate::webhook::WebhookStates,
     /// The longest time to live of a push.
     pub(super) ttl_max: Duration,
     pub(super) allow_http: bool,

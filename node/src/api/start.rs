@@ -4,6 +4,14 @@ use std::{net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 
 use anyhow::Context as _;
 use cluster_proto::{NodeId, link::NodeAddresses};
+use net::{
+    Certificates,
+    certs::CertificatePaths,
+    level::ToldLevel,
+    pem::Pair,
+    tls::{Loaded, Reload, TlsSlot, Validity},
+    tokens::Keyring,
+};
 use tokio::{
     net::TcpListener,
     sync::{oneshot, watch},
@@ -22,16 +30,8 @@ use super::{
     server::{Bound, ServerTls, Services, follow},
 };
 use crate::{
-    auth::Keyring,
     config::{self, Config},
-    level::ToldLevel,
     telemetry::Health,
-    transport::{
-        Certificates,
-        certs::CertificatePaths,
-        pem::Pair,
-        tls::{Loaded, Reload, TlsSlot, Validity},
-    },
 };
 
 /// How long calls in flight may take to finish when the node stops; streams that watch would never end.
@@ -67,12 +67,13 @@ impl Server {
         mode: Mode,
         keyring: Keyring,
         health: Health,
-        control: Option<C>,
+        control: Option<(C, crate::webhook::WebhookStates)>,
         told: ToldLevel,
         connections_max: usize,
     ) -> anyhow::Result<Self> {
         let listener = TcpListener::bind(config.api.address).await;
         let listener = listener.with_context(|| config::explain_bind("api.address", config.api.address))?;
+        let (control, deliveries) = control.unzip();
         let address = listener.local_addr()?;
         let tls = match mode {
             Mode::Cluster => Some(Arc::new(Certified::new(CertificateFiles::of(config)?)?)),
@@ -88,8 +89,9 @@ impl Server {
             None => Older::told(told),
         };
         let allow_http = config.webhook.allow_http;
-        let services = control.map(|control| {
-            Services::new(control, gate.clone(), config.push.ttl_max).allowing_http(allow_http)
+        let services = control.zip(deliveries).map(|(control, deliveries)| Services {
+            deliveries,
+            ..Services::new(control, gate.clone(), config.push.ttl_max).allowing_http(allow_http)
         });
         let bound =
             Bound::new(Door::new(listener, connections_max), slot, channels, gate, watched, health, older);

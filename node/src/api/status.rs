@@ -1,6 +1,7 @@
 //! Our errors as gRPC statuses, each with its [`Reason`]: the only place. The tables for callers are in `docs/api.md`.
 
 use cluster_proto::{Level, PushId, TerminalId};
+use net::tokens::{AuthError, IssueError};
 use raft_store::{Applied, Refusal};
 use tonic::{Code, Status};
 
@@ -8,7 +9,6 @@ use super::{
     backend::{MembershipError, ProposeError, ReadError},
     reason::{self, Reason},
 };
-use crate::auth::{AuthError, IssueError};
 
 /// Advice that goes with every unknown outcome.
 const REPEAT: &str = "make the call again, a push with the same idempotency key";

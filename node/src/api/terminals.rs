@@ -5,19 +5,16 @@ use std::collections::BTreeMap;
 use cluster_proto::{
     AppId, TerminalId, TerminalNo, TerminalSet,
     admin::{self, terminals_server::Terminals},
-    credential::{AUDIENCE_TERMINAL, Scope, TerminalClaims},
+    credential::{AUDIENCE_TERMINAL, Scope, SigningKey, TerminalClaims},
     limits::OWED_PER_TERMINAL_MAX,
 };
 use futures_util::stream::{BoxStream, StreamExt as _, unfold};
+use net::tokens;
 use prost::Message as _;
-use raft_store::{
-    Applied, CommandBody,
-    command::{NewTerminal, SigningKey},
-};
+use raft_store::{Applied, CommandBody, command::NewTerminal};
 use tonic::{Request, Response, Status, Streaming};
 
 use super::{Control, audience, backend::TerminalView, reason, server::Services, status, validate};
-use crate::auth;
 
 /// Credentials in one message; signing that many takes about 40 ms.
 const CREDENTIALS_CHUNK: usize = 1_000;
@@ -389,7 +386,7 @@ impl<C: Control> Issue<C> {
                 len += credential.encoded_len();
                 credentials.push(credential);
             }
-            Ok::<_, auth::IssueError>((credentials, rest))
+            Ok::<_, tokens::IssueError>((credentials, rest))
         });
         let answer = match signed.await {
             Ok(Ok((credentials, rest))) => {
@@ -409,7 +406,7 @@ impl Issuer {
         id: TerminalId,
         no: TerminalNo,
         revoked_until: u64,
-    ) -> Result<admin::Credential, auth::IssueError> {
+    ) -> Result<admin::Credential, tokens::IssueError> {
         // One issued in the very second of a revocation is meant to be valid.
         let iat = self.now_s.max(revoked_until + 1);
         let claims = TerminalClaims {
@@ -424,7 +421,7 @@ impl Issuer {
             subscribe: self.subscribe.clone(),
         };
         Ok(admin::Credential {
-            token: auth::issue_terminal(&self.key, &claims)?,
+            token: tokens::issue_terminal(&self.key, &claims)?,
             terminal: claims.sub,
             username: claims.app,
             expires: claims.exp,

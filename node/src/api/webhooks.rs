@@ -55,7 +55,7 @@ impl<C: Control> Services<C> {
     pub(super) async fn show_webhook(&self, app: AppId, name: &str) -> Result<admin::Webhook, Status> {
         self.control.linearize().await.map_err(status::no_leader)?;
         let record = self.control.webhook(app).ok_or_else(|| no_webhook(name))?;
-        let state = self.control.webhook_state(app).filter(|state| state.generation == record.generation);
+        let state = self.deliveries.of(app).filter(|state| state.generation == record.generation);
         // What was taken may not be committed yet.
         let place = state.as_ref().map_or(record.place, |state| state.place);
         let first = self.control.receipts(place, PageLimits { rows: 1, bytes: 1 }).rows.into_iter().next();

@@ -6,10 +6,10 @@ use std::{
 };
 
 use cluster_proto::NodeId;
+use net::certs::{self, AUTHORITY_FILE, AUTHORITY_KEY_FILE, CertsError};
 use serde_json::json;
 
 use super::{Failure, args::CertsCommand, files, output::Out};
-use crate::transport::certs::{self, AUTHORITY_FILE, AUTHORITY_KEY_FILE, CertsError};
 
 pub(super) fn run(command: CertsCommand, out: &mut Out) -> Result<(), Failure> {
     match command {

@@ -2,6 +2,7 @@
 
 use std::{future::Future, net::IpAddr, path::PathBuf, time::Duration};
 
+use net::pem;
 use tokio::time::{Instant, timeout};
 use tonic::{
     Code, Request, Response, Status,
@@ -13,7 +14,6 @@ use super::{Failure, args::Shared, files};
 use crate::{
     api::{answering, forward::CONTROL_API, reason, server::NODE_NAME, status},
     config::{ADMIN_TOKEN_FILE, DATA_DIR},
-    transport::pem,
 };
 
 const CONNECT_WITHIN: Duration = Duration::from_secs(2);

@@ -3,18 +3,18 @@
 use std::{collections::BTreeSet, os::unix::fs::PermissionsExt as _, sync::Arc, time::Duration};
 
 use anyhow::Context as _;
+use net::{
+    Certificates, Endpoint, LinkTls, Roles,
+    certs::CertificatePaths,
+    pem::{Authorities, Pair},
+    tls::Reload,
+};
 use tokio::signal::unix::{SignalKind, signal};
 
-use super::edge;
+use super::edge_role;
 use crate::{
     config::Config,
     telemetry::{Condition, Health},
-    transport::{
-        Certificates, Endpoint, LinkTls, Roles,
-        certs::CertificatePaths,
-        pem::{Authorities, Pair},
-        tls::Reload,
-    },
 };
 
 /// Where it lies.
@@ -46,7 +46,7 @@ pub fn check_certificates(config: &Config) -> anyhow::Result<()> {
     if let Some((cert, key)) = config.api.tls_cert.as_ref().zip(config.api.tls_key.as_ref()) {
         Pair::read(cert, key)?.validity.check_now()?;
     }
-    if let Some(tls) = edge::terminal_tls(config)?.filter(|_| config.node.roles.edge) {
+    if let Some(tls) = edge_role::terminal_tls(config)?.filter(|_| config.node.roles.edge) {
         tls.load()?.certificates.iter().try_for_each(|validity| validity.check_now())?;
     }
     if let Some(path) = config.webhook.ca.as_ref().filter(|_| config.node.roles.control) {

@@ -3,12 +3,10 @@
 use std::time::Duration;
 
 use cluster_proto::{NodeId, raft_rpc::Part};
+use control::ControlHandle;
 use tokio::time::sleep;
 
-use crate::{
-    control::ControlHandle,
-    telemetry::{Condition, Health},
-};
+use crate::telemetry::{Condition, Health};
 
 /// While there is no leader, the reason may change without a word.
 const LOOK_EVERY: Duration = Duration::from_secs(1);

@@ -2,8 +2,7 @@
 
 use metrics::{Unit, describe_counter, describe_gauge, describe_histogram};
 use metrics_exporter_prometheus::{BuildError, Matcher, PrometheusBuilder, PrometheusHandle};
-
-use crate::version;
+use net::version;
 
 /// Calls answered. Labels: `method` (one of the API's), `code` (a gRPC status code's name).
 pub const API_CALLS_TOTAL: &str = "carillon_api_calls_total";

@@ -19,13 +19,11 @@ use hyper_util::{
     rt::{TokioExecutor, TokioTimer},
 };
 use jiff::{Timestamp, fmt::rfc2822};
+use net::{pem::Authorities, provider};
 use rustls::{ClientConfig, RootCertStore};
 
 use super::{batch::Post, sign::Signer};
-use crate::{
-    api::forward::chain,
-    transport::{pem::Authorities, provider},
-};
+use crate::api::forward::chain;
 
 const URL_LEN_MAX: usize = 2_048;
 /// Of an answer, so that its connection can be used again; one with more is closed.

@@ -3,21 +3,19 @@
 use std::time::Duration;
 
 use cluster_proto::AppId;
+use control::ControlHandle;
 use http::Uri;
 use raft_store::{Command, CommandBody, Positions, receipts::ReceiptCursor};
 use tokio::{sync::watch, time::Instant};
 
 use super::{
-    Settings, WebhookState,
+    Settings, WebhookState, WebhookStates,
     batch::{Batch, Post},
     client::{Answer, check_url},
     now_ms,
     sign::Signer,
 };
-use crate::{
-    control::ControlHandle,
-    receipts::{GoingDown, Reader},
-};
+use crate::receipts::{GoingDown, Reader};
 
 /// Once something happened, what follows is gathered for so long.
 const GATHER: Duration = Duration::from_millis(100);
@@ -26,6 +24,7 @@ const COMMIT_EVERY: Duration = Duration::from_secs(1);
 
 pub(super) struct Delivery {
     control: ControlHandle,
+    states: WebhookStates,
     settings: Settings,
     app: AppId,
     app_name: String,
@@ -46,6 +45,7 @@ impl Delivery {
     pub(super) fn new(
         control: &ControlHandle,
         settings: &Settings,
+        states: &WebhookStates,
         app: AppId,
         generation: u64,
     ) -> Option<Self> {
@@ -69,6 +69,7 @@ impl Delivery {
             committed: record.place,
             committed_at: Instant::now(),
             control: control.clone(),
+            states: states.clone(),
             settings: settings.clone(),
             app,
             app_name,
@@ -211,7 +212,7 @@ impl Delivery {
 
     /// What `GetWebhook` and the metrics tell.
     fn tell(&self) {
-        self.control.webhooks().set(self.app, self.state.clone());
+        self.states.set(self.app, self.state.clone());
         self.failures().set(self.state.failures as f64);
     }
 
@@ -224,7 +225,7 @@ impl Drop for Delivery {
     /// Another node delivers now, or nobody: what was told last is not true any more. Here, because a task that is
     /// aborted may tell once more before it ends.
     fn drop(&mut self) {
-        self.control.webhooks().forget(self.app, self.state.generation);
+        self.states.forget(self.app, self.state.generation);
         self.failures().set(0.0);
     }
 }

@@ -23,12 +23,13 @@ use std::{
 };
 
 use cluster_proto::AppId;
+use control::ControlHandle;
 use raft_store::receipts::{PageLimits, ReceiptCursor};
 use tokio::{task::JoinHandle, time::MissedTickBehavior};
 
 use self::{client::Client, delivery::Delivery};
 pub use self::{client::check_url, sign::Secret};
-use crate::{config, control::ControlHandle};
+use crate::config;
 
 /// The tables are looked at this often for webhooks that were set or removed.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
@@ -97,11 +98,11 @@ impl WebhookStates {
 }
 
 /// Delivers while this node leads; ends with the group.
-pub(crate) async fn run(control: ControlHandle, settings: Settings) {
+pub(crate) async fn run(control: ControlHandle, settings: Settings, states: WebhookStates) {
     let mut leadership = control.leadership();
     let mut tick = tokio::time::interval(LOOK_EVERY);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut deliveries = Deliveries { control, settings, running: BTreeMap::new() };
+    let mut deliveries = Deliveries { control, settings, states, running: BTreeMap::new() };
     loop {
         let leads = leadership.borrow_and_update().is_leader;
         deliveries.follow(leads);
@@ -118,6 +119,7 @@ pub(crate) async fn run(control: ControlHandle, settings: Settings) {
 struct Deliveries {
     control: ControlHandle,
     settings: Settings,
+    states: WebhookStates,
     /// With the generation each delivers for.
     running: BTreeMap<AppId, (u64, JoinHandle<()>)>,
 }
@@ -138,7 +140,7 @@ impl Deliveries {
             stays
         });
         for app in self.running.keys() {
-            let Some(state) = self.control.webhooks().of(*app) else { continue };
+            let Some(state) = self.states.of(*app) else { continue };
             let waits =
                 tables.receipts(state.place, PageLimits { rows: 1, bytes: 1 }).rows.into_iter().next();
             let lag_ms = waits.map_or(0, |row| self.control.group().now_ms().saturating_sub(row.at_ms));
@@ -148,7 +150,8 @@ impl Deliveries {
             if self.running.contains_key(&app) {
                 continue;
             }
-            let Some(delivery) = Delivery::new(&self.control, &self.settings, app, generation) else {
+            let Some(delivery) = Delivery::new(&self.control, &self.settings, &self.states, app, generation)
+            else {
                 continue;
             };
             self.running.insert(app, (generation, tokio::spawn(delivery.run())));

@@ -1,8 +1,9 @@
 //! Tokens in use: in devices, and in the settings of back-ends. Each line of `tokens.txt` is a token with its claims.
 
-use carillon::auth::{Keyring, generate_key, issue_api, issue_terminal, public_key};
-use cluster_proto::credential::{AUDIENCE_API, AUDIENCE_TERMINAL, ApiClaims, Scope, TerminalClaims};
-use raft_store::command::SigningKey;
+use cluster_proto::credential::{
+    AUDIENCE_API, AUDIENCE_TERMINAL, ApiClaims, Scope, SigningKey, TerminalClaims,
+};
+use net::tokens::{Keyring, generate_key, issue_api, issue_terminal, public_key};
 use rand::{SeedableRng as _, rngs::StdRng};
 use serde::Serialize;
 use serde_json::Value;

@@ -11,11 +11,11 @@ use std::{
 
 use cluster_proto::{
     AppId, AppReceipt, Audience, Level, NodeId, PushId, State, TerminalId, TerminalNo, TerminalSet,
-    link::NodeAddresses, raft_rpc::Clocks,
+    credential::SigningKey, link::NodeAddresses, raft_rpc::Clocks,
 };
 use raft_store::{
     Applied, ClusterSettings, CommandBody, Positions, Refusal, Standing,
-    command::{AcceptPush, PushOptions, Quotas, SigningKey},
+    command::{AcceptPush, PushOptions, Quotas},
     receipts::{PageLimits, ReceiptCursor, ReceiptPage},
     tables::{AppRecord, WebhookRecord},
 };
@@ -30,7 +30,6 @@ use crate::api::{
         ReadError, TerminalView,
     },
 };
-use crate::webhook::WebhookState;
 
 /// Cheap to clone; all clones are one group.
 #[derive(Clone)]
@@ -89,7 +88,7 @@ impl Fake {
         let fake = Self::new();
         {
             let mut state = fake.lock();
-            state.key = Some(crate::auth::generate_key(&mut StdRng::seed_from_u64(7)));
+            state.key = Some(net::tokens::generate_key(&mut StdRng::seed_from_u64(7)));
             state.apps = vec![(AppId::DEFAULT, "default".to_owned()), (AppId(2), "shop".to_owned())];
             state.members = vec![member(NodeId(1))];
         }
@@ -130,7 +129,7 @@ impl Fake {
     }
 
     pub(super) fn key(&self) -> SigningKey {
-        self.lock().key.clone().unwrap_or_else(|| crate::auth::generate_key(&mut StdRng::seed_from_u64(9)))
+        self.lock().key.clone().unwrap_or_else(|| net::tokens::generate_key(&mut StdRng::seed_from_u64(9)))
     }
 
     /// From now on proposals get no answer.
@@ -610,10 +609,6 @@ impl Control for Fake {
     }
 
     fn webhook(&self, _: AppId) -> Option<WebhookRecord> {
-        None
-    }
-
-    fn webhook_state(&self, _: AppId) -> Option<WebhookState> {
         None
     }
 }

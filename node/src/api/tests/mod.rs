@@ -12,6 +12,11 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use cluster_proto::credential::{AUDIENCE_API, ApiClaims, Scope};
 use futures_util::stream::unfold;
+use net::{
+    level::ToldLevel,
+    tls::{Loaded, TlsSlot},
+    tokens::{self, Keyring},
+};
 use tokio::{
     net::TcpListener,
     runtime,
@@ -27,12 +32,7 @@ use super::{
     older::Older,
     server::{Bound, ServerTls, Services},
 };
-use crate::{
-    auth::{self, Keyring},
-    level::ToldLevel,
-    telemetry::Health,
-    transport::tls::{Loaded, TlsSlot},
-};
+use crate::telemetry::Health;
 
 const TTL_MAX: Duration = Duration::from_secs(86_400);
 
@@ -57,7 +57,7 @@ impl Node {
         let runtime =
             runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().expect("runtime");
         let (target, watched) = watch::channel(target);
-        let keyring = Keyring::new(vec![auth::public_key(&fake.key())]);
+        let keyring = Keyring::new(vec![tokens::public_key(&fake.key())]);
         let gate = Gate::with_clock(keyring, fake.clock.clone());
         let services = Services::new(fake.clone(), gate.clone(), TTL_MAX);
         runtime.spawn(async move {
@@ -135,7 +135,7 @@ fn token(fake: &Fake, scopes: &[Scope], app: Option<&str>) -> String {
         iat: now,
         exp: now + 60,
     };
-    auth::issue_api(&fake.key(), &claims).expect("issue")
+    tokens::issue_api(&fake.key(), &claims).expect("issue")
 }
 
 /// What is sent later goes up the stream of a call.

@@ -11,13 +11,11 @@ use cluster_proto::{
     credential::Scope,
     link::NodeAddresses,
 };
+use net::tokens::{Keyring, public_key};
 use tonic::{Code, Request, Status};
 
 use super::{Fake, Gate, Node, Services, TTL_MAX, admin, stream_of, with};
-use crate::{
-    api::{backend::ProposeError, found, reason},
-    auth::{Keyring, public_key},
-};
+use crate::api::{backend::ProposeError, found, reason};
 
 fn to_all(key: &str) -> admin::PushRequest {
     admin::PushRequest {

@@ -11,6 +11,11 @@ use cluster_proto::{
     admin::{self, apps_client::AppsClient},
     credential::Scope,
 };
+use net::{
+    Roles,
+    certs::{self, CertificatePaths},
+    provider,
+};
 use rustls::{
     ClientConfig, HandshakeKind, RootCertStore,
     pki_types::{CertificateDer, PrivateKeyDer, ServerName, pem::PemObject as _},
@@ -26,14 +31,7 @@ use tonic::{
 };
 
 use super::{Fake, Node, ServerTls, admin, with};
-use crate::{
-    api::{Target, auth::OPERATOR_HEADER, channels::Channels},
-    transport::{
-        Roles,
-        certs::{self, CertificatePaths},
-        provider,
-    },
-};
+use crate::api::{Target, auth::OPERATOR_HEADER, channels::Channels};
 
 struct Authority(tempfile::TempDir);
 

@@ -1,0 +1,517 @@
+//! The task that owns the leader while this node is one, and carries out what it decides.
+//!
+//! One task, one owner: presence and dispatch need no locks, and the order of events is the order of decisions.
+//! The leader is made when leadership is gained and dropped when it is lost; links are closed then, and edges find the
+//! new leader.
+
+use std::{
+    collections::BTreeMap,
+    future::Future,
+    pin::Pin,
+    time::{Duration, Instant},
+};
+
+use cluster_proto::{
+    NodeId,
+    limits::PROPOSAL_BATCH_LEN_MAX,
+    link::{EdgeControl, Hello},
+};
+use futures_util::{FutureExt, StreamExt, stream::FuturesUnordered};
+use net::tokens::Keyring;
+use raft_store::{
+    Applied, Command, CommandBody, ControlGroup, Effect, LED_WITHIN, Leadership, ProposeError,
+    alarm::{Alarm, Say},
+};
+use tokio::{
+    sync::{mpsc, watch},
+    task::{JoinHandle, yield_now},
+    time::MissedTickBehavior,
+};
+
+use crate::{
+    leader::{Action, Event, Leader, LinkId, Now, Question, Settings, TICK_MS, Token},
+    link_server::LinkSender,
+};
+
+/// Heartbeats waiting for the leader. When full, readers of control streams wait.
+const HEARTBEATS_MAX: usize = 1_024;
+/// Other control frames of links waiting for the leader: about what a hundred edges with 20,000 terminals each say when
+/// all resume at once. When full, their readers wait, and heartbeats behind them.
+const CONTROL_MAX: usize = 4_096;
+/// Everything else that edges ask and tell. When full, link readers wait: edges feel it as back-pressure on their lanes.
+const WORK_MAX: usize = 16 * 1024;
+/// Questions of the API waiting for the leader; when full, callers wait.
+const QUESTIONS_MAX: usize = 1_024;
+/// Events handled between two looks at heartbeats and at everything else: some pulls take half a millisecond.
+const EVENTS_PER_TURN: usize = 64;
+/// A turn that takes longer is logged, and a majority that has not answered for longer is logged and asked: edges give up
+/// their links after 1.5 s without an answer.
+const SLOW: Duration = Duration::from_millis(750);
+/// A majority that is slow again after so long is news again.
+const SLOW_FORGOTTEN_AFTER: Duration = Duration::from_secs(60);
+/// How long ago a majority answered is looked at this often.
+const LOOK_AT_MAJORITY_EVERY: Duration = Duration::from_millis(250);
+
+/// What links tell the actor on their control streams.
+#[derive(Debug)]
+pub(crate) enum LinkEvent {
+    /// An edge said Hello on a new connection.
+    Opened(LinkId, LinkSender, Hello),
+    /// Anything else it says there, or that the connection is gone.
+    Said(Event),
+}
+
+/// Where links and the API reach the actor.
+#[derive(Clone, Debug)]
+pub(crate) struct ActorHandle {
+    pub(crate) links: mpsc::Sender<LinkEvent>,
+    /// They are answered also while an edge with many terminals resumes.
+    heartbeats: mpsc::Sender<Event>,
+    /// What comes on the other streams, in a queue of its own: behind thousands of terminals that connect at once, a
+    /// heartbeat would be answered too late, and its edge would give up the link and begin again.
+    pub(crate) work: mpsc::Sender<Event>,
+    pub(crate) questions: mpsc::Sender<Question>,
+}
+
+impl ActorHandle {
+    /// An edge said something on its control stream. An error means that the node is stopping.
+    pub(crate) async fn control(&self, link: LinkId, frame: EdgeControl) -> anyhow::Result<()> {
+        let is_heartbeat = matches!(frame, EdgeControl::Heartbeat { .. });
+        let event = Event::Control(link, frame);
+        match is_heartbeat {
+            true => self.heartbeats.send(event).await?,
+            false => self.links.send(LinkEvent::Said(event)).await?,
+        }
+        Ok(())
+    }
+}
+
+type Proposals = FuturesUnordered<Pin<Box<dyn Future<Output = Answers> + Send>>>;
+type Answers = Vec<(Token, Result<Applied, ProposeError>)>;
+
+pub(crate) struct Actor {
+    me: NodeId,
+    group: ControlGroup,
+    settings: Settings,
+    effects: mpsc::Receiver<Effect>,
+    links: mpsc::Receiver<LinkEvent>,
+    heartbeats: mpsc::Receiver<Event>,
+    work: mpsc::Receiver<Event>,
+    questions: mpsc::Receiver<Question>,
+    leadership: watch::Receiver<Leadership>,
+    /// Verifies the API's callers; follows the tables on every member.
+    keyring: Keyring,
+    leading: Option<Leading>,
+    /// By the clock that counts while the machine sleeps: what a majority answered before is old after it.
+    started_ms: u64,
+    /// When it last looked at heartbeats.
+    looked: Instant,
+    looked_at_majority: Instant,
+    /// An entry that a slow majority is to answer. One at a time: a leader that is cut off gets no answer at all.
+    asking: Option<JoinHandle<()>>,
+    asked_at: Option<Instant>,
+    slow: Alarm,
+}
+
+/// What exists only while this node leads.
+struct Leading {
+    term: u64,
+    leader: Leader,
+    links: BTreeMap<LinkId, LinkSender>,
+    proposals: Proposals,
+}
+
+impl Actor {
+    pub(crate) fn new(
+        me: NodeId,
+        group: ControlGroup,
+        effects: mpsc::Receiver<Effect>,
+        settings: Settings,
+        keyring: Keyring,
+    ) -> (Self, ActorHandle) {
+        let (links_tx, links) = mpsc::channel(CONTROL_MAX);
+        let (heartbeats_tx, heartbeats) = mpsc::channel(HEARTBEATS_MAX);
+        let (work_tx, work) = mpsc::channel(WORK_MAX);
+        let (questions_tx, questions) = mpsc::channel(QUESTIONS_MAX);
+        let (leadership, started_ms) = (group.leadership(), group.boot_ms());
+        let actor = Self {
+            me,
+            group,
+            settings,
+            effects,
+            links,
+            heartbeats,
+            work,
+            questions,
+            leadership,
+            keyring,
+            leading: None,
+            started_ms,
+            looked: Instant::now(),
+            looked_at_majority: Instant::now(),
+            asking: None,
+            asked_at: None,
+            slow: Alarm::default(),
+        };
+        let handle = ActorHandle {
+            links: links_tx,
+            heartbeats: heartbeats_tx,
+            work: work_tx,
+            questions: questions_tx,
+        };
+        (actor, handle)
+    }
+
+    /// Runs until every handle is gone.
+    pub(crate) async fn run(mut self) {
+        let mut tick = tokio::time::interval(Duration::from_millis(TICK_MS));
+        tick.set_missed_tick_behavior(MissedTickBehavior::Skip);
+        self.follow_leadership();
+        self.follow_keys();
+        let mut frames = Vec::with_capacity(EVENTS_PER_TURN);
+        let mut events = Vec::with_capacity(EVENTS_PER_TURN);
+        loop {
+            self.keep_links();
+            let has_more = self.advance_binds();
+            self.carry_out();
+            tokio::select! {
+                () = yield_now(), if has_more => {}
+                changed = self.leadership.changed() => match changed {
+                    Ok(()) => self.follow_leadership(),
+                    Err(_) => return,
+                },
+                n = self.links.recv_many(&mut frames, EVENTS_PER_TURN) => {
+                    if n == 0 {
+                        return;
+                    }
+                    for event in frames.drain(..) {
+                        self.link_event(event);
+                        self.restore().await;
+                    }
+                }
+                Some(heartbeat) = self.heartbeats.recv() => self.heartbeat(heartbeat),
+                n = self.work.recv_many(&mut events, EVENTS_PER_TURN) => {
+                    if n == 0 {
+                        return;
+                    }
+                    events.drain(..).for_each(|event| self.handle(event));
+                }
+                Some(effect) = self.effects.recv() => self.effect(effect),
+                Some(question) = self.questions.recv() => self.ask(question),
+                answers = next_answers(&mut self.leading) => self.answered(answers),
+                _ = tick.tick() => {
+                    if self.leading.is_none() {
+                        self.follow_leadership();
+                    }
+                    // A snapshot may have brought keys without a hint.
+                    self.follow_keys();
+                    if self.group.take_credentials_unknown() {
+                        self.handle(Event::CredentialsUnknown);
+                    }
+                    self.handle(Event::Rescan);
+                    self.handle(Event::Tick);
+                }
+            }
+        }
+    }
+
+    /// What is due in every turn, however much else there is to do: edges whose heartbeats are not answered in time give
+    /// up their links, all of them at once, and have more to ask when they are back.
+    fn keep_links(&mut self) {
+        let turn = std::mem::replace(&mut self.looked, Instant::now()).elapsed();
+        if turn > SLOW && self.leading.is_some() {
+            tracing::warn!(
+                ms = turn.as_millis() as u64,
+                "the leader was busy: no heartbeat was answered meanwhile"
+            );
+        }
+        self.ask_majority();
+        while let Ok(heartbeat) = self.heartbeats.try_recv() {
+            self.heartbeat(heartbeat);
+        }
+    }
+
+    /// Answered only by who led a moment ago.
+    fn heartbeat(&mut self, heartbeat: Event) {
+        let term = self.leading.as_ref().map(|leading| leading.term);
+        // Read first: if this process is stopped before the answer is looked up, that says nothing of the time after it.
+        let now_ms = self.mono_ms();
+        if let Some((_, ago)) = self.group.last_led().filter(|(led, _)| Some(*led) == term) {
+            self.handle(Event::Confirmed(now_ms.saturating_sub(ago.as_millis() as u64)));
+        }
+        self.handle(heartbeat);
+    }
+
+    /// Without proof that this node leads no heartbeat is answered. openraft gives up on its own heartbeats after 50 ms; an
+    /// entry of the log is answered however late.
+    fn ask_majority(&mut self) {
+        if self.leading.is_none() || self.looked_at_majority.elapsed() < LOOK_AT_MAJORITY_EVERY {
+            return;
+        }
+        self.looked_at_majority = Instant::now();
+        let is_late = self.group.last_led().is_none_or(|(_, ago)| ago > SLOW);
+        let is_asked = self.asking.as_ref().is_some_and(|asking| !asking.is_finished());
+        if is_late && !is_asked {
+            if self.asked_at.replace(Instant::now()).is_some_and(|at| at.elapsed() > SLOW_FORGOTTEN_AFTER) {
+                self.slow = Alarm::default();
+            }
+            if let Some(Say::Wrong { seconds, times }) = self.slow.look(tokio::time::Instant::now(), true) {
+                tracing::warn!(
+                    seconds,
+                    times,
+                    "a majority of the control group is slow to answer its leader"
+                );
+            }
+            let group = self.group.clone();
+            self.asking = Some(tokio::spawn(async move {
+                // That it is answered is all it is for.
+                let _ = group.propose(Command::own(CommandBody::Nothing)).await;
+            }));
+        }
+    }
+
+    /// Takes in the terminals of an edge that resumes, before anything else happens. Of hundreds of thousands that takes
+    /// seconds: meanwhile the heartbeats of all edges are answered, or they would give up their links, and resume in turn.
+    async fn restore(&mut self) {
+        loop {
+            if self.leadership.has_changed().unwrap_or(false) {
+                self.follow_leadership();
+            }
+            let now = self.now();
+            let Some(leading) = &mut self.leading else { return };
+            if !leading.leader.restore(now) {
+                return;
+            }
+            self.keep_links();
+            self.carry_out();
+            yield_now().await;
+        }
+    }
+
+    /// Says whether there are more to advance, in another turn.
+    fn advance_binds(&mut self) -> bool {
+        let now = self.now();
+        self.leading.as_mut().is_some_and(|leading| leading.leader.advance_binds(now))
+    }
+
+    fn now(&self) -> Now {
+        Now { mono_ms: self.mono_ms(), wall_ms: self.group.now_ms() }
+    }
+
+    fn mono_ms(&self) -> u64 {
+        self.group.boot_ms().saturating_sub(self.started_ms)
+    }
+
+    fn ask(&mut self, question: Question) {
+        match question {
+            // Certainly not done; a question that is dropped later may be.
+            Question::Cancel(_, _, reply) if self.leading.is_none() => {
+                // A caller that left needs no answer.
+                let _ = reply.send(Err(ProposeError::NotLeader { leader: None }));
+            }
+            question => self.handle(Event::Ask(question)),
+        }
+    }
+
+    fn follow_leadership(&mut self) {
+        let Leadership { term, is_leader, .. } = *self.leadership.borrow_and_update();
+        if self.leading.as_ref().is_some_and(|l| is_leader && l.term == term) {
+            return;
+        }
+        if let Some(old) = self.leading.take() {
+            tracing::info!(term = old.term, "no longer leader: links are closed");
+        }
+        // After a restart of all nodes it may not know yet what has expired; the next tick looks again.
+        if is_leader && self.group.knows_time() {
+            tracing::info!(term, "leader: waiting for edges to resume");
+            let leader = Leader::new(self.me, term, self.group.tables(), self.settings.clone(), self.now());
+            self.leading =
+                Some(Leading { term, leader, links: BTreeMap::new(), proposals: Proposals::new() });
+        }
+    }
+
+    fn link_event(&mut self, event: LinkEvent) {
+        match event {
+            LinkEvent::Said(event) => self.handle(event),
+            LinkEvent::Opened(link, sender, hello) => {
+                // Dropping the sender closes the connection; the edge tries elsewhere.
+                let Some(leading) = &mut self.leading else { return };
+                let caller = sender.caller;
+                leading.links.insert(link, sender);
+                self.handle(Event::Opened(link, caller, hello));
+            }
+        }
+    }
+
+    fn effect(&mut self, effect: Effect) {
+        let event = match effect {
+            Effect::Accepted(push) => Event::Accepted(push),
+            Effect::Cancelled(push) => Event::Cancelled(push),
+            Effect::Revoked { app, terminal, issued_until } => Event::Revoked { app, terminal, issued_until },
+            Effect::KeysChanged => {
+                self.follow_keys();
+                Event::KeysChanged
+            }
+            // Edges learn new apps with their next Welcome; credentials carry the app's number.
+            Effect::AppsChanged => Event::AppsChanged,
+            Effect::AgreementChanged => Event::AgreementChanged,
+            Effect::Deleted { app, terminals, .. } => Event::Deleted(app, terminals),
+        };
+        self.handle(event);
+    }
+
+    fn handle(&mut self, event: Event) {
+        let now = self.now();
+        if let Some(leading) = &mut self.leading {
+            if matches!(event, Event::Tick) {
+                leading.leader.set_disk_full(self.group.disk_full());
+                leading.leader.set_cut_off(self.group.last_led().is_none_or(|(_, ago)| ago >= LED_WITHIN));
+            }
+            if let Event::LinkClosed(link) = event {
+                leading.links.remove(&link);
+            }
+            leading.leader.handle(now, event);
+        }
+    }
+
+    fn answered(&mut self, answers: Answers) {
+        for (token, result) in answers {
+            self.handle(Event::Applied(token, result));
+        }
+    }
+
+    fn follow_keys(&self) {
+        self.keyring.replace(self.group.tables().public_keys());
+    }
+
+    /// Carries out what the leader decided, in order; proposals are entered before anything else happens.
+    fn carry_out(&mut self) {
+        let Some(leading) = &mut self.leading else { return };
+        let mut batch = Batch::default();
+        for action in leading.leader.take_actions() {
+            let Action::Propose(token, command) = action else {
+                leading.send(action);
+                continue;
+            };
+            if batch.is_full() {
+                leading.propose(&self.group, std::mem::take(&mut batch));
+            }
+            batch.add(token, *command);
+        }
+        leading.propose(&self.group, batch);
+    }
+}
+
+/// Commands for one call of the proposer, which takes a bounded number of bytes.
+#[derive(Default)]
+struct Batch {
+    tokens: Vec<Token>,
+    commands: Vec<Command>,
+    bytes: usize,
+}
+
+impl Batch {
+    fn add(&mut self, token: Token, command: Command) {
+        self.bytes += size(&command);
+        self.tokens.push(token);
+        self.commands.push(command);
+    }
+
+    fn is_full(&self) -> bool {
+        self.bytes >= PROPOSAL_BATCH_LEN_MAX
+    }
+}
+
+/// About how long a command is: what carries payloads, filters or sets is counted, the rest is small.
+fn size(command: &Command) -> usize {
+    match &command.body {
+        CommandBody::AcceptPush(accept) => accept.message.size(),
+        CommandBody::Retain { message, .. } => message.size(),
+        CommandBody::OpenSession(open) => 256 + open.will.as_ref().map_or(0, |will| will.message.size()),
+        CommandBody::RecordReceipts { items, steps } => {
+            let sets: usize = items.iter().map(|item| item.terminals.0.serialized_size()).sum();
+            sets + steps.len() * 32
+        }
+        CommandBody::RecordSeen { terminals, .. } => terminals.0.serialized_size(),
+        CommandBody::CancelPush { in_flight, .. } => 256 + in_flight.0.serialized_size(),
+        CommandBody::Collapse { pushes, .. } => {
+            pushes.iter().map(|(_, set)| 64 + set.0.serialized_size()).sum()
+        }
+        CommandBody::ExpirePushes { pushes } => pushes.iter().map(|(_, set)| set.0.serialized_size()).sum(),
+        CommandBody::RecordAppReceipts(receipts) => receipts.size(),
+        CommandBody::Subscribe { subscriptions, .. } => {
+            256 + subscriptions.iter().map(|wanted| 16 + wanted.filter.len()).sum::<usize>()
+        }
+        CommandBody::Unsubscribe { filters, .. } => {
+            256 + filters.iter().map(|filter| 2 + filter.len()).sum::<usize>()
+        }
+        _ => 256,
+    }
+}
+
+impl Leading {
+    /// Enters the commands into the proposer's queue now, so that the order of calls is the order in the log.
+    fn propose(&mut self, group: &ControlGroup, batch: Batch) {
+        if batch.commands.is_empty() {
+            return;
+        }
+        let group = group.clone();
+        let mut answers = Box::pin(async move {
+            match group.propose_all(batch.commands).await {
+                Ok(results) => batch.tokens.into_iter().zip(results.into_iter().map(Ok)).collect(),
+                Err(error) => {
+                    batch.tokens.into_iter().map(|token| (token, Err(error.clone()))).collect::<Answers>()
+                }
+            }
+        });
+        // The first poll queues it.
+        match answers.as_mut().now_or_never() {
+            Some(done) => self.proposals.push(Box::pin(async move { done })),
+            None => self.proposals.push(answers),
+        }
+    }
+
+    fn send(&mut self, action: Action) {
+        let (link, sent) = match action {
+            Action::Control(link, frame) => (link, self.with(link, |l| l.control.try_send(frame).is_ok())),
+            Action::Session(link, frame) => (link, self.with(link, |l| l.session.try_send(frame).is_ok())),
+            Action::Published(link, frame) => {
+                (link, self.with(link, |l| l.published.try_send(frame).is_ok()))
+            }
+            Action::Committed(link, frame) => {
+                (link, self.with(link, |l| l.committed.try_send(frame).is_ok()))
+            }
+            Action::Deliver(link, frame) => (link, self.with(link, |l| l.deliver.try_send(frame).is_ok())),
+            Action::Transient(link, frame) => {
+                // QoS 0: what does not fit is dropped and counted.
+                if !self.with(link, |l| l.transient.try_send(frame).is_ok()) {
+                    metrics::counter!("carillon_link_transient_dropped_total").increment(1);
+                }
+                return;
+            }
+            Action::Close(link) => (link, false),
+            Action::Propose(..) => return,
+        };
+        if !sent {
+            // A full queue is an edge that cannot keep up: it resumes, and gets what it lacks from the tables. The
+            // reader of the connection reports that it closed.
+            if let Some(sender) = self.links.remove(&link) {
+                sender.close();
+            }
+        }
+    }
+
+    /// True also for a link that is gone already: there is nothing to close.
+    fn with(&self, link: LinkId, send: impl FnOnce(&LinkSender) -> bool) -> bool {
+        self.links.get(&link).is_none_or(send)
+    }
+}
+
+async fn next_answers(leading: &mut Option<Leading>) -> Answers {
+    if let Some(leading) = leading
+        && let Some(answers) = leading.proposals.next().await
+    {
+        return answers;
+    }
+    std::future::pending().await
+}

@@ -1,0 +1,101 @@
+//! Who leads, as this node may say it.
+//!
+//! Raft goes on believing: a leader that is cut off leads until it hears of another, and a follower knows its leader however
+//! long that one is silent. Here nobody leads of whom there was no sign for [`LED_WITHIN`]: for a leader that is the answer
+//! of a majority, for the others a message of it.
+
+use std::time::Duration;
+
+use cluster_proto::NodeId;
+use raft_store::{ControlGroup, LED_WITHIN, Leadership};
+use tokio::{sync::watch, time::sleep};
+
+/// While there is no sign of a leader, it is looked for this often.
+const LOOK_EVERY: Duration = Duration::from_millis(50);
+
+/// Follows it, in a task that ends with the group.
+pub(crate) fn follow(group: ControlGroup) -> watch::Receiver<Leadership> {
+    let mut believed = group.leadership();
+    let (told, receiver) = watch::channel(Leadership::default());
+    tokio::spawn(async move {
+        loop {
+            let now = *believed.borrow_and_update();
+            let sign = last_sign(&group, now);
+            publish(&told, group.own().0, now, certain(now, sign));
+            tokio::select! {
+                changed = believed.changed() => if changed.is_err() {
+                    break;
+                },
+                () = sleep(look_again(sign)), if now.leader.is_some() => {}
+                () = told.closed() => return,
+            }
+        }
+        told.send_modify(|last| *last = nobody(*last));
+    });
+    receiver
+}
+
+/// How long ago there was a sign of whom this node takes for the leader.
+fn last_sign(group: &ControlGroup, now: Leadership) -> Option<Duration> {
+    let leader = now.leader?;
+    if leader == group.own().0 {
+        return group.last_led().filter(|(term, _)| *term == now.term).map(|(_, ago)| ago);
+    }
+    group.heard(leader)
+}
+
+fn certain(believed: Leadership, sign: Option<Duration>) -> Leadership {
+    if sign.is_some_and(|ago| ago < LED_WITHIN) { believed } else { nobody(believed) }
+}
+
+fn nobody(now: Leadership) -> Leadership {
+    Leadership { leader: None, is_leader: false, ..now }
+}
+
+/// When the last sign will be too old, if there is none until then.
+fn look_again(sign: Option<Duration>) -> Duration {
+    sign.and_then(|ago| LED_WITHIN.checked_sub(ago)).map_or(LOOK_EVERY, |left| left.max(LOOK_EVERY))
+}
+
+fn publish(told: &watch::Sender<Leadership>, own: NodeId, believed: Leadership, now: Leadership) {
+    let before = *told.borrow();
+    if before == now {
+        return;
+    }
+    match (before, now) {
+        (Leadership { is_leader: true, term, .. }, Leadership { leader: None, .. }) if believed.is_leader => {
+            tracing::warn!(
+                term,
+                "no majority answers this leader: until one does, it takes no edges and no calls"
+            );
+        }
+        (Leadership { leader: Some(leader), .. }, Leadership { leader: None, .. }) if leader != own => {
+            tracing::warn!(%leader, "the leader is silent");
+        }
+        _ => {}
+    }
+    told.send_replace(now);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const LEADS: Leadership = Leadership { term: 3, leader: Some(NodeId(1)), is_leader: true };
+
+    #[test]
+    fn nobody_leads_of_whom_there_was_no_sign_for_a_while() {
+        let nobody = Leadership { term: 3, leader: None, is_leader: false };
+        let just = LED_WITHIN - Duration::from_millis(1);
+        assert_eq!(certain(LEADS, Some(just)), LEADS);
+        assert_eq!(certain(LEADS, Some(LED_WITHIN)), nobody);
+        assert_eq!(certain(LEADS, None), nobody);
+    }
+
+    #[test]
+    fn it_looks_again_when_the_last_sign_grows_too_old() {
+        assert_eq!(look_again(Some(Duration::from_millis(500))), LED_WITHIN - Duration::from_millis(500));
+        assert_eq!(look_again(Some(LED_WITHIN)), LOOK_EVERY);
+        assert_eq!(look_again(None), LOOK_EVERY);
+    }
+}

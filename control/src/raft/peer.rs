@@ -1,0 +1,244 @@
+//! One other control node, as seen by the caller: dialled when somebody needs it, kept, dialled again.
+//!
+//! ```text
+//!           demand                     connected
+//!   Idle ───────────► (dialling) ────────────────► Linked
+//!    ▲                    │                          │
+//!    │                    │ failed                   │ lost after a while
+//!    │                    ▼                          │ (lost at once counts as failed)
+//!    └───────────────  Failed until retry_at ◄───────┘
+//! ```
+//!
+//! Dialling is a task of its own: Raft's calls time out after some ten milliseconds, and on a busy machine no
+//! handshake would ever finish if it ended with the call that asked for it.
+
+use std::{
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
+
+use cluster_proto::{
+    Level, NodeId,
+    raft_rpc::{ClusterId, RaftCall, RaftFrame, RaftStream},
+};
+use net::{
+    Connection, Endpoint,
+    frames::{self, FrameError},
+    quic::{Alpn, close},
+};
+use tokio::{
+    sync::{mpsc, watch},
+    time::{Instant, timeout},
+};
+use tracing::{debug, info};
+
+use super::lane::{self, Call};
+
+/// First and longest pause after a failed dial. Short, because a restarted member is wanted back at once.
+const BACKOFF_MIN: Duration = Duration::from_millis(20);
+const BACKOFF_MAX: Duration = Duration::from_millis(500);
+/// A dead machine answers nothing: give up and start afresh rather than wait for ever longer retransmissions.
+const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
+/// A connection lost sooner than this was refused: that counts as a failed dial, or every call would dial again.
+const SETTLED_AFTER: Duration = Duration::from_secs(1);
+/// AppendEntries up to this size travel with the votes: a heartbeat has no entries and some 50 bytes. An append
+/// that is taken for one arrives early at worst, and is answered with a conflict.
+const HEARTBEAT_LEN_MAX: usize = 128;
+/// Heartbeats and votes overtake appends, appends overtake snapshots (which keep `snapshot_io::PRIORITY`).
+const URGENT_PRIORITY: i32 = 2;
+const APPEND_PRIORITY: i32 = 1;
+
+/// Who dials.
+#[derive(Clone, Debug)]
+pub(super) struct Caller {
+    pub(super) endpoint: Endpoint,
+    pub(super) cluster: Arc<OnceLock<ClusterId>>,
+}
+
+/// A target of calls. Its task ends, and its connection closes, when it is dropped.
+#[derive(Debug)]
+pub(super) struct Peer {
+    target: NodeId,
+    address: String,
+    /// Capacity 1: full means that a dial is already asked for.
+    demand: mpsc::Sender<()>,
+    state: watch::Receiver<State>,
+}
+
+#[derive(Clone, Debug)]
+enum State {
+    Idle,
+    Linked(Link),
+    Failed { reason: String, retry_at: Instant },
+}
+
+/// A working connection to a peer and its two lanes.
+#[derive(Clone, Debug)]
+pub(super) struct Link {
+    connection: quinn::Connection,
+    level: Level,
+    urgent: mpsc::Sender<Call>,
+    append: mpsc::Sender<Call>,
+}
+
+impl Peer {
+    pub(super) fn new(caller: Caller, target: NodeId, address: String) -> Self {
+        let (demand, demanded) = mpsc::channel(1);
+        let (publish, state) = watch::channel(State::Idle);
+        let runtime = caller.endpoint.runtime().clone();
+        runtime.spawn(keep(caller, target, address.clone(), demanded, publish));
+        Self { target, address, demand, state }
+    }
+
+    pub(super) fn target(&self) -> NodeId {
+        self.target
+    }
+
+    pub(super) fn address(&self) -> &str {
+        &self.address
+    }
+
+    /// What is spoken on the connection, if there is one.
+    pub(super) fn level(&self) -> Option<Level> {
+        match &*self.state.borrow() {
+            State::Linked(link) if link.connection.close_reason().is_none() => Some(link.level),
+            _ => None,
+        }
+    }
+
+    /// As the connection measures it.
+    pub(super) fn round_trip(&self) -> Option<Duration> {
+        match &*self.state.borrow() {
+            State::Linked(link) => Some(link.connection.rtt()),
+            _ => None,
+        }
+    }
+
+    /// The connection, dialled if there is none. Fails at once while the last failure is fresh, so that a dead
+    /// node costs its callers nothing.
+    pub(super) async fn link(&self) -> Result<Link, String> {
+        let mut state = self.state.clone();
+        match &*state.borrow_and_update() {
+            State::Linked(link) if link.connection.close_reason().is_none() => return Ok(link.clone()),
+            State::Failed { reason, retry_at } if Instant::now() < *retry_at => return Err(reason.clone()),
+            _ => {}
+        }
+        // Full: somebody asked already.
+        let _ = self.demand.try_send(());
+        loop {
+            state.changed().await.map_err(|_| "the endpoint is closed".to_owned())?;
+            match &*state.borrow_and_update() {
+                State::Linked(link) => return Ok(link.clone()),
+                State::Failed { reason, .. } => return Err(reason.clone()),
+                State::Idle => {}
+            }
+        }
+    }
+}
+
+impl Link {
+    pub(super) fn level(&self) -> Level {
+        self.level
+    }
+
+    /// Where a call travels: nothing small behind entries, which may take long on a slow line.
+    pub(super) fn lane(&self, frame: &RaftFrame) -> &mpsc::Sender<Call> {
+        match frame.call {
+            RaftCall::AppendEntries if frame.body.len() > HEARTBEAT_LEN_MAX => &self.append,
+            _ => &self.urgent,
+        }
+    }
+
+    pub(super) fn connection(&self) -> &quinn::Connection {
+        &self.connection
+    }
+
+    /// Why calls break on this connection.
+    pub(super) fn close_reason(&self) -> String {
+        self.connection
+            .close_reason()
+            .map_or_else(|| "the stream ended".to_owned(), |reason| reason.to_string())
+    }
+}
+
+/// Dials on demand and publishes the outcome, until the [`Peer`] is dropped.
+async fn keep(
+    caller: Caller,
+    target: NodeId,
+    address: String,
+    mut demand: mpsc::Receiver<()>,
+    state: watch::Sender<State>,
+) {
+    let mut backoff = BACKOFF_MIN;
+    while demand.recv().await.is_some() {
+        let failure = match dial(&caller, target, &address).await {
+            Ok(link) => {
+                info!(node = %target, %address, "connected for Raft");
+                hold(&link, &state).await
+            }
+            Err(reason) => Some(reason),
+        };
+        // What was asked meanwhile is answered by what is published now.
+        while demand.try_recv().is_ok() {}
+        let Some(reason) = failure else {
+            backoff = BACKOFF_MIN;
+            state.send_replace(State::Idle);
+            continue;
+        };
+        debug!(node = %target, %address, reason, "no Raft connection");
+        state.send_replace(State::Failed { reason, retry_at: Instant::now() + backoff });
+        backoff = (2 * backoff).min(BACKOFF_MAX);
+    }
+}
+
+/// Publishes the link and waits until it breaks or is not needed. The reason, if it was too short to count.
+async fn hold(link: &Link, state: &watch::Sender<State>) -> Option<String> {
+    let since = Instant::now();
+    state.send_replace(State::Linked(link.clone()));
+    tokio::select! {
+        reason = link.connection.closed() => {
+            info!(%reason, remote = %link.connection.remote_address(), "Raft connection lost");
+            (since.elapsed() < SETTLED_AFTER).then(|| reason.to_string())
+        }
+        () = state.closed() => {
+            link.connection.close(close::DONE, b"not needed");
+            None
+        }
+    }
+}
+
+async fn dial(caller: &Caller, target: NodeId, address: &str) -> Result<Link, String> {
+    let connecting = async {
+        let connection = caller.endpoint.connect(address, Alpn::Raft).await.map_err(|e| e.to_string())?;
+        if connection.peer.node != target {
+            connection.quic.close(close::REFUSED, b"another node was expected");
+            return Err(format!("{address} answered as {}", connection.peer));
+        }
+        let cluster = caller.cluster.get().copied().filter(|_| connection.level >= Level::SETTINGS);
+        open_lanes(connection, cluster.map_or(RaftStream::Calls, RaftStream::CallsOf))
+            .await
+            .map_err(|e| e.to_string())
+    };
+    timeout(DIAL_TIMEOUT, connecting).await.unwrap_or_else(|_| Err(format!("{address} does not answer")))
+}
+
+async fn open_lanes(
+    Connection { level, quic: connection, .. }: Connection,
+    header: RaftStream,
+) -> Result<Link, FrameError> {
+    let urgent = open_lane(&connection, header, URGENT_PRIORITY).await?;
+    let append = open_lane(&connection, header, APPEND_PRIORITY).await?;
+    Ok(Link { connection, level, urgent, append })
+}
+
+async fn open_lane(
+    connection: &quinn::Connection,
+    header: RaftStream,
+    priority: i32,
+) -> Result<mpsc::Sender<Call>, FrameError> {
+    let (sender, receiver) = frames::open_bi(connection, &header).await?;
+    sender.set_priority(priority);
+    let (calls, queue) = mpsc::channel(lane::QUEUE_MAX);
+    tokio::spawn(lane::run(connection.clone(), sender, receiver, queue));
+    Ok(calls)
+}

@@ -1,0 +1,172 @@
+//! The calling side: implements what `raft-store` asks of the network.
+
+use std::{
+    collections::BTreeMap,
+    fmt,
+    sync::{Arc, Mutex, PoisonError},
+    time::Duration,
+};
+
+use bytes::Bytes;
+use cluster_proto::{
+    Level, NodeId,
+    link::NodeAddresses,
+    raft_rpc::{ClusterId, RaftCall, RaftFrame, RaftStream},
+};
+use net::{Endpoint, frames};
+use raft_store::transport::{BoxFuture, SnapshotStream, Transport, TransportError};
+use tokio::{
+    sync::oneshot,
+    time::{Instant, timeout_at},
+};
+
+use super::{
+    lane::Call,
+    peer::{Caller, Link, Peer},
+    snapshot_io,
+};
+
+/// Raft group of every frame, until there are several.
+const GROUP: u8 = 0;
+/// A snapshot waits this long for its stream; openraft tries again.
+const SNAPSHOT_OPEN_TIMEOUT: Duration = Duration::from_secs(5);
+/// A node that is running answers a handshake sooner.
+const ASK_LEVEL_TIMEOUT: Duration = Duration::from_secs(5);
+const NOT_IN_TIME: &str = "no connection in time";
+
+/// Carries Raft calls over the node's QUIC endpoint.
+pub struct QuicTransport {
+    caller: Caller,
+    /// One per target. A node that moved gets a new one; the old one's connection closes when its last call ends.
+    peers: Mutex<BTreeMap<NodeId, Arc<Peer>>>,
+}
+
+impl QuicTransport {
+    /// Dials through `endpoint`.
+    pub fn new(endpoint: Endpoint) -> Self {
+        Self { caller: Caller { endpoint, cluster: Arc::default() }, peers: Mutex::new(BTreeMap::new()) }
+    }
+
+    /// `is_question`: it may be asked at an address that is not the member's, which must not cost the member its connection.
+    fn peer(&self, target: NodeId, address: &str, is_question: bool) -> Arc<Peer> {
+        let mut peers = self.peers.lock().unwrap_or_else(PoisonError::into_inner);
+        let new = || Arc::new(Peer::new(self.caller.clone(), target, address.to_owned()));
+        match peers.get(&target) {
+            Some(peer) if peer.address() == address => Arc::clone(peer),
+            Some(peer) if is_question && peer.level().is_some() => new(),
+            _ => {
+                let peer = new();
+                peers.insert(target, Arc::clone(&peer));
+                peer
+            }
+        }
+    }
+
+    async fn call_until(
+        &self,
+        peer: &Peer,
+        frame: RaftFrame,
+        deadline: Instant,
+    ) -> Result<Bytes, TransportError> {
+        let target = peer.target();
+        let unreachable = |reason| unreachable(peer, reason);
+        let broken = |reason| TransportError::Broken { target, reason };
+        let timed_out = |_| TransportError::Timeout { target };
+
+        let link = link(peer, deadline).await?;
+        let (answer, answered) = oneshot::channel();
+        let sent =
+            timeout_at(deadline, link.lane(&frame).send(Call { frame, answer })).await.map_err(timed_out)?;
+        // The lane is gone and the call with it: it never left.
+        sent.map_err(|_| unreachable(link.close_reason()))?;
+        let answered = timeout_at(deadline, answered).await.map_err(timed_out)?;
+        let refused = |reason| TransportError::Refused { target, reason };
+        answered.map_err(|_| broken(link.close_reason()))?.map_err(refused)
+    }
+
+    async fn snapshot(&self, peer: &Peer) -> Result<SnapshotStream, TransportError> {
+        let deadline = Instant::now() + SNAPSHOT_OPEN_TIMEOUT;
+        let open = async {
+            let link = peer.link().await?;
+            let stream = frames::open_bi::<_, (), ()>(link.connection(), &RaftStream::Snapshot).await;
+            stream.map_err(|e| e.to_string())
+        };
+        match timeout_at(deadline, open).await {
+            Ok(Ok((sender, receiver))) => Ok(snapshot_io::stream(sender, receiver)),
+            Ok(Err(reason)) => Err(unreachable(peer, reason)),
+            Err(_) => Err(unreachable(peer, NOT_IN_TIME.to_owned())),
+        }
+    }
+}
+
+/// The connection to a peer, made if there is none.
+async fn link(peer: &Peer, deadline: Instant) -> Result<Link, TransportError> {
+    match timeout_at(deadline, peer.link()).await {
+        Ok(link) => link.map_err(|reason| unreachable(peer, reason)),
+        Err(_) => Err(unreachable(peer, NOT_IN_TIME.to_owned())),
+    }
+}
+
+fn unreachable(peer: &Peer, reason: String) -> TransportError {
+    TransportError::Unreachable { target: peer.target(), address: peer.address().to_owned(), reason }
+}
+
+impl Transport for QuicTransport {
+    fn speak_for(&self, cluster: ClusterId) {
+        self.caller.cluster.get_or_init(|| cluster);
+    }
+
+    fn level(&self, target: NodeId) -> Option<Level> {
+        let peers = self.peers.lock().unwrap_or_else(PoisonError::into_inner);
+        peers.get(&target).and_then(|peer| peer.level())
+    }
+
+    fn round_trip(&self, target: NodeId) -> Option<Duration> {
+        let peers = self.peers.lock().unwrap_or_else(PoisonError::into_inner);
+        peers.get(&target).and_then(|peer| peer.round_trip())
+    }
+
+    fn ask_level<'a>(
+        &'a self,
+        target: NodeId,
+        addresses: &'a NodeAddresses,
+    ) -> BoxFuture<'a, Result<Level, TransportError>> {
+        let deadline = Instant::now() + ASK_LEVEL_TIMEOUT;
+        Box::pin(async move {
+            let peer = self.peer(target, &addresses.link, true);
+            link(&peer, deadline).await.map(|link| link.level())
+        })
+    }
+
+    fn call<'a>(
+        &'a self,
+        target: NodeId,
+        addresses: &'a NodeAddresses,
+        call: RaftCall,
+        body: Bytes,
+        timeout: Duration,
+    ) -> BoxFuture<'a, Result<Bytes, TransportError>> {
+        let deadline = Instant::now() + timeout;
+        Box::pin(async move {
+            let peer = self.peer(target, &addresses.link, call == RaftCall::Look);
+            self.call_until(&peer, RaftFrame { group: GROUP, call, body }, deadline).await
+        })
+    }
+
+    fn open_snapshot<'a>(
+        &'a self,
+        target: NodeId,
+        addresses: &'a NodeAddresses,
+    ) -> BoxFuture<'a, Result<SnapshotStream, TransportError>> {
+        Box::pin(async move {
+            let peer = self.peer(target, &addresses.link, false);
+            self.snapshot(&peer).await
+        })
+    }
+}
+
+impl fmt::Debug for QuicTransport {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("QuicTransport")
+    }
+}

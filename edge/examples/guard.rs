@@ -1,0 +1,170 @@
+//! What an edge does for each terminal that gets a message, and for each packet that comes, without sockets, for
+//! `make bench-guard`: the session's decision and the bytes.
+//!
+//! Callgrind finds the `guard_*` functions by their names and counts the instructions of each alone. Two of them must
+//! never have the same body: they would be compiled into one.
+//!
+//! An example and no benchmark, because it shares what `make build` compiles: for benchmarks Cargo compiles everything
+//! once more, with panics that unwind.
+#![allow(clippy::print_stdout, reason = "it says which cases there are")]
+
+use std::sync::Arc;
+
+use bytes::BytesMut;
+use cluster_proto::{
+    AppId, Epoch, Message, MessageProperties, PushId, PushKind, Qos, SessionId, TerminalId, TerminalNo,
+    link::Bound,
+};
+use edge::codec::{self, Outgoing};
+use fabric_core::mqtt::{
+    Action, Grant, Matching, Moment, Packet, Permissions, ProtocolVersion, Queued, Session, SessionConfig,
+    packet::{Connect, ConnectProperties},
+};
+
+const CASES: [(&str, fn()); 3] =
+    [("fan_out_qos0", fan_out_qos0), ("fan_out_qos1", fan_out_qos1), ("decode", decode)];
+
+/// Terminals that get the message; packets that are decoded.
+const COUNT: u32 = 1_000;
+const AT: Moment = Moment { ms: 1_000, room: 64 * 1024 * 1024 };
+
+/// Runs the case that is named; without one, says which there are.
+fn main() {
+    let wanted = std::env::args().nth(1);
+    for (name, run) in CASES {
+        match &wanted {
+            Some(wanted) if wanted == name => run(),
+            Some(_) => {}
+            None => println!("{name}"),
+        }
+    }
+}
+
+// ------------------------------------------------------------ to terminals
+
+fn fan_out_qos0() {
+    let mut terminals: Vec<_> = (1..=COUNT).map(live).collect();
+    assert_eq!(guard_fan_out_qos0(&mut terminals, &message(Qos::AtMostOnce)), COUNT);
+}
+
+/// A message without status.
+#[inline(never)]
+fn guard_fan_out_qos0(terminals: &mut [Session<Outgoing>], message: &Outgoing) -> u32 {
+    let (mut out, mut bytes, mut written) = (Vec::new(), BytesMut::new(), 0);
+    for session in terminals {
+        session.show(AT, message, false, Matching::Any, None, &mut out);
+        written += write(session, &mut out, &mut bytes);
+    }
+    written
+}
+
+fn fan_out_qos1() {
+    let mut terminals: Vec<_> = (1..=COUNT).map(live).collect();
+    assert_eq!(guard_fan_out_qos1(&mut terminals, &message(Qos::AtLeastOnce)), COUNT);
+}
+
+/// A push.
+#[inline(never)]
+fn guard_fan_out_qos1(terminals: &mut [Session<Outgoing>], message: &Outgoing) -> u32 {
+    let (mut out, mut bytes, mut written) = (Vec::new(), BytesMut::new(), 0);
+    for session in terminals {
+        let queued = Queued {
+            push: PushId(1),
+            message: Some(message.clone()),
+            qos0: false,
+            dup: false,
+            expires_at_ms: None,
+            shared: None,
+            urgent: false,
+        };
+        session.handle_push(AT, queued, &mut out);
+        written += write(session, &mut out, &mut bytes);
+    }
+    written
+}
+
+/// What a session asks to be written; the socket would take it before the next.
+fn write(session: &Session<Outgoing>, out: &mut Vec<Action<Outgoing>>, bytes: &mut BytesMut) -> u32 {
+    let mut written = 0;
+    for action in out.drain(..) {
+        if let Action::Deliver(delivery) = action {
+            codec::write_delivery(&delivery, session.version(), bytes);
+            written += 1;
+        }
+    }
+    bytes.clear();
+    written
+}
+
+fn message(qos: Qos) -> Outgoing {
+    Outgoing::new(Message {
+        app: AppId::DEFAULT,
+        kind: PushKind::Topic,
+        topic: "news/today".to_owned(),
+        qos,
+        payload: vec![b'.'; 100].into(),
+        properties: MessageProperties::default(),
+        publisher: None,
+        retain: false,
+        tells_expiry: false,
+    })
+}
+
+/// A terminal that was told that it is connected, and is owed nothing.
+fn live(n: u32) -> Session<Outgoing> {
+    let (id, no) = (format!("terminal-{n:04}"), Some(TerminalNo(n)));
+    let connect = Connect {
+        is_bridge: false,
+        version: ProtocolVersion::V311,
+        clean_start: false,
+        keep_alive_s: 60,
+        client_id: id.clone(),
+        will: None,
+        user_name: None,
+        password: None,
+        properties: ConnectProperties::default(),
+    };
+    let grant = Grant {
+        app: AppId::DEFAULT,
+        terminal: TerminalId::new(id).expect("a valid id"),
+        no,
+        credential_issued_at: 0,
+        expires_at_ms: None,
+        permissions: Permissions::everything(),
+    };
+    let bound = Bound {
+        no,
+        epoch: Epoch { term: 1, counter: 1 },
+        session_present: false,
+        session: Some(SessionId(n.into())),
+        session_expiry_s: 3_600,
+        subscriptions: Vec::new(),
+        outbound: Vec::new(),
+        inbound: Vec::new(),
+    };
+    let (mut session, mut out) = (Session::new(Arc::new(SessionConfig::default()), AT.ms, 0), Vec::new());
+    session.handle_packet(AT, Packet::Connect(Box::new(connect)), &mut out);
+    session.handle_authenticated(AT, Ok(grant), &mut out);
+    session.handle_bound(AT, Ok((bound, Vec::new())), &mut out);
+    session.handle_owed(AT, [], true, &mut out);
+    session
+}
+
+// ------------------------------------------------------------ from terminals
+
+fn decode() {
+    let mut publish = b"\x32\x70\0\x0anews/today\0\x01".to_vec();
+    publish.resize(2 + 0x70, b'.');
+    let mut bytes = BytesMut::from(&publish.repeat(COUNT as usize)[..]);
+    assert_eq!(guard_decode(&mut bytes), COUNT);
+}
+
+/// PUBLISH packets with QoS 1.
+#[inline(never)]
+fn guard_decode(bytes: &mut BytesMut) -> u32 {
+    let mut decoded = 0;
+    while let Ok(Some(Packet::Publish(_))) = codec::decode(bytes, Some(ProtocolVersion::V311), 1024) {
+        decoded += 1;
+    }
+    decoded
+}

@@ -1,0 +1,99 @@
+//! One terminal's place in a shard.
+
+use std::task::{Context, Poll, Waker};
+
+use bytes::BytesMut;
+use cluster_proto::{Epoch, TerminalNo};
+use fabric_core::mqtt::Session;
+
+use super::{OUT_PAUSE, meter::Meter, out_buffer::OutBuffer, socket::Socket};
+use crate::codec::Outgoing;
+
+/// A terminal's connection. While idle it holds its session and socket, and no buffers.
+#[derive(Debug)]
+pub(crate) struct Connection {
+    /// Never given twice: tells this connection from a later one in the same slot.
+    pub(super) id: u64,
+    pub(super) socket: Socket,
+    pub(super) session: Session<Outgoing>,
+    pub(super) epoch: Option<Epoch>,
+    /// What the leader knows it by (`Bind::connection`), once it is bound.
+    pub(super) holder: u64,
+    /// Kept here too: the last receipts are told when the session has ended.
+    pub(super) no: Option<TerminalNo>,
+    /// Bytes received and not decoded: part of a packet, or what must wait for an answer.
+    pub(super) unread: BytesMut,
+    pub(super) out: OutBuffer,
+    /// From the first PUBLISH on, where there are limits.
+    pub(super) meter: Option<Box<Meter>>,
+    /// In the count of terminals connected.
+    pub(super) counted: bool,
+    /// The socket took less than there was: it is waited for until it takes more.
+    pub(super) blocked: bool,
+    /// The terminal hears nothing any more: nothing is written, and the connection ends when everything it said is read.
+    pub(super) write_failed: bool,
+    /// Its CONNECT has waited through the loss of a link.
+    pub(super) outlived_link: bool,
+    /// Has output that no write was tried for yet; then it is listed in [`Shard::dirty`].
+    pub(super) dirty: bool,
+    /// The session is over; what was said is still being written, until this time.
+    pub(super) closing_until_ms: Option<u64>,
+    /// The wheel looks at it no later than this.
+    pub(super) armed_ms: u64,
+    /// Lists it in [`Shard::ready`](super::Shard::ready).
+    pub(super) waker: Waker,
+}
+
+/// What a socket is ready for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Ready {
+    Read,
+    Write,
+}
+
+impl Connection {
+    /// Whether bytes may be taken from the socket. Not while packets have to wait for the leader or because the terminal
+    /// publishes too fast, nor while so many answers are unread that more would only pile up: then TCP slows the
+    /// terminal down. A closing connection is read, and what comes is dropped, to see the end.
+    pub(super) fn wants_read(&self) -> bool {
+        let may_hang_up = self.outlived_link && self.session.is_binding() && self.unread.is_empty();
+        self.closing_until_ms.is_some() || may_hang_up || (self.may_decode() && self.out.len() < OUT_PAUSE)
+    }
+
+    /// Whether the next packet may be taken.
+    pub(super) fn may_decode(&self) -> bool {
+        self.closing_until_ms.is_none() && self.paused_until_ms().is_none() && self.session.may_read()
+    }
+
+    /// It published too fast, and is not read from until then.
+    pub(super) fn paused_until_ms(&self) -> Option<u64> {
+        self.meter.as_ref().and_then(|meter| meter.paused_until_ms())
+    }
+
+    /// When the wheel has to look at it. While it is not read from, its silence is not the terminal's: the session's own
+    /// deadlines wait for the end of the pause.
+    pub(super) fn deadline(&self) -> Option<u64> {
+        self.closing_until_ms.or_else(|| self.paused_until_ms()).or_else(|| self.session.deadline())
+    }
+
+    pub(super) fn wants_write(&self) -> bool {
+        !self.write_failed && (self.blocked || self.socket.wants_write())
+    }
+
+    /// Has the shard look at it soon, as when its socket is ready.
+    pub(super) fn call(&self) {
+        self.waker.wake_by_ref();
+    }
+
+    /// What its socket is ready for. If nothing, it is called when there is something.
+    pub(super) fn poll(&self) -> Poll<Ready> {
+        let cx = &mut Context::from_waker(&self.waker);
+        // An error of the socket shows itself to whoever reads.
+        if self.wants_write()
+            && let Poll::Ready(result) = self.socket.poll_writable(cx)
+        {
+            return Poll::Ready(result.map_or(Ready::Read, |()| Ready::Write));
+        }
+        if self.wants_read() { self.socket.poll_readable(cx).map(|_| Ready::Read) } else { Poll::Pending }
+    }
+}

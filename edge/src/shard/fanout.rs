@@ -1,0 +1,282 @@
+//! Deliveries from the leader, and QoS 0 messages.
+
+use cluster_proto::{AppId, Epoch, Outcome, PushId, TerminalNo, TerminalSet, link::SharedInFlight};
+use fabric_core::mqtt::{Matching, MessageHandle as _, Moment, Queued, Shared, Shown};
+
+use super::{Peer, Shard, TRANSIENT_ROOM};
+use crate::{
+    codec::Outgoing,
+    messages::{LinkNo, OwedPart, PushPart, ShardDelivery, SharedPart, ToHub},
+};
+
+/// Messages that are shown together: what is written for one terminal stays in the processor's cache.
+const RUN_LEN_MAX: usize = 64;
+/// A larger payload begins a run: a full one has room at a terminal that reads.
+const RUN_PAYLOAD_LEN_MAX: usize = TRANSIENT_ROOM / RUN_LEN_MAX;
+
+/// A message without status, on its way to the subscribers of this shard.
+#[derive(Debug)]
+pub(super) struct Transient {
+    pub(super) message: Outgoing,
+    /// The connection it was published over, if that is here.
+    pub(super) publisher: Option<u32>,
+    pub(super) expires_at_ms: Option<u64>,
+}
+
+impl Transient {
+    /// One that was not published over a connection of this shard.
+    pub(super) fn from_elsewhere(message: Outgoing, expires_at_ms: Option<u64>) -> Self {
+        Self { message, publisher: None, expires_at_ms }
+    }
+
+    fn place(&self) -> (AppId, &str) {
+        let message = self.message.message();
+        (message.app, &message.topic)
+    }
+
+    fn is_on_topic_of(&self, other: &Self) -> bool {
+        self.place() == other.place()
+    }
+}
+
+impl Shard {
+    /// Takes a delivery, if it is of the present link and the lease still holds: it may have waited in the inbox while
+    /// the process was stopped.
+    pub(super) fn deliver(&mut self, link: LinkNo, delivery: ShardDelivery) {
+        if link != self.link {
+            return;
+        }
+        if !self.shared.has_lease(self.now_ms) {
+            // From here on nothing of this link is taken: what is dropped now comes again, in order, after Resume.
+            self.link = LinkNo::default();
+            return self.tell_hub(ToHub::LeaseMissed(link));
+        }
+        match delivery {
+            ShardDelivery::Push(part) => self.deliver_push(&part),
+            ShardDelivery::Owed { no, epoch, pushes, live } => self.deliver_owed(no, epoch, pushes, live),
+            ShardDelivery::Withdraw(push, targets) => self.withdraw(push, &targets),
+            ShardDelivery::Shared(part) => self.deliver_shared(part),
+            ShardDelivery::WithdrawShared(held) => self.withdraw_shared(held),
+            ShardDelivery::Behind(targets) => targets.for_each(|no| self.fall_behind(no)),
+        }
+    }
+
+    fn deliver_push(&mut self, part: &PushPart) {
+        part.targets.for_each(|no| self.deliver_push_to(no, part));
+        if part.best_effort {
+            match &part.message {
+                Some(message) => self.show_best_effort(message.clone(), part.expires_at_ms),
+                None => self.waiting.entry(part.push).or_default().best_effort = Some(part.expires_at_ms),
+            }
+        }
+    }
+
+    fn deliver_push_to(&mut self, no: TerminalNo, part: &PushPart) {
+        let Some(slot) = self.by_no.get(&no).copied() else { return };
+        if part.message.is_none() {
+            self.await_payload(part.push, slot);
+        }
+        let queued = Queued {
+            push: part.push,
+            message: part.message.clone(),
+            qos0: part.qos0.contains(no),
+            dup: false,
+            expires_at_ms: part.expires_at_ms,
+            shared: None,
+            urgent: part.urgent,
+        };
+        self.with_session(slot, |session, at, out| session.handle_push(at, queued, out));
+    }
+
+    fn deliver_owed(&mut self, no: TerminalNo, epoch: Epoch, pushes: Vec<OwedPart>, live: bool) {
+        let Some(slot) = self.by_no.get(&no).copied() else { return };
+        let current = self.connections.get(slot as usize).and_then(|connection| connection.epoch);
+        if current != Some(epoch) {
+            return; // asked for by an earlier connection
+        }
+        for owed in pushes.iter().filter(|owed| owed.message.is_none()) {
+            self.await_payload(owed.push, slot);
+        }
+        let queued = pushes.into_iter().map(|owed| Queued {
+            push: owed.push,
+            message: owed.message,
+            qos0: owed.qos0,
+            dup: owed.dup,
+            expires_at_ms: Some(owed.expires_at_ms),
+            shared: None,
+            urgent: owed.urgent,
+        });
+        self.with_session(slot, |session, at, out| session.handle_owed(at, queued, live, out));
+    }
+
+    /// As after a page that is not the last, and brings nothing.
+    fn fall_behind(&mut self, no: TerminalNo) {
+        if let Some(slot) = self.by_no.get(&no).copied() {
+            self.with_session(slot, |session, at, out| session.handle_owed(at, [], false, out));
+        }
+    }
+
+    fn withdraw(&mut self, push: PushId, targets: &TerminalSet) {
+        for no in targets.iter() {
+            match self.by_no.get(&no).copied() {
+                Some(slot) => {
+                    self.with_session(slot, |session, at, out| session.withdraw(at, push, None, out));
+                }
+                // It left while the question was on its way, and holds nothing any more.
+                None => self.tell_hub(ToHub::Receipt(push, Outcome::NotWritten, no)),
+            }
+        }
+    }
+
+    /// The session answers NotWritten if it cannot take it.
+    fn deliver_shared(&mut self, part: SharedPart) {
+        let SharedPart { to, granted, expires_at_ms, dup, message, urgent } = part;
+        let SharedInFlight { push, group, member } = to;
+        let Some(slot) = self.by_no.get(&member).copied() else {
+            return self.tell_hub(ToHub::Receipt(push, Outcome::NotWritten, group));
+        };
+        if message.is_none() {
+            self.await_payload(push, slot);
+        }
+        let shared = Some(Shared { group, granted });
+        let expires_at_ms = Some(expires_at_ms);
+        let queued = Queued { push, message, qos0: false, dup, expires_at_ms, shared, urgent };
+        self.with_session(slot, |session, at, out| session.handle_push(at, queued, out));
+    }
+
+    fn withdraw_shared(&mut self, held: SharedInFlight) {
+        let SharedInFlight { push, group, member } = held;
+        match self.by_no.get(&member).copied() {
+            Some(slot) => {
+                self.with_session(slot, |session, at, out| session.withdraw(at, push, Some(group), out));
+            }
+            None => self.tell_hub(ToHub::Receipt(push, Outcome::NotWritten, group)),
+        }
+    }
+
+    // ------------------------------------------------------------ payloads
+
+    pub(super) fn await_payload(&mut self, push: PushId, slot: u32) {
+        let Some(id) = self.connections.get(slot as usize).map(|connection| connection.id) else { return };
+        self.waiting.entry(push).or_default().connections.push((slot, id));
+    }
+
+    pub(super) fn payload(&mut self, push: PushId, message: Option<Outgoing>) {
+        let Some(waiting) = self.waiting.remove(&push) else { return };
+        for (slot, id) in waiting.connections {
+            if self.connection(slot, id).is_some() {
+                let message = message.clone();
+                self.with_session(slot, |session, at, out| session.handle_payload(at, push, message, out));
+            }
+        }
+        if let (Some(expires_at_ms), Some(message)) = (waiting.best_effort, message) {
+            self.show_best_effort(message, expires_at_ms);
+        }
+    }
+
+    /// Shows a push to those who are not in its audience, because this edge alone keeps their subscription.
+    fn show_best_effort(&mut self, message: Outgoing, expires_at_ms: Option<u64>) {
+        self.show_all(&[Transient::from_elsewhere(message, expires_at_ms)], Matching::BestEffort, |_, _| {});
+    }
+
+    // ------------------------------------------------------------ messages without status
+
+    /// Takes a message for every matching subscriber of this shard; needs neither leader nor lease. It waits for others
+    /// on its topic, at most until the end of the batch: see [`Shard::run`].
+    pub(super) fn gather(&mut self, message: Transient) {
+        let joins = self.run.len() < RUN_LEN_MAX
+            && message.message.message().payload.len() <= RUN_PAYLOAD_LEN_MAX
+            && self.run.first().is_some_and(|first| first.is_on_topic_of(&message));
+        if !joins {
+            self.show_run();
+        }
+        self.run.push(message);
+    }
+
+    /// Shows what was gathered; more may follow in this batch.
+    pub(super) fn show_run(&mut self) {
+        self.show_run_and(|_, _| {});
+    }
+
+    /// Shows what was gathered at the end of a batch: each subscriber is written to at once, while its bytes are in the
+    /// processor's cache and their buffer can serve the next.
+    pub(super) fn show_last_run(&mut self) {
+        self.show_run_and(Self::write);
+    }
+
+    fn show_run_and(&mut self, then: impl FnMut(&mut Self, u32)) {
+        if self.run.is_empty() {
+            return;
+        }
+        let mut run = std::mem::take(&mut self.run);
+        self.show_all(&run, Matching::Any, then);
+        run.clear();
+        debug_assert!(self.run.is_empty(), "being shown something makes no session publish");
+        self.run = run;
+    }
+
+    /// Shows messages on one topic to every matching subscriber of this shard, once; `then` follows for each.
+    fn show_all(&mut self, messages: &[Transient], matching: Matching, mut then: impl FnMut(&mut Self, u32)) {
+        let Some(first) = messages.first() else { return };
+        let (app, topic) = first.place();
+        let mut slots = std::mem::take(&mut self.spare_slots);
+        self.subscriptions.matching(app, topic, matching, &mut slots);
+        for slot in slots.drain(..) {
+            self.show(slot, messages, matching);
+            then(self, slot);
+        }
+        self.spare_slots = slots;
+    }
+
+    /// Shows a message to members of shared subscription groups.
+    pub(super) fn show_members(&mut self, message: Transient, members: &[TerminalNo]) {
+        let message = [message];
+        for no in members {
+            if let Some(slot) = self.by_no.get(no).copied() {
+                self.show(slot, &message, Matching::Shared);
+            }
+        }
+    }
+
+    fn show(&mut self, slot: u32, mut messages: &[Transient], matching: Matching) {
+        while !messages.is_empty() {
+            let mut room = self.room_below(TRANSIENT_ROOM, slot);
+            if room == 0 {
+                // What came in one batch may be more than that, for a terminal that reads as fast as it can.
+                self.write(slot);
+                room = self.room_below(TRANSIENT_ROOM, slot);
+            }
+            let shown = self.with_session(slot, |session, at, out| {
+                let (mut looked_at, mut dropped) = (0, 0);
+                for Transient { message, publisher, expires_at_ms } in messages {
+                    let (at, own) = (Moment { room, ..at }, *publisher == Some(slot));
+                    looked_at += 1;
+                    match session.show(at, message, own, matching, *expires_at_ms, out) {
+                        Shown::Delivered(len) if len >= room => break,
+                        Shown::Delivered(len) => room -= len,
+                        Shown::Dropped => dropped += 1,
+                        Shown::NotWanted => {}
+                    }
+                }
+                (looked_at, dropped)
+            });
+            let Some((looked_at, dropped)) = shown else { return };
+            if dropped > 0 {
+                self.counters.dropped_slow.increment(dropped);
+                self.stats.publishes_dropped += dropped;
+            }
+            messages = &messages[looked_at..];
+        }
+    }
+
+    /// Hands the other shards the QoS 0 messages of this batch.
+    pub(super) fn send_to_peers(&mut self) {
+        for Peer { inbox, messages, .. } in self.peers.iter_mut().filter(|peer| !peer.messages.is_empty()) {
+            let len = messages.len() as u64;
+            if inbox.try_send(std::mem::take(messages)).is_err() {
+                self.counters.dropped_shard_full.increment(len);
+                self.stats.publishes_dropped += len;
+            }
+        }
+    }
+}

@@ -1,0 +1,334 @@
+//! Bytes ⇄ packets, and the sockets.
+
+use std::{io, task::Poll};
+
+use bytes::BytesMut;
+use cluster_proto::Qos;
+use fabric_core::mqtt::Packet;
+
+use super::{OUT_PAUSE, READ_LEN, Shard, connection::Ready, out_buffer::Written};
+use crate::codec;
+
+/// Reads from one socket in a row before others get their turn.
+const READS_MAX: usize = 4;
+/// Rounds of writing what sessions hand out because there was room again.
+const ROUNDS_MAX: usize = 8;
+
+impl Shard {
+    // ------------------------------------------------------------ reading
+
+    /// Reads and writes the connections in `slots` as far as their sockets are ready. What all of them bring for one
+    /// terminal leaves in one write, and what for another shard in one message.
+    pub(super) fn serve(&mut self, slots: &[u32]) {
+        self.begin();
+        for slot in slots {
+            self.serve_one(*slot);
+        }
+        self.finish();
+    }
+
+    fn serve_one(&mut self, slot: u32) {
+        let Some(connection) = self.connections.get_mut(slot as usize) else { return };
+        let id = connection.id;
+        match connection.poll() {
+            Poll::Pending => return,
+            Poll::Ready(Ready::Read) => self.read_ready(slot, id),
+            Poll::Ready(Ready::Write) => {
+                connection.blocked = false;
+                self.mark_dirty(slot);
+            }
+        }
+        // Others get their turn before more is read.
+        if let Some(connection) = self.connection(slot, id)
+            && connection.poll().is_ready()
+        {
+            connection.call();
+        }
+    }
+
+    fn read_ready(&mut self, slot: u32, id: u64) {
+        for _ in 0..READS_MAX {
+            let wants = self.connection(slot, id).is_some_and(|connection| connection.wants_read());
+            if !wants || !self.read_once(slot, id) {
+                break;
+            }
+        }
+    }
+
+    /// Reads once and handles what came; says whether there may be more.
+    fn read_once(&mut self, slot: u32, id: u64) -> bool {
+        let mut shared = std::mem::take(&mut self.read_buffer);
+        let Some(connection) = self.connection(slot, id) else { return false };
+        // A packet that began in an earlier read goes on in the connection's own buffer.
+        let own = !connection.unread.is_empty();
+        let mut buffer =
+            if own { std::mem::take(&mut connection.unread) } else { std::mem::take(&mut shared) };
+        buffer.reserve(READ_LEN);
+        let before = buffer.len();
+        let result = connection.socket.try_read(&mut buffer, READ_LEN);
+        let count = buffer.len() - before;
+        self.counters.bytes_in.add(count as u64);
+        self.stats.bytes_received += count as u64;
+        self.handle_bytes(slot, id, &mut buffer);
+        if own {
+            self.read_buffer = shared;
+        } else {
+            buffer.clear();
+            self.read_buffer = buffer;
+        }
+        match result {
+            Ok(0) => {
+                self.connection_lost(slot, id);
+                false
+            }
+            Ok(count) => count >= READ_LEN / 2,
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => false,
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => true,
+            Err(error) => {
+                tracing::debug!("read: {error}");
+                self.connection_lost(slot, id);
+                false
+            }
+        }
+    }
+
+    /// Decodes and handles what is complete; the rest is kept with the connection.
+    fn handle_bytes(&mut self, slot: u32, id: u64, buffer: &mut BytesMut) {
+        while self.decode_one(slot, id, buffer) {}
+        let Some(connection) = self.connection(slot, id) else { return };
+        if connection.closing_until_ms.is_some() {
+            return buffer.clear();
+        }
+        if !buffer.is_empty() {
+            // Of a large packet the buffer is taken as it is; of a small one a copy, so that the shared one stays.
+            connection.unread = if buffer.len() > READ_LEN / 4 {
+                std::mem::take(buffer)
+            } else {
+                BytesMut::from(&buffer[..])
+            };
+        }
+    }
+
+    fn decode_one(&mut self, slot: u32, id: u64, buffer: &mut BytesMut) -> bool {
+        let len_max = self.shared.session_config.packet_len_max as usize;
+        let Some(connection) = self.connection(slot, id) else { return false };
+        if buffer.is_empty() || !connection.may_decode() {
+            return false;
+        }
+        let before = buffer.len();
+        match codec::decode(buffer, connection.session.decode_version(), len_max) {
+            Ok(Some(packet)) => {
+                self.stats.packets_received += 1;
+                let mut is_answered = true;
+                if let Packet::Publish(publish) = &packet {
+                    is_answered = publish.qos != Qos::AtMostOnce;
+                    self.stats.publishes_received += 1;
+                    self.meter(slot, before - buffer.len());
+                } else if let Packet::Subscribe(_) = &packet {
+                    self.limit_subscriptions(slot);
+                }
+                if is_answered {
+                    // The answer comes behind what was published before.
+                    self.show_run();
+                }
+                self.with_session(slot, |session, at, out| session.handle_packet(at, packet, out));
+                true
+            }
+            Ok(None) => false,
+            Err(malformed) => {
+                let peer = connection.socket.peer();
+                tracing::debug!(%peer, reason = %malformed.reason, "malformed packet: {malformed}");
+                self.show_run();
+                self.with_session(slot, |session, _, out| session.handle_malformed(malformed, out));
+                false
+            }
+        }
+    }
+
+    /// The quota of its app may have changed since it connected.
+    fn limit_subscriptions(&mut self, slot: u32) {
+        if let Some(connection) = self.connections.get_mut(slot as usize)
+            && let Some(app) = connection.session.grant().map(|grant| grant.app)
+        {
+            connection.session.limit_subscriptions(self.shared.subscriptions_max(app));
+        }
+    }
+
+    /// An answer came: packets that had to wait for it go on.
+    pub(super) fn read_on(&mut self, slot: u32) {
+        let Some(connection) = self.connections.get_mut(slot as usize) else { return };
+        if !connection.may_decode() {
+            return;
+        }
+        // The socket was not waited for meanwhile.
+        connection.call();
+        if !connection.unread.is_empty() {
+            let id = connection.id;
+            let mut unread = std::mem::take(&mut connection.unread);
+            self.handle_bytes(slot, id, &mut unread);
+        }
+    }
+
+    /// A terminal that is back already may have said its last words here, behind a packet that was put off.
+    pub(super) fn hear_out(&mut self, slot: u32, id: u64) {
+        if self.connection(slot, id).is_some()
+            && self.with_session(slot, |session, at, out| session.hurry(at, out)) == Some(true)
+        {
+            self.read_on(slot);
+            self.read_ready(slot, id);
+            self.show_run();
+        }
+    }
+
+    /// Who waits for its CONNACK is not read from: it may have closed its own direction, and still listen. But who waits for the
+    /// next leader may have given up: bound in its absence, it would throw out the connection it has made since, and its will
+    /// would come twice.
+    pub(super) fn notice_hang_up(&mut self, slot: u32) {
+        let Some(connection) = self.connections.get_mut(slot as usize).filter(|it| it.session.is_binding())
+        else {
+            return;
+        };
+        connection.outlived_link = true;
+        connection.call();
+        let id = connection.id;
+        self.read_ready(slot, id);
+    }
+
+    fn connection_lost(&mut self, slot: u32, id: u64) {
+        let Some(connection) = self.connection(slot, id) else { return };
+        if connection.closing_until_ms.is_none() {
+            self.with_session(slot, |session, _, out| session.handle_connection_lost(out));
+        }
+        self.remove(slot);
+    }
+
+    // ------------------------------------------------------------ writing
+
+    pub(super) fn mark_dirty(&mut self, slot: u32) {
+        let Some(connection) = self.connections.get_mut(slot as usize) else { return };
+        if !connection.dirty {
+            connection.dirty = true;
+            self.dirty.push(slot);
+        }
+    }
+
+    /// Ends a batch of work: each socket that got something is written once, and the other threads get their news.
+    pub(super) fn finish(&mut self) {
+        self.show_last_run();
+        for _ in 0..ROUNDS_MAX {
+            if self.dirty.is_empty() {
+                break;
+            }
+            for slot in std::mem::take(&mut self.dirty) {
+                self.write(slot);
+            }
+        }
+        // Whoever still has output after so many rounds goes on in the next batch.
+        for slot in std::mem::take(&mut self.dirty) {
+            if let Some(connection) = self.connections.get_mut(slot as usize) {
+                connection.dirty = false;
+                connection.blocked = true;
+                connection.call();
+            }
+        }
+        self.send_to_peers();
+        self.shared.set_stats(self.index, &self.stats);
+        self.counters.tell();
+    }
+
+    /// Writes what waits for a terminal, if there is anything new.
+    pub(super) fn write(&mut self, slot: u32) {
+        let Some(connection) = self.connections.get_mut(slot as usize) else { return };
+        if !std::mem::take(&mut connection.dirty) {
+            return;
+        }
+        if connection.write_failed {
+            return connection.out.free(&mut self.pool);
+        }
+        if connection.blocked {
+            return;
+        }
+        let socket = &mut connection.socket;
+        let result =
+            connection.out.write(&mut self.pool, |bytes| socket.try_write(bytes)).and_then(|written| {
+                match socket.try_flush() {
+                    Err(error) if error.kind() != io::ErrorKind::WouldBlock => Err(error),
+                    _ => Ok(written),
+                }
+            });
+        match result {
+            Ok((written, count)) => self.written(slot, written, count),
+            Err(error) => {
+                tracing::debug!("write: {error}");
+                // What the terminal said before it went is still there to be read, DISCONNECT perhaps: reading ends it.
+                connection.write_failed = true;
+                connection.out.free(&mut self.pool);
+                connection.call();
+            }
+        }
+    }
+
+    pub(super) fn written(&mut self, slot: u32, written: Written, count: usize) {
+        self.counters.bytes_out.add(count as u64);
+        self.stats.bytes_sent += count as u64;
+        let Some(connection) = self.connections.get_mut(slot as usize) else { return };
+        connection.blocked = written == Written::Blocked;
+        if connection.wants_write() {
+            // The socket is waited for from here on.
+            return connection.call();
+        }
+        if count >= OUT_PAUSE {
+            // It was not read from while so much waited for it.
+            connection.call();
+        }
+        if connection.closing_until_ms.is_some() {
+            return self.said_good_bye(slot);
+        }
+        if connection.session.has_waiting() {
+            self.with_session(slot, |session, at, out| session.handle_writable(at, out));
+        }
+    }
+
+    /// Everything is written. Our direction is ended, and the terminal is given a moment to read it: closing a socket
+    /// with unread input would throw away what it has not read yet.
+    fn said_good_bye(&mut self, slot: u32) {
+        let now_ms = self.now_ms;
+        let Some(connection) = self.connections.get_mut(slot as usize) else { return };
+        if connection.closing_until_ms.is_some_and(|until_ms| until_ms <= now_ms) {
+            return self.remove(slot);
+        }
+        connection.socket.shutdown();
+        connection.call();
+        self.arm(slot);
+    }
+
+    // ------------------------------------------------------------ time
+
+    /// Looks at the connections whose time may have come.
+    pub(super) fn tick(&mut self) {
+        self.begin();
+        for slot in self.wheel.advance(self.now_ms) {
+            let now_ms = self.now_ms;
+            let Some(connection) = self.connections.get_mut(slot as usize) else { continue };
+            if connection.armed_ms > now_ms {
+                continue; // from before it was last armed, or of an earlier connection: another look is coming
+            }
+            connection.armed_ms = u64::MAX;
+            if connection.closing_until_ms.is_some_and(|until_ms| until_ms <= now_ms) {
+                self.remove(slot);
+                continue;
+            }
+            if connection.paused_until_ms().is_some() {
+                let is_over = connection.meter.as_mut().is_some_and(|meter| meter.end_pause(now_ms));
+                if is_over {
+                    self.read_on(slot);
+                }
+                self.arm(slot);
+                continue;
+            }
+            self.with_session(slot, |session, at, out| session.handle_timeout(at, out));
+            self.arm(slot);
+        }
+        self.finish();
+    }
+}

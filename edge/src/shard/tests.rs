@@ -1,0 +1,238 @@
+//! A shard driven by hand: no tasks, no hub, and a real socket for each terminal.
+
+use std::{
+    io::{Read as _, Write as _},
+    net::TcpStream,
+    time::Duration,
+};
+
+use cluster_proto::{
+    AppId, Epoch, Message, MessageProperties, NodeId, PushKind, Qos,
+    link::{Bound, WillFate},
+};
+use tokio::time::sleep;
+
+use super::{fanout::Transient, out_buffer::Written, socket::Link, *};
+use crate::{
+    Limits,
+    gate::Place,
+    messages::{BoundPart, ClosedPart, OwedPart, ShardDelivery},
+};
+
+/// A 3.1.1 CONNECT of `tv`, with a keep-alive of an hour and a will of QoS 0.
+const CONNECT: &[u8] = b"\x10\x16\x00\x04MQTT\x04\x06\x0e\x10\x00\x02tv\x00\x01w\x00\x03off";
+
+const NO: TerminalNo = TerminalNo(1);
+const EPOCH: Epoch = Epoch { term: 1, counter: 1 };
+
+fn shard(limits: Limits) -> Shard {
+    let shared = EdgeShared::new(NodeId(1), true, Arc::default(), limits, 1);
+    Shard::new(0, Arc::new(shared), Vec::new(), Rc::default())
+}
+
+/// Long enough for what one end of a local socket does to be seen by the other.
+async fn settle() {
+    sleep(Duration::from_millis(50)).await;
+}
+
+/// A client and the socket it is served by.
+async fn open(frame_len_max: Option<u64>) -> (TcpStream, Socket) {
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("bind");
+    let client = TcpStream::connect(listener.local_addr().expect("address")).expect("connect");
+    let (tcp, peer) = listener.accept().await.expect("accept");
+    (client, Socket::new(Link::plain(tcp), Place::uncounted(peer), frame_len_max))
+}
+
+/// A terminal with number 1 that has its CONNACK, and its place in the shard.
+async fn join(shard: &mut Shard) -> (TcpStream, u32) {
+    let (mut client, socket) = open(None).await;
+    let slot = shard.insert(socket, clock::now_ms()).expect("room");
+    client.write_all(CONNECT).expect("write");
+    settle().await;
+    shard.serve(&[slot]);
+    let Some(ToHub::Bind(ask)) = shard.to_hub.pop() else { panic!("no CONNECT") };
+    let bound = Bound {
+        no: Some(NO),
+        epoch: EPOCH,
+        session_present: false,
+        session: None,
+        session_expiry_s: 0,
+        subscriptions: Vec::new(),
+        outbound: Vec::new(),
+        inbound: Vec::new(),
+    };
+    let part = BoundPart { bound, holder: 1, outbound: Vec::new() };
+    shard.handle(ToShard::Bound(ask.conn, Ok(Box::new(part))));
+    shard.finish();
+    assert!(shard.connections[slot as usize].session.is_live());
+    (client, slot)
+}
+
+fn message(topic: &str, payload: &[u8]) -> Message {
+    Message {
+        app: AppId::DEFAULT,
+        kind: PushKind::Identity,
+        topic: topic.to_owned(),
+        qos: Qos::AtLeastOnce,
+        payload: payload.to_vec().into(),
+        properties: MessageProperties::default(),
+        retain: false,
+        tells_expiry: false,
+        publisher: None,
+    }
+}
+
+fn closed(shard: &mut Shard) -> Option<ClosedPart> {
+    shard.to_hub.drain(..).find_map(|message| match message {
+        ToHub::Closed(part) => Some(*part),
+        _ => None,
+    })
+}
+
+#[tokio::test]
+async fn a_disconnect_that_came_before_a_failed_write_discards_the_will() {
+    let mut shard = shard(Limits::default());
+    let (mut client, slot) = join(&mut shard).await;
+    client.write_all(b"\xe0\x00").expect("write");
+    // It resets the connection: what is written to it fails from now on.
+    socket2::SockRef::from(&client).set_linger(Some(Duration::ZERO)).expect("linger");
+    drop(client);
+    settle().await;
+    shard.connections[slot as usize].out.tail(&mut shard.pool).extend_from_slice(b"\xd0\x00");
+    shard.mark_dirty(slot);
+    shard.finish();
+    let connection = shard.connections.get(slot as usize).expect("it is read first");
+    assert!(connection.write_failed && !connection.wants_write() && connection.out.len() == 0);
+    shard.serve(&[slot]);
+    assert_eq!(closed(&mut shard).map(|part| part.will), Some(WillFate::Discard));
+    shard.serve(&[slot]);
+    assert!(shard.connections.is_empty(), "read to its end");
+}
+
+#[tokio::test]
+async fn however_often_a_connection_was_armed_a_look_at_it_arms_it_once() {
+    let mut shard = shard(Limits::default());
+    let (_client, slot) = join(&mut shard).await;
+    let before = shard.wheel.len();
+    for _ in 0..10 {
+        shard.connections[slot as usize].armed_ms = shard.wheel.arm(slot, 0);
+    }
+    sleep(Duration::from_millis(TICK_MS)).await;
+    shard.tick();
+    assert_eq!(shard.wheel.len(), before + 1);
+}
+
+#[tokio::test]
+async fn a_burst_that_is_larger_than_the_room_for_it_is_written_on_its_way() {
+    let mut shard = shard(Limits::default());
+    let (mut client, slot) = join(&mut shard).await;
+    client.write_all(b"\x82\x06\x00\x01\x00\x01t\x00").expect("write");
+    settle().await;
+    shard.serve(&[slot]);
+    let mut message = message("t", &[0; 1_000]);
+    (message.kind, message.qos) = (PushKind::Topic, Qos::AtMostOnce);
+    let message = Outgoing::new(message);
+    let burst = TRANSIENT_ROOM / 1_000 + 30;
+    for _ in 0..burst {
+        shard.gather(Transient::from_elsewhere(message.clone(), None));
+    }
+    shard.finish();
+    assert_eq!((shard.stats.publishes_sent, shard.stats.publishes_dropped), (burst as u64, 0));
+}
+
+#[tokio::test]
+async fn what_a_terminal_publishes_comes_back_in_order_and_before_the_answer_to_what_it_said_next() {
+    let mut shard = shard(Limits::default());
+    let (mut client, slot) = join(&mut shard).await;
+    client.write_all(b"\x82\x06\x00\x01\x00\x01#\x00").expect("SUBSCRIBE");
+    settle().await;
+    shard.serve(&[slot]);
+    let publishes = b"\x30\x04\x00\x01a1\x30\x04\x00\x01a2\x30\x04\x00\x01b3\x30\x04\x00\x01a4";
+    client.write_all(&[&publishes[..], b"\xc0\x00"].concat()).expect("PUBLISH and PINGREQ");
+    settle().await;
+    shard.serve(&[slot]);
+    let mut received = vec![0; 4 + 5 + publishes.len() + 2];
+    client.read_exact(&mut received).expect("CONNACK, SUBACK, PUBLISH and PINGRESP");
+    assert_eq!(received[9..], [&publishes[..], b"\xd0\x00"].concat());
+}
+
+#[tokio::test]
+async fn what_was_queued_without_a_lease_is_handed_out_when_there_is_one() {
+    let mut shard = shard(Limits::default());
+    let (mut client, slot) = join(&mut shard).await;
+    let link = LinkNo(1);
+    shard.shared.set_lease(u64::MAX);
+    shard.handle(ToShard::LinkLive(link));
+    shard.finish();
+    // No room: it is queued.
+    shard.connections[slot as usize].out.tail(&mut shard.pool).resize(OUT_ROOM, 0);
+    let push = OwedPart {
+        push: PushId(1),
+        expires_at_ms: u64::MAX,
+        qos0: false,
+        dup: false,
+        message: Some(Outgoing::new(message("t", b"late"))),
+        urgent: false,
+    };
+    let page = ShardDelivery::Owed { no: NO, epoch: EPOCH, pushes: vec![push], live: true };
+    shard.handle(ToShard::Deliver(link, page));
+    assert!(shard.connections[slot as usize].session.has_waiting());
+    // The link is lost and found, and its lease comes behind it.
+    shard.handle(ToShard::LinkLost);
+    shard.shared.set_lease(0);
+    shard.connections[slot as usize].out.free(&mut shard.pool);
+    shard.handle(ToShard::LinkLive(LinkNo(2)));
+    shard.finish();
+    assert!(shard.connections[slot as usize].session.has_waiting());
+    shard.shared.set_lease(u64::MAX);
+    shard.handle(ToShard::Leased);
+    shard.finish();
+    let mut received = vec![0; 4 + 11];
+    client.read_exact(&mut received).expect("CONNACK and PUBLISH");
+    assert!(received.ends_with(b"late"));
+}
+
+#[tokio::test]
+async fn who_was_not_read_from_while_too_much_waited_for_it_is_looked_at_when_that_is_written() {
+    let mut shard = shard(Limits::default());
+    let (_client, slot) = join(&mut shard).await;
+    shard.ready.take(1, &mut Vec::new()).await;
+    shard.written(slot, Written::All, OUT_PAUSE - 1);
+    assert!(shard.ready.is_empty());
+    shard.written(slot, Written::All, OUT_PAUSE);
+    assert!(!shard.ready.is_empty());
+}
+
+#[tokio::test]
+async fn pings_without_end_do_not_hold_up_others_and_what_follows_them_is_read() {
+    let (mut client, mut socket) = open(Some(1 << 20)).await;
+    let ping = [0x89, 0x80, 0, 0, 0, 0];
+    client.write_all(&ping.repeat(1_000)).expect("write");
+    client.write_all(&[0x82, 0x81, 0, 0, 0, 0, b'!']).expect("write");
+    settle().await;
+    let (mut buffer, mut turns) = (BytesMut::new(), 0);
+    while let Err(error) = socket.try_read(&mut buffer, 64) {
+        assert_eq!(error.kind(), std::io::ErrorKind::WouldBlock);
+        // It is called again.
+        std::future::poll_fn(|cx| socket.poll_readable(cx)).await.expect("more");
+        turns += 1;
+    }
+    assert_eq!(&buffer[..], b"!");
+    assert!(turns > 10, "{turns}");
+}
+
+#[tokio::test]
+async fn who_gave_up_waiting_for_its_connack_is_not_bound_by_the_next_leader() {
+    let mut shard = shard(Limits::default());
+    let (mut client, socket) = open(None).await;
+    let slot = shard.insert(socket, clock::now_ms()).expect("room");
+    client.write_all(CONNECT).expect("write");
+    settle().await;
+    shard.serve(&[slot]);
+    shard.handle(ToShard::Report(Default::default()));
+    assert!(closed(&mut shard).is_none(), "it still waits");
+    drop(client);
+    settle().await;
+    shard.handle(ToShard::Report(Default::default()));
+    assert!(matches!(shard.to_hub[..], [ToHub::Closed(_), ToHub::Report(..)]), "{:?}", shard.to_hub);
+}

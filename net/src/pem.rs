@@ -1,0 +1,167 @@
+//! Certificates and keys from files, or the cause why not.
+
+use std::{fmt, fs, path::Path, sync::Arc};
+
+use rustls::{
+    RootCertStore,
+    pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _},
+    sign::CertifiedKey,
+};
+use x509_parser::prelude::{FromDer as _, X509Certificate};
+
+use crate::{certs::CertsError, provider, tls::Validity};
+
+/// Far more than the bundle of a system has.
+const LEN_MAX: usize = 16 * 1024 * 1024;
+
+/// The authorities of a file: all of them, or none.
+#[derive(Debug)]
+pub struct Authorities {
+    /// As PEM that every library reads.
+    pub text: String,
+    /// At least one.
+    pub certificates: Vec<CertificateDer<'static>>,
+    /// The same, to verify with.
+    pub roots: RootCertStore,
+}
+
+/// A chain, and the key of its first certificate.
+pub struct Pair {
+    /// As PEM that every library reads.
+    pub cert_text: String,
+    /// The same.
+    pub key_text: String,
+    /// The key.
+    pub key: PrivateKeyDer<'static>,
+    /// Both, to be shown.
+    pub certified: Arc<CertifiedKey>,
+    /// Of the first certificate.
+    pub validity: Validity,
+}
+
+impl Authorities {
+    /// Reads them.
+    pub fn read(path: &Path) -> Result<Self, CertsError> {
+        let text = text(path)?;
+        let (certificates, mut roots) = (certificates(path, &text)?, RootCertStore::empty());
+        for (number, certificate) in (1..).zip(&certificates) {
+            let no_authority =
+                |error| unusable(path, format!("certificate {number} cannot be an authority: {error}"));
+            roots.add(certificate.clone()).map_err(no_authority)?;
+        }
+        Ok(Self { text, certificates, roots })
+    }
+}
+
+impl Pair {
+    /// Reads them, from two files or twice the same.
+    pub fn read(cert: &Path, key: &Path) -> Result<Self, CertsError> {
+        let (cert_text, key_text) = (text(cert)?, text(key)?);
+        let (chain, private) = (certificates(cert, &cert_text)?, private_key(key, &key_text)?);
+        let signs = provider().key_provider.load_private_key(private.clone_key()).map_err(|_| {
+            let known = "make one of ECDSA on P-256 or P-384, of Ed25519, or of RSA with 2048 to 4096 bits";
+            unusable(key, format!("the key is of a curve, kind or length that is not supported: {known}"))
+        })?;
+        let is_of_key = |certificate: &CertificateDer<'_>| {
+            let public = X509Certificate::from_der(certificate)
+                .ok()
+                .map(|(_, read)| read.tbs_certificate.subject_pki.raw);
+            signs.public_key().is_none_or(|own| Some(&own[..]) == public)
+        };
+        match chain.iter().position(is_of_key) {
+            Some(0) => {}
+            Some(place) => {
+                let why = format!(
+                    "the chain is in the wrong order: the key's is certificate {}; put it first",
+                    place + 1
+                );
+                return Err(unusable(cert, why));
+            }
+            None => {
+                return Err(unusable(
+                    key,
+                    format!("the key is of another pair: no certificate in {} has it", cert.display()),
+                ));
+            }
+        }
+        let validity = Validity::of(cert, &chain)?;
+        let certified = CertifiedKey::new(chain, signs);
+        certified
+            .keys_match()
+            .map_err(|error| unusable(cert, format!("its first certificate is not taken: {error}")))?;
+        Ok(Self { cert_text, key_text, key: private, certified: Arc::new(certified), validity })
+    }
+}
+
+impl fmt::Debug for Pair {
+    /// Without the key.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Pair").field("validity", &self.validity).finish_non_exhaustive()
+    }
+}
+
+/// With every block at the begin of a line: libraries pass over the others in silence.
+pub(crate) fn text(path: &Path) -> Result<String, CertsError> {
+    let bytes = fs::read(path).map_err(|source| CertsError::File { path: path.to_owned(), source })?;
+    let text = match carillon_text::decode(&bytes, LEN_MAX) {
+        Ok(text) => text,
+        // What stands between the blocks may be in any code page.
+        Err(_) if !bytes.contains(&0) && bytes.windows(5).any(|some| some == b"BEGIN") => {
+            String::from_utf8_lossy(&bytes)
+        }
+        Err(_) if bytes.first() == Some(&0x30) => {
+            return Err(unusable(
+                path,
+                "it is DER or PKCS #12, not PEM: convert it with `openssl x509`, `pkey` or `pkcs12`",
+            ));
+        }
+        Err(error) => return Err(unusable(path, error.to_string())),
+    };
+    let text = text.replace('\u{feff}', "").replace("----------BEGIN", "-----\n-----BEGIN");
+    Ok(text.lines().map(str::trim).filter(|line| !line.is_empty()).flat_map(|line| [line, "\n"]).collect())
+}
+
+fn certificates(path: &Path, text: &str) -> Result<Vec<CertificateDer<'static>>, CertsError> {
+    let is_whole = |read: &CertificateDer<'_>| X509Certificate::from_der(read).is_ok();
+    let read: Vec<_> = CertificateDer::pem_slice_iter(text.as_bytes())
+        .map_while(|read| read.ok().filter(is_whole))
+        .collect();
+    let count =
+        |border: &str| text.lines().filter(|line| line.contains(border) && !line.starts_with('#')).count();
+    match count("BEGIN CERTIFICATE-").max(count("END CERTIFICATE-")) {
+        0 => Err(unusable(path, format!("it holds no certificate, but {}", holds(text)))),
+        begun if read.len() < begun => Err(unusable(
+            path,
+            format!(
+                "only {} of its {begun} certificates can be read: one is damaged or cut short",
+                read.len()
+            ),
+        )),
+        _ => Ok(read),
+    }
+}
+
+pub(crate) fn private_key(path: &Path, text: &str) -> Result<PrivateKeyDer<'static>, CertsError> {
+    if text.contains("BEGIN ENCRYPTED PRIVATE KEY") || text.contains("Proc-Type: 4,ENCRYPTED") {
+        return Err(unusable(
+            path,
+            "the key has a passphrase: `openssl pkey -in FILE -out NEW` writes it without",
+        ));
+    }
+    PrivateKeyDer::from_pem_slice(text.as_bytes()).map_err(|_| {
+        match text.contains("PRIVATE KEY") && !text.contains("OPENSSH") {
+            true => unusable(path, "the key is damaged or cut short"),
+            false => unusable(path, format!("it holds no private key for TLS, but {}", holds(text))),
+        }
+    })
+}
+
+/// What its first block says that it is.
+fn holds(text: &str) -> String {
+    let label = text.split_once("-----BEGIN ").and_then(|(_, rest)| rest.lines().next()?.split_once('-'));
+    label.map_or_else(|| "text without -----BEGIN".to_owned(), |(label, _)| format!("a block {label:?}"))
+}
+
+fn unusable(path: &Path, why: impl Into<String>) -> CertsError {
+    CertsError::Unusable { path: path.to_owned(), why: why.into() }
+}

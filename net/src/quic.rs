@@ -1,0 +1,559 @@
+//! One QUIC endpoint per node: server and client at once, mutual TLS under the cluster's authority.
+//!
+//! Both ends of every connection are nodes whose certificate allows the conversation: who dials must have the
+//! role the ALPN asks for ([`Alpn::admits`]), who answers must be a control node. So an edge can neither speak
+//! Raft nor pose as a leader.
+
+use std::{
+    collections::BTreeMap,
+    io,
+    net::{IpAddr, SocketAddr},
+    sync::{Arc, PoisonError},
+    time::{Duration, Instant},
+};
+
+use arc_swap::ArcSwap;
+use cluster_proto::{Level, link, raft_rpc};
+use quinn::{ConnectionError, TransportErrorCode, crypto::rustls::HandshakeData};
+use rustls::{AlertDescription, RootCertStore, pki_types::CertificateDer, server::VerifierBuilderError};
+use tokio::{
+    net::lookup_host,
+    runtime::Handle,
+    sync::{Mutex, OwnedSemaphorePermit, Semaphore, mpsc},
+    time::timeout,
+};
+use tracing::{debug, warn};
+
+use crate::{
+    certs::{Certificates, SERVER_NAME},
+    identity::{Identity, IdentityError, Peer, Roles},
+    setup,
+};
+
+/// Handshakes that may be under way; further ones are refused before any cryptography, and the dialler comes
+/// again. A signature and a verification each: 256 is a fraction of a second of one core.
+const HANDSHAKES_MAX: usize = 256;
+/// Connections open at once: 1,000 links, Raft between all members, and as much again for reconnect storms.
+const CONNECTIONS_MAX: usize = 4_096;
+/// Connections that finished their handshake and were not taken from [`Endpoint::accept`] yet. When full, the
+/// handshakes behind keep their permits, and new ones are refused.
+const ACCEPTED_MAX: usize = 64;
+/// A handshake takes 1 to 6 ms when nothing else runs.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
+/// What only an operator ends is told this often, whoever dials how many times.
+const STRANGERS_TOLD_EVERY: Duration = Duration::from_secs(60);
+/// So many addresses and reasons at most within that time.
+const STRANGERS_MAX: usize = 64;
+/// Longer than nodes wait between two tries.
+const REFUSAL_TOLD_FOR: Duration = Duration::from_secs(10);
+/// Close waits this long for peers to hear of it.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// What a connection is closed with.
+pub mod close {
+    use quinn::VarInt;
+
+    /// The node goes down, or has no more use for the connection.
+    pub const DONE: VarInt = VarInt::from_u32(0);
+    /// The peer may not do this.
+    pub const REFUSED: VarInt = VarInt::from_u32(1);
+    /// The peer broke the protocol.
+    pub const PROTOCOL: VarInt = VarInt::from_u32(2);
+    /// Not now; come again.
+    pub const BUSY: VarInt = VarInt::from_u32(3);
+}
+
+/// The conversations nodes have.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Alpn {
+    /// Raft between control nodes.
+    Raft,
+    /// An edge's link to the leader.
+    Link,
+}
+
+/// An authenticated connection, dialled or accepted.
+#[derive(Clone, Debug)]
+pub struct Connection {
+    /// What is spoken.
+    pub alpn: Alpn,
+    /// How much of it: the highest level that both ends know.
+    pub level: Level,
+    /// The other side, by its certificate.
+    pub peer: Identity,
+    /// The connection.
+    pub quic: quinn::Connection,
+}
+
+/// The node's QUIC socket. Cheap to clone; sockets and connections live on the runtime it was bound in.
+#[derive(Clone, Debug)]
+pub struct Endpoint(Arc<Inner>);
+
+#[derive(Debug)]
+struct Inner {
+    quic: quinn::Endpoint,
+    /// What it accepts.
+    alpns: Vec<Alpn>,
+    dialling: ArcSwap<Dialling>,
+    accepted: Mutex<mpsc::Receiver<Connection>>,
+    runtime: Handle,
+    strangers: Arc<Strangers>,
+}
+
+/// How it dials, with the certificates of now.
+#[derive(Debug)]
+struct Dialling {
+    raft: quinn::ClientConfig,
+    link: quinn::ClientConfig,
+}
+
+/// Tells of nodes with which no handshake succeeds before an operator does something, and not with each of their tries.
+#[derive(Debug, Default)]
+struct Strangers {
+    /// The last handshake that failed for a certificate.
+    refusal: std::sync::Mutex<Option<(Instant, String)>>,
+    /// When each address was told of last, for each alert of either end.
+    told_at: std::sync::Mutex<BTreeMap<(IpAddr, u8, bool), Instant>>,
+}
+
+/// The TLS alert that ended a handshake.
+struct Alert {
+    description: AlertDescription,
+    /// The other end found the fault.
+    is_theirs: bool,
+    words: String,
+}
+
+/// Why an endpoint cannot be opened.
+#[derive(Debug, thiserror::Error)]
+pub enum BindError {
+    /// The socket.
+    #[error("listen on UDP {address}: {source}")]
+    Socket {
+        /// Where.
+        address: SocketAddr,
+        /// Why not.
+        source: io::Error,
+    },
+    /// The certificate is an operator's.
+    #[error("the certificate is not a node's")]
+    NotANode,
+    /// The authority's certificate cannot verify clients.
+    #[error("the authority certificate is not usable: {0}")]
+    Authority(#[from] VerifierBuilderError),
+    /// Key and certificate do not belong together, or are of a kind TLS does not know.
+    #[error("the node certificate is not usable: {0}")]
+    Tls(#[from] rustls::Error),
+}
+
+/// Why a node cannot be reached.
+#[derive(Debug, thiserror::Error)]
+pub enum ConnectError {
+    /// The name leads nowhere.
+    #[error("resolve {address:?}: {source}")]
+    Resolve {
+        /// As given.
+        address: String,
+        /// Why not.
+        source: io::Error,
+    },
+    /// Resolved, but none of the addresses let us through; the last failure.
+    #[error("connect to {address}: {reason}")]
+    Failed {
+        /// The address.
+        address: SocketAddr,
+        /// Why not.
+        reason: String,
+    },
+    /// The name has no address.
+    #[error("{0:?} has no address")]
+    NoAddress(String),
+    /// Somebody answered who may not.
+    #[error("{address} answered as {peer}, which is not a control node")]
+    NotControl {
+        /// As given.
+        address: String,
+        /// Who.
+        peer: Identity,
+    },
+    /// Somebody answered who is not a node.
+    #[error("{address} answered with a certificate of no node: {source}")]
+    Identity {
+        /// As given.
+        address: String,
+        /// What is wrong with it.
+        source: PeerError,
+    },
+}
+
+/// Why the other side of a connection is nobody.
+#[derive(Debug, thiserror::Error)]
+pub enum PeerError {
+    /// Unreadable name.
+    #[error(transparent)]
+    Identity(#[from] IdentityError),
+    /// An operator: that certificate is for the API.
+    #[error("an operator certificate cannot speak for a node")]
+    Operator,
+    /// Its roles do not allow what it asked for.
+    #[error("{peer} may not speak {alpn}")]
+    Role {
+        /// Who.
+        peer: Identity,
+        /// What.
+        alpn: &'static str,
+    },
+    /// An ALPN nobody configured; TLS refuses it before we see it.
+    #[error("unknown protocol")]
+    Alpn,
+}
+
+impl Alpn {
+    /// Its names on the wire, one for each level, the newest first: of those that both ends know the first is taken.
+    pub fn names(self) -> Vec<Vec<u8>> {
+        Level::all().map(|level| self.name_at(level)).collect()
+    }
+
+    fn name_at(self, level: Level) -> Vec<u8> {
+        match self {
+            Self::Raft => raft_rpc::alpn(level),
+            Self::Link => link::alpn(level),
+        }
+    }
+
+    /// Whether a node with these roles may dial with it.
+    pub fn admits(self, roles: Roles) -> bool {
+        match self {
+            Self::Raft => roles.control,
+            Self::Link => roles.edge,
+        }
+    }
+
+    fn name(self) -> &'static str {
+        match self {
+            Self::Raft => "raft",
+            Self::Link => "link",
+        }
+    }
+
+    fn from_name(name: &[u8]) -> Option<(Self, Level)> {
+        let known =
+            [Self::Raft, Self::Link].into_iter().flat_map(|alpn| Level::all().map(move |at| (alpn, at)));
+        known.into_iter().find(|(alpn, level)| alpn.name_at(*level) == name)
+    }
+}
+
+impl Endpoint {
+    /// Opens the socket and accepts connections of `alpns`; without any it only dials. Must be called in a tokio
+    /// runtime, which then drives the socket and every connection, dialled ones too, wherever
+    /// [`Endpoint::connect`] is called.
+    pub fn bind(address: SocketAddr, certificates: &Certificates, alpns: &[Alpn]) -> Result<Self, BindError> {
+        if certificates.identity().is_none() {
+            return Err(BindError::NotANode);
+        }
+        let roots = Arc::new(setup::roots(certificates)?);
+        let server = setup::server_config(certificates, &roots, alpns)?;
+        let socket = setup::udp_socket(address).map_err(|source| BindError::Socket { address, source })?;
+        let quic = quinn::Endpoint::new(
+            setup::endpoint_config(certificates),
+            server,
+            socket,
+            Arc::new(quinn::TokioRuntime),
+        )
+        .map_err(|source| BindError::Socket { address, source })?;
+        let (sender, accepted) = mpsc::channel(ACCEPTED_MAX);
+        let strangers = Arc::<Strangers>::default();
+        tokio::spawn(accept_loop(quic.clone(), sender, Arc::clone(&strangers)));
+        Ok(Self(Arc::new(Inner {
+            quic,
+            alpns: alpns.to_vec(),
+            dialling: ArcSwap::from_pointee(Dialling::new(certificates, &roots)?),
+            accepted: Mutex::new(accepted),
+            runtime: Handle::current(),
+            strangers,
+        })))
+    }
+
+    /// Why a handshake has failed for a certificate just now, at either end.
+    pub fn refusal(&self) -> Option<String> {
+        let refusal = self.0.strangers.refusal.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        refusal.filter(|(at, _)| at.elapsed() < REFUSAL_TOLD_FOR).map(|(_, why)| why)
+    }
+
+    /// Shows and trusts these from the next connection on, dialled or accepted; open ones go on.
+    pub fn renew(&self, certificates: &Certificates) -> Result<(), BindError> {
+        let roots = Arc::new(setup::roots(certificates)?);
+        let dialling = Dialling::new(certificates, &roots)?;
+        self.0.quic.set_server_config(setup::server_config(certificates, &roots, &self.0.alpns)?);
+        self.0.dialling.store(Arc::new(dialling));
+        Ok(())
+    }
+
+    /// Where it listens.
+    pub fn local_addr(&self) -> io::Result<SocketAddr> {
+        self.0.quic.local_addr()
+    }
+
+    /// The runtime that drives it.
+    pub fn runtime(&self) -> &Handle {
+        &self.0.runtime
+    }
+
+    /// Dials the control node at `address` (`host:port`). Each address of a name is tried in turn.
+    pub async fn connect(&self, address: &str, alpn: Alpn) -> Result<Connection, ConnectError> {
+        let resolved = lookup_host(address)
+            .await
+            .map_err(|source| ConnectError::Resolve { address: address.to_owned(), source })?;
+        let mut failure = ConnectError::NoAddress(address.to_owned());
+        for socket_address in resolved {
+            match self.dial(socket_address, alpn).await {
+                Ok(quic) => return dialled(address, quic),
+                Err(reason) => failure = ConnectError::Failed { address: socket_address, reason },
+            }
+        }
+        Err(failure)
+    }
+
+    async fn dial(&self, address: SocketAddr, alpn: Alpn) -> Result<quinn::Connection, String> {
+        let config = {
+            let dialling = self.0.dialling.load();
+            match alpn {
+                Alpn::Raft => dialling.raft.clone(),
+                Alpn::Link => dialling.link.clone(),
+            }
+        };
+        let connecting = {
+            let _runtime = self.0.runtime.enter();
+            self.0.quic.connect_with(config, address, SERVER_NAME).map_err(|e| e.to_string())?
+        };
+        let connected = timeout(HANDSHAKE_TIMEOUT, connecting).await.map_err(|_| "no answer".to_owned())?;
+        let quic = connected.map_err(|reason| self.0.strangers.explain(address, &reason))?;
+        self.hear_refusal(address, quic.clone());
+        Ok(quic)
+    }
+
+    /// In TLS 1.3 who dials is through before the other end has looked at its certificate.
+    fn hear_refusal(&self, address: SocketAddr, quic: quinn::Connection) {
+        let strangers = Arc::clone(&self.0.strangers);
+        self.0.runtime.spawn(async move {
+            if let Ok(reason) = timeout(HANDSHAKE_TIMEOUT, quic.closed()).await {
+                strangers.explain(address, &reason);
+            }
+        });
+    }
+
+    /// The next connection a peer opened, authenticated; `None` once the endpoint is closed. Several tasks may
+    /// wait; each connection goes to one.
+    pub async fn accept(&self) -> Option<Connection> {
+        self.0.accepted.lock().await.recv().await
+    }
+
+    /// Closes every connection and waits, bounded, until the peers were told.
+    pub async fn close(&self) {
+        self.0.quic.close(close::DONE, b"going down");
+        if timeout(CLOSE_TIMEOUT, self.0.quic.wait_idle()).await.is_err() {
+            debug!("some peers did not confirm the close");
+        }
+    }
+}
+
+impl Dialling {
+    fn new(certificates: &Certificates, roots: &Arc<RootCertStore>) -> Result<Self, BindError> {
+        Ok(Self {
+            raft: setup::client_config(certificates, roots, Alpn::Raft)?,
+            link: setup::client_config(certificates, roots, Alpn::Link)?,
+        })
+    }
+}
+
+impl Strangers {
+    /// What the end of a handshake means; at warn where only an operator helps.
+    fn explain(&self, remote: SocketAddr, reason: &ConnectionError) -> String {
+        let Some(alert) = Alert::of(reason) else { return reason.to_string() };
+        let why = alert.words.as_str();
+        let is_due = || self.is_due(remote.ip(), &alert);
+        match alert.description {
+            AlertDescription::NoApplicationProtocol => {
+                if is_due() {
+                    warn!(
+                        %remote,
+                        "a node speaks no protocol that release {} knows: one of both is too old or too new for the other",
+                        env!("CARGO_PKG_VERSION")
+                    );
+                }
+                "it speaks no protocol that this release knows".to_owned()
+            }
+            _ if !alert.is_about_certificates() => reason.to_string(),
+            _ if alert.is_theirs => {
+                if is_due() {
+                    warn!(
+                        %remote,
+                        why,
+                        "a node refuses the certificate of this one: look at tls.cert here and tls.ca there, then send SIGHUP"
+                    );
+                }
+                self.refused(remote, format!("it refuses the certificate of this node: {why}"))
+            }
+            _ => {
+                if is_due() {
+                    warn!(
+                        %remote,
+                        why,
+                        "the certificate of another node is refused: look at tls.cert there and tls.ca here, then send SIGHUP"
+                    );
+                }
+                self.refused(remote, format!("its certificate is refused: {why}"))
+            }
+        }
+    }
+
+    fn refused(&self, remote: SocketAddr, why: String) -> String {
+        let told = format!(
+            "the node at {remote}: {}; look at tls.cert and tls.ca of both",
+            why.replace(char::is_control, " ")
+        );
+        *self.refusal.lock().unwrap_or_else(PoisonError::into_inner) = Some((Instant::now(), told));
+        why
+    }
+
+    fn is_due(&self, remote: IpAddr, alert: &Alert) -> bool {
+        let told = (remote, alert.description.into(), alert.is_theirs);
+        let mut told_at = self.told_at.lock().unwrap_or_else(PoisonError::into_inner);
+        told_at.retain(|_, at| at.elapsed() < STRANGERS_TOLD_EVERY);
+        let is_due = told_at.len() < STRANGERS_MAX && !told_at.contains_key(&told);
+        if is_due {
+            told_at.insert(told, Instant::now());
+        }
+        is_due
+    }
+}
+
+impl Alert {
+    /// TLS says so at one end, and tells the other.
+    fn of(reason: &ConnectionError) -> Option<Self> {
+        let (code, is_theirs, words) = match reason {
+            ConnectionError::TransportError(error) => (error.code, false, error.reason.clone()),
+            ConnectionError::ConnectionClosed(close) => {
+                (close.error_code, true, String::from_utf8_lossy(&close.reason).into_owned())
+            }
+            _ => return None,
+        };
+        // An alert is the lowest byte [RFC 9001, 4.8].
+        let alert = u64::from(code).to_be_bytes()[7];
+        (code == TransportErrorCode::crypto(alert)).then(|| Self {
+            description: alert.into(),
+            is_theirs,
+            words,
+        })
+    }
+
+    fn is_about_certificates(&self) -> bool {
+        matches!(
+            self.description,
+            AlertDescription::BadCertificate
+                | AlertDescription::UnsupportedCertificate
+                | AlertDescription::CertificateRevoked
+                | AlertDescription::CertificateExpired
+                | AlertDescription::CertificateUnknown
+                | AlertDescription::UnknownCA
+                | AlertDescription::AccessDenied
+                // Signed by an authority of the same name with another key.
+                | AlertDescription::DecryptError
+                | AlertDescription::CertificateRequired
+        )
+    }
+}
+
+fn dialled(address: &str, quic: quinn::Connection) -> Result<Connection, ConnectError> {
+    match spoken(&quic) {
+        Ok((alpn, level, peer)) if peer.roles.control => Ok(Connection { alpn, level, peer, quic }),
+        Ok((.., peer)) => {
+            quic.close(close::REFUSED, b"not a control node");
+            Err(ConnectError::NotControl { address: address.to_owned(), peer })
+        }
+        Err(source) => {
+            quic.close(close::REFUSED, b"not a node");
+            Err(ConnectError::Identity { address: address.to_owned(), source })
+        }
+    }
+}
+
+/// Ends with the endpoint. Never waits for a handshake, so that a slow or hostile peer holds up nobody.
+async fn accept_loop(
+    endpoint: quinn::Endpoint,
+    accepted: mpsc::Sender<Connection>,
+    strangers: Arc<Strangers>,
+) {
+    let permits = Arc::new(Semaphore::new(HANDSHAKES_MAX));
+    while let Some(incoming) = endpoint.accept().await {
+        if endpoint.open_connections() >= CONNECTIONS_MAX {
+            incoming.refuse();
+            continue;
+        }
+        let Ok(permit) = Arc::clone(&permits).try_acquire_owned() else {
+            incoming.refuse();
+            continue;
+        };
+        // Half full may be a flood with forged addresses: from here on a round trip must prove them.
+        if permits.available_permits() < HANDSHAKES_MAX / 2 && incoming.may_retry() {
+            // Fails only where `may_retry` is false.
+            let _ = incoming.retry();
+            continue;
+        }
+        tokio::spawn(handshake(incoming, permit, accepted.clone(), Arc::clone(&strangers)));
+    }
+}
+
+async fn handshake(
+    incoming: quinn::Incoming,
+    permit: OwnedSemaphorePermit,
+    accepted: mpsc::Sender<Connection>,
+    strangers: Arc<Strangers>,
+) {
+    let remote = incoming.remote_address();
+    let quic = match timeout(HANDSHAKE_TIMEOUT, incoming).await {
+        Ok(Ok(quic)) => quic,
+        Ok(Err(reason)) => {
+            // Not inside the line below, which is not looked at unless somebody reads it.
+            let reason = strangers.explain(remote, &reason);
+            return debug!(%remote, reason, "handshake failed");
+        }
+        Err(_) => return debug!(%remote, "handshake took too long"),
+    };
+    match admitted(&quic) {
+        // The error is the connection itself: nobody accepts any more.
+        Ok((alpn, level, peer)) => drop(accepted.send(Connection { alpn, level, peer, quic }).await),
+        Err(reason) => {
+            warn!(%remote, %reason, "connection refused");
+            quic.close(close::REFUSED, reason.to_string().as_bytes());
+        }
+    }
+    drop(permit);
+}
+
+fn admitted(quic: &quinn::Connection) -> Result<(Alpn, Level, Identity), PeerError> {
+    let (alpn, level, peer) = spoken(quic)?;
+    if !alpn.admits(peer.roles) {
+        return Err(PeerError::Role { peer, alpn: alpn.name() });
+    }
+    Ok((alpn, level, peer))
+}
+
+/// What a connection was made for, and with whom.
+fn spoken(quic: &quinn::Connection) -> Result<(Alpn, Level, Identity), PeerError> {
+    let data = quic.handshake_data().and_then(|data| data.downcast::<HandshakeData>().ok());
+    let name = data.and_then(|data| data.protocol).ok_or(PeerError::Alpn)?;
+    let (alpn, level) = Alpn::from_name(&name).ok_or(PeerError::Alpn)?;
+    Ok((alpn, level, peer_of(quic)?))
+}
+
+fn peer_of(quic: &quinn::Connection) -> Result<Identity, PeerError> {
+    let chain = quic.peer_identity().and_then(|any| any.downcast::<Vec<CertificateDer<'static>>>().ok());
+    let Some(certificate) = chain.as_ref().and_then(|chain| chain.first()) else {
+        return Err(IdentityError::NoName.into());
+    };
+    match Peer::from_certificate(certificate)? {
+        Peer::Node(identity) => Ok(identity),
+        Peer::Operator => Err(PeerError::Operator),
+    }
+}

@@ -1,0 +1,216 @@
+//! Remembers verified credentials.
+
+use std::{
+    collections::HashSet,
+    sync::{Mutex, PoisonError},
+};
+
+use cluster_proto::credential::{ApiClaims, TerminalClaims};
+use jsonwebtoken::dangerous::insecure_decode_claims;
+use serde::de::DeserializeOwned;
+use sha2::{Digest, Sha256};
+
+use super::{
+    Keyring,
+    keyring::{AuthError, not_expired},
+};
+
+/// Terminal credentials whose signature was checked, by hash, for one owner (an edge shard): no lock. After the loss of an
+/// edge everybody reconnects with the same token, and only what it says has to be read then.
+#[derive(Debug)]
+pub struct TokenCache(Verified);
+
+/// The same for API tokens, which every call brings along.
+#[derive(Debug)]
+pub struct ApiTokenCache(Mutex<Verified>);
+
+/// Bounded: a full one forgets half of its entries, whichever, and they are checked again.
+#[derive(Debug)]
+struct Verified {
+    capacity: usize,
+    /// Of the keyring they were checked with.
+    generation: u64,
+    tokens: HashSet<TokenHash>,
+}
+
+/// The first half of SHA-256. A cryptographic hash, because whoever finds another token with the hash of a genuine one
+/// would be let in.
+type TokenHash = [u8; 16];
+
+impl TokenCache {
+    /// Remembers at most `capacity` credentials.
+    pub fn new(capacity: usize) -> Self {
+        Self(Verified::new(capacity))
+    }
+
+    /// As [`Keyring::verify_terminal`]. A replaced keyring empties the cache.
+    pub fn verify_terminal(
+        &mut self,
+        ring: &Keyring,
+        token: &str,
+        now: u64,
+    ) -> Result<TerminalClaims, AuthError> {
+        let (hash, generation) = (hash(token), ring.generation());
+        if self.0.contains(generation, &hash) {
+            let claims: TerminalClaims = read(token)?;
+            return not_expired(claims.exp, now).map(|()| claims);
+        }
+        let claims = ring.verify_terminal(token, now)?;
+        self.0.insert(generation, hash);
+        Ok(claims)
+    }
+}
+
+impl ApiTokenCache {
+    /// Remembers at most `capacity` tokens.
+    pub fn new(capacity: usize) -> Self {
+        Self(Mutex::new(Verified::new(capacity)))
+    }
+
+    /// As [`Keyring::verify_api`]. A replaced keyring empties the cache.
+    pub fn verify_api(&self, ring: &Keyring, token: &str, now: u64) -> Result<ApiClaims, AuthError> {
+        let (hash, generation) = (hash(token), ring.generation());
+        if self.verified().contains(generation, &hash) {
+            let claims: ApiClaims = read(token)?;
+            return not_expired(claims.exp, now).map(|()| claims);
+        }
+        // Not under the lock: forged tokens must not hold up the calls of others.
+        let claims = ring.verify_api(token, now)?;
+        self.verified().insert(generation, hash);
+        Ok(claims)
+    }
+
+    fn verified(&self) -> std::sync::MutexGuard<'_, Verified> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Verified {
+    fn new(capacity: usize) -> Self {
+        Self { capacity: capacity.max(2), generation: 0, tokens: HashSet::new() }
+    }
+
+    fn contains(&mut self, generation: u64, hash: &TokenHash) -> bool {
+        if generation > self.generation {
+            self.tokens.clear();
+            self.generation = generation;
+        }
+        generation == self.generation && self.tokens.contains(hash)
+    }
+
+    /// `generation`: as it was before the check. One that was replaced meanwhile says nothing any more.
+    fn insert(&mut self, generation: u64, hash: TokenHash) {
+        if generation != self.generation {
+            return;
+        }
+        if self.tokens.len() >= self.capacity {
+            let mut keep = false;
+            self.tokens.retain(|_| {
+                keep = !keep;
+                keep
+            });
+        }
+        self.tokens.insert(hash);
+    }
+}
+
+/// Only of the very bytes whose signature was checked.
+fn read<C: DeserializeOwned>(token: &str) -> Result<C, AuthError> {
+    insecure_decode_claims(token).map_err(|_| AuthError::Malformed)
+}
+
+fn hash(token: &str) -> TokenHash {
+    let mut hash = TokenHash::default();
+    let whole = Sha256::digest(token.as_bytes());
+    hash.copy_from_slice(&whole[..size_of::<TokenHash>()]);
+    hash
+}
+
+#[cfg(test)]
+mod tests {
+    use cluster_proto::credential::{AUDIENCE_API, AUDIENCE_TERMINAL, Scope};
+    use rand::{SeedableRng, rngs::StdRng};
+
+    use super::*;
+    use crate::tokens::{generate_key, issue_api, issue_terminal, public_key};
+
+    fn claims(sub: &str) -> TerminalClaims {
+        TerminalClaims {
+            aud: AUDIENCE_TERMINAL.to_owned(),
+            app: "default".to_owned(),
+            app_id: 1,
+            sub: sub.to_owned(),
+            no: 7,
+            iat: 1_000,
+            exp: 2_000,
+            publish: None,
+            subscribe: None,
+        }
+    }
+
+    #[test]
+    fn a_cached_token_still_expires_and_falls_with_its_key() {
+        let key = generate_key(&mut StdRng::seed_from_u64(1));
+        let ring = Keyring::new(vec![public_key(&key)]);
+        let token = issue_terminal(&key, &claims("tv-1")).expect("issue");
+        let mut cache = TokenCache::new(8);
+        for _ in 0..2 {
+            assert_eq!(cache.verify_terminal(&ring, &token, 1_500), Ok(claims("tv-1")));
+        }
+        assert_eq!(cache.verify_terminal(&ring, &token, 2_000), Err(AuthError::Expired(2_000)));
+        ring.replace(Vec::new());
+        assert_eq!(cache.verify_terminal(&ring, &token, 1_500), Err(AuthError::UnknownKey(key.kid)));
+    }
+
+    #[test]
+    fn a_cached_api_token_still_expires_and_falls_with_its_key() {
+        let key = generate_key(&mut StdRng::seed_from_u64(1));
+        let ring = Keyring::new(vec![public_key(&key)]);
+        let claims = ApiClaims {
+            aud: AUDIENCE_API.to_owned(),
+            sub: "back-end".to_owned(),
+            app: None,
+            app_id: None,
+            scopes: vec![Scope::Push],
+            iat: 1_000,
+            exp: 2_000,
+        };
+        let token = issue_api(&key, &claims).expect("issue");
+        let cache = ApiTokenCache::new(8);
+        for _ in 0..2 {
+            assert_eq!(cache.verify_api(&ring, &token, 1_500), Ok(claims.clone()));
+        }
+        assert_eq!(cache.verified().tokens.len(), 1);
+        assert_eq!(cache.verify_api(&ring, &token, 2_000), Err(AuthError::Expired(2_000)));
+        let credential = issue_terminal(&key, &self::claims("tv-1")).expect("issue");
+        assert!(cache.verify_api(&ring, &credential, 1_500).is_err());
+        ring.replace(vec![public_key(&key)]);
+        assert!(cache.verified().contains(ring.generation(), &hash(&token)), "the same keys again");
+        ring.replace(Vec::new());
+        assert_eq!(cache.verify_api(&ring, &token, 1_500), Err(AuthError::UnknownKey(key.kid)));
+    }
+
+    #[test]
+    fn a_check_with_keys_that_were_replaced_meanwhile_is_not_remembered() {
+        let mut verified = Verified::new(8);
+        let hash = hash("token");
+        assert!(!verified.contains(1, &hash));
+        assert!(!verified.contains(2, &hash), "the keys are replaced while it is checked");
+        verified.insert(1, hash);
+        assert!(!verified.contains(2, &hash));
+        verified.insert(2, hash);
+        assert!(verified.contains(2, &hash) && !verified.contains(1, &hash));
+    }
+
+    #[test]
+    fn a_full_cache_stays_within_its_bound() {
+        let key = generate_key(&mut StdRng::seed_from_u64(1));
+        let ring = Keyring::new(vec![public_key(&key)]);
+        let mut cache = TokenCache::new(4);
+        for i in 0..20 {
+            let token = issue_terminal(&key, &claims(&format!("tv-{i}"))).expect("issue");
+            assert!(cache.verify_terminal(&ring, &token, 1_500).is_ok());
+            assert!(cache.0.tokens.len() <= 4);
+        }
+    }
+}

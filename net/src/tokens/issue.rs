@@ -1,0 +1,48 @@
+//! Makes signing keys and signs tokens with them.
+
+use cluster_proto::credential::{ApiClaims, PublicKey, SigningKey, TerminalClaims};
+use jsonwebtoken::{Algorithm, EncodingKey, Header};
+use rand::{CryptoRng, RngCore};
+use serde::Serialize;
+
+use super::eddsa;
+
+/// A signing key does not work. It comes from the tables, so this is damage, not input.
+#[derive(Debug, thiserror::Error)]
+#[error("sign token with key {kid}: {reason}")]
+pub struct IssueError {
+    kid: String,
+    reason: String,
+}
+
+/// A new Ed25519 key from `rng`; its id is random too, so that keys made by two leaders never share one.
+pub fn generate_key<R: RngCore + CryptoRng>(rng: &mut R) -> SigningKey {
+    let mut seed = [0; 32];
+    rng.fill_bytes(&mut seed);
+    let kid = format!("{:016x}", rng.next_u64());
+    let ed25519 = ed25519_dalek::SigningKey::from_bytes(&seed).verifying_key().to_bytes();
+    SigningKey { kid, pkcs8: eddsa::pkcs8(&seed).into(), ed25519 }
+}
+
+/// What verifies the tokens that `key` signs.
+pub fn public_key(key: &SigningKey) -> PublicKey {
+    PublicKey { kid: key.kid.clone(), ed25519: key.ed25519 }
+}
+
+/// Signs a terminal credential.
+pub fn issue_terminal(key: &SigningKey, claims: &TerminalClaims) -> Result<String, IssueError> {
+    sign(key, claims)
+}
+
+/// Signs an API token.
+pub fn issue_api(key: &SigningKey, claims: &ApiClaims) -> Result<String, IssueError> {
+    sign(key, claims)
+}
+
+fn sign<C: Serialize>(key: &SigningKey, claims: &C) -> Result<String, IssueError> {
+    eddsa::install();
+    let mut header = Header::new(Algorithm::EdDSA);
+    header.kid = Some(key.kid.clone());
+    jsonwebtoken::encode(&header, claims, &EncodingKey::from_ed_der(&key.pkcs8))
+        .map_err(|e| IssueError { kid: key.kid.clone(), reason: e.to_string() })
+}

@@ -1,0 +1,204 @@
+//! The edge of a node, as its config says.
+
+use std::sync::Arc;
+
+use anyhow::Context as _;
+use edge::{EdgeHandle, EdgeOptions, GateLimits, Kind, Limits, Listener, Listeners};
+use fabric_core::mqtt::SessionConfig;
+use net::{
+    level::ToldLevel,
+    link::Dialler,
+    tls::{Clients, TerminalTls, TlsSlot},
+    tokens::Keyring,
+};
+use tokio::{runtime::Handle, task::JoinHandle};
+
+use super::{millis, open_files, watch_edge};
+use crate::{
+    config::{ClientAuth, ClientIdentity, Config},
+    telemetry::Health,
+};
+
+/// Starts it; `tls` is what [`mqtt_tls`] made.
+pub(super) async fn start(
+    config: &Config,
+    tls: Option<Arc<TlsSlot>>,
+    dialler: Dialler,
+    hub: &Handle,
+    (keyring, level): (Keyring, ToldLevel),
+    health: &Health,
+    background: &mut Vec<JoinHandle<()>>,
+) -> anyhow::Result<EdgeHandle> {
+    let advertised = config.advertised();
+    let mut control_seeds = config.cluster.seeds.clone();
+    if config.node.roles.control {
+        control_seeds.insert(0, advertised.link.clone());
+    }
+    let options = EdgeOptions {
+        node: config.node_id(),
+        reached: reached(config, advertised.mqtt.as_str()),
+        addresses: advertised,
+        listeners: listeners(config, tls),
+        control_seeds,
+        shards: config.mqtt.shards,
+        anonymous: config.mqtt.anonymous,
+        limits: limits(config),
+        level,
+    };
+    // The edge's keys come over the link, with or without a control role beside it.
+    let edge = edge::start(options, dialler, hub, Arc::new(keyring)).await?;
+    background.push(tokio::spawn(watch_edge(edge.ready(), health.clone())));
+    Ok(edge)
+}
+
+/// The config is checked: every value fits.
+fn limits(config: &Config) -> Limits {
+    let mqtt = &config.mqtt;
+    let session = SessionConfig {
+        connect_timeout_ms: millis(mqtt.connect_timeout),
+        session_expiry_s_max: u32::try_from(mqtt.session_expiry_max.as_secs()).unwrap_or(u32::MAX),
+        packet_len_max: u32::try_from(mqtt.packet_size_max.0).unwrap_or(u32::MAX),
+        inflight_max: u16::try_from(mqtt.inflight_max).unwrap_or(u16::MAX),
+        receive_maximum: mqtt.receive_max,
+        topic_alias_maximum: mqtt.topic_alias_max,
+        subscriptions_max: mqtt.subscriptions_per_session,
+        response_information: mqtt.response_information.clone(),
+        ..SessionConfig::default()
+    };
+    Limits {
+        connections_max: open_files::connections_max(config),
+        connections_per_app: mqtt.connections_per_app,
+        gate: GateLimits {
+            connect_rate: mqtt.connect_rate,
+            connect_rate_per_address: mqtt.connect_rate_per_address,
+            connections_per_address: mqtt.connections_per_address,
+            handshakes_max: mqtt.handshakes_max,
+        },
+        certificates_let_in: mqtt.tls_client_identity == ClientIdentity::CommonName,
+        publish_rate: mqtt.publish_rate,
+        publish_bytes_rate: mqtt.publish_bytes_rate.0,
+        keep_alive_s_max: u16::try_from(mqtt.keep_alive_max.as_secs()).unwrap_or(u16::MAX),
+        sys_interval: mqtt.sys_interval,
+        anonymous_sys: mqtt.anonymous_sys,
+        session,
+        ..Limits::default()
+    }
+}
+
+/// Where terminals of other edges may be sent, by the kind of listener they came to; `mqtt` is told for the first. Others
+/// have that host with their own port. Where ports are mapped on the way, or a proxy stands before a listener, its address
+/// is not known: better none than a wrong one.
+fn reached(config: &Config, mqtt: &str) -> Vec<(Kind, String)> {
+    let listeners = listeners(config, None).listeners;
+    let (Some(first), Some((host, port))) = (listeners.first(), mqtt.rsplit_once(':')) else {
+        return Vec::new();
+    };
+    let is_named = config.cluster.advertise_mqtt.is_some();
+    let is_mapped = first.proxy_protocol || port.parse() != Ok(first.address.port());
+    let address = |listener: &Listener| {
+        let ip = listener.address.ip();
+        if listener.kind == first.kind {
+            return (is_named || !first.proxy_protocol).then(|| mqtt.to_owned());
+        }
+        if listener.proxy_protocol {
+            return None;
+        }
+        if !is_named && !ip.is_unspecified() {
+            return Some(listener.address.to_string());
+        }
+        let is_same_host = ip.is_unspecified() || ip == first.address.ip();
+        (is_same_host && !is_mapped).then(|| format!("{host}:{}", listener.address.port()))
+    };
+    listeners.iter().filter_map(|listener| Some((listener.kind, address(listener)?))).collect()
+}
+
+/// Where terminals connect, as the config says.
+fn listeners(config: &Config, tls: Option<Arc<TlsSlot>>) -> Listeners {
+    let (mqtt, proxy) = (&config.mqtt, config.mqtt.proxy_protocol);
+    let all = [
+        (Kind::Tcp, mqtt.address, proxy.tcp),
+        (Kind::Tls, mqtt.tls_address, proxy.tls),
+        (Kind::Ws, mqtt.ws_address, proxy.ws),
+        (Kind::Wss, mqtt.wss_address, proxy.wss),
+    ];
+    let on = |(kind, address, proxy_protocol)| Some(Listener { kind, address: address?, proxy_protocol });
+    Listeners { listeners: all.into_iter().filter_map(on).collect(), tls }
+}
+
+/// What terminals see on the listeners with TLS: certificates of their own, or else the node's.
+pub(super) fn mqtt_tls(config: &Config) -> anyhow::Result<Option<Arc<TlsSlot>>> {
+    terminal_tls(config)?.map(|tls| TlsSlot::new("mqtt", move || tls.load())).transpose()
+}
+
+/// Where that lies.
+pub(super) fn terminal_tls(config: &Config) -> anyhow::Result<Option<TerminalTls>> {
+    let mqtt = &config.mqtt;
+    if !mqtt.has_tls() {
+        return Ok(None);
+    }
+    let own = mqtt.tls_cert.clone().zip(mqtt.tls_key.clone());
+    let default = own.or_else(|| config.tls.cert.clone().zip(config.tls.key.clone()));
+    let clients = mqtt.tls_client_ca.clone().map(|ca| {
+        let required = mqtt.tls_client_auth == ClientAuth::Required;
+        Clients { ca, required }
+    });
+    let tls = TerminalTls {
+        default: default.context("MQTT over TLS needs mqtt.tls_cert or tls.cert")?,
+        by_name: mqtt.tls_certs_by_name.iter().map(|pair| (pair.cert.clone(), pair.key.clone())).collect(),
+        clients,
+    };
+    Ok(Some(tls))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::ProxyProtocol;
+
+    fn told(
+        mqtt: [Option<&str>; 4],
+        advertised: Option<&str>,
+        proxy_protocol: ProxyProtocol,
+    ) -> Vec<(Kind, String)> {
+        let mut config = Config::default();
+        let address = |text: Option<&str>| text.map(|text| text.parse().expect("address"));
+        config.mqtt.address = address(mqtt[0]);
+        config.mqtt.tls_address = address(mqtt[1]);
+        config.mqtt.ws_address = address(mqtt[2]);
+        config.mqtt.wss_address = address(mqtt[3]);
+        config.mqtt.proxy_protocol = proxy_protocol;
+        config.cluster.advertise_mqtt = advertised.map(str::to_owned);
+        reached(&config, &config.advertised().mqtt)
+    }
+
+    #[test]
+    fn terminals_are_told_the_address_of_each_kind_of_listener() {
+        let all = [Some("10.0.0.1:1883"), Some("0.0.0.0:8883"), Some("10.0.0.2:80"), None];
+        let owned = |told: &[(Kind, &str)]| -> Vec<_> {
+            told.iter().map(|(kind, address)| (*kind, (*address).to_owned())).collect()
+        };
+        let direct = ProxyProtocol::default();
+        let own = [(Kind::Tcp, "10.0.0.1:1883"), (Kind::Tls, "10.0.0.1:8883"), (Kind::Ws, "10.0.0.2:80")];
+        assert_eq!(told(all, None, direct), owned(&own));
+        let named = [(Kind::Tcp, "edge-1.example:1883"), (Kind::Tls, "edge-1.example:8883")];
+        assert_eq!(
+            told(all, Some("edge-1.example:1883"), direct),
+            owned(&named),
+            "the third is another host"
+        );
+        let tls_alone = [None, Some("0.0.0.0:8883"), None, None];
+        assert_eq!(told(tls_alone, Some("[::1]:9"), direct), owned(&[(Kind::Tls, "[::1]:9")]));
+    }
+
+    #[test]
+    fn what_stands_behind_a_proxy_or_a_mapped_port_is_not_guessed() {
+        let both = [Some("0.0.0.0:1883"), Some("0.0.0.0:8883"), None, None];
+        let mapped = told(both, Some("edge-1.example:31883"), ProxyProtocol::default());
+        assert_eq!(mapped, [(Kind::Tcp, "edge-1.example:31883".to_owned())]);
+        let proxied = ProxyProtocol { tcp: true, ..ProxyProtocol::default() };
+        let named = told(both, Some("lb.example:1883"), proxied);
+        assert_eq!(named, [(Kind::Tcp, "lb.example:1883".to_owned())]);
+        let own = [Some("10.0.0.1:1883"), Some("10.0.0.1:8883"), None, None];
+        assert_eq!(told(own, None, proxied), [(Kind::Tls, "10.0.0.1:8883".to_owned())]);
+    }
+}
