@@ -3,6 +3,7 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use cluster_proto::Qos;
+use smallvec::SmallVec;
 
 use super::{action::RequestNo, reason::Reason};
 use crate::subscriptions::{Filter, filter};
@@ -37,8 +38,8 @@ struct Entry {
     qos: Qos,
     request: RequestNo,
     answer: Option<Reason>,
-    /// Of a message that is being committed.
-    topic: Option<Box<str>>,
+    /// Of a message that is being committed; otherwise empty. Most topics need no allocation of their own.
+    topic: SmallVec<[u8; 64]>,
 }
 
 /// What a PUBLISH with a packet id is.
@@ -98,13 +99,17 @@ impl Inbound {
 
     /// `answer` is known at once for what never goes to the leader; it still waits for its turn.
     pub(super) fn push(&mut self, packet_id: u16, qos: Qos, request: RequestNo, answer: Option<Reason>) {
-        self.entries.push_back(Entry { packet_id, qos, request, answer, topic: None });
+        self.entries.push_back(Entry { packet_id, qos, request, answer, topic: SmallVec::new() });
         self.used = self.used.saturating_add(1);
     }
 
     /// The same of a message that goes to the leader.
     pub(super) fn push_message(&mut self, packet_id: u16, qos: Qos, request: RequestNo, topic: &str) {
-        self.entries.push_back(Entry { packet_id, qos, request, answer: None, topic: Some(topic.into()) });
+        if self.entries.is_empty() {
+            self.entries = VecDeque::with_capacity(1);
+        }
+        let topic = SmallVec::from_slice(topic.as_bytes());
+        self.entries.push_back(Entry { packet_id, qos, request, answer: None, topic });
         self.used = self.used.saturating_add(1);
     }
 
@@ -119,8 +124,8 @@ impl Inbound {
         };
         self.entries
             .iter()
-            .filter_map(|entry| entry.topic.as_deref())
-            .any(|topic| filter::matches(topic, plain))
+            .filter_map(|entry| str::from_utf8(&entry.topic).ok())
+            .any(|topic| !topic.is_empty() && filter::matches(topic, plain))
     }
 
     pub(super) fn answer(&mut self, request: RequestNo, answer: Reason) {
@@ -134,7 +139,7 @@ impl Inbound {
         let reason = self.entries.front()?.answer?;
         let Entry { packet_id, qos, .. } = self.entries.pop_front()?;
         if self.entries.is_empty() {
-            self.entries.shrink_to_fit();
+            self.entries = VecDeque::new();
         }
         if qos == Qos::ExactlyOnce && !reason.is_error() {
             self.exchanges.get_or_insert_default().taken.insert(packet_id);

@@ -127,8 +127,13 @@ impl<V> Default for FilterTree<V> {
 }
 
 /// The first level, and what follows it.
+#[inline]
 fn split_level(filter: &str) -> (&str, Option<&str>) {
-    filter.split_once('/').map_or((filter, None), |(level, rest)| (level, Some(rest)))
+    // Levels are short: `split_once` takes longer to set up its search.
+    match filter.bytes().position(|byte| byte == b'/') {
+        Some(at) => (&filter[..at], Some(&filter[at + 1..])),
+        None => (filter, None),
+    }
 }
 
 impl<V> Node<V> {

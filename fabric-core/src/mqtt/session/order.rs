@@ -52,7 +52,7 @@ impl<M: MessageHandle> Live<M> {
         out: &mut Vec<Action<M>>,
     ) -> Result<(), CloseCause> {
         if self.pending.is_empty() || self.hurries {
-            return self.handle_publish(cx, at, *publish, out);
+            return self.handle_publish(cx, at, publish, out);
         }
         self.put_off = Some(Box::new(PutOff::Publish(publish)));
         Ok(())
@@ -108,7 +108,7 @@ impl<M: MessageHandle> Live<M> {
             PutOff::Unsubscribe(_) => self.inbound.waiting() == 0,
         });
         match due.map(|due| *due) {
-            Some(PutOff::Publish(publish)) => self.handle_publish(cx, at, *publish, out),
+            Some(PutOff::Publish(publish)) => self.handle_publish(cx, at, publish, out),
             Some(PutOff::Subscribe(subscribe, follows)) => {
                 self.handle_subscribe(cx, at, subscribe, &follows, out)
             }

@@ -22,7 +22,7 @@ impl<M: MessageHandle> Live<M> {
         &mut self,
         cx: &Context,
         at: Moment,
-        mut publish: Publish,
+        mut publish: Box<Publish>,
         out: &mut Vec<Action<M>>,
     ) -> Result<(), CloseCause> {
         self.resolve_alias(cx, &mut publish).and_then(|()| check(&publish)).map_err(CloseCause::Peer)?;
@@ -34,12 +34,12 @@ impl<M: MessageHandle> Live<M> {
             }
             match app_receipt::of_topic(&publish.topic) {
                 Some(what) => drop(self.report(cx, what, &publish, None, out)),
-                None => self.relay(cx, at, publish, out),
+                None => self.relay(cx, at, *publish, out),
             }
             return Ok(());
         }
         match self.inbound.seen(publish.packet_id, publish.qos) {
-            Seen::Never => self.take(cx, publish, out),
+            Seen::Never => self.take(cx, *publish, out),
             // [MQTT-4.3.3-10]: acknowledged again, and not published again, until PUBREL.
             Seen::Taken => {
                 out.push(pubrec(publish.packet_id, Reason::SUCCESS));
