@@ -10,8 +10,7 @@ use tempfile::TempDir;
 use tokio::sync::mpsc;
 
 use crate::{
-    log_db::LogDb,
-    log_store::LogStore,
+    log::{db::LogDb, store::LogStore},
     snapshot::SnapshotStore,
     state_machine::{ApplyProgress, ApplyThread, RaftTables},
     tables::{self, TablesOptions},

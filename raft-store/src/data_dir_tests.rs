@@ -15,7 +15,7 @@ use support::{World, addresses, until};
 use crate::{
     Options, Positions,
     databases::Databases,
-    log_db::LogDb,
+    log::db::LogDb,
     open::{DataDir, OpenError},
     tables::{Position, TablesOptions},
 };

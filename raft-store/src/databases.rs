@@ -9,7 +9,7 @@ use cluster_proto::raft_rpc::Part;
 
 use crate::{
     identity,
-    log_db::{LogDb, LogMeta},
+    log::db::{LogDb, LogMeta},
     open::{DataDir, OpenError},
     part,
     snapshot::SnapshotStore,

@@ -7,15 +7,15 @@ mod calls;
 #[cfg(test)]
 mod install_tests;
 mod members;
+mod running;
+mod start;
 
 use std::{
     fmt,
-    path::PathBuf,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc, Mutex,
         atomic::{AtomicBool, Ordering},
     },
-    thread::JoinHandle,
     time::Duration,
 };
 
@@ -25,104 +25,36 @@ use cluster_proto::{
     raft_rpc::{Clocks, Part},
 };
 use futures_util::future::join_all;
-use openraft::{Config, SnapshotPolicy, async_runtime::watch::WatchReceiver};
+use openraft::async_runtime::watch::WatchReceiver;
 use tokio::{
-    runtime::{self, Runtime},
     sync::{mpsc, watch},
     time::timeout,
 };
 
+use self::running::Running;
 use crate::{
-    Applied, ClusterSettings, Command, CommandBody, Effect, MachineClock, SystemClock,
+    Applied, Command, CommandBody, Effect, Options,
     clock::Clock,
-    databases::{Databases, database},
-    heartbeat,
-    housekeeping::Housekeeping,
     leadership::{self, Leadership, Positions},
-    level::Raiser,
-    log_store::{LogStore, TAIL_LEN_MAX},
     membership::{self, Member, MembershipError},
-    network::{AddressBook, Network},
-    open::{DataDir, OpenError},
-    part::{Acknowledged, Heard, Inquiry, OwnPart, Returns, Witness},
+    mutex::lock,
+    open::OpenError,
+    part::{Heard, OwnPart, Witness},
     proposer::{ProposeError, Proposer},
-    raft_log::RaftLog,
     reads::{ReadError, Reads},
-    replicas::{Agreement, Mark, Mender, Replica, Replicas, Watcher},
+    replicas::{Agreement, Replica, Replicas},
     snapshot::SnapshotStore,
-    state_machine::{ApplyProgress, ApplyThread, RaftTables},
-    tables::{Position, Tables, TablesOptions},
+    state_machine::{ApplyProgress, Raft},
+    tables::{Position, Tables},
     telemetry,
     transport::Transport,
-    type_config::TypeConfig,
 };
-
-pub(crate) type Raft = openraft::Raft<TypeConfig, RaftTables>;
 
 /// Hints for the leader's work. When full, further hints are dropped, and found by the leader's rescan (I7).
 const EFFECTS_MAX: usize = 16 * 1024;
-const SHUTDOWN_STEP_MAX: Duration = Duration::from_secs(5);
 /// Somebody waits for the status of the cluster.
 const ASK_MEMBER_MAX: Duration = Duration::from_secs(1);
 const CATCH_UP_BEFORE_TRANSFER_MAX: Duration = Duration::from_secs(1);
-
-/// How to run a member of the control group. [`Options::new`] gives the defaults.
-#[derive(Clone, Debug)]
-pub struct Options {
-    /// Its id; never reused for another machine.
-    pub node: NodeId,
-    /// Where it listens.
-    pub addresses: NodeAddresses,
-    /// Everything it stores.
-    pub data_dir: PathBuf,
-    /// Leader to followers.
-    pub heartbeat: Duration,
-    /// Without a heartbeat for so long, a follower asks to be elected. Failover takes about the larger plus a random
-    /// time between both, so the interval is narrow.
-    pub election_timeout: (Duration, Duration),
-    /// Entries kept behind a snapshot, so that a follower that was away needs no snapshot. At least 100,000 outside
-    /// tests; less if they exceed a bound in bytes.
-    pub log_keep: u64,
-    /// Entries between snapshots.
-    pub snapshot_every: u64,
-    /// The cluster's, until it has its own: the same on every member. Those of the leader are taken over then.
-    pub settings: ClusterSettings,
-    /// Memory for the sets of broad pushes.
-    pub cache_bytes: usize,
-    /// With less free than this, new pushes are refused; everything else goes on.
-    pub disk_reserve_bytes: u64,
-    /// What the others are told that runs here.
-    pub release: String,
-    /// A node that is added, or founds the group with this one, may be so long in starting.
-    pub answer_within: Duration,
-    /// It is configured for a group of several: a copy in which it is alone is from before the group grew.
-    pub has_peers: bool,
-    /// The clocks of this machine.
-    pub clock: Arc<dyn MachineClock>,
-}
-
-impl Options {
-    /// The defaults.
-    pub fn new(node: NodeId, addresses: NodeAddresses, data_dir: PathBuf) -> Self {
-        let tables = TablesOptions::default();
-        Self {
-            node,
-            addresses,
-            data_dir,
-            heartbeat: Duration::from_millis(50),
-            election_timeout: (Duration::from_millis(300), Duration::from_millis(400)),
-            log_keep: 100_000,
-            snapshot_every: 200_000,
-            settings: tables.settings,
-            cache_bytes: tables.cache_bytes,
-            disk_reserve_bytes: 1024 * 1024 * 1024,
-            release: env!("CARGO_PKG_VERSION").to_owned(),
-            answer_within: Duration::from_secs(10),
-            has_peers: false,
-            clock: Arc::new(SystemClock),
-        }
-    }
-}
 
 /// A member of the control group. Clones share it; [`ControlGroup::shutdown`] or dropping the last one stops it.
 #[derive(Clone)]
@@ -150,7 +82,7 @@ struct Inner {
     replicas: Replicas,
     part: OwnPart,
     witness: Witness,
-    obstacles: watch::Receiver<String>,
+    obstacles: watch::Sender<String>,
     heard: Heard,
     clock: Clock,
     running: Mutex<Option<Running>>,
@@ -170,13 +102,10 @@ impl ControlGroup {
     ) -> Result<(Self, mpsc::Receiver<Effect>), OpenError> {
         telemetry::describe();
         let (effects, effect_receiver) = mpsc::channel(EFFECTS_MAX);
-        let opening = options.clone();
-        let opened = tokio::task::spawn_blocking(move || Storage::open(&opening, effects)).await;
-        let (storage, tables) = opened.map_err(|e| OpenError::Raft(e.to_string()))??;
-        let runtime = build_runtime().map_err(|e| OpenError::Raft(e.to_string()))?;
-        let mut running = Running { runtime: Some(runtime), raft: None, storage: Some(storage) };
-        match running.start(&options, tables, transport).await {
+        let (mut running, tables) = Running::open(options.clone(), effects).await?;
+        match Inner::start(&options, &running, tables, transport).await {
             Ok(inner) => {
+                running.raft = Some(inner.raft.clone());
                 *lock(&inner.running) = Some(running);
                 Ok((Self { inner: Arc::new(inner) }, effect_receiver))
             }
@@ -373,286 +302,4 @@ impl Drop for Inner {
             running.stop_on_thread();
         }
     }
-}
-
-/// Both databases with their threads.
-struct Storage {
-    log: LogStore,
-    log_thread: JoinHandle<()>,
-    apply: ApplyThread,
-    apply_thread: JoinHandle<()>,
-    snapshots: SnapshotStore,
-    progress: ApplyProgress,
-    /// Released last.
-    data_dir: DataDir,
-}
-
-impl Storage {
-    fn open(options: &Options, effects: mpsc::Sender<Effect>) -> Result<(Self, Tables), OpenError> {
-        let data_dir = DataDir::open(&options.data_dir, options.node)?;
-        let Databases { log, snapshots, tables, machine } =
-            Databases::open(&data_dir, tables_options(options))?;
-        let progress = ApplyProgress::default();
-        let (log, log_thread) = LogStore::open(log, TAIL_LEN_MAX, progress.durable.clone())
-            .map_err(database("the log", &data_dir.path("log")))?;
-        let spawned = ApplyThread::spawn(machine, snapshots.clone(), effects, progress.clone());
-        let (apply, apply_thread) = match spawned {
-            Ok(spawned) => spawned,
-            Err(error) => {
-                log.close();
-                drop(log_thread.join());
-                return Err(OpenError::Raft(error.to_string()));
-            }
-        };
-        Ok((Self { log, log_thread, apply, apply_thread, snapshots, progress, data_dir }, tables))
-    }
-
-    /// A panic of a thread has been reported where it happened.
-    fn close(self) {
-        self.log.close();
-        drop(self.log_thread.join());
-        self.apply.stop();
-        drop(self.apply_thread.join());
-        drop(self.log);
-        drop(self.data_dir);
-    }
-}
-
-fn tables_options(options: &Options) -> TablesOptions {
-    TablesOptions { settings: options.settings, cache_bytes: options.cache_bytes }
-}
-
-/// What must be stopped, in the order of [`Running::stop`].
-struct Running {
-    runtime: Option<Runtime>,
-    raft: Option<Raft>,
-    storage: Option<Storage>,
-}
-
-impl Running {
-    async fn start(
-        &mut self,
-        options: &Options,
-        tables: Tables,
-        transport: Arc<dyn Transport>,
-    ) -> Result<Inner, OpenError> {
-        let stopped = || OpenError::Raft("no storage".to_owned());
-        let (runtime, storage) = self.runtime.as_ref().zip(self.storage.as_ref()).ok_or_else(stopped)?;
-        let mark = Mark::new(&options.data_dir);
-        let differs_since = mark.read();
-        let part = OwnPart::new(storage.log.clone());
-        let may_lead = differs_since.is_none() && part.now().counts();
-        let config = Config { enable_elect: may_lead, ..config(options)? };
-        let (book, acknowledged) = (AddressBook::default(), Acknowledged::default());
-        let witness = Witness { log: storage.log.clone(), transport: transport.clone(), book: book.clone() };
-        let network = Network {
-            witness: witness.clone(),
-            own: options.node,
-            transport: transport.clone(),
-            book: book.clone(),
-            acknowledged: acknowledged.clone(),
-        };
-        let raft = start_raft(runtime, options.node, config, storage, network).await?;
-        let release = options.release.clone();
-        let clock = Clock::new(options.node, options.clock.clone(), tables.applied().at_ms);
-        let (raft_here, tables_here) = (raft.clone(), tables.clone());
-        let replicas = Replicas::new(
-            options.node,
-            release,
-            raft_here,
-            tables_here,
-            (part.clone(), clock.clone()),
-            differs_since,
-        );
-        let disk_full = Arc::new(AtomicBool::new(false));
-        let (changes, leadership) = watch::channel(Leadership::default());
-        let (moves, positions) = watch::channel(Positions::default());
-        let failed = watch::Sender::new(None);
-        let log = RaftLog {
-            raft: raft.clone(),
-            tables: tables.clone(),
-            leadership: leadership.clone(),
-            clock: clock.clone(),
-        };
-        let (proposer, propose) = Proposer::new(log);
-        let (reads, read) = Reads::new(raft.clone(), tables.clone());
-        let housekeeping = Housekeeping {
-            raft: raft.clone(),
-            log: storage.log.clone(),
-            tables: tables.clone(),
-            progress: storage.progress.clone(),
-            replicas: replicas.clone(),
-            data_dir: options.data_dir.clone(),
-            disk_reserve_bytes: options.disk_reserve_bytes,
-            disk_full: disk_full.clone(),
-            log_keep: options.log_keep,
-            snapshot_every: options.snapshot_every,
-            leadership: leadership.clone(),
-            positions: positions.clone(),
-            clock: clock.clone(),
-            failed: failed.clone(),
-        };
-        let mender = Mender {
-            raft: raft.clone(),
-            transport: transport.clone(),
-            log: storage.log.clone(),
-            snapshots: storage.snapshots.clone(),
-            tables: tables.clone(),
-            options: tables_options(options),
-            failed: failed.clone(),
-        };
-        let watcher = Watcher {
-            replicas: replicas.clone(),
-            leadership: leadership.clone(),
-            mark,
-            mender,
-            witness: witness.clone(),
-            election_timeout: options.election_timeout.0,
-            clock: clock.clone(),
-            proposer: proposer.clone(),
-        };
-        runtime.spawn(leadership::follow(raft.clone(), changes, moves, book));
-        runtime.spawn(heartbeat::beat(raft.clone(), leadership.clone(), options.heartbeat));
-        runtime.spawn(propose);
-        runtime.spawn(read);
-        runtime.spawn(housekeeping.run());
-        let founded = Arc::new(AtomicBool::new(false));
-        let raiser = Raiser {
-            raft: raft.clone(),
-            tables: tables.clone(),
-            transport: transport.clone(),
-            proposer: proposer.clone(),
-            leadership: leadership.clone(),
-            founded: founded.clone(),
-            settings: options.settings,
-        };
-        runtime.spawn(raiser.run());
-        let heard = Heard::new();
-        let returns = Returns {
-            raft: raft.clone(),
-            transport: transport.clone(),
-            replicas: replicas.clone(),
-            acknowledged,
-            witness: witness.clone(),
-            leadership: leadership.clone(),
-        };
-        let (found, obstacles) = watch::channel(String::new());
-        let inquiry = Inquiry {
-            raft: raft.clone(),
-            transport: transport.clone(),
-            replicas: replicas.clone(),
-            own: part.clone(),
-            leadership: leadership.clone(),
-            heard: heard.clone(),
-            clock: clock.clone(),
-            has_peers: options.has_peers,
-            obstacles: found,
-        };
-        runtime.spawn(inquiry.run());
-        runtime.spawn(returns.run());
-        runtime.spawn(watcher.run());
-        let snapshots = storage.snapshots.clone();
-        self.raft = Some(raft.clone());
-        Ok(Inner {
-            addresses: options.addresses.clone(),
-            answer_within: options.answer_within,
-            raft,
-            tables,
-            progress: storage.progress.clone(),
-            snapshots,
-            transport,
-            proposer: Mutex::new(Some(proposer)),
-            reads,
-            leadership,
-            positions,
-            failed,
-            disk_full,
-            founded,
-            replicas,
-            part,
-            witness,
-            obstacles,
-            heard,
-            clock,
-            running: Mutex::new(None),
-        })
-    }
-
-    /// Blocks: the log and the tables are closed when it returns.
-    fn stop(mut self) {
-        if let Some(runtime) = self.runtime.take() {
-            if let Some(raft) = self.raft.take() {
-                let stopped = runtime.block_on(async { timeout(SHUTDOWN_STEP_MAX, raft.shutdown()).await });
-                if stopped.is_err() {
-                    tracing::warn!("raft did not stop in time");
-                }
-            }
-            // Drops every task, and with them their handles of the log.
-            runtime.shutdown_timeout(SHUTDOWN_STEP_MAX);
-        }
-        if let Some(storage) = self.storage.take() {
-            storage.close();
-        }
-    }
-
-    async fn stop_elsewhere(self) {
-        if let Err(error) = tokio::task::spawn_blocking(move || self.stop()).await {
-            tracing::error!(%error, "stopping the control group member failed");
-        }
-    }
-
-    /// From a destructor, which may run inside a runtime, where blocking on another is not allowed.
-    fn stop_on_thread(self) {
-        match std::thread::Builder::new().name("raft-stop".to_owned()).spawn(move || self.stop()) {
-            Ok(thread) => drop(thread.join()),
-            Err(error) => tracing::error!(%error, "stopping the control group member failed"),
-        }
-    }
-}
-
-/// One thread: openraft does little but wait, and would wake a second one for every message that its tasks hand on.
-fn build_runtime() -> std::io::Result<Runtime> {
-    runtime::Builder::new_multi_thread().worker_threads(1).thread_name("raft").enable_all().build()
-}
-
-async fn start_raft(
-    runtime: &Runtime,
-    node: NodeId,
-    config: Config,
-    storage: &Storage,
-    network: Network,
-) -> Result<Raft, OpenError> {
-    let machine = RaftTables::new(storage.apply.clone(), storage.snapshots.clone());
-    let log = storage.log.clone();
-    let starting = runtime
-        .spawn(async move { Box::pin(Raft::new(node.0, Arc::new(config), network, log, machine)).await });
-    let started = starting.await.map_err(|e| OpenError::Raft(e.to_string()))?;
-    started.map_err(|e| OpenError::Raft(e.to_string()))
-}
-
-fn config(options: &Options) -> Result<Config, OpenError> {
-    let millis = |duration: Duration| duration.as_millis() as u64;
-    let config = Config {
-        cluster_name: "carillon".to_owned(),
-        heartbeat_interval: millis(heartbeat::patience(options)),
-        enable_heartbeat: false,
-        election_timeout_min: millis(options.election_timeout.0),
-        election_timeout_max: millis(options.election_timeout.1),
-        enable_pre_vote: Some(true),
-        // A leader that restarts within its lease must be elected again: its tables may be older than its promises.
-        enable_leader_restore: Some(false),
-        // Snapshots and purges are asked for by `Housekeeping`, which knows what is durable.
-        snapshot_policy: SnapshotPolicy::Never,
-        max_in_snapshot_log_to_keep: u64::MAX,
-        // Replication reads the entry from memory while the local fsync runs.
-        broadcast_submitted_on_append: Some(true),
-        // A node that comes back is found within the time an election takes.
-        backoff: "20ms 40ms 80ms ...200ms".to_owned(),
-        ..Config::default()
-    };
-    config.validate().map_err(|e| OpenError::Raft(e.to_string()))
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

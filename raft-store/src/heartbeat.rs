@@ -9,7 +9,7 @@ use std::time::Duration;
 use cluster_proto::NodeId;
 use tokio::{sync::watch, time::sleep};
 
-use crate::{Leadership, Options, group::Raft};
+use crate::{Leadership, Options, state_machine::Raft};
 
 /// How late an answer still counts: nearly as long as openraft allows.
 pub(crate) fn patience(options: &Options) -> Duration {

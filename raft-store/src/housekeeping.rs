@@ -16,13 +16,13 @@ use tokio::{
 };
 
 use crate::{
+    LED_WITHIN,
     clock::Clock,
     disk,
-    group::Raft,
     leadership::{self, Leadership, Positions},
-    log_store::LogStore,
+    log::store::LogStore,
     replicas::Replicas,
-    state_machine::ApplyProgress,
+    state_machine::{ApplyProgress, Raft},
     tables::Tables,
     telemetry,
 };
@@ -103,8 +103,8 @@ impl Housekeeping {
             if let Some(error) = self.tables.failure() {
                 return self.fail(format!("reading the tables failed: {error}"));
             }
-            telemetry::leadership(*self.leadership.borrow(), leadership::last_led(&metrics, &self.clock));
-            telemetry::positions(*self.positions.borrow());
+            show_leadership(*self.leadership.borrow(), leadership::last_led(&metrics, &self.clock));
+            show_positions(*self.positions.borrow());
             telemetry::level(self.tables.level());
             self.look_at_disk();
             let applied = metrics.last_applied.map(|at| at.index);
@@ -199,4 +199,17 @@ impl Housekeeping {
             drop(self.raft.trigger().purge_log(upto).await);
         }
     }
+}
+
+/// `last_led`: as [`crate::ControlGroup::last_led`] answers.
+fn show_leadership(now: Leadership, last_led: Option<(u64, Duration)>) {
+    telemetry::leadership(now.term, now.is_leader && last_led.is_some_and(|(_, ago)| ago < LED_WITHIN));
+}
+
+fn show_positions(now: Positions) {
+    telemetry::position("last_log", now.last_log);
+    telemetry::position("committed", now.committed);
+    telemetry::position("applied", now.applied);
+    telemetry::position("snapshot", now.snapshot);
+    telemetry::position("purged", now.purged);
 }

@@ -12,7 +12,7 @@ use tempfile::TempDir;
 
 use crate::{
     CommandBatch,
-    log_db::LogDb,
+    log::db::LogDb,
     tables::{self, EntryPosition, TablesOptions},
     type_config::Entry,
 };

@@ -6,7 +6,7 @@ use cluster_proto::NodeId;
 use openraft::{Instant as _, ServerState, async_runtime::watch::WatchReceiver};
 use tokio::sync::watch;
 
-use crate::{clock::Clock, group::Raft, network::AddressBook, type_config::TypeConfig};
+use crate::{clock::Clock, peers::AddressBook, state_machine::Raft, type_config::TypeConfig};
 
 /// A leader that no majority has answered for so long is cut off, and there may be another one.
 pub const LED_WITHIN: Duration = Duration::from_millis(1_500);

@@ -15,8 +15,8 @@ use tokio::{
 };
 
 use crate::{
-    ClusterSettings, Command, CommandBody, Leadership, Tables, group::Raft, membership, proposer::Proposer,
-    transport::Transport,
+    ClusterSettings, Command, CommandBody, Leadership, Tables, membership, proposer::Proposer,
+    state_machine::Raft, transport::Transport,
 };
 
 const LOOK_EVERY: Duration = Duration::from_millis(200);

@@ -15,7 +15,7 @@ use openraft::{
 };
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::{group::Raft, transport::Transport, type_config::TypeConfig};
+use crate::{state_machine::Raft, transport::Transport, type_config::TypeConfig};
 
 /// A learner this close to the end of the log may become a voter without slowing commits down.
 const PROMOTE_LAG_MAX: u64 = 1_000;

@@ -1,12 +1,6 @@
 //! openraft's messages over [`Transport`]: both ends of every call.
 
-use std::{
-    collections::BTreeMap,
-    future::Future,
-    io,
-    sync::{Arc, PoisonError, RwLock},
-    time::Duration,
-};
+use std::{future::Future, io, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use cluster_proto::{NodeId, codec::decode_value, link::NodeAddresses, raft_rpc::RaftCall};
@@ -23,12 +17,14 @@ use openraft::{
 use serde::{Serialize, de::DeserializeOwned};
 
 use crate::{
-    group::Raft,
+    log::store::LogStore,
     part::{Acknowledged, Witness},
-    snapshot::{SnapshotDir, SnapshotStore},
+    peers::{AddressBook, request},
+    snapshot::{Snapshot, SnapshotDir, SnapshotStore},
     snapshot_stream,
+    state_machine::Raft,
     transport::{SnapshotStream, Transport, TransportError},
-    type_config::{Snapshot, TypeConfig, Vote},
+    type_config::{TypeConfig, Vote},
 };
 
 /// An AppendEntries with entries waits for the follower's fsync, and a slow disk is no reason to send it all again.
@@ -38,25 +34,7 @@ const SLOWEST_BYTES_PER_S: usize = 32 * 1024;
 /// Without entries there is nothing to fsync: it tells how far the log is committed, to nodes at any distance. For the answer
 /// to a heartbeat openraft itself waits no longer than the heartbeat interval.
 const EMPTY_APPEND_TIMEOUT: Duration = Duration::from_secs(1);
-/// For a question beside Raft's, and two round trips on top of it.
-const ASK_TIMEOUT: Duration = Duration::from_millis(800);
-
 type RpcError = RPCError<TypeConfig>;
-
-/// Where the members are, as the newest membership says: openraft goes on with clients that it made for an older one.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct AddressBook(Arc<RwLock<BTreeMap<NodeId, Arc<NodeAddresses>>>>);
-
-impl AddressBook {
-    pub(crate) fn replace(&self, members: impl Iterator<Item = (NodeId, NodeAddresses)>) {
-        let members = members.map(|(node, addresses)| (node, Arc::new(addresses))).collect();
-        *self.0.write().unwrap_or_else(PoisonError::into_inner) = members;
-    }
-
-    pub(crate) fn of(&self, node: NodeId) -> Option<Arc<NodeAddresses>> {
-        self.0.read().unwrap_or_else(PoisonError::into_inner).get(&node).cloned()
-    }
-}
 
 /// Makes clients.
 #[derive(Clone)]
@@ -66,6 +44,14 @@ pub(crate) struct Network {
     pub(crate) book: AddressBook,
     pub(crate) acknowledged: Acknowledged,
     pub(crate) witness: Witness,
+}
+
+impl Network {
+    pub(crate) fn new(own: NodeId, transport: Arc<dyn Transport>, log: LogStore) -> Self {
+        let book = AddressBook::default();
+        let witness = Witness { log, transport: transport.clone(), book: book.clone() };
+        Self { own, transport, book, acknowledged: Acknowledged::default(), witness }
+    }
 }
 
 impl RaftNetworkFactory<TypeConfig> for Network {
@@ -218,19 +204,6 @@ impl RaftNetworkV2<TypeConfig> for Peer {
     }
 }
 
-/// A call that is not Raft's, to a node whose release knows it.
-pub(crate) async fn ask<A: DeserializeOwned>(
-    transport: &dyn Transport,
-    (node, addresses): (NodeId, &NodeAddresses),
-    call: RaftCall,
-    request: &impl Serialize,
-) -> Result<A, String> {
-    let body = postcard::to_stdvec(request).map_err(|e| e.to_string())?;
-    let limit = ASK_TIMEOUT + 2 * transport.round_trip(node).unwrap_or_default();
-    let answer = transport.call(node, addresses, call, Bytes::from(body), limit).await;
-    decode_value(&answer.map_err(|e| e.to_string())?).map_err(|e| e.to_string())
-}
-
 /// The receiving side of [`Peer::send_snapshot`].
 pub(crate) async fn serve_snapshot(
     raft: &Raft,
@@ -283,16 +256,4 @@ pub(crate) async fn make_snapshot(raft: &Raft) -> Result<Snapshot, String> {
 pub(crate) fn successor(transfer: &Bytes) -> Option<NodeId> {
     let transfer: TransferLeaderRequest<TypeConfig> = request(transfer).ok()?;
     Some(NodeId(*transfer.to_node_id()))
-}
-
-pub(crate) fn request<T: DeserializeOwned>(body: &Bytes) -> Result<T, String> {
-    decode_value(body).map_err(|e| format!("malformed request: {e}"))
-}
-
-pub(crate) fn reply<T: Serialize, E: std::fmt::Display>(result: Result<T, E>) -> Result<Bytes, String> {
-    answer(&result.map_err(|e| e.to_string())?)
-}
-
-pub(crate) fn answer<T: Serialize>(answer: &T) -> Result<Bytes, String> {
-    postcard::to_stdvec(answer).map(Bytes::from).map_err(|e| e.to_string())
 }

@@ -13,9 +13,9 @@ use tokio::sync::watch;
 
 use crate::{
     clock::Clock,
-    group::Raft,
     leadership::Leadership,
     proposer::{Log, Outcome, Refused},
+    state_machine::Raft,
     tables::Tables,
     type_config::{Proposal, TypeConfig},
 };

@@ -16,7 +16,7 @@ use tokio::{
 };
 
 use crate::{
-    group::Raft,
+    state_machine::Raft,
     tables::{Position, Tables},
     type_config::TypeConfig,
 };

@@ -13,10 +13,13 @@ use std::{
     },
 };
 
-use cluster_proto::codec::decode_value;
+use cluster_proto::{codec::decode_value, link::NodeAddresses};
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::type_config::SnapshotMeta;
+use crate::type_config::{LeaderId, SnapshotMeta};
+
+/// A snapshot as openraft hands it around.
+pub(crate) type Snapshot = openraft::Snapshot<LeaderId, u64, NodeAddresses, SnapshotDir>;
 
 const COMPLETE: &str = "snapshot-";
 const META: &str = "META";

@@ -5,13 +5,11 @@ use std::time::Duration;
 use cluster_proto::Level;
 use metrics::{Unit, counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram};
 
-use crate::leadership::{LED_WITHIN, Leadership, Positions};
-
 /// Raft term.
 pub const TERM: &str = "carillon_raft_term";
 /// 1 on the leader, once it serves and while a majority answers it.
 pub const IS_LEADER: &str = "carillon_raft_is_leader";
-/// See [`Positions`]. Label: `position` (`last_log`, `committed`, `applied`, `snapshot`, `purged`).
+/// See [`crate::Positions`]. Label: `position` (`last_log`, `committed`, `applied`, `snapshot`, `purged`).
 pub const INDEX: &str = "carillon_raft_index";
 /// What every member knows.
 pub const LEVEL: &str = "carillon_level";
@@ -55,24 +53,13 @@ pub(crate) fn describe() {
     describe_counter!(REPLICA_MENDED_TOTAL, "times this node's tables differed and were replaced");
 }
 
-/// `last_led`: as [`crate::ControlGroup::last_led`] answers.
-pub(crate) fn leadership(now: Leadership, last_led: Option<(u64, Duration)>) {
-    let leads = now.is_leader && last_led.is_some_and(|(_, ago)| ago < LED_WITHIN);
-    gauge!(TERM).set(now.term as f64);
+pub(crate) fn leadership(term: u64, leads: bool) {
+    gauge!(TERM).set(term as f64);
     gauge!(IS_LEADER).set(if leads { 1.0 } else { 0.0 });
 }
 
-pub(crate) fn positions(now: Positions) {
-    let all = [
-        ("last_log", now.last_log),
-        ("committed", now.committed),
-        ("applied", now.applied),
-        ("snapshot", now.snapshot),
-        ("purged", now.purged),
-    ];
-    for (position, index) in all {
-        gauge!(INDEX, "position" => position).set(index.unwrap_or(0) as f64);
-    }
+pub(crate) fn position(position: &'static str, index: Option<u64>) {
+    gauge!(INDEX, "position" => position).set(index.unwrap_or(0) as f64);
 }
 
 pub(crate) fn level(reached: Level) {

@@ -14,7 +14,7 @@ use cluster_proto::{
 use openraft::{EntryPayload, impls::leader_id_std, vote::RaftLeaderId};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser};
 
-use crate::{Applied, Command, CommandBatch, snapshot::SnapshotDir};
+use crate::{Applied, Command, CommandBatch};
 
 /// The byte in front of an encoded [`CommandBatch`] that needs no more than [`Level::FIRST`]; later levels are their own
 /// number. Versions 1 and 2 were never released.
@@ -37,9 +37,6 @@ pub(crate) type Entry = openraft::Entry<LeaderId, EntryPayload<Proposal, u64, No
 pub(crate) type Vote = openraft::Vote<leader_id_std::LeaderId<u64, u64>>;
 pub(crate) type StoredMembership = openraft::StoredMembership<LeaderId, u64, NodeAddresses>;
 pub(crate) type SnapshotMeta = openraft::SnapshotMeta<LeaderId, u64, NodeAddresses>;
-/// A snapshot as openraft hands it around.
-pub(crate) type Snapshot = openraft::Snapshot<LeaderId, u64, NodeAddresses, SnapshotDir>;
-
 /// The log id of `index` in `term`.
 pub(crate) fn log_id(term: u64, index: u64) -> LogId {
     LogId::new(LeaderId::new(term), index)

@@ -11,7 +11,7 @@ mod sleep;
 
 use std::{
     collections::BTreeSet,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
@@ -29,6 +29,7 @@ use self::{
 };
 use crate::{
     alarm::{Alarm, Say},
+    mutex::lock,
     telemetry,
 };
 
@@ -239,8 +240,4 @@ impl Clock {
         }
         (found.clocks, found.at_ms) = (clocks, Some(now_ms));
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

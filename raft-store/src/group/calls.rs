@@ -13,7 +13,7 @@ use openraft::{
 };
 
 use super::ControlGroup;
-use crate::{membership, network, transport::SnapshotStream, type_config::TypeConfig};
+use crate::{membership, network, peers, transport::SnapshotStream, type_config::TypeConfig};
 
 const HEARD_LATELY: Duration = Duration::from_secs(1);
 const GIVEN_UP: &str = "the data directory holds entries that the cluster has gone on without, as after `carillon cluster \
@@ -54,14 +54,14 @@ impl ControlGroup {
         self.takes_part(level < Level::SETTINGS && leads_or_founds(call, body)).await?;
         let raft = &self.inner.raft;
         match call {
-            RaftCall::AppendEntries => self.append(from, network::request(body)?).await,
-            RaftCall::Vote => network::reply(raft.vote(self.candidacy(from, body).await?).await),
-            RaftCall::PreVote => network::reply(raft.pre_vote(self.candidacy(from, body).await?).await),
+            RaftCall::AppendEntries => self.append(from, peers::request(body)?).await,
+            RaftCall::Vote => peers::reply(raft.vote(self.candidacy(from, body).await?).await),
+            RaftCall::PreVote => peers::reply(raft.pre_vote(self.candidacy(from, body).await?).await),
             RaftCall::TransferLeader if self.inner.replicas.refuses_lead(body) => {
                 Err("its tables differ, or its log is in doubt".to_owned())
             }
             RaftCall::TransferLeader => {
-                network::reply(raft.handle_transfer_leader(network::request(body)?).await)
+                peers::reply(raft.handle_transfer_leader(peers::request(body)?).await)
             }
             _ => Err("snapshots come on streams of their own".to_owned()),
         }
@@ -80,12 +80,12 @@ impl ControlGroup {
             return Err(GIVEN_UP.to_owned());
         }
         self.inner.heard.note(from);
-        network::reply(self.inner.raft.append_entries(append).await)
+        peers::reply(self.inner.raft.append_entries(append).await)
     }
 
     /// The request for a vote, unless more speaks against it than Raft knows.
     async fn candidacy(&self, candidate: NodeId, request: &Bytes) -> Result<VoteRequest<TypeConfig>, String> {
-        let request: VoteRequest<TypeConfig> = network::request(request)?;
+        let request: VoteRequest<TypeConfig> = peers::request(request)?;
         if self.inner.part.floor().is_some_and(|floor| request.last_log_id < floor) {
             return Err("another voter has more, which this one may have promised to keep".to_owned());
         }
@@ -98,34 +98,30 @@ impl ControlGroup {
     }
 
     async fn report(&self, from: NodeId, question: &Bytes) -> Result<Bytes, String> {
-        let (question, witness): (ReportRequest, _) = (network::request(question)?, &self.inner.witness);
+        let (question, witness): (ReportRequest, _) = (peers::request(question)?, &self.inner.witness);
         // A leader that does not know of its successor knows less than this member.
         if self.inner.leadership.borrow().leader.is_none_or(|leader| leader == from) {
             witness.log.set_had(&question.had);
         }
         self.inner.part.had(witness.index(self.own().0)).await?;
-        network::answer(&self.inner.replicas.answer(&question))
+        peers::answer(&self.inner.replicas.answer(&question))
     }
 
     async fn show_log(&self, had: &Bytes) -> Result<Bytes, String> {
-        self.inner.part.had(network::request(had)?).await?;
+        self.inner.part.had(peers::request(had)?).await?;
         self.inner.replicas.part_turned();
-        network::answer(&self.inner.part.looked())
+        peers::answer(&self.inner.part.looked())
     }
 
     async fn turn_part(&self, from: NodeId, request: &Bytes) -> Result<Bytes, String> {
-        if let PartRequest::Asks { members_at } = network::request(request)? {
+        if let PartRequest::Asks { members_at } = peers::request(request)? {
             // Who has no leader itself may have missed that it was added.
             let leads = self.last_led().is_some_and(|(_, ago)| ago < HEARD_LATELY);
             let leader = self.inner.leadership.borrow().leader;
             let is_led = leader.and_then(|leader| self.heard(leader)).is_some_and(|ago| ago < HEARD_LATELY);
             let is_listed = membership::index(&self.inner.raft) <= members_at
                 || self.members().iter().any(|member| member.id == from);
-            return network::answer(&if (leads || is_led) && !is_listed {
-                Part::Removed
-            } else {
-                Part::Full
-            });
+            return peers::answer(&if (leads || is_led) && !is_listed { Part::Removed } else { Part::Full });
         }
         let term = self.inner.raft.metrics().borrow_watched().current_term;
         let answer = self.inner.part.answer(request, term).await;
@@ -147,7 +143,7 @@ impl ControlGroup {
 fn leads_or_founds(call: RaftCall, body: &Bytes) -> bool {
     match call {
         RaftCall::AppendEntries => true,
-        RaftCall::Vote | RaftCall::PreVote => network::request::<VoteRequest<TypeConfig>>(body)
+        RaftCall::Vote | RaftCall::PreVote => peers::request::<VoteRequest<TypeConfig>>(body)
             .is_ok_and(|request| request.last_log_id.is_some_and(|last| last.index == 0)),
         _ => false,
     }

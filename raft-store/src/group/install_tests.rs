@@ -8,7 +8,7 @@ use crate::{
     Positions,
     data_dir_tests::support::{World, until},
     network,
-    type_config::Snapshot,
+    snapshot::Snapshot,
 };
 
 #[tokio::test(flavor = "multi_thread")]

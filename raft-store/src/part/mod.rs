@@ -13,22 +13,18 @@
 //!
 //! - `own` is this member's: without one that counts it takes no entries and gives no vote.
 //! - `acknowledged` notices members that lack what they told this leader they had; `witness` remembers that beyond it.
-//! - `inquiry` is what a member asks the others when it is in doubt, or hears no leader.
-//! - `returns` is the leader's part: it brings them back, step by step. Each step is looked up in what the member says and what
-//!   the membership is, so any leader goes on where the last one stopped.
+//! - `ask` is how members speak of it; `crate::rejoin` acts on it.
 
 mod acknowledged;
+mod ask;
 mod heard;
-mod inquiry;
 mod own;
-mod returns;
 mod witness;
 
 pub(crate) use self::{
     acknowledged::Acknowledged,
+    ask::{look, tell},
     heard::Heard,
-    inquiry::{Inquiry, look},
     own::{Looked, OwnPart, doubted},
-    returns::{Returns, tell},
     witness::Witness,
 };

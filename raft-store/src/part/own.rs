@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
 use crate::{
-    log_store::LogStore,
-    network,
+    log::store::LogStore,
+    peers,
     type_config::{LogId, Vote},
 };
 
@@ -136,8 +136,8 @@ impl OwnPart {
     ///
     /// [`RaftCall::Part`]: cluster_proto::raft_rpc::RaftCall::Part
     pub(crate) async fn answer(&self, request: &Bytes, term: u64) -> Result<Bytes, String> {
-        self.told(network::request(request)?, term).await?;
-        network::answer(&self.now())
+        self.told(peers::request(request)?, term).await?;
+        peers::answer(&self.now())
     }
 
     async fn told(&self, request: PartRequest, term: u64) -> Result<(), String> {

@@ -10,7 +10,7 @@ use openraft::async_runtime::watch::WatchReceiver as _;
 
 use super::look;
 use crate::{
-    group::Raft, log_store::LogStore, network::AddressBook, transport::Transport, type_config::LogId,
+    log::store::LogStore, peers::AddressBook, state_machine::Raft, transport::Transport, type_config::LogId,
 };
 
 /// See the module. Clones share it.

@@ -10,7 +10,7 @@ use tokio::{
 };
 
 use crate::{
-    log_store::LogStore,
+    log::store::LogStore,
     snapshot::{SnapshotDir, SnapshotStore},
     state_machine::{ApplyProgress, ApplyThread, RaftTables},
     tables::{self, TablesOptions},

@@ -23,11 +23,11 @@ use tokio::{
 
 use super::beside::Beside;
 use crate::{
-    group::Raft,
-    log_store::LogStore,
+    log::store::LogStore,
     membership::Member,
     snapshot::SnapshotStore,
     snapshot_stream,
+    state_machine::Raft,
     tables::{Tables, TablesOptions},
     transport::Transport,
     type_config::LogId,

@@ -44,7 +44,7 @@ pub use self::{
 };
 use self::{own::Own, rounds::Rounds};
 use crate::{
-    clock::Clock, group::Raft, membership::Member, network, part::OwnPart, tables::Tables, telemetry,
+    clock::Clock, membership::Member, network, part::OwnPart, state_machine::Raft, tables::Tables, telemetry,
 };
 
 /// What a member knows of its own tables, and the leader of all. Clones share it.

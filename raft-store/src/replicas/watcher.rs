@@ -31,6 +31,7 @@ use crate::{
     membership::{self, Member},
     network,
     part::Witness,
+    peers,
     proposer::Proposer,
 };
 
@@ -201,7 +202,7 @@ impl Watcher {
         }
         let (transport, asked_ms) = (&*self.mender.transport, self.clock.boot_ms());
         let report: Report =
-            network::ask(transport, (member.id, &member.addresses), RaftCall::Report, question).await?;
+            peers::ask(transport, (member.id, &member.addresses), RaftCall::Report, question).await?;
         let (wall_ms, answered_ms) = (report.time.wall_ms, self.clock.boot_ms());
         Ok(Some((Sight { node: member.id, wall_ms, asked_ms, answered_ms }, report)))
     }

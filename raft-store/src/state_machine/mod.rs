@@ -5,3 +5,6 @@ pub(crate) mod raft_adapter;
 
 pub(crate) use apply_thread::{ApplyProgress, ApplyThread};
 pub(crate) use raft_adapter::RaftTables;
+
+/// openraft over these tables.
+pub(crate) type Raft = openraft::Raft<crate::type_config::TypeConfig, RaftTables>;

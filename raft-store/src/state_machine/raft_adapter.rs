@@ -10,10 +10,10 @@ use openraft::{
 
 use super::{ApplyThread, apply_thread::Committed};
 use crate::{
-    log_store::READ_LEN_MAX,
-    snapshot::{SnapshotDir, SnapshotStore, Stored},
+    log::store::READ_LEN_MAX,
+    snapshot::{Snapshot, SnapshotDir, SnapshotStore, Stored},
     tables::EntryPosition,
-    type_config::{Answers, Entry, LogId, Snapshot, SnapshotMeta, StoredMembership, TypeConfig},
+    type_config::{Answers, Entry, LogId, SnapshotMeta, StoredMembership, TypeConfig},
 };
 
 /// Most entries in one atomic write of the tables.

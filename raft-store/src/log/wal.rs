@@ -221,7 +221,7 @@ mod tests {
     use super::*;
     use crate::{
         Command, CommandBody,
-        log_db::LogDb,
+        log::db::LogDb,
         type_config::{EncodedCommand, Entry, Proposal, log_id},
     };
 

@@ -8,7 +8,7 @@ use std::{
     io,
     ops::{Bound, RangeBounds},
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc, Mutex, MutexGuard,
         atomic::{AtomicU64, Ordering},
     },
     thread::JoinHandle,
@@ -26,10 +26,13 @@ use openraft::{
 use tokio::sync::oneshot;
 
 use crate::{
-    log_db::{Found, LogDb},
-    log_size::LogSize,
-    log_tail::Tail,
-    log_writer::{LogWriter, Op},
+    log::{
+        db::{Found, LogDb},
+        size::LogSize,
+        tail::Tail,
+        writer::{LogWriter, Op},
+    },
+    mutex::lock,
     type_config::{Entry, LogId, TypeConfig, Vote},
 };
 
@@ -438,10 +441,6 @@ fn bounds(range: &impl RangeBounds<u64>) -> (u64, u64) {
 
 fn missing(start: u64, end: u64) -> io::Error {
     io::Error::new(io::ErrorKind::NotFound, format!("log entries {start}..{end} are not in the log"))
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

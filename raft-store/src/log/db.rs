@@ -13,10 +13,12 @@ use rocksdb::{
 use serde::{Serialize, de::DeserializeOwned};
 
 use crate::{
-    log_record,
+    log::{
+        record,
+        wal::{self, Cut},
+    },
     open::ROCKSDB_FILES,
     type_config::{Entry, LogId, Vote},
-    wal::{self, Cut},
 };
 
 const META: &str = "meta";
@@ -96,7 +98,7 @@ impl LogDb {
         }
         let last = self.db.iterator(IteratorMode::End).next().transpose().map_err(rocks)?;
         let last = match last {
-            Some((key, record)) => Some(log_record::decode(index_of(&key)?, &record)?.log_id),
+            Some((key, record)) => Some(record::decode(index_of(&key)?, &record)?.log_id),
             None => None,
         };
         let (vote, last) = (self.meta(VOTE)?, last.max(purged));
@@ -131,7 +133,7 @@ impl LogDb {
                 return Ok(Found { entries, bytes, limited: true });
             }
             bytes += record.len();
-            entries.push(log_record::decode(index, &record)?);
+            entries.push(record::decode(index, &record)?);
         }
         Ok(Found { entries, bytes, limited: false })
     }
@@ -174,7 +176,7 @@ pub(crate) struct LogBatch<'a> {
 
 impl LogBatch<'_> {
     pub(crate) fn put(&mut self, entry: &Entry) -> io::Result<()> {
-        self.batch.put(entry.log_id.index.to_be_bytes(), log_record::encode(entry)?);
+        self.batch.put(entry.log_id.index.to_be_bytes(), record::encode(entry)?);
         self.sync = true;
         Ok(())
     }

@@ -5,7 +5,7 @@
 
 use std::{
     io,
-    sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Condvar, Mutex, PoisonError},
     thread::{self, JoinHandle},
     time::Instant,
 };
@@ -15,7 +15,8 @@ use openraft::storage::IOFlushed;
 use tokio::sync::oneshot;
 
 use crate::{
-    log_db::{LogBatch, LogDb},
+    log::db::{LogBatch, LogDb},
+    mutex::lock,
     telemetry,
     type_config::{Entry, LogId, TypeConfig, Vote},
 };
@@ -198,8 +199,4 @@ fn complete(op: Op, outcome: Result<(), &str>) {
         Op::Vote { done, .. } | Op::Part { done, .. } => drop(done.send(result)),
         Op::Had(_) | Op::Truncate { .. } | Op::Purge { .. } => {}
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

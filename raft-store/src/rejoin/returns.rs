@@ -4,21 +4,19 @@ use std::{sync::Arc, time::Duration};
 
 use cluster_proto::{
     Level, NodeId,
-    link::NodeAddresses,
-    raft_rpc::{Part, PartRequest, RaftCall},
+    raft_rpc::{Part, PartRequest},
 };
 use tokio::{
     sync::watch,
     time::{MissedTickBehavior, interval, timeout},
 };
 
-use super::{Acknowledged, Witness, look};
 use crate::{
     Leadership,
-    group::Raft,
     membership::{self, Member, MembershipError},
-    network,
+    part::{Acknowledged, Witness, look, tell},
     replicas::Replicas,
+    state_machine::Raft,
     transport::Transport,
 };
 
@@ -158,19 +156,6 @@ impl Returns {
         let level = member.level.ok_or("it is not connected")?;
         tell(&*self.transport, (member.id, &member.addresses), level, request).await
     }
-}
-
-/// Tells a node what its log counts for, and hears what it does then. One of a release that knows nothing of it needs no word.
-pub(crate) async fn tell(
-    transport: &dyn Transport,
-    (node, addresses): (NodeId, &NodeAddresses),
-    level: Level,
-    request: PartRequest,
-) -> Result<Option<Part>, String> {
-    if level < Level::SETTINGS {
-        return Ok(None);
-    }
-    network::ask(transport, (node, addresses), RaftCall::Part, &request).await.map(Some)
 }
 
 /// `has_lost`: it answered that it lacks what it had, though it takes entries.

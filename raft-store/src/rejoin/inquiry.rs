@@ -9,7 +9,7 @@ use std::{cmp::Ordering, sync::Arc, time::Duration};
 use cluster_proto::{
     Level, NodeId,
     link::NodeAddresses,
-    raft_rpc::{Part, PartRequest, RaftCall},
+    raft_rpc::{Part, PartRequest},
 };
 use futures_util::future::join_all;
 use openraft::{async_runtime::watch::WatchReceiver as _, raft::VoteRequest};
@@ -18,16 +18,15 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use super::{Heard, Looked, OwnPart, tell};
 use crate::{
     Leadership,
     alarm::{Alarm, Say},
     clock::Clock,
-    group::Raft,
     leadership,
     membership::{self, Member},
-    network,
+    part::{Heard, Looked, OwnPart, look, tell},
     replicas::Replicas,
+    state_machine::Raft,
     transport::Transport,
     type_config::Vote,
 };
@@ -171,17 +170,4 @@ fn runs_already(node: NodeId, addresses: &NodeAddresses) -> String {
          its own",
         addresses.link
     )
-}
-
-/// Asks a node for its log, which is known to have gone as far as `had`.
-pub(crate) async fn look(
-    transport: &dyn Transport,
-    (node, addresses): (NodeId, &NodeAddresses),
-    had: Option<u64>,
-) -> Result<Looked, String> {
-    let level = transport.ask_level(node, addresses).await.map_err(|e| e.to_string())?;
-    if level < Level::SETTINGS {
-        return Err(format!("node {node} is of release {}, which tells nothing of its log", level.release()));
-    }
-    network::ask(transport, (node, addresses), RaftCall::Look, &had).await
 }

@@ -1,0 +1,116 @@
+//! The threads and databases of a member: how they open, and in which order they stop.
+
+use std::{thread::JoinHandle, time::Duration};
+
+use tokio::{
+    runtime::{self, Runtime},
+    sync::mpsc,
+    time::timeout,
+};
+
+use crate::{
+    Effect, Options,
+    databases::{Databases, database},
+    log::store::{LogStore, TAIL_LEN_MAX},
+    open::{DataDir, OpenError},
+    snapshot::SnapshotStore,
+    state_machine::{ApplyProgress, ApplyThread, Raft},
+    tables::Tables,
+};
+
+const SHUTDOWN_STEP_MAX: Duration = Duration::from_secs(5);
+
+/// Both databases with their threads.
+pub(super) struct Storage {
+    pub(super) log: LogStore,
+    log_thread: JoinHandle<()>,
+    pub(super) apply: ApplyThread,
+    apply_thread: JoinHandle<()>,
+    pub(super) snapshots: SnapshotStore,
+    pub(super) progress: ApplyProgress,
+    /// Unlocked last.
+    data_dir: DataDir,
+}
+
+impl Storage {
+    fn open(options: &Options, effects: mpsc::Sender<Effect>) -> Result<(Self, Tables), OpenError> {
+        let data_dir = DataDir::open(&options.data_dir, options.node)?;
+        let Databases { log, snapshots, tables, machine } = Databases::open(&data_dir, options.of_tables())?;
+        let progress = ApplyProgress::default();
+        let (log, log_thread) = LogStore::open(log, TAIL_LEN_MAX, progress.durable.clone())
+            .map_err(database("the log", &data_dir.path("log")))?;
+        let spawned = ApplyThread::spawn(machine, snapshots.clone(), effects, progress.clone());
+        let (apply, apply_thread) = match spawned {
+            Ok(spawned) => spawned,
+            Err(error) => {
+                log.close();
+                drop(log_thread.join());
+                return Err(OpenError::Raft(error.to_string()));
+            }
+        };
+        Ok((Self { log, log_thread, apply, apply_thread, snapshots, progress, data_dir }, tables))
+    }
+
+    /// A panic of a thread has been reported where it happened.
+    fn close(self) {
+        self.log.close();
+        drop(self.log_thread.join());
+        self.apply.stop();
+        drop(self.apply_thread.join());
+        drop(self.log);
+        drop(self.data_dir);
+    }
+}
+
+/// What must be stopped, in the order of [`Running::stop`].
+pub(super) struct Running {
+    pub(super) runtime: Runtime,
+    /// Once it has started.
+    pub(super) raft: Option<Raft>,
+    pub(super) storage: Storage,
+}
+
+impl Running {
+    /// Opens the data directory; Raft does not run yet.
+    pub(super) async fn open(
+        options: Options,
+        effects: mpsc::Sender<Effect>,
+    ) -> Result<(Self, Tables), OpenError> {
+        let opened = tokio::task::spawn_blocking(move || Storage::open(&options, effects)).await;
+        let (storage, tables) = opened.map_err(|e| OpenError::Raft(e.to_string()))??;
+        let runtime = build_runtime().map_err(|e| OpenError::Raft(e.to_string()))?;
+        Ok((Self { runtime, raft: None, storage }, tables))
+    }
+
+    /// Blocks: the log and the tables are closed when it returns.
+    fn stop(self) {
+        if let Some(raft) = self.raft {
+            let stopped = self.runtime.block_on(async { timeout(SHUTDOWN_STEP_MAX, raft.shutdown()).await });
+            if stopped.is_err() {
+                tracing::warn!("raft did not stop in time");
+            }
+        }
+        // Drops every task, and with them their handles of the log.
+        self.runtime.shutdown_timeout(SHUTDOWN_STEP_MAX);
+        self.storage.close();
+    }
+
+    pub(super) async fn stop_elsewhere(self) {
+        if let Err(error) = tokio::task::spawn_blocking(move || self.stop()).await {
+            tracing::error!(%error, "stopping the control group member failed");
+        }
+    }
+
+    /// From a destructor, which may run inside a runtime, where blocking on another is not allowed.
+    pub(super) fn stop_on_thread(self) {
+        match std::thread::Builder::new().name("raft-stop".to_owned()).spawn(move || self.stop()) {
+            Ok(thread) => drop(thread.join()),
+            Err(error) => tracing::error!(%error, "stopping the control group member failed"),
+        }
+    }
+}
+
+/// One thread: openraft does little but wait, and would wake a second one for every message that its tasks hand on.
+fn build_runtime() -> std::io::Result<Runtime> {
+    runtime::Builder::new_multi_thread().worker_threads(1).thread_name("raft").enable_all().build()
+}

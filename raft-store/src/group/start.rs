@@ -1,0 +1,223 @@
+//! Starts Raft over the open databases, and the tasks around it.
+
+use std::{
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+use cluster_proto::NodeId;
+use openraft::{Config, SnapshotPolicy};
+use tokio::{runtime::Runtime, sync::watch};
+
+use super::{
+    Inner,
+    running::{Running, Storage},
+};
+use crate::{
+    Options,
+    clock::Clock,
+    heartbeat,
+    housekeeping::Housekeeping,
+    leadership::{self, Leadership, Positions},
+    level::Raiser,
+    network::Network,
+    open::OpenError,
+    part::{Acknowledged, Heard, OwnPart},
+    proposer::Proposer,
+    raft_log::RaftLog,
+    reads::Reads,
+    rejoin::{Inquiry, Returns},
+    replicas::{Mark, Mender, Replicas, Watcher},
+    state_machine::{Raft, RaftTables},
+    tables::Tables,
+    transport::Transport,
+};
+
+impl Inner {
+    pub(super) async fn start(
+        options: &Options,
+        running: &Running,
+        tables: Tables,
+        transport: Arc<dyn Transport>,
+    ) -> Result<Self, OpenError> {
+        let Running { runtime, storage, .. } = running;
+        let differs_since = Mark::new(&options.data_dir).read();
+        let part = OwnPart::new(storage.log.clone());
+        let may_lead = differs_since.is_none() && part.now().counts();
+        let config = Config { enable_elect: may_lead, ..config(options)? };
+        let network = Network::new(options.node, transport.clone(), storage.log.clone());
+        let raft = start_raft(runtime, options.node, config, storage, network.clone()).await?;
+        let clock = Clock::new(options.node, options.clock.clone(), tables.applied().at_ms);
+        let (version, own) = (options.release.clone(), (part.clone(), clock.clone()));
+        let replicas = Replicas::new(options.node, version, raft.clone(), tables.clone(), own, differs_since);
+        let (changes, leadership) = watch::channel(Leadership::default());
+        let (moves, positions) = watch::channel(Positions::default());
+        let (proposer, propose) = Proposer::new(RaftLog {
+            raft: raft.clone(),
+            tables: tables.clone(),
+            leadership: leadership.clone(),
+            clock: clock.clone(),
+        });
+        let (reads, read) = Reads::new(raft.clone(), tables.clone());
+        runtime.spawn(leadership::follow(raft.clone(), changes, moves, network.book));
+        runtime.spawn(heartbeat::beat(raft.clone(), leadership.clone(), options.heartbeat));
+        runtime.spawn(propose);
+        runtime.spawn(read);
+        let inner = Self {
+            addresses: options.addresses.clone(),
+            answer_within: options.answer_within,
+            raft,
+            tables,
+            progress: storage.progress.clone(),
+            snapshots: storage.snapshots.clone(),
+            transport,
+            proposer: Mutex::new(Some(proposer.clone())),
+            reads,
+            leadership,
+            positions,
+            failed: watch::Sender::new(None),
+            disk_full: Arc::default(),
+            founded: Arc::default(),
+            replicas,
+            part,
+            witness: network.witness,
+            obstacles: watch::Sender::default(),
+            heard: Heard::new(),
+            clock,
+            running: Mutex::new(None),
+        };
+        inner.spawn_upkeep(options, running, proposer, network.acknowledged);
+        Ok(inner)
+    }
+
+    fn spawn_upkeep(
+        &self,
+        options: &Options,
+        running: &Running,
+        proposer: Proposer,
+        acknowledged: Acknowledged,
+    ) {
+        let Running { runtime, storage, .. } = running;
+        runtime.spawn(self.housekeeping(options, storage).run());
+        runtime.spawn(self.raiser(options, proposer.clone()).run());
+        runtime.spawn(self.inquiry(options).run());
+        runtime.spawn(self.returns(acknowledged).run());
+        runtime.spawn(self.watcher(options, storage, proposer).run());
+    }
+
+    fn housekeeping(&self, options: &Options, storage: &Storage) -> Housekeeping {
+        Housekeeping {
+            raft: self.raft.clone(),
+            log: storage.log.clone(),
+            tables: self.tables.clone(),
+            progress: storage.progress.clone(),
+            replicas: self.replicas.clone(),
+            data_dir: options.data_dir.clone(),
+            disk_reserve_bytes: options.disk_reserve_bytes,
+            disk_full: self.disk_full.clone(),
+            log_keep: options.log_keep,
+            snapshot_every: options.snapshot_every,
+            leadership: self.leadership.clone(),
+            positions: self.positions.clone(),
+            clock: self.clock.clone(),
+            failed: self.failed.clone(),
+        }
+    }
+
+    fn raiser(&self, options: &Options, proposer: Proposer) -> Raiser {
+        Raiser {
+            raft: self.raft.clone(),
+            tables: self.tables.clone(),
+            transport: self.transport.clone(),
+            proposer,
+            leadership: self.leadership.clone(),
+            founded: self.founded.clone(),
+            settings: options.settings,
+        }
+    }
+
+    fn inquiry(&self, options: &Options) -> Inquiry {
+        Inquiry {
+            raft: self.raft.clone(),
+            transport: self.transport.clone(),
+            replicas: self.replicas.clone(),
+            own: self.part.clone(),
+            leadership: self.leadership.clone(),
+            heard: self.heard.clone(),
+            clock: self.clock.clone(),
+            has_peers: options.has_peers,
+            obstacles: self.obstacles.clone(),
+        }
+    }
+
+    fn returns(&self, acknowledged: Acknowledged) -> Returns {
+        Returns {
+            raft: self.raft.clone(),
+            transport: self.transport.clone(),
+            replicas: self.replicas.clone(),
+            acknowledged,
+            witness: self.witness.clone(),
+            leadership: self.leadership.clone(),
+        }
+    }
+
+    fn watcher(&self, options: &Options, storage: &Storage, proposer: Proposer) -> Watcher {
+        let mender = Mender {
+            raft: self.raft.clone(),
+            transport: self.transport.clone(),
+            log: storage.log.clone(),
+            snapshots: storage.snapshots.clone(),
+            tables: self.tables.clone(),
+            options: options.of_tables(),
+            failed: self.failed.clone(),
+        };
+        Watcher {
+            replicas: self.replicas.clone(),
+            leadership: self.leadership.clone(),
+            mark: Mark::new(&options.data_dir),
+            mender,
+            witness: self.witness.clone(),
+            election_timeout: options.election_timeout.0,
+            clock: self.clock.clone(),
+            proposer,
+        }
+    }
+}
+
+async fn start_raft(
+    runtime: &Runtime,
+    node: NodeId,
+    config: Config,
+    storage: &Storage,
+    network: Network,
+) -> Result<Raft, OpenError> {
+    let machine = RaftTables::new(storage.apply.clone(), storage.snapshots.clone());
+    let log = storage.log.clone();
+    let starting = runtime
+        .spawn(async move { Box::pin(Raft::new(node.0, Arc::new(config), network, log, machine)).await });
+    let started = starting.await.map_err(|e| OpenError::Raft(e.to_string()))?;
+    started.map_err(|e| OpenError::Raft(e.to_string()))
+}
+
+fn config(options: &Options) -> Result<Config, OpenError> {
+    let millis = |duration: Duration| duration.as_millis() as u64;
+    let config = Config {
+        cluster_name: "carillon".to_owned(),
+        heartbeat_interval: millis(heartbeat::patience(options)),
+        enable_heartbeat: false,
+        election_timeout_min: millis(options.election_timeout.0),
+        election_timeout_max: millis(options.election_timeout.1),
+        enable_pre_vote: Some(true),
+        // A leader that restarts within its lease must be elected again: its tables may be older than its promises.
+        enable_leader_restore: Some(false),
+        // Snapshots and purges are asked for by `Housekeeping`, which knows what is durable.
+        snapshot_policy: SnapshotPolicy::Never,
+        max_in_snapshot_log_to_keep: u64::MAX,
+        // Replication reads the entry from memory while the local fsync runs.
+        broadcast_submitted_on_append: Some(true),
+        // A node that comes back is found within the time an election takes.
+        backoff: "20ms 40ms 80ms ...200ms".to_owned(),
+        ..Config::default()
+    };
+    config.validate().map_err(|e| OpenError::Raft(e.to_string()))
+}

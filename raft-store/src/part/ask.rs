@@ -1,0 +1,36 @@
+//! Asks a node what its log holds, and tells it what that counts for.
+
+use cluster_proto::{
+    Level, NodeId,
+    link::NodeAddresses,
+    raft_rpc::{Part, PartRequest, RaftCall},
+};
+
+use super::Looked;
+use crate::{peers, transport::Transport};
+
+/// Asks a node for its log, which is known to have gone as far as `had`.
+pub(crate) async fn look(
+    transport: &dyn Transport,
+    (node, addresses): (NodeId, &NodeAddresses),
+    had: Option<u64>,
+) -> Result<Looked, String> {
+    let level = transport.ask_level(node, addresses).await.map_err(|e| e.to_string())?;
+    if level < Level::SETTINGS {
+        return Err(format!("node {node} is of release {}, which tells nothing of its log", level.release()));
+    }
+    peers::ask(transport, (node, addresses), RaftCall::Look, &had).await
+}
+
+/// Tells a node what its log counts for, and hears what it does then. One of a release that knows nothing of it needs no word.
+pub(crate) async fn tell(
+    transport: &dyn Transport,
+    (node, addresses): (NodeId, &NodeAddresses),
+    level: Level,
+    request: PartRequest,
+) -> Result<Option<Part>, String> {
+    if level < Level::SETTINGS {
+        return Ok(None);
+    }
+    peers::ask(transport, (node, addresses), RaftCall::Part, &request).await.map(Some)
+}
