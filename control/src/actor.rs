@@ -30,7 +30,7 @@ use tokio::{
 
 use crate::{
     leader::{Action, Event, Leader, LinkId, Now, Question, Settings, TICK_MS, Token},
-    link_server::LinkSender,
+    queues::LinkSender,
 };
 
 /// Heartbeats waiting for the leader. When full, readers of control streams wait.
@@ -495,9 +495,7 @@ impl Leading {
         if !sent {
             // A full queue is an edge that cannot keep up: it resumes, and gets what it lacks from the tables. The
             // reader of the connection reports that it closed.
-            if let Some(sender) = self.links.remove(&link) {
-                sender.close();
-            }
+            self.links.remove(&link);
         }
     }
 

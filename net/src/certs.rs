@@ -19,8 +19,9 @@ use rcgen::{
 };
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
+pub use crate::error::CertsError;
 use crate::{
-    identity::{Identity, IdentityError, Peer, Roles},
+    identity::{Identity, Peer, Roles},
     pem::{self, Authorities, Pair},
 };
 
@@ -61,64 +62,6 @@ pub struct Certificates {
     pub(crate) chain: Vec<CertificateDer<'static>>,
     pub(crate) key: PrivateKeyDer<'static>,
     peer: Peer,
-}
-
-/// Why certificates cannot be made or read.
-#[derive(Debug, thiserror::Error)]
-pub enum CertsError {
-    /// A file cannot be read or written.
-    #[error("{path}: {source}", path = .path.display())]
-    File {
-        /// Which.
-        path: PathBuf,
-        /// Why.
-        source: io::Error,
-    },
-    /// Not PEM, or not of the kind that belongs there.
-    #[error("{path} holds no usable {what}", path = .path.display())]
-    Pem {
-        /// Which.
-        path: PathBuf,
-        /// What was expected.
-        what: &'static str,
-    },
-    /// What it holds cannot be used.
-    #[error("{path}: {why}", path = .path.display())]
-    Unusable {
-        /// Which.
-        path: PathBuf,
-        /// And what to do.
-        why: String,
-    },
-    /// A second authority would make every certificate of the first worthless.
-    #[error("{path} exists: a cluster has one authority", path = .0.display())]
-    AuthorityExists(PathBuf),
-    /// A host that cannot stand in a certificate.
-    #[error("{0:?} is neither a host name nor an address")]
-    BadHost(String),
-    /// The certificate of a node says nothing about a node.
-    #[error("{path}: {source}", path = .path.display())]
-    Identity {
-        /// Which.
-        path: PathBuf,
-        /// What is wrong.
-        source: IdentityError,
-    },
-    /// Good no more.
-    #[error("the certificate of {path} has expired", path = .path.display())]
-    Expired {
-        /// Which.
-        path: PathBuf,
-    },
-    /// Not good yet.
-    #[error("the certificate of {path} is not valid yet", path = .path.display())]
-    NotYetValid {
-        /// Which.
-        path: PathBuf,
-    },
-    /// The cryptography refused.
-    #[error("make a certificate: {0}")]
-    Make(#[from] rcgen::Error),
 }
 
 /// Makes the cluster's authority in `dir`: [`AUTHORITY_FILE`] and [`AUTHORITY_KEY_FILE`]. Refuses to replace one.

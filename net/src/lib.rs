@@ -1,4 +1,4 @@
-//! How nodes reach each other: QUIC with mutual TLS, and framed streams on it.
+//! How nodes reach each other, and how anybody proves who it is.
 //!
 //! - [`certs`]: the cluster's certificate authority and the certificates it signs.
 //! - [`identity`]: who a certificate says its holder is.
@@ -7,10 +7,15 @@
 //! - [`tls`]: TLS over TCP towards clients, read again while the node runs.
 //! - `link_tls`: the same for what nodes show each other.
 //! - [`frames`]: typed frames on streams, batched.
+//! - [`link`]: the streams between an edge and the leader; [`level`] and [`version`]: what nodes tell of themselves.
+//! - [`tokens`]: credentials of terminals and tokens of the API.
 //!
-//! This module knows nothing of what the streams carry; `raft` and the link give them their meaning.
+//! This crate lies below `edge` and `control`, and knows neither Raft nor RocksDB.
 
+mod alpn;
 pub mod certs;
+mod crypto;
+mod error;
 pub mod frames;
 pub mod identity;
 pub mod level;
@@ -21,14 +26,15 @@ pub mod quic;
 mod setup;
 pub mod tls;
 pub mod tokens;
+mod validity;
 pub mod version;
 
 #[cfg(test)]
 mod tests;
 
 pub use certs::Certificates;
+pub use crypto::provider;
 pub use frames::{FrameError, FrameReceiver, FrameSender};
 pub use identity::{Identity, Roles};
 pub use link_tls::LinkTls;
 pub use quic::{ConnectError, Connection, Endpoint};
-pub use setup::provider;

@@ -8,7 +8,8 @@ use crate::{
     Endpoint,
     certs::{CertificatePaths, Certificates},
     setup,
-    tls::{Reload, Validity, now_s, tell},
+    tls::{Reload, Validity, tell},
+    validity::now_s,
 };
 
 /// Its name in metrics and logs.

@@ -9,7 +9,7 @@ use rustls::{
 };
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
-use crate::{certs::CertsError, provider, tls::Validity};
+use crate::{error::CertsError, provider, validity::Validity};
 
 /// Far more than the bundle of a system has.
 const LEN_MAX: usize = 16 * 1024 * 1024;

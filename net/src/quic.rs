@@ -13,9 +13,9 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
-use cluster_proto::{Level, link, raft_rpc};
+use cluster_proto::Level;
 use quinn::{ConnectionError, TransportErrorCode, crypto::rustls::HandshakeData};
-use rustls::{AlertDescription, RootCertStore, pki_types::CertificateDer, server::VerifierBuilderError};
+use rustls::{AlertDescription, RootCertStore, pki_types::CertificateDer};
 use tokio::{
     net::lookup_host,
     runtime::Handle,
@@ -24,9 +24,10 @@ use tokio::{
 };
 use tracing::{debug, warn};
 
+pub use crate::{alpn::Alpn, error::BindError};
 use crate::{
     certs::{Certificates, SERVER_NAME},
-    identity::{Identity, IdentityError, Peer, Roles},
+    identity::{Identity, IdentityError, Peer},
     setup,
 };
 
@@ -61,15 +62,6 @@ pub mod close {
     pub const PROTOCOL: VarInt = VarInt::from_u32(2);
     /// Not now; come again.
     pub const BUSY: VarInt = VarInt::from_u32(3);
-}
-
-/// The conversations nodes have.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Alpn {
-    /// Raft between control nodes.
-    Raft,
-    /// An edge's link to the leader.
-    Link,
 }
 
 /// An authenticated connection, dialled or accepted.
@@ -122,28 +114,6 @@ struct Alert {
     /// The other end found the fault.
     is_theirs: bool,
     words: String,
-}
-
-/// Why an endpoint cannot be opened.
-#[derive(Debug, thiserror::Error)]
-pub enum BindError {
-    /// The socket.
-    #[error("listen on UDP {address}: {source}")]
-    Socket {
-        /// Where.
-        address: SocketAddr,
-        /// Why not.
-        source: io::Error,
-    },
-    /// The certificate is an operator's.
-    #[error("the certificate is not a node's")]
-    NotANode,
-    /// The authority's certificate cannot verify clients.
-    #[error("the authority certificate is not usable: {0}")]
-    Authority(#[from] VerifierBuilderError),
-    /// Key and certificate do not belong together, or are of a kind TLS does not know.
-    #[error("the node certificate is not usable: {0}")]
-    Tls(#[from] rustls::Error),
 }
 
 /// Why a node cannot be reached.
@@ -206,41 +176,6 @@ pub enum PeerError {
     /// An ALPN nobody configured; TLS refuses it before we see it.
     #[error("unknown protocol")]
     Alpn,
-}
-
-impl Alpn {
-    /// Its names on the wire, one for each level, the newest first: of those that both ends know the first is taken.
-    pub fn names(self) -> Vec<Vec<u8>> {
-        Level::all().map(|level| self.name_at(level)).collect()
-    }
-
-    fn name_at(self, level: Level) -> Vec<u8> {
-        match self {
-            Self::Raft => raft_rpc::alpn(level),
-            Self::Link => link::alpn(level),
-        }
-    }
-
-    /// Whether a node with these roles may dial with it.
-    pub fn admits(self, roles: Roles) -> bool {
-        match self {
-            Self::Raft => roles.control,
-            Self::Link => roles.edge,
-        }
-    }
-
-    fn name(self) -> &'static str {
-        match self {
-            Self::Raft => "raft",
-            Self::Link => "link",
-        }
-    }
-
-    fn from_name(name: &[u8]) -> Option<(Self, Level)> {
-        let known =
-            [Self::Raft, Self::Link].into_iter().flat_map(|alpn| Level::all().map(move |at| (alpn, at)));
-        known.into_iter().find(|(alpn, level)| alpn.name_at(*level) == name)
-    }
 }
 
 impl Endpoint {

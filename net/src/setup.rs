@@ -14,16 +14,12 @@ use quinn::{
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use rustls::{
     RootCertStore,
-    crypto::CryptoProvider,
     pki_types::UnixTime,
     server::{WebPkiClientVerifier, danger::ClientCertVerifier},
 };
 use tracing::debug;
 
-use crate::{
-    certs::Certificates,
-    quic::{Alpn, BindError},
-};
+use crate::{alpn::Alpn, certs::Certificates, error::BindError, provider};
 
 /// First packets kept while their handshakes wait for the accept loop, which never waits itself.
 const INCOMING_MAX: usize = 512;
@@ -38,12 +34,6 @@ const LINK_IDLE_MAX: Duration = Duration::from_secs(10);
 /// Until it is measured. quinn assumes 333 ms and repeats a lost first packet after three times that; members that
 /// restart are dialled while they are down, and wanted back sooner.
 const INITIAL_RTT: Duration = Duration::from_millis(50);
-
-/// The cryptography of every TLS connection of the process. ring: within QUIC as fast as aws-lc-rs, and its first
-/// handshake takes 1 to 6 ms instead of 90 to 100.
-pub fn provider() -> Arc<CryptoProvider> {
-    Arc::new(rustls::crypto::ring::default_provider())
-}
 
 pub(crate) fn roots(certificates: &Certificates) -> Result<RootCertStore, rustls::Error> {
     let mut roots = RootCertStore::empty();

@@ -6,7 +6,7 @@ use std::{
     fmt, io,
     path::{Path, PathBuf},
     sync::Arc,
-    time::{Duration, SystemTime, UNIX_EPOCH},
+    time::Duration,
 };
 
 use arc_swap::ArcSwap;
@@ -23,10 +23,12 @@ use rustls::{
 };
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
+pub use crate::validity::Validity;
 use crate::{
     certs::CertsError,
     pem::{Authorities, Pair},
     provider,
+    validity::now_s,
 };
 
 /// When a certificate expires, Unix seconds. Labels: `listener` (`mqtt`, `api`, `link`), `file`.
@@ -50,17 +52,6 @@ pub struct Loaded {
     pub config: ServerConfig,
     /// The certificates in it.
     pub certificates: Vec<Validity>,
-}
-
-/// How long a certificate is good.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Validity {
-    /// Where it lies.
-    pub file: PathBuf,
-    /// Unix seconds.
-    pub from_s: i64,
-    /// Unix seconds.
-    pub until_s: i64,
 }
 
 type Load = dyn Fn() -> anyhow::Result<Loaded> + Send + Sync;
@@ -123,32 +114,6 @@ impl fmt::Debug for TlsSlot {
     }
 }
 
-impl Validity {
-    /// Of the first certificate of a chain.
-    pub fn of(file: &Path, chain: &[CertificateDer<'_>]) -> Result<Self, CertsError> {
-        let unusable = || CertsError::Pem { path: file.to_owned(), what: "certificate" };
-        let (_, certificate) =
-            X509Certificate::from_der(chain.first().ok_or_else(unusable)?).map_err(|_| unusable())?;
-        let validity = certificate.validity();
-        let (from_s, until_s) = (validity.not_before.timestamp(), validity.not_after.timestamp());
-        Ok(Self { file: file.to_owned(), from_s, until_s })
-    }
-
-    /// Whether it is good now.
-    pub fn check_now(&self) -> Result<(), CertsError> {
-        self.check(now_s())
-    }
-
-    pub(crate) fn check(&self, now_s: i64) -> Result<(), CertsError> {
-        let path = self.file.clone();
-        match now_s {
-            now_s if now_s >= self.until_s => Err(CertsError::Expired { path }),
-            now_s if now_s < self.from_s => Err(CertsError::NotYetValid { path }),
-            _ => Ok(()),
-        }
-    }
-}
-
 pub(crate) fn tell(listener: &'static str, certificates: &[Validity], now_s: i64) {
     describe_gauge!(EXPIRES, "when a certificate expires, Unix seconds");
     for Validity { file, until_s, .. } in certificates {
@@ -159,10 +124,6 @@ pub(crate) fn tell(listener: &'static str, certificates: &[Validity], now_s: i64
         }
         gauge!(EXPIRES, "listener" => listener, "file" => file).set(*until_s as f64);
     }
-}
-
-pub(crate) fn now_s() -> i64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs() as i64)
 }
 
 // ------------------------------------------------------------ terminals

@@ -1,0 +1,65 @@
+//! The link between an edge and a leader in the same process: the frames of a link over QUIC, through channels. It saves
+//! their encoding, encryption and system calls (`docs/decisions/0010-link-within-a-process.md`).
+
+use std::future::ready;
+
+use anyhow::{Result, bail};
+use cluster_proto::Level;
+use net::{
+    Identity,
+    link::{self, Duties, FromLeader, LinkStreams},
+};
+use tokio::{runtime::Handle, sync::mpsc, time::timeout};
+
+use super::{FAREWELL, Link};
+use crate::{
+    ControlHandle,
+    actor::LinkEvent,
+    leader::{Caller, Event},
+};
+
+/// Opens a link whenever it is called, served by tasks beside the caller. Payloads are read from disk on the runtime this
+/// is made in.
+pub fn local_links(handle: ControlHandle, edge: Identity) -> impl Fn() -> LinkStreams {
+    let reads = Handle::current();
+    move || {
+        let (streams, duties, hub) = link::local();
+        let caller = Caller { level: Level::NEWEST, address: None };
+        tokio::spawn(Local { link: Link::new(handle.clone(), edge, caller, reads.clone()), hub }.run(duties));
+        streams
+    }
+}
+
+struct Local {
+    link: Link,
+    hub: mpsc::Sender<FromLeader>,
+}
+
+impl Local {
+    async fn run(self, duties: Duties) {
+        let reason = match self.serve(duties).await {
+            Ok(()) => "the edge hung up".to_owned(),
+            Err(error) => format!("{error:#}"),
+        };
+        tracing::debug!(edge = %self.link.peer.node, "local link ended: {reason}");
+        // An edge that has hung up needs no telling.
+        let _ = self.hub.send(FromLeader::Closed(reason)).await;
+    }
+
+    async fn serve(&self, mut duties: Duties) -> Result<()> {
+        let Some(hello) = self.link.greet(&mut duties.control).await? else {
+            let _ = timeout(FAREWELL, self.hub.closed()).await;
+            bail!("not served here")
+        };
+        // A queue loses nothing when it is closed.
+        self.link.serve(hello, duties, ready(())).await
+    }
+}
+
+/// Tells the leader that the link has ended, also where the edge's threads end and the link's tasks with them.
+impl Drop for Local {
+    fn drop(&mut self) {
+        // Where the queue is full, the leader notices the silence.
+        let _ = self.link.handle.actor().links.try_send(LinkEvent::Said(Event::LinkClosed(self.link.id)));
+    }
+}

@@ -1,0 +1,146 @@
+//! Serves the link of an edge: what it says becomes events of the actor, what the leader queues for it is passed on.
+//! `quic` and `local` only begin and end it.
+
+pub(crate) mod local;
+pub(crate) mod quic;
+
+use std::{
+    convert::identity,
+    sync::atomic::{AtomicU64, Ordering},
+    time::Duration,
+};
+
+use anyhow::{Result, bail};
+use cluster_proto::link::{EdgeControl, Fetch, Hello, LeaderControl, Payload};
+use net::{
+    Identity,
+    link::{Duties, Duty, Sink, Source, carry},
+};
+use raft_store::Tables;
+use serde::{Serialize, de::DeserializeOwned};
+use tokio::{runtime::Handle, sync::mpsc, task::JoinSet};
+
+use crate::{
+    ControlHandle,
+    actor::LinkEvent,
+    leader::{Caller, Event, LinkId},
+    queues::queues,
+};
+
+/// A refused or redirected edge has this long to take note.
+const FAREWELL: Duration = Duration::from_secs(2);
+
+/// The link of one edge.
+struct Link {
+    /// Never given twice.
+    id: LinkId,
+    handle: ControlHandle,
+    peer: Identity,
+    caller: Caller,
+    /// Where payloads are read from disk.
+    reads: Handle,
+}
+
+impl Link {
+    fn new(handle: ControlHandle, peer: Identity, caller: Caller, reads: Handle) -> Self {
+        static NEXT: AtomicU64 = AtomicU64::new(1);
+        Self { id: LinkId(NEXT.fetch_add(1, Ordering::Relaxed)), handle, peer, caller, reads }
+    }
+
+    /// The Hello of an edge that is served here. Any other has been told why not.
+    async fn greet(&self, control: &mut Duty<EdgeControl, LeaderControl>) -> Result<Option<Hello>> {
+        let Some(EdgeControl::Hello(hello)) = control.from_edge.recv().await? else {
+            bail!("the first frame is not Hello")
+        };
+        let Some(answer) = not_welcome(&self.handle, &self.peer, &hello) else { return Ok(Some(hello)) };
+        control.to_edge.feed(answer).await?;
+        control.to_edge.finish().await?;
+        Ok(None)
+    }
+
+    /// Until any duty ends: without it the link is of no use. When the leader closes the link, all streams stay open until
+    /// `farewell` is over.
+    async fn serve(&self, hello: Hello, duties: Duties, farewell: impl Future) -> Result<()> {
+        let Duties { mut control, session, publish, receipts, mut payload, transient, deliver } = duties;
+        let (actor, tables) = (self.handle.actor(), self.handle.group().tables());
+        let (sender, queues) = queues(self.caller);
+        actor.links.send(LinkEvent::Opened(self.id, sender, hello)).await?;
+        let mut tasks = JoinSet::new();
+        tasks.spawn(self.converse(session, Event::Session, queues.session));
+        tasks.spawn(self.converse(publish, Event::Publish, queues.published));
+        tasks.spawn(self.converse(receipts, Event::Receipts, queues.committed));
+        tasks.spawn(self.converse(transient, Event::Transient, queues.transient));
+        let read = move |fetch| read_payload(&tables, fetch);
+        tasks
+            .spawn_on(async move { carry(payload.from_edge, &mut payload.to_edge, read).await }, &self.reads);
+        let hear_control = async {
+            while let Some(frame) = control.from_edge.recv().await? {
+                actor.control(self.id, frame).await?;
+            }
+            bail!("the edge hung up")
+        };
+        let tell_control = async {
+            carry(Source::Queue(queues.control), &mut control.to_edge, identity).await?;
+            control.to_edge.finish().await?;
+            farewell.await;
+            bail!("the link was closed here")
+        };
+        tokio::select! {
+            biased;
+            ended = tell_control => ended,
+            ended = hear_control => ended,
+            ended = tell(queues.deliver, deliver) => ended,
+            Some(ended) = tasks.join_next() => ended?,
+        }
+    }
+
+    fn converse<Said: DeserializeOwned, Answer: Serialize + DeserializeOwned>(
+        &self,
+        Duty { mut from_edge, to_edge }: Duty<Said, Answer>,
+        event: fn(LinkId, Said) -> Event,
+        answers: mpsc::Receiver<Answer>,
+    ) -> impl Future<Output = Result<()>> + use<Said, Answer> {
+        let (link, work) = (self.id, self.handle.actor().work.clone());
+        let hear = async move {
+            while let Some(frame) = from_edge.recv().await? {
+                work.send(event(link, frame)).await?;
+            }
+            bail!("the edge hung up")
+        };
+        async { tokio::try_join!(hear, tell(answers, to_edge)).map(|((), ())| ()) }
+    }
+}
+
+async fn tell<T: Serialize + DeserializeOwned>(queue: mpsc::Receiver<T>, mut to_edge: Sink<T>) -> Result<()> {
+    carry(Source::Queue(queue), &mut to_edge, identity).await?;
+    // The link is being closed. The edge takes the end of any stream for the end of the link, so this one stays open
+    // until the control stream has said its last word.
+    std::future::pending().await
+}
+
+/// Who is not served here: edges whose certificate does not say so, and everybody where this node does not lead, or no
+/// majority answers it.
+fn not_welcome(handle: &ControlHandle, peer: &Identity, hello: &Hello) -> Option<LeaderControl> {
+    if peer.node != hello.edge || !peer.roles.edge {
+        let reason = format!("certificate of node {} does not allow edge {}", peer.node, hello.edge);
+        return Some(LeaderControl::Refused { reason, incarnation_over: false });
+    }
+    let leadership = handle.leadership();
+    let leadership = leadership.borrow();
+    if leadership.is_leader {
+        return None;
+    }
+    let members = handle.group().members();
+    let leader = members.iter().find(|member| Some(member.id) == leadership.leader);
+    Some(LeaderControl::Redirect { leader: leader.map(|member| member.addresses.link.clone()) })
+}
+
+/// Reads from disk where the caches have nothing.
+fn read_payload(tables: &Tables, Fetch { push }: Fetch) -> Payload {
+    let message = if push.is_retained() {
+        tables.retained_by_id(push).map(|kept| kept.message)
+    } else {
+        tables.message(push)
+    };
+    Payload { push, message }
+}

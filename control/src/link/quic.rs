@@ -1,0 +1,43 @@
+//! The link of an edge in another process.
+
+use anyhow::Result;
+use net::{Connection, FrameError, link::Duties, quic::close};
+use tokio::{runtime::Handle, time::timeout};
+
+use super::{FAREWELL, Link};
+use crate::{
+    ControlHandle,
+    actor::LinkEvent,
+    leader::{Caller, Event},
+};
+
+/// Serves the QUIC connection of an edge until either side closes it.
+pub async fn serve_link(handle: ControlHandle, Connection { peer, quic, level, .. }: Connection) {
+    let caller = Caller { level, address: Some(quic.remote_address()) };
+    let link = Link::new(handle, peer, caller, Handle::current());
+    let (code, why): (_, &[u8]) = match serve(&link, &quic).await {
+        Err(error) if error.downcast_ref().is_some_and(FrameError::is_unreadable) => {
+            tracing::warn!(edge = %peer.node, "the edge sent what this release cannot read: {error:#}");
+            (close::PROTOCOL, b"unreadable frame")
+        }
+        Err(error) => {
+            tracing::debug!(edge = %peer.node, "link ended: {error:#}");
+            (close::BUSY, b"resume")
+        }
+        Ok(()) => (close::BUSY, b"resume"),
+    };
+    quic.close(code, why);
+    // Bounded queue: waits for the actor rather than losing the news. An error means the node is stopping.
+    let _ = link.handle.actor().links.send(LinkEvent::Said(Event::LinkClosed(link.id))).await;
+}
+
+async fn serve(link: &Link, quic: &quinn::Connection) -> Result<()> {
+    let mut duties = Duties::accept(quic).await?;
+    // Closing at once would discard what was just said; the edge hangs up when it has read it.
+    let farewell = async { drop(timeout(FAREWELL, quic.closed()).await) };
+    match link.greet(&mut duties.control).await? {
+        Some(hello) => link.serve(hello, duties, farewell).await?,
+        None => farewell.await,
+    }
+    Ok(())
+}

@@ -1,0 +1,56 @@
+//! What the leader has for one edge, until the link has carried it.
+
+use cluster_proto::link::{Committed, Deliver, LeaderControl, Published, SessionReply, Transient};
+use tokio::sync::mpsc;
+
+use crate::leader::Caller;
+
+/// Frames waiting per stream and link, except deliveries. When full, the link is closed and the edge resumes.
+const QUEUE_MAX: usize = 16 * 1024;
+/// Deliveries waiting per link: an edge this far behind is better served from the tables.
+const DELIVER_QUEUE_MAX: usize = 64 * 1024;
+/// QoS 0 messages waiting per link; when full they are dropped and counted.
+const TRANSIENT_QUEUE_MAX: usize = 4 * 1024;
+
+/// The queues of one link towards its edge. Dropping it lets the writers finish what is queued and closes the
+/// link.
+#[derive(Debug)]
+pub(crate) struct LinkSender {
+    pub(crate) caller: Caller,
+    pub(crate) control: mpsc::Sender<LeaderControl>,
+    pub(crate) session: mpsc::Sender<SessionReply>,
+    pub(crate) published: mpsc::Sender<Published>,
+    pub(crate) committed: mpsc::Sender<Committed>,
+    pub(crate) deliver: mpsc::Sender<Deliver>,
+    pub(crate) transient: mpsc::Sender<Transient>,
+}
+
+/// The other ends, each for the writer of its stream.
+#[derive(Debug)]
+pub(crate) struct Queues {
+    pub(crate) control: mpsc::Receiver<LeaderControl>,
+    pub(crate) session: mpsc::Receiver<SessionReply>,
+    pub(crate) published: mpsc::Receiver<Published>,
+    pub(crate) committed: mpsc::Receiver<Committed>,
+    pub(crate) deliver: mpsc::Receiver<Deliver>,
+    pub(crate) transient: mpsc::Receiver<Transient>,
+}
+
+/// The queues of a new link, both ends.
+pub(crate) fn queues(caller: Caller) -> (LinkSender, Queues) {
+    let (control, control_rx) = mpsc::channel(QUEUE_MAX);
+    let (session, session_rx) = mpsc::channel(QUEUE_MAX);
+    let (published, published_rx) = mpsc::channel(QUEUE_MAX);
+    let (committed, committed_rx) = mpsc::channel(QUEUE_MAX);
+    let (deliver, deliver_rx) = mpsc::channel(DELIVER_QUEUE_MAX);
+    let (transient, transient_rx) = mpsc::channel(TRANSIENT_QUEUE_MAX);
+    let queues = Queues {
+        control: control_rx,
+        session: session_rx,
+        published: published_rx,
+        committed: committed_rx,
+        deliver: deliver_rx,
+        transient: transient_rx,
+    };
+    (LinkSender { caller, control, session, published, committed, deliver, transient }, queues)
+}

@@ -1,0 +1,11 @@
+//! Who does the cryptography.
+
+use std::sync::Arc;
+
+use rustls::crypto::CryptoProvider;
+
+/// The cryptography of every TLS connection of the process. ring: within QUIC as fast as aws-lc-rs, and its first
+/// handshake takes 1 to 6 ms instead of 90 to 100.
+pub fn provider() -> Arc<CryptoProvider> {
+    Arc::new(rustls::crypto::ring::default_provider())
+}

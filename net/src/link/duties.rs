@@ -1,0 +1,147 @@
+//! The duties of a link, and their streams at both ends of a QUIC connection.
+
+use std::convert::identity;
+
+use anyhow::{Context as _, Result, ensure};
+use cluster_proto::link::{
+    Committed, Deliver, EdgeControl, Fetch, LeaderControl, Payload, Publish, Published, Receipts,
+    SessionReply, SessionRequest, StreamHeader, Transient,
+};
+use serde::{Serialize, de::DeserializeOwned};
+use tokio::{sync::mpsc, task::JoinSet};
+
+use super::pipe::{FromLeader, Sink, Source, carry};
+use crate::{
+    FrameSender,
+    frames::{Accepted, FrameError, accept_bi, accept_uni, open_bi, open_uni},
+    quic::close,
+};
+
+/// Control before data: a heartbeat must not wait behind a payload.
+const CONTROL_PRIORITY: i32 = 10;
+
+/// One conversation with an edge.
+#[derive(Debug)]
+pub struct Duty<Said, Answer> {
+    pub from_edge: Source<Said>,
+    pub to_edge: Sink<Answer>,
+}
+
+/// Makes [`Duties`] of a line for each: its name, its [`StreamHeader`], what the edge says and what the leader answers.
+macro_rules! duties {
+    ($($duty:ident: $header:ident, $said:ty => $answer:ty;)*) => {
+        /// An edge, as its leader reaches it.
+        #[derive(Debug)]
+        pub struct Duties {
+            $(pub $duty: Duty<$said, $answer>,)*
+            /// The one duty without answers, and the one stream that the leader opens.
+            pub deliver: Sink<Deliver>,
+        }
+
+        impl Duties {
+            /// At the leader: the streams that an edge opens.
+            pub async fn accept(quic: &quinn::Connection) -> Result<Self> {
+                Ok(Self {
+                    $($duty: accept(quic, StreamHeader::$header).await?,)*
+                    deliver: Sink::Stream(open_uni(quic, &StreamHeader::Deliver).await?),
+                })
+            }
+
+            /// At the edge: opens those streams. The tasks carry frames between them and the queues.
+            pub(super) async fn extend(self, mut over: Extension) -> Result<JoinSet<()>> {
+                $(over.open(StreamHeader::$header, self.$duty).await?;)*
+                over.accept_deliver(self.deliver);
+                Ok(over.tasks)
+            }
+        }
+    };
+}
+
+// In the order in which the edge opens their streams, all before it says Hello.
+duties! {
+    control: Control, EdgeControl => LeaderControl;
+    session: Session, SessionRequest => SessionReply;
+    publish: Publish, Publish => Published;
+    receipts: Receipts, Receipts => Committed;
+    payload: Payload, Fetch => Payload;
+    transient: Transient, Transient => Transient;
+}
+
+async fn accept<Said: DeserializeOwned, Answer: Serialize>(
+    quic: &quinn::Connection,
+    header: StreamHeader,
+) -> Result<Duty<Said, Answer>> {
+    let stream: Accepted =
+        accept_bi(quic).await.with_context(|| format!("wait for the stream {header:?}"))?;
+    ensure!(stream.header == header, "the edge opened {:?} instead of {header:?}", stream.header);
+    let (sender, receiver) = stream.into_bi()?;
+    Ok(Duty { from_edge: Source::Stream(receiver), to_edge: sink(header, sender) })
+}
+
+fn sink<T: Serialize>(header: StreamHeader, sender: FrameSender<T>) -> Sink<T> {
+    if header == StreamHeader::Control {
+        sender.set_priority(CONTROL_PRIORITY);
+    }
+    Sink::Stream(sender)
+}
+
+/// The QUIC connection of an edge whose leader is elsewhere.
+pub(super) struct Extension {
+    pub(super) quic: quinn::Connection,
+    /// The hub's queue for control frames, and that for all others: a stream's end is told behind its frames.
+    pub(super) heard: mpsc::Sender<FromLeader>,
+    pub(super) frames: mpsc::Sender<FromLeader>,
+    pub(super) tasks: JoinSet<()>,
+}
+
+impl Extension {
+    async fn open<Said, Answer>(&mut self, header: StreamHeader, duty: Duty<Said, Answer>) -> Result<()>
+    where
+        Said: Serialize + DeserializeOwned + Send + Sync + 'static,
+        Answer: Serialize + DeserializeOwned + Send + Sync + 'static,
+    {
+        let (sender, receiver) = open_bi(&self.quic, &header).await?;
+        let Duty { from_edge, mut to_edge } = duty;
+        self.spawn(header, async move { carry(from_edge, &mut sink(header, sender), identity).await });
+        self.spawn(header, async move { carry(Source::Stream(receiver), &mut to_edge, identity).await });
+        Ok(())
+    }
+
+    fn accept_deliver(&mut self, mut to_edge: Sink<Deliver>) {
+        let quic = self.quic.clone();
+        self.spawn(StreamHeader::Deliver, async move {
+            let stream: Accepted = accept_uni(&quic).await.context("accept the deliver stream")?;
+            ensure!(
+                stream.header == StreamHeader::Deliver,
+                "the leader opened a stream for {:?}",
+                stream.header
+            );
+            carry(Source::Stream(stream.into_uni()), &mut to_edge, identity).await
+        });
+    }
+
+    fn spawn(&mut self, header: StreamHeader, duty: impl Future<Output = Result<()>> + Send + 'static) {
+        let hub = if header == StreamHeader::Control { &self.heard } else { &self.frames };
+        self.tasks.spawn(until_closed(self.quic.clone(), hub.clone(), duty));
+    }
+}
+
+/// Any stream that ends, ends the link.
+async fn until_closed(
+    quic: quinn::Connection,
+    frames: mpsc::Sender<FromLeader>,
+    duty: impl Future<Output = Result<()>>,
+) {
+    let reason = match duty.await {
+        Ok(()) => "a stream ended".to_owned(),
+        Err(error) => {
+            if error.downcast_ref().is_some_and(FrameError::is_unreadable) {
+                tracing::warn!("the leader sent what this release cannot read: {error:#}");
+                quic.close(close::PROTOCOL, b"unreadable frame");
+            }
+            format!("{error:#}")
+        }
+    };
+    // Without a receiver the link is gone already.
+    let _ = frames.send(FromLeader::Closed(reason)).await;
+}
