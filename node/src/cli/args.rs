@@ -5,11 +5,11 @@ use std::{ffi::OsString, net::SocketAddr, path::PathBuf, time::Duration};
 use clap::{
     Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand, ValueEnum, parser::ValueSource,
 };
-use cluster_proto::{Audience, admin};
+use cluster_proto::Audience;
 use fabric_core::audience;
 use net::Roles;
 
-use super::release;
+use super::release::ReleaseArgs;
 use crate::config::{parse_duration, parse_size};
 
 /// One push to many terminals, and exactly who has it.
@@ -429,30 +429,6 @@ pub(super) struct PushArgs {
     pub idempotency_key: Option<String>,
     #[command(flatten)]
     pub shared: Shared,
-}
-
-/// When, and in which parts, a push is handed out.
-#[derive(Debug, Args)]
-pub(super) struct ReleaseArgs {
-    /// Hand it out not before this: 2026-12-24T18:00:00+01:00 or 2026-12-24T18:00:00[Europe/Madrid]
-    #[arg(long, value_name = "TIME")]
-    pub at: Option<String>,
-    /// Hand it out to so many terminals a second
-    #[arg(long, value_name = "N", conflicts_with_all = ["over", "stages"])]
-    pub per_second: Option<u32>,
-    /// Hand it out evenly over this time
-    #[arg(long, value_name = "DURATION", value_parser = parse_duration, conflicts_with = "stages")]
-    pub over: Option<Duration>,
-    /// Hand it out in stages, each with the time after which it is looked at how many have it of those who could, and the
-    /// least share that lets the next follow: 5%/10m/90%,25%/1h/95%,100%
-    #[arg(long, value_name = "STAGES", value_delimiter = ',', value_parser = release::stage)]
-    pub stages: Vec<admin::Stage>,
-    /// If fewer have it, recall it; without this it waits for `resume` or `cancel`
-    #[arg(long, requires = "stages")]
-    pub halt: bool,
-    /// The least share is one of all who are released, those who are offline too
-    #[arg(long, requires = "stages")]
-    pub count_offline: bool,
 }
 
 #[derive(Debug, Args)]

@@ -1,10 +1,37 @@
 //! How a release is typed and shown.
 
+use std::time::Duration;
+
+use clap::Args;
 use cluster_proto::admin;
 use serde::Serialize;
 
-use super::{args::ReleaseArgs, output::time};
+use super::output::time;
 use crate::config::parse_duration;
+
+/// When, and in which parts, a push is handed out.
+#[derive(Debug, Args)]
+pub(super) struct ReleaseArgs {
+    /// Hand it out not before this: 2026-12-24T18:00:00+01:00 or 2026-12-24T18:00:00[Europe/Madrid]
+    #[arg(long, value_name = "TIME")]
+    pub at: Option<String>,
+    /// Hand it out to so many terminals a second
+    #[arg(long, value_name = "N", conflicts_with_all = ["over", "stages"])]
+    pub per_second: Option<u32>,
+    /// Hand it out evenly over this time
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration, conflicts_with = "stages")]
+    pub over: Option<Duration>,
+    /// Hand it out in stages, each with the time after which it is looked at how many have it of those who could, and the
+    /// least share that lets the next follow: 5%/10m/90%,25%/1h/95%,100%
+    #[arg(long, value_name = "STAGES", value_delimiter = ',', value_parser = stage)]
+    pub stages: Vec<admin::Stage>,
+    /// If fewer have it, recall it; without this it waits for `resume` or `cancel`
+    #[arg(long, requires = "stages")]
+    pub halt: bool,
+    /// The least share is one of all who are released, those who are offline too
+    #[arg(long, requires = "stages")]
+    pub count_offline: bool,
+}
 
 /// One of `5%/10m/90%,25%/1h/95%,100%`: a share, how long after it is looked, and how many must have it then.
 pub(super) fn stage(text: &str) -> Result<admin::Stage, String> {

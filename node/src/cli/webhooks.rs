@@ -44,21 +44,7 @@ pub(super) async fn run(command: WebhookCommand, client: &mut Client, out: &mut 
                 client::apps(channel).get_webhook(request).await
             });
             let webhook = answer.await?;
-            let json = json!({
-                "app": webhook.app,
-                "url": webhook.url,
-                "expand": webhook.expand,
-                "states": webhook.states,
-                "cursor": webhook.cursor,
-                "lag_ms": webhook.lag_ms,
-                "last_error": webhook.last_error,
-                "failures": webhook.failures,
-                "next_attempt_ms": webhook.next_attempt_ms,
-                "gone": webhook.gone,
-                "set_at_ms": webhook.set_at_ms,
-                "old_secret_until_ms": webhook.old_secret_until_ms,
-            });
-            out.result(&json, || text(&webhook))
+            out.result(&as_json(&webhook), || text(&webhook))
         }
         WebhookCommand::Remove => {
             let request = admin::WebhookRequest { app };
@@ -71,6 +57,23 @@ pub(super) async fn run(command: WebhookCommand, client: &mut Client, out: &mut 
             })
         }
     }
+}
+
+fn as_json(webhook: &admin::Webhook) -> serde_json::Value {
+    json!({
+        "app": webhook.app,
+        "url": webhook.url,
+        "expand": webhook.expand,
+        "states": webhook.states,
+        "cursor": webhook.cursor,
+        "lag_ms": webhook.lag_ms,
+        "last_error": webhook.last_error,
+        "failures": webhook.failures,
+        "next_attempt_ms": webhook.next_attempt_ms,
+        "gone": webhook.gone,
+        "set_at_ms": webhook.set_at_ms,
+        "old_secret_until_ms": webhook.old_secret_until_ms,
+    })
 }
 
 fn text(webhook: &admin::Webhook) -> String {

@@ -27,10 +27,13 @@ use cluster_proto::{NodeId, limits, link::NodeAddresses};
 
 pub use self::{
     env::variables,
-    mqtt::{CertificatePair, ClientAuth, ClientIdentity, Mqtt, ProxyProtocol},
+    mqtt::Mqtt,
     print::{example, print},
     validate::{Purpose, explain_bind},
-    value::{ByteSize, parse_duration, parse_size, print_duration, print_size},
+    value::{
+        ByteSize, CertificatePair, ClientAuth, ClientIdentity, ProxyProtocol, parse_duration, parse_size,
+        print_duration, print_size,
+    },
 };
 
 /// Where `carillon dev` and `carillon node` keep the admin token that they make, inside the data directory.

@@ -4,7 +4,7 @@ use std::{net::SocketAddr, path::PathBuf, time::Duration};
 
 use cluster_proto::limits;
 
-use super::{ByteSize, MQTT_PORT, everywhere};
+use super::{ByteSize, CertificatePair, ClientAuth, ClientIdentity, MQTT_PORT, ProxyProtocol, everywhere};
 
 /// `[mqtt]`.
 #[derive(Clone, Debug, PartialEq)]
@@ -44,42 +44,6 @@ pub struct Mqtt {
     pub retained_bytes_max: ByteSize,
     pub response_information: Option<String>,
     pub sys_interval: Duration,
-}
-
-/// A certificate chain and its key, `CERT.pem:KEY.pem` in the file.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[allow(missing_docs)]
-pub struct CertificatePair {
-    pub cert: PathBuf,
-    pub key: PathBuf,
-}
-
-/// Whether terminals must show a certificate, where they are asked for one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ClientAuth {
-    /// A connection without one is refused in the handshake.
-    Required,
-    /// One that is shown must be good.
-    Optional,
-}
-
-/// What a verified client certificate says about the terminal.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ClientIdentity {
-    /// Nothing: credentials are asked for all the same.
-    None,
-    /// Its common name is the terminal id.
-    CommonName,
-}
-
-/// On which listeners every connection begins with a PROXY protocol header.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[allow(missing_docs)]
-pub struct ProxyProtocol {
-    pub tcp: bool,
-    pub tls: bool,
-    pub ws: bool,
-    pub wss: bool,
 }
 
 impl Default for Mqtt {

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use super::{CertificatePair, ClientAuth, ClientIdentity, LogFormat, LogLevel, ProxyProtocol, Roles};
+use super::{LogFormat, LogLevel, Roles};
 
 /// A value as the file or the environment gives it.
 #[derive(Clone, Debug, PartialEq)]
@@ -63,6 +63,42 @@ impl ByteSize {
     pub fn as_usize(self) -> usize {
         usize::try_from(self.0).unwrap_or(usize::MAX)
     }
+}
+
+/// A certificate chain and its key, `CERT.pem:KEY.pem` in the file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[allow(missing_docs)]
+pub struct CertificatePair {
+    pub cert: PathBuf,
+    pub key: PathBuf,
+}
+
+/// Whether terminals must show a certificate, where they are asked for one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ClientAuth {
+    /// A connection without one is refused in the handshake.
+    Required,
+    /// One that is shown must be good.
+    Optional,
+}
+
+/// What a verified client certificate says about the terminal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ClientIdentity {
+    /// Nothing: credentials are asked for all the same.
+    None,
+    /// Its common name is the terminal id.
+    CommonName,
+}
+
+/// On which listeners every connection begins with a PROXY protocol header.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[allow(missing_docs)]
+pub struct ProxyProtocol {
+    pub tcp: bool,
+    pub tls: bool,
+    pub ws: bool,
+    pub wss: bool,
 }
 
 macro_rules! number {

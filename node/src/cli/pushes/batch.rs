@@ -17,7 +17,7 @@ use tonic::Code;
 use super::{Client, Failure, Out, Repeat, client, files, priority, random_key, release, ttl_ms};
 use crate::{
     api::{self, reason::Reason, status::code_name},
-    cli::args::ReleaseArgs,
+    cli::release::ReleaseArgs,
     config::parse_duration,
 };
 
