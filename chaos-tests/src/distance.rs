@@ -19,9 +19,9 @@ use crate::{
     cluster::{Cluster, Doors, READY_LIMIT, Setup, find_binary},
     evidence::{Key, Origin, Push, Terminal},
     failover::summary,
-    load::World,
     network::{Line, Network},
     terminal::{Handle, Profile},
+    world::World,
 };
 
 const NODES: [u64; 4] = [1, 2, 3, EDGE];

@@ -4,7 +4,7 @@
 //! - [`api`]: the gRPC client that repeats a call of unknown outcome under its idempotency key.
 //! - [`back_end`]: what tests of the push product share.
 //! - [`terminal`]: MQTT clients that write down everything they receive before they acknowledge it.
-//! - [`evidence`]: what was promised and what was seen: plain data.
+//! - [`evidence`]: what was promised and what was seen: plain data; [`world`]: where a run writes it down.
 //! - [`checks`]: one invariant a file, pure functions from evidence to violations.
 //! - [`load`]: who keeps pushing; [`run`]: a cluster at work, probed after each disturbance, judged at the end.
 //! - [`faults`]: the seeded schedule; `disturb`: how each fault is done; [`scenario`]: a run with faults.
@@ -35,3 +35,4 @@ pub mod scenario;
 pub mod slow_line;
 pub mod terminal;
 pub mod upgrade;
+pub mod world;

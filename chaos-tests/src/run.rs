@@ -3,6 +3,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    path::Path,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -14,10 +15,11 @@ use tokio::{task::JoinSet, time::sleep};
 use crate::{
     api::Api,
     checks,
-    cluster::{Cluster, Node},
+    cluster::{Cluster, Doors, Node, Setup},
     evidence::{Digest, Evidence, FinalStatus, Key, Look, Probe, State, Terminal, now_ms},
-    load::{Load, World, push_to, push_to_online},
+    load::{Load, push_to, push_to_online},
     terminal::{Handle, Profile, retained},
+    world::World,
 };
 
 /// Terminals that want to be must be connected within this once every node is ready.
@@ -35,6 +37,17 @@ const READERS: usize = 64;
 const WAITED_FOR: usize = 2_000;
 /// Violations printed of each kind.
 const VIOLATIONS_EACH: usize = 5;
+
+/// Whoever looks at retained messages is nobody's terminal.
+pub(crate) const DOORS: Doors = Doors { anonymous: true, websocket: false };
+
+/// A snapshot is due early, for nodes that need one.
+const SETTINGS: &str = "[raft]\nsnapshot_every = 1000\n";
+
+/// The cluster of every run with faults.
+pub(crate) fn setup(binary: &Path) -> Setup<'static> {
+    Setup { binary: binary.to_owned(), control: 3, edges: 1, doors: DOORS, settings: SETTINGS }
+}
 
 /// What a run found.
 #[derive(Debug)]

@@ -1,7 +1,7 @@
 //! Faults, one after the other, each healed and probed.
 
 use std::{
-    path::{Path, PathBuf},
+    path::PathBuf,
     time::{Duration, Instant},
 };
 
@@ -11,18 +11,12 @@ use tokio::time::sleep;
 
 use crate::{
     api::Api,
-    cluster::{Cluster, Doors, Node, Setup, find_binary},
+    cluster::{Cluster, Node, find_binary},
     disturb::disturb,
     faults::{Fault, Kind, Schedule, Step},
     network::Network,
-    run::{Report, Run},
+    run::{Report, Run, setup},
 };
-
-/// Whoever looks at retained messages is nobody's terminal.
-pub(crate) const DOORS: Doors = Doors { anonymous: true, websocket: false };
-
-/// A snapshot is due early, for nodes that need one.
-const SETTINGS: &str = "[raft]\nsnapshot_every = 1000\n";
 
 /// When a run ends.
 #[derive(Clone, Copy, Debug)]
@@ -51,11 +45,6 @@ pub struct Options {
 /// A seed nobody chose.
 pub fn random_seed() -> u64 {
     StdRng::from_os_rng().random()
-}
-
-/// The cluster of every run.
-pub(crate) fn setup(binary: &Path) -> Setup<'static> {
-    Setup { binary: binary.to_owned(), control: 3, edges: 1, doors: DOORS, settings: SETTINGS }
 }
 
 /// Runs it. An error is a failure too: something did not happen within its limit.

@@ -14,8 +14,7 @@ use crate::{
     api::{Api, Experience},
     cluster::{Cluster, Node, Setup},
     long_log,
-    run::{Report, Run},
-    scenario::DOORS,
+    run::{DOORS, Report, Run},
 };
 
 /// A call waits for a leader at its node for 5 seconds; a back-end that hangs up before makes more calls than it must.

@@ -1,33 +1,10 @@
 //! What a client sends, byte by byte: nothing here keeps a test from sending nonsense.
 
+pub use crate::field::{binary, text, variable};
 use crate::{
     Version,
     property::{self, Property},
 };
-
-/// Appends a variable byte integer.
-pub fn variable(mut value: u32, out: &mut Vec<u8>) {
-    loop {
-        let byte = (value & 0x7F) as u8;
-        value >>= 7;
-        out.push(byte | if value > 0 { 0x80 } else { 0 });
-        if value == 0 {
-            return;
-        }
-    }
-}
-
-/// Appends bytes with their length in two bytes.
-pub fn binary(bytes: &[u8], out: &mut Vec<u8>) {
-    let len = u16::try_from(bytes.len()).expect("longer than the length field can say");
-    out.extend(len.to_be_bytes());
-    out.extend(bytes);
-}
-
-/// Appends a string.
-pub fn text(text: &str, out: &mut Vec<u8>) {
-    binary(text.as_bytes(), out);
-}
 
 /// A packet: first byte, length, body.
 pub fn packet(first: u8, body: &[u8]) -> Vec<u8> {

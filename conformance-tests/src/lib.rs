@@ -2,6 +2,7 @@
 //!
 //! - [`packet`]: what the server sends, read strictly: every packet of every test is checked on the way.
 //! - [`build`]: what a test sends, byte by byte, so that it can be wrong in any way.
+//! - [`field`], [`property`]: what both are made of.
 //! - [`client`]: a TCP connection with deadlines, and a trace that is printed when a test fails.
 //! - [`websocket`]: the same over WebSocket frames.
 //! - [`server`]: one `carillon dev` for all tests of a binary; [`nodes`]: a three-node cluster; [`programs`]: the
@@ -13,6 +14,7 @@
 pub mod answer;
 pub mod build;
 pub mod client;
+pub mod field;
 pub mod nodes;
 pub mod packet;
 pub mod programs;

@@ -1,6 +1,6 @@
 //! Properties of MQTT 5 (section 2.2.2): written in any order and number, read strictly.
 
-use crate::packet::{Bytes, Wrong};
+use crate::field::{self, Bytes, Wrong};
 
 /// One property, as it stands in the packet.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -164,21 +164,21 @@ pub(crate) fn read(kind: u8, bytes: &mut Bytes<'_>) -> Result<Vec<Property>, Wro
 pub fn write(properties: &[Property], out: &mut Vec<u8>) {
     let mut inside = Vec::new();
     for Property { id, value } in properties {
-        crate::build::variable(*id, &mut inside);
+        field::variable(*id, &mut inside);
         match value {
             Value::Byte(v) => inside.push(*v),
             Value::Two(v) => inside.extend(v.to_be_bytes()),
             Value::Four(v) => inside.extend(v.to_be_bytes()),
-            Value::Variable(v) => crate::build::variable(*v, &mut inside),
-            Value::Text(v) => crate::build::text(v, &mut inside),
-            Value::Binary(v) => crate::build::binary(v, &mut inside),
+            Value::Variable(v) => field::variable(*v, &mut inside),
+            Value::Text(v) => field::text(v, &mut inside),
+            Value::Binary(v) => field::binary(v, &mut inside),
             Value::Pair(key, value) => {
-                crate::build::text(key, &mut inside);
-                crate::build::text(value, &mut inside);
+                field::text(key, &mut inside);
+                field::text(value, &mut inside);
             }
         }
     }
-    crate::build::variable(u32::try_from(inside.len()).expect("a test's properties are small"), out);
+    field::variable(u32::try_from(inside.len()).expect("a test's properties are small"), out);
     out.extend(inside);
 }
 

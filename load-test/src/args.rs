@@ -1,45 +1,13 @@
-//! What can be typed.
+//! The options that all scenarios have.
 
 use std::path::PathBuf;
 
-use clap::{Args, Parser, Subcommand, ValueEnum};
+use clap::{Args, ValueEnum};
 
-use crate::{
-    bench::BenchArgs, payload::HEADER_LEN, relay::RelayArgs, report::ReportArgs, scenarios::Scenario,
-    step::Version,
-};
+use crate::{payload::HEADER_LEN, step::Version};
 
 /// Each has a source address of its own, 127.1.N.1.
 pub(crate) const PROCESSES_MAX: i64 = 250;
-
-/// Drives any MQTT broker, and Carillon's push API, and says what that cost the server.
-#[derive(Debug, Parser)]
-#[command(name = "carillon-load", version, max_term_width = 100)]
-#[command(after_help = "\
-Examples:
-  carillon-load fanout --subscribers 1000 --server-pid $(pidof mosquitto)
-  carillon-load p2p --pairs 500 --rate 1000 --qos 1 --target 10.0.0.4:1883 --json > p2p.json
-  carillon-load push --clients 1000 --to each --cluster .cluster
-
-`carillon-load SCENARIO --help` has the options of a scenario.")]
-pub(crate) struct Cli {
-    #[command(subcommand)]
-    pub(crate) command: Command,
-}
-
-#[derive(Debug, Subcommand)]
-pub(crate) enum Command {
-    #[command(flatten)]
-    Scenario(Box<Scenario>),
-    /// Makes one page with plots from results
-    Report(ReportArgs),
-    /// Runs a set of scenarios against several brokers in turn, and compares them
-    Bench(BenchArgs),
-    #[command(hide = true)]
-    Worker,
-    #[command(hide = true)]
-    Relay(RelayArgs),
-}
 
 /// Options of every scenario.
 #[derive(Clone, Debug, Args)]
@@ -188,28 +156,5 @@ fn version(text: &str) -> Result<Version, String> {
         "3" | "3.1.1" => Ok(Version::V3),
         "5" | "5.0" => Ok(Version::V5),
         _ => Err("must be 3 (3.1.1) or 5".to_owned()),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use clap::CommandFactory as _;
-
-    use super::*;
-
-    #[test]
-    fn every_option_is_well_formed() {
-        Cli::command().debug_assert();
-    }
-
-    #[test]
-    fn a_cluster_and_a_target_exclude_each_other() {
-        let parse = |args: &[&str]| Cli::try_parse_from([&["carillon-load", "fanout"][..], args].concat());
-        assert!(parse(&["--cluster", "dir"]).is_ok());
-        assert!(parse(&["--target", "a:1,b:1"]).is_ok());
-        assert!(parse(&["--cluster", "dir", "--target", "a:1"]).is_err());
-        assert!(parse(&["--rate", "0"]).is_err());
-        assert!(parse(&["--rate", "10", "--outstanding", "3"]).is_err());
-        assert!(parse(&["--payload", "23"]).is_err());
     }
 }

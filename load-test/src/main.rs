@@ -4,6 +4,7 @@
 
 mod args;
 mod bench;
+mod cli;
 mod clock;
 mod coordinator;
 mod figures;
@@ -26,7 +27,7 @@ use tokio::{
 };
 
 use self::{
-    args::{Cli, Command},
+    cli::{Cli, Command},
     scenarios::Scenario,
 };
 

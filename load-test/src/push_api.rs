@@ -5,6 +5,7 @@
 
 use std::{
     cell::Cell,
+    path::PathBuf,
     rc::Rc,
     time::{Duration, Instant},
 };
@@ -27,8 +28,6 @@ use tonic::{
     transport::{Certificate, Channel, ClientTlsConfig, Endpoint},
 };
 
-use crate::coordinator::Access;
-
 const CONNECT_WITHIN: Duration = Duration::from_secs(2);
 /// One try. A node itself waits this long for what it is asked to be committed.
 const TRY_WITHIN: Duration = Duration::from_secs(15);
@@ -43,6 +42,14 @@ const TLS_NAME: &str = "carillon";
 pub(crate) const TERMINALS_PER_CALL: usize = 10_000;
 /// Each credential names all edges.
 const PAGE_LEN_MAX: usize = 64 * 1024 * 1024;
+
+/// How the API is reached: over TLS where there is an authority.
+#[derive(Clone, Debug)]
+pub(crate) struct Access {
+    pub(crate) addresses: Vec<String>,
+    pub(crate) token: Option<String>,
+    pub(crate) ca: Option<PathBuf>,
+}
 
 /// Clones share their connections.
 #[derive(Clone, Debug)]

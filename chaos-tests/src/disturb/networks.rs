@@ -12,8 +12,7 @@ use crate::{
     faults::Fault,
     long_log,
     network::{Line, Switch},
-    run::Run,
-    scenario,
+    run::{Run, setup},
 };
 
 const SMALL_MTU: u32 = 1_280;
@@ -125,7 +124,7 @@ async fn send_small_packets(run: &Run, lasts: Duration) -> Result<String> {
 /// The cluster keeps the new node.
 async fn cut_newcomer(run: &mut Run, lasts: Duration) -> Result<String> {
     let binary = find_binary()?;
-    let id = run.cluster.start_control(&scenario::setup(&binary)).await?;
+    let id = run.cluster.start_control(&setup(&binary)).await?;
     let moments = moments(&mut run.rng);
     let leader = run.api.leader().await?;
     let purged = run.cluster.node(leader).metric(long_log::PURGED).await?;

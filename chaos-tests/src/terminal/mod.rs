@@ -20,7 +20,7 @@ use self::connection::{Connection, Incoming, Login, Message, Receipt};
 pub use self::newcomer::retained;
 use crate::{
     evidence::{Key, Origin, Push, Reception, Terminal, now_ms},
-    load::World,
+    world::World,
 };
 
 /// Topics that back-ends push to.
@@ -223,7 +223,7 @@ impl Actor {
             Incoming::Subscribed => {
                 self.subscribed = true;
                 if self.profile.persistent {
-                    self.world.subscribed(&self.profile);
+                    self.world.subscribed(self.profile.terminal, &self.profile.filters);
                 }
                 true
             }

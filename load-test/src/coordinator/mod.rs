@@ -24,7 +24,7 @@ use self::{
 };
 pub(crate) use self::{
     plan::{Plan, tag},
-    site::{Access, Node},
+    site::Node,
 };
 use crate::{
     args::LoadArgs,

@@ -10,7 +10,10 @@ use anyhow::{Context as _, Result, bail, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 use serde::Deserialize;
 
-use crate::args::{CarillonArgs, Carrier, Common};
+use crate::{
+    args::{CarillonArgs, Carrier, Common},
+    push_api::Access,
+};
 
 /// Where `carillon dev` keeps its admin token, under its data directory.
 const DEV_DATA_DIR: &str = "carillon-data";
@@ -30,14 +33,6 @@ pub(crate) struct Site {
     pub(crate) api: Option<Access>,
     /// Of a cluster that `scripts/cluster.sh` started.
     pub(crate) nodes: Vec<Node>,
-}
-
-/// How the API is reached: over TLS where there is an authority.
-#[derive(Clone, Debug)]
-pub(crate) struct Access {
-    pub(crate) addresses: Vec<String>,
-    pub(crate) token: Option<String>,
-    pub(crate) ca: Option<PathBuf>,
 }
 
 /// `cluster.json`.

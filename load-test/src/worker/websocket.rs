@@ -11,27 +11,25 @@ use tungstenite::{
     error::ProtocolError, handshake::MidHandshake, http::HeaderValue, protocol::WebSocketConfig,
 };
 
-use super::wire::Wire;
-
 /// Of each connection, for as long as it lives.
 const READ_BUFFER_LEN: usize = 4 * 1024;
 
-pub(super) struct WebSocket {
-    state: State,
+pub(super) struct WebSocket<S: Read + Write> {
+    state: State<S>,
     /// Of the last frame, what no buffer had room for.
     unread: Bytes,
 }
 
-enum State {
-    Opening(MidHandshake<ClientHandshake<Wire>>),
-    Open(tungstenite::WebSocket<Wire>),
+enum State<S: Read + Write> {
+    Opening(MidHandshake<ClientHandshake<S>>),
+    Open(tungstenite::WebSocket<S>),
     /// The handshake failed.
     Closed,
 }
 
-impl WebSocket {
+impl<S: Read + Write> WebSocket<S> {
     /// The handshake goes on with each read and write.
-    pub(super) fn begin(wire: Wire, address: SocketAddr) -> io::Result<Self> {
+    pub(super) fn begin(wire: S, address: SocketAddr) -> io::Result<Self> {
         let mut request = format!("ws://{address}/mqtt").into_client_request().map_err(io_error)?;
         request.headers_mut().insert("Sec-WebSocket-Protocol", HeaderValue::from_static("mqtt"));
         // Frames leave as they are written.
@@ -40,7 +38,7 @@ impl WebSocket {
         Ok(Self { state: State::Opening(handshake), unread: Bytes::new() })
     }
 
-    pub(super) fn wire(&self) -> Option<&Wire> {
+    pub(super) fn wire(&self) -> Option<&S> {
         match &self.state {
             State::Opening(handshake) => Some(handshake.get_ref().get_ref()),
             State::Open(socket) => Some(socket.get_ref()),
@@ -49,7 +47,7 @@ impl WebSocket {
     }
 
     /// `WouldBlock` until the broker has agreed.
-    fn open(&mut self) -> io::Result<&mut tungstenite::WebSocket<Wire>> {
+    fn open(&mut self) -> io::Result<&mut tungstenite::WebSocket<S>> {
         if matches!(self.state, State::Opening(_))
             && let State::Opening(handshake) = mem::replace(&mut self.state, State::Closed)
         {
@@ -67,7 +65,7 @@ impl WebSocket {
     }
 }
 
-impl Read for WebSocket {
+impl<S: Read + Write> Read for WebSocket<S> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         while self.unread.is_empty() {
             match self.open()?.read().map_err(io_error)? {
@@ -82,7 +80,7 @@ impl Read for WebSocket {
     }
 }
 
-impl Write for WebSocket {
+impl<S: Read + Write> Write for WebSocket<S> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let socket = self.open()?;
         // So there is never more than one frame held back.

@@ -14,7 +14,7 @@ pub(super) enum Wire {
     Tcp(TcpStream),
     Tls(Box<TlsStream>),
     /// Over one of the other two.
-    WebSocket(Box<WebSocket>),
+    WebSocket(Box<WebSocket<Self>>),
 }
 
 impl Wire {

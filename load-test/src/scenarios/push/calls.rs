@@ -1,22 +1,25 @@
-//! The calls that push, and those that wait until status says that terminals have it.
+//! The calls that push, and those that wait until status or receipts say that terminals have it.
 
-use std::{cell::RefCell, collections::HashMap, rc::Rc, time::Duration};
+use std::{cell::RefCell, collections::HashMap, pin::pin, rc::Rc, time::Duration};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use cluster_proto::admin::PushResult;
 use tokio::{
     sync::{Semaphore, mpsc},
     task::JoinSet,
-    time::{Instant, sleep},
+    time::{Instant, sleep, timeout},
 };
 
-use super::source::{Due, Source, Turns, wait};
+use super::{
+    receipts::Receipts,
+    source::{Due, Source, Turns, wait},
+};
 use crate::{clock::now_ns, latency::Latencies, push_api::Api};
 
 /// Between two looks at a status.
 const LOOK: Duration = Duration::from_millis(5);
 /// A push that is not where it should be after this never will be.
-pub(super) const DELIVERED_WITHIN: Duration = Duration::from_secs(60);
+const DELIVERED_WITHIN: Duration = Duration::from_secs(60);
 
 pub(crate) type Shared = Rc<RefCell<Source>>;
 
@@ -160,4 +163,38 @@ async fn delivered(api: &Api, push: u64, terminals: u64) -> Result<()> {
         }
         sleep(LOOK).await;
     }
+}
+
+/// Takes receipts while pushes are made, and until `terminals` have each. Answers how long that took since it was due.
+pub(super) async fn follow_receipts(
+    source: &Shared,
+    api: &Api,
+    terminals: u64,
+    pushing: impl Future<Output = Result<()>>,
+) -> Result<Latencies> {
+    let mut stream = api.receipts().await?;
+    source.borrow_mut().receipts = Some(Receipts::new(terminals));
+    let mut pushing = pin!(pushing);
+    let mut is_pushing = true;
+    while is_pushing || source.borrow().receipts.as_ref().is_some_and(Receipts::is_waiting) {
+        tokio::select! {
+            pushed = &mut pushing, if is_pushing => {
+                pushed?;
+                is_pushing = false;
+            }
+            message = timeout(DELIVERED_WITHIN, stream.message()) => {
+                let Ok(message) = message else {
+                    ensure!(is_pushing, "some pushes have no receipt, and none came in {DELIVERED_WITHIN:?}");
+                    continue;
+                };
+                let message = message.context("read receipts")?.context("the stream of receipts has ended")?;
+                let now_ns = now_ns();
+                if let Some(receipts) = &mut source.borrow_mut().receipts {
+                    message.deltas.iter().for_each(|delta| receipts.told(delta, now_ns));
+                }
+            }
+        }
+    }
+    let receipts = source.borrow_mut().receipts.take();
+    Ok(receipts.map(Receipts::into_times).unwrap_or_default())
 }

@@ -145,7 +145,7 @@ async fn work(args: &PushArgs, connected: u64, source: &Shared, api: &Api) -> Re
         return Ok(Latencies::default());
     }
     let terminals = if args.to == To::All { connected } else { 1 };
-    receipts::follow(source, api, terminals, pushing).await
+    calls::follow_receipts(source, api, terminals, pushing).await
 }
 
 /// What connected terminals must get.

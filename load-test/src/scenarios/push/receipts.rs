@@ -1,13 +1,10 @@
 //! How long it takes until the API tells that terminals have a push.
 
-use std::{collections::HashMap, pin::pin};
+use std::collections::HashMap;
 
-use anyhow::{Context as _, Result, ensure};
 use cluster_proto::admin::ReceiptDelta;
-use tokio::time::timeout;
 
-use super::calls::{DELIVERED_WITHIN, Shared};
-use crate::{clock::now_ns, latency::Latencies, push_api::Api};
+use crate::latency::Latencies;
 
 /// Pushes whose receipts are waited for.
 #[derive(Debug)]
@@ -30,7 +27,7 @@ struct Open {
 }
 
 impl Receipts {
-    fn new(terminals: u64) -> Self {
+    pub(super) fn new(terminals: u64) -> Self {
         Self { terminals, open: HashMap::new(), waiting: 0, times: Latencies::default() }
     }
 
@@ -40,12 +37,20 @@ impl Receipts {
         self.settle(push, now_ns);
     }
 
-    fn told(&mut self, delta: &ReceiptDelta, now_ns: u64) {
+    pub(super) fn told(&mut self, delta: &ReceiptDelta, now_ns: u64) {
         // With QoS 0 nobody says more than that it was sent.
         if delta.state == "delivered" || delta.state == "sent" {
             self.open.entry(delta.push).or_default().has += delta.terminals;
             self.settle(delta.push, now_ns);
         }
+    }
+
+    pub(super) fn is_waiting(&self) -> bool {
+        self.waiting > 0
+    }
+
+    pub(super) fn into_times(self) -> Latencies {
+        self.times
     }
 
     fn settle(&mut self, push: u64, now_ns: u64) {
@@ -57,40 +62,6 @@ impl Receipts {
             self.open.remove(&push);
         }
     }
-}
-
-/// Takes receipts while pushes are made, and until `terminals` have each. Answers how long that took since it was due.
-pub(super) async fn follow(
-    source: &Shared,
-    api: &Api,
-    terminals: u64,
-    pushing: impl Future<Output = Result<()>>,
-) -> Result<Latencies> {
-    let mut stream = api.receipts().await?;
-    source.borrow_mut().receipts = Some(Receipts::new(terminals));
-    let mut pushing = pin!(pushing);
-    let mut is_pushing = true;
-    while is_pushing || source.borrow().receipts.as_ref().is_some_and(|receipts| receipts.waiting > 0) {
-        tokio::select! {
-            pushed = &mut pushing, if is_pushing => {
-                pushed?;
-                is_pushing = false;
-            }
-            message = timeout(DELIVERED_WITHIN, stream.message()) => {
-                let Ok(message) = message else {
-                    ensure!(is_pushing, "some pushes have no receipt, and none came in {DELIVERED_WITHIN:?}");
-                    continue;
-                };
-                let message = message.context("read receipts")?.context("the stream of receipts has ended")?;
-                let now_ns = now_ns();
-                if let Some(receipts) = &mut source.borrow_mut().receipts {
-                    message.deltas.iter().for_each(|delta| receipts.told(delta, now_ns));
-                }
-            }
-        }
-    }
-    let receipts = source.borrow_mut().receipts.take();
-    Ok(receipts.map(|receipts| receipts.times).unwrap_or_default())
 }
 
 #[cfg(test)]

@@ -1,0 +1,106 @@
+//! The book in which terminals and back-ends write down what they do and see.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::{
+        Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicBool, AtomicU64, Ordering},
+    },
+};
+
+use crate::evidence::{Evidence, Key, Push, Reception, Terminal, now_ms};
+
+/// The book, shared by all tasks of a run. Its locks are held for moments, never across an await.
+#[derive(Debug, Default)]
+pub struct World {
+    evidence: Mutex<Evidence>,
+    online: Mutex<BTreeSet<Terminal>>,
+    /// Filter to the persistent terminals whose SUBACK arrived.
+    subscriptions: Mutex<BTreeMap<String, BTreeSet<Terminal>>>,
+    keys: AtomicU64,
+    connections: AtomicU64,
+    calm: AtomicBool,
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl World {
+    /// The evidence so far.
+    pub fn evidence(&self) -> MutexGuard<'_, Evidence> {
+        lock(&self.evidence)
+    }
+
+    /// Writes down that a push is about to be made.
+    pub fn propose(&self, push: Push) -> Key {
+        let key = Key(self.keys.fetch_add(1, Ordering::Relaxed));
+        self.evidence().pushes.insert(key, push);
+        key
+    }
+
+    /// Writes down under which id it was answered when it was made again.
+    pub fn answered_again(&self, key: Key, id: u64) {
+        if let Some(push) = self.evidence().pushes.get_mut(&key) {
+            push.ids.insert(id);
+        }
+    }
+
+    /// Writes down that it was accepted, under which id, and when it expires at the latest.
+    pub fn accepted(&self, key: Key, id: Option<u64>, expires_at_ms: Option<u64>) {
+        if let Some(push) = self.evidence().pushes.get_mut(&key) {
+            push.accepted = true;
+            push.ids.extend(id);
+            push.expires_at_ms = expires_at_ms;
+        }
+    }
+
+    /// Writes down a reception.
+    pub fn received(&self, reception: Reception) {
+        self.evidence().receptions.push(reception);
+    }
+
+    /// Writes down that a persistent session was gone.
+    pub fn lost_session(&self, terminal: Terminal) {
+        self.evidence().lost_sessions.push((terminal, now_ms()));
+    }
+
+    /// Writes down that all of a persistent terminal's subscriptions were acknowledged.
+    pub fn subscribed(&self, terminal: Terminal, filters: &[String]) {
+        let mut subscriptions = lock(&self.subscriptions);
+        for filter in filters {
+            subscriptions.entry(filter.clone()).or_default().insert(terminal);
+        }
+    }
+
+    /// The persistent terminals known to be subscribed to this topic.
+    pub fn subscribers(&self, topic: &str) -> BTreeSet<Terminal> {
+        lock(&self.subscriptions).get(topic).cloned().unwrap_or_default()
+    }
+
+    /// A terminal has its CONNACK; returns the connection's number.
+    pub fn went_online(&self, terminal: Terminal) -> u64 {
+        lock(&self.online).insert(terminal);
+        self.connections.fetch_add(1, Ordering::Relaxed)
+    }
+
+    /// A terminal's connection is over.
+    pub fn went_offline(&self, terminal: Terminal) {
+        lock(&self.online).remove(&terminal);
+    }
+
+    /// Who has a CONNACK now.
+    pub fn online(&self) -> BTreeSet<Terminal> {
+        lock(&self.online).clone()
+    }
+
+    /// In the calm, terminals acknowledge everything and publish nothing.
+    pub fn set_calm(&self, calm: bool) {
+        self.calm.store(calm, Ordering::Relaxed);
+    }
+
+    /// Whether it is calm.
+    pub fn is_calm(&self) -> bool {
+        self.calm.load(Ordering::Relaxed)
+    }
+}

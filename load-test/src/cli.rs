@@ -1,0 +1,57 @@
+//! The commands that can be typed.
+
+use clap::{Parser, Subcommand};
+
+use crate::{bench::BenchArgs, relay::RelayArgs, report::ReportArgs, scenarios::Scenario};
+
+/// Drives any MQTT broker, and Carillon's push API, and says what that cost the server.
+#[derive(Debug, Parser)]
+#[command(name = "carillon-load", version, max_term_width = 100)]
+#[command(after_help = "\
+Examples:
+  carillon-load fanout --subscribers 1000 --server-pid $(pidof mosquitto)
+  carillon-load p2p --pairs 500 --rate 1000 --qos 1 --target 10.0.0.4:1883 --json > p2p.json
+  carillon-load push --clients 1000 --to each --cluster .cluster
+
+`carillon-load SCENARIO --help` has the options of a scenario.")]
+pub(crate) struct Cli {
+    #[command(subcommand)]
+    pub(crate) command: Command,
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum Command {
+    #[command(flatten)]
+    Scenario(Box<Scenario>),
+    /// Makes one page with plots from results
+    Report(ReportArgs),
+    /// Runs a set of scenarios against several brokers in turn, and compares them
+    Bench(BenchArgs),
+    #[command(hide = true)]
+    Worker,
+    #[command(hide = true)]
+    Relay(RelayArgs),
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::CommandFactory as _;
+
+    use super::*;
+
+    #[test]
+    fn every_option_is_well_formed() {
+        Cli::command().debug_assert();
+    }
+
+    #[test]
+    fn a_cluster_and_a_target_exclude_each_other() {
+        let parse = |args: &[&str]| Cli::try_parse_from([&["carillon-load", "fanout"][..], args].concat());
+        assert!(parse(&["--cluster", "dir"]).is_ok());
+        assert!(parse(&["--target", "a:1,b:1"]).is_ok());
+        assert!(parse(&["--cluster", "dir", "--target", "a:1"]).is_err());
+        assert!(parse(&["--rate", "0"]).is_err());
+        assert!(parse(&["--rate", "10", "--outstanding", "3"]).is_err());
+        assert!(parse(&["--payload", "23"]).is_err());
+    }
+}
