@@ -66,7 +66,7 @@ released: ## what a release freezes, on the commit that is released: docs/testin
 	@$(SETUP)
 	@scripts/released.sh
 
-# With ONLY or QUICK, a trial that leaves the document and its plots as they are. Results are kept in target/bench.
+# With ONLY or QUICK, a trial that leaves the document as it is. Results and plots are kept in target/bench.
 bench: ## Carillon and mosquitto in turn, half an hour: docs/benchmarks.md; a trial: ONLY=row,row or QUICK=1
 	@$(SETUP) --bench
 	@$(RELEASE) --bin carillon --bin carillon-load

@@ -6,6 +6,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::latency::Latencies;
 
+/// How a warning begins when the harness, and not the server, limited the rate.
+pub(crate) const HARNESS_WAS_BUSY: &str = "the server may do more a second";
+
 /// One run of one scenario against one broker.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Outcome {

@@ -1,4 +1,4 @@
-//! The results as Markdown, for people on a terminal and for the documentation.
+//! The results as Markdown: a summary for the documentation, and details for whoever ran it.
 
 use std::{collections::BTreeSet, fmt::Write as _, fs, path::Path, time::Duration};
 
@@ -6,30 +6,36 @@ use anyhow::{Context as _, Result};
 
 use super::{
     found::{Found, Subject},
-    rows::{Measure, PEERS, Row},
+    rows::{Aim, Measure, Row},
 };
-use crate::report::ratio;
+use crate::{outcome::HARNESS_WAS_BUSY, report::ratio};
 
 const BEGIN: &str = "<!-- make bench: begin -->";
 const END: &str = "<!-- make bench: end -->";
 
-/// Ratios first: they hold on other machines too.
-pub(super) fn text(all: &[Found], conditions: &str, fsync: Duration) -> String {
-    let mut text = format!("{conditions}\n");
-    text.push_str(&ratios(all, fsync));
-    text.push_str(&values(all));
-    text.push_str(&peers(all));
-    text.push_str(&commands(all));
-    text.push_str(&warnings(all));
-    text
+/// Each figure once, and which rows to doubt.
+pub(super) fn summary(all: &[Found], conditions: &str, fsync: Duration) -> String {
+    let (compared, alone): (Vec<_>, Vec<_>) = all.iter().partition(|found| found.row.mosquitto);
+    let is_of_harness = |warning: &str| warning.starts_with(HARNESS_WAS_BUSY);
+    [
+        format!("{conditions}\n"),
+        table(&["row", "figure", "Carillon", "mosquitto", "aim"], &compared, fsync),
+        table(&["row", "figure", "Carillon", "aim"], &alone, fsync),
+        rows_that_warned(all, "The harness limited the rate in", is_of_harness),
+        rows_that_warned(all, "There were other warnings in", |warning| !is_of_harness(warning)),
+    ]
+    .concat()
 }
 
-/// Replaces what stands between the marks of the document. The page with plots lies beside it.
-pub(super) fn write(path: &Path, plots: &Path, text: &str) -> Result<()> {
+/// The command of each row, and the warnings of single runs.
+pub(super) fn details(all: &[Found]) -> String {
+    commands(all) + &warnings(all)
+}
+
+/// Replaces what stands between the marks of the document.
+pub(super) fn write(path: &Path, text: &str) -> Result<()> {
     let document = fs::read_to_string(path).with_context(|| format!("read {}", path.display()))?;
-    let plots = plots.file_name().unwrap_or_default().display();
-    let text = format!("[Plots of all runs]({plots}), to be opened in a browser.\n\n{text}");
-    let document = replaced(&document, &text).with_context(|| {
+    let document = replaced(&document, text).with_context(|| {
         format!("{} must have the marks {BEGIN} and {END}, to write between them", path.display())
     })?;
     fs::write(path, document).with_context(|| format!("write {}", path.display()))
@@ -41,61 +47,49 @@ fn replaced(document: &str, text: &str) -> Option<String> {
     Some(format!("{before}{BEGIN}\n{text}\n{END}{after}"))
 }
 
-fn ratios(all: &[Found], fsync: Duration) -> String {
-    let mut table = heading(
-        "Ratios and aims",
-        "How many times better Carillon is: above 1× it is ahead.\n\
-         The best peer is the best of mosquitto in this run and of the brokers measured earlier, whose figures are \
-         multiplied by what mosquitto has here and had there.",
-        &["to mosquitto", "to the best peer", "to the limit", "aim"],
-    );
-    for (found, measure) in measures(all) {
-        let to = |subject| {
-            let advantage = found.advantage(measure, found.value(subject, measure.figure));
-            cell(advantage.map(ratio))
-        };
-        let best = found.best_peer(measure).and_then(|(name, value)| {
-            found.advantage(measure, Some(value)).map(|advantage| format!("{} ({name})", ratio(advantage)))
-        });
-        if best.is_none() && measure.aims.is_empty() {
-            continue;
+fn table(columns: &[&str], rows: &[&Found], fsync: Duration) -> String {
+    if rows.is_empty() {
+        return String::new();
+    }
+    let mut table = format!("\n| {} |\n{}|\n", columns.join(" | "), "| --- ".repeat(columns.len()));
+    for found in rows {
+        let mut title = Some(format!("`{}`: {}", found.row.name, found.row.about));
+        for measure in found.row.measures {
+            let cells = cells(found, measure, fsync).join(" | ");
+            let _ = writeln!(table, "| {} | {cells} |", title.take().unwrap_or_default());
         }
-        let aims = measure.aims.iter().map(|aim| found.judge(measure, *aim, fsync)).map(|judged| {
-            let met = match judged.met {
-                Some(true) => "met",
-                Some(false) => "**not met**",
-                None => "open",
-            };
-            format!("{}: {met}", judged.aim)
-        });
-        let aims = aims.collect::<Vec<_>>().join("<br>");
-        let cells = [to(Subject::Mosquitto), cell(best), to(Subject::Limit), aims];
-        table.push_str(&line(found, measure, &cells));
     }
     table
 }
 
-fn values(all: &[Found]) -> String {
-    let mut table = heading("Values", "Medians.", &["Carillon", "mosquitto", "limit"]);
-    for (found, measure) in measures(all) {
-        let cells = [Subject::Carillon, Subject::Mosquitto, Subject::Limit].map(|subject| {
-            cell(found.value(subject, measure.figure).map(|value| found.show(value, measure.figure)))
-        });
-        table.push_str(&line(found, measure, &cells));
+fn cells(found: &Found, measure: &Measure, fsync: Duration) -> Vec<String> {
+    let value = |subject| found.value(subject, measure.figure);
+    let shown = |subject| cell(value(subject).map(|value| found.show(value, measure.figure)));
+    let mut cells = vec![measure.figure.to_owned(), shown(Subject::Carillon)];
+    if found.row.mosquitto {
+        let advantage = found.advantage(measure, value(Subject::Mosquitto));
+        cells.push(format!("{} ({})", shown(Subject::Mosquitto), cell(advantage.map(ratio))));
     }
-    table
+    let aims = measure.aims.iter().map(|aim| {
+        let judged = found.judge(measure, *aim, fsync);
+        let met = match judged.met {
+            Some(true) => "met",
+            Some(false) => "**not met**",
+            None => "open",
+        };
+        match aim {
+            Aim::Limit(_) => format!("{} ({}): {met}", judged.aim, shown(Subject::Limit)),
+            _ => format!("{}: {met}", judged.aim),
+        }
+    });
+    cells.push(aims.collect::<Vec<_>>().join("<br>"));
+    cells
 }
 
-fn peers(all: &[Found]) -> String {
-    let about = "Measured earlier, on 2 cores and loopback, by another generator of the same kind.\n\
-                 They keep everything in memory, but for NATS at QoS 1: in files, and for pairs with an fsync \
-                 behind each message, on as many nodes as Carillon.";
-    let mut table = heading("Other brokers", about, &PEERS);
-    for (found, measure) in measures(all).filter(|(_, measure)| !measure.peers.is_empty()) {
-        let show = |value: &f64| cell(value.is_finite().then(|| found.show(*value, measure.figure)));
-        table.push_str(&line(found, measure, &measure.peers.iter().map(show).collect::<Vec<_>>()));
-    }
-    table
+fn rows_that_warned(all: &[Found], opening: &str, counts: impl Fn(&str) -> bool) -> String {
+    let warned = |found: &&Found| found.all().flat_map(|run| &run.warnings).any(|warning| counts(warning));
+    let names: Vec<_> = all.iter().filter(warned).map(|found| format!("`{}`", found.row.name)).collect();
+    if names.is_empty() { String::new() } else { format!("\n{opening} {}.\n", names.join(", ")) }
 }
 
 fn commands(all: &[Found]) -> String {
@@ -116,7 +110,6 @@ pub(super) fn command(row: &Row) -> String {
     format!("make bench ONLY={:<16} # carillon-load {}", row.name, row.scenario)
 }
 
-/// What makes a figure doubtful belongs beside it.
 fn warnings(all: &[Found]) -> String {
     let mut lines = BTreeSet::new();
     for found in all {
@@ -132,20 +125,6 @@ fn warnings(all: &[Found]) -> String {
     format!("\n### What the runs warned of\n\n{}\n", lines.join("\n"))
 }
 
-fn measures(all: &[Found]) -> impl Iterator<Item = (&Found, &'static Measure)> {
-    all.iter().flat_map(|found| found.row.measures.iter().map(move |measure| (found, measure)))
-}
-
-fn heading(title: &str, about: &str, columns: &[&str]) -> String {
-    let columns = columns.join(" | ");
-    let rule = "| --- ".repeat(columns.split(" | ").count() + 2);
-    format!("\n### {title}\n\n{about}\n\n| | | {columns} |\n{rule}|\n")
-}
-
-fn line(found: &Found, measure: &Measure, cells: &[String]) -> String {
-    format!("| {} | {} | {} |\n", found.row.about, measure.figure, cells.join(" | "))
-}
-
 fn cell(text: Option<String>) -> String {
     text.unwrap_or_else(|| "–".to_owned())
 }
@@ -155,29 +134,35 @@ mod tests {
     use super::*;
     use crate::bench::found::tests::found;
 
-    fn written() -> String {
+    fn results() -> [Found; 1] {
         let mut found = found(
             "fanout",
             &[(Subject::Carillon, &[136e4]), (Subject::Mosquitto, &[136e3]), (Subject::Limit, &[4e6])],
         );
         let outcome = &mut found.outcomes.get_mut(&Subject::Carillon).expect("a subject")[0];
         outcome.warnings.push("3 messages were lost".into());
-        text(&[found], "Here.", Duration::ZERO)
+        [found]
     }
 
     #[test]
     fn ratios_say_how_many_times_better_and_whether_that_is_enough() {
-        let text = written();
-        let wanted = "| 10× | 1.06× (rumqttd 0.20) | 0.34× | at least 1.93 M (1.5 × the best peer): **not met**<br>\
-                      at least 3.08 M (within 1.3 × of the limit): **not met** |";
+        let text = summary(&results(), "Here.", Duration::ZERO);
+        let wanted =
+            "| 1.36 M | 136 k (10×) | 14.2×: **not met**<br>within 1.3× of the limit (4 M): **not met** |";
         assert!(text.contains(wanted), "{text}");
     }
 
     #[test]
     fn every_figure_has_its_command_and_every_doubt_is_told() {
-        let text = written();
+        let text = details(&results());
         assert!(text.contains("make bench ONLY=fanout "), "{text}");
         assert!(text.contains("- fanout, a: 3 messages were lost"), "{text}");
+    }
+
+    #[test]
+    fn the_summary_names_rows_that_warned_and_leaves_out_the_details() {
+        let text = summary(&results(), "Here.", Duration::ZERO);
+        assert!(text.ends_with("|\n\nThere were other warnings in `fanout`.\n"), "{text}");
     }
 
     #[test]

@@ -2,9 +2,8 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use super::rows::{Aim, Better, Measure, PEERS, Row};
+use super::rows::{Aim, Better, Measure, Row};
 use crate::{
-    figures::RESIDENT_PER_CONNECTION,
     outcome::Outcome,
     report::{Spread, measured},
 };
@@ -50,27 +49,6 @@ impl Found {
         measured(value, known.map_or("", |known| known.unit.as_str()))
     }
 
-    /// Whoever does best but for Carillon: mosquitto in these rounds, or one that was measured earlier, as far as can be
-    /// said of it on this machine.
-    pub(super) fn best_peer(&self, measure: &Measure) -> Option<(&'static str, f64)> {
-        let pace = self.pace(measure);
-        let earlier = PEERS.into_iter().zip(measure.peers.iter().map(|value| value * pace));
-        let now = self.value(Subject::Mosquitto, measure.figure).map(|value| ("mosquitto", value));
-        let all = earlier.chain(now).filter(|(_, value)| value.is_finite());
-        match measure.better {
-            Better::More => all.max_by(|a, b| a.1.total_cmp(&b.1)),
-            Better::Less => all.min_by(|a, b| a.1.total_cmp(&b.1)),
-        }
-    }
-
-    /// What a figure of an earlier measurement is multiplied by to be compared with one of this run: what mosquitto has
-    /// now, over what it had then. Memory does not depend on how fast a machine is.
-    fn pace(&self, measure: &Measure) -> f64 {
-        let then = measure.peers.first().filter(|_| measure.figure != RESIDENT_PER_CONNECTION);
-        let pace = self.value(Subject::Mosquitto, measure.figure).zip(then).map(|(now, then)| now / then);
-        pace.filter(|pace| pace.is_finite()).unwrap_or(1.0)
-    }
-
     /// How many times better Carillon is than something that has `other`.
     pub(super) fn advantage(&self, measure: &Measure, other: Option<f64>) -> Option<f64> {
         let (own, other) = (self.value(Subject::Carillon, measure.figure)?, other?);
@@ -85,35 +63,29 @@ impl Found {
             Better::More => own >= bound,
             Better::Less => own <= bound,
         });
-        let limit = if measure.better == Better::More { "at least" } else { "at most" };
-        let bound = bound.map_or_else(|| "?".to_owned(), |bound| self.show(bound, measure.figure));
-        Judged { aim: format!("{limit} {bound}{}", reason(aim)), met }
+        let aim = match aim {
+            Aim::Value(value) => self.show(value, measure.figure),
+            Aim::Mosquitto(times) => format!("{times}×"),
+            Aim::Limit(times) => format!("within {times}× of the limit"),
+            Aim::Fsyncs(times) => format!("{times} fsyncs and 1 ms"),
+            Aim::Figure(times, figure) => format!("{times}× {figure}"),
+        };
+        Judged { aim, met }
     }
 
     fn bound(&self, measure: &Measure, aim: Aim, fsync: Duration) -> Option<f64> {
+        let better_than = |subject, times: f64| {
+            let value = self.value(subject, measure.figure)?;
+            Some(if measure.better == Better::More { value * times } else { value / times })
+        };
         match aim {
             Aim::Value(value) => Some(value),
-            Aim::BestPeer(times) => self.best_peer(measure).map(|(_, value)| times * value),
-            Aim::Limit(times) => {
-                let limit = self.value(Subject::Limit, measure.figure)?;
-                Some(if measure.better == Better::More { limit / times } else { limit * times })
-            }
+            Aim::Mosquitto(times) => better_than(Subject::Mosquitto, times),
+            Aim::Limit(times) => better_than(Subject::Limit, times.recip()),
             // Latencies are figures in microseconds.
             Aim::Fsyncs(times) => Some(times * fsync.as_secs_f64() * 1e6 + 1e3),
             Aim::Figure(times, figure) => self.value(Subject::Carillon, figure).map(|value| times * value),
         }
-    }
-}
-
-/// Where the bound of an aim comes from.
-fn reason(aim: Aim) -> String {
-    match aim {
-        Aim::Value(_) => String::new(),
-        Aim::BestPeer(1.0) => " (the best peer)".into(),
-        Aim::BestPeer(times) => format!(" ({times} × the best peer)"),
-        Aim::Limit(times) => format!(" (within {times} × of the limit)"),
-        Aim::Fsyncs(times) => format!(" ({times} fsyncs and 1 ms)"),
-        Aim::Figure(times, figure) => format!(" ({times} × {figure})"),
     }
 }
 
@@ -150,30 +122,21 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn aims_are_judged_by_medians_against_the_best_of_all_peers() {
+    fn aims_are_judged_by_medians_against_mosquitto_and_the_limit() {
         let rounds: [(Subject, &[f64]); 3] = [
             (Subject::Carillon, &[2e6, 9e6, 1.9e6]),
             (Subject::Mosquitto, &[136e3]),
             (Subject::Limit, &[3e6]),
         ];
         let aims = judged(&found("fanout", &rounds));
-        let wanted = [
-            ("at least 1.93 M (1.5 × the best peer)", Some(true)),
-            ("at least 2.31 M (within 1.3 × of the limit)", Some(false)),
-        ];
+        let wanted = [("14.2×", Some(true)), ("within 1.3× of the limit", Some(false))];
         assert_eq!(aims, wanted.map(|(aim, met)| Judged { aim: aim.into(), met }));
-    }
-
-    #[test]
-    fn what_others_did_on_a_faster_machine_is_scaled_by_what_mosquitto_did_there() {
-        let found = found("fanout", &[(Subject::Carillon, &[2e6]), (Subject::Mosquitto, &[68e3])]);
-        assert_eq!(found.best_peer(&found.row.measures[0]), Some(("rumqttd 0.20", 644e3)));
     }
 
     #[test]
     fn an_aim_is_open_while_there_is_nothing_to_judge() {
         let aims = judged(&found("fanout", &[(Subject::Carillon, &[2e6])]));
-        assert_eq!(aims[1], Judged { aim: "at least ? (within 1.3 × of the limit)".into(), met: None });
+        assert_eq!(aims[1], Judged { aim: "within 1.3× of the limit".into(), met: None });
     }
 
     #[test]

@@ -67,11 +67,6 @@ impl BenchArgs {
     fn server_dir(&self) -> PathBuf {
         self.out.join("server")
     }
-
-    /// The page with plots: beside the document, which leads there.
-    fn report(&self) -> PathBuf {
-        self.docs.as_ref().map_or_else(|| self.out.join("report.html"), |docs| docs.with_extension("html"))
-    }
 }
 
 /// Measures, and writes down what was found, also where some of it failed.
@@ -98,16 +93,18 @@ pub(crate) fn run(args: BenchArgs) -> Result<()> {
     }
 
     let outcomes: Vec<Outcome> = all.iter().flat_map(Found::all).cloned().collect();
-    let report = args.report();
-    report::write(&outcomes, &report)?;
-    let text = document::text(&all, &conditions, fsync);
+    let (plots, results) = (args.out.join("report.html"), args.out.join("results.md"));
+    report::write(&outcomes, &plots)?;
+    let summary = document::summary(&all, &conditions, fsync);
+    let whole = format!("{summary}{}", document::details(&all));
+    fs::write(&results, &whole).with_context(|| format!("write {}", results.display()))?;
     if let Some(path) = &args.docs {
-        document::write(path, &report, &text)?;
+        document::write(path, &summary)?;
         say(format!("\nwritten to {}", path.display()))?;
     } else {
-        say(format!("\n{text}"))?;
+        say(format!("\n{whole}"))?;
     }
-    say(format!("with plots: {}", report.display()))?;
+    say(format!("with commands and warnings: {}\nwith plots: {}", results.display(), plots.display()))?;
     ensure!(failed == 0, "{failed} measurements failed; why stands above");
     Ok(())
 }

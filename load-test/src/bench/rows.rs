@@ -25,7 +25,7 @@ pub(super) struct Row {
 /// What of Carillon runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Carillon {
-    /// `carillon dev`: one process, as the peers are.
+    /// `carillon dev`: one process, as mosquitto is.
     One,
     /// `scripts/cluster.sh up` with so many control nodes, which serve terminals too. The harness gets tokens for its
     /// clients there.
@@ -39,8 +39,6 @@ pub(super) enum Carillon {
 pub(super) struct Measure {
     pub(super) figure: &'static str,
     pub(super) better: Better,
-    /// Of [`PEERS`] in their order, as far as they were measured.
-    pub(super) peers: &'static [f64],
     pub(super) aims: &'static [Aim],
 }
 
@@ -55,8 +53,9 @@ pub(super) enum Better {
 pub(super) enum Aim {
     /// So much.
     Value(f64),
-    /// So many times what the best peer has.
-    BestPeer(f64),
+    /// So many times better than mosquitto in the same run. The factors are set to match or beat the fastest other
+    /// broker; as multiples of mosquitto they carry over to other machines.
+    Mosquitto(f64),
     /// Within so many times of the relay.
     Limit(f64),
     /// So many times the time of an fsync, and a millisecond.
@@ -64,14 +63,6 @@ pub(super) enum Aim {
     /// So many times another figure of this row.
     Figure(f64, &'static str),
 }
-
-/// Brokers that were measured once, on 2 cores with loopback, by another generator of the same kind: MQTT 3.1.1, 100
-/// bytes. All but NATS at QoS 1 keep everything in memory.
-pub(super) const PEERS: [&str; 6] =
-    ["mosquitto 2.1.2", "FlashMQ 1.26.2", "NanoMQ 0.25.5", "rumqttd 0.20", "RMQTT 0.24", "NATS 2.10"];
-
-/// Not measured, or it lost its way and delivered nothing any more.
-const NONE: f64 = f64::NAN;
 
 /// What most rows are.
 const ROW: Row = Row {
@@ -84,7 +75,7 @@ const ROW: Row = Row {
     measures: &[PER_CPU_SECOND],
 };
 const ALONE: Row = Row { mosquitto: false, ..ROW };
-const MORE: Measure = Measure { figure: "", better: Better::More, peers: &[], aims: &[] };
+const MORE: Measure = Measure { figure: "", better: Better::More, aims: &[] };
 const LESS: Measure = Measure { better: Better::Less, ..MORE };
 const PER_CPU_SECOND: Measure = Measure { figure: DELIVERIES_PER_CPU_SECOND, ..MORE };
 const P50: Measure = Measure { figure: "delivery p50", ..LESS };
@@ -99,118 +90,78 @@ pub(super) const ROWS: &[Row] = &[
         about: "fan-out 1 → 1000, QoS 0, at most 32 outstanding",
         scenario: "fanout --subscribers 1000",
         limit: Some("limit --subscribers 1000 --coalesce 8"),
-        measures: &[Measure {
-            peers: &[136e3, 479e3, 94e3, 1_288e3, 111e3, 686e3],
-            aims: &[Aim::BestPeer(1.5), Aim::Limit(1.3)],
-            ..PER_CPU_SECOND
-        }],
+        measures: &[Measure { aims: &[Aim::Mosquitto(14.2), Aim::Limit(1.3)], ..PER_CPU_SECOND }],
         ..ROW
     },
     Row {
         name: "fanout-late",
-        about: "fan-out 1 → 1000, QoS 0, at most 256 outstanding, readers that read late",
+        about: "fan-out 1 → 1000, QoS 0, at most 256 outstanding, late readers",
         scenario: "fanout --subscribers 1000 --outstanding 256 --read-delay-us 2000",
         limit: Some("limit --subscribers 1000 --outstanding 256 --read-delay-us 2000 --coalesce 64"),
-        measures: &[Measure {
-            peers: &[121e3, 1_030e3, 101e3, 2_797e3, 112e3, 815e3],
-            aims: &[Aim::BestPeer(1.5), Aim::Limit(1.3)],
-            ..PER_CPU_SECOND
-        }],
+        measures: &[Measure { aims: &[Aim::Mosquitto(34.7), Aim::Limit(1.3)], ..PER_CPU_SECOND }],
         ..ROW
     },
     Row {
         name: "fanout-qos1",
-        about: "fan-out 1 → 1000, QoS 1, durable and tracked, three nodes",
+        about: "fan-out 1 → 1000, QoS 1, three nodes",
         scenario: "fanout --subscribers 1000 --qos 1",
         carillon: Carillon::Nodes(3),
-        measures: &[Measure {
-            peers: &[122e3, 502e3, 59e3, 734e3, 91e3, 49e3],
-            aims: &[Aim::BestPeer(1.0)],
-            ..PER_CPU_SECOND
-        }],
+        measures: &[Measure { aims: &[Aim::Mosquitto(6.0)], ..PER_CPU_SECOND }],
         ..ROW
     },
     Row {
         name: "p2p",
         about: "500 pairs, QoS 0",
         scenario: "p2p --pairs 500",
-        measures: &[Measure {
-            peers: &[148e3, 279e3, 55e3, 184e3, 78e3, 191e3],
-            aims: &[Aim::BestPeer(1.3)],
-            ..PER_CPU_SECOND
-        }],
+        measures: &[Measure { aims: &[Aim::Mosquitto(2.45)], ..PER_CPU_SECOND }],
         ..ROW
     },
     Row {
         name: "p2p-qos1",
-        about: "500 pairs, QoS 1, durable and tracked, one node",
+        about: "500 pairs, QoS 1, one node",
         scenario: "p2p --pairs 500 --qos 1",
-        measures: &[Measure {
-            peers: &[65e3, 185e3, 25e3, 101e3, 46e3, 2_337.0],
-            aims: &[Aim::Value(12e3)],
-            ..PER_CPU_SECOND
-        }],
+        measures: &[Measure { aims: &[Aim::Value(12e3)], ..PER_CPU_SECOND }],
         ..ROW
     },
     Row {
         name: "p2p-qos1-nodes",
-        about: "500 pairs, QoS 1, durable and tracked, three nodes",
+        about: "500 pairs, QoS 1, three nodes",
         scenario: "p2p --pairs 500 --qos 1",
         carillon: Carillon::Nodes(3),
         mosquitto: false,
-        measures: &[Measure {
-            peers: &[NONE, NONE, NONE, NONE, NONE, 245.0],
-            aims: &[Aim::Value(6e3)],
-            ..PER_CPU_SECOND
-        }],
+        measures: &[Measure { aims: &[Aim::Value(6e3)], ..PER_CPU_SECOND }],
         ..ROW
     },
     Row {
         name: "fanin",
         about: "fan-in 100 → 1, QoS 0",
         scenario: "fanin --publishers 100",
-        measures: &[Measure {
-            peers: &[145e3, 1_159e3, NONE, 423e3, 131e3, 432e3],
-            aims: &[Aim::BestPeer(1.2)],
-            ..PER_CPU_SECOND
-        }],
+        measures: &[Measure { aims: &[Aim::Mosquitto(9.6)], ..PER_CPU_SECOND }],
         ..ROW
     },
     Row {
         name: "p2p-latency",
-        about: "500 pairs, 1,000 messages a second, QoS 0",
+        about: "500 pairs, 1,000 messages/s, QoS 0",
         scenario: "p2p --pairs 500 --rate 1000",
         measures: &[
-            Measure {
-                peers: &[110.0, 119.0, 163.0, 192.0, 144.0, 108.0],
-                aims: &[Aim::BestPeer(1.0)],
-                ..P50
-            },
-            Measure {
-                peers: &[209.0, 2_654.0, 30_540.0, 1_933.0, 326.0, 264.0],
-                aims: &[Aim::BestPeer(1.0)],
-                ..P99
-            },
+            Measure { aims: &[Aim::Mosquitto(1.02)], ..P50 },
+            Measure { aims: &[Aim::Mosquitto(1.0)], ..P99 },
         ],
         ..ROW
     },
     Row {
         name: "fanout-latency",
-        about: "fan-out 1 → 1000, 5 messages a second, QoS 0",
+        about: "fan-out 1 → 1000, 5 messages/s, QoS 0",
         scenario: "fanout --subscribers 1000 --rate 5",
         measures: &[
-            Measure {
-                peers: &[7.5e3, 14.5e3, 21.6e3, 12.4e3, 11.4e3, 11.2e3],
-                aims: &[Aim::BestPeer(1.0)],
-                ..P50
-            },
-            Measure { peers: &[17e3, 43e3, 48e3, 40e3, 46e3, 26e3], aims: &[Aim::BestPeer(1.0)], ..P99 },
+            Measure { aims: &[Aim::Mosquitto(1.0)], ..P50 },
+            Measure { aims: &[Aim::Mosquitto(1.0)], ..P99 },
         ],
         ..ROW
     },
     Row {
         name: "push-latency",
-        about: "a durable push, from the call to the terminal, 20 a second, three nodes",
+        about: "from call to terminal, 20 pushes/s, three nodes",
         scenario: "push --clients 100 --to each --call unary --rate 20",
         carillon: Carillon::Nodes(3),
         mosquitto: false,
@@ -222,7 +173,7 @@ pub(super) const ROWS: &[Row] = &[
     },
     Row {
         name: "push",
-        about: "pushes of 256 bytes to an offline terminal each, 100 in a call, three nodes",
+        about: "256 bytes to one offline terminal each, 100 per call, three nodes",
         scenario: "push --clients 10000 --to offline --call batch --batch 100 --in-flight 16 --payload 256",
         carillon: Carillon::Nodes(3),
         mosquitto: false,
@@ -235,7 +186,7 @@ pub(super) const ROWS: &[Row] = &[
     },
     Row {
         name: "push-unary",
-        about: "pushes of 256 bytes to an offline terminal each, one in a call, three nodes",
+        about: "256 bytes to one offline terminal each, one per call, three nodes",
         scenario: "push --clients 10000 --to offline --call unary --in-flight 64 --payload 256",
         carillon: Carillon::Nodes(3),
         mosquitto: false,
@@ -244,19 +195,15 @@ pub(super) const ROWS: &[Row] = &[
     },
     Row {
         name: "idle",
-        about: "an idle connection with one subscription, logged in with a token",
+        about: "idle, with a token and one subscription",
         scenario: "conn --clients 10000 --hold 5 --subscribe",
         carillon: Carillon::Nodes(1),
-        measures: &[Measure {
-            peers: &[5.1, 4.8, 9.7, 50.9, 23.1, 35.2],
-            aims: &[Aim::Value(1.5)],
-            ..RESIDENT
-        }],
+        measures: &[Measure { aims: &[Aim::Value(1.5)], ..RESIDENT }],
         ..ROW
     },
     Row {
         name: "idle-tls",
-        about: "an idle connection with one subscription, logged in with a token, TLS",
+        about: "idle, with a token and one subscription, TLS",
         scenario: "conn --clients 10000 --hold 5 --subscribe --transport tls",
         carillon: Carillon::Nodes(1),
         mosquitto: false,
@@ -268,12 +215,7 @@ pub(super) const ROWS: &[Row] = &[
         name: "churn",
         about: "CONNECT, CONNACK, DISCONNECT, anonymous",
         scenario: "churn --at-once 50 --connect-rate 10000",
-        measures: &[Measure {
-            figure: CPU_PER_CONNECTIONS,
-            peers: &[0.032, 0.062, 0.131, 0.228, 0.124, 0.215],
-            aims: &[Aim::BestPeer(1.0)],
-            ..LESS
-        }],
+        measures: &[Measure { figure: CPU_PER_CONNECTIONS, aims: &[Aim::Mosquitto(1.0)], ..LESS }],
         ..ROW
     },
     Row {
@@ -298,7 +240,7 @@ pub(super) const ROWS: &[Row] = &[
     // What a push costs as there are more terminals; the row `push` has 10,000, and `make bench-status` 10 million.
     Row {
         name: "push-100000",
-        about: "pushes to 10,000 offline terminals in turn, 100,000 registered, three nodes",
+        about: "as `push`, 100,000 registered",
         scenario: "push --clients 10000 --registered 100000 \
                    --to offline --call batch --batch 100 --in-flight 16 --payload 256",
         carillon: Carillon::Nodes(3),
@@ -307,7 +249,7 @@ pub(super) const ROWS: &[Row] = &[
     },
     Row {
         name: "push-1000000",
-        about: "pushes to 10,000 offline terminals in turn, 1,000,000 registered, three nodes",
+        about: "as `push`, 1,000,000 registered",
         scenario: "push --clients 10000 --registered 1000000 \
                    --to offline --call batch --batch 100 --in-flight 16 --payload 256",
         carillon: Carillon::Nodes(3),
@@ -317,28 +259,28 @@ pub(super) const ROWS: &[Row] = &[
     // What a delivery of a push to everyone costs as terminals are spread over more edges.
     Row {
         name: "edges-1",
-        about: "pushes to 10,000 terminals at once, QoS 1, on 1 edge",
+        about: "QoS 1 pushes to 10,000 terminals on 1 edge",
         scenario: "push --clients 10000 --to all",
         carillon: Carillon::Edges(1),
         ..ALONE
     },
     Row {
         name: "edges-3",
-        about: "pushes to 10,000 terminals at once, QoS 1, on 3 edges",
+        about: "QoS 1 pushes to 10,000 terminals on 3 edges",
         scenario: "push --clients 10000 --to all",
         carillon: Carillon::Edges(3),
         ..ALONE
     },
     Row {
         name: "edges-10",
-        about: "pushes to 10,000 terminals at once, QoS 1, on 10 edges",
+        about: "QoS 1 pushes to 10,000 terminals on 10 edges",
         scenario: "push --clients 10000 --to all",
         carillon: Carillon::Edges(10),
         ..ALONE
     },
     Row {
         name: "edges-50",
-        about: "pushes to 10,000 terminals at once, QoS 1, on 50 edges",
+        about: "QoS 1 pushes to 10,000 terminals on 50 edges",
         scenario: "push --clients 10000 --to all",
         carillon: Carillon::Edges(50),
         ..ALONE

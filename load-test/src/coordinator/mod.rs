@@ -29,7 +29,7 @@ pub(crate) use self::{
 use crate::{
     args::LoadArgs,
     figures::Findings,
-    outcome::Outcome,
+    outcome::{HARNESS_WAS_BUSY, Outcome},
     push_api::Api,
     step::{Connect, Farewell, Group, GroupName, Pace, Publish, Step, Tally},
 };
@@ -197,13 +197,11 @@ impl Run {
         let cost = self.meter.since(mark);
         self.warn_if(tally.busy > BUSY_MAX, || {
             let busy = tally.busy * 100.0;
-            format!(
-                "the server may do more a second: a worker of the harness was busy {busy:.0} % of the time"
-            )
+            format!("{HARNESS_WAS_BUSY}: a worker of the harness was busy {busy:.0} % of the time")
         });
         self.warn_if(cost.coordinator_busy > BUSY_MAX, || {
             let busy = cost.coordinator_busy * 100.0;
-            format!("the server may do more a second: what calls its API was busy {busy:.0} % of the time")
+            format!("{HARNESS_WAS_BUSY}: what calls its API was busy {busy:.0} % of the time")
         });
         self.warn_if(cost.noise > NOISE_MAX, || {
             let noise = cost.noise * 100.0;

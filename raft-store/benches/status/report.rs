@@ -7,15 +7,23 @@ use crate::{Arguments, Result};
 const BEGIN: &str = "<!-- make bench-status: begin -->";
 const END: &str = "<!-- make bench-status: end -->";
 
+/// Sections whose title begins so measure what the product does not do: they are printed, and not documented.
+const COMPARISON: &str = "For comparison";
+
 #[derive(Debug, Default)]
 pub(crate) struct Report {
     text: String,
+    in_comparison: bool,
 }
 
 impl Report {
     /// What follows is about this.
     pub(crate) fn section(&mut self, title: &str, about: &str) {
         println!("\n{title}: {about}");
+        self.in_comparison = title.starts_with(COMPARISON);
+        if self.in_comparison {
+            return;
+        }
         let _ = write!(
             self.text,
             "\n### {title}\n\n{}.\n\n| | measured | aim |\n| --- | --- | --- |\n",
@@ -26,6 +34,9 @@ impl Report {
     pub(crate) fn line(&mut self, what: &str, measured: impl AsRef<str>, aim: &str) {
         let measured = measured.as_ref();
         println!("  {what:<75} {measured:>20}   {aim}");
+        if self.in_comparison {
+            return;
+        }
         if self.text.is_empty() {
             self.text.push_str("\n| | measured | aim |\n| --- | --- | --- |\n");
         }
