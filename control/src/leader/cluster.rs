@@ -1,104 +1,152 @@
-//! What edges are told of each other: whether QoS 0 messages have takers elsewhere, where else terminals may go, and
-//! the counters of all together.
+//! What edges are told of the cluster: that it has a leader, its level, where else terminals may go, and the counters of
+//! all together.
+
+use std::collections::BTreeMap;
 
 use cluster_proto::{
     Level, NodeId,
     link::{LeaderControl, ListenerKind, Stats},
 };
+use raft_store::{ClusterSettings, Tables};
 
-use super::{Action, CONFIRMED_WITHIN_MS, Edge, Leader, LinkId, Now, Phase};
+use super::{
+    context::Context,
+    edges::{Edge, Edges},
+    event::LinkId,
+    output::Output,
+    quotas::AppQuotas,
+};
 
-impl Leader {
-    /// An edge came or went.
-    pub(super) fn edges_changed(&mut self) {
-        self.tell_who_forwards();
-        self.tell_peers();
-        if self.presence_is_whole() {
-            self.shared.set_whole();
+/// Heartbeats are answered only if leadership was confirmed this recently: an isolated leader renews no lease.
+pub(super) const CONFIRMED_WITHIN_MS: u64 = raft_store::LED_WITHIN.as_millis() as u64;
+
+#[derive(Debug)]
+pub(super) struct Cluster {
+    /// As the tables had them last.
+    agreed: (Level, ClusterSettings),
+    /// When this node certainly led, last.
+    confirmed_ms: Option<u64>,
+    /// Where each edge was told that its terminals may go.
+    peers: BTreeMap<NodeId, Vec<(ListenerKind, String)>>,
+    /// Of each edge's last heartbeat.
+    stats: BTreeMap<NodeId, Stats>,
+    /// Of the whole cluster, as of the last tick.
+    sum: Stats,
+}
+
+impl Cluster {
+    pub(super) fn new(tables: &Tables) -> Self {
+        Self {
+            agreed: (tables.level(), tables.settings()),
+            confirmed_ms: None,
+            peers: BTreeMap::new(),
+            stats: BTreeMap::new(),
+            sum: Stats::default(),
         }
     }
 
-    /// Tells each edge whether QoS 0 messages have takers it does not know: subscribers of other edges, or members of
-    /// shared subscription groups, between whom the leader chooses.
-    pub(super) fn tell_who_forwards(&mut self) {
-        let has_groups = self.tables.has_groups();
-        for (node, edge) in &mut self.edges {
-            let Some(link) = edge.link.filter(|_| edge.phase == Phase::Live) else { continue };
-            let forward = has_groups || self.filters.any_beside(*node);
-            if edge.forward_transient != forward {
-                edge.forward_transient = forward;
-                self.actions.push(Action::Control(link, LeaderControl::ForwardTransient(forward)));
-            }
+    pub(super) fn settings(&self) -> &ClusterSettings {
+        &self.agreed.1
+    }
+
+    /// On a new link an edge has been told nothing.
+    pub(super) fn edge_welcomed(
+        &mut self,
+        cx: &mut Context,
+        edges: &Edges,
+        quotas: &mut AppQuotas,
+        node: NodeId,
+    ) {
+        self.peers.remove(&node);
+        self.tell_level(cx, edges, quotas, node);
+    }
+
+    pub(super) fn edge_ended(&mut self, node: NodeId) {
+        self.peers.remove(&node);
+        self.stats.remove(&node);
+    }
+
+    /// Follows what the control group has agreed on.
+    pub(super) fn follow_agreement(&mut self, cx: &mut Context, edges: &Edges, quotas: &mut AppQuotas) {
+        let (level, _) = std::mem::replace(&mut self.agreed, (cx.tables.level(), cx.tables.settings()));
+        if level != self.agreed.0 {
+            edges.iter().for_each(|(node, _)| self.tell_level(cx, edges, quotas, node));
         }
+    }
+
+    fn tell_level(&self, cx: &mut Context, edges: &Edges, quotas: &mut AppQuotas, node: NodeId) {
+        let edge = edges.get(node).filter(|edge| edge.speaks(Level::SETTINGS));
+        let Some(link) = edge.and_then(|edge| edge.link) else { return };
+        cx.out.control(link, LeaderControl::Level(self.agreed.0));
+        let frame = quotas.follow_subscriptions(cx, edges);
+        cx.out.control(link, frame);
     }
 
     /// Tells each edge where else its terminals may go, if that has changed.
-    pub(super) fn tell_peers(&mut self) {
+    pub(super) fn tell_peers(&mut self, out: &mut Output, edges: &Edges) {
         let takes_terminals =
-            |edge: &Edge| edge.phase == Phase::Live && !edge.draining && !edge.addresses.mqtt.is_empty();
+            |edge: &Edge| edge.is_live() && !edge.draining && !edge.addresses.mqtt.is_empty();
         // Edges that do not say what is spoken there nearly always mean TCP, and told everybody so.
         let first = |edge: &Edge| (ListenerKind::Tcp, edge.addresses.mqtt.clone());
-        let all: Vec<(NodeId, _, Vec<_>)> = self
-            .edges
+        let all: Vec<(NodeId, _, Vec<_>)> = edges
             .iter()
             .filter(|(_, edge)| takes_terminals(edge))
             .map(|(node, edge)| {
                 let listeners = edge.listeners.clone().unwrap_or_else(|| vec![first(edge)]);
-                (*node, first(edge), listeners)
+                (node, first(edge), listeners)
             })
             .collect();
-        for (node, edge) in &mut self.edges {
-            let Some(link) = edge.link.filter(|_| edge.phase == Phase::Live) else { continue };
-            let others = all.iter().filter(|(other, ..)| other != node);
-            let knows_kinds = edge.caller.level >= Level::SETTINGS;
+        for (node, edge) in edges.iter() {
+            let Some(link) = edge.live_link() else { continue };
+            let others = all.iter().filter(|(other, ..)| *other != node);
+            let knows_kinds = edge.speaks(Level::SETTINGS);
             let peers: Vec<_> = match knows_kinds {
                 true => others.flat_map(|(.., listeners)| listeners.iter().cloned()).collect(),
                 false => others.map(|(_, first, _)| first.clone()).collect(),
             };
-            if edge.peers != peers {
-                edge.peers.clone_from(&peers);
+            let told = self.peers.entry(node).or_default();
+            if *told != peers {
+                told.clone_from(&peers);
                 let frame = match knows_kinds {
                     true => LeaderControl::PeerListeners(peers),
                     false => LeaderControl::Peers(peers.into_iter().map(|(_, address)| address).collect()),
                 };
-                self.actions.push(Action::Control(link, frame));
+                out.control(link, frame);
             }
         }
     }
 
-    /// Answered only by who led a moment ago: an isolated leader renews no lease.
-    pub(super) fn handle_heartbeat(
+    pub(super) fn confirmed(&mut self, at_ms: u64) {
+        self.confirmed_ms = self.confirmed_ms.max(Some(at_ms));
+    }
+
+    /// Answered only by who led a moment ago.
+    pub(super) fn heartbeat(
         &mut self,
-        now: Now,
+        cx: &mut Context,
         node: NodeId,
         link: LinkId,
         nonce: u64,
         stats: Stats,
     ) {
-        if let Some(edge) = self.edges.get_mut(&node) {
-            edge.stats = stats;
-        }
-        if self.confirmed_ms.is_some_and(|at_ms| now.mono_ms.saturating_sub(at_ms) < CONFIRMED_WITHIN_MS) {
-            let ack = LeaderControl::HeartbeatAck { nonce, now_ms: now.wall_ms, cluster: self.stats };
-            self.actions.push(Action::Control(link, ack));
+        self.stats.insert(node, stats);
+        if self.confirmed_ms.is_some_and(|at_ms| cx.now.mono_ms.saturating_sub(at_ms) < CONFIRMED_WITHIN_MS) {
+            let ack = LeaderControl::HeartbeatAck { nonce, now_ms: cx.now.wall_ms, cluster: self.sum };
+            cx.out.control(link, ack);
         }
     }
 
-    /// Sums up the counters of all linked edges; what is in the tables, [`Leader::count_totals`] adds.
-    pub(super) fn sum_stats(&mut self) {
-        let (sessions, retained) = (self.stats.sessions, self.stats.retained);
-        let linked = self.edges.values().filter(|edge| edge.phase == Phase::Live);
+    /// Sums up the counters of all linked edges; what is in the tables, [`Cluster::count_totals`] adds.
+    pub(super) fn sum_stats(&mut self, edges: &Edges) {
+        let linked = edges.iter().filter(|(_, edge)| edge.is_live());
         let mut sum = Stats::default();
-        linked.for_each(|edge| sum += edge.stats);
-        self.stats = Stats { sessions, retained, ..sum };
+        linked.filter_map(|(node, _)| self.stats.get(&node)).for_each(|stats| sum += *stats);
+        self.sum = Stats { sessions: self.sum.sessions, retained: self.sum.retained, ..sum };
     }
 
-    /// Counts sessions and retained messages of all apps.
-    pub(super) fn count_totals(&mut self, _now: Now) {
-        self.stats.sessions = self.tables.sessions_len();
-        let apps = self.tables.apps();
-        self.stats.retained = apps.iter().map(|(app, _)| self.tables.retained_len(*app)).sum();
-        // The hint that they changed may have been lost.
-        self.follow_quotas();
+    /// Counts sessions and retained messages of all apps, for `$SYS`.
+    pub(super) fn count_totals(&mut self, tables: &Tables) {
+        self.sum.sessions = tables.sessions_len();
+        self.sum.retained = tables.apps().iter().map(|(app, _)| tables.retained_len(*app)).sum();
     }
 }

@@ -1,240 +1,335 @@
-//! Edges: greeting, heartbeats, loss.
+//! The life of an edge and of its links: greeting, silence, loss.
+//!
+//! ```text
+//!  Unlinked ─► Hello ─► Starting (in a new life) ─► Resuming ─► Live
+//!   │  ▲                                                          │
+//!   │  └───────────── the link is closed, or silent ──────────────┘
+//!   └► ended, when its lease is over
+//! ```
+
+use std::collections::BTreeMap;
 
 use cluster_proto::{
-    Incarnation, Level, NodeId, TerminalNo, TerminalSet,
-    link::{EdgeControl, Hello, Lane, LeaderControl, Stats, Welcome},
+    Incarnation, Level, NodeId, PushId, TerminalSet,
+    link::{
+        BindingReport, EdgeControl, Lane, LeaderControl, ListenerKind, NodeAddresses, SharedInFlight, Welcome,
+    },
 };
-use fabric_core::link::Who;
-use raft_store::{Applied, Command, CommandBody, ProposeError};
+use raft_store::{Applied, Command, CommandBody};
 
 use super::{
-    Action, Caller, EDGE_LOST_MS, EDGE_SILENT_MS, Edge, HEARTBEAT_MS, LEASE_MS, Leader, LinkId, Now, Phase,
-    RESUME_GRACE_MS, Resume, Rival, STOOD_STILL_MS, Waiting,
+    context::Context,
+    event::{Answer, Caller, LinkId, Now},
+    output::{Output, Waiting},
+    rival::{Process, Rival},
 };
-use crate::EdgeInfo;
 
-impl Leader {
-    /// Edges the tables know of: they may hold terminals and pushes in flight until they resume or are ended.
-    pub(super) fn expect_known_edges(&mut self, now: Now) {
-        for (node, incarnation) in self.tables.edges() {
-            let lost_at_ms = now.mono_ms + RESUME_GRACE_MS;
-            self.edges.insert(node, Edge { lost_at_ms, ..Edge::new(incarnation, now.mono_ms) });
+/// An edge may act for this long after it sent the last heartbeat that was answered.
+pub(super) const LEASE_MS: u64 = 5_000;
+/// How often edges send heartbeats.
+pub(super) const HEARTBEAT_MS: u64 = 500;
+/// A link on which nothing was heard for this long is closed. Its edge, which is without answers, has given it up before.
+pub(super) const EDGE_SILENT_MS: u64 = 4 * HEARTBEAT_MS;
+/// An edge without a link is declared ended this long after it was last heard: after its lease and a margin.
+pub(super) const EDGE_LOST_MS: u64 = LEASE_MS + 1_000;
+/// A tick this late says that this process stood still: meanwhile it could not hear anybody.
+const STOOD_STILL_MS: u64 = 1_000;
+/// A new leader waits this long for edges it knows from the tables to link again.
+pub(super) const RESUME_GRACE_MS: u64 = LEASE_MS + 5_000;
+
+/// An edge that is not declared ended. Others only read it.
+#[derive(Debug)]
+pub(super) struct Edge {
+    pub(super) incarnation: Incarnation,
+    pub(super) addresses: NodeAddresses,
+    /// As it said; older ones do not.
+    pub(super) listeners: Option<Vec<(ListenerKind, String)>>,
+    /// As it said; older ones do not.
+    pub(super) version: Option<String>,
+    pub(super) link: Option<LinkId>,
+    /// Who opened it, or the last one.
+    pub(super) caller: Caller,
+    pub(super) draining: bool,
+    /// Without a link: declared ended at this monotonic time.
+    pub(super) lost_at_ms: u64,
+    /// When its last control frame came, in monotonic time.
+    heard_ms: u64,
+    phase: Phase,
+    /// It has told this leader whom it holds, or began anew since.
+    told: bool,
+    rival: Rival,
+}
+
+#[derive(Debug, PartialEq)]
+enum Phase {
+    /// Known from the tables; not linked since this leader began, or link lost.
+    Unlinked,
+    /// EdgeStarted is being committed.
+    Starting,
+    /// It is being received.
+    Resuming(Resume),
+    /// Deliveries flow.
+    Live,
+}
+
+/// What an edge has told of its terminals so far.
+#[derive(Debug, Default, PartialEq)]
+pub(super) struct Resume {
+    pub(super) bindings: Vec<BindingReport>,
+    pub(super) in_flight: BTreeMap<PushId, TerminalSet>,
+    pub(super) shared: Vec<SharedInFlight>,
+}
+
+impl Edge {
+    fn new(incarnation: Incarnation, now: Now) -> Self {
+        Self {
+            incarnation,
+            addresses: NodeAddresses::default(),
+            listeners: None,
+            version: None,
+            link: None,
+            caller: Caller { level: Level::FIRST, address: None },
+            draining: false,
+            lost_at_ms: now.mono_ms,
+            heard_ms: now.mono_ms,
+            phase: Phase::Unlinked,
+            told: false,
+            rival: Rival::default(),
         }
+    }
+
+    pub(super) fn is_starting(&self) -> bool {
+        self.phase == Phase::Starting
+    }
+
+    pub(super) fn is_live(&self) -> bool {
+        self.phase == Phase::Live
+    }
+
+    /// Its link, once deliveries flow on it.
+    pub(super) fn live_link(&self) -> Option<LinkId> {
+        self.link.filter(|_| self.is_live())
+    }
+
+    /// The sender decides: an edge is told nothing that its link has no word for.
+    pub(super) fn speaks(&self, level: Level) -> bool {
+        self.caller.level >= level
+    }
+
+    /// Whether the process that is linked may still run. Two cannot speak from the same address.
+    fn may_run_beside(&self, other: &Process) -> bool {
+        self.link.is_some()
+            && !self.draining
+            && self.incarnation != other.hello.incarnation
+            && self.caller.address != other.caller.address
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Edges {
+    edges: BTreeMap<NodeId, Edge>,
+    /// Those of rivals too.
+    links: BTreeMap<LinkId, NodeId>,
+    ticked_ms: u64,
+    /// No majority answers: edges are not greeted.
+    cut_off: bool,
+}
+
+impl Edges {
+    /// Those the tables know of: they may hold terminals and pushes in flight until they resume or are ended.
+    pub(super) fn new(cx: &Context) -> Self {
+        let lost_at_ms = cx.now.mono_ms + RESUME_GRACE_MS;
+        let expected = |(node, incarnation)| (node, Edge { lost_at_ms, ..Edge::new(incarnation, cx.now) });
+        let edges = cx.tables.edges().into_iter().map(expected).collect();
+        Self { edges, links: BTreeMap::new(), ticked_ms: cx.now.mono_ms, cut_off: false }
+    }
+
+    pub(super) fn get(&self, node: NodeId) -> Option<&Edge> {
+        self.edges.get(&node)
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = (NodeId, &Edge)> {
+        self.edges.iter().map(|(node, edge)| (*node, edge))
+    }
+
+    /// The edge whose present link this is.
+    pub(super) fn on(&self, link: LinkId) -> Option<(NodeId, &Edge)> {
+        let node = self.node_of(link)?;
+        self.get(node).filter(|edge| edge.link == Some(link)).map(|edge| (node, edge))
+    }
+
+    /// The node id that was said on a link, also by a rival or by an edge that is ended.
+    pub(super) fn node_of(&self, link: LinkId) -> Option<NodeId> {
+        self.links.get(&link).copied()
+    }
+
+    pub(super) fn link(&self, node: NodeId) -> Option<LinkId> {
+        self.get(node)?.link
     }
 
     /// Whether every edge that may hold something in flight has told so.
-    pub(super) fn presence_is_whole(&self) -> bool {
-        self.edges.values().all(|edge| edge.phase == Phase::Live)
+    pub(super) fn all_live(&self) -> bool {
+        self.edges.values().all(Edge::is_live)
     }
 
-    /// The numbered terminals bound to any edge, unless some edge has not told this leader whom it holds.
-    pub(super) fn online(&self) -> Option<TerminalSet> {
-        let is_known = self.edges.values().all(|edge| edge.told);
-        let bound =
-            || self.edges.values().fold(TerminalSet::new(), |all, edge| TerminalSet(all.0 | &edge.bound.0));
-        // A number may have been lent to a group after a client that was registered meanwhile gave it back.
-        is_known.then(|| TerminalSet(bound().0 - &self.shared.numbers().0))
+    /// Whether every edge has told this leader whom it holds, even if it has lost its link since.
+    pub(super) fn all_told(&self) -> bool {
+        self.edges.values().all(|edge| edge.told)
     }
 
-    pub(super) fn handle_control(&mut self, now: Now, link: LinkId, frame: EdgeControl) {
-        let Some(node) = self.edge_of(link).map(|(node, _)| node) else {
-            return self.note_of_rival(link, frame);
+    pub(super) fn tell_all(&self, out: &mut Output, frame: &LeaderControl) {
+        self.edges.values().filter_map(|edge| edge.link).for_each(|link| out.control(link, frame.clone()));
+    }
+
+    pub(super) fn close_all(&self, out: &mut Output) {
+        self.links.keys().for_each(|link| out.close(*link));
+    }
+
+    // ------------------------------------------------------------ coming
+
+    /// Answers the process if it is to be greeted; otherwise it is held as a rival.
+    pub(super) fn hello(&mut self, out: &mut Output, process: Process) -> Option<Process> {
+        let node = process.hello.edge;
+        let Some(edge) = self.edges.get_mut(&node).filter(|edge| edge.may_run_beside(&process)) else {
+            return Some(process);
         };
-        if let Some(edge) = self.edges.get_mut(&node) {
-            edge.heard_ms = now.mono_ms;
+        self.links.insert(process.link, node);
+        if let Some(older) = edge.rival.hold(process) {
+            self.links.remove(&older);
+            out.close(older);
         }
-        self.refuse_rival(now, node);
-        match frame {
-            // The first frame, which opened the link.
-            EdgeControl::Hello(_) => {}
-            EdgeControl::Release(release) => {
-                if let Some(edge) = self.edges.get_mut(&node) {
-                    edge.release = Some(release);
-                }
-            }
-            EdgeControl::Listeners(listeners) => {
-                if let Some(edge) = self.edges.get_mut(&node) {
-                    edge.listeners = Some(listeners);
-                }
-                self.tell_peers();
-            }
-            EdgeControl::Bindings(reports) => self.resuming(node, |resume| resume.bindings.extend(reports)),
-            EdgeControl::InFlight(items) => self.resuming(node, |resume| {
-                for (push, set) in items {
-                    resume.in_flight.entry(push).or_default().0 |= set.0;
-                }
-            }),
-            EdgeControl::SharedInFlight(held) => self.resuming(node, |resume| resume.shared.extend(held)),
-            EdgeControl::Filters(delta) => {
-                self.filters.update(node, delta);
-                self.tell_who_forwards();
-            }
-            EdgeControl::ResumeDone => self.resume(now, node, link),
-            EdgeControl::Heartbeat { nonce, stats } => self.handle_heartbeat(now, node, link, nonce, stats),
-            EdgeControl::Unbound { epoch, receipts_seq, unacknowledged } => {
-                self.old_binding_gone(now, node, epoch, receipts_seq, unacknowledged);
-            }
-            EdgeControl::Draining => {
-                if let Some(edge) = self.edges.get_mut(&node) {
-                    edge.draining = true;
-                }
-                self.tell_peers();
-            }
-        }
+        None
     }
 
-    pub(super) fn handle_hello(&mut self, now: Now, link: LinkId, caller: Caller, hello: Hello) {
-        let rival = Rival { link, caller, hello, release: None };
-        if self.edges.get(&rival.hello.edge).is_some_and(|edge| edge.may_run_beside(&rival)) {
-            self.hold_rival(rival);
-        } else {
-            self.greet(now, rival);
-        }
-    }
-
-    /// This process is the edge from now on.
-    pub(super) fn greet(&mut self, now: Now, process: Rival) {
-        let Rival { link, caller, hello, release } = process;
+    /// This process is the edge from now on. Says whether it begins a new life, which is committed before it is welcome.
+    pub(super) fn greet(&mut self, cx: &mut Context, process: Process) -> bool {
+        let Process { link, caller, hello, version } = process;
         let node = hello.edge;
-        let known = self.tables.edge_seqs(node).map(|(incarnation, _)| incarnation);
-        if let Some(old) = self.edges.get(&node).and_then(|edge| edge.link) {
+        let known = cx.tables.edge_seqs(node).map(|(incarnation, _)| incarnation);
+        if let Some(old) = self.link(node) {
             self.links.remove(&old);
-            self.actions.push(Action::Close(old));
+            cx.out.close(old);
         }
         self.links.insert(link, node);
-        self.members_unreachable(node);
         let is_new_life = known != Some(hello.incarnation);
-        if is_new_life {
-            let gone = self.forget_bindings_of(node);
-            self.members_gone(&gone);
-        }
-        let edge = self.edges.entry(node).or_insert_with(|| Edge::new(hello.incarnation, now.mono_ms));
+        let edge = self.edges.entry(node).or_insert_with(|| Edge::new(hello.incarnation, cx.now));
         edge.incarnation = hello.incarnation;
         (edge.addresses, edge.listeners) = (hello.addresses, None);
         edge.link = Some(link);
-        (edge.caller, edge.release) = (caller, release);
-        edge.heard_ms = now.mono_ms;
+        (edge.caller, edge.version) = (caller, version);
+        edge.heard_ms = cx.now.mono_ms;
         edge.draining = false;
         edge.told |= is_new_life;
         if is_new_life {
             edge.phase = Phase::Starting;
             let body = CommandBody::EdgeStarted { edge: node, incarnation: hello.incarnation };
-            self.propose(Command::own(body), Waiting::EdgeStarted(link));
-        } else {
-            self.welcome(now, node, link);
+            cx.out.propose(Command::own(body), Waiting::EdgeStarted(link));
         }
+        is_new_life
     }
 
-    pub(super) fn edge_started(&mut self, now: Now, link: LinkId, result: Result<Applied, ProposeError>) {
-        let Some(node) = self.edge_of(link).map(|(node, _)| node) else { return };
+    /// The new life of the edge on this link is committed, or not. Answers the edge if it is welcome.
+    pub(super) fn started(&self, cx: &mut Context, link: LinkId, result: &Answer) -> Option<NodeId> {
+        let (node, edge) = self.on(link)?;
         match result {
             Ok(Applied::IncarnationOver) => {
-                let level = self.edges.get(&node).map_or(Level::FIRST, |edge| edge.caller.level);
-                let last = self.tables.last_life(node).filter(|_| level >= Level::SETTINGS);
+                let last = cx.tables.last_life(node).filter(|_| edge.speaks(Level::SETTINGS));
                 let reason = format!("edge {node} was declared ended in this life");
                 let refused = LeaderControl::Refused { reason, incarnation_over: true };
-                self.actions.push(Action::Control(link, last.map_or(refused, LeaderControl::LifeOver)));
-                self.actions.push(Action::Close(link));
+                cx.out.control(link, last.map_or(refused, LeaderControl::LifeOver));
             }
-            Err(_) => self.actions.push(Action::Close(link)),
-            Ok(_) => self.welcome(now, node, link),
+            Ok(_) => return Some(node),
+            Err(_) => {}
         }
+        cx.out.close(link);
+        None
     }
 
-    fn welcome(&mut self, now: Now, node: NodeId, link: LinkId) {
+    /// The edge may resume. Answers how far its receipts are applied.
+    pub(super) fn welcome(&mut self, cx: &mut Context, node: NodeId, link: LinkId) -> Option<u64> {
         // What was refused and what is after it is sent again if its answer was lost: an edge takes what is applied for
         // a success.
-        let applied = self.tables.edge_answered(node);
+        let applied = cx.tables.edge_answered(node);
         let receipts = applied.iter().find(|(lane, _)| *lane == Lane::Receipts).map_or(0, |(_, seq)| *seq);
-        let Some(edge) = self.edges.get_mut(&node) else { return };
-        edge.receipts_applied = receipts;
-        edge.heard_ms = now.mono_ms;
+        let edge = self.edges.get_mut(&node)?;
+        edge.heard_ms = cx.now.mono_ms;
         edge.phase = Phase::Resuming(Resume::default());
-        edge.forward_transient = false;
-        edge.peers = Vec::new();
         let welcome = Welcome {
-            leader: self.me,
-            term: self.term,
+            leader: cx.term.leader,
+            term: cx.term.number,
             lease_ms: LEASE_MS,
             heartbeat_ms: HEARTBEAT_MS,
             applied,
-            apps: self.tables.apps(),
-            now_ms: now.wall_ms,
+            apps: cx.tables.apps(),
+            now_ms: cx.now.wall_ms,
         };
-        self.filters.forget(node);
-        self.receipts_applied(node, receipts);
-        self.actions.push(Action::Control(link, LeaderControl::Welcome(welcome)));
-        self.actions.push(Action::Control(link, LeaderControl::Keys(self.tables.public_keys())));
-        self.tell_level(node);
+        cx.out.control(link, LeaderControl::Welcome(welcome));
+        cx.out.control(link, LeaderControl::Keys(cx.tables.public_keys()));
+        Some(receipts)
     }
 
-    /// Follows what the control group has agreed on.
-    pub(super) fn follow_agreement(&mut self) {
-        let now = (self.tables.level(), self.tables.settings());
-        let before = std::mem::replace(&mut self.agreed, now);
-        if before.0 != now.0 {
-            let edges: Vec<_> = self.edges.keys().copied().collect();
-            edges.into_iter().for_each(|edge| self.tell_level(edge));
-        }
-    }
-
-    /// The sender decides: an edge is told nothing that its link has no word for.
-    fn tell_level(&mut self, node: NodeId) {
-        let Some(edge) = self.edges.get(&node).filter(|edge| edge.caller.level >= Level::SETTINGS) else {
-            return;
-        };
-        if let Some(link) = edge.link {
-            self.actions.push(Action::Control(link, LeaderControl::Level(self.agreed.0)));
-            let quotas = self.follow_subscription_quotas();
-            self.actions.push(Action::Control(link, quotas));
-        }
-    }
-
-    pub(super) fn set_live(&mut self, no: TerminalNo, epoch: cluster_proto::Epoch, live: bool) {
-        let Some(node) = self.presence.set_live(no, epoch, live) else { return };
-        self.shared.set_live(no, live);
-        let Some(edge) = self.edges.get_mut(&node) else { return };
-        if live {
-            edge.live.insert(no);
-        } else {
-            edge.live.remove(no);
-        }
-    }
-
-    pub(super) fn set_bound(&mut self, node: NodeId, no: TerminalNo, bound: bool) {
-        let Some(edge) = self.edges.get_mut(&node) else { return };
-        if bound {
-            edge.bound.insert(no);
-            self.seen.note(no);
-        } else {
-            edge.bound.remove(no);
-            edge.live.remove(no);
-        }
-    }
-
-    pub(super) fn handle_link_closed(&mut self, now: Now, link: LinkId) {
-        let Some(node) = self.links.remove(&link) else { return };
-        let Some(edge) = self.edges.get_mut(&node) else { return };
-        edge.rival.take_if(|rival| rival.link == link);
+    /// A control frame came. Answers the edge that sent it, unless the link is no edge's, or not yet.
+    pub(super) fn heard(&mut self, cx: &mut Context, link: LinkId, frame: &EdgeControl) -> Option<NodeId> {
+        let node = self.node_of(link)?;
+        let edge = self.edges.get_mut(&node)?;
         if edge.link != Some(link) {
-            return;
+            if let EdgeControl::Release(version) = frame {
+                edge.rival.note_version(link, version.clone());
+            }
+            return None;
+        }
+        edge.heard_ms = cx.now.mono_ms;
+        if let Some(refused) = edge.rival.refuse(cx, edge.incarnation, edge.caller, &edge.addresses) {
+            self.links.remove(&refused);
+        }
+        Some(node)
+    }
+
+    /// Keeps what an edge tells of itself, and while it resumes, of its terminals.
+    pub(super) fn note(&mut self, node: NodeId, frame: EdgeControl) {
+        let Some(edge) = self.edges.get_mut(&node) else { return };
+        match (frame, &mut edge.phase) {
+            (EdgeControl::Release(version), _) => edge.version = Some(version),
+            (EdgeControl::Listeners(listeners), _) => edge.listeners = Some(listeners),
+            (EdgeControl::Draining, _) => edge.draining = true,
+            (EdgeControl::Bindings(reports), Phase::Resuming(resume)) => resume.bindings.extend(reports),
+            (EdgeControl::SharedInFlight(held), Phase::Resuming(resume)) => resume.shared.extend(held),
+            (EdgeControl::InFlight(items), Phase::Resuming(resume)) => {
+                for (push, set) in items {
+                    resume.in_flight.entry(push).or_default().0 |= set.0;
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// The edge has told everything. `None`: it was not resuming.
+    pub(super) fn resume_done(&mut self, node: NodeId) -> Option<Resume> {
+        let edge = self.edges.get_mut(&node)?;
+        let Phase::Resuming(resume) = std::mem::replace(&mut edge.phase, Phase::Live) else { return None };
+        edge.told = true;
+        Some(resume)
+    }
+
+    // ------------------------------------------------------------ going
+
+    /// Answers the edge that has lost its link, and the rival that takes its place.
+    pub(super) fn link_closed(&mut self, now: Now, link: LinkId) -> Option<(NodeId, Option<Process>)> {
+        let node = self.links.remove(&link)?;
+        let edge = self.edges.get_mut(&node)?;
+        edge.rival.link_closed(link);
+        if edge.link != Some(link) {
+            return None;
         }
         edge.link = None;
         edge.phase = Phase::Unlinked;
         // A draining edge has said good-bye to its terminals and will not resume.
         edge.lost_at_ms = if edge.draining { now.mono_ms } else { edge.heard_ms + EDGE_LOST_MS };
-        let rival = edge.rival.take();
-        self.filters.forget(node);
-        self.members_unreachable(node);
-        self.edges_changed();
-        self.give_up_waits_on(node);
-        if let Some(rival) = rival {
-            self.greet(now, rival);
-        }
+        Some((node, edge.rival.take()))
     }
 
-    /// A machine that went away says nothing, and QUIC alone would wait for it much longer.
-    pub(super) fn close_silent_links(&mut self, now: Now) {
+    /// The links to close with this tick. A machine that went away says nothing, and QUIC alone would wait for it much longer.
+    pub(super) fn silent(&mut self, now: Now) -> Vec<(NodeId, LinkId)> {
         let ticked_ms = std::mem::replace(&mut self.ticked_ms, now.mono_ms);
         let stood_still = now.mono_ms.saturating_sub(ticked_ms) >= STOOD_STILL_MS;
         let mut silent = Vec::new();
@@ -242,118 +337,54 @@ impl Leader {
             let Some(link) = edge.link else { continue };
             if stood_still {
                 edge.heard_ms = now.mono_ms;
-            } else if edge.phase != Phase::Starting && edge.heard_ms + EDGE_SILENT_MS <= now.mono_ms {
+            } else if !edge.is_starting() && edge.heard_ms + EDGE_SILENT_MS <= now.mono_ms {
                 silent.push((*node, link));
             }
         }
-        for (edge, link) in silent {
-            tracing::info!(%edge, "edge is silent: its link is closed");
-            self.actions.push(Action::Close(link));
-            self.handle_link_closed(now, link);
+        silent
+    }
+
+    /// Since then no edge could link, nor link again: that time does not count against them.
+    pub(super) fn excuse(&mut self, now: Now, since_ms: u64) {
+        for edge in self.edges.values_mut() {
+            match edge.link {
+                Some(_) => edge.heard_ms = now.mono_ms,
+                None => edge.lost_at_ms += now.mono_ms - since_ms,
+            }
         }
     }
 
-    pub(super) fn end_lost_edges(&mut self, now: Now) {
+    pub(super) fn set_cut_off(&mut self, cut_off: bool) {
+        self.cut_off = cut_off;
+    }
+
+    /// Proposes the end of those that have been without a link for too long.
+    pub(super) fn end_lost(&mut self, cx: &mut Context) {
         if self.cut_off {
             // They cannot link, and have as long as with a new leader when a majority is back.
             for edge in self.edges.values_mut().filter(|edge| edge.link.is_none() && !edge.draining) {
-                edge.lost_at_ms = edge.lost_at_ms.max(now.mono_ms + RESUME_GRACE_MS);
+                edge.lost_at_ms = edge.lost_at_ms.max(cx.now.mono_ms + RESUME_GRACE_MS);
             }
             return;
         }
-        let lost: Vec<_> = self
-            .edges
-            .iter_mut()
-            .filter(|(_, edge)| edge.link.is_none() && edge.lost_at_ms <= now.mono_ms)
-            .map(|(node, edge)| {
-                edge.lost_at_ms = now.mono_ms + EDGE_LOST_MS; // again, should the proposal fail
-                (*node, edge.incarnation)
-            })
-            .collect();
-        for (edge, incarnation) in lost {
-            tracing::info!(%edge, "edge is lost: its sessions end or wait for their terminals");
-            let body = CommandBody::EdgeEnded { edge, incarnation };
-            self.propose(Command::own(body), Waiting::EdgeEnded(edge, incarnation));
+        for (node, edge) in &mut self.edges {
+            if edge.link.is_none() && edge.lost_at_ms <= cx.now.mono_ms {
+                edge.lost_at_ms = cx.now.mono_ms + EDGE_LOST_MS; // again, should the proposal fail
+                tracing::info!(edge = %node, "edge is lost: its sessions end or wait for their terminals");
+                let body = CommandBody::EdgeEnded { edge: *node, incarnation: edge.incarnation };
+                cx.out.propose(Command::own(body), Waiting::EdgeEnded(*node, edge.incarnation));
+            }
         }
     }
 
-    pub(super) fn edge_ended(
-        &mut self,
-        node: NodeId,
-        incarnation: Incarnation,
-        result: &Result<Applied, ProposeError>,
-    ) {
-        let same_life = self.edges.get(&node).is_some_and(|edge| edge.incarnation == incarnation);
-        if result.is_err() || !same_life {
-            return;
-        }
-        let gone = self.forget_bindings_of(node);
-        self.members_gone(&gone);
-        if let Some(edge) = self.edges.remove(&node) {
+    /// The end of a life is committed. Says whether it is the edge's present one.
+    pub(super) fn ended(&mut self, out: &mut Output, node: NodeId, life: Incarnation) -> bool {
+        let same_life = self.get(node).is_some_and(|edge| edge.incarnation == life);
+        if same_life && let Some(mut edge) = self.edges.remove(&node) {
             // It came back while this was being committed: it must begin a new life.
-            let links = edge.link.into_iter().chain(edge.rival.map(|rival| rival.link));
-            self.actions.extend(links.map(Action::Close));
+            let links = edge.link.into_iter().chain(edge.rival.take().map(|rival| rival.link));
+            links.for_each(|link| out.close(link));
         }
-        self.edges_changed();
-    }
-
-    /// Answers the numbered terminals that were bound there.
-    pub(super) fn forget_bindings_of(&mut self, node: NodeId) -> TerminalSet {
-        self.presence.unbind_named_of(node);
-        let Some(edge) = self.edges.get_mut(&node) else { return TerminalSet::new() };
-        let bound = std::mem::take(&mut edge.bound);
-        edge.live = TerminalSet::new();
-        for no in bound.iter() {
-            let who = Who::Numbered(no);
-            if let Some(binding) = self.presence.get(&who).copied().filter(|b| b.edge == node) {
-                self.presence.unbind(&who, binding.epoch);
-            }
-        }
-        bound
-    }
-
-    pub(super) fn tell_all_edges(&mut self, frame: &LeaderControl) {
-        let links = self.edges.values().filter_map(|edge| edge.link);
-        self.actions.extend(links.map(|link| Action::Control(link, frame.clone())));
-    }
-
-    pub(super) fn edge_infos(&self) -> Vec<EdgeInfo> {
-        let info = |(node, edge): (&NodeId, &Edge)| EdgeInfo {
-            node: *node,
-            linked: edge.phase == Phase::Live,
-            draining: edge.draining,
-            terminals: edge.bound.len(),
-            addresses: edge.addresses.clone(),
-            level: edge.caller.level,
-            release: edge.release.clone(),
-        };
-        self.edges.iter().map(info).collect()
-    }
-}
-
-impl Edge {
-    fn new(incarnation: Incarnation, now_ms: u64) -> Self {
-        Self {
-            incarnation,
-            addresses: Default::default(),
-            listeners: None,
-            link: None,
-            caller: Caller { level: Level::FIRST, address: None },
-            rival: None,
-            rival_told_ms: None,
-            release: None,
-            phase: Phase::Unlinked,
-            heard_ms: now_ms,
-            live: TerminalSet::new(),
-            bound: TerminalSet::new(),
-            receipts_applied: 0,
-            awaited: Default::default(),
-            lost_at_ms: now_ms,
-            draining: false,
-            told: false,
-            forward_transient: false,
-            stats: Stats::default(),
-            peers: Vec::new(),
-        }
+        same_life
     }
 }

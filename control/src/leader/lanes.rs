@@ -1,106 +1,134 @@
 //! What edges want committed: publishes, receipts and subscription changes, each numbered in its lane.
 
+use std::collections::BTreeMap;
+
 use cluster_proto::{
-    AppId, Audience, Epoch, Incarnation, NodeId, Outcome, TerminalId,
+    AppId, Audience, Epoch, NodeId, SessionId, TerminalId, TerminalNo,
     link::{
         Committed, Lane, Origin, Publish, PublishBody, PublishOutcome, Published, Receipts, RefuseReason,
-        SessionReplyBody, SessionRequest, SessionRequestBody, Subscribe, Unsubscribe,
+        Subscribe, Unsubscribe,
     },
 };
 use raft_store::{
-    Applied, Command, CommandBody, ProposeError,
+    Applied, ClusterSettings, Command, CommandBody, Refusal, Tables,
     command::{AcceptPush, Holder, PushOptions},
 };
 
-use super::{Action, Leader, LinkId, Now, Waiting};
+use super::{
+    context::Context,
+    edges::Edges,
+    event::{Action, Answer, LinkId, Now},
+    flight::Flight,
+    output::{Change, Publishing, Waiting},
+    quotas::AppQuotas,
+    relay::Relay,
+    roster::Roster,
+};
 
-/// A change of subscriptions under way.
-#[derive(Debug)]
-pub(super) struct Change {
-    link: LinkId,
-    request: u64,
-    seq: u64,
-    app: AppId,
-    terminal: TerminalId,
+/// The session in which a change of subscriptions is committed.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Changed {
+    pub(super) no: TerminalNo,
+    pub(super) session: SessionId,
+    pub(super) index: u64,
+    /// It was not committed before.
+    pub(super) is_new: bool,
 }
 
-impl Leader {
-    pub(super) fn handle_session(&mut self, now: Now, link: LinkId, request: SessionRequest) {
-        let SessionRequest { request, body } = request;
-        match body {
-            SessionRequestBody::Bind(bind) => self.handle_bind(now, link, request, bind),
-            SessionRequestBody::Unbind(unbind) => self.handle_unbind(now, link, request, unbind),
-            SessionRequestBody::Subscribe(subscribe) => self.handle_subscribe(link, request, subscribe),
-            SessionRequestBody::Unsubscribe(unsubscribe) => {
-                self.handle_unsubscribe(link, request, unsubscribe)
-            }
-            SessionRequestBody::Pull { no, epoch, after, max } => {
-                self.handle_pull(now, link, no, epoch, after, max)
-            }
-            SessionRequestBody::Retained(ask) => self.handle_retained(now, link, request, &ask),
-        }
+#[derive(Debug, Default)]
+pub(super) struct Lanes {
+    /// Terminals with subscription changes on their way into the log.
+    changing: BTreeMap<(AppId, TerminalId), u32>,
+    /// New pushes are refused before the log blocks.
+    disk_full: bool,
+}
+
+impl Lanes {
+    pub(super) fn set_disk_full(&mut self, full: bool) {
+        self.disk_full = full;
     }
 
-    fn origin(&self, link: LinkId, lane: Lane, seq: u64) -> Option<Origin> {
-        let (edge, state) = self.edge_of(link)?;
-        Some(Origin { edge, incarnation: state.incarnation, lane, seq })
+    pub(super) fn is_changing(&self, terminal: &(AppId, TerminalId)) -> bool {
+        self.changing.contains_key(terminal)
     }
 
-    fn handle_subscribe(&mut self, link: LinkId, request: u64, subscribe: Subscribe) {
+    pub(super) fn subscribe(
+        &mut self,
+        cx: &mut Context,
+        roster: &Roster,
+        link: LinkId,
+        request: u64,
+        subscribe: Subscribe,
+    ) {
         let Subscribe { seq, app, terminal, epoch, connection, subscriptions } = subscribe;
-        let Some(origin) = self.origin(link, Lane::Session, seq) else { return };
-        let holder = holder(origin.edge, origin.incarnation, app, &terminal, connection);
+        let Some(origin) = origin(&roster.edges, link, Lane::Session, seq) else { return };
+        let holder = holder(&origin, app, &terminal, connection);
         let body = CommandBody::Subscribe { holder, subscriptions };
-        self.propose_change(link, request, origin, (app, terminal, epoch), body);
+        self.propose_change(cx, roster, Change { link, request, seq, app, terminal }, origin, epoch, body);
     }
 
-    fn handle_unsubscribe(&mut self, link: LinkId, request: u64, unsubscribe: Unsubscribe) {
+    pub(super) fn unsubscribe(
+        &mut self,
+        cx: &mut Context,
+        roster: &Roster,
+        link: LinkId,
+        request: u64,
+        unsubscribe: Unsubscribe,
+    ) {
         let Unsubscribe { seq, app, terminal, epoch, connection, filters } = unsubscribe;
-        let Some(origin) = self.origin(link, Lane::Session, seq) else { return };
-        let holder = holder(origin.edge, origin.incarnation, app, &terminal, connection);
+        let Some(origin) = origin(&roster.edges, link, Lane::Session, seq) else { return };
+        let holder = holder(&origin, app, &terminal, connection);
         let body = CommandBody::Unsubscribe { holder, filters };
-        self.propose_change(link, request, origin, (app, terminal, epoch), body);
+        self.propose_change(cx, roster, Change { link, request, seq, app, terminal }, origin, epoch, body);
     }
 
     fn propose_change(
         &mut self,
-        link: LinkId,
-        request: u64,
+        cx: &mut Context,
+        roster: &Roster,
+        change: Change,
         origin: Origin,
-        (app, terminal, epoch): (AppId, TerminalId, Epoch),
+        epoch: Epoch,
         mut body: CommandBody,
     ) {
-        let is_bound =
-            self.bound_as(app, &terminal).is_some_and(|(_, b)| b.epoch == epoch && b.edge == origin.edge);
+        let bound = roster.bound_as(&cx.tables, change.app, &change.terminal);
+        let is_bound = bound.is_some_and(|(_, b)| b.epoch == epoch && b.edge == origin.edge);
         if !is_bound {
             // A late word of a connection that is over must not end the session of the one that replaced it. Its
             // number is used up, so that the lane has no gap.
             body = CommandBody::Nothing;
         }
-        *self.changing.entry((app, terminal.clone())).or_default() += 1;
-        let (seq, command) = (origin.seq, Command { origin: Some(origin), body });
-        self.propose(command, Waiting::Changed(Change { link, request, seq, app, terminal }));
+        *self.changing.entry((change.app, change.terminal.clone())).or_default() += 1;
+        cx.out.propose(Command { origin: Some(origin), body }, Waiting::Changed(change));
     }
 
-    pub(super) fn subscriptions_changed(&mut self, change: &Change, result: Result<Applied, ProposeError>) {
+    /// `None`: the change has failed, and its edge is told so.
+    pub(super) fn changed(
+        &mut self,
+        cx: &mut Context,
+        edges: &Edges,
+        change: &Change,
+        result: Answer,
+    ) -> Option<Changed> {
         let Change { link, request, seq, app, ref terminal } = *change;
         self.change_answered(app, terminal);
-        match result {
+        let changed = match result {
             Ok(Applied::Session { no: Some(no), session: Some(session), index, .. }) => {
-                self.take_number(app, terminal, no);
-                self.refresh_member(no);
-                self.tell_who_forwards();
-                self.reply(link, request, SessionReplyBody::Changed { no, session, index });
+                Ok(Changed { no, session, index, is_new: true })
             }
-            Ok(Applied::Duplicate) if self.was_refused(link, Lane::Session, seq) => {
-                self.refuse(link, request, RefuseReason::Quota);
+            Ok(Applied::Duplicate) if was_refused(cx, edges, link, Lane::Session, seq) => {
+                Err(RefuseReason::Quota)
             }
-            Ok(Applied::Duplicate) => self.answer_again(link, request, app, terminal),
-            Ok(Applied::Refused(refusal)) => self.refuse(link, request, refuse_reason(&refusal)),
-            Ok(Applied::Done) => self.refuse(link, request, RefuseReason::Stale),
+            Ok(Applied::Duplicate) => changed_before(&cx.tables, app, terminal).ok_or(RefuseReason::Stale),
+            Ok(Applied::Refused(refusal)) => Err(refuse_reason(&refusal)),
+            Ok(Applied::Done) => Err(RefuseReason::Stale),
             // A gap, an ended life, or an unknown outcome: the edge must resume and send its lanes again.
-            Ok(_) | Err(_) => self.actions.push(Action::Close(link)),
-        }
+            Ok(_) | Err(_) => {
+                cx.out.close(link);
+                return None;
+            }
+        };
+        changed.inspect_err(|reason| cx.out.refuse(link, request, *reason)).ok()
     }
 
     fn change_answered(&mut self, app: AppId, terminal: &TerminalId) {
@@ -113,36 +141,18 @@ impl Leader {
         }
     }
 
-    /// The change was committed under an earlier leader or link; the session as it is now is the answer. Its index is
-    /// not known any more: a later one may bring a message twice, as retained and live, and none is missed.
-    fn answer_again(&mut self, link: LinkId, request: u64, app: AppId, terminal: &TerminalId) {
-        let no = self.tables.terminal_no(app, terminal);
-        match no.and_then(|no| Some((no, self.tables.session(no)?.session))) {
-            Some((no, session)) => {
-                self.take_number(app, terminal, no);
-                self.refresh_member(no);
-                let index = self.tables.command_index();
-                self.reply(link, request, SessionReplyBody::Changed { no, session, index });
-            }
-            None => self.refuse(link, request, RefuseReason::Stale),
-        }
-    }
-
-    /// A client that was bound without a number was lent one with its first replicated subscription: it can be owed
-    /// pushes now. (It may have had that number before, in a session that ended, and was bound by its name all the same.)
-    fn take_number(&mut self, app: AppId, terminal: &TerminalId, no: cluster_proto::TerminalNo) {
-        if !self.presence.give_number(app, terminal, no) {
-            return;
-        }
-        if let Some(edge) = self.presence.numbered(no).map(|binding| binding.edge) {
-            self.set_bound(edge, no, true);
-        }
-    }
-
-    pub(super) fn handle_publish(&mut self, now: Now, link: LinkId, publish: Publish) {
+    pub(super) fn publish(
+        &self,
+        cx: &mut Context,
+        edges: &Edges,
+        quotas: &mut AppQuotas,
+        agreed: &ClusterSettings,
+        link: LinkId,
+        publish: Publish,
+    ) {
         let Publish { seq, body, .. } = publish;
-        let Some(origin) = self.origin(link, Lane::Publish, seq) else { return };
-        let refused = self.refuses(now, &body);
+        let Some(origin) = origin(edges, link, Lane::Publish, seq) else { return };
+        let refused = self.refuses(cx.now, quotas, &body);
         let topic = match &body {
             PublishBody::Push { message, .. } => Some((message.app, message.topic.as_str().into())),
             _ => None,
@@ -154,7 +164,7 @@ impl Leader {
                 message,
                 audience: Audience::Topic,
                 online: None,
-                ttl_ms: ttl_ms.unwrap_or(self.agreed.1.ttl_default_ms).min(self.settings.ttl_max_ms),
+                ttl_ms: ttl_ms.unwrap_or(agreed.ttl_default_ms).min(cx.term.settings.ttl_max_ms),
                 options: PushOptions::default(),
                 retained_ttl_ms: ttl_ms,
                 exchange,
@@ -164,15 +174,15 @@ impl Leader {
             PublishBody::Release(exchange) => CommandBody::Release(exchange),
             PublishBody::AppReceipts(receipts) => CommandBody::RecordAppReceipts(receipts),
         };
-        self.propose(
+        cx.out.propose(
             Command { origin: Some(origin), body },
-            Waiting::Published { link, seq, refused, topic },
+            Waiting::Published(Publishing { link, seq, refused, topic }),
         );
     }
 
     /// Why this is not proposed: the disk is nearly full, or its app publishes faster than it may. What only frees
     /// something is always taken.
-    fn refuses(&mut self, now: Now, body: &PublishBody) -> Option<RefuseReason> {
+    fn refuses(&self, now: Now, quotas: &mut AppQuotas, body: &PublishBody) -> Option<RefuseReason> {
         let message = match body {
             PublishBody::Push { message, .. } => message,
             PublishBody::Retain { message, .. } if !message.payload.is_empty() => message,
@@ -181,90 +191,99 @@ impl Leader {
                 return None;
             }
         };
-        (self.disk_full || self.admit(now, message.app).is_err()).then_some(RefuseReason::Quota)
-    }
-
-    pub(super) fn published(
-        &mut self,
-        link: LinkId,
-        seq: u64,
-        refused: Option<RefuseReason>,
-        topic: Option<(AppId, Box<str>)>,
-        result: Result<Applied, ProposeError>,
-    ) {
-        // Asked now, as by dispatch: a filter that was subscribed to just before may have come behind the PUBLISH.
-        let is_shown = || topic.as_ref().is_some_and(|(app, topic)| self.is_shown(*app, topic));
-        let result = match (result, refused) {
-            // Proposed before: whether it was refused then, the tables remember.
-            (Ok(Applied::Duplicate), reason) if self.was_refused(link, Lane::Publish, seq) => {
-                Err(reason.unwrap_or(RefuseReason::Quota))
-            }
-            (Ok(Applied::Done), Some(reason)) => Err(reason),
-            (Ok(Applied::Accepted { audience: 0, repeated: false, .. }), _) if !is_shown() => {
-                Ok(PublishOutcome::NoSubscribers)
-            }
-            (Ok(Applied::Reported { known: 0 }), _) => Ok(PublishOutcome::NoSubscribers),
-            (Ok(Applied::Reported { .. }), _) => Ok(PublishOutcome::Accepted),
-            (Ok(Applied::Accepted { .. } | Applied::Done | Applied::Duplicate), _) => {
-                Ok(PublishOutcome::Accepted)
-            }
-            (Ok(Applied::Refused(refusal)), _) => Err(refuse_reason(&refusal)),
-            (Ok(_) | Err(_), _) => return self.actions.push(Action::Close(link)),
-        };
-        self.actions.push(Action::Published(link, Published { seq, result }));
-    }
-
-    /// Whether a command that was proposed before was refused then.
-    fn was_refused(&self, link: LinkId, lane: Lane, seq: u64) -> bool {
-        self.origin(link, lane, seq).is_some_and(|origin| self.tables.was_refused(&origin))
-    }
-
-    pub(super) fn handle_receipts(&mut self, link: LinkId, receipts: Receipts) {
-        let Some(origin) = self.origin(link, Lane::Receipts, receipts.seq) else { return };
-        let (items, steps) = (receipts.items.clone(), receipts.steps.clone());
-        let body = CommandBody::RecordReceipts { items, steps };
-        self.propose(Command { origin: Some(origin), body }, Waiting::Receipts { link, receipts });
-    }
-
-    pub(super) fn receipts_committed(
-        &mut self,
-        link: LinkId,
-        receipts: &Receipts,
-        result: Result<Applied, ProposeError>,
-    ) {
-        let Ok(Applied::Done | Applied::Duplicate) = result else {
-            return self.actions.push(Action::Close(link));
-        };
-        for item in &receipts.items {
-            // An edge that did not write it and was not asked to withdraw it does not hold it either.
-            self.handed.settle(item.push, &item.terminals);
-            debug_assert!(item.outcome != Outcome::NotWritten || !item.terminals.is_empty());
-        }
-        let Some(node) = self.links.get(&link).copied() else { return };
-        self.groups_answered(node, receipts);
-        if self.edge_of(link).is_some() {
-            self.receipts_applied(node, receipts.seq);
-            self.actions.push(Action::Committed(link, Committed { seq: receipts.seq }));
-        }
+        (self.disk_full || quotas.admit(message.app, now.mono_ms).is_err()).then_some(RefuseReason::Quota)
     }
 }
 
-fn holder(
-    edge: NodeId,
-    incarnation: Incarnation,
-    app: AppId,
-    terminal: &TerminalId,
-    connection: u64,
-) -> Holder {
-    Holder { app, terminal: terminal.clone(), edge, incarnation, connection }
+pub(super) fn published(
+    cx: &mut Context,
+    edges: &Edges,
+    relay: &Relay,
+    publishing: Publishing,
+    result: Answer,
+) {
+    let Publishing { link, seq, refused, topic } = publishing;
+    // Asked now, as by dispatch: a filter that was subscribed to just before may have come behind the PUBLISH.
+    let is_shown = || topic.as_ref().is_some_and(|(app, topic)| relay.showing(*app, topic).next().is_some());
+    let result = match (result, refused) {
+        // Proposed before: whether it was refused then, the tables remember.
+        (Ok(Applied::Duplicate), reason) if was_refused(cx, edges, link, Lane::Publish, seq) => {
+            Err(reason.unwrap_or(RefuseReason::Quota))
+        }
+        (Ok(Applied::Done), Some(reason)) => Err(reason),
+        (Ok(Applied::Accepted { audience: 0, repeated: false, .. }), _) if !is_shown() => {
+            Ok(PublishOutcome::NoSubscribers)
+        }
+        (Ok(Applied::Reported { known: 0 }), _) => Ok(PublishOutcome::NoSubscribers),
+        (Ok(Applied::Reported { .. }), _) => Ok(PublishOutcome::Accepted),
+        (Ok(Applied::Accepted { .. } | Applied::Done | Applied::Duplicate), _) => {
+            Ok(PublishOutcome::Accepted)
+        }
+        (Ok(Applied::Refused(refusal)), _) => Err(refuse_reason(&refusal)),
+        (Ok(_) | Err(_), _) => return cx.out.close(link),
+    };
+    cx.out.push(Action::Published(link, Published { seq, result }));
 }
 
-fn refuse_reason(refusal: &raft_store::Refusal) -> RefuseReason {
+pub(super) fn receipts(cx: &mut Context, edges: &Edges, link: LinkId, receipts: Receipts) {
+    let Some(origin) = origin(edges, link, Lane::Receipts, receipts.seq) else { return };
+    let (items, steps) = (receipts.items.clone(), receipts.steps.clone());
+    let body = CommandBody::RecordReceipts { items, steps };
+    cx.out.propose(Command { origin: Some(origin), body }, Waiting::Receipts(link, receipts));
+}
+
+/// Answers the edge whose lane has advanced.
+pub(super) fn receipts_committed(
+    cx: &mut Context,
+    flight: &mut Flight<'_>,
+    link: LinkId,
+    receipts: &Receipts,
+    result: &Answer,
+) -> Option<NodeId> {
+    let Ok(Applied::Done | Applied::Duplicate) = result else {
+        cx.out.close(link);
+        return None;
+    };
+    for item in &receipts.items {
+        // Whatever the outcome: an edge that has not written a push does not hold it any more either.
+        flight.handed.settle(item.push, &item.terminals);
+    }
+    let node = flight.roster.edges.node_of(link)?;
+    flight.shares.receipts_committed(cx, flight.roster, node, receipts);
+    if flight.roster.edges.link(node) != Some(link) {
+        return None;
+    }
+    cx.out.push(Action::Committed(link, Committed { seq: receipts.seq }));
+    Some(node)
+}
+
+/// The change was committed under an earlier leader or link; the session as it is now is the answer. Its index is
+/// not known any more: a later one may bring a message twice, as retained and live, and none is missed.
+fn changed_before(tables: &Tables, app: AppId, terminal: &TerminalId) -> Option<Changed> {
+    let no = tables.terminal_no(app, terminal)?;
+    Some(Changed { no, session: tables.session(no)?.session, index: tables.command_index(), is_new: false })
+}
+
+/// Whether a command that was proposed before was refused then.
+fn was_refused(cx: &Context, edges: &Edges, link: LinkId, lane: Lane, seq: u64) -> bool {
+    origin(edges, link, lane, seq).is_some_and(|origin| cx.tables.was_refused(&origin))
+}
+
+fn origin(edges: &Edges, link: LinkId, lane: Lane, seq: u64) -> Option<Origin> {
+    let (edge, state) = edges.on(link)?;
+    Some(Origin { edge, incarnation: state.incarnation, lane, seq })
+}
+
+fn holder(origin: &Origin, app: AppId, terminal: &TerminalId, connection: u64) -> Holder {
+    Holder { app, terminal: terminal.clone(), edge: origin.edge, incarnation: origin.incarnation, connection }
+}
+
+fn refuse_reason(refusal: &Refusal) -> RefuseReason {
     match refusal {
-        raft_store::Refusal::TooManySubscriptions
-        | raft_store::Refusal::RetainedQuota
-        | raft_store::Refusal::StoredQuota(_) => RefuseReason::Quota,
-        raft_store::Refusal::Stale => RefuseReason::Stale,
+        Refusal::TooManySubscriptions | Refusal::RetainedQuota | Refusal::StoredQuota(_) => {
+            RefuseReason::Quota
+        }
+        Refusal::Stale => RefuseReason::Stale,
         _ => RefuseReason::NotAuthorized,
     }
 }

@@ -10,584 +10,536 @@
 //! rebuilt: presence (from Resume), what is in flight (from Resume), and continuations of proposals (whose edges ask
 //! again).
 //!
-//! Order: pushes are dispatched in push-id order by this one machine; [`Leader::dispatched`] is the last. A terminal
-//! is made live at a point where everything up to `dispatched` was either handed to it or is not owed to it, so
+//! [`Leader`] only routes. Its parts are machines that own their state, and none knows the leader. Each is lent the
+//! [`Context`] and the parts it needs: as arguments, or, where a job has many steps, by a handler such as [`Binder`].
+//!
+//! Order: pushes are dispatched in push-id order by one machine, as far as [`Dispatch::last`]. A terminal
+//! is made live at a point where everything up to there was either handed to it or is not owed to it, so
 //! nothing falls between catching up and live.
 
-mod apps;
 mod bind;
+mod bind_queue;
+mod chores;
 mod cluster;
 mod collapse;
+mod context;
 mod dispatch;
+mod due;
 mod edges;
+mod event;
+mod flight;
 mod lanes;
+mod output;
 mod pull;
+mod quotas;
+mod recall;
+mod relay;
 mod resume;
 mod rival;
+mod roster;
 mod seen;
 mod settle;
-mod shared;
+mod shares;
 #[cfg(test)]
 mod tests;
+mod unbind;
+mod withheld;
 
-use std::{
-    collections::{BTreeMap, VecDeque},
-    net::SocketAddr,
-    sync::Arc,
-};
-
-use apps::AppLimits;
-use bind::BindQueue;
 use cluster_proto::{
-    AppId, Epoch, Incarnation, Level, NodeId, PushId, TerminalId, TerminalNo, TerminalSet,
-    link::{
-        Committed, Deliver, EdgeControl, Hello, LeaderControl, ListenerKind, NodeAddresses, Publish,
-        Published, Receipts, RefuseReason, SessionReply, SessionRequest, Stats, Transient, UnbindReason,
-    },
+    Incarnation, NodeId, PushId,
+    link::{EdgeControl, LeaderControl, SessionReplyBody, SessionRequest, SessionRequestBody},
 };
-use fabric_core::link::{EdgeFilters, Handed, Presence, SharedGroups, Who};
-use lanes::Change;
-use pull::Pull;
-use raft_store::{Applied, ClusterSettings, Command, ProposeError, Tables, effect::AcceptedPush};
-use resume::{Restoring, Resume};
-use rival::Rival;
-use seen::Seen;
-use shared::Leaving;
-use tokio::sync::oneshot;
+use fabric_core::link::Handed;
+use raft_store::{Command, Tables};
 
-use crate::Holding;
-
-/// One QUIC connection of an edge, never reused.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) struct LinkId(pub(crate) u64);
-
-/// Who opened a link, as its connection tells.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Caller {
-    /// What the link speaks.
-    pub(crate) level: Level,
-    /// Where it runs; `None`: in this process.
-    pub(crate) address: Option<SocketAddr>,
-}
-
-/// Connects an applied command with what waited for it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Token(u64);
-
-/// The time, twice: one for waits, one that all nodes share for expiry. Neither jumps.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Now {
-    /// Milliseconds since some start, monotonic.
-    pub(crate) mono_ms: u64,
-    /// The time of the log, in which the tables have everything.
-    pub(crate) wall_ms: u64,
-}
-
-/// What the leader is told.
-#[derive(Debug)]
-pub(crate) enum Event {
-    /// An edge said Hello on a new link.
-    Opened(LinkId, Caller, Hello),
-    /// Another frame on an edge's control stream.
-    Control(LinkId, EdgeControl),
-    /// A frame on its session stream.
-    Session(LinkId, SessionRequest),
-    /// A frame on its publish stream.
-    Publish(LinkId, Publish),
-    /// A frame on its receipts stream.
-    Receipts(LinkId, Receipts),
-    /// A frame on its transient stream.
-    Transient(LinkId, Transient),
-    /// The connection is gone.
-    LinkClosed(LinkId),
-    /// A push was applied.
-    Accepted(Arc<AcceptedPush>),
-    /// Hints of apply may have been lost: look at the tables.
-    Rescan,
-    /// A push was cancelled.
-    Cancelled(PushId),
-    /// Credentials are void.
-    Revoked {
-        /// The app.
-        app: AppId,
-        /// The terminal; absent: all.
-        terminal: Option<TerminalId>,
-        /// Seconds since the epoch.
-        issued_until: u64,
-    },
-    /// Signing keys changed.
-    KeysChanged,
-    /// Apps or their quotas changed.
-    AppsChanged,
-    /// The level or the settings of the cluster changed.
-    AgreementChanged,
-    /// Terminals of an app were deleted.
-    Deleted(AppId, Vec<(TerminalNo, TerminalId)>),
-    /// Hints of credentials or keys were lost: edges learn of them when they resume.
-    CredentialsUnknown,
-    /// The answer to a proposal.
-    Applied(Token, Result<Applied, ProposeError>),
-    /// This node was certainly leader at this (monotonic) time.
-    Confirmed(u64),
-    /// A question of the API.
-    Ask(Question),
-    /// Every [`TICK_MS`].
-    Tick,
-}
-
-/// What the API asks.
-#[derive(Debug)]
-pub(crate) enum Question {
-    /// Where is this terminal?
-    Presence(AppId, TerminalId, oneshot::Sender<Option<NodeId>>),
-    /// Which numbered terminals are bound to any edge? `None` while some edge has not told.
-    Online(oneshot::Sender<Option<TerminalSet>>),
-    /// End its connection; was it online?
-    Kick(AppId, TerminalId, UnbindReason, oneshot::Sender<bool>),
-    /// Recall this push.
-    Cancel(AppId, PushId, oneshot::Sender<Result<Applied, ProposeError>>),
-    /// Where is this terminal, and may it hold this push?
-    Holding(AppId, TerminalId, PushId, oneshot::Sender<Holding>),
-    /// Charge a push to an app; else, for how many milliseconds it must wait.
-    Admit(AppId, oneshot::Sender<Result<(), u64>>),
-    /// How many terminals of an app are connected?
-    Connected(AppId, oneshot::Sender<u64>),
-    /// All linked edges.
-    Edges(oneshot::Sender<Vec<super::EdgeInfo>>),
-}
-
-/// What the leader wants done.
-#[derive(Debug)]
-pub(crate) enum Action {
-    /// Send on a control stream.
-    Control(LinkId, LeaderControl),
-    /// Send on a session stream.
-    Session(LinkId, SessionReply),
-    /// Send on a publish stream.
-    Published(LinkId, Published),
-    /// Send on a receipts stream.
-    Committed(LinkId, Committed),
-    /// Send on a deliver stream.
-    Deliver(LinkId, Deliver),
-    /// Send on a transient stream; dropped when that is full (QoS 0).
-    Transient(LinkId, Transient),
-    /// Propose, in the order of these actions; the answer comes back as [`Event::Applied`].
-    Propose(Token, Box<Command>),
-    /// Close the connection: the edge will resume.
-    Close(LinkId),
-}
-
-/// How often [`Event::Tick`] comes.
-pub(crate) const TICK_MS: u64 = 200;
-/// An edge may act for this long after it sent the last heartbeat that was answered.
-pub(crate) const LEASE_MS: u64 = 5_000;
-/// How often edges send heartbeats.
-pub(crate) const HEARTBEAT_MS: u64 = 500;
-/// Heartbeats are answered only if leadership was confirmed this recently: an isolated leader renews no lease.
-const CONFIRMED_WITHIN_MS: u64 = raft_store::LED_WITHIN.as_millis() as u64;
-/// A link on which nothing was heard for this long is closed. Its edge, which is without answers, has given it up before.
-const EDGE_SILENT_MS: u64 = 4 * HEARTBEAT_MS;
-/// An edge without a link is declared ended this long after it was last heard: after its lease and a margin.
-const EDGE_LOST_MS: u64 = LEASE_MS + 1_000;
-/// A tick this late says that this process stood still: meanwhile it could not hear anybody.
-const STOOD_STILL_MS: u64 = 1_000;
-/// A new leader waits this long for edges it knows from the tables to link again.
-const RESUME_GRACE_MS: u64 = LEASE_MS + 5_000;
-
-/// An edge that is not declared ended.
-#[derive(Debug)]
-struct Edge {
-    incarnation: Incarnation,
-    addresses: NodeAddresses,
-    /// As it said; older ones do not.
-    listeners: Option<Vec<(ListenerKind, String)>>,
-    link: Option<LinkId>,
-    /// Who opened it, or the last one.
-    caller: Caller,
-    /// Another process of the same node id.
-    rival: Option<Rival>,
-    /// When the log was last told of one.
-    rival_told_ms: Option<u64>,
-    /// As it said; older ones do not.
-    release: Option<String>,
-    phase: Phase,
-    /// When its last control frame came, in monotonic time.
-    heard_ms: u64,
-    /// Numbered terminals that live Delivers reach.
-    live: TerminalSet,
-    /// Numbered terminals bound there.
-    bound: TerminalSet,
-    /// Receipts applied up to here.
-    receipts_applied: u64,
-    /// Binds that wait for more of them, by the last one they need.
-    awaited: BTreeMap<u64, Vec<(AppId, TerminalId)>>,
-    /// Without a link: declared ended at this monotonic time.
-    lost_at_ms: u64,
-    draining: bool,
-    /// It has told this leader whom it holds, or began anew since.
-    told: bool,
-    forward_transient: bool,
-    /// Its last heartbeat's.
-    stats: Stats,
-    /// Where it was told that its terminals may go.
-    peers: Vec<(ListenerKind, String)>,
-}
-
-#[derive(Debug, PartialEq)]
-enum Phase {
-    /// Known from the tables; not linked since this leader began, or link lost.
-    Unlinked,
-    /// EdgeStarted is being committed.
-    Starting,
-    /// It is being received.
-    Resuming(Resume),
-    /// Deliveries flow.
-    Live,
-}
-
-/// What waits for a proposal.
-#[derive(Debug)]
-enum Waiting {
-    EdgeStarted(LinkId),
-    EdgeEnded(NodeId, Incarnation),
-    Bind(AppId, TerminalId),
-    Detached(LinkId, u64),
-    Changed(Change),
-    Published {
-        link: LinkId,
-        seq: u64,
-        /// Refused by the leader: only its number is used up.
-        refused: Option<RefuseReason>,
-        /// Of a push.
-        topic: Option<(AppId, Box<str>)>,
-    },
-    Receipts {
-        link: LinkId,
-        receipts: Receipts,
-    },
-    Withdrawn(Vec<PushId>),
-    /// A QoS 0 push is settled for those who are not online.
-    Offline(PushId),
-    Cancelled(PushId, oneshot::Sender<Result<Applied, ProposeError>>),
-    /// A recall for which nobody waits.
-    Recalled(PushId),
-    /// A part of what this push replaces.
-    Collapsed(PushId),
-    /// Who was seen on this day.
-    Seen(u32, TerminalSet),
-    /// Housekeeping of one kind: no second while one is under way.
-    Chore(Chore),
-    Nothing,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Chore {
-    ExpirePushes,
-    ExpireSessions,
-    ReleasePushes,
-    RecallHalted,
-    PurgePushes,
-    SettleLost,
-    PublishWills,
-    ExpireRetained,
-    ForgetHanded,
-    SettleOffline,
-    CountTotals,
-    Collapse,
-    PurgeReceipts,
-    RecordSeen,
-    RemoveApps,
-}
+pub use self::context::Settings;
+pub(crate) use self::event::{Action, Caller, Event, LinkId, Now, Question, TICK_MS, Token};
+use self::{
+    bind::Binder,
+    bind_queue::BindQueue,
+    chores::{Chore, Chores, PUSHES_PER_CHORE},
+    cluster::Cluster,
+    context::Context,
+    dispatch::{Dispatch, Dispatcher},
+    event::Answer,
+    flight::Flight,
+    lanes::{Changed, Lanes},
+    output::{Change, Waiting},
+    pull::{Pull, Pulls},
+    quotas::AppQuotas,
+    recall::Recaller,
+    relay::Relay,
+    resume::Restoring,
+    rival::Process,
+    roster::Roster,
+    settle::Settling,
+    shares::Shares,
+    unbind::Unbinder,
+    withheld::Withheld,
+};
 
 /// See the module.
 #[derive(Debug)]
 pub(crate) struct Leader {
-    me: NodeId,
-    term: u64,
-    tables: Tables,
-    settings: Settings,
-    /// Of the cluster, as the tables had them last.
-    agreed: (Level, ClusterSettings),
-    /// When it certainly led, last.
-    confirmed_ms: Option<u64>,
-    ticked_ms: u64,
-    binding_counter: u64,
-    token_counter: u64,
-    links: BTreeMap<LinkId, NodeId>,
-    edges: BTreeMap<NodeId, Edge>,
+    cx: Context,
+    // Edges and their terminals.
+    roster: Roster,
+    cluster: Cluster,
     restoring: Option<Restoring>,
-    presence: Presence,
+    binds: BindQueue,
+    // What comes in.
+    lanes: Lanes,
+    quotas: AppQuotas,
+    // What goes out.
+    dispatch: Dispatch,
+    pulls: Pulls,
+    shares: Shares,
+    relay: Relay,
     handed: Handed,
-    filters: EdgeFilters,
-    shared: SharedGroups,
-    /// Members of shared subscription groups whose connection ended, and who hold something.
-    leaving: BTreeMap<TerminalNo, Leaving>,
-    limits: AppLimits,
-    seen: Seen,
-    /// Of the whole cluster, as of the last tick.
-    stats: Stats,
-    dispatched: PushId,
-    /// What is newer was handed out by this leader alone, so that `handed` has everyone who may have it, connected or not.
-    inherited: PushId,
-    /// Where the next look of [`Chore::SettleLost`] begins.
-    lost_from: PushId,
-    /// Where the next look of [`Chore::ForgetHanded`] begins.
-    handed_from: PushId,
-    /// QoS 0 pushes after this one, up to the next, may not have been settled for those who are not online.
-    offline_from: PushId,
-    offline_upto: PushId,
-    /// Being recalled, by so many proposals under way: not handed to anybody from the moment it is decided who has it.
-    withdrawing: BTreeMap<PushId, u32>,
-    /// What replaces which pushes for whom, in proposals under way: not handed to those any more.
-    collapsing: BTreeMap<PushId, Vec<(PushId, TerminalSet)>>,
-    /// The next push to dispatch is being taken back: dispatch goes on when that is decided.
-    dispatch_waits: bool,
-    /// Pulls that came to a push that is being taken back: they are answered when that is decided.
-    pulls: BTreeMap<(PushId, TerminalNo), Pull>,
-    /// Pulls that take more than one turn; a terminal has one pull at a time.
-    long_pulls: VecDeque<(TerminalNo, Pull)>,
-    /// Where the next look for replaced pushes in flight begins.
-    replaced_from: PushId,
-    /// The last push of the tables at the last rescan: by the next one it must have been dispatched.
-    rescan_mark: PushId,
-    binds: BTreeMap<(AppId, TerminalId), BindQueue>,
-    /// Of `binds`, those that wait for an edge to let go of a binding, by its epoch.
-    taking_over: BTreeMap<Epoch, (AppId, TerminalId)>,
-    /// Of `binds`, those that may have nothing more to wait for, each about once; some may be gone.
-    going_on: VecDeque<(AppId, TerminalId)>,
-    waiting: BTreeMap<Token, Waiting>,
-    /// Terminals with subscription changes on their way into the log.
-    changing: BTreeMap<(AppId, TerminalId), u32>,
-    /// Chores under way, or not due before the time given.
-    chores: BTreeMap<Chore, u64>,
-    actions: Vec<Action>,
-    /// New pushes are refused before the log blocks.
-    disk_full: bool,
-    /// No majority answers: edges are not greeted.
-    cut_off: bool,
-}
-
-/// What the config says of the leader's work.
-#[derive(Clone, Debug)]
-pub struct Settings {
-    /// The longest time that a PUBLISH stays deliverable, milliseconds.
-    pub ttl_max_ms: u64,
-    /// Milliseconds settled pushes are kept.
-    pub retention_ms: u64,
-    /// Milliseconds deltas of receipt streams are kept.
-    pub receipts_retention_ms: u64,
-    /// Bytes of them that an app may keep.
-    pub receipts_bytes_max: u64,
+    withheld: Withheld,
+    // What nobody asks for.
+    chores: Chores,
+    settling: Settling,
 }
 
 impl Leader {
     /// A leader of `term` on node `me`, whose tables hold everything committed before.
     pub(crate) fn new(me: NodeId, term: u64, tables: Tables, settings: Settings, now: Now) -> Self {
-        let dispatched = tables.applied().last_push;
-        let mut leader = Self {
-            me,
-            term,
-            settings,
-            agreed: (tables.level(), tables.settings()),
-            confirmed_ms: None,
-            ticked_ms: now.mono_ms,
-            binding_counter: 0,
-            token_counter: 0,
-            links: BTreeMap::new(),
-            edges: BTreeMap::new(),
+        let cx = Context::new(me, term, tables, settings, now);
+        Self {
+            roster: Roster::new(&cx),
+            cluster: Cluster::new(&cx.tables),
             restoring: None,
-            presence: Presence::default(),
+            binds: BindQueue::default(),
+            lanes: Lanes::default(),
+            quotas: AppQuotas::new(cx.tables.quotas()),
+            dispatch: Dispatch::after(cx.term.inherited),
+            pulls: Pulls::default(),
+            shares: Shares::default(),
+            relay: Relay::default(),
             handed: Handed::default(),
-            filters: EdgeFilters::default(),
-            shared: SharedGroups::default(),
-            leaving: BTreeMap::new(),
-            limits: AppLimits::new(tables.quotas()),
-            seen: Seen::new(tables.day(now.wall_ms)),
-            stats: Stats::default(),
-            dispatched,
-            inherited: dispatched,
-            lost_from: PushId(0),
-            handed_from: PushId(0),
-            offline_from: PushId(0),
-            offline_upto: dispatched,
-            withdrawing: BTreeMap::new(),
-            collapsing: BTreeMap::new(),
-            dispatch_waits: false,
-            pulls: BTreeMap::new(),
-            long_pulls: VecDeque::new(),
-            replaced_from: PushId(0),
-            rescan_mark: dispatched,
-            binds: BTreeMap::new(),
-            taking_over: BTreeMap::new(),
-            going_on: VecDeque::new(),
-            waiting: BTreeMap::new(),
-            changing: BTreeMap::new(),
-            // Edges tell whom they hold first.
-            chores: BTreeMap::from([(Chore::RecordSeen, now.mono_ms + seen::RECORD_EVERY_MS)]),
-            actions: Vec::new(),
-            disk_full: false,
-            cut_off: false,
-            tables,
-        };
-        leader.expect_known_edges(now);
-        leader
+            withheld: Withheld::default(),
+            chores: Chores::new(now),
+            settling: Settling::new(cx.term.inherited),
+            cx,
+        }
     }
 
     /// Takes in one event; what to do about it is then in [`Leader::take_actions`].
     pub(crate) fn handle(&mut self, now: Now, event: Event) {
+        self.cx.now = now;
+        let (cx, edges) = (&mut self.cx, &self.roster.edges);
         match event {
-            Event::Opened(link, caller, hello) => self.handle_hello(now, link, caller, hello),
-            Event::Control(link, frame) => self.handle_control(now, link, frame),
-            Event::Session(link, request) => self.handle_session(now, link, request),
-            Event::Publish(link, publish) => self.handle_publish(now, link, publish),
-            Event::Receipts(link, receipts) => self.handle_receipts(link, receipts),
-            Event::Transient(link, transient) => self.relay_transient(link, transient),
-            Event::LinkClosed(link) => self.handle_link_closed(now, link),
-            Event::Accepted(push) => self.handle_accepted(&push),
-            Event::Rescan => self.rescan(),
+            Event::Opened(link, caller, hello) => self.hello(Process { link, caller, hello, version: None }),
+            Event::Control(link, frame) => self.control(link, frame),
+            Event::Session(link, request) => self.session(link, request),
+            Event::Publish(link, publish) => {
+                self.lanes.publish(cx, edges, &mut self.quotas, self.cluster.settings(), link, publish);
+            }
+            Event::Receipts(link, receipts) => lanes::receipts(cx, edges, link, receipts),
+            Event::Transient(link, transient) => {
+                self.relay.relay(cx, &self.roster, &mut self.shares, link, transient);
+            }
+            Event::LinkClosed(link) => self.link_closed(link),
+            Event::Accepted(push) => self.dispatcher().accepted(&push),
+            Event::Rescan => self.dispatcher().rescan(),
             Event::Cancelled(push) => self.withdraw(push),
             Event::Revoked { app, terminal, issued_until } => {
-                self.tell_all_edges(&LeaderControl::Revoke { app, terminal, issued_until });
+                edges.tell_all(&mut cx.out, &LeaderControl::Revoke { app, terminal, issued_until });
             }
-            Event::KeysChanged => self.tell_all_edges(&LeaderControl::Keys(self.tables.public_keys())),
-            Event::AppsChanged => self.follow_quotas(),
-            Event::AgreementChanged => self.follow_agreement(),
-            Event::Deleted(app, terminals) => self.terminals_deleted(now, app, terminals),
-            Event::CredentialsUnknown => {
-                self.actions.extend(self.links.keys().map(|link| Action::Close(*link)));
-            }
-            Event::Applied(token, result) => self.handle_applied(now, token, result),
-            Event::Confirmed(at_ms) => self.confirmed_ms = self.confirmed_ms.max(Some(at_ms)),
-            Event::Ask(question) => self.answer(now, question),
-            Event::Tick => self.tick(now),
+            Event::KeysChanged => edges.tell_all(&mut cx.out, &LeaderControl::Keys(cx.tables.public_keys())),
+            Event::AppsChanged => self.quotas.follow(cx, edges),
+            Event::AgreementChanged => self.cluster.follow_agreement(cx, edges, &mut self.quotas),
+            Event::Deleted(app, terminals) => self.unbinder().terminals_deleted(app, terminals),
+            Event::CredentialsUnknown => edges.close_all(&mut cx.out),
+            Event::Applied(token, result) => self.applied(token, result),
+            Event::Confirmed(at_ms) => self.cluster.confirmed(at_ms),
+            Event::Ask(question) => self.answer(question),
+            Event::Tick => self.tick(),
         }
         // While an edge is being taken in, that waits with everything else.
         if self.restoring.is_none() {
-            self.serve_groups(now);
+            self.serve_shares();
         }
+    }
+
+    /// Takes in some more terminals of the edge that resumes; says whether there is one. Until it is done, only heartbeats
+    /// may be handled: for everything else an edge resumes at once.
+    pub(crate) fn restore(&mut self, now: Now) -> bool {
+        let Some(mut edge) = self.restoring.take() else { return false };
+        self.cx.now = now;
+        let offer = self.dispatch.offer(&self.withheld);
+        let Self { cx, roster, handed, shares, .. } = self;
+        if edge.step(cx, roster, handed, shares, offer) {
+            edge.finish(cx, roster, handed, shares);
+            self.edges_changed();
+            self.serve_shares();
+        } else {
+            self.restoring = Some(edge);
+        }
+        true
+    }
+
+    /// Some of the binds that may have nothing more to wait for go on, and a pull that takes long; says whether there are others.
+    pub(crate) fn advance_binds(&mut self, now: Now) -> bool {
+        self.cx.now = now;
+        for key in self.binds.next_turn() {
+            self.binder().advance(&key);
+        }
+        if let Some(pull) = self.pulls.next_turn() {
+            self.pull(pull);
+        }
+        self.pulls.wants_turn() || self.binds.wants_turn()
     }
 
     /// The disk is nearly full, or no longer: asked for with every tick.
     pub(crate) fn set_disk_full(&mut self, full: bool) {
-        self.disk_full = full;
+        self.lanes.set_disk_full(full);
     }
 
     /// No majority answers this leader, or one does again: asked for with every tick.
     pub(crate) fn set_cut_off(&mut self, cut_off: bool) {
-        self.cut_off = cut_off;
+        self.roster.edges.set_cut_off(cut_off);
     }
 
     /// What is to be done, in order. Call after every event.
     pub(crate) fn take_actions(&mut self) -> Vec<Action> {
-        std::mem::take(&mut self.actions)
+        self.cx.out.take()
     }
 
-    fn tick(&mut self, now: Now) {
-        self.close_silent_links(now);
-        self.end_lost_edges(now);
-        self.expire_bind_waits(now);
-        self.tick_groups(now);
-        // A hint may have been lost, and a snapshot brings none.
-        self.follow_agreement();
-        self.tell_who_forwards();
-        self.follow_day(now);
-        self.do_chores(now);
-        self.sum_stats();
-    }
+    // ------------------------------------------------------------ who is told what
 
-    fn propose(&mut self, command: Command, waiting: Waiting) {
-        self.token_counter += 1;
-        let token = Token(self.token_counter);
-        self.waiting.insert(token, waiting);
-        self.actions.push(Action::Propose(token, Box::new(command)));
-    }
-
-    fn handle_applied(&mut self, now: Now, token: Token, result: Result<Applied, ProposeError>) {
-        let Some(waiting) = self.waiting.remove(&token) else { return };
-        match waiting {
-            Waiting::EdgeStarted(link) => self.edge_started(now, link, result),
-            Waiting::EdgeEnded(edge, incarnation) => self.edge_ended(edge, incarnation, &result),
-            Waiting::Bind(app, terminal) => self.bind_committed(now, (app, terminal), result),
-            Waiting::Detached(link, request) => self.detached(link, request, &result),
-            Waiting::Changed(change) => self.subscriptions_changed(&change, result),
-            Waiting::Published { link, seq, refused, topic } => {
-                self.published(link, seq, refused, topic, result);
+    fn control(&mut self, link: LinkId, frame: EdgeControl) {
+        let (cx, edges) = (&mut self.cx, &mut self.roster.edges);
+        let Some(node) = edges.heard(cx, link, &frame) else { return };
+        match frame {
+            // The first frame, which opened the link.
+            EdgeControl::Hello(_) => {}
+            EdgeControl::Release(_)
+            | EdgeControl::Bindings(_)
+            | EdgeControl::InFlight(_)
+            | EdgeControl::SharedInFlight(_) => edges.note(node, frame),
+            EdgeControl::Listeners(_) | EdgeControl::Draining => {
+                edges.note(node, frame);
+                self.cluster.tell_peers(&mut cx.out, edges);
             }
-            Waiting::Receipts { link, receipts } => self.receipts_committed(link, &receipts, result),
-            Waiting::Withdrawn(pushes) => self.expired(now, &pushes, &result),
-            Waiting::Cancelled(push, reply) => self.cancelled(now, push, reply, result),
-            Waiting::Recalled(push) => self.recalled(now, push, &result),
-            Waiting::Collapsed(by) => self.collapsed(now, by, &result),
-            Waiting::Offline(push) => {
-                if result.is_err() {
-                    self.settle_offline_again(push);
+            EdgeControl::Filters(delta) => self.relay.update(cx, edges, node, delta),
+            EdgeControl::ResumeDone => {
+                let Some(resume) = edges.resume_done(node) else { return cx.out.close(link) };
+                self.restoring =
+                    Some(Restoring::new(cx.now, &mut self.roster, &mut self.handed, node, link, resume));
+            }
+            EdgeControl::Heartbeat { nonce, stats } => self.cluster.heartbeat(cx, node, link, nonce, stats),
+            EdgeControl::Unbound { epoch, receipts_seq, unacknowledged } => {
+                if let Some(key) = self.binds.unbound(node, epoch, receipts_seq, unacknowledged) {
+                    self.binder().advance(&key);
                 }
             }
-            Waiting::Seen(day, terminals) => self.seen_recorded(now, day, terminals, &result),
-            Waiting::Chore(chore) => {
-                self.chores.insert(chore, 0);
-                if chore == Chore::RemoveApps && result.is_ok() {
-                    self.remove_apps(now);
-                }
-            }
-            Waiting::Nothing => {}
         }
     }
 
-    fn answer(&mut self, now: Now, question: Question) {
+    fn session(&mut self, link: LinkId, SessionRequest { request, body }: SessionRequest) {
+        let Self { cx, roster, lanes, .. } = self;
+        match body {
+            SessionRequestBody::Bind(bind) => self.binder().bind(link, request, bind),
+            SessionRequestBody::Unbind(unbind) => {
+                let key = (unbind.app, unbind.terminal.clone());
+                let is_under_way = lanes.is_changing(&key) || self.binds.get(&key).is_some();
+                self.unbinder().unbind(link, request, unbind, is_under_way);
+            }
+            SessionRequestBody::Subscribe(change) => lanes.subscribe(cx, roster, link, request, change),
+            SessionRequestBody::Unsubscribe(change) => lanes.unsubscribe(cx, roster, link, request, change),
+            SessionRequestBody::Pull { no, epoch, after, max } => {
+                self.pull(Pull::new(link, no, epoch, after, max));
+            }
+            SessionRequestBody::Retained(ask) => pull::retained(cx, link, request, &ask),
+        }
+    }
+
+    fn applied(&mut self, token: Token, result: Answer) {
+        let cx = &mut self.cx;
+        let Some(waiting) = cx.out.answered(token) else { return };
+        match waiting {
+            Waiting::EdgeStarted(link) => {
+                if let Some(node) = self.roster.edges.started(cx, link, &result) {
+                    self.welcome(node, link);
+                }
+            }
+            Waiting::EdgeEnded(node, life) if result.is_ok() => self.edge_ended(node, life),
+            Waiting::Bind(app, terminal) => self.binder().committed(&(app, terminal), result),
+            Waiting::Detached(link, request) => self.unbinder().detached(link, request, &result),
+            Waiting::Changed(change) => self.subscriptions_changed(&change, result),
+            Waiting::Published(publishing) => {
+                lanes::published(cx, &self.roster.edges, &self.relay, publishing, result);
+            }
+            Waiting::Receipts(link, receipts) => {
+                let flight = &mut Flight::new(&self.roster, &mut self.handed, &mut self.shares);
+                if let Some(node) = lanes::receipts_committed(cx, flight, link, &receipts, &result) {
+                    self.binds.receipts_applied(node, receipts.seq);
+                }
+            }
+            Waiting::Expired(pushes) => self.expired(&pushes, &result),
+            Waiting::Cancelled(push, reply) => {
+                self.recalled(push, &result);
+                // A caller that left needs no answer.
+                let _ = reply.send(result);
+            }
+            Waiting::Recalled(push) => self.recalled(push, &result),
+            Waiting::Collapsed(by) => self.collapsed(by, &result),
+            Waiting::Offline(push) if result.is_err() => self.settling.settle_offline_again(push),
+            Waiting::Seen(day, terminals) => match self.roster.seen.recorded(day, terminals, &result) {
+                true => self.chores.go_on(Chore::RecordSeen),
+                false => self.chores.rest(cx.now, Chore::RecordSeen),
+            },
+            Waiting::Chore(chore) => {
+                self.chores.go_on(chore);
+                if chore == Chore::RemoveApps && result.is_ok() {
+                    self.do_chore(chore);
+                }
+            }
+            Waiting::EdgeEnded(..) | Waiting::Offline(_) | Waiting::Nothing => {}
+        }
+    }
+
+    fn answer(&mut self, question: Question) {
+        let Self { cx, roster, handed, shares, .. } = self;
+        let flight = Flight::new(roster, handed, shares);
         // A caller that went away does not want its answer.
         match question {
             Question::Presence(app, terminal, reply) => {
-                let _ = reply.send(self.bound_as(app, &terminal).map(|(_, binding)| binding.edge));
+                let bound = roster.bound_as(&cx.tables, app, &terminal);
+                let _ = reply.send(bound.map(|(_, binding)| binding.edge));
             }
             Question::Online(reply) => {
-                let _ = reply.send(self.online());
+                let _ = reply.send(flight.online());
             }
             Question::Kick(app, terminal, reason, reply) => {
                 // Left without an answer while edges have not told whom they hold.
-                if self.presence_is_whole() {
-                    let _ = reply.send(self.kick(app, &terminal, reason));
+                if roster.edges.all_live() {
+                    let kick =
+                        |(_, binding)| roster.ask_to_unbind(&mut cx.out, app, &terminal, binding, reason);
+                    let _ = reply.send(roster.bound_as(&cx.tables, app, &terminal).is_some_and(kick));
                 }
             }
-            Question::Cancel(app, push, reply) => self.cancel(app, push, reply),
+            Question::Cancel(app, push, reply) => self.recaller().cancel(app, push, reply),
             Question::Holding(app, terminal, push, reply) => {
-                let _ = reply.send(self.holding(app, &terminal, push));
+                let _ = reply.send(flight.holding(&cx.tables, app, &terminal, push));
             }
             Question::Admit(app, reply) => {
-                let _ = reply.send(self.admit(now, app));
+                let _ = reply.send(self.quotas.admit(app, cx.now.mono_ms));
             }
             Question::Connected(app, reply) => {
-                let _ = reply.send(self.presence.connected(app));
+                let _ = reply.send(roster.presence().connected(app));
             }
             Question::Edges(reply) => {
-                let _ = reply.send(self.edge_infos());
+                let _ = reply.send(roster.edge_infos());
             }
         }
     }
 
-    fn holding(&self, app: AppId, terminal: &TerminalId, push: PushId) -> Holding {
-        let bound = self.bound_as(app, terminal);
-        let holds = match &bound {
-            Some((Who::Numbered(no), _)) => self.handed.holds(push, *no),
-            _ => false,
-        };
-        Holding { edge: bound.map(|(_, binding)| binding.edge), holds, known: self.presence_is_whole() }
+    fn tick(&mut self) {
+        let now = self.cx.now;
+        for (edge, link) in self.roster.edges.silent(now) {
+            tracing::info!(%edge, "edge is silent: its link is closed");
+            self.cx.out.close(link);
+            self.link_closed(link);
+        }
+        let Self { cx, roster, .. } = self;
+        roster.edges.end_lost(cx);
+        self.binds.expire_waits(now);
+        self.shares.tick(cx, roster);
+        // A hint may have been lost, and a snapshot brings none.
+        self.cluster.follow_agreement(cx, &roster.edges, &mut self.quotas);
+        self.relay.tell_who_forwards(cx, &roster.edges);
+        roster.follow_day(cx);
+        for chore in Chore::ALL {
+            if self.chores.begin(now, chore) {
+                self.do_chore(chore);
+            }
+        }
+        self.cluster.sum_stats(&self.roster.edges);
     }
 
-    fn who(&self, app: AppId, terminal: &TerminalId) -> Who {
-        match self.tables.terminal_no(app, terminal) {
-            Some(no) => Who::Numbered(no),
-            None => Who::Named(app, terminal.clone()),
+    fn do_chore(&mut self, chore: Chore) {
+        let (cx, dispatched) = (&mut self.cx, self.dispatch.last());
+        let flight = &mut Flight::new(&self.roster, &mut self.handed, &mut self.shares);
+        let awaited = |body| (body, Waiting::Chore(chore));
+        let proposal = match chore {
+            Chore::ExpirePushes => due::expire_pushes(cx, flight),
+            Chore::ExpireSessions => due::expire_sessions(cx).map(awaited),
+            Chore::ExpireRetained => due::expire_retained(cx).map(awaited),
+            Chore::ReleasePushes => due::release_pushes(cx, flight).map(awaited),
+            Chore::PublishWills => due::publish_wills(cx).map(awaited),
+            Chore::PurgePushes => due::purge_pushes(cx).map(awaited),
+            Chore::PurgeReceipts => due::purge_receipts(cx).map(awaited),
+            Chore::RemoveApps => self.unbinder().remove_app().map(awaited),
+            Chore::RecordSeen => self.roster.seen.record(cx),
+            // The others do not wait for what they propose.
+            Chore::RecallHalted => return self.recaller().recall_halted(),
+            Chore::Collapse => return collapse::begin_marked(cx, flight, &mut self.withheld, dispatched),
+            Chore::SettleLost => return self.settling.settle_lost(cx, flight),
+            Chore::SettleOffline => return self.settling.settle_offline(cx, flight),
+            Chore::ForgetHanded => return self.settling.forget_handed(&cx.tables, flight.handed, dispatched),
+            Chore::CountTotals => {
+                self.cluster.count_totals(&cx.tables);
+                // The hint that they changed may have been lost.
+                return self.quotas.follow(cx, &self.roster.edges);
+            }
+        };
+        if let Some((body, waiting)) = proposal {
+            self.chores.under_way(self.cx.now, chore);
+            self.cx.out.propose(Command::own(body), waiting);
         }
     }
 
-    fn edge_of(&self, link: LinkId) -> Option<(NodeId, &Edge)> {
-        let node = *self.links.get(&link)?;
-        self.edges.get(&node).filter(|edge| edge.link == Some(link)).map(|edge| (node, edge))
+    // ------------------------------------------------------------ an edge comes or goes
+
+    fn hello(&mut self, process: Process) {
+        if let Some(process) = self.roster.edges.hello(&mut self.cx.out, process) {
+            self.greet(process);
+        }
     }
 
-    /// Numbered terminals that are bound to some edge.
-    fn is_bound(&self, no: TerminalNo) -> bool {
-        self.presence.numbered(no).is_some()
+    fn greet(&mut self, process: Process) {
+        let (node, link) = (process.hello.edge, process.link);
+        let is_new_life = self.roster.edges.greet(&mut self.cx, process);
+        self.binds.edge_greeted(node);
+        self.shares.members_unreachable(&self.roster, node);
+        match is_new_life {
+            true => self.forget_terminals_of(node),
+            false => self.welcome(node, link),
+        }
+    }
+
+    fn welcome(&mut self, node: NodeId, link: LinkId) {
+        let Some(receipts) = self.roster.edges.welcome(&mut self.cx, node, link) else { return };
+        self.relay.edge_welcomed(node);
+        self.binds.edge_welcomed(node, receipts);
+        self.cluster.edge_welcomed(&mut self.cx, &self.roster.edges, &mut self.quotas, node);
+    }
+
+    fn link_closed(&mut self, link: LinkId) {
+        let Some((node, rival)) = self.roster.edges.link_closed(self.cx.now, link) else { return };
+        self.relay.edge_unlinked(node);
+        self.shares.members_unreachable(&self.roster, node);
+        self.edges_changed();
+        self.binds.edge_unlinked(node);
+        if let Some(rival) = rival {
+            self.greet(rival);
+        }
+    }
+
+    fn edge_ended(&mut self, node: NodeId, life: Incarnation) {
+        if self.roster.edges.ended(&mut self.cx.out, node, life) {
+            self.forget_terminals_of(node);
+            self.relay.edge_ended(node);
+            self.binds.edge_ended(node);
+            self.cluster.edge_ended(node);
+            self.edges_changed();
+        }
+    }
+
+    fn forget_terminals_of(&mut self, node: NodeId) {
+        let gone = self.roster.unbind_all_at(node);
+        self.shares.members_gone(&self.roster, &gone);
+    }
+
+    fn edges_changed(&mut self) {
+        let edges = &self.roster.edges;
+        self.relay.tell_who_forwards(&mut self.cx, edges);
+        self.cluster.tell_peers(&mut self.cx.out, edges);
+        if edges.all_live() {
+            self.shares.set_whole();
+        }
+    }
+
+    // ------------------------------------------------------------ a terminal may get more
+
+    fn subscriptions_changed(&mut self, change: &Change, result: Answer) {
+        let Self { cx, roster, .. } = self;
+        let changed = self.lanes.changed(cx, &roster.edges, change, result);
+        let Some(Changed { no, session, index, is_new }) = changed else { return };
+        roster.give_number(change.app, &change.terminal, no);
+        self.shares.refresh_member(cx, roster, &mut self.handed, no);
+        if is_new {
+            self.relay.tell_who_forwards(cx, &roster.edges);
+        }
+        cx.out.reply(change.link, change.request, SessionReplyBody::Changed { no, session, index });
+    }
+
+    fn pull(&mut self, pull: Pull) {
+        let offer = self.dispatch.offer(&self.withheld);
+        let Self { cx, roster, handed, .. } = self;
+        if let Some((no, live)) = self.pulls.pull(cx, roster, handed, offer, pull) {
+            self.shares.set_live(no, live);
+        }
+    }
+
+    fn serve_shares(&mut self) {
+        self.shares.serve(&mut self.cx, &self.roster, &mut self.handed, self.dispatch.offer(&self.withheld));
+    }
+
+    // ------------------------------------------------------------ a push is taken back
+
+    fn withdraw(&mut self, push: PushId) {
+        Flight::new(&self.roster, &mut self.handed, &mut self.shares).withdraw(&mut self.cx, push);
+    }
+
+    /// An expiry is answered. Where more may be due, the next follows at once: others have had their turn in between.
+    fn expired(&mut self, pushes: &[PushId], result: &Answer) {
+        self.chores.go_on(Chore::ExpirePushes);
+        if result.is_ok() {
+            pushes.iter().for_each(|push| self.withdraw(*push));
+            if pushes.len() == PUSHES_PER_CHORE {
+                self.do_chore(Chore::ExpirePushes);
+            }
+        }
+    }
+
+    fn recalled(&mut self, push: PushId, result: &Answer) {
+        if self.recaller().answered(push, result) {
+            self.decided(push);
+        }
+    }
+
+    fn collapsed(&mut self, by: PushId, result: &Answer) {
+        let flight = Flight::new(&self.roster, &mut self.handed, &mut self.shares);
+        for (push, nos) in collapse::answered(&mut self.cx, &flight, &mut self.withheld, by, result) {
+            if !nos.0.is_disjoint(&self.shares.numbers().0) {
+                // Shares left it out meanwhile, and may be owed it still.
+                self.shares.read_again_from(push);
+            }
+            self.decided(push);
+        }
+    }
+
+    /// It is decided whether `push` is taken back: whoever stopped at it goes on.
+    fn decided(&mut self, push: PushId) {
+        self.dispatcher().decided(push);
+        for pull in self.pulls.decided(push) {
+            self.pull(pull);
+        }
+    }
+
+    // ------------------------------------------------------------ handlers
+
+    fn binder(&mut self) -> Binder<'_> {
+        let Self { cx, binds, roster, handed, shares, quotas, .. } = self;
+        Binder { cx, queue: binds, roster, handed, shares, quotas }
+    }
+
+    fn unbinder(&mut self) -> Unbinder<'_> {
+        let Self { cx, roster, shares, .. } = self;
+        Unbinder { cx, roster, shares }
+    }
+
+    fn dispatcher(&mut self) -> Dispatcher<'_> {
+        let Self { cx, dispatch, roster, handed, shares, withheld, relay, .. } = self;
+        Dispatcher { cx, state: dispatch, flight: Flight::new(roster, handed, shares), withheld, relay }
+    }
+
+    fn recaller(&mut self) -> Recaller<'_> {
+        let Self { cx, roster, handed, shares, withheld, .. } = self;
+        Recaller { cx, flight: Flight::new(roster, handed, shares), withheld }
     }
 }

@@ -1,21 +1,22 @@
 //! Pages of what was committed before: pushes a terminal is owed, and retained messages.
 
+use std::collections::{BTreeMap, VecDeque};
+
 use cluster_proto::{
     Epoch, PushId, TerminalNo,
     limits::OWED_PER_PULL_MAX,
-    link::{
-        After, Deliver, Outbound, OutboundStage, Owed, OwedPush, RefuseReason, RetainedAsk, SessionReplyBody,
-    },
+    link::{After, Deliver, Owed, OwedPush, RefuseReason, RetainedAsk, SessionReplyBody},
 };
-
+use fabric_core::link::Handed;
 use raft_store::tables::{OwedRow, RetainedPage};
 
-use super::{Action, Leader, LinkId, Now};
+use super::{context::Context, event::LinkId, roster::Roster, withheld::Offer};
 
 /// A question for the next page.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Pull {
     link: LinkId,
+    no: TerminalNo,
     epoch: Epoch,
     after: After,
     max: u16,
@@ -23,96 +24,90 @@ pub(super) struct Pull {
     turn: usize,
 }
 
-impl Leader {
-    /// The next page of what a terminal is owed; after the last it is live.
-    pub(super) fn handle_pull(
+impl Pull {
+    pub(super) fn new(link: LinkId, no: TerminalNo, epoch: Epoch, after: After, max: u16) -> Self {
+        Self { link, no, epoch, after, max, turn: 1 }
+    }
+}
+
+/// Those that are not answered yet; a terminal has one at a time.
+#[derive(Debug, Default)]
+pub(super) struct Pulls {
+    /// They came to a push that is being taken back, and wait until that is decided.
+    waiting: BTreeMap<(PushId, TerminalNo), Pull>,
+    /// They take more than one turn.
+    long: VecDeque<Pull>,
+}
+
+impl Pulls {
+    /// Sends the next page of what a terminal is owed, unless it has to wait. Answers who got it, and whether it was the
+    /// last: then the terminal is live.
+    pub(super) fn pull(
         &mut self,
-        now: Now,
-        link: LinkId,
-        no: TerminalNo,
-        epoch: Epoch,
-        after: After,
-        max: u16,
-    ) {
-        self.pull(now, no, Pull { link, epoch, after, max, turn: 1 });
-    }
-
-    /// Gives a long pull its next turn; says whether there are more.
-    pub(super) fn advance_pulls(&mut self, now: Now) -> bool {
-        if let Some((no, pull)) = self.long_pulls.pop_front() {
-            self.pull(now, no, Pull { turn: pull.turn + 1, ..pull });
-        }
-        !self.long_pulls.is_empty()
-    }
-
-    fn pull(&mut self, now: Now, no: TerminalNo, pull: Pull) {
-        let Pull { link, epoch, after, max, turn } = pull;
-        let Some((edge, _)) = self.edge_of(link) else { return };
-        if self.presence.numbered(no).is_none_or(|b| b.epoch != epoch || b.edge != edge) {
-            return; // an old binding's question
+        cx: &mut Context,
+        roster: &mut Roster,
+        handed: &mut Handed,
+        offer: Offer<'_>,
+        pull: Pull,
+    ) -> Option<(TerminalNo, bool)> {
+        let Pull { link, no, epoch, after, max, turn } = pull;
+        let (edge, _) = roster.edges.on(link)?;
+        if roster.presence().numbered(no).is_none_or(|b| b.epoch != epoch || b.edge != edge) {
+            return None; // an old binding's question
         }
         let limit = usize::from(max).min(OWED_PER_PULL_MAX);
-        let Some(mut rows) = self.tables.owed_page(no, after, self.dispatched, now.wall_ms, limit, turn)
-        else {
-            return self.long_pulls.push_back((no, pull));
+        let Some(mut rows) = cx.tables.owed_page(no, after, offer.upto, cx.now.wall_ms, limit, turn) else {
+            self.long.push_back(pull);
+            return None;
         };
         // Passed over, a push could not come later on this connection: where it is not certain yet that it is taken back,
         // the page ends before it, and the next begins when that is decided.
-        let undecided = rows.iter().enumerate().find(|(_, row)| self.is_taken_back(row.of, no));
+        let undecided = rows.iter().enumerate().find(|(_, row)| offer.withheld.is_from(row.of, no));
         let undecided = undecided.map(|(at, row)| (at, row.of));
         if let Some((0, push)) = undecided {
-            self.pulls.insert((push, no), pull);
-            return;
+            self.waiting.insert((push, no), pull);
+            return None;
         }
         rows.truncate(undecided.map_or(limit, |(at, _)| at));
         let live = undecided.is_none() && rows.len() < limit;
         // What the session goes on with from an earlier connection is among them: it knows, and passes over it.
         let mut pushes = Vec::with_capacity(rows.len());
         for row in rows {
-            let dup = self.handed.add_one(row.push, no);
+            let dup = handed.add_one(row.push, no);
             let OwedRow { push, urgent, qos0, expires_at_ms, .. } = row;
             pushes.push(OwedPush { push, expires_at_ms, qos0, dup, urgent });
         }
-        self.set_live(no, epoch, live);
-        self.actions.push(Action::Deliver(link, Deliver::Owed(Owed { no, epoch, pushes, live })));
+        roster.set_live(no, epoch, live);
+        cx.out.deliver(link, Deliver::Owed(Owed { no, epoch, pushes, live }));
+        Some((no, live))
     }
 
-    /// It is decided whether `push` is taken back: pulls that came to it are answered.
-    pub(super) fn answer_pulls(&mut self, now: Now, push: PushId) {
-        let waiting = self.pulls.range((push, TerminalNo(0))..=(push, TerminalNo(u32::MAX)));
-        let nos: Vec<_> = waiting.map(|((_, no), _)| *no).collect();
-        for no in nos {
-            if let Some(pull) = self.pulls.remove(&(push, no)) {
-                self.pull(now, no, pull);
-            }
+    /// The long pull whose turn it is.
+    pub(super) fn next_turn(&mut self) -> Option<Pull> {
+        self.long.pop_front().map(|pull| Pull { turn: pull.turn + 1, ..pull })
+    }
+
+    pub(super) fn wants_turn(&self) -> bool {
+        !self.long.is_empty()
+    }
+
+    /// It is decided whether `push` is taken back: answers the pulls that came to it.
+    pub(super) fn decided(&mut self, push: PushId) -> Vec<Pull> {
+        let waiting = self.waiting.range((push, TerminalNo(0))..=(push, TerminalNo(u32::MAX)));
+        let pulls: Vec<_> = waiting.map(|(_, pull)| *pull).collect();
+        for pull in &pulls {
+            self.waiting.remove(&(push, pull.no));
         }
+        pulls
     }
+}
 
-    /// A session goes on with these deliveries, on a connection that is just being bound: they are in flight.
-    /// Answers them without those that another member of a group has been given meanwhile.
-    pub(super) fn go_on(&mut self, no: TerminalNo, outbound: Vec<Outbound>) -> Vec<Outbound> {
-        let goes_on = |delivery: &Outbound| {
-            let Outbound { push, target, stage, .. } = *delivery;
-            if stage == OutboundStage::Received {
-                return true; // delivered: only the packet id is still to be given back
-            }
-            if target == no && !push.is_retained() {
-                self.handed.add_one(push, no);
-                return true;
-            }
-            let begun = stage == OutboundStage::Begun;
-            push.is_retained() || self.claim(target, push, no, begun) || begun
-        };
-        outbound.into_iter().filter(goes_on).collect()
+/// A page of what a new subscription gets. One request reads a bounded number of topics.
+pub(super) fn retained(cx: &mut Context, link: LinkId, request: u64, ask: &RetainedAsk) {
+    if !cx.tables.has_app(ask.app) {
+        return cx.out.refuse(link, request, RefuseReason::NotAuthorized);
     }
-
-    /// A page of what a new subscription gets. One request reads a bounded number of topics.
-    pub(super) fn handle_retained(&mut self, now: Now, link: LinkId, request: u64, ask: &RetainedAsk) {
-        if !self.tables.has_app(ask.app) {
-            return self.refuse(link, request, RefuseReason::NotAuthorized);
-        }
-        let page = self.tables.retained(ask.app, &ask.filter, ask.upto, ask.after.as_deref(), now.wall_ms);
-        let RetainedPage { messages, next } = page;
-        self.reply(link, request, SessionReplyBody::Retained { messages, next });
-    }
+    let page = cx.tables.retained(ask.app, &ask.filter, ask.upto, ask.after.as_deref(), cx.now.wall_ms);
+    let RetainedPage { messages, next } = page;
+    cx.out.reply(link, request, SessionReplyBody::Retained { messages, next });
 }

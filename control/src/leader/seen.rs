@@ -1,12 +1,10 @@
 //! Which registered terminals were connected today: gathered here, recorded about once a minute, and only who is new.
 
 use cluster_proto::{TerminalNo, TerminalSet};
-use raft_store::{Applied, Command, CommandBody, ProposeError};
+use raft_store::{Command, CommandBody};
 
-use super::{Chore, Leader, Now, Waiting};
+use super::{context::Context, event::Answer, output::Waiting};
 
-/// How often who was seen is recorded.
-pub(super) const RECORD_EVERY_MS: u64 = 60_000;
 /// Blocks of 65,536 terminals in one command: 1 MiB at most.
 const BLOCKS_AT_ONCE_MAX: u32 = 128;
 
@@ -33,6 +31,40 @@ impl Seen {
         }
     }
 
+    /// When a day begins, whoever is connected was seen on it.
+    pub(super) fn follow_day(&mut self, cx: &mut Context, connected: impl Iterator<Item = TerminalNo>) {
+        let day = cx.tables.day(cx.now.wall_ms);
+        if day == self.day {
+            return;
+        }
+        // Yesterday's last; should it be lost, they were seen a day less.
+        let terminals = self.take();
+        if !terminals.is_empty() {
+            let body = CommandBody::RecordSeen { day: self.day, terminals };
+            cx.out.propose(Command::own(body), Waiting::Nothing);
+        }
+        *self = Self::new(day);
+        connected.for_each(|no| self.note(no));
+    }
+
+    /// What to propose, if anybody is new or a day is too old to keep.
+    pub(super) fn record(&mut self, cx: &Context) -> Option<(CommandBody, Waiting)> {
+        if self.fresh.is_empty() && !cx.tables.seen_old(cx.now.wall_ms) {
+            return None;
+        }
+        let (day, terminals) = (self.day, self.take());
+        Some((CommandBody::RecordSeen { day, terminals: terminals.clone() }, Waiting::Seen(day, terminals)))
+    }
+
+    /// Says whether to record more at once.
+    pub(super) fn recorded(&mut self, day: u32, terminals: TerminalSet, result: &Answer) -> bool {
+        if day == self.day {
+            let into = if result.is_ok() { &mut self.recorded } else { &mut self.fresh };
+            into.0 |= terminals.0;
+        }
+        result.is_ok() && !self.fresh.is_empty()
+    }
+
     /// Takes a part out that fits into a command.
     fn take(&mut self) -> TerminalSet {
         let Some(first) = self.fresh.0.min() else { return TerminalSet::new() };
@@ -43,50 +75,5 @@ impl Seen {
         }
         self.fresh.0 -= &part;
         TerminalSet(part)
-    }
-}
-
-impl Leader {
-    /// When a day begins, whoever is connected was seen on it.
-    pub(super) fn follow_day(&mut self, now: Now) {
-        let day = self.tables.day(now.wall_ms);
-        if day == self.seen.day {
-            return;
-        }
-        // Yesterday's last; should it be lost, they were seen a day less.
-        let terminals = self.seen.take();
-        if !terminals.is_empty() {
-            let body = CommandBody::RecordSeen { day: self.seen.day, terminals };
-            self.propose(Command::own(body), Waiting::Nothing);
-        }
-        self.seen = Seen::new(day);
-        for edge in self.edges.values() {
-            edge.bound.iter().for_each(|no| self.seen.note(no));
-        }
-    }
-
-    pub(super) fn record_seen(&mut self, now: Now) {
-        if self.seen.fresh.is_empty() && !self.tables.seen_old(now.wall_ms) {
-            return;
-        }
-        let (day, terminals) = (self.seen.day, self.seen.take());
-        self.under_way(now, Chore::RecordSeen);
-        let body = CommandBody::RecordSeen { day, terminals: terminals.clone() };
-        self.propose(Command::own(body), Waiting::Seen(day, terminals));
-    }
-
-    pub(super) fn seen_recorded(
-        &mut self,
-        now: Now,
-        day: u32,
-        terminals: TerminalSet,
-        result: &Result<Applied, ProposeError>,
-    ) {
-        if day == self.seen.day {
-            let into = if result.is_ok() { &mut self.seen.recorded } else { &mut self.seen.fresh };
-            into.0 |= terminals.0;
-        }
-        let rest_ms = if result.is_ok() && !self.seen.fresh.is_empty() { 0 } else { RECORD_EVERY_MS };
-        self.chores.insert(Chore::RecordSeen, now.mono_ms + rest_ms);
     }
 }

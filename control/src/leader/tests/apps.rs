@@ -46,7 +46,7 @@ fn a_takeover_of_a_client_with_a_lent_number_leaves_one_connection() {
     w.event(Event::LinkClosed(a));
     w.bind_request(b, "guest", 0);
     assert!(w.bound(b).is_some(), "it takes the place of its own connection");
-    assert_eq!(w.leader.presence.connected(APP), 1);
+    assert_eq!(w.leader.roster.presence().connected(APP), 1);
 }
 
 /// A push may name the number, so it still leads to this client.
@@ -65,7 +65,7 @@ fn a_connection_with_a_lent_number_that_was_taken_over_does_not_come_back_with_i
         matches!(frame, LeaderControl::Unbind { reason: UnbindReason::TakenOver, .. })
     };
     assert!(controls(&w.take(a)).iter().any(is_told));
-    assert_eq!(w.leader.presence.connected(APP), 1);
+    assert_eq!(w.leader.roster.presence().connected(APP), 1);
 }
 
 #[test]

@@ -177,7 +177,7 @@ fn a_bind_whose_link_closed_while_it_waited_opens_no_session() {
     w.event(Event::LinkClosed(b));
     w.commits = false;
     w.unbound(&old, 0, Vec::new());
-    assert!(w.held.is_empty() && w.leader.binds.is_empty());
+    assert!(w.held.is_empty() && w.leader.binds.get(&(APP, terminal("tv-1"))).is_none());
 }
 
 #[test]

@@ -150,13 +150,17 @@ fn an_edge_that_says_nothing_is_unlinked_and_then_ended_without_waiting_for_its_
     let mut w = World::new();
     let (silent, alive) = (w.link_edge(1), w.link_edge(2));
     w.take(silent);
-    let live = |w: &mut World| w.leader.edges.keys().copied().collect::<Vec<_>>();
+    let live = |w: &mut World| w.leader.roster.edges.iter().map(|(node, _)| node).collect::<Vec<_>>();
     let began = w.now.mono_ms;
     while live(&mut w).len() == 2 {
         w.pass(TICK_MS);
         w.event(Event::Control(alive, heartbeat(1)));
         let silent_ms = w.now.mono_ms - began;
-        assert_eq!(w.leader.links.contains_key(&silent), silent_ms < EDGE_SILENT_MS, "after {silent_ms} ms");
+        assert_eq!(
+            w.leader.roster.edges.node_of(silent).is_some(),
+            silent_ms < EDGE_SILENT_MS,
+            "after {silent_ms} ms"
+        );
         assert!(silent_ms <= EDGE_LOST_MS, "not ended");
     }
     assert_eq!((live(&mut w), w.now.mono_ms - began), (vec![NodeId(2)], EDGE_LOST_MS));
@@ -172,7 +176,7 @@ fn a_leader_that_is_cut_off_ends_no_edge_and_waits_for_all_when_a_majority_is_ba
     (0..300).for_each(|_| w.pass(TICK_MS));
     w.leader.set_cut_off(false);
     let back = w.now.mono_ms;
-    while w.leader.edges.contains_key(&NodeId(1)) {
+    while w.leader.roster.edges.get(NodeId(1)).is_some() {
         w.pass(TICK_MS);
     }
     assert_eq!(w.now.mono_ms - back, RESUME_GRACE_MS);
@@ -183,11 +187,11 @@ fn a_leader_that_stood_still_takes_nobody_for_silent() {
     let mut w = World::new();
     let a = w.link_edge(1);
     w.pass(10_000);
-    assert!(w.leader.links.contains_key(&a));
+    assert!(w.leader.roster.edges.node_of(a).is_some());
     (0..9).for_each(|_| w.pass(TICK_MS));
-    assert!(w.leader.links.contains_key(&a), "heard of late, not silent");
+    assert!(w.leader.roster.edges.node_of(a).is_some(), "heard of late, not silent");
     w.pass(TICK_MS);
-    assert!(!w.leader.links.contains_key(&a));
+    assert!(w.leader.roster.edges.node_of(a).is_none());
 }
 
 #[test]
@@ -199,7 +203,7 @@ fn heartbeats_are_answered_while_an_edge_resumes_and_nobody_is_ended_for_that_ti
     let (a, _) = (w.link_edge(1), w.link_edge(2));
     let clients: Vec<_> = ids.iter().map(|id| w.connect(a, w.bind(id))).collect();
     w.change_leader();
-    let lost_at_ms = w.leader.edges[&NodeId(2)].lost_at_ms;
+    let lost_at_ms = w.leader.roster.edges.get(NodeId(2)).expect("an edge").lost_at_ms;
     let link = LinkId(777);
     w.hello(link, 1);
     let reports = clients.iter().map(|client| client.report(PushId(0), true)).collect();
@@ -217,8 +221,11 @@ fn heartbeats_are_answered_while_an_edge_resumes_and_nobody_is_ended_for_that_ti
         assert!(w.take(link).iter().any(is_answer), "look {looks}");
     }
     assert!(looks > 2, "{looks}");
-    assert_eq!(w.leader.edges[&NodeId(1)].live.len(), 1_500);
-    assert_eq!(w.leader.edges[&NodeId(2)].lost_at_ms, lost_at_ms + (looks - 1) * 1_000);
+    assert_eq!(w.leader.roster.by_edge()[&NodeId(1)].live.len(), 1_500);
+    assert_eq!(
+        w.leader.roster.edges.get(NodeId(2)).expect("an edge").lost_at_ms,
+        lost_at_ms + (looks - 1) * 1_000
+    );
 }
 
 #[test]

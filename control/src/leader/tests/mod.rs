@@ -11,14 +11,14 @@ mod releases;
 mod retained;
 mod rival;
 mod settle;
-mod shared;
+mod shares;
 mod world;
 
 use std::collections::BTreeSet;
 
 use cluster_proto::{
-    AppId, Audience, Epoch, Incarnation, Message, NodeId, Outcome, PushId, PushKind, Qos, State, TerminalId,
-    TerminalNo, TerminalSet, Will, limits::OWED_PER_PULL_MAX, link::*,
+    AppId, Audience, Epoch, Incarnation, Level, Message, NodeId, Outcome, PushId, PushKind, Qos, State,
+    TerminalId, TerminalNo, TerminalSet, Will, limits::OWED_PER_PULL_MAX, link::*,
 };
 use raft_store::{
     Applied, ClusterSettings, Command, CommandBody, ProposeError, Refusal, command::AcceptPush,
@@ -26,5 +26,9 @@ use raft_store::{
 };
 use tokio::sync::oneshot;
 
-use super::*;
+use super::{
+    cluster::CONFIRMED_WITHIN_MS,
+    edges::{EDGE_LOST_MS, EDGE_SILENT_MS, RESUME_GRACE_MS},
+    *,
+};
 use world::*;

@@ -62,8 +62,8 @@ fn a_second_process_takes_the_place_of_one_that_is_silent_or_gone() {
         silent.pass(TICK_MS);
     }
     assert_eq!(silent.now.mono_ms, 1_000 + EDGE_SILENT_MS);
-    let edge = &silent.leader.edges[&NodeId(7)];
-    assert_eq!((edge.link, edge.release.as_deref()), (Some(SECOND), Some("0.2.0")));
+    let edge = silent.leader.roster.edges.get(NodeId(7)).expect("an edge");
+    assert_eq!((edge.link, edge.version.as_deref()), (Some(SECOND), Some("0.2.0")));
     let (mut gone, _) = with_a_rival();
     gone.event(Event::LinkClosed(FIRST));
     assert!(is_greeted(&gone.take(SECOND)));

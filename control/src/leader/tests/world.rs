@@ -187,7 +187,7 @@ impl World {
     /// A new leader with nothing but the tables.
     pub(super) fn change_leader(&mut self) {
         self.term += 1;
-        let settings = self.leader.settings.clone();
+        let settings = self.leader.cx.term.settings.clone();
         self.leader = Leader::new(NodeId(9), self.term, self.tables.clone(), settings, self.now);
         self.sent.clear();
     }

@@ -4,7 +4,7 @@ use super::*;
 
 const SHARED: &str = "$share/g/news";
 
-/// Members of one group, each on its edge, live.
+/// Members of one share, each on its edge, live.
 fn members(w: &mut World, binds: Vec<(LinkId, Bind)>, qos: Qos) -> (TerminalNo, Vec<Client>) {
     let mut clients = Vec::new();
     for (link, bind) in binds {
@@ -12,9 +12,9 @@ fn members(w: &mut World, binds: Vec<(LinkId, Bind)>, qos: Qos) -> (TerminalNo, 
         w.subscribe(&mut client, SHARED, qos);
         clients.push(client);
     }
-    let group = w.tables.groups_of(clients[0].no())[0];
+    let share = w.tables.groups_of(clients[0].no())[0];
     clients.iter().for_each(|client| drop(w.take(client.link)));
-    (group, clients)
+    (share, clients)
 }
 
 /// A world with one member on each of two edges.
@@ -29,12 +29,12 @@ fn two(lasting: bool, qos: Qos) -> (World, TerminalNo, Client, Client) {
         w.subscribe(&mut client, SHARED, qos);
         clients.push(client);
     }
-    let group = w.tables.groups_of(clients[0].no())[0];
+    let share = w.tables.groups_of(clients[0].no())[0];
     let second = clients.pop().expect("two");
     let first = clients.pop().expect("two");
     w.take(a);
     w.take(b);
-    (w, group, first, second)
+    (w, share, first, second)
 }
 
 /// The pushes given to a client since the last look, as (push, dup).
@@ -46,29 +46,29 @@ fn given(w: &mut World, client: &Client) -> Vec<(PushId, bool)> {
         .collect()
 }
 
-fn delivered(w: &World, push: PushId, group: TerminalNo) -> bool {
-    w.state_has(push, State::Delivered, group)
+fn delivered(w: &World, push: PushId, share: TerminalNo) -> bool {
+    w.state_has(push, State::Delivered, share)
 }
 
 #[test]
 fn each_push_goes_to_one_member_in_turn_wherever_it_is_and_its_receipt_names_the_group() {
-    let (mut w, group, first, second) = two(false, Qos::AtLeastOnce);
+    let (mut w, share, first, second) = two(false, Qos::AtLeastOnce);
     let (one, two) = (w.push_news(Qos::AtLeastOnce), w.push_news(Qos::AtLeastOnce));
     let sent = w.take(first.link);
     let to_first = shared_deliveries(&sent);
     assert_eq!(to_first.len(), 1);
-    let to = SharedInFlight { push: one, group, member: first.no() };
+    let to = SharedInFlight { push: one, group: share, member: first.no() };
     assert_eq!((to_first[0].to, to_first[0].granted), (to, Qos::AtLeastOnce));
     assert!(to_first[0].message.is_some() && !to_first[0].dup);
-    assert!(deliveries(&sent).is_empty(), "a group is no terminal");
+    assert!(deliveries(&sent).is_empty(), "a share is no terminal");
     assert_eq!(given(&mut w, &second), [(two, false)]);
-    w.answer(first.link, one, group, Outcome::Delivered);
-    assert!(delivered(&w, one, group) && !delivered(&w, two, group));
+    w.answer(first.link, one, share, Outcome::Delivered);
+    assert!(delivered(&w, one, share) && !delivered(&w, two, share));
 }
 
 #[test]
 fn beside_ordinary_subscriptions_the_group_gets_its_own() {
-    let (mut w, group, mut first, second) = two(false, Qos::AtLeastOnce);
+    let (mut w, share, mut first, second) = two(false, Qos::AtLeastOnce);
     w.subscribe(&mut first, "news", Qos::AtLeastOnce);
     w.take(first.link);
     let push = w.push_news(Qos::AtLeastOnce);
@@ -77,17 +77,17 @@ fn beside_ordinary_subscriptions_the_group_gets_its_own() {
     let shared = shared_deliveries(&sent).len() + given(&mut w, &second).len();
     assert_eq!(shared, 1);
     assert_eq!(w.tables.audience(push).expect("push").len(), 2);
-    assert!(w.state_has(push, State::Pending, group));
+    assert!(w.state_has(push, State::Pending, share));
 }
 
 #[test]
 fn what_a_member_did_not_acknowledge_another_gets_once_its_last_receipts_could_come() {
-    let (mut w, group, first, second) = two(false, Qos::AtLeastOnce);
+    let (mut w, share, first, second) = two(false, Qos::AtLeastOnce);
     let pushes: Vec<_> = (0..4).map(|_| w.push_news(Qos::AtLeastOnce)).collect();
     assert_eq!(given(&mut w, &first), [(pushes[0], false), (pushes[2], false)]);
     assert_eq!(given(&mut w, &second), [(pushes[1], false), (pushes[3], false)]);
     w.unbind(&first, 0);
-    w.answer(first.link, pushes[0], group, Outcome::Delivered);
+    w.answer(first.link, pushes[0], share, Outcome::Delivered);
     assert_eq!(given(&mut w, &second), []);
     w.pass(400);
     assert_eq!(given(&mut w, &second), [(pushes[2], true)]);
@@ -118,12 +118,12 @@ fn what_a_member_held_others_get_when_it_is_taken_over_without_a_session() {
 
 #[test]
 fn a_group_without_a_live_member_is_owed_and_served_when_one_connects() {
-    let (mut w, group, first, second) = two(true, Qos::AtLeastOnce);
+    let (mut w, share, first, second) = two(true, Qos::AtLeastOnce);
     w.unbind(&first, 60);
     w.unbind(&second, 60);
     w.pass(400);
     let (one, two) = (w.push_news(Qos::AtLeastOnce), w.push_news(Qos::AtLeastOnce));
-    assert!(w.state_has(one, State::Pending, group));
+    assert!(w.state_has(one, State::Pending, share));
     w.request(second.link, SessionRequestBody::Bind(w.lasting("m-2")));
     let bound = w.bound(second.link).expect("bound");
     assert_eq!(given(&mut w, &second), [], "it is catching up");
@@ -133,9 +133,9 @@ fn a_group_without_a_live_member_is_owed_and_served_when_one_connects() {
 
 #[test]
 fn a_member_that_could_not_write_pauses_and_the_push_goes_to_another() {
-    let (mut w, group, first, second) = two(false, Qos::AtLeastOnce);
+    let (mut w, share, first, second) = two(false, Qos::AtLeastOnce);
     let push = w.push_news(Qos::AtLeastOnce);
-    w.answer(first.link, push, group, Outcome::NotWritten);
+    w.answer(first.link, push, share, Outcome::NotWritten);
     assert_eq!(given(&mut w, &second), [(push, false)]);
     let next = w.push_news(Qos::AtLeastOnce);
     assert_eq!(given(&mut w, &second), [(next, false)], "paused");
@@ -147,10 +147,10 @@ fn a_member_that_could_not_write_pauses_and_the_push_goes_to_another() {
 
 #[test]
 fn a_qos_2_delivery_that_has_begun_waits_for_its_member_on_whatever_edge_it_returns() {
-    let (mut w, group, first, second) = two(true, Qos::ExactlyOnce);
+    let (mut w, share, first, second) = two(true, Qos::ExactlyOnce);
     let push = w.push_news(Qos::ExactlyOnce);
     assert_eq!(given(&mut w, &first).len(), 1);
-    let begin = Step::Begin { push, target: group };
+    let begin = Step::Begin { push, target: share };
     w.step(
         first.link,
         ExchangeStep { no: first.no(), connection: first.connection, packet_id: 3, step: begin },
@@ -161,18 +161,18 @@ fn a_qos_2_delivery_that_has_begun_waits_for_its_member_on_whatever_edge_it_retu
     w.request(second.link, SessionRequestBody::Bind(w.lasting("m-1")));
     let bound = w.bound(second.link).expect("bound");
     assert_eq!(bound.outbound.len(), 1);
-    assert_eq!((bound.outbound[0].push, bound.outbound[0].target), (push, group));
+    assert_eq!((bound.outbound[0].push, bound.outbound[0].target), (push, share));
     w.pull(second.link, first.no(), bound.epoch, PushId(0));
     assert_eq!(shared_deliveries(&w.take(second.link)), []);
-    w.answer(second.link, push, group, Outcome::Delivered);
-    assert!(delivered(&w, push, group));
+    w.answer(second.link, push, share, Outcome::Delivered);
+    assert!(delivered(&w, push, share));
 }
 
 #[test]
 fn a_qos_2_delivery_that_has_begun_ends_with_its_members_session_and_goes_to_nobody_else() {
-    let (mut w, group, first, second) = two(true, Qos::ExactlyOnce);
+    let (mut w, share, first, second) = two(true, Qos::ExactlyOnce);
     let push = w.push_news(Qos::ExactlyOnce);
-    let begin = Step::Begin { push, target: group };
+    let begin = Step::Begin { push, target: share };
     w.step(
         first.link,
         ExchangeStep { no: first.no(), connection: first.connection, packet_id: 3, step: begin },
@@ -181,13 +181,13 @@ fn a_qos_2_delivery_that_has_begun_ends_with_its_members_session_and_goes_to_nob
     w.pass(400);
     w.pass(1_000);
     w.pass(2_000);
-    assert!(w.state_has(push, State::Dropped(DropReason::SessionGone), group));
+    assert!(w.state_has(push, State::Dropped(DropReason::SessionGone), share));
     assert_eq!(given(&mut w, &second), []);
 }
 
 #[test]
 fn a_new_leader_learns_who_holds_what_before_it_gives_what_is_older_than_itself() {
-    let (mut w, group, first, second) = two(false, Qos::AtLeastOnce);
+    let (mut w, share, first, second) = two(false, Qos::AtLeastOnce);
     let (one, two) = (w.push_news(Qos::AtLeastOnce), w.push_news(Qos::AtLeastOnce));
     w.change_leader();
     let a = w.relink(1, vec![first.report(one, false)], Vec::new());
@@ -196,21 +196,21 @@ fn a_new_leader_learns_who_holds_what_before_it_gives_what_is_older_than_itself(
     assert_eq!(given(&mut w, &first), [], "the other edge has not told");
     let new = w.push_news(Qos::AtLeastOnce);
     assert_eq!(given(&mut w, &first), [(new, false)], "nobody else can have it");
-    let held = SharedInFlight { push: two, group, member: second.no() };
+    let held = SharedInFlight { push: two, group: share, member: second.no() };
     let b = w.relink(2, vec![second.report(two, false)], vec![held]);
     assert_eq!(given(&mut w, &first), [(one, false)], "the first edge lost it");
     w.pull(b, second.no(), second.bound.epoch, two);
     let second = Client { link: b, ..second };
     assert_eq!(given(&mut w, &second), []);
-    w.answer(b, two, group, Outcome::Delivered);
-    assert!(delivered(&w, two, group));
+    w.answer(b, two, share, Outcome::Delivered);
+    assert!(delivered(&w, two, share));
 }
 
 #[test]
 fn a_new_leader_leaves_what_an_absent_member_has_begun_with_it() {
-    let (mut w, group, first, second) = two(true, Qos::ExactlyOnce);
+    let (mut w, share, first, second) = two(true, Qos::ExactlyOnce);
     let push = w.push_news(Qos::ExactlyOnce);
-    let begin = Step::Begin { push, target: group };
+    let begin = Step::Begin { push, target: share };
     w.step(
         first.link,
         ExchangeStep { no: first.no(), connection: first.connection, packet_id: 3, step: begin },
@@ -226,76 +226,76 @@ fn a_new_leader_leaves_what_an_absent_member_has_begun_with_it() {
 
 #[test]
 fn what_was_lost_with_the_link_is_given_again_and_what_the_edge_holds_is_not() {
-    let (mut w, group, first, second) = two(false, Qos::AtLeastOnce);
+    let (mut w, share, first, second) = two(false, Qos::AtLeastOnce);
     let pushes: Vec<_> = (0..4).map(|_| w.push_news(Qos::AtLeastOnce)).collect();
     w.event(Event::LinkClosed(first.link));
     w.take(second.link);
-    let held = SharedInFlight { push: pushes[0], group, member: first.no() };
+    let held = SharedInFlight { push: pushes[0], group: share, member: first.no() };
     w.relink(1, vec![first.report(PushId(0), false)], vec![held]);
     assert_eq!(given(&mut w, &second), [(pushes[2], true)]);
 }
 
 #[test]
 fn a_member_that_unsubscribes_is_asked_for_what_it_has_not_written() {
-    let (mut w, group, first, second) = two(false, Qos::AtLeastOnce);
+    let (mut w, share, first, second) = two(false, Qos::AtLeastOnce);
     let push = w.push_news(Qos::AtLeastOnce);
     w.take(first.link);
     w.unsubscribe(&first, SHARED);
-    let held = SharedInFlight { push, group, member: first.no() };
+    let held = SharedInFlight { push, group: share, member: first.no() };
     assert_eq!(shared_withdrawals(&w.take(first.link)), [held]);
     assert_eq!(given(&mut w, &second), [], "it may have been written");
-    w.answer(first.link, push, group, Outcome::NotWritten);
+    w.answer(first.link, push, share, Outcome::NotWritten);
     assert_eq!(given(&mut w, &second), [(push, false)]);
 }
 
 #[test]
 fn a_withdrawn_push_is_asked_of_the_member_that_holds_it() {
-    let (mut w, group, first, second) = two(false, Qos::AtLeastOnce);
+    let (mut w, share, first, second) = two(false, Qos::AtLeastOnce);
     let push = w.push_news(Qos::AtLeastOnce);
     w.take(first.link);
     w.pass(11_000);
-    assert!(w.state_has(push, State::Pending, group));
+    assert!(w.state_has(push, State::Pending, share));
     let sent = w.take(first.link);
-    assert_eq!(withdrawals(&sent), [], "a group is no terminal");
-    assert!(shared_withdrawals(&sent).contains(&SharedInFlight { push, group, member: first.no() }));
-    w.answer(first.link, push, group, Outcome::NotWritten);
-    assert!(w.state_has(push, State::Expired, group));
+    assert_eq!(withdrawals(&sent), [], "a share is no terminal");
+    assert!(shared_withdrawals(&sent).contains(&SharedInFlight { push, group: share, member: first.no() }));
+    w.answer(first.link, push, share, Outcome::NotWritten);
+    assert!(w.state_has(push, State::Expired, share));
     assert_eq!(given(&mut w, &second), []);
 }
 
 #[test]
 fn a_push_no_member_holds_expires_at_once() {
-    let (mut w, group, first, second) = two(true, Qos::AtLeastOnce);
+    let (mut w, share, first, second) = two(true, Qos::AtLeastOnce);
     w.unbind(&first, 60);
     w.unbind(&second, 60);
     let push = w.push_news(Qos::AtLeastOnce);
     w.pass(11_000);
-    assert!(w.state_has(push, State::Expired, group));
+    assert!(w.state_has(push, State::Expired, share));
 }
 
 #[test]
 fn a_qos_0_push_is_for_a_group_with_a_connected_member() {
-    let (mut w, group, first, second) = two(true, Qos::AtLeastOnce);
+    let (mut w, share, first, second) = two(true, Qos::AtLeastOnce);
     let online = w.push_news(Qos::AtMostOnce);
-    assert!(w.state_has(online, State::Pending, group));
+    assert!(w.state_has(online, State::Pending, share));
     w.unbind(&first, 60);
     w.unbind(&second, 60);
     let offline = w.push_news(Qos::AtMostOnce);
-    assert!(w.state_has(offline, State::Dropped(DropReason::Offline), group));
+    assert!(w.state_has(offline, State::Dropped(DropReason::Offline), share));
 }
 
 #[test]
 fn a_group_gone_with_its_last_member_is_owed_nothing() {
-    let (mut w, group, first, second) = two(false, Qos::AtLeastOnce);
+    let (mut w, share, first, second) = two(false, Qos::AtLeastOnce);
     let push = w.push_news(Qos::AtLeastOnce);
     w.unsubscribe(&first, SHARED);
     w.unbind(&second, 0);
     w.pass(400);
-    assert!(w.state_has(push, State::Dropped(DropReason::SessionGone), group));
+    assert!(w.state_has(push, State::Dropped(DropReason::SessionGone), share));
     w.take(first.link);
-    w.answer(first.link, push, group, Outcome::Delivered);
-    assert!(!w.tables.is_group(group));
-    assert!(w.leader.shared.numbers().is_empty());
+    w.answer(first.link, push, share, Outcome::Delivered);
+    assert!(!w.tables.is_group(share));
+    assert!(w.leader.shares.numbers().is_empty());
 }
 
 #[test]
@@ -322,11 +322,11 @@ fn a_transient_message_goes_to_one_live_member_of_each_group_also_at_its_origin(
 
 #[test]
 fn a_session_moved_to_another_edge_gives_what_it_did_not_acknowledge_to_others() {
-    let (mut w, group, first, second) = two(true, Qos::AtLeastOnce);
+    let (mut w, share, first, second) = two(true, Qos::AtLeastOnce);
     let push = w.push_news(Qos::AtLeastOnce);
     w.take(first.link);
     w.request(second.link, SessionRequestBody::Bind(w.lasting("m-1")));
-    w.unbound(&first, 0, vec![Unacknowledged { packet_id: 1, push, target: group }]);
+    w.unbound(&first, 0, vec![Unacknowledged { packet_id: 1, push, target: share }]);
     let sent = w.take(second.link);
     let given = shared_deliveries(&sent);
     assert_eq!(given.len(), 1);
@@ -335,13 +335,13 @@ fn a_session_moved_to_another_edge_gives_what_it_did_not_acknowledge_to_others()
 
 #[test]
 fn what_a_member_without_a_lasting_session_had_written_with_qos_2_goes_to_nobody_else() {
-    let (mut w, group, first, second) = two(false, Qos::ExactlyOnce);
+    let (mut w, share, first, second) = two(false, Qos::ExactlyOnce);
     let pushes: Vec<_> = (0..4).map(|_| w.push_news(Qos::ExactlyOnce)).collect();
     w.take(second.link);
     w.unbind(&first, 0);
-    w.answer(first.link, pushes[2], group, Outcome::NotWritten);
+    w.answer(first.link, pushes[2], share, Outcome::NotWritten);
     assert_eq!(given(&mut w, &second), [(pushes[2], false)], "its edge says that it was not written");
     w.pass(400);
     assert_eq!(given(&mut w, &second), []);
-    assert!(w.state_has(pushes[0], State::Sent, group));
+    assert!(w.state_has(pushes[0], State::Sent, share));
 }

@@ -1,0 +1,240 @@
+//! The Binds under way, and what each waits for.
+//!
+//! One Bind at a time per terminal; a newer one from another connection takes the waiting one's place, whose edge is
+//! told that it is stale.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use cluster_proto::{
+    AppId, Epoch, NodeId, TerminalId,
+    link::{Bind, RefuseReason, Unacknowledged},
+};
+use fabric_core::link::{Binding, Who};
+
+use super::{
+    event::{LinkId, Now},
+    output::Output,
+};
+
+/// A takeover waits this long for the old edge's answer and receipts.
+const TAKEOVER_WAIT_MS: u64 = 2_000;
+/// Binds that go on in one turn. The loss of an edge may end the waits of thousands at once, and no heartbeat is answered
+/// during a turn.
+const ADVANCED_TOGETHER_MAX: usize = 64;
+
+/// Whose Bind it is.
+pub(super) type Key = (AppId, TerminalId);
+
+/// A Bind, and where its answer goes.
+#[derive(Debug)]
+pub(super) struct Asked {
+    pub(super) link: LinkId,
+    pub(super) edge: NodeId,
+    pub(super) request: u64,
+    pub(super) bind: Bind,
+}
+
+impl Asked {
+    fn own_receipts(&self) -> (NodeId, u64) {
+        (self.edge, self.bind.after_receipts)
+    }
+}
+
+/// The Bind under way for one terminal. Others only read it, until it is finished.
+#[derive(Debug)]
+pub(super) struct Job {
+    pub(super) asked: Asked,
+    /// The one that comes after it.
+    pub(super) next: Option<Asked>,
+    pub(super) stage: Stage,
+    /// What the connection that it takes over had written and not got acknowledged.
+    pub(super) unacknowledged: Option<Vec<Unacknowledged>>,
+    /// The binding that its edge has let go of for this one.
+    pub(super) taken_over: Option<Epoch>,
+    deadline_ms: u64,
+}
+
+#[derive(Debug, PartialEq)]
+pub(super) enum Stage {
+    /// Just admitted, with nothing to wait for.
+    Admitted,
+    /// The old edge was asked to close this binding.
+    TakingOver { from: NodeId, epoch: Epoch },
+    /// Receipts of these edges must be applied up to here.
+    AwaitingReceipts(Vec<(NodeId, u64)>),
+    /// OpenSession is being committed. What was bound until then is kept, because a number that was lent may be given back
+    /// with the old session: it leads to the old binding no more.
+    Opening(Option<(Who, Epoch)>),
+}
+
+/// The receipts of one edge.
+#[derive(Debug, Default)]
+struct Progress {
+    applied: u64,
+    /// Binds that wait for more of them, by the last one they need.
+    awaited: BTreeMap<u64, Vec<Key>>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct BindQueue {
+    jobs: BTreeMap<Key, Job>,
+    /// Those that wait for an edge to let go of a binding, by its epoch.
+    taking_over: BTreeMap<Epoch, Key>,
+    /// Those that may have nothing more to wait for, each about once; some may be gone.
+    going_on: VecDeque<Key>,
+    /// Of the edges that were greeted and have not ended.
+    receipts: BTreeMap<NodeId, Progress>,
+    epoch_counter: u64,
+}
+
+impl BindQueue {
+    pub(super) fn get(&self, key: &Key) -> Option<&Job> {
+        self.jobs.get(key)
+    }
+
+    /// Answers the Bind if it may begin; otherwise it waits behind the one under way.
+    pub(super) fn line_up(&mut self, out: &mut Output, key: &Key, asked: Asked) -> Option<Asked> {
+        let Some(job) = self.jobs.get_mut(key) else { return Some(asked) };
+        if let Some(displaced) = job.next.replace(asked) {
+            out.refuse(displaced.link, displaced.request, RefuseReason::Stale);
+        }
+        None
+    }
+
+    /// `old`: the binding whose edge was asked to let go. Says whether there is nothing to wait for.
+    pub(super) fn begin(&mut self, now: Now, key: &Key, asked: Asked, old: Option<Binding>) -> bool {
+        let (edge, seq) = asked.own_receipts();
+        let stage = match old {
+            Some(old) => {
+                self.taking_over.insert(old.epoch, key.clone());
+                Stage::TakingOver { from: old.edge, epoch: old.epoch }
+            }
+            None if self.receipts.get(&edge).is_some_and(|receipts| receipts.applied >= seq) => {
+                Stage::Admitted
+            }
+            None => Stage::AwaitingReceipts(vec![(edge, seq)]),
+        };
+        let is_admitted = stage == Stage::Admitted;
+        let deadline_ms = now.mono_ms + TAKEOVER_WAIT_MS;
+        let job = Job { asked, next: None, stage, unacknowledged: None, taken_over: None, deadline_ms };
+        self.jobs.insert(key.clone(), job);
+        is_admitted
+    }
+
+    /// An edge closed the connection of a binding that was taken over, kicked or revoked. Answers who waited for that.
+    pub(super) fn unbound(
+        &mut self,
+        edge: NodeId,
+        epoch: Epoch,
+        receipts_seq: u64,
+        unacknowledged: Option<Vec<Unacknowledged>>,
+    ) -> Option<Key> {
+        let key = self.taking_over.remove(&epoch)?;
+        let job =
+            self.jobs.get_mut(&key).filter(|job| job.stage == Stage::TakingOver { from: edge, epoch })?;
+        job.stage = Stage::AwaitingReceipts(vec![(edge, receipts_seq), job.asked.own_receipts()]);
+        job.unacknowledged = unacknowledged;
+        job.taken_over = Some(epoch);
+        Some(key)
+    }
+
+    /// Says whether the wait of a Bind is over. If it lacks receipts, it gets another turn when they are applied.
+    pub(super) fn advance(&mut self, key: &Key) -> bool {
+        let Some(Job { stage: Stage::AwaitingReceipts(waits), .. }) = self.jobs.get(key) else {
+            return false;
+        };
+        for (edge, seq) in waits {
+            if let Some(receipts) = self.receipts.get_mut(edge).filter(|receipts| receipts.applied < *seq) {
+                receipts.awaited.entry(*seq).or_default().push(key.clone());
+                return false;
+            }
+        }
+        true
+    }
+
+    /// See [`Stage::Opening`].
+    pub(super) fn opening(&mut self, key: &Key, bound: Option<(Who, Epoch)>) {
+        if let Some(job) = self.jobs.get_mut(key) {
+            job.stage = Stage::Opening(bound);
+        }
+    }
+
+    pub(super) fn finish(&mut self, key: &Key) -> Option<Job> {
+        self.jobs.remove(key)
+    }
+
+    pub(super) fn next_epoch(&mut self, term: u64) -> Epoch {
+        self.epoch_counter += 1;
+        Epoch { term, counter: self.epoch_counter }
+    }
+
+    /// Some of those that may have nothing more to wait for.
+    pub(super) fn next_turn(&mut self) -> Vec<Key> {
+        let some = self.going_on.len().min(ADVANCED_TOGETHER_MAX);
+        self.going_on.drain(..some).collect()
+    }
+
+    pub(super) fn wants_turn(&self) -> bool {
+        !self.going_on.is_empty()
+    }
+
+    /// Bounded waiting: after it, at worst the terminal gets again what it has (at most its in-flight window).
+    pub(super) fn expire_waits(&mut self, now: Now) {
+        for (key, job) in &mut self.jobs {
+            if job.deadline_ms > now.mono_ms {
+                continue;
+            }
+            match &job.stage {
+                Stage::TakingOver { epoch, .. } => drop(self.taking_over.remove(epoch)),
+                Stage::AwaitingReceipts(waits) if !waits.is_empty() => {}
+                _ => continue,
+            }
+            job.stage = Stage::AwaitingReceipts(Vec::new());
+            self.going_on.push_back(key.clone());
+        }
+    }
+
+    // ------------------------------------------------------------ edges
+
+    pub(super) fn edge_greeted(&mut self, node: NodeId) {
+        self.receipts.entry(node).or_default();
+    }
+
+    /// `applied` may be less than before: in a new life an edge numbers its receipts anew.
+    pub(super) fn edge_welcomed(&mut self, node: NodeId, applied: u64) {
+        self.receipts.entry(node).or_default().applied = applied;
+        self.receipts_applied(node, applied);
+    }
+
+    /// Receipts of an edge were applied up to here: some binds may go on.
+    pub(super) fn receipts_applied(&mut self, node: NodeId, upto: u64) {
+        let Some(receipts) = self.receipts.get_mut(&node) else { return };
+        receipts.applied = receipts.applied.max(upto);
+        let later = receipts.awaited.split_off(&(receipts.applied + 1));
+        self.going_on.extend(std::mem::replace(&mut receipts.awaited, later).into_values().flatten());
+    }
+
+    /// An edge lost its link: nothing more will come from it.
+    pub(super) fn edge_unlinked(&mut self, lost: NodeId) {
+        for (key, job) in &mut self.jobs {
+            match &mut job.stage {
+                Stage::TakingOver { from, epoch } if *from == lost => {
+                    self.taking_over.remove(epoch);
+                    job.stage = Stage::AwaitingReceipts(vec![job.asked.own_receipts()]);
+                }
+                Stage::AwaitingReceipts(waits) if waits.iter().any(|(edge, _)| *edge == lost) => {
+                    waits.retain(|(edge, _)| *edge != lost);
+                }
+                _ => continue,
+            }
+            self.going_on.push_back(key.clone());
+        }
+        if let Some(receipts) = self.receipts.get_mut(&lost) {
+            receipts.awaited.clear();
+        }
+    }
+
+    pub(super) fn edge_ended(&mut self, node: NodeId) {
+        self.receipts.remove(&node);
+    }
+}

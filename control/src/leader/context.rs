@@ -1,0 +1,45 @@
+//! What every machine is lent: the time, the tables, and where its decisions go.
+
+use cluster_proto::{NodeId, PushId};
+use raft_store::Tables;
+
+use super::{event::Now, output::Output};
+
+/// What the config says of the leader's work.
+#[derive(Clone, Debug)]
+pub struct Settings {
+    /// The longest time that a PUBLISH stays deliverable, milliseconds.
+    pub ttl_max_ms: u64,
+    /// Milliseconds settled pushes are kept.
+    pub retention_ms: u64,
+    /// Milliseconds deltas of receipt streams are kept.
+    pub receipts_retention_ms: u64,
+    /// Bytes of them that an app may keep.
+    pub receipts_bytes_max: u64,
+}
+
+/// What stays the same for as long as a leader exists.
+#[derive(Debug)]
+pub(super) struct Term {
+    pub(super) leader: NodeId,
+    pub(super) number: u64,
+    /// The last push before this term. What is newer was handed out by this leader alone.
+    pub(super) inherited: PushId,
+    pub(super) settings: Settings,
+}
+
+/// It holds no machine and decides nothing.
+#[derive(Debug)]
+pub(super) struct Context {
+    pub(super) now: Now,
+    pub(super) term: Term,
+    pub(super) tables: Tables,
+    pub(super) out: Output,
+}
+
+impl Context {
+    pub(super) fn new(leader: NodeId, number: u64, tables: Tables, settings: Settings, now: Now) -> Self {
+        let term = Term { leader, number, inherited: tables.applied().last_push, settings };
+        Self { now, term, tables, out: Output::default() }
+    }
+}

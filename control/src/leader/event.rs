@@ -1,0 +1,141 @@
+//! Everything the leader is told and asked, and everything it can want.
+
+use std::{net::SocketAddr, sync::Arc};
+
+use cluster_proto::{
+    AppId, Level, NodeId, PushId, TerminalId, TerminalNo, TerminalSet,
+    link::{
+        Committed, Deliver, EdgeControl, Hello, LeaderControl, Publish, Published, Receipts, SessionReply,
+        SessionRequest, Transient, UnbindReason,
+    },
+};
+use raft_store::{Applied, Command, ProposeError, effect::AcceptedPush};
+use tokio::sync::oneshot;
+
+use crate::{EdgeInfo, Holding};
+
+/// One link of an edge, never reused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) struct LinkId(pub(crate) u64);
+
+/// Who opened a link, as its QUIC connection tells.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Caller {
+    /// What the link speaks.
+    pub(crate) level: Level,
+    /// Where it runs; `None`: in this process.
+    pub(crate) address: Option<SocketAddr>,
+}
+
+/// Connects an applied command with what waited for it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Token(pub(super) u64);
+
+/// What became of a proposal.
+pub(crate) type Answer = Result<Applied, ProposeError>;
+
+/// The time, twice: one for waits, one that all nodes share for expiry. Neither jumps.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Now {
+    /// Milliseconds since some start, monotonic.
+    pub(crate) mono_ms: u64,
+    /// The time of the log, in which the tables have everything.
+    pub(crate) wall_ms: u64,
+}
+
+/// What the leader is told.
+#[derive(Debug)]
+pub(crate) enum Event {
+    /// An edge said Hello on a new link.
+    Opened(LinkId, Caller, Hello),
+    /// Another frame on an edge's control stream.
+    Control(LinkId, EdgeControl),
+    /// A frame on its session stream.
+    Session(LinkId, SessionRequest),
+    /// A frame on its publish stream.
+    Publish(LinkId, Publish),
+    /// A frame on its receipts stream.
+    Receipts(LinkId, Receipts),
+    /// A frame on its transient stream.
+    Transient(LinkId, Transient),
+    /// The link is gone.
+    LinkClosed(LinkId),
+    /// A push was applied.
+    Accepted(Arc<AcceptedPush>),
+    /// Hints of apply may have been lost: look at the tables.
+    Rescan,
+    /// A push was cancelled.
+    Cancelled(PushId),
+    /// Credentials are void.
+    Revoked {
+        /// The app.
+        app: AppId,
+        /// The terminal; absent: all.
+        terminal: Option<TerminalId>,
+        /// Seconds since the epoch.
+        issued_until: u64,
+    },
+    /// Signing keys changed.
+    KeysChanged,
+    /// Apps or their quotas changed.
+    AppsChanged,
+    /// The level or the settings of the cluster changed.
+    AgreementChanged,
+    /// Terminals of an app were deleted.
+    Deleted(AppId, Vec<(TerminalNo, TerminalId)>),
+    /// Hints of credentials or keys were lost: edges learn of them when they resume.
+    CredentialsUnknown,
+    /// The answer to a proposal.
+    Applied(Token, Answer),
+    /// This node was certainly leader at this (monotonic) time.
+    Confirmed(u64),
+    /// A question of the API.
+    Ask(Question),
+    /// Every [`TICK_MS`].
+    Tick,
+}
+
+/// What the API asks.
+#[derive(Debug)]
+pub(crate) enum Question {
+    /// Where is this terminal?
+    Presence(AppId, TerminalId, oneshot::Sender<Option<NodeId>>),
+    /// Which numbered terminals are bound to any edge? `None` while some edge has not told.
+    Online(oneshot::Sender<Option<TerminalSet>>),
+    /// End its connection; was it online?
+    Kick(AppId, TerminalId, UnbindReason, oneshot::Sender<bool>),
+    /// Recall this push.
+    Cancel(AppId, PushId, oneshot::Sender<Answer>),
+    /// Where is this terminal, and may it hold this push?
+    Holding(AppId, TerminalId, PushId, oneshot::Sender<Holding>),
+    /// Charge a push to an app; else, for how many milliseconds it must wait.
+    Admit(AppId, oneshot::Sender<Result<(), u64>>),
+    /// How many terminals of an app are connected?
+    Connected(AppId, oneshot::Sender<u64>),
+    /// All linked edges.
+    Edges(oneshot::Sender<Vec<EdgeInfo>>),
+}
+
+/// What the leader wants done.
+#[derive(Debug)]
+pub(crate) enum Action {
+    /// Send on a control stream.
+    Control(LinkId, LeaderControl),
+    /// Send on a session stream.
+    Session(LinkId, SessionReply),
+    /// Send on a publish stream.
+    Published(LinkId, Published),
+    /// Send on a receipts stream.
+    Committed(LinkId, Committed),
+    /// Send on a deliver stream.
+    Deliver(LinkId, Deliver),
+    /// Send on a transient stream; dropped when that is full (QoS 0).
+    Transient(LinkId, Transient),
+    /// Propose, in the order of these actions; the answer comes back as [`Event::Applied`].
+    Propose(Token, Box<Command>),
+    /// Close the link: the edge will resume.
+    Close(LinkId),
+}
+
+/// How often [`Event::Tick`] comes.
+pub(crate) const TICK_MS: u64 = 200;

@@ -1,0 +1,147 @@
+//! Who has a push in flight, and how it is taken back from them.
+//!
+//! Cancel and expire settle at once whom they find not in flight. For the others every edge is asked (Withdraw), and
+//! answers written or not written. Whoever is in flight to no edge any more is settled as sent: it was handed out,
+//! and no acknowledgement will come.
+
+use std::collections::BTreeMap;
+
+use cluster_proto::{
+    AppId, DropReason, NodeId, Outcome, PushId, TerminalId, TerminalNo, TerminalSet,
+    link::{Deliver, Receipt},
+};
+use fabric_core::link::{Handed, Who};
+use raft_store::Tables;
+
+use super::{
+    context::{Context, Term},
+    output::Waiting,
+    roster::Roster,
+    shares::Shares,
+};
+use crate::Holding;
+
+/// A push is in flight to whoever was handed it and is still connected, itself or by a member of its share.
+pub(super) struct Flight<'a> {
+    pub(super) roster: &'a Roster,
+    pub(super) handed: &'a mut Handed,
+    pub(super) shares: &'a mut Shares,
+}
+
+impl<'a> Flight<'a> {
+    pub(super) fn new(roster: &'a Roster, handed: &'a mut Handed, shares: &'a mut Shares) -> Self {
+        Self { roster, handed, shares }
+    }
+
+    /// Whether every edge has told what it holds.
+    pub(super) fn is_known(&self) -> bool {
+        self.roster.edges.all_live()
+    }
+
+    /// The numbered terminals bound to any edge, unless some edge has not told this leader whom it holds.
+    pub(super) fn online(&self) -> Option<TerminalSet> {
+        let is_known = self.roster.edges.all_told();
+        let edges = self.roster.by_edge().values();
+        let bound = || edges.fold(TerminalSet::new(), |all, edge| TerminalSet(all.0 | &edge.bound.0));
+        // A number may have been lent to a share after a client that was registered meanwhile gave it back.
+        is_known.then(|| TerminalSet(bound().0 - &self.shares.numbers().0))
+    }
+
+    pub(super) fn holding(
+        &self,
+        tables: &Tables,
+        app: AppId,
+        terminal: &TerminalId,
+        push: PushId,
+    ) -> Holding {
+        let bound = self.roster.bound_as(tables, app, terminal);
+        let holds = match &bound {
+            Some((Who::Numbered(no), _)) => self.handed.holds(push, *no),
+            _ => false,
+        };
+        Holding { edge: bound.map(|(_, binding)| binding.edge), holds, known: self.is_known() }
+    }
+
+    /// Who may hold `push` on a connection that still exists.
+    pub(super) fn holders(&self, tables: &Tables, push: PushId) -> TerminalSet {
+        let mut all = TerminalSet::new();
+        for id in tables.dispatched_as(push) {
+            let is_held = |no: &TerminalNo| {
+                self.roster.is_bound(*no)
+                    || self.shares.holder(*no, id).is_some_and(|member| self.roster.is_bound(member))
+            };
+            all.0 |= self.handed.of(id).iter().filter(is_held).collect::<TerminalSet>().0;
+        }
+        all
+    }
+
+    /// Asks the edges about everyone who is still pending for a withdrawn push.
+    pub(super) fn withdraw(&mut self, cx: &mut Context, push: PushId) {
+        let pending: BTreeMap<_, _> = cx.tables.pending_by_id(push).into_iter().collect();
+        for id in cx.tables.dispatched_as(push) {
+            match pending.get(&id).filter(|pending| !pending.is_empty()) {
+                None => self.handed.forget(id),
+                // Otherwise a chore comes back to it.
+                Some(pending) if self.is_known() => self.ask_about(cx, id, pending),
+                Some(_) => {}
+            }
+        }
+    }
+
+    /// Certainly: nobody can have written it to the terminal, or to a member of the share.
+    fn was_never_handed(&self, term: &Term, push: PushId, no: TerminalNo) -> bool {
+        if self.shares.numbers().contains(no) {
+            return self.shares.is_unwritten(no, push);
+        }
+        push > term.inherited && !self.handed.holds(push, no)
+    }
+
+    /// Asks the edges about those who are pending for a push that was taken back from them.
+    pub(super) fn ask_about(&self, cx: &mut Context, push: PushId, pending: &TerminalSet) {
+        let mut by_edge: BTreeMap<NodeId, TerminalSet> = BTreeMap::new();
+        let (mut nowhere, mut unwritten) = (TerminalSet::new(), TerminalSet::new());
+        for no in pending.iter() {
+            if let Some(node) = self.roster.edge_of(no) {
+                by_edge.entry(node).or_default().insert(no);
+            } else if self.shares.withdraw(cx, self.roster, push, no) {
+                // Its holder answers.
+            } else if self.was_never_handed(&cx.term, push, no) {
+                unwritten.insert(no);
+            } else {
+                nowhere.insert(no);
+            }
+        }
+        for (node, targets) in by_edge {
+            if let Some(link) = self.roster.edges.link(node) {
+                cx.out.deliver(link, Deliver::Withdraw { push, targets });
+            }
+        }
+        let settled = [(Outcome::Sent, nowhere), (Outcome::NotWritten, unwritten)];
+        let items: Vec<_> = settled
+            .into_iter()
+            .filter(|(_, terminals)| !terminals.is_empty())
+            .map(|(outcome, terminals)| Receipt { push, outcome, terminals })
+            .collect();
+        cx.out.settle(items, Waiting::Nothing);
+    }
+
+    /// A QoS 0 push is for those online; the others are settled at once.
+    pub(super) fn settle_offline(&self, cx: &mut Context, push: PushId, pending: &TerminalSet) {
+        let offline: TerminalSet = pending.iter().filter(|no| !self.is_online(&cx.tables, *no)).collect();
+        if offline.is_empty() {
+            return;
+        }
+        let outcome = Outcome::Dropped(DropReason::Offline);
+        cx.out.settle(vec![Receipt { push, outcome, terminals: offline }], Waiting::Offline(push));
+    }
+
+    /// Whether a QoS 0 push may still reach it: a terminal that is bound, or a share with a member that is.
+    fn is_online(&self, tables: &Tables, no: TerminalNo) -> bool {
+        if self.roster.is_bound(no) || self.shares.is_online(no) {
+            return true;
+        }
+        // A share that was just made may not be known here yet.
+        let is_new_share = !no.is_registered() && tables.is_group(no);
+        is_new_share && tables.group_members(no).iter().any(|(member, _)| self.roster.is_bound(*member))
+    }
+}

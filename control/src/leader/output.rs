@@ -1,0 +1,117 @@
+//! The actions decided so far, in order, and what waits for the proposals among them.
+
+use std::collections::BTreeMap;
+
+use cluster_proto::{
+    AppId, Incarnation, NodeId, PushId, TerminalId, TerminalSet,
+    link::{Deliver, LeaderControl, Receipt, Receipts, RefuseReason, SessionReply, SessionReplyBody},
+};
+use raft_store::{Command, CommandBody};
+use tokio::sync::oneshot;
+
+use super::{
+    chores::Chore,
+    event::{Action, Answer, LinkId, Token},
+};
+
+/// What waits for a proposal.
+#[derive(Debug)]
+pub(super) enum Waiting {
+    EdgeStarted(LinkId),
+    EdgeEnded(NodeId, Incarnation),
+    Bind(AppId, TerminalId),
+    Detached(LinkId, u64),
+    Changed(Change),
+    Published(Publishing),
+    Receipts(LinkId, Receipts),
+    Expired(Vec<PushId>),
+    /// A QoS 0 push is settled for those who are not online.
+    Offline(PushId),
+    Cancelled(PushId, oneshot::Sender<Answer>),
+    /// A recall for which nobody waits.
+    Recalled(PushId),
+    /// A part of what this push replaces.
+    Collapsed(PushId),
+    /// Who was seen on this day.
+    Seen(u32, TerminalSet),
+    /// Housekeeping of one kind: no second while one is under way.
+    Chore(Chore),
+    Nothing,
+}
+
+/// A change of subscriptions under way.
+#[derive(Debug)]
+pub(super) struct Change {
+    pub(super) link: LinkId,
+    pub(super) request: u64,
+    pub(super) seq: u64,
+    pub(super) app: AppId,
+    pub(super) terminal: TerminalId,
+}
+
+/// A frame of the publish lane under way.
+#[derive(Debug)]
+pub(super) struct Publishing {
+    pub(super) link: LinkId,
+    pub(super) seq: u64,
+    /// Refused by the leader: only its number is used up.
+    pub(super) refused: Option<RefuseReason>,
+    /// Of a push.
+    pub(super) topic: Option<(AppId, Box<str>)>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Output {
+    actions: Vec<Action>,
+    token_counter: u64,
+    waiting: BTreeMap<Token, Waiting>,
+}
+
+impl Output {
+    pub(super) fn push(&mut self, action: Action) {
+        self.actions.push(action);
+    }
+
+    pub(super) fn control(&mut self, link: LinkId, frame: LeaderControl) {
+        self.push(Action::Control(link, frame));
+    }
+
+    pub(super) fn deliver(&mut self, link: LinkId, frame: Deliver) {
+        self.push(Action::Deliver(link, frame));
+    }
+
+    pub(super) fn reply(&mut self, link: LinkId, request: u64, body: SessionReplyBody) {
+        self.push(Action::Session(link, SessionReply { request, body }));
+    }
+
+    pub(super) fn refuse(&mut self, link: LinkId, request: u64, reason: RefuseReason) {
+        self.reply(link, request, SessionReplyBody::Refused(reason));
+    }
+
+    pub(super) fn close(&mut self, link: LinkId) {
+        self.push(Action::Close(link));
+    }
+
+    pub(super) fn propose(&mut self, command: Command, waiting: Waiting) {
+        self.token_counter += 1;
+        let token = Token(self.token_counter);
+        self.waiting.insert(token, waiting);
+        self.push(Action::Propose(token, Box::new(command)));
+    }
+
+    /// Proposes receipts that no edge will send, if there are any.
+    pub(super) fn settle(&mut self, items: Vec<Receipt>, waiting: Waiting) {
+        if !items.is_empty() {
+            self.propose(Command::own(CommandBody::RecordReceipts { items, steps: Vec::new() }), waiting);
+        }
+    }
+
+    /// What waited for the proposal that is answered now.
+    pub(super) fn answered(&mut self, token: Token) -> Option<Waiting> {
+        self.waiting.remove(&token)
+    }
+
+    pub(super) fn take(&mut self) -> Vec<Action> {
+        std::mem::take(&mut self.actions)
+    }
+}

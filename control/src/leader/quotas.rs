@@ -1,0 +1,68 @@
+//! What apps may have at a time: connections, pushes a second, subscriptions.
+
+use std::collections::BTreeMap;
+
+use cluster_proto::{AppId, Level, link::LeaderControl};
+use fabric_core::{
+    link::Presence,
+    token_bucket::{Rate, TokenBucket},
+};
+use raft_store::command::Quotas;
+
+use super::{context::Context, edges::Edges};
+
+/// Of the apps that have any.
+#[derive(Debug, Default)]
+pub(super) struct AppQuotas {
+    quotas: BTreeMap<AppId, Quotas>,
+    rates: BTreeMap<AppId, TokenBucket>,
+    /// As edges were told last.
+    subscriptions: Vec<(AppId, u32)>,
+}
+
+impl AppQuotas {
+    pub(super) fn new(quotas: BTreeMap<AppId, Quotas>) -> Self {
+        Self { quotas, ..Self::default() }
+    }
+
+    /// Charges a push to its app, or says for how many milliseconds it must wait. A new leader begins with full buckets.
+    pub(super) fn admit(&mut self, app: AppId, now_ms: u64) -> Result<(), u64> {
+        let Some(quotas) = self.quotas.get(&app) else { return Ok(()) };
+        let burst = if quotas.pushes_burst == 0 { quotas.pushes_per_s } else { quotas.pushes_burst };
+        let Some(rate) = Rate::new(quotas.pushes_per_s, burst) else { return Ok(()) };
+        let bucket = self.rates.entry(app).or_insert_with(|| TokenBucket::full(rate, now_ms));
+        match bucket.wait_ms(rate, now_ms) {
+            0 => {
+                bucket.take(rate, now_ms, 1);
+                Ok(())
+            }
+            wait_ms => Err(wait_ms),
+        }
+    }
+
+    /// Whether one more connection is more than the app may have; one that takes over another is not asked about. While
+    /// edges have not told a new leader whom they hold, those are not counted.
+    pub(super) fn is_full(&self, presence: &Presence, app: AppId) -> bool {
+        let most = self.quotas.get(&app).map_or(0, |quotas| quotas.connections);
+        most > 0 && presence.connected(app) >= most
+    }
+
+    /// Quotas may have changed.
+    pub(super) fn follow(&mut self, cx: &mut Context, edges: &Edges) {
+        self.quotas = cx.tables.quotas();
+        self.rates.retain(|app, _| self.quotas.get(app).is_some_and(|quotas| quotas.pushes_per_s > 0));
+        self.follow_subscriptions(cx, edges);
+    }
+
+    /// Edges hold sessions to these quotas, filter by filter. Answers what they are.
+    pub(super) fn follow_subscriptions(&mut self, cx: &mut Context, edges: &Edges) -> LeaderControl {
+        let quotas = cx.tables.subscription_quotas();
+        let frame = LeaderControl::SubscriptionQuotas(quotas.clone());
+        if quotas != self.subscriptions {
+            self.subscriptions = quotas;
+            let told = edges.iter().filter(|(_, edge)| edge.speaks(Level::SETTINGS) && !edge.is_starting());
+            told.filter_map(|(_, edge)| edge.link).for_each(|link| cx.out.control(link, frame.clone()));
+        }
+        frame
+    }
+}

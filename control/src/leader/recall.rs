@@ -1,0 +1,67 @@
+//! Recalling a push, because a caller wants it or because its roll-out went badly.
+
+use cluster_proto::{AppId, PushId};
+use raft_store::{Applied, Command, CommandBody, ProposeError, Refusal};
+use tokio::sync::oneshot;
+
+use super::{context::Context, event::Answer, flight::Flight, output::Waiting, withheld::Withheld};
+
+/// What a recall reads and changes.
+pub(super) struct Recaller<'a> {
+    pub(super) cx: &'a mut Context,
+    pub(super) flight: Flight<'a>,
+    pub(super) withheld: &'a mut Withheld,
+}
+
+impl Recaller<'_> {
+    /// Recalls a push: whoever may hold it is asked, all others are settled when this is committed.
+    pub(super) fn cancel(&mut self, app: AppId, push: PushId, reply: oneshot::Sender<Answer>) {
+        if !self.flight.is_known() {
+            // Some edge has not said yet what it holds. The caller tries again; one that left needs no answer.
+            let _ = reply.send(Err(ProposeError::NotLeader { leader: None }));
+            return;
+        }
+        // Nothing is kept back before it is known whose push it is. By its own id: that of a wave means all of it.
+        let Some((_, push)) = self.cx.tables.whole_push(push).filter(|(of, _)| *of == app) else {
+            let _ = reply.send(Ok(Applied::Refused(Refusal::UnknownPush(push))));
+            return;
+        };
+        self.recall(app, push, Waiting::Cancelled(push, reply));
+    }
+
+    /// Roll-outs that went badly. One at a time: there are few.
+    pub(super) fn recall_halted(&mut self) {
+        if !self.flight.is_known() {
+            return;
+        }
+        let halted = self.cx.tables.halted(1).pop();
+        if let Some((app, push)) = halted.filter(|(_, push)| !self.withheld.is_recalling(*push)) {
+            self.recall(app, push, Waiting::Recalled(push));
+        }
+    }
+
+    /// Who has it is decided here: until the outcome is known it is handed to nobody else.
+    fn recall(&mut self, app: AppId, push: PushId, waiting: Waiting) {
+        self.withheld.begin_recall(push);
+        let in_flight = self.flight.holders(&self.cx.tables, push);
+        self.cx.out.propose(Command::own(CommandBody::CancelPush { app, push, in_flight }), waiting);
+    }
+
+    /// Says whether the outcome of the recall is known now. Once it is committed the tables say so; if it failed, the push
+    /// is handed out as if nothing had been.
+    pub(super) fn answered(&mut self, push: PushId, result: &Answer) -> bool {
+        if *result == Err(ProposeError::Unknown)
+            && let Some((app, _)) = self.cx.tables.whole_push(push)
+        {
+            // It may still be committed, with who had it then: asked again until that is certain.
+            self.recall(app, push, Waiting::Recalled(push));
+        }
+        let is_done = *result == Ok(Applied::Done);
+        let is_decided = self.withheld.end_recall(push, is_done);
+        if is_decided && !is_done {
+            // Shares left it out meanwhile.
+            self.flight.shares.read_again_from(push);
+        }
+        is_decided
+    }
+}

@@ -1,0 +1,90 @@
+//! Subscribers that only their edges know: which edge wants which topics, and the QoS 0 messages relayed to them.
+
+use std::collections::BTreeSet;
+
+use cluster_proto::{
+    AppId, NodeId,
+    link::{FilterDelta, FilterUse, LeaderControl, Transient},
+};
+use fabric_core::link::EdgeFilters;
+
+use super::{
+    context::Context,
+    edges::Edges,
+    event::{Action, LinkId},
+    roster::Roster,
+    shares::Shares,
+};
+
+#[derive(Debug, Default)]
+pub(super) struct Relay {
+    filters: EdgeFilters,
+    /// Edges that were told to forward QoS 0 messages.
+    forwarding: BTreeSet<NodeId>,
+}
+
+impl Relay {
+    pub(super) fn update(&mut self, cx: &mut Context, edges: &Edges, node: NodeId, delta: FilterDelta) {
+        self.filters.update(node, delta);
+        self.tell_who_forwards(cx, edges);
+    }
+
+    /// On a new link nothing has been said, by either side.
+    pub(super) fn edge_welcomed(&mut self, node: NodeId) {
+        self.filters.forget(node);
+        self.forwarding.remove(&node);
+    }
+
+    pub(super) fn edge_unlinked(&mut self, node: NodeId) {
+        self.filters.forget(node);
+    }
+
+    pub(super) fn edge_ended(&mut self, node: NodeId) {
+        self.forwarding.remove(&node);
+    }
+
+    /// Edges that show messages on a topic to subscribers that are in no audience.
+    pub(super) fn showing(&self, app: AppId, topic: &str) -> impl Iterator<Item = NodeId> {
+        self.filters.matching(app, topic, FilterUse::BestEffort)
+    }
+
+    /// Tells each edge whether QoS 0 messages have takers it does not know: subscribers of other edges, or members of
+    /// shares, between whom the leader chooses.
+    pub(super) fn tell_who_forwards(&mut self, cx: &mut Context, edges: &Edges) {
+        let has_shares = cx.tables.has_groups();
+        for (node, edge) in edges.iter() {
+            let Some(link) = edge.live_link() else { continue };
+            let forward = has_shares || self.filters.any_beside(node);
+            let is_news = if forward { self.forwarding.insert(node) } else { self.forwarding.remove(&node) };
+            if is_news {
+                cx.out.control(link, LeaderControl::ForwardTransient(forward));
+            }
+        }
+    }
+
+    /// QoS 0 messages go to every other edge with a subscriber, and to one member of each share,
+    /// wherever it is; nobody waits and nothing is kept.
+    pub(super) fn relay(
+        &self,
+        cx: &mut Context,
+        roster: &Roster,
+        shares: &mut Shares,
+        from: LinkId,
+        mut transient: Transient,
+    ) {
+        transient.members = None; // the leader chooses
+        if roster.edges.on(from).is_none() {
+            return;
+        }
+        for node in self.filters.matching(transient.app, &transient.topic, FilterUse::Any) {
+            let link = roster.edges.link(node);
+            if let Some(link) = link.filter(|_| node != transient.origin) {
+                cx.out.push(Action::Transient(link, transient.clone()));
+            }
+        }
+        for (link, members) in shares.transient_members(cx, roster, &transient) {
+            let transient = Transient { members: Some(members), ..transient.clone() };
+            cx.out.push(Action::Transient(link, transient));
+        }
+    }
+}

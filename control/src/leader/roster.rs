@@ -1,0 +1,236 @@
+//! Who is connected where: the edges, and the terminals bound to them.
+//!
+//! A binding is found by its terminal, and as a member of its edge's sets, which a broad push is cut by. Both change here
+//! alone, so that they agree.
+
+use std::collections::BTreeMap;
+
+use cluster_proto::{
+    AppId, Epoch, NodeId, TerminalId, TerminalNo, TerminalSet,
+    link::{LeaderControl, UnbindReason},
+};
+use fabric_core::link::{Binding, Presence, Who};
+use raft_store::Tables;
+
+use super::{
+    context::Context,
+    edges::{Edge, Edges},
+    event::LinkId,
+    output::Output,
+    seen::Seen,
+};
+use crate::EdgeInfo;
+
+/// The numbered terminals of one edge.
+#[derive(Debug, Default)]
+pub(super) struct Terminals {
+    pub(super) bound: TerminalSet,
+    /// Those that live Delivers reach.
+    pub(super) live: TerminalSet,
+}
+
+#[derive(Debug)]
+pub(super) struct Roster {
+    pub(super) edges: Edges,
+    pub(super) seen: Seen,
+    presence: Presence,
+    by_edge: BTreeMap<NodeId, Terminals>,
+}
+
+impl Roster {
+    pub(super) fn new(cx: &Context) -> Self {
+        let seen = Seen::new(cx.tables.day(cx.now.wall_ms));
+        Self { edges: Edges::new(cx), seen, presence: Presence::default(), by_edge: BTreeMap::new() }
+    }
+
+    pub(super) fn presence(&self) -> &Presence {
+        &self.presence
+    }
+
+    pub(super) fn by_edge(&self) -> &BTreeMap<NodeId, Terminals> {
+        &self.by_edge
+    }
+
+    /// How many numbered terminals an edge holds.
+    pub(super) fn len_at(&self, node: NodeId) -> u64 {
+        self.by_edge.get(&node).map_or(0, |terminals| terminals.bound.len())
+    }
+
+    pub(super) fn edge_of(&self, no: TerminalNo) -> Option<NodeId> {
+        self.presence.numbered(no).map(|binding| binding.edge)
+    }
+
+    pub(super) fn is_bound(&self, no: TerminalNo) -> bool {
+        self.edge_of(no).is_some()
+    }
+
+    pub(super) fn is_bound_at(&self, no: TerminalNo, node: NodeId) -> bool {
+        self.edge_of(no) == Some(node)
+    }
+
+    /// The link on which deliveries reach a terminal.
+    pub(super) fn link_of(&self, no: TerminalNo) -> Option<LinkId> {
+        self.edges.get(self.edge_of(no)?)?.live_link()
+    }
+
+    /// The binding of a terminal, under its number or, from before it had one, under its name.
+    pub(super) fn bound_as(
+        &self,
+        tables: &Tables,
+        app: AppId,
+        terminal: &TerminalId,
+    ) -> Option<(Who, Binding)> {
+        self.binding_of(app, terminal, tables.terminal_no(app, terminal))
+    }
+
+    /// As above, of a terminal with this number.
+    pub(super) fn binding_of(
+        &self,
+        app: AppId,
+        terminal: &TerminalId,
+        no: Option<TerminalNo>,
+    ) -> Option<(Who, Binding)> {
+        let named = Who::Named(app, terminal.clone());
+        [Some(named), no.map(Who::Numbered)].into_iter().flatten().find_map(|who| {
+            let binding = *self.presence.get(&who)?;
+            Some((who, binding))
+        })
+    }
+
+    /// Who of `nos` is bound and not live: a page may bring them anything they are owed.
+    pub(super) fn catching_up(&self, nos: &TerminalSet) -> TerminalSet {
+        self.by_edge.values().fold(TerminalSet::new(), |all, edge| {
+            TerminalSet(all.0 | ((&edge.bound.0 & &nos.0) - &edge.live.0))
+        })
+    }
+
+    pub(super) fn edge_infos(&self) -> Vec<EdgeInfo> {
+        let info = |(node, edge): (NodeId, &Edge)| EdgeInfo {
+            node,
+            linked: edge.is_live(),
+            draining: edge.draining,
+            terminals: self.len_at(node),
+            addresses: edge.addresses.clone(),
+            level: edge.caller.level,
+            release: edge.version.clone(),
+        };
+        self.edges.iter().map(info).collect()
+    }
+
+    /// Asks the edge of a binding to end its connection; says whether that edge is linked.
+    pub(super) fn ask_to_unbind(
+        &self,
+        out: &mut Output,
+        app: AppId,
+        terminal: &TerminalId,
+        binding: Binding,
+        reason: UnbindReason,
+    ) -> bool {
+        let Binding { edge, epoch, .. } = binding;
+        let Some(link) = self.edges.link(edge) else { return false };
+        out.control(link, LeaderControl::Unbind { terminal: terminal.clone(), app, epoch, reason });
+        true
+    }
+
+    // ------------------------------------------------------------ changes
+
+    /// A new connection takes the place of whatever `who` had.
+    pub(super) fn bind(&mut self, who: Who, binding: Binding) {
+        let numbered = match who {
+            Who::Numbered(no) => Some(no),
+            Who::Named(..) => None,
+        };
+        // The epoch was just made: no binding has a higher one, unless a newer leader exists, and then this one's
+        // answers reach nobody.
+        let Ok(old) = self.presence.bind(who, binding) else { return };
+        if let Some(no) = numbered {
+            if let Some(old) = old {
+                self.remove(old.edge, no);
+            }
+            self.add(binding.edge, no);
+        }
+    }
+
+    /// An edge reports a binding. Answers the older one that another edge has, or as an error the newer one that stays.
+    pub(super) fn restore(
+        &mut self,
+        who: &Who,
+        terminal: &TerminalId,
+        binding: Binding,
+    ) -> Result<Option<Binding>, Binding> {
+        // From before it had this number, or from after it had lost it.
+        let named = Who::Named(binding.app, terminal.clone());
+        let unnumbered = self.presence.get(&named).copied().filter(|_| *who != named);
+        if let Some(newer) = unnumbered.filter(|other| other.epoch > binding.epoch) {
+            return Err(newer);
+        }
+        let older = self.presence.bind(who.clone(), binding)?;
+        let older = older.or_else(|| self.presence.unbind(&named, unnumbered?.epoch));
+        let elsewhere = older.filter(|older| older.edge != binding.edge);
+        if let Who::Numbered(no) = *who {
+            if let Some(older) = elsewhere {
+                self.remove(older.edge, no);
+            }
+            self.add(binding.edge, no);
+        }
+        Ok(elsewhere)
+    }
+
+    /// A client that was bound without a number was lent one with its first replicated subscription: it can be owed
+    /// pushes now. (It may have had that number before, in a session that ended, and was bound by its name all the same.)
+    pub(super) fn give_number(&mut self, app: AppId, terminal: &TerminalId, no: TerminalNo) {
+        if self.presence.give_number(app, terminal, no)
+            && let Some(node) = self.edge_of(no)
+        {
+            self.add(node, no);
+        }
+    }
+
+    /// Nothing happens unless the terminal is bound with this epoch.
+    pub(super) fn set_live(&mut self, no: TerminalNo, epoch: Epoch, live: bool) {
+        let Some(node) = self.presence.set_live(no, epoch, live) else { return };
+        let Some(terminals) = self.by_edge.get_mut(&node) else { return };
+        if live {
+            terminals.live.insert(no);
+        } else {
+            terminals.live.remove(no);
+        }
+    }
+
+    /// Answers the number it was bound under.
+    pub(super) fn unbind(&mut self, who: &Who, binding: Binding) -> Option<TerminalNo> {
+        self.presence.unbind(who, binding.epoch);
+        let Who::Numbered(no) = *who else { return None };
+        self.remove(binding.edge, no);
+        Some(no)
+    }
+
+    /// Answers the numbered terminals that were bound there.
+    pub(super) fn unbind_all_at(&mut self, node: NodeId) -> TerminalSet {
+        self.presence.unbind_named_of(node);
+        let bound = self.by_edge.remove(&node).unwrap_or_default().bound;
+        for no in bound.iter() {
+            let who = Who::Numbered(no);
+            if let Some(binding) = self.presence.get(&who).copied().filter(|b| b.edge == node) {
+                self.presence.unbind(&who, binding.epoch);
+            }
+        }
+        bound
+    }
+
+    pub(super) fn follow_day(&mut self, cx: &mut Context) {
+        self.seen.follow_day(cx, self.by_edge.values().flat_map(|terminals| terminals.bound.iter()));
+    }
+
+    fn add(&mut self, node: NodeId, no: TerminalNo) {
+        self.by_edge.entry(node).or_default().bound.insert(no);
+        self.seen.note(no);
+    }
+
+    fn remove(&mut self, node: NodeId, no: TerminalNo) {
+        if let Some(terminals) = self.by_edge.get_mut(&node) {
+            terminals.bound.remove(no);
+            terminals.live.remove(no);
+        }
+    }
+}

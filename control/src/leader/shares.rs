@@ -1,0 +1,498 @@
+//! Shares: what the machine in `fabric_core::link::shared` decides, read from the tables and sent to edges.
+//!
+//! A share has a number, is owed pushes and is named by receipts like a terminal, but it is never bound: pushes for it
+//! go to members, one each.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cluster_proto::{
+    DropReason, Message, NodeId, Outcome, PushId, Qos, TerminalNo, TerminalSet,
+    limits::INLINE_PAYLOAD_LEN_MAX,
+    link::{Deliver, OutboundStage, Receipt, Receipts, SharedDelivery, SharedInFlight, Step, Transient},
+};
+use fabric_core::link::{
+    Handed, SharedGroups,
+    shared::{Given, Want},
+};
+use raft_store::{effect::AcceptedPush, tables::OwedRow};
+
+use super::{
+    context::Context,
+    edges::Edge,
+    event::{LinkId, Now},
+    output::Waiting,
+    roster::Roster,
+    withheld::Offer,
+};
+
+/// Reads of the tables for one share after one event; what is left is done after the next.
+const READS_PER_EVENT_MAX: usize = 64;
+/// An ended connection keeps what it holds for so long: its last receipts travel on another stream than its end.
+const LEAVING_MS: u64 = 400;
+
+/// The connection of a member ended: what it holds stays with it until its last receipts have had time to come.
+#[derive(Clone, Copy, Debug)]
+struct Leaving {
+    at_ms: u64,
+    edge: NodeId,
+    /// Its session outlives the connection.
+    lasts: bool,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Shares {
+    /// Whose turn it is, and who holds what.
+    turns: SharedGroups,
+    /// Members whose connection ended, and who hold something.
+    leaving: BTreeMap<TerminalNo, Leaving>,
+}
+
+impl Shares {
+    /// Of the shares with a connected member, or with something held.
+    pub(super) fn numbers(&self) -> &TerminalSet {
+        self.turns.numbers()
+    }
+
+    pub(super) fn is_online(&self, share: TerminalNo) -> bool {
+        self.turns.is_online(share)
+    }
+
+    pub(super) fn holder(&self, share: TerminalNo, push: PushId) -> Option<TerminalNo> {
+        self.turns.holder(share, push)
+    }
+
+    /// Whether `push` waits for another member, and no member has written it.
+    pub(super) fn is_unwritten(&self, share: TerminalNo, push: PushId) -> bool {
+        self.turns.is_unwritten(share, push)
+    }
+
+    // ------------------------------------------------------------ giving
+
+    /// Every edge has told what its members hold: from now on what is in the tables is given.
+    pub(super) fn set_whole(&mut self) {
+        self.turns.set_whole();
+    }
+
+    /// `push` was left out, and may have to be given after all.
+    pub(super) fn read_again_from(&mut self, push: PushId) {
+        self.turns.read_again_from(push);
+    }
+
+    /// Gives the shares' members what they have room for. After every event.
+    pub(super) fn serve(&mut self, cx: &mut Context, roster: &Roster, handed: &mut Handed, offer: Offer<'_>) {
+        for share in self.turns.take_ready() {
+            self.serve_share(cx, roster, handed, offer, share);
+        }
+    }
+
+    fn serve_share(
+        &mut self,
+        cx: &mut Context,
+        roster: &Roster,
+        handed: &mut Handed,
+        offer: Offer<'_>,
+        share: TerminalNo,
+    ) {
+        for _ in 0..READS_PER_EVENT_MAX {
+            match self.turns.wants(share) {
+                Want::Nothing => return,
+                Want::Again(push) => {
+                    let before = PushId(push.0.saturating_sub(1));
+                    match cx.tables.owed(share, before, push, cx.now.wall_ms, 1).first() {
+                        Some(row) if !offer.withheld.is_from(row.of, share) => {
+                            self.give(cx, roster, handed, share, row)
+                        }
+                        _ => self.turns.drop_returned(share, push),
+                    }
+                }
+                Want::Page { after, max } => {
+                    let rows = cx.tables.owed(share, after, offer.upto, cx.now.wall_ms, max);
+                    let is_last = rows.len() < max;
+                    let last = rows.last().map(|row| row.push);
+                    for row in rows {
+                        if !offer.withheld.is_from(row.of, share) {
+                            self.give(cx, roster, handed, share, &row);
+                        }
+                    }
+                    let upto = last.filter(|_| !is_last).unwrap_or(offer.upto);
+                    self.turns.has_read(share, upto, is_last);
+                }
+            }
+        }
+        self.turns.set_ready(share);
+    }
+
+    fn give(
+        &mut self,
+        cx: &mut Context,
+        roster: &Roster,
+        handed: &mut Handed,
+        share: TerminalNo,
+        row: &OwedRow,
+    ) {
+        if let Some(given) = self.turns.give(share, row.push) {
+            self.send(cx, roster, handed, delivery(share, row, given), None);
+        }
+    }
+
+    /// A push is dispatched: one member of each share in its audience gets it, if there is room.
+    /// The edges in `sent_to` have the message.
+    pub(super) fn dispatch(
+        &mut self,
+        cx: &mut Context,
+        roster: &Roster,
+        handed: &mut Handed,
+        push: &AcceptedPush,
+        mut sent_to: BTreeSet<NodeId>,
+    ) {
+        let shares = TerminalSet(&push.pending.0 & &self.turns.numbers().0);
+        for share in shares.iter() {
+            let Some(given) = self.turns.arrived(share, push.push) else { continue };
+            let node = roster.edge_of(given.member);
+            let is_new = node.is_some_and(|node| sent_to.insert(node));
+            let message = is_new.then_some(&*push.message);
+            let AcceptedPush { push, of, urgent, expires_at_ms, .. } = *push;
+            let row = OwedRow { push, of, urgent, qos0: false, expires_at_ms };
+            self.send(cx, roster, handed, delivery(share, &row, given), message);
+        }
+    }
+
+    fn send(
+        &mut self,
+        cx: &mut Context,
+        roster: &Roster,
+        handed: &mut Handed,
+        mut delivery: SharedDelivery,
+        message: Option<&Message>,
+    ) {
+        let SharedInFlight { push, group: share, member } = delivery.to;
+        let Some(link) = roster.link_of(member) else {
+            // Not reached at the moment: another is tried.
+            return self.turns.not_written(share, push, member);
+        };
+        handed.add_one(push, share);
+        delivery.message = message.filter(|m| m.payload.len() <= INLINE_PAYLOAD_LEN_MAX).cloned();
+        cx.out.deliver(link, Deliver::Shared(delivery));
+    }
+
+    /// A QoS 0 message goes to one live member of each share it matches, by edge.
+    pub(super) fn transient_members(
+        &mut self,
+        cx: &Context,
+        roster: &Roster,
+        transient: &Transient,
+    ) -> BTreeMap<LinkId, Vec<TerminalNo>> {
+        let mut members: BTreeMap<LinkId, Vec<TerminalNo>> = BTreeMap::new();
+        for share in cx.tables.groups_matching(transient.app, &transient.topic) {
+            let Some(member) = self.turns.pick_live(share) else { continue };
+            if let Some(link) = roster.link_of(member) {
+                members.entry(link).or_default().push(member);
+            }
+        }
+        members
+    }
+
+    // ------------------------------------------------------------ members
+
+    /// Deliveries reach a terminal now, or no longer.
+    pub(super) fn set_live(&mut self, no: TerminalNo, live: bool) {
+        self.turns.set_live(no, live);
+    }
+
+    /// The subscriptions of a bound terminal may have changed.
+    pub(super) fn refresh_member(
+        &mut self,
+        cx: &mut Context,
+        roster: &Roster,
+        handed: &mut Handed,
+        no: TerminalNo,
+    ) {
+        let Some(binding) = roster.presence().numbered(no).copied() else { return };
+        let memberships: BTreeMap<TerminalNo, Qos> = cx.tables.memberships(no).into_iter().collect();
+        for share in self.turns.groups_of(no) {
+            if !memberships.contains_key(&share) {
+                self.leave(cx, roster, share, no);
+            }
+        }
+        for (share, granted) in &memberships {
+            if self.turns.join(*share, no, *granted) {
+                self.claim_begun(cx, handed, *share);
+            }
+        }
+        if !memberships.is_empty() {
+            self.turns.set_live(no, binding.live);
+        }
+    }
+
+    /// What its edge has not written, another member may have.
+    fn leave(&mut self, cx: &mut Context, roster: &Roster, share: TerminalNo, member: TerminalNo) {
+        let held = self.turns.leave(share, member);
+        if !cx.tables.is_group(share) {
+            return self.turns.forget(share);
+        }
+        let Some(link) = roster.link_of(member) else { return };
+        for push in held {
+            let held = SharedInFlight { push, group: share, member };
+            cx.out.deliver(link, Deliver::WithdrawShared(held));
+        }
+    }
+
+    /// A share was not known: exchanges its members have begun stay with them, also of those that are not connected.
+    fn claim_begun(&mut self, cx: &Context, handed: &mut Handed, share: TerminalNo) {
+        for (member, _) in cx.tables.group_members(share) {
+            for delivery in cx.tables.outbound(member) {
+                if delivery.target == share && delivery.stage == OutboundStage::Begun {
+                    self.claim(cx, handed, share, delivery.push, member, true);
+                }
+            }
+        }
+    }
+
+    /// `member` has `push` for `share` already. False if another member has been given it meanwhile; true also if
+    /// nobody is to get it any more.
+    pub(super) fn claim(
+        &mut self,
+        cx: &Context,
+        handed: &mut Handed,
+        share: TerminalNo,
+        push: PushId,
+        member: TerminalNo,
+        begun: bool,
+    ) -> bool {
+        if !cx.tables.is_group(share) || !cx.tables.is_pending(push, share) {
+            return true;
+        }
+        handed.add_one(push, share);
+        self.turns.claim(share, push, member, begun)
+    }
+
+    /// A connection ended. What it holds goes back when its receipts have had time to come.
+    pub(super) fn member_disconnected(&mut self, now: Now, no: TerminalNo, edge: NodeId, lasts: bool) {
+        if self.turns.is_member(no) {
+            self.turns.disconnect(no);
+            self.leaving.insert(no, Leaving { at_ms: now.mono_ms + LEAVING_MS, edge, lasts });
+        }
+    }
+
+    /// A terminal is being bound, and every receipt of its earlier connection is in. `present`: its session goes on,
+    /// and what it goes on with is claimed after this.
+    pub(super) fn member_rebound(&mut self, cx: &mut Context, no: TerminalNo, present: bool) {
+        self.leaving.remove(&no);
+        if present {
+            self.turns.take_back(no);
+        } else {
+            self.member_session_ended(cx, no);
+        }
+    }
+
+    /// An edge that resumes has this terminal.
+    pub(super) fn member_restored(
+        &mut self,
+        cx: &mut Context,
+        roster: &Roster,
+        handed: &mut Handed,
+        no: TerminalNo,
+    ) {
+        self.leaving.remove(&no);
+        self.refresh_member(cx, roster, handed, no);
+    }
+
+    /// What the edge's members hold for their shares. Answers what another member has been given meanwhile.
+    pub(super) fn restore(
+        &mut self,
+        cx: &Context,
+        roster: &Roster,
+        handed: &mut Handed,
+        node: NodeId,
+        in_flight: &BTreeMap<PushId, TerminalSet>,
+        reported: &[SharedInFlight],
+    ) -> Vec<SharedInFlight> {
+        let members: Vec<_> = self.turns.members().filter(|no| roster.is_bound_at(*no, node)).collect();
+        let mut told: BTreeSet<(PushId, TerminalNo)> =
+            reported.iter().map(|held| (held.push, held.group)).collect();
+        // A receipt that is not committed names the share alone.
+        for (push, set) in in_flight {
+            let shares = TerminalSet(&set.0 & &self.turns.numbers().0);
+            told.extend(shares.iter().map(|share| (*push, share)));
+        }
+        for member in &members {
+            self.turns.has_only(*member, |push, share| told.contains(&(push, share)));
+        }
+        let mut conflicts = Vec::new();
+        for held in reported {
+            if roster.is_bound_at(held.member, node)
+                && !self.claim(cx, handed, held.group, held.push, held.member, false)
+            {
+                conflicts.push(*held);
+            }
+        }
+        for (push, share) in told {
+            // Whoever is to answer: until then nobody else gets it.
+            let member = members.iter().find(|no| self.turns.groups_of(**no).contains(&share));
+            if let Some(member) = member.filter(|_| self.turns.holder(share, push).is_none()) {
+                self.claim(cx, handed, share, push, *member, false);
+            }
+        }
+        conflicts
+    }
+
+    /// No receipt of its connection is waited for: what it holds goes back.
+    pub(super) fn member_gone(&mut self, no: TerminalNo) {
+        self.leaving.remove(&no);
+        self.turns.gone(no);
+    }
+
+    /// Those of `nos` that are not bound any more left without a word.
+    pub(super) fn members_gone(&mut self, roster: &Roster, nos: &TerminalSet) {
+        let gone: Vec<_> =
+            self.turns.members().filter(|no| nos.contains(*no) && !roster.is_bound(*no)).collect();
+        gone.into_iter().for_each(|no| self.member_gone(no));
+    }
+
+    /// An edge lost its link: its members are given nothing until it resumes.
+    pub(super) fn members_unreachable(&mut self, roster: &Roster, node: NodeId) {
+        let members: Vec<_> = self.turns.members().filter(|no| roster.is_bound_at(*no, node)).collect();
+        members.into_iter().for_each(|no| self.turns.set_live(no, false));
+    }
+
+    pub(super) fn tick(&mut self, cx: &mut Context, roster: &Roster) {
+        let over: Vec<_> = self
+            .leaving
+            .iter()
+            .filter(|(_, leaving)| leaving.at_ms <= cx.now.mono_ms)
+            .map(|(no, leaving)| (*no, *leaving))
+            .collect();
+        for (no, leaving) in over {
+            self.leaving.remove(&no);
+            self.member_left(cx, roster, no, leaving);
+        }
+        self.turns.unpause();
+    }
+
+    /// What a member that left still holds, its edge had written: what it had not, it has said. With QoS 2 it goes to
+    /// nobody else ([MQTT-4.8.2-5]); a session that lasts has recorded what it had begun.
+    fn member_left(&mut self, cx: &mut Context, roster: &Roster, no: TerminalNo, leaving: Leaving) {
+        let has_said = roster.edges.get(leaving.edge).is_some_and(Edge::is_live);
+        if has_said && !leaving.lasts {
+            let is_qos_2 = |push| cx.tables.push(push).is_some_and(|p| p.message.qos == Qos::ExactlyOnce);
+            let written: Vec<_> =
+                self.turns.held_with_qos_2(no).into_iter().filter(|(push, _)| is_qos_2(*push)).collect();
+            for (push, share) in &written {
+                self.turns.settled(*share, *push);
+            }
+            settle(cx, written, Outcome::Sent);
+        }
+        self.turns.gone(no);
+    }
+
+    /// Members that are not connected hold what they have begun for as long as their sessions live.
+    pub(super) fn check_absent_members(&mut self, cx: &mut Context) {
+        for (member, held) in self.turns.absent() {
+            if self.leaving.contains_key(&member) {
+                continue;
+            }
+            if cx.tables.session(member).is_none() {
+                self.member_session_ended(cx, member);
+                continue;
+            }
+            for (push, share) in held {
+                if !cx.tables.is_pending(push, share) {
+                    self.turns.settled(share, push);
+                }
+            }
+        }
+    }
+
+    /// [MQTT-4.8.2-5]: what it had begun goes to nobody else.
+    fn member_session_ended(&mut self, cx: &mut Context, member: TerminalNo) {
+        let begun = self.turns.session_ended(member);
+        settle(cx, begun, Outcome::Dropped(DropReason::SessionGone));
+    }
+
+    // ------------------------------------------------------------ receipts
+
+    /// Receipts of an edge are committed: windows are free again, and what was not written goes to somebody else.
+    pub(super) fn receipts_committed(
+        &mut self,
+        cx: &mut Context,
+        roster: &Roster,
+        node: NodeId,
+        receipts: &Receipts,
+    ) {
+        if self.turns.numbers().is_empty() {
+            return;
+        }
+        for item in &receipts.items {
+            let shares = TerminalSet(&item.terminals.0 & &self.turns.numbers().0);
+            for share in shares.iter() {
+                self.share_answered(cx, roster, node, share, item);
+            }
+        }
+        for step in &receipts.steps {
+            if let Step::Begin { push, target } = step.step
+                && target != step.no
+            {
+                self.turns.begun(target, push, step.no);
+            }
+        }
+    }
+
+    fn share_answered(
+        &mut self,
+        cx: &mut Context,
+        roster: &Roster,
+        node: NodeId,
+        share: TerminalNo,
+        item: &Receipt,
+    ) {
+        let push = item.push;
+        if item.outcome == Outcome::NotWritten {
+            // Of a member that held it before, it says nothing about the present one. One that left says it last.
+            let holder = self.turns.holder(share, push);
+            let holder = holder.filter(|no| roster.is_bound_at(*no, node) || self.leaving.contains_key(no));
+            return holder.into_iter().for_each(|member| self.turns.not_written(share, push, member));
+        }
+        let Some(member) = self.turns.settled(share, push) else { return };
+        if !roster.is_bound_at(member, node)
+            && let Some(link) = roster.link_of(member)
+        {
+            // A member that held it before has acknowledged it after all.
+            let held = SharedInFlight { push, group: share, member };
+            cx.out.deliver(link, Deliver::WithdrawShared(held));
+        }
+    }
+
+    /// Asks the member that holds a withdrawn push for `share`, if there is one that is connected.
+    pub(super) fn withdraw(
+        &self,
+        cx: &mut Context,
+        roster: &Roster,
+        push: PushId,
+        share: TerminalNo,
+    ) -> bool {
+        let Some(member) = self.turns.holder(share, push).filter(|member| roster.is_bound(*member)) else {
+            return false;
+        };
+        if let Some(link) = roster.link_of(member) {
+            let held = SharedInFlight { push, group: share, member };
+            cx.out.deliver(link, Deliver::WithdrawShared(held));
+        }
+        true
+    }
+}
+
+/// `held`: as (push, share).
+fn settle(cx: &mut Context, held: Vec<(PushId, TerminalNo)>, outcome: Outcome) {
+    let items: Vec<_> = held
+        .into_iter()
+        .filter(|(push, share)| cx.tables.is_pending(*push, *share))
+        .map(|(push, share)| Receipt { push, outcome, terminals: TerminalSet::one(share) })
+        .collect();
+    cx.out.settle(items, Waiting::Nothing);
+}
+
+fn delivery(share: TerminalNo, row: &OwedRow, Given { member, granted, dup }: Given) -> SharedDelivery {
+    let OwedRow { push, urgent, expires_at_ms, .. } = *row;
+    let to = SharedInFlight { push, group: share, member };
+    SharedDelivery { to, granted, expires_at_ms, dup, message: None, urgent }
+}

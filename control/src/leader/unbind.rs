@@ -1,0 +1,110 @@
+//! The end of connections: as their edges tell it, or because their terminal or app is deleted.
+
+use cluster_proto::{
+    AppId, TerminalId, TerminalNo,
+    link::{SessionReplyBody, Unbind, UnbindReason},
+};
+use fabric_core::link::{Binding, Who};
+use raft_store::{Command, CommandBody, command::Holder};
+
+use super::{
+    context::Context,
+    edges::Edge,
+    event::{Answer, LinkId},
+    output::Waiting,
+    roster::Roster,
+    shares::Shares,
+};
+
+/// Rows looked at, and terminals removed, by one step of the removal of an app.
+const REMOVED_PER_CHORE: u32 = 1_000;
+/// Terminals of a deleted app told to go at once.
+const UNBOUND_PER_CHORE: usize = 1_000;
+
+/// What the end of a connection changes.
+pub(super) struct Unbinder<'a> {
+    pub(super) cx: &'a mut Context,
+    pub(super) roster: &'a mut Roster,
+    pub(super) shares: &'a mut Shares,
+}
+
+impl Unbinder<'_> {
+    /// A connection ended. Its session is detached whoever is bound by now: apply looks at who holds it.
+    /// `is_under_way`: a session of the terminal may be on its way into the tables.
+    pub(super) fn unbind(&mut self, link: LinkId, request: u64, unbind: Unbind, is_under_way: bool) {
+        let Unbind { app, terminal, epoch, connection, session_expiry_s, will, unacknowledged } = unbind;
+        let Some((edge, &Edge { incarnation, .. })) = self.roster.edges.on(link) else { return };
+        let tables = &self.cx.tables;
+        if let Some((who, binding)) = self.roster.bound_as(tables, app, &terminal)
+            && binding.epoch == epoch
+            && let Some(no) = self.roster.unbind(&who, binding)
+        {
+            self.shares.member_disconnected(self.cx.now, no, edge, session_expiry_s > 0);
+        }
+        if !is_under_way && tables.terminal_no(app, &terminal).and_then(|no| tables.session(no)).is_none() {
+            return self.cx.out.reply(link, request, SessionReplyBody::Unbound);
+        }
+        let holder = Holder { app, terminal, edge, incarnation, connection };
+        let body = CommandBody::DetachSession { holder, expiry_s: session_expiry_s, will, unacknowledged };
+        self.cx.out.propose(Command::own(body), Waiting::Detached(link, request));
+    }
+
+    pub(super) fn detached(&mut self, link: LinkId, request: u64, result: &Answer) {
+        match result {
+            Ok(_) => self.cx.out.reply(link, request, SessionReplyBody::Unbound),
+            // Its session still has it: the edge resumes, and asks again.
+            Err(_) => self.cx.out.close(link),
+        }
+    }
+
+    /// Terminals were deleted: whoever of them is connected goes.
+    pub(super) fn terminals_deleted(&mut self, app: AppId, terminals: Vec<(TerminalNo, TerminalId)>) {
+        for (no, id) in terminals {
+            // It has no number any more that its binding would be found by later.
+            for who in [Who::Numbered(no), Who::Named(app, id.clone())] {
+                if let Some(binding) = self.roster.presence().get(&who).copied() {
+                    self.send_off(&who, Some(&id), binding);
+                }
+            }
+        }
+    }
+
+    /// Goes on removing a deleted app: first its terminals go, then, by the command answered, what the tables have of it.
+    pub(super) fn remove_app(&mut self) -> Option<CommandBody> {
+        let app = self.cx.tables.apps_being_removed().first().copied()?;
+        if !self.roster.edges.all_live() {
+            return None;
+        }
+        let bound = self.roster.presence().of_app(app, UNBOUND_PER_CHORE);
+        if bound.is_empty() {
+            return Some(CommandBody::RemoveApp { app, limit: REMOVED_PER_CHORE });
+        }
+        for (who, binding) in bound {
+            let id = match &who {
+                Who::Named(_, id) => Some(id.clone()),
+                Who::Numbered(no) => self.cx.tables.terminal_by_no(*no).map(|record| record.id),
+            };
+            self.send_off(&who, id.as_ref(), binding);
+        }
+        None
+    }
+
+    /// Ends the connection of a terminal that is gone, and forgets it.
+    fn send_off(&mut self, who: &Who, terminal: Option<&TerminalId>, binding: Binding) {
+        if let Some(terminal) = terminal {
+            self.roster.ask_to_unbind(
+                &mut self.cx.out,
+                binding.app,
+                terminal,
+                binding,
+                UnbindReason::Deleted,
+            );
+        } else if let Some(link) = self.roster.edges.link(binding.edge) {
+            // Its number is nobody's any more. Its edge tells again whom it holds, and is told to let this one go.
+            self.cx.out.close(link);
+        }
+        if let Some(no) = self.roster.unbind(who, binding) {
+            self.shares.member_disconnected(self.cx.now, no, binding.edge, false);
+        }
+    }
+}

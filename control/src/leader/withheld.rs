@@ -1,0 +1,71 @@
+//! What is handed to nobody while a recall or a collapse is being committed.
+//!
+//! Such a command says who has the push in flight. That stays true only if nobody else gets it from the moment the command
+//! is made until its outcome is known.
+
+use std::collections::BTreeMap;
+
+use cluster_proto::{PushId, TerminalNo, TerminalSet};
+
+/// Older pushes, and from whom a newer one takes each back.
+pub(super) type Replaced = Vec<(PushId, TerminalSet)>;
+
+/// What may be handed out of the tables at this moment.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Offer<'a> {
+    /// The last push dispatched: later ones come live.
+    pub(super) upto: PushId,
+    pub(super) withheld: &'a Withheld,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Withheld {
+    /// With the number of proposals under way.
+    recalls: BTreeMap<PushId, u32>,
+    /// By the push that replaces.
+    collapses: BTreeMap<PushId, Replaced>,
+}
+
+impl Withheld {
+    /// Whether `push` is taken back from `no` by what is being committed.
+    pub(super) fn is_from(&self, push: PushId, no: TerminalNo) -> bool {
+        let of = |(old, nos): &(PushId, TerminalSet)| *old == push && nos.contains(no);
+        self.is_recalling(push) || self.collapses.values().flatten().any(of)
+    }
+
+    /// Whether `push` is taken back from any of `nos` by what is being committed.
+    pub(super) fn is_from_any(&self, push: PushId, nos: &TerminalSet) -> bool {
+        let of = |(old, from): &(PushId, TerminalSet)| *old == push && !from.0.is_disjoint(&nos.0);
+        self.is_recalling(push) || self.collapses.values().flatten().any(of)
+    }
+
+    pub(super) fn is_recalling(&self, push: PushId) -> bool {
+        self.recalls.contains_key(&push)
+    }
+
+    pub(super) fn begin_recall(&mut self, push: PushId) {
+        *self.recalls.entry(push).or_default() += 1;
+    }
+
+    /// Says whether the matter is decided: by one proposal that is done, whatever becomes of others, or by the last that fails.
+    pub(super) fn end_recall(&mut self, push: PushId, is_done: bool) -> bool {
+        if !is_done && let Some(proposals @ 2..) = self.recalls.get_mut(&push) {
+            *proposals -= 1;
+            return false;
+        }
+        self.recalls.remove(&push);
+        true
+    }
+
+    pub(super) fn is_collapsing(&self, by: PushId) -> bool {
+        self.collapses.contains_key(&by)
+    }
+
+    pub(super) fn begin_collapse(&mut self, by: PushId, replaced: Replaced) {
+        self.collapses.insert(by, replaced);
+    }
+
+    pub(super) fn end_collapse(&mut self, by: PushId) -> Option<Replaced> {
+        self.collapses.remove(&by)
+    }
+}
