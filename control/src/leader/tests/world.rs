@@ -19,12 +19,44 @@ use raft_store::{
 use super::*;
 
 pub(super) const APP: AppId = AppId::DEFAULT;
+pub(super) const START: Now = Now { mono_ms: 1_000, wall_ms: 1_000_000 };
+pub(super) const SETTINGS: Settings = Settings {
+    ttl_max_ms: 600_000,
+    retention_ms: 60_000,
+    receipts_retention_ms: 60_000,
+    receipts_bytes_max: 1 << 30,
+};
+
+/// Applies commands to real tables.
+pub(super) struct Log {
+    machine: StateMachine,
+    index: u64,
+    _dir: tempfile::TempDir,
+}
+
+impl Log {
+    pub(super) fn open(settings: ClusterSettings) -> (Self, Tables) {
+        let dir = tempfile::tempdir().expect("tempdir");
+        let options = TablesOptions { settings, ..TablesOptions::default() };
+        let (tables, machine) = tables::open(dir.path(), options).expect("open");
+        (Self { machine, index: 0, _dir: dir }, tables)
+    }
+
+    pub(super) fn commit(&mut self, term: u64, now: Now, command: Command) -> (Applied, Vec<Effect>) {
+        self.index += 1;
+        let batch = CommandBatch { at_ms: now.wall_ms, commands: vec![command] };
+        let position = EntryPosition { term, index: self.index };
+        let mut effects = Vec::new();
+        let mut applied =
+            self.machine.apply(vec![(position, Some(batch))], None, &mut effects).expect("apply");
+        let answer = applied.pop().and_then(|mut answers| answers.pop()).expect("one answer");
+        (answer, effects)
+    }
+}
 
 pub(super) struct World {
-    machine: StateMachine,
     pub(super) tables: Tables,
     pub(super) leader: Leader,
-    index: u64,
     term: u64,
     pub(super) now: Now,
     /// What was sent to each link, in order.
@@ -36,7 +68,7 @@ pub(super) struct World {
     pub(super) commits: bool,
     pub(super) held: Vec<(Token, Command)>,
     /// Last: a database whose files are gone before it is closed waits for a second.
-    _dir: tempfile::TempDir,
+    log: Log,
 }
 
 #[derive(Debug, Clone)]
@@ -56,25 +88,14 @@ impl World {
     }
 
     pub(super) fn with(settings: ClusterSettings) -> Self {
-        let dir = tempfile::tempdir().expect("tempdir");
-        let options = TablesOptions { settings, ..TablesOptions::default() };
-        let (tables, machine) = tables::open(dir.path(), options).expect("open");
-        let now = Now { mono_ms: 1_000, wall_ms: 1_000_000 };
-        let settings = Settings {
-            ttl_max_ms: 600_000,
-            retention_ms: 60_000,
-            receipts_retention_ms: 60_000,
-            receipts_bytes_max: 1 << 30,
-        };
-        let leader = Leader::new(NodeId(9), 1, tables.clone(), settings, now);
+        let (log, tables) = Log::open(settings);
+        let leader = Leader::new(NodeId(9), 1, tables.clone(), SETTINGS, START);
         let mut world = Self {
-            _dir: dir,
-            machine,
+            log,
             tables,
             leader,
-            index: 0,
             term: 1,
-            now,
+            now: START,
             sent: BTreeMap::new(),
             requests: 0,
             seqs: BTreeMap::new(),
@@ -113,14 +134,7 @@ impl World {
 
     /// Applies a command whose hints are lost.
     pub(super) fn commit_unseen(&mut self, command: Command) -> (Applied, Vec<Effect>) {
-        self.index += 1;
-        let batch = CommandBatch { at_ms: self.now.wall_ms, commands: vec![command] };
-        let position = EntryPosition { term: self.term, index: self.index };
-        let mut effects = Vec::new();
-        let mut applied =
-            self.machine.apply(vec![(position, Some(batch))], None, &mut effects).expect("apply");
-        let answer = applied.pop().and_then(|mut answers| answers.pop()).expect("one answer");
-        (answer, effects)
+        self.log.commit(self.term, self.now, command)
     }
 
     /// Commits the oldest proposal kept back.
@@ -187,8 +201,7 @@ impl World {
     /// A new leader with nothing but the tables.
     pub(super) fn change_leader(&mut self) {
         self.term += 1;
-        let settings = self.leader.cx.term.settings.clone();
-        self.leader = Leader::new(NodeId(9), self.term, self.tables.clone(), settings, self.now);
+        self.leader = Leader::new(NodeId(9), self.term, self.tables.clone(), SETTINGS, self.now);
         self.sent.clear();
     }
 
