@@ -5,10 +5,7 @@ use cluster_proto::{
     link::{Subscription, SubscriptionOptions},
 };
 
-use super::{
-    action::{Action, Shared},
-    session::Matching,
-};
+use super::action::{Action, Shared};
 use crate::subscriptions::{Filter, FilterTree, filter};
 
 /// So many subscriptions are searched one by one; a session with more has an index.
@@ -65,6 +62,17 @@ impl Held {
     pub(super) fn subscription(&self) -> Subscription {
         Subscription { filter: self.filter.to_string(), qos: self.qos, options: self.options }
     }
+}
+
+/// Which subscriptions a message without status is shown to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Matching {
+    /// All: a QoS 0 message.
+    Any,
+    /// Those that this edge alone keeps: a topic push beside its audience.
+    BestEffort,
+    /// Shared ones: a QoS 0 message of which this terminal was chosen as the member that gets it.
+    Shared,
 }
 
 /// What its subscriptions make of a message.

@@ -22,7 +22,8 @@ pub use action::{
     Action, Alias, Close, Credentials, Delivery, Grant, Incoming, Kept, MessageHandle, Moment, Queued,
     RequestNo, Shared,
 };
+pub use held::Matching;
 pub use packet::{Malformed, Packet, ProtocolVersion};
 pub use permissions::Permissions;
 pub use reason::{AuthRefusal, CloseCause, Reason};
-pub use session::{AUTH_METHOD, Changed, Matching, Session, SessionConfig, Shown};
+pub use session::{AUTH_METHOD, Changed, Session, SessionConfig, Shown};

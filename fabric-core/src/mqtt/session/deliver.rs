@@ -3,13 +3,14 @@
 use cluster_proto::{Outcome, PushId, Qos, TerminalNo};
 
 use super::{
-    Live, Matching, Session, Shown,
+    Live, Session, Shown,
     exchange::push_receipt,
     flush::{Outgoing, TooLarge},
 };
 use crate::mqtt::{
     action::{Action, MessageHandle, Moment, Queued},
     deliveries::Origin,
+    held::Matching,
     in_flight::Phase,
 };
 

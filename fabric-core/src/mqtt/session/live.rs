@@ -5,7 +5,10 @@ use cluster_proto::{
     link::{Bound, Unacknowledged, UnbindReason, WillFate},
 };
 
-use super::{Context, order::PutOff, subscribe::Pending};
+use super::{
+    Context,
+    pending::{Pending, PutOff, REQUESTS_MAX},
+};
 use crate::mqtt::{
     action::{Action, Close, MessageHandle, Moment, RequestNo},
     aliases::Aliases,
@@ -61,9 +64,6 @@ impl Requests {
         RequestNo(self.0)
     }
 }
-
-/// SUBSCRIBE and UNSUBSCRIBE packets that wait for the leader; then no more is read from the connection (I10).
-pub(super) const REQUESTS_MAX: usize = 16;
 
 impl<M: MessageHandle> Live<M> {
     pub(super) fn new(

@@ -10,6 +10,7 @@ mod exchange;
 mod flush;
 mod live;
 mod order;
+mod pending;
 mod publish;
 mod resume;
 mod retain;
@@ -87,17 +88,6 @@ pub struct Changed {
     pub session: SessionId,
     /// Pushes and retained messages from this place in the log on reach the new subscriptions live.
     pub index: u64,
-}
-
-/// Which subscriptions a message without status is shown to.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Matching {
-    /// All: a QoS 0 message.
-    Any,
-    /// Those that this edge alone keeps: a topic push beside its audience.
-    BestEffort,
-    /// Shared ones: a QoS 0 message of which this terminal was chosen as the member that gets it.
-    Shared,
 }
 
 /// What became of a message without status.

@@ -6,7 +6,10 @@
 
 use cluster_proto::{Message, PushKind};
 
-use super::{Context, Live, Session, subscribe::Pending};
+use super::{
+    Context, Live, Session,
+    pending::{Pending, PutOff},
+};
 use crate::mqtt::{
     action::{Action, MessageHandle, Moment},
     deliveries::{Origin, Waiting},
@@ -16,18 +19,6 @@ use crate::mqtt::{
 
 /// Pairs of a filter and a topic that are compared for one packet; further filters are taken to match.
 const COMPARED_MAX: usize = 64 * 1024;
-
-/// A packet that waits for the answers to earlier ones.
-#[derive(Debug)]
-pub(super) enum PutOff {
-    /// For every change of subscriptions: on whatever topic, it may be a request whose response they are made for.
-    Publish(Box<Publish>),
-    /// For everything before it. With each filter, whether it matches one of those publishes: only the log can tell then what came
-    /// before the subscription, so it is replicated.
-    Subscribe(Subscribe, Vec<bool>),
-    /// For the publishes before it.
-    Unsubscribe(Unsubscribe),
-}
 
 impl<M: MessageHandle> Session<M> {
     /// Another connection takes over, and no answer will reach this one: nothing waits for one any more. Says whether something

@@ -11,11 +11,15 @@ use cluster_proto::{
     link::{RefuseReason, SubscriptionOptions},
 };
 
-use super::{Changed, Context, Live, bridge, live::REQUESTS_MAX, retain::UPTO_NOW};
+use super::{
+    Changed, Context, Live, bridge,
+    pending::{Adding, Change, Pending, REQUESTS_MAX},
+    retain::UPTO_NOW,
+};
 use crate::{
     mqtt::{
         action::{Action, MessageHandle, Moment, RequestNo},
-        held::{Held, SEARCHED_MAX},
+        held::Held,
         packet::{Codes, Packet, Subscribe, SubscribeFilter, Unsubscribe},
         reason::{self, CloseCause, Reason},
         size::codes_len,
@@ -23,69 +27,8 @@ use crate::{
     subscriptions::{Filter, filter},
 };
 
-/// A packet that is answered when the leader has.
-#[derive(Debug)]
-pub(super) struct Pending {
-    request: RequestNo,
-    answer: Codes,
-    change: Change,
-}
-
-/// What the leader is asked for, with the place of each filter in the answer.
-#[derive(Debug)]
-enum Change {
-    Subscribe(Adding),
-    Unsubscribe(Vec<(usize, Box<str>)>),
-}
-
-/// Subscriptions of one packet that are being replicated.
-#[derive(Debug, Default)]
-struct Adding {
-    held: Vec<(usize, Held)>,
-    filters: BTreeSet<Box<str>>,
-    /// How many of them take a place that the session did not use.
-    new: usize,
-}
-
-impl Pending {
-    fn adding(&self) -> Option<&Adding> {
-        match &self.change {
-            Change::Subscribe(adding) => Some(adding),
-            Change::Unsubscribe(_) => None,
-        }
-    }
-
-    fn adds(&self, filter: &str) -> bool {
-        self.adding().is_some_and(|adding| adding.filters.contains(filter))
-    }
-
-    /// Whether it may add a subscription to this topic. Thousands are not searched to spare a push the time of a commit.
-    pub(super) fn matches(&self, topic: &str) -> bool {
-        self.adding().is_some_and(|Adding { held, .. }| {
-            held.len() > SEARCHED_MAX || held.iter().any(|(_, held)| held.matches(topic))
-        })
-    }
-
-    fn answered(self) -> Packet {
-        match self.change {
-            Change::Subscribe(_) => Packet::SubAck(self.answer),
-            Change::Unsubscribe(_) => Packet::UnsubAck(self.answer),
-        }
-    }
-
-    fn refuse(&mut self, reason: Reason) {
-        let places: Vec<usize> = match &self.change {
-            Change::Subscribe(adding) => adding.held.iter().map(|(place, _)| *place).collect(),
-            Change::Unsubscribe(filters) => filters.iter().map(|(place, _)| *place).collect(),
-        };
-        for place in places {
-            self.answer.codes[place] = reason;
-        }
-    }
-}
-
 impl<M: MessageHandle> Live<M> {
-    /// `follows`: see [`super::order::PutOff::Subscribe`].
+    /// `follows`: see [`super::pending::PutOff::Subscribe`].
     pub(super) fn handle_subscribe(
         &mut self,
         cx: &Context,

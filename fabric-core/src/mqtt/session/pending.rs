@@ -1,0 +1,86 @@
+//! Packets of the terminal that wait: for the leader's answer, or behind those that do.
+
+use std::collections::BTreeSet;
+
+use crate::mqtt::{
+    action::RequestNo,
+    held::{Held, SEARCHED_MAX},
+    packet::{Codes, Packet, Publish, Subscribe, Unsubscribe},
+    reason::Reason,
+};
+
+/// SUBSCRIBE and UNSUBSCRIBE packets that wait for the leader; then no more is read from the connection (I10).
+pub(super) const REQUESTS_MAX: usize = 16;
+
+/// A packet that is answered when the leader has.
+#[derive(Debug)]
+pub(super) struct Pending {
+    pub(super) request: RequestNo,
+    pub(super) answer: Codes,
+    pub(super) change: Change,
+}
+
+/// What the leader is asked for, with the place of each filter in the answer.
+#[derive(Debug)]
+pub(super) enum Change {
+    Subscribe(Adding),
+    Unsubscribe(Vec<(usize, Box<str>)>),
+}
+
+/// Subscriptions of one packet that are being replicated.
+#[derive(Debug, Default)]
+pub(super) struct Adding {
+    pub(super) held: Vec<(usize, Held)>,
+    pub(super) filters: BTreeSet<Box<str>>,
+    /// How many of them take a place that the session did not use.
+    pub(super) new: usize,
+}
+
+impl Pending {
+    pub(super) fn adding(&self) -> Option<&Adding> {
+        match &self.change {
+            Change::Subscribe(adding) => Some(adding),
+            Change::Unsubscribe(_) => None,
+        }
+    }
+
+    pub(super) fn adds(&self, filter: &str) -> bool {
+        self.adding().is_some_and(|adding| adding.filters.contains(filter))
+    }
+
+    /// Whether it may add a subscription to this topic. Thousands are not searched to spare a push the time of a commit.
+    pub(super) fn matches(&self, topic: &str) -> bool {
+        self.adding().is_some_and(|Adding { held, .. }| {
+            held.len() > SEARCHED_MAX || held.iter().any(|(_, held)| held.matches(topic))
+        })
+    }
+
+    pub(super) fn answered(self) -> Packet {
+        match self.change {
+            Change::Subscribe(_) => Packet::SubAck(self.answer),
+            Change::Unsubscribe(_) => Packet::UnsubAck(self.answer),
+        }
+    }
+
+    pub(super) fn refuse(&mut self, reason: Reason) {
+        let places: Vec<usize> = match &self.change {
+            Change::Subscribe(adding) => adding.held.iter().map(|(place, _)| *place).collect(),
+            Change::Unsubscribe(filters) => filters.iter().map(|(place, _)| *place).collect(),
+        };
+        for place in places {
+            self.answer.codes[place] = reason;
+        }
+    }
+}
+
+/// A packet that waits for the answers to earlier ones.
+#[derive(Debug)]
+pub(super) enum PutOff {
+    /// For every change of subscriptions: on whatever topic, it may be a request whose response they are made for.
+    Publish(Box<Publish>),
+    /// For everything before it. With each filter, whether it matches one of those publishes: only the log can tell then what came
+    /// before the subscription, so it is replicated.
+    Subscribe(Subscribe, Vec<bool>),
+    /// For the publishes before it.
+    Unsubscribe(Unsubscribe),
+}
