@@ -5,7 +5,8 @@ use cluster_proto::{
     link::{After, AppReceipts, ExchangeStep, Inbound, RetainedAsk, Step},
 };
 use fabric_core::mqtt::{
-    Action, Close, CloseCause, Credentials, Grant, Incoming, MessageHandle as _, Moment, RequestNo, Session,
+    Action, Close, CloseCause, Credentials, Delivery, Grant, Incoming, MessageHandle as _, Moment, Packet,
+    RequestNo, Session,
 };
 
 use super::{Actions, CLOSING_MS, GATHERED_TRANSIENT_MAX, OUT_LEN_MAX, Shard, fanout::Transient};
@@ -55,22 +56,8 @@ impl Shard {
             Action::Bind { clean_start, session_expiry_s, will } => {
                 self.bind(slot, clean_start, session_expiry_s, will)
             }
-            Action::Send(packet) => {
-                if let Some(connection) = self.connections.get_mut(slot as usize) {
-                    let version = connection.session.version();
-                    codec::encode(&packet, version, connection.out.tail(&mut self.pool));
-                    self.stats.packets_sent += 1;
-                }
-            }
-            Action::Deliver(delivery) => {
-                if let Some(connection) = self.connections.get_mut(slot as usize) {
-                    let version = connection.session.version();
-                    codec::write_delivery(&delivery, version, connection.out.tail(&mut self.pool));
-                    self.counters.delivered[delivery.qos as usize].add(1);
-                    self.stats.packets_sent += 1;
-                    self.stats.publishes_sent += 1;
-                }
-            }
+            Action::Send(packet) => self.put_packet(slot, &packet),
+            Action::Deliver(delivery) => self.put_delivery(slot, &delivery),
             Action::Accept(incoming) => self.accept(slot, *incoming),
             Action::AppReceipts { request, receipts } => self.app_receipts(slot, request, receipts),
             Action::Release { request, packet_id } => self.release(slot, request, packet_id),
@@ -113,6 +100,20 @@ impl Shard {
             Action::Reauthenticate(token) => self.reauthenticate(slot, &token),
             Action::Close(close) => self.close(slot, close),
         }
+    }
+
+    fn put_packet(&mut self, slot: u32, packet: &Packet) {
+        let Some(connection) = self.connections.get_mut(slot as usize) else { return };
+        codec::encode(packet, connection.session.version(), connection.out.tail(&mut self.pool));
+        self.stats.packets_sent += 1;
+    }
+
+    fn put_delivery(&mut self, slot: u32, delivery: &Delivery<Outgoing>) {
+        let Some(connection) = self.connections.get_mut(slot as usize) else { return };
+        codec::write_delivery(delivery, connection.session.version(), connection.out.tail(&mut self.pool));
+        self.counters.delivered[delivery.qos as usize].add(1);
+        self.stats.packets_sent += 1;
+        self.stats.publishes_sent += 1;
     }
 
     // ------------------------------------------------------------ CONNECT

@@ -286,9 +286,9 @@ impl World {
                 self.forget_link();
                 self.resume()
             }
-            Input::Unbind => {
-                self.terminal.answer(|session, _, out| session.handle_unbind(UnbindReason::TakenOver, out))
-            }
+            Input::Unbind => self
+                .terminal
+                .answer(|session, _, out| session.close(CloseCause::Unbound(UnbindReason::TakenOver), out)),
             Input::Lost => {
                 self.terminal.answer(|session, _, out| session.close(CloseCause::ConnectionLost, out))
             }

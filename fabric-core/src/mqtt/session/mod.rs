@@ -24,7 +24,7 @@ use cluster_proto::{
     limits::{
         INFLIGHT_PER_TERMINAL_MAX, MQTT_PACKET_LEN_MAX, SESSION_EXPIRY_MAX, SUBSCRIPTIONS_PER_SESSION_DEFAULT,
     },
-    link::{PublishOutcome, RefuseReason, UnbindReason, WillFate},
+    link::{PublishOutcome, RefuseReason, WillFate},
 };
 
 pub use self::auth::AUTH_METHOD;
@@ -323,11 +323,6 @@ impl<M: MessageHandle> Session<M> {
     /// [`CloseCause::ServerMoved`]).
     pub fn redirect(&mut self, cause: CloseCause, reference: Option<&str>, out: &mut Vec<Action<M>>) {
         self.end_with(cause, Farewell { text: None, reference }, out);
-    }
-
-    /// The leader ended the binding.
-    pub fn handle_unbind(&mut self, reason: UnbindReason, out: &mut Vec<Action<M>>) {
-        self.end(CloseCause::Unbound(reason), out);
     }
 
     // ------------------------------------------------------------ answers
