@@ -147,7 +147,7 @@ pub enum EdgeControl {
     /// Part of Resume: handed to this edge, and the receipt not committed yet (queued, written, or already in the
     /// outbox). What is owed and not in here is delivered again.
     InFlight(Vec<(PushId, TerminalSet)>),
-    /// Part of Resume: the same, of pushes that members hold for their shared subscription groups.
+    /// Part of Resume: the same, of pushes that members hold for their shares.
     SharedInFlight(Vec<SharedInFlight>),
     /// All of Resume was sent; the numbered lanes follow.
     ResumeDone,
@@ -169,7 +169,7 @@ pub enum EdgeControl {
     },
     /// The edge will go: no more binds to it, its terminals are leaving.
     Draining,
-    /// The edge's release, right after Hello. From [`Level::SETTINGS`] on.
+    /// The edge's version, right after Hello. From [`Level::SETTINGS`] on.
     Release(String),
     /// Where terminals of other edges may be sent, `host:port`, at most one for each kind; after Hello. From
     /// [`Level::SETTINGS`] on.
@@ -229,7 +229,7 @@ pub enum FilterUse {
 pub enum LeaderControl {
     /// Accepted; Resume may begin.
     Welcome(Welcome),
-    /// Not the leader: where it is, as far as known. The connection is closed after this.
+    /// Not the leader: where it is, as far as known. The link is closed after this.
     Redirect {
         /// The leader's link address.
         leader: Option<String>,
@@ -274,8 +274,7 @@ pub enum LeaderControl {
         /// Told to the terminal.
         reason: UnbindReason,
     },
-    /// Whether QoS 0 messages must be forwarded at all: some other edge has a subscriber, or there is a shared
-    /// subscription group.
+    /// Whether QoS 0 messages must be forwarded at all: some other edge has a subscriber, or there is a share.
     ForwardTransient(bool),
     /// Where else terminals may go: the MQTT addresses of the other linked edges that are not draining. Before
     /// [`Level::SETTINGS`]; nothing says what is spoken there.
@@ -338,12 +337,12 @@ impl std::ops::AddAssign for Stats {
     }
 }
 
-/// A push that a member of a shared subscription group holds and has not answered.
+/// A push that a member of a share holds and has not answered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SharedInFlight {
     /// Which.
     pub push: PushId,
-    /// The number of the group: what receipts name.
+    /// The number of the share: what receipts name.
     pub group: TerminalNo,
     /// Who holds it.
     pub member: TerminalNo,
@@ -357,7 +356,7 @@ pub struct Unacknowledged {
     pub packet_id: u16,
     /// Of this push.
     pub push: PushId,
-    /// Whom the receipt will name: the terminal, or the group it got it for.
+    /// Whom the receipt will name: the terminal, or the share it got it for.
     pub target: TerminalNo,
 }
 
@@ -620,7 +619,7 @@ pub struct Bound {
     pub subscriptions: Vec<Subscription>,
     /// What the session goes on with, in the order it was first sent.
     pub outbound: Vec<Outbound>,
-    /// Packet ids of QoS 2 PUBLISH packets taken and not released.
+    /// Packet ids of QoS 2 PUBLISH packets taken, whose PUBREL has not come.
     pub inbound: Vec<u16>,
 }
 
@@ -631,7 +630,7 @@ pub struct Outbound {
     pub packet_id: u16,
     /// What is delivered: a push or a retained message.
     pub push: PushId,
-    /// Whom receipts name: the terminal, or a shared subscription group.
+    /// Whom receipts name: the terminal, or a share.
     pub target: TerminalNo,
     /// How far it is.
     pub stage: OutboundStage,
@@ -692,19 +691,19 @@ pub enum Deliver {
         /// The terminals asked about.
         targets: TerminalSet,
     },
-    /// A push for a shared subscription group, to the one member that is to get it. One that cannot take it (not here
-    /// any more, not live, its queue full) is answered by [`Outcome::NotWritten`] for the group, and another is tried.
+    /// A push for a share, to the one member that is to get it. One that cannot take it (not here
+    /// any more, not live, its queue full) is answered by [`Outcome::NotWritten`] for the share, and another is tried.
     Shared(SharedDelivery),
-    /// As Withdraw, of what a member holds for its group.
+    /// As Withdraw, of what a member holds for its share.
     WithdrawShared(SharedInFlight),
     /// After Resume: these terminals, reported live, lack more than is sent again, and have to pull.
     Behind(TerminalSet),
 }
 
-/// A push for one member of a shared subscription group.
+/// A push for one member of a share.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct SharedDelivery {
-    /// The push, the group that receipts name, and the member.
+    /// The push, the share that receipts name, and the member.
     pub to: SharedInFlight,
     /// Granted to the member by this subscription.
     pub granted: Qos,
@@ -953,7 +952,7 @@ pub struct Transient {
     pub topic: String,
     /// Milliseconds it stays deliverable, from Message Expiry Interval.
     pub ttl_ms: Option<u64>,
-    /// Leader to edge: not for every subscriber there, but for these members of shared subscription groups.
+    /// Leader to edge: not for every subscriber there, but for these members of shares.
     pub members: Option<Vec<TerminalNo>>,
     /// An encoded [`Message`].
     pub body: Bytes,

@@ -13,13 +13,13 @@ use fabric_core::mqtt::{Changed, CloseCause, Kept, Queued, RequestNo};
 
 use crate::codec::Outgoing;
 
-/// Names a connection for as long as the edge lives: its shard, its place there, and a number that is never given
-/// twice. The leader knows it by another ([`BoundPart::holder`]).
+/// Names a connection for as long as the edge lives: its shard, its place there, and a serial number that is never
+/// given twice. The leader knows it by the number of its Bind ([`BoundPart::bind_no`]).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct ConnId {
     pub(crate) shard: u16,
     pub(crate) slot: u32,
-    pub(crate) connection: u64,
+    pub(crate) serial: u64,
 }
 
 /// Counts links: what came over an earlier one is void.
@@ -36,13 +36,13 @@ pub(crate) enum ToShard {
     /// A QoS 0 message for whoever subscribes here, and when it expires: from another shard, or relayed by the
     /// leader.
     Transient(Outgoing, Option<u64>),
-    /// The same for these terminals alone: each is the member its shared subscription groups' message goes to.
+    /// The same for these terminals alone: each is the member of a share that was chosen to get it.
     TransientTo(Outgoing, Option<u64>, Vec<TerminalNo>),
     /// The answer to [`ToHub::Bind`].
     Bound(ConnId, Result<Box<BoundPart>, RefuseReason>),
     /// The answer to [`ToHub::Subscribe`] or [`ToHub::Unsubscribe`].
     Changed(ConnId, RequestNo, Result<Changed, RefuseReason>),
-    /// The answer to [`ToHub::Publish`], [`ToHub::AppReceipts`] and [`ToHub::Release`].
+    /// The answer to [`ToHub::Publish`], [`ToHub::AppReceipts`] and [`ToHub::PubRel`].
     Published(ConnId, RequestNo, Result<PublishOutcome, RefuseReason>),
     /// The answer to [`ToHub::Step`]: it is committed.
     Recorded(ConnId, RequestNo),
@@ -86,9 +86,9 @@ pub(crate) enum ShardDelivery {
     },
     /// Take back what was not written.
     Withdraw(PushId, TerminalSet),
-    /// A push for a shared subscription group, for one member.
+    /// A push for a share, for one member.
     Shared(SharedPart),
-    /// Take back what a member holds for its group.
+    /// Take back what a member holds for its share.
     WithdrawShared(SharedInFlight),
     /// Terminals that have to pull.
     Behind(Targets),
@@ -99,7 +99,7 @@ pub(crate) enum ShardDelivery {
 pub(crate) struct BoundPart {
     pub(crate) bound: Bound,
     /// `Bind::connection`.
-    pub(crate) holder: u64,
+    pub(crate) bind_no: u64,
     /// For each of `bound.outbound`; where a payload is needed and not here, [`ToShard::Payload`] follows.
     pub(crate) outbound: Vec<Queued<Outgoing>>,
 }
@@ -187,14 +187,14 @@ pub(crate) enum ToHub {
     /// What the application on a terminal reports; answered if there is a request.
     AppReceipts { conn: ConnId, request: Option<RequestNo>, terminal: TerminalId, receipts: Box<AppReceipts> },
     /// PUBREL of an exchange that was named in a Publish.
-    Release { conn: ConnId, request: RequestNo, terminal: TerminalId, exchange: Inbound },
+    PubRel { conn: ConnId, request: RequestNo, terminal: TerminalId, exchange: Inbound },
     /// A QoS 0 PUBLISH, for other edges, and when it expires.
     Transient(Outgoing, Option<u64>),
     /// A retained QoS 0 PUBLISH, to be kept, and when it expires. Nobody waits for an answer.
     Retain { conn: ConnId, terminal: TerminalId, message: Outgoing, expires_at_ms: Option<u64> },
     /// Retained messages are asked for.
     Retained { conn: ConnId, request: RequestNo, terminal: TerminalId, ask: Box<RetainedAsk> },
-    /// What became of a push, for a terminal or a shared subscription group.
+    /// What became of a push, for a terminal or a share.
     Receipt(PushId, Outcome, TerminalNo),
     /// A step of an outbound QoS 2 exchange, behind the receipts before it; answered if there is a request.
     Step { conn: ConnId, request: Option<RequestNo>, step: ExchangeStep },
@@ -245,7 +245,7 @@ pub(crate) struct ShardReport {
     pub(crate) terminals: Vec<(ConnId, FeedReport)>,
     /// Queued or written and not answered.
     pub(crate) in_flight: BTreeMap<PushId, TerminalSet>,
-    /// The same, for shared subscription groups.
+    /// The same, for shares.
     pub(crate) shared: Vec<SharedInFlight>,
 }
 

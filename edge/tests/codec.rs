@@ -647,7 +647,7 @@ fn answer(
                     let changed = Changed { no: TerminalNo(1), session: SessionId(1), index: 1 };
                     session.handle_changed(at, request, Ok(changed), out);
                 }
-                Action::Release { request, .. } => {
+                Action::PubRel { request, .. } => {
                     session.handle_published(at, request, Ok(PublishOutcome::Accepted), out);
                 }
                 Action::Step { request: Some(request), .. } => session.handle_recorded(at, request, out),

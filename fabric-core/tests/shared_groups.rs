@@ -1,4 +1,4 @@
-//! A shared subscription group under whatever its members and their edges do: each push is with one member at a time,
+//! A share under whatever its members and their edges do: each push is with one member at a time,
 //! windows hold, and in the end everything is answered.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,7 +10,7 @@ use fabric_core::link::{
 };
 use proptest::prelude::*;
 
-const GROUP: TerminalNo = TerminalNo(900);
+const SHARE: TerminalNo = TerminalNo(900);
 const MEMBERS: u32 = 3;
 
 #[derive(Clone, Debug)]
@@ -58,7 +58,7 @@ fn input() -> impl Strategy<Value = Input> {
 struct World {
     shared: SharedGroups,
     last: u64,
-    /// Owed to the group, as the tables have it.
+    /// Owed to the share, as the tables have it.
     owed: BTreeSet<PushId>,
     /// Who has it, and whether it has begun.
     with: BTreeMap<PushId, (TerminalNo, bool)>,
@@ -76,18 +76,18 @@ impl World {
             Input::NotWritten(at) => {
                 if let Some((push, (member, false))) = self.pick(at) {
                     self.with.remove(&push);
-                    self.shared.not_written(GROUP, push, member);
+                    self.shared.not_written(SHARE, push, member);
                 }
             }
             Input::Begin(at) => {
                 if let Some((push, (member, _))) = self.pick(at) {
                     self.with.insert(push, (member, true));
-                    self.shared.begun(GROUP, push, member);
+                    self.shared.begun(SHARE, push, member);
                 }
             }
             Input::Live(no, live) => self.shared.set_live(TerminalNo(no), live),
             Input::Unsubscribe(no) => {
-                self.shared.leave(GROUP, TerminalNo(no));
+                self.shared.leave(SHARE, TerminalNo(no));
             }
             Input::Subscribe(no) => self.subscribe(TerminalNo(no)),
             Input::Disconnect(no) => self.shared.disconnect(TerminalNo(no)),
@@ -122,16 +122,16 @@ impl World {
         self.last += 1;
         let push = PushId(self.last);
         self.owed.insert(push);
-        if let Some(given) = self.shared.arrived(GROUP, push) {
+        if let Some(given) = self.shared.arrived(SHARE, push) {
             self.given(push, given.member);
         }
     }
 
     fn subscribe(&mut self, no: TerminalNo) {
-        if self.shared.join(GROUP, no, Qos::ExactlyOnce) {
+        if self.shared.join(SHARE, no, Qos::ExactlyOnce) {
             let begun = self.with.iter().filter(|(_, (_, begun))| *begun);
             for (push, (member, _)) in begun {
-                assert!(self.shared.claim(GROUP, *push, *member, true));
+                assert!(self.shared.claim(SHARE, *push, *member, true));
             }
         }
     }
@@ -141,7 +141,7 @@ impl World {
         self.shared.take_back(no);
         self.take_from(no, |_| true);
         for push in begun {
-            assert!(self.shared.claim(GROUP, push, no, true), "nobody else may have it");
+            assert!(self.shared.claim(SHARE, push, no, true), "nobody else may have it");
             self.with.insert(push, (no, true));
         }
         self.subscribe(no);
@@ -150,19 +150,19 @@ impl World {
 
     /// As the leader does after every event.
     fn serve(&mut self) {
-        for group in self.shared.take_ready() {
+        for share in self.shared.take_ready() {
             loop {
-                match self.shared.wants(group) {
+                match self.shared.wants(share) {
                     Want::Nothing => break,
                     Want::Again(push) if self.owed.contains(&push) => self.give(push),
-                    Want::Again(push) => self.shared.drop_returned(group, push),
+                    Want::Again(push) => self.shared.drop_returned(share, push),
                     Want::Page { after, max } => {
                         let later = self.owed.range(PushId(after.0 + 1)..);
                         let page: Vec<_> = later.take(max).copied().collect();
                         let is_last = page.len() < max;
                         page.iter().for_each(|push| self.give(*push));
                         let upto = page.last().filter(|_| !is_last).copied().unwrap_or(PushId(self.last));
-                        self.shared.has_read(group, upto, is_last);
+                        self.shared.has_read(share, upto, is_last);
                     }
                 }
             }
@@ -170,7 +170,7 @@ impl World {
     }
 
     fn give(&mut self, push: PushId) {
-        if let Some(given) = self.shared.give(GROUP, push) {
+        if let Some(given) = self.shared.give(SHARE, push) {
             self.given(push, given.member);
         }
     }
@@ -183,7 +183,7 @@ impl World {
     fn settle(&mut self, push: PushId) {
         self.owed.remove(&push);
         let member = self.with.remove(&push).map(|(member, _)| member);
-        assert_eq!(self.shared.settled(GROUP, push), member);
+        assert_eq!(self.shared.settled(SHARE, push), member);
     }
 
     fn pick(&self, at: usize) -> Option<(PushId, (TerminalNo, bool))> {
@@ -202,7 +202,7 @@ impl World {
     fn check(&self) {
         let mut held: BTreeMap<TerminalNo, usize> = BTreeMap::new();
         for (push, (member, _)) in &self.with {
-            assert_eq!(self.shared.holder(GROUP, *push), Some(*member));
+            assert_eq!(self.shared.holder(SHARE, *push), Some(*member));
             *held.entry(*member).or_default() += 1;
         }
         assert!(held.values().all(|count| *count <= SHARED_WINDOW));

@@ -246,7 +246,7 @@ fn check_ack(kind: u8, mut cursor: Cursor<'_>) -> Result<Checked<'_>> {
         reason = Reason(cursor.u8()?);
         let reasons: &[u8] = match kind {
             kind::PUBACK | kind::PUBREC => &PUBLISH_REASONS,
-            _ => &RELEASE_REASONS,
+            _ => &PUBREL_REASONS,
         };
         if !reasons.contains(&reason.0) {
             return Err(Malformed::protocol("reason code of an acknowledgement"));
@@ -344,7 +344,7 @@ fn check_auth(mut cursor: Cursor<'_>) -> Result<Checked<'_>> {
 /// Reason codes of PUBACK and PUBREC (tables 3-4 and 3-5).
 const PUBLISH_REASONS: [u8; 9] = [0x00, 0x10, 0x80, 0x83, 0x87, 0x90, 0x91, 0x97, 0x99];
 /// Reason codes of PUBREL and PUBCOMP (tables 3-6 and 3-7).
-const RELEASE_REASONS: [u8; 2] = [0x00, 0x92];
+const PUBREL_REASONS: [u8; 2] = [0x00, 0x92];
 /// Reason codes of AUTH (table 3-11).
 const AUTH_REASONS: [u8; 3] = [0x00, 0x18, 0x19];
 /// Reason codes a client may put into DISCONNECT (table 3-13).

@@ -11,7 +11,7 @@ use crate::messages::{ConnId, Targets};
 pub(crate) struct Binding {
     pub(crate) conn: ConnId,
     /// `Bind::connection`.
-    pub(crate) holder: u64,
+    pub(crate) bind_no: u64,
     pub(crate) no: Option<TerminalNo>,
     pub(crate) epoch: Epoch,
     pub(crate) session: Option<SessionId>,
@@ -70,12 +70,12 @@ impl Bindings {
         &mut self,
         app: AppId,
         terminal: TerminalId,
-        (conn, holder): (ConnId, u64),
+        (conn, bind_no): (ConnId, u64),
         credential_issued_at: u64,
         bound: &Bound,
     ) -> Option<Binding> {
         let Bound { no, epoch, session, .. } = *bound;
-        let binding = Binding { conn, holder, no, epoch, session, credential_issued_at };
+        let binding = Binding { conn, bind_no, no, epoch, session, credential_issued_at };
         let old = self.by_terminal.insert((app, terminal), binding);
         match &old {
             Some(old) => old.no.into_iter().for_each(|old_no| self.remove_no(old_no)),
@@ -204,8 +204,8 @@ impl Targets {
 mod tests {
     use super::*;
 
-    fn conn(shard: u16, connection: u64) -> ConnId {
-        ConnId { shard, slot: connection as u32, connection }
+    fn conn(shard: u16, serial: u64) -> ConnId {
+        ConnId { shard, slot: serial as u32, serial }
     }
 
     fn bound(no: u32, counter: u64) -> Bound {
@@ -223,7 +223,7 @@ mod tests {
 
     fn bind(bindings: &mut Bindings, no: u32, conn: ConnId) -> Option<Binding> {
         let terminal = TerminalId::new(format!("t{no}")).unwrap();
-        bindings.bind(AppId::DEFAULT, terminal, (conn, 1), 0, &bound(no, conn.connection))
+        bindings.bind(AppId::DEFAULT, terminal, (conn, 1), 0, &bound(no, conn.serial))
     }
 
     fn nos(targets: &Targets) -> Vec<u32> {

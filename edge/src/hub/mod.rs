@@ -126,7 +126,7 @@ pub(crate) struct Hub {
     bind_of: HashMap<ConnId, u64>,
     /// `Bind::connection` of the last Bind: a later one takes a session over, so the numbers follow the order of Binds,
     /// whatever shards the connections are on.
-    last_holder: u64,
+    last_bind_no: u64,
     changes: HashMap<u64, PendingChange>,
     publishes: HashMap<u64, PendingPublish>,
     publishes_len: usize,
@@ -220,7 +220,7 @@ impl Hub {
             filters: FilterCounts::default(),
             binds: HashMap::new(),
             bind_of: HashMap::new(),
-            last_holder: 0,
+            last_bind_no: 0,
             changes: HashMap::new(),
             publishes: HashMap::new(),
             publishes_len: 0,
@@ -416,10 +416,10 @@ impl Hub {
         let begins = matches!(frame, EdgeControl::Hello(_));
         self.send(|streams| streams.control.send(frame).is_ok());
         if begins && self.streams.as_ref().is_some_and(|streams| streams.level >= Level::SETTINGS) {
-            let release = EdgeControl::Release(net::version::release().to_owned());
+            let version = EdgeControl::Release(net::version::release().to_owned());
             let listeners = EdgeControl::Listeners(self.reached.clone());
             self.send(|streams| {
-                [release, listeners].into_iter().all(|frame| streams.control.send(frame).is_ok())
+                [version, listeners].into_iter().all(|frame| streams.control.send(frame).is_ok())
             });
         }
     }

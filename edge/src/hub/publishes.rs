@@ -152,7 +152,7 @@ impl Hub {
         true
     }
 
-    pub(super) fn release(
+    pub(super) fn pubrel(
         &mut self,
         conn: ConnId,
         request: RequestNo,
@@ -222,8 +222,8 @@ impl Hub {
 mod tests {
     use super::*;
 
-    fn conn(connection: u64) -> ConnId {
-        ConnId { shard: 0, slot: 0, connection }
+    fn conn(serial: u64) -> ConnId {
+        ConnId { shard: 0, slot: 0, serial }
     }
 
     #[test]

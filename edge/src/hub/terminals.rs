@@ -25,7 +25,7 @@ use crate::{
 #[derive(Debug)]
 pub(super) struct PendingBind {
     conn: ConnId,
-    holder: u64,
+    bind_no: u64,
     app: AppId,
     terminal: TerminalId,
     credential_issued_at: u64,
@@ -94,8 +94,8 @@ impl Hub {
             ToHub::AppReceipts { conn, request, terminal, receipts } => {
                 self.app_receipts(conn, request, terminal, *receipts);
             }
-            ToHub::Release { conn, request, terminal, exchange } => {
-                self.release(conn, request, terminal, exchange);
+            ToHub::PubRel { conn, request, terminal, exchange } => {
+                self.pubrel(conn, request, terminal, exchange);
             }
             ToHub::Retain { conn, terminal, message, expires_at_ms } => {
                 self.retain(conn, terminal, &message, expires_at_ms);
@@ -150,8 +150,8 @@ impl Hub {
         if !self.has_place(app, &terminal) {
             return self.ports.push(conn.shard, ToShard::Bound(conn, Err(RefuseReason::Quota)));
         }
-        self.last_holder += 1;
-        let holder = self.last_holder;
+        self.last_bind_no += 1;
+        let bind_no = self.last_bind_no;
         let request = self.link.request(SessionRequestBody::Bind(Bind {
             app,
             terminal: terminal.clone(),
@@ -159,7 +159,7 @@ impl Hub {
             credential_issued_at,
             clean_start,
             session_expiry_s,
-            connection: holder,
+            connection: bind_no,
             after_receipts: self.link.receipts_seq(),
             will: will.map(|will| *will),
         }));
@@ -171,7 +171,7 @@ impl Hub {
             request,
             PendingBind {
                 conn,
-                holder,
+                bind_no,
                 app,
                 terminal,
                 credential_issued_at,
@@ -199,24 +199,24 @@ impl Hub {
     }
 
     fn bound(&mut self, bind: PendingBind, result: Result<Bound, RefuseReason>) {
-        let PendingBind { conn, holder, app, terminal, credential_issued_at, is_over, ended_upto } = bind;
+        let PendingBind { conn, bind_no, app, terminal, credential_issued_at, is_over, ended_upto } = bind;
         self.bind_of.remove(&conn);
         let result = match result {
-            Ok(bound) if is_over => return self.give_back(app, terminal, holder, &bound),
+            Ok(bound) if is_over => return self.give_back(app, terminal, bind_no, &bound),
             // Kicked, or somebody else has the terminal by now: its session may be with this connection all the same.
             Ok(bound) if Some(bound.epoch) <= ended_upto => {
-                self.give_back(app, terminal, holder, &bound);
+                self.give_back(app, terminal, bind_no, &bound);
                 Err(RefuseReason::Stale)
             }
             // Others bound meanwhile.
             Ok(bound) if !self.has_place(app, &terminal) => {
-                self.give_back(app, terminal, holder, &bound);
+                self.give_back(app, terminal, bind_no, &bound);
                 Err(RefuseReason::Quota)
             }
             Ok(bound) => {
                 // The leader has had an older connection here closed (Unbind), and waited for it in vain.
                 if let Some(old) =
-                    self.bindings.bind(app, terminal, (conn, holder), credential_issued_at, &bound)
+                    self.bindings.bind(app, terminal, (conn, bind_no), credential_issued_at, &bound)
                 {
                     let cause = CloseCause::Unbound(UnbindReason::TakenOver);
                     self.ports.push(old.conn.shard, ToShard::Close(old.conn, cause));
@@ -224,7 +224,7 @@ impl Hub {
                 let outbound =
                     bound.outbound.iter().map(|outbound| self.resumed(conn.shard, &bound, outbound));
                 let outbound = outbound.collect();
-                Ok(Box::new(BoundPart { bound, holder, outbound }))
+                Ok(Box::new(BoundPart { bound, bind_no, outbound }))
             }
             Err(_) if is_over => return,
             Err(refused) => Err(refused),
@@ -241,19 +241,19 @@ impl Hub {
             // Only PUBREL is left to be sent.
             OutboundStage::Received => (Qos::ExactlyOnce, None),
         };
-        let shared = (bound.no != Some(target)).then_some(Shared { group: target, granted });
+        let shared = (bound.no != Some(target)).then_some(Shared { share: target, granted });
         let expires_at_ms = expires_at_ms.map(|expires| self.link.local_ms(expires));
         // What was begun has its place already.
         Queued { push, message, qos0: false, dup: true, expires_at_ms, shared, urgent: false }
     }
 
     /// Nobody wants this binding. CONNACK was never sent, so there is no will to publish.
-    fn give_back(&mut self, app: AppId, terminal: TerminalId, holder: u64, bound: &Bound) {
+    fn give_back(&mut self, app: AppId, terminal: TerminalId, bind_no: u64, bound: &Bound) {
         self.end_binding(Unbind {
             app,
             terminal,
             epoch: bound.epoch,
-            connection: holder,
+            connection: bind_no,
             session_expiry_s: bound.session_expiry_s,
             will: WillFate::Discard,
             unacknowledged: None,
@@ -289,7 +289,7 @@ impl Hub {
                 app,
                 terminal,
                 epoch: binding.epoch,
-                connection: binding.holder,
+                connection: binding.bind_no,
                 session_expiry_s,
                 will,
                 unacknowledged,
@@ -303,26 +303,26 @@ impl Hub {
     // ------------------------------------------------------------ subscriptions
 
     fn subscribe(&mut self, change: PendingChange, subscriptions: Vec<Subscription>) {
-        let Some((epoch, connection)) = self.held_by(&change) else { return };
+        let Some((epoch, bind_no)) = self.held_by(&change) else { return };
         let body = SessionRequestBody::Subscribe(Subscribe {
             seq: 0,
             app: change.app,
             terminal: change.terminal.clone(),
             epoch,
-            connection,
+            connection: bind_no,
             subscriptions,
         });
         self.change(change, body);
     }
 
     fn unsubscribe(&mut self, change: PendingChange, filters: Vec<String>) {
-        let Some((epoch, connection)) = self.held_by(&change) else { return };
+        let Some((epoch, bind_no)) = self.held_by(&change) else { return };
         let body = SessionRequestBody::Unsubscribe(Unsubscribe {
             seq: 0,
             app: change.app,
             terminal: change.terminal.clone(),
             epoch,
-            connection,
+            connection: bind_no,
             filters,
         });
         self.change(change, body);
@@ -335,10 +335,10 @@ impl Hub {
         }
     }
 
-    /// The binding's epoch and holder; if another connection has it now, the change is of no use to anybody.
+    /// The binding's epoch and the number of its Bind; if another connection has it now, the change is of no use to anybody.
     fn held_by(&self, change: &PendingChange) -> Option<(Epoch, u64)> {
         let binding = self.bindings.get(change.app, &change.terminal)?;
-        (binding.conn == change.conn).then_some((binding.epoch, binding.holder))
+        (binding.conn == change.conn).then_some((binding.epoch, binding.bind_no))
     }
 
     fn changed(&mut self, change: PendingChange, result: Result<Changed, RefuseReason>) {

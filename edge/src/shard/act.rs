@@ -60,7 +60,7 @@ impl Shard {
             Action::Deliver(delivery) => self.put_delivery(slot, &delivery),
             Action::Accept(incoming) => self.accept(slot, *incoming),
             Action::AppReceipts { request, receipts } => self.app_receipts(slot, request, receipts),
-            Action::Release { request, packet_id } => self.release(slot, request, packet_id),
+            Action::PubRel { request, packet_id } => self.pubrel(slot, request, packet_id),
             Action::Relay { message, expires_at_ms } => self.relay(slot, message, expires_at_ms),
             Action::Subscribe { request, subscriptions } => {
                 self.ask(slot, |conn, app, terminal| ToHub::Subscribe {
@@ -82,9 +82,9 @@ impl Shard {
             }
             Action::Subscribed { filter, best_effort } => self.index(slot, &filter, best_effort, true),
             Action::Unsubscribed { filter, best_effort } => self.index(slot, &filter, best_effort, false),
-            Action::Receipt { push, outcome, group } => {
+            Action::Receipt { push, outcome, share } => {
                 // Of a terminal without a number nothing is ever tracked.
-                if let Some(target) = group.or_else(|| self.no_of(slot)) {
+                if let Some(target) = share.or_else(|| self.no_of(slot)) {
                     self.counters.receipts.add(1);
                     self.tell_hub(ToHub::Receipt(push, outcome, target));
                 }
@@ -207,22 +207,22 @@ impl Shard {
         self.ask(slot, |conn, _, terminal| ToHub::AppReceipts { conn, request, terminal, receipts });
     }
 
-    fn release(&mut self, slot: u32, request: RequestNo, packet_id: u16) {
+    fn pubrel(&mut self, slot: u32, request: RequestNo, packet_id: u16) {
         let Some(exchange) = self.inbound(slot, packet_id) else { return };
-        self.ask(slot, |conn, _, terminal| ToHub::Release { conn, request, terminal, exchange });
+        self.ask(slot, |conn, _, terminal| ToHub::PubRel { conn, request, terminal, exchange });
     }
 
     /// How an inbound exchange is known to the log. A session that outlives its connection has a number.
     fn inbound(&self, slot: u32, packet_id: u16) -> Option<Inbound> {
         let connection = self.connections.get(slot as usize)?;
-        Some(Inbound { no: connection.no?, connection: connection.holder, packet_id })
+        Some(Inbound { no: connection.no?, connection: connection.bind_no, packet_id })
     }
 
     fn step(&mut self, slot: u32, request: Option<RequestNo>, packet_id: u16, step: Step) {
         let Some(conn) = self.conn_id(slot) else { return };
         let Some(connection) = self.connections.get(slot as usize) else { return };
         let Some(no) = connection.no else { return };
-        let step = ExchangeStep { no, connection: connection.holder, packet_id, step };
+        let step = ExchangeStep { no, connection: connection.bind_no, packet_id, step };
         self.tell_hub(ToHub::Step { conn, request, step });
     }
 

@@ -13,12 +13,12 @@ use crate::codec::Outgoing;
 #[derive(Debug)]
 pub(crate) struct Connection {
     /// Never given twice: tells this connection from a later one in the same slot.
-    pub(super) id: u64,
+    pub(super) serial: u64,
     pub(super) socket: Socket,
     pub(super) session: Session<Outgoing>,
     pub(super) epoch: Option<Epoch>,
     /// What the leader knows it by (`Bind::connection`), once it is bound.
-    pub(super) holder: u64,
+    pub(super) bind_no: u64,
     /// Kept here too: the last receipts are told when the session has ended.
     pub(super) no: Option<TerminalNo>,
     /// Bytes received and not decoded: part of a packet, or what must wait for an answer.

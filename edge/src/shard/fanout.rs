@@ -131,40 +131,42 @@ impl Shard {
     /// The session answers NotWritten if it cannot take it.
     fn deliver_shared(&mut self, part: SharedPart) {
         let SharedPart { to, granted, expires_at_ms, dup, message, urgent } = part;
-        let SharedInFlight { push, group, member } = to;
+        let SharedInFlight { push, group: share, member } = to;
         let Some(slot) = self.by_no.get(&member).copied() else {
-            return self.tell_hub(ToHub::Receipt(push, Outcome::NotWritten, group));
+            return self.tell_hub(ToHub::Receipt(push, Outcome::NotWritten, share));
         };
         if message.is_none() {
             self.await_payload(push, slot);
         }
-        let shared = Some(Shared { group, granted });
+        let shared = Some(Shared { share, granted });
         let expires_at_ms = Some(expires_at_ms);
         let queued = Queued { push, message, qos0: false, dup, expires_at_ms, shared, urgent };
         self.with_session(slot, |session, at, out| session.handle_push(at, queued, out));
     }
 
     fn withdraw_shared(&mut self, held: SharedInFlight) {
-        let SharedInFlight { push, group, member } = held;
+        let SharedInFlight { push, group: share, member } = held;
         match self.by_no.get(&member).copied() {
             Some(slot) => {
-                self.with_session(slot, |session, at, out| session.withdraw(at, push, Some(group), out));
+                self.with_session(slot, |session, at, out| session.withdraw(at, push, Some(share), out));
             }
-            None => self.tell_hub(ToHub::Receipt(push, Outcome::NotWritten, group)),
+            None => self.tell_hub(ToHub::Receipt(push, Outcome::NotWritten, share)),
         }
     }
 
     // ------------------------------------------------------------ payloads
 
     pub(super) fn await_payload(&mut self, push: PushId, slot: u32) {
-        let Some(id) = self.connections.get(slot as usize).map(|connection| connection.id) else { return };
-        self.waiting.entry(push).or_default().connections.push((slot, id));
+        let Some(serial) = self.connections.get(slot as usize).map(|connection| connection.serial) else {
+            return;
+        };
+        self.waiting.entry(push).or_default().connections.push((slot, serial));
     }
 
     pub(super) fn payload(&mut self, push: PushId, message: Option<Outgoing>) {
         let Some(waiting) = self.waiting.remove(&push) else { return };
-        for (slot, id) in waiting.connections {
-            if self.connection(slot, id).is_some() {
+        for (slot, serial) in waiting.connections {
+            if self.connection(slot, serial).is_some() {
                 let message = message.clone();
                 self.with_session(slot, |session, at, out| session.handle_payload(at, push, message, out));
             }
@@ -228,7 +230,7 @@ impl Shard {
         self.spare_slots = slots;
     }
 
-    /// Shows a message to members of shared subscription groups.
+    /// Shows a message to members of shares.
     pub(super) fn show_members(&mut self, message: Transient, members: &[TerminalNo]) {
         let message = [message];
         for no in members {

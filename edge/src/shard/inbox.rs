@@ -39,9 +39,9 @@ impl Shard {
             ToShard::Retained(conn, request, page) => self.retained(conn, request, page),
             ToShard::Close(conn, cause) => {
                 if cause == CloseCause::Unbound(UnbindReason::TakenOver) {
-                    self.hear_out(conn.slot, conn.connection);
+                    self.hear_out(conn.slot, conn.serial);
                 }
-                if self.connection(conn.slot, conn.connection).is_some() {
+                if self.connection(conn.slot, conn.serial).is_some() {
                     self.with_session(conn.slot, |session, _, out| session.close(cause, out));
                 }
             }
@@ -64,13 +64,13 @@ impl Shard {
     // ------------------------------------------------------------ answers
 
     fn bound(&mut self, conn: ConnId, result: Result<Box<BoundPart>, RefuseReason>) {
-        let Some(connection) = self.connection(conn.slot, conn.connection) else { return };
+        let Some(connection) = self.connection(conn.slot, conn.serial) else { return };
         let result = result.map(|part| *part);
-        if let Ok(BoundPart { bound, holder, outbound }) = &result
+        if let Ok(BoundPart { bound, bind_no, outbound }) = &result
             && connection.closing_until_ms.is_none()
         {
             connection.epoch = Some(bound.epoch);
-            connection.holder = *holder;
+            connection.bind_no = *bind_no;
             connection.no = bound.no;
             if let Some(no) = bound.no {
                 self.by_no.insert(no, conn.slot);
@@ -85,7 +85,7 @@ impl Shard {
         }
         let result = result.map(|BoundPart { bound, outbound, .. }| (bound, outbound));
         self.with_session(conn.slot, |session, at, out| session.handle_bound(at, result, out));
-        if let Some(connection) = self.connection(conn.slot, conn.connection)
+        if let Some(connection) = self.connection(conn.slot, conn.serial)
             && connection.session.is_live()
         {
             connection.counted = true;
@@ -96,7 +96,7 @@ impl Shard {
     }
 
     fn changed(&mut self, conn: ConnId, request: RequestNo, result: Result<Changed, RefuseReason>) {
-        let Some(connection) = self.connection(conn.slot, conn.connection) else { return };
+        let Some(connection) = self.connection(conn.slot, conn.serial) else { return };
         if let Ok(Changed { no, .. }) = result
             && connection.closing_until_ms.is_none()
         {
@@ -108,13 +108,13 @@ impl Shard {
     }
 
     fn recorded(&mut self, conn: ConnId, request: RequestNo) {
-        if self.connection(conn.slot, conn.connection).is_some() {
+        if self.connection(conn.slot, conn.serial).is_some() {
             self.with_session(conn.slot, |session, at, out| session.handle_recorded(at, request, out));
         }
     }
 
     fn retained(&mut self, conn: ConnId, request: RequestNo, page: Result<RetainedPage, RefuseReason>) {
-        if self.connection(conn.slot, conn.connection).is_none() {
+        if self.connection(conn.slot, conn.serial).is_none() {
             return;
         }
         let page = page.map(|RetainedPage { messages, next }| (messages, next));
@@ -122,7 +122,7 @@ impl Shard {
     }
 
     fn published(&mut self, conn: ConnId, request: RequestNo, result: Result<PublishOutcome, RefuseReason>) {
-        if self.connection(conn.slot, conn.connection).is_some() {
+        if self.connection(conn.slot, conn.serial).is_some() {
             self.with_session(conn.slot, |session, at, out| {
                 session.handle_published(at, request, result, out)
             });
@@ -137,13 +137,13 @@ impl Shard {
         let mut report = ShardReport::default();
         for (slot, connection) in &self.connections {
             let Some(no) = connection.no.filter(|_| connection.session.is_live()) else { continue };
-            let conn = ConnId { shard: self.index, slot: slot as u32, connection: connection.id };
+            let conn = ConnId { shard: self.index, slot: slot as u32, serial: connection.serial };
             let session = &connection.session;
             let feed = FeedReport { after: session.after(), live: session.is_paused() };
             report.terminals.push((conn, feed));
-            for (push, group) in session.in_flight() {
-                match group {
-                    Some(group) => report.shared.push(SharedInFlight { push, group, member: no }),
+            for (push, share) in session.in_flight() {
+                match share {
+                    Some(share) => report.shared.push(SharedInFlight { push, group: share, member: no }),
                     None => drop(report.in_flight.entry(push).or_default().insert(no)),
                 }
             }

@@ -29,36 +29,36 @@ impl Shard {
 
     fn serve_one(&mut self, slot: u32) {
         let Some(connection) = self.connections.get_mut(slot as usize) else { return };
-        let id = connection.id;
+        let serial = connection.serial;
         match connection.poll() {
             Poll::Pending => return,
-            Poll::Ready(Ready::Read) => self.read_ready(slot, id),
+            Poll::Ready(Ready::Read) => self.read_ready(slot, serial),
             Poll::Ready(Ready::Write) => {
                 connection.blocked = false;
                 self.mark_dirty(slot);
             }
         }
         // Others get their turn before more is read.
-        if let Some(connection) = self.connection(slot, id)
+        if let Some(connection) = self.connection(slot, serial)
             && connection.poll().is_ready()
         {
             connection.call();
         }
     }
 
-    fn read_ready(&mut self, slot: u32, id: u64) {
+    fn read_ready(&mut self, slot: u32, serial: u64) {
         for _ in 0..READS_MAX {
-            let wants = self.connection(slot, id).is_some_and(|connection| connection.wants_read());
-            if !wants || !self.read_once(slot, id) {
+            let wants = self.connection(slot, serial).is_some_and(|connection| connection.wants_read());
+            if !wants || !self.read_once(slot, serial) {
                 break;
             }
         }
     }
 
     /// Reads once and handles what came; says whether there may be more.
-    fn read_once(&mut self, slot: u32, id: u64) -> bool {
+    fn read_once(&mut self, slot: u32, serial: u64) -> bool {
         let mut shared = std::mem::take(&mut self.read_buffer);
-        let Some(connection) = self.connection(slot, id) else { return false };
+        let Some(connection) = self.connection(slot, serial) else { return false };
         // A packet that began in an earlier read goes on in the connection's own buffer.
         let own = !connection.unread.is_empty();
         let mut buffer =
@@ -69,7 +69,7 @@ impl Shard {
         let count = buffer.len() - before;
         self.counters.bytes_in.add(count as u64);
         self.stats.bytes_received += count as u64;
-        self.handle_bytes(slot, id, &mut buffer);
+        self.handle_bytes(slot, serial, &mut buffer);
         if own {
             self.read_buffer = shared;
         } else {
@@ -78,7 +78,7 @@ impl Shard {
         }
         match result {
             Ok(0) => {
-                self.connection_lost(slot, id);
+                self.connection_lost(slot, serial);
                 false
             }
             Ok(count) => count >= READ_LEN / 2,
@@ -86,16 +86,16 @@ impl Shard {
             Err(error) if error.kind() == io::ErrorKind::Interrupted => true,
             Err(error) => {
                 tracing::debug!("read: {error}");
-                self.connection_lost(slot, id);
+                self.connection_lost(slot, serial);
                 false
             }
         }
     }
 
     /// Decodes and handles what is complete; the rest is kept with the connection.
-    fn handle_bytes(&mut self, slot: u32, id: u64, buffer: &mut BytesMut) {
-        while self.decode_one(slot, id, buffer) {}
-        let Some(connection) = self.connection(slot, id) else { return };
+    fn handle_bytes(&mut self, slot: u32, serial: u64, buffer: &mut BytesMut) {
+        while self.decode_one(slot, serial, buffer) {}
+        let Some(connection) = self.connection(slot, serial) else { return };
         if connection.closing_until_ms.is_some() {
             return buffer.clear();
         }
@@ -109,9 +109,9 @@ impl Shard {
         }
     }
 
-    fn decode_one(&mut self, slot: u32, id: u64, buffer: &mut BytesMut) -> bool {
+    fn decode_one(&mut self, slot: u32, serial: u64, buffer: &mut BytesMut) -> bool {
         let len_max = self.shared.session_config.packet_len_max as usize;
-        let Some(connection) = self.connection(slot, id) else { return false };
+        let Some(connection) = self.connection(slot, serial) else { return false };
         if buffer.is_empty() || !connection.may_decode() {
             return false;
         }
@@ -163,19 +163,19 @@ impl Shard {
         // The socket was not waited for meanwhile.
         connection.call();
         if !connection.unread.is_empty() {
-            let id = connection.id;
+            let serial = connection.serial;
             let mut unread = std::mem::take(&mut connection.unread);
-            self.handle_bytes(slot, id, &mut unread);
+            self.handle_bytes(slot, serial, &mut unread);
         }
     }
 
     /// A terminal that is back already may have said its last words here, behind a packet that was put off.
-    pub(super) fn hear_out(&mut self, slot: u32, id: u64) {
-        if self.connection(slot, id).is_some()
+    pub(super) fn hear_out(&mut self, slot: u32, serial: u64) {
+        if self.connection(slot, serial).is_some()
             && self.with_session(slot, |session, at, out| session.hurry(at, out)) == Some(true)
         {
             self.read_on(slot);
-            self.read_ready(slot, id);
+            self.read_ready(slot, serial);
             self.show_run();
         }
     }
@@ -190,12 +190,12 @@ impl Shard {
         };
         connection.outlived_link = true;
         connection.call();
-        let id = connection.id;
-        self.read_ready(slot, id);
+        let serial = connection.serial;
+        self.read_ready(slot, serial);
     }
 
-    fn connection_lost(&mut self, slot: u32, id: u64) {
-        let Some(connection) = self.connection(slot, id) else { return };
+    fn connection_lost(&mut self, slot: u32, serial: u64) {
+        let Some(connection) = self.connection(slot, serial) else { return };
         if connection.closing_until_ms.is_none() {
             self.with_session(slot, |session, _, out| session.handle_connection_lost(out));
         }

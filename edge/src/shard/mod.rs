@@ -87,7 +87,7 @@ pub(crate) struct Shard {
     index: u16,
     shared: Arc<EdgeShared>,
     connections: Slab<Connection>,
-    next_connection: u64,
+    last_serial: u64,
     by_no: HashMap<TerminalNo, u32>,
     subscriptions: Index,
     authenticator: Authenticator,
@@ -154,7 +154,7 @@ impl Shard {
             subscriptions: Index::new(Arc::clone(shared.interest(index))),
             shared,
             connections: Slab::new(),
-            next_connection: 0,
+            last_serial: 0,
             by_no: HashMap::new(),
             authenticator: Authenticator::new(),
             wheel: Wheel::new(TICK_MS, now_ms),
@@ -183,18 +183,18 @@ impl Shard {
             return None;
         }
         self.begin();
-        self.next_connection += 1;
+        self.last_serial += 1;
         // Unique over all shards: each counts in its own residue class.
-        let id = self.next_connection * (u64::from(u16::MAX) + 1) + u64::from(self.index);
+        let serial = self.last_serial * (u64::from(u16::MAX) + 1) + u64::from(self.index);
         let session = Session::new(Arc::clone(&self.shared.session_config), since_ms, rand::random());
         let entry = self.connections.vacant_entry();
         let slot = entry.key() as u32;
         let connection = entry.insert(Connection {
-            id,
+            serial,
             socket,
             session,
             epoch: None,
-            holder: 0,
+            bind_no: 0,
             no: None,
             unread: BytesMut::new(),
             out: OutBuffer::default(),
@@ -224,13 +224,13 @@ impl Shard {
         self.counters.connections.decrement(1.0);
     }
 
-    fn connection(&mut self, slot: u32, id: u64) -> Option<&mut Connection> {
-        self.connections.get_mut(slot as usize).filter(|connection| connection.id == id)
+    fn connection(&mut self, slot: u32, serial: u64) -> Option<&mut Connection> {
+        self.connections.get_mut(slot as usize).filter(|connection| connection.serial == serial)
     }
 
     fn conn_id(&self, slot: u32) -> Option<ConnId> {
         let connection = self.connections.get(slot as usize)?;
-        Some(ConnId { shard: self.index, slot, connection: connection.id })
+        Some(ConnId { shard: self.index, slot, serial: connection.serial })
     }
 
     /// Every batch of work begins with a look at the clock and ends with [`Shard::finish`].

@@ -61,7 +61,7 @@ async fn join(shard: &mut Shard) -> (TcpStream, u32) {
         outbound: Vec::new(),
         inbound: Vec::new(),
     };
-    let part = BoundPart { bound, holder: 1, outbound: Vec::new() };
+    let part = BoundPart { bound, bind_no: 1, outbound: Vec::new() };
     shard.handle(ToShard::Bound(ask.conn, Ok(Box::new(part))));
     shard.finish();
     assert!(shard.connections[slot as usize].session.is_live());

@@ -206,7 +206,7 @@ async fn a_qos_2_publish_is_taken_once_until_its_release_is_committed() {
     client.expect(0x50, 5).await;
     fixture.leader.with(|log| log.hold_publishes = true);
     client.pubrel(5).await;
-    fixture.leader.until("the release", |log| log.released == [5]).await;
+    fixture.leader.until("PUBREL", |log| log.pubrels == [5]).await;
     client.ping().await;
     assert_eq!(fixture.leader.with(|log| log.published.len()), 1);
     let seq = fixture.leader.last_publish();
@@ -229,7 +229,7 @@ async fn without_expiry_the_edge_alone_remembers_an_inbound_exchange() {
     client.pubrel(5).await;
     client.expect(0x70, 5).await;
     fixture.leader.with(|log| {
-        assert_eq!((log.published.len(), log.released.len()), (1, 0));
+        assert_eq!((log.published.len(), log.pubrels.len()), (1, 0));
         assert!(log.unbinds.iter().all(|unbind| unbind.will == WillFate::Publish));
     });
 }

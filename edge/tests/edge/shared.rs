@@ -1,4 +1,4 @@
-//! Shared subscriptions: what a member gets for its group.
+//! Shared subscriptions: what a member gets for its share.
 
 use cluster_proto::{
     AppId, NodeId, Outcome, PushId, Qos, TerminalNo,
@@ -8,15 +8,15 @@ use cluster_proto::{
 use super::{Fixture, support::leader::message};
 use cluster_proto::Message;
 
-const GROUP: TerminalNo = TerminalNo(1_000);
+const SHARE: TerminalNo = TerminalNo(1_000);
 
 fn held(push: u64, member: TerminalNo) -> SharedInFlight {
-    SharedInFlight { push: PushId(push), group: GROUP, member }
+    SharedInFlight { push: PushId(push), group: SHARE, member }
 }
 
 impl Fixture {
     async fn answered(&self, push: u64, outcome: Outcome) {
-        let expected = (PushId(push), outcome, GROUP);
+        let expected = (PushId(push), outcome, SHARE);
         self.leader.until("the receipt", |log| log.receipts.contains(&expected)).await;
     }
 }

@@ -20,7 +20,7 @@ use super::{
     requests::{Requests, is_kept},
 };
 
-/// A connection that is not established after this long is given up.
+/// A QUIC connection that is not established after this long is given up.
 const DIAL_TIMEOUT_MS: u64 = 1_000;
 /// A control node answers Hello from memory; one that does not is stopped or overloaded.
 const GREETING_TIMEOUT_MS: u64 = 3_000;
@@ -48,11 +48,11 @@ const RESUME_SETS_LEN_MAX: usize = 1024 * 1024;
 ///   Searching ─────────────► Dialing ─────────► Greeting ───────► Resuming ───────► Live ──► Draining
 ///       ▲                       │                  │ Redirect        │                │ (drain asked)
 ///       └───────────────────────┴──────────────────┴─────────────────┴────────────────┘
-///            connection lost, no answer in time, lease over; Refused: with a longer delay
+///            link lost, no answer in time, lease over; Refused: with a longer delay
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EdgeState {
-    /// No connection; waits for the next attempt.
+    /// No link; waits for the next attempt.
     Searching,
     /// The shell is connecting.
     Dialing,
@@ -93,7 +93,7 @@ pub enum EdgeOutput {
         /// `host:port`.
         address: String,
     },
-    /// Drop the connection or the attempt. No `handle_disconnected` for it is expected.
+    /// Drop the link or the attempt. No `handle_disconnected` for it is expected.
     Hangup,
     /// Write to the control stream.
     Control(EdgeControl),
@@ -107,7 +107,7 @@ pub enum EdgeOutput {
     Welcomed(Welcome),
     /// Deliveries may flow; terminals that are catching up pull.
     Live,
-    /// The leader is lost: frames of its connection still queued must be dropped, and what they held will come
+    /// The leader is lost: frames of its link still queued must be dropped, and what they held will come
     /// again.
     Lost,
     /// Declared dead while cut off: close every terminal and call `start_new_life`.
@@ -172,7 +172,7 @@ pub struct EdgeLink {
     next_heartbeat_ms: u64,
     live_since_ms: u64,
     last_contact_ms: u64,
-    /// The address of this connection, or attempt.
+    /// The address of this link, or attempt.
     dialled: String,
     lease: Lease,
     /// When Hello was sent: Welcome tells the leader's time.
@@ -315,7 +315,7 @@ impl EdgeLink {
         }
     }
 
-    /// The connection asked for is there, and its streams are open.
+    /// The QUIC connection asked for is there, and its streams are open.
     pub fn handle_connected(&mut self, now_ms: u64) {
         if self.state != EdgeState::Dialing {
             return;
@@ -330,7 +330,7 @@ impl EdgeLink {
         })));
     }
 
-    /// The connection ended or could not be made.
+    /// The QUIC connection ended or could not be made.
     pub fn handle_disconnected(&mut self, now_ms: u64) {
         match self.state {
             EdgeState::Searching => {}
@@ -400,7 +400,7 @@ impl EdgeLink {
     // ------------------------------------------------------------ what the shell asks
 
     /// The answer to [`EdgeOutput::Welcomed`]: everything the leader must know again. What waits in the outbox is
-    /// added to `in_flight` here (there a number may be that of a shared subscription group).
+    /// added to `in_flight` here (there a number may be that of a share).
     pub fn resume(
         &mut self,
         bindings: Vec<BindingReport>,
@@ -460,8 +460,7 @@ impl EdgeLink {
         seq
     }
 
-    /// An outcome, of a terminal or of a shared subscription group. Call [`EdgeLink::flush_receipts`] after a batch of
-    /// these.
+    /// An outcome, of a terminal or of a share. Call [`EdgeLink::flush_receipts`] after a batch of these.
     pub fn receipt(&mut self, push: PushId, outcome: Outcome, no: TerminalNo) {
         self.outbox.add(push, outcome, no);
     }

@@ -524,7 +524,7 @@ fn an_edge_that_was_kept_from_its_work_listens_before_it_gives_up() {
     assert!(!link.is_live(), "three heartbeats had their time");
 }
 
-// ---------------------------------------------------------------- a leader on a lossy connection
+// ---------------------------------------------------------------- a leader on a lossy link
 
 /// What apply keeps: the last sequence of every lane, and every command that took effect.
 #[derive(Default)]
@@ -594,7 +594,7 @@ fn take_next(applied: &mut Vec<u64>, seq: u64, value: u64) {
     }
 }
 
-/// The edge, the leader and the frames between them. Frames arrive in order; a lost connection loses the rest.
+/// The edge, the leader and the frames between them. Frames arrive in order; a lost link loses the rest.
 struct World {
     link: EdgeLink,
     leader: Leader,

@@ -11,7 +11,7 @@
 //! - [`presence`]: which terminal is on which edge.
 //! - [`handed`]: what is in flight.
 //! - [`edge_filters`]: which edges have subscribers for a topic.
-//! - [`shared`]: which member of a shared subscription group is to get which push.
+//! - [`shared`]: which member of a share is to get which push.
 
 pub mod backoff;
 pub mod edge;

@@ -14,7 +14,7 @@ use super::lane::Lane;
 const IN_FLIGHT_MAX: u64 = 2;
 /// After a batch that was not full, receipts gather for so many times as long as the last one took to be committed, in
 /// milliseconds at most [`GATHER_MS_MAX`]. A batch costs the leader, the log and every control node the same, however
-/// large: a group at ease is told at once who has a push, and a busy one is told less often (measured: 100,000 terminals
+/// large: a leader at ease is told at once who has a push, and a busy one is told less often (measured: 100,000 terminals
 /// had a push after 4 s instead of 6).
 const GATHER: u64 = 10;
 const GATHER_MS_MAX: u64 = 250;
@@ -58,7 +58,7 @@ impl Default for Outbox {
 }
 
 impl Outbox {
-    /// Keeps an outcome until it is committed. `no`: the terminal, or the group it got the push for.
+    /// Keeps an outcome until it is committed. `no`: the terminal, or the share it got the push for.
     pub fn add(&mut self, push: PushId, outcome: Outcome, no: TerminalNo) {
         let set = self.open.entry((push, outcome)).or_insert_with(|| {
             self.open_len += ITEM_LEN;
@@ -71,7 +71,7 @@ impl Outbox {
             self.close_batch();
         }
         if !no.is_registered() {
-            // It may be a group's: the leader gives its member more only when it knows what that has.
+            // It may be a share's: the leader gives its member more only when it knows what that has.
             self.hurry();
         }
     }

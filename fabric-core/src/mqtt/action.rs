@@ -57,7 +57,7 @@ pub enum Action<M> {
     Accept(Box<Incoming>),
     /// PUBREL of a PUBLISH that was accepted with [`Incoming::exchange`]: have it committed, then call
     /// `handle_published`.
-    Release {
+    PubRel {
         /// For the answer.
         request: RequestNo,
         /// Of the exchange.
@@ -133,8 +133,8 @@ pub enum Action<M> {
         push: PushId,
         /// Witnessed.
         outcome: Outcome,
-        /// The shared subscription group it was for; `None`: for the terminal itself.
-        group: Option<TerminalNo>,
+        /// The share it was for; `None`: for the terminal itself.
+        share: Option<TerminalNo>,
     },
     /// Ask the leader for what the terminal is owed, then call `handle_owed`.
     Pull {
@@ -246,17 +246,17 @@ pub struct Queued<M> {
     pub dup: bool,
     /// After this it is not written any more.
     pub expires_at_ms: Option<u64>,
-    /// The terminal gets it as a member of a shared subscription group.
+    /// The terminal gets it as a member of a share.
     pub shared: Option<Shared>,
     /// It overtakes what is ordinary and not begun.
     pub urgent: bool,
 }
 
-/// For which shared subscription group a terminal gets a push.
+/// For which share a terminal gets a push.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Shared {
-    /// The number of the group.
-    pub group: TerminalNo,
+    /// The number of the share.
+    pub share: TerminalNo,
     /// Granted to this member.
     pub granted: Qos,
 }

@@ -58,7 +58,7 @@ pub(super) struct Waiting<M> {
 /// Where something to be written comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Origin {
-    /// A push of the feed, or for a group.
+    /// A push of the feed, or for a share.
     Push,
     /// Begun by an earlier connection.
     Resumed,
@@ -72,8 +72,8 @@ impl<M> Waiting<M> {
         self.queued.message.is_some()
     }
 
-    pub(super) fn group(&self) -> Option<TerminalNo> {
-        self.queued.shared.map(|shared| shared.group)
+    pub(super) fn share(&self) -> Option<TerminalNo> {
+        self.queued.shared.map(|shared| shared.share)
     }
 
     /// Nothing overtakes it any more: it is in the window, or of an earlier connection.
@@ -81,8 +81,8 @@ impl<M> Waiting<M> {
         self.packet_id.is_some() || self.origin == Origin::Resumed
     }
 
-    fn is(&self, push: PushId, group: Option<TerminalNo>) -> bool {
-        self.queued.push == push && self.group() == group
+    fn is(&self, push: PushId, share: Option<TerminalNo>) -> bool {
+        self.queued.push == push && self.share() == share
     }
 
     /// Whether it may no longer be written. A QoS 2 exchange that an earlier connection began was handed out in time, and
@@ -215,17 +215,17 @@ impl<M> Deliveries<M> {
 
     /// The connection goes on with a delivery of the one before it.
     pub(super) fn resume(&mut self, waiting: Waiting<M>) {
-        if waiting.group().is_none() && !waiting.queued.push.is_retained() {
+        if waiting.share().is_none() && !waiting.queued.push.is_retained() {
             self.resumed.push(waiting.queued.push);
         }
         self.enqueue(waiting);
     }
 
-    /// Takes a push for a group this terminal is a member of, in its turn behind what is queued. `false`: not live, or
+    /// Takes a push for a share this terminal is a member of, in its turn behind what is queued. `false`: not live, or
     /// full, and another member has to get it.
     pub(super) fn push_shared(&mut self, waiting: Waiting<M>) -> bool {
-        let (push, group) = (waiting.queued.push, waiting.group());
-        if self.window.holds(push, group) || self.queue.iter().any(|queued| queued.is(push, group)) {
+        let (push, share) = (waiting.queued.push, waiting.share());
+        if self.window.holds(push, share) || self.queue.iter().any(|queued| queued.is(push, share)) {
             return true;
         }
         if self.feed != Feed::Live || !self.has_room(waiting.queued.urgent) {
@@ -320,8 +320,8 @@ impl<M> Deliveries<M> {
     }
 
     /// Takes a push out of the queue.
-    pub(super) fn unqueue(&mut self, push: PushId, group: Option<TerminalNo>) -> Option<Waiting<M>> {
-        let at = self.queue.iter().position(|waiting| waiting.is(push, group))?;
+    pub(super) fn unqueue(&mut self, push: PushId, share: Option<TerminalNo>) -> Option<Waiting<M>> {
+        let at = self.queue.iter().position(|waiting| waiting.is(push, share))?;
         let waiting = self.queue.remove(at)?;
         self.count(waiting.origin, -1);
         Some(waiting)
@@ -437,12 +437,12 @@ mod tests {
 
         let shared = |id| {
             let mut waiting = push(id);
-            waiting.queued.shared = Some(Shared { group: TerminalNo(9), granted: Qos::AtLeastOnce });
+            waiting.queued.shared = Some(Shared { share: TerminalNo(9), granted: Qos::AtLeastOnce });
             waiting
         };
         let mut deliveries = live();
         deliveries.push_live(push(5));
-        assert!(deliveries.push_shared(shared(3)), "groups have an order of their own");
+        assert!(deliveries.push_shared(shared(3)), "shares have an order of their own");
         assert!(deliveries.push_shared(shared(3)));
         assert_eq!(deliveries.queue.len(), 2);
         deliveries.feed = Feed::Off;

@@ -22,8 +22,8 @@ pub(super) struct Held {
     pub(super) options: SubscriptionOptions,
     /// QoS 0 of a session that ends with its connection: this edge alone keeps it, it costs no log write.
     pub(super) best_effort: bool,
-    /// The number of its shared subscription group, once a delivery has told it.
-    group: Option<TerminalNo>,
+    /// The number of its share, once a delivery has told it.
+    share: Option<TerminalNo>,
 }
 
 impl Held {
@@ -33,7 +33,7 @@ impl Held {
             _ => 0,
         };
         let filter = filter.into_boxed_str();
-        Self { filter, plain_at: plain_at as u16, qos, options, best_effort, group: None }
+        Self { filter, plain_at: plain_at as u16, qos, options, best_effort, share: None }
     }
 
     /// The same, kept by the leader too.
@@ -177,7 +177,7 @@ impl Subscriptions {
     pub(super) fn hold<M>(&mut self, held: Held, out: &mut Vec<Action<M>>) -> bool {
         let (filter, best_effort, shared) = (held.filter.clone(), held.best_effort, held.is_shared());
         let old = self.take(&filter);
-        self.add(Held { group: old.as_ref().and_then(|old| old.group), ..held });
+        self.add(Held { share: old.as_ref().and_then(|old| old.share), ..held });
         let replaced = old.map(|old| old.best_effort);
         self.look();
         // Pushes for a shared subscription name the member: the index has nothing to find.
@@ -191,7 +191,7 @@ impl Subscriptions {
         replaced.is_some()
     }
 
-    pub(super) fn release<M>(&mut self, filter: &str, out: &mut Vec<Action<M>>) {
+    pub(super) fn remove<M>(&mut self, filter: &str, out: &mut Vec<Action<M>>) {
         let Some(held) = self.take(filter) else { return };
         self.look();
         if !held.is_shared() {
@@ -199,7 +199,7 @@ impl Subscriptions {
         }
     }
 
-    pub(super) fn release_all<M>(self, out: &mut Vec<Action<M>>) {
+    pub(super) fn remove_all<M>(self, out: &mut Vec<Action<M>>) {
         for held in self.held.into_iter().filter(|held| !held.is_shared()) {
             out.push(Action::Unsubscribed { filter: held.filter, best_effort: held.best_effort });
         }
@@ -301,25 +301,25 @@ impl Subscriptions {
             .filter(move |held| !own || !held.options.no_local)
     }
 
-    /// The subscription a push comes from that was given to this member of a group. Deliveries name groups by number,
+    /// The subscription a push comes from that was given to this member of a share. Deliveries name shares by number,
     /// which the session learns where only one of its shared subscriptions can be meant.
     fn member(&mut self, topic: &str, shared: Shared) -> Option<&Held> {
         let candidates = |held: &Held| held.is_shared() && held.matches(topic);
-        let known = self.held.iter().position(|held| held.group == Some(shared.group) && candidates(held));
+        let known = self.held.iter().position(|held| held.share == Some(shared.share) && candidates(held));
         if let Some(place) = known {
             return self.held.get(place);
         }
-        if !self.held.iter().any(|held| candidates(held) && held.group.is_none()) {
+        if !self.held.iter().any(|held| candidates(held) && held.share.is_none()) {
             // Something learned was of a subscription that has been given up meanwhile.
-            self.held.iter_mut().for_each(|held| held.group = None);
+            self.held.iter_mut().for_each(|held| held.share = None);
         }
         let mut places = (0..self.held.len())
-            .filter(|place| candidates(&self.held[*place]) && self.held[*place].group.is_none());
+            .filter(|place| candidates(&self.held[*place]) && self.held[*place].share.is_none());
         let first = places.next()?;
         let granted = |place: &usize| self.held[*place].qos == shared.granted;
         let rest: Vec<usize> = places.collect();
         if rest.is_empty() {
-            self.held[first].group = Some(shared.group);
+            self.held[first].share = Some(shared.share);
             return self.held.get(first);
         }
         let chosen = [first].into_iter().chain(rest).find(granted).unwrap_or(first);
@@ -371,8 +371,8 @@ mod tests {
         subscriptions
     }
 
-    fn identifiers(subscriptions: &mut Subscriptions, topic: &str, group: u32) -> Vec<u32> {
-        let shared = Shared { group: TerminalNo(group), granted: Qos::AtLeastOnce };
+    fn identifiers(subscriptions: &mut Subscriptions, topic: &str, share: u32) -> Vec<u32> {
+        let shared = Shared { share: TerminalNo(share), granted: Qos::AtLeastOnce };
         subscriptions.view_of_push(&message(topic), None, Some(shared)).identifiers.into()
     }
 

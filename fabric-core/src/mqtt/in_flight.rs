@@ -2,10 +2,10 @@
 //!
 //! ```text
 //!                       QoS 1:  ──PUBLISH──► Sent ──PUBACK──► free
-//!  QoS 2, kept in memory alone: ──PUBLISH──► Sent ──PUBREC──► Released ──PUBCOMP──► free
-//!  QoS 2, recorded:  Begin ──recorded──► Ready ──PUBLISH──► Sent ──PUBREC──► Receive ──recorded──► Released …
+//!  QoS 2, kept in memory alone: ──PUBLISH──► Sent ──PUBREC──► PubRelSent ──PUBCOMP──► free
+//!  QoS 2, recorded:  Begin ──recorded──► Ready ──PUBLISH──► Sent ──PUBREC──► Receive ──recorded──► PubRelSent …
 //! ```
-//! A session that was there before goes on with `Ready` (PUBLISH is sent again) and `Released` (PUBREL is).
+//! A session that was there before goes on with `Ready` (PUBLISH is sent again) and `PubRelSent` (PUBREL is).
 
 use std::collections::VecDeque;
 
@@ -25,7 +25,7 @@ pub(super) enum Phase {
     /// PUBREC came; being recorded, then PUBREL is written.
     Receive(RequestNo),
     /// PUBREL was written.
-    Released,
+    PubRelSent,
 }
 
 /// A delivery that has a packet id.
@@ -34,8 +34,8 @@ pub(super) struct InFlight {
     pub(super) packet_id: u16,
     /// Or a retained message.
     pub(super) push: PushId,
-    /// The shared subscription group it is for.
-    pub(super) group: Option<TerminalNo>,
+    /// The share it is for.
+    pub(super) share: Option<TerminalNo>,
     pub(super) qos: Qos,
     pub(super) phase: Phase,
     /// An earlier connection wrote it (QoS 2: perhaps).
@@ -47,7 +47,7 @@ pub(super) struct InFlight {
 impl InFlight {
     /// Whether PUBLISH was written over this connection and its exchange is not over ([MQTT-3.3.4-9]).
     fn is_written(&self) -> bool {
-        matches!(self.phase, Phase::Sent | Phase::Receive(_) | Phase::Released)
+        matches!(self.phase, Phase::Sent | Phase::Receive(_) | Phase::PubRelSent)
     }
 
     /// Whether the terminal has not answered yet.
@@ -81,12 +81,12 @@ impl Window {
     }
 
     /// Gives a packet id; there must be room.
-    pub(super) fn claim(&mut self, push: PushId, group: Option<TerminalNo>, qos: Qos, phase: Phase) -> u16 {
+    pub(super) fn claim(&mut self, push: PushId, share: Option<TerminalNo>, qos: Qos, phase: Phase) -> u16 {
         debug_assert!(self.room() > 0);
         let packet_id = self.free_packet_id();
         self.last_packet_id = packet_id;
         let (resumed, withdrawn) = (false, false);
-        self.entries.push_back(InFlight { packet_id, push, group, qos, phase, resumed, withdrawn });
+        self.entries.push_back(InFlight { packet_id, push, share, qos, phase, resumed, withdrawn });
         packet_id
     }
 
@@ -140,17 +140,17 @@ impl Window {
         })?;
         entry.phase = match entry.phase {
             Phase::Begin(_) => Phase::Ready,
-            _ => Phase::Released,
+            _ => Phase::PubRelSent,
         };
         Some(*entry)
     }
 
-    pub(super) fn find(&mut self, push: PushId, group: Option<TerminalNo>) -> Option<&mut InFlight> {
-        self.entries.iter_mut().find(|entry| entry.push == push && entry.group == group)
+    pub(super) fn find(&mut self, push: PushId, share: Option<TerminalNo>) -> Option<&mut InFlight> {
+        self.entries.iter_mut().find(|entry| entry.push == push && entry.share == share)
     }
 
-    pub(super) fn holds(&self, push: PushId, group: Option<TerminalNo>) -> bool {
-        self.entries.iter().any(|entry| entry.push == push && entry.group == group)
+    pub(super) fn holds(&self, push: PushId, share: Option<TerminalNo>) -> bool {
+        self.entries.iter().any(|entry| entry.push == push && entry.share == share)
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = &InFlight> {
@@ -187,7 +187,7 @@ mod tests {
             window.resume(InFlight {
                 packet_id,
                 push: PushId(packet_id.into()),
-                group: None,
+                share: None,
                 qos: Qos::ExactlyOnce,
                 phase: Phase::Ready,
                 resumed: true,

@@ -46,7 +46,7 @@ fn a_qos_0_report_is_answered_by_nothing_and_qos_2_goes_on_with_pubrel() {
     let [Action::AppReceipts { request: Some(request), .. }] = &asked[..] else { panic!("{asked:?}") };
     let pubrec = Action::Send(Packet::PubRec(Ack { packet_id: 1, reason: Reason::SUCCESS }));
     assert_eq!(terminal.published(*request, PublishOutcome::Accepted), [pubrec]);
-    assert!(matches!(&terminal.pubrel(1)[..], [Action::Release { packet_id: 1, .. }]));
+    assert!(matches!(&terminal.pubrel(1)[..], [Action::PubRel { packet_id: 1, .. }]));
 }
 
 #[test]

@@ -33,7 +33,7 @@ enum Wanted {
     Receipt(PushId, Outcome),
     Step(u16, Step, Option<RequestNo>),
     Accept(u64, Option<u16>, RequestNo),
-    Release(u16, RequestNo),
+    PubRel(u16, RequestNo),
 }
 
 /// The replicated state of one session.
@@ -73,7 +73,7 @@ impl Log {
                     *self.accepted.entry(content).or_default() += 1;
                 }
             }
-            Wanted::Release(packet_id, _) => {
+            Wanted::PubRel(packet_id, _) => {
                 self.inbound.remove(&packet_id);
             }
         }
@@ -94,7 +94,7 @@ fn push_of(push: PushId, qos: Qos) -> Queued<Arc<Message>> {
 /// What the terminal keeps over its connections.
 #[derive(Default)]
 struct Application {
-    /// QoS 2 packet ids it took and that are not released.
+    /// QoS 2 packet ids it took and that PUBREL has not freed.
     taken: BTreeSet<u16>,
     delivered: BTreeMap<u64, u32>,
     /// What it publishes, by packet id, and whether PUBREC came.
@@ -145,8 +145,8 @@ impl World {
         self.terminal = Terminal::opened(self.connect.clone(), grant());
         let out = self.terminal.resume(Bound { outbound, inbound, session_present: true, ..bound() }, queued);
         self.observe(out);
-        for (packet_id, (content, released)) in self.application.publishing.clone() {
-            self.up.push_back(if released {
+        for (packet_id, (content, pubrel_sent)) in self.application.publishing.clone() {
+            self.up.push_back(if pubrel_sent {
                 Packet::PubRel(ack(packet_id))
             } else {
                 publish_of(packet_id, content, true)
@@ -196,7 +196,7 @@ impl World {
             self.log.apply(&wanted);
             let out = match wanted {
                 Wanted::Step(_, _, Some(request)) => self.terminal.recorded(request),
-                Wanted::Accept(_, _, request) | Wanted::Release(_, request) => {
+                Wanted::Accept(_, _, request) | Wanted::PubRel(_, request) => {
                     self.terminal.published(request, PublishOutcome::Accepted)
                 }
                 _ => continue,
@@ -256,13 +256,13 @@ impl World {
                     _ => Packet::PubAck(ack(publish.packet_id)),
                 });
             }
-            Packet::PubRel(released) => {
-                application.taken.remove(&released.packet_id);
-                self.up.push_back(Packet::PubComp(ack(released.packet_id)));
+            Packet::PubRel(pubrel) => {
+                application.taken.remove(&pubrel.packet_id);
+                self.up.push_back(Packet::PubComp(ack(pubrel.packet_id)));
             }
             Packet::PubRec(received) => {
-                if let Some((_, released)) = application.publishing.get_mut(&received.packet_id) {
-                    *released = true;
+                if let Some((_, pubrel_sent)) = application.publishing.get_mut(&received.packet_id) {
+                    *pubrel_sent = true;
                     self.up.push_back(Packet::PubRel(ack(received.packet_id)));
                 }
             }
@@ -295,8 +295,8 @@ impl World {
                     let content = u64::from_be_bytes(incoming.message.payload[..].try_into().unwrap());
                     self.wanted.push_back(Wanted::Accept(content, incoming.exchange, incoming.request));
                 }
-                Action::Release { request, packet_id } => {
-                    self.wanted.push_back(Wanted::Release(packet_id, request));
+                Action::PubRel { request, packet_id } => {
+                    self.wanted.push_back(Wanted::PubRel(packet_id, request));
                 }
                 Action::Pull { .. } => self.pulled = true,
                 Action::Close(close) => panic!("closed: {close:?}"),

@@ -25,7 +25,7 @@ fn taken(terminal: &mut Terminal, packet_id: u16) {
     assert_eq!(terminal.accepted(&out), [pubrec(packet_id)]);
 }
 
-/// [MQTT-4.3.3-8], [MQTT-4.3.3-11]: PUBREC after the commit, PUBCOMP after that of the release.
+/// [MQTT-4.3.3-8], [MQTT-4.3.3-11]: PUBREC after the commit, PUBCOMP after that of PUBREL.
 #[test]
 fn each_answer_follows_its_commit_where_the_session_outlives_the_connection() {
     let mut terminal = Terminal::live(V5);
@@ -33,7 +33,7 @@ fn each_answer_follows_its_commit_where_the_session_outlives_the_connection() {
     assert_eq!(incoming(&out), Some(5));
     assert_eq!(terminal.accepted(&out), [pubrec(5)]);
     let out = terminal.pubrel(5);
-    assert_eq!(out, [Action::Release { request: request(&out), packet_id: 5 }]);
+    assert_eq!(out, [Action::PubRel { request: request(&out), packet_id: 5 }]);
     assert_eq!(terminal.pubrel(5), [], "its answer is under way");
     assert_eq!(terminal.accepted(&out), [pubcomp(5, Reason::SUCCESS)]);
     assert_eq!(incoming(&terminal.publish(publish(QOS2, 5, "a"))), Some(5), "the packet id is free");

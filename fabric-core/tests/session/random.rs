@@ -142,7 +142,7 @@ struct InFlight {
     /// PUBREC was sent.
     received: bool,
     /// PUBREL came.
-    released: bool,
+    got_pubrel: bool,
 }
 
 /// What the outside knows, and what it checks.
@@ -222,7 +222,7 @@ impl World {
                 let complete = Ack { reason: Reason::SUCCESS, ..ack };
                 match entry {
                     InFlight { qos: QOS1, .. } => self.send(Packet::PubAck(ack)),
-                    InFlight { released: true, .. } => self.send(Packet::PubComp(complete)),
+                    InFlight { got_pubrel: true, .. } => self.send(Packet::PubComp(complete)),
                     InFlight { received: false, .. } => self.send(Packet::PubRec(ack)),
                     _ => return,
                 }
@@ -340,7 +340,7 @@ impl World {
             Packet::PubRec(ack) if self.qos_of(ack.packet_id) == Some(QOS2) => {
                 self.acknowledge(*ack, ack.reason.is_error());
             }
-            Packet::PubComp(ack) if self.in_flight.get(&ack.packet_id).is_some_and(|e| e.released) => {
+            Packet::PubComp(ack) if self.in_flight.get(&ack.packet_id).is_some_and(|e| e.got_pubrel) => {
                 self.in_flight.remove(&ack.packet_id);
             }
             _ => {}
@@ -378,7 +378,7 @@ impl World {
                 let result = if ok { Ok(PublishOutcome::Accepted) } else { Err(RefuseReason::Unavailable) };
                 session.handle_published(at, incoming.request, result, out);
             }
-            Action::Release { request, .. } => {
+            Action::PubRel { request, .. } => {
                 session.handle_published(at, request, Ok(PublishOutcome::Accepted), out);
             }
             Action::Step { request, .. } => session.handle_recorded(at, request.unwrap(), out),
@@ -452,12 +452,12 @@ impl World {
                 Action::Send(Packet::PubRel(ack)) => {
                     if let Some(entry) = self.in_flight.get_mut(&ack.packet_id) {
                         assert!(entry.received, "PUBREL before PUBREC");
-                        entry.released = true;
+                        entry.got_pubrel = true;
                     }
                 }
                 Action::Receipt { push, outcome, .. } => self.check_receipt(push, outcome),
                 Action::Accept(_)
-                | Action::Release { .. }
+                | Action::PubRel { .. }
                 | Action::Step { request: Some(_), .. }
                 | Action::Retained { .. }
                 | Action::Subscribe { .. }
@@ -492,7 +492,7 @@ impl World {
             *last = push;
         }
         if delivery.packet_id != 0 {
-            let entry = InFlight { push, qos: delivery.qos, received: false, released: false };
+            let entry = InFlight { push, qos: delivery.qos, received: false, got_pubrel: false };
             assert!(self.in_flight.insert(delivery.packet_id, entry).is_none(), "packet id in use");
             assert!(self.in_flight.len() <= self.window, "window exceeded");
         }

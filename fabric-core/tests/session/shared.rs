@@ -19,10 +19,10 @@ fn member(identifier: u32) -> Terminal {
 }
 
 fn withdraw(terminal: &mut Terminal, id: u64) -> Vec<Out> {
-    terminal.answer(|session, at, out| session.withdraw(at, PushId(id), Some(GROUP), out))
+    terminal.answer(|session, at, out| session.withdraw(at, PushId(id), Some(SHARE), out))
 }
 
-/// A group has members on other edges: it is never kept by this one alone. [MQTT-3.3.1-9] does not hold for it.
+/// A share has members on other edges: it is never kept by this one alone. [MQTT-3.3.1-9] does not hold for it.
 #[test]
 fn a_shared_subscription_is_always_replicated_and_gets_nothing_retained() {
     let mut terminal = Terminal::live_with(connect(V5), bound_clean());
@@ -58,17 +58,17 @@ fn the_permission_is_that_of_the_plain_filter() {
 #[test]
 fn a_delivery_is_that_of_its_subscription() {
     let mut terminal = member(5);
-    let granted = |granted| Some(Shared { group: GROUP, granted });
+    let granted = |granted| Some(Shared { share: SHARE, granted });
     let out = terminal.queue(Queued { shared: granted(QOS1), ..queued(1, message(QOS2)) });
     let delivery = deliveries(&out)[0];
     assert_eq!((delivery.qos, &*delivery.subscription_ids), (QOS1, &[5][..]));
     let out = terminal.puback(delivery.packet_id);
-    assert_eq!(receipts(&out), [(1, Outcome::Delivered, Some(GROUP))]);
+    assert_eq!(receipts(&out), [(1, Outcome::Delivered, Some(SHARE))]);
     let out = terminal.queue(Queued { shared: granted(QOS0), ..queued(2, message(QOS2)) });
-    assert_eq!(receipts(&out), [(2, Outcome::Sent, Some(GROUP))]);
+    assert_eq!(receipts(&out), [(2, Outcome::Sent, Some(SHARE))]);
 }
 
-/// The same push may come for the terminal and for its group.
+/// The same push may come for the terminal and for its share.
 #[test]
 fn the_groups_push_and_the_terminals_own_are_two() {
     let mut terminal = member(5);
@@ -76,14 +76,14 @@ fn the_groups_push_and_the_terminals_own_are_two() {
     let out = terminal.queue(shared(4, QOS1));
     assert_eq!(deliveries(&out).len(), 1);
     assert_eq!(deliveries(&terminal.queue(shared(4, QOS1))).len(), 0, "once");
-    assert_eq!(deliveries(&terminal.queue(shared(3, QOS1))).len(), 1, "a group has no order with the rest");
+    assert_eq!(deliveries(&terminal.queue(shared(3, QOS1))).len(), 1, "a share has no order with the rest");
     let in_flight: Vec<_> = terminal.session.in_flight().collect();
-    assert_eq!(in_flight, [(PushId(4), None), (PushId(4), Some(GROUP)), (PushId(3), Some(GROUP))]);
+    assert_eq!(in_flight, [(PushId(4), None), (PushId(4), Some(SHARE)), (PushId(3), Some(SHARE))]);
 }
 
 #[test]
 fn a_member_that_cannot_take_it_says_so() {
-    let not_written = |id| vec![(id, Outcome::NotWritten, Some(GROUP))];
+    let not_written = |id| vec![(id, Outcome::NotWritten, Some(SHARE))];
     let mut behind = Terminal::bound(connect(V5), bound());
     assert_eq!(receipts(&behind.queue(shared(1, QOS1))), not_written(1));
     let mut full = Terminal::live(V5);
@@ -103,7 +103,7 @@ fn a_refused_push_goes_to_nobody_else() {
     let out = terminal.queue(shared(1, QOS1));
     let packet_id = packet_ids(&out)[0];
     let out = terminal.send(Packet::PubAck(Ack { packet_id, reason: Reason::UNSPECIFIED_ERROR }));
-    assert_eq!(receipts(&out), [(1, Outcome::Dropped(DropReason::Refused), Some(GROUP))]);
+    assert_eq!(receipts(&out), [(1, Outcome::Dropped(DropReason::Refused), Some(SHARE))]);
 }
 
 /// [MQTT-4.8.2-4]: QoS 2 stays with its member; QoS 1 is named, and may go to another.
@@ -111,23 +111,23 @@ fn a_refused_push_goes_to_nobody_else() {
 fn what_a_member_has_is_recorded_for_its_group() {
     let mut terminal = member(5);
     let out = terminal.queue(shared(1, QOS2));
-    assert_eq!(steps(&out)[0].1, Step::Begin { push: PushId(1), target: GROUP });
+    assert_eq!(steps(&out)[0].1, Step::Begin { push: PushId(1), target: SHARE });
     terminal.recorded(step(&out));
     terminal.queue(shared(2, QOS1));
     let out = terminal.lose();
     assert!(receipts(&out).is_empty());
-    let unacknowledged = Unacknowledged { packet_id: 2, push: PushId(2), target: GROUP };
+    let unacknowledged = Unacknowledged { packet_id: 2, push: PushId(2), target: SHARE };
     assert_eq!(closed(&out).unacknowledged, Some(vec![unacknowledged]));
 
     let mut terminal = Terminal::opened(connect(V5), grant());
     let stage = OutboundStage::Begun;
     let outbound =
-        vec![Outbound { packet_id: 1, push: PushId(1), target: GROUP, stage, expires_at_ms: None }];
+        vec![Outbound { packet_id: 1, push: PushId(1), target: SHARE, stage, expires_at_ms: None }];
     let again = Queued { dup: true, ..shared(1, QOS2) };
     let out = terminal.resume(Bound { outbound, ..bound() }, vec![again]);
     assert_eq!((packet_ids(&out), deliveries(&out)[0].dup), (vec![1], true));
     let out = terminal.pubrec(1);
-    assert_eq!(receipts(&out), [(1, Outcome::Delivered, Some(GROUP))]);
+    assert_eq!(receipts(&out), [(1, Outcome::Delivered, Some(SHARE))]);
 }
 
 #[test]
@@ -135,8 +135,8 @@ fn a_recall_names_the_group() {
     let mut terminal = member(5);
     terminal.room = 0;
     terminal.queue(shared(1, QOS1));
-    assert_eq!(receipts(&withdraw(&mut terminal, 1)), [(1, Outcome::NotWritten, Some(GROUP))]);
-    assert_eq!(receipts(&withdraw(&mut terminal, 9)), [(9, Outcome::NotWritten, Some(GROUP))]);
+    assert_eq!(receipts(&withdraw(&mut terminal, 1)), [(1, Outcome::NotWritten, Some(SHARE))]);
+    assert_eq!(receipts(&withdraw(&mut terminal, 9)), [(9, Outcome::NotWritten, Some(SHARE))]);
 }
 
 #[test]
@@ -152,5 +152,5 @@ fn a_qos_0_message_is_shown_to_the_member_that_was_chosen() {
     assert_eq!(shown, Shown::NotWanted);
     out.clear();
     terminal.session.show(at, &news, false, Matching::Any, None, &mut out);
-    assert_eq!(*deliveries(&out)[0].subscription_ids, [99], "and to plain subscriptions without the group");
+    assert_eq!(*deliveries(&out)[0].subscription_ids, [99], "and to plain subscriptions without the share");
 }

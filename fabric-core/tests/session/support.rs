@@ -35,8 +35,8 @@ pub(crate) const QOS2: Qos = Qos::ExactlyOnce;
 pub(crate) const ROOM: usize = 64 * 1024 * 1024;
 /// The number of the terminal under test.
 pub(crate) const NO: TerminalNo = TerminalNo(7);
-/// The number of a shared subscription group.
-pub(crate) const GROUP: TerminalNo = TerminalNo(99);
+/// The number of a share.
+pub(crate) const SHARE: TerminalNo = TerminalNo(99);
 
 pub(crate) struct Terminal {
     pub(crate) session: Session<Arc<Message>>,
@@ -216,7 +216,7 @@ pub(crate) fn changed() -> Changed {
 }
 
 pub(crate) fn receipt(push: u64, outcome: Outcome) -> Out {
-    Action::Receipt { push: PushId(push), outcome, group: None }
+    Action::Receipt { push: PushId(push), outcome, share: None }
 }
 
 pub(crate) fn connect(version: ProtocolVersion) -> Connect {
@@ -315,9 +315,9 @@ pub(crate) fn identity(id: u64, qos: Qos) -> Queued<Arc<Message>> {
     queued(id, Arc::new(Message { kind: PushKind::Identity, ..(*message(qos)).clone() }))
 }
 
-/// A push for the group, given to this member.
+/// A push for the share, given to this member.
 pub(crate) fn shared(id: u64, qos: Qos) -> Queued<Arc<Message>> {
-    Queued { shared: Some(Shared { group: GROUP, granted: QOS2 }), ..queued(id, message(qos)) }
+    Queued { shared: Some(Shared { share: SHARE, granted: QOS2 }), ..queued(id, message(qos)) }
 }
 
 pub(crate) fn publish(qos: Qos, packet_id: u16, topic: &str) -> Publish {
@@ -388,8 +388,8 @@ pub(crate) fn packet_ids(out: &[Out]) -> Vec<u16> {
 pub(crate) fn receipts(out: &[Out]) -> Vec<(u64, Outcome, Option<TerminalNo>)> {
     let mut found = Vec::new();
     for action in out {
-        if let Action::Receipt { push, outcome, group } = action {
-            found.push((push.0, *outcome, *group));
+        if let Action::Receipt { push, outcome, share } = action {
+            found.push((push.0, *outcome, *share));
         }
     }
     found
@@ -429,7 +429,7 @@ pub(crate) fn request(out: &[Out]) -> RequestNo {
     let found = out.iter().find_map(|action| match action {
         Action::Subscribe { request, .. }
         | Action::Unsubscribe { request, .. }
-        | Action::Release { request, .. } => Some(*request),
+        | Action::PubRel { request, .. } => Some(*request),
         Action::Accept(incoming) => Some(incoming.request),
         _ => None,
     });

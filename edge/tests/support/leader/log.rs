@@ -21,7 +21,7 @@ pub(crate) struct Log {
     pub(crate) receipts: Vec<(PushId, Outcome, TerminalNo)>,
     pub(crate) steps: Vec<ExchangeStep>,
     pub(crate) published: Vec<(TerminalId, Message)>,
-    pub(crate) released: Vec<u16>,
+    pub(crate) pubrels: Vec<u16>,
     pub(crate) transients: Vec<Transient>,
     pub(crate) filters: Vec<FilterDelta>,
     pub(crate) subscriptions: BTreeMap<TerminalId, Vec<Subscription>>,
@@ -191,9 +191,9 @@ impl Log {
         exchange.is_none_or(|inbound| self.inbound.entry(inbound.no).or_default().insert(inbound.packet_id))
     }
 
-    pub(super) fn release(&mut self, inbound: Inbound) {
+    pub(super) fn pubrel(&mut self, inbound: Inbound) {
         self.inbound.entry(inbound.no).or_default().remove(&inbound.packet_id);
-        self.released.push(inbound.packet_id);
+        self.pubrels.push(inbound.packet_id);
     }
 
     // ------------------------------------------------------------ retained

@@ -135,7 +135,7 @@ impl FakeLeader {
         push
     }
 
-    /// Hands a push to a member of a shared subscription group.
+    /// Hands a push to a member of a share.
     pub(crate) fn share(&self, to: SharedInFlight, message: Message) {
         self.with(|log| drop(log.messages.insert(to.push, message.clone())));
         let (granted, expires_at_ms) = (message.qos, wall_ms() + 60_000);

@@ -250,7 +250,7 @@ fn take(log: &mut Log, terminal: TerminalId, body: PublishBody) {
             }
         }
         PublishBody::Retain { message, .. } => log.retain(&message),
-        PublishBody::Release(inbound) => log.release(inbound),
+        PublishBody::Release(inbound) => log.pubrel(inbound),
         PublishBody::AppReceipts(_) => {}
     }
 }

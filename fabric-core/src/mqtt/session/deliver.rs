@@ -15,8 +15,8 @@ use crate::mqtt::{
 };
 
 impl<M: MessageHandle> Session<M> {
-    /// A push was dispatched. Skipped if the terminal is not live: it will find it in what it is owed. One for a shared
-    /// subscription group is then answered with NotWritten.
+    /// A push was dispatched. Skipped if the terminal is not live: it will find it in what it is owed. One for a
+    /// share is then answered with NotWritten.
     pub fn handle_push(&mut self, at: Moment, queued: Queued<M>, out: &mut Vec<Action<M>>) {
         let Some((cx, live)) = self.live_mut() else { return };
         let (push, shared, waiting) = (queued.push, queued.shared, live.waiting(queued));
@@ -24,7 +24,7 @@ impl<M: MessageHandle> Session<M> {
             None => live.deliveries.push_live(waiting),
             Some(shared) => {
                 if !live.deliveries.push_shared(waiting) {
-                    push_receipt(push, Some(shared.group), Outcome::NotWritten, out);
+                    push_receipt(push, Some(shared.share), Outcome::NotWritten, out);
                 }
             }
         }
@@ -58,21 +58,21 @@ impl<M: MessageHandle> Session<M> {
         live.flush(cx, at, out);
     }
 
-    /// The leader wants a push back, of the terminal's own or of a shared subscription group. Answered by a receipt:
+    /// The leader wants a push back, of the terminal's own or of a share. Answered by a receipt:
     /// NotWritten at once (also for one that never came here or was not written because it had expired), or what
     /// became of it, when that is known.
     pub fn withdraw(
         &mut self,
         at: Moment,
         push: PushId,
-        group: Option<TerminalNo>,
+        share: Option<TerminalNo>,
         out: &mut Vec<Action<M>>,
     ) {
         let Some((cx, live)) = self.live_mut() else { return };
         if push.is_retained() {
             return; // only pushes are asked for
         }
-        live.withdraw(push, group, out);
+        live.withdraw(push, share, out);
         // It may have held up what was queued behind it.
         live.flush(cx, at, out);
     }
@@ -126,9 +126,9 @@ impl<M: MessageHandle> Session<M> {
 
 impl<M: MessageHandle> Live<M> {
     fn take_payload(&mut self, push: PushId, message: Option<&M>, out: &mut Vec<Action<M>>) {
-        // The terminal's own, and one for each group it is a member of.
+        // The terminal's own, and one for each share it is a member of.
         while let Some(waiting) = self.deliveries.waiting_for(push) {
-            let (packet_id, group) = (waiting.packet_id, waiting.group());
+            let (packet_id, share) = (waiting.packet_id, waiting.share());
             match message {
                 Some(message) if waiting.origin == Origin::Resumed => {
                     waiting.queued.message = Some(message.clone());
@@ -143,7 +143,7 @@ impl<M: MessageHandle> Live<M> {
                     self.deliveries.unbegun = true;
                 }
                 None => {
-                    self.deliveries.unqueue(push, group);
+                    self.deliveries.unqueue(push, share);
                     if let Some(packet_id) = packet_id {
                         self.end_exchange(packet_id, out);
                     }
@@ -152,23 +152,23 @@ impl<M: MessageHandle> Live<M> {
         }
     }
 
-    fn withdraw(&mut self, push: PushId, group: Option<TerminalNo>, out: &mut Vec<Action<M>>) {
-        let not_written = |out: &mut Vec<Action<M>>| push_receipt(push, group, Outcome::NotWritten, out);
-        let Some(entry) = self.deliveries.window.find(push, group) else {
-            self.deliveries.unqueue(push, group);
+    fn withdraw(&mut self, push: PushId, share: Option<TerminalNo>, out: &mut Vec<Action<M>>) {
+        let not_written = |out: &mut Vec<Action<M>>| push_receipt(push, share, Outcome::NotWritten, out);
+        let Some(entry) = self.deliveries.window.find(push, share) else {
+            self.deliveries.unqueue(push, share);
             return not_written(out);
         };
         match entry.phase {
             Phase::Sent => entry.withdrawn = true,
             // Delivered is on its way.
-            Phase::Receive(_) | Phase::Released => {}
+            Phase::Receive(_) | Phase::PubRelSent => {}
             Phase::Begin(_) | Phase::Ready => {
                 let (packet_id, resumed) = (entry.packet_id, entry.resumed);
-                self.deliveries.unqueue(push, group);
+                self.deliveries.unqueue(push, share);
                 self.end_exchange(packet_id, out);
                 if resumed {
                     // An earlier connection wrote it, and it is not sent again.
-                    push_receipt(push, group, Outcome::Sent, out);
+                    push_receipt(push, share, Outcome::Sent, out);
                 } else {
                     not_written(out);
                 }

@@ -15,7 +15,7 @@ impl<M: MessageHandle> Session<M> {
     pub fn handle_recorded(&mut self, at: Moment, request: RequestNo, out: &mut Vec<Action<M>>) {
         let Some((cx, live)) = self.live_mut() else { return };
         let Some(entry) = live.deliveries.window.recorded(request) else { return };
-        if entry.phase == Phase::Released {
+        if entry.phase == Phase::PubRelSent {
             out.push(pubrel(entry.packet_id));
         }
         live.flush(cx, at, out);
@@ -39,7 +39,7 @@ impl<M: MessageHandle> Live<M> {
             Some(_) => {}
         }
         if let Some(entry) = self.deliveries.window.remove(ack.packet_id) {
-            push_receipt(entry.push, entry.group, outcome(ack.reason), out);
+            push_receipt(entry.push, entry.share, outcome(ack.reason), out);
         }
         self.flush(cx, at, out);
         Ok(())
@@ -65,16 +65,16 @@ impl<M: MessageHandle> Live<M> {
             _ if entry.qos != Qos::ExactlyOnce => Err(CloseCause::Peer(Reason::PROTOCOL_ERROR)),
             Phase::Sent if ack.reason.is_error() => {
                 self.give_up(packet_id, out);
-                push_receipt(entry.push, entry.group, Outcome::Dropped(DropReason::Refused), out);
+                push_receipt(entry.push, entry.share, Outcome::Dropped(DropReason::Refused), out);
                 self.flush(cx, at, out);
                 Ok(())
             }
             Phase::Sent => {
-                push_receipt(entry.push, entry.group, Outcome::Delivered, out);
+                push_receipt(entry.push, entry.share, Outcome::Delivered, out);
                 self.receive(packet_id, out);
                 Ok(())
             }
-            Phase::Released => {
+            Phase::PubRelSent => {
                 // A repetition: PUBREL was lost with nothing but patience ([MQTT-4.3.3-4]).
                 out.push(pubrel(packet_id));
                 Ok(())
@@ -93,7 +93,7 @@ impl<M: MessageHandle> Live<M> {
             entry.phase = Phase::Receive(request);
             out.push(Action::Step { request: Some(request), packet_id, step: Step::Receive });
         } else {
-            entry.phase = Phase::Released;
+            entry.phase = Phase::PubRelSent;
             out.push(pubrel(packet_id));
         }
     }
@@ -107,7 +107,7 @@ impl<M: MessageHandle> Live<M> {
     ) -> Result<(), CloseCause> {
         match self.answered(ack.packet_id).map(|entry| entry.phase) {
             None => return Ok(()),
-            Some(Phase::Released) => {}
+            Some(Phase::PubRelSent) => {}
             // PUBCOMP answers PUBREL, and there was none.
             Some(_) => return Err(CloseCause::Peer(Reason::PROTOCOL_ERROR)),
         }
@@ -137,7 +137,7 @@ impl<M: MessageHandle> Live<M> {
     pub(super) fn end_exchange(&mut self, packet_id: u16, out: &mut Vec<Action<M>>) {
         match self.deliveries.window.get_mut(packet_id) {
             Some(entry) if entry.qos == Qos::ExactlyOnce && entry.resumed => {
-                entry.phase = Phase::Released;
+                entry.phase = Phase::PubRelSent;
                 out.push(pubrel(packet_id));
             }
             _ => self.give_up(packet_id, out),
@@ -152,11 +152,11 @@ fn outcome(reason: Reason) -> Outcome {
 /// Retained messages have no receipts.
 pub(super) fn push_receipt<M>(
     push: PushId,
-    group: Option<TerminalNo>,
+    share: Option<TerminalNo>,
     outcome: Outcome,
     out: &mut Vec<Action<M>>,
 ) {
     if !push.is_retained() {
-        out.push(Action::Receipt { push, outcome, group });
+        out.push(Action::Receipt { push, outcome, share });
     }
 }

@@ -82,10 +82,10 @@ impl<M: MessageHandle> Live<M> {
                 if len_min(cx, message, waiting) > self.packet_len_max as usize {
                     continue;
                 }
-                let (push, group, request) = (waiting.queued.push, waiting.group(), requests.next());
-                let packet_id = deliveries.window.claim(push, group, waiting.qos, Phase::Begin(request));
+                let (push, share, request) = (waiting.queued.push, waiting.share(), requests.next());
+                let packet_id = deliveries.window.claim(push, share, waiting.qos, Phase::Begin(request));
                 waiting.packet_id = Some(packet_id);
-                let step = Step::Begin { push, target: group.unwrap_or(no) };
+                let step = Step::Begin { push, target: share.unwrap_or(no) };
                 out.push(Action::Step { request: Some(request), packet_id, step });
             }
             room -= 1;
@@ -109,7 +109,7 @@ impl<M: MessageHandle> Live<M> {
                 self.give_up(packet_id, out);
             } else if too_large {
                 let too_large = Outcome::Dropped(DropReason::TooLarge);
-                push_receipt(waiting.queued.push, waiting.group(), too_large, out);
+                push_receipt(waiting.queued.push, waiting.share(), too_large, out);
             }
         }
     }
@@ -130,19 +130,19 @@ impl<M: MessageHandle> Live<M> {
             }
             _ => self.subscriptions.view_of_push(message.message(), self.no, shared),
         };
-        let group = shared.map(|shared| shared.group);
+        let share = shared.map(|shared| shared.share);
         let tracked = Some(push).filter(|push| !push.is_retained());
         let outgoing = Outgoing { push: tracked, message, qos, dup, expires_at_ms, view };
         let (deliveries, recorded) = (&mut self.deliveries, packet_id.is_some());
         let given = match (qos, packet_id) {
             (Qos::AtMostOnce, _) => 0,
             (_, Some(packet_id)) => packet_id,
-            (_, None) => deliveries.window.claim(push, group, qos, Phase::Sent),
+            (_, None) => deliveries.window.claim(push, share, qos, Phase::Sent),
         };
         match self.deliver(cx, at, outgoing, given, out) {
             Ok(len) => {
                 if given == 0 {
-                    push_receipt(push, group, Outcome::Sent, out);
+                    push_receipt(push, share, Outcome::Sent, out);
                 } else if recorded && let Some(entry) = self.deliveries.window.get_mut(given) {
                     entry.phase = Phase::Sent;
                 }
@@ -155,7 +155,7 @@ impl<M: MessageHandle> Live<M> {
                     self.deliveries.window.remove(given);
                 }
                 // [MQTT-3.1.2-25]: treated as if it were sent.
-                push_receipt(push, group, Outcome::Dropped(DropReason::TooLarge), out);
+                push_receipt(push, share, Outcome::Dropped(DropReason::TooLarge), out);
                 0
             }
         }

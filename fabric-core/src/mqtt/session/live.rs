@@ -120,9 +120,9 @@ impl<M: MessageHandle> Live<M> {
 
     pub(super) fn in_flight(&self) -> impl Iterator<Item = (PushId, Option<TerminalNo>)> + '_ {
         let given = self.deliveries.window.iter().filter(|entry| entry.is_open());
-        let given = given.map(|entry| (entry.push, entry.group));
+        let given = given.map(|entry| (entry.push, entry.share));
         let queued = self.deliveries.queue.iter().filter(|waiting| waiting.packet_id.is_none());
-        let queued = queued.map(|waiting| (waiting.queued.push, waiting.group()));
+        let queued = queued.map(|waiting| (waiting.queued.push, waiting.share()));
         given.chain(queued).filter(|(push, _)| !push.is_retained())
     }
 
@@ -182,14 +182,14 @@ impl<M: MessageHandle> Live<M> {
         let recorded = self.is_recorded();
         for entry in self.deliveries.window.iter() {
             if entry.withdrawn && entry.phase == Phase::Sent {
-                out.push(Action::Receipt { push: entry.push, outcome: Outcome::Sent, group: entry.group });
+                out.push(Action::Receipt { push: entry.push, outcome: Outcome::Sent, share: entry.share });
             }
         }
         let unacknowledged = recorded.then(|| self.unacknowledged());
         for waiting in self.deliveries.queue {
-            let (group, push) = (waiting.group(), waiting.queued.push);
+            let (share, push) = (waiting.share(), waiting.queued.push);
             let qos0 = waiting.queued.message.is_some_and(|message| message.message().qos == Qos::AtMostOnce);
-            let outcome = match group {
+            let outcome = match share {
                 _ if push.is_retained() => continue,
                 // Recorded, it stays with this member ([MQTT-4.8.2-4]).
                 Some(_) if recorded && waiting.packet_id.is_some() => continue,
@@ -198,9 +198,9 @@ impl<M: MessageHandle> Live<M> {
                 None if qos0 => Outcome::Dropped(DropReason::Offline),
                 None => continue,
             };
-            out.push(Action::Receipt { push, outcome, group });
+            out.push(Action::Receipt { push, outcome, share });
         }
-        self.subscriptions.release_all(out);
+        self.subscriptions.remove_all(out);
         // Who is locked out has no last word.
         let will =
             if cause == CloseCause::Unbound(UnbindReason::Revoked) { WillFate::Discard } else { self.will };
@@ -218,7 +218,7 @@ impl<M: MessageHandle> Live<M> {
             .map(|entry| Unacknowledged {
                 packet_id: entry.packet_id,
                 push: entry.push,
-                target: entry.group.unwrap_or(no),
+                target: entry.share.unwrap_or(no),
             })
             .collect()
     }

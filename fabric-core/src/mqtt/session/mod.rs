@@ -120,7 +120,7 @@ pub enum Shown {
 /// - *Receipts*: Delivered only after the terminal's PUBACK or PUBREC (I2). A connection that ends leaves what is in
 ///   flight owed, without a receipt: nobody knows whether it arrived. Only what was withdrawn is answered then (Sent).
 /// - *Exactly once*: in a session that outlives its connection each step of a QoS 2 exchange is committed before the
-///   packet that follows from it is written ([`Action::Step`], [`Action::Release`]); otherwise memory is enough.
+///   packet that follows from it is written ([`Action::Step`], [`Action::PubRel`]); otherwise memory is enough.
 #[derive(Debug)]
 pub struct Session<M> {
     cx: Context,
@@ -238,8 +238,8 @@ impl<M: MessageHandle> Session<M> {
         self.live().is_some_and(|live| live.deliveries.feed == Feed::Paused)
     }
 
-    /// Pushes handed to this connection and not settled: written and not acknowledged, and queued; with the shared
-    /// subscription group a push is held for. For Resume.
+    /// Pushes handed to this connection and not settled: written and not acknowledged, and queued; with the
+    /// share a push is held for. For Resume.
     pub fn in_flight(&self) -> impl Iterator<Item = (PushId, Option<TerminalNo>)> + '_ {
         self.live().into_iter().flat_map(Live::in_flight)
     }
@@ -327,7 +327,7 @@ impl<M: MessageHandle> Session<M> {
 
     // ------------------------------------------------------------ answers
 
-    /// The answer to [`Action::Accept`] and [`Action::Release`].
+    /// The answer to [`Action::Accept`] and [`Action::PubRel`].
     pub fn handle_published(
         &mut self,
         at: Moment,

@@ -150,7 +150,7 @@ impl<M: MessageHandle> Live<M> {
             Seen::Taken if self.is_recorded() => {
                 let request = self.requests.next();
                 self.inbound.release(packet_id, request);
-                out.push(Action::Release { request, packet_id });
+                out.push(Action::PubRel { request, packet_id });
             }
             Seen::Taken => {
                 self.inbound.complete(packet_id);

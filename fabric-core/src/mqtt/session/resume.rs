@@ -31,10 +31,10 @@ impl<M: MessageHandle> Live<M> {
         let Outbound { packet_id, push, target, stage, .. } = begun;
         let ends = stage == OutboundStage::Received;
         let qos = if stage == OutboundStage::Sent { Qos::AtLeastOnce } else { Qos::ExactlyOnce };
-        let phase = if ends { Phase::Released } else { Phase::Ready };
-        let group = (Some(target) != self.no).then_some(target);
+        let phase = if ends { Phase::PubRelSent } else { Phase::Ready };
+        let share = (Some(target) != self.no).then_some(target);
         let (resumed, withdrawn) = (true, false);
-        self.deliveries.window.resume(InFlight { packet_id, push, group, qos, phase, resumed, withdrawn });
+        self.deliveries.window.resume(InFlight { packet_id, push, share, qos, phase, resumed, withdrawn });
         if ends {
             out.push(pubrel(packet_id));
             return;

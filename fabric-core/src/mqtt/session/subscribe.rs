@@ -166,7 +166,7 @@ impl<M: MessageHandle> Live<M> {
             match self.subscriptions.get(&asked).map(|held| held.best_effort) {
                 _ if filter::validate_filter(&asked).is_err() => codes.push(Reason::TOPIC_FILTER_INVALID),
                 Some(true) if !pending => {
-                    self.release(&asked, out);
+                    self.unsubscribe(&asked, out);
                     codes.push(Reason::SUCCESS);
                 }
                 None if !pending => codes.push(Reason::NO_SUBSCRIPTION_EXISTED),
@@ -231,7 +231,9 @@ impl<M: MessageHandle> Live<M> {
             Change::Subscribe(adding) => {
                 adding.held.iter().for_each(|(_, held)| self.hold(held.clone(), index, out))
             }
-            Change::Unsubscribe(filters) => filters.iter().for_each(|(_, filter)| self.release(filter, out)),
+            Change::Unsubscribe(filters) => {
+                filters.iter().for_each(|(_, filter)| self.unsubscribe(filter, out))
+            }
         }
     }
 
@@ -244,7 +246,7 @@ impl<M: MessageHandle> Live<M> {
         let (best_effort, replicated): (Vec<_>, Vec<_>) =
             forbidden.cloned().partition(|held| held.best_effort);
         for held in best_effort.iter().chain(&replicated) {
-            self.release(&held.filter, out);
+            self.unsubscribe(&held.filter, out);
         }
         for held in replicated.chunks(SUBSCRIPTIONS_PER_PART_MAX) {
             // Nothing waits for the answer: where the leader cannot, the next connection asks again.
@@ -268,8 +270,8 @@ impl<M: MessageHandle> Live<M> {
         self.want_retained(&held, existed, index);
     }
 
-    fn release(&mut self, filter: &str, out: &mut Vec<Action<M>>) {
+    fn unsubscribe(&mut self, filter: &str, out: &mut Vec<Action<M>>) {
         self.forget_retained(filter);
-        self.subscriptions.release(filter, out);
+        self.subscriptions.remove(filter, out);
     }
 }
