@@ -1,6 +1,7 @@
 //! Everything that crosses a process boundary, and nothing else.
 //!
 //! - [`ids`]: the newtypes every other crate speaks in.
+//! - [`time`]: points in time, by the leader's clock and by an edge's.
 //! - [`limits`]: every maximum, in one place.
 //! - [`level`]: what the nodes of a cluster can do together.
 //! - [`message`]: what a push carries to a terminal.
@@ -13,7 +14,7 @@
 //! - [`codec`]: frames to bytes and back, bounded.
 //! - [`admin`] (feature `grpc`): the generated gRPC API.
 //!
-//! This crate knows nothing of openraft, RocksDB, sockets or clocks.
+//! This crate knows nothing of openraft, RocksDB or sockets, and reads no clock.
 //!
 //! # Compatibility
 //! Frames and stored commands are postcard: variants are only ever added at the end of an enum, and a change of
@@ -30,6 +31,7 @@ pub mod message;
 pub mod raft_rpc;
 pub mod set;
 pub mod status;
+pub mod time;
 
 #[cfg(feature = "grpc")]
 pub mod admin;
@@ -40,3 +42,4 @@ pub use level::Level;
 pub use message::{Message, MessageProperties, PushKind, Qos, Will};
 pub use set::TerminalSet;
 pub use status::{AppReceipt, DropReason, Outcome, State};
+pub use time::{EdgeMs, LeaderMs};

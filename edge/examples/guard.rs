@@ -12,8 +12,8 @@ use std::sync::Arc;
 
 use bytes::BytesMut;
 use cluster_proto::{
-    AppId, Epoch, Message, MessageProperties, PushId, PushKind, Qos, SessionId, TerminalId, TerminalNo,
-    link::Bound,
+    AppId, EdgeMs, Epoch, Message, MessageProperties, PushId, PushKind, Qos, SessionId, TerminalId,
+    TerminalNo, link::Bound,
 };
 use edge::codec::{self, Outgoing};
 use fabric_core::mqtt::{
@@ -26,7 +26,7 @@ const CASES: [(&str, fn()); 3] =
 
 /// Terminals that get the message; packets that are decoded.
 const COUNT: u32 = 1_000;
-const AT: Moment = Moment { ms: 1_000, room: 64 * 1024 * 1024 };
+const AT: Moment = Moment { ms: EdgeMs(1_000), room: 64 * 1024 * 1024 };
 
 /// Runs the case that is named; without one, says which there are.
 fn main() {

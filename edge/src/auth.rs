@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use cluster_proto::{AppId, TerminalId, TerminalNo, credential::TerminalClaims};
+use cluster_proto::{AppId, EdgeMs, TerminalId, TerminalNo, credential::TerminalClaims};
 use fabric_core::mqtt::{AuthRefusal, Credentials, Grant, Permissions};
 use net::{
     tls::Shown,
@@ -44,7 +44,7 @@ impl Authenticator {
         shared: &EdgeShared,
         credentials: Credentials,
         certified: Option<&Shown>,
-        now_ms: u64,
+        now_ms: EdgeMs,
         wall_s: u64,
     ) -> Result<Grant, AuthRefusal> {
         match &credentials.password {
@@ -62,7 +62,7 @@ impl Authenticator {
         &mut self,
         shared: &EdgeShared,
         token: &[u8],
-        now_ms: u64,
+        now_ms: EdgeMs,
         wall_s: u64,
     ) -> Result<Grant, AuthRefusal> {
         self.by_token(shared, token, None, now_ms, wall_s)
@@ -73,7 +73,7 @@ impl Authenticator {
         shared: &EdgeShared,
         token: &[u8],
         user_name: Option<&str>,
-        now_ms: u64,
+        now_ms: EdgeMs,
         wall_s: u64,
     ) -> Result<Grant, AuthRefusal> {
         if shared.keyring.is_empty() {
@@ -122,7 +122,7 @@ fn refusal(error: &AuthError) -> AuthRefusal {
     }
 }
 
-fn grant_of(claims: TerminalClaims, now_ms: u64, wall_s: u64) -> Result<Grant, AuthRefusal> {
+fn grant_of(claims: TerminalClaims, now_ms: EdgeMs, wall_s: u64) -> Result<Grant, AuthRefusal> {
     let terminal = TerminalId::new(claims.sub).map_err(|_| AuthRefusal::BadCredential)?;
     let remaining_ms = claims.exp.saturating_sub(wall_s).saturating_mul(1_000);
     Ok(Grant {
@@ -212,7 +212,13 @@ mod tests {
             password: Option<&str>,
             wall_s: u64,
         ) -> Result<Grant, AuthRefusal> {
-            self.authenticator.authenticate(&self.shared, credentials(user, password), None, 50, wall_s)
+            self.authenticator.authenticate(
+                &self.shared,
+                credentials(user, password),
+                None,
+                EdgeMs(50),
+                wall_s,
+            )
         }
     }
 
@@ -222,7 +228,7 @@ mod tests {
         let token = fixture.token.clone();
         let grant = fixture.ask(Some("default"), Some(&token), 1_500).expect("granted");
         assert_eq!((grant.terminal.as_str(), grant.no), ("tv-1", Some(TerminalNo(7))));
-        assert_eq!(grant.expires_at_ms, Some(500_050));
+        assert_eq!(grant.expires_at_ms, Some(EdgeMs(500_050)));
         assert_eq!(fixture.ask(None, Some(&token), 2_000), Err(AuthRefusal::NotAuthorized));
     }
 
@@ -279,7 +285,7 @@ mod tests {
         let mut ask = |name: &str, user, password| {
             let shown = Shown { common_name: Some(name.into()), from_s: 1_000, until_s: 2_000 };
             let credentials = credentials(user, password);
-            fixture.authenticator.authenticate(&fixture.shared, credentials, Some(&shown), 50, 1_500)
+            fixture.authenticator.authenticate(&fixture.shared, credentials, Some(&shown), EdgeMs(50), 1_500)
         };
         let grant = ask("tv-9", None, None).expect("granted");
         assert_eq!((grant.app, grant.terminal.as_str(), grant.no), (AppId::DEFAULT, "tv-9", None));
@@ -293,7 +299,7 @@ mod tests {
         let mut fixture = fixture(false);
         let token = fixture.token.clone();
         let mut again = |token: &str, wall_s| {
-            fixture.authenticator.reauthenticate(&fixture.shared, token.as_bytes(), 50, wall_s)
+            fixture.authenticator.reauthenticate(&fixture.shared, token.as_bytes(), EdgeMs(50), wall_s)
         };
         assert_eq!(again(&token, 1_500).map(|grant| grant.credential_issued_at), Ok(1_000));
         assert_eq!(again(&token, 2_000), Err(AuthRefusal::NotAuthorized));

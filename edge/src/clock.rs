@@ -2,12 +2,13 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use cluster_proto::EdgeMs;
 use rustix::time::{ClockId, clock_gettime};
 
 /// Milliseconds since boot, suspended time included: a lease must run out while the machine sleeps.
-pub(crate) fn now_ms() -> u64 {
+pub(crate) fn now_ms() -> EdgeMs {
     let time = clock_gettime(ClockId::Boottime);
-    (time.tv_sec as u64) * 1_000 + (time.tv_nsec as u64) / 1_000_000
+    EdgeMs((time.tv_sec as u64) * 1_000 + (time.tv_nsec as u64) / 1_000_000)
 }
 
 /// Seconds since the epoch: what credentials are dated with.
@@ -22,6 +23,6 @@ mod tests {
     #[test]
     fn the_clock_never_goes_back() {
         let first = now_ms();
-        assert!(first > 0 && now_ms() >= first);
+        assert!(first > EdgeMs::PAST && now_ms() >= first);
     }
 }

@@ -19,6 +19,7 @@ use std::{
     },
 };
 
+use cluster_proto::EdgeMs;
 use fabric_core::token_bucket::{Rate, TokenBucket};
 use metrics::counter;
 
@@ -133,7 +134,7 @@ impl Gate {
     }
 
     /// A connection to `listener` was accepted.
-    pub(crate) fn knock(&self, listener: Kind, now_ms: u64) -> Result<Handshake, Turned> {
+    pub(crate) fn knock(&self, listener: Kind, now_ms: EdgeMs) -> Result<Handshake, Turned> {
         let count = &self.handshakes[listener as usize];
         // Held from here on, so that every early return gives it back.
         let handshake = Handshake(Arc::clone(count));
@@ -154,7 +155,7 @@ impl Gate {
     }
 
     /// It comes from `peer`.
-    pub(crate) fn enter(self: &Arc<Self>, peer: SocketAddr, now_ms: u64) -> Result<Place, Turned> {
+    pub(crate) fn enter(self: &Arc<Self>, peer: SocketAddr, now_ms: EdgeMs) -> Result<Place, Turned> {
         let unlimited = self.limits.connect_rate_per_address == 0 && self.limits.connections_per_address == 0;
         // Of this machine: a proxy without PROXY headers, or a test.
         if unlimited || peer.ip().to_canonical().is_loopback() {
@@ -165,7 +166,7 @@ impl Gate {
     }
 
     /// Counts a connection that was turned away, and now and then tells of it. `peer` is absent where there is none yet.
-    pub(crate) fn turned(&self, listener: Kind, why: Turned, peer: Option<IpAddr>, now_ms: u64) {
+    pub(crate) fn turned(&self, listener: Kind, why: Turned, peer: Option<IpAddr>, now_ms: EdgeMs) {
         counter!(TURNED_AWAY, "listener" => listener.name(), "reason" => why.name()).increment(1);
         let notice = self.state().notices.entry((listener, why)).or_default().take(now_ms);
         let Some(silent) = notice else { return };
@@ -226,12 +227,12 @@ fn rate(per_s: u32) -> Option<Rate> {
 }
 
 /// Takes one if it may be taken now; a bucket that is used for the first time is full.
-fn take(bucket: &mut Option<TokenBucket>, rate: Option<Rate>, now_ms: u64) -> bool {
+fn take(bucket: &mut Option<TokenBucket>, rate: Option<Rate>, now_ms: EdgeMs) -> bool {
     let Some(rate) = rate else { return true };
-    let bucket = bucket.get_or_insert(TokenBucket::full(rate, now_ms));
-    let may = bucket.wait_ms(rate, now_ms) == 0;
+    let bucket = bucket.get_or_insert(TokenBucket::full(rate, now_ms.0));
+    let may = bucket.wait_ms(rate, now_ms.0) == 0;
     if may {
-        bucket.take(rate, now_ms, 1);
+        bucket.take(rate, now_ms.0, 1);
     }
     may
 }
@@ -242,7 +243,7 @@ struct Addresses {
     known: HashMap<IpAddr, Known>,
     /// Shared by addresses that found no place in the table.
     others: Option<TokenBucket>,
-    sweep_at_ms: u64,
+    sweep_at_ms: EdgeMs,
 }
 
 #[derive(Debug, Default)]
@@ -253,7 +254,7 @@ struct Known {
 
 impl Addresses {
     /// Whether the connection is counted, and has to [`Addresses::leave`].
-    fn enter(&mut self, network: IpAddr, limits: &GateLimits, now_ms: u64) -> Result<bool, Turned> {
+    fn enter(&mut self, network: IpAddr, limits: &GateLimits, now_ms: EdgeMs) -> Result<bool, Turned> {
         let rate = rate(limits.connect_rate_per_address);
         if !self.known.contains_key(&network) && !self.has_room(rate, now_ms) {
             let may = take(&mut self.others, rate, now_ms);
@@ -277,10 +278,10 @@ impl Addresses {
     }
 
     /// A full table forgets who has no connection and may connect as often as anybody.
-    fn has_room(&mut self, rate: Option<Rate>, now_ms: u64) -> bool {
+    fn has_room(&mut self, rate: Option<Rate>, now_ms: EdgeMs) -> bool {
         if self.known.len() >= ADDRESSES_MAX && now_ms >= self.sweep_at_ms {
             self.sweep_at_ms = now_ms + SWEEP_EVERY_MS;
-            let is_quiet = |bucket: TokenBucket| rate.is_none_or(|rate| bucket.is_full(rate, now_ms));
+            let is_quiet = |bucket: TokenBucket| rate.is_none_or(|rate| bucket.is_full(rate, now_ms.0));
             self.known.retain(|_, known| known.connections > 0 || !known.bucket.is_none_or(is_quiet));
         }
         self.known.len() < ADDRESSES_MAX
@@ -306,32 +307,32 @@ mod tests {
     fn a_listener_takes_its_rate_after_a_burst_of_as_many() {
         let gate = Gate::new(LIMITS);
         let taken = |now_ms| (0..20).filter(|_| gate.knock(Kind::Tcp, now_ms).is_ok()).count();
-        assert_eq!(taken(0), 10);
-        assert_eq!(taken(500), 5);
-        assert_eq!(taken(10_000), 10);
-        assert!(gate.knock(Kind::Tls, 10_000).is_ok(), "another listener has its own rate");
+        assert_eq!(taken(EdgeMs(0)), 10);
+        assert_eq!(taken(EdgeMs(500)), 5);
+        assert_eq!(taken(EdgeMs(10_000)), 10);
+        assert!(gate.knock(Kind::Tls, EdgeMs(10_000)).is_ok(), "another listener has its own rate");
     }
 
     #[test]
     fn a_listener_has_so_many_handshakes_and_one_that_ends_makes_room() {
         let gate = Gate::new(LIMITS);
-        let mut under_way: Vec<_> = (0..4).map(|_| gate.knock(Kind::Tls, 0).expect("room")).collect();
-        assert_eq!(gate.knock(Kind::Tls, 0).err(), Some(Turned::Handshakes));
+        let mut under_way: Vec<_> = (0..4).map(|_| gate.knock(Kind::Tls, EdgeMs(0)).expect("room")).collect();
+        assert_eq!(gate.knock(Kind::Tls, EdgeMs(0)).err(), Some(Turned::Handshakes));
         under_way.pop();
         assert_eq!(gate.handshakes(), 3);
-        assert!(gate.knock(Kind::Tls, 0).is_ok());
+        assert!(gate.knock(Kind::Tls, EdgeMs(0)).is_ok());
     }
 
     #[test]
     fn one_address_cannot_take_the_share_of_others() {
         let gate = Gate::new(LIMITS);
-        let mut places: Vec<_> = (0..2).map(|_| gate.enter(address(1), 0).expect("place")).collect();
-        assert_eq!(gate.enter(address(1), 0).err(), Some(Turned::AddressRate));
-        assert!(gate.enter(address(2), 0).is_ok());
-        places.push(gate.enter(address(1), 1_000).expect("after a second"));
-        assert_eq!(gate.enter(address(1), 1_000).err(), Some(Turned::AddressConnections));
+        let mut places: Vec<_> = (0..2).map(|_| gate.enter(address(1), EdgeMs(0)).expect("place")).collect();
+        assert_eq!(gate.enter(address(1), EdgeMs(0)).err(), Some(Turned::AddressRate));
+        assert!(gate.enter(address(2), EdgeMs(0)).is_ok());
+        places.push(gate.enter(address(1), EdgeMs(1_000)).expect("after a second"));
+        assert_eq!(gate.enter(address(1), EdgeMs(1_000)).err(), Some(Turned::AddressConnections));
         places.clear();
-        assert!(gate.enter(address(1), 2_000).is_ok(), "places of closed connections are free");
+        assert!(gate.enter(address(1), EdgeMs(2_000)).is_ok(), "places of closed connections are free");
     }
 
     #[test]
@@ -340,20 +341,21 @@ mod tests {
         let gate = Gate::new(LIMITS);
         let places: Vec<_> = ["2001:db8::1", "2001:db8::2"]
             .iter()
-            .map(|text| gate.enter(ip(text), 0).expect("place"))
+            .map(|text| gate.enter(ip(text), EdgeMs(0)).expect("place"))
             .collect();
-        assert_eq!(gate.enter(ip("2001:db8::ffff"), 0).err(), Some(Turned::AddressRate));
-        assert!(gate.enter(ip("2001:db8:0:1::1"), 0).is_ok());
+        assert_eq!(gate.enter(ip("2001:db8::ffff"), EdgeMs(0)).err(), Some(Turned::AddressRate));
+        assert!(gate.enter(ip("2001:db8:0:1::1"), EdgeMs(0)).is_ok());
         let mapped: Vec<_> =
-            (0..2).map(|_| gate.enter(ip("::ffff:198.51.100.9"), 0).expect("place")).collect();
-        assert_eq!(gate.enter(address(9), 0).err(), Some(Turned::AddressRate));
+            (0..2).map(|_| gate.enter(ip("::ffff:198.51.100.9"), EdgeMs(0)).expect("place")).collect();
+        assert_eq!(gate.enter(address(9), EdgeMs(0)).err(), Some(Turned::AddressRate));
         drop((places, mapped));
     }
 
     #[test]
     fn this_machine_is_not_limited_by_address() {
         let gate = Gate::new(LIMITS);
-        let places: Vec<_> = (0..100).map(|_| gate.enter(SocketAddr::from(([127, 0, 0, 1], 1)), 0)).collect();
+        let places: Vec<_> =
+            (0..100).map(|_| gate.enter(SocketAddr::from(([127, 0, 0, 1], 1)), EdgeMs(0))).collect();
         assert!(places.iter().all(Result::is_ok));
     }
 
@@ -362,11 +364,11 @@ mod tests {
         let gate = Gate::new(LIMITS);
         let many = |i: u32| SocketAddr::from((std::net::Ipv4Addr::from(0x0a00_0000 + i), 1));
         for i in 0..ADDRESSES_MAX as u32 {
-            drop(gate.enter(many(i), 0));
+            drop(gate.enter(many(i), EdgeMs(0)));
         }
         let strangers = |now_ms| (0..10).filter(|i| gate.enter(address(*i), now_ms).is_ok()).count();
-        assert_eq!(strangers(1), 2, "all remembered have connected just now");
-        assert_eq!(strangers(SWEEP_EVERY_MS + 1), 10, "these are quiet, and forgotten");
+        assert_eq!(strangers(EdgeMs(1)), 2, "all remembered have connected just now");
+        assert_eq!(strangers(EdgeMs(SWEEP_EVERY_MS + 1)), 10, "these are quiet, and forgotten");
         assert!(gate.state().addresses.known.len() <= 10);
     }
 }

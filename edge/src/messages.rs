@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use cluster_proto::{
-    AppId, Epoch, Message, Outcome, PushId, Qos, TerminalId, TerminalNo, TerminalSet, Will,
+    AppId, EdgeMs, Epoch, Message, Outcome, PushId, Qos, TerminalId, TerminalNo, TerminalSet, Will,
     link::{
         After, AppReceipts, Bound, ExchangeStep, FilterUse, Inbound, PublishOutcome, RefuseReason,
         RetainedAsk, SharedInFlight, Subscription, Unacknowledged, WillFate,
@@ -35,9 +35,9 @@ pub(crate) enum ToShard {
     Payload(PushId, Option<Outgoing>),
     /// A QoS 0 message for whoever subscribes here, and when it expires: from another shard, or relayed by the
     /// leader.
-    Transient(Outgoing, Option<u64>),
+    Transient(Outgoing, Option<EdgeMs>),
     /// The same for these terminals alone: each is the member of a share that was chosen to get it.
-    TransientTo(Outgoing, Option<u64>, Vec<TerminalNo>),
+    TransientTo(Outgoing, Option<EdgeMs>, Vec<TerminalNo>),
     /// The answer to [`ToHub::Bind`].
     Bound(ConnId, Result<Box<BoundPart>, RefuseReason>),
     /// The answer to [`ToHub::Subscribe`] or [`ToHub::Unsubscribe`].
@@ -117,7 +117,7 @@ pub(crate) struct RetainedPage {
 pub(crate) struct SharedPart {
     pub(crate) to: SharedInFlight,
     pub(crate) granted: Qos,
-    pub(crate) expires_at_ms: u64,
+    pub(crate) expires_at_ms: EdgeMs,
     pub(crate) dup: bool,
     pub(crate) message: Option<Outgoing>,
     pub(crate) urgent: bool,
@@ -131,7 +131,7 @@ pub(crate) struct PushPart {
     /// Of the whole push, shared by the shards.
     pub(crate) qos0: Arc<TerminalSet>,
     pub(crate) best_effort: bool,
-    pub(crate) expires_at_ms: Option<u64>,
+    pub(crate) expires_at_ms: Option<EdgeMs>,
     /// `None`: [`ToShard::Payload`] follows.
     pub(crate) message: Option<Outgoing>,
     pub(crate) urgent: bool,
@@ -149,7 +149,7 @@ pub(crate) enum Targets {
 #[derive(Debug)]
 pub(crate) struct OwedPart {
     pub(crate) push: PushId,
-    pub(crate) expires_at_ms: u64,
+    pub(crate) expires_at_ms: EdgeMs,
     pub(crate) qos0: bool,
     pub(crate) dup: bool,
     pub(crate) message: Option<Outgoing>,
@@ -189,9 +189,9 @@ pub(crate) enum ToHub {
     /// PUBREL of an exchange that was named in a Publish.
     PubRel { conn: ConnId, request: RequestNo, terminal: TerminalId, exchange: Inbound },
     /// A QoS 0 PUBLISH, for other edges, and when it expires.
-    Transient(Outgoing, Option<u64>),
+    Transient(Outgoing, Option<EdgeMs>),
     /// A retained QoS 0 PUBLISH, to be kept, and when it expires. Nobody waits for an answer.
-    Retain { conn: ConnId, terminal: TerminalId, message: Outgoing, expires_at_ms: Option<u64> },
+    Retain { conn: ConnId, terminal: TerminalId, message: Outgoing, expires_at_ms: Option<EdgeMs> },
     /// Retained messages are asked for.
     Retained { conn: ConnId, request: RequestNo, terminal: TerminalId, ask: Box<RetainedAsk> },
     /// What became of a push, for a terminal or a share.

@@ -1,6 +1,6 @@
 //! What is said when a limit is enforced: a metric for each time, and a log line now and then.
 
-use cluster_proto::TerminalId;
+use cluster_proto::{EdgeMs, TerminalId};
 use metrics::counter;
 
 use crate::metrics as names;
@@ -28,7 +28,7 @@ pub(crate) struct Notices([Notice; 4]);
 /// One limit's log lines.
 #[derive(Debug, Default)]
 pub(crate) struct Notice {
-    next_ms: u64,
+    next_ms: EdgeMs,
     silent: u64,
 }
 
@@ -53,7 +53,7 @@ impl Limit {
 
 impl Notices {
     /// A limit was enforced.
-    pub(crate) fn limited(&mut self, now_ms: u64, limit: Limit, terminal: Option<&TerminalId>) {
+    pub(crate) fn limited(&mut self, now_ms: EdgeMs, limit: Limit, terminal: Option<&TerminalId>) {
         counter!(names::LIMITED, "limit" => limit.name()).increment(1);
         let Some(silent) = self.0[limit as usize].take(now_ms) else { return };
         let terminal = terminal.map(TerminalId::as_str);
@@ -69,7 +69,7 @@ impl Notices {
 
 impl Notice {
     /// Whether to write a line, and for how many it stands besides.
-    pub(crate) fn take(&mut self, now_ms: u64) -> Option<u64> {
+    pub(crate) fn take(&mut self, now_ms: EdgeMs) -> Option<u64> {
         if now_ms < self.next_ms {
             self.silent += 1;
             return None;
@@ -86,9 +86,9 @@ mod tests {
     #[test]
     fn many_are_one_line_and_the_next_tells_how_many() {
         let mut notice = Notice::default();
-        assert_eq!(notice.take(5), Some(0));
-        assert_eq!(notice.take(6), None);
-        assert_eq!(notice.take(10_004), None);
-        assert_eq!(notice.take(10_005), Some(2));
+        assert_eq!(notice.take(EdgeMs(5)), Some(0));
+        assert_eq!(notice.take(EdgeMs(6)), None);
+        assert_eq!(notice.take(EdgeMs(10_004)), None);
+        assert_eq!(notice.take(EdgeMs(10_005)), Some(2));
     }
 }

@@ -9,7 +9,7 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
-use cluster_proto::{AppId, Level, NodeId, limits::subscriptions_per_session_max, link::Stats};
+use cluster_proto::{AppId, EdgeMs, Level, NodeId, limits::subscriptions_per_session_max, link::Stats};
 use fabric_core::mqtt::SessionConfig;
 use net::tokens::Keyring;
 
@@ -117,12 +117,12 @@ impl EdgeShared {
         }
     }
 
-    pub(crate) fn has_lease(&self, now_ms: u64) -> bool {
-        now_ms < self.lease_until_ms.load(Ordering::Acquire)
+    pub(crate) fn has_lease(&self, now_ms: EdgeMs) -> bool {
+        now_ms < EdgeMs(self.lease_until_ms.load(Ordering::Acquire))
     }
 
-    pub(crate) fn set_lease(&self, until_ms: u64) {
-        self.lease_until_ms.store(until_ms, Ordering::Release);
+    pub(crate) fn set_lease(&self, until_ms: EdgeMs) {
+        self.lease_until_ms.store(until_ms.0, Ordering::Release);
     }
 
     pub(crate) fn forwards_transient(&self) -> bool {
@@ -239,7 +239,7 @@ mod tests {
         let limits = Limits { connections_max: 2, ..Limits::default() };
         let shared = EdgeShared::new(NodeId(1), false, Arc::default(), limits, 1);
         assert!(shared.enter() && shared.has_room());
-        let handshake = shared.gate.knock(Kind::Tls, 0).expect("knock");
+        let handshake = shared.gate.knock(Kind::Tls, EdgeMs(0)).expect("knock");
         assert!(!shared.has_room());
         drop(handshake);
         assert!(shared.has_room());

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use cluster_proto::{AppId, Message, MessageProperties, PushId, PushKind, Qos};
+use cluster_proto::{AppId, EdgeMs, Message, MessageProperties, PushId, PushKind, Qos};
 use edge::codec::{Outgoing, Own, PublishTemplate, decode, encode, write_delivery};
 use fabric_core::mqtt::{
     Action, Alias, Delivery, Malformed, Moment, Packet, ProtocolVersion, Reason, Session, SessionConfig,
@@ -574,10 +574,10 @@ proptest! {
         (name, level) in prop::sample::select(vec![("MQTT", 4), ("MQTT", 5)]),
         connected in any::<bool>(),
     ) {
-        let mut session: Session<Arc<Message>> = Session::new(Arc::new(SessionConfig::default()), 0, 1);
+        let mut session: Session<Arc<Message>> = Session::new(Arc::new(SessionConfig::default()), EdgeMs(0), 1);
         let opening = connect_bytes(name, level, 2, if level == 5 { b"\0\0\x01a" } else { b"\0\x01a" });
         let mut buffer = BytesMut::from(&if connected { [opening, bytes].concat() } else { bytes }[..]);
-        let at = Moment { ms: 0, room: usize::MAX };
+        let at = Moment { ms: EdgeMs(0), room: usize::MAX };
         let mut closed = false;
         let mut out = Vec::new();
         while session.may_read() {

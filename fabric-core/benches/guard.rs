@@ -8,7 +8,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use cluster_proto::{
-    AppId, Epoch, Message, MessageProperties, PushId, PushKind, Qos, SessionId, TerminalId, TerminalNo,
+    AppId, EdgeMs, Epoch, Message, MessageProperties, PushId, PushKind, Qos, SessionId, TerminalId,
+    TerminalNo,
     link::{Bound, PublishOutcome},
 };
 use fabric_core::{
@@ -31,7 +32,7 @@ const CASES: [(&str, fn()); 6] = [
 
 /// Of whatever a case does.
 const COUNT: u16 = 1_000;
-const AT: Moment = Moment { ms: 1_000, room: 64 * 1024 * 1024 };
+const AT: Moment = Moment { ms: EdgeMs(1_000), room: 64 * 1024 * 1024 };
 
 type Terminal = Session<Arc<Message>>;
 

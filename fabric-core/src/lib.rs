@@ -12,7 +12,7 @@
 //! # The contract of a core
 //! 1. Inputs are `handle_*(now, …)` for what the network or time did, and plain verbs for what we ask of it.
 //! 2. Outputs are pushed to a sink or `Vec` that the caller owns and drains after every input; all queues are bounded.
-//! 3. Time and randomness are arguments. Milliseconds are those of whatever clock the caller uses throughout.
+//! 3. Time and randomness are arguments. An edge tells time in [`cluster_proto::EdgeMs`].
 //! 4. Mistakes of a peer are values (a close with a reason); our own are `debug_assert!`.
 //! 5. Nothing is emitted after closed. The same inputs give the same outputs.
 

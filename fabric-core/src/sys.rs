@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use cluster_proto::{NodeId, link::Stats};
+use cluster_proto::{EdgeMs, NodeId, link::Stats};
 
 /// Topics and what they show, by topic.
 pub type Values = BTreeMap<String, String>;
@@ -18,8 +18,8 @@ pub fn is_sys(filter: &str) -> bool {
 pub struct SysTopics {
     node: NodeId,
     version: &'static str,
-    started_ms: u64,
-    sampled_ms: u64,
+    started_ms: EdgeMs,
+    sampled_ms: EdgeMs,
     /// Most connections at once, as sampled.
     maximum: [u64; 2],
     loads: [Loads; 2],
@@ -53,7 +53,7 @@ const MINUTES: [u32; 3] = [1, 5, 15];
 
 impl SysTopics {
     /// Nothing has happened yet.
-    pub fn new(node: NodeId, version: &'static str, now_ms: u64) -> Self {
+    pub fn new(node: NodeId, version: &'static str, now_ms: EdgeMs) -> Self {
         Self {
             node,
             version,
@@ -66,8 +66,8 @@ impl SysTopics {
     }
 
     /// Looks at the counters: averages move on. Answers the topics whose value is another than last time.
-    pub fn sample(&mut self, now_ms: u64, own: Stats, cluster: Stats) -> Values {
-        let elapsed_ms = now_ms.saturating_sub(self.sampled_ms);
+    pub fn sample(&mut self, now_ms: EdgeMs, own: Stats, cluster: Stats) -> Values {
+        let elapsed_ms = now_ms.ms_since(self.sampled_ms);
         self.sampled_ms = now_ms;
         for (which, stats) in [(CLUSTER, cluster), (OWN, own)] {
             self.maximum[which] = self.maximum[which].max(stats.connected);
@@ -82,9 +82,9 @@ impl SysTopics {
     }
 
     /// What every topic shows now.
-    pub fn values(&self, now_ms: u64, own: Stats, cluster: Stats) -> Values {
+    pub fn values(&self, now_ms: EdgeMs, own: Stats, cluster: Stats) -> Values {
         let mut values = Values::new();
-        let uptime_s = now_ms.saturating_sub(self.started_ms) / 1_000;
+        let uptime_s = now_ms.ms_since(self.started_ms) / 1_000;
         let node = format!("$SYS/brokers/{}", self.node);
         for (prefix, which, stats) in [("$SYS/broker", CLUSTER, cluster), (node.as_str(), OWN, own)] {
             let mut put = |name: &str, value: String| drop(values.insert(format!("{prefix}/{name}"), value));
@@ -178,24 +178,24 @@ mod tests {
     use super::*;
 
     fn topics() -> SysTopics {
-        SysTopics::new(NodeId(7), "1.2.3", 1_000)
+        SysTopics::new(NodeId(7), "1.2.3", EdgeMs(1_000))
     }
 
     #[test]
     fn every_topic_is_told_once_and_then_only_what_changed() {
         let mut topics = topics();
         let stats = Stats { connected: 2, sessions: 5, ..Stats::default() };
-        let first = topics.sample(11_000, stats, stats);
+        let first = topics.sample(EdgeMs(11_000), stats, stats);
         assert_eq!(first["$SYS/broker/version"], "carillon 1.2.3");
         assert_eq!(first["$SYS/broker/uptime"], "10 seconds");
         assert_eq!(first["$SYS/broker/clients/total"], "5");
         assert_eq!(first["$SYS/broker/clients/disconnected"], "3");
         assert_eq!(first["$SYS/brokers/7/clients/connected"], "2");
-        let second = topics.sample(21_000, stats, Stats { connected: 1, ..stats });
+        let second = topics.sample(EdgeMs(21_000), stats, Stats { connected: 1, ..stats });
         assert_eq!(second["$SYS/broker/clients/connected"], "1");
         assert!(!second.contains_key("$SYS/broker/version"));
         assert!(!second.contains_key("$SYS/brokers/7/clients/connected"));
-        assert_eq!(topics.values(21_000, stats, stats)["$SYS/broker/clients/maximum"], "2");
+        assert_eq!(topics.values(EdgeMs(21_000), stats, stats)["$SYS/broker/clients/maximum"], "2");
     }
 
     #[test]
@@ -204,9 +204,9 @@ mod tests {
         let mut stats = Stats::default();
         for n in 1..=12 {
             stats.packets_received += 100;
-            topics.sample(1_000 + n * 10_000, stats, Stats::default());
+            topics.sample(EdgeMs(1_000 + n * 10_000), stats, Stats::default());
         }
-        let values = topics.values(121_000, stats, Stats::default());
+        let values = topics.values(EdgeMs(121_000), stats, Stats::default());
         let average =
             |name: &str| values[&format!("$SYS/brokers/7/load/{name}")].parse::<f64>().expect("number");
         let (one, fifteen) = (average("messages/received/1min"), average("messages/received/15min"));
@@ -217,8 +217,8 @@ mod tests {
     #[test]
     fn an_edge_that_left_is_no_negative_load() {
         let mut topics = topics();
-        topics.sample(2_000, Stats::default(), Stats { packets_sent: 1_000, ..Stats::default() });
-        topics.sample(3_000, Stats::default(), Stats { packets_sent: 10, ..Stats::default() });
+        topics.sample(EdgeMs(2_000), Stats::default(), Stats { packets_sent: 1_000, ..Stats::default() });
+        topics.sample(EdgeMs(3_000), Stats::default(), Stats { packets_sent: 10, ..Stats::default() });
         assert!(!topics.told["$SYS/broker/load/messages/sent/1min"].starts_with('-'));
     }
 
@@ -231,7 +231,7 @@ mod tests {
     #[test]
     fn every_topic_may_be_published_to() {
         let stats = Stats::default();
-        for topic in topics().values(5_000, stats, stats).keys() {
+        for topic in topics().values(EdgeMs(5_000), stats, stats).keys() {
             assert_eq!(crate::subscriptions::filter::validate_topic(topic), Ok(()));
         }
     }

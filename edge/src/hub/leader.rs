@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use cluster_proto::{
-    AppId, Epoch, Level, Message, Outcome, PushId, TerminalId, TerminalNo, TerminalSet, codec,
+    AppId, EdgeMs, Epoch, LeaderMs, Level, Message, Outcome, PushId, TerminalId, TerminalNo, TerminalSet,
+    codec,
     link::{
         Deliver, Fetch, LeaderControl, Owed, OwedPush, Payload, PushDelivery, SharedDelivery, SharedInFlight,
         Transient, UnbindReason,
@@ -116,7 +117,7 @@ impl Hub {
             None => self.cache.get(push),
         };
         let qos0 = Arc::new(targets_qos0);
-        let expires_at_ms = Some(self.link.local_ms(expires_at_ms));
+        let expires_at_ms = Some(self.link.leader_clock().edge_ms(LeaderMs(expires_at_ms)));
         let parts = self.bindings.split(&targets);
         let places = message.as_ref().and_then(|message| Places::of(message.message()));
         for (shard, targets) in (0u16..).zip(parts) {
@@ -150,7 +151,14 @@ impl Hub {
     fn owed_part(&mut self, shard: u16, owed: OwedPush) -> OwedPart {
         let OwedPush { push, expires_at_ms, qos0, dup, urgent } = owed;
         let message = self.message(push, shard);
-        OwedPart { push, expires_at_ms: self.link.local_ms(expires_at_ms), qos0, dup, message, urgent }
+        OwedPart {
+            push,
+            expires_at_ms: self.link.leader_clock().edge_ms(LeaderMs(expires_at_ms)),
+            qos0,
+            dup,
+            message,
+            urgent,
+        }
     }
 
     fn deliver_withdraw(&mut self, push: PushId, targets: &TerminalSet) {
@@ -174,7 +182,7 @@ impl Hub {
             return self.link.receipt(to.push, Outcome::NotWritten, to.group);
         };
         let message = message.or_else(|| self.message(to.push, shard));
-        let expires_at_ms = self.link.local_ms(expires_at_ms);
+        let expires_at_ms = self.link.leader_clock().edge_ms(LeaderMs(expires_at_ms));
         let part = SharedPart { to, granted, expires_at_ms, dup, message, urgent };
         self.deliver(shard, ShardDelivery::Shared(part));
     }
@@ -252,7 +260,7 @@ impl Hub {
     }
 
     /// A member that has gone meanwhile gets nothing, and neither does another in its place: QoS 0.
-    fn show_members(&mut self, message: &Outgoing, expires_at_ms: Option<u64>, members: &[TerminalNo]) {
+    fn show_members(&mut self, message: &Outgoing, expires_at_ms: Option<EdgeMs>, members: &[TerminalNo]) {
         for shard in (0u16..).take(self.ports.len()) {
             let is_there = |no: &TerminalNo| self.bindings.shard_of(*no) == Some(shard);
             let members: Vec<TerminalNo> = members.iter().copied().filter(is_there).collect();

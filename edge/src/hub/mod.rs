@@ -30,7 +30,7 @@ use std::{
 };
 
 use cluster_proto::{
-    AppId, Epoch, Incarnation, Level, PushId, TerminalId, TerminalSet,
+    AppId, EdgeMs, Epoch, Incarnation, Level, PushId, TerminalId, TerminalSet,
     link::{BindingReport, Deliver, EdgeControl, FilterDelta, NodeAddresses, SharedInFlight},
 };
 use fabric_core::{
@@ -145,10 +145,10 @@ pub(crate) struct Hub {
     fetching: HashMap<PushId, HashSet<u16>>,
     gathering: Option<Gathering>,
     is_isolated: bool,
-    refusal_told_ms: Option<u64>,
+    refusal_told_ms: Option<EdgeMs>,
     /// Every shard closes all terminals: for a new life, or for good.
     ending: Option<Ending>,
-    now_ms: u64,
+    now_ms: EdgeMs,
 }
 
 /// Resume is being put together.
@@ -282,8 +282,9 @@ impl Hub {
 
     async fn next_event(&mut self) -> Event {
         let may_deliver = self.may_deliver();
-        let deadline_ms = self.sys.as_ref().map_or(u64::MAX, |sys| sys.next_ms).min(self.link.poll_timeout());
-        let timeout_ms = deadline_ms.saturating_sub(clock::now_ms()).min(60_000);
+        let deadline_ms =
+            self.sys.as_ref().map_or(EdgeMs::NEVER, |sys| sys.next_ms).min(self.link.poll_timeout());
+        let timeout_ms = deadline_ms.ms_since(clock::now_ms()).min(60_000);
         let (heard, frames, delivers) = match &mut self.streams {
             Some(LinkStreams { heard, frames, delivers, .. }) => (Some(heard), Some(frames), Some(delivers)),
             None => (None, None, None),
@@ -367,7 +368,7 @@ impl Hub {
 
     fn renew_lease(&mut self) {
         let had_lease = self.shared.has_lease(self.now_ms);
-        self.shared.set_lease(if self.link.is_live() { self.link.lease_until_ms() } else { 0 });
+        self.shared.set_lease(if self.link.is_live() { self.link.lease_until_ms() } else { EdgeMs::PAST });
         if !had_lease && self.shared.has_lease(self.now_ms) {
             self.ports.push_all(|| ToShard::Leased);
         }
@@ -536,7 +537,7 @@ impl Hub {
         self.streams = None;
         self.gathering = None;
         self.retained.clear();
-        self.shared.set_lease(0);
+        self.shared.set_lease(EdgeMs::PAST);
         self.shared.set_forward_transient(false);
         self.ports.push_all(|| ToShard::LinkLost);
     }
@@ -554,7 +555,7 @@ impl Hub {
     /// An edge without a leader keeps its terminals: a new one is being elected. One that hears no control node for long, but
     /// for the one in this process, is cut off, and its terminals do better elsewhere.
     fn leave_if_isolated(&mut self) {
-        let silent_ms = self.now_ms.saturating_sub(self.link.last_contact_ms());
+        let silent_ms = self.now_ms.ms_since(self.link.last_contact_ms());
         let grace_ms = self.shared.limits.isolation_grace.as_millis() as u64;
         let is_isolated = silent_ms >= grace_ms;
         if is_isolated && !self.is_isolated {

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use cluster_proto::{
-    Message, TerminalId,
+    EdgeMs, Message, TerminalId,
     link::{AppReceipts, Inbound, Publish, PublishBody, PublishOutcome, RefuseReason, Transient},
 };
 use fabric_core::mqtt::{MessageHandle as _, RequestNo};
@@ -109,12 +109,12 @@ impl Hub {
         conn: ConnId,
         terminal: TerminalId,
         message: &Outgoing,
-        expires_at_ms: Option<u64>,
+        expires_at_ms: Option<EdgeMs>,
     ) {
         let message = message.message().clone();
         let size = message.size();
         // One that has expired already still replaces what was kept before it.
-        let ttl_ms = expires_at_ms.map(|expires| expires.saturating_sub(self.now_ms));
+        let ttl_ms = expires_at_ms.map(|expires| expires.ms_since(self.now_ms));
         let body = PublishBody::Retain { message, ttl_ms };
         if self.push_publish(PendingPublish { conn, what: What::Retain, size }, terminal, body) {
             self.retains.begin(conn);
@@ -192,8 +192,8 @@ impl Hub {
 
     // ------------------------------------------------------------ QoS 0
 
-    pub(super) fn forward(&mut self, message: &Outgoing, expires_at_ms: Option<u64>) {
-        let ttl_ms = expires_at_ms.map(|expires| expires.saturating_sub(self.now_ms));
+    pub(super) fn forward(&mut self, message: &Outgoing, expires_at_ms: Option<EdgeMs>) {
+        let ttl_ms = expires_at_ms.map(|expires| expires.ms_since(self.now_ms));
         if ttl_ms == Some(0) {
             return;
         }

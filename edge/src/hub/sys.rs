@@ -1,6 +1,6 @@
 //! The `$SYS` topics: made here, for the terminals of this edge, and never sent to the leader.
 
-use cluster_proto::{AppId, Message, MessageProperties, PushId, PushKind, Qos, link::Stats};
+use cluster_proto::{AppId, EdgeMs, Message, MessageProperties, PushId, PushKind, Qos, link::Stats};
 use fabric_core::{
     mqtt::Kept,
     subscriptions::filter,
@@ -15,14 +15,14 @@ use crate::{codec::Outgoing, messages::ToShard};
 pub(super) struct Sys {
     topics: SysTopics,
     interval_ms: u64,
-    pub(super) next_ms: u64,
+    pub(super) next_ms: EdgeMs,
 }
 
 impl Sys {
     pub(super) fn new(
         node: cluster_proto::NodeId,
         interval: std::time::Duration,
-        now_ms: u64,
+        now_ms: EdgeMs,
     ) -> Option<Self> {
         let interval_ms = interval.as_millis() as u64;
         let topics = SysTopics::new(node, env!("CARGO_PKG_VERSION"), now_ms);

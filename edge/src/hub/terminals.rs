@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use cluster_proto::{
-    AppId, Epoch, Qos, TerminalId,
+    AppId, Epoch, LeaderMs, Qos, TerminalId,
     link::{
         Bind, Bound, Outbound, OutboundStage, RefuseReason, SessionReplyBody, SessionRequestBody, Subscribe,
         Subscription, Unbind, UnbindReason, Unsubscribe, WillFate,
@@ -242,7 +242,7 @@ impl Hub {
             OutboundStage::Received => (Qos::ExactlyOnce, None),
         };
         let shared = (bound.no != Some(target)).then_some(Shared { share: target, granted });
-        let expires_at_ms = expires_at_ms.map(|expires| self.link.local_ms(expires));
+        let expires_at_ms = expires_at_ms.map(|expires| self.link.leader_clock().edge_ms(LeaderMs(expires)));
         // What was begun has its place already.
         Queued { push, message, qos0: false, dup: true, expires_at_ms, shared, urgent: false }
     }

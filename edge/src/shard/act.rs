@@ -1,7 +1,7 @@
 //! Carrying out what sessions ask.
 
 use cluster_proto::{
-    AppId, Qos, TerminalId, TerminalNo, Will,
+    AppId, EdgeMs, Qos, TerminalId, TerminalNo, Will,
     link::{After, AppReceipts, ExchangeStep, Inbound, RetainedAsk, Step},
 };
 use fabric_core::mqtt::{
@@ -238,7 +238,7 @@ impl Shard {
 
     /// To the subscribers of this edge without the leader; to other edges if one wants it. A retained message is kept
     /// besides.
-    fn relay(&mut self, slot: u32, message: Outgoing, expires_at_ms: Option<u64>) {
+    fn relay(&mut self, slot: u32, message: Outgoing, expires_at_ms: Option<EdgeMs>) {
         self.counters.published[Qos::AtMostOnce as usize].add(1);
         let places = Places::of(message.message());
         for peer in self.peers.iter_mut().filter(|peer| peer.interest.may_match(places.as_ref())) {
@@ -248,7 +248,7 @@ impl Shard {
         self.gather(Transient { message, publisher: Some(slot), expires_at_ms });
     }
 
-    fn relay_to_hub(&mut self, slot: u32, message: &Outgoing, expires_at_ms: Option<u64>) {
+    fn relay_to_hub(&mut self, slot: u32, message: &Outgoing, expires_at_ms: Option<EdgeMs>) {
         if self.to_hub.len() >= GATHERED_TRANSIENT_MAX {
             let lost = u64::from(self.shared.forwards_transient());
             self.counters.dropped_hub_full.increment(lost);

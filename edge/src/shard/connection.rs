@@ -3,7 +3,7 @@
 use std::task::{Context, Poll, Waker};
 
 use bytes::BytesMut;
-use cluster_proto::{Epoch, TerminalNo};
+use cluster_proto::{EdgeMs, Epoch, TerminalNo};
 use fabric_core::mqtt::Session;
 
 use super::{OUT_PAUSE, meter::Meter, out_buffer::OutBuffer, socket::Socket};
@@ -37,9 +37,9 @@ pub(crate) struct Connection {
     /// Has output that no write was tried for yet; then it is listed in [`Shard::dirty`].
     pub(super) dirty: bool,
     /// The session is over; what was said is still being written, until this time.
-    pub(super) closing_until_ms: Option<u64>,
+    pub(super) closing_until_ms: Option<EdgeMs>,
     /// The wheel looks at it no later than this.
-    pub(super) armed_ms: u64,
+    pub(super) armed_ms: EdgeMs,
     /// Lists it in [`Shard::ready`](super::Shard::ready).
     pub(super) waker: Waker,
 }
@@ -66,13 +66,13 @@ impl Connection {
     }
 
     /// It published too fast, and is not read from until then.
-    pub(super) fn paused_until_ms(&self) -> Option<u64> {
+    pub(super) fn paused_until_ms(&self) -> Option<EdgeMs> {
         self.meter.as_ref().and_then(|meter| meter.paused_until_ms())
     }
 
     /// When the wheel has to look at it. While it is not read from, its silence is not the terminal's: the session's own
     /// deadlines wait for the end of the pause.
-    pub(super) fn deadline(&self) -> Option<u64> {
+    pub(super) fn deadline(&self) -> Option<EdgeMs> {
         self.closing_until_ms.or_else(|| self.paused_until_ms()).or_else(|| self.session.deadline())
     }
 

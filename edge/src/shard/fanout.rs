@@ -1,6 +1,6 @@
 //! Deliveries from the leader, and QoS 0 messages.
 
-use cluster_proto::{AppId, Epoch, Outcome, PushId, TerminalNo, TerminalSet, link::SharedInFlight};
+use cluster_proto::{AppId, EdgeMs, Epoch, Outcome, PushId, TerminalNo, TerminalSet, link::SharedInFlight};
 use fabric_core::mqtt::{Matching, MessageHandle as _, Moment, Queued, Shared, Shown};
 
 use super::{Peer, Shard, TRANSIENT_ROOM};
@@ -20,12 +20,12 @@ pub(super) struct Transient {
     pub(super) message: Outgoing,
     /// The connection it was published over, if that is here.
     pub(super) publisher: Option<u32>,
-    pub(super) expires_at_ms: Option<u64>,
+    pub(super) expires_at_ms: Option<EdgeMs>,
 }
 
 impl Transient {
     /// One that was not published over a connection of this shard.
-    pub(super) fn from_elsewhere(message: Outgoing, expires_at_ms: Option<u64>) -> Self {
+    pub(super) fn from_elsewhere(message: Outgoing, expires_at_ms: Option<EdgeMs>) -> Self {
         Self { message, publisher: None, expires_at_ms }
     }
 
@@ -177,7 +177,7 @@ impl Shard {
     }
 
     /// Shows a push to those who are not in its audience, because this edge alone keeps their subscription.
-    fn show_best_effort(&mut self, message: Outgoing, expires_at_ms: Option<u64>) {
+    fn show_best_effort(&mut self, message: Outgoing, expires_at_ms: Option<EdgeMs>) {
         self.show_all(&[Transient::from_elsewhere(message, expires_at_ms)], Matching::BestEffort, |_, _| {});
     }
 

@@ -3,7 +3,7 @@
 use std::{io, task::Poll};
 
 use bytes::BytesMut;
-use cluster_proto::Qos;
+use cluster_proto::{EdgeMs, Qos};
 use fabric_core::mqtt::Packet;
 
 use super::{OUT_PAUSE, READ_LEN, Shard, connection::Ready, out_buffer::Written};
@@ -313,7 +313,7 @@ impl Shard {
             if connection.armed_ms > now_ms {
                 continue; // from before it was last armed, or of an earlier connection: another look is coming
             }
-            connection.armed_ms = u64::MAX;
+            connection.armed_ms = EdgeMs::NEVER;
             if connection.closing_until_ms.is_some_and(|until_ms| until_ms <= now_ms) {
                 self.remove(slot);
                 continue;

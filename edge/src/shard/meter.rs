@@ -1,5 +1,6 @@
 //! How fast a terminal may publish.
 
+use cluster_proto::EdgeMs;
 use fabric_core::token_bucket::{Rate, TokenBucket};
 
 use super::Shard;
@@ -21,7 +22,7 @@ pub(super) struct Rates {
 pub(super) struct Meter {
     publishes: Option<TokenBucket>,
     bytes: Option<TokenBucket>,
-    paused_until_ms: Option<u64>,
+    paused_until_ms: Option<EdgeMs>,
 }
 
 impl Rates {
@@ -36,22 +37,22 @@ impl Rates {
 }
 
 impl Meter {
-    fn new(rates: &Rates, now_ms: u64) -> Self {
-        let full = |rate: Option<Rate>| rate.map(|rate| TokenBucket::full(rate, now_ms));
+    fn new(rates: &Rates, now_ms: EdgeMs) -> Self {
+        let full = |rate: Option<Rate>| rate.map(|rate| TokenBucket::full(rate, now_ms.0));
         Self { publishes: full(rates.publishes), bytes: full(rates.bytes), paused_until_ms: None }
     }
 
-    pub(super) fn paused_until_ms(&self) -> Option<u64> {
+    pub(super) fn paused_until_ms(&self) -> Option<EdgeMs> {
         self.paused_until_ms
     }
 
     /// Whether a pause is over now.
-    pub(super) fn end_pause(&mut self, now_ms: u64) -> bool {
+    pub(super) fn end_pause(&mut self, now_ms: EdgeMs) -> bool {
         self.paused_until_ms.take_if(|until_ms| *until_ms <= now_ms).is_some()
     }
 
     /// A PUBLISH of `len` bytes was taken; the limit it went over, if the connection pauses now.
-    fn published(&mut self, rates: &Rates, now_ms: u64, len: usize) -> Option<Limit> {
+    fn published(&mut self, rates: &Rates, now_ms: EdgeMs, len: usize) -> Option<Limit> {
         let publishes = take(&mut self.publishes, rates.publishes, now_ms, 1);
         let bytes = take(&mut self.bytes, rates.bytes, now_ms, len as u64);
         let wait_ms = publishes.max(bytes);
@@ -64,10 +65,10 @@ impl Meter {
 }
 
 /// Answers how long to wait afterwards.
-fn take(bucket: &mut Option<TokenBucket>, rate: Option<Rate>, now_ms: u64, count: u64) -> u64 {
+fn take(bucket: &mut Option<TokenBucket>, rate: Option<Rate>, now_ms: EdgeMs, count: u64) -> u64 {
     let (Some(bucket), Some(rate)) = (bucket, rate) else { return 0 };
-    bucket.take(rate, now_ms, count);
-    bucket.wait_ms(rate, now_ms)
+    bucket.take(rate, now_ms.0, count);
+    bucket.wait_ms(rate, now_ms.0)
 }
 
 impl Shard {
@@ -98,19 +99,23 @@ mod tests {
     #[test]
     fn the_tighter_limit_pauses_and_is_named() {
         let rates = rates(10, 1_000);
-        let mut meter = Meter::new(&rates, 0);
-        assert_eq!(meter.published(&rates, 0, 1_999), None);
-        assert_eq!(meter.published(&rates, 0, 2_000), Some(Limit::PublishBytesRate));
-        assert_eq!(meter.paused_until_ms(), Some(2_000));
-        assert!(!meter.end_pause(1_999) && meter.end_pause(2_000) && meter.paused_until_ms().is_none());
+        let mut meter = Meter::new(&rates, EdgeMs(0));
+        assert_eq!(meter.published(&rates, EdgeMs(0), 1_999), None);
+        assert_eq!(meter.published(&rates, EdgeMs(0), 2_000), Some(Limit::PublishBytesRate));
+        assert_eq!(meter.paused_until_ms(), Some(EdgeMs(2_000)));
+        assert!(
+            !meter.end_pause(EdgeMs(1_999))
+                && meter.end_pause(EdgeMs(2_000))
+                && meter.paused_until_ms().is_none()
+        );
     }
 
     #[test]
     fn looked_at_once_a_second_a_terminal_still_gets_its_whole_rate() {
         let rates = rates(100, 0);
-        let mut meter = Meter::new(&rates, 0);
+        let mut meter = Meter::new(&rates, EdgeMs(0));
         let mut published = 0;
-        for now_ms in (0..60_000).step_by(1_000) {
+        for now_ms in (0..60_000).step_by(1_000).map(EdgeMs) {
             meter.end_pause(now_ms);
             while meter.paused_until_ms().is_none() {
                 meter.published(&rates, now_ms, 10);

@@ -35,7 +35,7 @@ mod wheel;
 use std::{collections::HashMap, rc::Rc, sync::Arc};
 
 use bytes::BytesMut;
-use cluster_proto::{PushId, TerminalNo, limits::MQTT_PACKET_LEN_MAX, link::Stats};
+use cluster_proto::{EdgeMs, PushId, TerminalNo, limits::MQTT_PACKET_LEN_MAX, link::Stats};
 use fabric_core::mqtt::{Action, Moment, Session};
 use slab::Slab;
 use tokio::sync::{Notify, mpsc};
@@ -96,7 +96,7 @@ pub(crate) struct Shard {
     waiting: HashMap<PushId, Waiting>,
     /// Deliveries of this link are taken; of any other they are void.
     link: LinkNo,
-    now_ms: u64,
+    now_ms: EdgeMs,
 
     /// QoS 0 messages on one topic that came one behind the other. Each of its subscribers is looked at once for all of
     /// them, at the end of the batch at the latest.
@@ -142,7 +142,7 @@ impl Peer {
 struct Waiting {
     connections: Vec<(u32, u64)>,
     /// Also to be shown to best-effort subscribers, until this time.
-    best_effort: Option<Option<u64>>,
+    best_effort: Option<Option<EdgeMs>>,
 }
 
 impl Shard {
@@ -178,7 +178,7 @@ impl Shard {
     }
 
     /// Takes in a connection that was accepted at `since_ms`; answers its slot. `None`: the edge is full.
-    fn insert(&mut self, socket: Socket, since_ms: u64) -> Option<u32> {
+    fn insert(&mut self, socket: Socket, since_ms: EdgeMs) -> Option<u32> {
         if self.shared.is_draining() || !self.shared.enter() {
             return None;
         }
@@ -205,7 +205,7 @@ impl Shard {
             outlived_link: false,
             dirty: false,
             closing_until_ms: None,
-            armed_ms: u64::MAX,
+            armed_ms: EdgeMs::NEVER,
             waker: self.ready.waker(slot),
         });
         // What it sent since it was accepted is there to be read.

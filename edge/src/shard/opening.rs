@@ -8,6 +8,7 @@
 use std::{cell::RefCell, net::SocketAddr, rc::Rc, sync::Arc, time::Duration};
 
 use bytes::BytesMut;
+use cluster_proto::EdgeMs;
 use net::tls::TlsSlot;
 use tokio::{net::TcpStream, task::spawn_local, time::timeout};
 
@@ -53,7 +54,7 @@ impl Entrance {
         self.shared.gate.turned(self.kind, Turned::Accept, None, clock::now_ms());
     }
 
-    fn try_admit(&self, tcp: TcpStream, peer: SocketAddr, since_ms: u64) -> Result<(), Turned> {
+    fn try_admit(&self, tcp: TcpStream, peer: SocketAddr, since_ms: EdgeMs) -> Result<(), Turned> {
         if !self.shared.has_room() {
             return Err(Turned::Full);
         }
@@ -68,7 +69,7 @@ impl Entrance {
         Ok(())
     }
 
-    async fn open(self, tcp: TcpStream, peer: SocketAddr, since_ms: u64, handshake: Handshake) {
+    async fn open(self, tcp: TcpStream, peer: SocketAddr, since_ms: EdgeMs, handshake: Handshake) {
         let within = Duration::from_millis(self.shared.session_config.connect_timeout_ms);
         let opened = timeout(within, self.handshakes(tcp, peer)).await.unwrap_or(Err(Turned::TimedOut));
         drop(handshake);
@@ -101,7 +102,7 @@ impl Entrance {
     }
 
     /// Hands it to the shard; its session waits for CONNECT from here on.
-    fn seat(&self, socket: Socket, since_ms: u64) -> Result<(), Turned> {
+    fn seat(&self, socket: Socket, since_ms: EdgeMs) -> Result<(), Turned> {
         self.shard.borrow_mut().insert(socket, since_ms).map(|_| ()).ok_or(Turned::Full)
     }
 

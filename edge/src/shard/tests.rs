@@ -7,7 +7,7 @@ use std::{
 };
 
 use cluster_proto::{
-    AppId, Epoch, Message, MessageProperties, NodeId, PushKind, Qos,
+    AppId, EdgeMs, Epoch, Message, MessageProperties, NodeId, PushKind, Qos,
     link::{Bound, WillFate},
 };
 use tokio::time::sleep;
@@ -115,7 +115,7 @@ async fn however_often_a_connection_was_armed_a_look_at_it_arms_it_once() {
     let (_client, slot) = join(&mut shard).await;
     let before = shard.wheel.len();
     for _ in 0..10 {
-        shard.connections[slot as usize].armed_ms = shard.wheel.arm(slot, 0);
+        shard.connections[slot as usize].armed_ms = shard.wheel.arm(slot, EdgeMs(0));
     }
     sleep(Duration::from_millis(TICK_MS)).await;
     shard.tick();
@@ -161,14 +161,14 @@ async fn what_was_queued_without_a_lease_is_handed_out_when_there_is_one() {
     let mut shard = shard(Limits::default());
     let (mut client, slot) = join(&mut shard).await;
     let link = LinkNo(1);
-    shard.shared.set_lease(u64::MAX);
+    shard.shared.set_lease(EdgeMs::NEVER);
     shard.handle(ToShard::LinkLive(link));
     shard.finish();
     // No room: it is queued.
     shard.connections[slot as usize].out.tail(&mut shard.pool).resize(OUT_ROOM, 0);
     let push = OwedPart {
         push: PushId(1),
-        expires_at_ms: u64::MAX,
+        expires_at_ms: EdgeMs::NEVER,
         qos0: false,
         dup: false,
         message: Some(Outgoing::new(message("t", b"late"))),
@@ -179,12 +179,12 @@ async fn what_was_queued_without_a_lease_is_handed_out_when_there_is_one() {
     assert!(shard.connections[slot as usize].session.has_waiting());
     // The link is lost and found, and its lease comes behind it.
     shard.handle(ToShard::LinkLost);
-    shard.shared.set_lease(0);
+    shard.shared.set_lease(EdgeMs::PAST);
     shard.connections[slot as usize].out.free(&mut shard.pool);
     shard.handle(ToShard::LinkLive(LinkNo(2)));
     shard.finish();
     assert!(shard.connections[slot as usize].session.has_waiting());
-    shard.shared.set_lease(u64::MAX);
+    shard.shared.set_lease(EdgeMs::NEVER);
     shard.handle(ToShard::Leased);
     shard.finish();
     let mut received = vec![0; 4 + 11];

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use cluster_proto::{
-    Epoch, Incarnation, NodeId, Outcome, PushId, TerminalNo, TerminalSet,
+    EdgeMs, Epoch, Incarnation, LeaderMs, NodeId, Outcome, PushId, TerminalNo, TerminalSet,
     link::{
         BindingReport, Committed, EdgeControl, ExchangeStep, FilterDelta, Hello, Lane as LaneName,
         LeaderControl, NodeAddresses, Publish, Published, Receipts, RefuseReason, SessionReply,
@@ -167,16 +167,16 @@ pub struct EdgeLink {
     redirect: Option<String>,
     redirects: u32,
     /// When the present state gives up, or Searching dials.
-    deadline_ms: u64,
+    deadline_ms: EdgeMs,
     heartbeat_ms: u64,
-    next_heartbeat_ms: u64,
-    live_since_ms: u64,
-    last_contact_ms: u64,
+    next_heartbeat_ms: EdgeMs,
+    live_since_ms: EdgeMs,
+    last_contact_ms: EdgeMs,
     /// The address of this link, or attempt.
     dialled: String,
     lease: Lease,
     /// When Hello was sent: Welcome tells the leader's time.
-    greeted_ms: u64,
+    greeted_ms: EdgeMs,
     leader_clock: LeaderClock,
     /// Told with every heartbeat.
     stats: Stats,
@@ -190,7 +190,7 @@ pub struct EdgeLink {
 
 impl EdgeLink {
     /// A machine that dials at once.
-    pub fn new(options: EdgeLinkOptions, now_ms: u64) -> Self {
+    pub fn new(options: EdgeLinkOptions, now_ms: EdgeMs) -> Self {
         debug_assert!(!options.seeds.is_empty());
         Self {
             last_life: options.incarnation,
@@ -202,8 +202,8 @@ impl EdgeLink {
             redirects: 0,
             deadline_ms: now_ms,
             heartbeat_ms: 0,
-            next_heartbeat_ms: u64::MAX,
-            live_since_ms: 0,
+            next_heartbeat_ms: EdgeMs::NEVER,
+            live_since_ms: EdgeMs::PAST,
             last_contact_ms: now_ms,
             dialled: String::new(),
             lease: Lease::default(),
@@ -225,7 +225,7 @@ impl EdgeLink {
     }
 
     /// When to call [`EdgeLink::handle_timeout`] and [`EdgeLink::flush_receipts`].
-    pub fn poll_timeout(&self) -> u64 {
+    pub fn poll_timeout(&self) -> EdgeMs {
         match self.state {
             EdgeState::Live | EdgeState::Draining => {
                 self.next_heartbeat_ms.min(self.deadline_ms).min(self.outbox.due_ms())
@@ -249,24 +249,23 @@ impl EdgeLink {
     }
 
     /// The edge may deliver and accept terminals before this time.
-    pub fn lease_until_ms(&self) -> u64 {
+    pub fn lease_until_ms(&self) -> EdgeMs {
         self.lease.until_ms()
     }
 
     /// Whether deliveries may be handed to terminals, and terminals be accepted.
-    pub fn may_act(&self, now_ms: u64) -> bool {
+    pub fn may_act(&self, now_ms: EdgeMs) -> bool {
         self.is_live() && self.lease.is_valid(now_ms)
     }
 
-    /// When, by the edge's clock, the leader's says `leader_ms` (milliseconds since the epoch); never later than it
-    /// really does.
-    pub fn local_ms(&self, leader_ms: u64) -> u64 {
-        self.leader_clock.local_ms(leader_ms)
+    /// What turns the times in frames into the edge's own.
+    pub fn leader_clock(&self) -> &LeaderClock {
+        &self.leader_clock
     }
 
     /// When a control node last said something: any on another machine, and the one on this machine if it leads. Of itself it
     /// knows no more than the edge whether they are cut off.
-    pub fn last_contact_ms(&self) -> u64 {
+    pub fn last_contact_ms(&self) -> EdgeMs {
         self.last_contact_ms
     }
 
@@ -303,7 +302,7 @@ impl EdgeLink {
     // ------------------------------------------------------------ what the network and time did
 
     /// Time passed.
-    pub fn handle_timeout(&mut self, now_ms: u64) {
+    pub fn handle_timeout(&mut self, now_ms: EdgeMs) {
         match self.state {
             EdgeState::Searching if now_ms >= self.deadline_ms => self.dial(now_ms),
             EdgeState::Searching => {}
@@ -316,7 +315,7 @@ impl EdgeLink {
     }
 
     /// The QUIC connection asked for is there, and its streams are open.
-    pub fn handle_connected(&mut self, now_ms: u64) {
+    pub fn handle_connected(&mut self, now_ms: EdgeMs) {
         if self.state != EdgeState::Dialing {
             return;
         }
@@ -331,7 +330,7 @@ impl EdgeLink {
     }
 
     /// The QUIC connection ended or could not be made.
-    pub fn handle_disconnected(&mut self, now_ms: u64) {
+    pub fn handle_disconnected(&mut self, now_ms: EdgeMs) {
         match self.state {
             EdgeState::Searching => {}
             EdgeState::Dialing | EdgeState::Greeting => self.search(now_ms),
@@ -340,7 +339,7 @@ impl EdgeLink {
     }
 
     /// A frame on the control stream.
-    pub fn handle_control(&mut self, now_ms: u64, frame: LeaderControl) {
+    pub fn handle_control(&mut self, now_ms: EdgeMs, frame: LeaderControl) {
         let leads = !matches!(frame, LeaderControl::Redirect { .. } | LeaderControl::Refused { .. });
         if leads || self.dialled != self.options.addresses.link {
             self.last_contact_ms = now_ms;
@@ -363,7 +362,7 @@ impl EdgeLink {
             }
             (_, LeaderControl::HeartbeatAck { nonce, now_ms: leader_ms, cluster }) => {
                 self.cluster_stats = cluster;
-                self.heartbeat_answered(nonce, leader_ms);
+                self.heartbeat_answered(nonce, LeaderMs(leader_ms));
                 if self.state == EdgeState::Resuming {
                     self.deadline_ms = now_ms + RESUMING_TIMEOUT_MS;
                 }
@@ -384,7 +383,7 @@ impl EdgeLink {
     }
 
     /// A frame on the receipts stream.
-    pub fn handle_committed(&mut self, now_ms: u64, committed: Committed) {
+    pub fn handle_committed(&mut self, now_ms: EdgeMs, committed: Committed) {
         self.recorded(now_ms, committed.seq);
     }
 
@@ -472,7 +471,7 @@ impl EdgeLink {
     }
 
     /// Sends what receipts gathered, unless it is too early or enough batches are under way.
-    pub fn flush_receipts(&mut self, now_ms: u64) {
+    pub fn flush_receipts(&mut self, now_ms: EdgeMs) {
         if !self.is_live() {
             return;
         }
@@ -521,7 +520,7 @@ impl EdgeLink {
 
     /// The shell sees that deliveries were lost on the way to terminals (the lease ran out while they waited):
     /// begin again, so that the leader hands them out again.
-    pub fn restart(&mut self, now_ms: u64) {
+    pub fn restart(&mut self, now_ms: EdgeMs) {
         if matches!(self.state, EdgeState::Resuming | EdgeState::Live) {
             self.lose(now_ms, true);
         }
@@ -529,7 +528,7 @@ impl EdgeLink {
 
     /// The answer to [`EdgeOutput::StartNewLife`]: every terminal is closed. What the old life had not got
     /// answered is void: its terminals were told nothing.
-    pub fn start_new_life(&mut self, now_ms: u64, incarnation: Incarnation) {
+    pub fn start_new_life(&mut self, now_ms: EdgeMs, incarnation: Incarnation) {
         self.options.incarnation = incarnation;
         self.publishes = Lane::new(self.options.publishes_max);
         self.outbox = Outbox::default();
@@ -541,7 +540,7 @@ impl EdgeLink {
 
     // ------------------------------------------------------------ finding the leader
 
-    fn dial(&mut self, now_ms: u64) {
+    fn dial(&mut self, now_ms: EdgeMs) {
         self.state = EdgeState::Dialing;
         self.deadline_ms = now_ms + DIAL_TIMEOUT_MS;
         let address = self.redirect.take().unwrap_or_else(|| self.next_seed());
@@ -555,17 +554,17 @@ impl EdgeLink {
         address
     }
 
-    fn search(&mut self, now_ms: u64) {
+    fn search(&mut self, now_ms: EdgeMs) {
         self.state = EdgeState::Searching;
         self.deadline_ms = now_ms + self.backoff.next_ms();
     }
 
-    fn hang_up(&mut self, now_ms: u64) {
+    fn hang_up(&mut self, now_ms: EdgeMs) {
         self.outputs.push_back(EdgeOutput::Hangup);
         self.search(now_ms);
     }
 
-    fn follow(&mut self, now_ms: u64, leader: Option<String>) {
+    fn follow(&mut self, now_ms: EdgeMs, leader: Option<String>) {
         self.redirects += 1;
         let at_once = leader.is_some() && self.redirects <= REDIRECTS_MAX;
         self.redirect = leader;
@@ -575,7 +574,7 @@ impl EdgeLink {
         }
     }
 
-    fn refused(&mut self, now_ms: u64, reason: String, incarnation_over: bool) {
+    fn refused(&mut self, now_ms: EdgeMs, reason: String, incarnation_over: bool) {
         let was_resumed = matches!(self.state, EdgeState::Resuming | EdgeState::Live);
         self.outputs.push_back(EdgeOutput::Hangup);
         if was_resumed {
@@ -584,7 +583,7 @@ impl EdgeLink {
         self.state = EdgeState::Searching;
         if incarnation_over {
             // Nothing is dialled before `start_new_life`: the old life must not be heard of again.
-            self.deadline_ms = u64::MAX;
+            self.deadline_ms = EdgeMs::NEVER;
             self.outputs.push_back(EdgeOutput::StartNewLife { reason });
         } else {
             self.deadline_ms = now_ms + REFUSED_PAUSE_MS;
@@ -594,13 +593,13 @@ impl EdgeLink {
 
     // ------------------------------------------------------------ being linked
 
-    fn welcome(&mut self, now_ms: u64, welcome: Welcome) {
+    fn welcome(&mut self, now_ms: EdgeMs, welcome: Welcome) {
         self.state = EdgeState::Resuming;
         self.deadline_ms = now_ms + RESUMING_TIMEOUT_MS;
         self.heartbeat_ms = welcome.heartbeat_ms.max(1);
         self.lease.begin(welcome.lease_ms);
         self.leader_clock.forget();
-        self.leader_clock.answered(self.greeted_ms, welcome.now_ms);
+        self.leader_clock.answered(self.greeted_ms, LeaderMs(welcome.now_ms));
         self.send_heartbeat(now_ms);
         for (lane, seq) in &welcome.applied {
             self.applied_before(now_ms, *lane, *seq);
@@ -611,7 +610,7 @@ impl EdgeLink {
         self.outputs.push_back(EdgeOutput::Welcomed(welcome));
     }
 
-    fn applied_before(&mut self, now_ms: u64, lane: LaneName, seq: u64) {
+    fn applied_before(&mut self, now_ms: EdgeMs, lane: LaneName, seq: u64) {
         match lane {
             LaneName::Receipts => self.recorded(now_ms, seq),
             LaneName::Publish => {
@@ -628,17 +627,17 @@ impl EdgeLink {
         }
     }
 
-    fn recorded(&mut self, now_ms: u64, seq: u64) {
+    fn recorded(&mut self, now_ms: EdgeMs, seq: u64) {
         self.outbox.committed(now_ms, seq);
         self.outputs.push_back(EdgeOutput::Recorded { seq });
     }
 
-    fn resumed(&mut self, now_ms: u64) {
+    fn resumed(&mut self, now_ms: EdgeMs) {
         self.state = EdgeState::Live;
         self.live_since_ms = now_ms;
         self.redirects = 0;
         self.backoff.reset();
-        self.deadline_ms = u64::MAX;
+        self.deadline_ms = EdgeMs::NEVER;
         if self.draining {
             self.control(EdgeControl::Draining);
         }
@@ -650,7 +649,7 @@ impl EdgeLink {
         self.heartbeat(now_ms);
     }
 
-    fn check_leader(&mut self, now_ms: u64) {
+    fn check_leader(&mut self, now_ms: EdgeMs) {
         // Counted, not timed: an edge that was kept from its work has not listened meanwhile.
         let is_silent = self.lease.unanswered() >= HEARTBEATS_MISSED_MAX && now_ms >= self.next_heartbeat_ms;
         // A lease that was never granted on this link is a matter of the first rule.
@@ -661,25 +660,25 @@ impl EdgeLink {
         self.heartbeat(now_ms);
     }
 
-    fn heartbeat(&mut self, now_ms: u64) {
+    fn heartbeat(&mut self, now_ms: EdgeMs) {
         if now_ms >= self.next_heartbeat_ms {
             self.send_heartbeat(now_ms);
         }
     }
 
-    fn heartbeat_answered(&mut self, nonce: u64, leader_ms: u64) {
+    fn heartbeat_answered(&mut self, nonce: u64, leader_ms: LeaderMs) {
         if let Some(sent_ms) = self.lease.answered(nonce) {
             self.leader_clock.answered(sent_ms, leader_ms);
         }
     }
 
-    fn send_heartbeat(&mut self, now_ms: u64) {
+    fn send_heartbeat(&mut self, now_ms: EdgeMs) {
         let nonce = self.lease.sent(now_ms);
         self.next_heartbeat_ms = now_ms + self.heartbeat_ms;
         self.control(EdgeControl::Heartbeat { nonce, stats: self.stats });
     }
 
-    fn lose(&mut self, now_ms: u64, hang_up: bool) {
+    fn lose(&mut self, now_ms: EdgeMs, hang_up: bool) {
         if hang_up {
             self.outputs.push_back(EdgeOutput::Hangup);
         }

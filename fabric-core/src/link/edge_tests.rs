@@ -103,13 +103,13 @@ fn dialled(outputs: &[EdgeOutput]) -> Option<&str> {
 
 /// A machine that reached Live at 0 ms; its outputs are drained.
 fn live_link() -> EdgeLink {
-    let mut link = EdgeLink::new(options(), 0);
-    go_live(&mut link, 0, Vec::new());
+    let mut link = EdgeLink::new(options(), EdgeMs(0));
+    go_live(&mut link, EdgeMs(0), Vec::new());
     drain(&mut link);
     link
 }
 
-fn go_live(link: &mut EdgeLink, now_ms: u64, applied: Vec<(LaneName, u64)>) {
+fn go_live(link: &mut EdgeLink, now_ms: EdgeMs, applied: Vec<(LaneName, u64)>) {
     link.handle_timeout(now_ms);
     link.handle_connected(now_ms);
     link.handle_control(now_ms, welcome(applied));
@@ -120,12 +120,12 @@ fn go_live(link: &mut EdgeLink, now_ms: u64, applied: Vec<(LaneName, u64)>) {
 }
 
 /// Answers every heartbeat sent; keeps the other outputs.
-fn answer_heartbeats(link: &mut EdgeLink, now_ms: u64) {
+fn answer_heartbeats(link: &mut EdgeLink, now_ms: EdgeMs) {
     let outputs = drain(link);
     for output in outputs {
         match output {
             EdgeOutput::Control(EdgeControl::Heartbeat { nonce, .. }) => {
-                let leader_ms = LEADER_MS + now_ms;
+                let leader_ms = LEADER_MS + now_ms.0;
                 link.handle_control(
                     now_ms,
                     LeaderControl::HeartbeatAck { nonce, now_ms: leader_ms, cluster: Default::default() },
@@ -138,15 +138,15 @@ fn answer_heartbeats(link: &mut EdgeLink, now_ms: u64) {
 
 #[test]
 fn an_expiry_means_the_same_time_however_late_its_frame_is_read() {
-    let mut link = EdgeLink::new(options(), 0);
-    link.handle_timeout(0);
-    link.handle_connected(0);
-    link.handle_control(0, welcome(Vec::new()));
-    assert_eq!(link.local_ms(LEADER_MS + 700), 700);
+    let mut link = EdgeLink::new(options(), EdgeMs(0));
+    link.handle_timeout(EdgeMs(0));
+    link.handle_connected(EdgeMs(0));
+    link.handle_control(EdgeMs(0), welcome(Vec::new()));
+    assert_eq!(link.leader_clock().edge_ms(LeaderMs(LEADER_MS + 700)), EdgeMs(700));
     // The process stands still for two seconds; then it reads a heartbeat's answer that waited.
-    link.handle_timeout(500);
-    answer_heartbeats(&mut link, 500);
-    link.handle_timeout(1_000);
+    link.handle_timeout(EdgeMs(500));
+    answer_heartbeats(&mut link, EdgeMs(500));
+    link.handle_timeout(EdgeMs(1_000));
     let nonce = drain(&mut link).into_iter().find_map(|output| match output {
         EdgeOutput::Control(EdgeControl::Heartbeat { nonce, .. }) => Some(nonce),
         _ => None,
@@ -156,20 +156,24 @@ fn an_expiry_means_the_same_time_however_late_its_frame_is_read() {
         now_ms: LEADER_MS + 1_010,
         cluster: Default::default(),
     };
-    link.handle_control(3_000, answer);
-    assert_eq!(link.local_ms(LEADER_MS + 2_500), 2_500, "expired when the frame is read at 3,000");
+    link.handle_control(EdgeMs(3_000), answer);
+    assert_eq!(
+        link.leader_clock().edge_ms(LeaderMs(LEADER_MS + 2_500)),
+        EdgeMs(2_500),
+        "expired when the frame is read at 3,000"
+    );
 }
 
 #[test]
 fn it_follows_a_redirect_at_once_and_seeds_in_turn_otherwise() {
-    let mut link = EdgeLink::new(options(), 0);
-    link.handle_timeout(0);
+    let mut link = EdgeLink::new(options(), EdgeMs(0));
+    link.handle_timeout(EdgeMs(0));
     assert_eq!(dialled(&drain(&mut link)), Some("a:1"));
-    link.handle_connected(1);
-    link.handle_control(2, LeaderControl::Redirect { leader: Some("c:1".to_owned()) });
-    link.handle_timeout(2);
+    link.handle_connected(EdgeMs(1));
+    link.handle_control(EdgeMs(2), LeaderControl::Redirect { leader: Some("c:1".to_owned()) });
+    link.handle_timeout(EdgeMs(2));
     assert_eq!(dialled(&drain(&mut link)), Some("c:1"));
-    link.handle_disconnected(3);
+    link.handle_disconnected(EdgeMs(3));
     assert_eq!(link.state(), EdgeState::Searching);
     link.handle_timeout(link.poll_timeout());
     assert_eq!(dialled(&drain(&mut link)), Some("b:1"));
@@ -177,24 +181,24 @@ fn it_follows_a_redirect_at_once_and_seeds_in_turn_otherwise() {
 
 #[test]
 fn control_nodes_that_send_it_in_circles_are_not_followed_without_a_pause() {
-    let mut link = EdgeLink::new(options(), 0);
+    let mut link = EdgeLink::new(options(), EdgeMs(0));
     for _ in 0..=REDIRECTS_MAX {
-        link.handle_timeout(0);
-        link.handle_connected(0);
-        link.handle_control(0, LeaderControl::Redirect { leader: Some("c:1".to_owned()) });
+        link.handle_timeout(EdgeMs(0));
+        link.handle_connected(EdgeMs(0));
+        link.handle_control(EdgeMs(0), LeaderControl::Redirect { leader: Some("c:1".to_owned()) });
     }
-    assert!(link.poll_timeout() > 0);
+    assert!(link.poll_timeout() > EdgeMs(0));
 }
 
 #[test]
 fn a_node_that_does_not_answer_is_left_in_time() {
-    let mut link = EdgeLink::new(options(), 0);
-    link.handle_timeout(0);
-    link.handle_timeout(DIAL_TIMEOUT_MS);
+    let mut link = EdgeLink::new(options(), EdgeMs(0));
+    link.handle_timeout(EdgeMs(0));
+    link.handle_timeout(EdgeMs(DIAL_TIMEOUT_MS));
     assert!(drain(&mut link).contains(&EdgeOutput::Hangup));
     link.handle_timeout(link.poll_timeout());
-    link.handle_connected(2_000);
-    link.handle_timeout(2_000 + GREETING_TIMEOUT_MS);
+    link.handle_connected(EdgeMs(2_000));
+    link.handle_timeout(EdgeMs(2_000 + GREETING_TIMEOUT_MS));
     assert_eq!(link.state(), EdgeState::Searching);
 }
 
@@ -202,10 +206,10 @@ fn a_node_that_does_not_answer_is_left_in_time() {
 fn resume_tells_bindings_filters_and_in_flight_before_it_is_done() {
     let mut link = live_link();
     link.receipt(PushId(4), Outcome::Delivered, TerminalNo(2));
-    link.handle_disconnected(10);
+    link.handle_disconnected(EdgeMs(10));
     link.handle_timeout(link.poll_timeout());
-    link.handle_connected(20);
-    link.handle_control(20, welcome(Vec::new()));
+    link.handle_connected(EdgeMs(20));
+    link.handle_control(EdgeMs(20), welcome(Vec::new()));
     drain(&mut link);
     let filters = FilterDelta {
         added: vec![(AppId::DEFAULT, "a/#".to_owned(), cluster_proto::link::FilterUse::Any)],
@@ -241,14 +245,14 @@ fn filters_that_change_all_at_once_are_told_in_frames_that_fit() {
 
 #[test]
 fn nothing_numbered_is_sent_before_resumed() {
-    let mut link = EdgeLink::new(options(), 0);
+    let mut link = EdgeLink::new(options(), EdgeMs(0));
     link.publish(|seq| publish(seq, 1));
     link.receipt(PushId(1), Outcome::Delivered, TerminalNo(1));
-    link.flush_receipts(0);
+    link.flush_receipts(EdgeMs(0));
     link.request(subscribe());
-    link.handle_timeout(0);
-    link.handle_connected(0);
-    link.handle_control(0, welcome(Vec::new()));
+    link.handle_timeout(EdgeMs(0));
+    link.handle_connected(EdgeMs(0));
+    link.handle_control(EdgeMs(0), welcome(Vec::new()));
     let numbered = |outputs: &[EdgeOutput]| {
         let is = |o: &&EdgeOutput| {
             matches!(o, EdgeOutput::Publish(_) | EdgeOutput::Receipts(_) | EdgeOutput::Session(_))
@@ -256,7 +260,7 @@ fn nothing_numbered_is_sent_before_resumed() {
         outputs.iter().filter(is).count()
     };
     assert_eq!(numbered(&drain(&mut link)), 0);
-    link.handle_control(0, LeaderControl::Resumed);
+    link.handle_control(EdgeMs(0), LeaderControl::Resumed);
     assert_eq!(numbered(&drain(&mut link)), 3);
 }
 
@@ -266,9 +270,9 @@ fn what_was_applied_before_the_leader_changed_is_answered_and_not_sent_again() {
     link.publish(|seq| publish(seq, 1));
     link.publish(|seq| publish(seq, 2));
     let covered = link.request(subscribe()).expect("room");
-    link.handle_disconnected(10);
+    link.handle_disconnected(EdgeMs(10));
     drain(&mut link);
-    go_live(&mut link, 2_000, vec![(LaneName::Publish, 1), (LaneName::Session, 1)]);
+    go_live(&mut link, EdgeMs(2_000), vec![(LaneName::Publish, 1), (LaneName::Session, 1)]);
     let outputs = drain(&mut link);
     assert!(outputs.contains(&EdgeOutput::PublishAnswered { seq: 1, result: None }));
     assert!(
@@ -284,13 +288,13 @@ fn what_was_applied_before_the_leader_changed_is_answered_and_not_sent_again() {
 #[test]
 fn heartbeats_keep_the_lease_and_silence_ends_the_link_before_it() {
     let mut link = live_link();
-    assert_eq!(link.lease_until_ms(), 3_000);
-    for now in [500, 1_000, 1_500] {
+    assert_eq!(link.lease_until_ms(), EdgeMs(3_000));
+    for now in [500, 1_000, 1_500].map(EdgeMs) {
         link.handle_timeout(now);
         answer_heartbeats(&mut link, now);
     }
-    assert_eq!(link.lease_until_ms(), 4_500);
-    for now in [2_000, 2_500, 3_000, 3_500] {
+    assert_eq!(link.lease_until_ms(), EdgeMs(4_500));
+    for now in [2_000, 2_500, 3_000, 3_500].map(EdgeMs) {
         link.handle_timeout(now);
     }
     assert!(drain(&mut link).contains(&EdgeOutput::Lost));
@@ -299,16 +303,16 @@ fn heartbeats_keep_the_lease_and_silence_ends_the_link_before_it() {
 
 #[test]
 fn an_edge_waits_for_its_resume_as_long_as_the_leader_answers_heartbeats() {
-    let mut link = EdgeLink::new(options(), 0);
-    link.handle_timeout(0);
-    link.handle_connected(0);
-    link.handle_control(0, welcome(Vec::new()));
-    let mut now_ms = 0;
-    while now_ms < 10 * RESUMING_TIMEOUT_MS {
+    let mut link = EdgeLink::new(options(), EdgeMs(0));
+    link.handle_timeout(EdgeMs(0));
+    link.handle_connected(EdgeMs(0));
+    link.handle_control(EdgeMs(0), welcome(Vec::new()));
+    let mut now_ms = EdgeMs(0);
+    while now_ms < EdgeMs(10 * RESUMING_TIMEOUT_MS) {
         now_ms += 500;
         link.handle_timeout(now_ms);
         answer_heartbeats(&mut link, now_ms);
-        assert_eq!(link.state(), EdgeState::Resuming, "at {now_ms}");
+        assert_eq!(link.state(), EdgeState::Resuming, "at {now_ms:?}");
     }
     link.handle_timeout(now_ms + RESUMING_TIMEOUT_MS);
     assert_eq!(link.state(), EdgeState::Searching, "nobody answers");
@@ -317,7 +321,7 @@ fn an_edge_waits_for_its_resume_as_long_as_the_leader_answers_heartbeats() {
 #[test]
 fn a_lease_that_ran_out_while_suspended_ends_the_link_at_the_first_look() {
     let mut link = live_link();
-    link.handle_timeout(60_000);
+    link.handle_timeout(EdgeMs(60_000));
     let outputs = drain(&mut link);
     assert_eq!(&outputs[..2], [EdgeOutput::Hangup, EdgeOutput::Lost]);
 }
@@ -326,9 +330,9 @@ fn a_lease_that_ran_out_while_suspended_ends_the_link_at_the_first_look() {
 fn the_control_node_beside_an_edge_is_no_sign_that_it_is_not_cut_off_unless_it_leads() {
     let own = options().seeds[0].clone();
     let addresses = NodeAddresses { link: own.clone(), ..options().addresses };
-    let mut link = EdgeLink::new(EdgeLinkOptions { addresses, ..options() }, 0);
+    let mut link = EdgeLink::new(EdgeLinkOptions { addresses, ..options() }, EdgeMs(0));
     let (mut heard_own, mut heard_other) = (false, false);
-    for now_ms in (1_000..20_000).step_by(1_000) {
+    for now_ms in (1_000..20_000).step_by(1_000).map(EdgeMs) {
         link.handle_timeout(now_ms);
         let dialled = drain(&mut link).into_iter().find_map(|output| match output {
             EdgeOutput::Dial { address } => Some(address),
@@ -346,17 +350,17 @@ fn the_control_node_beside_an_edge_is_no_sign_that_it_is_not_cut_off_unless_it_l
 
 #[test]
 fn an_edge_that_is_refused_asks_again_after_a_pause_and_keeps_its_life() {
-    let mut link = EdgeLink::new(options(), 0);
-    link.handle_timeout(0);
-    link.handle_connected(0);
+    let mut link = EdgeLink::new(options(), EdgeMs(0));
+    link.handle_timeout(EdgeMs(0));
+    link.handle_connected(EdgeMs(0));
     drain(&mut link);
     let refused = LeaderControl::Refused { reason: "it runs already".to_owned(), incarnation_over: false };
-    link.handle_control(10, refused);
+    link.handle_control(EdgeMs(10), refused);
     let told = EdgeOutput::Refused { reason: "it runs already".to_owned() };
     assert_eq!(drain(&mut link), [EdgeOutput::Hangup, told]);
-    link.handle_timeout(9 + REFUSED_PAUSE_MS);
+    link.handle_timeout(EdgeMs(9 + REFUSED_PAUSE_MS));
     assert_eq!(dialled(&drain(&mut link)), None);
-    link.handle_timeout(10 + REFUSED_PAUSE_MS);
+    link.handle_timeout(EdgeMs(10 + REFUSED_PAUSE_MS));
     assert_eq!(dialled(&drain(&mut link)), Some("b:1"));
 }
 
@@ -365,12 +369,12 @@ fn an_incarnation_declared_over_dials_again_only_as_a_new_life() {
     let mut link = live_link();
     link.publish(|seq| publish(seq, 1));
     let over = LeaderControl::Refused { reason: "over".to_owned(), incarnation_over: true };
-    link.handle_control(5, over);
+    link.handle_control(EdgeMs(5), over);
     assert!(matches!(drain(&mut link).last(), Some(EdgeOutput::StartNewLife { .. })));
-    link.handle_timeout(100_000);
+    link.handle_timeout(EdgeMs(100_000));
     assert_eq!(dialled(&drain(&mut link)), None);
-    link.start_new_life(100_000, Incarnation(2));
-    link.handle_timeout(100_000);
+    link.start_new_life(EdgeMs(100_000), Incarnation(2));
+    link.handle_timeout(EdgeMs(100_000));
     assert!(dialled(&drain(&mut link)).is_some());
     assert_eq!(link.publish(|seq| publish(seq, 1)), Some(1), "a new life counts from 1");
 }
@@ -379,7 +383,7 @@ fn an_incarnation_declared_over_dials_again_only_as_a_new_life() {
 fn a_life_begun_while_the_clock_was_ahead_keeps_no_later_one_out() {
     let mut link = live_link();
     assert_eq!(link.next_life(1_000), Incarnation(1_000));
-    link.handle_control(5, LeaderControl::LifeOver(Incarnation(2_000_000)));
+    link.handle_control(EdgeMs(5), LeaderControl::LifeOver(Incarnation(2_000_000)));
     assert!(matches!(drain(&mut link).last(), Some(EdgeOutput::StartNewLife { .. })));
     assert_eq!(link.next_life(1_000), Incarnation(2_000_001));
 }
@@ -390,7 +394,7 @@ fn unbound_names_a_sequence_that_covers_the_receipts_before_it() {
     link.receipt(PushId(1), Outcome::Delivered, TerminalNo(1));
     let unacknowledged = Some(vec![Unacknowledged { packet_id: 3, push: PushId(2), target: TerminalNo(1) }]);
     link.unbound(Epoch::default(), unacknowledged.clone());
-    link.flush_receipts(0);
+    link.flush_receipts(EdgeMs(0));
     let outputs = drain(&mut link);
     let unbound = EdgeControl::Unbound { epoch: Epoch::default(), receipts_seq: 1, unacknowledged };
     assert_eq!(outputs[0], EdgeOutput::Control(unbound));
@@ -401,14 +405,14 @@ fn unbound_names_a_sequence_that_covers_the_receipts_before_it() {
 fn a_step_is_recorded_when_its_batch_is_committed_or_was_applied_before_the_leader_changed() {
     let mut link = live_link();
     let first = link.step(step(1));
-    link.flush_receipts(0);
+    link.flush_receipts(EdgeMs(0));
     let second = link.step(step(2));
-    link.flush_receipts(0);
-    link.handle_committed(5, Committed { seq: first });
+    link.flush_receipts(EdgeMs(0));
+    link.handle_committed(EdgeMs(5), Committed { seq: first });
     assert!(drain(&mut link).contains(&EdgeOutput::Recorded { seq: first }));
-    link.handle_disconnected(10);
+    link.handle_disconnected(EdgeMs(10));
     drain(&mut link);
-    go_live(&mut link, 2_000, vec![(LaneName::Receipts, second)]);
+    go_live(&mut link, EdgeMs(2_000), vec![(LaneName::Receipts, second)]);
     assert!(drain(&mut link).contains(&EdgeOutput::Recorded { seq: second }));
     assert!(link.is_idle());
 }
@@ -417,7 +421,7 @@ fn a_step_is_recorded_when_its_batch_is_committed_or_was_applied_before_the_lead
 fn heartbeats_tell_of_the_edge_and_their_answers_of_the_cluster() {
     let mut link = live_link();
     link.set_stats(Stats { connected: 3, ..Stats::default() });
-    link.handle_timeout(500);
+    link.handle_timeout(EdgeMs(500));
     let told = drain(&mut link).into_iter().find_map(|output| match output {
         EdgeOutput::Control(EdgeControl::Heartbeat { nonce, stats }) => Some((nonce, stats.connected)),
         _ => None,
@@ -425,7 +429,7 @@ fn heartbeats_tell_of_the_edge_and_their_answers_of_the_cluster() {
     let (nonce, connected) = told.expect("a heartbeat");
     assert_eq!(connected, 3);
     let cluster = Stats { connected: 8, ..Stats::default() };
-    link.handle_control(500, LeaderControl::HeartbeatAck { nonce, now_ms: LEADER_MS + 500, cluster });
+    link.handle_control(EdgeMs(500), LeaderControl::HeartbeatAck { nonce, now_ms: LEADER_MS + 500, cluster });
     assert_eq!(link.cluster_stats(), cluster);
 }
 
@@ -434,18 +438,18 @@ fn draining_is_told_again_to_a_new_leader() {
     let mut link = live_link();
     link.drain();
     assert_eq!(link.state(), EdgeState::Draining);
-    link.handle_disconnected(10);
+    link.handle_disconnected(EdgeMs(10));
     drain(&mut link);
-    go_live(&mut link, 3_000, Vec::new());
+    go_live(&mut link, EdgeMs(3_000), Vec::new());
     assert!(drain(&mut link).contains(&EdgeOutput::Control(EdgeControl::Draining)));
 }
 
 #[test]
 fn a_bind_given_up_before_it_was_sent_is_forgotten() {
-    let mut link = EdgeLink::new(options(), 0);
+    let mut link = EdgeLink::new(options(), EdgeMs(0));
     let request = link.request(bind()).expect("room");
     assert!(!link.give_up_bind(request));
-    go_live(&mut link, 0, Vec::new());
+    go_live(&mut link, EdgeMs(0), Vec::new());
     assert!(link.is_idle() && !drain(&mut link).iter().any(|o| matches!(o, EdgeOutput::Session(_))));
 }
 
@@ -456,13 +460,13 @@ fn of_a_bind_that_was_sent_and_given_up_the_end_is_told_on_the_next_link() {
         let mut link = live_link();
         let request = link.request(bind()).expect("room");
         if lost_first {
-            link.handle_disconnected(10);
+            link.handle_disconnected(EdgeMs(10));
         }
         assert_eq!(link.give_up_bind(request), !lost_first);
         if !lost_first {
-            link.handle_disconnected(10);
+            link.handle_disconnected(EdgeMs(10));
         }
-        for now_ms in [3_000, 6_000] {
+        for now_ms in [3_000, 6_000].map(EdgeMs) {
             drain(&mut link);
             go_live(&mut link, now_ms, Vec::new());
             let outputs = drain(&mut link);
@@ -478,7 +482,7 @@ fn of_a_bind_that_was_sent_and_given_up_the_end_is_told_on_the_next_link() {
             link.handle_disconnected(now_ms + 10);
         }
         drain(&mut link);
-        go_live(&mut link, 9_000, Vec::new());
+        go_live(&mut link, EdgeMs(9_000), Vec::new());
         link.handle_session_reply(SessionReply { request, body: SessionReplyBody::Unbound });
         assert!(link.is_idle());
     }
@@ -497,17 +501,17 @@ fn the_answer_to_a_bind_given_up_is_still_heard_on_the_same_link() {
 
 #[test]
 fn a_leader_that_grants_no_lease_is_left_after_some_heartbeats_not_at_once() {
-    let mut link = EdgeLink::new(options(), 0);
-    link.handle_timeout(0);
-    link.handle_connected(0);
-    link.handle_control(0, welcome(Vec::new()));
+    let mut link = EdgeLink::new(options(), EdgeMs(0));
+    link.handle_timeout(EdgeMs(0));
+    link.handle_connected(EdgeMs(0));
+    link.handle_control(EdgeMs(0), welcome(Vec::new()));
     link.resume(Vec::new(), FilterDelta::default(), BTreeMap::new(), Vec::new());
-    link.handle_control(1, LeaderControl::Resumed);
-    link.handle_timeout(500);
-    assert!(link.is_live() && !link.may_act(500));
-    link.handle_timeout(1_000);
+    link.handle_control(EdgeMs(1), LeaderControl::Resumed);
+    link.handle_timeout(EdgeMs(500));
+    assert!(link.is_live() && !link.may_act(EdgeMs(500)));
+    link.handle_timeout(EdgeMs(1_000));
     assert!(link.is_live());
-    link.handle_timeout(1_500);
+    link.handle_timeout(EdgeMs(1_500));
     assert!(!link.is_live());
 }
 
@@ -600,7 +604,7 @@ struct World {
     leader: Leader,
     to_leader: VecDeque<ToLeader>,
     to_edge: VecDeque<ToEdge>,
-    now_ms: u64,
+    now_ms: EdgeMs,
     publishes: u64,
     subscribes: Vec<u64>,
     delivered: BTreeMap<PushId, TerminalSet>,
@@ -613,11 +617,11 @@ struct World {
 impl World {
     fn new(seed: u64) -> Self {
         Self {
-            link: EdgeLink::new(EdgeLinkOptions { seed, ..options() }, 0),
+            link: EdgeLink::new(EdgeLinkOptions { seed, ..options() }, EdgeMs(0)),
             leader: Leader::default(),
             to_leader: VecDeque::new(),
             to_edge: VecDeque::new(),
-            now_ms: 0,
+            now_ms: EdgeMs(0),
             publishes: 0,
             subscribes: Vec::new(),
             delivered: BTreeMap::new(),
@@ -703,7 +707,7 @@ impl World {
                 EdgeOutput::Control(EdgeControl::Heartbeat { nonce, .. }) => {
                     let ack = LeaderControl::HeartbeatAck {
                         nonce,
-                        now_ms: LEADER_MS + self.now_ms,
+                        now_ms: LEADER_MS + self.now_ms.0,
                         cluster: Default::default(),
                     };
                     self.link.handle_control(self.now_ms, ack);

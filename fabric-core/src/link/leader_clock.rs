@@ -2,6 +2,8 @@
 
 use std::collections::VecDeque;
 
+use cluster_proto::{EdgeMs, LeaderMs};
+
 /// Answers remembered: some seconds of heartbeats. Old ones go, so that a leader's clock that is set does not mislead
 /// for longer.
 const ANSWERS_MAX: usize = 8;
@@ -13,7 +15,7 @@ const ANSWERS_MAX: usize = 8;
 /// most that much. Of the last answers the fastest is the closest; an answer that took long, because a process stood
 /// still, is only further ahead.
 #[derive(Clone, Debug, Default)]
-pub(super) struct LeaderClock {
+pub struct LeaderClock {
     /// Leader's milliseconds minus ours, at most.
     ahead_ms: VecDeque<i64>,
 }
@@ -25,19 +27,17 @@ impl LeaderClock {
     }
 
     /// The leader answered with its time a question asked at `asked_ms` of ours.
-    pub(super) fn answered(&mut self, asked_ms: u64, leader_ms: u64) {
+    pub(super) fn answered(&mut self, asked_ms: EdgeMs, leader_ms: LeaderMs) {
         if self.ahead_ms.len() == ANSWERS_MAX {
             self.ahead_ms.pop_front();
         }
-        self.ahead_ms.push_back(leader_ms.wrapping_sub(asked_ms) as i64);
+        self.ahead_ms.push_back(leader_ms.0.wrapping_sub(asked_ms.0) as i64);
     }
 
     /// When, by our clock, the leader's says `leader_ms`; never later than it really does. Before any answer: at once.
-    pub(super) fn local_ms(&self, leader_ms: u64) -> u64 {
-        match self.ahead_ms.iter().min() {
-            Some(ahead_ms) => u64::try_from(i128::from(leader_ms) - i128::from(*ahead_ms)).unwrap_or(0),
-            None => 0,
-        }
+    pub fn edge_ms(&self, leader_ms: LeaderMs) -> EdgeMs {
+        let Some(ahead_ms) = self.ahead_ms.iter().min() else { return EdgeMs::PAST };
+        u64::try_from(i128::from(leader_ms.0) - i128::from(*ahead_ms)).map_or(EdgeMs::PAST, EdgeMs)
     }
 }
 
@@ -49,30 +49,30 @@ mod tests {
     fn the_fastest_of_the_last_answers_counts() {
         let mut clock = LeaderClock::default();
         // Its clock is 1,000,000 ahead; the first answer took 400 ms to read the clock, the second 10 ms.
-        clock.answered(100, 1_000_500);
-        assert_eq!(clock.local_ms(1_002_000), 1_600);
-        clock.answered(600, 1_000_610);
-        assert_eq!(clock.local_ms(1_002_000), 1_990);
+        clock.answered(EdgeMs(100), LeaderMs(1_000_500));
+        assert_eq!(clock.edge_ms(LeaderMs(1_002_000)), EdgeMs(1_600));
+        clock.answered(EdgeMs(600), LeaderMs(1_000_610));
+        assert_eq!(clock.edge_ms(LeaderMs(1_002_000)), EdgeMs(1_990));
         // A process stood still for four seconds: the estimate does not follow.
-        clock.answered(1_000, 1_005_000);
-        assert_eq!(clock.local_ms(1_002_000), 1_990);
+        clock.answered(EdgeMs(1_000), LeaderMs(1_005_000));
+        assert_eq!(clock.edge_ms(LeaderMs(1_002_000)), EdgeMs(1_990));
     }
 
     #[test]
     fn a_clock_that_was_set_is_followed_after_some_answers() {
         let mut clock = LeaderClock::default();
-        clock.answered(0, 1_000);
+        clock.answered(EdgeMs(0), LeaderMs(1_000));
         for n in 1..=ANSWERS_MAX as u64 {
-            clock.answered(n, 9_000 + n);
+            clock.answered(EdgeMs(n), LeaderMs(9_000 + n));
         }
-        assert_eq!(clock.local_ms(10_000), 1_000);
+        assert_eq!(clock.edge_ms(LeaderMs(10_000)), EdgeMs(1_000));
     }
 
     #[test]
     fn what_expires_before_our_clock_began_or_is_not_known_has_expired() {
         let mut clock = LeaderClock::default();
-        assert_eq!(clock.local_ms(u64::MAX), 0);
-        clock.answered(5, 1_000_000);
-        assert_eq!(clock.local_ms(10), 0);
+        assert_eq!(clock.edge_ms(LeaderMs(u64::MAX)), EdgeMs(0));
+        clock.answered(EdgeMs(5), LeaderMs(1_000_000));
+        assert_eq!(clock.edge_ms(LeaderMs(10)), EdgeMs(0));
     }
 }

@@ -2,6 +2,8 @@
 
 use std::collections::VecDeque;
 
+use cluster_proto::EdgeMs;
+
 /// Unanswered heartbeats remembered. More than these in one lease would mean a lease of a hundred heartbeats.
 const UNANSWERED_MAX: usize = 128;
 
@@ -10,9 +12,9 @@ const UNANSWERED_MAX: usize = 128;
 #[derive(Clone, Debug, Default)]
 pub struct Lease {
     lease_ms: u64,
-    unanswered: VecDeque<(u64, u64)>,
+    unanswered: VecDeque<(u64, EdgeMs)>,
     next_nonce: u64,
-    until_ms: u64,
+    until_ms: EdgeMs,
 }
 
 impl Lease {
@@ -23,7 +25,7 @@ impl Lease {
     }
 
     /// A heartbeat is being sent: its nonce.
-    pub fn sent(&mut self, now_ms: u64) -> u64 {
+    pub fn sent(&mut self, now_ms: EdgeMs) -> u64 {
         self.next_nonce += 1;
         if self.unanswered.len() == UNANSWERED_MAX {
             self.unanswered.pop_front();
@@ -33,7 +35,7 @@ impl Lease {
     }
 
     /// A heartbeat was answered; says when it had been sent, unless it is not one of this link.
-    pub fn answered(&mut self, nonce: u64) -> Option<u64> {
+    pub fn answered(&mut self, nonce: u64) -> Option<EdgeMs> {
         while let Some(&(oldest, sent_at)) = self.unanswered.front() {
             if oldest > nonce {
                 break;
@@ -53,12 +55,12 @@ impl Lease {
     }
 
     /// The edge may act before this.
-    pub fn until_ms(&self) -> u64 {
+    pub fn until_ms(&self) -> EdgeMs {
         self.until_ms
     }
 
     /// Whether the edge may act.
-    pub fn is_valid(&self, now_ms: u64) -> bool {
+    pub fn is_valid(&self, now_ms: EdgeMs) -> bool {
         now_ms < self.until_ms
     }
 }
@@ -71,12 +73,12 @@ mod tests {
     fn the_lease_runs_from_when_the_answered_heartbeat_was_sent() {
         let mut lease = Lease::default();
         lease.begin(1_000);
-        let first = lease.sent(100);
-        let _second = lease.sent(400);
-        assert!(!lease.is_valid(401), "nothing is answered yet");
-        assert_eq!(lease.answered(first), Some(100));
-        assert!(lease.is_valid(1_099));
-        assert!(!lease.is_valid(1_100));
+        let first = lease.sent(EdgeMs(100));
+        let _second = lease.sent(EdgeMs(400));
+        assert!(!lease.is_valid(EdgeMs(401)), "nothing is answered yet");
+        assert_eq!(lease.answered(first), Some(EdgeMs(100)));
+        assert!(lease.is_valid(EdgeMs(1_099)));
+        assert!(!lease.is_valid(EdgeMs(1_100)));
         assert_eq!(lease.unanswered(), 1);
     }
 
@@ -84,21 +86,21 @@ mod tests {
     fn an_answer_to_a_heartbeat_of_the_old_link_grants_nothing() {
         let mut lease = Lease::default();
         lease.begin(1_000);
-        let old = lease.sent(100);
+        let old = lease.sent(EdgeMs(100));
         lease.begin(1_000);
         assert_eq!(lease.answered(old), None);
-        assert!(!lease.is_valid(101));
+        assert!(!lease.is_valid(EdgeMs(101)));
     }
 
     #[test]
     fn a_late_answer_never_shortens_the_lease() {
         let mut lease = Lease::default();
         lease.begin(1_000);
-        let nonce = lease.sent(5_000);
+        let nonce = lease.sent(EdgeMs(5_000));
         lease.answered(nonce);
         lease.begin(10);
-        let nonce = lease.sent(5_100);
+        let nonce = lease.sent(EdgeMs(5_100));
         lease.answered(nonce);
-        assert_eq!(lease.until_ms(), 6_000);
+        assert_eq!(lease.until_ms(), EdgeMs(6_000));
     }
 }

@@ -4,7 +4,7 @@
 //! - [`edge`]: finding the leader, greeting, resuming, heartbeats.
 //! - [`lane`], [`outbox`], [`requests`]: what is kept until it is answered.
 //! - [`lease`]: how long the edge may act without hearing from the leader.
-//! - `leader_clock`: what the leader's clock says, for expiries.
+//! - [`leader_clock`]: what the leader's clock says, for expiries.
 //! - [`backoff`]: delays between attempts.
 //!
 //! The leader's memory:
@@ -18,7 +18,7 @@ pub mod edge;
 pub mod edge_filters;
 pub mod handed;
 pub mod lane;
-mod leader_clock;
+pub mod leader_clock;
 pub mod lease;
 pub mod outbox;
 pub mod presence;
@@ -28,5 +28,6 @@ pub mod shared;
 pub use edge::{EdgeLink, EdgeLinkOptions, EdgeOutput, EdgeState, SessionAnswer};
 pub use edge_filters::{EdgeFilters, PerUse};
 pub use handed::Handed;
+pub use leader_clock::LeaderClock;
 pub use presence::{Binding, Presence, Who};
 pub use shared::SharedGroups;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use cluster_proto::{
-    Outcome, PushId, TerminalNo, TerminalSet,
+    EdgeMs, Outcome, PushId, TerminalNo, TerminalSet,
     link::{ExchangeStep, Receipt, Receipts},
 };
 
@@ -37,10 +37,10 @@ pub struct Outbox {
     open_len: usize,
     closed: Lane<Receipts>,
     /// A batch under way, and when it was sent.
-    timed: Option<(u64, u64)>,
+    timed: Option<(u64, EdgeMs)>,
     gather_ms: u64,
     /// Before this the open batch stays open, unless it is full.
-    due_ms: u64,
+    due_ms: EdgeMs,
 }
 
 impl Default for Outbox {
@@ -52,7 +52,7 @@ impl Default for Outbox {
             closed: Lane::new(usize::MAX),
             timed: None,
             gather_ms: 0,
-            due_ms: 0,
+            due_ms: EdgeMs::PAST,
         }
     }
 }
@@ -92,12 +92,12 @@ impl Outbox {
     /// Somebody waits for what is in the open batch: it goes as soon as there is room for it.
     pub fn hurry(&mut self) {
         if self.has_open() {
-            self.due_ms = 0;
+            self.due_ms = EdgeMs::PAST;
         }
     }
 
     /// The next batch to send on this link.
-    pub fn next_unsent(&mut self, now_ms: u64) -> Option<Receipts> {
+    pub fn next_unsent(&mut self, now_ms: EdgeMs) -> Option<Receipts> {
         if !self.has_room() {
             return None;
         }
@@ -116,15 +116,15 @@ impl Outbox {
     }
 
     /// When [`Outbox::next_unsent`], having answered `None`, has a batch again, if nothing else happens.
-    pub fn due_ms(&self) -> u64 {
-        if self.has_open() && self.has_room() { self.due_ms } else { u64::MAX }
+    pub fn due_ms(&self) -> EdgeMs {
+        if self.has_open() && self.has_room() { self.due_ms } else { EdgeMs::NEVER }
     }
 
     /// Everything up to `seq` is committed.
-    pub fn committed(&mut self, now_ms: u64, seq: u64) {
+    pub fn committed(&mut self, now_ms: EdgeMs, seq: u64) {
         self.closed.answer_upto(seq);
         if let Some((_, sent_ms)) = self.timed.take_if(|(timed, _)| *timed <= seq) {
-            self.gather_ms = (GATHER * now_ms.saturating_sub(sent_ms)).min(GATHER_MS_MAX);
+            self.gather_ms = (GATHER * now_ms.ms_since(sent_ms)).min(GATHER_MS_MAX);
         }
     }
 
@@ -207,11 +207,11 @@ mod tests {
     fn receipts_of_one_push_travel_as_one_set() {
         let mut outbox = Outbox::default();
         deliver(&mut outbox, 0..100);
-        let batch = outbox.next_unsent(0).expect("a batch");
+        let batch = outbox.next_unsent(EdgeMs(0)).expect("a batch");
         assert_eq!(batch.seq, 1);
         assert_eq!(batch.items.len(), 1);
         assert_eq!(batch.items[0].terminals.len(), 100);
-        assert!(outbox.next_unsent(0).is_none());
+        assert!(outbox.next_unsent(EdgeMs(0)).is_none());
     }
 
     #[test]
@@ -219,11 +219,11 @@ mod tests {
         let mut outbox = Outbox::default();
         for no in 0..20 {
             deliver(&mut outbox, no..no + 1);
-            outbox.next_unsent(0);
+            outbox.next_unsent(EdgeMs(0));
         }
         assert_eq!(outbox.covering_seq(), IN_FLIGHT_MAX + 1);
-        outbox.committed(0, 1);
-        let batch = outbox.next_unsent(0).expect("a batch");
+        outbox.committed(EdgeMs(0), 1);
+        let batch = outbox.next_unsent(EdgeMs(0)).expect("a batch");
         assert_eq!(batch.items[0].terminals.len(), 20 - IN_FLIGHT_MAX);
     }
 
@@ -231,50 +231,50 @@ mod tests {
     fn after_a_batch_receipts_gather_the_longer_the_longer_it_took_unless_somebody_waits() {
         let mut outbox = Outbox::default();
         deliver(&mut outbox, 0..1);
-        assert_eq!(outbox.due_ms(), 0, "the first goes at once");
-        outbox.next_unsent(100).expect("a batch");
-        outbox.committed(103, 1);
+        assert_eq!(outbox.due_ms(), EdgeMs(0), "the first goes at once");
+        outbox.next_unsent(EdgeMs(100)).expect("a batch");
+        outbox.committed(EdgeMs(103), 1);
         deliver(&mut outbox, 1..2);
-        outbox.next_unsent(103).expect("one more, as the first was not committed when it went");
-        outbox.committed(105, 2);
+        outbox.next_unsent(EdgeMs(103)).expect("one more, as the first was not committed when it went");
+        outbox.committed(EdgeMs(105), 2);
         deliver(&mut outbox, 2..3);
-        assert_eq!(outbox.due_ms(), 103 + 3 * GATHER);
-        assert_eq!(outbox.next_unsent(102 + 3 * GATHER), None);
-        outbox.next_unsent(103 + 3 * GATHER).expect("a batch");
-        assert_eq!(outbox.due_ms(), u64::MAX, "nothing is open");
-        outbox.committed(10_000, 3);
-        assert_eq!(outbox.next_unsent(10_000), None);
+        assert_eq!(outbox.due_ms(), EdgeMs(103 + 3 * GATHER));
+        assert_eq!(outbox.next_unsent(EdgeMs(102 + 3 * GATHER)), None);
+        outbox.next_unsent(EdgeMs(103 + 3 * GATHER)).expect("a batch");
+        assert_eq!(outbox.due_ms(), EdgeMs::NEVER, "nothing is open");
+        outbox.committed(EdgeMs(10_000), 3);
+        assert_eq!(outbox.next_unsent(EdgeMs(10_000)), None);
         deliver(&mut outbox, 3..4);
-        outbox.next_unsent(10_000).expect("a batch at once, after a while without any");
+        outbox.next_unsent(EdgeMs(10_000)).expect("a batch at once, after a while without any");
         deliver(&mut outbox, 4..5);
-        assert_eq!(outbox.due_ms(), 10_000 + GATHER_MS_MAX);
+        assert_eq!(outbox.due_ms(), EdgeMs(10_000 + GATHER_MS_MAX));
         outbox.hurry();
-        outbox.next_unsent(10_000).expect("a second one under way, because somebody waits");
+        outbox.next_unsent(EdgeMs(10_000)).expect("a second one under way, because somebody waits");
     }
 
     #[test]
     fn receipts_of_a_group_do_not_gather() {
         let mut outbox = Outbox::default();
         deliver(&mut outbox, 0..1);
-        outbox.next_unsent(0).expect("a batch");
-        outbox.committed(100, 1);
+        outbox.next_unsent(EdgeMs(0)).expect("a batch");
+        outbox.committed(EdgeMs(100), 1);
         deliver(&mut outbox, 1..2);
-        outbox.next_unsent(100).expect("a batch");
+        outbox.next_unsent(EdgeMs(100)).expect("a batch");
         deliver(&mut outbox, 2..3);
-        assert_eq!(outbox.next_unsent(100), None, "receipts of terminals gather");
+        assert_eq!(outbox.next_unsent(EdgeMs(100)), None, "receipts of terminals gather");
         outbox.add(PUSH, Outcome::Delivered, TerminalNo::UNREGISTERED_FIRST);
-        outbox.next_unsent(100).expect("a batch");
+        outbox.next_unsent(EdgeMs(100)).expect("a batch");
     }
 
     #[test]
     fn nothing_leaves_before_it_is_committed() {
         let mut outbox = Outbox::default();
         deliver(&mut outbox, 0..3);
-        let first = outbox.next_unsent(0).expect("a batch");
+        let first = outbox.next_unsent(EdgeMs(0)).expect("a batch");
         outbox.rewind();
-        assert_eq!(outbox.next_unsent(0), Some(first));
+        assert_eq!(outbox.next_unsent(EdgeMs(0)), Some(first));
         assert_eq!(outbox.uncommitted()[&PUSH].len(), 3);
-        outbox.committed(0, 1);
+        outbox.committed(EdgeMs(0), 1);
         assert!(outbox.is_empty());
     }
 
@@ -284,7 +284,7 @@ mod tests {
         assert_eq!(outbox.covering_seq(), 0);
         deliver(&mut outbox, 0..1);
         let covering = outbox.covering_seq();
-        assert_eq!(outbox.next_unsent(0).map(|batch| batch.seq), Some(covering));
+        assert_eq!(outbox.next_unsent(EdgeMs(0)).map(|batch| batch.seq), Some(covering));
         assert_eq!(outbox.covering_seq(), covering);
     }
 
@@ -295,13 +295,13 @@ mod tests {
         let seq = outbox.add_step(step(7));
         assert_eq!((seq, outbox.add_step(step(8))), (1, 1));
         assert_eq!(outbox.covering_seq(), 1);
-        let batch = outbox.next_unsent(0).expect("a batch");
+        let batch = outbox.next_unsent(EdgeMs(0)).expect("a batch");
         assert_eq!((batch.seq, batch.items.len()), (1, 1));
         assert_eq!(batch.steps, [step(7), step(8)]);
         assert_eq!(outbox.add_step(step(9)), 2);
-        outbox.committed(0, 1);
+        outbox.committed(EdgeMs(0), 1);
         assert!(!outbox.is_empty(), "a step alone makes a batch");
-        assert_eq!(outbox.next_unsent(0).map(|batch| batch.steps), Some(vec![step(9)]));
+        assert_eq!(outbox.next_unsent(EdgeMs(0)).map(|batch| batch.steps), Some(vec![step(9)]));
     }
 
     #[test]
@@ -312,12 +312,12 @@ mod tests {
             covering.push(outbox.add_step(step(n as u16)));
         }
         let mut at = 0;
-        while let Some(batch) = outbox.next_unsent(0) {
+        while let Some(batch) = outbox.next_unsent(EdgeMs(0)) {
             for sent in &batch.steps {
                 assert_eq!((sent.packet_id, covering[at]), (at as u16, batch.seq));
                 at += 1;
             }
-            outbox.committed(0, batch.seq);
+            outbox.committed(EdgeMs(0), batch.seq);
         }
         assert_eq!(at, covering.len());
     }
@@ -328,11 +328,11 @@ mod tests {
         for push in 0..60_000 {
             outbox.add(PushId(push), Outcome::Sent, TerminalNo(push as u32 * 70_000));
         }
-        while let Some(batch) = outbox.next_unsent(0) {
+        while let Some(batch) = outbox.next_unsent(EdgeMs(0)) {
             let mut bytes = bytes::BytesMut::new();
             cluster_proto::codec::encode(&batch, &mut bytes).expect("encode");
             assert!(bytes.len() <= 2 * BATCH_LEN_MAX);
-            outbox.committed(0, batch.seq);
+            outbox.committed(EdgeMs(0), batch.seq);
         }
         assert!(outbox.is_empty());
     }

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use cluster_proto::{
-    AppId, Message, Outcome, PushId, Qos, TerminalId, TerminalNo, Will,
+    AppId, EdgeMs, Message, Outcome, PushId, Qos, TerminalId, TerminalNo, Will,
     link::{After, AppReceipts, Step, Subscription, Unacknowledged, WillFate},
 };
 
@@ -24,8 +24,8 @@ impl MessageHandle for std::sync::Arc<Message> {
 /// When an input happens, and how much may be handed out because of it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Moment {
-    /// Milliseconds of the caller's clock; never goes back.
-    pub ms: u64,
+    /// Never goes back.
+    pub ms: EdgeMs,
     /// Bytes of deliveries the connection takes now; one packet may go beyond. 0 while the output is full or the
     /// lease is over: then what arrives is queued, until [`super::Session::handle_writable`].
     pub room: usize,
@@ -74,8 +74,8 @@ pub enum Action<M> {
     Relay {
         /// Checked.
         message: M,
-        /// From Message Expiry Interval, in the caller's milliseconds.
-        expires_at_ms: Option<u64>,
+        /// From Message Expiry Interval.
+        expires_at_ms: Option<EdgeMs>,
     },
     /// A step of an outbound QoS 2 exchange: have it committed, then call `handle_recorded` if there is a request.
     Step {
@@ -171,8 +171,8 @@ pub struct Grant {
     pub no: Option<TerminalNo>,
     /// Seconds since the epoch; 0 if anonymous.
     pub credential_issued_at: u64,
-    /// When the connection must end, in the caller's milliseconds.
-    pub expires_at_ms: Option<u64>,
+    /// When the connection must end.
+    pub expires_at_ms: Option<EdgeMs>,
     /// What it may publish and subscribe to.
     pub permissions: Permissions,
 }
@@ -229,8 +229,8 @@ pub struct Kept<M> {
     pub id: PushId,
     /// What is kept.
     pub message: M,
-    /// In the caller's milliseconds; `None`: never.
-    pub expires_at_ms: Option<u64>,
+    /// `None`: never.
+    pub expires_at_ms: Option<EdgeMs>,
 }
 
 /// A push for a live terminal, or one of those it is owed.
@@ -245,7 +245,7 @@ pub struct Queued<M> {
     /// May have been sent before.
     pub dup: bool,
     /// After this it is not written any more.
-    pub expires_at_ms: Option<u64>,
+    pub expires_at_ms: Option<EdgeMs>,
     /// The terminal gets it as a member of a share.
     pub shared: Option<Shared>,
     /// It overtakes what is ordinary and not begun.

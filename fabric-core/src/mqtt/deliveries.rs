@@ -22,7 +22,7 @@
 use std::collections::VecDeque;
 
 use cluster_proto::{
-    PushId, Qos, TerminalNo,
+    EdgeMs, PushId, Qos, TerminalNo,
     limits::{OWED_PER_PULL_MAX, QUEUED_PER_TERMINAL_MAX, URGENT_BEYOND_MAX},
     link::After,
 };
@@ -87,7 +87,7 @@ impl<M> Waiting<M> {
 
     /// Whether it may no longer be written. A QoS 2 exchange that an earlier connection began was handed out in time, and
     /// goes on as it was ([MQTT-4.3.3-7]); what QoS 1 sends again is a hand-out like the first (I3).
-    pub(super) fn is_expired(&self, now_ms: u64) -> bool {
+    pub(super) fn is_expired(&self, now_ms: EdgeMs) -> bool {
         let goes_on = self.origin == Origin::Resumed && self.qos == Qos::ExactlyOnce;
         !goes_on && self.queued.expires_at_ms.is_some_and(|expires| expires <= now_ms)
     }

@@ -55,14 +55,15 @@ fn another_method_is_not_known_and_a_method_without_data_is_nobody() {
 /// Section 4.12.1.
 #[test]
 fn a_fresh_credential_takes_the_place_of_the_old_one() {
-    let mut terminal = Terminal::opened(enhanced(), Grant { expires_at_ms: Some(5_000), ..grant() });
+    let mut terminal = Terminal::opened(enhanced(), Grant { expires_at_ms: Some(EdgeMs(5_000)), ..grant() });
     terminal.bind(bound());
     let out = terminal.send(fresh());
     assert_eq!(out, [Action::Reauthenticate(Bytes::from_static(b"jwt2"))]);
-    let renewed = Grant { expires_at_ms: Some(9_000), permissions: permissions(&["b"], &["b"]), ..grant() };
+    let renewed =
+        Grant { expires_at_ms: Some(EdgeMs(9_000)), permissions: permissions(&["b"], &["b"]), ..grant() };
     let out = reauthenticated(&mut terminal, Ok(renewed));
     assert_eq!(out, [Action::Send(auth(Reason::SUCCESS, Some(AUTH_METHOD), None))]);
-    assert_eq!(terminal.session.deadline(), Some(9_000));
+    assert_eq!(terminal.session.deadline(), Some(EdgeMs(9_000)));
     let out = terminal.publish(publish(QOS1, 1, "a"));
     assert!(matches!(sent(&out)[..], [Packet::PubAck(Ack { reason: Reason::NOT_AUTHORIZED, .. })]));
 }
@@ -82,7 +83,7 @@ fn a_fresh_credential_that_allows_less_ends_what_it_does_not_allow() {
 #[test]
 fn a_credential_of_somebody_else_or_a_bad_one_ends_the_connection() {
     let other = Grant { terminal: TerminalId::new("tv-2").unwrap(), ..grant() };
-    let old = Grant { expires_at_ms: Some(0), ..grant() };
+    let old = Grant { expires_at_ms: Some(EdgeMs(0)), ..grant() };
     for (result, reason) in [
         (Ok(other), Reason::NOT_AUTHORIZED),
         (Ok(old), Reason::NOT_AUTHORIZED),

@@ -191,7 +191,7 @@ fn an_unsupported_version_is_answered_and_other_bytes_before_connect_only_in_ver
 #[test]
 fn connect_and_binding_have_to_come_in_time() {
     let mut terminal = Terminal::new(SessionConfig::default());
-    assert_eq!(terminal.session.deadline(), Some(10_000));
+    assert_eq!(terminal.session.deadline(), Some(EdgeMs(10_000)));
     assert_eq!(terminal.tick(9_999), []);
     assert_eq!(closed(&terminal.tick(10_000)).cause, CloseCause::ConnectTimeout);
 

@@ -79,12 +79,12 @@ fn an_expired_push_is_not_written_and_the_leader_is_told_when_it_asks() {
     let mut terminal = Terminal::live(V5);
     terminal.room = 0;
     let mut short = queued(1, message(QOS1));
-    short.expires_at_ms = Some(1_000);
+    short.expires_at_ms = Some(EdgeMs(1_000));
     terminal.queue(short);
     let mut long = queued(2, message(QOS1));
-    long.expires_at_ms = Some(61_001);
+    long.expires_at_ms = Some(EdgeMs(61_001));
     terminal.queue(long);
-    (terminal.room, terminal.now) = (ROOM, 1_000);
+    (terminal.room, terminal.now) = (ROOM, EdgeMs(1_000));
     let out = terminal.answer(|session, at, out| session.handle_writable(at, out));
     assert_eq!(deliveries(&out)[0].expiry_s, Some(61), "what remains, rounded up");
     assert_eq!(out.len(), 1);

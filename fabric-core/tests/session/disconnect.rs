@@ -20,8 +20,8 @@ fn each_cause_of_a_close_has_its_reason_in_version_5_and_none_in_3_1_1() {
 #[test]
 fn silence_ends_the_connection_after_one_and_a_half_times_the_keep_alive() {
     let mut terminal = Terminal::live(V5);
-    assert_eq!(terminal.session.deadline(), Some(90_000));
-    terminal.now = 50_000;
+    assert_eq!(terminal.session.deadline(), Some(EdgeMs(90_000)));
+    terminal.now = EdgeMs(50_000);
     assert_eq!(terminal.send(Packet::PingReq), [Action::Send(Packet::PingResp)]);
     assert_eq!(terminal.tick(139_999), []);
     assert_eq!(disconnected(&terminal.tick(140_000)).0, Some(Reason::KEEP_ALIVE_TIMEOUT));
@@ -31,10 +31,10 @@ fn silence_ends_the_connection_after_one_and_a_half_times_the_keep_alive() {
 fn an_expired_credential_ends_the_connection() {
     let mut terminal = Terminal::new(SessionConfig::default());
     terminal.send(Packet::Connect(Box::new(connect(V5))));
-    let grant = Grant { expires_at_ms: Some(5_000), ..grant() };
+    let grant = Grant { expires_at_ms: Some(EdgeMs(5_000)), ..grant() };
     terminal.answer(|session, at, out| session.handle_authenticated(at, Ok(grant), out));
     terminal.answer(|session, at, out| session.handle_bound(at, Ok((bound(), Vec::new())), out));
-    assert_eq!(terminal.session.deadline(), Some(5_000));
+    assert_eq!(terminal.session.deadline(), Some(EdgeMs(5_000)));
     let out = terminal.tick(5_000);
     assert_eq!(disconnected(&out), (Some(Reason::NOT_AUTHORIZED), CloseCause::CredentialExpired));
 }

@@ -276,7 +276,7 @@ impl World {
                 self.terminal.room = room;
                 self.terminal.answer(|session, at, out| session.handle_writable(at, out))
             }
-            Input::Tick(ms) => self.terminal.tick(at.ms + ms),
+            Input::Tick(ms) => self.terminal.tick(at.ms.0 + ms),
             Input::LinkLost => {
                 self.terminal.session.link_lost();
                 self.forget_link();

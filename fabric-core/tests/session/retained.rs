@@ -115,8 +115,8 @@ fn several_subscriptions_get_theirs_one_after_the_other() {
 fn what_expired_meanwhile_is_not_sent_and_the_rest_says_what_is_left() {
     let mut terminal = Terminal::passing(V5);
     let out = terminal.subscribed(plain("#", QOS0));
-    terminal.now = 10_000;
-    let expiring = |at_ms| Kept { expires_at_ms: Some(at_ms), ..kept("a", QOS0) };
+    terminal.now = EdgeMs(10_000);
+    let expiring = |at_ms| Kept { expires_at_ms: Some(EdgeMs(at_ms)), ..kept("a", QOS0) };
     let out = page(&mut terminal, asked(&out), Ok((vec![expiring(10_000), expiring(12_000)], None)));
     assert_eq!(deliveries(&out).iter().map(|delivery| delivery.expiry_s).collect::<Vec<_>>(), [Some(2)]);
 }

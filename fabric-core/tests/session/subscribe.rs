@@ -106,11 +106,11 @@ fn too_many_requests_at_a_time_stop_reading_and_the_keep_alive_with_it() {
         last = terminal.send(subscribe(packet_id, &[(&format!("a/{packet_id}"), QOS1)]));
     }
     assert_eq!(terminal.session.deadline(), None, "we do not read: silence is not the terminal's");
-    terminal.now = 500_000;
+    terminal.now = EdgeMs(500_000);
     let request = request(&last);
     terminal.answer(|session, at, out| session.handle_changed(at, request, Ok(changed()), out));
     assert!(terminal.session.may_read());
-    assert_eq!(terminal.session.deadline(), Some(590_000));
+    assert_eq!(terminal.session.deadline(), Some(EdgeMs(590_000)));
 }
 
 /// Section 3.8.4: MQTT 5 has a code for it, 3.1.1 has not.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 pub(crate) use cluster_proto::{
-    AppId, DropReason, Epoch, Message, MessageProperties, Outcome, PushId, PushKind, Qos, SessionId,
+    AppId, DropReason, EdgeMs, Epoch, Message, MessageProperties, Outcome, PushId, PushKind, Qos, SessionId,
     TerminalId, TerminalNo,
     limits::{INFLIGHT_PER_TERMINAL_MAX, OWED_PER_PULL_MAX, QUEUED_PER_TERMINAL_MAX},
     link::{
@@ -40,13 +40,13 @@ pub(crate) const SHARE: TerminalNo = TerminalNo(99);
 
 pub(crate) struct Terminal {
     pub(crate) session: Session<Arc<Message>>,
-    pub(crate) now: u64,
+    pub(crate) now: EdgeMs,
     pub(crate) room: usize,
 }
 
 impl Terminal {
     pub(crate) fn new(config: SessionConfig) -> Self {
-        Self { session: Session::new(Arc::new(config), 0, 0xABC), now: 0, room: ROOM }
+        Self { session: Session::new(Arc::new(config), EdgeMs(0), 0xABC), now: EdgeMs(0), room: ROOM }
     }
 
     /// A terminal with CONNACK, caught up: live. Its session outlives the connection.
@@ -136,7 +136,7 @@ impl Terminal {
     }
 
     pub(crate) fn tick(&mut self, to_ms: u64) -> Vec<Out> {
-        self.now = to_ms;
+        self.now = EdgeMs(to_ms);
         self.answer(|session, at, out| session.handle_timeout(at, out))
     }
 

@@ -1,7 +1,7 @@
 //! From CONNECT to CONNACK.
 
 use cluster_proto::{
-    TerminalId,
+    EdgeMs, TerminalId,
     link::{Bound, RefuseReason},
 };
 
@@ -17,7 +17,7 @@ use crate::mqtt::{
 /// What CONNECT asked for, until it is answered.
 #[derive(Debug)]
 pub(super) struct Opening {
-    pub(super) deadline_ms: u64,
+    pub(super) deadline_ms: EdgeMs,
     /// `None`: it was empty, and the edge gives one.
     pub(super) client_id: Option<TerminalId>,
     clean_start: bool,

@@ -1,6 +1,6 @@
 //! Pushes and messages to the terminal.
 
-use cluster_proto::{Outcome, PushId, Qos, TerminalNo};
+use cluster_proto::{EdgeMs, Outcome, PushId, Qos, TerminalNo};
 
 use super::{
     Live, Session, Shown,
@@ -106,7 +106,7 @@ impl<M: MessageHandle> Session<M> {
         message: &M,
         own: bool,
         matching: Matching,
-        expires_at_ms: Option<u64>,
+        expires_at_ms: Option<EdgeMs>,
         out: &mut Vec<Action<M>>,
     ) -> Shown {
         let Some((cx, live)) = self.live_mut() else { return Shown::NotWanted };

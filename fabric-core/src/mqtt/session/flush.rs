@@ -1,6 +1,6 @@
 //! Handing out what is queued, as far as window and room go.
 
-use cluster_proto::{DropReason, Message, Outcome, PushId, Qos, link::Step};
+use cluster_proto::{DropReason, EdgeMs, Message, Outcome, PushId, Qos, link::Step};
 
 use super::{Context, Live, exchange::push_receipt, order::awaits_suback};
 use crate::mqtt::{
@@ -19,7 +19,7 @@ pub(super) struct Outgoing<M> {
     pub(super) message: M,
     pub(super) qos: Qos,
     pub(super) dup: bool,
-    pub(super) expires_at_ms: Option<u64>,
+    pub(super) expires_at_ms: Option<EdgeMs>,
     pub(super) view: View,
 }
 
@@ -226,7 +226,7 @@ fn len_min<M: MessageHandle>(cx: &Context, message: &M, waiting: &Waiting<M>) ->
 
 /// Message Expiry Interval: what remains, rounded up, so that it is not 0 while it lasts; nor for a QoS 2 exchange that
 /// goes on.
-fn remaining_s(at: Moment, expires_at_ms: Option<u64>) -> Option<u32> {
-    let remaining_ms = expires_at_ms?.saturating_sub(at.ms);
+fn remaining_s(at: Moment, expires_at_ms: Option<EdgeMs>) -> Option<u32> {
+    let remaining_ms = expires_at_ms?.ms_since(at.ms);
     Some(u32::try_from(remaining_ms.div_ceil(1_000)).unwrap_or(u32::MAX).max(1))
 }

@@ -1,7 +1,7 @@
 //! A session whose CONNACK was sent.
 
 use cluster_proto::{
-    DropReason, Outcome, PushId, Qos, SessionId, TerminalNo,
+    DropReason, EdgeMs, Outcome, PushId, Qos, SessionId, TerminalNo,
     link::{Bound, Unacknowledged, UnbindReason, WillFate},
 };
 
@@ -111,7 +111,7 @@ impl<M: MessageHandle> Live<M> {
         room && self.pending.len() < REQUESTS_MAX && self.put_off.is_none()
     }
 
-    pub(super) fn deadline(&self, cx: &Context) -> Option<u64> {
+    pub(super) fn deadline(&self, cx: &Context) -> Option<EdgeMs> {
         let expires = cx.grant.as_ref().and_then(|grant| grant.expires_at_ms);
         // While we do not read, silence is not the terminal's.
         let silence = self.keep_alive.deadline().filter(|_| self.may_read(cx));

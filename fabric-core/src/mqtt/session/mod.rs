@@ -20,7 +20,7 @@ mod will;
 use std::sync::Arc;
 
 use cluster_proto::{
-    PushId, SessionId, TerminalNo,
+    EdgeMs, PushId, SessionId, TerminalNo,
     limits::{
         INFLIGHT_PER_TERMINAL_MAX, MQTT_PACKET_LEN_MAX, SESSION_EXPIRY_MAX, SUBSCRIPTIONS_PER_SESSION_DEFAULT,
     },
@@ -149,7 +149,7 @@ struct Context {
     reason = "nearly every connection is live: a box would only add an allocation to each"
 )]
 enum Stage<M> {
-    AwaitConnect { deadline_ms: u64, random: u128 },
+    AwaitConnect { deadline_ms: EdgeMs, random: u128 },
     Authenticating(Box<Opening>),
     Binding(Box<Opening>),
     Live(Live<M>),
@@ -158,7 +158,7 @@ enum Stage<M> {
 
 impl<M: MessageHandle> Session<M> {
     /// A connection that was just opened. `random` becomes the id of a client that has none.
-    pub fn new(config: Arc<SessionConfig>, now_ms: u64, random: u128) -> Self {
+    pub fn new(config: Arc<SessionConfig>, now_ms: EdgeMs, random: u128) -> Self {
         let deadline_ms = now_ms.saturating_add(config.connect_timeout_ms);
         let cx = Context {
             subscriptions_max: u32::try_from(config.subscriptions_max).unwrap_or(u32::MAX),
@@ -252,7 +252,7 @@ impl<M: MessageHandle> Session<M> {
     }
 
     /// When to call [`Session::handle_timeout`]. Ask again after every input.
-    pub fn deadline(&self) -> Option<u64> {
+    pub fn deadline(&self) -> Option<EdgeMs> {
         match &self.stage {
             Stage::AwaitConnect { deadline_ms, .. } => Some(*deadline_ms),
             Stage::Authenticating(opening) | Stage::Binding(opening) => Some(opening.deadline_ms),
@@ -432,7 +432,7 @@ impl<'a> Farewell<'a> {
 }
 
 impl Context {
-    fn credential_expired(&self, now_ms: u64) -> bool {
+    fn credential_expired(&self, now_ms: EdgeMs) -> bool {
         self.grant.as_ref().and_then(|grant| grant.expires_at_ms).is_some_and(|expires| expires <= now_ms)
     }
 
