@@ -4,7 +4,8 @@
 //! - [`time`]: points in time, by the leader's clock and by an edge's.
 //! - [`limits`]: every maximum, in one place.
 //! - [`level`]: what the nodes of a cluster can do together.
-//! - [`message`]: what a push carries to a terminal.
+//! - [`head`]: what a push is.
+//! - [`message`]: what it carries to a terminal.
 //! - [`audience`]: whom it is for.
 //! - [`set`]: sets of terminals, as they travel and as they are stored.
 //! - [`status`]: the states of one (push, terminal) and their reasons.
@@ -23,6 +24,7 @@
 pub mod audience;
 pub mod codec;
 pub mod credential;
+pub mod head;
 pub mod ids;
 pub mod level;
 pub mod limits;
@@ -37,6 +39,7 @@ pub mod time;
 pub mod admin;
 
 pub use audience::{Audience, Sample};
+pub use head::PushHead;
 pub use ids::{AppId, Epoch, Incarnation, NodeId, PushId, SessionId, TerminalId, TerminalNo};
 pub use level::Level;
 pub use message::{Message, MessageProperties, PushKind, Qos, Will};

@@ -32,8 +32,8 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    AppId, AppReceipt, Epoch, Incarnation, Level, Message, NodeId, Outcome, PushId, Qos, SessionId,
-    TerminalId, TerminalNo, TerminalSet, Will, credential::PublicKey,
+    AppId, AppReceipt, Epoch, Incarnation, LeaderMs, Level, Message, NodeId, Outcome, PushHead, PushId, Qos,
+    SessionId, TerminalId, TerminalNo, TerminalSet, Will, credential::PublicKey,
 };
 
 /// ALPN of the link at a level.
@@ -717,6 +717,27 @@ pub struct SharedDelivery {
     pub urgent: bool,
 }
 
+impl SharedDelivery {
+    /// For the first member that gets it, without the message.
+    #[inline]
+    pub fn new(head: PushHead<LeaderMs>, share: TerminalNo, member: TerminalNo, granted: Qos) -> Self {
+        Self {
+            to: SharedInFlight { push: head.id(), group: share, member },
+            granted,
+            expires_at_ms: head.expires_at_ms().0,
+            dup: false,
+            message: None,
+            urgent: head.is_urgent(),
+        }
+    }
+
+    /// What the push is.
+    #[inline]
+    pub fn head(&self) -> PushHead<LeaderMs> {
+        PushHead::new(self.to.push, LeaderMs(self.expires_at_ms)).with_urgency(self.urgent)
+    }
+}
+
 /// A push and this edge's part of its audience.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct PushDelivery {
@@ -735,6 +756,28 @@ pub struct PushDelivery {
     pub message: Option<Message>,
     /// It overtakes ordinary ones.
     pub urgent: bool,
+}
+
+impl PushDelivery {
+    /// For `targets` alone, with the push's own QoS, without the message.
+    #[inline]
+    pub fn new(head: PushHead<LeaderMs>, targets: TerminalSet) -> Self {
+        Self {
+            push: head.id(),
+            targets,
+            targets_qos0: TerminalSet::new(),
+            best_effort: false,
+            expires_at_ms: head.expires_at_ms().0,
+            message: None,
+            urgent: head.is_urgent(),
+        }
+    }
+
+    /// What the push is.
+    #[inline]
+    pub fn head(&self) -> PushHead<LeaderMs> {
+        PushHead::new(self.push, LeaderMs(self.expires_at_ms)).with_urgency(self.urgent)
+    }
 }
 
 /// A page of what a terminal is owed.
@@ -764,6 +807,26 @@ pub struct OwedPush {
     pub dup: bool,
     /// It overtakes ordinary ones.
     pub urgent: bool,
+}
+
+impl OwedPush {
+    /// Not sent before, and with the push's own QoS.
+    #[inline]
+    pub fn new(head: PushHead<LeaderMs>) -> Self {
+        Self {
+            push: head.id(),
+            expires_at_ms: head.expires_at_ms().0,
+            qos0: false,
+            dup: false,
+            urgent: head.is_urgent(),
+        }
+    }
+
+    /// What the push is.
+    #[inline]
+    pub fn head(&self) -> PushHead<LeaderMs> {
+        PushHead::new(self.push, LeaderMs(self.expires_at_ms)).with_urgency(self.urgent)
+    }
 }
 
 // ---------------------------------------------------------------- receipts, publishes, payloads, transient
@@ -956,4 +1019,20 @@ pub struct Transient {
     pub members: Option<Vec<TerminalNo>>,
     /// An encoded [`Message`].
     pub body: Bytes,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_frame_of_a_push_gives_back_the_head_it_was_made_of() {
+        for urgent in [false, true] {
+            let head = PushHead::new(PushId(7), LeaderMs(9_000)).with_urgency(urgent);
+            let (share, member) = (TerminalNo(1), TerminalNo(2));
+            assert_eq!(PushDelivery::new(head, TerminalSet::one(member)).head(), head);
+            assert_eq!(SharedDelivery::new(head, share, member, Qos::AtLeastOnce).head(), head);
+            assert_eq!(OwedPush::new(head).head(), head);
+        }
+    }
 }

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use bytes::BytesMut;
 use cluster_proto::{
-    AppId, EdgeMs, Epoch, Message, MessageProperties, PushId, PushKind, Qos, SessionId, TerminalId,
+    AppId, EdgeMs, Epoch, Message, MessageProperties, PushHead, PushId, PushKind, Qos, SessionId, TerminalId,
     TerminalNo, link::Bound,
 };
 use edge::codec::{self, Outgoing};
@@ -68,15 +68,7 @@ fn fan_out_qos1() {
 fn guard_fan_out_qos1(terminals: &mut [Session<Outgoing>], message: &Outgoing) -> u32 {
     let (mut out, mut bytes, mut written) = (Vec::new(), BytesMut::new(), 0);
     for session in terminals {
-        let queued = Queued {
-            push: PushId(1),
-            message: Some(message.clone()),
-            qos0: false,
-            dup: false,
-            expires_at_ms: None,
-            shared: None,
-            urgent: false,
-        };
+        let queued = Queued::new(PushHead::new(PushId(1), EdgeMs::NEVER), Some(message.clone()));
         session.handle_push(AT, queued, &mut out);
         written += write(session, &mut out, &mut bytes);
     }

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use cluster_proto::{
-    AppId, EdgeMs, Epoch, Message, Outcome, PushId, Qos, TerminalId, TerminalNo, TerminalSet, Will,
+    AppId, EdgeMs, Epoch, Message, Outcome, PushHead, PushId, TerminalId, TerminalNo, TerminalSet, Will,
     link::{
         After, AppReceipts, Bound, ExchangeStep, FilterUse, Inbound, PublishOutcome, RefuseReason,
         RetainedAsk, SharedInFlight, Subscription, Unacknowledged, WillFate,
@@ -86,8 +86,8 @@ pub(crate) enum ShardDelivery {
     },
     /// Take back what was not written.
     Withdraw(PushId, TerminalSet),
-    /// A push for a share, for one member.
-    Shared(SharedPart),
+    /// A push for a share, for this member.
+    Shared(TerminalNo, Queued<Outgoing>),
     /// Take back what a member holds for its share.
     WithdrawShared(SharedInFlight),
     /// Terminals that have to pull.
@@ -112,29 +112,16 @@ pub(crate) struct RetainedPage {
     pub(crate) next: Option<String>,
 }
 
-/// See [`cluster_proto::link::SharedDelivery`].
-#[derive(Debug)]
-pub(crate) struct SharedPart {
-    pub(crate) to: SharedInFlight,
-    pub(crate) granted: Qos,
-    pub(crate) expires_at_ms: EdgeMs,
-    pub(crate) dup: bool,
-    pub(crate) message: Option<Outgoing>,
-    pub(crate) urgent: bool,
-}
-
 /// See [`cluster_proto::link::PushDelivery`].
 #[derive(Debug)]
 pub(crate) struct PushPart {
-    pub(crate) push: PushId,
+    pub(crate) head: PushHead<EdgeMs>,
     pub(crate) targets: Targets,
     /// Of the whole push, shared by the shards.
     pub(crate) qos0: Arc<TerminalSet>,
     pub(crate) best_effort: bool,
-    pub(crate) expires_at_ms: Option<EdgeMs>,
     /// `None`: [`ToShard::Payload`] follows.
     pub(crate) message: Option<Outgoing>,
-    pub(crate) urgent: bool,
 }
 
 /// Terminals of one shard. Most pushes are for one terminal: no bitmap for those.
@@ -148,12 +135,10 @@ pub(crate) enum Targets {
 /// See [`cluster_proto::link::OwedPush`].
 #[derive(Debug)]
 pub(crate) struct OwedPart {
-    pub(crate) push: PushId,
-    pub(crate) expires_at_ms: EdgeMs,
+    pub(crate) head: PushHead<EdgeMs>,
     pub(crate) qos0: bool,
     pub(crate) dup: bool,
     pub(crate) message: Option<Outgoing>,
-    pub(crate) urgent: bool,
 }
 
 /// Shard to hub, in order.

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use cluster_proto::{
-    AppId, EdgeMs, Epoch, Message, MessageProperties, PushId, PushKind, Qos, SessionId, TerminalId,
+    AppId, EdgeMs, Epoch, Message, MessageProperties, PushHead, PushId, PushKind, Qos, SessionId, TerminalId,
     TerminalNo,
     link::{Bound, PublishOutcome},
 };
@@ -136,15 +136,7 @@ fn guard_deliver_qos0(session: &mut Terminal, message: &Arc<Message>) -> u16 {
 
 fn deliver_qos1() {
     let message = message(Qos::AtLeastOnce);
-    let push = |n: u16| Queued {
-        push: PushId(n.into()),
-        message: Some(message.clone()),
-        qos0: false,
-        dup: false,
-        expires_at_ms: None,
-        shared: None,
-        urgent: false,
-    };
+    let push = |n: u16| Queued::new(PushHead::new(PushId(n.into()), EdgeMs::NEVER), Some(message.clone()));
     assert_eq!(guard_deliver_qos1(&mut live(), (1..=COUNT).map(push).collect()), COUNT);
 }
 

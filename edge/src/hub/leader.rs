@@ -3,14 +3,13 @@
 use std::sync::Arc;
 
 use cluster_proto::{
-    AppId, EdgeMs, Epoch, LeaderMs, Level, Message, Outcome, PushId, TerminalId, TerminalNo, TerminalSet,
-    codec,
+    AppId, EdgeMs, Epoch, Level, Message, Outcome, PushId, TerminalId, TerminalNo, TerminalSet, codec,
     link::{
         Deliver, Fetch, LeaderControl, Owed, OwedPush, Payload, PushDelivery, SharedDelivery, SharedInFlight,
         Transient, UnbindReason,
     },
 };
-use fabric_core::mqtt::{CloseCause, MessageHandle as _};
+use fabric_core::mqtt::{CloseCause, MessageHandle as _, Queued, Shared};
 use metrics::{counter, gauge};
 use net::link::FromLeader;
 
@@ -19,7 +18,7 @@ use crate::{
     codec::Outgoing,
     interest::Places,
     listener::Kind,
-    messages::{OwedPart, PushPart, ShardDelivery, SharedPart, Targets, ToShard},
+    messages::{OwedPart, PushPart, ShardDelivery, Targets, ToShard},
     metrics as names,
 };
 
@@ -110,14 +109,13 @@ impl Hub {
     }
 
     fn deliver_push(&mut self, delivery: PushDelivery) {
-        let PushDelivery { push, targets, targets_qos0, best_effort, expires_at_ms, message, urgent } =
-            delivery;
+        let head = self.link.leader_clock().edge_head(delivery.head());
+        let PushDelivery { targets, targets_qos0, best_effort, message, .. } = delivery;
         let message = match message {
-            Some(message) => Some(self.keep(push, message)),
-            None => self.cache.get(push),
+            Some(message) => Some(self.keep(head.id(), message)),
+            None => self.cache.get(head.id()),
         };
         let qos0 = Arc::new(targets_qos0);
-        let expires_at_ms = Some(self.link.leader_clock().edge_ms(LeaderMs(expires_at_ms)));
         let parts = self.bindings.split(&targets);
         let places = message.as_ref().and_then(|message| Places::of(message.message()));
         for (shard, targets) in (0u16..).zip(parts) {
@@ -125,17 +123,10 @@ impl Hub {
                 continue;
             }
             if message.is_none() {
-                self.await_payload(push, shard);
+                self.await_payload(head.id(), shard);
             }
-            let part = PushPart {
-                push,
-                targets,
-                qos0: Arc::clone(&qos0),
-                best_effort,
-                expires_at_ms,
-                message: message.clone(),
-                urgent,
-            };
+            let part =
+                PushPart { head, targets, qos0: Arc::clone(&qos0), best_effort, message: message.clone() };
             self.deliver(shard, ShardDelivery::Push(part));
         }
     }
@@ -149,16 +140,8 @@ impl Hub {
     }
 
     fn owed_part(&mut self, shard: u16, owed: OwedPush) -> OwedPart {
-        let OwedPush { push, expires_at_ms, qos0, dup, urgent } = owed;
-        let message = self.message(push, shard);
-        OwedPart {
-            push,
-            expires_at_ms: self.link.leader_clock().edge_ms(LeaderMs(expires_at_ms)),
-            qos0,
-            dup,
-            message,
-            urgent,
-        }
+        let head = self.link.leader_clock().edge_head(owed.head());
+        OwedPart { head, qos0: owed.qos0, dup: owed.dup, message: self.message(head.id(), shard) }
     }
 
     fn deliver_withdraw(&mut self, push: PushId, targets: &TerminalSet) {
@@ -176,15 +159,16 @@ impl Hub {
     }
 
     fn deliver_shared(&mut self, delivery: SharedDelivery) {
-        let SharedDelivery { to, granted, expires_at_ms, dup, message, urgent } = delivery;
+        let head = self.link.leader_clock().edge_head(delivery.head());
+        let SharedDelivery { to, granted, dup, message, .. } = delivery;
         let message = message.map(|message| self.keep(to.push, message));
         let Some(shard) = self.bindings.shard_of(to.member) else {
             return self.link.receipt(to.push, Outcome::NotWritten, to.group);
         };
         let message = message.or_else(|| self.message(to.push, shard));
-        let expires_at_ms = self.link.leader_clock().edge_ms(LeaderMs(expires_at_ms));
-        let part = SharedPart { to, granted, expires_at_ms, dup, message, urgent };
-        self.deliver(shard, ShardDelivery::Shared(part));
+        let shared = Some(Shared { share: to.group, granted });
+        let queued = Queued { dup, shared, ..Queued::new(head, message) };
+        self.deliver(shard, ShardDelivery::Shared(to.member, queued));
     }
 
     fn withdraw_shared(&mut self, held: SharedInFlight) {

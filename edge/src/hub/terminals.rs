@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use cluster_proto::{
-    AppId, Epoch, LeaderMs, Qos, TerminalId,
+    AppId, EdgeMs, Epoch, LeaderMs, PushHead, Qos, TerminalId,
     link::{
         Bind, Bound, Outbound, OutboundStage, RefuseReason, SessionReplyBody, SessionRequestBody, Subscribe,
         Subscription, Unbind, UnbindReason, Unsubscribe, WillFate,
@@ -243,8 +243,9 @@ impl Hub {
         };
         let shared = (bound.no != Some(target)).then_some(Shared { share: target, granted });
         let expires_at_ms = expires_at_ms.map(|expires| self.link.leader_clock().edge_ms(LeaderMs(expires)));
-        // What was begun has its place already.
-        Queued { push, message, qos0: false, dup: true, expires_at_ms, shared, urgent: false }
+        // Urgent or not, what was begun has its place already.
+        let head = PushHead::new(push, expires_at_ms.unwrap_or(EdgeMs::NEVER));
+        Queued { dup: true, shared, ..Queued::new(head, message) }
     }
 
     /// Nobody wants this binding. CONNACK was never sent, so there is no will to publish.

@@ -1,12 +1,12 @@
 //! Deliveries from the leader, and QoS 0 messages.
 
 use cluster_proto::{AppId, EdgeMs, Epoch, Outcome, PushId, TerminalNo, TerminalSet, link::SharedInFlight};
-use fabric_core::mqtt::{Matching, MessageHandle as _, Moment, Queued, Shared, Shown};
+use fabric_core::mqtt::{Matching, MessageHandle as _, Moment, Queued, Shown};
 
 use super::{Peer, Shard, TRANSIENT_ROOM};
 use crate::{
     codec::Outgoing,
-    messages::{LinkNo, OwedPart, PushPart, ShardDelivery, SharedPart, ToHub},
+    messages::{LinkNo, OwedPart, PushPart, ShardDelivery, ToHub},
 };
 
 /// Messages that are shown together: what is written for one terminal stays in the processor's cache.
@@ -55,7 +55,7 @@ impl Shard {
             ShardDelivery::Push(part) => self.deliver_push(&part),
             ShardDelivery::Owed { no, epoch, pushes, live } => self.deliver_owed(no, epoch, pushes, live),
             ShardDelivery::Withdraw(push, targets) => self.withdraw(push, &targets),
-            ShardDelivery::Shared(part) => self.deliver_shared(part),
+            ShardDelivery::Shared(member, queued) => self.deliver_shared(member, queued),
             ShardDelivery::WithdrawShared(held) => self.withdraw_shared(held),
             ShardDelivery::Behind(targets) => targets.for_each(|no| self.fall_behind(no)),
         }
@@ -65,8 +65,11 @@ impl Shard {
         part.targets.for_each(|no| self.deliver_push_to(no, part));
         if part.best_effort {
             match &part.message {
-                Some(message) => self.show_best_effort(message.clone(), part.expires_at_ms),
-                None => self.waiting.entry(part.push).or_default().best_effort = Some(part.expires_at_ms),
+                Some(message) => self.show_best_effort(message.clone(), part.head.expires_at_ms()),
+                None => {
+                    self.waiting.entry(part.head.id()).or_default().best_effort =
+                        Some(part.head.expires_at_ms())
+                }
             }
         }
     }
@@ -74,17 +77,9 @@ impl Shard {
     fn deliver_push_to(&mut self, no: TerminalNo, part: &PushPart) {
         let Some(slot) = self.by_no.get(&no).copied() else { return };
         if part.message.is_none() {
-            self.await_payload(part.push, slot);
+            self.await_payload(part.head.id(), slot);
         }
-        let queued = Queued {
-            push: part.push,
-            message: part.message.clone(),
-            qos0: part.qos0.contains(no),
-            dup: false,
-            expires_at_ms: part.expires_at_ms,
-            shared: None,
-            urgent: part.urgent,
-        };
+        let queued = Queued { qos0: part.qos0.contains(no), ..Queued::new(part.head, part.message.clone()) };
         self.with_session(slot, |session, at, out| session.handle_push(at, queued, out));
     }
 
@@ -95,16 +90,12 @@ impl Shard {
             return; // asked for by an earlier connection
         }
         for owed in pushes.iter().filter(|owed| owed.message.is_none()) {
-            self.await_payload(owed.push, slot);
+            self.await_payload(owed.head.id(), slot);
         }
         let queued = pushes.into_iter().map(|owed| Queued {
-            push: owed.push,
-            message: owed.message,
             qos0: owed.qos0,
             dup: owed.dup,
-            expires_at_ms: Some(owed.expires_at_ms),
-            shared: None,
-            urgent: owed.urgent,
+            ..Queued::new(owed.head, owed.message)
         });
         self.with_session(slot, |session, at, out| session.handle_owed(at, queued, live, out));
     }
@@ -129,18 +120,14 @@ impl Shard {
     }
 
     /// The session answers NotWritten if it cannot take it.
-    fn deliver_shared(&mut self, part: SharedPart) {
-        let SharedPart { to, granted, expires_at_ms, dup, message, urgent } = part;
-        let SharedInFlight { push, group: share, member } = to;
+    fn deliver_shared(&mut self, member: TerminalNo, queued: Queued<Outgoing>) {
         let Some(slot) = self.by_no.get(&member).copied() else {
-            return self.tell_hub(ToHub::Receipt(push, Outcome::NotWritten, share));
+            let target = queued.shared.map_or(member, |shared| shared.share);
+            return self.tell_hub(ToHub::Receipt(queued.head.id(), Outcome::NotWritten, target));
         };
-        if message.is_none() {
-            self.await_payload(push, slot);
+        if queued.message.is_none() {
+            self.await_payload(queued.head.id(), slot);
         }
-        let shared = Some(Shared { share, granted });
-        let expires_at_ms = Some(expires_at_ms);
-        let queued = Queued { push, message, qos0: false, dup, expires_at_ms, shared, urgent };
         self.with_session(slot, |session, at, out| session.handle_push(at, queued, out));
     }
 
@@ -177,8 +164,9 @@ impl Shard {
     }
 
     /// Shows a push to those who are not in its audience, because this edge alone keeps their subscription.
-    fn show_best_effort(&mut self, message: Outgoing, expires_at_ms: Option<EdgeMs>) {
-        self.show_all(&[Transient::from_elsewhere(message, expires_at_ms)], Matching::BestEffort, |_, _| {});
+    fn show_best_effort(&mut self, message: Outgoing, expires_at_ms: EdgeMs) {
+        let shown = Transient::from_elsewhere(message, Some(expires_at_ms));
+        self.show_all(&[shown], Matching::BestEffort, |_, _| {});
     }
 
     // ------------------------------------------------------------ messages without status

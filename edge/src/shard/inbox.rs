@@ -78,7 +78,7 @@ impl Shard {
             let stages = bound.outbound.iter().map(|outbound| outbound.stage);
             for (queued, stage) in outbound.iter().zip(stages) {
                 if queued.message.is_none() && stage != OutboundStage::Received {
-                    self.await_payload(queued.push, conn.slot);
+                    self.await_payload(queued.head.id(), conn.slot);
                 }
             }
             self.counters.connects.increment(1);

@@ -142,7 +142,7 @@ impl Peer {
 struct Waiting {
     connections: Vec<(u32, u64)>,
     /// Also to be shown to best-effort subscribers, until this time.
-    best_effort: Option<Option<EdgeMs>>,
+    best_effort: Option<EdgeMs>,
 }
 
 impl Shard {

@@ -7,7 +7,7 @@ use std::{
 };
 
 use cluster_proto::{
-    AppId, EdgeMs, Epoch, Message, MessageProperties, NodeId, PushKind, Qos,
+    AppId, EdgeMs, Epoch, Message, MessageProperties, NodeId, PushHead, PushKind, Qos,
     link::{Bound, WillFate},
 };
 use tokio::time::sleep;
@@ -167,12 +167,10 @@ async fn what_was_queued_without_a_lease_is_handed_out_when_there_is_one() {
     // No room: it is queued.
     shard.connections[slot as usize].out.tail(&mut shard.pool).resize(OUT_ROOM, 0);
     let push = OwedPart {
-        push: PushId(1),
-        expires_at_ms: EdgeMs::NEVER,
+        head: PushHead::new(PushId(1), EdgeMs::NEVER),
         qos0: false,
         dup: false,
         message: Some(Outgoing::new(message("t", b"late"))),
-        urgent: false,
     };
     let page = ShardDelivery::Owed { no: NO, epoch: EPOCH, pushes: vec![push], live: true };
     shard.handle(ToShard::Deliver(link, page));

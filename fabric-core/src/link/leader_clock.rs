@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use cluster_proto::{EdgeMs, LeaderMs};
+use cluster_proto::{EdgeMs, LeaderMs, PushHead};
 
 /// Answers remembered: some seconds of heartbeats. Old ones go, so that a leader's clock that is set does not mislead
 /// for longer.
@@ -39,10 +39,18 @@ impl LeaderClock {
         let Some(ahead_ms) = self.ahead_ms.iter().min() else { return EdgeMs::PAST };
         u64::try_from(i128::from(leader_ms.0) - i128::from(*ahead_ms)).map_or(EdgeMs::PAST, EdgeMs)
     }
+
+    /// The same push, expiring by our clock.
+    #[inline]
+    pub fn edge_head(&self, head: PushHead<LeaderMs>) -> PushHead<EdgeMs> {
+        head.with_expiry(self.edge_ms(head.expires_at_ms()))
+    }
 }
 
 #[cfg(test)]
 mod tests {
+    use cluster_proto::PushId;
+
     use super::*;
 
     #[test]
@@ -74,5 +82,13 @@ mod tests {
         assert_eq!(clock.edge_ms(LeaderMs(u64::MAX)), EdgeMs(0));
         clock.answered(EdgeMs(5), LeaderMs(1_000_000));
         assert_eq!(clock.edge_ms(LeaderMs(10)), EdgeMs(0));
+    }
+
+    #[test]
+    fn of_a_head_only_the_expiry_changes() {
+        let mut clock = LeaderClock::default();
+        clock.answered(EdgeMs(0), LeaderMs(1_000));
+        let head = clock.edge_head(PushHead::new(PushId(7), LeaderMs(1_500)).with_urgency(true));
+        assert_eq!((head.id(), head.expires_at_ms(), head.is_urgent()), (PushId(7), EdgeMs(500), true));
     }
 }

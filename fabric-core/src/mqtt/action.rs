@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use cluster_proto::{
-    AppId, EdgeMs, Message, Outcome, PushId, Qos, TerminalId, TerminalNo, Will,
+    AppId, EdgeMs, Message, Outcome, PushHead, PushId, Qos, TerminalId, TerminalNo, Will,
     link::{After, AppReceipts, Step, Subscription, Unacknowledged, WillFate},
 };
 
@@ -236,20 +236,24 @@ pub struct Kept<M> {
 /// A push for a live terminal, or one of those it is owed.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Queued<M> {
-    /// Which.
-    pub push: PushId,
+    /// What it is. A retained message has one too, which may expire [`EdgeMs::NEVER`].
+    pub head: PushHead<EdgeMs>,
     /// `None`: not here yet, `handle_payload` follows. What is queued behind it waits, so that order holds.
     pub message: Option<M>,
     /// Its subscription granted QoS 0 only.
     pub qos0: bool,
     /// May have been sent before.
     pub dup: bool,
-    /// After this it is not written any more.
-    pub expires_at_ms: Option<EdgeMs>,
     /// The terminal gets it as a member of a share.
     pub shared: Option<Shared>,
-    /// It overtakes what is ordinary and not begun.
-    pub urgent: bool,
+}
+
+impl<M> Queued<M> {
+    /// For the terminal itself, not sent before, and with the push's own QoS.
+    #[inline]
+    pub fn new(head: PushHead<EdgeMs>, message: Option<M>) -> Self {
+        Self { head, message, qos0: false, dup: false, shared: None }
+    }
 }
 
 /// For which share a terminal gets a push.

@@ -22,7 +22,7 @@
 use std::collections::VecDeque;
 
 use cluster_proto::{
-    EdgeMs, PushId, Qos, TerminalNo,
+    EdgeMs, PushHead, PushId, Qos, TerminalNo,
     limits::{OWED_PER_PULL_MAX, QUEUED_PER_TERMINAL_MAX, URGENT_BEYOND_MAX},
     link::After,
 };
@@ -82,14 +82,14 @@ impl<M> Waiting<M> {
     }
 
     fn is(&self, push: PushId, share: Option<TerminalNo>) -> bool {
-        self.queued.push == push && self.share() == share
+        self.queued.head.id() == push && self.share() == share
     }
 
     /// Whether it may no longer be written. A QoS 2 exchange that an earlier connection began was handed out in time, and
     /// goes on as it was ([MQTT-4.3.3-7]); what QoS 1 sends again is a hand-out like the first (I3).
     pub(super) fn is_expired(&self, now_ms: EdgeMs) -> bool {
         let goes_on = self.origin == Origin::Resumed && self.qos == Qos::ExactlyOnce;
-        !goes_on && self.queued.expires_at_ms.is_some_and(|expires| expires <= now_ms)
+        !goes_on && self.queued.head.expires_at_ms() <= now_ms
     }
 }
 
@@ -141,24 +141,24 @@ impl<M> Deliveries<M> {
     /// Takes a dispatched push, unless the terminal is not live. Whoever is live has seen everything up to `after`,
     /// so an older push is a repetition.
     pub(super) fn push_live(&mut self, waiting: Waiting<M>) {
-        let (push, urgent) = (waiting.queued.push, waiting.queued.urgent);
-        let is_live = if urgent { self.urgent_live } else { self.feed == Feed::Live };
-        if !is_live || push <= self.last(urgent) {
+        let head = waiting.queued.head;
+        let is_live = if head.is_urgent() { self.urgent_live } else { self.feed == Feed::Live };
+        if !is_live || self.has_passed(head) {
             return;
         }
-        if self.has_begun(push) {
-            self.pass(push, urgent);
-        } else if self.has_room(urgent) {
-            self.pass(push, urgent);
+        if self.has_begun(head.id()) {
+            self.pass(head);
+        } else if self.has_room(head) {
+            self.pass(head);
             self.put(waiting);
         } else {
-            self.miss(urgent);
+            self.miss(head);
         }
     }
 
     /// A push did not fit: it is pulled later, and until then nothing newer of its priority is taken.
-    fn miss(&mut self, urgent: bool) {
-        self.urgent_live &= !urgent;
+    fn miss(&mut self, head: PushHead<EdgeMs>) {
+        self.urgent_live &= !head.is_urgent();
         if self.feed == Feed::Live {
             self.feed = Feed::Behind;
         }
@@ -186,12 +186,12 @@ impl<M> Deliveries<M> {
         self.urgent_live = false;
     }
 
-    fn last(&self, urgent: bool) -> PushId {
-        if urgent { self.after.urgent } else { self.after.ordinary }
+    fn has_passed(&self, head: PushHead<EdgeMs>) -> bool {
+        head.id() <= if head.is_urgent() { self.after.urgent } else { self.after.ordinary }
     }
 
-    fn has_room(&self, urgent: bool) -> bool {
-        usize::from(self.pushes) < if urgent { PUSHES_MAX } else { QUEUED_PER_TERMINAL_MAX }
+    fn has_room(&self, head: PushHead<EdgeMs>) -> bool {
+        usize::from(self.pushes) < if head.is_urgent() { PUSHES_MAX } else { QUEUED_PER_TERMINAL_MAX }
     }
 
     /// Whether `push` was handed out on this connection beside the order of `after`.
@@ -199,12 +199,12 @@ impl<M> Deliveries<M> {
         self.resumed.contains(&push) || self.window.holds(push, None)
     }
 
-    /// Everything of its priority up to `push` is queued here, or was.
-    fn pass(&mut self, push: PushId, urgent: bool) {
-        if urgent {
-            self.after.urgent = push;
+    /// Everything of its priority up to this push is queued here, or was.
+    fn pass(&mut self, head: PushHead<EdgeMs>) {
+        if head.is_urgent() {
+            self.after.urgent = head.id();
         } else {
-            self.after.ordinary = push;
+            self.after.ordinary = head.id();
         }
         if !self.resumed.is_empty() {
             // Of which priority they are is not known.
@@ -215,8 +215,8 @@ impl<M> Deliveries<M> {
 
     /// The connection goes on with a delivery of the one before it.
     pub(super) fn resume(&mut self, waiting: Waiting<M>) {
-        if waiting.share().is_none() && !waiting.queued.push.is_retained() {
-            self.resumed.push(waiting.queued.push);
+        if waiting.share().is_none() && !waiting.queued.head.id().is_retained() {
+            self.resumed.push(waiting.queued.head.id());
         }
         self.enqueue(waiting);
     }
@@ -224,11 +224,11 @@ impl<M> Deliveries<M> {
     /// Takes a push for a share this terminal is a member of, in its turn behind what is queued. `false`: not live, or
     /// full, and another member has to get it.
     pub(super) fn push_shared(&mut self, waiting: Waiting<M>) -> bool {
-        let (push, share) = (waiting.queued.push, waiting.share());
+        let (push, share) = (waiting.queued.head.id(), waiting.share());
         if self.window.holds(push, share) || self.queue.iter().any(|queued| queued.is(push, share)) {
             return true;
         }
-        if self.feed != Feed::Live || !self.has_room(waiting.queued.urgent) {
+        if self.feed != Feed::Live || !self.has_room(waiting.queued.head) {
             return false;
         }
         self.put(waiting);
@@ -249,32 +249,32 @@ impl<M> Deliveries<M> {
         self.feed = if live { Feed::Live } else { Feed::Behind };
         self.urgent_live |= live;
         for waiting in pushes {
-            let (push, urgent) = (waiting.queued.push, waiting.queued.urgent);
+            let head = waiting.queued.head;
             // A page brings urgent ones first: before an ordinary one there were all of them.
-            self.urgent_live |= !urgent;
-            if push <= self.last(urgent) {
+            self.urgent_live |= !head.is_urgent();
+            if self.has_passed(head) {
                 continue;
             }
-            if self.has_begun(push) {
-                self.pass(push, urgent);
+            if self.has_begun(head.id()) {
+                self.pass(head);
                 continue;
             }
-            if !self.has_room(urgent) {
+            if !self.has_room(head) {
                 // More than fits: the rest is pulled again.
-                return self.miss(urgent);
+                return self.miss(head);
             }
-            self.pass(push, urgent);
+            self.pass(head);
             self.put(waiting);
         }
     }
 
     /// Puts a push into its place in the queue.
     fn put(&mut self, waiting: Waiting<M>) {
-        if !waiting.queued.urgent {
+        if !waiting.queued.head.is_urgent() {
             return self.enqueue(waiting);
         }
         // What is begun holds places of the window: before it, an urgent one could wait for a place for ever.
-        let keeps_its_place = |queued: &Waiting<M>| queued.queued.urgent || queued.is_begun();
+        let keeps_its_place = |queued: &Waiting<M>| queued.queued.head.is_urgent() || queued.is_begun();
         let at = self.queue.iter().rposition(keeps_its_place).map_or(0, |last| last + 1);
         self.note(&waiting);
         self.queue.insert(at, waiting);
@@ -329,7 +329,7 @@ impl<M> Deliveries<M> {
 
     /// The next that waits for the message of `push`.
     pub(super) fn waiting_for(&mut self, push: PushId) -> Option<&mut Waiting<M>> {
-        self.queue.iter_mut().find(|waiting| waiting.queued.push == push && !waiting.is_here())
+        self.queue.iter_mut().find(|waiting| waiting.queued.head.id() == push && !waiting.is_here())
     }
 
     pub(super) fn pop(&mut self) -> Option<Waiting<M>> {
@@ -349,26 +349,18 @@ mod tests {
     use super::*;
 
     fn push(id: u64) -> Waiting<()> {
-        let queued = Queued {
-            push: PushId(id),
-            message: Some(()),
-            qos0: false,
-            dup: false,
-            expires_at_ms: None,
-            shared: None,
-            urgent: false,
-        };
+        let queued = Queued::new(PushHead::new(PushId(id), EdgeMs::NEVER), Some(()));
         Waiting { queued, qos: Qos::AtLeastOnce, packet_id: None, origin: Origin::Push }
     }
 
     fn urgent(id: u64) -> Waiting<()> {
         let mut waiting = push(id);
-        waiting.queued.urgent = true;
+        waiting.queued.head = waiting.queued.head.with_urgency(true);
         waiting
     }
 
     fn ids(deliveries: &Deliveries<()>) -> Vec<u64> {
-        deliveries.queue.iter().map(|waiting| waiting.queued.push.0).collect()
+        deliveries.queue.iter().map(|waiting| waiting.queued.head.id().0).collect()
     }
 
     fn live() -> Deliveries<()> {
@@ -404,7 +396,7 @@ mod tests {
         deliveries.page([push(7), push(8)], true);
         deliveries.push_live(push(8));
         deliveries.push_live(push(10));
-        let ids: Vec<u64> = deliveries.queue.iter().map(|waiting| waiting.queued.push.0).collect();
+        let ids: Vec<u64> = deliveries.queue.iter().map(|waiting| waiting.queued.head.id().0).collect();
         assert_eq!(ids, [7, 8, 10]);
     }
 
@@ -551,5 +543,11 @@ mod tests {
         deliveries.fall_behind();
         deliveries.push_live(urgent(2));
         assert_eq!(ids(&deliveries), []);
+    }
+
+    #[test]
+    fn a_place_in_the_queue_takes_at_most_56_bytes() {
+        let size = size_of::<Waiting<std::sync::Arc<()>>>();
+        assert!(size <= 56, "{size}");
     }
 }

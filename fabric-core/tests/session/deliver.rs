@@ -79,10 +79,10 @@ fn an_expired_push_is_not_written_and_the_leader_is_told_when_it_asks() {
     let mut terminal = Terminal::live(V5);
     terminal.room = 0;
     let mut short = queued(1, message(QOS1));
-    short.expires_at_ms = Some(EdgeMs(1_000));
+    short.head = short.head.with_expiry(EdgeMs(1_000));
     terminal.queue(short);
     let mut long = queued(2, message(QOS1));
-    long.expires_at_ms = Some(EdgeMs(61_001));
+    long.head = long.head.with_expiry(EdgeMs(61_001));
     terminal.queue(long);
     (terminal.room, terminal.now) = (ROOM, EdgeMs(1_000));
     let out = terminal.answer(|session, at, out| session.handle_writable(at, out));
@@ -146,7 +146,7 @@ fn a_missing_payload_holds_up_what_is_behind_it() {
     let payload = Some(message(QOS1));
     let out = terminal.answer(|session, at, out| session.handle_payload(at, PushId(1), payload, out));
     assert_eq!(packet_ids(&out), [1, 2]);
-    missing.push = PushId(3);
+    missing.head = PushHead::new(PushId(3), EdgeMs::NEVER);
     terminal.queue(missing);
     terminal.push(4);
     let out = terminal.answer(|session, at, out| session.handle_payload(at, PushId(3), None, out));
@@ -191,7 +191,7 @@ fn a_slow_terminal_falls_behind_and_catches_up_when_half_empty() {
 fn an_urgent_push_comes_next_however_much_else_a_slow_terminal_is_owed() {
     let connect = connect_with(|properties| properties.receive_maximum = Some(1));
     let mut terminal = Terminal::bound(connect, bound());
-    let urgent = |id| Queued { urgent: true, ..queued(id, message(QOS1)) };
+    let urgent = |id| urgent(queued(id, message(QOS1)));
     let mut out = Vec::new();
     for first in [1, 65] {
         let page = (first..first + 64).map(|id| queued(id, message(QOS1)));
@@ -227,7 +227,7 @@ fn after_a_leader_change_catching_up_continues_where_it_was() {
     // More is missing than the leader sorts out, urgent pushes among it: none may overtake them.
     let out = terminal.answer(|session, at, out| session.handle_owed(at, [], false, out));
     assert!(matches!(&out[..], [Action::Pull { after: After { ordinary: PushId(4), .. }, .. }]), "{out:?}");
-    assert_eq!(terminal.queue(Queued { urgent: true, ..queued(9, message(QOS1)) }), []);
+    assert_eq!(terminal.queue(urgent(queued(9, message(QOS1)))), []);
     // Without a leader nobody answers that.
     terminal.session.link_lost();
     assert!(!terminal.session.is_paused());
@@ -249,8 +249,7 @@ fn a_message_whose_publisher_named_no_expiry_goes_without_one() {
     let mut terminal = Terminal::live(V5);
     for (id, tells_expiry) in [(1, true), (2, false)] {
         let message = Message { tells_expiry, ..(*message(QOS1)).clone() };
-        let expires_at_ms = Some(terminal.now + 5_000);
-        let out = terminal.queue(Queued { expires_at_ms, ..queued(id, Arc::new(message)) });
+        let out = terminal.queue(expiring(terminal.now + 5_000, queued(id, Arc::new(message))));
         let expiry = out.iter().filter_map(|action| match action {
             Action::Deliver(delivery) => Some(delivery.expiry_s),
             _ => None,

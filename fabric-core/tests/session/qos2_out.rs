@@ -163,7 +163,7 @@ fn what_expires_or_is_too_large_is_not_begun_or_given_up() {
     let payload = vec![0; 90].into();
     let large = Message { payload, kind: PushKind::Identity, ..(*message(QOS2)).clone() };
     assert_eq!(terminal.queue(queued(1, large.into())), [receipt(1, Outcome::Dropped(DropReason::TooLarge))]);
-    let short = Queued { expires_at_ms: Some(EdgeMs(10)), ..identity(2, QOS2) };
+    let short = expiring(EdgeMs(10), identity(2, QOS2));
     let request = step(&terminal.queue(short));
     terminal.now = EdgeMs(10);
     let out = terminal.recorded(request);

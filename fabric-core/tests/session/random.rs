@@ -200,16 +200,17 @@ impl World {
         self.last_push += 1;
         let payload = self.last_push.to_be_bytes().to_vec().into();
         let message = Message { payload, kind: PushKind::Identity, ..(*message(qos)).clone() };
-        let expires_at_ms = ttl_ms.map(|ttl_ms| self.terminal.now + ttl_ms);
-        let queued = Queued { expires_at_ms, urgent, ..queued(self.last_push, message.into()) };
-        self.pushes.insert(queued.push, queued.clone());
+        let expires_at_ms = ttl_ms.map_or(EdgeMs::NEVER, |ttl_ms| self.terminal.now + ttl_ms);
+        let head = PushHead::new(PushId(self.last_push), expires_at_ms).with_urgency(urgent);
+        let queued = Queued::new(head, Some(Arc::new(message)));
+        self.pushes.insert(queued.head.id(), queued.clone());
         queued
     }
 
     /// What the leader would call owed.
     fn is_owed(&self, queued: &Queued<Arc<Message>>) -> bool {
-        let expired = queued.expires_at_ms.is_some_and(|expires| expires <= self.terminal.now);
-        !expired && !self.settled.contains(&queued.push) && !self.withdrawn.contains(&queued.push)
+        let expired = queued.head.expires_at_ms() <= self.terminal.now;
+        !expired && !self.settled.contains(&queued.head.id()) && !self.withdrawn.contains(&queued.head.id())
     }
 
     fn apply(&mut self, input: Input) {
@@ -308,7 +309,7 @@ impl World {
         let is_paused = self.terminal.session.is_paused();
         let held: BTreeSet<_> = self.terminal.session.in_flight().map(|(push, _)| push).collect();
         let is_missing =
-            |queued: &&Queued<Arc<Message>>| self.is_owed(queued) && !held.contains(&queued.push);
+            |queued: &&Queued<Arc<Message>>| self.is_owed(queued) && !held.contains(&queued.head.id());
         let missing: Vec<_> = self.pushes.values().filter(is_missing).cloned().collect();
         let mut out = self.terminal.answer(|session, at, out| session.link_ready(at, out));
         if !is_paused {
@@ -401,11 +402,12 @@ impl World {
     fn owed(&mut self, count: u8, live: bool) -> Vec<Out> {
         let Some((after, max)) = self.pulled.take() else { return Vec::new() };
         let is_next = |queued: &&Queued<Arc<Message>>| {
-            queued.push > if queued.urgent { after.urgent } else { after.ordinary } && self.is_owed(queued)
+            queued.head.id() > if queued.head.is_urgent() { after.urgent } else { after.ordinary }
+                && self.is_owed(queued)
         };
         let mut page: Vec<_> = self.pushes.values().filter(is_next).cloned().collect();
         // Sorted by nothing else: each priority keeps its order.
-        page.sort_by_key(|queued| !queued.urgent);
+        page.sort_by_key(|queued| !queued.head.is_urgent());
         let count = usize::from(count.min(max as u8));
         let live = live && page.len() <= count;
         page.truncate(count);
@@ -439,7 +441,7 @@ impl World {
             return;
         }
         let lost: Vec<_> =
-            self.pushes.values().filter(|queued| self.is_owed(queued)).map(|q| q.push).collect();
+            self.pushes.values().filter(|queued| self.is_owed(queued)).map(|q| q.head.id()).collect();
         assert_eq!(lost, [], "owed, and never delivered");
         assert!(self.in_flight.is_empty(), "exchanges that never end: {:?}", self.in_flight);
     }
@@ -485,7 +487,7 @@ impl World {
         let mut push = PushId(0);
         if !delivery.retain {
             push = PushId(u64::from_be_bytes(delivery.message.payload[..].try_into().unwrap()));
-            let urgent = self.pushes[&push].urgent;
+            let urgent = self.pushes[&push].head.is_urgent();
             let last = if urgent { &mut self.last_written.urgent } else { &mut self.last_written.ordinary };
             assert!(push > *last, "first deliveries of a priority come in order (I12)");
             assert!(!self.not_written.contains(&push), "written after NotWritten (I3)");

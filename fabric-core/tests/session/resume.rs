@@ -158,7 +158,7 @@ fn what_has_expired_meanwhile_goes_on_with_qos_2_alone() {
     let mut terminal = Terminal::opened(connect(V5), grant());
     terminal.now = EdgeMs(50_000);
     let outbound = vec![outbound(1, 1, OutboundStage::Begun), outbound(2, 2, OutboundStage::Sent)];
-    let expired = |queued| Queued { expires_at_ms: Some(EdgeMs(40_000)), ..queued };
+    let expired = |queued| expiring(EdgeMs(40_000), queued);
     let queued = vec![expired(identity(1, QOS2)), expired(identity(2, QOS1))];
     let out = terminal.resume(Bound { outbound, ..bound() }, queued);
     assert_eq!((packet_ids(&out), deliveries(&out)[0].expiry_s), (vec![1], Some(1)));

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 pub(crate) use cluster_proto::{
-    AppId, DropReason, EdgeMs, Epoch, Message, MessageProperties, Outcome, PushId, PushKind, Qos, SessionId,
-    TerminalId, TerminalNo,
+    AppId, DropReason, EdgeMs, Epoch, Message, MessageProperties, Outcome, PushHead, PushId, PushKind, Qos,
+    SessionId, TerminalId, TerminalNo,
     limits::{INFLIGHT_PER_TERMINAL_MAX, OWED_PER_PULL_MAX, QUEUED_PER_TERMINAL_MAX},
     link::{
         After, Bound, Outbound, OutboundStage, PublishOutcome, RefuseReason, Step, Subscription,
@@ -294,15 +294,15 @@ pub(crate) fn message_on(topic: &str, qos: Qos) -> Arc<Message> {
 }
 
 pub(crate) fn queued(id: u64, message: Arc<Message>) -> Queued<Arc<Message>> {
-    Queued {
-        push: PushId(id),
-        message: Some(message),
-        qos0: false,
-        dup: false,
-        expires_at_ms: None,
-        shared: None,
-        urgent: false,
-    }
+    Queued::new(PushHead::new(PushId(id), EdgeMs::NEVER), Some(message))
+}
+
+pub(crate) fn urgent<M>(queued: Queued<M>) -> Queued<M> {
+    Queued { head: queued.head.with_urgency(true), ..queued }
+}
+
+pub(crate) fn expiring<M>(at_ms: EdgeMs, queued: Queued<M>) -> Queued<M> {
+    Queued { head: queued.head.with_expiry(at_ms), ..queued }
 }
 
 /// Nothing urgent was queued.

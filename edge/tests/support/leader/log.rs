@@ -12,7 +12,7 @@ use cluster_proto::{
 };
 use fabric_core::subscriptions::filter;
 
-use super::wall_ms;
+use super::{head, wall_ms};
 
 #[derive(Default)]
 pub(crate) struct Log {
@@ -154,13 +154,7 @@ impl Log {
             .range(PushId(after.0 + 1)..)
             .filter(|push| !in_flight.contains(push))
             .take(usize::from(max))
-            .map(|push| OwedPush {
-                push: *push,
-                expires_at_ms: wall_ms() + 60_000,
-                qos0: false,
-                dup: false,
-                urgent: false,
-            })
+            .map(|push| OwedPush::new(head(*push)))
             .collect();
         let live = pushes.len() < usize::from(max);
         if live {

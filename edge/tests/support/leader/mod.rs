@@ -10,7 +10,7 @@ use std::{
 };
 
 use cluster_proto::{
-    AppId, Message, MessageProperties, PushId, PushKind, Qos, TerminalId, TerminalNo, TerminalSet,
+    AppId, LeaderMs, Message, MessageProperties, PushHead, PushId, PushKind, Qos, TerminalId, TerminalNo,
     credential::PublicKey,
     link::{
         BindingReport, Committed, Deliver, EdgeControl, Fetch, LeaderControl, Payload, Publish,
@@ -120,14 +120,11 @@ impl FakeLeader {
             for no in targets {
                 log.owed.entry(*no).or_default().insert(push);
             }
+            let live = targets.iter().copied().filter(|no| log.live.contains(no)).collect();
             PushDelivery {
-                push,
-                targets: targets.iter().copied().filter(|no| log.live.contains(no)).collect(),
-                targets_qos0: TerminalSet::new(),
                 best_effort,
-                expires_at_ms: wall_ms() + 60_000,
                 message: inline.then_some(message),
-                urgent: false,
+                ..PushDelivery::new(head(push), live)
             }
         });
         let push = delivery.push;
@@ -138,9 +135,8 @@ impl FakeLeader {
     /// Hands a push to a member of a share.
     pub(crate) fn share(&self, to: SharedInFlight, message: Message) {
         self.with(|log| drop(log.messages.insert(to.push, message.clone())));
-        let (granted, expires_at_ms) = (message.qos, wall_ms() + 60_000);
-        let delivery =
-            SharedDelivery { to, granted, expires_at_ms, dup: false, message: Some(message), urgent: false };
+        let bare = SharedDelivery::new(head(to.push), to.group, to.member, message.qos);
+        let delivery = SharedDelivery { message: Some(message), ..bare };
         self.order(Order::Deliver(Deliver::Shared(delivery)));
     }
 
@@ -342,4 +338,9 @@ fn read<In: DeserializeOwned + Send + 'static>(
 
 fn wall_ms() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64)
+}
+
+/// Of an ordinary push that outlasts the test.
+fn head(push: PushId) -> PushHead<LeaderMs> {
+    PushHead::new(push, LeaderMs(wall_ms()) + 60_000)
 }

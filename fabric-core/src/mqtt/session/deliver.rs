@@ -19,7 +19,7 @@ impl<M: MessageHandle> Session<M> {
     /// share is then answered with NotWritten.
     pub fn handle_push(&mut self, at: Moment, queued: Queued<M>, out: &mut Vec<Action<M>>) {
         let Some((cx, live)) = self.live_mut() else { return };
-        let (push, shared, waiting) = (queued.push, queued.shared, live.waiting(queued));
+        let (push, shared, waiting) = (queued.head.id(), queued.shared, live.waiting(queued));
         match shared {
             None => live.deliveries.push_live(waiting),
             Some(shared) => {

@@ -82,7 +82,7 @@ impl<M: MessageHandle> Live<M> {
                 if len_min(cx, message, waiting) > self.packet_len_max as usize {
                     continue;
                 }
-                let (push, share, request) = (waiting.queued.push, waiting.share(), requests.next());
+                let (push, share, request) = (waiting.queued.head.id(), waiting.share(), requests.next());
                 let packet_id = deliveries.window.claim(push, share, waiting.qos, Phase::Begin(request));
                 waiting.packet_id = Some(packet_id);
                 let step = Step::Begin { push, target: share.unwrap_or(no) };
@@ -109,7 +109,7 @@ impl<M: MessageHandle> Live<M> {
                 self.give_up(packet_id, out);
             } else if too_large {
                 let too_large = Outcome::Dropped(DropReason::TooLarge);
-                push_receipt(waiting.queued.push, waiting.share(), too_large, out);
+                push_receipt(waiting.queued.head.id(), waiting.share(), too_large, out);
             }
         }
     }
@@ -117,9 +117,8 @@ impl<M: MessageHandle> Live<M> {
     /// Writes one delivery; says how many bytes it took.
     fn write(&mut self, cx: &Context, at: Moment, waiting: Waiting<M>, out: &mut Vec<Action<M>>) -> usize {
         let Waiting { queued, qos, packet_id, origin } = waiting;
-        let Queued { push, message: Some(message), dup, expires_at_ms, shared, .. } = queued else {
-            return 0;
-        };
+        let Queued { head, message: Some(message), dup, shared, .. } = queued else { return 0 };
+        let (push, expires_at_ms) = (head.id(), head.expires_at_ms().if_ever());
         let view = match origin {
             Origin::Retained(identifier) => {
                 View { identifiers: identifier.into_iter().collect(), retain: true }
@@ -207,7 +206,7 @@ impl<M: MessageHandle> Live<M> {
     }
 
     pub(super) fn qos_of(&self, queued: &Queued<M>) -> Qos {
-        debug_assert!(!queued.push.is_retained(), "retained messages are queued with their QoS");
+        debug_assert!(!queued.head.id().is_retained(), "retained messages are queued with their QoS");
         let Some(message) = &queued.message else { return Qos::AtMostOnce };
         self.subscriptions.effective_qos(message.message(), self.no, queued.qos0, queued.shared)
     }
@@ -220,7 +219,7 @@ fn no_push(message: &Message) -> Option<PushId> {
 
 /// The length of a PUBLISH without identifiers and alias: if that is too large, it need not be begun.
 fn len_min<M: MessageHandle>(cx: &Context, message: &M, waiting: &Waiting<M>) -> usize {
-    let has_expiry = waiting.queued.expires_at_ms.is_some() && message.message().tells_expiry;
+    let has_expiry = waiting.queued.head.expires_at_ms() != EdgeMs::NEVER && message.message().tells_expiry;
     publish_len(message.message(), cx.version, waiting.qos, has_expiry, OwnProperties::default())
 }
 

@@ -122,7 +122,7 @@ impl<M: MessageHandle> Live<M> {
         let given = self.deliveries.window.iter().filter(|entry| entry.is_open());
         let given = given.map(|entry| (entry.push, entry.share));
         let queued = self.deliveries.queue.iter().filter(|waiting| waiting.packet_id.is_none());
-        let queued = queued.map(|waiting| (waiting.queued.push, waiting.share()));
+        let queued = queued.map(|waiting| (waiting.queued.head.id(), waiting.share()));
         given.chain(queued).filter(|(push, _)| !push.is_retained())
     }
 
@@ -187,7 +187,7 @@ impl<M: MessageHandle> Live<M> {
         }
         let unacknowledged = recorded.then(|| self.unacknowledged());
         for waiting in self.deliveries.queue {
-            let (share, push) = (waiting.share(), waiting.queued.push);
+            let (share, push) = (waiting.share(), waiting.queued.head.id());
             let qos0 = waiting.queued.message.is_some_and(|message| message.message().qos == Qos::AtMostOnce);
             let outcome = match share {
                 _ if push.is_retained() => continue,

@@ -1,6 +1,6 @@
 //! Retained messages for new subscriptions (section 3.3.1.3).
 
-use cluster_proto::link::RefuseReason;
+use cluster_proto::{EdgeMs, PushHead, link::RefuseReason};
 
 use super::{Live, Session};
 use crate::mqtt::{
@@ -84,15 +84,8 @@ impl<M: MessageHandle> Live<M> {
             }
             let qos = kept.qos.min(ask.qos);
             let origin = Origin::Retained(ask.identifier);
-            let queued = Queued {
-                push: id,
-                message: Some(message),
-                qos0: false,
-                dup: false,
-                expires_at_ms,
-                shared: None,
-                urgent: false,
-            };
+            let head = PushHead::new(id, expires_at_ms.unwrap_or(EdgeMs::NEVER));
+            let queued = Queued::new(head, Some(message));
             self.deliveries.enqueue(Waiting { queued, qos, packet_id: None, origin });
         }
     }
