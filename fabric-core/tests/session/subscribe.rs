@@ -1,5 +1,7 @@
 //! SUBSCRIBE and UNSUBSCRIBE (sections 3.8 to 3.11).
 
+use cluster_proto::limits::SUBSCRIPTIONS_PER_PART_MAX;
+
 use super::support::*;
 
 #[test]
@@ -231,4 +233,33 @@ fn at_the_quota_a_subscribe_gets_the_place_that_the_unsubscribe_before_it_frees(
     assert_eq!(terminal.send(subscribe(3, &[("b", QOS1)])), []);
     let out = terminal.changed(&asked);
     assert!(matches!(out.last(), Some(Action::Subscribe { .. })), "{out:?}");
+}
+
+/// It is committed or refused as a whole, so it is not cut.
+#[test]
+fn a_subscribe_of_any_length_is_one_request_of_at_most_twice_the_quota() {
+    const QUOTA: usize = 10;
+    let mut terminal = Terminal::live(V5);
+    terminal.session.limit_subscriptions(QUOTA);
+    let names: Vec<_> = (0..5 * QUOTA).map(|n| n.to_string()).collect();
+    let again_and_again: Vec<_> = names.iter().map(|name| (&**name, QOS1)).cycle().take(5_000).collect();
+    let out = terminal.send(subscribe(1, &again_and_again));
+    let [Action::Subscribe { subscriptions, .. }] = &out[..] else { panic!("{out:?}") };
+    assert_eq!(subscriptions.len(), 2 * QUOTA);
+    assert_eq!(codes(&terminal.changed(&out)).len(), again_and_again.len());
+}
+
+/// No packet bounds them, and all of a session's filters may be more than a frame holds.
+#[test]
+fn many_subscriptions_that_are_not_allowed_any_more_are_given_up_in_parts() {
+    let mut terminal =
+        Terminal::opened(connect(V5), Grant { permissions: permissions(&[], &["b"]), ..grant() });
+    let subscriptions =
+        (0..=2 * SUBSCRIPTIONS_PER_PART_MAX).map(|n| replicated(&n.to_string(), QOS1)).collect();
+    let out = terminal.bind(Bound { subscriptions, ..bound() });
+    let parts = out.iter().filter_map(|action| match action {
+        Action::Unsubscribe { filters, .. } => Some(filters.len()),
+        _ => None,
+    });
+    assert_eq!(parts.collect::<Vec<_>>(), [SUBSCRIPTIONS_PER_PART_MAX, SUBSCRIPTIONS_PER_PART_MAX, 1]);
 }
