@@ -26,7 +26,7 @@ impl Hub {
     pub(super) fn handle_leader(&mut self, frame: FromLeader) {
         match frame {
             FromLeader::Control(frame) => self.link.handle_control(self.now_ms, frame),
-            FromLeader::Session(reply) => self.link.handle_session_reply(reply),
+            FromLeader::Session(reply) => self.link.handle_session_reply(self.now_ms, reply),
             FromLeader::Published(published) => self.link.handle_published(published),
             FromLeader::Committed(committed) => self.link.handle_committed(self.now_ms, committed),
             FromLeader::Payload(payload) => self.handle_payload(payload),

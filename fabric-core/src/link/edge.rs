@@ -17,7 +17,7 @@ use super::{
     leader_clock::LeaderClock,
     lease::Lease,
     outbox::Outbox,
-    requests::{Requests, is_kept},
+    requests::{Requests, TooManyParts, is_kept},
 };
 
 /// A QUIC connection that is not established after this long is given up.
@@ -388,8 +388,13 @@ impl EdgeLink {
     }
 
     /// A frame on the session stream.
-    pub fn handle_session_reply(&mut self, reply: SessionReply) {
-        let Some(body) = self.requests.whole(reply.body) else { return };
+    pub fn handle_session_reply(&mut self, now_ms: EdgeMs, reply: SessionReply) {
+        let body = match self.requests.whole(reply.body) {
+            Ok(Some(body)) => body,
+            Ok(None) => return,
+            // No session goes on with some of its subscriptions: its Bind is asked again on the next link.
+            Err(TooManyParts) => return self.restart(now_ms),
+        };
         if self.requests.answer(reply.request) {
             let answer = SessionAnswer::Reply(body);
             self.outputs.push_back(EdgeOutput::SessionAnswered { request: reply.request, answer });

@@ -1,10 +1,11 @@
 use cluster_proto::{
     AppId, Epoch, Message, MessageProperties, PushKind, Qos, TerminalId,
-    link::{Bind, PublishBody, PublishOutcome, Step, Subscribe, Unbind},
+    link::{Bind, PublishBody, PublishOutcome, Step, Subscribe, Subscription, Unbind},
 };
 use rand::{Rng, SeedableRng, rngs::StdRng};
 
 use super::*;
+use crate::link::requests::SUBSCRIPTIONS_AHEAD_MAX;
 
 fn options() -> EdgeLinkOptions {
     EdgeLinkOptions {
@@ -483,7 +484,7 @@ fn of_a_bind_that_was_sent_and_given_up_the_end_is_told_on_the_next_link() {
         }
         drain(&mut link);
         go_live(&mut link, EdgeMs(9_000), Vec::new());
-        link.handle_session_reply(SessionReply { request, body: SessionReplyBody::Unbound });
+        link.handle_session_reply(EdgeMs(9_000), SessionReply { request, body: SessionReplyBody::Unbound });
         assert!(link.is_idle());
     }
 }
@@ -495,7 +496,7 @@ fn the_answer_to_a_bind_given_up_is_still_heard_on_the_same_link() {
     link.give_up_bind(request);
     drain(&mut link);
     let body = SessionReplyBody::Refused(RefuseReason::Stale);
-    link.handle_session_reply(SessionReply { request, body });
+    link.handle_session_reply(EdgeMs(0), SessionReply { request, body });
     assert!(matches!(drain(&mut link)[..], [EdgeOutput::SessionAnswered { .. }]));
 }
 
@@ -526,6 +527,22 @@ fn an_edge_that_was_kept_from_its_work_listens_before_it_gives_up() {
     link.handle_timeout(first + 2_500);
     link.handle_timeout(first + 3_000);
     assert!(!link.is_live(), "three heartbeats had their time");
+}
+
+#[test]
+fn a_leader_that_sends_more_subscriptions_than_a_session_has_is_left_and_asked_again() {
+    let mut link = live_link();
+    let request = link.request(bind()).expect("room");
+    drain(&mut link);
+    let one = Subscription { filter: "a".to_owned(), qos: Qos::AtLeastOnce, options: Default::default() };
+    let part = |len| SessionReply { request, body: SessionReplyBody::Subscriptions(vec![one.clone(); len]) };
+    link.handle_session_reply(EdgeMs(0), part(SUBSCRIPTIONS_AHEAD_MAX));
+    assert_eq!(drain(&mut link), []);
+    link.handle_session_reply(EdgeMs(0), part(1));
+    assert_eq!(drain(&mut link), [EdgeOutput::Hangup, EdgeOutput::Lost]);
+
+    go_live(&mut link, EdgeMs(3_000), Vec::new());
+    assert!(drain(&mut link).contains(&EdgeOutput::Session(SessionRequest { request, body: bind() })));
 }
 
 // ---------------------------------------------------------------- a leader on a lossy link
@@ -673,7 +690,7 @@ impl World {
         match self.to_edge.pop_front() {
             Some(ToEdge::Published(published)) => self.link.handle_published(published),
             Some(ToEdge::Committed(committed)) => self.link.handle_committed(self.now_ms, committed),
-            Some(ToEdge::Reply(reply)) => self.link.handle_session_reply(reply),
+            Some(ToEdge::Reply(reply)) => self.link.handle_session_reply(self.now_ms, reply),
             None => {}
         }
     }

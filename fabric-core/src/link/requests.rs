@@ -3,12 +3,20 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_proto::{
-    Epoch,
+    Epoch, Level,
+    limits::subscriptions_per_session_max,
     link::{
         Bind, SessionReplyBody, SessionRequest, SessionRequestBody, Subscribe, Subscription, Unbind,
         Unsubscribe, WillFate,
     },
 };
+
+/// Subscriptions kept for a Bound that is still to come (I10). A leader sends fewer: the last part is in the Bound.
+pub(super) const SUBSCRIPTIONS_AHEAD_MAX: usize = subscriptions_per_session_max(Level::NEWEST);
+
+/// The parts of a reply hold more subscriptions than a session can have.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TooManyParts;
 
 /// Requests kept until answered and sent again, in the order first asked, on a new link. Subscribe and Unsubscribe
 /// are numbered in lane Session besides. Pulls and Retained are not kept: on a new link sessions ask again.
@@ -19,7 +27,7 @@ pub struct Requests {
     heard: BTreeSet<u64>,
     /// Binds sent on this link and then given up: whoever hears the answer ends the binding.
     given_up: BTreeSet<u64>,
-    /// Of the Bound that comes next on this link.
+    /// Of the Bound that comes next on this link; at most [`SUBSCRIPTIONS_AHEAD_MAX`].
     subscriptions: Vec<Subscription>,
     /// Requests up to here were sent, on this link or an earlier one.
     sent_upto: u64,
@@ -66,18 +74,21 @@ impl Requests {
     }
 
     /// Puts a reply together that comes in parts; `None`: more of it follows.
-    pub fn whole(&mut self, mut body: SessionReplyBody) -> Option<SessionReplyBody> {
+    pub fn whole(&mut self, mut body: SessionReplyBody) -> Result<Option<SessionReplyBody>, TooManyParts> {
         match &mut body {
             SessionReplyBody::Subscriptions(part) => {
+                if self.subscriptions.len() + part.len() > SUBSCRIPTIONS_AHEAD_MAX {
+                    return Err(TooManyParts);
+                }
                 self.subscriptions.append(part);
-                return None;
+                return Ok(None);
             }
             SessionReplyBody::Bound(bound) => {
                 bound.subscriptions.extend(std::mem::take(&mut self.subscriptions))
             }
             _ => {}
         }
-        Some(body)
+        Ok(Some(body))
     }
 
     /// Answered, or given up: whether it was waiting.
@@ -293,10 +304,10 @@ mod tests {
             })
         };
         let mut requests = Requests::new(8);
-        assert_eq!(requests.whole(SessionReplyBody::Subscriptions(vec![held("lost")])), None);
+        assert_eq!(requests.whole(SessionReplyBody::Subscriptions(vec![held("lost")])), Ok(None));
         requests.rewind();
-        assert_eq!(requests.whole(SessionReplyBody::Subscriptions(vec![held("b")])), None);
-        assert_eq!(requests.whole(bound(vec![held("a")])), Some(bound(vec![held("a"), held("b")])));
-        assert_eq!(requests.whole(bound(Vec::new())), Some(bound(Vec::new())));
+        assert_eq!(requests.whole(SessionReplyBody::Subscriptions(vec![held("b")])), Ok(None));
+        assert_eq!(requests.whole(bound(vec![held("a")])), Ok(Some(bound(vec![held("a"), held("b")]))));
+        assert_eq!(requests.whole(bound(Vec::new())), Ok(Some(bound(Vec::new()))));
     }
 }
