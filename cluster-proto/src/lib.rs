@@ -1,4 +1,4 @@
-//! Everything that crosses a process boundary, and nothing else.
+//! Everything that is sent, logged or stored, and nothing else.
 //!
 //! - [`ids`]: the newtypes every other crate speaks in.
 //! - [`time`]: points in time, by the leader's clock and by an edge's.
@@ -11,6 +11,8 @@
 //! - [`status`]: the states of one (push, terminal) and their reasons.
 //! - [`credential`]: the claims inside terminal and API tokens.
 //! - [`link`]: the conversation between a push edge and the leader.
+//! - [`command`]: what may enter the log, with the [`settings`] of the cluster and the places in streams of [`receipts`].
+//! - [`rows`]: what the replicated tables hold.
 //! - [`raft_rpc`]: the envelope of Raft's own messages; their bodies are opaque here.
 //! - [`codec`]: frames to bytes and back, bounded.
 //! - [`admin`] (feature `grpc`): the generated gRPC API.
@@ -18,11 +20,12 @@
 //! This crate knows nothing of openraft, RocksDB or sockets, and reads no clock.
 //!
 //! # Compatibility
-//! Frames and stored commands are postcard: variants are only ever added at the end of an enum, and a change of
+//! Frames, commands and rows are postcard: variants are only ever added at the end of an enum, and a change of
 //! a struct is a new variant. Each is sent and logged only where its [`level`] is reached.
 
 pub mod audience;
 pub mod codec;
+pub mod command;
 pub mod credential;
 pub mod head;
 pub mod ids;
@@ -31,7 +34,10 @@ pub mod limits;
 pub mod link;
 pub mod message;
 pub mod raft_rpc;
+pub mod receipts;
+pub mod rows;
 pub mod set;
+pub mod settings;
 pub mod status;
 pub mod time;
 

@@ -11,7 +11,6 @@
 
 pub mod alarm;
 pub mod applied;
-pub mod command;
 pub mod effect;
 pub mod group;
 pub mod leadership;
@@ -20,7 +19,6 @@ pub mod open;
 pub mod proposer;
 pub mod reads;
 pub mod receipts;
-pub mod settings;
 pub mod tables;
 pub mod telemetry;
 pub mod transport;
@@ -62,6 +60,7 @@ extern crate self as raft_store;
 
 pub use applied::{Applied, Refusal};
 pub use clock::machine::{MachineClock, Reading, SystemClock};
+pub use cluster_proto::{command, settings};
 pub use command::{Command, CommandBatch, CommandBody};
 pub use effect::Effect;
 pub use group::ControlGroup;

@@ -2,8 +2,11 @@
 
 use cluster_proto::{
     AppReceipt, Audience, DropReason, Outcome, PushKind, Qos, TerminalNo, TerminalSet,
-    link::{Lane, NodeAddresses, PushName, Step, WillFate},
+    command::{OnLow, Pace},
+    link::{Lane, NodeAddresses, OutboundStage, PushName, Step, WillFate},
     raft_rpc::Part,
+    receipts::At,
+    rows::{AudienceRow, ReleasePhase, Removal, Slice, WillState, Withdrawn},
 };
 use openraft::{
     EntryPayload,
@@ -19,9 +22,7 @@ use super::{
 };
 use crate::{
     CommandBatch, CommandBody,
-    command::{OnLow, Pace},
     part::Looked,
-    receipts::At,
     snapshot_stream, tables,
     type_config::{Entry, LogId, Proposal, SnapshotMeta, StoredMembership, TypeConfig, Vote},
 };
@@ -56,7 +57,19 @@ fn commands() -> String {
 
 /// Every value of the tables; their keys are in the digests of the kept logs.
 fn tables() -> String {
-    tables::with_stored(Layouts::new()).text()
+    let enums = Layouts::new()
+        .with::<PushKind>()
+        .with::<OutboundStage>()
+        .with::<OnLow>()
+        .with::<Pace>()
+        .with::<At>()
+        .with::<Removal>()
+        .with::<WillState>()
+        .with::<Withdrawn>()
+        .with::<ReleasePhase>()
+        .with::<Slice>()
+        .with::<AudienceRow>();
+    tables::with_stored(enums).text()
 }
 
 /// What lies beside entries in the log, in snapshots, and in calls between members.

@@ -2,7 +2,12 @@
 
 use std::sync::Arc;
 
-use cluster_proto::{Message, PushId, PushKind, State, TerminalSet, limits::SMALL_AUDIENCE_MAX};
+use cluster_proto::{
+    Message, PushId, PushKind, State, TerminalSet,
+    command::{IdempotencyKey, PushOptions},
+    limits::SMALL_AUDIENCE_MAX,
+    rows::{AudienceRow, IdempotencyRow, OwedValue, PushRow, Slice},
+};
 use roaring::RoaringBitmap;
 
 use super::{
@@ -15,13 +20,9 @@ use super::{
     resolve::Resolved,
     small::{self, Of},
     txn::Txn,
-    value::{AudienceRow, IdempotencyRow, OVER_QUOTA, OwedValue, PushRow, Slice},
+    value::OVER_QUOTA,
 };
-use crate::{
-    Effect,
-    command::{IdempotencyKey, PushOptions},
-    effect::AcceptedPush,
-};
+use crate::{Effect, effect::AcceptedPush};
 
 /// Whether a push is kept. One that a back-end asked for is, even if nobody is to get it, since its status may be asked
 /// for.

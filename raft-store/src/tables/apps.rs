@@ -1,13 +1,16 @@
 //! Apps, how much they have, and how much they may have.
 
-use cluster_proto::AppId;
+use cluster_proto::{
+    AppId,
+    rows::{AppCount, AppRow},
+};
 
 use super::{
     db::{Read, read},
     error::StoreError,
     keys, retained,
     txn::Txn,
-    value::{AppCount, AppRow, Stored as _},
+    value::Stored as _,
 };
 use crate::Refusal;
 

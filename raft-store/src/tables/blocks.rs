@@ -2,15 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use cluster_proto::{AppReceipt, State};
+use cluster_proto::{
+    AppReceipt, State,
+    rows::{KIND_AUDIENCE, KIND_QOS0},
+};
 use roaring::RoaringBitmap;
 use rocksdb::DBRawIterator;
 
-use super::{
-    error::StoreError,
-    keys,
-    value::{self, KIND_AUDIENCE, KIND_QOS0},
-};
+use super::{error::StoreError, keys, value};
 
 /// Who of a block is in which state. Disjoint, and together the audience (I5).
 #[derive(Clone, Debug, Default)]

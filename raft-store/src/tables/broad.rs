@@ -10,7 +10,10 @@
 //! rows of those few say under which id, and move with its release; the row of any other block stays one, however many
 //! waves there are, and whoever reads it asks for the terminal's wave ([`release::wave_with`]).
 
-use cluster_proto::{AppReceipt, PushId, State, TerminalNo};
+use cluster_proto::{
+    AppReceipt, PushId, State, TerminalNo,
+    rows::{KIND_AUDIENCE, OwedValue, WaveRow},
+};
 use roaring::RoaringBitmap;
 
 use super::{
@@ -20,7 +23,6 @@ use super::{
     keys::{self, Key},
     release,
     txn::Txn,
-    value::{KIND_AUDIENCE, OwedValue, WaveRow},
 };
 use crate::tables::resolve::Resolved;
 

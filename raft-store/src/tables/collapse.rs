@@ -8,7 +8,10 @@
 
 use std::collections::BTreeSet;
 
-use cluster_proto::{AppId, PushId, State, TerminalNo, TerminalSet};
+use cluster_proto::{
+    AppId, PushId, State, TerminalNo, TerminalSet,
+    rows::{AudienceRow, CollapseRow},
+};
 use roaring::RoaringBitmap;
 
 use super::{
@@ -19,7 +22,7 @@ use super::{
     push::PushSets,
     release::Waves,
     txn::Txn,
-    value::{AudienceRow, CollapseRow, decode_set},
+    value::decode_set,
 };
 
 /// In the place of the terminal: a broad push.

@@ -1,5 +1,6 @@
 //! A hash of everything in the tables by content.
 
+use cluster_proto::rows::encode_set;
 use xxhash_rust::xxh3::Xxh3;
 
 use super::{
@@ -23,7 +24,7 @@ pub(super) fn scan(tables: &Snapshot<'_>) -> Result<u128, StoreError> {
             return part(&mut hash, bytes);
         }
         match value::decode_set(key, bytes) {
-            Ok(mut set) => part(&mut hash, &value::encode_set(&mut set)),
+            Ok(mut set) => part(&mut hash, &encode_set(&mut set)),
             Err(error) => damaged = Some(error),
         }
     })?;

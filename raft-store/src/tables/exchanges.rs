@@ -15,6 +15,7 @@
 use cluster_proto::{
     PushId, TerminalNo,
     link::{ExchangeStep, Inbound, Origin, Outbound, OutboundStage, Step, Unacknowledged},
+    rows::{InboundRow, OutboundRow, Withdrawn},
 };
 use roaring::RoaringBitmap;
 
@@ -25,7 +26,7 @@ use super::{
     push::PushSets,
     retained, sessions,
     txn::Txn,
-    value::{InboundRow, OutboundRow, Stored as _, Withdrawn},
+    value::Stored as _,
 };
 
 /// Applies a step of a connection that still holds its session, or held it last.

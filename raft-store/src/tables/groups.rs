@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cluster_proto::{AppId, Qos, TerminalId, TerminalNo, limits::TERMINAL_ID_LEN_MAX};
+use cluster_proto::{AppId, Qos, TerminalId, TerminalNo, limits::TERMINAL_ID_LEN_MAX, rows::ShareRow};
 use fabric_core::subscriptions::{
     FilterTree,
     filter::{Filter, validate_filter},
@@ -17,7 +17,7 @@ use super::{
     error::StoreError,
     keys, numbers, subscriptions,
     txn::Txn,
-    value::{GroupRow, Stored as _},
+    value::Stored as _,
 };
 
 /// How every filter of a shared subscription begins.
@@ -62,7 +62,7 @@ pub(crate) fn leave(
 fn create(txn: &mut Txn<'_>, app: AppId, name: &str, filter: &str) -> Result<TerminalNo, StoreError> {
     let group = numbers::lend(txn)?;
     numbers::insert_unnamed(txn, app, &shown_id(name, filter)?, group);
-    let row = GroupRow { app, name: name.to_owned(), filter: filter.to_owned() };
+    let row = ShareRow { app, name: name.to_owned(), filter: filter.to_owned() };
     txn.put(keys::group_no(app, name, filter), &group);
     txn.put(keys::group(group), &row);
     // What its members are granted decides when they get it: for the group it is owed whatever they are granted.
@@ -115,7 +115,7 @@ pub(crate) fn of_member(
 /// What apply did to the groups; followed by [`GroupIndex`] when it is committed.
 #[derive(Debug)]
 pub(crate) enum GroupChange {
-    Added(TerminalNo, GroupRow),
+    Added(TerminalNo, ShareRow),
     Removed(TerminalNo),
 }
 
@@ -123,7 +123,7 @@ pub(crate) enum GroupChange {
 /// beside their members.
 #[derive(Debug, Default)]
 pub(crate) struct GroupIndex {
-    rows: BTreeMap<TerminalNo, GroupRow>,
+    rows: BTreeMap<TerminalNo, ShareRow>,
     filters: BTreeMap<AppId, FilterTree<BTreeSet<TerminalNo>>>,
 }
 
@@ -132,7 +132,7 @@ impl GroupIndex {
         let mut index = Self::default();
         tables.scan_prefix(&keys::groups(), &mut |key, bytes| {
             let group = keys::no_of(key).ok_or_else(|| StoreError::damaged("group key", key))?;
-            index.follow(GroupChange::Added(group, GroupRow::decode(key, bytes)?));
+            index.follow(GroupChange::Added(group, ShareRow::decode(key, bytes)?));
             Ok(true)
         })?;
         Ok(index)

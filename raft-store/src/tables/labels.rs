@@ -1,12 +1,11 @@
 //! The indexes from tags and aliases to the terminals that have them.
 
-use cluster_proto::{AppId, TerminalNo};
+use cluster_proto::{AppId, TerminalNo, rows::Labels};
 
 use super::{
     error::StoreError,
     keys::{self, Key},
     txn::Txn,
-    value::Labels,
 };
 
 /// The labels of a registered terminal changed.

@@ -3,13 +3,12 @@
 
 use std::{collections::HashMap, sync::Arc};
 
-use cluster_proto::{AppId, TerminalNo};
+use cluster_proto::{AppId, TerminalNo, rows::FilterChunk};
 
 use super::{
     db::Read,
     error::StoreError,
     keys::{self, Key},
-    value::FilterChunk,
     wildcards::Wildcards,
 };
 

@@ -60,10 +60,15 @@ use std::{
     time::{Duration, Instant},
 };
 
-use cluster_proto::{AppId, Level, PushId, link::Lane, raft_rpc::ClusterId};
+use cluster_proto::{AppId, Level, PushId, raft_rpc::ClusterId};
 
 #[cfg(test)]
 pub(crate) use self::value::with_stored;
+use cluster_proto::{
+    rows::{AppRow, Head, TimeRow},
+    settings::ClusterSettings,
+};
+
 use self::{
     blocks::BlockSets,
     cache::BlockCache,
@@ -75,7 +80,7 @@ use self::{
     recent::RecentDigests,
     runs::Runs,
     txn::{Outcome, Txn},
-    value::{AppRow, Head, Stored as _, TimeRow},
+    value::Stored as _,
 };
 pub use self::{
     collapse::ToCollapse,
@@ -85,13 +90,10 @@ pub use self::{
         ReleaseRecord, RetainedPage, SessionRecord, Standing, TerminalRecord, WebhookRecord, Withdrawn,
     },
 };
-use crate::{Applied, CommandBatch, Effect, settings::ClusterSettings};
+use crate::{Applied, CommandBatch, Effect};
 
 /// Upper 8 bits of every push id: the only Raft group so far.
 const GROUP: u8 = 0;
-/// The lanes in stored order.
-const LANES: [Lane; 3] = [Lane::Session, Lane::Publish, Lane::Receipts];
-
 /// What may be set from outside.
 #[derive(Clone, Debug)]
 pub struct TablesOptions {
@@ -242,13 +244,13 @@ impl StateMachine {
     /// Writes the tables as they are now into `directory`, which must not exist, as files that never change:
     /// hard links where the file system is the same.
     pub fn checkpoint(&self, directory: &Path) -> Result<Contents, StoreError> {
-        let (db, head) = {
+        let (db, position) = {
             let view = self.tables.shared.read();
-            (view.db.clone(), view.head.clone())
+            (view.db.clone(), view.applied())
         };
         db.checkpoint(directory)?;
-        advance(&self.durable, EntryPosition { term: head.term, index: head.index });
-        Ok(Contents { position: head.position(), membership: db.get(&keys::membership())? })
+        advance(&self.durable, EntryPosition { term: position.term, index: position.index });
+        Ok(Contents { position, membership: db.get(&keys::membership())? })
     }
 
     /// Replaces all tables by the checkpoint in `directory`, which is moved; it must lie in the same file system.
@@ -260,8 +262,7 @@ impl StateMachine {
         let memory = Memory::load(&view)?;
         incoming.put_in_use()?;
         self.memory = memory;
-        let contents =
-            Contents { position: view.head.position(), membership: view.db.get(&keys::membership())? };
+        let contents = Contents { position: view.applied(), membership: view.db.get(&keys::membership())? };
         *lock(&self.durable) = view.position();
         let old = std::mem::replace(&mut *self.tables.shared.write(), view);
         let directory = old.db.directory.clone();
@@ -298,7 +299,7 @@ impl Flusher {
 impl Tables {
     /// How far the tables are.
     pub fn applied(&self) -> Position {
-        self.shared.read().head.position()
+        self.shared.read().applied()
     }
 
     /// What the group does together; the version of the tables.
@@ -449,6 +450,11 @@ impl View {
         self.db.write(batch)
     }
 
+    fn applied(&self) -> Position {
+        let Head { term, index, digest, at_ms, last_push, .. } = self.head;
+        Position { term, index, digest, at_ms, last_push: PushId::new(GROUP, last_push) }
+    }
+
     fn position(&self) -> EntryPosition {
         EntryPosition { term: self.head.term, index: self.head.index }
     }
@@ -471,13 +477,6 @@ impl Read for View {
         let sets = Arc::new(BlockSets::load(self.db.set_rows(push, block)?)?);
         lock(&self.cache).insert(push, block, sets.clone());
         Ok(sets)
-    }
-}
-
-impl Head {
-    fn position(&self) -> Position {
-        let last_push = PushId::new(GROUP, self.last_push);
-        Position { term: self.term, index: self.index, digest: self.digest, at_ms: self.at_ms, last_push }
     }
 }
 

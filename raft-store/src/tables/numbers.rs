@@ -3,7 +3,10 @@
 //! another when the session or group has ended and every push accepted before that end is purged, because no set can
 //! name it then.
 
-use cluster_proto::{AppId, PushId, TerminalId, TerminalNo};
+use cluster_proto::{
+    AppId, PushId, TerminalId, TerminalNo,
+    rows::{Labels, TerminalRow},
+};
 
 use super::{
     GROUP,
@@ -11,7 +14,6 @@ use super::{
     error::StoreError,
     keys::{self, Key},
     txn::Txn,
-    value::{Labels, TerminalRow},
 };
 
 /// The number of a terminal, registered or lent.

@@ -5,7 +5,7 @@
 //! of the broad ones would cost a look at every broad push of the block at every accept, and would depend on whether
 //! others of the block have got them.
 
-use cluster_proto::{PushId, TerminalNo, TerminalSet, link::After};
+use cluster_proto::{PushId, TerminalNo, TerminalSet, link::After, rows::OwedValue};
 
 use super::{
     View, collapse,
@@ -18,7 +18,7 @@ use super::{
     release,
     runs::Search,
     txn::Txn,
-    value::{OwedValue, Stored as _},
+    value::Stored as _,
 };
 
 pub(crate) fn insert(txn: &mut Txn<'_>, urgent: bool, no: TerminalNo, push: PushId, value: OwedValue) {

@@ -1,6 +1,9 @@
 //! One push while apply works on it: its row, and its audience in one of two representations behind one interface.
 
-use cluster_proto::{AppReceipt, PushId, PushKind, State, TerminalNo};
+use cluster_proto::{
+    AppReceipt, PushId, PushKind, State, TerminalNo,
+    rows::{AudienceRow, OwedValue, PushRow, Slice, WaveRow, Withdrawn},
+};
 use roaring::RoaringBitmap;
 
 use super::{
@@ -14,7 +17,6 @@ use super::{
     release::{self, Waves},
     small::{self, Of},
     txn::{RowsToTake, Txn},
-    value::{AudienceRow, OwedValue, PushRow, Slice, WaveRow, Withdrawn},
 };
 
 /// A push and its states. Changes of the row are written by [`PushSets::close`].

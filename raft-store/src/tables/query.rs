@@ -8,12 +8,18 @@ use std::{collections::BTreeMap, sync::Arc};
 use cluster_proto::{
     AppId, AppReceipt, Audience, Incarnation, Message, NodeId, PushId, Qos, State, TerminalId, TerminalNo,
     TerminalSet,
+    command::{Quotas, SigningKey},
     credential::PublicKey,
     link::{After, Lane, Origin, Outbound, RetainedMessage, Subscription},
+    receipts::ReceiptCursor,
+    rows::{
+        AppRow, CollapseRow, EdgeRow, LANES, Labels, OldSecrets, PushRow, ReceiptCount, SessionRow,
+        TerminalRow, WebhookRow,
+    },
 };
 
 use super::{
-    LANES, Tables, View, apps,
+    Tables, View, apps,
     collapse::{self, ToCollapse},
     db::{Read as _, Snapshot, read},
     digest,
@@ -29,16 +35,12 @@ use super::{
     release::{self, Waves},
     resolve::{self, About},
     retained, runs, seen, subscriptions,
-    value::{
-        AppRow, CollapseRow, EdgeRow, Labels, OldSecrets, PushRow, ReceiptCount, SessionRow, Stored as _,
-        TerminalRow, WebhookRow,
-    },
+    value::{self, Stored as _},
 };
 use crate::{
     Refusal,
-    command::{Quotas, SigningKey},
     effect::AcceptedPush,
-    receipts::{PageLimits, ReceiptCursor, ReceiptPage},
+    receipts::{PageLimits, ReceiptPage},
 };
 
 impl Tables {
@@ -854,7 +856,7 @@ fn holders(view: &View, nos: &[TerminalNo]) -> Result<Vec<Option<(AppId, Termina
     let mut rows = view.db.steps(&keys::terminal(*first), keys::after(keys::terminal(*last)))?;
     let holder_of = |no: &TerminalNo| {
         let key = keys::terminal(*no);
-        rows.get(&key)?.map(|bytes| TerminalRow::holder_of(&key, bytes)).transpose()
+        rows.get(&key)?.map(|bytes| value::decode_holder(&key, bytes)).transpose()
     };
     nos.iter().map(holder_of).collect()
 }

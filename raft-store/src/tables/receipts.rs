@@ -6,7 +6,11 @@
 
 use std::collections::{BTreeMap, btree_map::Entry};
 
-use cluster_proto::{AppId, AppReceipt, PushId, State};
+use cluster_proto::{
+    AppId, AppReceipt, PushId, State,
+    receipts::{At, ReceiptCursor, ReceiptKind},
+    rows::{AudienceRow, PushRow, ReceiptCount, Slice, set_body},
+};
 use roaring::RoaringBitmap;
 
 use super::{
@@ -16,9 +20,9 @@ use super::{
     keys,
     push::PushSets,
     txn::Txn,
-    value::{self, AudienceRow, PushRow, ReceiptCount, Slice, Stored as _},
+    value::Stored as _,
 };
-use crate::receipts::{At, PageLimits, ReceiptCursor, ReceiptDelta, ReceiptKind, ReceiptPage, ReceiptRow};
+use crate::receipts::{PageLimits, ReceiptDelta, ReceiptPage, ReceiptRow};
 
 /// First byte of a row.
 const ROW_VERSION: u8 = 1;
@@ -69,11 +73,11 @@ pub(super) fn write(txn: &mut Txn<'_>, noted: Noted) -> Result<(), StoreError> {
         match note {
             Note::Accepted(len) => part.add(txn, push, kind, &len.to_be_bytes())?,
             Note::Gained(mut set) if set.serialized_size() <= PART_LEN_MAX => {
-                part.add(txn, push, kind, &value::set_body(&mut set))?;
+                part.add(txn, push, kind, &set_body(&mut set))?;
             }
             Note::Gained(set) => {
                 for mut some in split(&set) {
-                    part.add(txn, push, kind, &value::set_body(&mut some))?;
+                    part.add(txn, push, kind, &set_body(&mut some))?;
                 }
             }
         }
@@ -210,7 +214,7 @@ pub(super) fn page(view: &View, from: ReceiptCursor, limits: PageLimits) -> Resu
     let page = match from.at {
         At::Deltas { index, part } if (index, part) >= begin => deltas(view, from, limits)?,
         At::Deltas { .. } => {
-            let upto = view.head.position().last_push;
+            let upto = view.applied().last_push;
             let oldest = PushId(view.head.oldest_push);
             let from = ReceiptCursor::coalescing(from.app(), view.head.index + 1, upto, oldest, 0);
             coalesced(view, from, limits)?
@@ -348,7 +352,7 @@ fn standing(
     }
     for (code, mut set) in by_state.into_iter().filter(|(_, set)| !set.is_empty()) {
         let kind = ReceiptKind::from_code(code);
-        let (len, set) = (set.len(), value::set_body(&mut set));
+        let (len, set) = (set.len(), set_body(&mut set));
         deltas.push(ReceiptDelta { push: sets.id, kind, len, set });
     }
     Ok((deltas, more))
@@ -363,7 +367,7 @@ mod tests {
     fn stored_receipts_stay_as_they_are() {
         let mut bytes = header(258);
         encode_delta(&mut bytes, PushId(7), 0, &300u64.to_be_bytes());
-        encode_delta(&mut bytes, PushId(7), 1, &value::set_body(&mut RoaringBitmap::from_iter([5])));
+        encode_delta(&mut bytes, PushId(7), 1, &set_body(&mut RoaringBitmap::from_iter([5])));
         let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
         assert_eq!(
             hex,

@@ -2,14 +2,11 @@
 
 use std::sync::Arc;
 
+pub use cluster_proto::rows::{ReleasePhase, Withdrawn};
 use cluster_proto::{
     AppId, Incarnation, Message, NodeId, PushId, SessionId, State, TerminalId, TerminalNo,
-    link::RetainedMessage,
-};
-
-pub use super::value::{ReleasePhase, Withdrawn};
-use crate::{
     command::{OldSecret, PushOptions, Quotas, Webhook},
+    link::RetainedMessage,
     receipts::ReceiptCursor,
 };
 

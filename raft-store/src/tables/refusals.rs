@@ -4,15 +4,14 @@
 use cluster_proto::{
     NodeId,
     link::{Lane, Origin},
+    rows::{LANES, RefusedRow},
 };
 
 use super::{
-    LANES,
     db::{Read, read},
     error::StoreError,
     keys,
     txn::Txn,
-    value::RefusedRow,
 };
 
 /// Refused numbers remembered per lane. The oldest is forgotten: it was answered long ago, unless as many refusals

@@ -8,7 +8,11 @@
 
 use std::sync::Arc;
 
-use cluster_proto::{Message, PushId, State, TerminalNo, TerminalSet};
+use cluster_proto::{
+    Message, PushId, State, TerminalNo, TerminalSet,
+    command::{OnLow, Pace, ReleasePlan, Stage},
+    rows::{AudienceRow, ReleasePhase, ReleaseRow, Slice, WaveRow},
+};
 use roaring::{MultiOps as _, RoaringBitmap};
 
 use super::{
@@ -18,13 +22,9 @@ use super::{
     keys, owed,
     push::PushSets,
     txn::Txn,
-    value::{AudienceRow, ReleasePhase, ReleaseRow, Slice, Stored as _, WaveRow},
+    value::Stored as _,
 };
-use crate::{
-    Effect,
-    command::{OnLow, Pace, ReleasePlan, Stage},
-    effect::AcceptedPush,
-};
+use crate::{Effect, effect::AcceptedPush};
 
 /// Most waves a plan by pace is cut into: one of very many terminals at a slow pace is released in larger parts, less
 /// often.

@@ -14,6 +14,7 @@ use std::{
 
 use cluster_proto::{
     AppId, Audience, Message, PushId, PushKind, Sample, State, TerminalId, TerminalNo, TerminalSet,
+    rows::AudienceRow,
 };
 use roaring::RoaringBitmap;
 
@@ -27,7 +28,7 @@ use super::{
     push::PushSets,
     seen, subscriptions,
     txn::Txn,
-    value::{self, AudienceRow},
+    value,
 };
 use crate::Refusal;
 

@@ -2,7 +2,12 @@
 //! law. They lie in four rows: what is known of it, which scans read; the message; the way to them by id; and, with a time
 //! to live, its place in a queue.
 
-use cluster_proto::{AppId, Message, PushId, limits::RETAINED_PAGE_LEN_MAX, link::RetainedMessage};
+use cluster_proto::{
+    AppId, Message, PushId,
+    limits::RETAINED_PAGE_LEN_MAX,
+    link::RetainedMessage,
+    rows::{RetainedCount, RetainedRow, RetainedTopic},
+};
 use fabric_core::subscriptions::filter::{self, Filter};
 
 use super::{
@@ -12,7 +17,7 @@ use super::{
     keys::{self, Key},
     records::RetainedPage,
     txn::Txn,
-    value::{RetainedCount, RetainedRow, RetainedTopic, Stored as _},
+    value::Stored as _,
 };
 use crate::Refusal;
 

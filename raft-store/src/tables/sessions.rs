@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_proto::{
     AppId, DropReason, Incarnation, NodeId, PushId, SessionId, State, TerminalId, TerminalNo, Will,
+    command::Holder,
     link::Origin,
+    rows::{EdgeRow, OwedValue, SessionRow, TerminalRow, WillState},
 };
 use roaring::RoaringBitmap;
 
@@ -19,10 +21,10 @@ use super::{
     push::PushSets,
     subscriptions,
     txn::Txn,
-    value::{EdgeRow, OwedValue, SessionRow, Stored as _, TerminalRow, WillState},
+    value::Stored as _,
     wills,
 };
-use crate::{Refusal, command::Holder};
+use crate::Refusal;
 
 /// The session of a holder's terminal before a command.
 #[derive(Debug)]

@@ -1,16 +1,12 @@
 //! Audiences of a few terminals: a state byte for each in the push's row, and an owed row for each pending one.
 
-use cluster_proto::{AppReceipt, PushId, State, TerminalNo};
+use cluster_proto::{
+    AppReceipt, PushId, State, TerminalNo,
+    rows::{OwedValue, SmallTarget},
+};
 use roaring::RoaringBitmap;
 
-use super::{
-    blocks::Reported,
-    collapse::Keyed,
-    owed,
-    release::Waves,
-    txn::Txn,
-    value::{OVER_QUOTA, OwedValue, SmallTarget},
-};
+use super::{blocks::Reported, collapse::Keyed, owed, release::Waves, txn::Txn, value::OVER_QUOTA};
 use crate::tables::error::StoreError;
 
 /// What its rows are found by.

@@ -2,7 +2,11 @@
 
 use std::sync::Arc;
 
-use cluster_proto::{AppId, Qos, TerminalNo, link::Subscription};
+use cluster_proto::{
+    AppId, Qos, TerminalNo,
+    link::Subscription,
+    rows::{FilterChunk, SubscriptionRow},
+};
 use fabric_core::subscriptions::filter::{Filter, is_wildcard, matches, validate_filter};
 
 use super::{
@@ -11,7 +15,7 @@ use super::{
     groups, keys,
     memory::Subscribers,
     txn::Txn,
-    value::{FilterChunk, Stored as _, SubscriptionRow},
+    value::{self, Stored as _},
 };
 
 /// Edges refuse what is invalid; what slips through must do no harm.
@@ -142,7 +146,7 @@ pub(crate) fn read_subscribers(tables: &impl Read, prefix: &[u8]) -> Result<Subs
     let mut found = Vec::new();
     tables.scan_prefix(prefix, &mut |key, bytes| {
         let block = keys::block_of(key).ok_or_else(|| StoreError::damaged("filter", key))?;
-        found.push((block, FilterChunk::decode(key, bytes)?));
+        found.push((block, value::decode_filter(key, bytes)?));
         Ok(true)
     })?;
     Ok(Subscribers::new(found))

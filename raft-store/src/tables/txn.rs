@@ -12,7 +12,11 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-use cluster_proto::{AppId, AppReceipt, Level, PushId, State, TerminalNo};
+use cluster_proto::{
+    AppId, AppReceipt, Level, PushId, State, TerminalNo,
+    rows::{FilterChunk, Head, KIND_AUDIENCE, KIND_QOS0, encode_set},
+    settings::ClusterSettings,
+};
 use roaring::RoaringBitmap;
 use rocksdb::WriteBatch;
 use xxhash_rust::xxh3::{Xxh3, xxh3_64_with_seed};
@@ -29,9 +33,9 @@ use super::{
     memory::Memory,
     owed_cache::{Kept, OwedCache},
     receipts::{self, Noted},
-    value::{self, FilterChunk, Head, Stored},
+    value::{self, Stored},
 };
-use crate::{effect::Effect, settings::ClusterSettings};
+use crate::effect::Effect;
 
 /// One of so many changes of a stored set writes the whole set instead of what it gains, so that a read has a bounded
 /// number of parts to unite, however often a set changes before it is flushed. (A block that was not read for its changes
@@ -312,7 +316,7 @@ impl<'a> Txn<'a> {
     /// As [`Self::set_mut`], of the filter index.
     pub(crate) fn filter_mut(&mut self, key: Key) -> Result<&mut FilterChunk, StoreError> {
         if !matches!(self.entry.get(&key), Some(Change::Filter(_))) {
-            let chunk = self.get(&key)?.map(|bytes| FilterChunk::decode(&key, &bytes)).transpose()?;
+            let chunk = self.get(&key)?.map(|bytes| value::decode_filter(&key, &bytes)).transpose()?;
             self.entry.insert(key.clone(), Change::Filter(Box::new(chunk.unwrap_or_default())));
         }
         match self.entry.get_mut(&key) {
@@ -329,11 +333,11 @@ impl<'a> Txn<'a> {
         mut audience: RoaringBitmap,
         mut qos0: RoaringBitmap,
     ) {
-        let bytes = value::encode_set(&mut audience);
-        self.entry.insert(keys::set(push, block, value::KIND_AUDIENCE), Change::Put { bytes, fresh: true });
+        let bytes = encode_set(&mut audience);
+        self.entry.insert(keys::set(push, block, KIND_AUDIENCE), Change::Put { bytes, fresh: true });
         if !qos0.is_empty() {
-            let bytes = value::encode_set(&mut qos0);
-            self.entry.insert(keys::set(push, block, value::KIND_QOS0), Change::Put { bytes, fresh: true });
+            let bytes = encode_set(&mut qos0);
+            self.entry.insert(keys::set(push, block, KIND_QOS0), Change::Put { bytes, fresh: true });
         }
         self.blocks.get_mut().insert((push, block), Arc::new(BlockSets::new(audience, qos0)));
     }
@@ -485,8 +489,8 @@ impl<'a> Txn<'a> {
             match change {
                 Change::Put { bytes, .. } => batch.put_cf(family, key, bytes),
                 Change::Union(mut set) => match whole_set(&self.blocks, &key, self.head.index) {
-                    Some(mut whole) => batch.put_cf(family, key, value::encode_set(&mut whole)),
-                    None => batch.merge_cf(family, key, value::encode_set(&mut set)),
+                    Some(mut whole) => batch.put_cf(family, key, encode_set(&mut whole)),
+                    None => batch.merge_cf(family, key, encode_set(&mut set)),
                 },
                 Change::Delete | Change::Set(_) | Change::Filter(_) => batch.delete_cf(family, key),
             }
@@ -563,7 +567,7 @@ impl Change {
     /// Turns a decoded chunk into what is written.
     fn settle_down(&mut self) {
         let bytes = match self {
-            Self::Set(set) if !set.is_empty() => value::encode_set(set),
+            Self::Set(set) if !set.is_empty() => encode_set(set),
             Self::Filter(chunk) if !chunk.any.is_empty() => chunk.encode(),
             Self::Set(_) | Self::Filter(_) => return *self = Self::Delete,
             Self::Put { .. } | Self::Delete | Self::Union(_) => return,
@@ -581,7 +585,7 @@ impl Change {
         };
         match self {
             Self::Put { bytes, .. } => value(1, bytes),
-            Self::Union(set) => value(2, &value::encode_set(set)),
+            Self::Union(set) => value(2, &encode_set(set)),
             Self::Delete | Self::Set(_) | Self::Filter(_) => value(0, &[]),
         }
     }
@@ -591,8 +595,8 @@ impl Change {
         match self {
             Self::Put { bytes, .. } => Some(bytes.clone()),
             Self::Delete => None,
-            Self::Union(set) => Some(value::encode_set(&mut set.clone())),
-            Self::Set(set) => (!set.is_empty()).then(|| value::encode_set(&mut set.clone())),
+            Self::Union(set) => Some(encode_set(&mut set.clone())),
+            Self::Set(set) => (!set.is_empty()).then(|| encode_set(&mut set.clone())),
             Self::Filter(chunk) => (!chunk.any.is_empty()).then(|| chunk.clone().encode()),
         }
     }

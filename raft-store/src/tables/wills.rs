@@ -8,7 +8,12 @@
 //!   └─► discarded: DISCONNECT, or another connection resumes the session before the delay is over
 //! ```
 
-use cluster_proto::{Level, TerminalNo, Will, limits::PUSH_TTL_MAX};
+use cluster_proto::{
+    Level, TerminalNo, Will,
+    command::PushOptions,
+    limits::PUSH_TTL_MAX,
+    rows::{SessionRow, WillState},
+};
 
 use super::{
     accept, apps,
@@ -18,9 +23,7 @@ use super::{
     resolve::{self, About},
     retained::{self, Live},
     txn::Txn,
-    value::{SessionRow, WillState},
 };
-use crate::command::PushOptions;
 
 /// The will of a new connection, in place of whatever there is. The caller writes the session's row.
 pub(crate) fn set(txn: &mut Txn<'_>, no: TerminalNo, session: &mut SessionRow, will: Option<&Will>) {

@@ -4,12 +4,13 @@ use std::sync::Arc;
 
 use cluster_proto::{
     AppId, DropReason, State, TerminalNo,
+    command::{AcceptPush, IdempotencyKey},
     link::{Inbound, Origin},
+    rows::{IdempotencyRow, InboundRow},
 };
 
 use crate::{
     Applied, Effect, Refusal,
-    command::{AcceptPush, IdempotencyKey},
     tables::{
         accept, apps,
         db::Read as _,
@@ -20,7 +21,6 @@ use crate::{
         retained::{self, Live},
         sessions,
         txn::Txn,
-        value::{IdempotencyRow, InboundRow},
     },
 };
 

@@ -3,12 +3,13 @@
 use cluster_proto::{
     AppId, PushId,
     link::{AppReceipts, PushName},
+    rows::IdempotencyRow,
 };
 use roaring::RoaringBitmap;
 
 use crate::{
     Applied,
-    tables::{error::StoreError, keys, push::PushSets, txn::Txn, value::IdempotencyRow},
+    tables::{error::StoreError, keys, push::PushSets, txn::Txn},
 };
 
 /// What names no push of the app, or one that is not for this terminal, changes nothing.

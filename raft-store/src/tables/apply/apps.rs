@@ -1,17 +1,20 @@
 //! Apps and signing keys.
 
-use cluster_proto::{AppId, Level, PushId};
+use cluster_proto::{
+    AppId, Level, PushId,
+    command::{QuotaChange, Quotas, SigningKey},
+    rows::{AppRow, Head, Removal},
+};
 
 use crate::{
     Applied, Effect, Refusal,
-    command::{QuotaChange, Quotas, SigningKey},
     tables::{
         apps,
         db::Read as _,
         error::StoreError,
         keys::{self, Key},
         txn::Txn,
-        value::{AppRow, Head, Removal, Stored as _},
+        value::Stored as _,
     },
 };
 

@@ -1,11 +1,15 @@
 //! What the control group has agreed on: its level, its settings, and what time it is.
 
-use cluster_proto::{Level, PushId, raft_rpc::ClusterId};
+use cluster_proto::{
+    Level, PushId,
+    raft_rpc::ClusterId,
+    rows::TimeRow,
+    settings::{ClusterSettings, SettingsChange},
+};
 
 use crate::{
     Applied, Effect,
-    settings::{ClusterSettings, SettingsChange},
-    tables::{error::StoreError, keys, release, txn::Txn, value::TimeRow},
+    tables::{error::StoreError, keys, release, txn::Txn},
 };
 
 /// From here on apply does what the level says. Repeating it, or a lower one, changes nothing.

@@ -1,10 +1,14 @@
 //! Lives of edges, and their numbered lanes.
 
-use cluster_proto::{Incarnation, NodeId, link::Origin};
+use cluster_proto::{
+    Incarnation, NodeId,
+    link::Origin,
+    rows::{EdgeRow, LANES},
+};
 
 use crate::{
     Applied,
-    tables::{LANES, error::StoreError, keys, refusals, sessions, txn::Txn, value::EdgeRow},
+    tables::{error::StoreError, keys, refusals, sessions, txn::Txn},
 };
 
 /// Lets a numbered command of an edge through once (I13); otherwise answers what to tell the edge.

@@ -16,12 +16,12 @@ mod sessions;
 mod terminals;
 mod webhooks;
 
-use cluster_proto::{AppId, TerminalNo, link::Origin};
+use cluster_proto::{AppId, TerminalNo, link::Origin, rows::SessionRow};
 
 pub(super) use self::apps::create_default_app;
 use super::{
     apps as tables_apps, error::StoreError, exchanges, records::EntryPosition, refusals, subscriptions,
-    txn::Txn, value::SessionRow,
+    txn::Txn,
 };
 use crate::{Applied, Command, CommandBatch, CommandBody};
 

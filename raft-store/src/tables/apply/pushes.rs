@@ -1,6 +1,9 @@
 //! The end of pushes: expired, cancelled, purged.
 
-use cluster_proto::{AppId, PushId, TerminalNo, TerminalSet};
+use cluster_proto::{
+    AppId, PushId, TerminalNo, TerminalSet,
+    rows::{AudienceRow, CollapseRow, Withdrawn},
+};
 
 use crate::{
     Applied, Effect, Refusal,
@@ -13,7 +16,6 @@ use crate::{
         push::PushSets,
         receipts, release,
         txn::Txn,
-        value::{AudienceRow, CollapseRow, Withdrawn},
     },
 };
 

@@ -1,5 +1,11 @@
 //! Receipts and steps of QoS 2 exchanges: what edges, and for QoS 0 the leader, witnessed.
 
+use cluster_proto::{
+    Outcome, State,
+    link::{ExchangeStep, Origin, Receipt},
+    rows::ReceiptCount,
+};
+
 use crate::{
     Applied,
     tables::{
@@ -10,12 +16,8 @@ use crate::{
         push::PushSets,
         receipts,
         txn::{RowsToTake, Txn},
-        value::{ReceiptCount, Stored as _},
+        value::Stored as _,
     },
-};
-use cluster_proto::{
-    Outcome, State,
-    link::{ExchangeStep, Origin, Receipt},
 };
 
 /// Bytes of deltas removed by one command: they are read for it.

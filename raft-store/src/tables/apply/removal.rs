@@ -7,7 +7,10 @@
 //! Each push is settled once for all its terminals, not once for every few of them that go. Lent numbers return last, when no
 //! push can name them.
 
-use cluster_proto::{AppId, DropReason, Level, PushId, State, TerminalNo};
+use cluster_proto::{
+    AppId, DropReason, Level, PushId, State, TerminalNo,
+    rows::{AppRow, PushRow, Removal, TerminalRow},
+};
 
 use super::{pushes, terminals, webhooks};
 use crate::{
@@ -21,7 +24,7 @@ use crate::{
         push::PushSets,
         retained, sessions,
         txn::Txn,
-        value::{AppRow, PushRow, Removal, Stored as _, TerminalRow},
+        value::Stored as _,
     },
 };
 

@@ -4,14 +4,15 @@ use std::collections::BTreeSet;
 
 use cluster_proto::{
     Level, TerminalNo,
+    command::{Holder, OpenSession},
     limits::subscriptions_per_session_max,
     link::{Subscription, Unacknowledged, WillFate},
+    rows::SessionRow,
 };
 
 use super::{changed, no_session, opened};
 use crate::{
     Applied, Refusal,
-    command::{Holder, OpenSession},
     tables::{
         db::Read as _,
         error::StoreError,
@@ -19,7 +20,6 @@ use crate::{
         sessions::{self, Found},
         subscriptions,
         txn::Txn,
-        value::SessionRow,
         wills,
     },
 };

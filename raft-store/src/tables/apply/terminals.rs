@@ -2,22 +2,20 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cluster_proto::{AppId, DropReason, Level, State, TerminalId, TerminalNo, TerminalSet, limits::TAGS_MAX};
+use cluster_proto::{
+    AppId, DropReason, Level, State, TerminalId, TerminalNo, TerminalSet,
+    command::{LabelChange, NewTerminal},
+    limits::TAGS_MAX,
+    rows::{AppRow, Labels, SessionRow, TerminalRow},
+};
 use roaring::RoaringBitmap;
 
 use super::app_exists;
 use crate::{
     Applied, Effect, Refusal,
-    command::{LabelChange, NewTerminal},
     tables::{
-        apps,
-        blocks::by_block,
-        db::Read as _,
-        error::StoreError,
-        keys, labels, numbers, seen, sessions,
-        txn::Txn,
-        value::{self, AppRow, Labels, SessionRow, TerminalRow},
-        wills,
+        apps, blocks::by_block, db::Read as _, error::StoreError, keys, labels, numbers, seen, sessions,
+        txn::Txn, value, wills,
     },
 };
 

@@ -1,19 +1,17 @@
 //! Webhooks: where receipts are posted to, and how far that is.
 
 use bytes::Bytes;
-use cluster_proto::{AppId, Level};
+use cluster_proto::{
+    AppId, Level,
+    command::{OldSecret, Webhook},
+    receipts::ReceiptCursor,
+    rows::{OldSecrets, WebhookRow},
+};
 
 use super::app_exists;
 use crate::{
     Applied, Refusal,
-    command::{OldSecret, Webhook},
-    receipts::ReceiptCursor,
-    tables::{
-        error::StoreError,
-        keys,
-        txn::Txn,
-        value::{OldSecrets, WebhookRow},
-    },
+    tables::{error::StoreError, keys, txn::Txn},
 };
 
 /// A secret that was replaced signs for so long besides: receivers get the new one meanwhile.

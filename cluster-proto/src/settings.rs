@@ -1,9 +1,10 @@
 //! The settings that apply depends on. They are in the log, so that every member applies with the same ones.
 
-use cluster_proto::limits::{OWED_PER_TERMINAL_MAX, PUSH_TTL_DEFAULT};
 use serde::{Deserialize, Serialize};
 
-/// What the cluster has set. Below [`cluster_proto::Level::SETTINGS`] each member takes them from its own options.
+use crate::limits::{OWED_PER_TERMINAL_MAX, PUSH_TTL_DEFAULT};
+
+/// What the cluster has set. Below [`crate::Level::SETTINGS`] each member takes them from its own options.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterSettings {
     /// Small pushes a terminal may be owed; beyond, it gets dropped(over quota).

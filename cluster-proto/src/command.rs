@@ -7,19 +7,17 @@
 //! ([`CommandBody::since`]).
 
 use bytes::Bytes;
-pub use cluster_proto::credential::SigningKey;
-use cluster_proto::{
-    AppId, Audience, Incarnation, Level, Message, NodeId, PushId, TerminalId, TerminalNo, TerminalSet, Will,
-    link::{AppReceipts, ExchangeStep, Inbound, Origin, Receipt, Subscription, Unacknowledged, WillFate},
-};
 use serde::{Deserialize, Serialize};
 
+pub use crate::credential::SigningKey;
 use crate::{
+    AppId, Audience, Incarnation, Level, Message, NodeId, PushId, TerminalId, TerminalNo, TerminalSet, Will,
+    link::{AppReceipts, ExchangeStep, Inbound, Origin, Receipt, Subscription, Unacknowledged, WillFate},
     receipts::ReceiptCursor,
     settings::{ClusterSettings, SettingsChange},
 };
 
-/// One Raft entry: many commands, applied in order, each answered by one [`crate::Applied`].
+/// One Raft entry: many commands, applied in order, each answered by one `Applied`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct CommandBatch {
     /// When the leader closed the batch, milliseconds since the epoch; apply's only clock. A leader never
@@ -40,6 +38,7 @@ pub struct Command {
 
 impl Command {
     /// A command of the control group itself.
+    #[inline]
     pub fn own(body: CommandBody) -> Self {
         Self { origin: None, body }
     }
@@ -48,7 +47,7 @@ impl Command {
 /// What a command does.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum CommandBody {
-    /// Adds an app. Answers [`crate::Applied::App`]; repeating it answers the same, and leaves its quotas.
+    /// Adds an app. Answers `Applied::App`; repeating it answers the same, and leaves its quotas.
     CreateApp {
         /// Its name.
         name: String,
@@ -57,7 +56,7 @@ pub enum CommandBody {
     },
     /// Adds a signing key; the newest signs.
     InstallKey(SigningKey),
-    /// Registers terminals, or replaces tags and alias of those that are. Answers [`crate::Applied::Registered`].
+    /// Registers terminals, or replaces tags and alias of those that are. Answers `Applied::Registered`.
     RegisterTerminals {
         /// Of this app.
         app: AppId,
@@ -87,7 +86,7 @@ pub enum CommandBody {
         /// The life that ended.
         incarnation: Incarnation,
     },
-    /// Creates, continues or replaces a session with expiry. Answers [`crate::Applied::Session`].
+    /// Creates, continues or replaces a session with expiry. Answers `Applied::Session`.
     OpenSession(OpenSession),
     /// A connection ended: the session it holds expires `expiry_s` from now, at once for 0. Nothing happens if a
     /// newer connection holds it.
@@ -98,18 +97,18 @@ pub enum CommandBody {
         expiry_s: u32,
         /// Of its will.
         will: WillFate,
-        /// As in [`cluster_proto::link::Unbind::unacknowledged`].
+        /// As in [`crate::link::Unbind::unacknowledged`].
         unacknowledged: Option<Vec<Unacknowledged>>,
     },
     /// Adds subscriptions. A client without a session gets one without expiry, one without a number is lent one.
-    /// Answers [`crate::Applied::Session`].
+    /// Answers `Applied::Session`.
     Subscribe {
         /// Whose.
         holder: Holder,
         /// Replaces those with the same filter.
         subscriptions: Vec<Subscription>,
     },
-    /// Removes subscriptions. Pushes already owed stay owed. Answers [`crate::Applied::Session`].
+    /// Removes subscriptions. Pushes already owed stay owed. Answers `Applied::Session`.
     Unsubscribe {
         /// Whose.
         holder: Holder,
@@ -121,7 +120,7 @@ pub enum CommandBody {
         /// Bounds the work of one entry.
         limit: u32,
     },
-    /// Accepts a push: freezes its audience. Answers [`crate::Applied::Accepted`].
+    /// Accepts a push: freezes its audience. Answers `Applied::Accepted`.
     AcceptPush(AcceptPush),
     /// Settles terminals as an edge (or, for QoS 0, the leader) witnessed.
     RecordReceipts {
@@ -258,7 +257,7 @@ pub enum CommandBody {
         limit: u32,
     },
     /// Changes tags and alias of those of these terminals that are registered in the app. Answers
-    /// [`crate::Applied::Changed`].
+    /// `Applied::Changed`.
     UpdateTerminals {
         /// The app.
         app: AppId,
@@ -268,7 +267,7 @@ pub enum CommandBody {
         change: LabelChange,
     },
     /// Deletes those of these terminals that are registered in the app, with all that is theirs, and voids their
-    /// credentials. What they must still get is dropped. Answers [`crate::Applied::Changed`], which says where to go on
+    /// credentials. What they must still get is dropped. Answers `Applied::Changed`, which says where to go on
     /// if they are owed too much for one entry.
     DeleteTerminals {
         /// The app.
@@ -284,7 +283,7 @@ pub enum CommandBody {
         terminals: TerminalSet,
     },
     /// What the application on a terminal reports of pushes of its app whose audience it is in. Answers
-    /// [`crate::Applied::Reported`].
+    /// `Applied::Reported`.
     RecordAppReceipts(AppReceipts),
     /// Every member knows a level: from now on the group does what it brings. Never lowers it.
     Raise {
@@ -296,7 +295,7 @@ pub enum CommandBody {
     /// Changes settings of the cluster.
     ChangeSettings(SettingsChange),
     /// The clocks of a majority say another time than the log was taken for: times to live go on as they were, schedules
-    /// follow. Repeated, as long as [`crate::Tables::schedules_follow`], it moves more of them.
+    /// follow. Repeated, as long as `Tables::schedules_follow`, it moves more of them.
     SetTime {
         /// How many milliseconds the time of the log is ahead of the true one from now on; behind: negative.
         ahead_ms: i64,
@@ -320,6 +319,7 @@ pub enum CommandBody {
 impl CommandBody {
     /// The level a group must have before this may enter its log: every member knows it then. Without a wildcard, so that
     /// a new command does not compile without its level.
+    #[inline]
     pub fn since(&self) -> Level {
         match self {
             Self::CreateApp { .. }
@@ -487,7 +487,7 @@ pub struct OpenSession {
     /// Kept with the session while the connection holds it. The will of the connection it replaces is published if
     /// its session ends or it has no delay, and discarded otherwise ([MQTT-3.1.3-9]).
     pub will: Option<Will>,
-    /// Of the connection it replaces, as in [`cluster_proto::link::Unbind::unacknowledged`].
+    /// Of the connection it replaces, as in [`crate::link::Unbind::unacknowledged`].
     pub unacknowledged: Option<Vec<Unacknowledged>>,
 }
 
@@ -562,7 +562,7 @@ pub enum Pace {
     Over(u64),
     /// A share, then more if it went well.
     Stages {
-        /// Ascending; the last is everyone. At most [`cluster_proto::limits::STAGES_MAX`].
+        /// Ascending; the last is everyone. At most [`crate::limits::STAGES_MAX`].
         stages: Vec<Stage>,
         /// What happens if it went badly.
         on_low: OnLow,
@@ -579,7 +579,7 @@ pub enum Pace {
 /// One stage of a roll-out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stage {
-    /// Released are those of the audience in the buckets below this ([`cluster_proto::Sample`]): hundredths of a percent.
+    /// Released are those of the audience in the buckets below this ([`crate::Sample`]): hundredths of a percent.
     pub upto: u16,
     /// Milliseconds until it is looked at how many have it.
     pub wait_ms: u64,

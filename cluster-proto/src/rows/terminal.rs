@@ -1,0 +1,25 @@
+//! Rows of terminals.
+
+use serde::{Deserialize, Serialize};
+
+use crate::{AppId, PushId, TerminalId};
+
+/// Who holds a number: a terminal, a client that is lent one, or a share.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TerminalRow {
+    pub app: AppId,
+    pub id: TerminalId,
+    pub labels: Labels,
+    /// When it was registered, or lent a number.
+    pub registered_at_ms: u64,
+    /// Lent numbers: waits in the queue of numbers to return, under this push.
+    pub waits_for: Option<PushId>,
+}
+
+/// What terminals are found by in audiences, besides their ids. Only registered ones have any.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Labels {
+    /// `(key, value)` sorted.
+    pub tags: Vec<(String, String)>,
+    pub alias: Option<String>,
+}
