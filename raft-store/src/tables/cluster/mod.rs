@@ -1,0 +1,83 @@
+//! The cluster as a whole: its level, its settings and its time; the keys it signs with; its edges.
+
+pub(super) mod edges;
+pub(super) mod refusals;
+pub(super) mod signing;
+
+use cluster_proto::{
+    Level,
+    raft_rpc::ClusterId,
+    rows::TimeRow,
+    settings::{ClusterSettings, SettingsChange},
+};
+
+use super::{
+    Tables,
+    storage::{error::StoreError, keys, txn::Txn},
+};
+use crate::{Applied, Effect};
+
+impl Tables {
+    /// What the group does together; the version of the tables.
+    pub fn level(&self) -> Level {
+        self.view().agreed.level
+    }
+
+    /// Whose tables these are; known from [`Level::SETTINGS`] on.
+    pub fn cluster_id(&self) -> Option<ClusterId> {
+        self.view().agreed.id
+    }
+
+    /// What apply goes by.
+    pub fn settings(&self) -> ClusterSettings {
+        self.view().agreed.settings
+    }
+
+    /// How the time of the log stands to the true one.
+    pub(crate) fn time(&self) -> TimeRow {
+        self.view().agreed.time
+    }
+
+    /// What a time of the log, which all records have, truly is: milliseconds since the epoch.
+    pub fn true_ms(&self, log_ms: u64) -> u64 {
+        self.time().true_ms(log_ms)
+    }
+
+    /// What a true time is in the log.
+    pub fn log_ms(&self, true_ms: u64) -> u64 {
+        self.time().log_ms(true_ms)
+    }
+}
+
+/// From here on apply does what the level says. Repeating it, or a lower one, changes nothing.
+pub(super) fn raise(
+    txn: &mut Txn<'_>,
+    level: Level,
+    settings: ClusterSettings,
+) -> Result<Applied, StoreError> {
+    let before = txn.level();
+    if level > before {
+        txn.effects.push(Effect::AgreementChanged);
+        txn.put(keys::format(), &level.number());
+        txn.agreed.level = level;
+        if before < Level::SETTINGS {
+            set(txn, settings);
+            let id = ClusterId(txn.head.at_ms);
+            txn.put(keys::cluster_id(), &id);
+            txn.agreed.id = Some(id);
+        }
+    }
+    Ok(Applied::Done)
+}
+
+pub(super) fn change_settings(txn: &mut Txn<'_>, change: &SettingsChange) -> Result<Applied, StoreError> {
+    debug_assert!(txn.level() >= Level::SETTINGS, "no leader proposes it before");
+    txn.effects.push(Effect::AgreementChanged);
+    set(txn, txn.settings().changed(change));
+    Ok(Applied::Done)
+}
+
+fn set(txn: &mut Txn<'_>, settings: ClusterSettings) {
+    txn.put(keys::settings(), &settings);
+    txn.agreed.settings = settings;
+}

@@ -1,0 +1,93 @@
+//! What the tables begin with when they are opened.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex},
+};
+
+use cluster_proto::{
+    Level,
+    rows::{Head, TimeRow},
+    settings::ClusterSettings,
+};
+
+use super::{
+    app,
+    storage::{
+        cache::{blocks::BlockCache, digests::RecentDigests, shares::ShareIndex},
+        db::{Db, read},
+        error::{OpenError, StoreError},
+        keys::{self, Family},
+        txn::Agreed,
+        value::Stored as _,
+        view::View,
+    },
+};
+
+/// What may be set from outside.
+#[derive(Clone, Debug)]
+pub struct TablesOptions {
+    /// Until the cluster has settings of its own, apply depends on these: they must be the same on every member.
+    pub settings: ClusterSettings,
+    /// Bytes of decoded sets of broad pushes kept in memory.
+    pub cache_bytes: usize,
+}
+
+impl Default for TablesOptions {
+    fn default() -> Self {
+        Self { settings: ClusterSettings::default(), cache_bytes: 256 * 1024 * 1024 }
+    }
+}
+
+/// What is kept in memory of the tables in `db`, which are created if it is empty.
+pub(super) fn view(db: Db, options: &TablesOptions) -> Result<View, OpenError> {
+    let mut view = View {
+        db: Arc::new(db),
+        head: Head::default(),
+        agreed: Agreed {
+            level: Level::FIRST,
+            settings: options.settings,
+            time: TimeRow::default(),
+            id: None,
+        },
+        digests: RecentDigests::new(0, 0),
+        cache: Mutex::new(BlockCache::new(options.cache_bytes)),
+        owed: Mutex::default(),
+        runs: Mutex::default(),
+        shares: ShareIndex::default(),
+        apps: BTreeMap::new(),
+    };
+    view.agreed.level = stored_level(&view)?;
+    if let Some(settings) = read(&view, &keys::settings())? {
+        view.agreed.settings = settings;
+    }
+    view.agreed.id = read(&view, &keys::cluster_id())?;
+    view.agreed.time = read(&view, &keys::time())?.unwrap_or_default();
+    match read(&view, &keys::head())? {
+        Some(head) => view.head = head,
+        None => create(&mut view)?,
+    }
+    view.digests = RecentDigests::new(view.head.index, view.head.digest);
+    view.shares = ShareIndex::load(&view)?;
+    view.apps = app::all(&view)?.into_iter().collect();
+    Ok(view)
+}
+
+fn stored_level(view: &View) -> Result<Level, OpenError> {
+    let Some(found) = read::<u32>(view, &keys::format())? else { return Ok(Level::FIRST) };
+    let path = view.db.directory.clone();
+    Level::known(found).ok_or(match found > Level::NEWEST.number() {
+        true => OpenError::NewerVersion { path, found, known: Level::NEWEST },
+        false => OpenError::OlderVersion { path, found, known: Level::FIRST },
+    })
+}
+
+/// The tables before the first entry: the same on every member, whatever its release.
+fn create(view: &mut View) -> Result<(), StoreError> {
+    let mut batch = rocksdb::WriteBatch::default();
+    let meta = view.db.family(Family::Meta)?;
+    batch.put_cf(meta, keys::format(), Level::FIRST.number().encode());
+    view.head = app::create_default(&mut |key, bytes| batch.put_cf(meta, key, bytes));
+    batch.put_cf(meta, keys::head(), view.head.encode());
+    view.db.write(batch)
+}

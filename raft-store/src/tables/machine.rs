@@ -1,0 +1,226 @@
+//! The one writer of the tables: it applies entries, makes them durable, and takes and installs checkpoints.
+
+use std::{
+    path::{Path, PathBuf},
+    sync::{Arc, Mutex},
+};
+
+use super::{
+    apply,
+    load::{self, TablesOptions},
+    storage::{
+        cache::memory::Memory,
+        db::{self, Db, Incoming},
+        error::{OpenError, StoreError},
+        handle::Tables,
+        keys, lock,
+        position::{EntryPosition, Position},
+        txn::Txn,
+    },
+};
+use crate::{Applied, CommandBatch, Effect};
+
+/// Opens the tables under `path`, creating them if there are none.
+pub fn open(path: &Path, options: TablesOptions) -> Result<(Tables, StateMachine), OpenError> {
+    open_db(Db::open_current(path)?, path, options)
+}
+
+/// Opens a checkpoint where it lies, to go on with it beside the tables in use.
+pub(crate) fn open_checkpoint(directory: &Path, options: TablesOptions) -> Result<StateMachine, OpenError> {
+    Ok(open_db(Db::open(directory)?, directory, options)?.1)
+}
+
+fn open_db(db: Db, path: &Path, options: TablesOptions) -> Result<(Tables, StateMachine), OpenError> {
+    let view = load::view(db, &options)?;
+    let memory = Memory::load(&view)?;
+    let durable = view.position();
+    let tables = Tables::new(view);
+    let machine = StateMachine {
+        tables: tables.clone(),
+        path: path.to_path_buf(),
+        options,
+        memory,
+        durable: Arc::new(Mutex::new(durable)),
+    };
+    Ok((tables, machine))
+}
+
+/// Applies entries. One owner; everything else reads through [`Tables`].
+#[derive(Debug)]
+pub struct StateMachine {
+    tables: Tables,
+    path: PathBuf,
+    options: TablesOptions,
+    memory: Memory,
+    durable: Arc<Mutex<EntryPosition>>,
+}
+
+impl StateMachine {
+    /// Applies entries in order, as one atomic write. `None` instead of commands: an entry of Raft's own.
+    /// `membership` replaces what is kept. On error nothing of the slice is applied, but memory may be ahead of
+    /// the tables: the process must end.
+    pub fn apply(
+        &mut self,
+        entries: Vec<(EntryPosition, Option<CommandBatch>)>,
+        membership: Option<Vec<u8>>,
+        effects: &mut Vec<Effect>,
+    ) -> Result<Vec<Vec<Applied>>, StoreError> {
+        let view = self.tables.view();
+        let (head, mut results) = (view.head.clone(), Vec::with_capacity(entries.len()));
+        let mut digests = Vec::with_capacity(entries.len());
+        let mut txn =
+            Txn::new(&view.db, (&view.cache, &view.owed), &mut self.memory, view.agreed, head, effects);
+        for (position, batch) in entries {
+            results.push(apply::entry(&mut txn, position, batch)?);
+            digests.push(txn.head.digest);
+        }
+        if let Some(membership) = membership {
+            txn.put_membership(membership);
+        }
+        let outcome = txn.finish()?;
+        let db = view.db.clone();
+        drop(view);
+        self.tables.wait_for_room(&db)?;
+        self.tables.commit(outcome, digests)?;
+        Ok(results)
+    }
+
+    /// The last entry applied.
+    pub fn applied_position(&self) -> EntryPosition {
+        self.tables.view().position()
+    }
+
+    /// The membership last applied.
+    pub fn membership(&self) -> Result<Option<Vec<u8>>, StoreError> {
+        self.tables.view().db.get(&keys::membership())
+    }
+
+    /// Makes everything applied before the call durable. May run while others read and apply.
+    pub fn flush(&self) -> Result<EntryPosition, StoreError> {
+        self.flusher().flush()
+    }
+
+    /// To flush from another thread.
+    pub fn flusher(&self) -> Flusher {
+        Flusher { tables: self.tables.clone(), durable: self.durable.clone() }
+    }
+
+    /// The log is not needed for anything up to here.
+    pub fn durable_position(&self) -> EntryPosition {
+        *lock(&self.durable)
+    }
+
+    /// Writes the tables as they are now into `directory`, which must not exist, as files that never change:
+    /// hard links where the file system is the same.
+    pub fn checkpoint(&self, directory: &Path) -> Result<Contents, StoreError> {
+        let (db, position) = {
+            let view = self.tables.view();
+            (view.db.clone(), view.applied())
+        };
+        db.checkpoint(directory)?;
+        advance(&self.durable, EntryPosition { term: position.term, index: position.index });
+        Ok(Contents { position, membership: db.get(&keys::membership())? })
+    }
+
+    /// Replaces all tables by the checkpoint in `directory`, which is moved; it must lie in the same file system.
+    /// Existing [`Tables`] see the new contents. A crash leaves the old or the new tables, whole.
+    pub fn replace_with(&mut self, directory: &Path) -> Result<Contents, OpenError> {
+        let incoming = Incoming::new(&self.path, directory)?;
+        // Read before it is in use: what this program cannot read changes nothing.
+        let view = load::view(incoming.open()?, &self.options)?;
+        let memory = Memory::load(&view)?;
+        incoming.put_in_use()?;
+        self.memory = memory;
+        let contents = Contents { position: view.applied(), membership: view.db.get(&keys::membership())? };
+        *lock(&self.durable) = view.position();
+        let old = std::mem::replace(&mut *self.tables.view_mut(), view);
+        let directory = old.db.directory.clone();
+        drop(old);
+        db::remove(&directory);
+        Ok(contents)
+    }
+}
+
+/// Makes applied entries durable; see [`StateMachine::flush`].
+#[derive(Clone, Debug)]
+pub struct Flusher {
+    tables: Tables,
+    durable: Arc<Mutex<EntryPosition>>,
+}
+
+impl Flusher {
+    /// See [`StateMachine::flush`]. Answers how far the tables are durable now.
+    pub fn flush(&self) -> Result<EntryPosition, StoreError> {
+        let (db, applied) = {
+            let view = self.tables.view();
+            (view.db.clone(), view.position())
+        };
+        db.flush()?;
+        Ok(advance(&self.durable, applied))
+    }
+
+    /// See [`StateMachine::durable_position`].
+    pub fn durable_position(&self) -> EntryPosition {
+        *lock(&self.durable)
+    }
+}
+
+fn advance(durable: &Mutex<EntryPosition>, to: EntryPosition) -> EntryPosition {
+    let mut durable = lock(durable);
+    *durable = (*durable).max(to);
+    *durable
+}
+
+/// What a checkpoint holds.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Contents {
+    /// How far it is.
+    pub position: Position,
+    /// As last given to apply.
+    pub membership: Option<Vec<u8>>,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use cluster_proto::Level;
+
+    use crate::tables::storage::{keys::Family, value::Stored as _};
+
+    #[test]
+    fn reads_go_on_while_apply_waits_for_the_disk() {
+        let directory = tempfile::tempdir().expect("temp");
+        let (tables, mut machine) = open(directory.path(), TablesOptions::default()).expect("new");
+        machine.flush().expect("flush");
+        let db = tables.view().db.clone();
+        db.stall(true);
+        let applying = std::thread::spawn(move || {
+            let entry = (EntryPosition { term: 1, index: 1 }, None);
+            machine.apply(vec![entry], None, &mut Vec::new()).expect("apply");
+        });
+        while tables.waits_for_disk().is_none() {
+            std::thread::yield_now();
+        }
+        assert_eq!(tables.applied().index, 0);
+        assert!(!applying.is_finished());
+        db.stall(false);
+        applying.join().expect("applied");
+        assert_eq!((tables.applied().index, tables.waits_for_disk()), (1, None));
+    }
+
+    #[test]
+    fn tables_of_another_version_are_refused_and_say_what_to_do() {
+        let newer = format!("reads up to {}", Level::NEWEST);
+        for (found, advice) in [(1, "start with an empty data directory"), (9, newer.as_str())] {
+            let directory = tempfile::tempdir().expect("temp");
+            drop(open(directory.path(), TablesOptions::default()).expect("new"));
+            let db = Db::open_current(directory.path()).expect("open");
+            let mut batch = rocksdb::WriteBatch::default();
+            batch.put_cf(db.family(Family::Meta).expect("family"), keys::format(), u32::encode(&found));
+            db.write(batch).and_then(|()| db.flush()).expect("write");
+            drop(db);
+            let error = open(directory.path(), TablesOptions::default()).expect_err("refused");
+            assert!(error.to_string().contains(advice), "{error}");
+        }
+    }
+}

@@ -1,0 +1,310 @@
+//! Audiences of many terminals: bitmaps by block; and for what is pending, a row for each block, or, where few are, a row
+//! for each of them.
+//!
+//! *Sparse.* Reading what a terminal is owed looks at every push with a row for its block, so a push that is nearly
+//! settled there would cost each terminal of the block a look. It is *sparse* in a block when few are pending
+//! ([`is_sparse`]); then they have rows of their own. What is pending of a block only becomes less, so a push becomes
+//! sparse in it once, and never writes rows for more than an eighth of its audience there, or [`ALWAYS_SPARSE`] of them.
+//!
+//! *Released by a plan*, a push is pending for all and owed to some, under the ids of its waves. In a sparse block the
+//! rows of those few say under which id, and move with its release; the row of any other block stays one, however many
+//! waves there are, and whoever reads it asks for the terminal's wave ([`waves::with_terminal`]).
+
+use cluster_proto::{
+    AppReceipt, PushId, State, TerminalNo,
+    rows::{KIND_AUDIENCE, OwedValue, Slice, WaveRow},
+};
+use roaring::RoaringBitmap;
+
+use super::{resolved::Resolved, waves};
+use crate::tables::storage::{
+    blocks::{BlockSets, Reported, Settled, by_block},
+    db::Read,
+    error::StoreError,
+    keys::{self, Key},
+    txn::Txn,
+};
+
+/// A block with no more than this pending is sparse, however small its audience: a few rows cost less than a look by
+/// everybody in the block.
+const ALWAYS_SPARSE: u64 = 16;
+
+/// The most that may be pending in a sparse block: 1 of 64.
+const SPARSE_MAX: u64 = 1_024;
+
+/// As many rows are looked up before reading the sets of a block costs less.
+const BY_ROWS_MAX: u64 = 32;
+
+/// Whether those pending in a block have rows of their own, rather than one for the block. Depends on what is stored only.
+fn is_sparse(audience: u64, pending: u64) -> bool {
+    pending <= (audience / 8).clamp(ALWAYS_SPARSE, SPARSE_MAX)
+}
+
+/// What the owed rows of a push are found by.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Index {
+    pub(crate) push: PushId,
+    pub(crate) urgent: bool,
+    /// Released by a plan.
+    pub(crate) is_planned: bool,
+}
+
+impl Index {
+    /// The row of a block that is not sparse.
+    fn of_block(self, block: u16) -> Key {
+        let key = if self.is_planned { keys::block_planned } else { keys::block_pending };
+        key(self.urgent, block, self.push)
+    }
+
+    /// The row of a terminal in a sparse block, and the wave it is of.
+    fn of_terminal(self, tables: &impl Read, no: TerminalNo) -> Result<(Key, Option<WaveRow>), StoreError> {
+        let wave = if self.is_planned { waves::with_terminal(tables, self.push, no)? } else { None };
+        let (id, wave) = wave.map_or((self.push, None), |(id, wave)| (id, Some(wave)));
+        Ok((keys::owed_broad(self.urgent, no, id), wave))
+    }
+
+    /// The rows of those who are `pending` in a sparse block.
+    fn of_terminals(
+        self,
+        tables: &impl Read,
+        pending: &RoaringBitmap,
+        qos0: &RoaringBitmap,
+        value: OwedValue,
+    ) -> Result<Vec<(Key, OwedValue)>, StoreError> {
+        let row = |no| {
+            let (key, wave) = self.of_terminal(tables, TerminalNo(no))?;
+            let held = self.is_planned && wave.is_none();
+            Ok((key, OwedValue { qos0: qos0.contains(no), held, wave, ..value }))
+        };
+        pending.iter().map(row).collect()
+    }
+}
+
+/// Makes the sets of a new push; answers its counts. `value`: what its owed rows say, here and below.
+pub(super) fn accept(
+    txn: &mut Txn<'_>,
+    index: Index,
+    audience: Resolved,
+    value: OwedValue,
+) -> Result<Vec<(u8, u64)>, StoreError> {
+    let len = audience.len();
+    for (block, part) in audience.blocks {
+        if is_sparse(part.any.len(), part.any.len()) {
+            let rows = index.of_terminals(txn, &part.any, &part.qos0, value)?;
+            rows.into_iter().for_each(|(key, row)| txn.insert(key, &row));
+        } else {
+            txn.insert(index.of_block(block), &value);
+        }
+        txn.insert_block(index.push, block, part.any, part.qos0);
+    }
+    Ok(vec![(State::Pending.code(), len)])
+}
+
+/// Settles terminals of one block, and takes away what says that they are owed the push; answers what changed.
+pub(super) fn settle(
+    txn: &mut Txn<'_>,
+    index: Index,
+    counts: &mut Vec<(u8, u64)>,
+    (block, terminals): (u16, &RoaringBitmap),
+    state: State,
+    value: OwedValue,
+) -> Result<Settled, StoreError> {
+    let settled = if settle_by_rows(txn, index, block, terminals, state)? {
+        Settled { from_pending: terminals.clone(), from_sent: RoaringBitmap::new() }
+    } else {
+        let settled = txn.settle_block(index.push, block, terminals, state)?;
+        follow_owed(txn, index, block, &settled.from_pending, value)?;
+        settled
+    };
+    let (from_pending, from_sent) = (settled.from_pending.len(), settled.from_sent.len());
+    add(counts, state.code(), from_pending + from_sent);
+    subtract(counts, State::Pending, from_pending);
+    subtract(counts, State::Sent, from_sent);
+    Ok(settled)
+}
+
+/// Whether these may be few enough to be settled by their rows: see [`settle_by_rows`].
+pub(super) fn are_few(txn: &Txn<'_>, index: Index, block: u16, terminals: &RoaringBitmap) -> bool {
+    !index.is_planned && terminals.len() <= BY_ROWS_MAX && !txn.has_in_memory(index.push, block)
+}
+
+/// Where a few of a block settle that is not in memory, their own rows may tell that all of them are pending; then its
+/// sets need not be read, which is most of what settling them would cost. Terminals that connect again after their edge
+/// died acknowledge a few pushes each, out of all that live. `false`: the sets must be read; rows may be gone already.
+fn settle_by_rows(
+    txn: &mut Txn<'_>,
+    index: Index,
+    block: u16,
+    terminals: &RoaringBitmap,
+    state: State,
+) -> Result<bool, StoreError> {
+    match txn.was_taken((index.push, block, state)) {
+        Some(false) => return Ok(false),
+        Some(true) => {}
+        None if !are_few(txn, index, block, terminals) => return Ok(false),
+        None => {
+            let row = |no| keys::owed_broad(index.urgent, TerminalNo(no), index.push);
+            let rows: Vec<_> = terminals.iter().map(row).collect();
+            for row in &rows {
+                if txn.get(row)?.is_none() {
+                    return Ok(false);
+                }
+            }
+            rows.into_iter().for_each(|row| txn.delete(row));
+        }
+    }
+    Ok(txn.settle_unread(index.push, block, terminals, state))
+}
+
+/// The owed rows of a block after some are not pending any more.
+fn follow_owed(
+    txn: &mut Txn<'_>,
+    index: Index,
+    block: u16,
+    gone: &RoaringBitmap,
+    value: OwedValue,
+) -> Result<(), StoreError> {
+    if gone.is_empty() {
+        return Ok(());
+    }
+    let sets = txn.block(index.push, block)?;
+    let (audience, pending) = (sets.audience.len(), sets.pending.len());
+    if is_sparse(audience, pending + gone.len()) {
+        for no in gone {
+            let (key, _) = index.of_terminal(txn, TerminalNo(no))?;
+            txn.delete(key);
+        }
+    } else if is_sparse(audience, pending) {
+        txn.delete(index.of_block(block));
+        let rows = index.of_terminals(txn, &sets.pending, &sets.qos0, value)?;
+        rows.into_iter().for_each(|(key, row)| txn.insert(key, &row));
+    }
+    Ok(())
+}
+
+/// The owed rows of a block after a wave was released to `pending`.
+pub(super) fn follow_wave(
+    txn: &mut Txn<'_>,
+    index: Index,
+    block: u16,
+    pending: &RoaringBitmap,
+    value: OwedValue,
+) -> Result<(), StoreError> {
+    let sets = txn.block(index.push, block)?;
+    if is_sparse(sets.audience.len(), sets.pending.len()) {
+        // They were held, under the push's own id.
+        for no in pending {
+            txn.delete(keys::owed_broad(index.urgent, TerminalNo(no), index.push));
+        }
+        let rows = index.of_terminals(txn, pending, &sets.qos0, value)?;
+        rows.into_iter().for_each(|(key, row)| txn.insert(key, &row));
+    }
+    Ok(())
+}
+
+/// Writes `value` where `pending`, who are pending in a block, are owed the push: in the row of the block for all of
+/// them, or in those of each.
+pub(super) fn mark_owed(
+    txn: &mut Txn<'_>,
+    index: Index,
+    block: u16,
+    pending: &RoaringBitmap,
+    value: OwedValue,
+) -> Result<(), StoreError> {
+    let sets = txn.block(index.push, block)?;
+    if is_sparse(sets.audience.len(), sets.pending.len()) {
+        let rows = index.of_terminals(txn, pending, &sets.qos0, value)?;
+        rows.into_iter().for_each(|(key, row)| txn.put(key, &row));
+    } else {
+        txn.put(index.of_block(block), &value);
+    }
+    Ok(())
+}
+
+/// Records what applications on terminals of one block report.
+pub(super) fn report(
+    txn: &mut Txn<'_>,
+    push: PushId,
+    counts: &mut Vec<(u8, u64)>,
+    block: u16,
+    terminals: &RoaringBitmap,
+    what: AppReceipt,
+) -> Result<Reported, StoreError> {
+    let reported = txn.report_block(push, block, terminals, what)?;
+    add(counts, what.code(), reported.gained.len());
+    Ok(reported)
+}
+
+/// The union over all blocks.
+pub(super) fn union(
+    tables: &impl Read,
+    push: PushId,
+    part: impl Fn(&BlockSets) -> RoaringBitmap,
+) -> Result<RoaringBitmap, StoreError> {
+    let mut all = RoaringBitmap::new();
+    for block in blocks(tables, push)? {
+        all |= part(&*tables.block(push, block)?);
+    }
+    Ok(all)
+}
+
+/// The blocks the audience lies in.
+pub(crate) fn blocks(tables: &impl Read, push: PushId) -> Result<Vec<u16>, StoreError> {
+    let mut blocks = Vec::new();
+    tables.scan_prefix(&keys::set_blocks(push), &mut |key, _| {
+        if let Some((block, KIND_AUDIENCE)) = keys::block_and_kind_of(key) {
+            blocks.push(block);
+        }
+        Ok(true)
+    })?;
+    Ok(blocks)
+}
+
+fn add(counts: &mut Vec<(u8, u64)>, code: u8, by: u64) {
+    match counts.iter_mut().find(|(of, _)| *of == code) {
+        Some((_, count)) => *count += by,
+        None if by > 0 => counts.push((code, by)),
+        None => {}
+    }
+}
+
+fn subtract(counts: &mut [(u8, u64)], state: State, by: u64) {
+    if let Some((_, count)) = counts.iter_mut().find(|(code, _)| *code == state.code()) {
+        debug_assert!(*count >= by, "more left {state:?} than were there");
+        *count = count.saturating_sub(by);
+    }
+}
+
+/// Who of a broad push is pending in a slice.
+pub(super) fn pending_in_slice(
+    tables: &impl Read,
+    push: PushId,
+    slice: Slice,
+) -> Result<RoaringBitmap, StoreError> {
+    let mut all = RoaringBitmap::new();
+    for block in blocks(tables, push)? {
+        let touches = match slice {
+            Slice::Numbers { first, last } => {
+                (TerminalNo(first).block()..=TerminalNo(last).block()).contains(&block)
+            }
+            Slice::All | Slice::Buckets { .. } => true,
+        };
+        if touches {
+            all |= slice.of(&tables.block(push, block)?.pending);
+        }
+    }
+    Ok(all)
+}
+
+/// The part of `set` that is still pending, without a look at other blocks.
+pub(super) fn pending_of(
+    tables: &impl Read,
+    push: PushId,
+    set: &RoaringBitmap,
+) -> Result<RoaringBitmap, StoreError> {
+    let mut pending = RoaringBitmap::new();
+    for (block, part) in by_block(set) {
+        pending |= &tables.block(push, block)?.pending & &part;
+    }
+    Ok(pending)
+}

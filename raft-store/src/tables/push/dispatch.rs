@@ -1,0 +1,158 @@
+//! What the leader hands out, and under which ids: that of a push, or those of its waves.
+
+use std::sync::Arc;
+
+use cluster_proto::{
+    Message, PushId, Qos, State, TerminalNo, TerminalSet,
+    rows::{CollapseRow, PushRow},
+};
+
+use super::{sets::PushSets, waves};
+use crate::{
+    effect::AcceptedPush,
+    tables::{
+        Tables,
+        storage::{
+            db::{Read as _, read},
+            error::StoreError,
+            keys,
+            value::Stored as _,
+            view::View,
+        },
+    },
+};
+
+impl Tables {
+    /// What a push, or a wave of one, delivers.
+    pub fn message(&self, push: PushId) -> Option<Message> {
+        self.ask(|view| {
+            let message = read::<Message>(view, &keys::payload(push))?;
+            let Some(wave) = message.is_none().then(|| waves::find(view, push)).transpose()?.flatten() else {
+                return Ok(message);
+            };
+            read::<Message>(view, &keys::payload(wave.push))
+        })
+    }
+
+    /// The next `limit` pushes and waves in `after+1..=upto`, without those that are pending nowhere or withdrawn: what a
+    /// dispatcher that missed effects has to do (I7); and up to where was looked.
+    pub fn accepted_after(
+        &self,
+        after: PushId,
+        upto: PushId,
+        limit: usize,
+    ) -> (Vec<Arc<AcceptedPush>>, PushId) {
+        let found = self.ask(|view| {
+            let (ids, looked_upto) = dispatched(view, after, upto, limit)?;
+            let mut accepted = Vec::new();
+            for id in ids {
+                accepted.extend(accepted_push(view, id)?);
+            }
+            Ok(Some((accepted, looked_upto)))
+        });
+        found.unwrap_or((Vec::new(), upto))
+    }
+
+    /// Of the next `limit` pushes and waves in `after+1..=upto`, those with QoS 0 that are pending somewhere and not
+    /// withdrawn; and up to where was looked.
+    pub fn pending_qos0(&self, after: PushId, upto: PushId, limit: usize) -> (Vec<PushId>, PushId) {
+        self.ask(|view| {
+            let (ids, looked_upto) = dispatched(view, after, upto, limit)?;
+            let mut found = Vec::new();
+            for id in ids {
+                let of = PushSets::open(view, id)?.map_or(id, |push| push.id);
+                let message = read::<Message>(view, &keys::payload(of))?;
+                found.extend(message.filter(|message| message.qos == Qos::AtMostOnce).map(|_| id));
+            }
+            Ok((found, looked_upto))
+        })
+    }
+
+    /// Who must still get a push, by the ids under which it was handed out; without those it is not released to.
+    pub fn pending_by_id(&self, push: PushId) -> Vec<(PushId, TerminalSet)> {
+        self.ask_push(push, |view, push| {
+            let pending = push.whole(view, State::Pending)?;
+            if push.row.release.is_none() {
+                return Ok(vec![(push.id, TerminalSet(pending))]);
+            }
+            // Read once, not once for each wave.
+            let parts =
+                push.waves(view)?.iter().map(|(id, slice)| (*id, slice.of(&pending))).collect::<Vec<_>>();
+            Ok(parts
+                .into_iter()
+                .filter(|(_, part)| !part.is_empty())
+                .map(|(id, part)| (id, TerminalSet(part)))
+                .collect())
+        })
+        .unwrap_or_default()
+    }
+
+    /// The ids under which a push was handed out: its own, or those of its waves.
+    pub fn dispatched_as(&self, push: PushId) -> Vec<PushId> {
+        self.ask_push(push, |view, push| match push.row.release {
+            None => Ok(vec![push.id]),
+            Some(_) => Ok(push.waves(view)?.iter().map(|(wave, _)| *wave).collect()),
+        })
+        .unwrap_or_default()
+    }
+
+    /// The id under which a terminal of its audience is handed a push; absent: not released to it.
+    pub fn dispatched_to(&self, push: PushId, no: TerminalNo) -> Option<PushId> {
+        self.ask_push(push, |view, push| match push.row.release {
+            None => Ok(Some(push.id)),
+            Some(_) => {
+                let (id, wave) = push.waves(view)?.of_terminal(push.id, no.0);
+                Ok(wave.map(|_| id))
+            }
+        })
+        .flatten()
+    }
+}
+
+/// The next `limit` pushes and waves in `after+1..=upto`: of them those that are pending somewhere and not withdrawn,
+/// ascending, and up to where was looked.
+fn dispatched(
+    view: &View,
+    after: PushId,
+    upto: PushId,
+    limit: usize,
+) -> Result<(Vec<PushId>, PushId), StoreError> {
+    if limit == 0 || after >= upto {
+        return Ok((Vec::new(), after));
+    }
+    let is_live = |row: &PushRow| row.settled_at_ms.is_none() && row.withdrawn.is_none();
+    let mut seen = Vec::new();
+    view.scan(&keys::after(keys::push(after)), keys::after(keys::push(upto)), &mut |key, bytes| {
+        let row = PushRow::decode(key, bytes)?;
+        seen.push((keys::push_in(key)?, is_live(&row) && row.release.is_none()));
+        Ok(seen.len() < limit)
+    })?;
+    for (id, wave) in waves::after(view, after, upto, limit)? {
+        let row = read::<PushRow>(view, &keys::push(wave.push))?;
+        seen.push((id, row.is_some_and(|row| is_live(&row))));
+    }
+    seen.sort_unstable();
+    let looked_upto = if seen.len() < limit { upto } else { seen[limit - 1].0 };
+    seen.truncate(limit);
+    Ok((seen.into_iter().filter(|(_, live)| *live).map(|(id, _)| id).collect(), looked_upto))
+}
+
+fn accepted_push(view: &View, id: PushId) -> Result<Option<Arc<AcceptedPush>>, StoreError> {
+    let Some(push) = PushSets::open(view, id)? else { return Ok(None) };
+    let Some(message) = read::<Message>(view, &keys::payload(push.id))? else { return Ok(None) };
+    // Of a push with a plan, the first wave is shown.
+    let shown = push.row.shown
+        && push.waves(view)?.iter().map(|(wave, _)| *wave).min().is_none_or(|first| first == id);
+    Ok(Some(Arc::new(AcceptedPush {
+        push: id,
+        of: push.id,
+        message: Arc::new(message),
+        // Whoever is asked whether it has it is handed it no more.
+        pending: TerminalSet(push.in_state(view, State::Pending)? - push.collapsing(view)?),
+        shown,
+        qos0: TerminalSet(push.qos0(view)?),
+        expires_at_ms: push.row.expires_at_ms,
+        urgent: push.row.options.urgent,
+        collapses: read::<CollapseRow>(view, &keys::collapse(push.id))?.is_some(),
+    })))
+}

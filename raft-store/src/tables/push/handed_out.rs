@@ -1,0 +1,26 @@
+//! Deliveries that a connection handed out and that its session goes on with, by push: such a push counts as sent when it is
+//! taken back.
+
+use cluster_proto::{PushId, TerminalNo};
+use roaring::RoaringBitmap;
+
+use crate::tables::storage::{db::Read, error::StoreError, keys, txn::Txn};
+
+/// The session of `no` goes on with a delivery for `target`: itself, or its share.
+pub(crate) fn insert(txn: &mut Txn<'_>, push: PushId, target: TerminalNo, no: TerminalNo, packet_id: u16) {
+    txn.put(keys::handed_out(push, target, no, packet_id), &());
+}
+
+pub(crate) fn remove(txn: &mut Txn<'_>, push: PushId, target: TerminalNo, no: TerminalNo, packet_id: u16) {
+    txn.delete(keys::handed_out(push, target, no, packet_id));
+}
+
+/// Targets of `push` that a connection handed it to, and whose session goes on with it.
+pub(crate) fn targets(tables: &impl Read, push: PushId) -> Result<RoaringBitmap, StoreError> {
+    let mut targets = RoaringBitmap::new();
+    tables.scan_prefix(&keys::all_handed_out(push), &mut |key, _| {
+        targets.extend(keys::handed_out_target_of(key).map(|no| no.0));
+        Ok(true)
+    })?;
+    Ok(targets)
+}

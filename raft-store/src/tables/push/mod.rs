@@ -1,0 +1,23 @@
+//! Pushes: who must get each, and what became of it for them.
+//!
+//! [`sets::PushSets`] is one push, and the only way to change its states. Below it are the two forms of an audience
+//! ([`small`], [`broad`]) and the indexes they keep. Above it is the life of a push ([`accept`], [`release`], [`collapse`],
+//! [`withdraw`], [`abandon`]) and what is asked about it: by callers ([`status`]), by the leader ([`dispatch`]), and for a
+//! terminal ([`owed`]).
+
+pub(super) mod abandon;
+pub(super) mod accept;
+pub(super) mod broad;
+pub(super) mod collapse;
+mod collapse_keys;
+mod dispatch;
+pub(super) mod handed_out;
+pub(super) mod owed;
+pub(super) mod release;
+pub(super) mod resolved;
+mod search;
+pub(super) mod sets;
+mod small;
+pub(super) mod status;
+mod waves;
+pub(super) mod withdraw;

@@ -1,0 +1,262 @@
+//! What terminals are owed: rows for small pushes, and for broad ones rows too where few are pending in a block
+//! ([`super::broad`]), or else one for the block.
+//!
+//! The cost of reading follows what is owed, not how many pushes live. The quota counts small pushes only: a count
+//! of the broad ones would cost a look at every broad push of the block at every accept, and would depend on whether
+//! others of the block have got them.
+
+use cluster_proto::{PushId, TerminalNo, TerminalSet, link::After, rows::OwedValue};
+
+use super::{
+    collapse_keys,
+    search::{self, OwedRows, Search},
+    waves,
+};
+use crate::tables::{
+    Tables,
+    storage::{
+        db::{Read, Visit},
+        error::StoreError,
+        keys::{self, Key},
+        value::Stored as _,
+        view::View,
+    },
+};
+
+/// A push a terminal must still get.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct OwedRow {
+    /// Which, or the wave of it that this terminal is in.
+    pub push: PushId,
+    /// The push itself.
+    pub of: PushId,
+    /// It goes before ordinary ones.
+    pub urgent: bool,
+    /// Its subscription granted QoS 0 only.
+    pub qos0: bool,
+    /// Milliseconds since the epoch.
+    pub expires_at_ms: u64,
+}
+
+impl Tables {
+    /// Pushes pending for a terminal with ids in `after+1..=upto` that may still be handed out at `now_ms`,
+    /// ascending, whatever their priority.
+    pub fn owed(
+        &self,
+        no: TerminalNo,
+        after: PushId,
+        upto: PushId,
+        now_ms: u64,
+        limit: usize,
+    ) -> Vec<OwedRow> {
+        self.ask(|view| list(view, no, (after, upto), now_ms, limit))
+    }
+
+    /// Who, of terminals in ascending order, may be owed something; found in one pass, as most are owed nothing.
+    pub fn who_is_owed(&self, nos: &[TerminalNo]) -> TerminalSet {
+        self.ask(|view| whom(view, nos))
+    }
+
+    /// What a terminal is to be handed next: pushes as in [`Tables::owed`], urgent ones first, each priority from behind
+    /// its own last.
+    ///
+    /// `None`: too many broad pushes had to be read for one turn. The next `turn` (from 1) goes on from
+    /// what this one has found.
+    pub fn owed_page(
+        &self,
+        no: TerminalNo,
+        after: After,
+        upto: PushId,
+        now_ms: u64,
+        limit: usize,
+        turn: usize,
+    ) -> Option<Vec<OwedRow>> {
+        self.ask(|view| page(view, no, (after, upto), now_ms, limit, search::patience(turn)))
+    }
+
+    /// How many of those come before `push`, which is one of them, counted up to `limit`.
+    pub fn owed_before(&self, no: TerminalNo, push: PushId, urgent: bool, limit: usize) -> usize {
+        self.ask(|view| before(view, no, push, urgent, limit))
+    }
+
+    /// How many pushes are pending for a terminal, counted up to `limit`.
+    pub fn owed_len(&self, no: TerminalNo, limit: usize) -> usize {
+        // In turns, between which apply goes on.
+        let mut turns = (1..).take_while(|_| self.failure().is_none());
+        turns.find_map(|turn| self.ask(|view| len(view, no, limit, search::patience(turn)))).unwrap_or(0)
+    }
+}
+
+/// Pushes pending for a terminal with ids in `after..=upto`, ascending whatever their priority, that may still be
+/// handed out at `now_ms`.
+fn list(
+    view: &View,
+    no: TerminalNo,
+    (after, upto): (PushId, PushId),
+    now_ms: u64,
+    limit: usize,
+) -> Result<Vec<OwedRow>, StoreError> {
+    let mut rows = Rows::new(view, no, now_ms)?;
+    let mut owed = rows.of_priority(true, (after, upto), limit)?;
+    owed.extend(rows.of_priority(false, (after, upto), limit)?);
+    owed.sort_unstable_by_key(|row| row.push);
+    owed.truncate(limit);
+    Ok(owed)
+}
+
+/// Who, of terminals in ascending order, has rows, or is of a block that has.
+fn whom(view: &View, nos: &[TerminalNo]) -> Result<TerminalSet, StoreError> {
+    let (Some(first), Some(last)) = (nos.first(), nos.last()) else { return Ok(TerminalSet::new()) };
+    let steps = |first: Key, last: Key| view.db.steps(&first, keys::prefix_end(&last));
+    let mut own = steps(keys::owed_all(*first), keys::owed_all(*last))?;
+    let mut blocks = steps(keys::block_owed_all(first.block()), keys::block_owed_all(last.block()))?;
+    let mut owed = TerminalSet::new();
+    for no in nos {
+        if own.has(&keys::owed_all(*no))? || blocks.has(&keys::block_owed_all(no.block()))? {
+            owed.insert(*no);
+        }
+    }
+    Ok(owed)
+}
+
+/// As [`list`], in the order in which a terminal gets them: urgent ones first, each priority from behind its own `after`.
+/// `None`: `patience` ([`Search`]) was not enough.
+fn page(
+    view: &View,
+    no: TerminalNo,
+    (after, upto): (After, PushId),
+    now_ms: u64,
+    limit: usize,
+    patience: usize,
+) -> Result<Option<Vec<OwedRow>>, StoreError> {
+    let own = OwedRows::of(view, &keys::owed_all(no), false)?;
+    let mut rows = Rows { view, no, now_ms, own, of_block: Search::new(view, no, patience)? };
+    let mut owed = rows.of_priority(true, (after.urgent, upto), limit)?;
+    owed.extend(rows.of_priority(false, (after.ordinary, upto), limit - owed.len())?);
+    Ok((!rows.of_block.has_given_up()).then_some(owed))
+}
+
+/// How many come before `push`.
+fn before(
+    view: &View,
+    no: TerminalNo,
+    push: PushId,
+    urgent: bool,
+    limit: usize,
+) -> Result<usize, StoreError> {
+    let (all, older) = (PushId(u64::MAX), PushId(push.0.saturating_sub(1)));
+    let mut rows = Rows::new(view, no, 0)?;
+    let first = rows.of_priority(true, (PushId(0), if urgent { older } else { all }), limit)?.len();
+    if urgent {
+        return Ok(first);
+    }
+    Ok(first + rows.of_priority(false, (PushId(0), older), limit - first)?.len())
+}
+
+/// What says that a terminal is owed something: rows of its own, and those of its block.
+struct Rows<'a> {
+    view: &'a View,
+    no: TerminalNo,
+    now_ms: u64,
+    own: OwedRows<'a>,
+    of_block: Search<'a>,
+}
+
+impl<'a> Rows<'a> {
+    /// From the database: those of a share change all the time, and few at once are asked for.
+    fn new(view: &'a View, no: TerminalNo, now_ms: u64) -> Result<Self, StoreError> {
+        let all = keys::owed_all(no);
+        let own = OwedRows::Stored(view.db.steps(&all, keys::prefix_end(&all))?);
+        Ok(Self { view, no, now_ms, own, of_block: Search::new(view, no, usize::MAX)? })
+    }
+
+    /// Urgent ones are asked for first.
+    fn of_priority(
+        &mut self,
+        urgent: bool,
+        (after, upto): (PushId, PushId),
+        limit: usize,
+    ) -> Result<Vec<OwedRow>, StoreError> {
+        if limit == 0 || after >= upto {
+            return Ok(Vec::new());
+        }
+        let Self { view, no, now_ms, own, of_block } = self;
+        let (view, no, now_ms) = (*view, *no, *now_ms);
+        let first = PushId(after.0 + 1);
+        let is_live = |value: &OwedValue| !value.withdrawn && !value.held && value.expires_at_ms > now_ms;
+        let of = |push, value: &OwedValue| value.wave.map_or(push, |wave| wave.push);
+        let mut owed = Vec::new();
+        for key in [keys::owed, keys::owed_broad] {
+            let before = owed.len();
+            let visit: Visit<'_> = &mut |key, bytes| {
+                let (push, value) = (keys::push_in(key)?, OwedValue::decode(key, bytes)?);
+                let of = of(push, &value);
+                if is_live(&value) && !is_replaced(view, &value, of, no)? {
+                    let OwedValue { qos0, expires_at_ms, .. } = value;
+                    owed.push(OwedRow { push, of, urgent, qos0, expires_at_ms });
+                }
+                Ok(owed.len() - before < limit)
+            };
+            own.visit(&key(urgent, no, first), &keys::after(key(urgent, no, upto)), visit)?;
+        }
+        let in_rows = owed.len();
+        let block = no.block();
+        let end = keys::after(keys::block_pending(urgent, block, upto));
+        // From the begin of the lot, as those who count: both find the same runs.
+        let from = if after.0 == 0 {
+            keys::block_pendings(urgent, block)
+        } else {
+            keys::block_pending(urgent, block, first)
+        };
+        of_block.visit(from, &end, &mut |key, bytes, sets| {
+            let (push, value) = (keys::push_in(key)?, OwedValue::decode(key, bytes)?);
+            if is_live(&value) && !is_replaced(view, &value, push, no)? {
+                let (qos0, expires_at_ms) = (sets.qos0.contains(no.0), value.expires_at_ms);
+                owed.push(OwedRow { push, of: push, urgent, qos0, expires_at_ms });
+            }
+            Ok(owed.len() - in_rows < limit)
+        })?;
+        // Of those with a plan all are looked at: they lie by their own ids, not by those of their waves.
+        let planned = keys::block_planneds(urgent, block);
+        let end = keys::prefix_end(&planned);
+        of_block.visit(planned, &end, &mut |key, bytes, sets| {
+            let (of, value) = (keys::push_in(key)?, OwedValue::decode(key, bytes)?);
+            if is_live(&value)
+                && let Some((push, _)) = waves::with_terminal(view, of, no)?
+                && (first..=upto).contains(&push)
+                && !is_replaced(view, &value, of, no)?
+            {
+                let (qos0, expires_at_ms) = (sets.qos0.contains(no.0), value.expires_at_ms);
+                owed.push(OwedRow { push, of, urgent, qos0, expires_at_ms });
+            }
+            Ok(true)
+        })?;
+        owed.sort_unstable_by_key(|row| row.push);
+        owed.truncate(limit);
+        Ok(owed)
+    }
+}
+
+/// Whether it is handed out to the terminal no more, because a newer push replaces it.
+fn is_replaced(
+    tables: &impl Read,
+    value: &OwedValue,
+    push: PushId,
+    no: TerminalNo,
+) -> Result<bool, StoreError> {
+    if !value.collapsing {
+        return Ok(false);
+    }
+    Ok(collapse_keys::replaced_for(tables, push)?.contains(no.0))
+}
+
+/// How many pushes are pending for a terminal, counted up to `limit`. `None` as of [`page`].
+fn len(view: &View, no: TerminalNo, limit: usize, patience: usize) -> Result<Option<usize>, StoreError> {
+    let mut len = view.keys(&keys::owed_all(no), limit)?.len();
+    let mut of_block = Search::new(view, no, patience)?;
+    for urgent in [true, false] {
+        len += of_block.count(keys::block_pendings(urgent, no.block()))?;
+        len += of_block.count(keys::block_planneds(urgent, no.block()))?;
+    }
+    Ok((!of_block.has_given_up()).then_some(len.min(limit)))
+}

@@ -1,0 +1,403 @@
+//! Releases: a push with a plan is owed to nobody until a part of it is released.
+//!
+//! Such a push is stored as any other, its audience frozen; what it is owed by is marked as held. A *wave* releases a
+//! slice of it: it has an id of its own, taken when it is released, so that the order of ids is the order of dispatch,
+//! and edges know the push under that id and nothing of plans. [`PushSets::open`] finds the push by any of its ids.
+//!
+//! Waves follow from the plan, the entry's time and the tables alone: the leader only says that it is time.
+
+use std::sync::Arc;
+
+use cluster_proto::{
+    AppId, Message, PushId, State, TerminalNo, TerminalSet,
+    command::{OnLow, Pace, ReleasePlan, Stage},
+    rows::{AudienceRow, ReleasePhase, ReleaseRow, Slice, WaveRow},
+};
+use roaring::RoaringBitmap;
+
+use super::{broad, collapse_keys, sets::PushSets};
+use crate::{
+    Applied, Effect, Refusal,
+    effect::AcceptedPush,
+    tables::{
+        Tables,
+        storage::{db::Read, error::StoreError, keys, position::GROUP, txn::Txn},
+    },
+};
+
+/// Most waves a plan by pace is cut into: one of very many terminals at a slow pace is released in larger parts, less
+/// often.
+const WAVES_MAX: u64 = 4_096;
+
+/// A pace is kept from second to second, not within one.
+const STEP_MS: u64 = 1_000;
+
+/// A stage that has reached nobody is looked at again after so long.
+const NOBODY_REACHED_MS: u64 = 10_000;
+
+/// The whole, in hundredths of a percent.
+const WHOLE: u64 = 10_000;
+
+impl Tables {
+    /// The pushes whose release goes on at `now_ms`; with each, whether that depends on how many could have got it.
+    pub fn releases_due(&self, now_ms: u64, limit: usize) -> Vec<(PushId, bool)> {
+        self.ask(|view| {
+            let asks =
+                |push| Ok((push, PushSets::open(view, push)?.is_some_and(|sets| asks_who_could(&sets))));
+            due(view, now_ms, limit)?.into_iter().map(asks).collect()
+        })
+    }
+
+    /// Pushes whose roll-out went badly and that are not recalled yet, with their app, in id order.
+    pub fn halted(&self, limit: usize) -> Vec<(AppId, PushId)> {
+        self.ask(|view| {
+            let mut halted = Vec::new();
+            for key in view.keys(&keys::halteds(), limit)? {
+                let push = PushSets::open(view, keys::push_in(&key)?)?;
+                halted.extend(push.map(|push| (push.row.app, push.id)));
+            }
+            Ok(halted)
+        })
+    }
+
+    /// Whether schedules are still being moved to what the true time was found to be.
+    pub fn schedules_follow(&self) -> bool {
+        self.time().next.is_some()
+    }
+}
+
+pub(crate) fn advance_reached(txn: &mut Txn<'_>, reached: &[(PushId, u64)]) -> Result<Applied, StoreError> {
+    for (push, reached) in reached {
+        advance_if_due(txn, *push, Some(*reached))?;
+    }
+    Ok(Applied::Done)
+}
+
+pub(crate) fn hold(txn: &mut Txn<'_>, app: AppId, push: PushId) -> Result<Applied, StoreError> {
+    let mut sets = match with_plan(txn, app, push)? {
+        Ok(sets) => sets,
+        Err(refusal) => return Ok(Applied::Refused(refusal)),
+    };
+    hold_back(txn, &mut sets);
+    sets.close(txn)?;
+    Ok(Applied::Done)
+}
+
+pub(crate) fn resume(txn: &mut Txn<'_>, app: AppId, push: PushId) -> Result<Applied, StoreError> {
+    let mut sets = match with_plan(txn, app, push)? {
+        Ok(sets) => sets,
+        Err(refusal) => return Ok(Applied::Refused(refusal)),
+    };
+    go_on(txn, &mut sets)?;
+    sets.close(txn)?;
+    Ok(Applied::Done)
+}
+
+fn with_plan(txn: &Txn<'_>, app: AppId, push: PushId) -> Result<Result<PushSets, Refusal>, StoreError> {
+    Ok(match PushSets::open(txn, push)?.filter(|sets| sets.row.app == app) {
+        None => Err(Refusal::UnknownPush(push)),
+        Some(sets) if sets.row.release.is_none() => Err(Refusal::NoRelease(push)),
+        Some(sets) => Ok(sets),
+    })
+}
+
+/// What a push with a plan begins with. `None`: there is nothing to wait for.
+pub(super) fn begin(txn: &Txn<'_>, plan: &ReleasePlan) -> Option<ReleaseRow> {
+    let due_ms = begins_ms(txn, plan);
+    if plan.pace == Pace::AtOnce && due_ms == txn.now_ms() {
+        return None;
+    }
+    Some(ReleaseRow { phase: ReleasePhase::Waiting, due_ms, next: 0, released: 0 })
+}
+
+/// When the first wave is due: the plan says a true time.
+fn begins_ms(txn: &Txn<'_>, plan: &ReleasePlan) -> u64 {
+    match plan.not_before_ms {
+        0 => txn.now_ms(),
+        not_before_ms => txn.agreed.time.log_ms(not_before_ms).max(txn.now_ms()),
+    }
+}
+
+/// Schedules follow what the log takes for the true time: looks at `limit` of them from one on (due, push), and answers where
+/// to go on.
+pub(crate) fn follow_time(
+    txn: &mut Txn<'_>,
+    (due_ms, push): (u64, PushId),
+    limit: u32,
+) -> Result<Option<(u64, PushId)>, StoreError> {
+    let mut found = Vec::new();
+    let end = keys::prefix_end(&keys::releases_due());
+    txn.scan(&keys::release_due(due_ms, push), end, &mut |key, _| {
+        found.extend(keys::time_of(key).zip(keys::push_of(key)));
+        Ok(found.len() <= limit as usize)
+    })?;
+    let next = if found.len() > limit as usize { found.pop() } else { None };
+    for (_, push) in found {
+        let Some(mut sets) = PushSets::open(txn, push)? else { continue };
+        let plan = sets.row.options.release.as_ref().filter(|plan| plan.not_before_ms > 0);
+        let Some(due_ms) = plan.map(|plan| begins_ms(txn, plan)) else { continue };
+        let before_ms = sets.row.release.map(|release| release.due_ms);
+        if !has_begun(&sets) && before_ms != Some(due_ms) {
+            schedule(txn, &mut sets, due_ms)?;
+            sets.close(txn)?;
+        }
+    }
+    Ok(next)
+}
+
+/// Somebody may have been released.
+fn has_begun(sets: &PushSets) -> bool {
+    sets.row.release.is_none_or(|release| release.next > 0 || release.phase == ReleasePhase::Done)
+}
+
+/// Its first wave is due then; its time to live begins with it.
+fn schedule(txn: &mut Txn<'_>, sets: &mut PushSets, due_ms: u64) -> Result<(), StoreError> {
+    let before_ms = sets.row.release.map_or(due_ms, |release| release.due_ms);
+    if due_ms != before_ms {
+        sets.live_from(txn, before_ms, due_ms)?;
+    }
+    wait_until(txn, sets, due_ms);
+    Ok(())
+}
+
+/// The pushes whose release goes on at a time.
+fn due(tables: &impl Read, now_ms: u64, limit: usize) -> Result<Vec<PushId>, StoreError> {
+    let mut due = Vec::new();
+    if limit > 0 {
+        let end = keys::release_due(now_ms.saturating_add(1), PushId(0));
+        tables.scan(&keys::releases_due(), end, &mut |key, _| {
+            due.push(keys::push_in(key)?);
+            Ok(due.len() < limit)
+        })?;
+    }
+    Ok(due)
+}
+
+/// Goes on with the releases that are due at the time of the entry.
+pub(crate) fn advance_due(txn: &mut Txn<'_>, limit: u32) -> Result<Applied, StoreError> {
+    for push in due(txn, txn.now_ms(), limit as usize)? {
+        advance_if_due(txn, push, None)?;
+    }
+    Ok(Applied::Done)
+}
+
+/// `reached`: how many could have got it so far. Where that is asked and not said, it stays due.
+fn advance_if_due(txn: &mut Txn<'_>, push: PushId, reached: Option<u64>) -> Result<(), StoreError> {
+    let Some(mut sets) = PushSets::open(txn, push)? else { return Ok(()) };
+    let is_due =
+        |release: &ReleaseRow| release.phase == ReleasePhase::Waiting && release.due_ms <= txn.now_ms();
+    let Some(release) = sets.row.release.filter(is_due) else { return Ok(()) };
+    match reached {
+        _ if !asks_who_could(&sets) => advance(txn, &mut sets, Some(release.released))?,
+        // Nothing is known of how it goes until one of them connects.
+        Some(0) => wait_until(txn, &mut sets, txn.now_ms() + NOBODY_REACHED_MS),
+        Some(reached) => advance(txn, &mut sets, Some(reached))?,
+        None => return Ok(()),
+    }
+    sets.close(txn)
+}
+
+/// Whether its next stage depends on how many could have got it.
+fn asks_who_could(sets: &PushSets) -> bool {
+    let Some((plan, release)) = sets.row.options.release.as_ref().zip(sets.row.release) else { return false };
+    let Pace::StagesOfReached { stages, .. } = &plan.pace else { return false };
+    let before = (release.next as usize).checked_sub(1).and_then(|before| stages.get(before));
+    release.released > 0 && before.is_some_and(|stage| stage.delivered_min > 0)
+}
+
+/// Releases no more until [`resume`].
+fn hold_back(txn: &mut Txn<'_>, sets: &mut PushSets) {
+    if let Some(release) = sets.row.release
+        && release.phase == ReleasePhase::Waiting
+    {
+        sets.set_phase(txn, ReleasePhase::Held);
+    }
+}
+
+/// Goes on, whatever the fraction of those who have it.
+fn go_on(txn: &mut Txn<'_>, sets: &mut PushSets) -> Result<(), StoreError> {
+    match sets.row.release.map(|release| release.phase) {
+        Some(ReleasePhase::Held | ReleasePhase::HeldLow(_)) => {
+            let begins_ms = sets.row.options.release.as_ref().map_or(0, |plan| begins_ms(txn, plan));
+            if txn.now_ms() < begins_ms && !has_begun(sets) {
+                return schedule(txn, sets, begins_ms);
+            }
+            advance(txn, sets, None)
+        }
+        _ => Ok(()),
+    }
+}
+
+/// The rows of its waves, when the push is purged.
+pub(crate) fn remove_waves(txn: &mut Txn<'_>, sets: &PushSets) -> Result<(), StoreError> {
+    for (wave, slice) in sets.waves(txn)?.iter() {
+        txn.delete(keys::wave(*wave));
+        txn.delete(keys::wave_of(sets.id, slice.last(), *wave));
+    }
+    Ok(())
+}
+
+/// The next wave, and when the one after it is due. `of`: what those who have it are a fraction of; absent: without a look at them.
+fn advance(txn: &mut Txn<'_>, sets: &mut PushSets, of: Option<u64>) -> Result<(), StoreError> {
+    let Some((plan, release)) = sets.row.options.release.clone().zip(sets.row.release) else { return Ok(()) };
+    match plan.pace {
+        Pace::AtOnce => {
+            release_wave(txn, sets, Slice::All)?;
+            sets.set_phase(txn, ReleasePhase::Done);
+        }
+        Pace::PerSecond(per_second) => {
+            let size = u64::from(per_second).max(sets.row.audience_len.div_ceil(WAVES_MAX)).max(1);
+            advance_by(txn, sets, size, size * STEP_MS / u64::from(per_second.max(1)))?;
+        }
+        Pace::Over(period_ms) => {
+            let waves = (period_ms / STEP_MS).clamp(1, WAVES_MAX);
+            advance_by(txn, sets, sets.row.audience_len.div_ceil(waves).max(1), period_ms / waves)?;
+        }
+        Pace::Stages { stages, on_low } | Pace::StagesOfReached { stages, on_low } => {
+            let at = release.next as usize;
+            let before = at.checked_sub(1).and_then(|before| stages.get(before));
+            if let Some(fraction) = before.zip(of).and_then(|(stage, of)| too_low(sets, stage, of)) {
+                match on_low {
+                    OnLow::Hold => sets.set_phase(txn, ReleasePhase::HeldLow(fraction)),
+                    OnLow::Halt => {
+                        sets.set_phase(txn, ReleasePhase::Halted(fraction));
+                        txn.put(keys::halted(sets.id), &());
+                    }
+                }
+                return Ok(());
+            }
+            let Some(stage) = stages.get(at) else {
+                sets.set_phase(txn, ReleasePhase::Done);
+                return Ok(());
+            };
+            release_wave(
+                txn,
+                sets,
+                Slice::Buckets { from: before.map_or(0, |stage| stage.upto), to: stage.upto },
+            )?;
+            set_next(sets, release.next + 1);
+            if at + 1 == stages.len() {
+                sets.set_phase(txn, ReleasePhase::Done);
+            } else {
+                wait_until(txn, sets, txn.now_ms().saturating_add(stage.wait_ms));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// The fraction of so many who have acknowledged, if it is below what the stage wants.
+fn too_low(sets: &PushSets, stage: &Stage, of: u64) -> Option<u16> {
+    let fraction = (sets.count(State::Delivered) * WHOLE).checked_div(of)?.min(WHOLE) as u16;
+    (fraction < stage.delivered_min).then_some(fraction)
+}
+
+/// The next `size` terminals by number. Without a leader for a while the pace goes on as it was: what was missed is not
+/// made up for.
+fn advance_by(txn: &mut Txn<'_>, sets: &mut PushSets, size: u64, interval_ms: u64) -> Result<(), StoreError> {
+    let Some(release) = sets.row.release else { return Ok(()) };
+    let (last, is_last) = next_by_number(txn, sets, release.next, size)?;
+    if let Some(last) = last {
+        release_wave(txn, sets, Slice::Numbers { first: release.next, last })?;
+    }
+    match last.and_then(|last| last.checked_add(1)).filter(|_| !is_last) {
+        Some(next) => {
+            set_next(sets, next);
+            let planned_ms = release.due_ms.saturating_add(interval_ms);
+            let next_ms = if planned_ms < txn.now_ms() { txn.now_ms() + interval_ms } else { planned_ms };
+            wait_until(txn, sets, next_ms);
+        }
+        None => sets.set_phase(txn, ReleasePhase::Done),
+    }
+    Ok(())
+}
+
+/// The last of the next `size` pending terminals from number `from` on, and whether they are the last of all.
+fn next_by_number(
+    txn: &Txn<'_>,
+    sets: &PushSets,
+    from: u32,
+    size: u64,
+) -> Result<(Option<u32>, bool), StoreError> {
+    let blocks = match &sets.row.audience {
+        AudienceRow::Small(_) => return Ok(nth(&sets.in_state(txn, State::Pending)?, from, size)),
+        AudienceRow::Broad(_) => broad::blocks(txn, sets.id)?,
+    };
+    let (mut last, mut left) = (None, size);
+    for block in blocks.into_iter().filter(|block| *block >= TerminalNo(from).block()) {
+        let pending = &txn.block(sets.id, block)?.pending;
+        let available = pending.len() - pending.range_cardinality(..from);
+        if available > 0 && left == 0 {
+            return Ok((last, false));
+        }
+        let (found, is_last) = nth(pending, from, left);
+        last = found.or(last);
+        if !is_last {
+            return Ok((last, false));
+        }
+        left -= available.min(left);
+    }
+    Ok((last, true))
+}
+
+/// The last of the next `size` numbers of a set from `from` on, and whether it is the last of the set.
+fn nth(set: &RoaringBitmap, from: u32, size: u64) -> (Option<u32>, bool) {
+    let below = set.range_cardinality(..from);
+    let upto = (below + size).min(set.len());
+    let last = upto.checked_sub(1).filter(|_| upto > below).and_then(|rank| set.select(rank as u32));
+    (last, upto == set.len())
+}
+
+/// Releases a slice: whoever is pending in it is owed the push from now on, under the id of the wave.
+fn release_wave(txn: &mut Txn<'_>, sets: &mut PushSets, slice: Slice) -> Result<(), StoreError> {
+    let pending = match &sets.row.audience {
+        AudienceRow::Small(_) => slice.of(&sets.in_state(txn, State::Pending)?),
+        AudienceRow::Broad(_) => broad::pending_in_slice(txn, sets.id, slice)?,
+    };
+    let Some(release) = &mut sets.row.release else { return Ok(()) };
+    let is_first = release.released == 0;
+    release.released += pending.len();
+    if pending.is_empty() {
+        return Ok(());
+    }
+    txn.head.last_push += 1;
+    let wave = PushId::new(GROUP, txn.head.last_push);
+    let row = WaveRow { push: sets.id, slice };
+    txn.insert(keys::wave(wave), &row);
+    txn.insert(keys::wave_of(sets.id, slice.last(), wave), &row);
+    sets.owe_wave(txn, wave, row, &pending)?;
+    // Now it has come to them it replaces what is older.
+    let collapses = sets.keyed().is_some();
+    if collapses {
+        collapse_keys::mark_again(txn, sets.id, sets.row.release.map_or(0, |release| release.released));
+    }
+    let qos0 = slice.of(&sets.qos0(txn)?);
+    if let Some(message) = txn.read::<Message>(&keys::payload(sets.id))? {
+        txn.effects.push(Effect::Accepted(Arc::new(AcceptedPush {
+            push: wave,
+            of: sets.id,
+            message: Arc::new(message),
+            pending: TerminalSet(pending),
+            shown: sets.row.shown && is_first,
+            qos0: TerminalSet(qos0),
+            expires_at_ms: sets.row.expires_at_ms,
+            urgent: sets.row.options.urgent,
+            collapses,
+        })));
+    }
+    Ok(())
+}
+
+fn wait_until(txn: &mut Txn<'_>, sets: &mut PushSets, due_ms: u64) {
+    sets.set_phase(txn, ReleasePhase::Waiting);
+    if let Some(release) = &mut sets.row.release {
+        release.due_ms = due_ms;
+        txn.put(keys::release_due(due_ms, sets.id), &());
+    }
+}
+
+fn set_next(sets: &mut PushSets, next: u32) {
+    if let Some(release) = &mut sets.row.release {
+        release.next = next;
+    }
+}

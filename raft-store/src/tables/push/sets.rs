@@ -1,0 +1,529 @@
+//! One push while apply works on it: its row, and its audience in one of two representations behind one interface.
+
+use cluster_proto::{
+    AppReceipt, PushId, PushKind, State, TerminalNo,
+    rows::{AudienceRow, OwedValue, PushRow, ReleasePhase, Slice, WaveRow, Withdrawn},
+};
+use roaring::RoaringBitmap;
+
+use super::{
+    broad::{self, Index},
+    collapse_keys::{self, Keyed},
+    handed_out,
+    small::{self, Of},
+    waves::{self, Waves},
+};
+use crate::tables::{
+    Tables,
+    storage::{
+        blocks::{Reported, by_block},
+        db::{Read, read},
+        error::StoreError,
+        keys,
+        txn::{RowsToTake, Txn},
+        view::View,
+    },
+};
+
+/// A push and its states. Changes of the row are written by [`PushSets::close`].
+#[derive(Debug)]
+pub(crate) struct PushSets {
+    pub(crate) id: PushId,
+    pub(crate) row: PushRow,
+    /// Found by the id of a wave: what is read of it is of that part only.
+    pub(crate) part: Slice,
+}
+
+impl PushSets {
+    pub(crate) fn open(tables: &impl Read, id: PushId) -> Result<Option<Self>, StoreError> {
+        if let Some(row) = read(tables, &keys::push(id))? {
+            return Ok(Some(Self { id, row, part: Slice::All }));
+        }
+        let Some(WaveRow { push, slice }) = waves::find(tables, id)? else { return Ok(None) };
+        Ok(read(tables, &keys::push(push))?.map(|row| Self { id: push, row, part: slice }))
+    }
+
+    /// Moves those of `terminals` whose state allows it to `state` (I4).
+    pub(crate) fn settle(
+        &mut self,
+        txn: &mut Txn<'_>,
+        terminals: &RoaringBitmap,
+        state: State,
+    ) -> Result<(), StoreError> {
+        debug_assert_ne!(state, State::Pending, "pending is where a push begins");
+        let gained = match &self.row.audience {
+            AudienceRow::Small(_) => self.settle_small(txn, terminals, state)?,
+            AudienceRow::Broad(_) => {
+                let mut gained = RoaringBitmap::new();
+                for (block, terminals) in by_block(terminals) {
+                    gained |= self.settle_block(txn, block, &terminals, state)?;
+                }
+                gained
+            }
+        };
+        txn.note(self.row.app, self.id, state.code(), gained);
+        Ok(())
+    }
+
+    /// The rows that tell of these terminals, who go to `state`, that they are pending, where few of a block have some of
+    /// their own.
+    pub(crate) fn rows_of_few(
+        &self,
+        txn: &Txn<'_>,
+        terminals: &RoaringBitmap,
+        state: State,
+        rows: &mut RowsToTake,
+    ) {
+        if matches!(self.row.audience, AudienceRow::Small(_)) {
+            return;
+        }
+        let index = self.index();
+        for (block, part) in by_block(terminals) {
+            if broad::are_few(txn, index, block, &part) {
+                rows.add((index.push, block, state), index.urgent, &part);
+            }
+        }
+    }
+
+    /// Answers who is newly in the state.
+    fn settle_small(
+        &mut self,
+        txn: &mut Txn<'_>,
+        terminals: &RoaringBitmap,
+        state: State,
+    ) -> Result<RoaringBitmap, StoreError> {
+        let waves = self.waves(txn)?;
+        let (of, audience) = parts(self.id, &mut self.row, &waves);
+        let AudienceRow::Small(targets) = audience else { return Ok(RoaringBitmap::new()) };
+        Ok(small::settle(txn, of, targets, terminals, state))
+    }
+
+    /// One block of a broad push; answers who is newly in the state.
+    fn settle_block(
+        &mut self,
+        txn: &mut Txn<'_>,
+        block: u16,
+        terminals: &RoaringBitmap,
+        state: State,
+    ) -> Result<RoaringBitmap, StoreError> {
+        let (index, value) = (self.index(), self.owed_value());
+        let AudienceRow::Broad(counts) = &mut self.row.audience else { return Ok(RoaringBitmap::new()) };
+        let settled = broad::settle(txn, index, counts, (block, terminals), state, value)?;
+        Ok(settled.from_pending | settled.from_sent)
+    }
+
+    /// A wave begins: `pending`, who were held, are owed it.
+    pub(crate) fn owe_wave(
+        &self,
+        txn: &mut Txn<'_>,
+        id: PushId,
+        wave: WaveRow,
+        pending: &RoaringBitmap,
+    ) -> Result<(), StoreError> {
+        let (value, urgent) = (self.owed_value(), self.row.options.urgent);
+        match &self.row.audience {
+            AudienceRow::Small(targets) => {
+                for target in targets.iter().filter(|target| pending.contains(target.no)) {
+                    small::remove_owed(txn, urgent, TerminalNo(target.no), self.id);
+                    let value = OwedValue { qos0: target.qos0, wave: Some(wave), ..value };
+                    small::insert_owed(txn, urgent, TerminalNo(target.no), id, value);
+                }
+            }
+            AudienceRow::Broad(_) => {
+                for (block, pending) in by_block(pending) {
+                    broad::follow_wave(txn, self.index(), block, &pending, value)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// None, unless it has a plan.
+    pub(crate) fn waves(&self, tables: &impl Read) -> Result<Waves, StoreError> {
+        match self.row.release {
+            Some(_) => Waves::load(tables, self.id),
+            None => Ok(Waves::default()),
+        }
+    }
+
+    /// The push is withdrawn, or settled: nothing more is released. That it was halted stays known.
+    fn stop_release(&mut self, txn: &mut Txn<'_>) {
+        let Some(release) = self.row.release else { return };
+        if matches!(release.phase, ReleasePhase::Halted(_)) {
+            txn.delete(keys::halted(self.id));
+        } else if release.phase != ReleasePhase::Done {
+            self.set_phase(txn, ReleasePhase::Done);
+        }
+    }
+
+    /// Leaves the queue of releases, if it was in it.
+    pub(super) fn set_phase(&mut self, txn: &mut Txn<'_>, phase: ReleasePhase) {
+        let Some(release) = &mut self.row.release else { return };
+        if release.phase == ReleasePhase::Waiting {
+            txn.delete(keys::release_due(release.due_ms, self.id));
+        }
+        release.phase = phase;
+    }
+
+    /// Nobody was released yet, and the first are at another time: it lives as long from then on.
+    pub(crate) fn live_from(
+        &mut self,
+        txn: &mut Txn<'_>,
+        before_ms: u64,
+        from_ms: u64,
+    ) -> Result<(), StoreError> {
+        txn.delete(keys::expiry(self.row.expires_at_ms, self.id));
+        let ttl_ms = self.row.expires_at_ms.saturating_sub(before_ms);
+        self.row.expires_at_ms = from_ms.saturating_add(ttl_ms);
+        txn.put(keys::expiry(self.row.expires_at_ms, self.id), &());
+        if matches!(self.row.audience, AudienceRow::Small(_)) {
+            // Its wave writes the rows of its terminals anew.
+            return Ok(());
+        }
+        let pending = self.whole(txn, State::Pending)?;
+        self.mark_owed(txn, &Waves::default(), &pending, self.owed_value())
+    }
+
+    /// Adds those of `terminals` that are in the audience to who reported `what`; says who had not yet.
+    pub(crate) fn report(
+        &mut self,
+        txn: &mut Txn<'_>,
+        terminals: &RoaringBitmap,
+        what: AppReceipt,
+    ) -> Result<Reported, StoreError> {
+        let mut all = Reported::default();
+        match &mut self.row.audience {
+            AudienceRow::Small(targets) => all = small::report(targets, terminals, what),
+            AudienceRow::Broad(counts) => {
+                for (block, terminals) in by_block(terminals) {
+                    let reported = broad::report(txn, self.id, counts, block, &terminals, what)?;
+                    all.known += reported.known;
+                    all.gained |= reported.gained;
+                }
+            }
+        }
+        txn.note(self.row.app, self.id, what.code(), all.gained.clone());
+        Ok(all)
+    }
+
+    /// Takes the push back: whoever is pending and not in flight settles, as sent if an earlier connection handed it out;
+    /// the others stay pending until a receipt tells. A push withdrawn before keeps its first reason.
+    pub(crate) fn withdraw(
+        &mut self,
+        txn: &mut Txn<'_>,
+        reason: Withdrawn,
+        in_flight: &RoaringBitmap,
+    ) -> Result<(), StoreError> {
+        if self.row.settled_at_ms.is_some() {
+            return Ok(());
+        }
+        let reason = *self.row.withdrawn.get_or_insert(reason);
+        self.stop_release(txn);
+        txn.delete(keys::expiry(self.row.expires_at_ms, self.id));
+        txn.put(keys::withdrawn(self.id), &());
+        let waves = self.waves(txn)?;
+        let handed_out = self.handed_out(txn, &waves)?;
+        // What is not released is in flight nowhere.
+        let in_flight = if self.row.release.is_some() { &waves.released(in_flight) } else { in_flight };
+        self.settle(txn, &(handed_out - in_flight), State::Sent)?;
+        // Replaced before it was taken back.
+        self.settle(txn, &(self.collapsing(txn)? - in_flight), State::Collapsed)?;
+        let left = self.whole(txn, State::Pending)? - in_flight;
+        self.settle(txn, &left, reason.state())?;
+        let pending = self.whole(txn, State::Pending)?;
+        self.mark_owed(txn, &waves, &pending, self.owed_value())
+    }
+
+    /// Targets that a connection handed it to, under any of its ids, and whose session goes on with it.
+    fn handed_out(&self, txn: &Txn<'_>, waves: &Waves) -> Result<RoaringBitmap, StoreError> {
+        let mut handed_out = handed_out::targets(txn, self.id)?;
+        for (wave, _) in waves.iter() {
+            handed_out |= handed_out::targets(txn, *wave)?;
+        }
+        Ok(handed_out)
+    }
+
+    /// `by` replaces the push for `terminals`: whoever of them is pending and not in flight settles, as sent if an earlier
+    /// connection handed it out; the others are handed it no more, and stay pending until a receipt tells.
+    pub(crate) fn collapse(
+        &mut self,
+        txn: &mut Txn<'_>,
+        by: PushId,
+        terminals: &RoaringBitmap,
+        in_flight: &RoaringBitmap,
+    ) -> Result<(), StoreError> {
+        let pending = self.pending_of(txn, terminals)?;
+        // Who is asked already because it was taken back keeps that reason.
+        if pending.is_empty() || self.row.withdrawn.is_some() {
+            return Ok(());
+        }
+        self.row.replaced_by = self.row.replaced_by.max(Some(by));
+        let waves = self.waves(txn)?;
+        // What is not released is in flight nowhere.
+        let in_flight = if self.row.release.is_some() { &waves.released(in_flight) } else { in_flight };
+        let (held, free) = (&pending & in_flight, &pending - in_flight);
+        self.settle(txn, &(self.handed_out(txn, &waves)? & &free), State::Sent)?;
+        self.settle(txn, &free, State::Collapsed)?;
+        if held.is_empty() {
+            return Ok(());
+        }
+        *txn.set_mut(keys::collapsing(self.id))? |= &held;
+        self.row.collapsing = true;
+        let owed = self.owed_value();
+        // A row of a small push is one terminal's.
+        let is_small = matches!(self.row.audience, AudienceRow::Small(_));
+        self.mark_owed(txn, &waves, &held, OwedValue { withdrawn: is_small, ..owed })
+    }
+
+    /// Writes `value` where these, who are pending, are owed it.
+    fn mark_owed(
+        &self,
+        txn: &mut Txn<'_>,
+        waves: &Waves,
+        pending: &RoaringBitmap,
+        value: OwedValue,
+    ) -> Result<(), StoreError> {
+        if let AudienceRow::Small(targets) = &self.row.audience {
+            for target in targets.iter().filter(|target| pending.contains(target.no)) {
+                let (id, wave) = waves.of_terminal(self.id, target.no);
+                let value = OwedValue { qos0: target.qos0, wave, ..value };
+                txn.put(keys::owed(self.row.options.urgent, TerminalNo(target.no), id), &value);
+            }
+            return Ok(());
+        }
+        for (block, pending) in by_block(pending) {
+            broad::mark_owed(txn, self.index(), block, &pending, value)?;
+        }
+        Ok(())
+    }
+
+    /// Those for whom it is replaced, and who may have it in flight.
+    pub(crate) fn collapsing(&self, tables: &impl Read) -> Result<RoaringBitmap, StoreError> {
+        if !self.row.collapsing {
+            return Ok(RoaringBitmap::new());
+        }
+        collapse_keys::replaced_for(tables, self.id)
+    }
+
+    /// Writes the row, and moves a push with nothing pending to the retention queue.
+    pub(crate) fn close(mut self, txn: &mut Txn<'_>) -> Result<(), StoreError> {
+        debug_assert!(self.is_conserved(), "push {} lost or doubled a terminal", self.id);
+        if self.row.collapsing {
+            let before = self.collapsing(txn)?;
+            let still = self.pending_of(txn, &before)?;
+            self.row.collapsing = !still.is_empty();
+            if still != before {
+                // Empty, the row goes.
+                *txn.set_mut(keys::collapsing(self.id))? = still;
+            }
+        }
+        if self.row.settled_at_ms.is_none() && self.count(State::Pending) == 0 {
+            self.stop_release(txn);
+            self.row.settled_at_ms = Some(txn.now_ms());
+            if self.row.withdrawn.is_some() {
+                txn.delete(keys::withdrawn(self.id));
+            } else {
+                txn.delete(keys::expiry(self.row.expires_at_ms, self.id));
+            }
+            txn.insert(keys::retention(txn.now_ms(), self.id), &());
+            if let (Some(keyed), AudienceRow::Broad(_)) = (self.keyed(), &self.row.audience) {
+                keyed.remove(txn, collapse_keys::BROAD, self.id);
+            }
+        }
+        txn.put(keys::push(self.id), &self.row);
+        Ok(())
+    }
+
+    /// What it is found by, if it has a collapse key.
+    pub(crate) fn keyed(&self) -> Option<Keyed<'_>> {
+        keyed(&self.row)
+    }
+
+    /// Those of `terminals` that must still get it.
+    pub(crate) fn pending_of(
+        &self,
+        tables: &impl Read,
+        terminals: &RoaringBitmap,
+    ) -> Result<RoaringBitmap, StoreError> {
+        match &self.row.audience {
+            AudienceRow::Small(targets) => Ok(small::in_state(targets, State::Pending) & terminals),
+            AudienceRow::Broad(_) => broad::pending_of(tables, self.id, terminals),
+        }
+    }
+
+    /// Who of the part is in a state.
+    pub(crate) fn in_state(&self, tables: &impl Read, state: State) -> Result<RoaringBitmap, StoreError> {
+        match (self.part, &self.row.audience) {
+            (Slice::All, _) => self.whole(tables, state),
+            (slice, AudienceRow::Broad(_)) if state == State::Pending => {
+                broad::pending_in_slice(tables, self.id, slice)
+            }
+            (slice, _) => Ok(slice.of(&self.whole(tables, state)?)),
+        }
+    }
+
+    /// Who is in a state, whatever the part.
+    pub(crate) fn whole(&self, tables: &impl Read, state: State) -> Result<RoaringBitmap, StoreError> {
+        match &self.row.audience {
+            AudienceRow::Small(targets) => Ok(small::in_state(targets, state)),
+            AudienceRow::Broad(_) => broad::union(tables, self.id, |block| block.in_state(state)),
+        }
+    }
+
+    /// Who reported `what`.
+    pub(crate) fn reported(&self, tables: &impl Read, what: AppReceipt) -> Result<RoaringBitmap, StoreError> {
+        match &self.row.audience {
+            AudienceRow::Small(targets) => Ok(small::reported(targets, what)),
+            AudienceRow::Broad(_) => broad::union(tables, self.id, |block| block.reported(what).clone()),
+        }
+    }
+
+    /// What the application on a terminal reported.
+    pub(crate) fn reported_by(
+        &self,
+        tables: &impl Read,
+        no: TerminalNo,
+    ) -> Result<Vec<AppReceipt>, StoreError> {
+        let mut reported = AppReceipt::ALL.to_vec();
+        match &self.row.audience {
+            AudienceRow::Small(targets) => {
+                reported.retain(|what| small::reported(targets, *what).contains(no.0));
+            }
+            AudienceRow::Broad(_) => {
+                let block = tables.block(self.id, no.block())?;
+                reported.retain(|what| block.reported(*what).contains(no.0));
+            }
+        }
+        Ok(reported)
+    }
+
+    /// How many reported `what`.
+    pub(crate) fn count_reported(&self, what: AppReceipt) -> u64 {
+        match &self.row.audience {
+            AudienceRow::Small(targets) => small::reported(targets, what).len(),
+            AudienceRow::Broad(counts) => {
+                counts.iter().find(|(code, _)| *code == what.code()).map_or(0, |(_, count)| *count)
+            }
+        }
+    }
+
+    pub(crate) fn audience(&self, tables: &impl Read) -> Result<RoaringBitmap, StoreError> {
+        match &self.row.audience {
+            AudienceRow::Small(targets) => Ok(targets.iter().map(|target| target.no).collect()),
+            AudienceRow::Broad(_) => broad::union(tables, self.id, |block| block.audience.clone()),
+        }
+    }
+
+    pub(crate) fn qos0(&self, tables: &impl Read) -> Result<RoaringBitmap, StoreError> {
+        match &self.row.audience {
+            AudienceRow::Small(targets) => Ok(targets.iter().filter(|t| t.qos0).map(|t| t.no).collect()),
+            AudienceRow::Broad(_) => broad::union(tables, self.id, |block| block.qos0.clone()),
+        }
+    }
+
+    pub(crate) fn is_pending(&self, tables: &impl Read, no: TerminalNo) -> Result<bool, StoreError> {
+        if !self.part.contains(no.0) {
+            return Ok(false);
+        }
+        match &self.row.audience {
+            AudienceRow::Small(targets) => Ok(small::in_state(targets, State::Pending).contains(no.0)),
+            AudienceRow::Broad(_) => Ok(tables.block(self.id, no.block())?.pending.contains(no.0)),
+        }
+    }
+
+    /// Absent: not in the audience.
+    pub(crate) fn state_of(&self, tables: &impl Read, no: TerminalNo) -> Result<Option<State>, StoreError> {
+        match &self.row.audience {
+            AudienceRow::Small(targets) => {
+                let target = targets.iter().find(|target| target.no == no.0);
+                Ok(target.and_then(|target| State::from_code(target.state)))
+            }
+            AudienceRow::Broad(_) => {
+                let block = tables.block(self.id, no.block())?;
+                Ok(State::ALL.into_iter().find(|state| block.in_state(*state).contains(no.0)))
+            }
+        }
+    }
+
+    pub(crate) fn count(&self, state: State) -> u64 {
+        match &self.row.audience {
+            AudienceRow::Small(targets) => targets.iter().filter(|t| t.state == state.code()).count() as u64,
+            AudienceRow::Broad(counts) => {
+                counts.iter().find(|(code, _)| *code == state.code()).map_or(0, |(_, count)| *count)
+            }
+        }
+    }
+
+    pub(crate) fn counts(&self) -> Counts {
+        let counted = State::ALL.into_iter().map(|state| (state, self.count(state)));
+        let by_state = counted.filter(|(state, count)| *count > 0 || *state == State::Pending).collect();
+        Counts {
+            audience: self.row.audience_len,
+            by_state,
+            reported: AppReceipt::ALL.map(|what| self.count_reported(what)),
+        }
+    }
+
+    /// What the owed rows of a broad audience are found by.
+    pub(crate) fn index(&self) -> Index {
+        let is_planned = self.row.release.is_some();
+        Index { push: self.id, urgent: self.row.options.urgent, is_planned }
+    }
+
+    /// What the owed indexes say of it.
+    pub(crate) fn owed_value(&self) -> OwedValue {
+        OwedValue {
+            topic: self.row.kind == PushKind::Topic,
+            withdrawn: self.row.withdrawn.is_some(),
+            collapsing: self.row.collapsing,
+            qos0: false,
+            held: false,
+            expires_at_ms: self.row.expires_at_ms,
+            wave: None,
+        }
+    }
+
+    /// I5.
+    fn is_conserved(&self) -> bool {
+        self.counts().by_state.iter().map(|(_, count)| count).sum::<u64>() == self.row.audience_len
+    }
+}
+
+/// What the rows of a push are found by, and its audience.
+fn parts<'a>(push: PushId, row: &'a mut PushRow, waves: &'a Waves) -> (Of<'a>, &'a mut AudienceRow) {
+    let PushRow { app, options, audience, .. } = row;
+    let keyed = options.collapse_key.as_deref().map(|key| Keyed { app: *app, key });
+    (Of { push, urgent: options.urgent, keyed, waves }, audience)
+}
+
+fn keyed(row: &PushRow) -> Option<Keyed<'_>> {
+    row.options.collapse_key.as_deref().map(|key| Keyed { app: row.app, key })
+}
+
+/// How many terminals of a push are in which state.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Counts {
+    /// All of them: the sum of the others (I5).
+    pub audience: u64,
+    /// States that have any, in stored order; pending always.
+    pub by_state: Vec<(State, u64)>,
+    /// How many reported what, in the order of [`cluster_proto::AppReceipt::ALL`]: beside the states.
+    pub reported: [u64; 2],
+}
+
+impl Counts {
+    /// How many are in `state`.
+    pub fn of(&self, state: State) -> u64 {
+        self.by_state.iter().find(|(of, _)| *of == state).map_or(0, |(_, count)| *count)
+    }
+}
+
+impl Tables {
+    pub(super) fn ask_push<T>(
+        &self,
+        push: PushId,
+        question: impl FnOnce(&View, &PushSets) -> Result<T, StoreError>,
+    ) -> Option<T> {
+        self.ask(|view| PushSets::open(view, push)?.map(|push| question(view, &push)).transpose())
+    }
+}

@@ -1,0 +1,119 @@
+//! How a push stands.
+
+use std::sync::Arc;
+
+use cluster_proto::{
+    AppId, AppReceipt, Message, PushId, State, TerminalNo, TerminalSet,
+    command::PushOptions,
+    rows::{ReleasePhase, Withdrawn},
+};
+
+use super::sets::{Counts, PushSets};
+use crate::tables::{
+    Tables,
+    storage::{db::read, keys},
+};
+
+/// A push and how it stands.
+#[derive(Clone, Debug, PartialEq)]
+pub struct PushRecord {
+    /// What is delivered.
+    pub message: Arc<Message>,
+    /// Milliseconds since the epoch.
+    pub accepted_at_ms: u64,
+    /// Milliseconds since the epoch.
+    pub expires_at_ms: u64,
+    /// How it is handed out.
+    pub options: PushOptions,
+    /// How many terminals it is for.
+    pub audience_len: u64,
+    /// It is no longer handed out, and why.
+    pub withdrawn: Option<Withdrawn>,
+    /// The newest push that replaced it for somebody.
+    pub replaced_by: Option<PushId>,
+    /// Since when nothing is pending.
+    pub settled_at_ms: Option<u64>,
+    /// How far it is released; absent: it was released as it was accepted.
+    pub release: Option<ReleaseRecord>,
+}
+
+/// How far a push is released.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ReleaseRecord {
+    /// What becomes of the rest.
+    pub phase: ReleasePhase,
+    /// While it waits: when it goes on, milliseconds since the epoch.
+    pub due_ms: u64,
+    /// How many terminals it was released to.
+    pub released: u64,
+}
+
+impl Tables {
+    /// A push and how it stands.
+    pub fn push(&self, push: PushId) -> Option<PushRecord> {
+        self.ask(|view| {
+            let Some(PushSets { id, row, .. }) = PushSets::open(view, push)? else { return Ok(None) };
+            let message = read::<Message>(view, &keys::payload(id))?;
+            Ok(message.map(|message| PushRecord {
+                message: Arc::new(message),
+                accepted_at_ms: row.accepted_at_ms,
+                expires_at_ms: row.expires_at_ms,
+                options: row.options,
+                replaced_by: row.replaced_by,
+                audience_len: row.audience_len,
+                withdrawn: row.withdrawn,
+                settled_at_ms: row.settled_at_ms,
+                release: row.release.map(|release| ReleaseRecord {
+                    phase: release.phase,
+                    due_ms: release.due_ms,
+                    released: release.released,
+                }),
+            }))
+        })
+    }
+
+    /// The app of a push, and its own id, if it was asked for by that of a wave.
+    pub fn whole_push(&self, push: PushId) -> Option<(AppId, PushId)> {
+        self.ask_push(push, |_, push| Ok((push.row.app, push.id)))
+    }
+
+    /// How many are in which state.
+    pub fn counts(&self, push: PushId) -> Option<Counts> {
+        self.ask_push(push, |_, push| Ok(push.counts()))
+    }
+
+    /// Who is in a state.
+    pub fn targets(&self, push: PushId, state: State) -> Option<TerminalSet> {
+        self.ask_push(push, |view, push| Ok(TerminalSet(push.in_state(view, state)?)))
+    }
+
+    /// Who reported this.
+    pub fn reported(&self, push: PushId, what: AppReceipt) -> Option<TerminalSet> {
+        self.ask_push(push, |view, push| Ok(TerminalSet(push.reported(view, what)?)))
+    }
+
+    /// What the application on one terminal reported.
+    pub fn reported_by(&self, push: PushId, no: TerminalNo) -> Vec<AppReceipt> {
+        self.ask_push(push, |view, push| push.reported_by(view, no)).unwrap_or_default()
+    }
+
+    /// The state of one terminal (or share); absent: not in the audience, or no such push.
+    pub fn state_of(&self, push: PushId, no: TerminalNo) -> Option<State> {
+        self.ask_push(push, |view, push| push.state_of(view, no)).flatten()
+    }
+
+    /// Everyone a push is for.
+    pub fn audience(&self, push: PushId) -> Option<TerminalSet> {
+        self.ask_push(push, |view, push| Ok(TerminalSet(push.audience(view)?)))
+    }
+
+    /// Those of them whose subscription granted QoS 0 only.
+    pub fn audience_qos0(&self, push: PushId) -> TerminalSet {
+        self.ask_push(push, |view, push| Ok(TerminalSet(push.qos0(view)?))).unwrap_or_default()
+    }
+
+    /// Whether the terminal must still get the push.
+    pub fn is_pending(&self, push: PushId, no: TerminalNo) -> bool {
+        self.ask_push(push, |view, push| push.is_pending(view, no)).unwrap_or_default()
+    }
+}

@@ -1,0 +1,199 @@
+//! The receipt stream of an app, read in pages: its deltas, or, where those are removed, how each push stands.
+
+use std::collections::BTreeMap;
+
+use cluster_proto::{
+    AppId, AppReceipt, PushId, State,
+    receipts::{At, ReceiptCursor, ReceiptKind},
+    rows::{AudienceRow, PushRow, ReceiptCount, Slice, set_body},
+};
+use roaring::RoaringBitmap;
+
+use super::deltas::{self, BLOCKS_PER_DELTA};
+use crate::{
+    receipts::{PageLimits, ReceiptDelta, ReceiptPage, ReceiptRow},
+    tables::{
+        Tables,
+        push::{broad, sets::PushSets},
+        storage::{db::Read, error::StoreError, keys, value::Stored as _, view::View},
+    },
+};
+
+/// Pushes looked at for one page of coalesced sets; those of other apps count too.
+const PUSHES_PER_PAGE: usize = 1_024;
+
+impl Tables {
+    /// Where the receipt stream of an app begins now.
+    pub fn receipts_begin(&self, app: AppId) -> ReceiptCursor {
+        self.ask(|view| begin(view, app).map(Some)).unwrap_or_else(|| ReceiptCursor::deltas(app, 0, 0))
+    }
+
+    /// After everything that has happened.
+    pub fn receipts_end(&self, app: AppId) -> ReceiptCursor {
+        ReceiptCursor::deltas(app, self.applied().index + 1, 0)
+    }
+
+    /// A page of the receipt stream of an app. From a place whose deltas were removed, every push is told as it stands
+    /// first.
+    pub fn receipts(&self, from: ReceiptCursor, limits: PageLimits) -> ReceiptPage {
+        let page = self.ask(|view| page(view, from, limits).map(Some));
+        page.unwrap_or_else(|| ReceiptPage::empty(from))
+    }
+}
+
+/// Where the stream of an app begins now.
+fn begin(tables: &impl Read, app: AppId) -> Result<ReceiptCursor, StoreError> {
+    let (index, part) = deltas::count(tables, app)?.begin;
+    Ok(ReceiptCursor::deltas(app, index, part))
+}
+
+/// A page from a place. Where what is asked for was removed, every push is told as it stands first.
+fn page(view: &View, from: ReceiptCursor, limits: PageLimits) -> Result<ReceiptPage, StoreError> {
+    let ReceiptCount { begin, .. } = deltas::count(view, from.app())?;
+    let began_at = if begin == (0, 0) { 0 } else { begin.0 + 1 };
+    let page = match from.at {
+        At::Deltas { index, part } if (index, part) >= begin => of_deltas(view, from, limits)?,
+        At::Deltas { .. } => {
+            let upto = view.applied().last_push;
+            let oldest = PushId(view.head.oldest_push);
+            let from = ReceiptCursor::coalescing(from.app(), view.head.index + 1, upto, oldest, 0);
+            coalesced(view, from, limits)?
+        }
+        At::Coalescing { .. } => coalesced(view, from, limits)?,
+    };
+    Ok(ReceiptPage { began_at, ..page })
+}
+
+fn of_deltas(view: &View, from: ReceiptCursor, limits: PageLimits) -> Result<ReceiptPage, StoreError> {
+    let (app, mut page, mut len) = (from.app(), ReceiptPage::empty(from), 0);
+    let At::Deltas { index, part } = from.at else { return Ok(page) };
+    let end = keys::prefix_end(&keys::receipts_of(app));
+    view.scan(&keys::receipts(app, index, part), end, &mut |key, bytes| {
+        if page.rows.len() >= limits.rows || (len > 0 && len + bytes.len() > limits.bytes) {
+            page.is_end = false;
+            return Ok(false);
+        }
+        len += bytes.len();
+        let damaged = || StoreError::damaged("receipts key", key);
+        let (index, part) = keys::receipts_place_of(key).ok_or_else(damaged)?;
+        let (at_ms, deltas) = deltas::decode(key, bytes)?;
+        let place = ReceiptCursor::deltas(app, index, part);
+        // Only the row that was asked for may have been told in part.
+        let place = if page.rows.is_empty() && place.at == from.at { from } else { place };
+        let next = ReceiptCursor::deltas(app, index, part + 1);
+        page.rows.push(ReceiptRow { index, at_ms, is_coalesced: false, place, next, deltas });
+        page.next = next;
+        Ok(true)
+    })?;
+    Ok(page)
+}
+
+fn coalesced(view: &View, from: ReceiptCursor, limits: PageLimits) -> Result<ReceiptPage, StoreError> {
+    let app = from.app();
+    let mut page = ReceiptPage { is_end: false, ..ReceiptPage::empty(from) };
+    let At::Coalescing { then, upto, push, mut block } = from.at else { return Ok(page) };
+    let mut pushes = Vec::new();
+    let mut looked_at = 0;
+    let mut next = PushId(upto.0.saturating_add(1));
+    view.scan(&keys::push(push), keys::push(next), &mut |key, bytes| {
+        let id = keys::push_of(key).ok_or_else(|| StoreError::damaged("push key", key))?;
+        let row = PushRow::decode(key, bytes)?;
+        if row.app == app {
+            pushes.push(PushSets { id, row, part: Slice::All });
+        }
+        looked_at += 1;
+        if looked_at >= PUSHES_PER_PAGE {
+            next = PushId(id.0 + 1);
+            return Ok(false);
+        }
+        Ok(true)
+    })?;
+    let at = |push: PushId, block| ReceiptCursor::coalescing(app, then, upto, push, block);
+    let row = |place: ReceiptCursor, next, deltas| {
+        // Only the row that was asked for may have been told in part.
+        let place = if place.at == from.at { from } else { place };
+        let (index, at_ms) = (view.head.index, view.head.at_ms);
+        ReceiptRow { index, at_ms, is_coalesced: true, place, next, deltas }
+    };
+    let mut len = 0;
+    for sets in pushes {
+        // The place of the cursor is in its push only.
+        if sets.id != push {
+            block = 0;
+        }
+        loop {
+            if page.rows.len() >= limits.rows || len >= limits.bytes {
+                page.next = at(sets.id, block);
+                return Ok(page);
+            }
+            let (deltas, more) = standing(view, &sets, block)?;
+            len += deltas.iter().map(|delta| 32 + delta.set.len()).sum::<usize>();
+            let next = more.map_or(at(PushId(sets.id.0 + 1), 0), |block| at(sets.id, block));
+            page.rows.push(row(at(sets.id, block), next, deltas));
+            match more {
+                Some(next) => block = next,
+                None => break,
+            }
+        }
+    }
+    page.next = at(next, 0);
+    if next <= upto || page.rows.len() >= limits.rows {
+        return Ok(page);
+    }
+    // Told last, so that it covers what was purged while the others were told.
+    let purged = deltas::count(view, app)?.purged.min(upto);
+    let deltas = ReceiptCursor::deltas(app, then, 0);
+    if purged > PushId(0) {
+        let delta = ReceiptDelta { push: purged, kind: ReceiptKind::Purged, len: 0, set: Vec::new() };
+        page.rows.push(row(page.next, deltas, vec![delta]));
+    }
+    page.next = deltas;
+    Ok(page)
+}
+
+/// How a push stands in a range of blocks from `block`, and where the next range begins.
+fn standing(
+    view: &View,
+    sets: &PushSets,
+    block: u32,
+) -> Result<(Vec<ReceiptDelta>, Option<u32>), StoreError> {
+    let settled = || State::ALL.into_iter().filter(|state| *state != State::Pending);
+    let mut by_state: BTreeMap<u8, RoaringBitmap> = BTreeMap::new();
+    let mut more = None;
+    match &sets.row.audience {
+        AudienceRow::Small(_) => {
+            for state in settled() {
+                by_state.insert(state.code(), sets.in_state(view, state)?);
+            }
+            for what in AppReceipt::ALL {
+                by_state.insert(what.code(), sets.reported(view, what)?);
+            }
+        }
+        AudienceRow::Broad(_) => {
+            let mut blocks = broad::blocks(view, sets.id)?;
+            blocks.retain(|of| u32::from(*of) >= block);
+            more = blocks.get(BLOCKS_PER_DELTA as usize).map(|next| u32::from(*next));
+            blocks.truncate(BLOCKS_PER_DELTA as usize);
+            for block in blocks {
+                let block = view.block(sets.id, block)?;
+                for state in settled() {
+                    *by_state.entry(state.code()).or_default() |= block.in_state(state);
+                }
+                for what in AppReceipt::ALL {
+                    *by_state.entry(what.code()).or_default() |= block.reported(what);
+                }
+            }
+        }
+    }
+    let mut deltas = Vec::new();
+    if block == 0 {
+        let (kind, len) = (ReceiptKind::Accepted, sets.row.audience_len);
+        deltas.push(ReceiptDelta { push: sets.id, kind, len, set: Vec::new() });
+    }
+    for (code, mut set) in by_state.into_iter().filter(|(_, set)| !set.is_empty()) {
+        let kind = ReceiptKind::from_code(code);
+        let (len, set) = (set.len(), set_body(&mut set));
+        deltas.push(ReceiptDelta { push: sets.id, kind, len, set });
+    }
+    Ok((deltas, more))
+}

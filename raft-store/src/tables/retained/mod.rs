@@ -1,0 +1,176 @@
+//! Retained messages (MQTT section 3.3.1.3): the last one published with RETAIN per topic, outside the conservation
+//! law. They lie in four rows: what is known of it, which scans read; the message; the way to them by id; and, with a time
+//! to live, its place in a queue.
+
+pub(super) mod pages;
+
+use cluster_proto::{
+    AppId, Message, PushId,
+    link::RetainedMessage,
+    rows::{RetainedRow, RetainedTopic},
+};
+
+use super::{
+    Tables,
+    app::{self, quotas},
+    storage::{
+        db::{Read, read},
+        error::StoreError,
+        keys::{self, Key},
+        txn::Txn,
+    },
+};
+use crate::{Applied, Refusal};
+
+/// Who gets a message live that is kept now.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Live {
+    /// The audience of its push: exactly the subscriptions before this command.
+    Audience,
+    /// Whom edges show it to, beside the log: nobody knows exactly, so every page has it. A subscription of that moment
+    /// may get it twice, and is never without it.
+    Relay,
+}
+
+impl Tables {
+    /// The retained message of an id, while it is the one of its topic.
+    pub fn retained_by_id(&self, id: PushId) -> Option<RetainedMessage> {
+        self.ask(|view| by_id(view, id))
+    }
+
+    /// How many messages an app retains.
+    pub fn retained_len(&self, app: AppId) -> u64 {
+        self.ask(|view| Ok(quotas::retained_count(view, app)?.messages))
+    }
+
+    /// Whether the time to live of a retained message is over at `now_ms`.
+    pub fn retained_due(&self, now_ms: u64) -> bool {
+        let end = keys::retained_expiries_before(now_ms.saturating_add(1));
+        self.ask(|view| view.any(&keys::retained_expiries(), end))
+    }
+}
+
+pub(super) fn retain(
+    txn: &mut Txn<'_>,
+    message: &Message,
+    ttl_ms: Option<u64>,
+) -> Result<Applied, StoreError> {
+    if !app::exists(txn, message.app)? {
+        return Ok(Applied::Refused(Refusal::UnknownApp));
+    }
+    Ok(match keep(txn, message, ttl_ms, Live::Relay, 0)? {
+        Ok(()) => Applied::Done,
+        Err(refusal) => Applied::Refused(refusal),
+    })
+}
+
+/// Keeps a message as the retained one of its topic, or, without payload, removes that one ([MQTT-3.3.1-5] to
+/// [MQTT-3.3.1-7]). `with_push` are the bytes its push is to store. Refused, nothing changes.
+pub(super) fn keep(
+    txn: &mut Txn<'_>,
+    message: &Message,
+    ttl_ms: Option<u64>,
+    live: Live,
+    with_push: u64,
+) -> Result<Result<(), Refusal>, StoreError> {
+    let (app, topic) = (message.app, message.topic.as_str());
+    let before = txn.read::<RetainedRow>(&keys::retained(app, topic))?;
+    let mut count = quotas::retained_count(txn, app)?;
+    if let Some(before) = &before {
+        count.messages -= 1;
+        count.bytes -= before.size;
+    }
+    if message.payload.is_empty() {
+        if let Some(before) = before {
+            forget(txn, app, topic, &before);
+            quotas::put_retained_count(txn, app, &count);
+        }
+        return Ok(Ok(()));
+    }
+    let size = message.size() as u64;
+    count.messages += 1;
+    count.bytes += size;
+    let settings = txn.settings();
+    if count.messages > settings.retained_max || count.bytes > settings.retained_bytes_max {
+        return Ok(Err(Refusal::RetainedQuota));
+    }
+    if let Some(row) = app::find(txn, app)?
+        && let Err(refusal) = quotas::check_stored(txn, app, &row, with_push, Some(count.bytes))?
+    {
+        return Ok(Err(refusal));
+    }
+    if let Some(before) = before {
+        forget(txn, app, topic, &before);
+    }
+    let expires_at_ms = ttl_ms.map(|ttl_ms| txn.now_ms().saturating_add(ttl_ms));
+    if let Some(at_ms) = expires_at_ms {
+        txn.put(keys::retained_expiry(at_ms, app, topic), &());
+    }
+    let kept_at = if live == Live::Audience { txn.head.commands } else { 0 };
+    txn.head.last_retained += 1;
+    let id = PushId::retained(txn.head.last_retained);
+    txn.insert(keys::retained_id(id), &RetainedTopic { app, topic: topic.to_owned() });
+    let row = RetainedRow { id, kept_at, size, expires_at_ms };
+    txn.put(keys::retained(app, topic), &row);
+    txn.put(keys::retained_message(app, topic), message);
+    quotas::put_retained_count(txn, app, &count);
+    Ok(Ok(()))
+}
+
+/// Removes messages whose time to live is over, at most `limit`.
+pub(super) fn expire(txn: &mut Txn<'_>, limit: u32) -> Result<Applied, StoreError> {
+    let mut due = Vec::new();
+    if limit > 0 {
+        let end = keys::retained_expiries_before(txn.now_ms().saturating_add(1));
+        txn.scan(&keys::retained_expiries(), end, &mut |key, _| {
+            due.push(Key::from(key));
+            Ok(due.len() < limit as usize)
+        })?;
+    }
+    for key in due {
+        let damaged = || StoreError::damaged("retained expiry key", &key);
+        let (app, topic) = keys::retained_topic_of(&key).ok_or_else(damaged)?;
+        let Some(row) = txn.read::<RetainedRow>(&keys::retained(app, topic))? else {
+            return Err(damaged());
+        };
+        let mut count = quotas::retained_count(txn, app)?;
+        count.messages -= 1;
+        count.bytes -= row.size;
+        forget(txn, app, topic, &row);
+        quotas::put_retained_count(txn, app, &count);
+    }
+    Ok(Applied::Done)
+}
+
+/// Removes retained messages of an app, at most `limit`; answers how many.
+pub(super) fn remove_of_app(txn: &mut Txn<'_>, app: AppId, limit: usize) -> Result<usize, StoreError> {
+    let keys = txn.keys(&keys::retained_of(app), limit)?;
+    let mut count = quotas::retained_count(txn, app)?;
+    for key in &keys {
+        let topic = keys::text_of(key).ok_or_else(|| StoreError::damaged("retained key", key))?;
+        let Some(row) = txn.read::<RetainedRow>(key)? else { continue };
+        count.messages -= 1;
+        count.bytes -= row.size;
+        forget(txn, app, topic, &row);
+    }
+    quotas::put_retained_count(txn, app, &count);
+    Ok(keys.len())
+}
+
+fn forget(txn: &mut Txn<'_>, app: AppId, topic: &str, row: &RetainedRow) {
+    txn.delete(keys::retained(app, topic));
+    txn.delete(keys::retained_message(app, topic));
+    txn.delete(keys::retained_id(row.id));
+    if let Some(at_ms) = row.expires_at_ms {
+        txn.delete(keys::retained_expiry(at_ms, app, topic));
+    }
+}
+
+/// The message of an id, unless it was replaced, removed or has expired since.
+pub(super) fn by_id(tables: &impl Read, id: PushId) -> Result<Option<RetainedMessage>, StoreError> {
+    let Some(RetainedTopic { app, topic }) = read(tables, &keys::retained_id(id))? else { return Ok(None) };
+    let row = read::<RetainedRow>(tables, &keys::retained(app, &topic))?;
+    let message = read(tables, &keys::retained_message(app, &topic))?;
+    let found = row.zip(message);
+    Ok(found.map(|(row, message)| RetainedMessage { id, message, expires_at_ms: row.expires_at_ms }))
+}

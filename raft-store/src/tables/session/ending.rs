@@ -1,0 +1,171 @@
+//! The end of sessions: what it settles and publishes, and how much of it one entry has room for.
+
+use std::collections::BTreeSet;
+
+use cluster_proto::{
+    AppId, DropReason, Incarnation, Level, NodeId, State, TerminalId, TerminalNo, Will,
+    rows::{SessionRow, TerminalRow},
+};
+use roaring::RoaringBitmap;
+
+use super::{exchanges, wills};
+use crate::{
+    Applied,
+    tables::{
+        Tables,
+        push::abandon,
+        session,
+        storage::{db::Read as _, error::StoreError, keys, txn::Txn},
+        subscription,
+        terminal::numbers,
+    },
+};
+
+/// Sessions that end, and wills that are published, together with the life of their edge. The others are due at once,
+/// and follow a part at a time ([`crate::CommandBody::ExpireSessions`], [`crate::CommandBody::PublishWills`]).
+const ENDED_AT_ONCE_MAX: usize = 1_000;
+
+/// Rows that one entry may touch for terminals that are removed, about.
+const REMOVED_ROWS_MAX: usize = 10_000;
+
+impl Tables {
+    /// Whether a detached session has to end at `now_ms`.
+    pub fn sessions_due(&self, now_ms: u64) -> bool {
+        let end = keys::session_expiry(now_ms.saturating_add(1), TerminalNo(0));
+        self.ask(|view| view.any(&keys::session_expiries(), end))
+    }
+}
+
+pub(crate) fn expire(txn: &mut Txn<'_>, limit: u32) -> Result<Applied, StoreError> {
+    let mut due = Vec::new();
+    if limit > 0 {
+        let end = keys::session_expiry(txn.now_ms().saturating_add(1), TerminalNo(0));
+        txn.scan(&keys::session_expiries(), end, &mut |key, _| {
+            due.extend(keys::no_of(key));
+            Ok(due.len() < limit as usize)
+        })?;
+    }
+    if txn.level() >= Level::SETTINGS {
+        due.truncate(endable(txn, &due)?);
+    }
+    end(txn, &due)?;
+    Ok(Applied::Done)
+}
+
+/// A life of an edge is over, and every earlier one: its sessions without expiry end, the others are detached.
+pub(crate) fn end_of_edge(txn: &mut Txn<'_>, edge: NodeId, upto: Incarnation) -> Result<(), StoreError> {
+    let (mut ending, mut wills) = (Vec::new(), Vec::new());
+    for key in txn.keys(&keys::edge_sessions(edge), usize::MAX)? {
+        let Some(no) = keys::no_of(&key) else { continue };
+        match txn.read::<SessionRow>(&keys::session(no))? {
+            Some(row) if row.incarnation > upto => {}
+            Some(row) if row.expiry_s == 0 && ending.len() < ENDED_AT_ONCE_MAX => ending.push(no),
+            Some(mut row) => {
+                let expiry_s = row.expiry_s;
+                if expiry_s > 0 {
+                    let may_publish = wills.len() < ENDED_AT_ONCE_MAX;
+                    wills.extend(wills::lost(txn, no, &mut row, expiry_s, may_publish)?);
+                }
+                session::detach(txn, no, &mut row, expiry_s);
+            }
+            None => txn.delete(key),
+        }
+    }
+    end(txn, &ending)?;
+    wills::publish(txn, wills)
+}
+
+/// Ends sessions, settles the topic pushes they were owed, and publishes their wills, for which the end of the session
+/// is the end of any delay.
+pub(super) fn end(txn: &mut Txn<'_>, nos: &[TerminalNo]) -> Result<(), StoreError> {
+    let wills = end_without_wills(txn, nos)?;
+    wills::publish(txn, wills)
+}
+
+/// Ends sessions whose terminals are removed: their wills are not published.
+pub(crate) fn end_in_silence(txn: &mut Txn<'_>, nos: &[TerminalNo]) -> Result<(), StoreError> {
+    end_without_wills(txn, nos).map(drop)
+}
+
+fn end_without_wills(txn: &mut Txn<'_>, nos: &[TerminalNo]) -> Result<Vec<Will>, StoreError> {
+    let (mut ended, mut wills) = (Vec::new(), Vec::new());
+    for no in nos {
+        let Some(mut row) = txn.read::<SessionRow>(&keys::session(*no))? else { continue };
+        let Some(terminal) = txn.read::<TerminalRow>(&keys::terminal(*no))? else { continue };
+        for key in txn.keys(&keys::subscriptions(*no), usize::MAX)? {
+            let filter = keys::text_of(&key).ok_or_else(|| StoreError::damaged("subscription key", &key))?;
+            ended.extend(subscription::remove(txn, terminal.app, *no, filter)?.emptied);
+        }
+        exchanges::clear(txn, *no)?;
+        wills.extend(wills::take(txn, *no, &mut row)?);
+        session::unindex(txn, *no, &row);
+        txn.delete(keys::session(*no));
+        txn.head.sessions -= 1;
+        ended.push(*no);
+    }
+    retire(txn, &ended)?;
+    Ok(wills)
+}
+
+/// Settles the topic pushes that sessions or shares without any subscription left are owed, and frees their numbers.
+pub(super) fn retire(txn: &mut Txn<'_>, nos: &[TerminalNo]) -> Result<(), StoreError> {
+    let ended: RoaringBitmap = nos.iter().map(|no| no.0).collect();
+    abandon::topics(txn, &ended, State::Dropped(DropReason::SessionGone))?;
+    for no in &ended {
+        numbers::free(txn, TerminalNo(no))?;
+    }
+    Ok(())
+}
+
+/// The number of an id that is being registered, if it was lent one: its session cannot go on under another.
+pub(crate) fn end_of_lent(txn: &mut Txn<'_>, app: AppId, id: &TerminalId) -> Result<(), StoreError> {
+    match numbers::find(txn, app, id)? {
+        Some(no) if !no.is_registered() => end(txn, &[no]),
+        _ => Ok(()),
+    }
+}
+
+/// How many of these terminals, from the first on, one entry has room to remove with all that is theirs. At least the
+/// first: a terminal goes as a whole.
+pub(crate) fn removable(txn: &Txn<'_>, nos: &[TerminalNo]) -> Result<usize, StoreError> {
+    // What many in a block are owed is looked at once for all of them, so the first one's costs nothing more.
+    let mut blocks: BTreeSet<u16> = nos.first().map(|no| no.block()).into_iter().collect();
+    let mut left = REMOVED_ROWS_MAX;
+    for (n, no) in nos.iter().enumerate() {
+        let mut rows = vec![keys::subscriptions(*no), keys::outbounds(*no), keys::inbounds(*no)];
+        rows.push(keys::owed_all(*no));
+        if blocks.insert(no.block()) {
+            rows.push(keys::block_owed_all(no.block()));
+        }
+        for rows in rows {
+            left -= txn.keys(&rows, left)?.len();
+        }
+        if left == 0 {
+            return Ok(n.max(1));
+        }
+    }
+    Ok(nos.len())
+}
+
+/// The same of sessions that end, by their subscriptions.
+fn endable(txn: &Txn<'_>, nos: &[TerminalNo]) -> Result<usize, StoreError> {
+    let mut left = REMOVED_ROWS_MAX;
+    for (n, no) in nos.iter().enumerate() {
+        left -= txn.keys(&keys::subscriptions(*no), left)?.len();
+        if left == 0 {
+            return Ok(n.max(1));
+        }
+    }
+    Ok(nos.len())
+}
+
+pub(super) fn end_found(
+    txn: &mut Txn<'_>,
+    no: Option<TerminalNo>,
+    row: Option<&SessionRow>,
+) -> Result<(), StoreError> {
+    match (no, row) {
+        (Some(no), Some(_)) => end(txn, &[no]),
+        _ => Ok(()),
+    }
+}

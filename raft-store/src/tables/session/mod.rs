@@ -1,0 +1,156 @@
+//! Sessions: which connection holds each. They begin with [`connect`] or [`subscribe`], carry [`wills`] and [`exchanges`],
+//! and give up all of it in [`ending`].
+
+mod answers;
+pub(super) mod connect;
+pub(super) mod ending;
+pub(super) mod exchanges;
+pub(super) mod subscribe;
+pub(super) mod wills;
+
+use cluster_proto::{
+    Incarnation, NodeId, SessionId, TerminalNo,
+    command::Holder,
+    link::Origin,
+    rows::{SessionRow, WillState},
+};
+
+use super::{
+    Tables, app,
+    cluster::edges,
+    storage::{db::read, error::StoreError, keys, txn::Txn},
+    terminal::numbers,
+};
+use crate::Refusal;
+
+/// A session.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SessionRecord {
+    /// Its id.
+    pub session: SessionId,
+    /// The edge that holds its connection, or held it last.
+    pub edge: NodeId,
+    /// That edge's life.
+    pub incarnation: Incarnation,
+    /// The connection there.
+    pub connection: u64,
+    /// Seconds it outlives its connection.
+    pub expiry_s: u32,
+    /// When its connection ended; absent: it has one.
+    pub detached_at_ms: Option<u64>,
+}
+
+impl From<SessionRow> for SessionRecord {
+    fn from(row: SessionRow) -> Self {
+        Self {
+            session: row.session,
+            edge: row.edge,
+            incarnation: row.incarnation,
+            connection: row.connection,
+            expiry_s: row.expiry_s,
+            detached_at_ms: row.detached_at_ms,
+        }
+    }
+}
+
+impl Tables {
+    /// The session of a terminal.
+    pub fn session(&self, no: TerminalNo) -> Option<SessionRecord> {
+        self.ask(|view| Ok(read::<SessionRow>(view, &keys::session(no))?.map(SessionRecord::from)))
+    }
+
+    /// How many sessions there are, with or without a connection.
+    pub fn sessions_len(&self) -> u64 {
+        self.view().head.sessions
+    }
+}
+
+/// The session of a holder's terminal before a command.
+#[derive(Debug)]
+pub(crate) struct Found {
+    /// The terminal's number, if it has one.
+    pub(crate) no: Option<TerminalNo>,
+    /// Its session, if it has one.
+    pub(crate) row: Option<SessionRow>,
+    /// This very connection holds the session.
+    pub(crate) is_own: bool,
+}
+
+/// Finds it, unless the holder may not act any more.
+pub(super) fn find(txn: &Txn<'_>, holder: &Holder) -> Result<Result<Found, Refusal>, StoreError> {
+    if app::find(txn, holder.app)?.is_none() {
+        return Ok(Err(Refusal::UnknownApp));
+    }
+    let no = numbers::find(txn, holder.app, &holder.terminal)?;
+    let row = no.map(|no| txn.read::<SessionRow>(&keys::session(no))).transpose()?.flatten();
+    let same_life =
+        row.as_ref().filter(|row| (row.edge, row.incarnation) == (holder.edge, holder.incarnation));
+    let is_older = same_life.is_some_and(|row| row.connection > holder.connection);
+    if is_older || edges::is_over(txn, holder.edge, holder.incarnation)? {
+        return Ok(Err(Refusal::Stale));
+    }
+    let is_own = same_life.is_some_and(|row| row.connection == holder.connection);
+    Ok(Ok(Found { no, row, is_own }))
+}
+
+/// The session of a number, if a connection of an edge holds it, or held it last.
+pub(super) fn held(
+    txn: &Txn<'_>,
+    no: TerminalNo,
+    origin: &Origin,
+    connection: u64,
+) -> Result<Option<SessionRow>, StoreError> {
+    let row = txn.read::<SessionRow>(&keys::session(no))?;
+    let holder = (origin.edge, origin.incarnation, connection);
+    Ok(row.filter(|row| (row.edge, row.incarnation, row.connection) == holder))
+}
+
+/// Makes a session for a terminal without one.
+fn create(txn: &mut Txn<'_>, holder: &Holder, expiry_s: u32) -> Result<(TerminalNo, SessionRow), StoreError> {
+    let no = numbers::find_or_lend(txn, holder.app, &holder.terminal)?;
+    txn.head.last_session += 1;
+    txn.head.sessions += 1;
+    let row = SessionRow {
+        session: SessionId(txn.head.last_session),
+        edge: holder.edge,
+        incarnation: holder.incarnation,
+        connection: holder.connection,
+        expiry_s,
+        detached_at_ms: None,
+        present: false,
+        subscriptions: 0,
+        will: WillState::None,
+    };
+    txn.put(keys::session(no), &row);
+    txn.put(keys::edge_session(holder.edge, no), &());
+    Ok((no, row))
+}
+
+/// A connection takes over a session that was there before it.
+fn resume(txn: &mut Txn<'_>, no: TerminalNo, row: &mut SessionRow, holder: &Holder, expiry_s: u32) {
+    unindex(txn, no, row);
+    (row.edge, row.incarnation, row.connection) = (holder.edge, holder.incarnation, holder.connection);
+    row.expiry_s = expiry_s;
+    row.detached_at_ms = None;
+    txn.put(keys::session(no), row);
+    txn.put(keys::edge_session(holder.edge, no), &());
+}
+
+/// Its connection ended; it ends later.
+fn detach(txn: &mut Txn<'_>, no: TerminalNo, row: &mut SessionRow, expiry_s: u32) {
+    unindex(txn, no, row);
+    row.expiry_s = expiry_s;
+    row.detached_at_ms = Some(txn.now_ms());
+    if let Some(ends_at_ms) = row.ends_at_ms() {
+        txn.put(keys::session_expiry(ends_at_ms, no), &());
+    }
+    txn.put(keys::session(no), row);
+}
+
+/// Removes a session from the indexes that depend on who holds it.
+fn unindex(txn: &mut Txn<'_>, no: TerminalNo, row: &SessionRow) {
+    match row.ends_at_ms() {
+        Some(ends_at_ms) => txn.delete(keys::session_expiry(ends_at_ms, no)),
+        None => txn.delete(keys::edge_session(row.edge, no)),
+    }
+}

@@ -1,0 +1,125 @@
+//! Accepting a push, unless it was accepted before: the same call of a back-end, or the same QoS 2 PUBLISH.
+
+use std::sync::Arc;
+
+use cluster_proto::{
+    AppId, DropReason, State, TerminalNo,
+    command::{AcceptPush, IdempotencyKey},
+    link::{Inbound, Origin},
+    rows::{IdempotencyRow, InboundRow},
+};
+
+use crate::{
+    Applied, Effect, Refusal,
+    tables::{
+        app::{self, quotas},
+        audience::{self, About},
+        push::{accept, sets::PushSets},
+        retained::{self, Live},
+        session::{self, exchanges},
+        storage::{db::Read as _, error::StoreError, keys, txn::Txn},
+    },
+};
+
+pub(crate) fn accept(
+    txn: &mut Txn<'_>,
+    origin: Option<&Origin>,
+    accept: AcceptPush,
+) -> Result<Applied, StoreError> {
+    let AcceptPush { mut message, audience, online, ttl_ms, options, retained_ttl_ms, exchange, idempotency } =
+        accept;
+    let Some(app) = app::find(txn, message.app)? else {
+        return Ok(Applied::Refused(Refusal::UnknownApp));
+    };
+    if let Some(answer) = answered_before(txn, message.app, idempotency.as_ref())? {
+        return Ok(answer);
+    }
+    if let Some(exchange) = &exchange
+        && let Some(answer) = taken_before(txn, origin, exchange)?
+    {
+        return Ok(answer);
+    }
+    // Whom a push is owed to follows from its audience, whoever wrote the message.
+    message.kind = audience.kind();
+    let about = About { online: online.as_ref(), ..About::message(&message, txn.true_ms()) };
+    let audience = match audience::resolve(txn, &audience, &about)? {
+        Ok(audience) => audience,
+        Err(refusal) => return Ok(Applied::Refused(refusal)),
+    };
+    let len = audience.len();
+    let by_back_end = origin.is_none() || idempotency.is_some();
+    let size = if accept::is_kept(&message, len, by_back_end) { message.size() as u64 } else { 0 };
+    if size > 0
+        && let Err(refusal) = quotas::check_stored(txn, message.app, &app, size, None)?
+    {
+        return Ok(Applied::Refused(refusal));
+    }
+    if message.retain
+        && let Err(refusal) = retained::keep(txn, &message, retained_ttl_ms, Live::Audience, size)?
+    {
+        return Ok(Applied::Refused(refusal));
+    }
+    let push = accept::push(txn, message, audience, ttl_ms, options, idempotency.as_ref(), by_back_end)?;
+    if let Some(exchange) = &exchange {
+        exchanges::accept(txn, exchange, &InboundRow { push, audience: len });
+    }
+    Ok(Applied::Accepted { push, audience: len, repeated: false })
+}
+
+/// Now or never. A share has the push's time to live to find a member.
+pub(crate) fn accept_now(txn: &mut Txn<'_>, push: AcceptPush) -> Result<Applied, StoreError> {
+    let online = push.online.clone().unwrap_or_default();
+    let answer = accept(txn, None, push)?;
+    let Applied::Accepted { push, repeated: false, .. } = answer else { return Ok(answer) };
+    let Some(mut sets) = PushSets::open(txn, push)?.filter(|sets| sets.row.settled_at_ms.is_none()) else {
+        return Ok(answer);
+    };
+    let mut offline = sets.in_state(txn, State::Pending)? - online.0;
+    let lent: Vec<_> = offline.iter().rev().map(TerminalNo).take_while(|no| !no.is_registered()).collect();
+    for no in lent {
+        if txn.get(&keys::share(no))?.is_some() {
+            offline.remove(no.0);
+        }
+    }
+    sets.settle(txn, &offline, State::Dropped(DropReason::Offline))?;
+    sets.close(txn)?;
+    if let Some(Effect::Accepted(accepted)) = txn.effects.last_mut()
+        && accepted.push == push
+    {
+        Arc::make_mut(accepted).pending.0 -= offline;
+    }
+    Ok(answer)
+}
+
+fn answered_before(
+    txn: &Txn<'_>,
+    app: AppId,
+    idempotency: Option<&IdempotencyKey>,
+) -> Result<Option<Applied>, StoreError> {
+    let Some(key) = idempotency else { return Ok(None) };
+    let first = txn.read::<IdempotencyRow>(&keys::idempotency(app, &key.key))?;
+    Ok(first.map(|first| {
+        if first.digest != key.digest {
+            return Applied::Refused(Refusal::KeyReused);
+        }
+        Applied::Accepted { push: first.push, audience: first.audience, repeated: true }
+    }))
+}
+
+/// A QoS 2 PUBLISH is taken once ([MQTT-4.3.3-10]). One of a connection that does not hold the session any more is
+/// refused: its terminal sends it again over the connection that does, and may be past its PUBREL there already.
+fn taken_before(
+    txn: &Txn<'_>,
+    origin: Option<&Origin>,
+    exchange: &Inbound,
+) -> Result<Option<Applied>, StoreError> {
+    let held = match origin {
+        Some(origin) => session::held(txn, exchange.no, origin, exchange.connection)?,
+        None => None,
+    };
+    if held.is_none() {
+        return Ok(Some(Applied::Refused(Refusal::Stale)));
+    }
+    let first = exchanges::accepted(txn, exchange)?;
+    Ok(first.map(|InboundRow { push, audience }| Applied::Accepted { push, audience, repeated: true }))
+}

@@ -1,0 +1,46 @@
+//! A life of an edge begins or ends, and the sessions that it held follow.
+
+use cluster_proto::{Incarnation, NodeId, rows::EdgeRow};
+
+use crate::{
+    Applied,
+    tables::{
+        cluster::refusals,
+        session::ending,
+        storage::{error::StoreError, keys, txn::Txn},
+    },
+};
+
+pub(crate) fn started(
+    txn: &mut Txn<'_>,
+    edge: NodeId,
+    incarnation: Incarnation,
+) -> Result<Applied, StoreError> {
+    match txn.read::<EdgeRow>(&keys::edge(edge))? {
+        Some(row) if row.incarnation == incarnation && !row.ended => return Ok(Applied::Done),
+        Some(row) if row.incarnation >= incarnation => return Ok(Applied::IncarnationOver),
+        _ => {}
+    }
+    let earlier = Incarnation(incarnation.0.saturating_sub(1));
+    ending::end_of_edge(txn, edge, earlier)?;
+    refusals::forget(txn, edge)?;
+    txn.put(keys::edge(edge), &EdgeRow { incarnation, ended: false, seqs: [0; 3] });
+    Ok(Applied::Done)
+}
+
+pub(crate) fn ended(
+    txn: &mut Txn<'_>,
+    edge: NodeId,
+    incarnation: Incarnation,
+) -> Result<Applied, StoreError> {
+    let row = txn.read::<EdgeRow>(&keys::edge(edge))?;
+    if row.as_ref().is_some_and(|row| row.incarnation > incarnation) {
+        // A newer life has started, and ended what was before it.
+        return Ok(Applied::Done);
+    }
+    ending::end_of_edge(txn, edge, incarnation)?;
+    refusals::forget(txn, edge)?;
+    let seqs = row.filter(|row| row.incarnation == incarnation).map_or([0; 3], |row| row.seqs);
+    txn.put(keys::edge(edge), &EdgeRow { incarnation, ended: true, seqs });
+    Ok(Applied::Done)
+}

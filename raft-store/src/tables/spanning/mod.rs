@@ -1,0 +1,8 @@
+//! Commands that belong to no one domain, because they change several.
+
+pub(super) mod accept_push;
+pub(super) mod edge_lives;
+pub(super) mod purge;
+pub(super) mod remove_app;
+pub(super) mod terminals;
+pub(super) mod time;

@@ -1,0 +1,176 @@
+//! Removing a deleted app, a bounded step at a time. A step is lost or repeated without harm: how far the removal is
+//! stands in the row of the app.
+//!
+//! ```text
+//!  Pending ──► Terminals ──► Pushes ──► Numbers ──► Rest ──► gone, and its name is free
+//! ```
+//! Each push is settled once for all its terminals, not once for every few of them that go. Lent numbers return last, when no
+//! push can name them.
+
+use cluster_proto::{
+    AppId, DropReason, Level, PushId, State, TerminalNo,
+    rows::{AppRow, PushRow, Removal, TerminalRow},
+};
+
+use super::{purge, terminals};
+use crate::{
+    Applied, Effect,
+    tables::{
+        push::sets::PushSets,
+        receipts::webhooks,
+        retained,
+        session::ending,
+        storage::{
+            db::Read as _,
+            error::StoreError,
+            keys::{self, Key},
+            position::GROUP,
+            txn::Txn,
+            value::Stored as _,
+        },
+        terminal::numbers,
+    },
+};
+
+pub(crate) fn step(txn: &mut Txn<'_>, app: AppId, limit: u32) -> Result<Applied, StoreError> {
+    let Some(row) = txn.read::<AppRow>(&keys::app(app))? else { return Ok(Applied::Done) };
+    let (Some(removal), 1..) = (row.removal, limit) else { return Ok(Applied::Done) };
+    let limit = limit as usize;
+    let next = match removal {
+        Removal::Pending(after) => settle_pushes(txn, app, after, limit)?,
+        // Each has some rows of its own, and may be owed thousands of pushes.
+        Removal::Terminals => remove_terminals(txn, app, limit.div_ceil(8))?,
+        Removal::Pushes(after) => remove_pushes(txn, app, after, limit)?,
+        Removal::Numbers(upto, no) => return_numbers(txn, app, (upto, no), limit)?,
+        Removal::Rest => match remove_rest(txn, app, limit)? {
+            true => return finish(txn, app, &row.name),
+            false => Removal::Rest,
+        },
+    };
+    txn.put(keys::app(app), &AppRow { removal: Some(next), ..row });
+    Ok(Applied::Done)
+}
+
+/// Registered terminals, and the sessions of others.
+fn remove_terminals(txn: &mut Txn<'_>, app: AppId, limit: usize) -> Result<Removal, StoreError> {
+    let (mut ids, mut nos) = (Vec::new(), Vec::new());
+    txn.scan_prefix(&keys::terminal_ids(app), &mut |key, bytes| {
+        ids.push(Key::from(key));
+        nos.push(TerminalNo::decode(key, bytes)?);
+        Ok(nos.len() < limit)
+    })?;
+    let now = ending::removable(txn, &nos)?;
+    let is_last = nos.len() < limit && now == nos.len();
+    nos.truncate(now);
+    let (registered, lent): (Vec<_>, Vec<_>) = nos.iter().copied().partition(|no| no.is_registered());
+    terminals::remove(txn, app, &registered)?;
+    ending::end_in_silence(txn, &lent)?;
+    // A client is not found by its id any more; its number waits.
+    let ids = ids.into_iter().zip(nos).filter(|(_, no)| !no.is_registered());
+    ids.for_each(|(id, _)| txn.delete(id));
+    Ok(if is_last { Removal::Pushes(PushId(0)) } else { Removal::Terminals })
+}
+
+/// Its pushes among the next ones of all apps, each with when it was settled; and the last that was looked at, unless there
+/// are no more.
+type Next = (Vec<(PushId, Option<u64>)>, Option<PushId>);
+
+fn next_pushes(txn: &Txn<'_>, app: AppId, after: PushId, limit: usize) -> Result<Next, StoreError> {
+    let first = after.max(PushId::new(GROUP, txn.head.oldest_push.saturating_sub(1)));
+    let (mut found, mut last, mut work) = (Vec::new(), after, 0);
+    let end = keys::push(PushId::new(GROUP, txn.head.last_push + 1));
+    txn.scan(&keys::after(keys::push(first)), end, &mut |key, bytes| {
+        let row = PushRow::decode(key, bytes)?;
+        last = keys::push_in(key)?;
+        work += 1;
+        if row.app == app {
+            found.push((last, row.settled_at_ms));
+            if txn.level() >= Level::SETTINGS {
+                // Rows of a small push, blocks of a broad one.
+                work += (row.audience_len.min(64) / 4 + row.audience_len / 4_096) as usize;
+            }
+        }
+        Ok(work < limit)
+    })?;
+    Ok((found, (work >= limit).then_some(last)))
+}
+
+fn settle_pushes(txn: &mut Txn<'_>, app: AppId, after: PushId, limit: usize) -> Result<Removal, StoreError> {
+    let (found, last) = next_pushes(txn, app, after, limit)?;
+    for (push, _) in found.into_iter().filter(|(_, settled_at_ms)| settled_at_ms.is_none()) {
+        let Some(mut sets) = PushSets::open(txn, push)? else { continue };
+        let pending = sets.in_state(txn, State::Pending)?;
+        sets.settle(txn, &pending, State::Dropped(DropReason::TerminalDeleted))?;
+        sets.close(txn)?;
+    }
+    Ok(last.map_or(Removal::Terminals, Removal::Pending))
+}
+
+fn remove_pushes(txn: &mut Txn<'_>, app: AppId, after: PushId, limit: usize) -> Result<Removal, StoreError> {
+    let (found, last) = next_pushes(txn, app, after, limit)?;
+    for (push, settled_at_ms) in found {
+        debug_assert!(settled_at_ms.is_some(), "a push to nobody is settled");
+        purge::remove(txn, push)?;
+        if let Some(at_ms) = settled_at_ms {
+            txn.delete(keys::retention(at_ms, push));
+        }
+    }
+    let Some(last) = last else {
+        purge::find_oldest(txn)?;
+        return Ok(Removal::Numbers(PushId(0), TerminalNo(0)));
+    };
+    Ok(Removal::Pushes(last))
+}
+
+/// Its lent numbers, of clients and of shares, among the next that wait.
+fn return_numbers(
+    txn: &mut Txn<'_>,
+    app: AppId,
+    (upto, no): (PushId, TerminalNo),
+    limit: usize,
+) -> Result<Removal, StoreError> {
+    let mut waiting = Vec::new();
+    let end = keys::prefix_end(&keys::lent_waiting_all());
+    txn.scan(&keys::after(keys::lent_waiting(upto, no)), end, &mut |key, _| {
+        let at = keys::time_of(key).map(PushId).zip(keys::no_of(key));
+        waiting.push(at.ok_or_else(|| StoreError::damaged("waiting number", key))?);
+        Ok(waiting.len() < limit)
+    })?;
+    let next = match waiting.last() {
+        Some((upto, no)) if waiting.len() == limit => Removal::Numbers(*upto, *no),
+        _ => Removal::Rest,
+    };
+    for (upto, no) in waiting {
+        if txn.read::<TerminalRow>(&keys::terminal(no))?.is_some_and(|row| row.app == app) {
+            numbers::give_back_waiting(txn, upto, no)?;
+        }
+    }
+    Ok(next)
+}
+
+/// Whether nothing is left.
+fn remove_rest(txn: &mut Txn<'_>, app: AppId, limit: usize) -> Result<bool, StoreError> {
+    let mut left = limit;
+    for all in [keys::revocations(app), keys::former_nos(app), keys::receipts_of(app)] {
+        let some = txn.keys(&all, left)?;
+        left -= some.len();
+        some.into_iter().for_each(|key| txn.delete(key));
+    }
+    Ok(left > 0 && retained::remove_of_app(txn, app, left)? < left)
+}
+
+fn finish(txn: &mut Txn<'_>, app: AppId, name: &str) -> Result<Applied, StoreError> {
+    if txn.level() >= Level::SETTINGS {
+        txn.delete(keys::subscription_quota(app));
+    }
+    txn.delete(keys::app_count(app));
+    txn.delete(keys::retained_count(app));
+    txn.delete(keys::receipt_count(app));
+    txn.delete(keys::webhook(app));
+    txn.delete(keys::webhook_place(app));
+    webhooks::forget_old_secrets(txn, app, u64::MAX)?;
+    txn.delete(keys::app_name(name));
+    txn.delete(keys::app(app));
+    txn.effects.push(Effect::AppsChanged);
+    Ok(Applied::Done)
+}

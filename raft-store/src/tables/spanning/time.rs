@@ -1,0 +1,24 @@
+//! The time of the log is set against the true one, and the schedules of pushes follow.
+
+use cluster_proto::{Level, PushId, rows::TimeRow};
+
+use crate::{
+    Applied,
+    tables::{
+        push::release,
+        storage::{error::StoreError, keys, txn::Txn},
+    },
+};
+
+pub(crate) fn set(txn: &mut Txn<'_>, ahead_ms: i64, limit: u32) -> Result<Applied, StoreError> {
+    debug_assert!(txn.level() >= Level::SETTINGS, "no leader proposes it before");
+    let before = txn.agreed.time;
+    let from = if ahead_ms == before.ahead_ms { before.next } else { Some((0, PushId(0))) };
+    if let Some(from) = from {
+        txn.agreed.time.ahead_ms = ahead_ms;
+        let next = release::follow_time(txn, from, limit)?;
+        txn.agreed.time = TimeRow { ahead_ms, next };
+        txn.put(keys::time(), &TimeRow { ahead_ms, next });
+    }
+    Ok(Applied::Done)
+}

@@ -1,0 +1,545 @@
+//! The RocksDB behind the tables: its families, its options and why, and where it lies on disk.
+//!
+//! ```text
+//! <path>/current        the name of the directory in use, replaced by rename
+//! <path>/tables-<n>/    that database
+//! <path>/incoming…      whatever a crash left of an installation: removed at open
+//! ```
+
+use std::{
+    fs,
+    io::{self, Write as _},
+    path::{Path, PathBuf},
+    sync::{Arc, Mutex},
+};
+
+use cluster_proto::PushId;
+use rocksdb::{
+    BlockBasedIndexType, BlockBasedOptions, Cache, ColumnFamily, ColumnFamilyDescriptor, DB,
+    DBCompressionType, DBRawIterator, FlushOptions, Options, ReadOptions, SliceTransform, WriteBatch,
+    WriteOptions, checkpoint::Checkpoint,
+};
+
+use super::{
+    blocks::BlockSets,
+    error::{OpenError, StoreError},
+    fronts::Fronts,
+    keys::{self, Family, Key},
+    lock, merge,
+    value::Stored,
+};
+use crate::{disk, open::ROCKSDB_FILES};
+
+const MARKER: &str = "current";
+
+const PREFIX: &str = "tables-";
+
+/// Memtables of all families together. They are flushed together, so this is what a restart may have to replay
+/// from the log.
+const MEMTABLES_LEN_MAX: usize = 256 * 1024 * 1024;
+
+const BLOCK_CACHE_LEN: usize = 128 * 1024 * 1024;
+
+/// A file of owed rows with so many deletions among so many in order is compacted soon, not when its level is full. Rows
+/// of what is settled are gone from where terminals look for what they are owed, and a search passes over each one's
+/// deletion (measured: 450 µs instead of 80 for each terminal that connects after 10,000 broad pushes were settled).
+const DELETIONS: (usize, usize) = (256, 512);
+
+/// So many rows are passed over on the way to one before it is searched for.
+const ROWS_PASSED_MAX: usize = 12;
+
+/// What a terminal is owed is looked for in several places, most of which have nothing for it. The filter of a file says so
+/// for the first bytes of a key: the kind of row, and the terminal or its block.
+pub(super) const OWED_PREFIX_LEN: usize = 5;
+
+/// Push sets, indexes and queues are many small files at most: they are kept open, as far as the process may.
+const OPEN_FILES_MAX: i32 = 4096;
+
+/// One open database directory.
+pub(crate) struct Db {
+    rocks: DB,
+    pub(crate) directory: PathBuf,
+    /// Searches and commits exclude each other, by the lock of the view.
+    pub(super) fronts: Mutex<Fronts>,
+}
+
+impl Db {
+    /// Opens the database in use under `path`, creating the first one.
+    pub(crate) fn open_current(path: &Path) -> Result<Self, OpenError> {
+        let io = |error| OpenError::Io { path: path.to_path_buf(), error };
+        fs::create_dir_all(path).map_err(io)?;
+        let current = match read_marker(path).map_err(io)? {
+            Some(name) => name,
+            None => {
+                // Nothing was ever in use: what lies there is what a crash left of the first open.
+                let first = format!("{PREFIX}1");
+                write_marker(path, &first).map_err(io)?;
+                first
+            }
+        };
+        let db = Self::open(&path.join(&current))?;
+        remove_others(path, &current).map_err(io)?;
+        // DURABILITY: the log is purged by what is flushed to a directory that may be new.
+        sync_directory(path).map_err(io)?;
+        Ok(db)
+    }
+
+    pub(crate) fn open(directory: &Path) -> Result<Self, OpenError> {
+        let cache = Cache::new_lru_cache(BLOCK_CACHE_LEN);
+        let families = Family::ALL
+            .map(|family| ColumnFamilyDescriptor::new(family.name(), family_options(family, &cache)));
+        let rocks = DB::open_cf_descriptors(&db_options(), directory, families).map_err(|error| {
+            // RocksDB tells it in words only; they name its lock file.
+            if error.as_ref().contains("/LOCK") {
+                OpenError::InUse(directory.to_path_buf())
+            } else {
+                OpenError::Store(error.into())
+            }
+        })?;
+        Ok(Self { rocks, directory: directory.to_path_buf(), fronts: Mutex::default() })
+    }
+
+    pub(crate) fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
+        Ok(self.rocks.get_cf(self.family(Family::of(key))?, key)?)
+    }
+
+    /// An iterator at the first key of `from..end`; both must lie in one family.
+    pub(super) fn iterator(&self, from: &[u8], end: Key) -> Result<DBRawIterator<'_>, StoreError> {
+        let front = keys::queue_of(from).and_then(|_| lock(&self.fronts).of(from, &end));
+        let options = range_options(from, end.clone());
+        let mut iterator = self.rocks.raw_iterator_cf_opt(self.family(Family::of(from))?, options);
+        iterator.seek(front.as_deref().unwrap_or(from));
+        if front.is_some() {
+            iterator.status()?;
+            lock(&self.fronts).advance(from, iterator.key().map_or(end, Key::from));
+        }
+        Ok(iterator)
+    }
+
+    /// What lies in `from..end`, step by step.
+    pub(crate) fn steps(&self, from: &Key, end: Key) -> Result<Steps<'_>, StoreError> {
+        let options = range_options(from, end);
+        let rows = self.rocks.raw_iterator_cf_opt(self.family(Family::of(from))?, options);
+        Ok(Steps { rows, at: None, is_by_prefix: false })
+    }
+
+    /// What terminals or blocks are owed, step by step. Each key or range that is asked for is of one of them: a search
+    /// looks only at files that may have something of that one, and ends with it.
+    pub(super) fn owed_steps(&self) -> Result<Steps<'_>, StoreError> {
+        let mut options = ReadOptions::default();
+        // Or it would pass over what was deleted of all others until it finds a row.
+        options.set_prefix_same_as_start(true);
+        let rows = self.rocks.raw_iterator_cf_opt(self.family(Family::Owed)?, options);
+        Ok(Steps { rows, at: None, is_by_prefix: true })
+    }
+
+    /// All rows of one block of a broad push.
+    pub(super) fn set_rows(&self, push: PushId, block: u16) -> Result<DBRawIterator<'_>, StoreError> {
+        let prefix = keys::set_block(push, block);
+        self.iterator(&prefix, keys::prefix_end(&prefix))
+    }
+
+    pub(crate) fn family(&self, family: Family) -> Result<&ColumnFamily, StoreError> {
+        let missing = || StoreError::Rocks(format!("column family {} is missing", family.name()));
+        self.rocks.cf_handle(family.name()).ok_or_else(missing)
+    }
+
+    /// Not durable when it returns: the log has what was not flushed.
+    pub(crate) fn write(&self, batch: WriteBatch) -> Result<(), StoreError> {
+        let mut options = WriteOptions::default();
+        options.disable_wal(true);
+        Ok(self.rocks.write_opt(batch, &options)?)
+    }
+
+    /// Returns when RocksDB takes writes: with its memtables full it waits for a flush, which a slow disk makes long. The write
+    /// of nothing waits as any other would.
+    pub(crate) fn wait_for_room(&self) -> Result<(), StoreError> {
+        self.write(WriteBatch::default())
+    }
+
+    /// Lets no write through, or again.
+    #[cfg(test)]
+    pub(crate) fn stall(&self, stall: bool) {
+        let files = if stall { "1" } else { "1000" };
+        let options = [
+            ("level0_file_num_compaction_trigger", "1000"),
+            ("level0_slowdown_writes_trigger", files),
+            ("level0_stop_writes_trigger", files),
+        ];
+        let meta = self.family(Family::Meta).expect("meta");
+        self.rocks.set_options_cf(meta, &options).expect("set options");
+    }
+
+    /// Durable when it returns: everything written before the call.
+    pub(crate) fn flush(&self) -> Result<(), StoreError> {
+        let families =
+            Family::ALL.into_iter().map(|family| self.family(family)).collect::<Result<Vec<_>, _>>()?;
+        Ok(self.rocks.flush_cfs_opt(&families, &FlushOptions::default())?)
+    }
+
+    /// Bytes of the files of a family.
+    pub(super) fn disk_usage(&self, family: Family) -> Result<u64, StoreError> {
+        let mut sum = 0;
+        for files in ["rocksdb.live-sst-files-size", "rocksdb.live-blob-file-size"] {
+            sum += self.rocks.property_int_value_cf(self.family(family)?, files)?.unwrap_or_default();
+        }
+        Ok(sum)
+    }
+
+    pub(super) fn compact(&self) -> Result<(), StoreError> {
+        for family in Family::ALL {
+            self.rocks.compact_range_cf(self.family(family)?, None::<&[u8]>, None::<&[u8]>);
+        }
+        Ok(())
+    }
+
+    /// Hard links of all files, flushed first, into `directory`, which must not exist.
+    pub(crate) fn checkpoint(&self, directory: &Path) -> Result<(), StoreError> {
+        Ok(Checkpoint::new(&self.rocks)?.create_checkpoint(directory)?)
+    }
+
+    /// The database as it is now, whatever is written later.
+    pub(super) fn snapshot(&self) -> Snapshot<'_> {
+        Snapshot { db: self, rocks: self.rocks.snapshot() }
+    }
+}
+
+/// Rows and ranges in ascending order: where they lie close together, or most are empty, the search for one has found the
+/// others too.
+pub(crate) struct Steps<'a> {
+    rows: DBRawIterator<'a>,
+    /// The prefix that was searched for last.
+    at: Option<Prefix>,
+    /// The order of rows holds within a prefix only.
+    is_by_prefix: bool,
+}
+
+pub(crate) type Prefix = [u8; OWED_PREFIX_LEN];
+
+impl Steps<'_> {
+    /// The value of a key.
+    pub(crate) fn get(&mut self, key: &Key) -> Result<Option<&[u8]>, StoreError> {
+        let mut passed = 0;
+        while passed < ROWS_PASSED_MAX && self.is_before(key) {
+            self.rows.next();
+            passed += 1;
+        }
+        self.go_to(key);
+        self.rows.status()?;
+        Ok(self.rows.item().filter(|(at, _)| *at == &key[..]).map(|(_, value)| value))
+    }
+
+    /// Whether there is a key with this prefix.
+    pub(crate) fn has(&mut self, prefix: &Key) -> Result<bool, StoreError> {
+        self.go_to(prefix);
+        self.rows.status()?;
+        Ok(self.rows.key().is_some_and(|at| at.starts_with(prefix)))
+    }
+
+    fn go_to(&mut self, from: &[u8]) {
+        if !self.is_placed(from) || self.is_before(from) {
+            self.rows.seek(from);
+            self.at = Some(prefix(from));
+        }
+    }
+
+    /// Whether it is on its way to a key, or past it.
+    fn is_placed(&self, from: &[u8]) -> bool {
+        self.at.is_some_and(|at| !self.is_by_prefix || at == prefix(from))
+    }
+
+    fn is_before(&self, key: &[u8]) -> bool {
+        self.is_placed(key) && self.rows.key().is_some_and(|at| at < key)
+    }
+
+    /// As [`Read::scan`].
+    pub(crate) fn visit(&mut self, from: &[u8], end: &[u8], visit: Visit<'_>) -> Result<(), StoreError> {
+        self.go_to(from);
+        while let Some((key, value)) = self.rows.item().filter(|(key, _)| *key < end) {
+            if !visit(key, value)? {
+                return Ok(());
+            }
+            self.rows.next();
+        }
+        Ok(self.rows.status()?)
+    }
+}
+
+/// Of a shorter key, filled up.
+pub(super) fn prefix(key: &[u8]) -> Prefix {
+    std::array::from_fn(|at| key.get(at).copied().unwrap_or_default())
+}
+
+/// See [`Db::snapshot`].
+pub(crate) struct Snapshot<'a> {
+    db: &'a Db,
+    rocks: rocksdb::Snapshot<'a>,
+}
+
+impl Snapshot<'_> {
+    fn iterator(&self, from: &[u8], end: Key) -> Result<DBRawIterator<'_>, StoreError> {
+        let options = range_options(from, end);
+        let mut iterator = self.rocks.raw_iterator_cf_opt(self.db.family(Family::of(from))?, options);
+        iterator.seek(from);
+        Ok(iterator)
+    }
+
+    /// Every key and value in order, one family after the other.
+    pub(crate) fn for_each(&self, mut visit: impl FnMut(&[u8], &[u8])) -> Result<(), StoreError> {
+        for family in Family::ALL {
+            let mut options = ReadOptions::default();
+            options.set_total_order_seek(true);
+            let mut rows = self.rocks.raw_iterator_cf_opt(self.db.family(family)?, options);
+            rows.seek_to_first();
+            while let Some((key, value)) = rows.item() {
+                visit(key, value);
+                rows.next();
+            }
+            rows.status()?;
+        }
+        Ok(())
+    }
+}
+
+impl Read for Snapshot<'_> {
+    fn get(&self, key: &Key) -> Result<Option<Vec<u8>>, StoreError> {
+        Ok(self.rocks.get_cf(self.db.family(Family::of(key))?, key)?)
+    }
+
+    fn scan(&self, from: &[u8], end: Key, visit: Visit<'_>) -> Result<(), StoreError> {
+        visit_rows(self.iterator(from, end)?, visit)
+    }
+
+    fn block(&self, push: PushId, block: u16) -> Result<Arc<BlockSets>, StoreError> {
+        let prefix = keys::set_block(push, block);
+        BlockSets::load(self.iterator(&prefix, keys::prefix_end(&prefix))?).map(Arc::new)
+    }
+}
+
+impl std::fmt::Debug for Db {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Db").field("directory", &self.directory).finish_non_exhaustive()
+    }
+}
+
+/// A checkpoint that will be the database in use. A crash leaves either the old or the new one in use, whole: the marker is
+/// replaced by rename after the directory is in place. One that is not put in use is removed.
+pub(crate) struct Incoming<'a> {
+    path: &'a Path,
+    name: String,
+    is_in_use: bool,
+}
+
+impl<'a> Incoming<'a> {
+    /// Moves the checkpoint in `directory` under `path`.
+    pub(crate) fn new(path: &'a Path, directory: &Path) -> Result<Self, OpenError> {
+        let io = |error| OpenError::Io { path: path.to_path_buf(), error };
+        let incoming = Self { path, name: next_name(path).map_err(io)?, is_in_use: false };
+        fs::rename(directory, incoming.directory()).map_err(io)?;
+        sync_files(&incoming.directory()).and_then(|()| sync_directory(path)).map_err(io)?;
+        Ok(incoming)
+    }
+
+    pub(crate) fn open(&self) -> Result<Db, OpenError> {
+        Db::open(&self.directory())
+    }
+
+    pub(crate) fn put_in_use(mut self) -> Result<(), OpenError> {
+        let io = |error| OpenError::Io { path: self.path.to_path_buf(), error };
+        // Not removed from here on: whether a marker that failed names it is not known.
+        self.is_in_use = true;
+        write_marker(self.path, &self.name).map_err(io)
+    }
+
+    fn directory(&self) -> PathBuf {
+        self.path.join(&self.name)
+    }
+}
+
+impl Drop for Incoming<'_> {
+    fn drop(&mut self) {
+        if !self.is_in_use {
+            remove(&self.directory());
+        }
+    }
+}
+
+/// Removes a database that is no longer in use and closed.
+pub(crate) fn remove(directory: &Path) {
+    // Whatever stays is removed at the next open.
+    if let Err(error) = fs::remove_dir_all(directory) {
+        tracing::warn!(directory = %directory.display(), %error, "old tables were not removed");
+    }
+}
+
+fn db_options() -> Options {
+    let mut options = Options::default();
+    options.create_if_missing(true);
+    options.create_missing_column_families(true);
+    // Without a WAL the families must reach the disk together, or a restart would find a mixture.
+    options.set_atomic_flush(true);
+    options.set_db_write_buffer_size(MEMTABLES_LEN_MAX);
+    options.set_max_background_jobs(2);
+    options.set_max_open_files(disk::open_files_max().min(OPEN_FILES_MAX));
+    options.set_keep_log_file_num(4);
+    options
+}
+
+fn family_options(family: Family, cache: &Cache) -> Options {
+    let mut table = BlockBasedOptions::default();
+    table.set_format_version(ROCKSDB_FILES);
+    table.set_block_cache(cache);
+    // Most reads are of one key, and many ask for what is not there.
+    table.set_bloom_filter(10.0, false);
+    table.set_cache_index_and_filter_blocks(true);
+    table.set_pin_l0_filter_and_index_blocks_in_cache(true);
+    // In small blocks: a whole filter of a large file does not stay in the cache, and would be read from disk for
+    // every key that is looked up (measured: 80 µs for each terminal registered beyond a million).
+    table.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
+    table.set_partition_filters(true);
+    table.set_metadata_block_size(4 * 1024);
+    table.set_pin_top_level_index_and_filter(true);
+    let mut options = Options::default();
+    options.set_block_based_table_factory(&table);
+    options.set_compression_type(DBCompressionType::Lz4);
+    options.set_write_buffer_size(MEMTABLES_LEN_MAX / 4);
+    match family {
+        Family::Sets => {
+            options.set_merge_operator_associative("carillon.set-union", merge::union);
+        }
+        Family::Payloads => {
+            // Payloads are never changed: large ones stay out of compaction.
+            options.set_enable_blob_files(true);
+            options.set_min_blob_size(4 * 1024);
+            options.set_blob_compression_type(DBCompressionType::Lz4);
+            options.set_enable_blob_gc(true);
+        }
+        Family::Owed => {
+            let (deletions, rows) = DELETIONS;
+            options.add_compact_on_deletion_collector_factory(rows, deletions, 0.0);
+            options.set_prefix_extractor(SliceTransform::create_fixed_prefix(OWED_PREFIX_LEN));
+        }
+        Family::Meta
+        | Family::Terminals
+        | Family::Sessions
+        | Family::Pushes
+        | Family::Retained
+        | Family::Receipts => {}
+    }
+    options
+}
+
+/// For the rows of `from..end`. Those of one prefix are looked for only in files that have the prefix.
+fn range_options(from: &[u8], end: Key) -> ReadOptions {
+    let is_in = |prefix: &[u8]| !end.is_empty() && end <= keys::prefix_end(prefix);
+    let one_prefix = from.get(..OWED_PREFIX_LEN).is_some_and(is_in);
+    let mut options = ReadOptions::default();
+    options.set_total_order_seek(!one_prefix);
+    options.set_iterate_upper_bound(end.into_vec());
+    options
+}
+
+fn read_marker(path: &Path) -> io::Result<Option<String>> {
+    match fs::read_to_string(path.join(MARKER)) {
+        Ok(name) => Ok(Some(name.trim().to_owned())),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
+/// Durable when it returns.
+fn write_marker(path: &Path, name: &str) -> io::Result<()> {
+    let draft = path.join("incoming-marker");
+    let mut file = fs::File::create(&draft)?;
+    file.write_all(name.as_bytes())?;
+    file.sync_all()?;
+    fs::rename(&draft, path.join(MARKER))?;
+    sync_directory(path)
+}
+
+/// A name no directory under `path` has or had since the one in use.
+fn next_name(path: &Path) -> io::Result<String> {
+    let mut last = 0;
+    for entry in fs::read_dir(path)? {
+        let name = entry?.file_name();
+        let number = name.to_str().and_then(|name| name.strip_prefix(PREFIX)?.parse::<u64>().ok());
+        last = last.max(number.unwrap_or(0));
+    }
+    Ok(format!("{PREFIX}{}", last + 1))
+}
+
+fn remove_others(path: &Path, current: &str) -> io::Result<()> {
+    for entry in fs::read_dir(path)? {
+        let entry = entry?;
+        let name = entry.file_name();
+        let ours = name.to_str().is_some_and(|name| name.starts_with(PREFIX) || name.starts_with("incoming"));
+        if !ours || name.to_str() == Some(current) {
+            continue;
+        }
+        if entry.file_type()?.is_dir() {
+            fs::remove_dir_all(entry.path())?;
+        } else {
+            fs::remove_file(entry.path())?;
+        }
+    }
+    Ok(())
+}
+
+fn sync_files(directory: &Path) -> io::Result<()> {
+    for entry in fs::read_dir(directory)? {
+        fs::File::open(entry?.path())?.sync_all()?;
+    }
+    sync_directory(directory)
+}
+
+fn sync_directory(directory: &Path) -> io::Result<()> {
+    fs::File::open(directory)?.sync_all()
+}
+
+/// Reads that both the committed tables and a transaction offer.
+pub(crate) trait Read {
+    /// The value of a key.
+    fn get(&self, key: &Key) -> Result<Option<Vec<u8>>, StoreError>;
+
+    /// Visits `from..end` in order until `visit` answers `false`.
+    fn scan(&self, from: &[u8], end: Key, visit: Visit<'_>) -> Result<(), StoreError>;
+
+    /// What is known of one block of a broad push.
+    fn block(&self, push: PushId, block: u16) -> Result<Arc<BlockSets>, StoreError>;
+
+    /// Visits everything with a prefix in order until `visit` answers `false`.
+    fn scan_prefix(&self, prefix: &[u8], visit: Visit<'_>) -> Result<(), StoreError> {
+        self.scan(prefix, keys::prefix_end(prefix), visit)
+    }
+
+    /// The keys with a prefix, at most `limit`.
+    fn keys(&self, prefix: &[u8], limit: usize) -> Result<Vec<Key>, StoreError> {
+        let mut found = Vec::new();
+        if limit > 0 {
+            self.scan_prefix(prefix, &mut |key, _| {
+                found.push(Key::from(key));
+                Ok(found.len() < limit)
+            })?;
+        }
+        Ok(found)
+    }
+}
+
+/// Visits what is left of an iterator, as [`Read::scan`].
+pub(super) fn visit_rows(mut rows: DBRawIterator<'_>, visit: Visit<'_>) -> Result<(), StoreError> {
+    while let Some((key, value)) = rows.item() {
+        if !visit(key, value)? {
+            return Ok(());
+        }
+        rows.next();
+    }
+    Ok(rows.status()?)
+}
+
+/// Called with key and value; answers whether to go on.
+pub(crate) type Visit<'a> = &'a mut dyn FnMut(&[u8], &[u8]) -> Result<bool, StoreError>;
+
+/// Decodes what [`Read::get`] finds.
+pub(crate) fn read<T: Stored>(tables: &impl Read, key: &Key) -> Result<Option<T>, StoreError> {
+    tables.get(key)?.map(|bytes| T::decode(key, &bytes)).transpose()
+}

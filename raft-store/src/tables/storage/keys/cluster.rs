@@ -1,0 +1,65 @@
+//! Keys of the cluster as a whole, and of its edges.
+
+use cluster_proto::NodeId;
+
+use super::{Builder, Key, tag, time_of};
+
+/// The applied position, digest and counters.
+pub(crate) fn head() -> Key {
+    Builder::new(tag::HEAD).done()
+}
+
+/// The level of the group, which is the version of the tables as a whole.
+pub(crate) fn format() -> Key {
+    Builder::new(tag::FORMAT).done()
+}
+
+/// The settings of the cluster.
+pub(crate) fn settings() -> Key {
+    Builder::new(tag::SETTINGS).done()
+}
+
+/// What tells this cluster from others.
+pub(crate) fn cluster_id() -> Key {
+    Builder::new(tag::CLUSTER_ID).done()
+}
+
+/// How the time of the log stands to the true one.
+pub(crate) fn time() -> Key {
+    Builder::new(tag::TIME).done()
+}
+
+/// The Raft membership, opaque here.
+pub(crate) fn membership() -> Key {
+    Builder::new(tag::MEMBERSHIP).done()
+}
+
+/// ordinal → signing key; the last one signs.
+pub(crate) fn signing_key(ordinal: u32) -> Key {
+    Builder::new(tag::SIGNING_KEY).u32(ordinal).done()
+}
+
+/// All signing keys, oldest first.
+pub(crate) fn signing_keys() -> Key {
+    Builder::new(tag::SIGNING_KEY).done()
+}
+
+/// edge → its life and lane sequences.
+pub(crate) fn edge(edge: NodeId) -> Key {
+    Builder::new(tag::EDGE).u64(edge.0).done()
+}
+
+/// All edges.
+pub(crate) fn edges() -> Key {
+    Builder::new(tag::EDGE).done()
+}
+
+/// (edge, lane) → numbers that were refused.
+pub(crate) fn edge_refused(edge: NodeId, lane: u8) -> Key {
+    Builder::new(tag::EDGE_REFUSED).u64(edge.0).u8(lane).done()
+}
+
+/// The edge after the tag.
+pub(crate) fn edge_of(key: &[u8]) -> Option<NodeId> {
+    time_of(key).map(NodeId)
+}

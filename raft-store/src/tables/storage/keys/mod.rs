@@ -1,0 +1,287 @@
+//! Every key of the tables: a tag byte, then fixed-width big-endian fields, so that RocksDB's byte order is the
+//! order we scan in. Tags ascend in the order of the column families, so a batch sorted by key is also sorted by
+//! family.
+//!
+//! A text inside a key that is followed by another field carries its length, because nothing may be assumed about
+//! its bytes.
+
+mod app;
+mod cluster;
+mod owed;
+mod push;
+mod receipts;
+mod retained;
+mod session;
+mod subscription;
+mod terminal;
+
+use cluster_proto::{AppId, PushId, TerminalNo};
+
+pub(crate) use self::{
+    app::*, cluster::*, owed::*, push::*, receipts::*, retained::*, session::*, subscription::*, terminal::*,
+};
+use super::error::StoreError;
+pub(crate) use super::key::Key;
+
+/// The column families, in the order of their tags.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Family {
+    /// Applied position, versions, apps, keys, edges: few and small.
+    Meta,
+    /// Terminals by id and number, revocations, numbers lent.
+    Terminals,
+    /// Sessions, what goes with them, shares, and the index from filters to subscribers.
+    Sessions,
+    /// Pushes without their payloads, and the queues they wait in.
+    Pushes,
+    /// Payloads, of pushes and of retained messages: written once, read when an edge lacks one.
+    Payloads,
+    /// Which pushes are pending, by terminal and by block.
+    Owed,
+    /// Bitmaps of broad pushes; the only family with a merge operator.
+    Sets,
+    /// Which topics have a retained message, without the messages.
+    Retained,
+    /// Deltas of the receipt streams, and webhooks.
+    Receipts,
+}
+
+impl Family {
+    /// All, in order.
+    pub(crate) const ALL: [Self; 9] = [
+        Self::Meta,
+        Self::Terminals,
+        Self::Sessions,
+        Self::Pushes,
+        Self::Payloads,
+        Self::Owed,
+        Self::Sets,
+        Self::Retained,
+        Self::Receipts,
+    ];
+
+    /// The name on disk.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Meta => "meta",
+            Self::Terminals => "terminals",
+            Self::Sessions => "sessions",
+            Self::Pushes => "pushes",
+            Self::Payloads => "payloads",
+            Self::Owed => "owed",
+            Self::Sets => "sets",
+            Self::Retained => "retained",
+            Self::Receipts => "receipts",
+        }
+    }
+
+    /// The family a key lives in; its upper four bits say.
+    pub(crate) fn of(key: &[u8]) -> Self {
+        let tag = key.first().copied().unwrap_or_default();
+        Self::ALL[usize::from(tag >> 4).min(Self::ALL.len() - 1)]
+    }
+}
+
+/// The tags. Never reused for another meaning.
+mod tag {
+    pub(super) const HEAD: u8 = 0x00;
+    pub(super) const FORMAT: u8 = 0x01;
+    pub(super) const MEMBERSHIP: u8 = 0x02;
+    pub(super) const APP: u8 = 0x03;
+    pub(super) const APP_NAME: u8 = 0x04;
+    pub(super) const SIGNING_KEY: u8 = 0x05;
+    pub(super) const EDGE: u8 = 0x06;
+    pub(super) const EDGE_REFUSED: u8 = 0x07;
+    pub(super) const APP_COUNT: u8 = 0x08;
+    pub(super) const SETTINGS: u8 = 0x09;
+    pub(super) const TIME: u8 = 0x0a;
+    pub(super) const CLUSTER_ID: u8 = 0x0b;
+    pub(super) const SUBSCRIPTION_QUOTA: u8 = 0x0c;
+
+    pub(super) const TERMINAL_ID: u8 = 0x10;
+    pub(super) const TERMINAL: u8 = 0x11;
+    pub(super) const REVOKED: u8 = 0x12;
+    pub(super) const REGISTERED: u8 = 0x13;
+    pub(super) const LENT_FREE: u8 = 0x14;
+    pub(super) const LENT_WAITING: u8 = 0x15;
+    pub(super) const TAGGED: u8 = 0x16;
+    pub(super) const ALIASED: u8 = 0x17;
+    pub(super) const SEEN: u8 = 0x18;
+    pub(super) const FORMER_NO: u8 = 0x19;
+
+    pub(super) const SESSION: u8 = 0x20;
+    pub(super) const SUBSCRIPTION: u8 = 0x21;
+    pub(super) const EDGE_SESSION: u8 = 0x22;
+    pub(super) const SESSION_EXPIRY: u8 = 0x23;
+    pub(super) const FILTER: u8 = 0x24;
+    pub(super) const WILDCARD: u8 = 0x25;
+    pub(super) const WILL: u8 = 0x26;
+    pub(super) const WILL_DUE: u8 = 0x27;
+    pub(super) const EXCHANGE: u8 = 0x28;
+    pub(super) const SHARE_NO: u8 = 0x29;
+    pub(super) const SHARE: u8 = 0x2a;
+    pub(super) const SHARE_MEMBER: u8 = 0x2b;
+    pub(super) const HANDED_OUT: u8 = 0x2c;
+
+    pub(super) const PUSH: u8 = 0x30;
+    pub(super) const IDEMPOTENCY: u8 = 0x31;
+    pub(super) const EXPIRY: u8 = 0x32;
+    pub(super) const RETENTION: u8 = 0x33;
+    pub(super) const WITHDRAWN: u8 = 0x34;
+    pub(super) const COLLAPSE_KEY: u8 = 0x35;
+    pub(super) const COLLAPSE: u8 = 0x36;
+    pub(super) const COLLAPSING: u8 = 0x37;
+    pub(super) const RELEASE_DUE: u8 = 0x38;
+    pub(super) const WAVE: u8 = 0x39;
+    pub(super) const WAVE_OF: u8 = 0x3a;
+    pub(super) const HALTED: u8 = 0x3b;
+
+    pub(super) const PAYLOAD: u8 = 0x40;
+    pub(super) const RETAINED_MESSAGE: u8 = 0x41;
+
+    // 0x50 to 0x57 were these before version 6 of the tables.
+    pub(super) const OWED: u8 = 0x58;
+    pub(super) const BLOCK_OWED: u8 = 0x59;
+
+    pub(super) const SET: u8 = 0x60;
+
+    pub(super) const RETAINED: u8 = 0x70;
+    pub(super) const RETAINED_EXPIRY: u8 = 0x71;
+    pub(super) const RETAINED_COUNT: u8 = 0x72;
+    pub(super) const RETAINED_ID: u8 = 0x73;
+
+    pub(super) const RECEIPTS: u8 = 0x80;
+    pub(super) const RECEIPT_COUNT: u8 = 0x81;
+    pub(super) const WEBHOOK: u8 = 0x82;
+    pub(super) const WEBHOOK_PLACE: u8 = 0x83;
+    pub(super) const WEBHOOK_OLD_SECRETS: u8 = 0x84;
+}
+
+struct Builder(Key);
+
+impl Builder {
+    fn new(tag: u8) -> Self {
+        let mut key = Key::new();
+        key.push(tag);
+        Self(key)
+    }
+
+    fn u8(mut self, value: u8) -> Self {
+        self.0.push(value);
+        self
+    }
+
+    fn u16(mut self, value: u16) -> Self {
+        self.0.extend(&value.to_be_bytes());
+        self
+    }
+
+    fn u32(mut self, value: u32) -> Self {
+        self.0.extend(&value.to_be_bytes());
+        self
+    }
+
+    fn u64(mut self, value: u64) -> Self {
+        self.0.extend(&value.to_be_bytes());
+        self
+    }
+
+    /// Last field only: its end is the key's end.
+    fn tail(mut self, text: &str) -> Key {
+        self.0.extend(text.as_bytes());
+        self.0
+    }
+
+    fn text(self, text: &str) -> Self {
+        let mut builder = self.u32(text.len() as u32);
+        builder.0.extend(text.as_bytes());
+        builder
+    }
+
+    fn done(self) -> Key {
+        self.0
+    }
+}
+
+/// What all keys of its queue begin with, of a row that is in one: see [`super::fronts`].
+pub(crate) fn queue_of(key: &[u8]) -> Option<&[u8]> {
+    match *key.first()? {
+        tag::LENT_WAITING
+        | tag::SESSION_EXPIRY
+        | tag::WILL_DUE
+        | tag::EXPIRY
+        | tag::RETENTION
+        | tag::WITHDRAWN
+        | tag::COLLAPSE
+        | tag::COLLAPSING
+        | tag::RELEASE_DUE
+        | tag::HALTED
+        | tag::RETAINED_EXPIRY => key.get(..1),
+        // By app, or by block.
+        tag::TERMINAL_ID
+        | tag::REVOKED
+        | tag::FORMER_NO
+        | tag::RETAINED
+        | tag::RECEIPTS
+        | tag::BLOCK_OWED => key.get(..5),
+        _ => None,
+    }
+}
+
+/// One block of what has a key for each.
+pub(crate) fn in_block(blocks: Key, block: u16) -> Key {
+    Builder(blocks).u16(block).done()
+}
+
+/// The first key after all that begin with `prefix`.
+pub(crate) fn prefix_end(prefix: &[u8]) -> Key {
+    // All that begin with the highest bytes end where what is before them does.
+    let Some(at) = prefix.iter().rposition(|byte| *byte < u8::MAX) else { return Key::new() };
+    let mut end = Key::from(&prefix[..at]);
+    end.push(prefix[at] + 1);
+    end
+}
+
+/// The key right after `key`.
+pub(crate) fn after(mut key: Key) -> Key {
+    key.push(0);
+    key
+}
+
+/// The last eight bytes: the push of every key that ends with one.
+pub(crate) fn push_of(key: &[u8]) -> Option<PushId> {
+    key.last_chunk().map(|bytes| PushId(u64::from_be_bytes(*bytes)))
+}
+
+/// The last four bytes: the terminal number of every key that ends with one.
+pub(crate) fn no_of(key: &[u8]) -> Option<TerminalNo> {
+    key.last_chunk().map(|bytes| TerminalNo(u32::from_be_bytes(*bytes)))
+}
+
+/// The last two bytes: the block of every key that ends with one.
+pub(crate) fn block_of(key: &[u8]) -> Option<u16> {
+    key.last_chunk().map(|bytes| u16::from_be_bytes(*bytes))
+}
+
+/// The `u64` right after the tag: the time of every queue key.
+pub(crate) fn time_of(key: &[u8]) -> Option<u64> {
+    key.get(1..)?.first_chunk().map(|bytes| u64::from_be_bytes(*bytes))
+}
+
+/// The text after `(tag, u32)`: terminal id, filter or name.
+pub(crate) fn text_of(key: &[u8]) -> Option<&str> {
+    std::str::from_utf8(key.get(5..)?).ok()
+}
+
+/// The app after the tag.
+pub(crate) fn app_of(key: &[u8]) -> Option<AppId> {
+    key.get(1..)?.first_chunk().map(|bytes| AppId(u32::from_be_bytes(*bytes)))
+}
+
+/// As [`push_of`], where a key without one is damage.
+pub(crate) fn push_in(key: &[u8]) -> Result<PushId, StoreError> {
+    push_of(key).ok_or_else(|| StoreError::damaged("owed key", key))
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,51 @@
+//! Keys of receipt streams and webhooks.
+
+use cluster_proto::AppId;
+
+use super::{Builder, Key, tag};
+
+/// (app, log index, part) → what became of terminals in that entry.
+pub(crate) fn receipts(app: AppId, index: u64, part: u32) -> Key {
+    Builder::new(tag::RECEIPTS).u32(app.0).u64(index).u32(part).done()
+}
+
+/// All such of an app, oldest first.
+pub(crate) fn receipts_of(app: AppId) -> Key {
+    Builder::new(tag::RECEIPTS).u32(app.0).done()
+}
+
+/// Log index and part of a key of [`receipts`].
+pub(crate) fn receipts_place_of(key: &[u8]) -> Option<(u64, u32)> {
+    let (index, part) = key.get(5..)?.split_first_chunk()?;
+    Some((u64::from_be_bytes(*index), u32::from_be_bytes(part.try_into().ok()?)))
+}
+
+/// app → how many deltas are kept, and from where.
+pub(crate) fn receipt_count(app: AppId) -> Key {
+    Builder::new(tag::RECEIPT_COUNT).u32(app.0).done()
+}
+
+/// All such.
+pub(crate) fn receipt_counts() -> Key {
+    Builder::new(tag::RECEIPT_COUNT).done()
+}
+
+/// app → its webhook.
+pub(crate) fn webhook(app: AppId) -> Key {
+    Builder::new(tag::WEBHOOK).u32(app.0).done()
+}
+
+/// All webhooks.
+pub(crate) fn webhooks() -> Key {
+    Builder::new(tag::WEBHOOK).done()
+}
+
+/// app → how far its webhook is.
+pub(crate) fn webhook_place(app: AppId) -> Key {
+    Builder::new(tag::WEBHOOK_PLACE).u32(app.0).done()
+}
+
+/// app → what its webhook signs with besides.
+pub(crate) fn webhook_old_secrets(app: AppId) -> Key {
+    Builder::new(tag::WEBHOOK_OLD_SECRETS).u32(app.0).done()
+}

@@ -1,0 +1,25 @@
+//! What all domains stand on: the database, its keys and values, and what is kept of it in memory. It knows no command.
+//!
+//! Apply reads and writes through a [`txn::Txn`], queries read a [`view::View`]; both are a [`db::Read`].
+
+pub(super) mod blocks;
+pub(super) mod cache;
+pub(super) mod db;
+pub(super) mod error;
+mod fronts;
+pub(super) mod handle;
+mod inspect;
+mod key;
+pub(super) mod keys;
+mod merge;
+pub(super) mod noted;
+pub(super) mod position;
+pub(super) mod txn;
+pub(super) mod value;
+pub(super) mod view;
+
+use std::sync::{Mutex, PoisonError};
+
+pub(super) fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

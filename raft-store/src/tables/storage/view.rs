@@ -1,0 +1,108 @@
+//! The committed tables at one position, with what is kept of them in memory.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex},
+};
+
+use cluster_proto::{
+    AppId, PushId,
+    rows::{AppRow, Head},
+};
+
+use super::{
+    blocks::BlockSets,
+    cache::{blocks::BlockCache, digests::RecentDigests, owed::OwedCache, runs::Runs, shares::ShareIndex},
+    db::{Db, Read, Visit, read, visit_rows},
+    error::StoreError,
+    keys::{self, Key},
+    lock,
+    position::{EntryPosition, GROUP, Position},
+    txn::{Agreed, Outcome},
+};
+
+/// The committed tables at one position.
+#[derive(Debug)]
+pub(crate) struct View {
+    pub(crate) db: Arc<Db>,
+    pub(crate) head: Head,
+    pub(crate) agreed: Agreed,
+    pub(crate) digests: RecentDigests,
+    pub(crate) cache: Mutex<BlockCache>,
+    pub(crate) owed: Mutex<OwedCache>,
+    pub(crate) runs: Mutex<Runs>,
+    pub(crate) shares: ShareIndex,
+    /// Every terminal that connects is one of an app.
+    pub(crate) apps: BTreeMap<AppId, AppRow>,
+}
+
+impl Read for View {
+    fn get(&self, key: &Key) -> Result<Option<Vec<u8>>, StoreError> {
+        self.db.get(key)
+    }
+
+    fn scan(&self, from: &[u8], end: Key, visit: Visit<'_>) -> Result<(), StoreError> {
+        visit_rows(self.db.iterator(from, end)?, visit)
+    }
+
+    fn block(&self, push: PushId, block: u16) -> Result<Arc<BlockSets>, StoreError> {
+        if let Some(sets) = lock(&self.cache).get(push, block) {
+            return Ok(sets);
+        }
+        // Read while the caller holds the view, so nothing newer can be in the cache by now.
+        let sets = Arc::new(BlockSets::load(self.db.set_rows(push, block)?)?);
+        lock(&self.cache).insert(push, block, sets.clone());
+        Ok(sets)
+    }
+}
+
+impl View {
+    pub(crate) fn applied(&self) -> Position {
+        let Head { term, index, digest, at_ms, last_push, .. } = self.head;
+        Position { term, index, digest, at_ms, last_push: PushId::new(GROUP, last_push) }
+    }
+
+    pub(crate) fn position(&self) -> EntryPosition {
+        EntryPosition { term: self.head.term, index: self.head.index }
+    }
+
+    /// Writes a slice, and lets what is in memory follow.
+    pub(super) fn commit(&mut self, outcome: Outcome, digests: Vec<u128>) -> Result<(), StoreError> {
+        self.db.write(outcome.batch)?;
+        outcome.queued.into_iter().for_each(|key| lock(&self.db.fronts).written(key));
+        lock(&self.runs).changed(outcome.blocks.keys().chain(&outcome.outdated));
+        self.digests.extend(digests);
+        lock(&self.owed).forget(&outcome.owed);
+        (self.head, self.agreed) = (outcome.head, outcome.agreed);
+        outcome.share_changes.into_iter().for_each(|change| self.shares.follow(change));
+        for app in outcome.apps {
+            match read(self, &keys::app(app))? {
+                Some(row) => self.apps.insert(app, row),
+                None => self.apps.remove(&app),
+            };
+        }
+        let mut cache = lock(&self.cache);
+        for (push, block) in outcome.outdated {
+            cache.take(push, block);
+        }
+        for ((push, block), sets) in outcome.blocks {
+            cache.insert(push, block, sets);
+        }
+        Ok(())
+    }
+
+    /// An app, unless it is deleted.
+    pub(crate) fn app(&self, app: AppId) -> Option<&AppRow> {
+        self.apps.get(&app).filter(|row| row.removal.is_none())
+    }
+
+    /// Whether there is a key in `from..end`.
+    pub(crate) fn any(&self, from: &[u8], end: Key) -> Result<bool, StoreError> {
+        let mut any = false;
+        self.scan(from, end, &mut |_, _| {
+            any = true;
+            Ok(false)
+        })?;
+        Ok(any)
+    }
+}

@@ -1,0 +1,93 @@
+//! Subscriptions, by the number of their session. A plain one stands in the index of [`filters`]; a shared one makes its
+//! session a member of one of the [`shares`], which stands there instead.
+
+pub(super) mod filters;
+mod shares;
+
+use cluster_proto::{AppId, Qos, TerminalNo, link::Subscription, rows::SubscriptionRow};
+use fabric_core::subscriptions::filter::{Filter, validate_filter};
+
+use self::filters::Marks;
+use super::{
+    Tables,
+    storage::{db::Read, error::StoreError, keys, txn::Txn, value::Stored as _},
+};
+
+impl Tables {
+    /// Its subscriptions, by filter.
+    pub fn subscriptions(&self, no: TerminalNo) -> Vec<Subscription> {
+        self.ask(|view| list(view, no))
+    }
+}
+
+/// Edges refuse what is invalid; what slips through must do no harm.
+pub(super) fn is_valid(filter: &str) -> bool {
+    validate_filter(filter).is_ok()
+}
+
+/// Adds or replaces a subscription; says whether its filter is new to the session.
+pub(super) fn insert(
+    txn: &mut Txn<'_>,
+    app: AppId,
+    no: TerminalNo,
+    subscription: &Subscription,
+) -> Result<bool, StoreError> {
+    let filter = subscription.filter.as_str();
+    let key = keys::subscription(no, filter);
+    let before = txn.read::<SubscriptionRow>(&key)?;
+    let row = SubscriptionRow { qos: subscription.qos, options: subscription.options };
+    if before.as_ref() == Some(&row) {
+        return Ok(false);
+    }
+    txn.put(key, &row);
+    if let Ok(Filter::Shared { group: name, filter }) = validate_filter(filter) {
+        shares::join(txn, app, (name, filter), no, row.qos)?;
+    } else {
+        let marks = Marks { qos0: row.qos == Qos::AtMostOnce, no_local: row.options.no_local };
+        filters::index(txn, app, no, filter, marks, before.is_none())?;
+    }
+    Ok(before.is_none())
+}
+
+/// What [`remove`] did.
+#[derive(Debug, Default)]
+pub(crate) struct Removed {
+    /// The session had the subscription.
+    pub(crate) was_there: bool,
+    /// The share that lost its last member, which the caller retires.
+    pub(crate) emptied: Option<TerminalNo>,
+}
+
+/// Removes a subscription.
+pub(super) fn remove(
+    txn: &mut Txn<'_>,
+    app: AppId,
+    no: TerminalNo,
+    filter: &str,
+) -> Result<Removed, StoreError> {
+    let key = keys::subscription(no, filter);
+    if txn.get(&key)?.is_none() {
+        return Ok(Removed::default());
+    }
+    txn.delete(key);
+    let emptied = if let Ok(Filter::Shared { group: name, filter }) = validate_filter(filter) {
+        shares::leave(txn, app, (name, filter), no)?
+    } else {
+        filters::unindex(txn, app, no, filter)?;
+        None
+    };
+    Ok(Removed { was_there: true, emptied })
+}
+
+/// All subscriptions of a session, by filter.
+pub(super) fn list(tables: &impl Read, no: TerminalNo) -> Result<Vec<Subscription>, StoreError> {
+    let mut subscriptions = Vec::new();
+    tables.scan_prefix(&keys::subscriptions(no), &mut |key, bytes| {
+        let filter =
+            keys::text_of(key).ok_or_else(|| StoreError::damaged("subscription key", key))?.to_owned();
+        let SubscriptionRow { qos, options } = SubscriptionRow::decode(key, bytes)?;
+        subscriptions.push(Subscription { filter, qos, options });
+        Ok(true)
+    })?;
+    Ok(subscriptions)
+}

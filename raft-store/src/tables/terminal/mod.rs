@@ -1,0 +1,8 @@
+//! Terminals: their [`numbers`], the [`registry`] of those that keep theirs, what audiences find them by ([`labels`],
+//! [`seen`]), and whose credentials are void ([`revocations`]).
+
+mod labels;
+pub(super) mod numbers;
+pub(super) mod registry;
+pub(super) mod revocations;
+pub(super) mod seen;

@@ -1,0 +1,235 @@
+//! The registered terminals of an app: added, changed, listed and removed.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cluster_proto::{
+    AppId, TerminalId, TerminalNo, TerminalSet,
+    command::{LabelChange, NewTerminal},
+    limits::TAGS_MAX,
+    rows::{AppRow, Labels, TerminalRow},
+};
+use roaring::RoaringBitmap;
+
+use super::{labels, numbers, seen};
+use crate::{
+    Applied, Refusal,
+    tables::{
+        Tables,
+        app::{self, quotas},
+        storage::{
+            blocks::by_block,
+            db::{Read as _, read},
+            error::StoreError,
+            keys,
+            txn::Txn,
+            value::{self, Stored as _},
+            view::View,
+        },
+    },
+};
+
+/// A terminal, registered or lent a number.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TerminalRecord {
+    /// Its number.
+    pub no: TerminalNo,
+    /// Its app.
+    pub app: AppId,
+    /// Its id.
+    pub id: TerminalId,
+    /// `(key, value)` sorted.
+    pub tags: Vec<(String, String)>,
+    /// Its alias.
+    pub alias: Option<String>,
+    /// Milliseconds since the epoch.
+    pub registered_at_ms: u64,
+    /// Its credentials issued up to this, seconds since the epoch, are void.
+    pub revoked_until: u64,
+}
+
+impl Tables {
+    /// A terminal by its id, registered or lent a number.
+    pub fn terminal_by_id(&self, app: AppId, id: &TerminalId) -> Option<TerminalRecord> {
+        self.ask(|view| match read::<TerminalNo>(view, &keys::terminal_id(app, id))? {
+            Some(no) => terminal(view, no),
+            None => Ok(None),
+        })
+    }
+
+    /// A terminal by its number.
+    pub fn terminal_by_no(&self, no: TerminalNo) -> Option<TerminalRecord> {
+        self.ask(|view| terminal(view, no))
+    }
+
+    /// Registered terminals of an app, by id.
+    pub fn list_terminals(
+        &self,
+        app: AppId,
+        after: Option<&TerminalId>,
+        limit: usize,
+    ) -> Vec<TerminalRecord> {
+        self.ask(|view| {
+            let prefix = keys::terminal_ids(app);
+            let from = after.map_or(prefix.clone(), |id| keys::after(keys::terminal_id(app, id)));
+            let mut terminals = Vec::new();
+            if limit == 0 {
+                return Ok(terminals);
+            }
+            view.scan(&from, keys::prefix_end(&prefix), &mut |key, bytes| {
+                let no = TerminalNo::decode(key, bytes)?;
+                if no.is_registered() {
+                    terminals.extend(terminal(view, no)?);
+                }
+                Ok(terminals.len() < limit)
+            })?;
+            Ok(terminals)
+        })
+    }
+}
+
+fn terminal(view: &View, no: TerminalNo) -> Result<Option<TerminalRecord>, StoreError> {
+    let Some(row) = read::<TerminalRow>(view, &keys::terminal(no))? else { return Ok(None) };
+    let revoked_until = read(view, &keys::revoked(row.app, &row.id))?.unwrap_or(0);
+    let TerminalRow { app, id, labels: Labels { tags, alias }, registered_at_ms, .. } = row;
+    Ok(Some(TerminalRecord { no, app, id, tags, alias, registered_at_ms, revoked_until }))
+}
+
+/// All of them, or none: a command that would register too many changes nothing.
+pub(crate) fn check_quota(
+    txn: &Txn<'_>,
+    app: AppId,
+    row: &AppRow,
+    terminals: &[NewTerminal],
+) -> Result<Result<(), Refusal>, StoreError> {
+    if row.quotas.terminals == 0 {
+        return Ok(Ok(()));
+    }
+    let mut new = BTreeSet::new();
+    for terminal in terminals {
+        if numbers::find(txn, app, &terminal.id)?.is_none_or(|no| !no.is_registered()) {
+            new.insert(&terminal.id);
+        }
+    }
+    quotas::check_terminals(txn, app, row, new.len() as u64)
+}
+
+/// Gives a new terminal its number and its labels; [`admit`] follows.
+pub(crate) fn add(txn: &mut Txn<'_>, app: AppId, terminal: &NewTerminal) -> Result<TerminalNo, StoreError> {
+    let labels = given(terminal, &Labels::default());
+    let no = numbers::register(txn, app, &terminal.id, labels.clone());
+    labels::follow(txn, app, no, &Labels::default(), &labels)?;
+    Ok(no)
+}
+
+/// Terminals that were added, by block, count as registered and as seen; answers how many they are.
+pub(crate) fn admit(
+    txn: &mut Txn<'_>,
+    app: AppId,
+    new: BTreeMap<u16, RoaringBitmap>,
+) -> Result<u64, StoreError> {
+    let count = new.values().map(RoaringBitmap::len).sum();
+    for (block, added) in new {
+        seen::registered(txn, block, &added)?;
+        *txn.set_mut(keys::registered(app, block))? |= added;
+    }
+    quotas::count_terminals(txn, app, count as i64)?;
+    Ok(count)
+}
+
+pub(crate) fn update(
+    txn: &mut Txn<'_>,
+    no: TerminalNo,
+    terminal: &NewTerminal,
+) -> Result<TerminalNo, StoreError> {
+    if let Some(row) = txn.read::<TerminalRow>(&keys::terminal(no))? {
+        let labels = given(terminal, &row.labels);
+        if labels != row.labels {
+            labels::follow(txn, row.app, no, &row.labels, &labels)?;
+            txn.put(keys::terminal(no), &TerminalRow { labels, ..row });
+        }
+    }
+    Ok(no)
+}
+
+/// The labels a command gives; what it does not mention stays.
+fn given(terminal: &NewTerminal, before: &Labels) -> Labels {
+    let Labels { tags, alias } = before.clone();
+    Labels {
+        tags: terminal.tags.clone().unwrap_or(tags),
+        alias: terminal.alias.clone().map_or(alias, |alias| Some(alias).filter(|alias| !alias.is_empty())),
+    }
+}
+
+/// Changes tags and alias.
+pub(crate) fn change_labels(
+    txn: &mut Txn<'_>,
+    app: AppId,
+    terminals: &TerminalSet,
+    change: &LabelChange,
+) -> Result<Applied, StoreError> {
+    if !app::exists(txn, app)? {
+        return Ok(Applied::Refused(Refusal::UnknownApp));
+    }
+    let (mut changed, mut full) = (0, 0);
+    for no in registered_of(txn, app, terminals)? {
+        let Some(row) = txn.read::<TerminalRow>(&keys::terminal(no))? else { continue };
+        let labels = changed_by(change, &row.labels);
+        if labels.tags.len() > TAGS_MAX && labels.tags.len() > row.labels.tags.len() {
+            full += 1;
+        } else if labels != row.labels {
+            labels::follow(txn, app, no, &row.labels, &labels)?;
+            txn.put(keys::terminal(no), &TerminalRow { labels, ..row });
+            changed += 1;
+        }
+    }
+    Ok(Applied::Changed { changed, full, next: None })
+}
+
+/// What a change makes of labels.
+fn changed_by(change: &LabelChange, before: &Labels) -> Labels {
+    let mut tags: BTreeMap<String, String> = before.tags.iter().cloned().collect();
+    change.remove.iter().for_each(|key| drop(tags.remove(key)));
+    tags.extend(change.set.iter().cloned());
+    let alias = match &change.alias {
+        Some(alias) => Some(alias.clone()).filter(|alias| !alias.is_empty()),
+        None => before.alias.clone(),
+    };
+    Labels { tags: tags.into_iter().collect(), alias }
+}
+
+/// Removes registered terminals that have no session and are owed nothing; answers their ids.
+pub(crate) fn remove(
+    txn: &mut Txn<'_>,
+    app: AppId,
+    nos: &[TerminalNo],
+) -> Result<Vec<(TerminalNo, TerminalId)>, StoreError> {
+    let mut removed = Vec::with_capacity(nos.len());
+    for no in nos {
+        let Some(row) = txn.read::<TerminalRow>(&keys::terminal(*no))? else { continue };
+        labels::follow(txn, app, *no, &row.labels, &Labels::default())?;
+        txn.delete(keys::terminal_id(app, &row.id));
+        txn.delete(keys::terminal(*no));
+        removed.push((*no, row.id));
+    }
+    for (block, part) in by_block(&nos.iter().map(|no| no.0).collect()) {
+        *txn.set_mut(keys::registered(app, block))? -= part;
+    }
+    quotas::count_terminals(txn, app, -(removed.len() as i64))?;
+    Ok(removed)
+}
+
+/// Those of a set that are registered in the app, ascending.
+pub(crate) fn registered_of(
+    txn: &Txn<'_>,
+    app: AppId,
+    terminals: &TerminalSet,
+) -> Result<Vec<TerminalNo>, StoreError> {
+    let mut nos = Vec::new();
+    for (block, part) in by_block(&terminals.0) {
+        let key = keys::registered(app, block);
+        if let Some(bytes) = txn.get(&key)? {
+            nos.extend((part & value::decode_set(&key, &bytes)?).iter().map(TerminalNo));
+        }
+    }
+    Ok(nos)
+}

@@ -1,0 +1,43 @@
+//! Until when the credentials of a terminal are void.
+
+use cluster_proto::{AppId, TerminalId};
+
+use crate::tables::{
+    Tables,
+    storage::{db::read, error::StoreError, keys, view::View},
+};
+
+/// Whether a terminal may be connected.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Standing {
+    /// It may.
+    Admitted,
+    /// Its credential is void.
+    Revoked,
+    /// There is no such app, or it is deleted. Also the answer where the tables cannot be read: nobody is let in then.
+    #[default]
+    NoApp,
+}
+
+impl Tables {
+    /// Credentials of the terminal issued at or before this, seconds since the epoch, are void.
+    pub fn revoked_until(&self, app: AppId, id: &TerminalId) -> u64 {
+        self.ask(|view| revoked_until(view, app, id))
+    }
+
+    /// Whether a terminal may be connected with a credential issued at this time, seconds since the epoch; 0: it has none.
+    pub fn standing(&self, app: AppId, id: &TerminalId, credential_issued_at: u64) -> Standing {
+        self.ask(|view| {
+            let Some(row) = view.app(app) else { return Ok(Standing::NoApp) };
+            let is_void = credential_issued_at != 0
+                && (credential_issued_at <= row.revoked_until
+                    || credential_issued_at <= read::<u64>(view, &keys::revoked(app, id))?.unwrap_or(0));
+            Ok(if is_void { Standing::Revoked } else { Standing::Admitted })
+        })
+    }
+}
+
+fn revoked_until(view: &View, app: AppId, id: &TerminalId) -> Result<u64, StoreError> {
+    let of_app = view.apps.get(&app).map_or(0, |row| row.revoked_until);
+    Ok(read::<u64>(view, &keys::revoked(app, id))?.unwrap_or(0).max(of_app))
+}
