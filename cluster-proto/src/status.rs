@@ -180,6 +180,19 @@ pub enum Outcome {
     NotWritten,
 }
 
+impl Outcome {
+    /// The state it means, where that does not depend on the push.
+    #[inline]
+    pub fn state(self) -> Option<State> {
+        match self {
+            Self::Delivered => Some(State::Delivered),
+            Self::Sent => Some(State::Sent),
+            Self::Dropped(reason) => Some(State::Dropped(reason)),
+            Self::NotWritten => None,
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

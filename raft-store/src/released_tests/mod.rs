@@ -9,7 +9,7 @@ pub(crate) mod layout;
 mod layouts;
 mod record;
 #[path = "../../tests/world/mod.rs"]
-mod world;
+pub(crate) mod world;
 
 use std::path::PathBuf;
 

@@ -16,7 +16,7 @@ use cluster_proto::{
 };
 use roaring::RoaringBitmap;
 
-use super::{resolved::Resolved, waves};
+use super::{ahead::RowsAhead, resolved::Resolved, waves};
 use crate::tables::storage::{
     blocks::{BlockSets, Reported, Settled, by_block},
     db::Read,
@@ -31,9 +31,6 @@ const ALWAYS_SPARSE: u64 = 16;
 
 /// The most that may be pending in a sparse block: 1 of 64.
 const SPARSE_MAX: u64 = 1_024;
-
-/// As many rows are looked up before reading the sets of a block costs less.
-const BY_ROWS_MAX: u64 = 32;
 
 /// Whether those pending in a block have rows of their own, rather than one for the block. Depends on what is stored only.
 fn is_sparse(audience: u64, pending: u64) -> bool {
@@ -103,13 +100,16 @@ pub(super) fn accept(
 /// Settles terminals of one block, and takes away what says that they are owed the push; answers what changed.
 pub(super) fn settle(
     txn: &mut Txn<'_>,
+    ahead: &mut RowsAhead,
     index: Index,
     counts: &mut Vec<(u8, u64)>,
     (block, terminals): (u16, &RoaringBitmap),
     state: State,
     value: OwedValue,
 ) -> Result<Settled, StoreError> {
-    let settled = if settle_by_rows(txn, index, block, terminals, state)? {
+    let by_rows =
+        !index.is_planned && ahead.settle(txn, (index.push, block, state), index.urgent, terminals)?;
+    let settled = if by_rows {
         Settled { from_pending: terminals.clone(), from_sent: RoaringBitmap::new() }
     } else {
         let settled = txn.settle_block(index.push, block, terminals, state)?;
@@ -121,39 +121,6 @@ pub(super) fn settle(
     subtract(counts, State::Pending, from_pending);
     subtract(counts, State::Sent, from_sent);
     Ok(settled)
-}
-
-/// Whether these may be few enough to be settled by their rows: see [`settle_by_rows`].
-pub(super) fn are_few(txn: &Txn<'_>, index: Index, block: u16, terminals: &RoaringBitmap) -> bool {
-    !index.is_planned && terminals.len() <= BY_ROWS_MAX && !txn.has_in_memory(index.push, block)
-}
-
-/// Where a few of a block settle that is not in memory, their own rows may tell that all of them are pending; then its
-/// sets need not be read, which is most of what settling them would cost. Terminals that connect again after their edge
-/// died acknowledge a few pushes each, out of all that live. `false`: the sets must be read; rows may be gone already.
-fn settle_by_rows(
-    txn: &mut Txn<'_>,
-    index: Index,
-    block: u16,
-    terminals: &RoaringBitmap,
-    state: State,
-) -> Result<bool, StoreError> {
-    match txn.was_taken((index.push, block, state)) {
-        Some(false) => return Ok(false),
-        Some(true) => {}
-        None if !are_few(txn, index, block, terminals) => return Ok(false),
-        None => {
-            let row = |no| keys::owed_broad(index.urgent, TerminalNo(no), index.push);
-            let rows: Vec<_> = terminals.iter().map(row).collect();
-            for row in &rows {
-                if txn.get(row)?.is_none() {
-                    return Ok(false);
-                }
-            }
-            rows.into_iter().for_each(|row| txn.delete(row));
-        }
-    }
-    Ok(txn.settle_unread(index.push, block, terminals, state))
 }
 
 /// The owed rows of a block after some are not pending any more.

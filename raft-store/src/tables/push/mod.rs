@@ -7,6 +7,7 @@
 
 pub(super) mod abandon;
 pub(super) mod accept;
+pub(super) mod ahead;
 pub(super) mod broad;
 pub(super) mod collapse;
 mod collapse_keys;

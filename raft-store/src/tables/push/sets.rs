@@ -7,6 +7,7 @@ use cluster_proto::{
 use roaring::RoaringBitmap;
 
 use super::{
+    ahead::RowsAhead,
     broad::{self, Index},
     collapse_keys::{self, Keyed},
     handed_out,
@@ -20,7 +21,7 @@ use crate::tables::{
         db::{Read, read},
         error::StoreError,
         keys,
-        txn::{RowsToTake, Txn},
+        txn::Txn,
         view::View,
     },
 };
@@ -50,39 +51,30 @@ impl PushSets {
         terminals: &RoaringBitmap,
         state: State,
     ) -> Result<(), StoreError> {
+        self.settle_ahead(txn, &mut RowsAhead::default(), terminals, state)
+    }
+
+    /// The same, of one of the receipts that `ahead` was taken for.
+    pub(crate) fn settle_ahead(
+        &mut self,
+        txn: &mut Txn<'_>,
+        ahead: &mut RowsAhead,
+        terminals: &RoaringBitmap,
+        state: State,
+    ) -> Result<(), StoreError> {
         debug_assert_ne!(state, State::Pending, "pending is where a push begins");
         let gained = match &self.row.audience {
             AudienceRow::Small(_) => self.settle_small(txn, terminals, state)?,
             AudienceRow::Broad(_) => {
                 let mut gained = RoaringBitmap::new();
                 for (block, terminals) in by_block(terminals) {
-                    gained |= self.settle_block(txn, block, &terminals, state)?;
+                    gained |= self.settle_block(txn, ahead, block, &terminals, state)?;
                 }
                 gained
             }
         };
         txn.note(self.row.app, self.id, state.code(), gained);
         Ok(())
-    }
-
-    /// The rows that tell of these terminals, who go to `state`, that they are pending, where few of a block have some of
-    /// their own.
-    pub(crate) fn rows_of_few(
-        &self,
-        txn: &Txn<'_>,
-        terminals: &RoaringBitmap,
-        state: State,
-        rows: &mut RowsToTake,
-    ) {
-        if matches!(self.row.audience, AudienceRow::Small(_)) {
-            return;
-        }
-        let index = self.index();
-        for (block, part) in by_block(terminals) {
-            if broad::are_few(txn, index, block, &part) {
-                rows.add((index.push, block, state), index.urgent, &part);
-            }
-        }
     }
 
     /// Answers who is newly in the state.
@@ -102,13 +94,14 @@ impl PushSets {
     fn settle_block(
         &mut self,
         txn: &mut Txn<'_>,
+        ahead: &mut RowsAhead,
         block: u16,
         terminals: &RoaringBitmap,
         state: State,
     ) -> Result<RoaringBitmap, StoreError> {
         let (index, value) = (self.index(), self.owed_value());
         let AudienceRow::Broad(counts) = &mut self.row.audience else { return Ok(RoaringBitmap::new()) };
-        let settled = broad::settle(txn, index, counts, (block, terminals), state, value)?;
+        let settled = broad::settle(txn, ahead, index, counts, (block, terminals), state, value)?;
         Ok(settled.from_pending | settled.from_sent)
     }
 

@@ -13,7 +13,7 @@ use std::{
 };
 
 use cluster_proto::{
-    AppId, AppReceipt, Level, PushId, State, TerminalNo,
+    AppId, AppReceipt, Level, PushId, State,
     raft_rpc::ClusterId,
     rows::{FilterChunk, Head, KIND_AUDIENCE, KIND_QOS0, TimeRow, encode_set},
     settings::ClusterSettings,
@@ -45,10 +45,6 @@ use crate::effect::Effect;
 /// tests see both.
 const WHOLE_SET_OF: u64 = if cfg!(debug_assertions) { 3 } else { 64 };
 
-/// Rows that one command looks for at once, some 30 MiB. An edge whose terminals all connect again names about 100,000 in a
-/// batch of receipts.
-const TAKEN_ROWS_MAX: usize = 256 * 1024;
-
 /// Rows of the database that are remembered, about; what is read beyond is read again.
 const SEEN_ROWS_MAX: usize = 32 * 1024;
 
@@ -73,8 +69,6 @@ pub(crate) struct Txn<'a> {
     /// Rows as the database has them: commands of a slice ask for the same ones again and again, those of their app, their
     /// edge, and the terminal that connects, subscribes and leaves.
     seen: RefCell<HashMap<Key, Option<Vec<u8>>, foldhash::fast::RandomState>>,
-    /// Who is still to be settled in the current command, and whether [`Self::take_owed`] took their rows.
-    taken: HashMap<Settling, bool, foldhash::fast::RandomState>,
     /// What became of terminals in the current entry, for the receipt streams.
     pub(crate) noted: Noted,
     /// Blocks of broad pushes as this slice left them; the cache keeps them after the commit.
@@ -85,48 +79,6 @@ pub(crate) struct Txn<'a> {
 
 /// Who went to which state in blocks of pushes, in order.
 type Unread = BTreeMap<(PushId, u16), Vec<(State, RoaringBitmap)>>;
-
-/// Terminals of a block that go to a state: one command names them once.
-type Settling = (PushId, u16, State);
-
-/// Rows that terminals have for a broad push, to be taken all at once: see [`Txn::take_owed`].
-#[derive(Debug, Default)]
-pub(crate) struct RowsToTake {
-    rows: Vec<RowToTake>,
-    settling: Vec<Settling>,
-}
-
-/// In the order of keys.
-#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct RowToTake {
-    no: u32,
-    is_ordinary: bool,
-    push: PushId,
-    /// The place of those it is settled with.
-    with: u32,
-}
-
-impl RowToTake {
-    fn key(&self) -> Key {
-        keys::owed_broad(!self.is_ordinary, TerminalNo(self.no), self.push)
-    }
-
-    fn has_key_of(&self, other: &Self) -> bool {
-        (self.no, self.is_ordinary, self.push) == (other.no, other.is_ordinary, other.push)
-    }
-}
-
-impl RowsToTake {
-    /// Those of terminals that lie in one block.
-    pub(crate) fn add(&mut self, settling: Settling, urgent: bool, terminals: &RoaringBitmap) {
-        if self.rows.len() < TAKEN_ROWS_MAX {
-            let with = self.settling.len() as u32;
-            self.settling.push(settling);
-            let row = |no| RowToTake { no, is_ordinary: !urgent, push: settling.0, with };
-            self.rows.extend(terminals.iter().map(row));
-        }
-    }
-}
 
 /// What becomes of a key.
 enum Change {
@@ -170,7 +122,7 @@ impl<'a> Txn<'a> {
         head: Head,
         effects: &'a mut Vec<Effect>,
     ) -> Self {
-        let (share_changes, entry, slice, seen, taken, noted, blocks, unread) = Default::default();
+        let (share_changes, entry, slice, seen, noted, blocks, unread) = Default::default();
         Self {
             db,
             cache,
@@ -183,7 +135,6 @@ impl<'a> Txn<'a> {
             entry,
             slice,
             seen,
-            taken,
             noted,
             blocks,
             unread,
@@ -215,41 +166,9 @@ impl<'a> Txn<'a> {
         read(self, key)
     }
 
-    /// Deletes rows that few terminals of a block have each, where all of them are there; [`Self::was_taken`] tells. All at
-    /// once, because those of one terminal lie beside each other, and one search finds them.
-    pub(crate) fn take_owed(
-        &mut self,
-        RowsToTake { mut rows, settling }: RowsToTake,
-    ) -> Result<(), StoreError> {
-        if rows.is_empty() {
-            return Ok(());
-        }
-        rows.sort_unstable();
-        let keys: Vec<_> = rows.iter().map(RowToTake::key).collect();
-        let mut are_there = vec![true; settling.len()];
-        for ((key, row), is_stored) in keys.iter().zip(&rows).zip(self.are_stored(&keys)?) {
-            let change = self.entry.get(key).or_else(|| self.slice.get(key));
-            are_there[row.with as usize] &=
-                change.map_or(is_stored, |change| !matches!(change, Change::Delete));
-        }
-        // A terminal that is said to go to two states goes to the first: the sets of its block tell.
-        for twice in rows.windows(2).filter(|pair| pair[0].has_key_of(&pair[1])).flatten() {
-            are_there[twice.with as usize] = false;
-        }
-        let gone = keys.into_iter().zip(rows).filter(|(_, row)| are_there[row.with as usize]);
-        let mut gone: BTreeMap<_, _> = gone.map(|(key, _)| (key, Change::Delete)).collect();
-        if gone.len() > self.entry.len() {
-            // Builds a map anew, which costs less than so many insertions.
-            self.entry.append(&mut gone);
-        } else {
-            self.entry.extend(gone);
-        }
-        self.taken.extend(settling.into_iter().zip(are_there));
-        Ok(())
-    }
-
-    /// Which rows of what terminals are owed, in ascending order, the database has.
-    fn are_stored(&self, keys: &[Key]) -> Result<Vec<bool>, StoreError> {
+    /// Which rows of what terminals are owed, in ascending order, are there. Those of one terminal lie beside each other,
+    /// and one search finds them.
+    pub(crate) fn has_owed(&self, keys: &[Key]) -> Result<Vec<bool>, StoreError> {
         let mut found = Vec::with_capacity(keys.len());
         let mut rows = self.db.owed_steps()?;
         for of_one in keys.chunk_by(|one, other| prefix(one) == prefix(other)) {
@@ -262,12 +181,12 @@ impl<'a> Txn<'a> {
                 found.push(rows.get(key)?.is_some());
             }
         }
+        for (key, found) in keys.iter().zip(&mut found) {
+            if let Some(change) = self.entry.get(key).or_else(|| self.slice.get(key)) {
+                *found = !matches!(change, Change::Delete);
+            }
+        }
         Ok(found)
-    }
-
-    /// Whether the rows of these are taken, if that was tried. Answered once.
-    pub(crate) fn was_taken(&mut self, settling: Settling) -> Option<bool> {
-        if self.taken.is_empty() { None } else { self.taken.remove(&settling) }
     }
 
     pub(crate) fn put<T: Stored>(&mut self, key: Key, value: &T) {
@@ -303,6 +222,17 @@ impl<'a> Txn<'a> {
 
     pub(crate) fn delete(&mut self, key: Key) {
         self.entry.insert(key, Change::Delete);
+    }
+
+    /// As [`Self::delete`] of each; cheaper for many in ascending order.
+    pub(crate) fn delete_all(&mut self, keys: impl Iterator<Item = Key>) {
+        let mut gone: BTreeMap<_, _> = keys.map(|key| (key, Change::Delete)).collect();
+        if gone.len() > self.entry.len() {
+            // Builds a map anew, which costs less than so many insertions.
+            self.entry.append(&mut gone);
+        } else {
+            self.entry.extend(gone);
+        }
     }
 
     /// An index chunk to change; written when the entry ends.
@@ -378,25 +308,25 @@ impl<'a> Txn<'a> {
 
     /// Whether the sets of a block can be had without reading them.
     pub(crate) fn has_in_memory(&self, push: PushId, block: u16) -> bool {
-        self.blocks.borrow().contains_key(&(push, block)) || lock(self.cache).contains(push, block)
+        self.has_read(push, block) || lock(self.cache).contains(push, block)
     }
 
-    /// As [`Self::settle_block`] of terminals whose rows told that they are pending, without reading the block. `false`: it
-    /// was read before, and nothing was done. One of them may have been settled since its row was taken, and then the block
-    /// was read: there was no row any more to tell of it.
+    /// Whether this slice has the sets of a block in hand.
+    pub(crate) fn has_read(&self, push: PushId, block: u16) -> bool {
+        self.blocks.borrow().contains_key(&(push, block))
+    }
+
+    /// As [`Self::settle_block`] of terminals that are known to be pending, in a block that was not read, and is not for this.
     pub(crate) fn settle_unread(
         &mut self,
         push: PushId,
         block: u16,
         terminals: &RoaringBitmap,
         state: State,
-    ) -> bool {
-        if self.blocks.get_mut().contains_key(&(push, block)) {
-            return false;
-        }
+    ) {
+        debug_assert!(!self.has_read(push, block), "the sets in hand would not know of it");
         self.add_to_set(keys::set(push, block, state.code()), terminals);
         self.unread.get_mut().entry((push, block)).or_default().push((state, terminals.clone()));
-        true
     }
 
     /// Records what applications on terminals of one block report.
@@ -443,7 +373,6 @@ impl<'a> Txn<'a> {
         if self.seen.get_mut().len() >= SEEN_ROWS_MAX {
             self.seen.get_mut().clear();
         }
-        debug_assert!(self.taken.is_empty(), "who is owed nothing any more was not settled");
         let mut hash = Xxh3::new();
         hash.update(&self.head.digest.to_be_bytes());
         let mut entry = std::mem::take(&mut self.entry);
