@@ -48,7 +48,11 @@ id! {
     TerminalNo(u32)
 }
 id! {
-    /// A push: the group in the upper 8 bits, a counter in log order in the lower 56.
+    /// One of the control groups of a cluster. There is no partition 255: see [`PushId::retained`].
+    Partition(u8)
+}
+id! {
+    /// A push: its partition in the upper 8 bits, a counter in log order in the lower 56.
     PushId(u64)
 }
 id! {
@@ -76,31 +80,44 @@ impl TerminalNo {
     }
 }
 
+impl Partition {
+    /// The one that every cluster has.
+    pub const FIRST: Self = Self(0);
+}
+
 impl PushId {
     const COUNTER_BITS: u32 = 56;
 
     /// Composes an id; `counter` must fit 56 bits.
-    pub fn new(group: u8, counter: u64) -> Self {
+    #[inline]
+    pub fn new(partition: Partition, counter: u64) -> Self {
         debug_assert!(counter < 1 << Self::COUNTER_BITS);
-        Self((u64::from(group) << Self::COUNTER_BITS) | counter)
+        Self((u64::from(partition.0) << Self::COUNTER_BITS) | counter)
     }
 
-    /// No Raft group has it: the ids of retained messages, which are delivered beside the pushes.
-    const RETAINED_GROUP: u8 = u8::MAX;
+    /// No control group has it: the ids of retained messages, which are delivered beside the pushes.
+    const RETAINED: Partition = Partition(u8::MAX);
 
     /// The id under which a session holds a retained message. A message that replaces it has another one.
     pub fn retained(counter: u64) -> Self {
-        Self::new(Self::RETAINED_GROUP, counter)
+        Self::new(Self::RETAINED, counter)
     }
 
     /// Whether this names a retained message, and no push.
     pub fn is_retained(self) -> bool {
-        self.group() == Self::RETAINED_GROUP
+        self.partition() == Self::RETAINED
     }
 
-    /// The Raft group that accepted this push.
-    pub fn group(self) -> u8 {
-        (self.0 >> Self::COUNTER_BITS) as u8
+    /// The partition that accepted this push.
+    #[inline]
+    pub fn partition(self) -> Partition {
+        Partition((self.0 >> Self::COUNTER_BITS) as u8)
+    }
+
+    /// Its place among the pushes of its partition.
+    #[inline]
+    pub fn counter(self) -> u64 {
+        self.0 & ((1 << Self::COUNTER_BITS) - 1)
     }
 }
 
@@ -218,8 +235,9 @@ mod tests {
 
     #[test]
     fn push_ids_of_one_group_are_ordered_by_counter() {
-        assert!(PushId::new(0, 1) < PushId::new(0, 2));
-        assert_eq!(PushId::new(3, 9).group(), 3);
+        assert!(PushId::new(Partition::FIRST, 1) < PushId::new(Partition::FIRST, 2));
+        let push = PushId::new(Partition(3), 9);
+        assert_eq!((push.partition(), push.counter()), (Partition(3), 9));
     }
 
     #[test]

@@ -5,8 +5,8 @@
 #![allow(clippy::print_stdout, reason = "it says which cases there are")]
 
 use cluster_proto::{
-    AppId, Audience, Incarnation, Message, MessageProperties, NodeId, Outcome, PushId, PushKind, Qos, State,
-    TerminalId, TerminalNo, TerminalSet,
+    AppId, Audience, Incarnation, Message, MessageProperties, NodeId, Outcome, Partition, PushId, PushKind,
+    Qos, State, TerminalId, TerminalNo, TerminalSet,
     link::{Lane, Origin, Receipt},
 };
 use raft_store::{
@@ -95,7 +95,7 @@ fn guard_receipts(store: &mut Store, entries: &[Vec<u8>]) -> usize {
 /// A push to everyone, and its receipts from all over the numbers.
 fn broad() {
     let mut store = Store::new(BROAD);
-    let first = PushId::new(0, 1);
+    let first = PushId::new(Partition::FIRST, 1);
     let mut entries = vec![entry(vec![push(Audience::All)])];
     for batch in 1..=BATCHES {
         let terminals = (batch..=BROAD).step_by(BATCHES as usize).map(TerminalNo).collect();

@@ -43,7 +43,7 @@ pub struct Options {
 
 impl Options {
     pub(crate) fn of_tables(&self) -> TablesOptions {
-        TablesOptions { settings: self.settings, cache_bytes: self.cache_bytes }
+        TablesOptions { settings: self.settings, cache_bytes: self.cache_bytes, ..TablesOptions::default() }
     }
 
     /// The defaults.

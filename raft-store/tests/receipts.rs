@@ -120,7 +120,7 @@ fn the_union_of_what_is_told_is_how_every_push_stands() {
     for (seed, cache_bytes) in [(13, 1 << 20), (18, 0)] {
         let directory = tempfile::tempdir().unwrap();
         let settings = ClusterSettings { owed_per_terminal_max: 6, ..Default::default() };
-        let options = TablesOptions { settings, cache_bytes };
+        let options = TablesOptions { settings, cache_bytes, ..TablesOptions::default() };
         let (tables, mut machine) = tables::open(directory.path(), options).unwrap();
         let mut generator = Generator::new(seed, tables.clone());
         let (mut follows, mut returns) = (Consumer::default(), Consumer::default());

@@ -18,7 +18,7 @@ const ENTRIES: usize = 220;
 
 fn options(cache_bytes: usize) -> TablesOptions {
     let settings = ClusterSettings { owed_per_terminal_max: 20, retained_max: 4, ..Default::default() };
-    TablesOptions { settings, cache_bytes }
+    TablesOptions { settings, cache_bytes, ..TablesOptions::default() }
 }
 
 /// A log, and the digests of the run that made it: of the chain after every entry, and of a scan at the end.

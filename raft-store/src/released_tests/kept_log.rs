@@ -40,7 +40,8 @@ pub(super) fn settings() -> ClusterSettings {
 
 /// Tables as they are before the first entry: those of 8449918. A log of a later release raises them.
 pub(super) fn open(directory: &Path, cache_bytes: usize) -> (Tables, StateMachine) {
-    tables::open(directory, TablesOptions { settings: settings(), cache_bytes }).expect("open")
+    tables::open(directory, TablesOptions { settings: settings(), cache_bytes, ..TablesOptions::default() })
+        .expect("open")
 }
 
 impl KeptLog {

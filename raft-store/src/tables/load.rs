@@ -6,7 +6,7 @@ use std::{
 };
 
 use cluster_proto::{
-    Level,
+    Level, Partition,
     rows::{Head, TimeRow},
     settings::ClusterSettings,
 };
@@ -27,6 +27,8 @@ use super::{
 /// What may be set from outside.
 #[derive(Clone, Debug)]
 pub struct TablesOptions {
+    /// Whose tables these are: the ids of their pushes name it. The same on every member, and at every start.
+    pub partition: Partition,
     /// Until the cluster has settings of its own, apply depends on these: they must be the same on every member.
     pub settings: ClusterSettings,
     /// Bytes of decoded sets of broad pushes kept in memory.
@@ -35,7 +37,11 @@ pub struct TablesOptions {
 
 impl Default for TablesOptions {
     fn default() -> Self {
-        Self { settings: ClusterSettings::default(), cache_bytes: 256 * 1024 * 1024 }
+        Self {
+            partition: Partition::FIRST,
+            settings: ClusterSettings::default(),
+            cache_bytes: 256 * 1024 * 1024,
+        }
     }
 }
 
@@ -45,6 +51,7 @@ pub(super) fn view(db: Db, options: &TablesOptions) -> Result<View, OpenError> {
         db: Arc::new(db),
         head: Head::default(),
         agreed: Agreed {
+            partition: options.partition,
             level: Level::FIRST,
             settings: options.settings,
             time: TimeRow::default(),

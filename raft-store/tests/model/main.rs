@@ -52,7 +52,7 @@ fn run(seed: u64, cache_bytes: usize, slices: usize) -> Seen {
         retained_max: RETAINED_MAX,
         retained_bytes_max: RETAINED_BYTES_MAX,
     };
-    let options = TablesOptions { settings, cache_bytes };
+    let options = TablesOptions { settings, cache_bytes, ..TablesOptions::default() };
     let (tables, mut machine) = tables::open(directory.path(), options).unwrap();
     let mut generator = Generator::new(seed, tables.clone());
     let mut model = Model::default();

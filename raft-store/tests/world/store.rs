@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use cluster_proto::{
-    AppId, Audience, Incarnation, NodeId, Outcome, PushId, PushKind, Qos, State, TerminalId, TerminalNo,
-    TerminalSet, Will,
+    AppId, Audience, Incarnation, NodeId, Outcome, Partition, PushId, PushKind, Qos, State, TerminalId,
+    TerminalNo, TerminalSet, Will,
     link::{
         ExchangeStep, Inbound, Lane, Origin, Outbound, OutboundStage, Receipt, Step, Subscription,
         SubscriptionOptions, Unacknowledged, WillFate,
@@ -39,8 +39,12 @@ impl Store {
     }
 
     pub fn with(settings: ClusterSettings) -> Self {
+        Self::of(Partition::FIRST, settings)
+    }
+
+    pub fn of(partition: Partition, settings: ClusterSettings) -> Self {
         let directory = tempfile::tempdir().unwrap();
-        let options = TablesOptions { settings, cache_bytes: 1 << 20 };
+        let options = TablesOptions { partition, settings, cache_bytes: 1 << 20 };
         let (tables, machine) = tables::open(directory.path(), options).unwrap();
         let (log, effects, seqs) = Default::default();
         let mut store = Self { directory, tables, machine, at_ms: 1_000, log, effects, seqs };
@@ -54,8 +58,9 @@ impl Store {
     pub fn reopened(self) -> Self {
         let Self { directory, tables, machine, at_ms, log, effects, seqs } = self;
         machine.flush().unwrap();
+        let partition = tables.partition();
         drop((tables, machine));
-        let options = TablesOptions { cache_bytes: 1 << 20, ..TablesOptions::default() };
+        let options = TablesOptions { partition, cache_bytes: 1 << 20, ..TablesOptions::default() };
         let (tables, machine) = tables::open(directory.path(), options).unwrap();
         Self { directory, tables, machine, at_ms, log, effects, seqs }
     }

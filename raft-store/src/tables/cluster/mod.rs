@@ -5,7 +5,7 @@ pub(super) mod refusals;
 pub(super) mod signing;
 
 use cluster_proto::{
-    Level,
+    Level, Partition,
     raft_rpc::ClusterId,
     rows::TimeRow,
     settings::{ClusterSettings, SettingsChange},
@@ -18,6 +18,11 @@ use super::{
 use crate::{Applied, Effect};
 
 impl Tables {
+    /// Which of the control groups of the cluster keeps these tables.
+    pub fn partition(&self) -> Partition {
+        self.view().agreed.partition
+    }
+
     /// What the group does together; the version of the tables.
     pub fn level(&self) -> Level {
         self.view().agreed.level

@@ -24,7 +24,7 @@ use crate::{
     effect::AcceptedPush,
     tables::{
         app::quotas,
-        storage::{error::StoreError, keys, position::GROUP, txn::Txn},
+        storage::{error::StoreError, keys, txn::Txn},
     },
 };
 
@@ -44,8 +44,7 @@ pub(crate) fn push(
     idempotency: Option<&IdempotencyKey>,
     by_back_end: bool,
 ) -> Result<PushId, StoreError> {
-    txn.head.last_push += 1;
-    let push = PushId::new(GROUP, txn.head.last_push);
+    let push = txn.take_push_id();
     let release = options.release.as_ref().and_then(|plan| release::begin(txn, plan));
     let expires_at_ms = release.map_or(txn.now_ms(), |release| release.due_ms).saturating_add(ttl_ms);
     let urgent = options.urgent;

@@ -21,7 +21,7 @@ use crate::{
     effect::AcceptedPush,
     tables::{
         Tables,
-        storage::{db::Read, error::StoreError, keys, position::GROUP, txn::Txn},
+        storage::{db::Read, error::StoreError, keys, txn::Txn},
     },
 };
 
@@ -360,8 +360,7 @@ fn release_wave(txn: &mut Txn<'_>, sets: &mut PushSets, slice: Slice) -> Result<
     if pending.is_empty() {
         return Ok(());
     }
-    txn.head.last_push += 1;
-    let wave = PushId::new(GROUP, txn.head.last_push);
+    let wave = txn.take_push_id();
     let row = WaveRow { push: sets.id, slice };
     txn.insert(keys::wave(wave), &row);
     txn.insert(keys::wave_of(sets.id, slice.last(), wave), &row);

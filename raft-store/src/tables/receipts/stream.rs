@@ -55,7 +55,7 @@ fn page(view: &View, from: ReceiptCursor, limits: PageLimits) -> Result<ReceiptP
         At::Deltas { index, part } if (index, part) >= begin => of_deltas(view, from, limits)?,
         At::Deltas { .. } => {
             let upto = view.applied().last_push;
-            let oldest = PushId(view.head.oldest_push);
+            let oldest = PushId::new(upto.partition(), view.head.oldest_push);
             let from = ReceiptCursor::coalescing(from.app(), view.head.index + 1, upto, oldest, 0);
             coalesced(view, from, limits)?
         }

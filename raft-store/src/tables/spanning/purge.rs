@@ -13,7 +13,6 @@ use crate::{
             db::Read as _,
             error::StoreError,
             keys::{self, Key},
-            position::GROUP,
             txn::Txn,
         },
         terminal::numbers,
@@ -70,12 +69,12 @@ pub(super) fn remove(txn: &mut Txn<'_>, id: PushId) -> Result<(), StoreError> {
 
 /// Moves the counter over what is purged, so that nothing scans over it again.
 pub(super) fn find_oldest(txn: &mut Txn<'_>) -> Result<(), StoreError> {
-    let next = PushId::new(GROUP, txn.head.last_push + 1);
+    let next = txn.push_id(txn.head.last_push + 1);
     let mut oldest = None;
-    txn.scan(&keys::push(PushId::new(GROUP, txn.head.oldest_push)), keys::push(next), &mut |key, _| {
+    txn.scan(&keys::push(txn.push_id(txn.head.oldest_push)), keys::push(next), &mut |key, _| {
         oldest = keys::push_of(key);
         Ok(false)
     })?;
-    txn.head.oldest_push = oldest.unwrap_or(next).0;
+    txn.head.oldest_push = oldest.unwrap_or(next).counter();
     Ok(())
 }

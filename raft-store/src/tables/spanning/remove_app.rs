@@ -24,7 +24,6 @@ use crate::{
             db::Read as _,
             error::StoreError,
             keys::{self, Key},
-            position::GROUP,
             txn::Txn,
             value::Stored as _,
         },
@@ -76,9 +75,9 @@ fn remove_terminals(txn: &mut Txn<'_>, app: AppId, limit: usize) -> Result<Remov
 type Next = (Vec<(PushId, Option<u64>)>, Option<PushId>);
 
 fn next_pushes(txn: &Txn<'_>, app: AppId, after: PushId, limit: usize) -> Result<Next, StoreError> {
-    let first = after.max(PushId::new(GROUP, txn.head.oldest_push.saturating_sub(1)));
+    let first = after.max(txn.push_id(txn.head.oldest_push.saturating_sub(1)));
     let (mut found, mut last, mut work) = (Vec::new(), after, 0);
-    let end = keys::push(PushId::new(GROUP, txn.head.last_push + 1));
+    let end = keys::push(txn.push_id(txn.head.last_push + 1));
     txn.scan(&keys::after(keys::push(first)), end, &mut |key, bytes| {
         let row = PushRow::decode(key, bytes)?;
         last = keys::push_in(key)?;

@@ -2,9 +2,6 @@
 
 use cluster_proto::PushId;
 
-/// Upper 8 bits of every push id: the only Raft group so far.
-pub(crate) const GROUP: u8 = 0;
-
 /// Where in the log an entry stands.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct EntryPosition {

@@ -13,7 +13,7 @@ use std::{
 };
 
 use cluster_proto::{
-    AppId, AppReceipt, Level, PushId, State,
+    AppId, AppReceipt, Level, Partition, PushId, State,
     raft_rpc::ClusterId,
     rows::{FilterChunk, Head, KIND_AUDIENCE, KIND_QOS0, TimeRow, encode_set},
     settings::ClusterSettings,
@@ -160,6 +160,17 @@ impl<'a> Txn<'a> {
     /// The true time of the entry: what days, schedules and credentials go by.
     pub(crate) fn true_ms(&self) -> u64 {
         self.agreed.time.true_ms(self.head.at_ms)
+    }
+
+    /// The id that a counter of [`Head`] stands for.
+    pub(crate) fn push_id(&self, counter: u64) -> PushId {
+        PushId::new(self.agreed.partition, counter)
+    }
+
+    /// The id of a new push or wave.
+    pub(crate) fn take_push_id(&mut self) -> PushId {
+        self.head.last_push += 1;
+        self.push_id(self.head.last_push)
     }
 
     pub(crate) fn read<T: Stored>(&self, key: &Key) -> Result<Option<T>, StoreError> {
@@ -586,6 +597,8 @@ impl Read for Txn<'_> {
 /// What the members have agreed on, as of the last entry applied.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Agreed {
+    /// From the start: no command changes it.
+    pub(crate) partition: Partition,
     pub(crate) level: Level,
     pub(crate) settings: ClusterSettings,
     pub(crate) time: TimeRow,

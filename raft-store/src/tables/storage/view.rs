@@ -17,7 +17,7 @@ use super::{
     error::StoreError,
     keys::{self, Key},
     lock,
-    position::{EntryPosition, GROUP, Position},
+    position::{EntryPosition, Position},
     txn::{Agreed, Outcome},
 };
 
@@ -59,7 +59,7 @@ impl Read for View {
 impl View {
     pub(crate) fn applied(&self) -> Position {
         let Head { term, index, digest, at_ms, last_push, .. } = self.head;
-        Position { term, index, digest, at_ms, last_push: PushId::new(GROUP, last_push) }
+        Position { term, index, digest, at_ms, last_push: PushId::new(self.agreed.partition, last_push) }
     }
 
     pub(crate) fn position(&self) -> EntryPosition {

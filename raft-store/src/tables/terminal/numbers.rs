@@ -14,7 +14,6 @@ use crate::tables::{
         db::{Read as _, read},
         error::StoreError,
         keys::{self, Key},
-        position::GROUP,
         txn::Txn,
         value,
         view::View,
@@ -99,7 +98,7 @@ pub(crate) fn free(txn: &mut Txn<'_>, no: TerminalNo) -> Result<(), StoreError> 
         return give_back(txn, no);
     }
     if let Some(mut row) = txn.read::<TerminalRow>(&keys::terminal(no))? {
-        let upto = PushId::new(GROUP, txn.head.last_push);
+        let upto = txn.push_id(txn.head.last_push);
         row.waits_for = Some(upto);
         txn.put(keys::terminal(no), &row);
         txn.put(keys::lent_waiting(upto, no), &());
@@ -109,7 +108,7 @@ pub(crate) fn free(txn: &mut Txn<'_>, no: TerminalNo) -> Result<(), StoreError> 
 
 /// Gives back numbers whose pushes are purged, at most `limit`.
 pub(crate) fn give_back_purged(txn: &mut Txn<'_>, limit: usize) -> Result<(), StoreError> {
-    let oldest = PushId::new(GROUP, txn.head.oldest_push);
+    let oldest = txn.push_id(txn.head.oldest_push);
     let mut purged = Vec::new();
     txn.scan(&keys::lent_waiting_all(), keys::lent_waiting(oldest, TerminalNo(0)), &mut |key, _| {
         purged.push(Key::from(key));
