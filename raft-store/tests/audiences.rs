@@ -269,6 +269,31 @@ fn a_session_refuses_more_subscriptions_than_the_most_and_keeps_what_it_has() {
 }
 
 #[test]
+fn session_expiry_stops_at_its_bound_of_rows_and_ends_each_session_as_a_whole() {
+    let mut store = Store::new();
+    store.apply(CommandBody::Raise { level: Level::SETTINGS, settings: store.tables.settings() });
+    // The first alone is over the bound of 10,000; the next two stay just below it, and the last would reach it.
+    for (n, len) in (0..).zip([10_001, 9_998, 1, 1]) {
+        let subscription = |n| Subscription {
+            filter: format!("f/{n}"),
+            qos: Qos::AtLeastOnce,
+            options: SubscriptionOptions::default(),
+        };
+        let subscriptions = (0..len).map(subscription).collect();
+        store.connect(open(&holder(n), 1));
+        store.apply(CommandBody::Subscribe { holder: holder(n), subscriptions });
+        store.lose(&holder(n), 1);
+    }
+    store.at_ms += 1_000;
+    for left in [3, 1, 0] {
+        assert!(store.tables.sessions_due(store.at_ms));
+        store.apply(CommandBody::ExpireSessions { limit: 100 });
+        assert_eq!(store.tables.sessions_len(), left);
+        assert_eq!(store.tables.subscriptions(TerminalNo::UNREGISTERED_FIRST), []);
+    }
+}
+
+#[test]
 fn an_older_connection_cannot_take_a_session_back() {
     let mut store = Store::new();
     let open = |number| CommandBody::OpenSession(open(&connection(1, 1, number), 60));

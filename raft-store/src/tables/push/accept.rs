@@ -69,9 +69,8 @@ pub(crate) fn push(
             release,
             audience: AudienceRow::Small(Vec::new()),
         };
-        if let Some(IdempotencyKey { key, digest }) = idempotency {
-            let row = IdempotencyRow { push, digest: *digest, audience: row.audience_len };
-            txn.insert(keys::idempotency(message.app, key), &row);
+        if let Some(key) = idempotency {
+            remember(txn, key, push, &row);
         }
         txn.insert(keys::payload(push), &message);
         store(txn, PushSets { id: push, row, part: Slice::All }, audience, &qos0.0)?
@@ -94,6 +93,12 @@ pub(crate) fn push(
         collapses,
     })));
     Ok(push)
+}
+
+/// The same call again is answered with this push.
+fn remember(txn: &mut Txn<'_>, call: &IdempotencyKey, push: PushId, row: &PushRow) {
+    let first = IdempotencyRow { push, digest: call.digest, audience: row.audience_len };
+    txn.insert(keys::idempotency(row.app, &call.key), &first);
 }
 
 /// Nobody subscribes to the topic: nothing will ever be asked about it, so nothing is written.

@@ -180,48 +180,81 @@ impl<'a> Rows<'a> {
         if limit == 0 || after >= upto {
             return Ok(Vec::new());
         }
-        let Self { view, no, now_ms, own, of_block } = self;
-        let (view, no, now_ms) = (*view, *no, *now_ms);
-        let first = PushId(after.0 + 1);
-        let is_live = |value: &OwedValue| !value.withdrawn && !value.held && value.expires_at_ms > now_ms;
-        let of = |push, value: &OwedValue| value.wave.map_or(push, |wave| wave.push);
-        let mut owed = Vec::new();
+        let (ids, mut owed) = ((PushId(after.0 + 1), upto), Vec::new());
+        self.add_own(urgent, ids, limit, &mut owed)?;
+        self.add_of_block(urgent, ids, limit, &mut owed)?;
+        self.add_planned(urgent, ids, &mut owed)?;
+        owed.sort_unstable_by_key(|row| row.push);
+        owed.truncate(limit);
+        Ok(owed)
+    }
+
+    /// By rows of its own: up to `limit` small pushes, and as many broad ones.
+    fn add_own(
+        &mut self,
+        urgent: bool,
+        (first, upto): (PushId, PushId),
+        limit: usize,
+        owed: &mut Vec<OwedRow>,
+    ) -> Result<(), StoreError> {
+        let Self { view, no, now_ms, .. } = *self;
         for key in [keys::owed, keys::owed_broad] {
             let before = owed.len();
             let visit: Visit<'_> = &mut |key, bytes| {
                 let (push, value) = (keys::push_in(key)?, OwedValue::decode(key, bytes)?);
-                let of = of(push, &value);
-                if is_live(&value) && !is_replaced(view, &value, of, no)? {
+                let of = value.wave.map_or(push, |wave| wave.push);
+                if is_live(&value, now_ms) && !is_replaced(view, &value, of, no)? {
                     let OwedValue { qos0, expires_at_ms, .. } = value;
                     owed.push(OwedRow { push, of, urgent, qos0, expires_at_ms });
                 }
                 Ok(owed.len() - before < limit)
             };
-            own.visit(&key(urgent, no, first), &keys::after(key(urgent, no, upto)), visit)?;
+            self.own.visit(&key(urgent, no, first), &keys::after(key(urgent, no, upto)), visit)?;
         }
-        let in_rows = owed.len();
+        Ok(())
+    }
+
+    /// By the rows of its block: up to `limit` pushes without a plan.
+    fn add_of_block(
+        &mut self,
+        urgent: bool,
+        (first, upto): (PushId, PushId),
+        limit: usize,
+        owed: &mut Vec<OwedRow>,
+    ) -> Result<(), StoreError> {
+        let Self { view, no, now_ms, .. } = *self;
+        let before = owed.len();
         let block = no.block();
         let end = keys::after(keys::block_pending(urgent, block, upto));
         // From the begin of the lot, as those who count: both find the same runs.
-        let from = if after.0 == 0 {
+        let from = if first == PushId(1) {
             keys::block_pendings(urgent, block)
         } else {
             keys::block_pending(urgent, block, first)
         };
-        of_block.visit(from, &end, &mut |key, bytes, sets| {
+        self.of_block.visit(from, &end, &mut |key, bytes, sets| {
             let (push, value) = (keys::push_in(key)?, OwedValue::decode(key, bytes)?);
-            if is_live(&value) && !is_replaced(view, &value, push, no)? {
+            if is_live(&value, now_ms) && !is_replaced(view, &value, push, no)? {
                 let (qos0, expires_at_ms) = (sets.qos0.contains(no.0), value.expires_at_ms);
                 owed.push(OwedRow { push, of: push, urgent, qos0, expires_at_ms });
             }
-            Ok(owed.len() - in_rows < limit)
-        })?;
-        // Of those with a plan all are looked at: they lie by their own ids, not by those of their waves.
-        let planned = keys::block_planneds(urgent, block);
+            Ok(owed.len() - before < limit)
+        })
+    }
+
+    /// Of those with a plan all are looked at: they lie by their own ids, not by those of their waves.
+    fn add_planned(
+        &mut self,
+        urgent: bool,
+        (first, upto): (PushId, PushId),
+        owed: &mut Vec<OwedRow>,
+    ) -> Result<(), StoreError> {
+        let Self { view, no, now_ms, .. } = *self;
+        let planned = keys::block_planneds(urgent, no.block());
         let end = keys::prefix_end(&planned);
-        of_block.visit(planned, &end, &mut |key, bytes, sets| {
+        self.of_block.visit(planned, &end, &mut |key, bytes, sets| {
             let (of, value) = (keys::push_in(key)?, OwedValue::decode(key, bytes)?);
-            if is_live(&value)
+            if is_live(&value, now_ms)
                 && let Some((push, _)) = waves::with_terminal(view, of, no)?
                 && (first..=upto).contains(&push)
                 && !is_replaced(view, &value, of, no)?
@@ -230,11 +263,12 @@ impl<'a> Rows<'a> {
                 owed.push(OwedRow { push, of, urgent, qos0, expires_at_ms });
             }
             Ok(true)
-        })?;
-        owed.sort_unstable_by_key(|row| row.push);
-        owed.truncate(limit);
-        Ok(owed)
+        })
     }
+}
+
+fn is_live(value: &OwedValue, now_ms: u64) -> bool {
+    !value.withdrawn && !value.held && value.expires_at_ms > now_ms
 }
 
 /// Whether it is handed out to the terminal no more, because a newer push replaces it.

@@ -92,22 +92,7 @@ fn coalesced(view: &View, from: ReceiptCursor, limits: PageLimits) -> Result<Rec
     let app = from.app();
     let mut page = ReceiptPage { is_end: false, ..ReceiptPage::empty(from) };
     let At::Coalescing { then, upto, push, mut block } = from.at else { return Ok(page) };
-    let mut pushes = Vec::new();
-    let mut looked_at = 0;
-    let mut next = PushId(upto.0.saturating_add(1));
-    view.scan(&keys::push(push), keys::push(next), &mut |key, bytes| {
-        let id = keys::push_of(key).ok_or_else(|| StoreError::damaged("push key", key))?;
-        let row = PushRow::decode(key, bytes)?;
-        if row.app == app {
-            pushes.push(PushSets { id, row, part: Slice::All });
-        }
-        looked_at += 1;
-        if looked_at >= PUSHES_PER_PAGE {
-            next = PushId(id.0 + 1);
-            return Ok(false);
-        }
-        Ok(true)
-    })?;
+    let (pushes, next) = next_pushes(view, app, push, upto)?;
     let at = |push: PushId, block| ReceiptCursor::coalescing(app, then, upto, push, block);
     let row = |place: ReceiptCursor, next, deltas| {
         // Only the row that was asked for may have been told in part.
@@ -149,6 +134,32 @@ fn coalesced(view: &View, from: ReceiptCursor, limits: PageLimits) -> Result<Rec
     }
     page.next = deltas;
     Ok(page)
+}
+
+/// The pushes of an app among the next [`PUSHES_PER_PAGE`] of `first..=upto`, and where to go on.
+fn next_pushes(
+    view: &View,
+    app: AppId,
+    first: PushId,
+    upto: PushId,
+) -> Result<(Vec<PushSets>, PushId), StoreError> {
+    let mut pushes = Vec::new();
+    let mut looked_at = 0;
+    let mut next = PushId(upto.0.saturating_add(1));
+    view.scan(&keys::push(first), keys::push(next), &mut |key, bytes| {
+        let id = keys::push_of(key).ok_or_else(|| StoreError::damaged("push key", key))?;
+        let row = PushRow::decode(key, bytes)?;
+        if row.app == app {
+            pushes.push(PushSets { id, row, part: Slice::All });
+        }
+        looked_at += 1;
+        if looked_at >= PUSHES_PER_PAGE {
+            next = PushId(id.0 + 1);
+            return Ok(false);
+        }
+        Ok(true)
+    })?;
+    Ok((pushes, next))
 }
 
 /// How a push stands in a range of blocks from `block`, and where the next range begins.

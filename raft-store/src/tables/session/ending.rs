@@ -15,7 +15,12 @@ use crate::{
         Tables,
         push::abandon,
         session,
-        storage::{db::Read as _, error::StoreError, keys, txn::Txn},
+        storage::{
+            db::Read as _,
+            error::StoreError,
+            keys::{self, Key},
+            txn::Txn,
+        },
         subscription,
         terminal::numbers,
     },
@@ -130,28 +135,32 @@ pub(crate) fn end_of_lent(txn: &mut Txn<'_>, app: AppId, id: &TerminalId) -> Res
 pub(crate) fn removable(txn: &Txn<'_>, nos: &[TerminalNo]) -> Result<usize, StoreError> {
     // What many in a block are owed is looked at once for all of them, so the first one's costs nothing more.
     let mut blocks: BTreeSet<u16> = nos.first().map(|no| no.block()).into_iter().collect();
-    let mut left = REMOVED_ROWS_MAX;
-    for (n, no) in nos.iter().enumerate() {
-        let mut rows = vec![keys::subscriptions(*no), keys::outbounds(*no), keys::inbounds(*no)];
-        rows.push(keys::owed_all(*no));
+    with_room(txn, nos, |no| {
+        let mut rows = vec![keys::subscriptions(no), keys::outbounds(no), keys::inbounds(no)];
+        rows.push(keys::owed_all(no));
         if blocks.insert(no.block()) {
             rows.push(keys::block_owed_all(no.block()));
         }
-        for rows in rows {
-            left -= txn.keys(&rows, left)?.len();
-        }
-        if left == 0 {
-            return Ok(n.max(1));
-        }
-    }
-    Ok(nos.len())
+        rows
+    })
 }
 
 /// The same of sessions that end, by their subscriptions.
 fn endable(txn: &Txn<'_>, nos: &[TerminalNo]) -> Result<usize, StoreError> {
+    with_room(txn, nos, |no| [keys::subscriptions(no)])
+}
+
+/// How many of `nos` have fewer than [`REMOVED_ROWS_MAX`] rows together, under the prefixes of each; at least the first.
+fn with_room<P: IntoIterator<Item = Key>>(
+    txn: &Txn<'_>,
+    nos: &[TerminalNo],
+    mut prefixes: impl FnMut(TerminalNo) -> P,
+) -> Result<usize, StoreError> {
     let mut left = REMOVED_ROWS_MAX;
     for (n, no) in nos.iter().enumerate() {
-        left -= txn.keys(&keys::subscriptions(*no), left)?.len();
+        for prefix in prefixes(*no) {
+            left -= txn.keys(&prefix, left)?.len();
+        }
         if left == 0 {
             return Ok(n.max(1));
         }
