@@ -52,7 +52,8 @@ ours carillon-text
 ours net         cluster-proto carillon-text
 ours edge        net fabric-core cluster-proto
 ours control     net raft-store fabric-core cluster-proto
-ours carillon    control edge net raft-store fabric-core cluster-proto carillon-commit carillon-text
+ours api         control net raft-store fabric-core cluster-proto carillon-text
+ours carillon    api control edge net raft-store fabric-core cluster-proto carillon-commit carillon-text
 ours chaos-sys
 ours chaos-tests cluster-proto chaos-sys
 ours conformance-tests chaos-tests
@@ -60,6 +61,7 @@ ours load-test   cluster-proto carillon-text
 free fabric-core tokio quinn tonic rustls socket2 rand openraft rocksdb
 free edge        openraft rocksdb tonic
 free control     rumqttd tonic
+free api         rumqttd
 free raft-store  quinn tonic rustls rumqttd
 
 [ "$broken" -eq 0 ] || exit 1

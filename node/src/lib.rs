@@ -1,10 +1,8 @@
-//! Carillon as a library: what the `carillon` binary is made of. I/O and wiring only; decisions are in
-//! `fabric-core`, storage is in `raft-store`.
+//! What the `carillon` binary is made of: its command line, its config, and the node that is put together from the crates
+//! `edge`, `control` and `api`.
 
-pub mod api;
 pub mod cli;
 pub mod config;
 pub mod node;
-mod receipts;
+mod private_file;
 pub mod telemetry;
-pub mod webhook;

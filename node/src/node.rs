@@ -5,8 +5,10 @@
 //!  stop:   not ready ► edge drains ► API ► leadership handed over, storage closed ► QUIC
 //! ```
 
+mod api_server;
 mod certificates;
 mod cluster_settings;
+mod control_role;
 mod edge_role;
 mod membership;
 mod open_files;
@@ -14,18 +16,11 @@ mod open_files;
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use anyhow::Context as _;
-use control::{
-    ControlHandle, Settings,
-    raft::{QuicTransport, RaftServer},
-};
-use edge::{EdgeHandle, Readiness};
-use net::{
-    Certificates, Endpoint, Identity, Roles, level::ToldLevel, link::Dialler, quic::Alpn, tls::Reload,
-    tokens::Keyring,
-};
-use raft_store::{Agreement, ControlGroup, Options};
+use api::telemetry::{self, Condition, Health, http::Pages};
+use edge::EdgeHandle;
+use net::{Certificates, Endpoint, Roles, level::ToldLevel, quic::Alpn, tls::Reload, tokens::Keyring};
 use rustix::{
-    fs::Mode,
+    fs,
     process::{Signal, getpid, kill_process, umask},
 };
 use tokio::{
@@ -37,11 +32,10 @@ use tokio::{
 };
 
 pub use self::certificates::{check_certificates, open_keys};
+use self::control_role::Control;
 use crate::{
-    api,
     config::{self, Config},
-    telemetry::{self, Condition, Health, http::Pages},
-    webhook,
+    private_file::write_secret,
 };
 
 /// Terminals are told to go elsewhere within this time; after it connections are cut.
@@ -70,7 +64,7 @@ where
     F: Future<Output = anyhow::Result<()>>,
 {
     // What it stores is for its owner alone, whoever writes the file: RocksDB knows no other way.
-    umask(Mode::RWXG | Mode::RWXO);
+    umask(fs::Mode::RWXG | fs::Mode::RWXO);
     let start = |name: &str, count: Option<usize>| {
         let mut threads = runtime::Builder::new_multi_thread();
         if let Some(count) = count {
@@ -92,7 +86,7 @@ where
 /// Runs the node of `config` until it is told to stop or cannot go on.
 pub async fn run(config: Config, threads: Threads) -> anyhow::Result<()> {
     let certificates = Certificates::load(&certificates::paths(&config)?)?;
-    let node = Node::start(config, certificates, api::Mode::Cluster, &threads).await?;
+    let node = Node::start(config, certificates, Mode::Cluster, threads).await?;
     node.run_until_stopped().await
 }
 
@@ -101,7 +95,7 @@ pub async fn dev(config: Config, threads: Threads) -> anyhow::Result<()> {
     let data_dir = config.node.data_dir.clone();
     std::fs::create_dir_all(&data_dir).with_context(|| format!("create {}", data_dir.display()))?;
     let certificates = Certificates::ephemeral(&data_dir.join("certs"), config.node_id())?;
-    let node = Node::start(config, certificates, api::Mode::Dev, &threads).await?;
+    let node = Node::start(config, certificates, Mode::Dev, threads).await?;
     if let Err(error) = node.found_alone().await {
         node.stop().await;
         return Err(error);
@@ -109,113 +103,105 @@ pub async fn dev(config: Config, threads: Threads) -> anyhow::Result<()> {
     node.run_until_stopped().await
 }
 
-/// A running node.
-struct Node {
+/// How a node was started.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Mode {
+    /// With the certificates of its config.
+    Cluster,
+    /// With certificates that it made itself, and an API in clear.
+    Dev,
+}
+
+/// What every node has, whatever its roles.
+struct Base {
     config: Config,
+    threads: Threads,
     health: Health,
     endpoint: Endpoint,
-    control: Option<Control>,
-    edge: Option<EdgeHandle>,
-    api: api::Server,
+    /// Certificates that SIGHUP reads again.
+    tls: Vec<Arc<dyn Reload>>,
     /// Tasks that end with the process.
     background: Vec<JoinHandle<()>>,
 }
 
-struct Control {
-    handle: ControlHandle,
-    webhooks: webhook::WebhookStates,
-    actor: JoinHandle<()>,
+impl Base {
+    async fn start(
+        config: Config,
+        certificates: &Certificates,
+        mode: Mode,
+        threads: Threads,
+    ) -> anyhow::Result<Self> {
+        open_files::raise_limit();
+        let metrics = telemetry::metrics::install()?;
+        let roles = roles(&config);
+        certificates::check_identity(&config, certificates)?;
+        open_keys(&config).iter().for_each(|warning| tracing::warn!("{warning}"));
+        let health = Health::new(&conditions(roles));
+        let http = listen_tcp(config.http.address, "http.address").await?;
+        let background =
+            vec![tokio::spawn(telemetry::http::serve(http, Pages { health: health.clone(), metrics }))];
+        let alpns: &[Alpn] = if roles.control { &[Alpn::Raft, Alpn::Link] } else { &[] };
+        let endpoint = {
+            let _network = threads.network.enter();
+            Endpoint::bind(config.link.address, certificates, alpns)?
+        };
+        let mut tls: Vec<Arc<dyn Reload>> = Vec::new();
+        if mode == Mode::Cluster {
+            tls.push(Arc::new(certificates::of_links(&config, &endpoint, certificates)?));
+        }
+        Ok(Self { config, threads, health, endpoint, tls, background })
+    }
+}
+
+/// A running node.
+struct Node {
+    base: Base,
+    control: Option<Control>,
+    edge: Option<EdgeHandle>,
+    api: api::Server,
 }
 
 impl Node {
     async fn start(
         config: Config,
         certificates: Certificates,
-        mode: api::Mode,
-        threads: &Threads,
+        mode: Mode,
+        threads: Threads,
     ) -> anyhow::Result<Self> {
-        open_files::raise_limit();
-        let metrics = telemetry::metrics::install()?;
-        let roles = Roles { control: config.node.roles.control, edge: config.node.roles.edge };
-        certificates::check_identity(&config, &certificates)?;
-        open_keys(&config).iter().for_each(|warning| tracing::warn!("{warning}"));
-        let health = Health::new(&conditions(roles));
-        let http = listen_tcp(config.http.address, "http.address").await?;
-        let mut background =
-            vec![tokio::spawn(telemetry::http::serve(http, Pages { health: health.clone(), metrics }))];
-        let alpns: &[Alpn] = if roles.control { &[Alpn::Raft, Alpn::Link] } else { &[] };
-        let endpoint = {
-            let _network = threads.network.enter();
-            Endpoint::bind(config.link.address, &certificates, alpns)?
-        };
-        let mut tls: Vec<Arc<dyn Reload>> = Vec::new();
-        if mode == api::Mode::Cluster {
-            tls.push(Arc::new(certificates::of_links(&config, &endpoint, &certificates)?));
-        }
-        let api_keyring = Keyring::default();
+        let roles = roles(&config);
+        let mut base = Base::start(config, &certificates, mode, threads).await?;
+        let (api_keyring, level) = (Keyring::default(), ToldLevel::default());
         let control = match roles.control {
-            true => {
-                Some(Control::start(&config, &endpoint, threads, api_keyring.clone(), &mut background).await?)
-            }
+            true => Some(Control::start(&mut base, api_keyring.clone()).await?),
             false => None,
         };
-        let handle = control.as_ref().map(|control| (control.handle.clone(), control.webhooks.clone()));
-        if let Some(Control { handle, .. }) = &control {
-            background.push(tokio::spawn(membership::watch(handle.clone(), health.clone())));
-            background.push(tokio::spawn(watch_tables(handle.group().agreement(), health.clone())));
-        }
+        let handle = control.as_ref().map(|control| &control.handle);
         // Without a control role the API has no keys but those that the edge gets over its link.
         let edge_keyring = if roles.control { Keyring::default() } else { api_keyring.clone() };
-        let told = ToldLevel::default();
-        let callers_max = open_files::callers_max(&config);
-        let api =
-            api::Server::start(&config, mode, api_keyring, health.clone(), handle, told.clone(), callers_max)
-                .await?;
-        tls.extend(api.tls());
+        let api = api_server::start(&mut base, mode, handle, api_keyring, level.clone()).await?;
         let edge = match roles.edge {
-            true => {
-                let mqtt = edge_role::mqtt_tls(&config)?;
-                tls.extend(mqtt.clone().map(|tls| tls as Arc<dyn Reload>));
-                let dialler = match &control {
-                    Some(control) => {
-                        let edge = Identity { node: config.node_id(), roles };
-                        let open = control::local_links(control.handle.clone(), edge);
-                        Dialler::with_own(endpoint.clone(), config.advertised().link, open)
-                    }
-                    None => endpoint.clone().into(),
-                };
-                Some(
-                    edge_role::start(
-                        &config,
-                        mqtt,
-                        dialler,
-                        &threads.hub,
-                        (edge_keyring, told),
-                        &health,
-                        &mut background,
-                    )
-                    .await?,
-                )
-            }
+            true => Some(edge_role::start(&mut base, handle, edge_keyring, level).await?),
             false => None,
         };
-        background.push(tokio::spawn(certificates::reload_on_hangup(tls)));
-        background.push(tokio::spawn(certificates::watch_refusals(endpoint.clone(), health.clone())));
-        health.met(Condition::Serving);
-        Ok(Self { config, health, endpoint, control, edge, api, background })
+        base.background.extend([
+            tokio::spawn(certificates::reload_on_hangup(base.tls.clone())),
+            tokio::spawn(certificates::watch_refusals(base.endpoint.clone(), base.health.clone())),
+        ]);
+        base.health.met(Condition::Serving);
+        Ok(Self { base, control, edge, api })
     }
 
     /// `carillon dev`: the first start founds a cluster of this node and leaves the admin token where the CLI looks.
     async fn found_alone(&self) -> anyhow::Result<()> {
         let Some(control) = &self.control else { return Ok(()) };
-        let token_file = self.config.node.data_dir.join(config::ADMIN_TOKEN_FILE);
-        let token = api::found_alone(&control.handle, self.config.advertised()).await?;
-        crate::cli::write_secret(&token_file, &token)?;
+        let token_file = self.base.config.node.data_dir.join(config::ADMIN_TOKEN_FILE);
+        let token = api::found_alone(&control.handle, self.base.config.advertised()).await?;
+        write_secret(&token_file, &token)?;
         Ok(())
     }
 
     async fn run_until_stopped(self) -> anyhow::Result<()> {
-        tracing::info!(node = self.config.node.id, "started");
+        tracing::info!(node = self.base.config.node.id, "started");
         let mut terminate = signal(SignalKind::terminate())?;
         let mut interrupt = signal(SignalKind::interrupt())?;
         let failed = async {
@@ -249,19 +235,16 @@ impl Node {
     }
 
     async fn stop(self) {
-        self.health.unmet(Condition::Serving, "stopping");
+        self.base.health.unmet(Condition::Serving, "stopping");
         if let Some(edge) = self.edge {
             edge.drain(DRAIN_MAX).await;
         }
         self.api.stop().await;
         if let Some(control) = self.control {
-            // Hands leadership over, joins Raft's threads and closes the log. The tables are closed by whoever lets go of
-            // them last.
-            control.handle.group().clone().shutdown().await;
-            control.actor.abort();
+            control.stop().await;
         }
-        self.endpoint.close().await;
-        self.background.iter().for_each(JoinHandle::abort);
+        self.base.endpoint.close().await;
+        self.base.background.iter().for_each(JoinHandle::abort);
         tracing::info!("stopped");
     }
 }
@@ -271,78 +254,6 @@ fn end_at_once() -> ! {
     // There is always a process to end.
     let _ = kill_process(getpid(), Signal::KILL);
     std::process::abort()
-}
-
-impl Control {
-    async fn start(
-        config: &Config,
-        endpoint: &Endpoint,
-        threads: &Threads,
-        keyring: Keyring,
-        background: &mut Vec<JoinHandle<()>>,
-    ) -> anyhow::Result<Self> {
-        let options = group_options(config);
-        let transport = Arc::new(QuicTransport::new(endpoint.clone()));
-        let (group, effects) = ControlGroup::start(options, transport).await?;
-        background.push(tokio::spawn(cluster_settings::tell_ignored(group.clone(), config.clone())));
-        let settings = Settings {
-            ttl_max_ms: millis(config.push.ttl_max),
-            retention_ms: millis(config.push.retention),
-            receipts_retention_ms: millis(config.receipts.retention),
-            receipts_bytes_max: config.receipts.bytes_max.0,
-        };
-        let raft = RaftServer::new(Arc::new(group.clone()));
-        let (handle, actor) = ControlHandle::new(group, effects, settings, keyring);
-        let webhooks = webhook::WebhookStates::default();
-        let accept = accept_connections(endpoint.clone(), raft, handle.clone());
-        background.push(tokio::spawn(webhook::run(
-            handle.clone(),
-            webhook::Settings::of(&config.webhook)?,
-            webhooks.clone(),
-        )));
-        background.push(threads.network.spawn(accept));
-        Ok(Self { handle, webhooks, actor: threads.hub.spawn(actor) })
-    }
-}
-
-/// Every QUIC connection of another node, by what it wants to speak. Ends with the endpoint.
-async fn accept_connections(endpoint: Endpoint, raft: RaftServer, handle: ControlHandle) {
-    while let Some(connection) = endpoint.accept().await {
-        let (raft, handle) = (raft.clone(), handle.clone());
-        tokio::spawn(async move {
-            match connection.alpn {
-                Alpn::Raft => raft.serve(connection).await,
-                Alpn::Link => control::serve_link(handle, connection).await,
-            }
-        });
-    }
-}
-
-/// Without a majority that agrees nobody knows who is wrong, and all nodes going unready would be worse than that.
-async fn watch_tables(mut agreement: watch::Receiver<Agreement>, health: Health) {
-    loop {
-        let now = agreement.borrow_and_update().clone();
-        match now {
-            Agreement::Agrees => health.met(Condition::Tables),
-            Agreement::Differs { .. } => health.unmet(Condition::Tables, now.to_string()),
-            Agreement::Undecided { .. } => health.met_but(Condition::Tables, now.to_string()),
-        }
-        if agreement.changed().await.is_err() {
-            return;
-        }
-    }
-}
-
-async fn watch_edge(mut ready: watch::Receiver<Readiness>, health: Health) {
-    loop {
-        match &*ready.borrow_and_update() {
-            Ok(()) => health.met(Condition::Link),
-            Err(why) => health.unmet(Condition::Link, why),
-        }
-        if ready.changed().await.is_err() {
-            return;
-        }
-    }
 }
 
 async fn wait_failed(mut failed: watch::Receiver<Option<String>>) -> String {
@@ -356,6 +267,10 @@ async fn wait_failed(mut failed: watch::Receiver<Option<String>>) -> String {
     }
 }
 
+fn roles(config: &Config) -> Roles {
+    Roles { control: config.node.roles.control, edge: config.node.roles.edge }
+}
+
 fn conditions(roles: Roles) -> Vec<Condition> {
     let mut conditions = vec![Condition::Serving];
     if roles.control {
@@ -365,21 +280,6 @@ fn conditions(roles: Roles) -> Vec<Condition> {
         conditions.push(Condition::Link);
     }
     conditions
-}
-
-fn group_options(config: &Config) -> Options {
-    Options {
-        heartbeat: config.raft.heartbeat,
-        election_timeout: (config.raft.election_timeout_min, config.raft.election_timeout_max),
-        log_keep: config.raft.log_keep,
-        snapshot_every: config.raft.snapshot_every,
-        settings: cluster_settings::of(config),
-        cache_bytes: config.storage.cache.0 as usize,
-        disk_reserve_bytes: config.storage.disk_reserve.0,
-        has_peers: config.cluster.seeds.len() > 1,
-        release: net::version::release().to_owned(),
-        ..Options::new(config.node_id(), config.advertised(), config.node.data_dir.clone())
-    }
 }
 
 /// A TCP listener, or what to do about it.

@@ -16,7 +16,7 @@ use crate::kept::{self, Facts};
 fn every_released_metric_is_documented_and_shown_with_its_type_and_labels() {
     let (page, documented) = (page(), documented());
     let mut code = String::new();
-    ["../node/src", "../net/src", "../edge/src", "../control/src", "../raft-store/src"]
+    ["../node/src", "../api/src", "../net/src", "../edge/src", "../control/src", "../raft-store/src"]
         .iter()
         .for_each(|dir| read_all(Path::new(dir), &mut code));
     let texts = |facts: Vec<&Fact>| facts.iter().map(|fact| fact.text.clone()).collect::<Facts>();

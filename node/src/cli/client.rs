@@ -2,6 +2,7 @@
 
 use std::{future::Future, net::IpAddr, path::PathBuf, time::Duration};
 
+use api::{CONTROL_API, NODE_NAME, first_to_answer, reason, status};
 use net::pem;
 use tokio::time::{Instant, timeout};
 use tonic::{
@@ -11,10 +12,7 @@ use tonic::{
 };
 
 use super::{Failure, args::Shared, files};
-use crate::{
-    api::{answering, forward::CONTROL_API, reason, server::NODE_NAME, status},
-    config::{ADMIN_TOKEN_FILE, DATA_DIR},
-};
+use crate::config::{ADMIN_TOKEN_FILE, DATA_DIR};
 
 const CONNECT_WITHIN: Duration = Duration::from_secs(2);
 /// One try: longer than a node looks for a leader.
@@ -181,7 +179,7 @@ impl Client {
             let channel = node.endpoint.connect_lazy();
             ((at, channel.clone()), channel)
         });
-        if let Some((at, channel)) = answering::first(connected.collect()).await {
+        if let Some((at, channel)) = first_to_answer(connected.collect()).await {
             self.nodes[at].channel = Some(channel);
             self.at = at;
         } else {

@@ -6,6 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use api::LOCAL_HEADER;
 use cluster_proto::admin;
 use serde::Serialize;
 use serde_json::json;
@@ -15,11 +16,10 @@ use super::{
     Failure,
     args::{ClusterCommand, NodeSpec},
     client::{self, Client, Repeat},
-    files::PrivateFile,
     output::{Out, table},
     settings,
 };
-use crate::api::forward::LOCAL_HEADER;
+use crate::private_file::PrivateFile;
 
 /// An election after a transfer of leadership takes well under a second.
 const NEW_LEADER_WITHIN: Duration = Duration::from_secs(5);

@@ -5,7 +5,7 @@
 //!
 //! - `args`: what can be typed.
 //! - `client`: calls to a cluster, over several addresses, repeated where that is safe.
-//! - one file per group of commands; `output`: tables, JSON, times; `files`: what is read, and secrets on disk;
+//! - one file per group of commands; `output`: tables, JSON, times; `files`: what is read;
 //!   `list` and `csv`: lists of terminals.
 
 mod apps;
@@ -34,8 +34,6 @@ use std::{fmt, process::ExitCode};
 
 use clap::CommandFactory as _;
 
-pub use self::files::write_secret;
-pub(crate) use self::output::time;
 use self::{
     args::{Cli, Command, Shared},
     client::Client,
@@ -132,12 +130,6 @@ fn run(cli: Cli) -> Result<(), Failure> {
             })
         }
     }
-}
-
-/// As typed, for tests with servers.
-#[cfg(test)]
-pub(crate) async fn run_line(line: &[&str]) -> Result<(), Failure> {
-    call(Cli::read(line).expect("a valid command line").command).await
 }
 
 async fn call(command: Command) -> Result<(), Failure> {

@@ -11,11 +11,11 @@ use super::{
     Failure,
     args::{Permissions, TerminalCommand},
     client::{self, Client, Repeat, refused},
-    files::PrivateFile,
     list::List,
     output::{Out, Table, note, table, time},
     registration,
 };
+use crate::private_file::PrivateFile;
 
 /// Ids in one call of a long list: bounded memory, and little to repeat when a call breaks.
 const CREDENTIALS_PER_CALL: usize = 2_000;

@@ -3,19 +3,17 @@
 use std::{collections::BTreeSet, os::unix::fs::PermissionsExt as _, sync::Arc, time::Duration};
 
 use anyhow::Context as _;
+use api::telemetry::{Condition, Health};
 use net::{
-    Certificates, Endpoint, LinkTls, Roles,
+    Certificates, Endpoint, LinkTls,
     certs::CertificatePaths,
     pem::{Authorities, Pair},
     tls::Reload,
 };
 use tokio::signal::unix::{SignalKind, signal};
 
-use super::edge_role;
-use crate::{
-    config::Config,
-    telemetry::{Condition, Health},
-};
+use super::{edge_role, roles};
+use crate::config::Config;
 
 /// Where it lies.
 pub(super) fn paths(config: &Config) -> anyhow::Result<CertificatePaths> {
@@ -71,7 +69,7 @@ pub fn open_keys(config: &Config) -> Vec<String> {
 
 /// The certificate and the config must speak of the same node.
 pub(super) fn check_identity(config: &Config, certificates: &Certificates) -> anyhow::Result<()> {
-    let roles = Roles { control: config.node.roles.control, edge: config.node.roles.edge };
+    let roles = roles(config);
     let identity = certificates.identity().context("the certificate of tls.cert is not a node's")?;
     anyhow::ensure!(
         identity.node == config.node_id(),

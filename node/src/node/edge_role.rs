@@ -3,33 +3,41 @@
 use std::sync::Arc;
 
 use anyhow::Context as _;
-use edge::{EdgeHandle, EdgeOptions, GateLimits, Kind, Limits, Listener, Listeners};
+use api::telemetry::{Condition, Health};
+use control::ControlHandle;
+use edge::{EdgeHandle, EdgeOptions, GateLimits, Kind, Limits, Listener, Listeners, Readiness};
 use fabric_core::mqtt::SessionConfig;
 use net::{
+    Identity,
     level::ToldLevel,
     link::Dialler,
-    tls::{Clients, TerminalTls, TlsSlot},
+    tls::{Clients, Reload, TerminalTls, TlsSlot},
     tokens::Keyring,
 };
-use tokio::{runtime::Handle, task::JoinHandle};
+use tokio::sync::watch;
 
-use super::{millis, open_files, watch_edge};
-use crate::{
-    config::{ClientAuth, ClientIdentity, Config},
-    telemetry::Health,
-};
+use super::{Base, millis, open_files, roles};
+use crate::config::{ClientAuth, ClientIdentity, Config};
 
-/// Starts it; `tls` is what [`mqtt_tls`] made.
+/// `control` is this node's, if it has that role. The edge keeps `keyring` and `level` as its leader tells them.
 pub(super) async fn start(
-    config: &Config,
-    tls: Option<Arc<TlsSlot>>,
-    dialler: Dialler,
-    hub: &Handle,
-    (keyring, level): (Keyring, ToldLevel),
-    health: &Health,
-    background: &mut Vec<JoinHandle<()>>,
+    base: &mut Base,
+    control: Option<&ControlHandle>,
+    keyring: Keyring,
+    level: ToldLevel,
 ) -> anyhow::Result<EdgeHandle> {
+    let config = &base.config;
+    let tls = mqtt_tls(config)?;
+    base.tls.extend(tls.clone().map(|tls| tls as Arc<dyn Reload>));
     let advertised = config.advertised();
+    let dialler = match control {
+        Some(control) => {
+            let edge = Identity { node: config.node_id(), roles: roles(config) };
+            let open = control::local_links(control.clone(), edge);
+            Dialler::with_own(base.endpoint.clone(), advertised.link.clone(), open)
+        }
+        None => base.endpoint.clone().into(),
+    };
     let mut control_seeds = config.cluster.seeds.clone();
     if config.node.roles.control {
         control_seeds.insert(0, advertised.link.clone());
@@ -46,9 +54,21 @@ pub(super) async fn start(
         level,
     };
     // The edge's keys come over the link, with or without a control role beside it.
-    let edge = edge::start(options, dialler, hub, Arc::new(keyring)).await?;
-    background.push(tokio::spawn(watch_edge(edge.ready(), health.clone())));
+    let edge = edge::start(options, dialler, &base.threads.hub, Arc::new(keyring)).await?;
+    base.background.push(tokio::spawn(watch_edge(edge.ready(), base.health.clone())));
     Ok(edge)
+}
+
+async fn watch_edge(mut ready: watch::Receiver<Readiness>, health: Health) {
+    loop {
+        match &*ready.borrow_and_update() {
+            Ok(()) => health.met(Condition::Link),
+            Err(why) => health.unmet(Condition::Link, why),
+        }
+        if ready.changed().await.is_err() {
+            return;
+        }
+    }
 }
 
 /// The config is checked: every value fits.
@@ -126,7 +146,7 @@ fn listeners(config: &Config, tls: Option<Arc<TlsSlot>>) -> Listeners {
 }
 
 /// What terminals see on the listeners with TLS: certificates of their own, or else the node's.
-pub(super) fn mqtt_tls(config: &Config) -> anyhow::Result<Option<Arc<TlsSlot>>> {
+fn mqtt_tls(config: &Config) -> anyhow::Result<Option<Arc<TlsSlot>>> {
     terminal_tls(config)?.map(|tls| TlsSlot::new("mqtt", move || tls.load())).transpose()
 }
 

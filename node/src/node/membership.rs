@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
+use api::telemetry::{Condition, Health};
 use cluster_proto::{NodeId, raft_rpc::Part};
 use control::ControlHandle;
 use tokio::time::sleep;
-
-use crate::telemetry::{Condition, Health};
 
 /// While there is no leader, the reason may change without a word.
 const LOOK_EVERY: Duration = Duration::from_secs(1);

@@ -1,8 +1,3 @@
-//! What operators look at: logs, metrics, health.
+//! The log of the process. Health and metrics are in [`api::telemetry`].
 
-pub mod health;
-pub mod http;
 pub mod logging;
-pub mod metrics;
-
-pub use health::{Condition, Health};

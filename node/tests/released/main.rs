@@ -1,10 +1,8 @@
 //! What was released still holds: what programs, scripts and configs in use rely on. See [`kept`].
 //!
-//! What takes running processes to see is in `conformance-tests/tests/released.rs`.
+//! The API is compared in `api/src/tests/released/`, what takes running processes in `conformance-tests/tests/released/`.
 
-mod api;
 mod cli;
 mod config;
 mod kept;
-mod reasons;
 mod tokens;

@@ -6,6 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use api::{reason::Reason, status::code_name};
 use carillon_text::{Lines, Record, Records};
 use cluster_proto::{Audience, admin};
 use fabric_core::audience::{self, Text};
@@ -15,11 +16,7 @@ use serde_json::json;
 use tonic::Code;
 
 use super::{Client, Failure, Out, Repeat, client, files, priority, random_key, release, ttl_ms};
-use crate::{
-    api::{self, reason::Reason, status::code_name},
-    cli::release::ReleaseArgs,
-    config::parse_duration,
-};
+use crate::{cli::release::ReleaseArgs, config::parse_duration};
 
 /// Of one call; the server takes as many.
 const PUSHES_MAX: usize = 1_000;

@@ -1,0 +1,298 @@
+//! Who calls, and what they may do.
+//!
+//! A caller is known by an API token (`authorization: Bearer …`) or by an operator's client certificate. A control
+//! node that passes on an operator's call says so in a header, which counts only with that node's own certificate:
+//! an edge cannot make itself an operator. A certificate counts until its end, not for as long as its connection lasts.
+
+use std::{
+    sync::Arc,
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
+
+use cluster_proto::{AppId, credential::Scope};
+use futures_util::stream::{Stream, StreamExt as _};
+use http::{Extensions, HeaderMap, header::AUTHORIZATION};
+use net::{
+    identity::{Identity, Peer},
+    tls::Shown,
+    tokens::{ApiTokenCache, Keyring},
+};
+use tokio::time::timeout;
+use tonic::{
+    Request, Status,
+    transport::server::{TcpConnectInfo, TlsConnectInfo},
+};
+
+use crate::{reason::Reason, status};
+
+/// Set by a control node on the call of an operator that it passes on.
+pub(crate) const OPERATOR_HEADER: &str = "carillon-operator";
+/// Beside it: when that operator's certificate ends, Unix seconds.
+pub(crate) const OPERATOR_UNTIL_HEADER: &str = "carillon-operator-until";
+
+/// Verified tokens remembered, 36 bytes each.
+const TOKENS_MAX: usize = 4_096;
+
+/// A call that lasts outlives tokens and apps: its caller is looked at again this often.
+pub(crate) const CALLER_EVERY: Duration = Duration::from_secs(5);
+
+/// Verifies callers. Cheap to clone.
+#[derive(Clone, Debug)]
+pub(crate) struct Gate {
+    keyring: Keyring,
+    tokens: Arc<ApiTokenCache>,
+    clock: Arc<dyn Clock>,
+    /// Where services are.
+    apps: Option<AppNumbers>,
+}
+
+type FindApp = dyn Fn(&str) -> Option<AppId> + Send + Sync;
+
+/// Finds the number of an app by its name.
+#[derive(Clone)]
+struct AppNumbers(Arc<FindApp>);
+
+impl std::fmt::Debug for AppNumbers {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("AppNumbers")
+    }
+}
+
+/// The time tokens are compared with.
+pub(crate) trait Clock: Send + Sync + std::fmt::Debug {
+    /// Milliseconds since the epoch.
+    fn now_ms(&self) -> u64;
+}
+
+/// The clock of this machine.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct SystemClock;
+
+/// A verified caller.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Caller {
+    /// For logs.
+    pub name: String,
+    /// App it is limited to.
+    app: Option<String>,
+    app_id: Option<u32>,
+    scopes: Vec<Scope>,
+}
+
+/// The caller of a call that lasts.
+#[derive(Debug)]
+pub(crate) struct LastingCaller {
+    gate: Gate,
+    headers: HeaderMap,
+    extensions: Extensions,
+    scope: Scope,
+    caller: Caller,
+    looked_at_ms: u64,
+}
+
+impl LastingCaller {
+    /// Who it is, if it may still do what it began.
+    pub(crate) fn now(&mut self) -> Result<&Caller, Status> {
+        let now_ms = self.gate.now_ms();
+        if u128::from(now_ms.abs_diff(self.looked_at_ms)) >= CALLER_EVERY.as_millis() {
+            self.caller = self.gate.allow_still(&self.headers, &self.extensions, self.scope)?;
+            self.looked_at_ms = now_ms;
+        }
+        Ok(&self.caller)
+    }
+
+    /// What it sends next. It is looked at again while it sends nothing, too.
+    pub(crate) async fn next<T>(
+        &mut self,
+        requests: &mut (impl Stream<Item = Result<T, Status>> + Unpin),
+    ) -> Result<Option<T>, Status> {
+        loop {
+            match timeout(CALLER_EVERY, requests.next()).await {
+                Ok(Some(Ok(request))) => return self.now().map(|_| Some(request)),
+                Ok(end) => return end.transpose(),
+                Err(_) => {
+                    self.now()?;
+                }
+            }
+        }
+    }
+
+    /// Who it was when it was last looked at.
+    pub(crate) fn known(&self) -> &Caller {
+        &self.caller
+    }
+}
+
+impl Clock for SystemClock {
+    fn now_ms(&self) -> u64 {
+        let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
+    }
+}
+
+impl Gate {
+    /// Verifies with these keys.
+    pub(crate) fn new(keyring: Keyring) -> Self {
+        Self::with_clock(keyring, Arc::new(SystemClock))
+    }
+
+    /// With another clock.
+    pub(crate) fn with_clock(keyring: Keyring, clock: Arc<dyn Clock>) -> Self {
+        let tokens = Arc::new(ApiTokenCache::new(TOKENS_MAX));
+        Self { keyring, tokens, clock, apps: None }
+    }
+
+    /// The same gate, which tells tokens of an app from those of an earlier one of its name.
+    pub(crate) fn knowing_apps(self, find: impl Fn(&str) -> Option<AppId> + Send + Sync + 'static) -> Self {
+        Self { apps: Some(AppNumbers(Arc::new(find))), ..self }
+    }
+
+    /// Milliseconds since the epoch.
+    pub(crate) fn now_ms(&self) -> u64 {
+        self.clock.now_ms()
+    }
+
+    /// Whether tokens can be verified here at all.
+    pub(crate) fn has_keys(&self) -> bool {
+        !self.keyring.is_empty()
+    }
+
+    /// The caller of a request, if it may do `scope`.
+    pub(crate) fn allow<T>(&self, request: &Request<T>, scope: Scope) -> Result<Caller, Status> {
+        self.allow_still(request.metadata().as_ref(), request.extensions(), scope)
+    }
+
+    /// The caller of a call that lasts, if it may do `scope`, and what it sends.
+    pub(crate) fn allow_stream<T>(
+        &self,
+        request: Request<T>,
+        scope: Scope,
+    ) -> Result<(LastingCaller, T), Status> {
+        let caller = self.allow(&request, scope)?;
+        let (metadata, extensions, requests) = request.into_parts();
+        let (gate, headers, looked_at_ms) = (self.clone(), metadata.into_headers(), self.now_ms());
+        Ok((LastingCaller { gate, headers, extensions, scope, caller, looked_at_ms }, requests))
+    }
+
+    /// The same of a call that lasts, looked at again: its token may have expired, its app may be deleted.
+    pub(crate) fn allow_still(
+        &self,
+        headers: &HeaderMap,
+        extensions: &Extensions,
+        scope: Scope,
+    ) -> Result<Caller, Status> {
+        let caller = self.caller(headers, extensions)?;
+        self.check_app(&caller)?;
+        if caller.may(scope) { Ok(caller) } else { Err(lacks(&caller, scope)) }
+    }
+
+    /// A name may be given again when its app is deleted; a number never is.
+    fn check_app(&self, caller: &Caller) -> Result<(), Status> {
+        let (Some(apps), Some(name), Some(id)) = (&self.apps, &caller.app, caller.app_id) else {
+            return Ok(());
+        };
+        match (apps.0)(name) {
+            Some(now) if now.0 == id => Ok(()),
+            _ => Err(Reason::TokenInvalid.status(format!(
+                "the app {name:?} this token was issued for is deleted: ask for a new token"
+            ))),
+        }
+    }
+
+    /// If the call comes from an operator whose certificate has not ended: when it will, Unix seconds.
+    pub(crate) fn operator(&self, headers: &HeaderMap, extensions: &Extensions) -> Option<u64> {
+        operator_until_s(headers, extensions).filter(|until_s| self.now_ms() / 1_000 <= *until_s)
+    }
+
+    /// The caller of a raw request, whatever it may do.
+    pub(crate) fn caller(&self, headers: &HeaderMap, extensions: &Extensions) -> Result<Caller, Status> {
+        match operator_until_s(headers, extensions) {
+            Some(until_s) if self.now_ms() / 1_000 <= until_s => return Ok(Caller::operator()),
+            Some(_) if !headers.contains_key(AUTHORIZATION) => {
+                let why = "the operator's certificate has expired: `carillon certs operator` makes a new one";
+                return Err(Reason::OperatorNeeded.status(why));
+            }
+            _ => {}
+        }
+        if !self.has_keys() {
+            return Err(status::not_initialised());
+        }
+        let token = bearer(headers)?;
+        let claims = self.tokens.verify_api(&self.keyring, token, self.now_ms() / 1_000);
+        let claims = claims.map_err(|error| status::auth(&error))?;
+        Ok(Caller { name: claims.sub, app: claims.app, app_id: claims.app_id, scopes: claims.scopes })
+    }
+}
+
+impl Caller {
+    fn operator() -> Self {
+        Self { name: "operator".to_owned(), app: None, app_id: None, scopes: vec![Scope::Admin] }
+    }
+
+    /// Admin may everything; everybody may read.
+    fn may(&self, scope: Scope) -> bool {
+        let has = |scope| self.scopes.contains(&scope);
+        match scope {
+            Scope::Read => !self.scopes.is_empty(),
+            scope => has(scope) || has(Scope::Admin),
+        }
+    }
+
+    /// Checks that it may act in this app.
+    pub(crate) fn in_app(&self, name: &str) -> Result<(), Status> {
+        match &self.app {
+            Some(own) if own != name => {
+                Err(other_app(own, &format!("this token is for app {own:?}, not {name:?}")))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Checks that it is not limited to an app.
+    pub(crate) fn everywhere(&self) -> Result<(), Status> {
+        match &self.app {
+            Some(own) => Err(other_app(own, &format!("this token is for app {own:?} only"))),
+            None => Ok(()),
+        }
+    }
+}
+
+/// If the call comes from an operator, directly or through a control node: the end of the certificates it rests on.
+fn operator_until_s(headers: &HeaderMap, extensions: &Extensions) -> Option<u64> {
+    let chain = extensions.get::<TlsConnectInfo<TcpConnectInfo>>()?.peer_certs()?;
+    let told = match Peer::from_certificate(chain.first()?).ok()? {
+        Peer::Operator => None,
+        Peer::Node(Identity { roles, .. }) if roles.control && headers.contains_key(OPERATOR_HEADER) => {
+            headers.get(OPERATOR_UNTIL_HEADER).and_then(|until| until.to_str().ok()?.parse().ok())
+        }
+        Peer::Node(_) => return None,
+    };
+    Some(Shown::of(chain.first()?)?.until_s.min(told.unwrap_or(u64::MAX)))
+}
+
+fn bearer(headers: &HeaderMap) -> Result<&str, Status> {
+    let missing = || {
+        Reason::TokenMissing
+            .status("no token: send `authorization: Bearer TOKEN` (the CLI: --token or CARILLON_TOKEN)")
+    };
+    let value = headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok()).ok_or_else(missing)?;
+    let (scheme, token) = value.split_once(' ').ok_or_else(missing)?;
+    if scheme.eq_ignore_ascii_case("bearer") { Ok(token.trim()) } else { Err(missing()) }
+}
+
+fn other_app(own: &str, why: &str) -> Status {
+    Reason::AppNotAllowed.status_with([("app", own.to_owned())], format!("{why}: use another token"))
+}
+
+fn lacks(caller: &Caller, scope: Scope) -> Status {
+    let scope = match scope {
+        Scope::Admin => "admin",
+        Scope::Push => "push",
+        Scope::Terminals => "terminals",
+        Scope::Read => "read",
+    };
+    Reason::ScopeMissing.status_with(
+        [("scope", scope.to_owned())],
+        format!("the token of {:?} lacks the scope {scope:?}: use another token", caller.name),
+    )
+}

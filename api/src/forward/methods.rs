@@ -1,0 +1,89 @@
+//! Which methods may be made again when their answer is lost.
+
+/// What a method needs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Kind {
+    /// Whatever is asked, this node answers: health, reflection.
+    Local,
+    /// The leader's view if there is a leader, else this node's.
+    View,
+    /// Changes nothing: may be made again.
+    Read,
+    /// May have been done when its answer is lost.
+    Write,
+    /// As that; and the request is a stream, which is passed on as it comes, once.
+    Stream,
+}
+
+/// The methods by path, and what they need; any other path is refused by the services here.
+pub(super) fn method(path: &str) -> (&'static str, Kind) {
+    const METHODS: [(&str, Kind); 41] = [
+        ("/carillon.v1.Pushes/Push", Kind::Write),
+        ("/carillon.v1.Pushes/PushBatch", Kind::Write),
+        ("/carillon.v1.Pushes/PushStream", Kind::Stream),
+        ("/carillon.v1.Pushes/DryRun", Kind::Read),
+        ("/carillon.v1.Pushes/Cancel", Kind::Write),
+        ("/carillon.v1.Pushes/Hold", Kind::Write),
+        ("/carillon.v1.Pushes/Resume", Kind::Write),
+        ("/carillon.v1.Pushes/Status", Kind::Read),
+        ("/carillon.v1.Pushes/Watch", Kind::Read),
+        ("/carillon.v1.Pushes/ListTargets", Kind::Read),
+        ("/carillon.v1.Pushes/Explain", Kind::Read),
+        ("/carillon.v1.Pushes/Receipts", Kind::Read),
+        ("/carillon.v1.Terminals/Register", Kind::Write),
+        ("/carillon.v1.Terminals/RegisterStream", Kind::Stream),
+        ("/carillon.v1.Terminals/Update", Kind::Write),
+        ("/carillon.v1.Terminals/Delete", Kind::Write),
+        ("/carillon.v1.Terminals/Get", Kind::Read),
+        ("/carillon.v1.Terminals/List", Kind::Read),
+        ("/carillon.v1.Terminals/Subscriptions", Kind::Read),
+        ("/carillon.v1.Terminals/Kick", Kind::Write),
+        ("/carillon.v1.Terminals/IssueCredentials", Kind::Write),
+        ("/carillon.v1.Terminals/Revoke", Kind::Write),
+        ("/carillon.v1.Apps/Create", Kind::Write),
+        ("/carillon.v1.Apps/Get", Kind::Read),
+        ("/carillon.v1.Apps/Update", Kind::Write),
+        ("/carillon.v1.Apps/Delete", Kind::Write),
+        ("/carillon.v1.Apps/List", Kind::Read),
+        // A token that nobody received harms nobody: as good as a read.
+        ("/carillon.v1.Apps/IssueToken", Kind::Read),
+        ("/carillon.v1.Apps/SetWebhook", Kind::Write),
+        ("/carillon.v1.Apps/GetWebhook", Kind::Read),
+        ("/carillon.v1.Apps/RemoveWebhook", Kind::Write),
+        // Repeatable until it has answered.
+        ("/carillon.v1.Cluster/Init", Kind::Read),
+        ("/carillon.v1.Cluster/Status", Kind::View),
+        ("/carillon.v1.Cluster/AddNode", Kind::Write),
+        ("/carillon.v1.Cluster/Promote", Kind::Write),
+        ("/carillon.v1.Cluster/RemoveNode", Kind::Write),
+        ("/carillon.v1.Cluster/TransferLeader", Kind::Write),
+        ("/carillon.v1.Cluster/AcceptLoss", Kind::Local),
+        ("/carillon.v1.Cluster/GetSettings", Kind::Read),
+        ("/carillon.v1.Cluster/UpdateSettings", Kind::Write),
+        ("", Kind::Local),
+    ];
+    METHODS.into_iter().find(|(known, _)| *known == path).unwrap_or(("", Kind::Local))
+}
+
+#[cfg(test)]
+mod tests {
+    use cluster_proto::admin::DESCRIPTORS;
+    use prost::Message as _;
+
+    use super::*;
+
+    #[test]
+    fn every_method_of_the_api_is_routed() {
+        let set = prost_types::FileDescriptorSet::decode(DESCRIPTORS).expect("descriptors");
+        let file = set.file.iter().find(|file| file.package() == "carillon.v1").expect("file");
+        for service in &file.service {
+            for rpc in &service.method {
+                let path = format!("/carillon.v1.{}/{}", service.name(), rpc.name());
+                let (known, kind) = method(&path);
+                assert_eq!(known, path, "is not routed");
+                // Other requests are kept whole, to be sent again.
+                assert_eq!(rpc.client_streaming(), kind == Kind::Stream, "{path}");
+            }
+        }
+    }
+}

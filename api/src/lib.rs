@@ -1,0 +1,36 @@
+//! What back-ends, operators and their monitoring call: gRPC, the same over HTTP/JSON, health and metrics. And what calls
+//! them back: webhooks. [`Server`] is the way in.
+//!
+//! ```text
+//!  caller ──► server ──► json ──► forward ──► services ──► the control group and its tables
+//!                                    │                              │
+//!                                    ▼                              ▼
+//!                          the node that leads                  receipts ──► webhook ──► back-end
+//! ```
+//! `auth` says who calls, and what they may. Every refusal has a [`reason`]; our errors become refusals in [`status`].
+
+mod adapter;
+mod auth;
+pub mod backend;
+mod forward;
+mod json;
+pub mod reason;
+mod receipts;
+mod server;
+mod services;
+pub mod status;
+pub mod telemetry;
+mod tls;
+mod webhook;
+
+#[cfg(test)]
+mod tests;
+
+pub use self::{
+    forward::{CONTROL_API, LOCAL_HEADER, answering::first_to_answer},
+    json::from_json,
+    server::{Options, Role, Server},
+    services::cluster::founding::found_alone,
+    tls::{CertificateFiles, NODE_NAME},
+    webhook::WebhookOptions,
+};

@@ -1,0 +1,151 @@
+//! Lets in no more connections than there are files for: the databases must never be without.
+
+use std::{
+    io::{self, IoSlice},
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll},
+    time::{Duration, Instant},
+};
+
+use tokio::{
+    io::{AsyncRead, AsyncWrite, ReadBuf},
+    net::{TcpListener, TcpStream},
+    sync::{OwnedSemaphorePermit, Semaphore},
+};
+use tonic::transport::server::{Connected, TcpConnectInfo};
+
+/// After a failed accept (no file descriptors left), so that the loop does not spin.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+const TOLD_EVERY: Duration = Duration::from_secs(10);
+
+/// See the module.
+#[derive(Debug)]
+pub(crate) struct Door {
+    listener: TcpListener,
+    places: Arc<Semaphore>,
+    turned_away: u64,
+    told_at: Option<Instant>,
+}
+
+/// A connection, with its place.
+#[derive(Debug)]
+pub(crate) struct Admitted {
+    stream: TcpStream,
+    _place: OwnedSemaphorePermit,
+}
+
+impl Door {
+    pub(crate) fn new(listener: TcpListener, connections_max: usize) -> Self {
+        let places = Arc::new(Semaphore::new(connections_max.min(Semaphore::MAX_PERMITS)));
+        Self { listener, places, turned_away: 0, told_at: None }
+    }
+
+    /// Who finds no place is closed at once, and can try another node.
+    pub(crate) async fn accept(&mut self) -> Admitted {
+        loop {
+            match self.listener.accept().await {
+                Ok((stream, _)) => match Arc::clone(&self.places).try_acquire_owned() {
+                    Ok(_place) => {
+                        // Small answers must not wait for more. A socket that refuses is about to fail anyway.
+                        let _ = stream.set_nodelay(true);
+                        return Admitted { stream, _place };
+                    }
+                    Err(_) => {
+                        self.tell("the limit of open files has no room for more: raise it (ulimit -Hn)")
+                    }
+                },
+                Err(error) => {
+                    self.tell(&error.to_string());
+                    tokio::time::sleep(ACCEPT_PAUSE).await;
+                }
+            }
+        }
+    }
+
+    fn tell(&mut self, why: &str) {
+        self.turned_away += 1;
+        if self.told_at.is_none_or(|at| at.elapsed() >= TOLD_EVERY) {
+            self.told_at = Some(Instant::now());
+            let count = std::mem::take(&mut self.turned_away);
+            tracing::warn!(count, why, "connections to the API are turned away");
+        }
+    }
+}
+
+impl Admitted {
+    /// What the caller begins with; it stays to be read. 0 if it has left.
+    pub(crate) async fn first_byte(&self) -> io::Result<u8> {
+        let mut first = [0];
+        self.stream.peek(&mut first).await?;
+        Ok(first[0])
+    }
+}
+
+impl Connected for Admitted {
+    type ConnectInfo = TcpConnectInfo;
+
+    fn connect_info(&self) -> TcpConnectInfo {
+        self.stream.connect_info()
+    }
+}
+
+impl AsyncRead for Admitted {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        into: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_read(cx, into)
+    }
+}
+
+impl AsyncWrite for Admitted {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.stream).poll_write(cx, bytes)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        parts: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.stream).poll_write_vectored(cx, parts)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.stream.is_write_vectored()
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(cx)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::AsyncReadExt as _;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn who_finds_no_place_is_closed_and_a_place_is_free_when_its_connection_ends() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind");
+        let address = listener.local_addr().expect("address");
+        let connect = async || TcpStream::connect(address).await.expect("connect");
+        let mut door = Door::new(listener, 1);
+        let (_first, admitted) = (connect().await, door.accept().await);
+        let mut second = connect().await;
+        tokio::select! {
+            _ = door.accept() => panic!("there is one place"),
+            read = second.read_u8() => assert!(read.is_err()),
+        }
+        drop(admitted);
+        let third = connect().await;
+        assert_eq!(door.accept().await.connect_info().remote_addr(), third.local_addr().ok());
+    }
+}

@@ -1,0 +1,172 @@
+//! Starts and stops the API of a node.
+
+pub(crate) mod door;
+mod listener;
+pub(crate) mod serving;
+
+use std::{sync::Arc, time::Duration};
+
+use control::ControlHandle;
+use futures_util::FutureExt as _;
+use net::{
+    level::ToldLevel,
+    tls::{Reload, TlsSlot},
+    tokens::Keyring,
+};
+use tokio::{
+    net::TcpListener,
+    sync::{oneshot, watch},
+    task::{JoinHandle, JoinSet},
+};
+
+use self::{door::Door, serving::Bound};
+use crate::{
+    auth::Gate,
+    backend::Control,
+    forward::{
+        Forward,
+        channels::Channels,
+        older::Older,
+        target::{Remote, Target, follow},
+    },
+    services::Services,
+    telemetry::Health,
+    tls::CertificateFiles,
+    webhook::{WebhookOptions, Webhooks},
+};
+
+/// How long calls in flight may take to finish when the node stops; streams that watch would never end.
+const STOP_WITHIN: Duration = Duration::from_secs(3);
+/// How to run the API.
+#[derive(Debug)]
+pub struct Options {
+    /// Absent: in clear, as `carillon dev` speaks.
+    pub certificates: Option<CertificateFiles>,
+    /// Most connections at a time.
+    pub connections_max: usize,
+    /// Verifies callers' tokens.
+    pub keyring: Keyring,
+    /// What `grpc.health.v1` tells.
+    pub health: Health,
+    /// Who answers calls.
+    pub role: Role,
+}
+
+/// What the node is to the API.
+#[derive(Debug)]
+pub enum Role {
+    /// A member of the control group. While it leads, it answers calls and posts to webhooks.
+    Control {
+        /// The member.
+        control: ControlHandle,
+        /// The longest time to live of a push.
+        ttl_max: Duration,
+        /// How webhooks are posted to.
+        webhooks: WebhookOptions,
+    },
+    /// An edge alone, which passes every call on.
+    Edge {
+        /// The API of control nodes, `host:port`.
+        control_api: Vec<String>,
+        /// The level of the cluster, as the edge hears it.
+        level: ToldLevel,
+    },
+}
+
+/// A running API.
+#[derive(Debug)]
+pub struct Server {
+    tls: Option<Arc<dyn Reload>>,
+    stop: oneshot::Sender<()>,
+    serving: JoinHandle<()>,
+    /// Aborted with it.
+    _tasks: JoinSet<()>,
+}
+
+impl Server {
+    /// Reads the certificates and serves, in tasks on the caller's runtime.
+    pub fn start(listener: TcpListener, options: Options) -> anyhow::Result<Self> {
+        let tls = options.certificates.map(Certified::new).transpose()?.map(Arc::new);
+        let channels = tls.as_ref().map_or_else(|| Channels::new(None), |tls| tls.channels.clone());
+        let gate = Gate::new(options.keyring);
+        let (target, watched) = watch::channel(Target::Nowhere);
+        let mut tasks = JoinSet::new();
+        let (services, older) = match options.role {
+            Role::Control { control, ttl_max, webhooks } => {
+                let webhooks = Webhooks::new(webhooks)?;
+                tasks.spawn(webhooks.clone().run(control.clone()));
+                tasks.spawn(follow(control.clone(), target));
+                let tables = control.group().tables();
+                let older = Older::new(move || Some(tables.level()));
+                (Some(Services::new(control, gate.clone(), ttl_max, webhooks)), older)
+            }
+            Role::Edge { control_api, level } => {
+                target.send_replace(Target::Any(control_api.into_iter().map(|api| Remote { api }).collect()));
+                (None, Older::told(level))
+            }
+        };
+        let bound = Bound {
+            door: Door::new(listener, options.connections_max),
+            tls: tls.as_ref().map(|tls| Arc::clone(&tls.slot)),
+            forward: Forward::new(watched, channels, gate.clone(), older),
+            gate,
+            health: options.health,
+        };
+        let (stop, stopped) = oneshot::channel();
+        let serving = tokio::spawn(async move {
+            // A dropped sender means the same.
+            if let Err(error) = bound.serve(services, stopped.map(drop)).await {
+                tracing::error!(%error, "the API stopped");
+            }
+        });
+        Ok(Self { tls: tls.map(|tls| tls as Arc<dyn Reload>), stop, serving, _tasks: tasks })
+    }
+
+    /// Its certificates; none in `dev`.
+    pub fn tls(&self) -> Option<Arc<dyn Reload>> {
+        self.tls.clone()
+    }
+
+    /// Accepts nothing new and lets calls in flight finish for a while. Those that last longer end with the process, and hold
+    /// up nobody until then.
+    pub async fn stop(self) {
+        let Self { stop, mut serving, .. } = self;
+        // Nobody to tell: it has ended by itself.
+        let _ = stop.send(());
+        if tokio::time::timeout(STOP_WITHIN, &mut serving).await.is_err() {
+            tracing::info!("calls in flight are not waited for any more");
+            serving.abort();
+        }
+    }
+}
+
+/// What the API shows those who call it, and other nodes to which it passes calls on.
+#[derive(Debug)]
+struct Certified {
+    files: Arc<CertificateFiles>,
+    slot: Arc<TlsSlot>,
+    channels: Channels,
+}
+
+impl Certified {
+    fn new(files: CertificateFiles) -> anyhow::Result<Self> {
+        let (tls, _) = files.read()?;
+        let files = Arc::new(files);
+        let read = Arc::clone(&files);
+        let slot = TlsSlot::new("api", move || read.load())?;
+        Ok(Self { files, slot, channels: Channels::new(Some(&tls)) })
+    }
+}
+
+impl Reload for Certified {
+    fn listener(&self) -> &'static str {
+        self.slot.listener()
+    }
+
+    fn reload(&self) -> anyhow::Result<()> {
+        let (tls, _) = self.files.read()?;
+        self.slot.reload()?;
+        self.channels.renew(&tls);
+        Ok(())
+    }
+}

@@ -1,0 +1,117 @@
+//! The gRPC server of a node: listener, routing, services, health, reflection.
+
+use std::{future::Future, sync::Arc, time::Duration};
+
+use cluster_proto::admin::{
+    DESCRIPTORS, apps_server::AppsServer, cluster_server::ClusterServer, pushes_server::PushesServer,
+    terminals_server::TerminalsServer,
+};
+use net::tls::TlsSlot;
+use tonic::{service::Routes, transport};
+use tonic_health::{ServingStatus, server::HealthReporter};
+
+use super::{door::Door, listener};
+use crate::{
+    auth::Gate,
+    backend::Control,
+    forward::{Forward, REQUEST_LEN_MAX},
+    json::Json,
+    services::Services,
+    telemetry::Health,
+};
+
+/// Calls of one connection at a time; more wait.
+const STREAMS_MAX: u32 = 1_024;
+/// Clients behind a NAT that is gone are noticed.
+const KEEP_ALIVE_EVERY: Duration = Duration::from_secs(30);
+const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// Why the server ended.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ServeError {
+    /// The transport.
+    #[error("serve the API: {0}")]
+    Transport(#[from] transport::Error),
+    /// Reflection.
+    #[error("serve the API's reflection: {0}")]
+    Reflection(String),
+    /// The routes of HTTP/JSON.
+    #[error("serve the API over HTTP/JSON: {0}")]
+    Json(String),
+}
+
+/// A server about to serve.
+pub(crate) struct Bound {
+    pub(crate) door: Door,
+    /// Absent: in clear.
+    pub(crate) tls: Option<Arc<TlsSlot>>,
+    pub(crate) forward: Forward,
+    pub(crate) gate: Gate,
+    pub(crate) health: Health,
+}
+
+impl Bound {
+    /// Serves until `stop` resolves, then finishes the calls in flight. `services` is absent on a node without the
+    /// control role, which passes everything on.
+    pub(crate) async fn serve<C: Control>(
+        self,
+        services: Option<Services<C>>,
+        stop: impl Future<Output = ()> + Send,
+    ) -> Result<(), ServeError> {
+        let (reporter, health) = tonic_health::server::health_reporter();
+        let unusable = |error: tonic_reflection::server::Error| ServeError::Reflection(error.to_string());
+        let reflection = reflection_builder().build_v1().map_err(unusable)?;
+        // What most tools speak still.
+        let reflection_alpha = reflection_builder().build_v1alpha().map_err(unusable)?;
+        let mut routes = Routes::new(health).add_service(reflection).add_service(reflection_alpha);
+        if let Some(services) = services {
+            routes = routes
+                .add_service(PushesServer::new(services.clone()).max_decoding_message_size(REQUEST_LEN_MAX))
+                .add_service(
+                    TerminalsServer::new(services.clone()).max_decoding_message_size(REQUEST_LEN_MAX),
+                )
+                .add_service(AppsServer::new(services.clone()))
+                .add_service(ClusterServer::new(services));
+        }
+        let json = Json::new(self.gate).map_err(ServeError::Json)?;
+        // HTTP/1.1 is for JSON; the time a request's head may take is hyper's default, 30 seconds.
+        let router = transport::Server::builder()
+            .accept_http1(true)
+            .max_concurrent_streams(STREAMS_MAX)
+            .http2_keepalive_interval(Some(KEEP_ALIVE_EVERY))
+            .http2_keepalive_timeout(Some(KEEP_ALIVE_TIMEOUT))
+            .layer(json)
+            .layer(self.forward)
+            .add_routes(routes);
+        let serve = async {
+            match self.tls {
+                Some(tls) => router.serve_with_incoming_shutdown(listener::tls(self.door, tls), stop).await?,
+                None => router.serve_with_incoming_shutdown(listener::plain(self.door), stop).await?,
+            }
+            Ok(())
+        };
+        tokio::select! {
+            served = serve => served,
+            never = report(reporter, self.health) => match never {},
+        }
+    }
+}
+
+fn reflection_builder() -> tonic_reflection::server::Builder<'static> {
+    tonic_reflection::server::Builder::configure()
+        .register_encoded_file_descriptor_set(DESCRIPTORS)
+        .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
+}
+
+/// Keeps `grpc.health.v1` equal to `/readyz`.
+async fn report(reporter: HealthReporter, health: Health) -> std::convert::Infallible {
+    let mut changes = health.watch();
+    loop {
+        let ready = changes.borrow_and_update().is_empty();
+        let status = if ready { ServingStatus::Serving } else { ServingStatus::NotServing };
+        reporter.set_service_status("", status).await;
+        if changes.changed().await.is_err() {
+            std::future::pending::<()>().await;
+        }
+    }
+}

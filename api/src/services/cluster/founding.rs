@@ -1,0 +1,127 @@
+//! Founding a cluster: the group, the default app, the first signing key.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use anyhow::Context as _;
+use cluster_proto::{
+    Level, NodeId,
+    credential::{AUDIENCE_API, ApiClaims, Scope, SigningKey},
+    link::NodeAddresses,
+};
+use net::tokens::{self, IssueError};
+use raft_store::{Applied, CommandBody, command::Quotas};
+use tonic::Status;
+
+use crate::{
+    auth::{Clock as _, SystemClock},
+    backend::Control,
+    reason::Reason,
+    services::validate::{APP_DEFAULT, invalid},
+    status,
+};
+
+/// A new cluster takes some tenths of a second for it.
+const RAISED_WITHIN: Duration = Duration::from_secs(2);
+/// How long a founder waits for the first election.
+const FIRST_LEADER_WITHIN: Duration = Duration::from_secs(5);
+/// The first admin token; operators make more with their certificate.
+const ADMIN_TOKEN_TTL_S: u64 = 366 * 24 * 3_600;
+/// Between two tries to found a cluster.
+const FOUND_PAUSE: Duration = Duration::from_millis(50);
+const FOUND_WITHIN: Duration = Duration::from_secs(15);
+
+/// Founds a cluster of `nodes`, once: the group, the default app, the first signing key. Answers an admin token.
+///
+/// May be repeated until it has answered: what an earlier try left undone is done then. The rest of the work is the
+/// leader's, which need not be this node: then the answer is UNAVAILABLE, and a repeated call finds the leader.
+pub(crate) async fn found<C: Control>(
+    control: &C,
+    nodes: Vec<(NodeId, NodeAddresses)>,
+    now_s: u64,
+) -> Result<String, Status> {
+    if control.signing_key().is_some() {
+        return Err(Reason::ClusterInitialised
+            .status("the cluster is initialised already: `carillon token` issues more tokens"));
+    }
+    if control.members().is_empty() {
+        check_founders(&nodes, control.own().0)?;
+        control.initialize(nodes).await.map_err(status::membership)?;
+    }
+    wait_for_leader(control).await?;
+    if control.app(APP_DEFAULT).is_none() {
+        let body = CommandBody::CreateApp { name: APP_DEFAULT.to_owned(), quotas: Quotas::default() };
+        control.propose(body).await.map_err(status::propose)?;
+    }
+    // Whoever is told that it is founded may use all of this release at once; unless a founder is of an older one.
+    let mut positions = control.positions();
+    let raised = async { while control.level() < Level::NEWEST && positions.changed().await.is_ok() {} };
+    let _ = tokio::time::timeout(RAISED_WITHIN, raised).await;
+    let key = tokens::generate_key(&mut rand::rng());
+    match control.propose(CommandBody::InstallKey(key.clone())).await.map_err(status::propose)? {
+        Applied::Done => admin_token(&key, now_s).map_err(|error| status::issue(&error)),
+        other => Err(status::unexpected(&other)),
+    }
+}
+
+/// For `carillon dev`: founds a cluster of this node unless it is founded. Answers a fresh admin token at every start,
+/// so that a lost or expired one does not matter.
+pub async fn found_alone<C: Control>(control: &C, addresses: NodeAddresses) -> anyhow::Result<String> {
+    let own: (NodeId, NodeAddresses) = (control.own().0, addresses);
+    let deadline = tokio::time::Instant::now() + FOUND_WITHIN;
+    loop {
+        let now_s = SystemClock.now_ms() / 1_000;
+        if let Some(key) = control.signing_key() {
+            return admin_token(&key, now_s).context("issue the admin token");
+        }
+        match found(control, vec![own.clone()], now_s).await {
+            Ok(token) => return Ok(token),
+            Err(status) if tokio::time::Instant::now() >= deadline => {
+                anyhow::bail!("found the cluster: {}", status.message());
+            }
+            Err(status) => tracing::debug!(why = status.message(), "found the cluster: again"),
+        }
+        tokio::time::sleep(FOUND_PAUSE).await;
+    }
+}
+
+/// A token that may do everything, for `cluster init` and for `carillon dev`.
+fn admin_token(key: &SigningKey, now_s: u64) -> Result<String, IssueError> {
+    let claims = ApiClaims {
+        aud: AUDIENCE_API.to_owned(),
+        sub: "admin".to_owned(),
+        app: None,
+        app_id: None,
+        scopes: vec![Scope::Admin],
+        iat: now_s,
+        exp: now_s + ADMIN_TOKEN_TTL_S,
+    };
+    tokens::issue_api(key, &claims)
+}
+
+/// Until this node leads, or another one does.
+async fn wait_for_leader<C: Control>(control: &C) -> Result<(), Status> {
+    let mut leadership = control.leadership();
+    let own = control.own().0;
+    let settled = leadership.wait_for(|now| now.is_leader || now.leader.is_some_and(|leader| leader != own));
+    match tokio::time::timeout(FIRST_LEADER_WITHIN, settled).await {
+        Ok(Ok(now)) if now.is_leader => Ok(()),
+        Ok(Ok(_)) => Err(status::unavailable("another node became the leader")),
+        Ok(Err(_)) => Err(status::going_down()),
+        Err(_) => Err(status::unavailable(
+            "no leader was elected in 5 s: are all nodes running, and do their link addresses reach each other?",
+        )),
+    }
+}
+
+fn check_founders(nodes: &[(NodeId, NodeAddresses)], own: NodeId) -> Result<(), Status> {
+    let ids: BTreeSet<_> = nodes.iter().map(|(id, _)| *id).collect();
+    if ids.len() != nodes.len() {
+        let why = "two nodes have the same id: each needs one of its own";
+        return Err(invalid(Reason::FieldInvalid, "nodes", why));
+    }
+    if !ids.contains(&own) {
+        let why = format!("nodes does not contain the node that is asked, {own}: name it, too");
+        return Err(invalid(Reason::FieldInvalid, "nodes", why));
+    }
+    Ok(())
+}

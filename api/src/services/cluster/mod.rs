@@ -1,0 +1,151 @@
+//! The service of the cluster: founding, membership, who is where.
+
+mod clocks;
+pub(crate) mod founding;
+pub(crate) mod newcomers;
+mod overview;
+mod settings;
+
+use cluster_proto::{
+    NodeId,
+    admin::{self, cluster_server::Cluster},
+    credential::Scope,
+    link::NodeAddresses,
+};
+use tonic::{Request, Response, Status};
+
+use self::{founding::found, newcomers::caught_up};
+use super::{Services, validate::invalid};
+use crate::{backend::Control, reason::Reason, status};
+
+#[tonic::async_trait]
+impl<C: Control> Cluster for Services<C> {
+    async fn init(
+        &self,
+        request: Request<admin::InitRequest>,
+    ) -> Result<Response<admin::InitResponse>, Status> {
+        // A cluster that is not founded has no tokens to ask for.
+        if self.gate.operator(request.metadata().as_ref(), request.extensions()).is_none() {
+            return Err(Reason::OperatorNeeded.status(
+                "founding a cluster needs an operator certificate: `carillon certs operator` makes one",
+            ));
+        }
+        let nodes = request.into_inner().nodes.into_iter().map(node).collect::<Result<Vec<_>, _>>()?;
+        let admin_token = found(&self.control, nodes, self.gate.now_ms() / 1_000).await?;
+        Ok(Response::new(admin::InitResponse { admin_token }))
+    }
+
+    async fn status(
+        &self,
+        request: Request<admin::ClusterStatusRequest>,
+    ) -> Result<Response<admin::ClusterStatusResponse>, Status> {
+        // It tells of the terminals of all apps, and where the nodes are.
+        self.gate.allow(&request, Scope::Read)?.everywhere()?;
+        Ok(Response::new(self.cluster_status().await))
+    }
+
+    async fn add_node(
+        &self,
+        request: Request<admin::AddNodeRequest>,
+    ) -> Result<Response<admin::ClusterStatusResponse>, Status> {
+        self.gate.allow(&request, Scope::Admin)?.everywhere()?;
+        let missing = || invalid(Reason::FieldMissing, "node", "node is missing: which one is added?");
+        let asked = request.into_inner().node.ok_or_else(missing)?;
+        let (id, addresses) = node(asked)?;
+        tracing::info!(node = %id, link = addresses.link, "add node");
+        self.control.add_learner(id, addresses).await.map_err(status::membership)?;
+        caught_up(&self.control, id).await?;
+        Ok(Response::new(self.cluster_status().await))
+    }
+
+    async fn promote(
+        &self,
+        request: Request<admin::NodeRequest>,
+    ) -> Result<Response<admin::ClusterStatusResponse>, Status> {
+        let id = self.named(request)?;
+        tracing::info!(node = %id, "promote node");
+        self.control.promote(id).await.map_err(status::membership)?;
+        Ok(Response::new(self.cluster_status().await))
+    }
+
+    async fn remove_node(
+        &self,
+        request: Request<admin::NodeRequest>,
+    ) -> Result<Response<admin::ClusterStatusResponse>, Status> {
+        let id = self.named(request)?;
+        tracing::info!(node = %id, "remove node");
+        self.control.remove(id).await.map_err(status::membership)?;
+        Ok(Response::new(self.cluster_status().await))
+    }
+
+    async fn transfer_leader(
+        &self,
+        request: Request<admin::NodeRequest>,
+    ) -> Result<Response<admin::ClusterStatusResponse>, Status> {
+        self.gate.allow(&request, Scope::Admin)?.everywhere()?;
+        let to = Some(request.into_inner().id).filter(|id| *id != 0).map(NodeId);
+        tracing::info!(?to, "transfer leadership");
+        self.control.transfer_leader(to).await.map_err(status::membership)?;
+        Ok(Response::new(self.cluster_status().await))
+    }
+
+    async fn accept_loss(
+        &self,
+        request: Request<admin::AcceptLossRequest>,
+    ) -> Result<Response<admin::AcceptLossResponse>, Status> {
+        // Without a leader there may be no tokens to ask for.
+        if self.gate.operator(request.metadata().as_ref(), request.extensions()).is_none() {
+            return Err(Reason::OperatorNeeded.status("this needs an operator certificate"));
+        }
+        tracing::warn!("this node is to vote although it lost its log");
+        self.control.accept_loss().await.map_err(status::membership)?;
+        Ok(Response::new(admin::AcceptLossResponse {}))
+    }
+
+    async fn get_settings(
+        &self,
+        request: Request<admin::GetSettingsRequest>,
+    ) -> Result<Response<admin::ClusterSettings>, Status> {
+        self.gate.allow(&request, Scope::Read)?.everywhere()?;
+        self.cluster_settings().await.map(Response::new)
+    }
+
+    async fn update_settings(
+        &self,
+        request: Request<admin::ClusterSettings>,
+    ) -> Result<Response<admin::ClusterSettings>, Status> {
+        self.gate.allow(&request, Scope::Admin)?.everywhere()?;
+        self.change_settings(request.into_inner()).await.map(Response::new)
+    }
+}
+
+impl<C: Control> Services<C> {
+    fn named(&self, request: Request<admin::NodeRequest>) -> Result<NodeId, Status> {
+        self.gate.allow(&request, Scope::Admin)?.everywhere()?;
+        match request.into_inner().id {
+            0 => Err(invalid(Reason::FieldMissing, "id", "id is missing: which node?")),
+            id => Ok(NodeId(id)),
+        }
+    }
+}
+
+fn node(asked: admin::Node) -> Result<(NodeId, NodeAddresses), Status> {
+    if asked.id == 0 {
+        return Err(invalid(Reason::FieldMissing, "id", "node id is missing: it is node.id of its config"));
+    }
+    for (name, address, needed) in
+        [("link", &asked.link, true), ("api", &asked.api, true), ("mqtt", &asked.mqtt, false)]
+    {
+        if !is_host_port(address) && (needed || !address.is_empty()) {
+            let why = format!("node {}: {name} must be host:port, not {address:?}", asked.id);
+            return Err(invalid(Reason::FieldInvalid, name, why));
+        }
+    }
+    Ok((NodeId(asked.id), NodeAddresses { link: asked.link, api: asked.api, mqtt: asked.mqtt }))
+}
+
+fn is_host_port(address: &str) -> bool {
+    address
+        .rsplit_once(':')
+        .is_some_and(|(host, port)| !host.is_empty() && port.parse::<u16>().is_ok_and(|p| p > 0))
+}

@@ -1,0 +1,87 @@
+//! A node that joins the control group: whether it can be called, and when it has caught up.
+
+use std::time::Duration;
+
+use cluster_proto::{Level, NodeId, link::NodeAddresses};
+use raft_store::{ControlGroup, MembershipError};
+use tokio::{
+    net::TcpStream,
+    time::{Instant, sleep, timeout},
+};
+use tonic::Status;
+
+use crate::{backend::Control, reason::Reason, status};
+
+/// How far behind a new node counts as caught up: replication of so many entries takes a moment.
+pub(super) const CAUGHT_UP_WITHIN_ENTRIES: u64 = 1_000;
+/// How long a new node may take for a snapshot and the log behind it.
+const CATCH_UP_WITHIN: Duration = Duration::from_secs(3_600);
+const CATCH_UP_LOOK_EVERY: Duration = Duration::from_millis(100);
+/// A new node that is silent for so long is not waited for.
+const GIVEN_UP_AFTER: Duration = Duration::from_secs(30);
+const ASK_AGAIN_AFTER: Duration = Duration::from_millis(200);
+
+/// Whether something listens at its API address; it may be given a moment to start. A wrong address would otherwise show
+/// only when that node leads.
+pub(crate) async fn check_api(
+    group: &ControlGroup,
+    node: NodeId,
+    addresses: &NodeAddresses,
+) -> Result<(), MembershipError> {
+    let (own, advertised) = group.own();
+    if node == own && addresses.api == advertised.api {
+        return Ok(());
+    }
+    let mut why = "no answer".to_owned();
+    let connected = timeout(group.answer_within(), async {
+        while let Err(error) = TcpStream::connect(&addresses.api).await {
+            why = error.to_string();
+            sleep(ASK_AGAIN_AFTER).await;
+        }
+    });
+    connected
+        .await
+        .map_err(|_| MembershipError::Silent { node, reason: format!("api={}: {why}", addresses.api) })
+}
+
+/// Waits until a new node has (nearly) all that is applied here.
+pub(super) async fn caught_up<C: Control>(control: &C, id: NodeId) -> Result<(), Status> {
+    let deadline = Instant::now() + CATCH_UP_WITHIN;
+    loop {
+        if !control.leadership().borrow().is_leader {
+            return Err(Reason::OutcomeUnknown.status(format!(
+                "the leader changed while node {id} was catching up: it is added, look with `carillon cluster status`"
+            )));
+        }
+        let Some(member) = control.members().into_iter().find(|member| member.id == id) else {
+            return Err(
+                Reason::MembershipRefused.status(format!("node {id} was removed before it had caught up"))
+            );
+        };
+        if member.silent >= GIVEN_UP_AFTER {
+            return Err(Reason::MembershipRefused.status(format!(
+                "node {id} is added and has not answered for {} s: start it, and it catches up by itself, or take it out \
+                 with `carillon cluster remove {id}`",
+                member.silent.as_secs()
+            )));
+        }
+        let (known, reached) = (member.level, control.level());
+        if let Some(known) = known.filter(|known| *known < reached) {
+            // It was started after it was added. What it stores it cannot apply.
+            control.remove(id).await.map_err(status::membership)?;
+            let too_old = MembershipError::TooOld { node: id, known, reached };
+            return Err(Reason::MembershipRefused.status(format!("{too_old}; it was not added")));
+        }
+        let behind = member.matched.map(|at| control.position().index.saturating_sub(at));
+        let can_apply = reached == Level::FIRST || known.is_some();
+        if can_apply && behind.is_some_and(|entries| entries <= CAUGHT_UP_WITHIN_ENTRIES) {
+            return Ok(());
+        }
+        if Instant::now() >= deadline {
+            return Err(Reason::MembershipRefused.status(format!(
+                "node {id} is added and has not caught up in an hour: is it running, and is its link address right?"
+            )));
+        }
+        sleep(CATCH_UP_LOOK_EVERY).await;
+    }
+}

@@ -1,0 +1,94 @@
+//! The settings of the cluster: what they may be, and how they are changed.
+
+use std::time::Duration;
+
+use cluster_proto::{
+    Level, admin,
+    limits::{OWED_PER_TERMINAL_MAX, PUSH_TTL_MAX},
+};
+use raft_store::{Applied, ClusterSettings, CommandBody, SettingsChange};
+use tonic::Status;
+
+use super::overview;
+use crate::{
+    backend::Control,
+    reason::Reason,
+    services::{Services, validate::wrong},
+    status,
+};
+
+impl<C: Control> Services<C> {
+    pub(super) async fn cluster_settings(&self) -> Result<admin::ClusterSettings, Status> {
+        self.control.linearize().await.map_err(status::no_leader)?;
+        Ok(told(self.control.settings()))
+    }
+
+    pub(super) async fn change_settings(
+        &self,
+        asked: admin::ClusterSettings,
+    ) -> Result<admin::ClusterSettings, Status> {
+        if self.control.level() < Level::SETTINGS {
+            let waits_for = overview::unfinished(self.control.level(), &self.control.members());
+            return Err(status::upgrade_unfinished(Level::SETTINGS, &waits_for));
+        }
+        let change = checked(&asked, self.ttl_max)?;
+        tracing::info!(?change, "change settings of the cluster");
+        match self.control.propose(CommandBody::ChangeSettings(change)).await.map_err(status::propose)? {
+            Applied::Done => Ok(told(self.control.settings())),
+            Applied::Refused(refusal) => Err(status::refusal(&refusal)),
+            other => Err(status::unexpected(&other)),
+        }
+    }
+}
+
+fn told(settings: ClusterSettings) -> admin::ClusterSettings {
+    admin::ClusterSettings {
+        owed_per_terminal_max: Some(settings.owed_per_terminal_max),
+        ttl_default_ms: Some(settings.ttl_default_ms),
+        retained_max: Some(settings.retained_max),
+        retained_bytes_max: Some(settings.retained_bytes_max),
+    }
+}
+
+/// As the configuration is checked where it sets the same.
+fn checked(asked: &admin::ClusterSettings, ttl_max: Duration) -> Result<SettingsChange, Status> {
+    let invalid = |field, why: String| Err(wrong(Reason::FieldInvalid, field, why));
+    let most = OWED_PER_TERMINAL_MAX as u64;
+    if asked.owed_per_terminal_max.is_some_and(|max| !(1..=most).contains(&max)) {
+        return invalid("owed_per_terminal_max", format!("must be 1 to {most}"));
+    }
+    let most = ttl_max.min(PUSH_TTL_MAX).as_millis();
+    if asked.ttl_default_ms.is_some_and(|ms| ms == 0 || u128::from(ms) > most) {
+        return invalid("ttl_default_ms", format!("must be 1 to {most} (push.ttl_max)"));
+    }
+    Ok(SettingsChange {
+        owed_per_terminal_max: asked.owed_per_terminal_max,
+        ttl_default_ms: asked.ttl_default_ms,
+        retained_max: asked.retained_max,
+        retained_bytes_max: asked.retained_bytes_max,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use tonic::Code;
+
+    use super::*;
+
+    #[test]
+    fn what_no_configuration_may_say_is_refused_with_its_bounds() {
+        let hour = Duration::from_secs(3_600);
+        let none = admin::ClusterSettings::default();
+        for (asked, says) in [
+            (admin::ClusterSettings { owed_per_terminal_max: Some(0), ..none }, "1 to 10000"),
+            (admin::ClusterSettings { owed_per_terminal_max: Some(10_001), ..none }, "1 to 10000"),
+            (admin::ClusterSettings { ttl_default_ms: Some(0), ..none }, "1 to 3600000"),
+            (admin::ClusterSettings { ttl_default_ms: Some(3_600_001), ..none }, "push.ttl_max"),
+        ] {
+            let status = checked(&asked, hour).expect_err("refused");
+            assert_eq!(status.code(), Code::InvalidArgument);
+            assert!(status.message().contains(says), "{}", status.message());
+        }
+        assert_eq!(checked(&none, hour).expect("no change"), SettingsChange::default());
+    }
+}

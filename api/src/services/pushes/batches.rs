@@ -1,0 +1,291 @@
+//! Many pushes in one call: each with an outcome of its own, which is what `Push` would have answered.
+
+use std::{
+    future::{Future, poll_fn},
+    pin::Pin,
+    task::Poll,
+    time::Duration,
+};
+
+use cluster_proto::{
+    Audience, Qos, TerminalSet,
+    admin::{self, PushResult},
+    credential::Scope,
+};
+use futures_util::{
+    future::{MaybeDone, join_all, maybe_done},
+    stream::{FuturesUnordered, StreamExt as _, unfold},
+};
+use raft_store::{Applied, CommandBody, command::AcceptPush};
+use tokio::{
+    sync::mpsc,
+    task::{Unconstrained, unconstrained},
+};
+use tonic::{Code, Request, Status, Streaming};
+use tonic_types::ErrorInfo;
+
+use super::{
+    release,
+    request::{self, PushLimits},
+    unsaid,
+    window::Window,
+};
+use crate::{
+    auth::{Caller, LastingCaller},
+    backend::Control,
+    reason::{self, Reason},
+    services::{Services, validate},
+    status,
+};
+
+/// Answers of one stream that its caller has not taken.
+const ANSWERS_MAX: usize = 64;
+
+/// Who is online, asked at most once for all pushes of a window.
+#[derive(Debug, Default)]
+pub(super) struct Online(Option<TerminalSet>);
+
+/// A push that may be proposed.
+struct Checked {
+    accept: AcceptPush,
+    now_or_never: bool,
+}
+
+impl<C: Control> Services<C> {
+    /// One push, from the request to its answer.
+    pub(super) async fn push_one(
+        &self,
+        caller: &Caller,
+        request: admin::PushRequest,
+        qos_default: Qos,
+    ) -> Result<admin::PushResponse, Status> {
+        let checked = self.checked(caller, request, qos_default).await;
+        self.accept(caller, self.with_online(checked, &mut Online::default()).await?).await
+    }
+
+    /// The command of a request that this caller may make.
+    async fn checked(
+        &self,
+        caller: &Caller,
+        request: admin::PushRequest,
+        qos_default: Qos,
+    ) -> Result<Checked, Status> {
+        let name = validate::app_name(&request.app).to_owned();
+        caller.in_app(&name)?;
+        let app = self.app(&name).await?;
+        let now_or_never = request.now_or_never;
+        let mut accept = request::push(request, app, self.push_limits(qos_default), self.gate.now_ms())?;
+        if let Some(plan) = &mut accept.options.release {
+            release::for_level(plan, self.control.level());
+        }
+        if self.control.is_disk_full() {
+            return Err(status::disk_full());
+        }
+        self.control.admit(app).await.map_err(status::too_fast)?;
+        Ok(Checked { accept, now_or_never })
+    }
+
+    fn push_limits(&self, qos_default: Qos) -> PushLimits {
+        let ttl_default = Duration::from_millis(self.control.settings().ttl_default_ms);
+        PushLimits { ttl_default: ttl_default.min(self.ttl_max), ttl_max: self.ttl_max, qos_default }
+    }
+
+    /// Fills in who is online, where that matters.
+    async fn with_online(
+        &self,
+        checked: Result<Checked, Status>,
+        online: &mut Online,
+    ) -> Result<Checked, Status> {
+        let Checked { mut accept, now_or_never } = checked?;
+        if now_or_never || accept.audience.mentions_online() {
+            if online.0.is_none() {
+                online.0 = self.online_for(&Audience::Online).await?;
+            }
+            accept.online = online.0.as_ref().map(|online| self.those_that_matter(&accept, online));
+        }
+        Ok(Checked { accept, now_or_never })
+    }
+
+    /// Who is online goes into the log: for a push to a few, not a million others.
+    fn those_that_matter(&self, accept: &AcceptPush, online: &TerminalSet) -> TerminalSet {
+        let AcceptPush { audience, message, .. } = accept;
+        let meant = (!audience.mentions_online())
+            .then(|| self.control.resolve(audience, message.app, &message.topic, None).ok())
+            .flatten();
+        meant.map_or_else(|| online.clone(), |meant| TerminalSet(meant.0 & &online.0))
+    }
+
+    async fn accept(&self, caller: &Caller, checked: Checked) -> Result<admin::PushResponse, Status> {
+        let Checked { accept, now_or_never } = checked;
+        let (app, qos) = (accept.message.app, accept.message.qos);
+        let command =
+            if now_or_never { CommandBody::AcceptPushNow(accept) } else { CommandBody::AcceptPush(accept) };
+        match self.control.propose(command).await.map_err(status::propose)? {
+            Applied::Accepted { push, audience, repeated } => {
+                tracing::debug!(%push, audience, repeated, %app, caller = caller.name, "push accepted");
+                // The first release gave 0 to what is unsaid.
+                let qos = repeated.then(|| self.control.push(push)).flatten().map_or(qos, |first| first.qos);
+                let online_only = now_or_never || qos == Qos::AtMostOnce;
+                Ok(admin::PushResponse { push: push.0, audience, repeated, online_only })
+            }
+            other => Err(status::unexpected(&other)),
+        }
+    }
+
+    /// All are checked first, and then proposed in their order, a window at a time: the proposer gathers them into entries.
+    pub(super) async fn batch(
+        &self,
+        request: Request<admin::PushBatchRequest>,
+    ) -> Result<admin::PushBatchResponse, Status> {
+        let caller = self.gate.allow(&request, Scope::Push)?;
+        let (metadata, _, request) = request.into_parts();
+        let requests = request::batch(request)?;
+        let mut checked = Vec::with_capacity(requests.len());
+        for (place, request) in requests.into_iter().enumerate() {
+            checked.push(self.checked(&caller, request, unsaid::qos(&metadata, place)).await);
+        }
+        let (mut window, mut results) = (Window::default(), Vec::with_capacity(checked.len()));
+        let mut checked = checked.into_iter();
+        while checked.len() > 0 {
+            let (mut begun, mut room, mut online) = (Vec::new(), window.len(), Online::default());
+            while room > 0
+                && let Some(push) = checked.next()
+            {
+                // One that names its terminals is as large as its work, and the call is bounded.
+                let is_open =
+                    push.as_ref().is_ok_and(|push| !matches!(push.accept.audience, Audience::Terminals(_)));
+                room -= usize::from(is_open);
+                let push = self.with_online(push, &mut online).await;
+                begun.push(begin(async { self.accept(&caller, push?).await }).await);
+            }
+            let answers = join_all(begun.into_iter().map(finish)).await;
+            answers.iter().flatten().for_each(|answer| window.accepted(answer.audience));
+            // Its caller repeats such a one, and the rest must not get ahead of it.
+            let stop = answers
+                .iter()
+                .filter_map(|answer| answer.as_ref().err())
+                .find(|status| is_passing(status))
+                .cloned();
+            results.extend(answers);
+            if let Some(stop) = stop {
+                results.extend(checked.by_ref().map(|push| Err(push.err().unwrap_or_else(|| stop.clone()))));
+            }
+        }
+        if results.iter().all(is_unavailable)
+            && let Some(Err(status)) = results.first()
+        {
+            // Nothing of it was done: so the call is made again at whoever leads now.
+            return Err(status.clone());
+        }
+        let results = (0..).zip(results).map(|(index, answer)| result(index, answer)).collect();
+        Ok(admin::PushBatchResponse { results })
+    }
+
+    /// Works on a stream in a task of its own, which ends with the stream, its caller's patience, or this leadership.
+    pub(super) fn streamed(
+        &self,
+        request: Request<Streaming<admin::PushRequest>>,
+    ) -> Result<impl futures_util::Stream<Item = Result<PushResult, Status>> + Send + 'static, Status> {
+        let (caller, requests) = self.gate.allow_stream(request, Scope::Push)?;
+        let (answers, taken) = mpsc::channel(ANSWERS_MAX);
+        let services = self.clone();
+        tokio::spawn(async move {
+            if let Err(status) = services.work_on(caller, requests, &answers).await {
+                // A caller that is gone needs no status.
+                let _ = answers.send(Err(status)).await;
+            }
+        });
+        Ok(unfold(taken, |mut taken| async move { taken.recv().await.map(|answer| (answer, taken)) }))
+    }
+
+    async fn work_on(
+        &self,
+        mut caller: LastingCaller,
+        mut requests: Streaming<admin::PushRequest>,
+        answers: &mpsc::Sender<Result<PushResult, Status>>,
+    ) -> Result<(), Status> {
+        let (mut count, mut window) = (0, Window::default());
+        let mut in_flight = FuturesUnordered::new();
+        // Why nothing more is taken; what was taken is answered first.
+        let mut end = None;
+        loop {
+            tokio::select! {
+                biased;
+                Some(answer) = in_flight.next() => {
+                    let answer: PushResult = answer;
+                    answer.response.iter().for_each(|response| window.accepted(response.audience));
+                    if answer.code == Code::Unavailable as u32 && !self.control.leadership().borrow().is_leader {
+                        end = Some(Err(status::leader_changed("open another stream")));
+                    }
+                    if answers.send(Ok(answer)).await.is_err() {
+                        return Ok(()); // what is in flight is done or not, as for any call whose caller left
+                    }
+                }
+                request = caller.next(&mut requests),
+                    if end.is_none() && in_flight.len() < window.len() => match request {
+                    Ok(Some(request)) => {
+                        let (services, caller, index) = (self, caller.known().clone(), count);
+                        count += 1;
+                        let answer = async move { services.push_one(&caller, request, Qos::AtMostOnce).await };
+                        let begun = begin(answer).await;
+                        in_flight.push(async move { result(index, finish(begun).await) });
+                    }
+                    Ok(None) => end = Some(Ok(())),
+                    Err(status) => end = Some(Err(status)),
+                },
+                else => return end.unwrap_or(Ok(())),
+            }
+        }
+    }
+}
+
+type Begun<F> = MaybeDone<Pin<Box<Unconstrained<F>>>>;
+
+/// Polled once, a push is proposed: behind what was begun before it. Unconstrained, because a task whose budget is used
+/// up would otherwise come to it later.
+async fn begin<F: Future + Send>(push: F) -> Begun<F> {
+    let mut begun = maybe_done(Box::pin(unconstrained(push)));
+    poll_fn(|cx| {
+        // Its end is looked for later.
+        let _ = Pin::new(&mut begun).poll(cx);
+        Poll::Ready(())
+    })
+    .await;
+    begun
+}
+
+async fn finish<F, T>(mut begun: Begun<F>) -> Result<T, Status>
+where
+    F: Future<Output = Result<T, Status>> + Send,
+{
+    (&mut begun).await;
+    let answer = Pin::new(&mut begun).take_output();
+    answer.unwrap_or_else(|| Err(Reason::Internal.status("a push was answered twice")))
+}
+
+/// Whether the log took nothing at that moment, whatever the push.
+fn is_passing(status: &Status) -> bool {
+    matches!(status.code(), Code::Unavailable | Code::Unknown)
+        || reason::info(status).reason == Reason::TooManyCalls.name()
+}
+
+fn is_unavailable(answer: &Result<admin::PushResponse, Status>) -> bool {
+    matches!(answer, Err(status) if status.code() == Code::Unavailable)
+}
+
+fn result(index: u64, answer: Result<admin::PushResponse, Status>) -> PushResult {
+    match answer {
+        Ok(response) => PushResult { index, response: Some(response), ..Default::default() },
+        Err(status) => {
+            let ErrorInfo { reason, metadata, .. } = reason::info(&status);
+            PushResult {
+                index,
+                response: None,
+                code: status.code() as u32,
+                message: status.message().to_owned(),
+                reason,
+                metadata,
+            }
+        }
+    }
+}

@@ -1,0 +1,350 @@
+//! What a push, a batch and a dry run must be, and the command that a push becomes.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use cluster_proto::{
+    AppId, Audience, Message, MessageProperties, Qos, admin,
+    limits::{IDEMPOTENCY_KEY_LEN_MAX, PAYLOAD_LEN_MAX, PROPERTIES_LEN_MAX, PUSH_TTL_NOW},
+};
+use fabric_core::subscriptions::filter::{is_sys_topic, validate_topic};
+use prost::Message as _;
+use raft_store::command::{AcceptPush, IdempotencyKey, PushOptions};
+use tonic::Status;
+use xxhash_rust::xxh3::xxh3_128;
+
+use super::release;
+use crate::{
+    reason::Reason,
+    services::{
+        audience,
+        validate::{APP_DEFAULT, invalid, lifetime, too_much, wrong},
+    },
+};
+
+/// Of one batch.
+pub(crate) const BATCH_MAX: usize = 1_000;
+pub(crate) const BATCH_LEN_MAX: usize = 4 * 1024 * 1024;
+pub(crate) const COLLAPSE_KEY_LEN_MAX: usize = 128;
+/// Terminals named by a dry run.
+pub(crate) const TRIAL_SAMPLE_MAX: usize = 1_000;
+
+/// Bounds of what a push may ask for, from the config.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct PushLimits {
+    /// Where a push does not say.
+    pub ttl_default: Duration,
+    /// The longest.
+    pub ttl_max: Duration,
+    /// What a `qos` of 0 stands for: see [`crate::services::pushes::unsaid`].
+    pub qos_default: Qos,
+}
+
+/// What a dry run asks.
+#[derive(Clone, Debug)]
+pub(crate) struct Trial {
+    /// Whom the push would be for.
+    pub(crate) audience: Audience,
+    /// Its topic; may be empty.
+    pub(crate) topic: String,
+    /// How many of them to name.
+    pub(crate) sample: usize,
+}
+
+/// The command of a push request; who is online is not filled in.
+pub(crate) fn push(
+    mut request: admin::PushRequest,
+    app: AppId,
+    limits: PushLimits,
+    now_ms: u64,
+) -> Result<AcceptPush, Status> {
+    if request.now_or_never && request.release.is_some() {
+        let why = "a push that is now or never has no schedule, pace or stages: leave one of the two out";
+        return Err(invalid(Reason::FieldsConflict, "now_or_never", why));
+    }
+    let ttl_default =
+        if request.now_or_never { PUSH_TTL_NOW.min(limits.ttl_max) } else { limits.ttl_default };
+    let ttl_ms = ttl(request.ttl_ms, PushLimits { ttl_default, ..limits })?;
+    text_as_payload(&mut request)?;
+    let idempotency = idempotency(&mut request)?;
+    let options = options(&mut request)?;
+    let audience = audience::read(request.audience)?;
+    check_topic("topic", &request.topic)?;
+    if is_sys_topic(&request.topic) {
+        return Err(wrong(
+            Reason::TopicInvalid,
+            "topic",
+            "$SYS is Carillon's own; name a topic that is not below it",
+        ));
+    }
+    check_payload(&request.payload)?;
+    let qos = qos(request.qos)?.max(limits.qos_default);
+    let release = request.release.take().map(|asked| release::plan(asked, qos, now_ms)).transpose()?;
+    let message = Message {
+        app,
+        kind: audience.kind(),
+        topic: request.topic,
+        qos,
+        payload: Bytes::from(request.payload),
+        properties: properties(request.properties.unwrap_or_default())?,
+        publisher: None,
+        retain: false,
+        tells_expiry: request.ttl_ms > 0,
+    };
+    Ok(AcceptPush {
+        message,
+        audience,
+        online: None,
+        ttl_ms,
+        options: PushOptions { release, ..options },
+        retained_ttl_ms: None,
+        idempotency,
+        exchange: None,
+    })
+}
+
+/// Before the digest is made: both spellings of a payload are one request.
+fn text_as_payload(request: &mut admin::PushRequest) -> Result<(), Status> {
+    let text = std::mem::take(&mut request.text);
+    match (text.is_empty(), request.payload.is_empty()) {
+        (true, _) => {}
+        (false, true) => request.payload = text.into_bytes(),
+        (false, false) => {
+            let why = "payload and text are both set: text is the payload as text";
+            return Err(invalid(Reason::FieldsConflict, "text", why));
+        }
+    }
+    Ok(())
+}
+
+/// A message has one topic.
+fn check_topic(field: &str, topic: &str) -> Result<(), Status> {
+    validate_topic(topic).map_err(|error| {
+        wrong(
+            Reason::TopicInvalid,
+            field,
+            format!("{error}; name one topic, such as news/sport, without + and #"),
+        )
+    })
+}
+
+fn check_payload(payload: &[u8]) -> Result<(), Status> {
+    if payload.len() <= PAYLOAD_LEN_MAX {
+        return Ok(());
+    }
+    let why = format!(
+        "payload has {} bytes, the most is {PAYLOAD_LEN_MAX}: push the address of what is larger",
+        payload.len()
+    );
+    let facts = [("field", "payload".to_owned()), ("max", PAYLOAD_LEN_MAX.to_string())];
+    Err(Reason::PayloadTooLarge.status_with(facts, why))
+}
+
+fn ttl(asked_ms: u64, limits: PushLimits) -> Result<u64, Status> {
+    let ms = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
+    lifetime("ttl_ms", asked_ms, ms(limits.ttl_default), ms(limits.ttl_max), " (push.ttl_max)")
+}
+
+/// The digest is of what makes a repeated request the same one: all but the key, encoded anew, because two
+/// spellings of one protobuf message are one request.
+fn idempotency(request: &mut admin::PushRequest) -> Result<Option<IdempotencyKey>, Status> {
+    let key = std::mem::take(&mut request.idempotency_key);
+    if key.len() > IDEMPOTENCY_KEY_LEN_MAX {
+        return Err(too_much("idempotency_key", key.len(), IDEMPOTENCY_KEY_LEN_MAX, "bytes"));
+    }
+    if key.is_empty() {
+        return Ok(None);
+    }
+    if request.app.is_empty() {
+        APP_DEFAULT.clone_into(&mut request.app);
+    }
+    Ok(Some(IdempotencyKey { key, digest: xxh3_128(&request.encode_to_vec()) }))
+}
+
+/// How a push is handed out.
+fn options(request: &mut admin::PushRequest) -> Result<PushOptions, Status> {
+    let collapse_key = std::mem::take(&mut request.collapse_key);
+    if collapse_key.len() > COLLAPSE_KEY_LEN_MAX {
+        return Err(too_much("collapse_key", collapse_key.len(), COLLAPSE_KEY_LEN_MAX, "bytes"));
+    }
+    let urgent = match admin::Priority::try_from(request.priority) {
+        Ok(priority) => priority == admin::Priority::Urgent,
+        Err(_) => {
+            let why = format!("priority is {}: it must be 0 (NORMAL) or 1 (URGENT)", request.priority);
+            return Err(invalid(Reason::FieldInvalid, "priority", why));
+        }
+    };
+    let collapse_key = Some(collapse_key).filter(|key| !key.is_empty());
+    Ok(PushOptions { urgent, collapse_key, release: None })
+}
+
+/// The pushes of a batch, at least one.
+pub(crate) fn batch(request: admin::PushBatchRequest) -> Result<Vec<admin::PushRequest>, Status> {
+    let (count, len) = (request.requests.len(), request.encoded_len());
+    if count == 0 {
+        let why = "requests is empty: name at least one push";
+        return Err(invalid(Reason::FieldMissing, "requests", why));
+    }
+    if count > BATCH_MAX {
+        return Err(too_much("requests", count, BATCH_MAX, "pushes"));
+    }
+    if len > BATCH_LEN_MAX {
+        return Err(too_much("requests", len, BATCH_LEN_MAX, "bytes together"));
+    }
+    Ok(request.requests)
+}
+
+/// The audience of a trial: a topic is needed only where the audience mentions it.
+pub(crate) fn trial(request: admin::DryRunRequest) -> Result<Trial, Status> {
+    let admin::DryRunRequest { audience, topic, sample, .. } = request;
+    let audience = audience::read(audience)?;
+    if audience.mentions_topic() || !topic.is_empty() {
+        check_topic("topic", &topic)?;
+    }
+    let sample = sample as usize;
+    if sample > TRIAL_SAMPLE_MAX {
+        return Err(too_much("sample", sample, TRIAL_SAMPLE_MAX, "terminals"));
+    }
+    Ok(Trial { audience, topic, sample })
+}
+
+fn qos(asked: u32) -> Result<Qos, Status> {
+    match asked {
+        0 => Ok(Qos::AtMostOnce),
+        1 => Ok(Qos::AtLeastOnce),
+        2 => Ok(Qos::ExactlyOnce),
+        other => Err(invalid(Reason::FieldInvalid, "qos", format!("qos is {other}: it must be 0, 1 or 2"))),
+    }
+}
+
+fn properties(asked: admin::Properties) -> Result<MessageProperties, Status> {
+    let properties = MessageProperties {
+        payload_is_utf8: asked.payload_is_utf8,
+        content_type: asked.content_type,
+        response_topic: asked.response_topic,
+        correlation_data: asked.correlation_data.map(Bytes::from),
+        user_properties: asked.user_properties.into_iter().map(|p| (p.name, p.value)).collect(),
+    };
+    check_properties(&properties)?;
+    Ok(properties)
+}
+
+/// What terminals could not be sent: MQTT strings have at most 65,535 bytes and no U+0000 ([MQTT-1.5.4-2]).
+fn check_properties(properties: &MessageProperties) -> Result<(), Status> {
+    if let Some(topic) = &properties.response_topic {
+        check_topic("response_topic", topic)?;
+    }
+    let user = properties.user_properties.iter().flat_map(|(name, value)| [name.as_str(), value.as_str()]);
+    let texts = properties.content_type.iter().map(String::as_str).chain(user);
+    let mut len = properties.response_topic.as_ref().map_or(0, String::len)
+        + properties.correlation_data.as_ref().map_or(0, Bytes::len);
+    for text in texts {
+        if text.contains('\0') {
+            let why = "a property contains U+0000, which MQTT strings must not";
+            return Err(invalid(Reason::FieldInvalid, "properties", why));
+        }
+        len += text.len();
+    }
+    if len > PROPERTIES_LEN_MAX {
+        return Err(too_much("properties", len, PROPERTIES_LEN_MAX, "bytes"));
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use cluster_proto::PushKind;
+
+    use super::*;
+
+    const LIMITS: PushLimits = PushLimits {
+        ttl_default: Duration::from_secs(60),
+        ttl_max: Duration::from_secs(3_600),
+        qos_default: Qos::AtMostOnce,
+    };
+
+    fn request() -> admin::PushRequest {
+        admin::PushRequest {
+            audience: Some(admin::Audience { of: Some(admin::audience::Of::All(admin::Everyone {})) }),
+            topic: "news".to_owned(),
+            payload: b"hello".to_vec(),
+            qos: 1,
+            idempotency_key: "k".to_owned(),
+            ..Default::default()
+        }
+    }
+
+    fn refused(change: impl FnOnce(&mut admin::PushRequest)) -> String {
+        let mut request = request();
+        change(&mut request);
+        let status = push(request, AppId::DEFAULT, LIMITS, 0).expect_err("refused");
+        assert_eq!(status.code(), tonic::Code::InvalidArgument);
+        status.message().to_owned()
+    }
+
+    #[test]
+    fn what_is_wrong_with_a_push_is_named() {
+        assert!(refused(|r| r.topic = "a/#".to_owned()).starts_with("topic: "));
+        assert!(refused(|r| r.topic.clear()).starts_with("topic: "));
+        assert!(refused(|r| r.qos = 3).contains("0, 1 or 2"));
+        assert!(refused(|r| r.ttl_ms = 3_600_001).contains("push.ttl_max"));
+        assert!(refused(|r| r.audience = None).contains("audience"));
+        assert!(refused(|r| r.payload = vec![0; PAYLOAD_LEN_MAX + 1]).contains("payload"));
+        assert!(refused(|r| r.idempotency_key = "x".repeat(129)).contains("idempotency_key"));
+        let ids = vec!["a".to_owned(), "b\n".to_owned()];
+        let of = Some(admin::audience::Of::Terminals(admin::TerminalList { ids }));
+        assert!(
+            refused(|r| r.audience = Some(admin::Audience { of })).starts_with("audience.terminals.ids[1]: ")
+        );
+        let user_properties = vec![admin::UserProperty { name: "a\0".to_owned(), value: String::new() }];
+        let properties = admin::Properties { user_properties, ..Default::default() };
+        assert!(refused(|r| r.properties = Some(properties)).contains("U+0000"));
+    }
+
+    #[test]
+    fn the_digest_of_a_request_does_not_depend_on_its_key() {
+        let key = |key: &str| {
+            let request = admin::PushRequest { idempotency_key: key.to_owned(), ..request() };
+            push(request, AppId::DEFAULT, LIMITS, 0).expect("valid").idempotency.expect("key").digest
+        };
+        assert_eq!(key("a"), key("b"));
+        let other = admin::PushRequest { topic: "other".to_owned(), ..request() };
+        let other = push(other, AppId::DEFAULT, LIMITS, 0).expect("valid").idempotency.expect("key").digest;
+        assert_ne!(key("a"), other);
+    }
+
+    /// It is kept with the push, and a call may be repeated after an upgrade.
+    #[test]
+    fn the_digest_of_a_request_is_that_of_the_first_release() {
+        let digest = |request| {
+            push(request, AppId::DEFAULT, LIMITS, 0).expect("valid").idempotency.expect("key").digest
+        };
+        let text = admin::PushRequest { payload: Vec::new(), text: "hello".to_owned(), ..request() };
+        let named = admin::PushRequest { app: APP_DEFAULT.to_owned(), ..request() };
+        for request in [request(), text, named] {
+            assert_eq!(digest(request), 0x1e98_14a7_a000_28c4_31b8_f20e_660c_319a);
+        }
+    }
+
+    #[test]
+    fn a_trial_needs_a_topic_only_for_its_subscribers() {
+        let trial_of = |expression: &str, topic: &str, sample| {
+            let of = Some(admin::audience::Of::Expression(expression.to_owned()));
+            let (audience, topic) = (Some(admin::Audience { of }), topic.to_owned());
+            trial(admin::DryRunRequest { app: String::new(), audience, topic, sample })
+        };
+        assert!(trial_of("online", "", 1_000).is_ok());
+        assert!(trial_of("online", "a/#", 0).is_err());
+        assert!(trial_of("online and topic", "", 0).expect_err("refused").message().starts_with("topic: "));
+        assert!(trial_of("all", "", 1_001).expect_err("refused").message().starts_with("sample has 1001"));
+    }
+
+    #[test]
+    fn only_an_audience_of_subscribers_makes_a_topic_push() {
+        let identity = push(request(), AppId::DEFAULT, LIMITS, 0).expect("valid");
+        assert_eq!(identity.message.kind, PushKind::Identity);
+        let of = Some(admin::audience::Of::Topic(admin::Subscribers {}));
+        let topic = admin::PushRequest { audience: Some(admin::Audience { of }), ..request() };
+        assert_eq!(push(topic, AppId::DEFAULT, LIMITS, 0).expect("valid").message.kind, PushKind::Topic);
+    }
+}

@@ -1,0 +1,45 @@
+//! Pushes over HTTP/JSON that do not say their QoS: they get 1.
+//!
+//! Protobuf cannot tell that from 0, and the message must stay as it was sent, since idempotency keys go by it. So it is said
+//! beside the message, in a header: a digit for each push of the call, `1` where it is unsaid. A leader of the first release
+//! does not look at it.
+
+use cluster_proto::Qos;
+use http::HeaderValue;
+use serde::{Deserialize, de::IgnoredAny};
+use tonic::metadata::MetadataMap;
+
+use super::request::BATCH_MAX;
+
+pub(crate) const HEADER: &str = "carillon-qos-unsaid";
+
+/// What matters here of a push, or of a batch.
+#[derive(Default, Deserialize)]
+struct Said {
+    qos: Option<IgnoredAny>,
+    requests: Option<Vec<Said>>,
+}
+
+/// The header for a request whose message has this name.
+pub(crate) fn header(message: &str, query: &str, body: &str) -> Option<HeaderValue> {
+    // Of a field that stands twice the last one counts, as in the message.
+    let by_last = |_| serde_json::from_str(body).and_then(serde_json::from_value);
+    let said = || serde_json::from_str::<Said>(body).or_else(by_last).unwrap_or_default();
+    let pushes = match message {
+        "PushRequest" if form_urlencoded::parse(query.as_bytes()).all(|(name, _)| name != "qos") => {
+            vec![said()]
+        }
+        "PushBatchRequest" => said().requests?,
+        _ => return None,
+    };
+    let digits = pushes.iter().take(BATCH_MAX).map(|push| if push.qos.is_none() { '1' } else { '0' });
+    HeaderValue::try_from(digits.collect::<String>()).ok()
+}
+
+/// What 0 stands for in the push at a place of a call.
+pub(crate) fn qos(metadata: &MetadataMap, place: usize) -> Qos {
+    match metadata.get(HEADER).and_then(|digits| digits.as_bytes().get(place)) {
+        Some(b'1') => Qos::AtLeastOnce,
+        _ => Qos::AtMostOnce,
+    }
+}

@@ -1,0 +1,81 @@
+//! `Pushes/Watch`: the status of a push whenever it changes.
+
+use std::time::Duration;
+
+use cluster_proto::{AppId, PushId, admin};
+use futures_util::stream::StreamExt as _;
+use tokio::time::{Instant, Interval, MissedTickBehavior};
+use tonic::Status;
+
+use super::receipts::SILENT_MAX;
+use crate::{auth::LastingCaller, backend::Control, services::Services, status};
+
+/// A watcher is told at most this often.
+const WATCH_EVERY: Duration = Duration::from_millis(100);
+
+/// One watcher: the counts when they change, until nothing is pending.
+pub(super) struct Watch<C> {
+    services: Services<C>,
+    caller: LastingCaller,
+    app: AppId,
+    push: PushId,
+    tick: Interval,
+    next: Next,
+    last: admin::StatusResponse,
+}
+
+enum Next {
+    First,
+    Changes,
+    End,
+}
+
+impl<C: Control> Watch<C> {
+    pub(super) fn new(
+        services: Services<C>,
+        caller: LastingCaller,
+        app: AppId,
+        push: PushId,
+        first: admin::StatusResponse,
+    ) -> Self {
+        let mut tick = tokio::time::interval(WATCH_EVERY);
+        tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        Self { services, caller, app, push, tick, next: Next::First, last: first }
+    }
+
+    pub(super) async fn next(mut self) -> Option<(Result<admin::StatusResponse, Status>, Self)> {
+        let answer = match self.next {
+            Next::First => Ok(self.last.clone()),
+            Next::Changes => self.change().await,
+            Next::End => return None,
+        };
+        let more = matches!(&answer, Ok(status) if status.pending > 0);
+        self.next = if more { Next::Changes } else { Next::End };
+        Some((answer, self))
+    }
+
+    /// The position moves with every entry of anybody; only then is it worth to ask again.
+    async fn change(&mut self) -> Result<admin::StatusResponse, Status> {
+        let began = Instant::now();
+        loop {
+            self.tick.tick().await;
+            if !self.services.control.leadership().borrow().is_leader {
+                return Err(status::leader_changed("watch again"));
+            }
+            self.caller.now()?;
+            if began.elapsed() >= SILENT_MAX {
+                return Ok(self.last.clone());
+            }
+            if self.services.control.position().index == self.last.log_index {
+                continue;
+            }
+            let now = self.services.status_of(self.app, self.push).await?;
+            let changed =
+                admin::StatusResponse { log_index: self.last.log_index, ..now.clone() } != self.last;
+            self.last = now;
+            if changed {
+                return Ok(self.last.clone());
+            }
+        }
+    }
+}

@@ -1,0 +1,227 @@
+//! What requests must be, before anything is proposed. Messages say where and what to do.
+
+use std::{fmt::Display, time::Duration};
+
+use cluster_proto::{
+    TerminalId, admin,
+    audience::{check_alias, check_tag_key, check_tag_value},
+    limits::{TAGS_MAX, TERMINALS_PER_CALL_MAX},
+};
+use fabric_core::subscriptions::{Filter, filter::validate_filter};
+use raft_store::command::{LabelChange, NewTerminal};
+use tonic::Status;
+
+use crate::reason::Reason;
+
+pub(crate) const APP_NAME_LEN_MAX: usize = 64;
+/// They travel in the password of every CONNECT.
+pub(crate) const PERMISSIONS_MAX: usize = 32;
+/// The app of requests that name none.
+pub(super) const APP_DEFAULT: &str = "default";
+const CREDENTIAL_TTL_DEFAULT: Duration = Duration::from_secs(24 * 3_600);
+/// Longer-lived secrets on devices are better renewed.
+pub(crate) const CREDENTIAL_TTL_MAX: Duration = Duration::from_secs(366 * 24 * 3_600);
+
+/// The app a request means.
+pub(crate) fn app_name(asked: &str) -> &str {
+    if asked.is_empty() { APP_DEFAULT } else { asked }
+}
+
+/// How long something is valid, in the unit of its field; `set_by` is what sets the most.
+pub(crate) fn lifetime(field: &str, asked: u64, default: u64, max: u64, set_by: &str) -> Result<u64, Status> {
+    match asked {
+        0 => Ok(default),
+        asked if asked > max => Err(Reason::TtlTooLong.status_with(
+            [("field", field.to_owned()), ("max", max.to_string())],
+            format!("{field} is {asked}: the most is {max}{set_by}; ask for less, or for 0, the default"),
+        )),
+        asked => Ok(asked),
+    }
+}
+
+/// Terminal ids, at least one.
+pub(crate) fn ids(what: &str, asked: Vec<String>) -> Result<Vec<TerminalId>, Status> {
+    some(what, asked.len())?;
+    let wrong = |at, error| wrong(Reason::TerminalIdInvalid, &format!("{what}[{at}]"), error);
+    let check = |(at, asked)| TerminalId::new(asked).map_err(|error| wrong(at, error));
+    asked.into_iter().enumerate().map(check).collect()
+}
+
+/// One terminal id, in the field `what`.
+pub(crate) fn id(what: &str, asked: String) -> Result<TerminalId, Status> {
+    TerminalId::new(asked).map_err(|error| wrong(Reason::TerminalIdInvalid, what, error))
+}
+
+/// Where a list goes on.
+pub(crate) fn after(asked: String) -> Result<Option<TerminalId>, Status> {
+    if asked.is_empty() { Ok(None) } else { id("after", asked).map(Some) }
+}
+
+/// Terminals to register, at least one.
+pub(crate) fn terminals(asked: Vec<admin::NewTerminal>) -> Result<Vec<NewTerminal>, Status> {
+    some("terminals", asked.len())?;
+    asked.into_iter().enumerate().map(|(at, terminal)| new_terminal(at, terminal)).collect()
+}
+
+/// The change of labels an update asks for.
+pub(crate) fn label_change(request: &mut admin::UpdateTerminalsRequest) -> Result<LabelChange, Status> {
+    let mut set: Vec<_> = std::mem::take(&mut request.set_tags).into_iter().collect();
+    set.sort();
+    check_tags("set_tags", &set)?;
+    let remove = std::mem::take(&mut request.remove_tags);
+    if remove.len() > TAGS_MAX {
+        return Err(too_much("remove_tags", remove.len(), TAGS_MAX, "keys"));
+    }
+    for key in &remove {
+        check_tag_key(key)
+            .map_err(|error| wrong(Reason::LabelInvalid, "remove_tags", format!("{key:?}: {error}")))?;
+    }
+    let alias = request.alias.take();
+    if let Some(alias) = alias.as_ref().filter(|alias| !alias.is_empty()) {
+        check_alias(alias).map_err(|error| wrong(Reason::LabelInvalid, "alias", error))?;
+    }
+    if set.is_empty() && remove.is_empty() && alias.is_none() {
+        let why = "nothing to change: give set_tags, remove_tags or alias";
+        return Err(invalid(Reason::FieldMissing, "set_tags", why));
+    }
+    Ok(LabelChange { set, remove, alias })
+}
+
+/// One terminal to register; `at` is its place, for messages.
+pub(crate) fn new_terminal(at: usize, asked: admin::NewTerminal) -> Result<NewTerminal, Status> {
+    let wrong =
+        |reason, field, error: &dyn Display| wrong(reason, &format!("terminals[{at}].{field}"), error);
+    let id = TerminalId::new(asked.id).map_err(|error| wrong(Reason::TerminalIdInvalid, "id", &error))?;
+    let mut tags: Vec<_> = asked.tags.into_iter().collect();
+    tags.sort();
+    check_tags(format_args!("terminals[{at}].tags"), &tags)?;
+    if let Some(alias) = asked.alias.as_ref().filter(|alias| !alias.is_empty()) {
+        check_alias(alias).map_err(|error| wrong(Reason::LabelInvalid, "alias", &error))?;
+    }
+    Ok(NewTerminal { id, tags: Some(tags).filter(|tags| !tags.is_empty()), alias: asked.alias })
+}
+
+fn check_tags(field: impl Display, tags: &[(String, String)]) -> Result<(), Status> {
+    if tags.len() > TAGS_MAX {
+        return Err(too_much(&field.to_string(), tags.len(), TAGS_MAX, "tags"));
+    }
+    for (key, value) in tags {
+        check_tag_key(key)
+            .and_then(|()| check_tag_value(value))
+            .map_err(|error| wrong(Reason::LabelInvalid, &field.to_string(), format!("{key:?}: {error}")))?;
+    }
+    Ok(())
+}
+
+/// The name of a new app: part of MQTT user names, logs and metrics.
+pub(crate) fn new_app(name: &str) -> Result<(), Status> {
+    let allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || matches!(c, '-' | '_' | '.');
+    if name.is_empty() || name.len() > APP_NAME_LEN_MAX || !name.chars().all(allowed) {
+        let why =
+            format!("an app name has 1 to {APP_NAME_LEN_MAX} of the characters a-z 0-9 - _ ., not {name:?}");
+        return Err(invalid(Reason::FieldInvalid, "name", why));
+    }
+    if name.chars().all(|c| c == '.') {
+        return Err(wrong(
+            Reason::FieldInvalid,
+            "name",
+            "no path of a URL can name an app of dots alone; add a letter",
+        ));
+    }
+    Ok(())
+}
+
+/// Seconds a credential is valid.
+pub(crate) fn credential_ttl(asked_s: u64) -> Result<u64, Status> {
+    lifetime("ttl_s", asked_s, CREDENTIAL_TTL_DEFAULT.as_secs(), CREDENTIAL_TTL_MAX.as_secs(), "")
+}
+
+/// The filters of a credential; `None`: everything.
+pub(crate) fn permissions(what: &str, asked: Option<admin::Filters>) -> Result<Option<Vec<String>>, Status> {
+    let Some(admin::Filters { filters }) = asked else { return Ok(None) };
+    if filters.len() > PERMISSIONS_MAX {
+        return Err(too_much(what, filters.len(), PERMISSIONS_MAX, "filters"));
+    }
+    for filter in &filters {
+        let why = match validate_filter(&filter.replace("{terminal}", "id")) {
+            Ok(Filter::Plain(_)) => continue,
+            Ok(Filter::Shared { .. }) => "name the filter without $share/NAME/".to_owned(),
+            Err(error) => error.to_string(),
+        };
+        return Err(wrong(Reason::FieldInvalid, what, format!("{filter}: {why}")));
+    }
+    Ok(Some(filters))
+}
+
+/// A refusal of what a request says in a field. The message says where, and what to do.
+pub(crate) fn invalid(reason: Reason, field: &str, message: impl Into<String>) -> Status {
+    reason.status_with([("field", field.to_owned())], message)
+}
+
+/// The same where the message begins with the field.
+pub(crate) fn wrong(reason: Reason, field: &str, why: impl Display) -> Status {
+    invalid(reason, field, format!("{field}: {why}"))
+}
+
+pub(crate) fn some(what: &str, len: usize) -> Result<(), Status> {
+    if len == 0 {
+        return Err(invalid(Reason::FieldMissing, what, format!("{what} is empty: name at least one")));
+    }
+    if len > TERMINALS_PER_CALL_MAX {
+        return Err(too_much(what, len, TERMINALS_PER_CALL_MAX, "items; split the call"));
+    }
+    Ok(())
+}
+
+pub(crate) fn too_much(field: &str, len: usize, max: usize, unit: &str) -> Status {
+    let facts = [("field", field.to_owned()), ("max", max.to_string())];
+    Reason::FieldTooLarge.status_with(facts, format!("{field} has {len}, the most is {max} {unit}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::reason;
+
+    #[test]
+    fn permissions_are_filters_with_a_place_for_the_terminal() {
+        let asked = |filters: &[&str]| {
+            let filters = filters.iter().map(|filter| (*filter).to_owned()).collect();
+            permissions("publish", Some(admin::Filters { filters }))
+        };
+        assert_eq!(permissions("publish", None).expect("everything"), None);
+        assert_eq!(asked(&[]).expect("nothing"), Some(Vec::new()));
+        assert!(asked(&["devices/{terminal}/#", "news/+"]).is_ok());
+        for wrong in ["a/#/b", "", "$share/g/a"] {
+            assert!(asked(&[wrong]).expect_err("refused").message().starts_with("publish: "));
+        }
+        assert!(asked(&["a"; PERMISSIONS_MAX + 1]).is_err());
+    }
+
+    #[test]
+    fn labels_of_terminals_are_checked() {
+        let register = |tag: (&str, &str), alias: &str| {
+            let new = admin::NewTerminal {
+                id: "tv-1".to_owned(),
+                tags: [(tag.0.to_owned(), tag.1.to_owned())].into(),
+                alias: Some(alias.to_owned()),
+            };
+            terminals(vec![new])
+        };
+        assert_eq!(register(("os", "tv"), "").expect("valid")[0].alias.as_deref(), Some(""), "removes it");
+        for (tag, alias, place) in [
+            (("", "x"), "u", "terminals[0].tags: \"\": tag key is empty"),
+            (("a=b", "x"), "u", "terminals[0].tags: \"a=b\": tag key has a `=`"),
+            (("os", "\n"), "u", "terminals[0].tags: \"os\": tag value has a control character"),
+            (("os", "tv"), "\t", "terminals[0].alias: alias has a control character"),
+        ] {
+            let said = register(tag, alias).expect_err("refused");
+            assert!(said.message().starts_with(place), "{}", said.message());
+        }
+        let tags = (0..=TAGS_MAX).map(|n| (n.to_string(), String::new())).collect();
+        let new = admin::NewTerminal { id: "tv-1".to_owned(), tags, alias: None };
+        let refused = reason::info(&terminals(vec![new]).expect_err("refused"));
+        assert_eq!(refused.reason, "FIELD_TOO_LARGE");
+        assert_eq!((&*refused.metadata["field"], &*refused.metadata["max"]), ("terminals[0].tags", "64"));
+    }
+}

@@ -1,0 +1,301 @@
+//! Our errors as gRPC statuses, each with its [`Reason`]: the only place. The tables for callers are in `docs/api.md`.
+
+use cluster_proto::{Level, PushId, TerminalId};
+use net::tokens::{AuthError, IssueError};
+use raft_store::{Applied, Refusal};
+use tonic::{Code, Status};
+
+use crate::{
+    backend::{MembershipError, ProposeError, ReadError},
+    reason::{self, Reason},
+};
+
+/// Advice that goes with every unknown outcome.
+const REPEAT: &str = "make the call again, a push with the same idempotency key";
+
+/// The outcome is unknown: the call may or may not have taken effect.
+pub fn unknown(why: &str) -> Status {
+    Reason::OutcomeUnknown.status(format!("the outcome is unknown: {why}; {REPEAT}"))
+}
+
+/// No leader took the call: nothing was done, and another try may succeed.
+pub fn unavailable(why: &str) -> Status {
+    not_done(Reason::NoLeader, why)
+}
+
+/// The leader that answers a stream is none any more; what its caller does then.
+pub fn leader_changed(what_to_do: &str) -> Status {
+    // Much of the stream may be done.
+    Reason::LeaderChanged.status(format!("the leader changed: {what_to_do}"))
+}
+
+/// The call depends on who is connected.
+pub fn presence_unknown() -> Status {
+    not_done(Reason::PresenceUnknown, "the leader does not know yet who is online")
+}
+
+/// This node answers no more.
+pub fn going_down() -> Status {
+    not_done(Reason::NodeNotReady, "this node is going down")
+}
+
+fn not_done(reason: Reason, why: &str) -> Status {
+    reason.status(format!("{why}; nothing was done, try again"))
+}
+
+/// No linearizable read now.
+pub fn no_leader(_: ReadError) -> Status {
+    unavailable("there is no leader now")
+}
+
+/// The cluster was not founded.
+pub fn not_initialised() -> Status {
+    Reason::ClusterNotInitialised.status("the cluster is not initialised: run `carillon cluster init` once; or this node has lost its data: then ask another")
+}
+
+/// A push that is not there, or belongs to another app.
+pub fn no_push(push: PushId) -> Status {
+    Reason::PushNotFound.status(format!(
+        "there is no push {push} in this app (settled pushes are removed after push.retention)"
+    ))
+}
+
+/// A terminal that is not registered.
+pub fn no_terminal(id: &TerminalId) -> Status {
+    Reason::TerminalNotFound
+        .status(format!("terminal {id} is not registered: `carillon terminal register` does it"))
+}
+
+/// An app that is not there.
+pub fn no_app(name: &str) -> Status {
+    Reason::AppNotFound.status(format!("there is no app {name:?}: `carillon app list` names those there are"))
+}
+
+/// A proposal that failed.
+pub fn propose(error: ProposeError) -> Status {
+    match error {
+        ProposeError::NotLeader => unavailable("this node does not lead (any more)"),
+        ProposeError::Unknown => unknown("the leader was lost while the call was in flight"),
+        ProposeError::Full => {
+            Reason::TooManyCalls.status("too many calls wait for the log: try again, more slowly")
+        }
+        ProposeError::TooLarge(bytes) => Reason::RequestTooLarge.status(format!(
+            "the call makes a log entry of {bytes} bytes, which is too many; name fewer terminals in one call"
+        )),
+        ProposeError::DiskFull => disk_full(),
+        ProposeError::Level(needed) => upgrade_unfinished(needed, ""),
+        ProposeError::Stopped => going_down(),
+    }
+}
+
+/// Some control node is of a release that does not know what is asked.
+pub fn upgrade_unfinished(needed: Level, waits_for: &str) -> Status {
+    let waits_for = match waits_for {
+        "" => "`carillon cluster status` names the nodes it waits for",
+        waits_for => waits_for,
+    };
+    Reason::UpgradeUnfinished.status(format!(
+        "the upgrade of the cluster is not finished: this needs release {} or a later one on every control node; {waits_for}",
+        needed.release()
+    ))
+}
+
+/// An older node that leads would drop a part of the request.
+pub fn field_too_new(field: &str) -> Status {
+    Reason::UpgradeUnfinished.status(format!(
+        "the upgrade of the cluster is not finished: some control node does not know {field} yet, and nothing was done; \
+         `carillon cluster status` names the nodes it waits for"
+    ))
+}
+
+/// The node that was asked, the leader as a rule, does not know the method.
+pub fn older_node(api: &str) -> Status {
+    Reason::UpgradeUnfinished.status(format!(
+        "the upgrade of the cluster is not finished: the node at {api} is of a release that does not know this call; \
+         upgrade it, or hand the lead to a newer one (carillon cluster transfer-leader)"
+    ))
+}
+
+/// Refused before the log blocks.
+pub fn disk_full() -> Status {
+    Reason::DiskFull.status(
+        "the leader's disk is nearly full (storage.disk_reserve): free space there, or lower push.retention",
+    )
+}
+
+/// An app that pushes faster than it may.
+pub fn too_fast(wait_ms: u64) -> Status {
+    Reason::RateExceeded.status_with(
+        [("waitMs", wait_ms.to_string())],
+        format!(
+            "the app pushes faster than it may; nothing was done, try again in {wait_ms} ms, or raise its quota \
+             (carillon app update --pushes-per-s)"
+        ),
+    )
+}
+
+/// A request that is larger than any may be.
+pub fn too_large(limit: usize) -> Status {
+    Reason::RequestTooLarge.status_with(
+        [("max", limit.to_string())],
+        format!("the request is larger than {limit} bytes; split the call"),
+    )
+}
+
+/// A call of many parts that ended in the middle; the parts before are done. So it must not be taken for one of which
+/// nothing is.
+pub fn after(done: &str, status: &Status) -> Status {
+    match status.code() {
+        Code::Unavailable => unknown(&format!("{done}; then the leader was lost")),
+        _ => reason::reworded(status, format!("{done}; then: {}", status.message())),
+    }
+}
+
+/// What was asked is done, but how it stands could not be read any more.
+pub fn done_but(status: Status) -> Status {
+    match status.code() {
+        Code::Unavailable => unknown("it is done, but the leader was lost before it could say how it stands"),
+        _ => status,
+    }
+}
+
+/// A refusal by the state machine.
+pub fn refusal(refusal: &Refusal) -> Status {
+    let reason = match refusal {
+        Refusal::UnknownApp => Reason::AppNotFound,
+        Refusal::UnknownTerminals(_) => Reason::TerminalNotFound,
+        Refusal::UnknownPush(_) => Reason::PushNotFound,
+        Refusal::NoRelease(_) => Reason::ReleaseNotFound,
+        Refusal::NoWebhook => Reason::WebhookNotFound,
+        Refusal::KeyReused => Reason::IdempotencyKeyReused,
+        Refusal::TerminalQuota(max) => return over_quota("terminals", *max, refusal),
+        Refusal::StoredQuota(max) => return over_quota("stored_bytes", *max, refusal),
+        Refusal::AppBeingRemoved => Reason::AppBeingRemoved,
+        Refusal::DefaultApp => Reason::AppProtected,
+        // Terminals are answered so, never calls.
+        Refusal::TooManySubscriptions | Refusal::RetainedQuota | Refusal::Stale => Reason::Internal,
+    };
+    reason.status(refusal.to_string())
+}
+
+fn over_quota(quota: &str, max: u64, refusal: &Refusal) -> Status {
+    let facts = [("quota", quota.to_owned()), ("max", max.to_string())];
+    Reason::QuotaExceeded.status_with(facts, refusal.to_string())
+}
+
+/// Apply answered what does not belong to the command: a refusal, or a fault of ours.
+pub fn unexpected(applied: &Applied) -> Status {
+    match applied {
+        Applied::Refused(reason) => refusal(reason),
+        other => {
+            tracing::error!(?other, "apply answered what the command does not have");
+            Reason::Internal.status("the log answered something unexpected; see the leader's log")
+        }
+    }
+}
+
+/// A membership change that failed.
+pub fn membership(error: MembershipError) -> Status {
+    match error {
+        MembershipError::NotLeader => unavailable("this node does not lead (any more)"),
+        MembershipError::Unknown => Reason::OutcomeUnknown.status(
+            "the outcome is unknown: the leader was lost meanwhile; look with `carillon cluster status`",
+        ),
+        MembershipError::Refused(why) => Reason::MembershipRefused.status(why),
+        MembershipError::NoSuchNode(id) => Reason::NodeNotFound
+            .status(format!("node {id} is not a member: `carillon cluster status` names those that are")),
+    }
+}
+
+/// A token that does not verify.
+pub fn auth(error: &AuthError) -> Status {
+    let reason = match error {
+        AuthError::Expired(_) => Reason::TokenExpired,
+        AuthError::Malformed | AuthError::UnknownKey(_) | AuthError::Signature | AuthError::Audience => {
+            Reason::TokenInvalid
+        }
+    };
+    reason.status(format!("{error}: `carillon token` issues API tokens"))
+}
+
+/// A token that could not be made.
+pub fn issue(error: &IssueError) -> Status {
+    tracing::error!(%error, "issue token");
+    Reason::Internal.status("the signing key does not work; see the leader's log")
+}
+
+/// All codes: their names in `google.rpc.Code`, and the HTTP status of each.
+pub const CODES: [(Code, &str, u16); 17] = [
+    (Code::Ok, "OK", 200),
+    (Code::Cancelled, "CANCELLED", 499),
+    (Code::Unknown, "UNKNOWN", 500),
+    (Code::InvalidArgument, "INVALID_ARGUMENT", 400),
+    (Code::DeadlineExceeded, "DEADLINE_EXCEEDED", 504),
+    (Code::NotFound, "NOT_FOUND", 404),
+    (Code::AlreadyExists, "ALREADY_EXISTS", 409),
+    (Code::PermissionDenied, "PERMISSION_DENIED", 403),
+    (Code::ResourceExhausted, "RESOURCE_EXHAUSTED", 429),
+    (Code::FailedPrecondition, "FAILED_PRECONDITION", 400),
+    (Code::Aborted, "ABORTED", 409),
+    (Code::OutOfRange, "OUT_OF_RANGE", 400),
+    (Code::Unimplemented, "UNIMPLEMENTED", 501),
+    (Code::Internal, "INTERNAL", 500),
+    (Code::Unavailable, "UNAVAILABLE", 503),
+    (Code::DataLoss, "DATA_LOSS", 500),
+    (Code::Unauthenticated, "UNAUTHENTICATED", 401),
+];
+
+pub(crate) fn row(code: Code) -> (Code, &'static str, u16) {
+    CODES.into_iter().find(|(known, ..)| *known == code).unwrap_or((Code::Unknown, "UNKNOWN", 500))
+}
+
+/// As the documentation and other tools write it.
+pub fn code_name(code: Code) -> &'static str {
+    row(code).1
+}
+
+/// An error and its causes, in one line.
+pub(crate) fn chain(error: &dyn std::error::Error) -> String {
+    let mut text = error.to_string();
+    let mut cause = error.source();
+    while let Some(error) = cause {
+        text = format!("{text}: {error}");
+        cause = error.source();
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn certainly_not_done_and_maybe_done_are_different_codes() {
+        assert_eq!(propose(ProposeError::NotLeader).code(), Code::Unavailable);
+        assert_eq!(propose(ProposeError::Stopped).code(), Code::Unavailable);
+        assert_eq!(propose(ProposeError::Unknown).code(), Code::Unknown);
+        assert!(propose(ProposeError::Unknown).message().contains("same idempotency key"));
+    }
+
+    #[test]
+    fn what_is_done_of_a_call_is_told_beside_why_it_ended() {
+        let full = after("2 terminals are changed", &propose(ProposeError::Full));
+        assert!(!full.message().contains("nothing was done"), "{}", full.message());
+        let refused = refusal(&Refusal::TerminalQuota(5));
+        let after = after("2 terminals are changed", &refused);
+        assert_eq!(
+            (after.code(), reason::info(&after).reason),
+            (refused.code(), "QUOTA_EXCEEDED".to_owned())
+        );
+        assert_eq!(reason::info(&after).metadata, reason::info(&refused).metadata);
+        assert!(after.message().starts_with("2 terminals are changed; then: the app may have 5 "));
+        assert_eq!(reason::info(&done_but(refused)).reason, "QUOTA_EXCEEDED");
+        assert_eq!(reason::info(&done_but(unavailable("gone"))).reason, "OUTCOME_UNKNOWN");
+    }
+
+    #[test]
+    fn codes_are_named_as_in_the_documentation() {
+        assert_eq!(code_name(Code::AlreadyExists), "ALREADY_EXISTS");
+        assert_eq!(code_name(Code::Unknown), "UNKNOWN");
+    }
+}

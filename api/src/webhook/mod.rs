@@ -1,0 +1,189 @@
+//! Webhooks: the receipt stream of an app, posted to its URL. The leader delivers, one task per webhook; how far it is
+//! stands in the log, at most about a second behind, so that a new leader goes on: at least once, in order.
+//!
+//! ```text
+//!  tables ──► Reader ──► batch ──► POST, signed ──► 2xx ──► place ──► log, once a second
+//!                          ▲                         │
+//!                          └── back-off, jitter ◄── anything else; 410: nothing more until it is set again
+//! ```
+//! - `sign`: secrets and signatures, as Standard Webhooks says.
+//! - `batch`: what is posted.
+//! - `client`: one POST.
+//! - `delivery`: the task of one webhook.
+
+mod batch;
+mod client;
+mod delivery;
+mod sign;
+
+use std::{
+    collections::BTreeMap,
+    path::PathBuf,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
+
+use cluster_proto::AppId;
+use control::ControlHandle;
+use http::Uri;
+use raft_store::receipts::{PageLimits, ReceiptCursor};
+use tokio::{task::JoinHandle, time::MissedTickBehavior};
+
+pub(crate) use self::sign::Secret;
+use self::{client::Client, delivery::Delivery};
+
+/// The tables are looked at this often for webhooks that were set or removed.
+const LOOK_EVERY: Duration = Duration::from_millis(250);
+
+/// How webhooks are posted to.
+#[derive(Clone, Debug)]
+pub struct WebhookOptions {
+    /// Authorities that are trusted beside the system's.
+    pub ca: Option<PathBuf>,
+    /// Other machines may be posted to without TLS.
+    pub allow_http: bool,
+    /// Of one post.
+    pub timeout: Duration,
+    /// The pause after the first failure; it doubles with each.
+    pub retry_min: Duration,
+    /// The longest pause.
+    pub retry_max: Duration,
+}
+
+/// How the delivery to a webhook goes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct WebhookState {
+    /// Of which setting.
+    pub generation: u64,
+    /// Everything before was taken.
+    pub place: ReceiptCursor,
+    /// Of the last try, if it failed.
+    pub last_error: String,
+    /// Tries that failed since the last that did not.
+    pub failures: u64,
+    /// When it is tried again, milliseconds since the epoch; 0: it does not wait.
+    pub next_attempt_ms: u64,
+}
+
+/// The webhooks of all apps.
+#[derive(Debug)]
+pub(crate) struct Webhooks {
+    options: WebhookOptions,
+    client: Client,
+    /// Filled while this node leads.
+    states: Mutex<BTreeMap<AppId, WebhookState>>,
+}
+
+impl Webhooks {
+    /// Reads certificates.
+    pub(crate) fn new(options: WebhookOptions) -> anyhow::Result<Arc<Self>> {
+        let client = Client::new(options.ca.as_deref(), options.timeout)?;
+        Ok(Arc::new(Self { options, client, states: Mutex::default() }))
+    }
+
+    /// Delivers while this node leads; ends with the group.
+    pub(crate) async fn run(self: Arc<Self>, control: ControlHandle) {
+        let mut leadership = control.leadership();
+        let mut tick = tokio::time::interval(LOOK_EVERY);
+        tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut deliveries = Deliveries { control, webhooks: self, running: BTreeMap::new() };
+        loop {
+            let leads = leadership.borrow_and_update().is_leader;
+            deliveries.follow(leads);
+            tokio::select! {
+                _ = tick.tick() => {}
+                changed = leadership.changed() => if changed.is_err() {
+                    return;
+                },
+            }
+        }
+    }
+
+    /// Whether this may be posted to.
+    pub(crate) fn check_url(&self, text: &str) -> Result<Uri, String> {
+        client::check_url(text, self.options.allow_http)
+    }
+
+    pub(crate) fn state_of(&self, app: AppId) -> Option<WebhookState> {
+        self.lock().get(&app).cloned()
+    }
+
+    fn set(&self, app: AppId, state: WebhookState) {
+        self.lock().insert(app, state);
+    }
+
+    /// That of this setting: a later one may have told already.
+    fn forget(&self, app: AppId, generation: u64) {
+        let mut states = self.lock();
+        if states.get(&app).is_some_and(|state| state.generation == generation) {
+            states.remove(&app);
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<AppId, WebhookState>> {
+        self.states.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The tasks; they end with it.
+struct Deliveries {
+    control: ControlHandle,
+    webhooks: Arc<Webhooks>,
+    /// With the generation each delivers for.
+    running: BTreeMap<AppId, (u64, JoinHandle<()>)>,
+}
+
+impl Deliveries {
+    /// Starts what was set and stops what was removed, by the tables.
+    fn follow(&mut self, leads: bool) {
+        let tables = self.control.group().tables();
+        let (rows, bytes) = tables.receipts_kept();
+        metrics::gauge!("carillon_receipts_rows").set(rows as f64);
+        metrics::gauge!("carillon_receipts_bytes").set(bytes as f64);
+        let wanted: BTreeMap<_, _> = if leads { tables.webhooks() } else { Vec::new() }.into_iter().collect();
+        self.running.retain(|app, (generation, task)| {
+            let stays = wanted.get(app) == Some(generation) && !task.is_finished();
+            if !stays {
+                stop(*app, task);
+            }
+            stays
+        });
+        for app in self.running.keys() {
+            let Some(state) = self.webhooks.state_of(*app) else { continue };
+            let waits =
+                tables.receipts(state.place, PageLimits { rows: 1, bytes: 1 }).rows.into_iter().next();
+            let lag_ms = waits.map_or(0, |row| self.control.group().now_ms().saturating_sub(row.at_ms));
+            lag(*app).set(lag_ms as f64);
+        }
+        for (app, generation) in wanted {
+            if self.running.contains_key(&app) {
+                continue;
+            }
+            let Some(delivery) = Delivery::new(&self.control, &self.webhooks, app, generation) else {
+                continue;
+            };
+            self.running.insert(app, (generation, tokio::spawn(delivery.run())));
+        }
+    }
+}
+
+impl Drop for Deliveries {
+    fn drop(&mut self) {
+        self.running.iter().for_each(|(app, (_, task))| stop(*app, task));
+    }
+}
+
+/// It forgets what it told itself; its lag is told here.
+fn stop(app: AppId, task: &JoinHandle<()>) {
+    task.abort();
+    lag(app).set(0.0);
+}
+
+fn lag(app: AppId) -> metrics::Gauge {
+    metrics::gauge!("carillon_webhook_lag_ms", "app" => app.to_string())
+}
+
+fn now_ms() -> u64 {
+    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
+}

@@ -1,0 +1,40 @@
+//! The API of a node, as its config says.
+
+use api::{CertificateFiles, Options, Role, Server, WebhookOptions};
+use control::ControlHandle;
+use net::{level::ToldLevel, tokens::Keyring};
+
+use super::{Base, Mode, certificates, listen_tcp, open_files};
+use crate::config::Webhook;
+
+/// `control` is this node's, if it has that role; `level` is what its edge hears.
+pub(super) async fn start(
+    base: &mut Base,
+    mode: Mode,
+    control: Option<&ControlHandle>,
+    keyring: Keyring,
+    level: ToldLevel,
+) -> anyhow::Result<Server> {
+    let config = &base.config;
+    let listener = listen_tcp(config.api.address, "api.address").await?;
+    let public = config.api.tls_cert.clone().zip(config.api.tls_key.clone());
+    let certificates = match mode {
+        Mode::Cluster => Some(CertificateFiles { node: certificates::paths(config)?, public }),
+        Mode::Dev => None,
+    };
+    let role = match control.cloned() {
+        Some(control) => {
+            Role::Control { control, ttl_max: config.push.ttl_max, webhooks: webhooks(&config.webhook) }
+        }
+        None => Role::Edge { control_api: config.cluster.control_api.clone(), level },
+    };
+    let (connections_max, health) = (open_files::callers_max(config), base.health.clone());
+    let server = Server::start(listener, Options { certificates, connections_max, keyring, health, role })?;
+    base.tls.extend(server.tls());
+    Ok(server)
+}
+
+fn webhooks(config: &Webhook) -> WebhookOptions {
+    let Webhook { ca, allow_http, timeout, retry_min, retry_max } = config.clone();
+    WebhookOptions { ca, allow_http, timeout, retry_min, retry_max }
+}

@@ -1,0 +1,94 @@
+//! The control role of a node, as its config says.
+
+use std::sync::Arc;
+
+use api::telemetry::{Condition, Health};
+use control::{
+    ControlHandle, Settings,
+    raft::{QuicTransport, RaftServer},
+};
+use net::{Endpoint, quic::Alpn, tokens::Keyring};
+use raft_store::{Agreement, ControlGroup, Options};
+use tokio::{sync::watch, task::JoinHandle};
+
+use super::{Base, cluster_settings, membership, millis};
+use crate::config::Config;
+
+/// A running member of the control group.
+pub(super) struct Control {
+    pub(super) handle: ControlHandle,
+    actor: JoinHandle<()>,
+}
+
+impl Control {
+    /// `keyring` is kept up to date with the tables.
+    pub(super) async fn start(base: &mut Base, keyring: Keyring) -> anyhow::Result<Self> {
+        let Base { config, threads, health, endpoint, background, .. } = base;
+        let transport = Arc::new(QuicTransport::new(endpoint.clone()));
+        let (group, effects) = ControlGroup::start(group_options(config), transport).await?;
+        background.push(tokio::spawn(cluster_settings::tell_ignored(group.clone(), config.clone())));
+        let settings = Settings {
+            ttl_max_ms: millis(config.push.ttl_max),
+            retention_ms: millis(config.push.retention),
+            receipts_retention_ms: millis(config.receipts.retention),
+            receipts_bytes_max: config.receipts.bytes_max.0,
+        };
+        let raft = RaftServer::new(Arc::new(group.clone()));
+        let (handle, actor) = ControlHandle::new(group, effects, settings, keyring);
+        background.extend([
+            threads.network.spawn(accept_connections(endpoint.clone(), raft, handle.clone())),
+            tokio::spawn(membership::watch(handle.clone(), health.clone())),
+            tokio::spawn(watch_tables(handle.group().agreement(), health.clone())),
+        ]);
+        Ok(Self { handle, actor: threads.hub.spawn(actor) })
+    }
+
+    /// Hands leadership over, joins Raft's threads and closes the log. The tables are closed by whoever lets go of them last.
+    pub(super) async fn stop(self) {
+        self.handle.group().clone().shutdown().await;
+        self.actor.abort();
+    }
+}
+
+fn group_options(config: &Config) -> Options {
+    Options {
+        heartbeat: config.raft.heartbeat,
+        election_timeout: (config.raft.election_timeout_min, config.raft.election_timeout_max),
+        log_keep: config.raft.log_keep,
+        snapshot_every: config.raft.snapshot_every,
+        settings: cluster_settings::of(config),
+        cache_bytes: config.storage.cache.0 as usize,
+        disk_reserve_bytes: config.storage.disk_reserve.0,
+        has_peers: config.cluster.seeds.len() > 1,
+        release: net::version::release().to_owned(),
+        ..Options::new(config.node_id(), config.advertised(), config.node.data_dir.clone())
+    }
+}
+
+/// Every QUIC connection of another node, by what it wants to speak. Ends with the endpoint.
+async fn accept_connections(endpoint: Endpoint, raft: RaftServer, handle: ControlHandle) {
+    while let Some(connection) = endpoint.accept().await {
+        let (raft, handle) = (raft.clone(), handle.clone());
+        tokio::spawn(async move {
+            match connection.alpn {
+                Alpn::Raft => raft.serve(connection).await,
+                Alpn::Link => control::serve_link(handle, connection).await,
+            }
+        });
+    }
+}
+
+/// Without a majority that agrees nobody knows who is wrong, and all nodes going unready would be worse than that.
+async fn watch_tables(mut agreement: watch::Receiver<Agreement>, health: Health) {
+    loop {
+        let now = agreement.borrow_and_update().clone();
+        match now {
+            Agreement::Agrees => health.met(Condition::Tables),
+            Agreement::Differs { .. } => health.unmet(Condition::Tables, now.to_string()),
+            Agreement::Undecided { .. } => health.met_but(Condition::Tables, now.to_string()),
+        }
+        if agreement.changed().await.is_err() {
+            return;
+        }
+    }
+}
