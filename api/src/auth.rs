@@ -4,12 +4,9 @@
 //! node that passes on an operator's call says so in a header, which counts only with that node's own certificate:
 //! an edge cannot make itself an operator. A certificate counts until its end, not for as long as its connection lasts.
 
-use std::{
-    sync::Arc,
-    time::{Duration, SystemTime, UNIX_EPOCH},
-};
+use std::{sync::Arc, time::Duration};
 
-use cluster_proto::{AppId, credential::Scope};
+use cluster_proto::credential::Scope;
 use futures_util::stream::{Stream, StreamExt as _};
 use http::{Extensions, HeaderMap, header::AUTHORIZATION};
 use net::{
@@ -17,6 +14,7 @@ use net::{
     tls::Shown,
     tokens::{ApiTokenCache, Keyring},
 };
+use raft_store::{MachineClock, Tables};
 use tokio::time::timeout;
 use tonic::{
     Request, Status,
@@ -41,32 +39,10 @@ pub(crate) const CALLER_EVERY: Duration = Duration::from_secs(5);
 pub(crate) struct Gate {
     keyring: Keyring,
     tokens: Arc<ApiTokenCache>,
-    clock: Arc<dyn Clock>,
+    clock: Arc<dyn MachineClock>,
     /// Where services are.
-    apps: Option<AppNumbers>,
+    tables: Option<Tables>,
 }
-
-type FindApp = dyn Fn(&str) -> Option<AppId> + Send + Sync;
-
-/// Finds the number of an app by its name.
-#[derive(Clone)]
-struct AppNumbers(Arc<FindApp>);
-
-impl std::fmt::Debug for AppNumbers {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("AppNumbers")
-    }
-}
-
-/// The time tokens are compared with.
-pub(crate) trait Clock: Send + Sync + std::fmt::Debug {
-    /// Milliseconds since the epoch.
-    fn now_ms(&self) -> u64;
-}
-
-/// The clock of this machine.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct SystemClock;
 
 /// A verified caller.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -123,33 +99,21 @@ impl LastingCaller {
     }
 }
 
-impl Clock for SystemClock {
-    fn now_ms(&self) -> u64 {
-        let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
-    }
-}
-
 impl Gate {
-    /// Verifies with these keys.
-    pub(crate) fn new(keyring: Keyring) -> Self {
-        Self::with_clock(keyring, Arc::new(SystemClock))
-    }
-
-    /// With another clock.
-    pub(crate) fn with_clock(keyring: Keyring, clock: Arc<dyn Clock>) -> Self {
+    /// Verifies with these keys, by this clock.
+    pub(crate) fn new(keyring: Keyring, clock: Arc<dyn MachineClock>) -> Self {
         let tokens = Arc::new(ApiTokenCache::new(TOKENS_MAX));
-        Self { keyring, tokens, clock, apps: None }
+        Self { keyring, tokens, clock, tables: None }
     }
 
     /// The same gate, which tells tokens of an app from those of an earlier one of its name.
-    pub(crate) fn knowing_apps(self, find: impl Fn(&str) -> Option<AppId> + Send + Sync + 'static) -> Self {
-        Self { apps: Some(AppNumbers(Arc::new(find))), ..self }
+    pub(crate) fn knowing_apps(self, tables: Tables) -> Self {
+        Self { tables: Some(tables), ..self }
     }
 
     /// Milliseconds since the epoch.
     pub(crate) fn now_ms(&self) -> u64 {
-        self.clock.now_ms()
+        self.clock.read().wall_ms
     }
 
     /// Whether tokens can be verified here at all.
@@ -188,10 +152,10 @@ impl Gate {
 
     /// A name may be given again when its app is deleted; a number never is.
     fn check_app(&self, caller: &Caller) -> Result<(), Status> {
-        let (Some(apps), Some(name), Some(id)) = (&self.apps, &caller.app, caller.app_id) else {
+        let (Some(tables), Some(name), Some(id)) = (&self.tables, &caller.app, caller.app_id) else {
             return Ok(());
         };
-        match (apps.0)(name) {
+        match tables.app_by_name(name) {
             Some(now) if now.0 == id => Ok(()),
             _ => Err(Reason::TokenInvalid.status(format!(
                 "the app {name:?} this token was issued for is deleted: ask for a new token"

@@ -9,9 +9,7 @@
 //! ```
 //! `auth` says who calls, and what they may. Every refusal has a [`reason`]; our errors become refusals in [`status`].
 
-mod adapter;
 mod auth;
-pub mod backend;
 mod forward;
 mod json;
 pub mod reason;

@@ -4,10 +4,11 @@
 use std::collections::VecDeque;
 
 use cluster_proto::TerminalNo;
-use raft_store::receipts::{PageLimits, ReceiptCursor, ReceiptDelta, ReceiptKind, ReceiptRow};
+use raft_store::{
+    Tables,
+    receipts::{PageLimits, ReceiptCursor, ReceiptDelta, ReceiptKind, ReceiptPage, ReceiptRow},
+};
 use roaring::RoaringBitmap;
-
-use crate::backend::Control;
 
 /// Names in one message.
 const IDS_MAX: usize = 1_000;
@@ -44,8 +45,8 @@ pub(crate) struct ToldDelta {
 pub(crate) struct GoingDown;
 
 /// Reads a stream from a place on. Holds one page, and one message.
-pub(crate) struct Reader<C> {
-    control: C,
+pub(crate) struct Reader {
+    tables: Tables,
     expand: bool,
     /// Codes of the kinds to tell; none: all.
     kinds: Vec<u8>,
@@ -67,10 +68,10 @@ struct Naming {
     told: u64,
 }
 
-impl<C: Control> Reader<C> {
-    pub(crate) fn new(control: C, place: ReceiptCursor, expand: bool, kinds: Vec<u8>) -> Self {
+impl Reader {
+    pub(crate) fn new(tables: Tables, place: ReceiptCursor, expand: bool, kinds: Vec<u8>) -> Self {
         let rows = VecDeque::new();
-        Self { control, expand, kinds, place, rows, upto: place, began_at: 0, naming: None }
+        Self { tables, expand, kinds, place, rows, upto: place, began_at: 0, naming: None }
     }
 
     pub(crate) fn place(&self) -> ReceiptCursor {
@@ -98,8 +99,8 @@ impl<C: Control> Reader<C> {
             }
             // Rows that are left out count as told.
             self.place = self.upto;
-            let (control, from) = (self.control.clone(), self.place);
-            let page = tokio::task::spawn_blocking(move || control.receipts(from, PAGE));
+            let (tables, from) = (self.tables.clone(), self.place);
+            let page = tokio::task::spawn_blocking(move || page(&tables, from, PAGE));
             let page = page.await.map_err(|_| GoingDown)?;
             (self.rows, self.upto, self.began_at) = (page.rows.into(), page.next, page.began_at);
             if self.rows.is_empty() && page.is_end {
@@ -152,7 +153,7 @@ impl<C: Control> Reader<C> {
             for no in rest {
                 naming.told += 1;
                 if naming.told > skip {
-                    ids.push(named(&self.control, TerminalNo(no), naming.row.at_ms));
+                    ids.push(named(&self.tables, TerminalNo(no), naming.row.at_ms));
                     room -= 1;
                 }
                 if room == 0 {
@@ -194,6 +195,19 @@ fn told(delta: &ReceiptDelta, terminals: u64) -> ToldDelta {
     ToldDelta { push: delta.push.0, state, reason, terminals, set: Vec::new(), ids: Vec::new() }
 }
 
-fn named<C: Control>(control: &C, no: TerminalNo, at_ms: u64) -> String {
-    control.named_at(no, at_ms).map_or_else(|| format!("#{no}"), Into::into)
+/// A page of a stream, with true times. Takes time with its limits.
+pub(crate) fn page(tables: &Tables, from: ReceiptCursor, limits: PageLimits) -> ReceiptPage {
+    let mut page = tables.receipts(from, limits);
+    page.rows.iter_mut().for_each(|row| row.at_ms = tables.true_ms(row.at_ms));
+    page
+}
+
+/// The id that a number had at a true time; `#NUMBER` where it has none any more, or was lent to another since.
+fn named(tables: &Tables, no: TerminalNo, at_ms: u64) -> String {
+    match tables.terminal_by_no(no) {
+        Some(record) if no.is_registered() || record.registered_at_ms <= tables.log_ms(at_ms) => {
+            record.id.into()
+        }
+        _ => format!("#{no}"),
+    }
 }

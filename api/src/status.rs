@@ -2,13 +2,10 @@
 
 use cluster_proto::{Level, PushId, TerminalId};
 use net::tokens::{AuthError, IssueError};
-use raft_store::{Applied, Refusal};
+use raft_store::{Applied, MembershipError, ProposeError, Refusal};
 use tonic::{Code, Status};
 
-use crate::{
-    backend::{MembershipError, ProposeError, ReadError},
-    reason::{self, Reason},
-};
+use crate::reason::{self, Reason};
 
 /// Advice that goes with every unknown outcome.
 const REPEAT: &str = "make the call again, a push with the same idempotency key";
@@ -24,18 +21,18 @@ pub fn unavailable(why: &str) -> Status {
 }
 
 /// The leader that answers a stream is none any more; what its caller does then.
-pub fn leader_changed(what_to_do: &str) -> Status {
+pub(crate) fn leader_changed(what_to_do: &str) -> Status {
     // Much of the stream may be done.
     Reason::LeaderChanged.status(format!("the leader changed: {what_to_do}"))
 }
 
 /// The call depends on who is connected.
-pub fn presence_unknown() -> Status {
+pub(crate) fn presence_unknown() -> Status {
     not_done(Reason::PresenceUnknown, "the leader does not know yet who is online")
 }
 
 /// This node answers no more.
-pub fn going_down() -> Status {
+pub(crate) fn going_down() -> Status {
     not_done(Reason::NodeNotReady, "this node is going down")
 }
 
@@ -43,25 +40,20 @@ fn not_done(reason: Reason, why: &str) -> Status {
     reason.status(format!("{why}; nothing was done, try again"))
 }
 
-/// No linearizable read now.
-pub fn no_leader(_: ReadError) -> Status {
-    unavailable("there is no leader now")
-}
-
 /// The cluster was not founded.
-pub fn not_initialised() -> Status {
+pub(crate) fn not_initialised() -> Status {
     Reason::ClusterNotInitialised.status("the cluster is not initialised: run `carillon cluster init` once; or this node has lost its data: then ask another")
 }
 
 /// A push that is not there, or belongs to another app.
-pub fn no_push(push: PushId) -> Status {
+pub(crate) fn no_push(push: PushId) -> Status {
     Reason::PushNotFound.status(format!(
         "there is no push {push} in this app (settled pushes are removed after push.retention)"
     ))
 }
 
 /// A terminal that is not registered.
-pub fn no_terminal(id: &TerminalId) -> Status {
+pub(crate) fn no_terminal(id: &TerminalId) -> Status {
     Reason::TerminalNotFound
         .status(format!("terminal {id} is not registered: `carillon terminal register` does it"))
 }
@@ -72,16 +64,13 @@ pub fn no_app(name: &str) -> Status {
 }
 
 /// A proposal that failed.
-pub fn propose(error: ProposeError) -> Status {
+pub(crate) fn propose(error: ProposeError) -> Status {
     match error {
-        ProposeError::NotLeader => unavailable("this node does not lead (any more)"),
+        ProposeError::NotLeader { .. } => unavailable("this node does not lead (any more)"),
         ProposeError::Unknown => unknown("the leader was lost while the call was in flight"),
         ProposeError::Full => {
             Reason::TooManyCalls.status("too many calls wait for the log: try again, more slowly")
         }
-        ProposeError::TooLarge(bytes) => Reason::RequestTooLarge.status(format!(
-            "the call makes a log entry of {bytes} bytes, which is too many; name fewer terminals in one call"
-        )),
         ProposeError::DiskFull => disk_full(),
         ProposeError::Level(needed) => upgrade_unfinished(needed, ""),
         ProposeError::Stopped => going_down(),
@@ -89,7 +78,7 @@ pub fn propose(error: ProposeError) -> Status {
 }
 
 /// Some control node is of a release that does not know what is asked.
-pub fn upgrade_unfinished(needed: Level, waits_for: &str) -> Status {
+pub(crate) fn upgrade_unfinished(needed: Level, waits_for: &str) -> Status {
     let waits_for = match waits_for {
         "" => "`carillon cluster status` names the nodes it waits for",
         waits_for => waits_for,
@@ -101,7 +90,7 @@ pub fn upgrade_unfinished(needed: Level, waits_for: &str) -> Status {
 }
 
 /// An older node that leads would drop a part of the request.
-pub fn field_too_new(field: &str) -> Status {
+pub(crate) fn field_too_new(field: &str) -> Status {
     Reason::UpgradeUnfinished.status(format!(
         "the upgrade of the cluster is not finished: some control node does not know {field} yet, and nothing was done; \
          `carillon cluster status` names the nodes it waits for"
@@ -109,7 +98,7 @@ pub fn field_too_new(field: &str) -> Status {
 }
 
 /// The node that was asked, the leader as a rule, does not know the method.
-pub fn older_node(api: &str) -> Status {
+pub(crate) fn older_node(api: &str) -> Status {
     Reason::UpgradeUnfinished.status(format!(
         "the upgrade of the cluster is not finished: the node at {api} is of a release that does not know this call; \
          upgrade it, or hand the lead to a newer one (carillon cluster transfer-leader)"
@@ -117,14 +106,14 @@ pub fn older_node(api: &str) -> Status {
 }
 
 /// Refused before the log blocks.
-pub fn disk_full() -> Status {
+pub(crate) fn disk_full() -> Status {
     Reason::DiskFull.status(
         "the leader's disk is nearly full (storage.disk_reserve): free space there, or lower push.retention",
     )
 }
 
 /// An app that pushes faster than it may.
-pub fn too_fast(wait_ms: u64) -> Status {
+pub(crate) fn too_fast(wait_ms: u64) -> Status {
     Reason::RateExceeded.status_with(
         [("waitMs", wait_ms.to_string())],
         format!(
@@ -135,7 +124,7 @@ pub fn too_fast(wait_ms: u64) -> Status {
 }
 
 /// A request that is larger than any may be.
-pub fn too_large(limit: usize) -> Status {
+pub(crate) fn too_large(limit: usize) -> Status {
     Reason::RequestTooLarge.status_with(
         [("max", limit.to_string())],
         format!("the request is larger than {limit} bytes; split the call"),
@@ -144,7 +133,7 @@ pub fn too_large(limit: usize) -> Status {
 
 /// A call of many parts that ended in the middle; the parts before are done. So it must not be taken for one of which
 /// nothing is.
-pub fn after(done: &str, status: &Status) -> Status {
+pub(crate) fn after(done: &str, status: &Status) -> Status {
     match status.code() {
         Code::Unavailable => unknown(&format!("{done}; then the leader was lost")),
         _ => reason::reworded(status, format!("{done}; then: {}", status.message())),
@@ -152,7 +141,7 @@ pub fn after(done: &str, status: &Status) -> Status {
 }
 
 /// What was asked is done, but how it stands could not be read any more.
-pub fn done_but(status: Status) -> Status {
+pub(crate) fn done_but(status: Status) -> Status {
     match status.code() {
         Code::Unavailable => unknown("it is done, but the leader was lost before it could say how it stands"),
         _ => status,
@@ -160,7 +149,7 @@ pub fn done_but(status: Status) -> Status {
 }
 
 /// A refusal by the state machine.
-pub fn refusal(refusal: &Refusal) -> Status {
+pub(crate) fn refusal(refusal: &Refusal) -> Status {
     let reason = match refusal {
         Refusal::UnknownApp => Reason::AppNotFound,
         Refusal::UnknownTerminals(_) => Reason::TerminalNotFound,
@@ -184,7 +173,7 @@ fn over_quota(quota: &str, max: u64, refusal: &Refusal) -> Status {
 }
 
 /// Apply answered what does not belong to the command: a refusal, or a fault of ours.
-pub fn unexpected(applied: &Applied) -> Status {
+pub(crate) fn unexpected(applied: &Applied) -> Status {
     match applied {
         Applied::Refused(reason) => refusal(reason),
         other => {
@@ -195,20 +184,20 @@ pub fn unexpected(applied: &Applied) -> Status {
 }
 
 /// A membership change that failed.
-pub fn membership(error: MembershipError) -> Status {
+pub(crate) fn membership(error: MembershipError) -> Status {
     match error {
-        MembershipError::NotLeader => unavailable("this node does not lead (any more)"),
+        MembershipError::NotLeader { .. } => unavailable("this node does not lead (any more)"),
         MembershipError::Unknown => Reason::OutcomeUnknown.status(
             "the outcome is unknown: the leader was lost meanwhile; look with `carillon cluster status`",
         ),
-        MembershipError::Refused(why) => Reason::MembershipRefused.status(why),
-        MembershipError::NoSuchNode(id) => Reason::NodeNotFound
+        MembershipError::UnknownNode(id) => Reason::NodeNotFound
             .status(format!("node {id} is not a member: `carillon cluster status` names those that are")),
+        other => Reason::MembershipRefused.status(other.to_string()),
     }
 }
 
 /// A token that does not verify.
-pub fn auth(error: &AuthError) -> Status {
+pub(crate) fn auth(error: &AuthError) -> Status {
     let reason = match error {
         AuthError::Expired(_) => Reason::TokenExpired,
         AuthError::Malformed | AuthError::UnknownKey(_) | AuthError::Signature | AuthError::Audience => {
@@ -219,7 +208,7 @@ pub fn auth(error: &AuthError) -> Status {
 }
 
 /// A token that could not be made.
-pub fn issue(error: &IssueError) -> Status {
+pub(crate) fn issue(error: &IssueError) -> Status {
     tracing::error!(%error, "issue token");
     Reason::Internal.status("the signing key does not work; see the leader's log")
 }
@@ -271,7 +260,7 @@ mod tests {
 
     #[test]
     fn certainly_not_done_and_maybe_done_are_different_codes() {
-        assert_eq!(propose(ProposeError::NotLeader).code(), Code::Unavailable);
+        assert_eq!(propose(ProposeError::NotLeader { leader: None }).code(), Code::Unavailable);
         assert_eq!(propose(ProposeError::Stopped).code(), Code::Unavailable);
         assert_eq!(propose(ProposeError::Unknown).code(), Code::Unknown);
         assert!(propose(ProposeError::Unknown).message().contains("same idempotency key"));

@@ -81,6 +81,10 @@ impl ControlHandle {
     /// Charges a push to its app; else, for how many milliseconds it must wait. Elsewhere than on the leader nothing is
     /// charged: nothing can be proposed there either.
     pub async fn admit_push(&self, app: AppId) -> Result<(), u64> {
+        // Most apps have no such quota, and need not ask.
+        if self.group.tables().quotas_of(app).pushes_per_s == 0 {
+            return Ok(());
+        }
         self.ask(|reply| Question::Admit(app, reply)).await.unwrap_or(Ok(()))
     }
 

@@ -1,10 +1,7 @@
 //! Calls to a cluster whose upgrade is not finished. An older node that leads drops the fields it does not know: a push with
 //! a new kind of pace would go out to everyone at once. So what the cluster does not know yet is refused where it comes in.
 
-use std::{
-    fmt,
-    sync::{Arc, OnceLock},
-};
+use std::sync::OnceLock;
 
 use cluster_proto::{
     admin,
@@ -14,6 +11,7 @@ use net::level::ToldLevel;
 use prost_reflect::{
     DescriptorPool, DynamicMessage, FieldDescriptor, MethodDescriptor, ReflectMessage as _, Value,
 };
+use raft_store::Tables;
 use tonic::Status;
 
 use crate::status;
@@ -22,28 +20,22 @@ use crate::status;
 const PREFIX_LEN: usize = 5;
 
 /// Looks at requests as long as the cluster is behind this node.
-#[derive(Clone)]
-pub(crate) struct Older(Arc<dyn Fn() -> Option<Level> + Send + Sync>);
-
-impl fmt::Debug for Older {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Older").field(&(self.0)()).finish()
-    }
+#[derive(Clone, Debug)]
+pub(crate) enum Older {
+    /// A control node reads the cluster's level.
+    Read(Tables),
+    /// An edge is told it.
+    Told(ToldLevel),
 }
 
 impl Older {
-    /// `level`: the cluster's, if known.
-    pub(crate) fn new(level: impl Fn() -> Option<Level> + Send + Sync + 'static) -> Self {
-        Self(Arc::new(level))
-    }
-
-    pub(crate) fn told(told: ToldLevel) -> Self {
-        Self::new(move || told.get())
-    }
-
     /// Refuses a framed request that says something the cluster does not know.
     pub(crate) fn check(&self, path: &str, framed: &[u8]) -> Result<(), Status> {
-        let Some(known) = (self.0)().and_then(api_of) else { return Ok(()) };
+        let level = match self {
+            Self::Read(tables) => Some(tables.level()),
+            Self::Told(told) => told.get(),
+        };
+        let Some(known) = level.and_then(api_of) else { return Ok(()) };
         match framed.get(PREFIX_LEN..).and_then(|message| unknown(known, path, message)) {
             Some(field) => Err(status::field_too_new(&field)),
             None => Ok(()),

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use control::ControlHandle;
+use raft_store::{Leadership, Member};
 use tokio::sync::watch;
-
-use crate::backend::{Control, Leadership, Member};
 
 /// While it is not known who leads and where, this is looked up again.
 const LOOK_AGAIN: Duration = Duration::from_millis(100);
@@ -30,11 +30,11 @@ pub(crate) struct Remote {
 }
 
 /// Keeps a target up to date with who leads; ends with the group.
-pub(crate) async fn follow<C: Control>(control: C, target: watch::Sender<Target>) {
+pub(crate) async fn follow(control: ControlHandle, target: watch::Sender<Target>) {
     let mut leadership = control.leadership();
     loop {
         let now = *leadership.borrow_and_update();
-        let next = target_of(now, &control.members());
+        let next = target_of(now, &control.group().members());
         target.send_if_modified(|target| {
             let changed = *target != next;
             *target = next;

@@ -13,6 +13,7 @@ use net::{
     tls::{Reload, TlsSlot},
     tokens::Keyring,
 };
+use raft_store::SystemClock;
 use tokio::{
     net::TcpListener,
     sync::{oneshot, watch},
@@ -22,7 +23,6 @@ use tokio::{
 use self::{door::Door, serving::Bound};
 use crate::{
     auth::Gate,
-    backend::Control,
     forward::{
         Forward,
         channels::Channels,
@@ -88,7 +88,7 @@ impl Server {
     pub fn start(listener: TcpListener, options: Options) -> anyhow::Result<Self> {
         let tls = options.certificates.map(Certified::new).transpose()?.map(Arc::new);
         let channels = tls.as_ref().map_or_else(|| Channels::new(None), |tls| tls.channels.clone());
-        let gate = Gate::new(options.keyring);
+        let gate = Gate::new(options.keyring, Arc::new(SystemClock));
         let (target, watched) = watch::channel(Target::Nowhere);
         let mut tasks = JoinSet::new();
         let (services, older) = match options.role {
@@ -96,13 +96,12 @@ impl Server {
                 let webhooks = Webhooks::new(webhooks)?;
                 tasks.spawn(webhooks.clone().run(control.clone()));
                 tasks.spawn(follow(control.clone(), target));
-                let tables = control.group().tables();
-                let older = Older::new(move || Some(tables.level()));
+                let older = Older::Read(control.group().tables());
                 (Some(Services::new(control, gate.clone(), ttl_max, webhooks)), older)
             }
             Role::Edge { control_api, level } => {
                 target.send_replace(Target::Any(control_api.into_iter().map(|api| Remote { api }).collect()));
-                (None, Older::told(level))
+                (None, Older::Told(level))
             }
         };
         let bound = Bound {

@@ -13,7 +13,6 @@ use tonic_health::{ServingStatus, server::HealthReporter};
 use super::{door::Door, listener};
 use crate::{
     auth::Gate,
-    backend::Control,
     forward::{Forward, REQUEST_LEN_MAX},
     json::Json,
     services::Services,
@@ -53,9 +52,9 @@ pub(crate) struct Bound {
 impl Bound {
     /// Serves until `stop` resolves, then finishes the calls in flight. `services` is absent on a node without the
     /// control role, which passes everything on.
-    pub(crate) async fn serve<C: Control>(
+    pub(crate) async fn serve(
         self,
-        services: Option<Services<C>>,
+        services: Option<Services>,
         stop: impl Future<Output = ()> + Send,
     ) -> Result<(), ServeError> {
         let (reporter, health) = tonic_health::server::health_reporter();

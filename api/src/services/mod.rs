@@ -1,6 +1,6 @@
 //! The gRPC services, a folder each, and what they share.
 //!
-//! Times in the tables are the log's. Callers are told true ones: see [`raft_store::Tables::true_ms`].
+//! Times in the tables are the log's. Callers are told true ones: see [`Tables::true_ms`].
 
 pub(crate) mod apps;
 mod audience;
@@ -12,38 +12,90 @@ pub(crate) mod validate;
 use std::{sync::Arc, time::Duration};
 
 use cluster_proto::{AppId, Audience, TerminalSet};
-use futures_util::stream::StreamExt as _;
-use raft_store::receipts::ReceiptCursor;
+use control::{ControlHandle, EdgeInfo};
+use raft_store::{Applied, Command, CommandBody, ControlGroup, Tables, receipts::ReceiptCursor};
 use tonic::Status;
 
-use crate::{auth::Gate, backend::Control, reason::Reason, status, webhook::Webhooks};
+use crate::{auth::Gate, reason::Reason, status, webhook::Webhooks};
 
 /// The services over the control group. Cheap to clone.
 #[derive(Clone, Debug)]
-pub(crate) struct Services<C> {
-    control: C,
+pub(crate) struct Services {
+    control: ControlHandle,
+    tables: Tables,
     gate: Gate,
     /// The longest time to live of a push.
     ttl_max: Duration,
     webhooks: Arc<Webhooks>,
 }
 
-impl<C: Control> Services<C> {
+impl Services {
     /// Services over this group.
-    pub(crate) fn new(control: C, gate: Gate, ttl_max: Duration, webhooks: Arc<Webhooks>) -> Self {
-        let tables = control.clone();
-        let gate = gate.knowing_apps(move |name| tables.app(name));
-        Self { control, gate, ttl_max, webhooks }
+    pub(crate) fn new(
+        control: ControlHandle,
+        gate: Gate,
+        ttl_max: Duration,
+        webhooks: Arc<Webhooks>,
+    ) -> Self {
+        let tables = control.group().tables();
+        let gate = gate.knowing_apps(tables.clone());
+        Self { control, tables, gate, ttl_max, webhooks }
+    }
+
+    fn group(&self) -> &ControlGroup {
+        self.control.group()
+    }
+
+    /// After it, the tables hold everything that was answered before it was called.
+    async fn linearize(&self) -> Result<(), Status> {
+        self.group().linearize().await.map(drop).map_err(|_| status::unavailable("there is no leader now"))
+    }
+
+    /// Puts one command into the log, and waits until it is applied.
+    async fn propose(&self, body: CommandBody) -> Result<Applied, Status> {
+        self.group().propose(Command::own(body)).await.map_err(status::propose)
+    }
+
+    /// The same for a command that is either done or refused.
+    async fn commit(&self, body: CommandBody) -> Result<(), Status> {
+        match self.propose(body).await? {
+            Applied::Done => Ok(()),
+            other => Err(status::unexpected(&other)),
+        }
+    }
+
+    /// The edges that take terminals now.
+    async fn edges(&self) -> Vec<EdgeInfo> {
+        self.control.edge_infos().await.into_iter().filter(|edge| edge.linked && !edge.draining).collect()
+    }
+
+    /// Whom an audience means now. That takes time with its size, so it is found outside the runtime's own threads.
+    async fn meant(&self, app: AppId, audience: Audience, topic: String) -> Result<TerminalSet, Status> {
+        let online = self.online_for(&audience).await?;
+        self.linearize().await?;
+        let now_ms = self.group().now_ms();
+        let meant =
+            self.read_long(move |tables| tables.resolve(&audience, app, &topic, online.as_ref(), now_ms));
+        meant.await?.map_err(|refusal| status::refusal(&refusal))
+    }
+
+    /// Reads the tables on a thread that may block.
+    async fn read_long<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&Tables) -> T + Send + 'static,
+    ) -> Result<T, Status> {
+        let tables = self.tables.clone();
+        tokio::task::spawn_blocking(move || read(&tables)).await.map_err(|_| status::going_down())
     }
 
     /// The number of an app. An app made on another leader a moment ago may not be applied here yet: looked for
     /// again after a linearizable read.
     async fn app(&self, name: &str) -> Result<AppId, Status> {
-        if let Some(app) = self.control.app(name) {
+        if let Some(app) = self.tables.app_by_name(name) {
             return Ok(app);
         }
-        self.control.linearize().await.map_err(status::no_leader)?;
-        self.control.app(name).ok_or_else(|| status::no_app(name))
+        self.linearize().await?;
+        self.tables.app_by_name(name).ok_or_else(|| status::no_app(name))
     }
 
     /// Who is connected, where an audience depends on it.
@@ -51,7 +103,7 @@ impl<C: Control> Services<C> {
         if !audience.mentions_online() {
             return Ok(None);
         }
-        let online = self.control.online().await;
+        let online = self.control.who_is_online().await;
         online.map(Some).ok_or_else(status::presence_unknown)
     }
 
@@ -66,7 +118,7 @@ impl<C: Control> Services<C> {
         if cursor.app() != app {
             return Err(wrong("it is of the stream of another app".to_owned()));
         }
-        if cursor.index() > self.control.receipts_end(app).index() {
+        if cursor.index() > self.tables.receipts_end(app).index() {
             return Err(wrong(format!(
                 "it is of log index {}, which this cluster has not reached: was its data lost, or is it another \
                  cluster?",

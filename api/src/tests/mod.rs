@@ -1,21 +1,26 @@
-//! The API over tables in memory: real servers, real connections, and a control group that does what a test asks.
+//! The API as callers see it: real servers and connections, over a real control group. A test says where each server
+//! passes calls on to, so that it can be wrong about who leads.
 
 mod batches;
-mod fake;
+mod edge;
 mod forward;
+mod member;
 mod released;
 mod services;
 mod tls;
+mod wires;
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use cluster_proto::credential::{AUDIENCE_API, ApiClaims, Scope};
 use futures_util::stream::unfold;
+use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusHandle};
 use net::{
     level::ToldLevel,
     tls::{Loaded, TlsSlot},
     tokens::{self, Keyring},
 };
+use raft_store::{MachineClock as _, SystemClock};
 use tokio::{
     net::TcpListener,
     runtime,
@@ -23,7 +28,7 @@ use tokio::{
 };
 use tonic::{Request, transport::Channel};
 
-use self::fake::Fake;
+use self::member::{LateClock, Member};
 use crate::{
     auth::Gate,
     forward::{
@@ -41,59 +46,115 @@ use crate::{
 
 const TTL_MAX: Duration = Duration::from_secs(86_400);
 
+/// Of the tokens of tests.
+const TOKEN_TTL: Duration = Duration::from_secs(600);
+/// Nothing takes longer unless it hangs; generous, because machines are shared.
+const LIMIT: Duration = Duration::from_secs(60);
+const LOOK_EVERY: Duration = Duration::from_millis(10);
+
+async fn in_time<T>(done: impl Future<Output = T>) -> T {
+    tokio::time::timeout(LIMIT, done).await.expect("in time")
+}
+
+/// Waits for what nothing announces.
+async fn eventually(mut holds: impl AsyncFnMut() -> bool) {
+    let mut look = tokio::time::interval(LOOK_EVERY);
+    in_time(async {
+        while !holds().await {
+            look.tick().await;
+        }
+    })
+    .await;
+}
+
+/// A runtime whose tasks are gone when it is dropped: none may hold the tables when their directory goes.
+struct Threads(Option<runtime::Runtime>);
+
+impl Threads {
+    fn new(on_start: impl Fn() + Send + Sync + 'static) -> Self {
+        let runtime = runtime::Builder::new_multi_thread()
+            .worker_threads(1)
+            .on_thread_start(on_start)
+            .enable_all()
+            .build();
+        Self(Some(runtime.expect("runtime")))
+    }
+
+    fn handle(&self) -> &runtime::Handle {
+        self.0.as_ref().expect("not dropped").handle()
+    }
+}
+
+impl Drop for Threads {
+    fn drop(&mut self) {
+        // No runtime may wait for another.
+        std::thread::scope(|scope| drop(scope.spawn(|| drop(self.0.take()))));
+    }
+}
+
 /// One node's API.
 struct Node {
+    /// What callers' tokens and certificates are compared with.
+    clock: Arc<LateClock>,
+    metrics: PrometheusHandle,
     address: SocketAddr,
     target: watch::Sender<Target>,
     /// Its own, so that all of it can end at once, connections included.
-    runtime: Option<runtime::Runtime>,
-    fake: Fake,
+    _threads: Threads,
+    member: Member,
 }
 
 impl Node {
-    fn start(fake: Fake, target: Target) -> Self {
-        Self::start_with(fake, target, None)
+    fn start(member: Member, target: Target) -> Self {
+        Self::start_with(member, target, None)
     }
 
-    fn start_with(fake: Fake, target: Target, tls: Option<ServerTls>) -> Self {
+    fn start_with(member: Member, target: Target, tls: Option<ServerTls>) -> Self {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("bind");
         listener.set_nonblocking(true).expect("nonblocking");
         let address = listener.local_addr().expect("address");
-        let runtime =
-            runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().expect("runtime");
+        let recorder: &_ = Box::leak(Box::new(PrometheusBuilder::new().build_recorder()));
+        let threads = Threads::new(move || std::mem::forget(metrics::set_default_local_recorder(recorder)));
+        let clock = Arc::new(LateClock::default());
         let (target, watched) = watch::channel(target);
-        let keyring = Keyring::new(vec![tokens::public_key(&fake.key())]);
-        let gate = Gate::with_clock(keyring, fake.clock.clone());
-        let services = Services::new(fake.clone(), gate.clone(), TTL_MAX, webhooks());
-        runtime.spawn(async move {
+        let keyring = Keyring::new(member.group().tables().public_keys());
+        let gate = Gate::new(keyring, clock.clone());
+        let services = Services::new(member.control.clone(), gate.clone(), TTL_MAX, webhooks());
+        threads.handle().spawn(async move {
             let listener = TcpListener::from_std(listener).expect("listener");
             let channels = Channels::new(tls.as_ref());
-            let (health, older) = (Health::new(&[]), Older::told(ToldLevel::default()));
+            let (health, older) = (Health::new(&[]), Older::Told(ToldLevel::default()));
             let forward = Forward::new(watched, channels, gate.clone(), older);
             let bound =
                 Bound { door: Door::new(listener, usize::MAX), tls: tls.map(slot), forward, gate, health };
             bound.serve(Some(services), std::future::pending()).await.expect("serve");
         });
-        Self { address, target, runtime: Some(runtime), fake }
+        Self { clock, metrics: recorder.handle(), address, target, _threads: threads, member }
     }
 
     /// A node that leads.
-    fn leading(fake: Fake) -> Self {
-        Self::start(fake, Target::Here)
+    fn leading(member: Member) -> Self {
+        Self::start(member, Target::Here)
     }
 
     /// A node that passes calls on to another.
     fn behind(leader: &Self) -> Self {
-        Self::start(leader.fake.other(), leader.remote())
+        Self::start(leader.member.clone(), leader.remote())
     }
 
     fn remote(&self) -> Target {
         Target::Leader(Remote { api: self.address.to_string() })
     }
 
+    /// It has refused a call for not leading; after that it knows who does.
+    async fn refuses_and_learns_of(&self, leader: &Self) {
+        eventually(async || self.metrics.render().contains(r#"code="Unavailable""#)).await;
+        self.target.send_replace(leader.remote());
+    }
+
     /// As by SIGKILL: connections break, nothing is answered.
-    fn kill(self) -> Fake {
-        self.fake.clone()
+    fn kill(self) -> Member {
+        self.member.clone()
     }
 
     async fn channel(&self) -> Channel {
@@ -107,24 +168,20 @@ fn slot(tls: ServerTls) -> Arc<TlsSlot> {
     TlsSlot::new("api", load).expect("certificates")
 }
 
-impl Drop for Node {
-    fn drop(&mut self) {
-        if let Some(runtime) = self.runtime.take() {
-            runtime.shutdown_background();
-        }
-    }
-}
-
 /// A request with a token of these scopes, for all apps or for one.
-fn with<M>(fake: &Fake, scopes: &[Scope], app: Option<&str>, message: M) -> Request<M> {
+fn with<M>(member: &Member, scopes: &[Scope], app: Option<&str>, message: M) -> Request<M> {
     let mut request = Request::new(message);
-    let token = token(fake, scopes, app);
+    let token = token(member, scopes, app);
     request.metadata_mut().insert("authorization", format!("Bearer {token}").parse().expect("ascii"));
     request
 }
 
-fn token(fake: &Fake, scopes: &[Scope], app: Option<&str>) -> String {
-    let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).expect("time").as_secs();
+fn now_s() -> u64 {
+    SystemClock.read().wall_ms / 1_000
+}
+
+fn token(member: &Member, scopes: &[Scope], app: Option<&str>) -> String {
+    let now = now_s();
     let claims = ApiClaims {
         aud: AUDIENCE_API.to_owned(),
         sub: "test".to_owned(),
@@ -132,9 +189,9 @@ fn token(fake: &Fake, scopes: &[Scope], app: Option<&str>) -> String {
         app_id: None,
         scopes: scopes.to_vec(),
         iat: now,
-        exp: now + 60,
+        exp: now + TOKEN_TTL.as_secs(),
     };
-    tokens::issue_api(&fake.key(), &claims).expect("issue")
+    tokens::issue_api(&member.key(), &claims).expect("issue")
 }
 
 /// What is sent later goes up the stream of a call.
@@ -142,8 +199,8 @@ fn stream_of<M: Send>(messages: mpsc::Receiver<M>) -> impl futures_util::Stream<
     unfold(messages, |mut messages| async move { messages.recv().await.map(|next| (next, messages)) })
 }
 
-fn admin<M>(fake: &Fake, message: M) -> Request<M> {
-    with(fake, &[Scope::Admin], None, message)
+fn admin<M>(member: &Member, message: M) -> Request<M> {
+    with(member, &[Scope::Admin], None, message)
 }
 
 /// They are not run: nothing is posted.

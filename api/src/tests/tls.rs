@@ -30,7 +30,7 @@ use tonic::{
     transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity},
 };
 
-use super::{Fake, Node, ServerTls, admin, with};
+use super::{Member, Node, ServerTls, admin, with};
 use crate::{
     auth::OPERATOR_HEADER,
     forward::{channels::Channels, target::Target},
@@ -88,8 +88,8 @@ fn app(name: &str) -> admin::CreateAppRequest {
 #[tokio::test]
 async fn an_operators_certificate_is_enough_at_any_control_node() {
     let authority = Authority::new();
-    let leader = Node::start_with(Fake::founded(), Target::Here, Some(authority.server(1)));
-    let follower = Node::start_with(leader.fake.other(), leader.remote(), Some(authority.server(2)));
+    let leader = Node::start_with(Member::founded().await, Target::Here, Some(authority.server(1)));
+    let follower = Node::start_with(leader.member.clone(), leader.remote(), Some(authority.server(2)));
     let operator = authority.operator();
     for node in [&leader, &follower] {
         let channel = connect(node, &operator.ca, Some(&operator)).await;
@@ -101,15 +101,15 @@ async fn an_operators_certificate_is_enough_at_any_control_node() {
         create(channel.clone(), Request::new(app("new"))).await.expect_err("nobody").code(),
         Code::Unauthenticated
     );
-    create(channel.clone(), admin(&leader.fake, app("new"))).await.expect("allowed");
-    let reader = with(&leader.fake, &[Scope::Read], None, app("new"));
+    create(channel.clone(), admin(&leader.member, app("new"))).await.expect("allowed");
+    let reader = with(&leader.member, &[Scope::Read], None, app("new"));
     assert_eq!(create(channel, reader).await.expect_err("reader").code(), Code::PermissionDenied);
 }
 
 #[tokio::test]
 async fn an_edge_cannot_make_itself_an_operator() {
     let authority = Authority::new();
-    let leader = Node::start_with(Fake::founded(), Target::Here, Some(authority.server(1)));
+    let leader = Node::start_with(Member::founded().await, Target::Here, Some(authority.server(1)));
     for (roles, expected) in [(Roles::EDGE, Code::Unauthenticated), (Roles::BOTH, Code::Ok)] {
         let paths = authority.node(9, roles);
         let mut request = Request::new(app("new"));
@@ -128,13 +128,13 @@ async fn an_edge_cannot_make_itself_an_operator() {
 #[tokio::test]
 async fn calls_are_passed_on_with_the_renewed_certificate() {
     let authority = Authority::new();
-    let leader = Node::start_with(Fake::founded(), Target::Here, Some(authority.server(1)));
+    let leader = Node::start_with(Member::founded().await, Target::Here, Some(authority.server(1)));
     let over = SystemTime::now() - Duration::from_secs(60);
     let expired = certs::sign_node(authority.0.path(), NodeId(2), Roles::CONTROL, &[], over).expect("node");
     let channels = Channels::new(Some(&Authority::shows(&expired)));
     let call = async || {
         let channel = channels.to(&leader.address.to_string()).expect("address");
-        create(channel, admin(&leader.fake, app("new"))).await
+        create(channel, admin(&leader.member, app("new"))).await
     };
     assert!(call().await.is_err(), "the leader takes no certificate that is over");
     channels.renew(&authority.server(2));
@@ -144,7 +144,7 @@ async fn calls_are_passed_on_with_the_renewed_certificate() {
 #[tokio::test]
 async fn every_connection_shows_its_certificate_anew() {
     let authority = Authority::new();
-    let node = Node::start_with(Fake::founded(), Target::Here, Some(authority.server(1)));
+    let node = Node::start_with(Member::founded().await, Target::Here, Some(authority.server(1)));
     let paths = authority.operator();
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_file(&paths.ca).expect("authority")).expect("root");
@@ -174,7 +174,7 @@ async fn every_connection_shows_its_certificate_anew() {
 #[tokio::test]
 async fn a_certificate_of_another_authority_is_no_certificate() {
     let (ours, theirs) = (Authority::new(), Authority::new());
-    let leader = Node::start_with(Fake::founded(), Target::Here, Some(ours.server(1)));
+    let leader = Node::start_with(Member::founded().await, Target::Here, Some(ours.server(1)));
     let (trusted, stranger) = (ours.operator(), theirs.operator());
     let tls = ClientTlsConfig::new()
         .ca_certificate(Certificate::from_pem(read(&trusted.ca)))
@@ -192,11 +192,11 @@ async fn a_certificate_of_another_authority_is_no_certificate() {
 #[tokio::test]
 async fn an_operator_is_none_after_the_end_of_its_certificate_on_a_connection_that_is_open() {
     let authority = Authority::new();
-    let leader = Node::start_with(Fake::founded(), Target::Here, Some(authority.server(1)));
+    let leader = Node::start_with(Member::founded().await, Target::Here, Some(authority.server(1)));
     let operator = authority.operator();
     let channel = connect(&leader, &operator.ca, Some(&operator)).await;
     create(channel.clone(), Request::new(app("new"))).await.expect("allowed");
-    leader.fake.clock.pass(certs::VALIDITY_DEFAULT.as_millis() as u64 + 2_000);
+    leader.clock.pass(certs::VALIDITY_DEFAULT + Duration::from_secs(2));
     assert_eq!(
         create(channel, Request::new(app("new"))).await.expect_err("over").code(),
         Code::PermissionDenied

@@ -102,8 +102,12 @@ impl Batch {
 
 /// ISO 8601.
 fn time(ms: u64) -> String {
-    let at = i64::try_from(ms).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok());
-    format!("{:.3}", at.unwrap_or(Timestamp::MAX))
+    format!("{:.3}", timestamp(ms))
+}
+
+/// Of milliseconds since the epoch.
+pub(super) fn timestamp(ms: u64) -> Timestamp {
+    i64::try_from(ms).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok()).unwrap_or(Timestamp::MAX)
 }
 
 #[cfg(test)]

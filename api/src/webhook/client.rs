@@ -4,11 +4,7 @@
 //! reaches. Redirects are not followed, so that a receiver cannot send the call elsewhere, and nothing of an answer but
 //! its status is told. Its `Retry-After` is honoured, within a limit.
 
-use std::{
-    net::IpAddr,
-    path::Path,
-    time::{Duration, SystemTime, UNIX_EPOCH},
-};
+use std::{net::IpAddr, path::Path, time::Duration};
 
 use anyhow::Context as _;
 use http::{HeaderValue, Method, Request, StatusCode, Uri, header};
@@ -20,9 +16,13 @@ use hyper_util::{
 };
 use jiff::{Timestamp, fmt::rfc2822};
 use net::{pem::Authorities, provider};
+use raft_store::{MachineClock as _, SystemClock};
 use rustls::{ClientConfig, RootCertStore};
 
-use super::{batch::Post, sign::Signer};
+use super::{
+    batch::{Post, timestamp},
+    sign::Signer,
+};
 use crate::status::chain;
 
 const URL_LEN_MAX: usize = 2_048;
@@ -151,7 +151,7 @@ impl Client {
     }
 
     async fn send(&self, url: &Uri, signer: &Signer, post: &Post) -> Result<Answer, String> {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+        let now = SystemClock.read().wall_ms / 1_000;
         let request = Request::builder()
             .method(Method::POST)
             .uri(url)
@@ -167,7 +167,10 @@ impl Client {
         // Whatever it says: only the connection is of interest.
         drop(Limited::new(body, ANSWER_LEN_MAX).collect().await);
         let later = head.headers.get(header::RETRY_AFTER);
-        Ok(Answer::of(head.status, later.and_then(|value| retry_after(value, Timestamp::now()))))
+        Ok(Answer::of(
+            head.status,
+            later.and_then(|value| retry_after(value, timestamp(SystemClock.read().wall_ms))),
+        ))
     }
 }
 

@@ -5,14 +5,13 @@ use std::{sync::Arc, time::Duration};
 use cluster_proto::AppId;
 use control::ControlHandle;
 use http::Uri;
-use raft_store::{Command, CommandBody, Positions, receipts::ReceiptCursor};
+use raft_store::{Command, CommandBody, MachineClock as _, Positions, SystemClock, receipts::ReceiptCursor};
 use tokio::{sync::watch, time::Instant};
 
 use super::{
     WebhookState, Webhooks,
     batch::{Batch, Post},
     client::Answer,
-    now_ms,
     sign::Signer,
 };
 use crate::receipts::{GoingDown, Reader};
@@ -29,7 +28,7 @@ pub(super) struct Delivery {
     app_name: String,
     url: Result<Uri, String>,
     signer: Signer,
-    reader: Reader<ControlHandle>,
+    reader: Reader,
     positions: watch::Receiver<Positions>,
     state: WebhookState,
     committed: ReceiptCursor,
@@ -62,7 +61,7 @@ impl Delivery {
         Some(Self {
             url: webhooks.check_url(&webhook.url),
             signer,
-            reader: Reader::new(control.clone(), record.place, webhook.expand, webhook.kinds),
+            reader: Reader::new(tables, record.place, webhook.expand, webhook.kinds),
             positions: control.group().positions(),
             committed: record.place,
             committed_at: Instant::now(),
@@ -179,7 +178,7 @@ impl Delivery {
         tracing::debug!(app = self.app_name, why, ?pause, "a post to the webhook failed");
         self.state.failures += 1;
         self.state.last_error = why;
-        self.state.next_attempt_ms = now_ms().saturating_add(pause.as_millis() as u64);
+        self.state.next_attempt_ms = SystemClock.read().wall_ms.saturating_add(pause.as_millis() as u64);
         self.tell();
         if self.state.place != self.committed {
             self.commit(false).await;

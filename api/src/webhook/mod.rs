@@ -20,7 +20,7 @@ use std::{
     collections::BTreeMap,
     path::PathBuf,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::{Duration, SystemTime, UNIX_EPOCH},
+    time::Duration,
 };
 
 use cluster_proto::AppId;
@@ -181,9 +181,4 @@ fn stop(app: AppId, task: &JoinHandle<()>) {
 
 fn lag(app: AppId) -> metrics::Gauge {
     metrics::gauge!("carillon_webhook_lag_ms", "app" => app.to_string())
-}
-
-fn now_ms() -> u64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
 }

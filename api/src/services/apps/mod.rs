@@ -20,14 +20,14 @@ use super::{
     Services,
     validate::{self, invalid},
 };
-use crate::{backend::Control, reason::Reason, status};
+use crate::{reason::Reason, status};
 
 /// A token for a back-end is renewed at least this often.
 pub(crate) const API_TOKEN_TTL_MAX_S: u64 = 366 * 24 * 3_600;
 const API_TOKEN_TTL_DEFAULT_S: u64 = 90 * 24 * 3_600;
 
 #[tonic::async_trait]
-impl<C: Control> Apps for Services<C> {
+impl Apps for Services {
     async fn create(
         &self,
         request: Request<admin::CreateAppRequest>,
@@ -35,10 +35,10 @@ impl<C: Control> Apps for Services<C> {
         self.gate.allow(&request, Scope::Admin)?.everywhere()?;
         let admin::CreateAppRequest { name, quotas } = request.into_inner();
         validate::new_app(&name)?;
-        let subscriptions = subscriptions(quotas)?.filter(|_| self.control.app(&name).is_none());
+        let subscriptions = subscriptions(quotas)?.filter(|_| self.tables.app_by_name(&name).is_none());
         let quotas = Quotas::default().changed(&change(quotas));
         let body = CommandBody::CreateApp { name: name.clone(), quotas };
-        match self.control.propose(body).await.map_err(status::propose)? {
+        match self.propose(body).await? {
             Applied::App(app) => {
                 self.limit_subscriptions(app, subscriptions).await.map_err(status::done_but)?;
                 self.describe_app(app, name).await.map(Response::new)
@@ -51,7 +51,7 @@ impl<C: Control> Apps for Services<C> {
         let caller = self.gate.allow(&request, Scope::Read)?;
         let name = validate::app_name(&request.into_inner().name).to_owned();
         caller.in_app(&name)?;
-        self.control.linearize().await.map_err(status::no_leader)?;
+        self.linearize().await?;
         let app = self.app(&name).await?;
         self.describe_app(app, name).await.map(Response::new)
     }
@@ -66,10 +66,8 @@ impl<C: Control> Apps for Services<C> {
         let app = self.app(&name).await?;
         self.limit_subscriptions(app, subscriptions(quotas)?).await?;
         let body = CommandBody::SetQuotas { app, change: change(quotas) };
-        match self.control.propose(body).await.map_err(status::propose)? {
-            Applied::Done => self.describe_app(app, name).await.map(Response::new),
-            other => Err(status::unexpected(&other)),
-        }
+        self.commit(body).await?;
+        self.describe_app(app, name).await.map(Response::new)
     }
 
     async fn delete(
@@ -86,13 +84,9 @@ impl<C: Control> Apps for Services<C> {
             return Err(invalid(Reason::FieldInvalid, "confirm", why));
         }
         let app = self.app(&name).await?;
-        match self.control.propose(CommandBody::DeleteApp { app }).await.map_err(status::propose)? {
-            Applied::Done => {
-                tracing::info!(app = name, caller = caller.name, "delete app");
-                Ok(Response::new(admin::DeleteAppResponse {}))
-            }
-            other => Err(status::unexpected(&other)),
-        }
+        self.commit(CommandBody::DeleteApp { app }).await?;
+        tracing::info!(app = name, caller = caller.name, "delete app");
+        Ok(Response::new(admin::DeleteAppResponse {}))
     }
 
     async fn list(
@@ -108,9 +102,9 @@ impl<C: Control> Apps for Services<C> {
                 self.app(name).await?
             }
         };
-        self.control.linearize().await.map_err(status::no_leader)?;
+        self.linearize().await?;
         let limit = if limit == 0 { usize::MAX } else { limit as usize };
-        let apps = self.control.apps().into_iter().filter(|(id, _)| *id > after);
+        let apps = self.tables.apps().into_iter().filter(|(id, _)| *id > after);
         let apps = apps.filter(|(_, name)| caller.in_app(name).is_ok()).take(limit);
         let mut described = Vec::new();
         for (id, name) in apps {
@@ -177,31 +171,23 @@ impl<C: Control> Apps for Services<C> {
             }
         };
         let claims = claims(request, app, self.gate.now_ms() / 1_000)?;
-        let key = self.control.signing_key().ok_or_else(status::not_initialised)?;
+        let key = self.tables.signing_key().ok_or_else(status::not_initialised)?;
         let token = tokens::issue_api(&key, &claims).map_err(|error| status::issue(&error))?;
         tracing::info!(holder = claims.sub, app = ?claims.app, scopes = ?claims.scopes, caller = caller.name, "issue API token");
         Ok(Response::new(admin::IssueTokenResponse { token, expires: claims.exp }))
     }
 }
 
-impl<C: Control> Services<C> {
+impl Services {
     async fn limit_subscriptions(&self, app: AppId, most: Option<u32>) -> Result<(), Status> {
         let Some(most) = most else { return Ok(()) };
-        match self
-            .control
-            .propose(CommandBody::SetSubscriptionQuota { app, most })
-            .await
-            .map_err(status::propose)?
-        {
-            Applied::Done => Ok(()),
-            other => Err(status::unexpected(&other)),
-        }
+        self.commit(CommandBody::SetSubscriptionQuota { app, most }).await
     }
 
     async fn describe_app(&self, app: AppId, name: String) -> Result<admin::App, Status> {
-        let connections = self.control.connected(app).await;
+        let connections = self.control.connected_to(app).await;
         let AppRecord { quotas, subscriptions_max, terminals, stored_bytes } =
-            self.control.app_record(app).ok_or_else(|| status::no_app(&name))?;
+            self.tables.app_record(app).ok_or_else(|| status::no_app(&name))?;
         let quotas = admin::Quotas {
             terminals: Some(quotas.terminals),
             connections: Some(quotas.connections),

@@ -2,7 +2,7 @@
 
 use cluster_proto::{AppId, admin};
 use raft_store::{
-    Applied, CommandBody,
+    CommandBody,
     command::Webhook,
     receipts::{PageLimits, ReceiptKind},
     tables::WebhookRecord,
@@ -10,16 +10,15 @@ use raft_store::{
 use tonic::Status;
 
 use crate::{
-    backend::Control,
     reason::Reason,
+    receipts,
     services::{Services, validate::wrong},
-    status,
     webhook::Secret,
 };
 
 const STATES: &str = "accepted, delivered, sent, expired, cancelled, collapsed, dropped, displayed, opened";
 
-impl<C: Control> Services<C> {
+impl Services {
     pub(super) async fn put_webhook(
         &self,
         app: AppId,
@@ -27,12 +26,12 @@ impl<C: Control> Services<C> {
     ) -> Result<admin::SetWebhookResponse, Status> {
         self.webhooks.check_url(&request.url).map_err(|why| wrong(Reason::FieldInvalid, "url", why))?;
         let kinds = kinds(&request.states)?;
-        self.control.linearize().await.map_err(status::no_leader)?;
+        self.linearize().await?;
         let from = match request.cursor.as_str() {
             "" => None,
             text => Some(self.cursor(app, text)?),
         };
-        let stays = self.control.webhook(app).is_some() && !request.new_secret;
+        let stays = self.tables.webhook(app).is_some() && !request.new_secret;
         let (secret, shown) = match request.secret.as_str() {
             "" if stays => (Vec::new(), String::new()),
             "" => {
@@ -47,23 +46,20 @@ impl<C: Control> Services<C> {
         };
         let webhook = Webhook { url: request.url, secret: secret.into(), expand: request.expand, kinds };
         let body = CommandBody::SetWebhook { app, webhook, from };
-        match self.control.propose(body).await.map_err(status::propose)? {
-            Applied::Done => {
-                let old_secret_until_ms =
-                    self.control.webhook(app).map_or(0, |record| self.old_secret_until_ms(&record));
-                Ok(admin::SetWebhookResponse { secret: shown, old_secret_until_ms })
-            }
-            other => Err(status::unexpected(&other)),
-        }
+        self.commit(body).await?;
+        let old_secret_until_ms =
+            self.tables.webhook(app).map_or(0, |record| self.old_secret_until_ms(&record));
+        Ok(admin::SetWebhookResponse { secret: shown, old_secret_until_ms })
     }
 
     pub(super) async fn show_webhook(&self, app: AppId, name: &str) -> Result<admin::Webhook, Status> {
-        self.control.linearize().await.map_err(status::no_leader)?;
-        let record = self.control.webhook(app).ok_or_else(|| no_webhook(name))?;
+        self.linearize().await?;
+        let record = self.tables.webhook(app).ok_or_else(|| no_webhook(name))?;
         let state = self.webhooks.state_of(app).filter(|state| state.generation == record.generation);
         // What was taken may not be committed yet.
         let place = state.as_ref().map_or(record.place, |state| state.place);
-        let first = self.control.receipts(place, PageLimits { rows: 1, bytes: 1 }).rows.into_iter().next();
+        let first =
+            receipts::page(&self.tables, place, PageLimits { rows: 1, bytes: 1 }).rows.into_iter().next();
         let now_ms = self.gate.now_ms();
         let mut states: Vec<_> =
             record.webhook.kinds.iter().map(|code| ReceiptKind::from_code(*code).names().0).collect();
@@ -80,7 +76,7 @@ impl<C: Control> Services<C> {
             failures: state.as_ref().map_or(0, |state| state.failures),
             next_attempt_ms: state.as_ref().map_or(0, |state| state.next_attempt_ms),
             gone: record.is_gone,
-            set_at_ms: record.set_at_ms,
+            set_at_ms: self.tables.true_ms(record.set_at_ms),
         })
     }
 
@@ -91,12 +87,10 @@ impl<C: Control> Services<C> {
 
     /// Says whether there was one.
     pub(super) async fn drop_webhook(&self, app: AppId) -> Result<bool, Status> {
-        self.control.linearize().await.map_err(status::no_leader)?;
-        let was_set = self.control.webhook(app).is_some();
-        match self.control.propose(CommandBody::RemoveWebhook { app }).await.map_err(status::propose)? {
-            Applied::Done => Ok(was_set),
-            other => Err(status::unexpected(&other)),
-        }
+        self.linearize().await?;
+        let was_set = self.tables.webhook(app).is_some();
+        self.commit(CommandBody::RemoveWebhook { app }).await?;
+        Ok(was_set)
     }
 }
 

@@ -8,13 +8,14 @@ use cluster_proto::{
     credential::{AUDIENCE_API, ApiClaims, Scope, SigningKey},
     link::NodeAddresses,
 };
+use control::ControlHandle;
+use futures_util::future::try_join_all;
 use net::tokens::{self, IssueError};
-use raft_store::{Applied, CommandBody, command::Quotas};
+use raft_store::{Applied, Command, CommandBody, MachineClock as _, SystemClock, command::Quotas};
 use tonic::Status;
 
+use super::newcomers::check_api;
 use crate::{
-    auth::{Clock as _, SystemClock},
-    backend::Control,
     reason::Reason,
     services::validate::{APP_DEFAULT, invalid},
     status,
@@ -34,30 +35,33 @@ const FOUND_WITHIN: Duration = Duration::from_secs(15);
 ///
 /// May be repeated until it has answered: what an earlier try left undone is done then. The rest of the work is the
 /// leader's, which need not be this node: then the answer is UNAVAILABLE, and a repeated call finds the leader.
-pub(crate) async fn found<C: Control>(
-    control: &C,
+pub(crate) async fn found(
+    control: &ControlHandle,
     nodes: Vec<(NodeId, NodeAddresses)>,
     now_s: u64,
 ) -> Result<String, Status> {
-    if control.signing_key().is_some() {
+    let (group, tables) = (control.group(), control.group().tables());
+    if tables.signing_key().is_some() {
         return Err(Reason::ClusterInitialised
             .status("the cluster is initialised already: `carillon token` issues more tokens"));
     }
-    if control.members().is_empty() {
-        check_founders(&nodes, control.own().0)?;
-        control.initialize(nodes).await.map_err(status::membership)?;
+    if group.members().is_empty() {
+        check_founders(&nodes, group.own().0)?;
+        let checks = nodes.iter().map(|(id, addresses)| check_api(group, *id, addresses));
+        try_join_all(checks).await.map_err(status::membership)?;
+        group.initialize(nodes).await.map_err(status::membership)?;
     }
     wait_for_leader(control).await?;
-    if control.app(APP_DEFAULT).is_none() {
+    if tables.app_by_name(APP_DEFAULT).is_none() {
         let body = CommandBody::CreateApp { name: APP_DEFAULT.to_owned(), quotas: Quotas::default() };
-        control.propose(body).await.map_err(status::propose)?;
+        group.propose(Command::own(body)).await.map_err(status::propose)?;
     }
     // Whoever is told that it is founded may use all of this release at once; unless a founder is of an older one.
-    let mut positions = control.positions();
-    let raised = async { while control.level() < Level::NEWEST && positions.changed().await.is_ok() {} };
+    let mut positions = group.positions();
+    let raised = async { while tables.level() < Level::NEWEST && positions.changed().await.is_ok() {} };
     let _ = tokio::time::timeout(RAISED_WITHIN, raised).await;
     let key = tokens::generate_key(&mut rand::rng());
-    match control.propose(CommandBody::InstallKey(key.clone())).await.map_err(status::propose)? {
+    match group.propose(Command::own(CommandBody::InstallKey(key.clone()))).await.map_err(status::propose)? {
         Applied::Done => admin_token(&key, now_s).map_err(|error| status::issue(&error)),
         other => Err(status::unexpected(&other)),
     }
@@ -65,12 +69,13 @@ pub(crate) async fn found<C: Control>(
 
 /// For `carillon dev`: founds a cluster of this node unless it is founded. Answers a fresh admin token at every start,
 /// so that a lost or expired one does not matter.
-pub async fn found_alone<C: Control>(control: &C, addresses: NodeAddresses) -> anyhow::Result<String> {
-    let own: (NodeId, NodeAddresses) = (control.own().0, addresses);
+pub async fn found_alone(control: &ControlHandle, addresses: NodeAddresses) -> anyhow::Result<String> {
+    let (group, tables) = (control.group(), control.group().tables());
+    let own = (group.own().0, addresses);
     let deadline = tokio::time::Instant::now() + FOUND_WITHIN;
     loop {
-        let now_s = SystemClock.now_ms() / 1_000;
-        if let Some(key) = control.signing_key() {
+        let now_s = SystemClock.read().wall_ms / 1_000;
+        if let Some(key) = tables.signing_key() {
             return admin_token(&key, now_s).context("issue the admin token");
         }
         match found(control, vec![own.clone()], now_s).await {
@@ -99,9 +104,9 @@ fn admin_token(key: &SigningKey, now_s: u64) -> Result<String, IssueError> {
 }
 
 /// Until this node leads, or another one does.
-async fn wait_for_leader<C: Control>(control: &C) -> Result<(), Status> {
+async fn wait_for_leader(control: &ControlHandle) -> Result<(), Status> {
     let mut leadership = control.leadership();
-    let own = control.own().0;
+    let own = control.group().own().0;
     let settled = leadership.wait_for(|now| now.is_leader || now.leader.is_some_and(|leader| leader != own));
     match tokio::time::timeout(FIRST_LEADER_WITHIN, settled).await {
         Ok(Ok(now)) if now.is_leader => Ok(()),

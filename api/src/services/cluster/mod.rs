@@ -2,7 +2,8 @@
 
 mod clocks;
 pub(crate) mod founding;
-pub(crate) mod newcomers;
+mod members;
+mod newcomers;
 mod overview;
 mod settings;
 
@@ -14,12 +15,15 @@ use cluster_proto::{
 };
 use tonic::{Request, Response, Status};
 
-use self::{founding::found, newcomers::caught_up};
+use self::{
+    founding::found,
+    newcomers::{caught_up, check_api},
+};
 use super::{Services, validate::invalid};
-use crate::{backend::Control, reason::Reason, status};
+use crate::{reason::Reason, status};
 
 #[tonic::async_trait]
-impl<C: Control> Cluster for Services<C> {
+impl Cluster for Services {
     async fn init(
         &self,
         request: Request<admin::InitRequest>,
@@ -53,7 +57,8 @@ impl<C: Control> Cluster for Services<C> {
         let asked = request.into_inner().node.ok_or_else(missing)?;
         let (id, addresses) = node(asked)?;
         tracing::info!(node = %id, link = addresses.link, "add node");
-        self.control.add_learner(id, addresses).await.map_err(status::membership)?;
+        check_api(self.group(), id, &addresses).await.map_err(status::membership)?;
+        self.group().add_learner(id, addresses).await.map_err(status::membership)?;
         caught_up(&self.control, id).await?;
         Ok(Response::new(self.cluster_status().await))
     }
@@ -64,7 +69,7 @@ impl<C: Control> Cluster for Services<C> {
     ) -> Result<Response<admin::ClusterStatusResponse>, Status> {
         let id = self.named(request)?;
         tracing::info!(node = %id, "promote node");
-        self.control.promote(id).await.map_err(status::membership)?;
+        self.group().promote(id).await.map_err(status::membership)?;
         Ok(Response::new(self.cluster_status().await))
     }
 
@@ -74,7 +79,7 @@ impl<C: Control> Cluster for Services<C> {
     ) -> Result<Response<admin::ClusterStatusResponse>, Status> {
         let id = self.named(request)?;
         tracing::info!(node = %id, "remove node");
-        self.control.remove(id).await.map_err(status::membership)?;
+        self.group().remove(id).await.map_err(status::membership)?;
         Ok(Response::new(self.cluster_status().await))
     }
 
@@ -85,7 +90,7 @@ impl<C: Control> Cluster for Services<C> {
         self.gate.allow(&request, Scope::Admin)?.everywhere()?;
         let to = Some(request.into_inner().id).filter(|id| *id != 0).map(NodeId);
         tracing::info!(?to, "transfer leadership");
-        self.control.transfer_leader(to).await.map_err(status::membership)?;
+        self.group().transfer_leader(to).await.map_err(status::membership)?;
         Ok(Response::new(self.cluster_status().await))
     }
 
@@ -98,7 +103,7 @@ impl<C: Control> Cluster for Services<C> {
             return Err(Reason::OperatorNeeded.status("this needs an operator certificate"));
         }
         tracing::warn!("this node is to vote although it lost its log");
-        self.control.accept_loss().await.map_err(status::membership)?;
+        self.group().accept_loss().await.map_err(status::membership)?;
         Ok(Response::new(admin::AcceptLossResponse {}))
     }
 
@@ -119,7 +124,7 @@ impl<C: Control> Cluster for Services<C> {
     }
 }
 
-impl<C: Control> Services<C> {
+impl Services {
     fn named(&self, request: Request<admin::NodeRequest>) -> Result<NodeId, Status> {
         self.gate.allow(&request, Scope::Admin)?.everywhere()?;
         match request.into_inner().id {

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use cluster_proto::{Level, NodeId, link::NodeAddresses};
+use control::ControlHandle;
 use raft_store::{ControlGroup, MembershipError};
 use tokio::{
     net::TcpStream,
@@ -10,10 +11,9 @@ use tokio::{
 };
 use tonic::Status;
 
-use crate::{backend::Control, reason::Reason, status};
+use super::members::{CAUGHT_UP_WITHIN_ENTRIES, replica_of, silence};
+use crate::{reason::Reason, status};
 
-/// How far behind a new node counts as caught up: replication of so many entries takes a moment.
-pub(super) const CAUGHT_UP_WITHIN_ENTRIES: u64 = 1_000;
 /// How long a new node may take for a snapshot and the log behind it.
 const CATCH_UP_WITHIN: Duration = Duration::from_secs(3_600);
 const CATCH_UP_LOOK_EVERY: Duration = Duration::from_millis(100);
@@ -23,7 +23,7 @@ const ASK_AGAIN_AFTER: Duration = Duration::from_millis(200);
 
 /// Whether something listens at its API address; it may be given a moment to start. A wrong address would otherwise show
 /// only when that node leads.
-pub(crate) async fn check_api(
+pub(super) async fn check_api(
     group: &ControlGroup,
     node: NodeId,
     addresses: &NodeAddresses,
@@ -45,7 +45,8 @@ pub(crate) async fn check_api(
 }
 
 /// Waits until a new node has (nearly) all that is applied here.
-pub(super) async fn caught_up<C: Control>(control: &C, id: NodeId) -> Result<(), Status> {
+pub(super) async fn caught_up(control: &ControlHandle, id: NodeId) -> Result<(), Status> {
+    let (group, tables) = (control.group(), control.group().tables());
     let deadline = Instant::now() + CATCH_UP_WITHIN;
     loop {
         if !control.leadership().borrow().is_leader {
@@ -53,26 +54,27 @@ pub(super) async fn caught_up<C: Control>(control: &C, id: NodeId) -> Result<(),
                 "the leader changed while node {id} was catching up: it is added, look with `carillon cluster status`"
             )));
         }
-        let Some(member) = control.members().into_iter().find(|member| member.id == id) else {
+        let Some(member) = group.members().into_iter().find(|member| member.id == id) else {
             return Err(
                 Reason::MembershipRefused.status(format!("node {id} was removed before it had caught up"))
             );
         };
-        if member.silent >= GIVEN_UP_AFTER {
+        let silent = silence(replica_of(&group.replicas().borrow(), id));
+        if silent >= GIVEN_UP_AFTER {
             return Err(Reason::MembershipRefused.status(format!(
                 "node {id} is added and has not answered for {} s: start it, and it catches up by itself, or take it out \
                  with `carillon cluster remove {id}`",
-                member.silent.as_secs()
+                silent.as_secs()
             )));
         }
-        let (known, reached) = (member.level, control.level());
+        let (known, reached) = (member.level, tables.level());
         if let Some(known) = known.filter(|known| *known < reached) {
             // It was started after it was added. What it stores it cannot apply.
-            control.remove(id).await.map_err(status::membership)?;
+            group.remove(id).await.map_err(status::membership)?;
             let too_old = MembershipError::TooOld { node: id, known, reached };
             return Err(Reason::MembershipRefused.status(format!("{too_old}; it was not added")));
         }
-        let behind = member.matched.map(|at| control.position().index.saturating_sub(at));
+        let behind = member.matched.map(|at| tables.applied().index.saturating_sub(at));
         let can_apply = reached == Level::FIRST || known.is_some();
         if can_apply && behind.is_some_and(|entries| entries <= CAUGHT_UP_WITHIN_ENTRIES) {
             return Ok(());

@@ -6,38 +6,35 @@ use cluster_proto::{
     Level, admin,
     limits::{OWED_PER_TERMINAL_MAX, PUSH_TTL_MAX},
 };
-use raft_store::{Applied, ClusterSettings, CommandBody, SettingsChange};
+use raft_store::{ClusterSettings, CommandBody, SettingsChange};
 use tonic::Status;
 
-use super::overview;
+use super::members::unfinished;
 use crate::{
-    backend::Control,
     reason::Reason,
     services::{Services, validate::wrong},
     status,
 };
 
-impl<C: Control> Services<C> {
+impl Services {
     pub(super) async fn cluster_settings(&self) -> Result<admin::ClusterSettings, Status> {
-        self.control.linearize().await.map_err(status::no_leader)?;
-        Ok(told(self.control.settings()))
+        self.linearize().await?;
+        Ok(told(self.tables.settings()))
     }
 
     pub(super) async fn change_settings(
         &self,
         asked: admin::ClusterSettings,
     ) -> Result<admin::ClusterSettings, Status> {
-        if self.control.level() < Level::SETTINGS {
-            let waits_for = overview::unfinished(self.control.level(), &self.control.members());
+        if self.tables.level() < Level::SETTINGS {
+            let (members, replicas) = (self.group().members(), self.group().replicas());
+            let waits_for = unfinished(self.tables.level(), &members, &replicas.borrow());
             return Err(status::upgrade_unfinished(Level::SETTINGS, &waits_for));
         }
         let change = checked(&asked, self.ttl_max)?;
         tracing::info!(?change, "change settings of the cluster");
-        match self.control.propose(CommandBody::ChangeSettings(change)).await.map_err(status::propose)? {
-            Applied::Done => Ok(told(self.control.settings())),
-            Applied::Refused(refusal) => Err(status::refusal(&refusal)),
-            other => Err(status::unexpected(&other)),
-        }
+        self.commit(CommandBody::ChangeSettings(change)).await?;
+        Ok(told(self.tables.settings()))
     }
 }
 

@@ -32,7 +32,6 @@ use super::{
 };
 use crate::{
     auth::{Caller, LastingCaller},
-    backend::Control,
     reason::{self, Reason},
     services::{Services, validate},
     status,
@@ -51,7 +50,7 @@ struct Checked {
     now_or_never: bool,
 }
 
-impl<C: Control> Services<C> {
+impl Services {
     /// One push, from the request to its answer.
     pub(super) async fn push_one(
         &self,
@@ -76,17 +75,17 @@ impl<C: Control> Services<C> {
         let now_or_never = request.now_or_never;
         let mut accept = request::push(request, app, self.push_limits(qos_default), self.gate.now_ms())?;
         if let Some(plan) = &mut accept.options.release {
-            release::for_level(plan, self.control.level());
+            release::for_level(plan, self.tables.level());
         }
-        if self.control.is_disk_full() {
+        if self.group().disk_full() {
             return Err(status::disk_full());
         }
-        self.control.admit(app).await.map_err(status::too_fast)?;
+        self.control.admit_push(app).await.map_err(status::too_fast)?;
         Ok(Checked { accept, now_or_never })
     }
 
     fn push_limits(&self, qos_default: Qos) -> PushLimits {
-        let ttl_default = Duration::from_millis(self.control.settings().ttl_default_ms);
+        let ttl_default = Duration::from_millis(self.tables.settings().ttl_default_ms);
         PushLimits { ttl_default: ttl_default.min(self.ttl_max), ttl_max: self.ttl_max, qos_default }
     }
 
@@ -110,7 +109,9 @@ impl<C: Control> Services<C> {
     fn those_that_matter(&self, accept: &AcceptPush, online: &TerminalSet) -> TerminalSet {
         let AcceptPush { audience, message, .. } = accept;
         let meant = (!audience.mentions_online())
-            .then(|| self.control.resolve(audience, message.app, &message.topic, None).ok())
+            .then(|| {
+                self.tables.resolve(audience, message.app, &message.topic, None, self.group().now_ms()).ok()
+            })
             .flatten();
         meant.map_or_else(|| online.clone(), |meant| TerminalSet(meant.0 & &online.0))
     }
@@ -120,11 +121,12 @@ impl<C: Control> Services<C> {
         let (app, qos) = (accept.message.app, accept.message.qos);
         let command =
             if now_or_never { CommandBody::AcceptPushNow(accept) } else { CommandBody::AcceptPush(accept) };
-        match self.control.propose(command).await.map_err(status::propose)? {
+        match self.propose(command).await? {
             Applied::Accepted { push, audience, repeated } => {
                 tracing::debug!(%push, audience, repeated, %app, caller = caller.name, "push accepted");
                 // The first release gave 0 to what is unsaid.
-                let qos = repeated.then(|| self.control.push(push)).flatten().map_or(qos, |first| first.qos);
+                let qos =
+                    repeated.then(|| self.tables.push(push)).flatten().map_or(qos, |first| first.message.qos);
                 let online_only = now_or_never || qos == Qos::AtMostOnce;
                 Ok(admin::PushResponse { push: push.0, audience, repeated, online_only })
             }

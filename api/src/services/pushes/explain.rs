@@ -5,16 +5,13 @@ use cluster_proto::{
     admin::{ExplainResponse, Explanation, TargetState},
     limits::OWED_PER_TERMINAL_MAX,
 };
+use control::Holding;
 use raft_store::tables::{ReleasePhase, ReleaseRecord};
 use tonic::Status;
 
-use crate::{
-    backend::{Control, Holding},
-    services::Services,
-    status,
-};
+use crate::services::Services;
 
-impl<C: Control> Services<C> {
+impl Services {
     pub(super) async fn explain_to(
         &self,
         app: AppId,
@@ -22,29 +19,29 @@ impl<C: Control> Services<C> {
         id: TerminalId,
     ) -> Result<ExplainResponse, Status> {
         // Asked first: what it says may be over when the tables are read, and then a state tells.
-        let dispatched = |no| self.control.dispatched_to(push, no);
-        let dispatched_as = self.control.terminal(app, &id).and_then(|terminal| dispatched(terminal.no));
-        let holding = self.control.holding(app, &id, dispatched_as.unwrap_or(push)).await;
-        self.control.linearize().await.map_err(status::no_leader)?;
-        let log_index = self.control.position().index;
-        let view = self.push_of(app, push)?;
+        let dispatched = |no| self.tables.dispatched_to(push, no);
+        let dispatched_as = self.tables.terminal_by_id(app, &id).and_then(|terminal| dispatched(terminal.no));
+        let holding = self.control.holding_of(app, &id, dispatched_as.unwrap_or(push)).await;
+        self.linearize().await?;
+        let log_index = self.tables.applied().index;
+        let record = self.push_of(app, push)?;
         let no = self.number_of(app, push, &id)?;
         let place = self.place(push, no);
         let offline_since_ms = match holding.edge {
             Some(_) => None,
-            None => self.control.offline_since_ms(no),
+            None => self.tables.session(no).and_then(|session| session.detached_at_ms),
         };
         let dispatched_as = dispatched(no);
         let owed_before = match (&place, dispatched_as) {
-            (Place::Own(State::Pending), Some(id)) => self.control.owed_before(no, id, OWED_PER_TERMINAL_MAX),
+            (Place::Own(State::Pending), Some(id)) => self.owed_before(no, id),
             _ => 0,
         };
-        let reported = self.control.reported_by(push, no);
-        let (explanation, mut words) = match (&place, &view.release) {
+        let reported = self.tables.reported_by(push, no);
+        let (explanation, mut words) = match (&place, &record.release) {
             (Place::Own(State::Pending), Some(release)) if dispatched_as.is_none() => {
                 (Explanation::NotReleased, not_released(release))
             }
-            (Place::Own(State::Dropped(DropReason::Offline)), _) if view.qos != Qos::AtMostOnce => {
+            (Place::Own(State::Dropped(DropReason::Offline)), _) if record.message.qos != Qos::AtMostOnce => {
                 (Explanation::WasOffline, "it was not connected, and the push was now or never".to_owned())
             }
             _ => explain(&place, &holding, owed_before),
@@ -53,7 +50,7 @@ impl<C: Control> Services<C> {
             let reported: Vec<_> = reported.iter().map(|what| what.name()).collect();
             words = format!("{words}; its application reported it {}", reported.join(" and "));
         }
-        if let (Explanation::Replaced, Some(by)) = (explanation, view.replaced_by) {
+        if let (Explanation::Replaced, Some(by)) = (explanation, record.replaced_by) {
             words += &format!("; the newest is push {by}");
         }
         Ok(ExplainResponse {
@@ -63,9 +60,9 @@ impl<C: Control> Services<C> {
             explanation: explanation as i32,
             words,
             edge: holding.edge.map_or(0, |edge| edge.0),
-            offline_since_ms: offline_since_ms.unwrap_or(0),
+            offline_since_ms: offline_since_ms.map_or(0, |at_ms| self.tables.true_ms(at_ms)),
             owed_before: owed_before as u64,
-            expires_at_ms: view.expires_at_ms,
+            expires_at_ms: self.tables.true_ms(record.expires_at_ms),
             log_index,
             displayed: reported.contains(&AppReceipt::Displayed),
             opened: reported.contains(&AppReceipt::Opened),
@@ -73,12 +70,21 @@ impl<C: Control> Services<C> {
     }
 
     fn place(&self, push: PushId, no: TerminalNo) -> Place {
-        if let Some(state) = self.control.state_of(push, no) {
+        if let Some(state) = self.tables.state_of(push, no) {
             return Place::Own(state);
         }
-        let group = self.control.group_in_audience(push, no);
-        let group = group.and_then(|(group, filter)| Some((self.control.state_of(push, group)?, filter)));
-        group.map_or(Place::Nowhere, |(state, filter)| Place::OfGroup(state, filter))
+        let in_audience = |share| Some((share, self.tables.state_of(push, share)?));
+        let Some((share, state)) = self.tables.groups_of(no).into_iter().find_map(in_audience) else {
+            return Place::Nowhere;
+        };
+        self.tables
+            .terminal_by_no(share)
+            .map_or(Place::Nowhere, |share| Place::OfShare(state, share.id.into()))
+    }
+
+    fn owed_before(&self, no: TerminalNo, push: PushId) -> usize {
+        let is_urgent = self.tables.push(push).is_some_and(|record| record.options.urgent);
+        self.tables.owed_before(no, push, is_urgent, OWED_PER_TERMINAL_MAX)
     }
 }
 
@@ -88,14 +94,14 @@ enum Place {
     Nowhere,
     Own(State),
     /// One member of this shared subscription gets it.
-    OfGroup(State, String),
+    OfShare(State, String),
 }
 
 impl Place {
     fn state(&self) -> Option<State> {
         match self {
             Self::Nowhere => None,
-            Self::Own(state) | Self::OfGroup(state, _) => Some(*state),
+            Self::Own(state) | Self::OfShare(state, _) => Some(*state),
         }
     }
 }
@@ -106,7 +112,7 @@ fn explain(place: &Place, holding: &Holding, owed_before: usize) -> (Explanation
             let words = "it was not in the audience when the push was accepted: not registered, not subscribed, or otherwise not meant then";
             return (Explanation::NotInAudience, words.to_owned());
         }
-        Place::OfGroup(state, filter) => {
+        Place::OfShare(state, filter) => {
             let words = format!("one member of {filter} gets it: for the group it is {}", state.name());
             return (Explanation::GroupChooses, words);
         }

@@ -15,23 +15,21 @@ use cluster_proto::{
     credential::Scope,
 };
 use futures_util::stream::{BoxStream, StreamExt as _, unfold};
-use raft_store::{Applied, CommandBody};
+use raft_store::{
+    Applied, CommandBody, Tables,
+    tables::{Counts, PushRecord},
+};
 use tonic::{Request, Response, Status, Streaming};
 
 use self::watch::Watch;
 use super::{Services, validate};
-use crate::{
-    auth::Caller,
-    backend::{Control, Counts, PushView},
-    reason::Reason,
-    status,
-};
+use crate::{auth::Caller, reason::Reason, status};
 
 /// Ids in one message of a list.
 const PAGE_LEN: usize = 1_000;
 
 #[tonic::async_trait]
-impl<C: Control> Pushes for Services<C> {
+impl Pushes for Services {
     type PushStreamStream = BoxStream<'static, Result<admin::PushResult, Status>>;
     type WatchStream = BoxStream<'static, Result<admin::StatusResponse, Status>>;
     type ListTargetsStream = BoxStream<'static, Result<admin::ListTargetsResponse, Status>>;
@@ -70,18 +68,12 @@ impl<C: Control> Pushes for Services<C> {
         caller.in_app(name)?;
         let app = self.app(name).await?;
         let trial = request::trial(request)?;
-        let online = self.online_for(&trial.audience).await?;
-        self.control.linearize().await.map_err(status::no_leader)?;
-        let control = self.control.clone();
-        let resolved = tokio::task::spawn_blocking(move || {
-            let meant = control.resolve(&trial.audience, app, &trial.topic, online.as_ref());
-            meant.map(|meant| admin::DryRunResponse {
-                audience: meant.len(),
-                sample: shown(&control, &spread(&meant, trial.sample).collect::<Vec<_>>()),
-            })
+        let meant = self.meant(app, trial.audience, trial.topic).await?;
+        let answer = self.read_long(move |tables| admin::DryRunResponse {
+            audience: meant.len(),
+            sample: shown(tables, &spread(&meant, trial.sample).collect::<Vec<_>>()),
         });
-        let resolved = resolved.await.map_err(|_| status::going_down())?;
-        resolved.map(Response::new).map_err(|refusal| status::refusal(&refusal))
+        answer.await.map(Response::new)
     }
 
     async fn cancel(
@@ -89,7 +81,7 @@ impl<C: Control> Pushes for Services<C> {
         request: Request<admin::CancelRequest>,
     ) -> Result<Response<admin::StatusResponse>, Status> {
         let (app, push) = self.named_push(request, Scope::Push, |asked| (asked.app, asked.push)).await?;
-        match self.control.cancel(app, push).await.map_err(status::propose)? {
+        match self.control.cancel_push(app, push).await.map_err(status::propose)? {
             Applied::Done => self.status_of(app, push).await.map(Response::new).map_err(status::done_but),
             other => Err(status::unexpected(&other)),
         }
@@ -150,10 +142,10 @@ impl<C: Control> Pushes for Services<C> {
         let name = validate::app_name(&request.app).to_owned();
         caller.in_app(&name)?;
         let app = self.app(&name).await?;
-        let (gate, control) = (self.gate.clone(), self.control.clone());
+        let (gate, tables) = (self.gate.clone(), self.tables.clone());
         let still = move || {
             gate.allow_still(metadata.as_ref(), &extensions, Scope::Read)?;
-            if control.app(&name) == Some(app) { Ok(()) } else { Err(status::no_app(&name)) }
+            if tables.app_by_name(&name) == Some(app) { Ok(()) } else { Err(status::no_app(&name)) }
         };
         self.stream_receipts(app, request, Box::new(still)).await.map(Response::new)
     }
@@ -169,38 +161,36 @@ impl<C: Control> Pushes for Services<C> {
         let listed = listed(request.state())?;
         let (app, push) = (self.app(name).await?, PushId(request.push));
         let after = validate::after(request.after)?;
-        self.control.linearize().await.map_err(status::no_leader)?;
+        self.linearize().await?;
         self.push_of(app, push)?;
         let mut targets = match listed {
             Listed::States(states) => {
-                let targets = states.iter().filter_map(|state| self.control.targets(push, *state));
+                let targets = states.iter().filter_map(|state| self.tables.targets(push, *state));
                 targets.fold(TerminalSet::new(), |all, some| TerminalSet(all.0 | some.0))
             }
-            Listed::Reported(what) => self.control.reported(push, what).unwrap_or_default(),
+            Listed::Reported(what) => self.tables.reported(push, what).unwrap_or_default(),
         };
         if let Some(after) = after {
             // It may have been deleted since it was listed.
             let former =
-                self.control.former_no(app, &after).filter(|no| self.control.state_of(push, *no).is_some());
+                self.tables.former_no(app, &after).filter(|no| self.tables.state_of(push, *no).is_some());
             let last = former.map_or_else(|| self.number_of(app, push, &after), Ok)?;
             targets.0.remove_range(..=last.0);
         }
         let limit = if request.limit == 0 { usize::MAX } else { request.limit as usize };
-        Ok(Response::new(pages(self.control.clone(), targets, limit).boxed()))
+        Ok(Response::new(pages(self.tables.clone(), targets, limit).boxed()))
     }
 }
 
-impl<C: Control> Services<C> {
+impl Services {
     async fn change_release(
         &self,
         request: Request<admin::HoldRequest>,
         command: impl FnOnce(AppId, PushId) -> CommandBody,
     ) -> Result<Response<admin::StatusResponse>, Status> {
         let (app, push) = self.named_push(request, Scope::Push, |asked| (asked.app, asked.push)).await?;
-        match self.control.propose(command(app, push)).await.map_err(status::propose)? {
-            Applied::Done => self.status_of(app, push).await.map(Response::new).map_err(status::done_but),
-            other => Err(status::unexpected(&other)),
-        }
+        self.commit(command(app, push)).await?;
+        self.status_of(app, push).await.map(Response::new).map_err(status::done_but)
     }
 
     /// The push that a request names, if its caller may do `scope` in its app.
@@ -222,46 +212,52 @@ impl<C: Control> Services<C> {
         Ok((self.app(name).await?, PushId(push)))
     }
 
-    fn push_of(&self, app: AppId, push: PushId) -> Result<PushView, Status> {
-        let view = self.control.push(push).filter(|view| view.app == app);
-        view.ok_or_else(|| status::no_push(push))
+    fn push_of(&self, app: AppId, push: PushId) -> Result<PushRecord, Status> {
+        let record = self.tables.push(push).filter(|record| record.message.app == app);
+        record.ok_or_else(|| status::no_push(push))
     }
 
     /// A terminal of a push, named as lists name it: by its id, or `#NUMBER` where it has none any more.
     fn number_of(&self, app: AppId, push: PushId, named: &TerminalId) -> Result<TerminalNo, Status> {
-        if let Some(terminal) = self.control.terminal(app, named) {
+        if let Some(terminal) = self.tables.terminal_by_id(app, named) {
             return Ok(terminal.no);
         }
         let number = named.as_str().strip_prefix('#').and_then(|number| number.parse().ok());
         // Numbers are of all apps: it must be one of this push, and of nobody who has a name.
         let is_nameless = |no: &TerminalNo| {
-            self.control.state_of(push, *no).is_some()
-                && self.control.terminal_ids(&[*no]).iter().all(Option::is_none)
+            self.tables.state_of(push, *no).is_some()
+                && self.tables.terminal_ids(&[*no]).iter().all(Option::is_none)
         };
         number.map(TerminalNo).filter(is_nameless).ok_or_else(|| status::no_terminal(named))
     }
 
     async fn status_of(&self, app: AppId, push: PushId) -> Result<admin::StatusResponse, Status> {
-        self.control.linearize().await.map_err(status::no_leader)?;
+        self.linearize().await?;
         // Taken first: the counts are of this position or a later one.
-        let position = self.control.position();
-        let view = self.push_of(app, push)?;
-        let counts = self.control.counts(push).ok_or_else(|| status::no_push(push))?;
-        Ok(response(push, view, &counts, position.index))
+        let position = self.tables.applied();
+        let record = self.push_of(app, push)?;
+        let counts = self.tables.counts(push).ok_or_else(|| status::no_push(push))?;
+        Ok(response(&self.tables, push, &record, &counts, position.index))
     }
 }
 
-fn response(push: PushId, view: PushView, counts: &Counts, log_index: u64) -> admin::StatusResponse {
+fn response(
+    tables: &Tables,
+    push: PushId,
+    record: &PushRecord,
+    counts: &Counts,
+    log_index: u64,
+) -> admin::StatusResponse {
     let mut answer = admin::StatusResponse {
         push: push.0,
         audience: counts.audience,
-        topic: view.topic,
-        accepted_at_ms: view.accepted_at_ms,
-        expires_at_ms: view.expires_at_ms,
+        topic: record.message.topic.clone(),
+        accepted_at_ms: tables.true_ms(record.accepted_at_ms),
+        expires_at_ms: tables.true_ms(record.expires_at_ms),
         log_index,
         displayed: counts.reported[AppReceipt::Displayed as usize],
         opened: counts.reported[AppReceipt::Opened as usize],
-        release: view.release.as_ref().map(release::status),
+        release: record.release.as_ref().map(|release| release::status(tables, release)),
         ..Default::default()
     };
     for (state, n) in counts.by_state.iter().filter(|(_, n)| *n > 0) {
@@ -311,20 +307,20 @@ fn spread(set: &TerminalSet, count: usize) -> impl Iterator<Item = TerminalNo> +
 }
 
 /// How terminals in ascending order are listed.
-fn shown<C: Control>(control: &C, nos: &[TerminalNo]) -> Vec<String> {
+fn shown(tables: &Tables, nos: &[TerminalNo]) -> Vec<String> {
     let shown = |(no, id): (_, Option<TerminalId>)| id.map_or_else(|| format!("#{no}"), Into::into);
-    nos.iter().zip(control.terminal_ids(nos)).map(shown).collect()
+    nos.iter().zip(tables.terminal_ids(nos)).map(shown).collect()
 }
 
 /// The first ids of a set, a page at a time: a broad audience is never in memory as text.
-fn pages<C: Control>(
-    control: C,
+fn pages(
+    tables: Tables,
     targets: TerminalSet,
     limit: usize,
 ) -> impl futures_util::Stream<Item = Result<admin::ListTargetsResponse, Status>> + Send {
-    unfold((control, targets.0.into_iter().take(limit)), |(control, mut rest)| async move {
+    unfold((tables, targets.0.into_iter().take(limit)), |(tables, mut rest)| async move {
         let nos: Vec<_> = rest.by_ref().take(PAGE_LEN).map(TerminalNo).collect();
-        let ids = shown(&control, &nos);
-        if ids.is_empty() { None } else { Some((Ok(admin::ListTargetsResponse { ids }), (control, rest))) }
+        let ids = shown(&tables, &nos);
+        if ids.is_empty() { None } else { Some((Ok(admin::ListTargetsResponse { ids }), (tables, rest))) }
     })
 }

@@ -4,13 +4,12 @@ use std::time::{Duration, Instant};
 
 use cluster_proto::{AppId, admin};
 use futures_util::stream::{BoxStream, StreamExt as _, unfold};
-use raft_store::{Positions, receipts::ReceiptCursor};
+use raft_store::{Leadership, Positions, receipts::ReceiptCursor};
 use tokio::sync::watch;
 use tonic::Status;
 
 use crate::{
     auth::CALLER_EVERY,
-    backend::{Control, Leadership},
     reason::Reason,
     receipts::{GoingDown, Reader, Told},
     services::{Services, validate},
@@ -26,28 +25,28 @@ pub(super) const SILENT_MAX: Duration = Duration::from_secs(20);
 /// Whether the caller may still read what it reads.
 pub(super) type Still = dyn Fn() -> Result<(), Status> + Send + Sync;
 
-impl<C: Control> Services<C> {
+impl Services {
     pub(super) async fn stream_receipts(
         &self,
         app: AppId,
         request: admin::ReceiptsRequest,
         still: Box<Still>,
     ) -> Result<BoxStream<'static, Result<admin::ReceiptsResponse, Status>>, Status> {
-        self.control.linearize().await.map_err(status::no_leader)?;
+        self.linearize().await?;
         let place = match request.cursor.as_str() {
-            "" if request.from_now => self.control.receipts_end(app),
-            "" => self.control.receipts_begin(app),
+            "" if request.from_now => self.tables.receipts_end(app),
+            "" => self.tables.receipts_begin(app),
             _ if request.from_now => {
                 let why = "cursor and from_now are both given: leave one out";
                 return Err(validate::invalid(Reason::FieldsConflict, "from_now", why));
             }
             text => self.cursor(app, text)?,
         };
-        let end = self.control.receipts_end(app).index();
+        let end = self.tables.receipts_end(app).index();
         let stream = Stream {
-            reader: Reader::new(self.control.clone(), place, request.expand, Vec::new()),
+            reader: Reader::new(self.tables.clone(), place, request.expand, Vec::new()),
             leadership: self.control.leadership(),
-            positions: self.control.positions(),
+            positions: self.group().positions(),
             opening: Some(self.opening(app, place)),
             said: Default::default(),
             until: request.until_now.then_some(end),
@@ -60,18 +59,18 @@ impl<C: Control> Services<C> {
 
     /// What is said before anything else: where the stream begins.
     fn opening(&self, app: AppId, place: ReceiptCursor) -> admin::ReceiptsResponse {
-        let begin = self.control.receipts_begin(app).index();
+        let begin = self.tables.receipts_begin(app).index();
         admin::ReceiptsResponse {
             cursor: place.to_string(),
-            log_index: self.control.position().index,
+            log_index: self.tables.applied().index,
             began_at: if begin == 0 { 0 } else { begin + 1 },
             ..Default::default()
         }
     }
 }
 
-struct Stream<C> {
-    reader: Reader<C>,
+struct Stream {
+    reader: Reader,
     leadership: watch::Receiver<Leadership>,
     positions: watch::Receiver<Positions>,
     opening: Option<admin::ReceiptsResponse>,
@@ -84,7 +83,7 @@ struct Stream<C> {
     is_over: bool,
 }
 
-impl<C: Control> Stream<C> {
+impl Stream {
     async fn next(mut self) -> Option<(Result<admin::ReceiptsResponse, Status>, Self)> {
         if self.is_over {
             return None;

@@ -7,6 +7,7 @@ use cluster_proto::{
 };
 use jiff::{Timestamp, Zoned};
 use raft_store::{
+    Tables,
     command::{OnLow, Pace, ReleasePlan, Stage},
     tables::{ReleasePhase, ReleaseRecord},
 };
@@ -122,7 +123,7 @@ fn stages(asked: admin::Stages, qos: Qos, wait_max_ms: u64) -> Result<Pace, Stat
 }
 
 /// How far a push is released.
-pub(super) fn status(release: &ReleaseRecord) -> admin::ReleaseStatus {
+pub(super) fn status(tables: &Tables, release: &ReleaseRecord) -> admin::ReleaseStatus {
     use admin::ReleasePhase as Phase;
     let (phase, share) = match release.phase {
         ReleasePhase::Waiting => (Phase::WaitingForTime, 0),
@@ -134,7 +135,7 @@ pub(super) fn status(release: &ReleaseRecord) -> admin::ReleaseStatus {
     admin::ReleaseStatus {
         phase: phase as i32,
         released: release.released,
-        next_at_ms: if phase == Phase::WaitingForTime { release.due_ms } else { 0 },
+        next_at_ms: if phase == Phase::WaitingForTime { tables.true_ms(release.due_ms) } else { 0 },
         share: share.into(),
     }
 }

@@ -3,19 +3,18 @@
 use std::time::Duration;
 
 use cluster_proto::{AppId, PushId, admin};
-use futures_util::stream::StreamExt as _;
 use tokio::time::{Instant, Interval, MissedTickBehavior};
 use tonic::Status;
 
 use super::receipts::SILENT_MAX;
-use crate::{auth::LastingCaller, backend::Control, services::Services, status};
+use crate::{auth::LastingCaller, services::Services, status};
 
 /// A watcher is told at most this often.
 const WATCH_EVERY: Duration = Duration::from_millis(100);
 
 /// One watcher: the counts when they change, until nothing is pending.
-pub(super) struct Watch<C> {
-    services: Services<C>,
+pub(super) struct Watch {
+    services: Services,
     caller: LastingCaller,
     app: AppId,
     push: PushId,
@@ -30,9 +29,9 @@ enum Next {
     End,
 }
 
-impl<C: Control> Watch<C> {
+impl Watch {
     pub(super) fn new(
-        services: Services<C>,
+        services: Services,
         caller: LastingCaller,
         app: AppId,
         push: PushId,
@@ -66,7 +65,7 @@ impl<C: Control> Watch<C> {
             if began.elapsed() >= SILENT_MAX {
                 return Ok(self.last.clone());
             }
-            if self.services.control.position().index == self.last.log_index {
+            if self.services.tables.applied().index == self.last.log_index {
                 continue;
             }
             let now = self.services.status_of(self.app, self.push).await?;

@@ -2,11 +2,10 @@
 //! then the set is gone through in bounded steps, each of which passes over whoever is deleted meanwhile.
 
 use cluster_proto::{AppId, Audience, TerminalNo, TerminalSet, admin};
-use raft_store::{Applied, CommandBody, command::LabelChange};
+use raft_store::{Applied, CommandBody, command::LabelChange, tables::TerminalRecord};
 use tonic::Status;
 
 use crate::{
-    backend::Control,
     reason::Reason,
     services::{Services, audience, validate},
     status,
@@ -17,7 +16,7 @@ const UPDATED_AT_ONCE: usize = 10_000;
 /// Terminals one command deletes at most; it stops before, and says where, if they are owed much.
 const DELETED_AT_ONCE: usize = 200;
 
-impl<C: Control> Services<C> {
+impl Services {
     pub(super) async fn update_terminals(
         &self,
         app: AppId,
@@ -25,7 +24,7 @@ impl<C: Control> Services<C> {
     ) -> Result<admin::UpdateTerminalsResponse, Status> {
         let change = validate::label_change(&mut request)?;
         let audience = audience::of_terminals(request.audience)?;
-        let meant = self.meant(app, audience).await?;
+        let meant = self.meant(app, audience, String::new()).await?;
         let body = |terminals| {
             let change = LabelChange::clone(&change);
             CommandBody::UpdateTerminals { app, terminals, change }
@@ -51,21 +50,10 @@ impl<C: Control> Services<C> {
                 return Err(validate::invalid(Reason::FieldsConflict, "ids", why));
             }
         };
-        let meant = self.meant(app, audience).await?;
+        let meant = self.meant(app, audience, String::new()).await?;
         let body = |terminals| CommandBody::DeleteTerminals { app, terminals };
         let (deleted, _) = self.in_steps(&meant, DELETED_AT_ONCE, "deleted", body).await?;
         Ok(admin::DeleteTerminalsResponse { deleted })
-    }
-
-    /// The registered terminals an expression means now.
-    pub(super) async fn meant(&self, app: AppId, audience: Audience) -> Result<TerminalSet, Status> {
-        let online = self.online_for(&audience).await?;
-        self.control.linearize().await.map_err(status::no_leader)?;
-        let control = self.control.clone();
-        let resolved =
-            tokio::task::spawn_blocking(move || control.resolve(&audience, app, "", online.as_ref()));
-        let resolved = resolved.await.map_err(|_| status::going_down())?;
-        resolved.map_err(|refusal| status::refusal(&refusal))
     }
 
     /// One command after the other; how many terminals were changed, and how many left. Making the call again does the
@@ -82,7 +70,7 @@ impl<C: Control> Services<C> {
         loop {
             let step: TerminalSet = meant.0.range(from.0..).take(at_once).map(TerminalNo).collect();
             let Some(last) = step.0.max() else { return Ok((all_changed, all_full)) };
-            let failed = match self.control.propose(body(step)).await {
+            let failed = match self.propose(body(step)).await {
                 Ok(Applied::Changed { changed, full, next }) => {
                     all_changed += changed;
                     all_full += full;
@@ -91,7 +79,7 @@ impl<C: Control> Services<C> {
                     continue;
                 }
                 Ok(other) => status::unexpected(&other),
-                Err(error) => status::propose(error),
+                Err(failed) => failed,
             };
             return Err(match all_changed {
                 0 => failed,
@@ -111,8 +99,8 @@ impl<C: Control> Services<C> {
         meant: &TerminalSet,
         after: TerminalNo,
         limit: usize,
-    ) -> Vec<crate::backend::TerminalView> {
+    ) -> Vec<TerminalRecord> {
         let next = meant.0.range(after.0.saturating_add(1)..);
-        next.filter_map(|no| self.control.terminal_by_no(TerminalNo(no))).take(limit).collect()
+        next.filter_map(|no| self.tables.terminal_by_no(TerminalNo(no))).take(limit).collect()
     }
 }

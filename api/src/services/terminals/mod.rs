@@ -10,18 +10,16 @@ use cluster_proto::{
     admin::{self, terminals_server::Terminals},
     credential::{AUDIENCE_TERMINAL, Scope, SigningKey, TerminalClaims},
     limits::OWED_PER_TERMINAL_MAX,
+    link::{Subscription, UnbindReason},
 };
 use futures_util::stream::{BoxStream, StreamExt as _, unfold};
 use net::tokens;
 use prost::Message as _;
-use raft_store::{Applied, CommandBody, command::NewTerminal};
+use raft_store::{CommandBody, Tables, command::NewTerminal, tables::TerminalRecord};
 use tonic::{Request, Response, Status, Streaming};
 
 use super::{Services, audience, validate};
-use crate::{
-    backend::{Control, TerminalView},
-    reason, status,
-};
+use crate::{reason, status};
 
 /// Credentials in one message; signing that many takes about 40 ms.
 const CREDENTIALS_CHUNK: usize = 1_000;
@@ -33,7 +31,7 @@ const PAGE_LEN: usize = 500;
 const MESSAGE_LEN: usize = 1024 * 1024;
 
 #[tonic::async_trait]
-impl<C: Control> Terminals for Services<C> {
+impl Terminals for Services {
     type ListStream = BoxStream<'static, Result<admin::ListTerminalsResponse, Status>>;
     type IssueCredentialsStream = BoxStream<'static, Result<admin::IssueCredentialsResponse, Status>>;
 
@@ -94,11 +92,11 @@ impl<C: Control> Terminals for Services<C> {
         request: Request<admin::GetTerminalRequest>,
     ) -> Result<Response<admin::Terminal>, Status> {
         let (name, app, id) = self.one(request, Scope::Read).await?;
-        self.control.linearize().await.map_err(status::no_leader)?;
-        let view = self.control.terminal(app, &id).ok_or_else(|| status::no_terminal(&id))?;
-        let last_seen = self.control.last_seen(&TerminalSet::one(view.no));
-        let owed = self.owed(TerminalSet::one(view.no)).await?;
-        Ok(Response::new(self.describe(&name, app, view, &last_seen, &owed).await))
+        self.linearize().await?;
+        let record = self.tables.terminal_by_id(app, &id).ok_or_else(|| status::no_terminal(&id))?;
+        let last_seen = self.tables.last_seen(&TerminalSet::one(record.no), self.group().now_ms());
+        let owed = self.owed(TerminalSet::one(record.no)).await?;
+        Ok(Response::new(self.describe(&name, app, record, &last_seen, &owed).await))
     }
 
     async fn list(
@@ -113,16 +111,16 @@ impl<C: Control> Terminals for Services<C> {
         let after = validate::after(request.after)?;
         let order = match request.audience {
             Some(audience) => {
-                let meant = self.meant(app, audience::of_terminals(Some(audience))?).await?;
+                let meant = self.meant(app, audience::of_terminals(Some(audience))?, String::new()).await?;
                 let after = match after {
                     Some(id) => {
                         // It may have been deleted since it was listed.
                         let no = self
-                            .control
-                            .terminal(app, &id)
-                            .map(|view| view.no)
+                            .tables
+                            .terminal_by_id(app, &id)
+                            .map(|record| record.no)
                             .filter(|no| no.is_registered());
-                        no.or_else(|| self.control.former_no(app, &id))
+                        no.or_else(|| self.tables.former_no(app, &id))
                             .ok_or_else(|| status::no_terminal(&id))?
                     }
                     None => TerminalNo(0),
@@ -130,7 +128,7 @@ impl<C: Control> Terminals for Services<C> {
                 Order::Of(meant, after)
             }
             None => {
-                self.control.linearize().await.map_err(status::no_leader)?;
+                self.linearize().await?;
                 Order::All(after)
             }
         };
@@ -145,18 +143,18 @@ impl<C: Control> Terminals for Services<C> {
     ) -> Result<Response<admin::SubscriptionsResponse>, Status> {
         let after = request.get_ref().after.clone();
         let (_, app, id) = self.one(request, Scope::Read).await?;
-        self.control.linearize().await.map_err(status::no_leader)?;
-        let view = self.control.terminal(app, &id).ok_or_else(|| status::no_terminal(&id))?;
+        self.linearize().await?;
+        let record = self.tables.terminal_by_id(app, &id).ok_or_else(|| status::no_terminal(&id))?;
         let (mut answer, mut len) = (admin::SubscriptionsResponse::default(), 0);
-        for (filter, qos) in
-            self.control.subscriptions(view.no).into_iter().filter(|(filter, _)| *filter > after)
+        for Subscription { filter, qos, .. } in
+            self.tables.subscriptions(record.no).into_iter().filter(|next| next.filter > after)
         {
             if let Some(last) = answer.subscriptions.last().filter(|_| len >= 2 * MESSAGE_LEN) {
                 answer.next.clone_from(&last.filter);
                 break;
             }
             len += filter.len() + 8;
-            answer.subscriptions.push(admin::Subscription { filter, qos: qos.into() });
+            answer.subscriptions.push(admin::Subscription { filter, qos: qos as u32 });
         }
         Ok(Response::new(answer))
     }
@@ -167,7 +165,7 @@ impl<C: Control> Terminals for Services<C> {
     ) -> Result<Response<admin::KickResponse>, Status> {
         let (_, app, id) = self.one(request, Scope::Terminals).await?;
         // No check of registration: an anonymous client can be ended too.
-        let was_online = self.control.kick(app, &id).await;
+        let was_online = self.control.disconnect(app, &id, UnbindReason::Kicked).await;
         let was_online = was_online.ok_or_else(status::presence_unknown)?;
         Ok(Response::new(admin::KickResponse { was_online }))
     }
@@ -192,14 +190,14 @@ impl<C: Control> Terminals for Services<C> {
         }
         let app = self.app(&name).await?;
         let numbered = self.numbered(app, ids).await?;
-        let key = self.control.signing_key().ok_or_else(status::not_initialised)?;
-        let edges = self.control.edges().await;
+        let key = self.tables.signing_key().ok_or_else(status::not_initialised)?;
+        let edges = self.edges().await;
         let edges: Vec<_> =
             edges.into_iter().map(|e| e.addresses.mqtt).filter(|mqtt| !mqtt.is_empty()).collect();
         tracing::info!(app = name, count = numbered.len(), caller = caller.name, "issue credentials");
         let now_s = self.gate.now_ms() / 1_000;
         let issuer = Issuer { name, app, ttl_s, publish, subscribe, key, edges, now_s };
-        let issue = Issue { control: self.control.clone(), issuer, rest: numbered.into_iter() };
+        let issue = Issue { tables: self.tables.clone(), issuer, rest: numbered.into_iter() };
         Ok(Response::new(unfold(issue, Issue::next).boxed()))
     }
 
@@ -209,16 +207,14 @@ impl<C: Control> Terminals for Services<C> {
     ) -> Result<Response<admin::RevokeResponse>, Status> {
         let (_, app, id) = self.one(request, Scope::Terminals).await?;
         // A credential issued in the second of the last revocation is dated after it, and must be void too.
-        let issued_until = (self.gate.now_ms() / 1_000).max(self.control.revoked_until(app, &id) + 1);
+        let issued_until = (self.gate.now_ms() / 1_000).max(self.tables.revoked_until(app, &id) + 1);
         let body = CommandBody::Revoke { app, terminal: Some(id), issued_until };
-        match self.control.propose(body).await.map_err(status::propose)? {
-            Applied::Done => Ok(Response::new(admin::RevokeResponse { issued_until })),
-            other => Err(status::unexpected(&other)),
-        }
+        self.commit(body).await?;
+        Ok(Response::new(admin::RevokeResponse { issued_until }))
     }
 }
 
-impl<C: Control> Services<C> {
+impl Services {
     async fn one(
         &self,
         request: Request<admin::GetTerminalRequest>,
@@ -240,7 +236,7 @@ impl<C: Control> Services<C> {
     ) -> Result<Vec<(TerminalId, TerminalNo)>, Status> {
         // A client that is merely connected has a lent number: it is registered now.
         let known = |id: &TerminalId| {
-            self.control.terminal(app, id).map(|view| view.no).filter(|no| no.is_registered())
+            self.tables.terminal_by_id(app, id).map(|record| record.no).filter(|no| no.is_registered())
         };
         let missing: Vec<_> = ids.iter().filter(|id| known(id).is_none()).cloned().collect();
         let new = missing.iter().map(|id| NewTerminal { id: id.clone(), tags: None, alias: None }).collect();
@@ -255,36 +251,37 @@ impl<C: Control> Services<C> {
 
     /// How many pushes each is owed. Outside the runtime's own threads: the sets of thousands may have to be read.
     async fn owed(&self, nos: TerminalSet) -> Result<BTreeMap<TerminalNo, usize>, Status> {
-        let control = self.control.clone();
-        let count = move || nos.iter().map(|no| (no, control.owed_len(no, OWED_PER_TERMINAL_MAX))).collect();
-        tokio::task::spawn_blocking(count).await.map_err(|_| status::going_down())
+        self.read_long(move |tables| {
+            nos.iter().map(|no| (no, tables.owed_len(no, OWED_PER_TERMINAL_MAX))).collect()
+        })
+        .await
     }
 
     async fn describe(
         &self,
         name: &str,
         app: AppId,
-        view: TerminalView,
+        record: TerminalRecord,
         last_seen: &BTreeMap<TerminalNo, u32>,
         owed: &BTreeMap<TerminalNo, usize>,
     ) -> admin::Terminal {
-        let edge = self.control.presence(app, &view.id).await;
+        let edge = self.control.where_is(app, &record.id).await;
         admin::Terminal {
             app: name.to_owned(),
-            no: view.no.0,
-            tags: view.tags.into_iter().collect(),
+            no: record.no.0,
+            tags: record.tags.into_iter().collect(),
             online: edge.is_some(),
             edge: edge.map_or(0, |edge| edge.0),
-            registered_at_ms: view.registered_at_ms,
-            owed: owed.get(&view.no).map_or(0, |owed| *owed as u64),
-            session: self.control.has_session(view.no),
-            alias: view.alias.unwrap_or_default(),
-            last_seen_ms: match (edge, last_seen.get(&view.no)) {
+            registered_at_ms: self.tables.true_ms(record.registered_at_ms),
+            owed: owed.get(&record.no).map_or(0, |owed| *owed as u64),
+            session: self.tables.session(record.no).is_some_and(|session| session.expiry_s > 0),
+            alias: record.alias.unwrap_or_default(),
+            last_seen_ms: match (edge, last_seen.get(&record.no)) {
                 // Connected, and not recorded yet.
                 (Some(_), _) => self.gate.now_ms() / DAY_MS * DAY_MS,
                 (None, day) => day.map_or(0, |day| u64::from(*day) * DAY_MS),
             },
-            id: view.id.into(),
+            id: record.id.into(),
         }
     }
 }
@@ -297,14 +294,14 @@ fn may_show_sys(filter: &str, ids: &[TerminalId]) -> bool {
 }
 
 /// A list in progress.
-struct Pages<C> {
-    services: Services<C>,
+struct Pages {
+    services: Services,
     name: String,
     app: AppId,
     order: Order,
     left: u64,
     /// Read, and not told yet.
-    read: std::vec::IntoIter<TerminalView>,
+    read: std::vec::IntoIter<TerminalRecord>,
 }
 
 /// What is listed, and after which.
@@ -313,22 +310,22 @@ enum Order {
     Of(TerminalSet, TerminalNo),
 }
 
-impl<C: Control> Pages<C> {
+impl Pages {
     async fn next(mut self) -> Option<(Result<admin::ListTerminalsResponse, Status>, Self)> {
         if self.read.as_slice().is_empty() {
             self.read_on()?;
         }
-        let nos = self.read.as_slice().iter().map(|view| view.no).collect();
-        let last_seen = self.services.control.last_seen(&nos);
+        let nos = self.read.as_slice().iter().map(|record| record.no).collect();
+        let last_seen = self.services.tables.last_seen(&nos, self.services.group().now_ms());
         let owed = match self.services.owed(nos).await {
             Ok(owed) => owed,
             Err(status) => return Some((Err(status), self)),
         };
         let (mut terminals, mut len) = (Vec::with_capacity(self.read.len()), 0);
         while len < MESSAGE_LEN
-            && let Some(view) = self.read.next()
+            && let Some(record) = self.read.next()
         {
-            let terminal = self.services.describe(&self.name, self.app, view, &last_seen, &owed).await;
+            let terminal = self.services.describe(&self.name, self.app, record, &last_seen, &owed).await;
             len += terminal.encoded_len();
             terminals.push(terminal);
         }
@@ -338,17 +335,17 @@ impl<C: Control> Pages<C> {
     /// `None` at the end.
     fn read_on(&mut self) -> Option<()> {
         let limit = usize::try_from(self.left).unwrap_or(usize::MAX).min(PAGE_LEN);
-        let views = match &self.order {
-            Order::All(after) => self.services.control.list_terminals(self.app, after.as_ref(), limit),
+        let records = match &self.order {
+            Order::All(after) => self.services.tables.list_terminals(self.app, after.as_ref(), limit),
             Order::Of(meant, after) => self.services.page_of(meant, *after, limit),
         };
-        let last = views.last()?;
+        let last = records.last()?;
         match &mut self.order {
             Order::All(after) => *after = Some(last.id.clone()),
             Order::Of(_, after) => *after = last.no,
         }
-        self.left -= views.len() as u64;
-        self.read = views.into_iter();
+        self.left -= records.len() as u64;
+        self.read = records.into_iter();
         Some(())
     }
 }
@@ -367,20 +364,20 @@ struct Issuer {
 }
 
 /// Credentials in progress.
-struct Issue<C> {
-    control: C,
+struct Issue {
+    tables: Tables,
     issuer: Issuer,
     rest: std::vec::IntoIter<(TerminalId, TerminalNo)>,
 }
 
-impl<C: Control> Issue<C> {
+impl Issue {
     /// Signing is work for a core: done outside the runtime's own threads, a message at a time, and only as fast as
     /// the caller reads.
     async fn next(mut self) -> Option<(Result<admin::IssueCredentialsResponse, Status>, Self)> {
         if self.rest.as_slice().is_empty() {
             return None;
         }
-        let (control, issuer) = (self.control.clone(), self.issuer.clone());
+        let (tables, issuer) = (self.tables.clone(), self.issuer.clone());
         let mut rest = std::mem::take(&mut self.rest);
         let signed = tokio::task::spawn_blocking(move || {
             let (mut credentials, mut len) = (Vec::new(), 0);
@@ -388,7 +385,7 @@ impl<C: Control> Issue<C> {
                 && credentials.len() < CREDENTIALS_CHUNK
                 && let Some((id, no)) = rest.next()
             {
-                let revoked_until = control.revoked_until(issuer.app, &id);
+                let revoked_until = tables.revoked_until(issuer.app, &id);
                 let credential = issuer.credential(id, no, revoked_until)?;
                 len += credential.encoded_len();
                 credentials.push(credential);

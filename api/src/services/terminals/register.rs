@@ -16,7 +16,6 @@ use tonic_types::ErrorInfo;
 
 use crate::{
     auth::LastingCaller,
-    backend::{Control, ProposeError},
     reason::{self, Reason},
     services::{
         Services,
@@ -33,7 +32,7 @@ const IN_FLIGHT_MAX: usize = 8;
 /// Most terminals in one message of a stream.
 const MESSAGE_MAX: usize = 100_000;
 
-impl<C: Control> Services<C> {
+impl Services {
     /// Registers in chunks: their numbers in order, and how many are new. Registering is repeatable, so a call
     /// that was lost half-way is simply made again.
     pub(super) async fn register_all(
@@ -41,21 +40,21 @@ impl<C: Control> Services<C> {
         app: AppId,
         terminals: Vec<NewTerminal>,
     ) -> Result<(Vec<TerminalNo>, u64), Status> {
-        if self.control.is_disk_full() {
+        if self.group().disk_full() {
             return Err(status::disk_full());
         }
         let (mut all, mut registered, len) = (Vec::with_capacity(terminals.len()), 0, terminals.len());
         let mut rest = VecDeque::from(terminals);
         while !rest.is_empty() {
             let body = CommandBody::RegisterTerminals { app, terminals: chunk(&mut rest) };
-            let failed = match self.control.propose(body).await {
+            let failed = match self.propose(body).await {
                 Ok(Applied::Registered { nos, new }) => {
                     all.extend(nos);
                     registered += new;
                     continue;
                 }
                 Ok(other) => status::unexpected(&other),
-                Err(error) => status::propose(error),
+                Err(failed) => failed,
             };
             return Err(match all.len() {
                 0 => failed,
@@ -142,11 +141,11 @@ fn size(new: &NewTerminal) -> usize {
 }
 
 /// What became of a command: its first item, how many, and the answer.
-type Answer = (u64, u64, Result<Applied, ProposeError>);
+type Answer = (u64, u64, Result<Applied, Status>);
 
 /// A stream being registered.
-struct Run<C> {
-    services: Services<C>,
+struct Run {
+    services: Services,
     app: AppId,
     /// Not proposed yet; less than a command has.
     gathered: Vec<NewTerminal>,
@@ -158,8 +157,8 @@ struct Run<C> {
     updated: u64,
 }
 
-impl<C: Control> Run<C> {
-    fn new(services: Services<C>, app: AppId) -> Self {
+impl Run {
+    fn new(services: Services, app: AppId) -> Self {
         let (gathered, in_flight) = (Vec::new(), FuturesOrdered::new());
         Self { services, app, gathered, bytes: 0, items: 0, in_flight, registered: 0, updated: 0 }
     }
@@ -187,7 +186,7 @@ impl<C: Control> Run<C> {
         }
         let len = terminals.len() as u64;
         let first = self.items - len;
-        if self.services.control.is_disk_full() {
+        if self.services.group().disk_full() {
             return Err(stop(first, &status::disk_full()));
         }
         while self.in_flight.len() >= IN_FLIGHT_MAX {
@@ -195,10 +194,10 @@ impl<C: Control> Run<C> {
                 self.take(answer)?;
             }
         }
-        let (control, app) = (self.services.control.clone(), self.app);
+        let (services, app) = (self.services.clone(), self.app);
         self.in_flight.push_back(Box::pin(async move {
             let body = CommandBody::RegisterTerminals { app, terminals };
-            (first, len, control.propose(body).await)
+            (first, len, services.propose(body).await)
         }));
         // The first poll proposes it: the stream may bring nothing for long.
         match self.in_flight.next().now_or_never().flatten() {
@@ -215,7 +214,7 @@ impl<C: Control> Run<C> {
                 Ok(())
             }
             Ok(other) => Err(stop(first, &status::unexpected(&other))),
-            Err(error) => Err(stop(first, &status::propose(error))),
+            Err(failed) => Err(stop(first, &failed)),
         }
     }
 
