@@ -5,27 +5,30 @@ use std::{
     pin::Pin,
     sync::Arc,
     task::{Context, Poll},
-    time::{Duration, Instant},
+    time::Duration,
 };
 
+use raft_store::alarm::{Alarm, Say};
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     net::{TcpListener, TcpStream},
     sync::{OwnedSemaphorePermit, Semaphore},
+    time::Instant,
 };
 use tonic::transport::server::{Connected, TcpConnectInfo};
 
 /// After a failed accept (no file descriptors left), so that the loop does not spin.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-const TOLD_EVERY: Duration = Duration::from_secs(10);
+/// When nobody was turned away for so long, the next one is news again.
+const CALM_AFTER: Duration = Duration::from_secs(10);
 
 /// See the module.
 #[derive(Debug)]
 pub(crate) struct Door {
     listener: TcpListener,
     places: Arc<Semaphore>,
-    turned_away: u64,
-    told_at: Option<Instant>,
+    alarm: Alarm,
+    turned_away_at: Instant,
 }
 
 /// A connection, with its place.
@@ -38,7 +41,7 @@ pub(crate) struct Admitted {
 impl Door {
     pub(crate) fn new(listener: TcpListener, connections_max: usize) -> Self {
         let places = Arc::new(Semaphore::new(connections_max.min(Semaphore::MAX_PERMITS)));
-        Self { listener, places, turned_away: 0, told_at: None }
+        Self { listener, places, alarm: Alarm::default(), turned_away_at: Instant::now() }
     }
 
     /// Who finds no place is closed at once, and can try another node.
@@ -64,10 +67,11 @@ impl Door {
     }
 
     fn tell(&mut self, why: &str) {
-        self.turned_away += 1;
-        if self.told_at.is_none_or(|at| at.elapsed() >= TOLD_EVERY) {
-            self.told_at = Some(Instant::now());
-            let count = std::mem::take(&mut self.turned_away);
+        let now = Instant::now();
+        if now - std::mem::replace(&mut self.turned_away_at, now) >= CALM_AFTER {
+            self.alarm = Alarm::default();
+        }
+        if let Some(Say::Wrong { times: count, .. }) = self.alarm.look(now, true) {
             tracing::warn!(count, why, "connections to the API are turned away");
         }
     }
