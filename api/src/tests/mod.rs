@@ -154,7 +154,7 @@ impl Node {
 
     /// As by SIGKILL: connections break, nothing is answered.
     fn kill(self) -> Member {
-        self.member.clone()
+        self.member
     }
 
     async fn channel(&self) -> Channel {

@@ -36,7 +36,7 @@ pub(crate) struct PushLimits {
     pub ttl_default: Duration,
     /// The longest.
     pub ttl_max: Duration,
-    /// What a `qos` of 0 stands for: see [`crate::services::pushes::unsaid`].
+    /// What a `qos` of 0 stands for: see [`super::unsaid`].
     pub qos_default: Qos,
 }
 

@@ -1,8 +1,8 @@
-//! Terminals by expression: changed, deleted, listed. What an expression means is resolved once, into a set of numbers;
+//! Terminals by expression: changed or deleted. What an expression means is resolved once, into a set of numbers;
 //! then the set is gone through in bounded steps, each of which passes over whoever is deleted meanwhile.
 
 use cluster_proto::{AppId, Audience, TerminalNo, TerminalSet, admin};
-use raft_store::{Applied, CommandBody, command::LabelChange, tables::TerminalRecord};
+use raft_store::{Applied, CommandBody, command::LabelChange};
 use tonic::Status;
 
 use crate::{
@@ -91,16 +91,5 @@ impl Services {
                 ),
             });
         }
-    }
-
-    /// The next page of a set, after a number; at most `limit`. Whoever is deleted meanwhile is left out.
-    pub(super) fn page_of(
-        &self,
-        meant: &TerminalSet,
-        after: TerminalNo,
-        limit: usize,
-    ) -> Vec<TerminalRecord> {
-        let next = meant.0.range(after.0.saturating_add(1)..);
-        next.filter_map(|no| self.tables.terminal_by_no(TerminalNo(no))).take(limit).collect()
     }
 }

@@ -1,0 +1,166 @@
+//! `Terminals/IssueCredentials`: what terminals show when they connect.
+
+use cluster_proto::{
+    AppId, TerminalId, TerminalNo, admin,
+    credential::{AUDIENCE_TERMINAL, SigningKey, TerminalClaims},
+};
+use futures_util::stream::{BoxStream, StreamExt as _, unfold};
+use net::tokens;
+use prost::Message as _;
+use raft_store::{Tables, command::NewTerminal};
+use tonic::Status;
+
+use super::MESSAGE_LEN;
+use crate::{
+    auth::Caller,
+    reason,
+    services::{Services, validate},
+    status,
+};
+
+/// Credentials in one message; signing that many takes about 40 ms.
+const CREDENTIALS_CHUNK: usize = 1_000;
+
+impl Services {
+    /// Credentials for terminals of the app `name`.
+    pub(super) async fn issue(
+        &self,
+        caller: &Caller,
+        name: String,
+        request: admin::IssueCredentialsRequest,
+    ) -> Result<BoxStream<'static, Result<admin::IssueCredentialsResponse, Status>>, Status> {
+        let ttl_s = validate::credential_ttl(request.ttl_s)?;
+        let publish = validate::permissions("publish", request.publish)?;
+        let subscribe = validate::permissions("subscribe", request.subscribe)?;
+        let ids = validate::ids("ids", request.ids)?;
+        if subscribe.iter().flatten().any(|filter| may_show_sys(filter, &ids)) {
+            caller.everywhere().map_err(|refused| {
+                let why = format!("subscribe: $SYS tells of all apps, and {}", refused.message());
+                reason::reworded(&refused, why)
+            })?;
+        }
+        let app = self.app(&name).await?;
+        let numbered = self.numbered(app, ids).await?;
+        let key = self.tables.signing_key().ok_or_else(status::not_initialised)?;
+        let edges = self.edges().await;
+        let edges: Vec<_> =
+            edges.into_iter().map(|e| e.addresses.mqtt).filter(|mqtt| !mqtt.is_empty()).collect();
+        tracing::info!(app = name, count = numbered.len(), caller = caller.name, "issue credentials");
+        let now_s = self.gate.now_ms() / 1_000;
+        let issuer = Issuer { name, app, ttl_s, publish, subscribe, key, edges, now_s };
+        let issue = Issue { tables: self.tables.clone(), issuer, rest: numbered.into_iter() };
+        Ok(unfold(issue, Issue::next).boxed())
+    }
+
+    /// The numbers of these terminals; registers those that have none.
+    async fn numbered(
+        &self,
+        app: AppId,
+        ids: Vec<TerminalId>,
+    ) -> Result<Vec<(TerminalId, TerminalNo)>, Status> {
+        // A client that is merely connected has a lent number: it is registered now.
+        let known = |id: &TerminalId| {
+            self.tables.terminal_by_id(app, id).map(|record| record.no).filter(|no| no.is_registered())
+        };
+        let missing: Vec<_> = ids.iter().filter(|id| known(id).is_none()).cloned().collect();
+        let new = missing.iter().map(|id| NewTerminal { id: id.clone(), tags: None, alias: None }).collect();
+        let (nos, _) = self.register_all(app, new).await?;
+        let new: std::collections::HashMap<_, _> = missing.into_iter().zip(nos).collect();
+        let number = |id: TerminalId| {
+            let no = new.get(&id).copied().or_else(|| known(&id)).ok_or_else(|| status::no_terminal(&id))?;
+            Ok((id, no))
+        };
+        ids.into_iter().map(number).collect()
+    }
+}
+
+/// Whether a filter in the credential of one of these may match topics below `$SYS`, whose counters are of all apps. No
+/// filter that begins with a wildcard does.
+fn may_show_sys(filter: &str, ids: &[TerminalId]) -> bool {
+    filter.starts_with('$')
+        || (filter.starts_with("{terminal}") && ids.iter().any(|id| id.as_str().starts_with('$')))
+}
+
+/// What every credential of a call shares.
+#[derive(Clone)]
+struct Issuer {
+    name: String,
+    app: AppId,
+    ttl_s: u64,
+    publish: Option<Vec<String>>,
+    subscribe: Option<Vec<String>>,
+    key: SigningKey,
+    edges: Vec<String>,
+    now_s: u64,
+}
+
+/// Credentials in progress.
+struct Issue {
+    tables: Tables,
+    issuer: Issuer,
+    rest: std::vec::IntoIter<(TerminalId, TerminalNo)>,
+}
+
+impl Issue {
+    /// Signing is work for a core: done outside the runtime's own threads, a message at a time, and only as fast as
+    /// the caller reads.
+    async fn next(mut self) -> Option<(Result<admin::IssueCredentialsResponse, Status>, Self)> {
+        if self.rest.as_slice().is_empty() {
+            return None;
+        }
+        let (tables, issuer) = (self.tables.clone(), self.issuer.clone());
+        let mut rest = std::mem::take(&mut self.rest);
+        let signed = tokio::task::spawn_blocking(move || {
+            let (mut credentials, mut len) = (Vec::new(), 0);
+            while len < MESSAGE_LEN
+                && credentials.len() < CREDENTIALS_CHUNK
+                && let Some((id, no)) = rest.next()
+            {
+                let revoked_until = tables.revoked_until(issuer.app, &id);
+                let credential = issuer.credential(id, no, revoked_until)?;
+                len += credential.encoded_len();
+                credentials.push(credential);
+            }
+            Ok::<_, tokens::IssueError>((credentials, rest))
+        });
+        let answer = match signed.await {
+            Ok(Ok((credentials, rest))) => {
+                self.rest = rest;
+                Ok(admin::IssueCredentialsResponse { credentials })
+            }
+            Ok(Err(error)) => Err(status::issue(&error)),
+            Err(_) => Err(status::going_down()),
+        };
+        Some((answer, self))
+    }
+}
+
+impl Issuer {
+    fn credential(
+        &self,
+        id: TerminalId,
+        no: TerminalNo,
+        revoked_until: u64,
+    ) -> Result<admin::Credential, tokens::IssueError> {
+        // One issued in the very second of a revocation is meant to be valid.
+        let iat = self.now_s.max(revoked_until + 1);
+        let claims = TerminalClaims {
+            aud: AUDIENCE_TERMINAL.to_owned(),
+            app: self.name.clone(),
+            app_id: self.app.0,
+            sub: id.into(),
+            no: no.0,
+            iat,
+            exp: iat + self.ttl_s,
+            publish: self.publish.clone(),
+            subscribe: self.subscribe.clone(),
+        };
+        Ok(admin::Credential {
+            token: tokens::issue_terminal(&self.key, &claims)?,
+            terminal: claims.sub,
+            username: claims.app,
+            expires: claims.exp,
+            edges: self.edges.clone(),
+        })
+    }
+}
