@@ -11,7 +11,8 @@ use serde::{Deserialize, Serialize};
 
 pub use crate::credential::SigningKey;
 use crate::{
-    AppId, Audience, Incarnation, Level, Message, NodeId, PushId, TerminalId, TerminalNo, TerminalSet, Will,
+    AppId, Audience, Incarnation, LeaderMs, Level, Message, NodeId, PushHead, PushId, TerminalId, TerminalNo,
+    TerminalSet, Will,
     link::{AppReceipts, ExchangeStep, Inbound, Origin, Receipt, Subscription, Unacknowledged, WillFate},
     receipts::ReceiptCursor,
     settings::{ClusterSettings, SettingsChange},
@@ -540,6 +541,14 @@ pub struct PushOptions {
     pub collapse_key: Option<String>,
     /// Absent: at once, to everyone.
     pub release: Option<ReleasePlan>,
+}
+
+impl PushOptions {
+    /// What a push with these options travels as; `id` may be that of one of its waves.
+    #[inline]
+    pub fn head(&self, id: PushId, expires_at_ms: u64) -> PushHead<LeaderMs> {
+        PushHead::new(id, LeaderMs(expires_at_ms)).with_urgency(self.urgent)
+    }
 }
 
 /// When, and in which parts, a push is released: handed out to those who are connected, and owed to the others.

@@ -247,8 +247,8 @@ pub enum LeaderControl {
     HeartbeatAck {
         /// As sent.
         nonce: u64,
-        /// Milliseconds since the epoch, by the leader's clock: what expiries are told in.
-        now_ms: u64,
+        /// When it was answered, by the clock that expiries are told by.
+        now_ms: LeaderMs,
         /// Of all linked edges together, for `$SYS`.
         cluster: Stats,
     },
@@ -376,8 +376,8 @@ pub struct Welcome {
     pub applied: Vec<(Lane, u64)>,
     /// The apps, by name: MQTT user names choose one.
     pub apps: Vec<(AppId, String)>,
-    /// Milliseconds since the epoch, by the leader's clock.
-    pub now_ms: u64,
+    /// When Hello was answered.
+    pub now_ms: LeaderMs,
 }
 
 /// Why the leader ends a binding.
@@ -635,7 +635,7 @@ pub struct Outbound {
     /// How far it is.
     pub stage: OutboundStage,
     /// As in [`PushDelivery::expires_at_ms`]; `None`: never. What is `Begun` goes on all the same ([MQTT-4.3.3-7]).
-    pub expires_at_ms: Option<u64>,
+    pub expires_at_ms: Option<LeaderMs>,
 }
 
 /// How far a delivery is.
@@ -657,7 +657,7 @@ pub struct RetainedMessage {
     /// As published.
     pub message: Message,
     /// As in [`PushDelivery::expires_at_ms`]; `None`: never.
-    pub expires_at_ms: Option<u64>,
+    pub expires_at_ms: Option<LeaderMs>,
 }
 
 /// Why the leader refuses a session request.
@@ -708,7 +708,7 @@ pub struct SharedDelivery {
     /// Granted to the member by this subscription.
     pub granted: Qos,
     /// As in [`PushDelivery::expires_at_ms`].
-    pub expires_at_ms: u64,
+    pub expires_at_ms: LeaderMs,
     /// Another member had it before.
     pub dup: bool,
     /// As in [`PushDelivery::message`].
@@ -724,7 +724,7 @@ impl SharedDelivery {
         Self {
             to: SharedInFlight { push: head.id(), group: share, member },
             granted,
-            expires_at_ms: head.expires_at_ms().0,
+            expires_at_ms: head.expires_at_ms(),
             dup: false,
             message: None,
             urgent: head.is_urgent(),
@@ -734,7 +734,7 @@ impl SharedDelivery {
     /// What the push is.
     #[inline]
     pub fn head(&self) -> PushHead<LeaderMs> {
-        PushHead::new(self.to.push, LeaderMs(self.expires_at_ms)).with_urgency(self.urgent)
+        PushHead::new(self.to.push, self.expires_at_ms).with_urgency(self.urgent)
     }
 }
 
@@ -749,9 +749,9 @@ pub struct PushDelivery {
     pub targets_qos0: TerminalSet,
     /// Also show it, once and without status, to local best-effort subscriptions that match.
     pub best_effort: bool,
-    /// Milliseconds since the epoch, by the leader's clock: from then on it is not handed out any more. A time, and not
-    /// the rest of one: a frame may wait in a socket for as long as a process is stopped.
-    pub expires_at_ms: u64,
+    /// From then on it is not handed out any more. A time, and not the rest of one: a frame may wait in a socket for
+    /// as long as a process is stopped.
+    pub expires_at_ms: LeaderMs,
     /// The message, unless this edge was sent it before or it is large: then the edge fetches what it lacks.
     pub message: Option<Message>,
     /// It overtakes ordinary ones.
@@ -767,7 +767,7 @@ impl PushDelivery {
             targets,
             targets_qos0: TerminalSet::new(),
             best_effort: false,
-            expires_at_ms: head.expires_at_ms().0,
+            expires_at_ms: head.expires_at_ms(),
             message: None,
             urgent: head.is_urgent(),
         }
@@ -776,7 +776,7 @@ impl PushDelivery {
     /// What the push is.
     #[inline]
     pub fn head(&self) -> PushHead<LeaderMs> {
-        PushHead::new(self.push, LeaderMs(self.expires_at_ms)).with_urgency(self.urgent)
+        PushHead::new(self.push, self.expires_at_ms).with_urgency(self.urgent)
     }
 }
 
@@ -800,7 +800,7 @@ pub struct OwedPush {
     /// The push.
     pub push: PushId,
     /// As in [`PushDelivery::expires_at_ms`].
-    pub expires_at_ms: u64,
+    pub expires_at_ms: LeaderMs,
     /// Its subscription granted QoS 0 only.
     pub qos0: bool,
     /// It may have been sent before: DUP is set.
@@ -815,7 +815,7 @@ impl OwedPush {
     pub fn new(head: PushHead<LeaderMs>) -> Self {
         Self {
             push: head.id(),
-            expires_at_ms: head.expires_at_ms().0,
+            expires_at_ms: head.expires_at_ms(),
             qos0: false,
             dup: false,
             urgent: head.is_urgent(),
@@ -825,7 +825,7 @@ impl OwedPush {
     /// What the push is.
     #[inline]
     pub fn head(&self) -> PushHead<LeaderMs> {
-        PushHead::new(self.push, LeaderMs(self.expires_at_ms)).with_urgency(self.urgent)
+        PushHead::new(self.push, self.expires_at_ms).with_urgency(self.urgent)
     }
 }
 

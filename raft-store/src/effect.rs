@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use cluster_proto::{AppId, Message, PushId, TerminalId, TerminalNo, TerminalSet};
+use cluster_proto::{AppId, LeaderMs, Message, PushHead, PushId, TerminalId, TerminalNo, TerminalSet};
 
 /// Something apply did that the leader may act upon.
 #[derive(Clone, Debug)]
@@ -41,8 +41,8 @@ pub enum Effect {
 /// An accepted push as the dispatcher needs it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct AcceptedPush {
-    /// Its id; of a part of a push that is released in waves, the id of the wave.
-    pub push: PushId,
+    /// Of a part of a push that is released in waves, it has the id of the wave.
+    pub head: PushHead<LeaderMs>,
     /// The push itself.
     pub of: PushId,
     /// What to deliver.
@@ -53,10 +53,6 @@ pub struct AcceptedPush {
     pub shown: bool,
     /// Those of the audience whose subscription granted QoS 0 only.
     pub qos0: TerminalSet,
-    /// Milliseconds since the epoch.
-    pub expires_at_ms: u64,
-    /// It overtakes ordinary ones.
-    pub urgent: bool,
     /// There are older ones with its collapse key to be replaced.
     pub collapses: bool,
 }

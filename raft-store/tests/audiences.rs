@@ -327,7 +327,7 @@ fn what_terminals_are_owed_of_many_broad_pushes_is_exact_while_they_acknowledge(
         }
         let last = store.tables.applied().last_push;
         let after = PushId(rng.random_range(0..=last.0) * rng.random_range(0..2));
-        let found = store.tables.owed(no, after, last, 0, 1_000).into_iter().map(|row| row.push);
+        let found = store.tables.owed(no, after, last, 0, 1_000).into_iter().map(|row| row.head.id());
         assert!(found.eq(owed[place].iter().copied().filter(|push| *push > after)));
         if rng.random_bool(0.3) {
             assert_eq!(store.tables.owed_len(no, 1_000), owed[place].len());

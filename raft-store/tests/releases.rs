@@ -53,7 +53,7 @@ fn owed_rows(store: &Store) -> (u64, usize) {
 fn owed(store: &Store, no: u32) -> Option<PushId> {
     let owed = store.tables.owed(TerminalNo(no), PushId(0), FOR_EVER, store.at_ms, 9);
     assert!(owed.len() <= 1, "{owed:?}");
-    owed.first().map(|row| row.push)
+    owed.first().map(|row| row.head.id())
 }
 
 #[test]

@@ -51,7 +51,7 @@ fn set_time(store: &mut Store, ahead_ms: i64) {
 fn released(store: &mut Store) -> Vec<(PushId, u64)> {
     store.apply(CommandBody::ReleasePushes { limit: 99 });
     let accepted = store.effects.iter().filter_map(|effect| match effect {
-        Effect::Accepted(push) => Some((push.of, push.expires_at_ms)),
+        Effect::Accepted(push) => Some((push.of, push.head.expires_at_ms().0)),
         _ => None,
     });
     accepted.collect()

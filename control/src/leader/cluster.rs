@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use cluster_proto::{
-    Level, NodeId,
+    LeaderMs, Level, NodeId,
     link::{LeaderControl, ListenerKind, Stats},
 };
 use raft_store::{ClusterSettings, Tables};
@@ -131,7 +131,8 @@ impl Cluster {
     ) {
         self.stats.insert(node, stats);
         if self.confirmed_ms.is_some_and(|at_ms| cx.now.mono_ms.saturating_sub(at_ms) < CONFIRMED_WITHIN_MS) {
-            let ack = LeaderControl::HeartbeatAck { nonce, now_ms: cx.now.wall_ms, cluster: self.sum };
+            let ack =
+                LeaderControl::HeartbeatAck { nonce, now_ms: LeaderMs(cx.now.wall_ms), cluster: self.sum };
             cx.out.control(link, ack);
         }
     }

@@ -57,7 +57,7 @@ pub(super) struct Dispatcher<'a> {
 
 impl Dispatcher<'_> {
     pub(super) fn accepted(&mut self, push: &AcceptedPush) {
-        let is_behind = self.state.waits || push.push <= self.state.last;
+        let is_behind = self.state.waits || push.head.id() <= self.state.last;
         if is_behind && push.pending.is_empty() && push.shown {
             // In no table: no rescan finds it, and nobody but best-effort subscribers gets it.
             for (node, targets) in self.targets_by_edge(push) {
@@ -65,13 +65,13 @@ impl Dispatcher<'_> {
             }
             return;
         }
-        if push.push <= self.state.last {
+        if push.head.id() <= self.state.last {
             return; // a rescan was faster
         }
-        if push.push.0 > self.state.last.0 + 1 {
-            self.rescan_until(PushId(push.push.0 - 1));
+        if push.head.id().0 > self.state.last.0 + 1 {
+            self.rescan_until(PushId(push.head.id().0 - 1));
         }
-        if push.push > self.state.last {
+        if push.head.id() > self.state.last {
             self.dispatch(push);
         }
     }
@@ -100,7 +100,7 @@ impl Dispatcher<'_> {
         if self.state.waits {
             return;
         }
-        self.state.last = push.push;
+        self.state.last = push.head.id();
         let mut handed = TerminalSet::new();
         let mut sent_to = BTreeSet::new();
         for (node, targets) in self.targets_by_edge(push) {
@@ -108,10 +108,10 @@ impl Dispatcher<'_> {
             send(self.cx, &self.flight.roster.edges, node, push, targets, Some(&push.message));
             sent_to.insert(node);
         }
-        self.flight.handed.add(push.push, &handed);
+        self.flight.handed.add(push.head.id(), &handed);
         self.flight.shares.dispatch(self.cx, self.flight.roster, self.flight.handed, push, sent_to);
         if push.message.qos == Qos::AtMostOnce {
-            self.flight.settle_offline(self.cx, push.push, &push.pending);
+            self.flight.settle_offline(self.cx, push.head.id(), &push.pending);
         }
         if push.collapses {
             collapse::begin(self.cx, &self.flight, self.withheld, push.of);
@@ -134,13 +134,15 @@ impl Dispatcher<'_> {
         let mut parts: BTreeMap<NodeId, TerminalSet> = BTreeMap::new();
         if push.pending.len() <= SMALL_AUDIENCE_MAX as u64 {
             for no in push.pending.iter() {
-                if let Some(binding) = roster.presence().numbered(no).filter(|b| b.live || push.urgent) {
+                if let Some(binding) =
+                    roster.presence().numbered(no).filter(|b| b.live || push.head.is_urgent())
+                {
                     parts.entry(binding.edge).or_default().insert(no);
                 }
             }
         } else {
             for (node, edge) in roster.by_edge() {
-                let reached = if push.urgent { &edge.bound } else { &edge.live };
+                let reached = if push.head.is_urgent() { &edge.bound } else { &edge.live };
                 let part = TerminalSet(&push.pending.0 & &reached.0);
                 if !part.is_empty() {
                     parts.insert(*node, part);
@@ -170,13 +172,10 @@ fn send(
     // A push without audience is not stored: nobody could fetch it.
     let inline = message.filter(|m| m.payload.len() <= INLINE_PAYLOAD_LEN_MAX || push.pending.is_empty());
     let delivery = PushDelivery {
-        push: push.push,
         targets_qos0,
         best_effort: message.is_some() && push.shown,
-        expires_at_ms: push.expires_at_ms,
         message: inline.cloned(),
-        targets,
-        urgent: push.urgent,
+        ..PushDelivery::new(push.head, targets)
     };
     cx.out.deliver(link, Deliver::Push(delivery));
 }
@@ -193,14 +192,12 @@ pub(super) fn send_again(
     let Some(record) = cx.tables.push(push) else { return };
     handed.add(push, &targets);
     let again = AcceptedPush {
-        push,
+        head: record.options.head(push, record.expires_at_ms),
         of: push,
         message: record.message,
         pending: TerminalSet::new(),
         shown: false,
         qos0: cx.tables.audience_qos0(push),
-        expires_at_ms: record.expires_at_ms,
-        urgent: record.options.urgent,
         collapses: false,
     };
     // The edge may well have the payload cached; it asks if not. Best-effort subscribers were shown it once.

@@ -10,7 +10,7 @@
 use std::collections::BTreeMap;
 
 use cluster_proto::{
-    Incarnation, Level, NodeId, PushId, TerminalSet,
+    Incarnation, LeaderMs, Level, NodeId, PushId, TerminalSet,
     link::{
         BindingReport, EdgeControl, Lane, LeaderControl, ListenerKind, NodeAddresses, SharedInFlight, Welcome,
     },
@@ -261,7 +261,7 @@ impl Edges {
             heartbeat_ms: HEARTBEAT_MS,
             applied,
             apps: cx.tables.apps(),
-            now_ms: cx.now.wall_ms,
+            now_ms: LeaderMs(cx.now.wall_ms),
         };
         cx.out.control(link, LeaderControl::Welcome(welcome));
         cx.out.control(link, LeaderControl::Keys(cx.tables.public_keys()));

@@ -8,7 +8,7 @@ use cluster_proto::{
     link::{After, Deliver, Owed, OwedPush, RefuseReason, RetainedAsk, SessionReplyBody},
 };
 use fabric_core::link::Handed;
-use raft_store::tables::{OwedRow, RetainedPage};
+use raft_store::tables::RetainedPage;
 
 use super::{context::Context, event::LinkId, roster::Roster, withheld::Offer};
 
@@ -73,9 +73,8 @@ impl Pulls {
         // What the session goes on with from an earlier connection is among them: it knows, and passes over it.
         let mut pushes = Vec::with_capacity(rows.len());
         for row in rows {
-            let dup = handed.add_one(row.push, no);
-            let OwedRow { push, urgent, qos0, expires_at_ms, .. } = row;
-            pushes.push(OwedPush { push, expires_at_ms, qos0, dup, urgent });
+            let dup = handed.add_one(row.head.id(), no);
+            pushes.push(OwedPush { qos0: row.qos0, dup, ..OwedPush::new(row.head) });
         }
         roster.set_live(no, epoch, live);
         cx.out.deliver(link, Deliver::Owed(Owed { no, epoch, pushes, live }));

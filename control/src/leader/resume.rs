@@ -137,8 +137,8 @@ impl Restoring {
     /// certain yet, and the terminal has to pull.
     fn note_what_it_lacks(&mut self, cx: &Context, offer: Offer<'_>, no: TerminalNo) -> bool {
         let rows = cx.tables.owed(no, PushId(0), offer.upto, cx.now.wall_ms, OWED_PER_PULL_MAX);
-        let has = |row: &&OwedRow| self.in_flight.get(&row.push).is_some_and(|set| set.contains(no));
-        let lacks: Vec<_> = rows.iter().filter(|row| !has(row)).map(|row| row.push).collect();
+        let has = |row: &&OwedRow| self.in_flight.get(&row.head.id()).is_some_and(|set| set.contains(no));
+        let lacks: Vec<_> = rows.iter().filter(|row| !has(row)).map(|row| row.head.id()).collect();
         let more = lacks.iter().filter(|push| !self.missing.contains_key(push)).count();
         let is_decided = !rows.iter().any(|row| offer.withheld.is_from(row.of, no));
         if rows.len() >= OWED_PER_PULL_MAX || !is_decided || self.missing.len() + more > SENT_AGAIN_MAX {

@@ -108,7 +108,7 @@ impl Shares {
                 Want::Page { after, max } => {
                     let rows = cx.tables.owed(share, after, offer.upto, cx.now.wall_ms, max);
                     let is_last = rows.len() < max;
-                    let last = rows.last().map(|row| row.push);
+                    let last = rows.last().map(|row| row.head.id());
                     for row in rows {
                         if !offer.withheld.is_from(row.of, share) {
                             self.give(cx, roster, handed, share, &row);
@@ -130,7 +130,7 @@ impl Shares {
         share: TerminalNo,
         row: &OwedRow,
     ) {
-        if let Some(given) = self.turns.give(share, row.push) {
+        if let Some(given) = self.turns.give(share, row.head.id()) {
             self.send(cx, roster, handed, delivery(share, row, given), None);
         }
     }
@@ -147,12 +147,11 @@ impl Shares {
     ) {
         let shares = TerminalSet(&push.pending.0 & &self.turns.numbers().0);
         for share in shares.iter() {
-            let Some(given) = self.turns.arrived(share, push.push) else { continue };
+            let Some(given) = self.turns.arrived(share, push.head.id()) else { continue };
             let node = roster.edge_of(given.member);
             let is_new = node.is_some_and(|node| sent_to.insert(node));
             let message = is_new.then_some(&*push.message);
-            let AcceptedPush { push, of, urgent, expires_at_ms, .. } = *push;
-            let row = OwedRow { push, of, urgent, qos0: false, expires_at_ms };
+            let row = OwedRow { head: push.head, of: push.of, qos0: false };
             self.send(cx, roster, handed, delivery(share, &row, given), message);
         }
     }
@@ -492,7 +491,5 @@ fn settle(cx: &mut Context, held: Vec<(PushId, TerminalNo)>, outcome: Outcome) {
 }
 
 fn delivery(share: TerminalNo, row: &OwedRow, Given { member, granted, dup }: Given) -> SharedDelivery {
-    let OwedRow { push, urgent, expires_at_ms, .. } = *row;
-    let to = SharedInFlight { push, group: share, member };
-    SharedDelivery { to, granted, expires_at_ms, dup, message: None, urgent }
+    SharedDelivery { dup, ..SharedDelivery::new(row.head, share, member, granted) }
 }

@@ -3,7 +3,7 @@
 use std::collections::{HashMap, VecDeque};
 
 use cluster_proto::{
-    LeaderMs, TerminalId,
+    TerminalId,
     link::{RefuseReason, RetainedAsk, RetainedMessage, SessionReplyBody, SessionRequestBody},
 };
 use fabric_core::{
@@ -98,7 +98,7 @@ impl Hub {
 
     fn retained_part(&self, retained: RetainedMessage) -> Kept<Outgoing> {
         let RetainedMessage { id, message, expires_at_ms } = retained;
-        let expires_at_ms = expires_at_ms.map(|expires| self.link.leader_clock().edge_ms(LeaderMs(expires)));
+        let expires_at_ms = expires_at_ms.map(|expires| self.link.leader_clock().edge_ms(expires));
         Kept { id, message: Outgoing::new(message), expires_at_ms }
     }
 }

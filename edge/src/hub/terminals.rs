@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use cluster_proto::{
-    AppId, EdgeMs, Epoch, LeaderMs, PushHead, Qos, TerminalId,
+    AppId, EdgeMs, Epoch, PushHead, Qos, TerminalId,
     link::{
         Bind, Bound, Outbound, OutboundStage, RefuseReason, SessionReplyBody, SessionRequestBody, Subscribe,
         Subscription, Unbind, UnbindReason, Unsubscribe, WillFate,
@@ -242,7 +242,7 @@ impl Hub {
             OutboundStage::Received => (Qos::ExactlyOnce, None),
         };
         let shared = (bound.no != Some(target)).then_some(Shared { share: target, granted });
-        let expires_at_ms = expires_at_ms.map(|expires| self.link.leader_clock().edge_ms(LeaderMs(expires)));
+        let expires_at_ms = expires_at_ms.map(|expires| self.link.leader_clock().edge_ms(expires));
         // Urgent or not, what was begun has its place already.
         let head = PushHead::new(push, expires_at_ms.unwrap_or(EdgeMs::NEVER));
         Queued { dup: true, shared, ..Queued::new(head, message) }

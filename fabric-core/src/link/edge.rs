@@ -362,7 +362,7 @@ impl EdgeLink {
             }
             (_, LeaderControl::HeartbeatAck { nonce, now_ms: leader_ms, cluster }) => {
                 self.cluster_stats = cluster;
-                self.heartbeat_answered(nonce, LeaderMs(leader_ms));
+                self.heartbeat_answered(nonce, leader_ms);
                 if self.state == EdgeState::Resuming {
                     self.deadline_ms = now_ms + RESUMING_TIMEOUT_MS;
                 }
@@ -604,7 +604,7 @@ impl EdgeLink {
         self.heartbeat_ms = welcome.heartbeat_ms.max(1);
         self.lease.begin(welcome.lease_ms);
         self.leader_clock.forget();
-        self.leader_clock.answered(self.greeted_ms, LeaderMs(welcome.now_ms));
+        self.leader_clock.answered(self.greeted_ms, welcome.now_ms);
         self.send_heartbeat(now_ms);
         for (lane, seq) in &welcome.applied {
             self.applied_before(now_ms, *lane, *seq);

@@ -20,7 +20,7 @@ fn options() -> EdgeLinkOptions {
 }
 
 /// What the leader's clock says at time 0 of the edge's.
-const LEADER_MS: u64 = 1_000_000_000;
+const LEADER_MS: LeaderMs = LeaderMs(1_000_000_000);
 
 fn welcome(applied: Vec<(LaneName, u64)>) -> LeaderControl {
     LeaderControl::Welcome(Welcome {
@@ -143,7 +143,7 @@ fn an_expiry_means_the_same_time_however_late_its_frame_is_read() {
     link.handle_timeout(EdgeMs(0));
     link.handle_connected(EdgeMs(0));
     link.handle_control(EdgeMs(0), welcome(Vec::new()));
-    assert_eq!(link.leader_clock().edge_ms(LeaderMs(LEADER_MS + 700)), EdgeMs(700));
+    assert_eq!(link.leader_clock().edge_ms(LEADER_MS + 700), EdgeMs(700));
     // The process stands still for two seconds; then it reads a heartbeat's answer that waited.
     link.handle_timeout(EdgeMs(500));
     answer_heartbeats(&mut link, EdgeMs(500));
@@ -159,7 +159,7 @@ fn an_expiry_means_the_same_time_however_late_its_frame_is_read() {
     };
     link.handle_control(EdgeMs(3_000), answer);
     assert_eq!(
-        link.leader_clock().edge_ms(LeaderMs(LEADER_MS + 2_500)),
+        link.leader_clock().edge_ms(LEADER_MS + 2_500),
         EdgeMs(2_500),
         "expired when the frame is read at 3,000"
     );

@@ -100,7 +100,7 @@ fn everything_owed(log: &Log, no: TerminalNo) -> usize {
         let page = log.tables.owed(no, after, PushId(u64::MAX), now_ms(), OWED_PER_PULL_MAX);
         found += page.len();
         match page.last() {
-            Some(last) if page.len() == OWED_PER_PULL_MAX => after = last.push,
+            Some(last) if page.len() == OWED_PER_PULL_MAX => after = last.head.id(),
             _ => return found,
         }
     }

@@ -50,7 +50,7 @@ impl Model {
         let waves = self.pushes.waves.iter().filter(|(_, wave)| alive(&&self.pushes.kept[&wave.push]));
         let expected: BTreeSet<_> = plain.map(|(id, _)| *id).chain(waves.map(|(id, _)| *id)).collect();
         assert_eq!(
-            accepted.iter().map(|a| a.push).collect::<Vec<_>>(),
+            accepted.iter().map(|a| a.head.id()).collect::<Vec<_>>(),
             expected.into_iter().collect::<Vec<_>>()
         );
         let halted = |p: &&Push| {
@@ -60,7 +60,7 @@ impl Model {
             self.pushes.kept.iter().filter(|(_, p)| halted(p)).map(|(id, _)| (AppId::DEFAULT, *id)).collect();
         assert_eq!(tables.halted(usize::MAX), halted);
         for accepted in accepted {
-            let pending = tables.targets(accepted.push, State::Pending).unwrap();
+            let pending = tables.targets(accepted.head.id(), State::Pending).unwrap();
             let asked = tables.collapsing(accepted.of);
             assert_eq!(accepted.pending, TerminalSet(pending.0 - asked.0));
         }
@@ -176,14 +176,15 @@ impl Model {
             .collect();
         expected.sort_unstable();
         let found = tables.owed(no, PushId(0), PushId(u64::MAX), self.at_ms, usize::MAX);
-        let found: Vec<_> = found.into_iter().map(|row| (row.push, row.qos0, row.expires_at_ms)).collect();
+        let found: Vec<_> =
+            found.into_iter().map(|row| (row.head.id(), row.qos0, row.head.expires_at_ms().0)).collect();
         assert_eq!(found, expected, "owed to {no}");
         self.compare_owed_pages(tables, no, expected.iter().map(|row| row.0).collect());
         if let Some((middle, ..)) = expected.get(expected.len() / 2) {
             let page = tables.owed(no, *middle, PushId(u64::MAX), self.at_ms, 2);
             let rest = expected.iter().filter(|(id, ..)| id > middle).take(2);
             assert_eq!(
-                page.iter().map(|row| row.push).collect::<Vec<_>>(),
+                page.iter().map(|row| row.head.id()).collect::<Vec<_>>(),
                 rest.map(|row| row.0).collect::<Vec<_>>()
             );
         }
@@ -224,9 +225,9 @@ impl Model {
                 .find_map(|turn| tables.owed_page(no, after, PushId(u64::MAX), self.at_ms, 2, turn))
                 .unwrap();
             for row in &page {
-                assert_eq!(row.urgent, self.pushes.kept[&row.of].urgent);
-                *if row.urgent { &mut after.urgent } else { &mut after.ordinary } = row.push;
-                pulled.push(row.push);
+                assert_eq!(row.head.is_urgent(), self.pushes.kept[&row.of].urgent);
+                *if row.head.is_urgent() { &mut after.urgent } else { &mut after.ordinary } = row.head.id();
+                pulled.push(row.head.id());
             }
             if page.len() < 2 {
                 break;
@@ -299,8 +300,11 @@ impl Model {
             for kept in &page.messages {
                 assert_eq!(tables.retained_by_id(kept.id).as_ref(), Some(kept));
             }
-            let found: Vec<_> =
-                page.messages.into_iter().map(|kept| (kept.message, kept.expires_at_ms)).collect();
+            let found: Vec<_> = page
+                .messages
+                .into_iter()
+                .map(|kept| (kept.message, kept.expires_at_ms.map(|at| at.0)))
+                .collect();
             assert_eq!(found, expected, "{filter}");
         }
         let due = self.retained.values().any(|(.., at_ms)| at_ms.is_some_and(|at_ms| at_ms <= self.at_ms));

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use cluster_proto::{
-    PushId,
+    LeaderMs, PushId,
     link::{ExchangeStep, Inbound, Origin, Outbound, OutboundStage, Step, Unacknowledged},
 };
 use raft_store::{Applied, Refusal, tables::Withdrawn};
@@ -85,9 +85,9 @@ impl Model {
                 push: *push,
                 target: cluster_proto::TerminalNo(*target),
                 stage,
-                expires_at_ms: Some(
+                expires_at_ms: Some(LeaderMs(
                     self.pushes.kept.get(&self.whole(*push)).map_or(0, |push| push.expires_at_ms),
-                ),
+                )),
             })
         };
         let sent = of(OutboundStage::Sent).filter(|o| self.is_pending(o.push, o.target.0));

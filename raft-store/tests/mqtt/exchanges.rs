@@ -1,7 +1,7 @@
 //! Deliveries and exchanges a session goes on with (MQTT sections 4.3.3 and 4.4).
 
 use cluster_proto::{
-    AppId, Incarnation, Message, NodeId, Outcome, PushId, PushKind, State, TerminalNo,
+    AppId, Incarnation, LeaderMs, Message, NodeId, Outcome, PushId, PushKind, State, TerminalNo,
     link::{Lane, OutboundStage, Step, Unacknowledged, WillFate},
 };
 use raft_store::{
@@ -147,7 +147,11 @@ fn what_was_not_acknowledged_is_sent_again_with_its_packet_id_in_the_order_it_wa
     assert_eq!(resume(&mut store, 1).outbound, expected);
     let expires_at_ms = store.tables.push(pushes[0]).unwrap().expires_at_ms;
     assert!(
-        store.tables.outbound(no).iter().all(|o| o.expires_at_ms == Some(expires_at_ms) && o.target == no)
+        store
+            .tables
+            .outbound(no)
+            .iter()
+            .all(|o| o.expires_at_ms == Some(LeaderMs(expires_at_ms)) && o.target == no)
     );
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use cluster_proto::{
-    AppId, Audience, Message, PushId, PushKind, Qos,
+    AppId, Audience, LeaderMs, Message, PushId, PushKind, Qos,
     limits::{PAYLOAD_LEN_MAX, RETAINED_PAGE_LEN_MAX},
 };
 use fabric_core::subscriptions::filter;
@@ -248,7 +248,7 @@ fn a_retained_message_lives_as_long_as_it_says() {
     retain_for("d", None);
     retain_for("d", Some(3_000));
     let start = store.at_ms;
-    assert_eq!(page(&store, "b").messages[0].expires_at_ms, Some(start + 2_000));
+    assert_eq!(page(&store, "b").messages[0].expires_at_ms, Some(LeaderMs(start + 2_000)));
     assert!(!store.tables.retained_due(start + 999) && store.tables.retained_due(start + 1_000));
 
     store.at_ms += 1_000;

@@ -79,7 +79,7 @@ impl Generator {
             _ => no,
         };
         let sent = (self.rng.random_range(1..4)..).zip(owed);
-        let sent = sent.map(|(packet_id, row)| Unacknowledged { packet_id, push: row.push, target });
+        let sent = sent.map(|(packet_id, row)| Unacknowledged { packet_id, push: row.head.id(), target });
         Some(sent.take(self.rng.random_range(0..4)).collect())
     }
 }

@@ -288,5 +288,5 @@ pub fn terminals(range: std::ops::Range<u32>) -> Vec<TerminalId> {
 
 /// The messages of a page, and when each expires.
 pub fn kept(page: RetainedPage) -> Vec<(cluster_proto::Message, Option<u64>)> {
-    page.messages.into_iter().map(|kept| (kept.message, kept.expires_at_ms)).collect()
+    page.messages.into_iter().map(|kept| (kept.message, kept.expires_at_ms.map(|at| at.0))).collect()
 }

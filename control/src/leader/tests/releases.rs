@@ -1,3 +1,4 @@
+use cluster_proto::LeaderMs;
 use raft_store::{
     command::{OnLow, Pace, PushOptions, ReleasePlan, Stage},
     tables::ReleasePhase,
@@ -49,7 +50,7 @@ fn a_scheduled_push_is_handed_out_at_its_time_and_not_before() {
     let handed = deliveries(&w.take(a));
     assert_eq!(handed.len(), 1);
     assert_eq!(handed[0].targets, [nos[0], nos[1]].into_iter().collect());
-    assert_eq!(handed[0].expires_at_ms, at_ms + 10_000, "its time to live began at its time");
+    assert_eq!(handed[0].expires_at_ms, LeaderMs(at_ms + 10_000), "its time to live began at its time");
     w.answer(a, handed[0].push, nos[0], Outcome::Delivered);
     assert!(w.state_has(push, State::Delivered, nos[0]), "its wave is known to edges by an id of its own");
     let late = w.connect(a, Bind { connection: 3, ..w.bind("tv-3") });
@@ -72,7 +73,7 @@ fn the_order_is_that_of_the_release() {
     assert_eq!((ids.len(), ids[0]), (2, meanwhile));
     assert!(ids[1] > meanwhile);
     let owed = w.tables.owed(nos[0], PushId(0), ids[1], w.now.wall_ms, 10);
-    assert_eq!(owed.iter().map(|row| row.push).collect::<Vec<_>>(), ids);
+    assert_eq!(owed.iter().map(|row| row.head.id()).collect::<Vec<_>>(), ids);
 }
 
 #[test]

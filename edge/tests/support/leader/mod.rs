@@ -336,11 +336,11 @@ fn read<In: DeserializeOwned + Send + 'static>(
     });
 }
 
-fn wall_ms() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64)
+fn wall_ms() -> LeaderMs {
+    LeaderMs(SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64))
 }
 
 /// Of an ordinary push that outlasts the test.
 fn head(push: PushId) -> PushHead<LeaderMs> {
-    PushHead::new(push, LeaderMs(wall_ms()) + 60_000)
+    PushHead::new(push, wall_ms() + 60_000)
 }

@@ -47,7 +47,7 @@ pub(crate) fn push(
     let push = txn.take_push_id();
     let release = options.release.as_ref().and_then(|plan| release::begin(txn, plan));
     let expires_at_ms = release.map_or(txn.now_ms(), |release| release.due_ms).saturating_add(ttl_ms);
-    let urgent = options.urgent;
+    let head = options.head(push, expires_at_ms);
     let (shown, qos0) = (audience.shown, TerminalSet(audience.union(|part| &part.qos0)));
     let (pending, collapses) = if is_kept(&message, audience.len(), by_back_end) {
         let size = message.size() as u64;
@@ -82,14 +82,12 @@ pub(crate) fn push(
         return Ok(push);
     }
     txn.effects.push(Effect::Accepted(Arc::new(AcceptedPush {
-        push,
+        head,
         of: push,
         message: Arc::new(message),
         pending: TerminalSet(pending),
         shown,
         qos0,
-        expires_at_ms,
-        urgent,
         collapses,
     })));
     Ok(push)

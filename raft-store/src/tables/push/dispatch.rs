@@ -144,15 +144,13 @@ fn accepted_push(view: &View, id: PushId) -> Result<Option<Arc<AcceptedPush>>, S
     let shown = push.row.shown
         && push.waves(view)?.iter().map(|(wave, _)| *wave).min().is_none_or(|first| first == id);
     Ok(Some(Arc::new(AcceptedPush {
-        push: id,
+        head: push.row.options.head(id, push.row.expires_at_ms),
         of: push.id,
         message: Arc::new(message),
         // Whoever is asked whether it has it is handed it no more.
         pending: TerminalSet(push.in_state(view, State::Pending)? - push.collapsing(view)?),
         shown,
         qos0: TerminalSet(push.qos0(view)?),
-        expires_at_ms: push.row.expires_at_ms,
-        urgent: push.row.options.urgent,
         collapses: read::<CollapseRow>(view, &keys::collapse(push.id))?.is_some(),
     })))
 }

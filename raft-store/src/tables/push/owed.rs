@@ -5,7 +5,7 @@
 //! of the broad ones would cost a look at every broad push of the block at every accept, and would depend on whether
 //! others of the block have got them.
 
-use cluster_proto::{PushId, TerminalNo, TerminalSet, link::After, rows::OwedValue};
+use cluster_proto::{LeaderMs, PushHead, PushId, TerminalNo, TerminalSet, link::After, rows::OwedValue};
 
 use super::{
     collapse_keys,
@@ -27,15 +27,21 @@ use crate::tables::{
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OwedRow {
     /// Which, or the wave of it that this terminal is in.
-    pub push: PushId,
+    pub head: PushHead<LeaderMs>,
     /// The push itself.
     pub of: PushId,
-    /// It goes before ordinary ones.
-    pub urgent: bool,
     /// Its subscription granted QoS 0 only.
     pub qos0: bool,
-    /// Milliseconds since the epoch.
-    pub expires_at_ms: u64,
+}
+
+impl OwedRow {
+    fn new(id: PushId, of: PushId, urgent: bool, value: OwedValue) -> Self {
+        Self {
+            head: PushHead::new(id, LeaderMs(value.expires_at_ms)).with_urgency(urgent),
+            of,
+            qos0: value.qos0,
+        }
+    }
 }
 
 impl Tables {
@@ -99,7 +105,7 @@ fn list(
     let mut rows = Rows::new(view, no, now_ms)?;
     let mut owed = rows.of_priority(true, (after, upto), limit)?;
     owed.extend(rows.of_priority(false, (after, upto), limit)?);
-    owed.sort_unstable_by_key(|row| row.push);
+    owed.sort_unstable_by_key(|row| row.head.id());
     owed.truncate(limit);
     Ok(owed)
 }
@@ -184,7 +190,7 @@ impl<'a> Rows<'a> {
         self.add_own(urgent, ids, limit, &mut owed)?;
         self.add_of_block(urgent, ids, limit, &mut owed)?;
         self.add_planned(urgent, ids, &mut owed)?;
-        owed.sort_unstable_by_key(|row| row.push);
+        owed.sort_unstable_by_key(|row| row.head.id());
         owed.truncate(limit);
         Ok(owed)
     }
@@ -204,8 +210,7 @@ impl<'a> Rows<'a> {
                 let (push, value) = (keys::push_in(key)?, OwedValue::decode(key, bytes)?);
                 let of = value.wave.map_or(push, |wave| wave.push);
                 if is_live(&value, now_ms) && !is_replaced(view, &value, of, no)? {
-                    let OwedValue { qos0, expires_at_ms, .. } = value;
-                    owed.push(OwedRow { push, of, urgent, qos0, expires_at_ms });
+                    owed.push(OwedRow::new(push, of, urgent, value));
                 }
                 Ok(owed.len() - before < limit)
             };
@@ -235,8 +240,10 @@ impl<'a> Rows<'a> {
         self.of_block.visit(from, &end, &mut |key, bytes, sets| {
             let (push, value) = (keys::push_in(key)?, OwedValue::decode(key, bytes)?);
             if is_live(&value, now_ms) && !is_replaced(view, &value, push, no)? {
-                let (qos0, expires_at_ms) = (sets.qos0.contains(no.0), value.expires_at_ms);
-                owed.push(OwedRow { push, of: push, urgent, qos0, expires_at_ms });
+                owed.push(OwedRow {
+                    qos0: sets.qos0.contains(no.0),
+                    ..OwedRow::new(push, push, urgent, value)
+                });
             }
             Ok(owed.len() - before < limit)
         })
@@ -259,8 +266,10 @@ impl<'a> Rows<'a> {
                 && (first..=upto).contains(&push)
                 && !is_replaced(view, &value, of, no)?
             {
-                let (qos0, expires_at_ms) = (sets.qos0.contains(no.0), value.expires_at_ms);
-                owed.push(OwedRow { push, of, urgent, qos0, expires_at_ms });
+                owed.push(OwedRow {
+                    qos0: sets.qos0.contains(no.0),
+                    ..OwedRow::new(push, of, urgent, value)
+                });
             }
             Ok(true)
         })

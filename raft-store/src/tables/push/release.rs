@@ -373,14 +373,12 @@ fn release_wave(txn: &mut Txn<'_>, sets: &mut PushSets, slice: Slice) -> Result<
     let qos0 = slice.of(&sets.qos0(txn)?);
     if let Some(message) = txn.read::<Message>(&keys::payload(sets.id))? {
         txn.effects.push(Effect::Accepted(Arc::new(AcceptedPush {
-            push: wave,
+            head: sets.row.options.head(wave, sets.row.expires_at_ms),
             of: sets.id,
             message: Arc::new(message),
             pending: TerminalSet(pending),
             shown: sets.row.shown && is_first,
             qos0: TerminalSet(qos0),
-            expires_at_ms: sets.row.expires_at_ms,
-            urgent: sets.row.options.urgent,
             collapses,
         })));
     }

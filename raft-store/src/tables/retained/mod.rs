@@ -5,7 +5,7 @@
 pub(super) mod pages;
 
 use cluster_proto::{
-    AppId, Message, PushId,
+    AppId, LeaderMs, Message, PushId,
     link::RetainedMessage,
     rows::{RetainedRow, RetainedTopic},
 };
@@ -172,5 +172,9 @@ pub(super) fn by_id(tables: &impl Read, id: PushId) -> Result<Option<RetainedMes
     let row = read::<RetainedRow>(tables, &keys::retained(app, &topic))?;
     let message = read(tables, &keys::retained_message(app, &topic))?;
     let found = row.zip(message);
-    Ok(found.map(|(row, message)| RetainedMessage { id, message, expires_at_ms: row.expires_at_ms }))
+    Ok(found.map(|(row, message)| RetainedMessage {
+        id,
+        message,
+        expires_at_ms: row.expires_at_ms.map(LeaderMs),
+    }))
 }

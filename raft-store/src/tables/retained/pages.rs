@@ -1,6 +1,8 @@
 //! The retained messages that match a filter, a page at a time.
 
-use cluster_proto::{AppId, limits::RETAINED_PAGE_LEN_MAX, link::RetainedMessage, rows::RetainedRow};
+use cluster_proto::{
+    AppId, LeaderMs, limits::RETAINED_PAGE_LEN_MAX, link::RetainedMessage, rows::RetainedRow,
+};
 use fabric_core::subscriptions::filter::{self, Filter};
 
 use crate::tables::{
@@ -80,7 +82,11 @@ fn page(
             }
             let message = keys::retained_message(app, topic);
             let message = if wanted { read(tables, &message)? } else { None };
-            let found = |message| RetainedMessage { id: row.id, message, expires_at_ms: row.expires_at_ms };
+            let found = |message| RetainedMessage {
+                id: row.id,
+                message,
+                expires_at_ms: row.expires_at_ms.map(LeaderMs),
+            };
             pager.visited(topic, message.map(found), row.size);
             Ok(true)
         })?;

@@ -13,7 +13,7 @@
 //! session has as [`OutboundStage::Sent`] is newer than any step that may still come.
 
 use cluster_proto::{
-    PushId, TerminalNo,
+    LeaderMs, PushId, TerminalNo,
     link::{ExchangeStep, Inbound, Origin, Outbound, OutboundStage, Step, Unacknowledged},
     rows::{InboundRow, OutboundRow, Withdrawn},
 };
@@ -146,7 +146,7 @@ pub(super) fn outbound(tables: &impl Read, no: TerminalNo) -> Result<Vec<Outboun
             continue;
         }
         let push = PushSets::open(tables, row.push)?;
-        let expires_at_ms = Some(push.as_ref().map_or(0, |push| push.row.expires_at_ms));
+        let expires_at_ms = Some(LeaderMs(push.as_ref().map_or(0, |push| push.row.expires_at_ms)));
         let OutboundRow { push: id, target, stage, .. } = row;
         // Recalled: its exchange ends without it, as if PUBREC had come.
         let recalled = push.as_ref().is_some_and(|push| push.row.withdrawn == Some(Withdrawn::Cancelled));

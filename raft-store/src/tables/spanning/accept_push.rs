@@ -84,7 +84,7 @@ pub(crate) fn accept_now(txn: &mut Txn<'_>, push: AcceptPush) -> Result<Applied,
     sets.settle(txn, &offline, State::Dropped(DropReason::Offline))?;
     sets.close(txn)?;
     if let Some(Effect::Accepted(accepted)) = txn.effects.last_mut()
-        && accepted.push == push
+        && accepted.head.id() == push
     {
         Arc::make_mut(accepted).pending.0 -= offline;
     }
