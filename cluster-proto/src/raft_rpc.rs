@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::{Level, NodeId};
+use crate::{Level, NodeId, Partition};
 
 /// ALPN of Raft traffic at a level. Any node whose certificate has the control role may speak it; only elections are refused,
 /// from nodes known to have been removed (`docs/decisions/0005-raft-certificate-rule.md` says why not "current members
@@ -183,8 +183,9 @@ pub struct Report {
 /// One call: which, and its encoded request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RaftFrame {
-    /// Raft group; 0 until there are several.
-    pub group: u8,
+    /// Which control group it is for.
+    #[serde(rename = "group")]
+    pub partition: Partition,
     /// Which call.
     pub call: RaftCall,
     /// The encoded request.

@@ -2,7 +2,7 @@
 
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
-use cluster_proto::{NodeId, link::NodeAddresses};
+use cluster_proto::{NodeId, Partition, link::NodeAddresses};
 
 use crate::{ClusterSettings, MachineClock, SystemClock, tables::TablesOptions};
 
@@ -11,6 +11,8 @@ use crate::{ClusterSettings, MachineClock, SystemClock, tables::TablesOptions};
 pub struct Options {
     /// Its id; never reused for another machine.
     pub node: NodeId,
+    /// Which control group it belongs to.
+    pub partition: Partition,
     /// Where it listens.
     pub addresses: NodeAddresses,
     /// Everything it stores.
@@ -43,7 +45,7 @@ pub struct Options {
 
 impl Options {
     pub(crate) fn of_tables(&self) -> TablesOptions {
-        TablesOptions { settings: self.settings, cache_bytes: self.cache_bytes, ..TablesOptions::default() }
+        TablesOptions { settings: self.settings, cache_bytes: self.cache_bytes, partition: self.partition }
     }
 
     /// The defaults.
@@ -51,6 +53,7 @@ impl Options {
         let tables = TablesOptions::default();
         Self {
             node,
+            partition: tables.partition,
             addresses,
             data_dir,
             heartbeat: Duration::from_millis(50),

@@ -8,7 +8,7 @@ use std::{
 
 use bytes::Bytes;
 use cluster_proto::{
-    Level, NodeId,
+    Level, NodeId, Partition,
     link::NodeAddresses,
     raft_rpc::{ClusterId, RaftCall},
 };
@@ -108,7 +108,7 @@ impl Pair {
         let authority = Authority::new();
         let server = authority.endpoint(1, Roles::CONTROL);
         let echo = Arc::new(Echo { snapshot_reads: Semaphore::new(0), snapshot_len: AtomicUsize::new(0) });
-        let transport = Arc::new(QuicTransport::new(authority.endpoint(2, Roles::CONTROL)));
+        let transport = Arc::new(QuicTransport::new(authority.endpoint(2, Roles::CONTROL), Partition::FIRST));
         let addresses = NodeAddresses { link: address(&server), ..NodeAddresses::default() };
         let mut serving = JoinSet::new();
         serving.spawn(serve(server.clone(), RaftServer::new(echo.clone())));
@@ -172,7 +172,7 @@ async fn a_call_too_long_for_a_frame_fails_alone() {
 #[tokio::test]
 async fn a_call_to_a_dead_node_fails_in_its_time_and_says_which() {
     let authority = Authority::new();
-    let transport = QuicTransport::new(authority.endpoint(2, Roles::CONTROL));
+    let transport = QuicTransport::new(authority.endpoint(2, Roles::CONTROL), Partition::FIRST);
     // Bound, so that nobody else takes the port, and silent.
     let dead = std::net::UdpSocket::bind("127.0.0.1:0").expect("bind");
     let link = dead.local_addr().expect("address").to_string();
@@ -244,7 +244,7 @@ async fn a_snapshot_given_up_before_it_began_ends_nothing_else() {
 async fn half_a_snapshot_does_not_look_whole() {
     let authority = Authority::new();
     let server = authority.endpoint(1, Roles::CONTROL);
-    let transport = QuicTransport::new(authority.endpoint(2, Roles::CONTROL));
+    let transport = QuicTransport::new(authority.endpoint(2, Roles::CONTROL), Partition::FIRST);
     let (seen, mut outcome) = tokio::sync::mpsc::channel(1);
     let raft = RaftServer::new(Arc::new(Reader(seen)));
     let _serving = tokio::spawn(serve(server.clone(), raft));

@@ -9,7 +9,7 @@ use std::{
 
 use bytes::Bytes;
 use cluster_proto::{
-    Level, NodeId,
+    Level, NodeId, Partition,
     link::NodeAddresses,
     raft_rpc::{ClusterId, RaftCall, RaftFrame, RaftStream},
 };
@@ -26,8 +26,6 @@ use super::{
     snapshot_io,
 };
 
-/// Raft group of every frame, until there are several.
-const GROUP: u8 = 0;
 /// A snapshot waits this long for its stream; openraft tries again.
 const SNAPSHOT_OPEN_TIMEOUT: Duration = Duration::from_secs(5);
 /// A node that is running answers a handshake sooner.
@@ -37,14 +35,19 @@ const NOT_IN_TIME: &str = "no connection in time";
 /// Carries Raft calls over the node's QUIC endpoint.
 pub struct QuicTransport {
     caller: Caller,
+    partition: Partition,
     /// One per target. A node that moved gets a new one; the old one's connection closes when its last call ends.
     peers: Mutex<BTreeMap<NodeId, Arc<Peer>>>,
 }
 
 impl QuicTransport {
-    /// Dials through `endpoint`.
-    pub fn new(endpoint: Endpoint) -> Self {
-        Self { caller: Caller { endpoint, cluster: Arc::default() }, peers: Mutex::new(BTreeMap::new()) }
+    /// Dials through `endpoint`, for a member of `partition`.
+    pub fn new(endpoint: Endpoint, partition: Partition) -> Self {
+        Self {
+            caller: Caller { endpoint, cluster: Arc::default() },
+            partition,
+            peers: Mutex::new(BTreeMap::new()),
+        }
     }
 
     /// `is_question`: it may be asked at an address that is not the member's, which must not cost the member its connection.
@@ -149,7 +152,7 @@ impl Transport for QuicTransport {
         let deadline = Instant::now() + timeout;
         Box::pin(async move {
             let peer = self.peer(target, &addresses.link, call == RaftCall::Look);
-            self.call_until(&peer, RaftFrame { group: GROUP, call, body }, deadline).await
+            self.call_until(&peer, RaftFrame { partition: self.partition, call, body }, deadline).await
         })
     }
 

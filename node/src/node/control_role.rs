@@ -24,8 +24,9 @@ impl Control {
     /// `keyring` is kept up to date with the tables.
     pub(super) async fn start(base: &mut Base, keyring: Keyring) -> anyhow::Result<Self> {
         let Base { config, threads, health, endpoint, background, .. } = base;
-        let transport = Arc::new(QuicTransport::new(endpoint.clone()));
-        let (group, effects) = ControlGroup::start(group_options(config), transport).await?;
+        let options = group_options(config);
+        let transport = Arc::new(QuicTransport::new(endpoint.clone(), options.partition));
+        let (group, effects) = ControlGroup::start(options, transport).await?;
         background.push(tokio::spawn(cluster_settings::tell_ignored(group.clone(), config.clone())));
         let settings = Settings {
             ttl_max_ms: millis(config.push.ttl_max),
