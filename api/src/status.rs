@@ -77,7 +77,7 @@ pub(crate) fn propose(error: ProposeError) -> Status {
     }
 }
 
-/// Some control node is of a release that does not know what is asked.
+/// Some control node is of a version that does not know what is asked.
 pub(crate) fn upgrade_unfinished(needed: Level, waits_for: &str) -> Status {
     let waits_for = match waits_for {
         "" => "`carillon cluster status` names the nodes it waits for",
@@ -85,7 +85,7 @@ pub(crate) fn upgrade_unfinished(needed: Level, waits_for: &str) -> Status {
     };
     Reason::UpgradeUnfinished.status(format!(
         "the upgrade of the cluster is not finished: this needs release {} or a later one on every control node; {waits_for}",
-        needed.release()
+        needed.version()
     ))
 }
 

@@ -159,7 +159,8 @@ pub enum CommandBody {
         ttl_ms: Option<u64>,
     },
     /// PUBREL: the packet id of an inbound QoS 2 exchange is free.
-    Release(Inbound),
+    #[serde(rename = "Release")]
+    PubRel(Inbound),
     /// Publishes wills whose delay is over; at most `limit` at a time.
     PublishWills {
         /// Bounds the work of one entry.
@@ -339,7 +340,7 @@ impl CommandBody {
             | Self::CancelPush { .. }
             | Self::PurgePushes { .. }
             | Self::Retain { .. }
-            | Self::Release(_)
+            | Self::PubRel(_)
             | Self::PublishWills { .. }
             | Self::ExpireRetained { .. }
             | Self::Nothing
@@ -504,7 +505,8 @@ pub struct Holder {
     /// That edge's life.
     pub incarnation: Incarnation,
     /// The connection, unique within the incarnation.
-    pub connection: u64,
+    #[serde(rename = "connection")]
+    pub bind_no: u64,
 }
 
 /// A push to accept.
@@ -524,7 +526,7 @@ pub struct AcceptPush {
     /// Milliseconds it stays its topic's retained message, if `message.retain` is set: the Message Expiry Interval;
     /// absent: for ever, whatever the default of `ttl_ms` is.
     pub retained_ttl_ms: Option<u64>,
-    /// Set for a QoS 2 PUBLISH of a session that outlives its connection: while the packet id is not released, the same
+    /// Set for a QoS 2 PUBLISH of a session that outlives its connection: while its PUBREL has not come, the same
     /// PUBLISH again is answered and accepted only once ([MQTT-4.3.3-10]).
     pub exchange: Option<Inbound>,
     /// Chosen by the caller: repeating the call answers the first result. With a digest of the request, so that

@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn push_ids_of_one_group_are_ordered_by_counter() {
+    fn push_ids_of_one_partition_are_ordered_by_counter() {
         assert!(PushId::new(Partition::FIRST, 1) < PushId::new(Partition::FIRST, 2));
         let push = PushId::new(Partition(3), 9);
         assert_eq!((push.partition(), push.counter()), (Partition(3), 9));

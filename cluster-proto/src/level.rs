@@ -2,7 +2,7 @@
 //!
 //! A connection speaks the highest level that both ends know: they agree on it by the name of the protocol in the TLS
 //! handshake. The cluster's level is the highest that every control node knows; it is raised through the log, and what
-//! apply does depends on it, never on the release that applies. `docs/upgrades.md` is the operator's side of it.
+//! apply does depends on it, never on the version that applies. `docs/upgrades.md` is the operator's side of it.
 
 use std::fmt;
 
@@ -11,13 +11,13 @@ use serde::{Deserialize, Serialize};
 /// The API of each released level, as descriptors without comments and options.
 pub const RELEASED: &[(u32, &[u8])] = include!(concat!(env!("OUT_DIR"), "/released.rs"));
 
-/// A level. A release that changes nothing that others must understand has the level of the one before.
+/// A level. A version that changes nothing that others must understand has the level of the one before.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Level(u32);
 
 impl Level {
-    /// Release 0.1.0 (commit 8449918), which did not know levels: the version that it gave to its tables.
+    /// Version 0.1.0 (commit 8449918), which did not know levels: the version that it gave to its tables.
     pub const FIRST: Self = Self(6);
     /// The log raises levels and holds the settings of the cluster; control nodes compare their tables.
     pub const SETTINGS: Self = Self(7);
@@ -35,8 +35,8 @@ impl Level {
         self.0
     }
 
-    /// The first release that has it: what operators know.
-    pub const fn release(self) -> &'static str {
+    /// The first version that has it: what operators know.
+    pub const fn version(self) -> &'static str {
         match self.0 {
             ..=6 => "0.1.0",
             _ => "0.2.0",

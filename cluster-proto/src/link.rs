@@ -170,7 +170,8 @@ pub enum EdgeControl {
     /// The edge will go: no more binds to it, its terminals are leaving.
     Draining,
     /// The edge's version, right after Hello. From [`Level::SETTINGS`] on.
-    Release(String),
+    #[serde(rename = "Release")]
+    Version(String),
     /// Where terminals of other edges may be sent, `host:port`, at most one for each kind; after Hello. From
     /// [`Level::SETTINGS`] on.
     Listeners(Vec<(ListenerKind, String)>),
@@ -343,7 +344,8 @@ pub struct SharedInFlight {
     /// Which.
     pub push: PushId,
     /// The number of the share: what receipts name.
-    pub group: TerminalNo,
+    #[serde(rename = "group")]
+    pub share: TerminalNo,
     /// Who holds it.
     pub member: TerminalNo,
 }
@@ -446,7 +448,7 @@ pub struct RetainedAsk {
     pub app: AppId,
     /// A valid plain filter.
     pub filter: String,
-    /// Only messages kept at or before this log index: later ones came live. [`SessionReplyBody::Changed`] tells it;
+    /// Only messages kept at or before this command, counted over the whole log: later ones came live. [`SessionReplyBody::Changed`] tells it;
     /// `u64::MAX` for a best-effort subscription.
     pub upto: u64,
     /// Topics after this one; `None`: from the first.
@@ -468,9 +470,10 @@ pub struct Bind {
     pub clean_start: bool,
     /// Seconds the session outlives its connection; 0: it ends with it.
     pub session_expiry_s: u32,
-    /// Unique within the edge's incarnation, and larger for every later Bind: a repeated Bind does not see its own
-    /// session as present, and an older one does not take it back.
-    pub connection: u64,
+    /// What the leader knows the connection by. Unique within the edge's incarnation, and larger for every later Bind: a
+    /// repeated Bind does not see its own session as present, and an older one does not take it back.
+    #[serde(rename = "connection")]
+    pub bind_no: u64,
     /// Wait until receipts up to here are applied, so that what this edge already has acknowledged is not owed.
     pub after_receipts: u64,
     /// Kept with the session until the connection ends well.
@@ -495,8 +498,9 @@ pub struct Unbind {
     pub terminal: TerminalId,
     /// Its binding; ignored if a newer one exists.
     pub epoch: Epoch,
-    /// The connection, as in [`Bind::connection`]: its session is detached only while no newer one holds it.
-    pub connection: u64,
+    /// The connection, as in [`Bind::bind_no`]: its session is detached only while no newer one holds it.
+    #[serde(rename = "connection")]
+    pub bind_no: u64,
     /// DISCONNECT may change it (MQTT 5); 0 ends the session now.
     pub session_expiry_s: u32,
     /// Of its will, if it has one.
@@ -517,8 +521,9 @@ pub struct Subscribe {
     pub terminal: TerminalId,
     /// Its binding.
     pub epoch: Epoch,
-    /// The connection, as in [`Bind::connection`].
-    pub connection: u64,
+    /// The connection, as in [`Bind::bind_no`].
+    #[serde(rename = "connection")]
+    pub bind_no: u64,
     /// Valid filters, granted QoS inside.
     pub subscriptions: Vec<Subscription>,
 }
@@ -534,8 +539,9 @@ pub struct Unsubscribe {
     pub terminal: TerminalId,
     /// Its binding.
     pub epoch: Epoch,
-    /// The connection, as in [`Bind::connection`].
-    pub connection: u64,
+    /// The connection, as in [`Bind::bind_no`].
+    #[serde(rename = "connection")]
+    pub bind_no: u64,
     /// Exactly as subscribed.
     pub filters: Vec<String>,
 }
@@ -588,7 +594,7 @@ pub enum SessionReplyBody {
         no: TerminalNo,
         /// The session that holds the subscriptions.
         session: SessionId,
-        /// The log index from which on matching pushes name it.
+        /// The command, counted over the whole log, from which on matching pushes name it.
         index: u64,
     },
     /// Answers [`SessionRequestBody::Retained`], by topic.
@@ -722,7 +728,7 @@ impl SharedDelivery {
     #[inline]
     pub fn new(head: PushHead<LeaderMs>, share: TerminalNo, member: TerminalNo, granted: Qos) -> Self {
         Self {
-            to: SharedInFlight { push: head.id(), group: share, member },
+            to: SharedInFlight { push: head.id(), share, member },
             granted,
             expires_at_ms: head.expires_at_ms(),
             dup: false,
@@ -848,8 +854,9 @@ pub struct Receipts {
 pub struct ExchangeStep {
     /// The terminal.
     pub no: TerminalNo,
-    /// Its connection, as in [`Bind::connection`]; a step of one that does not hold the session any more is void.
-    pub connection: u64,
+    /// Its connection, as in [`Bind::bind_no`]; a step of one that does not hold the session any more is void.
+    #[serde(rename = "connection")]
+    pub bind_no: u64,
     /// Of the exchange.
     pub packet_id: u16,
     /// What happens.
@@ -921,7 +928,8 @@ pub enum PublishBody {
         ttl_ms: Option<u64>,
     },
     /// PUBREL of an exchange that was named in a Push; PUBCOMP follows.
-    Release(Inbound),
+    #[serde(rename = "Release")]
+    PubRel(Inbound),
     /// What the application on a terminal reports of pushes it got.
     AppReceipts(AppReceipts),
 }
@@ -964,8 +972,9 @@ pub enum PushName {
 pub struct Inbound {
     /// The terminal.
     pub no: TerminalNo,
-    /// Its connection, as in [`Bind::connection`].
-    pub connection: u64,
+    /// Its connection, as in [`Bind::bind_no`].
+    #[serde(rename = "connection")]
+    pub bind_no: u64,
     /// The terminal's packet id.
     pub packet_id: u16,
 }

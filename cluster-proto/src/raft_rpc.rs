@@ -170,9 +170,9 @@ pub struct Report {
     pub digest: Option<u128>,
     /// It knows that its tables are not those of the majority.
     pub differs: bool,
-    /// The release it runs.
-    pub release: String,
-    /// The highest level that release knows.
+    /// The version it runs.
+    pub version: String,
+    /// The highest level that version knows.
     pub level: u32,
     /// What its log counts for.
     pub part: Part,

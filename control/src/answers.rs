@@ -28,6 +28,6 @@ pub struct EdgeInfo {
     pub addresses: NodeAddresses,
     /// What its link speaks.
     pub level: Level,
-    /// As it said; those of the first release do not.
-    pub release: Option<String>,
+    /// As it said; those of the first version do not.
+    pub version: Option<String>,
 }

@@ -98,7 +98,7 @@ pub(crate) enum ShardDelivery {
 #[derive(Debug)]
 pub(crate) struct BoundPart {
     pub(crate) bound: Bound,
-    /// `Bind::connection`.
+    /// `Bind::bind_no`.
     pub(crate) bind_no: u64,
     /// For each of `bound.outbound`; where a payload is needed and not here, [`ToShard::Payload`] follows.
     pub(crate) outbound: Vec<Queued<Outgoing>>,

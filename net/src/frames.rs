@@ -48,7 +48,7 @@ pub enum FrameError {
 }
 
 impl FrameError {
-    /// Bytes came that are no frame of ours: another release sent them, or somebody who should not.
+    /// Bytes came that are no frame of ours: another version sent them, or somebody who should not.
     pub fn is_unreadable(&self) -> bool {
         matches!(self, Self::Codec(CodecError::Malformed(_)))
     }

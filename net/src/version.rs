@@ -1,8 +1,8 @@
-//! Which release runs, and the commit it was built from.
+//! Which version runs, and the commit it was built from.
 
 use std::sync::OnceLock;
 
-/// The number of the release.
+/// The number of the version.
 pub const NUMBER: &str = env!("CARGO_PKG_VERSION");
 
 static COMMIT: OnceLock<&str> = OnceLock::new();
@@ -20,9 +20,9 @@ pub fn commit() -> &'static str {
 }
 
 /// What runs, as people and other nodes are told: `0.2.0 (0123456789ab)`, or the number alone.
-pub fn release() -> &'static str {
-    static RELEASE: OnceLock<String> = OnceLock::new();
-    RELEASE.get_or_init(|| match commit() {
+pub fn full() -> &'static str {
+    static FULL: OnceLock<String> = OnceLock::new();
+    FULL.get_or_init(|| match commit() {
         "" => NUMBER.to_owned(),
         commit => format!("{NUMBER} ({commit})"),
     })

@@ -40,7 +40,7 @@ pub enum Applied {
         /// Deliveries it goes on with (for OpenSession): first those that wait for PUBCOMP, in the order of their PUBREC,
         /// then those whose PUBLISH is sent again, in the order of the first.
         outbound: Vec<Outbound>,
-        /// Inbound QoS 2 packet ids not released (for OpenSession).
+        /// Inbound QoS 2 packet ids that wait for PUBREL (for OpenSession).
         inbound: Vec<u16>,
         /// The place of this command among all that were applied, counted from 1: finer than the log index, because
         /// one entry holds many commands. What was retained at or before it is not sent live to a subscription made

@@ -13,7 +13,7 @@ use std::{
 
 const FILE: &str = "IDENTITY";
 
-/// A directory without an identity is new, or of the first release.
+/// A directory without an identity is new, or of the first version.
 pub(crate) fn is_copy(root: &Path) -> io::Result<bool> {
     let path = root.join(FILE);
     match fs::read(&path) {

@@ -21,7 +21,7 @@ use crate::{
 
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 /// All members have known a level for so long before it is raised: there is no way back from it, and a node that ends again
-/// right after its upgrade is given the old release back.
+/// right after its upgrade is given the old version back.
 const SETTLED_AFTER: Duration = Duration::from_secs(10);
 
 /// Looks at the members while this node leads.
@@ -31,7 +31,7 @@ pub(crate) struct Raiser {
     pub(crate) transport: Arc<dyn Transport>,
     pub(crate) proposer: Proposer,
     pub(crate) leadership: watch::Receiver<Leadership>,
-    /// The group was founded by this process: there is no release to go back to.
+    /// The group was founded by this process: there is no version to go back to.
     pub(crate) founded: Arc<AtomicBool>,
     /// What holds for all from [`Level::SETTINGS`] on.
     pub(crate) settings: ClusterSettings,

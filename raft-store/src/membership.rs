@@ -68,8 +68,8 @@ pub enum MembershipError {
     #[error(
         "node {node} knows no more than release {}, and the cluster needs release {} or a later one: install the release \
          of the other nodes on it first",
-        .known.release(),
-        .reached.release()
+        .known.version(),
+        .reached.version()
     )]
     TooOld {
         /// Which.

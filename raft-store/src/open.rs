@@ -27,7 +27,7 @@ use crate::private;
 /// Raised when an older node could not read what this one writes. Version 1 was never released.
 pub const DATA_VERSION: u32 = 3;
 
-/// Format of RocksDB's files. Its default moves with RocksDB; a node of an older release gets them in snapshots, and finds
+/// Format of RocksDB's files. Its default moves with RocksDB; a node of an older version gets them in snapshots, and finds
 /// them when an upgrade is taken back. Changed only with a level.
 pub(crate) const ROCKSDB_FILES: i32 = 7;
 
@@ -39,7 +39,7 @@ pub enum OpenError {
         "data directory {0} is in use by another process; stop it, or give this node a directory of its own"
     )]
     InUse(PathBuf),
-    /// Written by a newer release.
+    /// Written by a newer version.
     #[error(
         "data directory {dir} has format {found}, this carillon reads up to {DATA_VERSION}; start the newer carillon that wrote it"
     )]
@@ -49,7 +49,7 @@ pub enum OpenError {
         /// Its format.
         found: u32,
     },
-    /// Written before the first release.
+    /// Written before the first version.
     #[error(
         "data directory {dir} has format {found}, which was never released; this carillon reads format {DATA_VERSION}: \
          start with an empty data directory"
@@ -125,7 +125,7 @@ pub enum OpenError {
     Raft(String),
 }
 
-/// An open data directory; the lock is released when dropped.
+/// An open data directory; the lock is freed when dropped.
 #[derive(Debug)]
 pub(crate) struct DataDir {
     root: PathBuf,

@@ -34,7 +34,7 @@ pub struct Options {
     /// With less free than this, new pushes are refused; everything else goes on.
     pub disk_reserve_bytes: u64,
     /// What the others are told that runs here.
-    pub release: String,
+    pub version: String,
     /// A node that is added, or founds the group with this one, may be so long in starting.
     pub answer_within: Duration,
     /// It is configured for a group of several: a copy in which it is alone is from before the group grew.
@@ -63,7 +63,7 @@ impl Options {
             settings: tables.settings,
             cache_bytes: tables.cache_bytes,
             disk_reserve_bytes: 1024 * 1024 * 1024,
-            release: env!("CARGO_PKG_VERSION").to_owned(),
+            version: env!("CARGO_PKG_VERSION").to_owned(),
             answer_within: Duration::from_secs(10),
             has_peers: false,
             clock: Arc::new(SystemClock),

@@ -30,7 +30,7 @@ impl AddressBook {
     }
 }
 
-/// A call that is not Raft's, to a node whose release knows it.
+/// A call that is not Raft's, to a node whose version knows it.
 pub(crate) async fn ask<A: DeserializeOwned>(
     transport: &dyn Transport,
     (node, addresses): (NodeId, &NodeAddresses),

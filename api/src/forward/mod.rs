@@ -419,7 +419,7 @@ fn send_on(remotes: &[Remote]) -> Status {
     Reason::TokenMissing.status_with([(CONTROL_API, addresses)], why)
 }
 
-/// A node that does not know a method which came after the first release may be of that one.
+/// A node that does not know a method which came after the first version may be of that one.
 fn understood(call: &Call, response: Response<Body>, asked: &Remote) -> Result<Response<Body>, Status> {
     match Status::from_header_map(response.headers()) {
         Some(status) if status.code() == Code::Unimplemented && older::is_new(call.parts.uri.path()) => {

@@ -61,7 +61,7 @@ pub(crate) fn own_api() -> Option<&'static DescriptorPool> {
     OWN.get_or_init(|| DescriptorPool::decode(admin::DESCRIPTORS).ok()).as_ref()
 }
 
-/// Whether a method came after the first release.
+/// Whether a method came after the first version.
 pub(crate) fn is_new(path: &str) -> bool {
     api_of(Level::FIRST).is_some_and(|first| method(first, path).is_none())
 }
@@ -152,7 +152,7 @@ mod tests {
         assert_eq!(unknown(&earlier(), "/carillon.v1.Pushes/Nothing", &[]), None);
     }
 
-    /// As it is kept of a release: what matters to who reads a request.
+    /// As it is kept of a version: what matters to who reads a request.
     fn bare() -> Vec<u8> {
         let mut set = FileDescriptorSet::decode(admin::DESCRIPTORS).expect("descriptors");
         set.file.retain(|file| file.package() == "carillon.v1");

@@ -12,7 +12,7 @@ pub const API_CALL_SECONDS: &str = "carillon_api_call_seconds";
 pub const API_FORWARDED_TOTAL: &str = "carillon_api_forwarded_total";
 /// Calls answered with an unknown outcome.
 pub const API_UNKNOWN_TOTAL: &str = "carillon_api_unknown_outcomes_total";
-/// 1. Labels: `version` (the release), `commit` (empty where it is not known).
+/// 1. Labels: `version`, `commit` (empty where it is not known).
 pub const BUILD_INFO: &str = "carillon_build_info";
 
 /// From a cached answer (a fifth of a millisecond) to a call that waited for an election.

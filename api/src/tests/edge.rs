@@ -47,7 +47,7 @@ impl Edge {
     /// A terminal connects, with a session that outlives its connection. The answer would end that connection.
     pub(super) async fn connect(&mut self, app: AppId, id: &str) -> Unbind {
         self.connections += 1;
-        let (terminal, connection, session_expiry_s) =
+        let (terminal, bind_no, session_expiry_s) =
             (TerminalId::new(id).expect("an id"), self.connections, 86_400);
         let no = self.leader.group().tables().terminal_no(app, &terminal);
         self.ask(SessionRequestBody::Bind(Bind {
@@ -57,7 +57,7 @@ impl Edge {
             credential_issued_at: no.map_or(0, |_| super::now_s()),
             clean_start: false,
             session_expiry_s,
-            connection,
+            bind_no,
             after_receipts: 0,
             will: None,
         }));
@@ -66,7 +66,7 @@ impl Edge {
             app,
             terminal,
             epoch,
-            connection,
+            bind_no,
             session_expiry_s,
             will: WillFate::Discard,
             unacknowledged: None,

@@ -10,7 +10,8 @@ pub struct SessionRow {
     pub session: SessionId,
     pub edge: NodeId,
     pub incarnation: Incarnation,
-    pub connection: u64,
+    #[serde(rename = "connection")]
+    pub bind_no: u64,
     pub expiry_s: u32,
     pub detached_at_ms: Option<u64>,
     /// It was there before the connection that holds it.
@@ -50,7 +51,7 @@ pub struct OutboundRow {
     pub order: u64,
 }
 
-/// A QoS 2 PUBLISH that was accepted and not released: what the same PUBLISH again is answered.
+/// A QoS 2 PUBLISH that was accepted and waits for PUBREL: what the same PUBLISH again is answered.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InboundRow {
     pub push: PushId,

@@ -266,8 +266,8 @@ fn answer(out: &mut Output, asked: &Asked, mut bound: Bound, in_parts: bool) {
 }
 
 fn holder(asked: &Asked, incarnation: Incarnation) -> Holder {
-    let Bind { app, ref terminal, connection, .. } = asked.bind;
-    Holder { app, terminal: terminal.clone(), edge: asked.edge, incarnation, connection }
+    let Bind { app, ref terminal, bind_no, .. } = asked.bind;
+    Holder { app, terminal: terminal.clone(), edge: asked.edge, incarnation, bind_no }
 }
 
 /// The session a Bind found or made.

@@ -273,7 +273,7 @@ impl Edges {
         let node = self.node_of(link)?;
         let edge = self.edges.get_mut(&node)?;
         if edge.link != Some(link) {
-            if let EdgeControl::Release(version) = frame {
+            if let EdgeControl::Version(version) = frame {
                 edge.rival.note_version(link, version.clone());
             }
             return None;
@@ -289,7 +289,7 @@ impl Edges {
     pub(super) fn note(&mut self, node: NodeId, frame: EdgeControl) {
         let Some(edge) = self.edges.get_mut(&node) else { return };
         match (frame, &mut edge.phase) {
-            (EdgeControl::Release(version), _) => edge.version = Some(version),
+            (EdgeControl::Version(version), _) => edge.version = Some(version),
             (EdgeControl::Listeners(listeners), _) => edge.listeners = Some(listeners),
             (EdgeControl::Draining, _) => edge.draining = true,
             (EdgeControl::Bindings(reports), Phase::Resuming(resume)) => resume.bindings.extend(reports),

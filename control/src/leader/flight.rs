@@ -141,7 +141,7 @@ impl<'a> Flight<'a> {
             return true;
         }
         // A share that was just made may not be known here yet.
-        let is_new_share = !no.is_registered() && tables.is_group(no);
-        is_new_share && tables.group_members(no).iter().any(|(member, _)| self.roster.is_bound(*member))
+        let is_new_share = !no.is_registered() && tables.is_share(no);
+        is_new_share && tables.share_members(no).iter().any(|(member, _)| self.roster.is_bound(*member))
     }
 }

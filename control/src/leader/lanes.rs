@@ -60,9 +60,9 @@ impl Lanes {
         request: u64,
         subscribe: Subscribe,
     ) {
-        let Subscribe { seq, app, terminal, epoch, connection, subscriptions } = subscribe;
+        let Subscribe { seq, app, terminal, epoch, bind_no, subscriptions } = subscribe;
         let Some(origin) = origin(&roster.edges, link, Lane::Session, seq) else { return };
-        let holder = holder(&origin, app, &terminal, connection);
+        let holder = holder(&origin, app, &terminal, bind_no);
         let body = CommandBody::Subscribe { holder, subscriptions };
         self.propose_change(cx, roster, Change { link, request, seq, app, terminal }, origin, epoch, body);
     }
@@ -75,9 +75,9 @@ impl Lanes {
         request: u64,
         unsubscribe: Unsubscribe,
     ) {
-        let Unsubscribe { seq, app, terminal, epoch, connection, filters } = unsubscribe;
+        let Unsubscribe { seq, app, terminal, epoch, bind_no, filters } = unsubscribe;
         let Some(origin) = origin(&roster.edges, link, Lane::Session, seq) else { return };
-        let holder = holder(&origin, app, &terminal, connection);
+        let holder = holder(&origin, app, &terminal, bind_no);
         let body = CommandBody::Unsubscribe { holder, filters };
         self.propose_change(cx, roster, Change { link, request, seq, app, terminal }, origin, epoch, body);
     }
@@ -171,7 +171,7 @@ impl Lanes {
                 idempotency: None,
             }),
             PublishBody::Retain { message, ttl_ms } => CommandBody::Retain { message, ttl_ms },
-            PublishBody::Release(exchange) => CommandBody::Release(exchange),
+            PublishBody::PubRel(exchange) => CommandBody::PubRel(exchange),
             PublishBody::AppReceipts(receipts) => CommandBody::RecordAppReceipts(receipts),
         };
         cx.out.propose(
@@ -187,7 +187,7 @@ impl Lanes {
             PublishBody::Push { message, .. } => message,
             PublishBody::Retain { message, .. } if !message.payload.is_empty() => message,
             // App receipts as those of edges are: they are small, and the push is there already.
-            PublishBody::Retain { .. } | PublishBody::Release(_) | PublishBody::AppReceipts(_) => {
+            PublishBody::Retain { .. } | PublishBody::PubRel(_) | PublishBody::AppReceipts(_) => {
                 return None;
             }
         };
@@ -274,8 +274,8 @@ fn origin(edges: &Edges, link: LinkId, lane: Lane, seq: u64) -> Option<Origin> {
     Some(Origin { edge, incarnation: state.incarnation, lane, seq })
 }
 
-fn holder(origin: &Origin, app: AppId, terminal: &TerminalId, connection: u64) -> Holder {
-    Holder { app, terminal: terminal.clone(), edge: origin.edge, incarnation: origin.incarnation, connection }
+fn holder(origin: &Origin, app: AppId, terminal: &TerminalId, bind_no: u64) -> Holder {
+    Holder { app, terminal: terminal.clone(), edge: origin.edge, incarnation: origin.incarnation, bind_no }
 }
 
 fn refuse_reason(refusal: &Refusal) -> RefuseReason {

@@ -215,7 +215,7 @@ impl Leader {
         match frame {
             // The first frame, which opened the link.
             EdgeControl::Hello(_) => {}
-            EdgeControl::Release(_)
+            EdgeControl::Version(_)
             | EdgeControl::Bindings(_)
             | EdgeControl::InFlight(_)
             | EdgeControl::SharedInFlight(_) => edges.note(node, frame),

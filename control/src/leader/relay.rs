@@ -51,7 +51,7 @@ impl Relay {
     /// Tells each edge whether QoS 0 messages have takers it does not know: subscribers of other edges, or members of
     /// shares, between whom the leader chooses.
     pub(super) fn tell_who_forwards(&mut self, cx: &mut Context, edges: &Edges) {
-        let has_shares = cx.tables.has_groups();
+        let has_shares = cx.tables.has_shares();
         for (node, edge) in edges.iter() {
             let Some(link) = edge.live_link() else { continue };
             let forward = has_shares || self.filters.any_beside(node);

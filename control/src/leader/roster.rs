@@ -112,7 +112,7 @@ impl Roster {
             terminals: self.len_at(node),
             addresses: edge.addresses.clone(),
             level: edge.caller.level,
-            release: edge.version.clone(),
+            version: edge.version.clone(),
         };
         self.edges.iter().map(info).collect()
     }

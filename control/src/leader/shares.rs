@@ -1,4 +1,4 @@
-//! Shares: what the machine in `fabric_core::link::shared` decides, read from the tables and sent to edges.
+//! Shares: what the machine in `fabric_core::link::shares` decides, read from the tables and sent to edges.
 //!
 //! A share has a number, is owed pushes and is named by receipts like a terminal, but it is never bound: pushes for it
 //! go to members, one each.
@@ -11,8 +11,8 @@ use cluster_proto::{
     link::{Deliver, OutboundStage, Receipt, Receipts, SharedDelivery, SharedInFlight, Step, Transient},
 };
 use fabric_core::link::{
-    Handed, SharedGroups,
-    shared::{Given, Want},
+    Handed, ShareTurns,
+    shares::{Given, Want},
 };
 use raft_store::{effect::AcceptedPush, tables::OwedRow};
 
@@ -42,7 +42,7 @@ struct Leaving {
 #[derive(Debug, Default)]
 pub(super) struct Shares {
     /// Whose turn it is, and who holds what.
-    turns: SharedGroups,
+    turns: ShareTurns,
     /// Members whose connection ended, and who hold something.
     leaving: BTreeMap<TerminalNo, Leaving>,
 }
@@ -164,7 +164,7 @@ impl Shares {
         mut delivery: SharedDelivery,
         message: Option<&Message>,
     ) {
-        let SharedInFlight { push, group: share, member } = delivery.to;
+        let SharedInFlight { push, share, member } = delivery.to;
         let Some(link) = roster.link_of(member) else {
             // Not reached at the moment: another is tried.
             return self.turns.not_written(share, push, member);
@@ -182,7 +182,7 @@ impl Shares {
         transient: &Transient,
     ) -> BTreeMap<LinkId, Vec<TerminalNo>> {
         let mut members: BTreeMap<LinkId, Vec<TerminalNo>> = BTreeMap::new();
-        for share in cx.tables.groups_matching(transient.app, &transient.topic) {
+        for share in cx.tables.shares_matching(transient.app, &transient.topic) {
             let Some(member) = self.turns.pick_live(share) else { continue };
             if let Some(link) = roster.link_of(member) {
                 members.entry(link).or_default().push(member);
@@ -208,7 +208,7 @@ impl Shares {
     ) {
         let Some(binding) = roster.presence().numbered(no).copied() else { return };
         let memberships: BTreeMap<TerminalNo, Qos> = cx.tables.memberships(no).into_iter().collect();
-        for share in self.turns.groups_of(no) {
+        for share in self.turns.shares_of(no) {
             if !memberships.contains_key(&share) {
                 self.leave(cx, roster, share, no);
             }
@@ -226,19 +226,19 @@ impl Shares {
     /// What its edge has not written, another member may have.
     fn leave(&mut self, cx: &mut Context, roster: &Roster, share: TerminalNo, member: TerminalNo) {
         let held = self.turns.leave(share, member);
-        if !cx.tables.is_group(share) {
+        if !cx.tables.is_share(share) {
             return self.turns.forget(share);
         }
         let Some(link) = roster.link_of(member) else { return };
         for push in held {
-            let held = SharedInFlight { push, group: share, member };
+            let held = SharedInFlight { push, share, member };
             cx.out.deliver(link, Deliver::WithdrawShared(held));
         }
     }
 
     /// A share was not known: exchanges its members have begun stay with them, also of those that are not connected.
     fn claim_begun(&mut self, cx: &Context, handed: &mut Handed, share: TerminalNo) {
-        for (member, _) in cx.tables.group_members(share) {
+        for (member, _) in cx.tables.share_members(share) {
             for delivery in cx.tables.outbound(member) {
                 if delivery.target == share && delivery.stage == OutboundStage::Begun {
                     self.claim(cx, handed, share, delivery.push, member, true);
@@ -258,7 +258,7 @@ impl Shares {
         member: TerminalNo,
         begun: bool,
     ) -> bool {
-        if !cx.tables.is_group(share) || !cx.tables.is_pending(push, share) {
+        if !cx.tables.is_share(share) || !cx.tables.is_pending(push, share) {
             return true;
         }
         handed.add_one(push, share);
@@ -308,7 +308,7 @@ impl Shares {
     ) -> Vec<SharedInFlight> {
         let members: Vec<_> = self.turns.members().filter(|no| roster.is_bound_at(*no, node)).collect();
         let mut told: BTreeSet<(PushId, TerminalNo)> =
-            reported.iter().map(|held| (held.push, held.group)).collect();
+            reported.iter().map(|held| (held.push, held.share)).collect();
         // A receipt that is not committed names the share alone.
         for (push, set) in in_flight {
             let shares = TerminalSet(&set.0 & &self.turns.numbers().0);
@@ -320,14 +320,14 @@ impl Shares {
         let mut conflicts = Vec::new();
         for held in reported {
             if roster.is_bound_at(held.member, node)
-                && !self.claim(cx, handed, held.group, held.push, held.member, false)
+                && !self.claim(cx, handed, held.share, held.push, held.member, false)
             {
                 conflicts.push(*held);
             }
         }
         for (push, share) in told {
             // Whoever is to answer: until then nobody else gets it.
-            let member = members.iter().find(|no| self.turns.groups_of(**no).contains(&share));
+            let member = members.iter().find(|no| self.turns.shares_of(**no).contains(&share));
             if let Some(member) = member.filter(|_| self.turns.holder(share, push).is_none()) {
                 self.claim(cx, handed, share, push, *member, false);
             }
@@ -456,7 +456,7 @@ impl Shares {
             && let Some(link) = roster.link_of(member)
         {
             // A member that held it before has acknowledged it after all.
-            let held = SharedInFlight { push, group: share, member };
+            let held = SharedInFlight { push, share, member };
             cx.out.deliver(link, Deliver::WithdrawShared(held));
         }
     }
@@ -473,7 +473,7 @@ impl Shares {
             return false;
         };
         if let Some(link) = roster.link_of(member) {
-            let held = SharedInFlight { push, group: share, member };
+            let held = SharedInFlight { push, share, member };
             cx.out.deliver(link, Deliver::WithdrawShared(held));
         }
         true

@@ -32,7 +32,7 @@ impl Unbinder<'_> {
     /// A connection ended. Its session is detached whoever is bound by now: apply looks at who holds it.
     /// `is_under_way`: a session of the terminal may be on its way into the tables.
     pub(super) fn unbind(&mut self, link: LinkId, request: u64, unbind: Unbind, is_under_way: bool) {
-        let Unbind { app, terminal, epoch, connection, session_expiry_s, will, unacknowledged } = unbind;
+        let Unbind { app, terminal, epoch, bind_no, session_expiry_s, will, unacknowledged } = unbind;
         let Some((edge, &Edge { incarnation, .. })) = self.roster.edges.on(link) else { return };
         let tables = &self.cx.tables;
         if let Some((who, binding)) = self.roster.bound_as(tables, app, &terminal)
@@ -44,7 +44,7 @@ impl Unbinder<'_> {
         if !is_under_way && tables.terminal_no(app, &terminal).and_then(|no| tables.session(no)).is_none() {
             return self.cx.out.reply(link, request, SessionReplyBody::Unbound);
         }
-        let holder = Holder { app, terminal, edge, incarnation, connection };
+        let holder = Holder { app, terminal, edge, incarnation, bind_no };
         let body = CommandBody::DetachSession { holder, expiry_s: session_expiry_s, will, unacknowledged };
         self.cx.out.propose(Command::own(body), Waiting::Detached(link, request));
     }

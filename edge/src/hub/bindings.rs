@@ -10,7 +10,7 @@ use crate::messages::{ConnId, Targets};
 #[derive(Clone, Debug)]
 pub(crate) struct Binding {
     pub(crate) conn: ConnId,
-    /// `Bind::connection`.
+    /// `Bind::bind_no`.
     pub(crate) bind_no: u64,
     pub(crate) no: Option<TerminalNo>,
     pub(crate) epoch: Epoch,

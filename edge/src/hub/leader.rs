@@ -163,10 +163,10 @@ impl Hub {
         let SharedDelivery { to, granted, dup, message, .. } = delivery;
         let message = message.map(|message| self.keep(to.push, message));
         let Some(shard) = self.bindings.shard_of(to.member) else {
-            return self.link.receipt(to.push, Outcome::NotWritten, to.group);
+            return self.link.receipt(to.push, Outcome::NotWritten, to.share);
         };
         let message = message.or_else(|| self.message(to.push, shard));
-        let shared = Some(Shared { share: to.group, granted });
+        let shared = Some(Shared { share: to.share, granted });
         let queued = Queued { dup, shared, ..Queued::new(head, message) };
         self.deliver(shard, ShardDelivery::Shared(to.member, queued));
     }
@@ -174,7 +174,7 @@ impl Hub {
     fn withdraw_shared(&mut self, held: SharedInFlight) {
         match self.bindings.shard_of(held.member) {
             Some(shard) => self.deliver(shard, ShardDelivery::WithdrawShared(held)),
-            None => self.link.receipt(held.push, Outcome::NotWritten, held.group),
+            None => self.link.receipt(held.push, Outcome::NotWritten, held.share),
         }
     }
 

@@ -124,7 +124,7 @@ pub(crate) struct Hub {
     filters: FilterCounts,
     binds: HashMap<u64, PendingBind>,
     bind_of: HashMap<ConnId, u64>,
-    /// `Bind::connection` of the last Bind: a later one takes a session over, so the numbers follow the order of Binds,
+    /// `Bind::bind_no` of the last Bind: a later one takes a session over, so the numbers follow the order of Binds,
     /// whatever shards the connections are on.
     last_bind_no: u64,
     changes: HashMap<u64, PendingChange>,
@@ -417,7 +417,7 @@ impl Hub {
         let begins = matches!(frame, EdgeControl::Hello(_));
         self.send(|streams| streams.control.send(frame).is_ok());
         if begins && self.streams.as_ref().is_some_and(|streams| streams.level >= Level::SETTINGS) {
-            let version = EdgeControl::Release(net::version::release().to_owned());
+            let version = EdgeControl::Version(net::version::full().to_owned());
             let listeners = EdgeControl::Listeners(self.reached.clone());
             self.send(|streams| {
                 [version, listeners].into_iter().all(|frame| streams.control.send(frame).is_ok())

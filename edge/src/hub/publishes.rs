@@ -159,7 +159,7 @@ impl Hub {
         terminal: TerminalId,
         exchange: Inbound,
     ) {
-        let body = PublishBody::Release(exchange);
+        let body = PublishBody::PubRel(exchange);
         let seq = self.link.publish_anyway(|seq| Publish { seq, terminal, body });
         self.publishes.insert(seq, PendingPublish { conn, what: What::Asked(request), size: 0 });
     }

@@ -159,7 +159,7 @@ impl Hub {
             credential_issued_at,
             clean_start,
             session_expiry_s,
-            connection: bind_no,
+            bind_no,
             after_receipts: self.link.receipts_seq(),
             will: will.map(|will| *will),
         }));
@@ -254,7 +254,7 @@ impl Hub {
             app,
             terminal,
             epoch: bound.epoch,
-            connection: bind_no,
+            bind_no,
             session_expiry_s: bound.session_expiry_s,
             will: WillFate::Discard,
             unacknowledged: None,
@@ -290,7 +290,7 @@ impl Hub {
                 app,
                 terminal,
                 epoch: binding.epoch,
-                connection: binding.bind_no,
+                bind_no: binding.bind_no,
                 session_expiry_s,
                 will,
                 unacknowledged,
@@ -310,7 +310,7 @@ impl Hub {
             app: change.app,
             terminal: change.terminal.clone(),
             epoch,
-            connection: bind_no,
+            bind_no,
             subscriptions,
         });
         self.change(change, body);
@@ -323,7 +323,7 @@ impl Hub {
             app: change.app,
             terminal: change.terminal.clone(),
             epoch,
-            connection: bind_no,
+            bind_no,
             filters,
         });
         self.change(change, body);

@@ -17,7 +17,7 @@ pub(crate) struct Connection {
     pub(super) socket: Socket,
     pub(super) session: Session<Outgoing>,
     pub(super) epoch: Option<Epoch>,
-    /// What the leader knows it by (`Bind::connection`), once it is bound.
+    /// What the leader knows it by (`Bind::bind_no`), once it is bound.
     pub(super) bind_no: u64,
     /// Kept here too: the last receipts are told when the session has ended.
     pub(super) no: Option<TerminalNo>,

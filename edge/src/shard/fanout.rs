@@ -132,7 +132,7 @@ impl Shard {
     }
 
     fn withdraw_shared(&mut self, held: SharedInFlight) {
-        let SharedInFlight { push, group: share, member } = held;
+        let SharedInFlight { push, share, member } = held;
         match self.by_no.get(&member).copied() {
             Some(slot) => {
                 self.with_session(slot, |session, at, out| session.withdraw(at, push, Some(share), out));

@@ -143,7 +143,7 @@ impl Shard {
             report.terminals.push((conn, feed));
             for (push, share) in session.in_flight() {
                 match share {
-                    Some(share) => report.shared.push(SharedInFlight { push, group: share, member: no }),
+                    Some(share) => report.shared.push(SharedInFlight { push, share, member: no }),
                     None => drop(report.in_flight.entry(push).or_default().insert(no)),
                 }
             }

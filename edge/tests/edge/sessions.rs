@@ -39,7 +39,7 @@ async fn a_later_bind_has_a_larger_number_whatever_shard_its_connection_is_on() 
     for _ in 0..30 {
         fixture.join("tv").await.ping().await;
     }
-    let numbers: Vec<u64> = fixture.leader.with(|log| log.binds.iter().map(|bind| bind.connection).collect());
+    let numbers: Vec<u64> = fixture.leader.with(|log| log.binds.iter().map(|bind| bind.bind_no).collect());
     assert!(numbers.is_sorted_by(|a, b| a < b), "{numbers:?}");
 }
 
@@ -55,7 +55,7 @@ async fn a_binding_whose_end_came_first_is_not_kept() {
     // It was to be the session's: the leader is told that this connection has ended.
     fixture.leader.until("the end", |log| !log.unbinds.is_empty()).await;
     let end = fixture.leader.with(|log| log.unbinds.remove(0));
-    assert_eq!((end.connection, end.will), (1, WillFate::Discard));
+    assert_eq!((end.bind_no, end.will), (1, WillFate::Discard));
     fixture.leader.with(|log| log.ends_at_once = false);
     let (_client, code) = Client::connect(fixture.mqtt, &connect).await;
     assert_eq!(code, 0);

@@ -11,7 +11,7 @@ use cluster_proto::Message;
 const SHARE: TerminalNo = TerminalNo(1_000);
 
 fn held(push: u64, member: TerminalNo) -> SharedInFlight {
-    SharedInFlight { push: PushId(push), group: SHARE, member }
+    SharedInFlight { push: PushId(push), share: SHARE, member }
 }
 
 impl Fixture {

@@ -56,7 +56,7 @@ fn subscribe() -> SessionRequestBody {
         app: AppId::DEFAULT,
         terminal: TerminalId::new("p").expect("id"),
         epoch: Epoch::default(),
-        connection: 1,
+        bind_no: 1,
         subscriptions: Vec::new(),
     })
 }
@@ -66,7 +66,7 @@ fn unbind() -> SessionRequestBody {
         app: AppId::DEFAULT,
         terminal: TerminalId::new("p").expect("id"),
         epoch: Epoch::default(),
-        connection: 1,
+        bind_no: 1,
         session_expiry_s: 0,
         unacknowledged: None,
         will: cluster_proto::link::WillFate::Publish,
@@ -81,14 +81,14 @@ fn bind() -> SessionRequestBody {
         credential_issued_at: 0,
         clean_start: true,
         session_expiry_s: 0,
-        connection: 1,
+        bind_no: 1,
         after_receipts: 0,
         will: None,
     })
 }
 
 fn step(packet_id: u16) -> ExchangeStep {
-    ExchangeStep { no: TerminalNo(1), connection: 1, packet_id, step: Step::Receive }
+    ExchangeStep { no: TerminalNo(1), bind_no: 1, packet_id, step: Step::Receive }
 }
 
 fn drain(link: &mut EdgeLink) -> Vec<EdgeOutput> {
@@ -216,7 +216,7 @@ fn resume_tells_bindings_filters_and_in_flight_before_it_is_done() {
         added: vec![(AppId::DEFAULT, "a/#".to_owned(), cluster_proto::link::FilterUse::Any)],
         removed: Vec::new(),
     };
-    let shared = SharedInFlight { push: PushId(5), group: TerminalNo(9), member: TerminalNo(1) };
+    let shared = SharedInFlight { push: PushId(5), share: TerminalNo(9), member: TerminalNo(1) };
     let in_flight = BTreeMap::from([(PushId(4), TerminalSet::one(TerminalNo(1)))]);
     link.resume(Vec::new(), filters, in_flight, vec![shared]);
     let outputs = drain(&mut link);
@@ -478,7 +478,7 @@ fn of_a_bind_that_was_sent_and_given_up_the_end_is_told_on_the_next_link() {
             else {
                 panic!("{sent:?}");
             };
-            assert_eq!((*same, end.connection, end.epoch), (request, 1, Epoch::default()));
+            assert_eq!((*same, end.bind_no, end.epoch), (request, 1, Epoch::default()));
             assert_eq!(end.will, cluster_proto::link::WillFate::Discard);
             link.handle_disconnected(now_ms + 10);
         }

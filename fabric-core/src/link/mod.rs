@@ -11,7 +11,7 @@
 //! - [`presence`]: which terminal is on which edge.
 //! - [`handed`]: what is in flight.
 //! - [`edge_filters`]: which edges have subscribers for a topic.
-//! - [`shared`]: which member of a share is to get which push.
+//! - [`shares`]: which member of a share is to get which push.
 
 pub mod backoff;
 pub mod edge;
@@ -23,11 +23,11 @@ pub mod lease;
 pub mod outbox;
 pub mod presence;
 pub mod requests;
-pub mod shared;
+pub mod shares;
 
 pub use edge::{EdgeLink, EdgeLinkOptions, EdgeOutput, EdgeState, SessionAnswer};
 pub use edge_filters::{EdgeFilters, PerUse};
 pub use handed::Handed;
 pub use leader_clock::LeaderClock;
 pub use presence::{Binding, Presence, Who};
-pub use shared::SharedGroups;
+pub use shares::ShareTurns;

@@ -194,7 +194,7 @@ mod tests {
     const PUSH: PushId = PushId(1);
 
     fn step(packet_id: u16) -> ExchangeStep {
-        ExchangeStep { no: TerminalNo(1), connection: 1, packet_id, step: Step::Receive }
+        ExchangeStep { no: TerminalNo(1), bind_no: 1, packet_id, step: Step::Receive }
     }
 
     fn deliver(outbox: &mut Outbox, nos: std::ops::Range<u32>) {
@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn receipts_of_a_group_do_not_gather() {
+    fn receipts_of_a_share_do_not_gather() {
         let mut outbox = Outbox::default();
         deliver(&mut outbox, 0..1);
         outbox.next_unsent(EdgeMs(0)).expect("a batch");

@@ -168,7 +168,7 @@ fn end_of(bind: &Bind) -> Unbind {
         app: bind.app,
         terminal: bind.terminal.clone(),
         epoch: Epoch::default(),
-        connection: bind.connection,
+        bind_no: bind.bind_no,
         session_expiry_s: bind.session_expiry_s,
         will: WillFate::Discard,
         unacknowledged: None,
@@ -211,7 +211,7 @@ mod tests {
             app: AppId::DEFAULT,
             terminal: TerminalId::new("tv").expect("id"),
             epoch: Epoch::default(),
-            connection: 1,
+            bind_no: 1,
             subscriptions: Vec::new(),
         })
     }
@@ -221,7 +221,7 @@ mod tests {
             app: AppId::DEFAULT,
             terminal: TerminalId::new("tv").expect("id"),
             epoch: Epoch::default(),
-            connection: 1,
+            bind_no: 1,
             session_expiry_s: 0,
             unacknowledged: None,
             will: WillFate::Publish,

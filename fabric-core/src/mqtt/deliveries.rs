@@ -424,7 +424,7 @@ mod tests {
     }
 
     #[test]
-    fn a_push_for_a_group_is_taken_while_live_and_once() {
+    fn a_push_for_a_share_is_taken_while_live_and_once() {
         use crate::mqtt::action::Shared;
 
         let shared = |id| {

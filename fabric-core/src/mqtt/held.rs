@@ -388,7 +388,7 @@ mod tests {
     }
 
     #[test]
-    fn groups_are_told_apart_once_a_topic_of_one_alone_was_delivered() {
+    fn shares_are_told_apart_once_a_topic_of_one_alone_was_delivered() {
         use Qos::AtLeastOnce;
         let mut subscriptions =
             holding(&[("$share/x/a/#", AtLeastOnce, 1), ("$share/y/a/+", AtLeastOnce, 2)]);

@@ -29,7 +29,7 @@ struct Exchanges {
     /// PUBREL did not come, or is being committed: the packet id is taken ([MQTT-4.3.3-10]).
     taken: BTreeSet<u16>,
     /// PUBREL came; PUBCOMP waits for its commit.
-    releasing: Vec<(RequestNo, u16)>,
+    completing: Vec<(RequestNo, u16)>,
 }
 
 #[derive(Clone, Debug)]
@@ -49,7 +49,7 @@ pub(super) enum Seen {
     Never,
     /// The same QoS, and its answer is still to come.
     Waiting,
-    /// QoS 2, answered by PUBREC and not released.
+    /// QoS 2, answered by PUBREC and waiting for PUBREL.
     Taken,
     /// The packet id is used by an exchange of another QoS.
     InUse,
@@ -150,20 +150,20 @@ impl Inbound {
     }
 
     /// PUBREL came, and its end is being committed.
-    pub(super) fn release(&mut self, packet_id: u16, request: RequestNo) {
-        self.exchanges.get_or_insert_default().releasing.push((request, packet_id));
+    pub(super) fn pubrel(&mut self, packet_id: u16, request: RequestNo) {
+        self.exchanges.get_or_insert_default().completing.push((request, packet_id));
     }
 
-    pub(super) fn is_releasing(&self, packet_id: u16) -> bool {
+    pub(super) fn is_completing(&self, packet_id: u16) -> bool {
         let exchanges = self.exchanges.as_ref();
-        exchanges.is_some_and(|exchanges| exchanges.releasing.iter().any(|(_, id)| *id == packet_id))
+        exchanges.is_some_and(|exchanges| exchanges.completing.iter().any(|(_, id)| *id == packet_id))
     }
 
-    /// The packet id whose release has this request.
-    pub(super) fn released(&mut self, request: RequestNo) -> Option<u16> {
-        let releasing = &mut self.exchanges.as_mut()?.releasing;
-        let at = releasing.iter().position(|(waits, _)| *waits == request)?;
-        Some(releasing.remove(at).1)
+    /// The packet id whose PUBREL has this request.
+    pub(super) fn pubrel_committed(&mut self, request: RequestNo) -> Option<u16> {
+        let completing = &mut self.exchanges.as_mut()?.completing;
+        let at = completing.iter().position(|(waits, _)| *waits == request)?;
+        Some(completing.remove(at).1)
     }
 
     /// The exchange is over; says whether there was one.
@@ -171,7 +171,7 @@ impl Inbound {
         let Some(exchanges) = &mut self.exchanges else { return false };
         let taken = exchanges.taken.remove(&packet_id);
         self.used = self.used.saturating_sub(u16::from(taken));
-        if exchanges.taken.is_empty() && exchanges.releasing.is_empty() {
+        if exchanges.taken.is_empty() && exchanges.completing.is_empty() {
             self.exchanges = None;
         }
         taken

@@ -54,10 +54,10 @@ pub enum FilterError {
 pub enum Filter<'a> {
     /// An ordinary subscription.
     Plain(&'a str),
-    /// `$share/{group}/{filter}`.
+    /// `$share/{name}/{filter}`.
     Shared {
-        /// The group's name.
-        group: &'a str,
+        /// The share's name.
+        name: &'a str,
         /// What it subscribes to.
         filter: &'a str,
     },
@@ -104,11 +104,11 @@ pub fn validate_filter(filter: &str) -> Result<Filter<'_>, FilterError> {
 }
 
 fn validate_shared(rest: &str) -> Result<Filter<'_>, FilterError> {
-    let Some((group, filter)) = rest.split_once('/') else { return Err(FilterError::Share) };
-    if group.is_empty() || filter.is_empty() || is_wildcard(group) {
+    let Some((name, filter)) = rest.split_once('/') else { return Err(FilterError::Share) };
+    if name.is_empty() || filter.is_empty() || is_wildcard(name) {
         return Err(FilterError::Share);
     }
-    validate_levels(filter).map(|()| Filter::Shared { group, filter })
+    validate_levels(filter).map(|()| Filter::Shared { name, filter })
 }
 
 fn validate_levels(filter: &str) -> Result<(), FilterError> {
@@ -252,7 +252,7 @@ mod tests {
 
     #[test]
     fn shared_subscriptions_are_recognised() {
-        let shared = Filter::Shared { group: "g", filter: "a/+" };
+        let shared = Filter::Shared { name: "g", filter: "a/+" };
         assert_eq!(validate_filter("$share/g/a/+"), Ok(shared));
         for bad in ["$share", "$share/", "$share/g", "$share/g/", "$share//a", "$share/+/a"] {
             assert_eq!(validate_filter(bad), Err(FilterError::Share), "{bad}");

@@ -14,7 +14,7 @@ use crate::config::{parse_duration, parse_size};
 
 /// One push to many terminals, and exactly who has it.
 #[derive(Debug, Parser)]
-#[command(name = "carillon", version = net::version::release(), propagate_version = true, max_term_width = 100)]
+#[command(name = "carillon", version = net::version::full(), propagate_version = true, max_term_width = 100)]
 #[command(after_help = "Exit status: 0 done, 1 refused, 2 wrong usage, 3 the outcome is unknown.")]
 pub(super) struct Cli {
     #[command(subcommand)]

@@ -96,7 +96,7 @@ async fn add(
     })
 }
 
-/// A leader of the first release knows no levels; the node that was asked may be newer.
+/// A leader of the first version knows no levels; the node that was asked may be newer.
 async fn add_levels(status: &mut admin::ClusterStatusResponse, client: &mut Client) -> Result<(), Failure> {
     let request = admin::ClusterStatusRequest {};
     let own = client.call(Repeat::Read, request, |channel, request| async move {

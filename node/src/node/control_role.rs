@@ -61,7 +61,7 @@ fn group_options(config: &Config) -> Options {
         cache_bytes: config.storage.cache.0 as usize,
         disk_reserve_bytes: config.storage.disk_reserve.0,
         has_peers: config.cluster.seeds.len() > 1,
-        release: net::version::release().to_owned(),
+        version: net::version::full().to_owned(),
         ..Options::new(config.node_id(), config.advertised(), config.node.data_dir.clone())
     }
 }

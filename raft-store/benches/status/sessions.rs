@@ -56,7 +56,7 @@ fn subscribed(no: u32) -> Result<[Command; 3]> {
         terminal: TerminalId::new(id(no))?,
         edge: EDGE,
         incarnation: Incarnation(1),
-        connection: no.into(),
+        bind_no: no.into(),
     };
     let open = OpenSession {
         holder: holder.clone(),

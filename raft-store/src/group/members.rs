@@ -156,7 +156,7 @@ impl ControlGroup {
         }
     }
 
-    /// A node of an older release stores entries that it cannot apply: it would count for majorities, and end again and
+    /// A node of an older version stores entries that it cannot apply: it would count for majorities, and end again and
     /// again.
     async fn check_level(&self, node: NodeId, addresses: &NodeAddresses) -> Result<Level, MembershipError> {
         let reached = self.inner.tables.level();

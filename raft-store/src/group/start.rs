@@ -48,7 +48,7 @@ impl Inner {
         let network = Network::new(options.node, transport.clone(), storage.log.clone());
         let raft = start_raft(runtime, options.node, config, storage, network.clone()).await?;
         let clock = Clock::new(options.node, options.clock.clone(), tables.applied().at_ms);
-        let (version, own) = (options.release.clone(), (part.clone(), clock.clone()));
+        let (version, own) = (options.version.clone(), (part.clone(), clock.clone()));
         let replicas = Replicas::new(options.node, version, raft.clone(), tables.clone(), own, differs_since);
         let (changes, leadership) = watch::channel(Leadership::default());
         let (moves, positions) = watch::channel(Positions::default());

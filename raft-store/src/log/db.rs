@@ -25,7 +25,7 @@ const META: &str = "meta";
 const VOTE: &[u8] = b"vote";
 const COMMITTED: &[u8] = b"committed";
 const PURGED: &[u8] = b"purged";
-/// A [`Part`]. Releases before level 7 neither write nor read it.
+/// A [`Part`]. Versions before level 7 neither write nor read it.
 const PART: &[u8] = b"part";
 /// How far the log of each member is known to have gone; the same holds for it.
 const HAD: &[u8] = b"had";
@@ -102,7 +102,7 @@ impl LogDb {
             None => None,
         };
         let (vote, last) = (self.meta(VOTE)?, last.max(purged));
-        // Whoever voted or stored an entry took part; older releases did not write it down.
+        // Whoever voted or stored an entry took part; older versions did not write it down.
         let part = if vote.is_none() && last.is_none() { Part::Empty } else { Part::Full };
         Ok(LogMeta {
             vote,

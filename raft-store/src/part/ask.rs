@@ -17,12 +17,12 @@ pub(crate) async fn look(
 ) -> Result<Looked, String> {
     let level = transport.ask_level(node, addresses).await.map_err(|e| e.to_string())?;
     if level < Level::SETTINGS {
-        return Err(format!("node {node} is of release {}, which tells nothing of its log", level.release()));
+        return Err(format!("node {node} is of release {}, which tells nothing of its log", level.version()));
     }
     peers::ask(transport, (node, addresses), RaftCall::Look, &had).await
 }
 
-/// Tells a node what its log counts for, and hears what it does then. One of a release that knows nothing of it needs no word.
+/// Tells a node what its log counts for, and hears what it does then. One of a version that knows nothing of it needs no word.
 pub(crate) async fn tell(
     transport: &dyn Transport,
     (node, addresses): (NodeId, &NodeAddresses),

@@ -75,8 +75,8 @@ impl OwnPart {
         self.now.subscribe()
     }
 
-    /// Whether a call of Raft may be answered. `is_old_leader`: of one that leads or founds the group, and whose release lets
-    /// nobody in; then this member takes part at once, as it did in that release.
+    /// Whether a call of Raft may be answered. `is_old_leader`: of one that leads or founds the group, and whose version lets
+    /// nobody in; then this member takes part at once, as it did in that version.
     pub(crate) async fn admits(&self, is_old_leader: bool) -> Result<(), String> {
         match self.now() {
             Part::Returning | Part::Full => Ok(()),

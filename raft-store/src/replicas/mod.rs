@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!  leader ── "what is your digest at N?" ──────────► every member, once a second
-//!         ◄─ its digest, how far it is, its release ─
+//!         ◄─ its digest, how far it is, its version ─
 //!  compares, and tells all with the next question
 //!         who differs from a majority: does not lead, and is mended (`mend.rs`); a leader hands over first
 //!         no majority has the same:    all say so, nothing is replaced
@@ -55,7 +55,7 @@ pub(crate) struct Replicas {
 
 struct Shared {
     node: NodeId,
-    release: String,
+    version: String,
     raft: Raft,
     tables: Tables,
     part: OwnPart,
@@ -71,7 +71,7 @@ impl Replicas {
     /// `differs_since`: what [`Mark::read`] found.
     pub(crate) fn new(
         node: NodeId,
-        release: String,
+        version: String,
         raft: Raft,
         tables: Tables,
         (part, clock): (OwnPart, Clock),
@@ -80,7 +80,7 @@ impl Replicas {
         let own = differs_since.map(Own::differing).unwrap_or_default();
         let shared = Shared {
             node,
-            release,
+            version,
             raft,
             tables,
             part,
@@ -124,7 +124,7 @@ impl Replicas {
             applied: self.shared.tables.applied().index,
             digest: self.shared.tables.digest_at(question.index),
             differs: self.differs(),
-            release: self.shared.release.clone(),
+            version: self.shared.version.clone(),
             level: Level::NEWEST.number(),
             part: self.shared.part.now(),
             time: self.shared.clock.member_time(),

@@ -14,7 +14,7 @@ use super::{Silent, compare::compare};
 pub struct Replica {
     /// Which.
     pub node: NodeId,
-    /// Its last answer. Absent: it is out of reach, or its release does not report.
+    /// Its last answer. Absent: it is out of reach, or its version does not report.
     pub report: Option<Report>,
     /// Whether its tables are those of the others.
     pub standing: Standing,
@@ -104,7 +104,7 @@ mod tests {
 
     fn report(applied: u64, digest: Option<u128>) -> Report {
         let (part, time) = (Part::Full, MemberTime::default());
-        Report { applied, digest, differs: false, release: "1.0".to_owned(), level: 7, part, time }
+        Report { applied, digest, differs: false, version: "1.0".to_owned(), level: 7, part, time }
     }
 
     fn answered(digests: [Option<Option<u128>>; 3]) -> Rounds {

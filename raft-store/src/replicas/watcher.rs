@@ -190,7 +190,7 @@ impl Watcher {
         }
     }
 
-    /// An older release does not report, and would give up the connection; it is there as long as it is connected.
+    /// An older version does not report, and would give up the connection; it is there as long as it is connected.
     async fn ask(
         &self,
         member: &Member,
@@ -241,8 +241,8 @@ impl Watcher {
     }
 }
 
-/// Whose clocks decide what time it is. Where most voters are of the first release, which does not tell, the leader's alone, as
-/// in that release.
+/// Whose clocks decide what time it is. Where most voters are of the first version, which does not tell, the leader's alone, as
+/// in that version.
 fn judges(own: NodeId, members: &[Member]) -> BTreeSet<NodeId> {
     let voters = members.iter().filter(|member| member.voter);
     let (silent, voters): (Vec<_>, Vec<_>) = voters.partition(|member| member.level == Some(Level::FIRST));

@@ -90,7 +90,7 @@ fn body(txn: &mut Txn<'_>, origin: Option<&Origin>, body: CommandBody) -> Result
         }
         CommandBody::Subscribe { holder, subscriptions } => subscribe::add(txn, &holder, &subscriptions),
         CommandBody::Unsubscribe { holder, filters } => subscribe::remove(txn, &holder, &filters),
-        CommandBody::Release(exchange) => exchanges::pubrel(txn, origin, &exchange),
+        CommandBody::PubRel(exchange) => exchanges::pubrel(txn, origin, &exchange),
         CommandBody::PublishWills { limit } => wills::publish_due(txn, limit),
         CommandBody::ExpireSessions { limit } => ending::expire(txn, limit),
         CommandBody::RecordReceipts { items, steps } => witnessed::record(txn, origin, &items, &steps),

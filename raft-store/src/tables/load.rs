@@ -89,7 +89,7 @@ fn stored_level(view: &View) -> Result<Level, OpenError> {
     })
 }
 
-/// The tables before the first entry: the same on every member, whatever its release.
+/// The tables before the first entry: the same on every member, whatever its version.
 fn create(view: &mut View) -> Result<(), StoreError> {
     let mut batch = rocksdb::WriteBatch::default();
     let meta = view.db.family(Family::Meta)?;

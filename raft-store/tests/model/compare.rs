@@ -18,7 +18,7 @@ impl Model {
     pub(crate) fn compare(&self, tables: &Tables, all: bool) {
         self.compare_pushes(tables, all);
         self.compare_terminals(tables, all);
-        self.compare_groups(tables);
+        self.compare_shares(tables);
         self.compare_retained(tables);
         self.compare_collapses(tables);
         if all {
@@ -116,11 +116,11 @@ impl Model {
             assert_eq!((record.no, &record.id), (no, id));
             let found = tables.session(no).unwrap();
             assert_eq!((found.session.0, found.expiry_s), (session.id, session.expiry_s));
-            assert_eq!((found.edge.0, found.incarnation.0, found.connection), session.holder);
+            assert_eq!((found.edge.0, found.incarnation.0, found.bind_no), session.holder);
             assert_eq!(found.detached_at_ms, session.detached_at_ms);
             assert_eq!(tables.subscriptions(no), session.subscriptions());
             assert_eq!(tables.outbound(no), self.outbound(session));
-            assert_eq!(tables.groups_of(no), self.groups.of(no.0));
+            assert_eq!(tables.shares_of(no), self.shares.of(no.0));
             if all || n % 8 == 0 {
                 self.compare_owed(tables, no);
             }
@@ -268,20 +268,20 @@ impl Model {
         }
     }
 
-    fn compare_groups(&self, tables: &Tables) {
-        assert_eq!(tables.has_groups(), !self.groups.0.is_empty());
-        for (filter, group) in &self.groups.0 {
-            let no = TerminalNo(group.no);
-            assert!(tables.is_group(no));
+    fn compare_shares(&self, tables: &Tables) {
+        assert_eq!(tables.has_shares(), !self.shares.0.is_empty());
+        for (filter, share) in &self.shares.0 {
+            let no = TerminalNo(share.no);
+            assert!(tables.is_share(no));
             assert_eq!(tables.terminal_by_no(no).unwrap().id.as_str(), filter);
-            let members: Vec<_> = group.members.iter().map(|(no, qos)| (TerminalNo(*no), *qos)).collect();
-            assert_eq!(tables.group_members(no), members);
+            let members: Vec<_> = share.members.iter().map(|(no, qos)| (TerminalNo(*no), *qos)).collect();
+            assert_eq!(tables.share_members(no), members);
             self.compare_owed(tables, no);
         }
-        assert!(self.sessions.values().all(|session| !tables.is_group(TerminalNo(session.no))));
+        assert!(self.sessions.values().all(|session| !tables.is_share(TerminalNo(session.no))));
         for topic in TOPICS {
-            let matching: Vec<_> = self.groups.matching(topic).into_iter().map(TerminalNo).collect();
-            assert_eq!(tables.groups_matching(AppId::DEFAULT, topic), matching);
+            let matching: Vec<_> = self.shares.matching(topic).into_iter().map(TerminalNo).collect();
+            assert_eq!(tables.shares_matching(AppId::DEFAULT, topic), matching);
         }
     }
 

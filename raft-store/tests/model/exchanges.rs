@@ -15,13 +15,13 @@ pub(crate) type Delivery = (PushId, u32, OutboundStage, u64);
 
 impl Model {
     /// The session of a number, if this connection of the origin holds it or held it last.
-    fn held(&mut self, origin: &Origin, no: u32, connection: u64) -> Option<&mut Session> {
-        let holder = (origin.edge.0, origin.incarnation.0, connection);
+    fn held(&mut self, origin: &Origin, no: u32, bind_no: u64) -> Option<&mut Session> {
+        let holder = (origin.edge.0, origin.incarnation.0, bind_no);
         self.sessions.values_mut().find(|session| session.no == no && session.holder == holder)
     }
 
     pub(crate) fn taken(&mut self, origin: &Origin, exchange: &Inbound) -> Option<Applied> {
-        let Some(session) = self.held(origin, exchange.no.0, exchange.connection) else {
+        let Some(session) = self.held(origin, exchange.no.0, exchange.bind_no) else {
             return Some(Applied::Refused(Refusal::Stale));
         };
         let (push, audience) = *session.inbound.get(&exchange.packet_id)?;
@@ -35,7 +35,7 @@ impl Model {
     }
 
     pub(crate) fn release(&mut self, origin: &Origin, exchange: &Inbound) -> Applied {
-        if let Some(session) = self.held(origin, exchange.no.0, exchange.connection) {
+        if let Some(session) = self.held(origin, exchange.no.0, exchange.bind_no) {
             session.inbound.remove(&exchange.packet_id);
         }
         Applied::Done
@@ -43,7 +43,7 @@ impl Model {
 
     pub(crate) fn step(&mut self, origin: &Origin, step: &ExchangeStep) {
         let order = self.steps + 1;
-        let Some(session) = self.held(origin, step.no.0, step.connection) else { return };
+        let Some(session) = self.held(origin, step.no.0, step.bind_no) else { return };
         let before = session.outbound.get(&step.packet_id).copied();
         let stage = before.map(|(_, _, stage, _)| stage);
         if stage == Some(OutboundStage::Sent) && session.detached_at_ms.is_some() {

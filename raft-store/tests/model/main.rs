@@ -6,12 +6,12 @@ mod world;
 
 mod compare;
 mod exchanges;
-mod groups;
 mod numbers;
 mod pushes;
 mod releases;
 mod retained;
 mod sessions;
+mod shares;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,7 +28,7 @@ use raft_store::{
 use rand::Rng as _;
 use world::{DAY_MS, Generator};
 
-use self::{groups::Groups, numbers::Numbers, pushes::Pushes, retained::Retained, sessions::Session};
+use self::{numbers::Numbers, pushes::Pushes, retained::Retained, sessions::Session, shares::Shares};
 
 const QUOTA: usize = 6;
 const RETAINED_MAX: u64 = 4;
@@ -97,7 +97,7 @@ struct Model {
     edges: BTreeMap<u64, (u64, bool, BTreeMap<Lane, u64>)>,
     pushes: Pushes,
     retained: Retained,
-    groups: Groups,
+    shares: Shares,
     steps: u64,
     quotas: Quotas,
     seen: Seen,
@@ -123,7 +123,7 @@ struct Seen {
     wills: usize,
     wills_discarded: usize,
     retained_refused: usize,
-    groups_gone: usize,
+    shares_gone: usize,
     updated: usize,
     deleted: usize,
     stored_refused: usize,
@@ -150,7 +150,7 @@ impl Seen {
             (&mut self.wills, other.wills),
             (&mut self.wills_discarded, other.wills_discarded),
             (&mut self.retained_refused, other.retained_refused),
-            (&mut self.groups_gone, other.groups_gone),
+            (&mut self.shares_gone, other.shares_gone),
             (&mut self.updated, other.updated),
             (&mut self.deleted, other.deleted),
             (&mut self.stored_refused, other.stored_refused),
@@ -171,7 +171,7 @@ impl Seen {
         assert!(self.repeated > 1 && self.resumed_outbound > 20 && self.resumed_inbound > 4);
         assert!(self.updated > 40 && self.deleted > 12 && self.stored_refused > 4);
         assert!(self.wills > 40 && self.wills_discarded > 12);
-        assert!(self.retained_refused > 4 && self.groups_gone > 12 && self.returned > 4);
+        assert!(self.retained_refused > 4 && self.shares_gone > 12 && self.returned > 4);
     }
 }
 
@@ -251,7 +251,7 @@ impl Model {
                 Ok(()) => Applied::Done,
                 Err(refusal) => Applied::Refused(refusal),
             },
-            CommandBody::Release(exchange) => self.release(origin.unwrap(), exchange),
+            CommandBody::PubRel(exchange) => self.release(origin.unwrap(), exchange),
             CommandBody::PublishWills { limit } => self.publish_wills(*limit),
             CommandBody::ExpireRetained { limit } => self.expire_retained(*limit),
             CommandBody::Collapse { by, pushes, released, next } => {

@@ -16,7 +16,7 @@ pub(crate) struct Numbers {
     pub(crate) seen: BTreeMap<u32, BTreeSet<u32>>,
     /// Of all that are registered.
     pub(crate) labels: BTreeMap<u32, Labels>,
-    /// Of clients; groups have a number and no id.
+    /// Of clients; shares have a number and no id.
     lent: BTreeMap<TerminalId, u32>,
     count: u32,
     free: BTreeSet<u32>,
@@ -93,7 +93,7 @@ impl Numbers {
         })
     }
 
-    /// Its session or group ended.
+    /// Its session or share ended.
     pub(crate) fn release(&mut self, no: u32, id: Option<&TerminalId>, oldest_push: u64, last_push: u64) {
         if TerminalNo(no).is_registered() {
             return;

@@ -261,7 +261,7 @@ impl Model {
                 }
             }
         }
-        all.extend(self.groups.matching(&message.topic));
+        all.extend(self.shares.matching(&message.topic));
         (all, qos0)
     }
 
@@ -297,7 +297,7 @@ impl Model {
         self.seen.states.extend(push.states.values());
     }
 
-    /// Sessions and groups of these numbers ended.
+    /// Sessions and shares of these numbers ended.
     pub(crate) fn settle_gone(&mut self, nos: &[u32]) {
         let topic = self.pushes.kept.iter().filter(|(_, push)| push.kind == PushKind::Topic);
         for push in topic.map(|(id, _)| *id).collect::<Vec<_>>() {

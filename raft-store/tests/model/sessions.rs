@@ -64,7 +64,7 @@ impl Model {
         if let Some(session) = session.filter(|s| is_own || (!open.clean_start && s.expiry_s > 0)) {
             let before = session.will.take();
             session.present |= !is_own;
-            session.holder = (holder.edge.0, holder.incarnation.0, holder.connection);
+            session.holder = (holder.edge.0, holder.incarnation.0, holder.bind_no);
             (session.expiry_s, session.detached_at_ms, session.will) = (open.expiry_s, None, will);
             let (is_present, inbound) = (session.present, session.inbound.len());
             if is_present {
@@ -147,9 +147,9 @@ impl Model {
             let session = self.sessions.get_mut(&holder.terminal).unwrap();
             let no = session.no;
             if session.subscriptions.remove(filter).is_some()
-                && let Some(group) = self.leave(filter, no)
+                && let Some(share) = self.leave(filter, no)
             {
-                self.retire(&[(group, None)]);
+                self.retire(&[(share, None)]);
             }
         }
         self.changed(&holder.terminal)
@@ -209,7 +209,7 @@ impl Model {
             let Some(session) = self.sessions.remove(terminal) else { continue };
             let shared = session.subscriptions.keys().filter(|filter| filter.starts_with("$share/"));
             let emptied: Vec<_> = shared.filter_map(|filter| self.leave(filter, session.no)).collect();
-            gone.extend(emptied.into_iter().map(|group| (group, None)));
+            gone.extend(emptied.into_iter().map(|share| (share, None)));
             gone.push((session.no, Some(terminal.clone())));
             wills.extend(session.will.map(|(will, _)| will));
         }
@@ -217,7 +217,7 @@ impl Model {
         self.publish(wills);
     }
 
-    /// Sessions and groups that are gone: numbers, with the clients they were lent to.
+    /// Sessions and shares that are gone: numbers, with the clients they were lent to.
     fn retire(&mut self, gone: &[(u32, Option<TerminalId>)]) {
         self.settle_gone(&gone.iter().map(|(no, _)| *no).collect::<Vec<_>>());
         for (no, id) in gone {
@@ -232,15 +232,14 @@ impl Model {
         });
         let session = self.sessions.get(&holder.terminal);
         let is_older = session.is_some_and(|s| {
-            (s.holder.0, s.holder.1) == (holder.edge.0, holder.incarnation.0)
-                && s.holder.2 > holder.connection
+            (s.holder.0, s.holder.1) == (holder.edge.0, holder.incarnation.0) && s.holder.2 > holder.bind_no
         });
         let is_foreign = must_own && !self.is_own(holder) && session.is_some_and(|s| s.expiry_s > 0);
         (is_over || is_older || is_foreign).then_some(Applied::Refused(Refusal::Stale))
     }
 
     fn is_own(&self, holder: &Holder) -> bool {
-        let holds = (holder.edge.0, holder.incarnation.0, holder.connection);
+        let holds = (holder.edge.0, holder.incarnation.0, holder.bind_no);
         self.sessions.get(&holder.terminal).is_some_and(|session| session.holder == holds)
     }
 
@@ -251,7 +250,7 @@ impl Model {
         let session = Session {
             no,
             id: self.last_session,
-            holder: (holder.edge.0, holder.incarnation.0, holder.connection),
+            holder: (holder.edge.0, holder.incarnation.0, holder.bind_no),
             expiry_s,
             detached_at_ms: None,
             present: false,

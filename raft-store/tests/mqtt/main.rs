@@ -1,10 +1,10 @@
-//! What the tables keep of MQTT: exchanges, retained messages, wills, shared subscription groups.
+//! What the tables keep of MQTT: exchanges, retained messages, wills, shares.
 #![allow(clippy::unwrap_used, clippy::print_stdout, reason = "a test fails by panicking and prints its seed")]
 
 #[path = "../world/mod.rs"]
 mod world;
 
 mod exchanges;
-mod groups;
 mod retained;
+mod shares;
 mod wills;

@@ -123,7 +123,7 @@ impl Generator {
                 let ttl_ms = self.retained_ttl_ms();
                 CommandBody::Retain { message: self.retained(), ttl_ms }
             }
-            95 | 96 => CommandBody::Release(self.inbound()),
+            95 | 96 => CommandBody::PubRel(self.inbound()),
             97 | 98 => CommandBody::RecordReceipts { items: Vec::new(), steps: self.steps() },
             99..107 => CommandBody::ReleasePushes { limit: self.rng.random_range(0..4) },
             107 => CommandBody::HoldPush { app: AppId::DEFAULT, push: self.push() },
@@ -317,7 +317,7 @@ impl Generator {
             let edge = self.rng.random_range(1..=2);
             (holder.edge, holder.incarnation) = (NodeId(edge), Incarnation(self.incarnations[&edge]));
         }
-        holder.connection += u64::from(self.rng.random_bool(0.5));
+        holder.bind_no += u64::from(self.rng.random_bool(0.5));
         let expiry_s = *[0, 1, 3].choose(&mut self.rng).unwrap();
         let unacknowledged = self.unacknowledged(&holder.terminal);
         let will = self.rng.random_bool(0.5).then(|| self.will());
@@ -395,16 +395,16 @@ impl Generator {
         let terminal = self.terminal();
         let record = self.tables.terminal_by_id(AppId::DEFAULT, &terminal);
         let session = record.and_then(|record| self.tables.session(record.no));
-        let (edge, incarnation, connection) = match session {
+        let (edge, incarnation, bind_no) = match session {
             Some(session) if self.rng.random_ratio(9, 10) => {
-                (session.edge, session.incarnation, session.connection)
+                (session.edge, session.incarnation, session.bind_no)
             }
             _ => {
                 let edge = self.rng.random_range(1..=2);
                 (NodeId(edge), Incarnation(self.incarnations[&edge]), self.rng.random_range(1..5))
             }
         };
-        Holder { app: AppId::DEFAULT, terminal, edge, incarnation, connection }
+        Holder { app: AppId::DEFAULT, terminal, edge, incarnation, bind_no }
     }
 
     /// Mostly a recent one, or the oldest that waits for its last receipts.

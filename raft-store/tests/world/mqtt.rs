@@ -47,22 +47,22 @@ impl Generator {
     pub(super) fn inbound(&mut self) -> Inbound {
         let holder = self.session_holder();
         self.from(&holder, Lane::Publish);
-        let (no, connection) = (self.no_of(&holder.terminal), holder.connection);
-        Inbound { no, connection, packet_id: self.rng.random_range(1..3) }
+        let (no, bind_no) = (self.no_of(&holder.terminal), holder.bind_no);
+        Inbound { no, bind_no, packet_id: self.rng.random_range(1..3) }
     }
 
     /// From the edge that holds the session, in the lane of receipts.
     pub(super) fn steps(&mut self) -> Vec<ExchangeStep> {
         let holder = self.session_holder();
         self.from(&holder, Lane::Receipts);
-        let (no, connection) = (self.no_of(&holder.terminal), holder.connection);
+        let (no, bind_no) = (self.no_of(&holder.terminal), holder.bind_no);
         let step = |this: &mut Self| {
             let step = match this.rng.random_range(0..4) {
                 0 => Step::Receive,
                 1 => Step::Complete,
                 _ => Step::Begin { push: this.push(), target: no },
             };
-            ExchangeStep { no, connection, packet_id: this.rng.random_range(1..5), step }
+            ExchangeStep { no, bind_no, packet_id: this.rng.random_range(1..5), step }
         };
         (0..self.rng.random_range(1..4)).map(|_| step(self)).collect()
     }
@@ -74,8 +74,8 @@ impl Generator {
         }
         let no = self.no_of(terminal);
         let owed = self.tables.owed(no, PushId(0), PushId(u64::MAX), 0, 3);
-        let target = match self.tables.groups_of(no).first() {
-            Some(group) if self.rng.random_ratio(1, 4) => *group,
+        let target = match self.tables.shares_of(no).first() {
+            Some(share) if self.rng.random_ratio(1, 4) => *share,
             _ => no,
         };
         let sent = (self.rng.random_range(1..4)..).zip(owed);

@@ -172,12 +172,12 @@ impl Store {
     }
 
     pub fn release(&mut self, holder: &Holder, packet_id: u16) {
-        let release = CommandBody::Release(self.inbound(holder, packet_id));
+        let release = CommandBody::PubRel(self.inbound(holder, packet_id));
         assert_eq!(self.lane(holder, Lane::Publish, release), Applied::Done);
     }
 
     fn inbound(&self, holder: &Holder, packet_id: u16) -> Inbound {
-        Inbound { no: self.no(holder), connection: holder.connection, packet_id }
+        Inbound { no: self.no(holder), bind_no: holder.bind_no, packet_id }
     }
 
     pub fn no(&self, holder: &Holder) -> TerminalNo {
@@ -228,14 +228,8 @@ impl Opened {
 }
 
 /// A connection of terminal `n`.
-pub fn connection(n: u32, edge: u64, connection: u64) -> Holder {
-    Holder {
-        app: AppId::DEFAULT,
-        terminal: id(n),
-        edge: NodeId(edge),
-        incarnation: Incarnation(1),
-        connection,
-    }
+pub fn bind_no(n: u32, edge: u64, bind_no: u64) -> Holder {
+    Holder { app: AppId::DEFAULT, terminal: id(n), edge: NodeId(edge), incarnation: Incarnation(1), bind_no }
 }
 
 /// CONNECT that resumes.
@@ -251,9 +245,9 @@ pub fn subscribe(holder: &Holder, filter: &str, qos: Qos) -> CommandBody {
 }
 
 pub fn steps_of(no: TerminalNo, holder: &Holder, steps: &[(u16, Step)]) -> CommandBody {
-    let connection = holder.connection;
+    let bind_no = holder.bind_no;
     let step =
-        |(packet_id, step): &(u16, Step)| ExchangeStep { no, connection, packet_id: *packet_id, step: *step };
+        |(packet_id, step): &(u16, Step)| ExchangeStep { no, bind_no, packet_id: *packet_id, step: *step };
     CommandBody::RecordReceipts { items: Vec::new(), steps: steps.iter().map(step).collect() }
 }
 

@@ -56,7 +56,7 @@ pub(crate) async fn found(
         let body = CommandBody::CreateApp { name: APP_DEFAULT.to_owned(), quotas: Quotas::default() };
         group.propose(Command::own(body)).await.map_err(status::propose)?;
     }
-    // Whoever is told that it is founded may use all of this release at once; unless a founder is of an older one.
+    // Whoever is told that it is founded may use all of this version at once; unless a founder is of an older one.
     let mut positions = group.positions();
     let raised = async { while tables.level() < Level::NEWEST && positions.changed().await.is_ok() {} };
     let _ = tokio::time::timeout(RAISED_WITHIN, raised).await;

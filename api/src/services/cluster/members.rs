@@ -89,7 +89,7 @@ pub(super) fn unfinished(reached: Level, members: &[Member], replicas: &[Replica
     let waits_for = |member: &Member| match member.level {
         Some(level) if level >= newest => None,
         Some(level) => {
-            let told = report(replica_of(replicas, member.id)).map(|report| &report.release);
+            let told = report(replica_of(replicas, member.id)).map(|report| &report.version);
             let version = version(told, member.level);
             let version = if version.is_empty() { String::new() } else { format!("release {version}, ") };
             Some(format!("node {} to be upgraded ({version}level {level})", member.id))
@@ -124,8 +124,8 @@ mod tests {
     }
 
     fn replica(id: u64, part: Part, standing: Standing) -> Replica {
-        let (release, time) = Default::default();
-        let report = Report { applied: 0, digest: None, differs: false, release, level: 0, part, time };
+        let (version, time) = Default::default();
+        let report = Report { applied: 0, digest: None, differs: false, version, level: 0, part, time };
         Replica { node: NodeId(id), report: Some(report), standing, silent: None }
     }
 

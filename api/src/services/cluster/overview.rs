@@ -61,7 +61,7 @@ impl Services {
         let position = self.tables.applied();
         let level = member.and_then(|member| member.level).or(edge.map(|edge| edge.level));
         let told =
-            report(replica).map(|report| &report.release).or(edge.and_then(|edge| edge.release.as_ref()));
+            report(replica).map(|report| &report.version).or(edge.and_then(|edge| edge.version.as_ref()));
         admin::NodeStatus {
             member: match member {
                 Some(member) if member.voter => "voter",

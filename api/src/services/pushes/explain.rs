@@ -74,7 +74,7 @@ impl Services {
             return Place::Own(state);
         }
         let in_audience = |share| Some((share, self.tables.state_of(push, share)?));
-        let Some((share, state)) = self.tables.groups_of(no).into_iter().find_map(in_audience) else {
+        let Some((share, state)) = self.tables.shares_of(no).into_iter().find_map(in_audience) else {
             return Place::Nowhere;
         };
         self.tables

@@ -101,7 +101,7 @@ fn asked(request: u64) -> Asked {
         credential_issued_at: 0,
         clean_start: true,
         session_expiry_s: 0,
-        connection: request,
+        bind_no: request,
         after_receipts: 0,
         will: None,
     };
@@ -111,7 +111,7 @@ fn asked(request: u64) -> Asked {
 fn subscribe(filter: &str, seq: u64) -> Subscribe {
     let wanted =
         Subscription { filter: filter.to_owned(), qos: Qos::AtLeastOnce, options: Default::default() };
-    Subscribe { seq, app: APP, terminal: tv(0), epoch: EPOCH, connection: 1, subscriptions: vec![wanted] }
+    Subscribe { seq, app: APP, terminal: tv(0), epoch: EPOCH, bind_no: 1, subscriptions: vec![wanted] }
 }
 
 /// The pushes handed out since the last look, live or in pages.
@@ -290,7 +290,7 @@ fn a_member_that_left_holds_its_push_while_its_receipts_may_come() {
     let no = b.bind_one();
     Lanes::default().subscribe(&mut b.cx, &b.roster, LINK, 1, subscribe("$share/g/news", 1));
     b.commit_proposals();
-    let (share, push) = (b.cx.tables.groups_of(no)[0], b.push(Audience::Topic, Qos::AtLeastOnce));
+    let (share, push) = (b.cx.tables.shares_of(no)[0], b.push(Audience::Topic, Qos::AtLeastOnce));
     shares.set_whole();
     shares.refresh_member(&mut b.cx, &b.roster, &mut b.handed, no);
     shares.set_live(no, true);

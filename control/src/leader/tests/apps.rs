@@ -107,8 +107,8 @@ fn an_app_publishes_no_faster_than_it_may_whoever_of_it_publishes() {
     let accepted = (0..10).filter(|_| w.publish(a, push_of("news")).is_ok()).count();
     assert_eq!(accepted, 3);
     assert_eq!(w.publish(a, push_of("news")), Err(RefuseReason::Quota));
-    let release = Inbound { no: TerminalNo(1), connection: 1, packet_id: 1 };
-    assert!(w.publish(a, PublishBody::Release(release)).is_ok(), "what only frees something is taken");
+    let release = Inbound { no: TerminalNo(1), bind_no: 1, packet_id: 1 };
+    assert!(w.publish(a, PublishBody::PubRel(release)).is_ok(), "what only frees something is taken");
     let admitted = |w: &mut World| {
         let (reply, answer) = oneshot::channel();
         w.event(Event::Ask(Question::Admit(APP, reply)));

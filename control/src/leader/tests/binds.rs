@@ -130,7 +130,7 @@ fn steps_of_a_qos_2_exchange_are_where_the_session_goes_on_from_on_another_edge(
     let client = w.connect(a, w.lasting("tv-1"));
     let push = w.push(terminals(&["tv-1"]), Qos::ExactlyOnce);
     let begin = Step::Begin { push, target: nos[0] };
-    w.step(a, ExchangeStep { no: nos[0], connection: client.connection, packet_id: 5, step: begin });
+    w.step(a, ExchangeStep { no: nos[0], bind_no: client.bind_no, packet_id: 5, step: begin });
     w.event(Event::LinkClosed(a));
     w.request(b, SessionRequestBody::Bind(w.lasting("tv-1")));
     let bound = w.bound(b).expect("bound");

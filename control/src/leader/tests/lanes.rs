@@ -68,7 +68,7 @@ fn a_late_subscribe_of_an_old_connection_is_refused_and_leaves_no_gap() {
         app: APP,
         terminal: terminal("tv-1"),
         epoch: old.bound.epoch,
-        connection: 1,
+        bind_no: 1,
         subscriptions: vec![subscription.clone()],
     };
     for seq in 1..=2 {
@@ -124,7 +124,7 @@ fn a_qos_2_publish_sent_again_is_one_push_until_it_is_released() {
     w.subscribe(&mut watcher, "news", Qos::AtLeastOnce);
     let client = w.connect(a, w.lasting("publisher"));
     w.take(a);
-    let exchange = Inbound { no: client.no(), connection: client.connection, packet_id: 9 };
+    let exchange = Inbound { no: client.no(), bind_no: client.bind_no, packet_id: 9 };
     let body = || PublishBody::Push {
         message: published("news", Qos::ExactlyOnce),
         ttl_ms: None,
@@ -137,9 +137,9 @@ fn a_qos_2_publish_sent_again_is_one_push_until_it_is_released() {
     w.request(a, SessionRequestBody::Bind(w.lasting("publisher")));
     let bound = w.bound(a).expect("bound");
     assert_eq!(bound.inbound, [9]);
-    let connection = w.tables.session(client.no()).expect("session").connection;
-    let exchange = Inbound { connection, ..exchange };
-    assert_eq!(w.publish(a, PublishBody::Release(exchange)), Ok(PublishOutcome::Accepted));
+    let bind_no = w.tables.session(client.no()).expect("session").bind_no;
+    let exchange = Inbound { bind_no, ..exchange };
+    assert_eq!(w.publish(a, PublishBody::PubRel(exchange)), Ok(PublishOutcome::Accepted));
     let next = PublishBody::Push {
         message: published("news", Qos::ExactlyOnce),
         ttl_ms: None,
@@ -161,8 +161,8 @@ fn on_a_full_disk_pushes_are_refused_and_what_frees_something_is_taken() {
     assert_eq!(w.publish(a, push_of(published("news", Qos::AtLeastOnce))), Err(RefuseReason::Quota));
     assert_eq!(w.publish(a, retained("hello")), Err(RefuseReason::Quota));
     assert_eq!(w.publish(a, retained("")), Ok(PublishOutcome::Accepted));
-    let exchange = Inbound { no: TerminalNo(1), connection: 1, packet_id: 1 };
-    assert_eq!(w.publish(a, PublishBody::Release(exchange)), Ok(PublishOutcome::Accepted));
+    let exchange = Inbound { no: TerminalNo(1), bind_no: 1, packet_id: 1 };
+    assert_eq!(w.publish(a, PublishBody::PubRel(exchange)), Ok(PublishOutcome::Accepted));
 }
 
 #[test]
@@ -211,7 +211,7 @@ fn a_late_subscribe_sent_again_is_still_refused() {
         app: APP,
         terminal: terminal("tv-1"),
         epoch: client.bound.epoch,
-        connection: client.connection,
+        bind_no: client.bind_no,
         subscriptions: Vec::new(),
     };
     for _ in 0..2 {

@@ -44,7 +44,7 @@ fn a_scheduled_push_is_handed_out_at_its_time_and_not_before() {
     let push = push(&mut w, planned(ReleasePlan { not_before_ms: at_ms, pace: Pace::AtOnce }));
     w.pass(4_000);
     assert!(deliveries(&w.take(a)).is_empty());
-    let early = w.connect(a, Bind { connection: 2, ..w.bind("tv-2") });
+    let early = w.connect(a, Bind { bind_no: 2, ..w.bind("tv-2") });
     assert!(w.pull(a, nos[1], early.bound.epoch, PushId(0)).pushes.is_empty(), "nor to who catches up");
     w.pass(1_500);
     let handed = deliveries(&w.take(a));
@@ -53,7 +53,7 @@ fn a_scheduled_push_is_handed_out_at_its_time_and_not_before() {
     assert_eq!(handed[0].expires_at_ms, LeaderMs(at_ms + 10_000), "its time to live began at its time");
     w.answer(a, handed[0].push, nos[0], Outcome::Delivered);
     assert!(w.state_has(push, State::Delivered, nos[0]), "its wave is known to edges by an id of its own");
-    let late = w.connect(a, Bind { connection: 3, ..w.bind("tv-3") });
+    let late = w.connect(a, Bind { bind_no: 3, ..w.bind("tv-3") });
     let page = w.pull(a, nos[2], late.bound.epoch, PushId(0));
     assert_eq!(page.pushes.iter().map(|owed| owed.push).collect::<Vec<_>>(), [handed[0].push]);
 }
@@ -82,7 +82,7 @@ fn a_pace_hands_out_so_many_a_second() {
     w.register(&IDS);
     let a = w.link_edge(1);
     for (n, id) in IDS.iter().enumerate() {
-        w.connect(a, Bind { connection: 1 + n as u64, ..w.bind(id) });
+        w.connect(a, Bind { bind_no: 1 + n as u64, ..w.bind(id) });
     }
     push(&mut w, paced(Pace::PerSecond(2)));
     let mut handed = Vec::new();
@@ -189,14 +189,14 @@ fn a_new_leader_goes_on_with_a_release_and_hands_out_what_was_released_unseen() 
     w.take(a);
     w.change_leader();
     let a = w.link_edge(1);
-    w.connect(a, Bind { connection: 2, ..w.bind("tv-2") });
+    w.connect(a, Bind { bind_no: 2, ..w.bind("tv-2") });
     w.pass(1_100);
     let handed = deliveries(&w.take(a));
     assert_eq!(
         handed.iter().map(|delivery| delivery.targets.clone()).collect::<Vec<_>>(),
         [TerminalSet::one(nos[1])]
     );
-    let bound = w.connect(a, Bind { connection: 3, ..w.bind("tv-1") }).bound;
+    let bound = w.connect(a, Bind { bind_no: 3, ..w.bind("tv-1") }).bound;
     assert_eq!(w.pull(a, nos[0], bound.epoch, PushId(0)).pushes.len(), 1);
 }
 

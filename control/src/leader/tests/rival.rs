@@ -14,7 +14,7 @@ fn with_a_rival() -> (World, Client) {
     let client = w.connect(FIRST, w.bind("tv-1"));
     w.take(FIRST);
     w.hello_of(SECOND, 7, 200, 2);
-    w.event(Event::Control(SECOND, EdgeControl::Release("0.2.0".to_owned())));
+    w.event(Event::Control(SECOND, EdgeControl::Version("0.2.0".to_owned())));
     assert!(
         w.take(FIRST).is_empty() && w.take(SECOND).is_empty(),
         "it is not known yet whether the first answers"

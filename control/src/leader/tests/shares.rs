@@ -12,7 +12,7 @@ fn members(w: &mut World, binds: Vec<(LinkId, Bind)>, qos: Qos) -> (TerminalNo, 
         w.subscribe(&mut client, SHARED, qos);
         clients.push(client);
     }
-    let share = w.tables.groups_of(clients[0].no())[0];
+    let share = w.tables.shares_of(clients[0].no())[0];
     clients.iter().for_each(|client| drop(w.take(client.link)));
     (share, clients)
 }
@@ -29,7 +29,7 @@ fn two(lasting: bool, qos: Qos) -> (World, TerminalNo, Client, Client) {
         w.subscribe(&mut client, SHARED, qos);
         clients.push(client);
     }
-    let share = w.tables.groups_of(clients[0].no())[0];
+    let share = w.tables.shares_of(clients[0].no())[0];
     let second = clients.pop().expect("two");
     let first = clients.pop().expect("two");
     w.take(a);
@@ -51,13 +51,13 @@ fn delivered(w: &World, push: PushId, share: TerminalNo) -> bool {
 }
 
 #[test]
-fn each_push_goes_to_one_member_in_turn_wherever_it_is_and_its_receipt_names_the_group() {
+fn each_push_goes_to_one_member_in_turn_wherever_it_is_and_its_receipt_names_the_share() {
     let (mut w, share, first, second) = two(false, Qos::AtLeastOnce);
     let (one, two) = (w.push_news(Qos::AtLeastOnce), w.push_news(Qos::AtLeastOnce));
     let sent = w.take(first.link);
     let to_first = shared_deliveries(&sent);
     assert_eq!(to_first.len(), 1);
-    let to = SharedInFlight { push: one, group: share, member: first.no() };
+    let to = SharedInFlight { push: one, share, member: first.no() };
     assert_eq!((to_first[0].to, to_first[0].granted), (to, Qos::AtLeastOnce));
     assert!(to_first[0].message.is_some() && !to_first[0].dup);
     assert!(deliveries(&sent).is_empty(), "a share is no terminal");
@@ -67,7 +67,7 @@ fn each_push_goes_to_one_member_in_turn_wherever_it_is_and_its_receipt_names_the
 }
 
 #[test]
-fn beside_ordinary_subscriptions_the_group_gets_its_own() {
+fn beside_ordinary_subscriptions_the_share_gets_its_own() {
     let (mut w, share, mut first, second) = two(false, Qos::AtLeastOnce);
     w.subscribe(&mut first, "news", Qos::AtLeastOnce);
     w.take(first.link);
@@ -117,7 +117,7 @@ fn what_a_member_held_others_get_when_it_is_taken_over_without_a_session() {
 }
 
 #[test]
-fn a_group_without_a_live_member_is_owed_and_served_when_one_connects() {
+fn a_share_without_a_live_member_is_owed_and_served_when_one_connects() {
     let (mut w, share, first, second) = two(true, Qos::AtLeastOnce);
     w.unbind(&first, 60);
     w.unbind(&second, 60);
@@ -151,10 +151,7 @@ fn a_qos_2_delivery_that_has_begun_waits_for_its_member_on_whatever_edge_it_retu
     let push = w.push_news(Qos::ExactlyOnce);
     assert_eq!(given(&mut w, &first).len(), 1);
     let begin = Step::Begin { push, target: share };
-    w.step(
-        first.link,
-        ExchangeStep { no: first.no(), connection: first.connection, packet_id: 3, step: begin },
-    );
+    w.step(first.link, ExchangeStep { no: first.no(), bind_no: first.bind_no, packet_id: 3, step: begin });
     w.event(Event::LinkClosed(first.link));
     w.pass(EDGE_LOST_MS + 1);
     assert_eq!(given(&mut w, &second), []);
@@ -173,10 +170,7 @@ fn a_qos_2_delivery_that_has_begun_ends_with_its_members_session_and_goes_to_nob
     let (mut w, share, first, second) = two(true, Qos::ExactlyOnce);
     let push = w.push_news(Qos::ExactlyOnce);
     let begin = Step::Begin { push, target: share };
-    w.step(
-        first.link,
-        ExchangeStep { no: first.no(), connection: first.connection, packet_id: 3, step: begin },
-    );
+    w.step(first.link, ExchangeStep { no: first.no(), bind_no: first.bind_no, packet_id: 3, step: begin });
     w.unbind(&first, 1);
     w.pass(400);
     w.pass(1_000);
@@ -196,7 +190,7 @@ fn a_new_leader_learns_who_holds_what_before_it_gives_what_is_older_than_itself(
     assert_eq!(given(&mut w, &first), [], "the other edge has not told");
     let new = w.push_news(Qos::AtLeastOnce);
     assert_eq!(given(&mut w, &first), [(new, false)], "nobody else can have it");
-    let held = SharedInFlight { push: two, group: share, member: second.no() };
+    let held = SharedInFlight { push: two, share, member: second.no() };
     let b = w.relink(2, vec![second.report(two, false)], vec![held]);
     assert_eq!(given(&mut w, &first), [(one, false)], "the first edge lost it");
     w.pull(b, second.no(), second.bound.epoch, two);
@@ -211,10 +205,7 @@ fn a_new_leader_leaves_what_an_absent_member_has_begun_with_it() {
     let (mut w, share, first, second) = two(true, Qos::ExactlyOnce);
     let push = w.push_news(Qos::ExactlyOnce);
     let begin = Step::Begin { push, target: share };
-    w.step(
-        first.link,
-        ExchangeStep { no: first.no(), connection: first.connection, packet_id: 3, step: begin },
-    );
+    w.step(first.link, ExchangeStep { no: first.no(), bind_no: first.bind_no, packet_id: 3, step: begin });
     w.unbind(&first, 60);
     w.change_leader();
     w.relink(1, Vec::new(), Vec::new());
@@ -230,7 +221,7 @@ fn what_was_lost_with_the_link_is_given_again_and_what_the_edge_holds_is_not() {
     let pushes: Vec<_> = (0..4).map(|_| w.push_news(Qos::AtLeastOnce)).collect();
     w.event(Event::LinkClosed(first.link));
     w.take(second.link);
-    let held = SharedInFlight { push: pushes[0], group: share, member: first.no() };
+    let held = SharedInFlight { push: pushes[0], share, member: first.no() };
     w.relink(1, vec![first.report(PushId(0), false)], vec![held]);
     assert_eq!(given(&mut w, &second), [(pushes[2], true)]);
 }
@@ -241,7 +232,7 @@ fn a_member_that_unsubscribes_is_asked_for_what_it_has_not_written() {
     let push = w.push_news(Qos::AtLeastOnce);
     w.take(first.link);
     w.unsubscribe(&first, SHARED);
-    let held = SharedInFlight { push, group: share, member: first.no() };
+    let held = SharedInFlight { push, share, member: first.no() };
     assert_eq!(shared_withdrawals(&w.take(first.link)), [held]);
     assert_eq!(given(&mut w, &second), [], "it may have been written");
     w.answer(first.link, push, share, Outcome::NotWritten);
@@ -257,7 +248,7 @@ fn a_withdrawn_push_is_asked_of_the_member_that_holds_it() {
     assert!(w.state_has(push, State::Pending, share));
     let sent = w.take(first.link);
     assert_eq!(withdrawals(&sent), [], "a share is no terminal");
-    assert!(shared_withdrawals(&sent).contains(&SharedInFlight { push, group: share, member: first.no() }));
+    assert!(shared_withdrawals(&sent).contains(&SharedInFlight { push, share, member: first.no() }));
     w.answer(first.link, push, share, Outcome::NotWritten);
     assert!(w.state_has(push, State::Expired, share));
     assert_eq!(given(&mut w, &second), []);
@@ -274,7 +265,7 @@ fn a_push_no_member_holds_expires_at_once() {
 }
 
 #[test]
-fn a_qos_0_push_is_for_a_group_with_a_connected_member() {
+fn a_qos_0_push_is_for_a_share_with_a_connected_member() {
     let (mut w, share, first, second) = two(true, Qos::AtLeastOnce);
     let online = w.push_news(Qos::AtMostOnce);
     assert!(w.state_has(online, State::Pending, share));
@@ -285,7 +276,7 @@ fn a_qos_0_push_is_for_a_group_with_a_connected_member() {
 }
 
 #[test]
-fn a_group_gone_with_its_last_member_is_owed_nothing() {
+fn a_share_gone_with_its_last_member_is_owed_nothing() {
     let (mut w, share, first, second) = two(false, Qos::AtLeastOnce);
     let push = w.push_news(Qos::AtLeastOnce);
     w.unsubscribe(&first, SHARED);
@@ -294,12 +285,12 @@ fn a_group_gone_with_its_last_member_is_owed_nothing() {
     assert!(w.state_has(push, State::Dropped(DropReason::SessionGone), share));
     w.take(first.link);
     w.answer(first.link, push, share, Outcome::Delivered);
-    assert!(!w.tables.is_group(share));
+    assert!(!w.tables.is_share(share));
     assert!(w.leader.shares.numbers().is_empty());
 }
 
 #[test]
-fn a_transient_message_goes_to_one_live_member_of_each_group_also_at_its_origin() {
+fn a_transient_message_goes_to_one_live_member_of_each_share_also_at_its_origin() {
     let mut w = World::new();
     let a = w.link_edge(1);
     let binds = vec![(a, w.bind("m-1"))];

@@ -337,7 +337,7 @@ impl World {
             credential_issued_at: 0,
             clean_start: true,
             session_expiry_s: 0,
-            connection: self.requests + 1,
+            bind_no: self.requests + 1,
             after_receipts: 0,
             will: None,
         }
@@ -362,13 +362,13 @@ impl World {
 
     /// Binds, and catches up if it has a number: the terminal is live.
     pub(super) fn connect(&mut self, link: LinkId, bind: Bind) -> Client {
-        let (id, connection) = (bind.terminal.clone(), bind.connection);
+        let (id, bind_no) = (bind.terminal.clone(), bind.bind_no);
         self.request(link, SessionRequestBody::Bind(bind));
         let bound = self.bound(link).expect("bound");
         if let Some(no) = bound.no {
             self.pull(link, no, bound.epoch, PushId(0));
         }
-        Client { link, id, connection, bound }
+        Client { link, id, bind_no, bound }
     }
 
     pub(super) fn online(&mut self, link: LinkId, id: &str) -> Bound {
@@ -400,7 +400,7 @@ impl World {
             app: APP,
             terminal: client.id.clone(),
             epoch: client.bound.epoch,
-            connection: client.connection,
+            bind_no: client.bind_no,
             subscriptions: vec![subscription],
         };
         self.request(client.link, SessionRequestBody::Subscribe(subscribe));
@@ -421,7 +421,7 @@ impl World {
             app: APP,
             terminal: client.id.clone(),
             epoch: client.bound.epoch,
-            connection: client.connection,
+            bind_no: client.bind_no,
             filters: vec![filter.to_owned()],
         };
         self.request(client.link, SessionRequestBody::Unsubscribe(unsubscribe));
@@ -442,7 +442,7 @@ impl World {
             app: APP,
             terminal: client.id.clone(),
             epoch: client.bound.epoch,
-            connection: client.connection,
+            bind_no: client.bind_no,
             session_expiry_s,
             will,
             unacknowledged: Some(unacknowledged),
@@ -490,7 +490,7 @@ impl World {
 pub(super) struct Client {
     pub(super) link: LinkId,
     pub(super) id: TerminalId,
-    pub(super) connection: u64,
+    pub(super) bind_no: u64,
     pub(super) bound: Bound,
 }
 

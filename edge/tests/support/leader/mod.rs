@@ -135,7 +135,7 @@ impl FakeLeader {
     /// Hands a push to a member of a share.
     pub(crate) fn share(&self, to: SharedInFlight, message: Message) {
         self.with(|log| drop(log.messages.insert(to.push, message.clone())));
-        let bare = SharedDelivery::new(head(to.push), to.group, to.member, message.qos);
+        let bare = SharedDelivery::new(head(to.push), to.share, to.member, message.qos);
         let delivery = SharedDelivery { message: Some(message), ..bare };
         self.order(Order::Deliver(Deliver::Shared(delivery)));
     }

@@ -106,7 +106,7 @@ impl Server {
             }
             EdgeControl::Draining => self.log().draining = true,
             EdgeControl::Listeners(listeners) => self.log().listeners = listeners,
-            EdgeControl::Hello(_) | EdgeControl::Release(_) | EdgeControl::InFlight(_) => {}
+            EdgeControl::Hello(_) | EdgeControl::Version(_) | EdgeControl::InFlight(_) => {}
         }
         Some(())
     }
@@ -250,7 +250,7 @@ fn take(log: &mut Log, terminal: TerminalId, body: PublishBody) {
             }
         }
         PublishBody::Retain { message, .. } => log.retain(&message),
-        PublishBody::Release(inbound) => log.pubrel(inbound),
+        PublishBody::PubRel(inbound) => log.pubrel(inbound),
         PublishBody::AppReceipts(_) => {}
     }
 }

@@ -146,10 +146,10 @@ impl<M: MessageHandle> Live<M> {
         match self.inbound.seen(packet_id, Qos::ExactlyOnce) {
             // PUBREL answers PUBREC, and there was none.
             Seen::Waiting | Seen::InUse => return Err(CloseCause::Peer(Reason::PROTOCOL_ERROR)),
-            Seen::Taken if self.inbound.is_releasing(packet_id) => {}
+            Seen::Taken if self.inbound.is_completing(packet_id) => {}
             Seen::Taken if self.is_recorded() => {
                 let request = self.requests.next();
-                self.inbound.release(packet_id, request);
+                self.inbound.pubrel(packet_id, request);
                 out.push(Action::PubRel { request, packet_id });
             }
             Seen::Taken => {
@@ -173,7 +173,7 @@ impl<M: MessageHandle> Live<M> {
         if !self.may_read(cx) {
             self.keep_alive.heard(at.ms);
         }
-        if let Some(packet_id) = self.inbound.released(request) {
+        if let Some(packet_id) = self.inbound.pubrel_committed(request) {
             // PUBCOMP cannot say that something failed: the terminal comes again.
             result.map_err(|_| CloseCause::ServerUnavailable)?;
             self.inbound.complete(packet_id);

@@ -1,5 +1,5 @@
 //! What a session goes on with when its terminal connects again: outbound deliveries under way, and inbound QoS 2
-//! packet ids that are not released (MQTT section 4.1.0, "Session state").
+//! packet ids that wait for PUBREL (MQTT section 4.1.0, "Session state").
 //!
 //! A delivery with QoS 2 is here from its first PUBLISH to PUBCOMP, step by step ([`Step`]). One with QoS 1 is here
 //! when its connection ended in order and it was not acknowledged: it is sent again with its packet id
@@ -44,7 +44,7 @@ impl Tables {
 
 /// Applies a step of a connection that still holds its session, or held it last.
 pub(crate) fn step(txn: &mut Txn<'_>, origin: &Origin, step: &ExchangeStep) -> Result<(), StoreError> {
-    let Some(session) = session::held(txn, step.no, origin, step.connection)? else { return Ok(()) };
+    let Some(session) = session::held(txn, step.no, origin, step.bind_no)? else { return Ok(()) };
     let before = row(txn, step.no, step.packet_id)?;
     let is_sent = before.as_ref().is_some_and(|row| row.stage == OutboundStage::Sent);
     if is_sent && session.detached_at_ms.is_some() {
@@ -186,7 +186,7 @@ fn merge(left: Vec<Outbound>, right: Vec<Outbound>) -> Vec<Outbound> {
     }
 }
 
-/// Inbound QoS 2 packet ids that are not released, ascending.
+/// Inbound QoS 2 packet ids that wait for PUBREL, ascending.
 pub(super) fn inbound(tables: &impl Read, no: TerminalNo) -> Result<Vec<u16>, StoreError> {
     tables.keys(&keys::inbounds(no), usize::MAX)?.iter().map(|key| packet_id_of(key)).collect()
 }
@@ -209,7 +209,7 @@ pub(crate) fn pubrel(
 ) -> Result<Applied, StoreError> {
     // Only edges have connections.
     if let Some(origin) = origin
-        && session::held(txn, exchange.no, origin, exchange.connection)?.is_some()
+        && session::held(txn, exchange.no, origin, exchange.bind_no)?.is_some()
     {
         let key = keys::inbound(exchange.no, exchange.packet_id);
         if txn.get(&key)?.is_some() {

@@ -33,7 +33,7 @@ pub struct SessionRecord {
     /// That edge's life.
     pub incarnation: Incarnation,
     /// The connection there.
-    pub connection: u64,
+    pub bind_no: u64,
     /// Seconds it outlives its connection.
     pub expiry_s: u32,
     /// When its connection ended; absent: it has one.
@@ -46,7 +46,7 @@ impl From<SessionRow> for SessionRecord {
             session: row.session,
             edge: row.edge,
             incarnation: row.incarnation,
-            connection: row.connection,
+            bind_no: row.bind_no,
             expiry_s: row.expiry_s,
             detached_at_ms: row.detached_at_ms,
         }
@@ -85,11 +85,11 @@ pub(super) fn find(txn: &Txn<'_>, holder: &Holder) -> Result<Result<Found, Refus
     let row = no.map(|no| txn.read::<SessionRow>(&keys::session(no))).transpose()?.flatten();
     let same_life =
         row.as_ref().filter(|row| (row.edge, row.incarnation) == (holder.edge, holder.incarnation));
-    let is_older = same_life.is_some_and(|row| row.connection > holder.connection);
+    let is_older = same_life.is_some_and(|row| row.bind_no > holder.bind_no);
     if is_older || edges::is_over(txn, holder.edge, holder.incarnation)? {
         return Ok(Err(Refusal::Stale));
     }
-    let is_own = same_life.is_some_and(|row| row.connection == holder.connection);
+    let is_own = same_life.is_some_and(|row| row.bind_no == holder.bind_no);
     Ok(Ok(Found { no, row, is_own }))
 }
 
@@ -98,11 +98,11 @@ pub(super) fn held(
     txn: &Txn<'_>,
     no: TerminalNo,
     origin: &Origin,
-    connection: u64,
+    bind_no: u64,
 ) -> Result<Option<SessionRow>, StoreError> {
     let row = txn.read::<SessionRow>(&keys::session(no))?;
-    let holder = (origin.edge, origin.incarnation, connection);
-    Ok(row.filter(|row| (row.edge, row.incarnation, row.connection) == holder))
+    let holder = (origin.edge, origin.incarnation, bind_no);
+    Ok(row.filter(|row| (row.edge, row.incarnation, row.bind_no) == holder))
 }
 
 /// Makes a session for a terminal without one.
@@ -114,7 +114,7 @@ fn create(txn: &mut Txn<'_>, holder: &Holder, expiry_s: u32) -> Result<(Terminal
         session: SessionId(txn.head.last_session),
         edge: holder.edge,
         incarnation: holder.incarnation,
-        connection: holder.connection,
+        bind_no: holder.bind_no,
         expiry_s,
         detached_at_ms: None,
         present: false,
@@ -129,7 +129,7 @@ fn create(txn: &mut Txn<'_>, holder: &Holder, expiry_s: u32) -> Result<(Terminal
 /// A connection takes over a session that was there before it.
 fn resume(txn: &mut Txn<'_>, no: TerminalNo, row: &mut SessionRow, holder: &Holder, expiry_s: u32) {
     unindex(txn, no, row);
-    (row.edge, row.incarnation, row.connection) = (holder.edge, holder.incarnation, holder.connection);
+    (row.edge, row.incarnation, row.bind_no) = (holder.edge, holder.incarnation, holder.bind_no);
     row.expiry_s = expiry_s;
     row.detached_at_ms = None;
     txn.put(keys::session(no), row);

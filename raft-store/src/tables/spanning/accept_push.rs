@@ -114,7 +114,7 @@ fn taken_before(
     exchange: &Inbound,
 ) -> Result<Option<Applied>, StoreError> {
     let held = match origin {
-        Some(origin) => session::held(txn, exchange.no, origin, exchange.connection)?,
+        Some(origin) => session::held(txn, exchange.no, origin, exchange.bind_no)?,
         None => None,
     };
     if held.is_none() {

@@ -10,7 +10,7 @@ pub enum OpenError {
     /// Another process has it open.
     #[error("{} is in use by another process", .0.display())]
     InUse(PathBuf),
-    /// Written by a newer release.
+    /// Written by a newer version.
     #[error(
         "{} holds tables of version {found}; this program reads up to {known}: start the newer carillon that wrote them",
         .path.display()

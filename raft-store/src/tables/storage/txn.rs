@@ -141,8 +141,8 @@ impl<'a> Txn<'a> {
         }
     }
 
-    /// What apply does differently than the release before stands behind this: tables of a lower level are treated as that
-    /// release treats them.
+    /// What apply does differently than the version before stands behind this: tables of a lower level are treated as that
+    /// version treats them.
     pub(crate) fn level(&self) -> Level {
         self.agreed.level
     }

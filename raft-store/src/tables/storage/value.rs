@@ -161,7 +161,7 @@ mod tests {
             session: SessionId(5),
             edge: NodeId(2),
             incarnation: Incarnation(3),
-            connection: 4,
+            bind_no: 4,
             expiry_s: 60,
             detached_at_ms: Some(9),
             present: true,

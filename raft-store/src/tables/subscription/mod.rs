@@ -40,7 +40,7 @@ pub(super) fn insert(
         return Ok(false);
     }
     txn.put(key, &row);
-    if let Ok(Filter::Shared { group: name, filter }) = validate_filter(filter) {
+    if let Ok(Filter::Shared { name, filter }) = validate_filter(filter) {
         shares::join(txn, app, (name, filter), no, row.qos)?;
     } else {
         let marks = Marks { qos0: row.qos == Qos::AtMostOnce, no_local: row.options.no_local };
@@ -70,7 +70,7 @@ pub(super) fn remove(
         return Ok(Removed::default());
     }
     txn.delete(key);
-    let emptied = if let Ok(Filter::Shared { group: name, filter }) = validate_filter(filter) {
+    let emptied = if let Ok(Filter::Shared { name, filter }) = validate_filter(filter) {
         shares::leave(txn, app, (name, filter), no)?
     } else {
         filters::unindex(txn, app, no, filter)?;

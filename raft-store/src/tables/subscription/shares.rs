@@ -30,27 +30,27 @@ const SHARE: &str = "$share/";
 
 impl Tables {
     /// Whether there is any share.
-    pub fn has_groups(&self) -> bool {
+    pub fn has_shares(&self) -> bool {
         !self.view().shares.is_empty()
     }
 
     /// Whether a number is a share's.
-    pub fn is_group(&self, no: TerminalNo) -> bool {
+    pub fn is_share(&self, no: TerminalNo) -> bool {
         !no.is_registered() && self.view().shares.contains(no)
     }
 
     /// The shares whose filter matches a topic, by number.
-    pub fn groups_matching(&self, app: AppId, topic: &str) -> Vec<TerminalNo> {
+    pub fn shares_matching(&self, app: AppId, topic: &str) -> Vec<TerminalNo> {
         self.view().shares.matching(app, topic)
     }
 
     /// The members of a share and what each is granted, by number.
-    pub fn group_members(&self, share: TerminalNo) -> Vec<(TerminalNo, Qos)> {
+    pub fn share_members(&self, share: TerminalNo) -> Vec<(TerminalNo, Qos)> {
         self.ask(|view| members(view, share))
     }
 
     /// The shares a session is a member of.
-    pub fn groups_of(&self, member: TerminalNo) -> Vec<TerminalNo> {
+    pub fn shares_of(&self, member: TerminalNo) -> Vec<TerminalNo> {
         self.ask(|view| {
             if view.shares.is_empty() {
                 return Ok(Vec::new());
@@ -68,7 +68,7 @@ impl Tables {
             let granted = self.ask(|view| read::<Qos>(view, &keys::share_member(*share, member)))?;
             Some((*share, granted))
         };
-        self.groups_of(member).iter().filter_map(granted).collect()
+        self.shares_of(member).iter().filter_map(granted).collect()
     }
 }
 
@@ -149,7 +149,7 @@ fn of_member(tables: &impl Read, app: AppId, member: TerminalNo) -> Result<Vec<T
     let mut shares = Vec::new();
     tables.scan_prefix(&keys::subscription(member, SHARE), &mut |key, _| {
         let filter = keys::text_of(key).ok_or_else(|| StoreError::damaged("subscription key", key))?;
-        if let Ok(Filter::Shared { group: name, filter }) = validate_filter(filter) {
+        if let Ok(Filter::Shared { name, filter }) = validate_filter(filter) {
             shares.extend(read::<TerminalNo>(tables, &keys::share_no(app, name, filter))?);
         }
         Ok(true)

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_proto::{PushId, Qos, TerminalNo};
 use fabric_core::link::{
-    SharedGroups,
-    shared::{SHARED_WINDOW, Want},
+    ShareTurns,
+    shares::{SHARED_WINDOW, Want},
 };
 use proptest::prelude::*;
 
@@ -56,7 +56,7 @@ fn input() -> impl Strategy<Value = Input> {
 /// The machine, with the tables and the edges as plain maps.
 #[derive(Default)]
 struct World {
-    shared: SharedGroups,
+    shared: ShareTurns,
     last: u64,
     /// Owed to the share, as the tables have it.
     owed: BTreeSet<PushId>,

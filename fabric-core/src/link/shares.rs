@@ -34,14 +34,14 @@ const _: () = assert!(SHARED_WINDOW < QUEUED_PER_TERMINAL_MAX / 2);
 
 /// All shares with a connected member, or with something held.
 #[derive(Debug, Default)]
-pub struct SharedGroups {
+pub struct ShareTurns {
     shares: BTreeMap<TerminalNo, Share>,
     members: BTreeMap<TerminalNo, Member>,
     /// The keys of `shares`: audiences are intersected with it.
     numbers: TerminalSet,
     /// Shares that may have something to give to somebody.
     ready: BTreeSet<TerminalNo>,
-    /// Members that could not take a push, and are left out until their next receipt or [`SharedGroups::unpause`].
+    /// Members that could not take a push, and are left out until their next receipt or [`ShareTurns::unpause`].
     paused: BTreeSet<TerminalNo>,
     /// Every edge has told what its members hold: before, a push of the tables may be with any of them. One that is just
     /// dispatched is with nobody.
@@ -95,7 +95,7 @@ pub struct Given {
     pub dup: bool,
 }
 
-/// What to read for a share that has room; see [`SharedGroups::wants`].
+/// What to read for a share that has room; see [`ShareTurns::wants`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Want {
     /// Nothing: nobody has room, or there is nothing more.
@@ -111,7 +111,7 @@ pub enum Want {
     },
 }
 
-impl SharedGroups {
+impl ShareTurns {
     // ------------------------------------------------------------ who is there
 
     /// The numbers of all shares in here.
@@ -125,7 +125,7 @@ impl SharedGroups {
     }
 
     /// The shares of a connected member.
-    pub fn groups_of(&self, member: TerminalNo) -> Vec<TerminalNo> {
+    pub fn shares_of(&self, member: TerminalNo) -> Vec<TerminalNo> {
         self.members.get(&member).map(|m| m.shares.iter().copied().collect()).unwrap_or_default()
     }
 
@@ -182,7 +182,7 @@ impl SharedGroups {
         }
     }
 
-    /// Its connection is over: nothing is given to it. What it holds stays with it until [`SharedGroups::gone`], since
+    /// Its connection is over: nothing is given to it. What it holds stays with it until [`ShareTurns::gone`], since
     /// receipts may be on their way.
     pub fn disconnect(&mut self, member: TerminalNo) {
         let Some(m) = self.members.get_mut(&member) else { return };
@@ -550,25 +550,25 @@ mod tests {
     const B: TerminalNo = TerminalNo(2);
 
     /// A share with these members, live, whose tables were read.
-    fn share_of(members: &[TerminalNo]) -> SharedGroups {
-        let mut shared = SharedGroups::default();
+    fn share_of(members: &[TerminalNo]) -> ShareTurns {
+        let mut shared = ShareTurns::default();
         shared.set_whole();
         members.iter().for_each(|member| online(&mut shared, *member));
         shared.has_read(SHARE, PushId(0), true);
         shared
     }
 
-    fn online(shared: &mut SharedGroups, member: TerminalNo) {
+    fn online(shared: &mut ShareTurns, member: TerminalNo) {
         shared.join(SHARE, member, Qos::ExactlyOnce);
         shared.set_live(member, true);
     }
 
-    fn arrive(shared: &mut SharedGroups, push: u64) -> Option<TerminalNo> {
+    fn arrive(shared: &mut ShareTurns, push: u64) -> Option<TerminalNo> {
         shared.arrived(SHARE, PushId(push)).map(|given| given.member)
     }
 
     /// Gives what was returned, as (push, member, dup).
-    fn give_again(shared: &mut SharedGroups) -> Vec<(u64, TerminalNo, bool)> {
+    fn give_again(shared: &mut ShareTurns) -> Vec<(u64, TerminalNo, bool)> {
         let mut given = Vec::new();
         while let Want::Again(push) = shared.wants(SHARE) {
             let to = shared.give(SHARE, push).expect("room");
@@ -599,7 +599,7 @@ mod tests {
     }
 
     #[test]
-    fn the_window_of_a_member_is_one_for_all_its_groups() {
+    fn the_window_of_a_member_is_one_for_all_its_shares() {
         let other = TerminalNo(901);
         let mut shared = share_of(&[A]);
         shared.join(other, A, Qos::AtLeastOnce);
@@ -706,7 +706,7 @@ mod tests {
 
     #[test]
     fn before_every_edge_has_told_what_its_members_hold_only_new_pushes_are_given() {
-        let mut shared = SharedGroups::default();
+        let mut shared = ShareTurns::default();
         assert!(shared.join(SHARE, A, Qos::AtLeastOnce), "the share was not known");
         shared.set_live(A, true);
         assert_eq!(arrive(&mut shared, 7), Some(A));
@@ -722,7 +722,7 @@ mod tests {
     }
 
     #[test]
-    fn a_group_without_members_that_holds_nothing_is_forgotten() {
+    fn a_share_without_members_that_holds_nothing_is_forgotten() {
         let mut shared = share_of(&[A]);
         arrive(&mut shared, 1);
         shared.gone(A);
@@ -734,7 +734,7 @@ mod tests {
     }
 
     #[test]
-    fn a_group_that_is_gone_frees_the_windows_of_its_members() {
+    fn a_share_that_is_gone_frees_the_windows_of_its_members() {
         let mut shared = share_of(&[A]);
         for push in 1..=SHARED_WINDOW as u64 {
             arrive(&mut shared, push);
@@ -745,7 +745,7 @@ mod tests {
         assert_eq!(shared.arrived(other, PushId(50)), None);
         shared.forget(SHARE);
         assert!(matches!(shared.wants(other), Want::Page { .. }));
-        assert_eq!(shared.groups_of(A), [other]);
+        assert_eq!(shared.shares_of(A), [other]);
     }
 
     #[test]
