@@ -9,10 +9,10 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-pub use crate::credential::SigningKey;
 use crate::{
     AppId, Audience, Incarnation, LeaderMs, Level, Message, NodeId, PushHead, PushId, TerminalId, TerminalNo,
     TerminalSet, Will,
+    credential::SigningKey,
     link::{AppReceipts, ExchangeStep, Inbound, Origin, Receipt, Subscription, Unacknowledged, WillFate},
     receipts::ReceiptCursor,
     settings::{ClusterSettings, SettingsChange},

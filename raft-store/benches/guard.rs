@@ -7,11 +7,11 @@
 use cluster_proto::{
     AppId, Audience, Incarnation, Message, MessageProperties, NodeId, Outcome, Partition, PushId, PushKind,
     Qos, State, TerminalId, TerminalNo, TerminalSet,
+    command::{AcceptPush, NewTerminal, PushOptions},
     link::{Lane, Origin, Receipt},
 };
 use raft_store::{
     Applied, Command, CommandBatch, CommandBody, Tables,
-    command::{AcceptPush, NewTerminal, PushOptions},
     tables::{self, EntryPosition, StateMachine, TablesOptions},
 };
 use tempfile::TempDir;

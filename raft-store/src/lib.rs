@@ -60,8 +60,8 @@ extern crate self as raft_store;
 
 pub use applied::{Applied, Refusal};
 pub use clock::machine::{MachineClock, Reading, SystemClock};
-pub use cluster_proto::{command, settings};
-pub use command::{Command, CommandBatch, CommandBody};
+pub use cluster_proto::command::{Command, CommandBatch, CommandBody};
+pub use cluster_proto::settings::{ClusterSettings, SettingsChange};
 pub use effect::Effect;
 pub use group::ControlGroup;
 pub use leadership::{LED_WITHIN, Leadership, Positions};
@@ -71,5 +71,4 @@ pub use options::Options;
 pub use proposer::ProposeError;
 pub use reads::ReadError;
 pub use replicas::{Agreement, Replica, Silent, Standing};
-pub use settings::{ClusterSettings, SettingsChange};
 pub use tables::Tables;

@@ -1,4 +1,4 @@
-//! What `raft-store` needs of the network: calls with opaque bodies between control nodes. `node` provides it over
+//! What `raft-store` needs of the network: calls with opaque bodies between control nodes. `control` provides it over
 //! QUIC; openraft stays in here.
 
 use std::{fmt, future::Future, pin::Pin, time::Duration};

@@ -9,11 +9,9 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 use cluster_proto::{
     AppId, Audience, DropReason, Outcome, PushId, PushKind, Qos, Sample, State, TerminalId, TerminalNo,
     TerminalSet,
-};
-use raft_store::{
-    Applied, CommandBody, Refusal,
     command::{AcceptPush, NewTerminal},
 };
+use raft_store::{Applied, CommandBody, Refusal};
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
 use world::{
     DAY_MS,

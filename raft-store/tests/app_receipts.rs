@@ -8,11 +8,11 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use cluster_proto::{
     AppId, AppReceipt, Audience, Outcome, PushId, PushKind, State, TerminalNo, TerminalSet,
+    command::{AcceptPush, IdempotencyKey, NewTerminal},
     link::{AppReceipts, PushName},
 };
 use raft_store::{
     Applied, CommandBody,
-    command::{AcceptPush, IdempotencyKey, NewTerminal},
     receipts::{PageLimits, ReceiptKind},
 };
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};

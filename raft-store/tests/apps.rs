@@ -6,11 +6,12 @@ mod world;
 use std::collections::BTreeSet;
 
 use cluster_proto::{
-    AppId, Audience, DropReason, Level, Outcome, PushKind, State, TerminalNo, TerminalSet, Will, link::Lane,
+    AppId, Audience, DropReason, Level, Outcome, PushKind, State, TerminalNo, TerminalSet, Will,
+    command::{AcceptPush, LabelChange, NewTerminal, OpenSession, QuotaChange, Quotas},
+    link::Lane,
 };
 use raft_store::{
     Applied, Command, CommandBody, Effect, Refusal,
-    command::{AcceptPush, LabelChange, NewTerminal, OpenSession, QuotaChange, Quotas},
     tables::{self, TablesOptions},
 };
 use world::{

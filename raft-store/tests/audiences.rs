@@ -5,10 +5,11 @@ mod world;
 
 use cluster_proto::{
     AppId, Audience, DropReason, Level, Outcome, PushId, PushKind, Qos, State, TerminalNo, TerminalSet,
+    command::Holder,
     limits::{SMALL_AUDIENCE_MAX, subscriptions_per_session_max},
     link::{Receipt, Subscription, SubscriptionOptions, WillFate},
 };
-use raft_store::{Applied, CommandBody, Effect, Refusal, command::Holder};
+use raft_store::{Applied, CommandBody, Effect, Refusal};
 use world::{
     id,
     store::{Store, bind_no, open, set, terminals},

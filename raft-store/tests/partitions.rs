@@ -3,12 +3,11 @@
 
 mod world;
 
-use cluster_proto::{AppId, Audience, Partition, PushId, PushKind, State};
-use raft_store::{
-    Applied, ClusterSettings, CommandBody,
+use cluster_proto::{
+    AppId, Audience, Partition, PushId, PushKind, State,
     command::{Pace, ReleasePlan},
-    receipts::PageLimits,
 };
+use raft_store::{Applied, ClusterSettings, CommandBody, receipts::PageLimits};
 use world::{
     message,
     store::{Store, accept, bind_no, create},

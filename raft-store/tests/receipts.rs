@@ -7,11 +7,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use cluster_proto::{
-    AppId, Audience, Level, Outcome, PushId, PushKind, State, TerminalNo, TerminalSet, link::Receipt,
+    AppId, Audience, Level, Outcome, PushId, PushKind, State, TerminalNo, TerminalSet,
+    command::{Quotas, Webhook},
+    link::Receipt,
 };
 use raft_store::{
     Applied, ClusterSettings, Command, CommandBatch, CommandBody, Refusal,
-    command::{Quotas, Webhook},
     receipts::{PageLimits, ReceiptCursor, ReceiptDelta, ReceiptKind, ReceiptRow},
     tables::{self, EntryPosition, Tables, TablesOptions, WebhookRecord},
 };

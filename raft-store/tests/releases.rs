@@ -5,11 +5,11 @@ mod world;
 
 use std::collections::BTreeSet;
 
-use cluster_proto::{AppId, Audience, DropReason, Outcome, PushId, PushKind, State, TerminalNo};
-use raft_store::{
-    Applied, CommandBody,
+use cluster_proto::{
+    AppId, Audience, DropReason, Outcome, PushId, PushKind, State, TerminalNo,
     command::{AcceptPush, Pace, PushOptions, ReleasePlan},
 };
+use raft_store::{Applied, CommandBody};
 use world::{
     message,
     store::{Store, accept, set},

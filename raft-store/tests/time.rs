@@ -3,11 +3,11 @@
 
 mod world;
 
-use cluster_proto::{AppId, Audience, Level, PushId, PushKind, TerminalNo};
-use raft_store::{
-    Applied, ClusterSettings, CommandBody, Effect,
+use cluster_proto::{
+    AppId, Audience, Level, PushId, PushKind, TerminalNo,
     command::{AcceptPush, Pace, PushOptions, ReleasePlan},
 };
+use raft_store::{Applied, ClusterSettings, CommandBody, Effect};
 use world::{
     message,
     store::{Store, accept, set},

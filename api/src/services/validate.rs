@@ -5,10 +5,10 @@ use std::{fmt::Display, time::Duration};
 use cluster_proto::{
     TerminalId, admin,
     audience::{check_alias, check_tag_key, check_tag_value},
+    command::{LabelChange, NewTerminal},
     limits::{TAGS_MAX, TERMINALS_PER_CALL_MAX},
 };
 use fabric_core::subscriptions::{Filter, filter::validate_filter};
-use raft_store::command::{LabelChange, NewTerminal};
 use tonic::Status;
 
 use crate::reason::Reason;

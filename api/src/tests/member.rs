@@ -12,15 +12,13 @@ use std::{
 
 use cluster_proto::{
     AppId, NodeId, Outcome, PushId, TerminalNo, TerminalSet,
+    command::QuotaChange,
     credential::SigningKey,
     link::{NodeAddresses, Receipt},
 };
 use control::{ControlHandle, Settings};
 use net::tokens::Keyring;
-use raft_store::{
-    Applied, Command, CommandBody, ControlGroup, MachineClock, Options, Reading, SystemClock,
-    command::QuotaChange,
-};
+use raft_store::{Applied, Command, CommandBody, ControlGroup, MachineClock, Options, Reading, SystemClock};
 use tempfile::TempDir;
 use tokio::runtime::Handle;
 

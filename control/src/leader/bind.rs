@@ -9,6 +9,7 @@
 
 use cluster_proto::{
     AppId, Incarnation, Level, SessionId, TerminalId, TerminalNo,
+    command::{Holder, OpenSession},
     limits::{FRAME_LEN_MAX, SUBSCRIPTIONS_PER_PART_MAX},
     link::{
         Bind, Bound, Outbound, OutboundStage, RefuseReason, SessionReplyBody, Subscription, UnbindReason,
@@ -16,11 +17,7 @@ use cluster_proto::{
     },
 };
 use fabric_core::link::{Binding, Handed, Who};
-use raft_store::{
-    Applied, Command, CommandBody, ProposeError, Refusal, Tables,
-    command::{Holder, OpenSession},
-    tables::Standing,
-};
+use raft_store::{Applied, Command, CommandBody, ProposeError, Refusal, Tables, tables::Standing};
 
 use super::{
     bind_queue::{Asked, BindQueue, Job, Key, Stage},

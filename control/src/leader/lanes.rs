@@ -4,15 +4,13 @@ use std::collections::BTreeMap;
 
 use cluster_proto::{
     AppId, Audience, Epoch, NodeId, SessionId, TerminalId, TerminalNo,
+    command::{AcceptPush, Holder, PushOptions},
     link::{
         Committed, Lane, Origin, Publish, PublishBody, PublishOutcome, Published, Receipts, RefuseReason,
         Subscribe, Unsubscribe,
     },
 };
-use raft_store::{
-    Applied, ClusterSettings, Command, CommandBody, Refusal, Tables,
-    command::{AcceptPush, Holder, PushOptions},
-};
+use raft_store::{Applied, ClusterSettings, Command, CommandBody, Refusal, Tables};
 
 use super::{
     context::Context,

@@ -2,12 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use cluster_proto::{AppId, Level, link::LeaderControl};
+use cluster_proto::{AppId, Level, command::Quotas, link::LeaderControl};
 use fabric_core::{
     link::Presence,
     token_bucket::{Rate, TokenBucket},
 };
-use raft_store::command::Quotas;
 
 use super::{context::Context, edges::Edges};
 

@@ -2,10 +2,11 @@
 
 use cluster_proto::{
     AppId, TerminalId, TerminalNo,
+    command::Holder,
     link::{SessionReplyBody, Unbind, UnbindReason},
 };
 use fabric_core::link::{Binding, Who};
-use raft_store::{Command, CommandBody, command::Holder};
+use raft_store::{Command, CommandBody};
 
 use super::{
     context::Context,

@@ -6,11 +6,11 @@ use std::path::{Path, PathBuf};
 use cluster_proto::{
     AppId, Audience, Incarnation, Message, MessageProperties, NodeId, Outcome, PushId, PushKind, Qos,
     TerminalSet,
+    command::{AcceptPush, PushOptions},
     link::{Lane, Origin, Receipt},
 };
 use raft_store::{
     Applied, Command, CommandBatch, CommandBody,
-    command::{AcceptPush, PushOptions},
     tables::{self, EntryPosition, StateMachine, Tables, TablesOptions},
 };
 

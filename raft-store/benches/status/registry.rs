@@ -1,7 +1,7 @@
 //! The registry: terminals with four tags each.
 
-use cluster_proto::{Audience, TerminalId};
-use raft_store::{Command, CommandBody, command::NewTerminal};
+use cluster_proto::{Audience, TerminalId, command::NewTerminal};
+use raft_store::{Command, CommandBody};
 
 use crate::{
     Result,

@@ -2,12 +2,10 @@
 
 use cluster_proto::{
     Incarnation, NodeId, Qos, TerminalId,
+    command::{Holder, OpenSession},
     link::{Subscription, SubscriptionOptions, WillFate},
 };
-use raft_store::{
-    Command, CommandBody,
-    command::{Holder, OpenSession},
-};
+use raft_store::{Command, CommandBody};
 
 use crate::{
     Result,

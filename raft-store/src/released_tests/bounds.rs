@@ -5,6 +5,7 @@
 
 use cluster_proto::{
     AppId, Audience, Level, Outcome, PushId, PushKind, Qos, TerminalNo, TerminalSet, Will,
+    command::{AcceptPush, LabelChange, OnLow, OpenSession, Pace, PushOptions, ReleasePlan, Stage},
     limits::{
         PUSH_TTL_MAX, SEEN_DAYS_MAX, SMALL_AUDIENCE_MAX, TAGS_MAX, TOPIC_LEN_MAX, TOPIC_LEVELS_MAX,
         subscriptions_per_session_max,
@@ -20,10 +21,7 @@ use super::{
         store::{Store, accept, bind_no, open, set, subscribe, terminals, will},
     },
 };
-use crate::{
-    Command, CommandBody,
-    command::{AcceptPush, LabelChange, OnLow, OpenSession, Pace, PushOptions, ReleasePlan, Stage},
-};
+use crate::{Command, CommandBody};
 
 /// In one block, and enough that an eighth of them is over the most that may be pending in a sparse one.
 const TERMINALS: u32 = 8_300;

@@ -13,12 +13,12 @@ use super::{
         db::{self, Db, Incoming},
         error::{OpenError, StoreError},
         handle::Tables,
-        keys, lock,
+        keys,
         position::{EntryPosition, Position},
         txn::Txn,
     },
 };
-use crate::{Applied, CommandBatch, Effect};
+use crate::{Applied, CommandBatch, Effect, mutex::lock};
 
 /// Opens the tables under `path`, creating them if there are none.
 pub fn open(path: &Path, options: TablesOptions) -> Result<(Tables, StateMachine), OpenError> {

@@ -17,12 +17,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_proto::{
     AppId, DropReason, State, TerminalId, TerminalNo, TerminalSet,
+    command::{NewTerminal, Quotas},
     limits::SEEN_DAYS_MAX,
     link::{Lane, Origin},
 };
 use raft_store::{
     Applied, ClusterSettings, Command, CommandBody, Refusal,
-    command::{NewTerminal, Quotas},
     tables::{self, TablesOptions},
 };
 use rand::Rng as _;

@@ -2,8 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cluster_proto::{TerminalId, TerminalNo};
-use raft_store::command::{LabelChange, NewTerminal};
+use cluster_proto::{
+    TerminalId, TerminalNo,
+    command::{LabelChange, NewTerminal},
+};
 
 use crate::world::audience::Labels;
 

@@ -5,15 +5,12 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 use cluster_proto::{
     AppId, Audience, DropReason, Message, Outcome, PushId, PushKind, Qos, State, TerminalId, TerminalNo,
     TerminalSet, Will,
+    command::{AcceptPush, IdempotencyKey, ReleasePlan},
     limits::SMALL_AUDIENCE_MAX,
     link::{Origin, Receipt},
 };
 use fabric_core::subscriptions::filter;
-use raft_store::{
-    Applied, Refusal,
-    command::{AcceptPush, IdempotencyKey, ReleasePlan},
-    tables::Withdrawn,
-};
+use raft_store::{Applied, Refusal, tables::Withdrawn};
 
 use crate::{
     Model, QUOTA, WILL_TTL_MS,

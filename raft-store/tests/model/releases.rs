@@ -2,12 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use cluster_proto::{AppId, PushId, Sample, State, TerminalNo};
-use raft_store::{
-    Applied, Refusal,
+use cluster_proto::{
+    AppId, PushId, Sample, State, TerminalNo,
     command::{OnLow, Pace, ReleasePlan},
-    tables::ReleasePhase,
 };
+use raft_store::{Applied, Refusal, tables::ReleasePhase};
 
 use crate::{Model, pushes::Push};
 

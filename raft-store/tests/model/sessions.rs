@@ -4,12 +4,10 @@ use std::collections::BTreeMap;
 
 use cluster_proto::{
     PushId, Qos, SessionId, TerminalId, TerminalNo, Will,
+    command::{Holder, OpenSession},
     link::{Subscription, SubscriptionOptions, Unacknowledged, WillFate},
 };
-use raft_store::{
-    Applied, Refusal,
-    command::{Holder, OpenSession},
-};
+use raft_store::{Applied, Refusal};
 
 use crate::{Model, exchanges::Delivery};
 

@@ -2,12 +2,10 @@
 
 use cluster_proto::{
     AppId, Incarnation, LeaderMs, Message, NodeId, Outcome, PushId, PushKind, State, TerminalNo,
+    command::{Holder, OpenSession},
     link::{Lane, OutboundStage, Step, Unacknowledged, WillFate},
 };
-use raft_store::{
-    Applied, CommandBody, Refusal,
-    command::{Holder, OpenSession},
-};
+use raft_store::{Applied, CommandBody, Refusal};
 
 use crate::world::{
     message,
@@ -410,7 +408,7 @@ fn what_a_connection_says_of_exchanges_after_it_lost_the_session_is_void() {
     assert_eq!(store.publish_exactly_once(&old, "a", 6), stale);
     assert_eq!(resume(&mut store, 1).inbound, [5]);
     // As a command of nobody's connection.
-    let accept = raft_store::command::AcceptPush {
+    let accept = cluster_proto::command::AcceptPush {
         exchange: Some(cluster_proto::link::Inbound { no: store.no(&new), bind_no: 1, packet_id: 7 }),
         ..crate::world::store::accept(message(PushKind::Topic, "a", None), cluster_proto::Audience::Topic)
     };

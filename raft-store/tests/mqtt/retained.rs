@@ -5,12 +5,11 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use cluster_proto::{
     AppId, Audience, LeaderMs, Message, PushId, PushKind, Qos,
+    command::AcceptPush,
     limits::{PAYLOAD_LEN_MAX, RETAINED_PAGE_LEN_MAX},
 };
 use fabric_core::subscriptions::filter;
-use raft_store::{
-    Applied, ClusterSettings, Command, CommandBody, Refusal, command::AcceptPush, tables::RetainedPage,
-};
+use raft_store::{Applied, ClusterSettings, Command, CommandBody, Refusal, tables::RetainedPage};
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
 
 use crate::world::{

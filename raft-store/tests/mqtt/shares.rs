@@ -2,14 +2,11 @@
 
 use cluster_proto::{
     AppId, DropReason, Level, PushId, Qos, State, TerminalId, TerminalNo,
+    command::{Holder, NewTerminal, OpenSession},
     limits::{TERMINAL_ID_LEN_MAX, subscriptions_per_session_max},
     link::{Subscription, SubscriptionOptions, WillFate},
 };
-use raft_store::{
-    Applied, ClusterSettings, CommandBody, Refusal,
-    command::{Holder, NewTerminal, OpenSession},
-    tables::TablesOptions,
-};
+use raft_store::{Applied, ClusterSettings, CommandBody, Refusal, tables::TablesOptions};
 
 use crate::world::store::{Store, bind_no, create, open, set};
 

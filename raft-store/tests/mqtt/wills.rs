@@ -1,10 +1,11 @@
 //! Wills (MQTT section 3.1.2.5).
 
-use cluster_proto::{Incarnation, Message, NodeId, PushId, Qos, Will, link::WillFate};
-use raft_store::{
-    ClusterSettings, Command, CommandBody, Effect,
+use cluster_proto::{
+    Incarnation, Message, NodeId, PushId, Qos, Will,
     command::{Holder, NewTerminal, OpenSession},
+    link::WillFate,
 };
+use raft_store::{ClusterSettings, Command, CommandBody, Effect};
 
 use crate::world::{
     id, message,

@@ -14,12 +14,12 @@ use std::{
 use bytes::Bytes;
 use cluster_proto::{
     AppId, Audience, Level, Message, MessageProperties, NodeId, PushKind, Qos,
+    command::{AcceptPush, PushOptions},
     link::NodeAddresses,
     raft_rpc::{ClusterId, RaftCall},
 };
 use raft_store::{
     Applied, Command, CommandBody, ControlGroup, Leadership, OpenError, Options, Positions, ProposeError,
-    command::{AcceptPush, PushOptions},
     tables::Position,
     transport::{BoxFuture, SnapshotStream, Transport, TransportError},
 };

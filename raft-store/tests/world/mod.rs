@@ -12,14 +12,14 @@ use std::collections::BTreeMap;
 use cluster_proto::{
     AppId, Audience, DropReason, Incarnation, Message, MessageProperties, NodeId, Outcome, PushId, PushKind,
     Qos, State, TerminalId, TerminalNo, TerminalSet,
-    link::{Lane, Origin, Receipt, Subscription, SubscriptionOptions, WillFate},
-};
-use raft_store::{
-    Command, CommandBatch, CommandBody,
     command::{
         AcceptPush, Holder, IdempotencyKey, LabelChange, NewTerminal, OnLow, OpenSession, Pace, PushOptions,
         QuotaChange, Quotas, ReleasePlan, Stage,
     },
+    link::{Lane, Origin, Receipt, Subscription, SubscriptionOptions, WillFate},
+};
+use raft_store::{
+    Command, CommandBatch, CommandBody,
     tables::{EntryPosition, Tables},
 };
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};

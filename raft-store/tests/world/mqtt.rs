@@ -3,9 +3,9 @@
 use bytes::Bytes;
 use cluster_proto::{
     Message, PushId, PushKind, TerminalId, Will,
+    command::Holder,
     link::{ExchangeStep, Inbound, Lane, Step, Unacknowledged},
 };
-use raft_store::command::Holder;
 use rand::{Rng as _, seq::IndexedRandom as _};
 
 use super::{Generator, TOPICS, message};

@@ -2,16 +2,14 @@
 
 use cluster_proto::{
     AppId, AppReceipt, Audience, Level, Message, PushId, PushKind, Qos, TerminalNo,
+    command::{
+        Holder, NewTerminal, OnLow, OpenSession, Pace, QuotaChange, Quotas, ReleasePlan, Stage, Webhook,
+    },
+    credential::SigningKey,
     link::{AppReceipts, Lane, PushName, Subscription, SubscriptionOptions},
 };
 use raft_store::{
-    ClusterSettings, Command, CommandBody, SettingsChange,
-    command::{
-        Holder, NewTerminal, OnLow, OpenSession, Pace, QuotaChange, Quotas, ReleasePlan, SigningKey, Stage,
-        Webhook,
-    },
-    receipts::ReceiptCursor,
-    tables::ReleasePhase,
+    ClusterSettings, Command, CommandBody, SettingsChange, receipts::ReceiptCursor, tables::ReleasePhase,
 };
 use rand::{Rng as _, seq::IndexedRandom as _};
 

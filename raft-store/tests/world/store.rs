@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use cluster_proto::{
     AppId, Audience, Incarnation, NodeId, Outcome, Partition, PushId, PushKind, Qos, State, TerminalId,
     TerminalNo, TerminalSet, Will,
+    command::{AcceptPush, Holder, NewTerminal, OpenSession, PushOptions, Quotas},
     link::{
         ExchangeStep, Inbound, Lane, Origin, Outbound, OutboundStage, Receipt, Step, Subscription,
         SubscriptionOptions, Unacknowledged, WillFate,
@@ -12,7 +13,6 @@ use cluster_proto::{
 };
 use raft_store::{
     Applied, ClusterSettings, Command, CommandBatch, CommandBody, Effect,
-    command::{AcceptPush, Holder, NewTerminal, OpenSession, PushOptions, Quotas},
     tables::{self, EntryPosition, RetainedPage, StateMachine, Tables, TablesOptions},
 };
 use tempfile::TempDir;

@@ -5,15 +5,12 @@ mod webhooks;
 use cluster_proto::{
     AppId, Level,
     admin::{self, apps_server::Apps},
+    command::{QuotaChange, Quotas},
     credential::{AUDIENCE_API, ApiClaims, Scope},
     limits::subscriptions_per_session_max,
 };
 use net::tokens;
-use raft_store::{
-    Applied, CommandBody,
-    command::{QuotaChange, Quotas},
-    tables::AppRecord,
-};
+use raft_store::{Applied, CommandBody, tables::AppRecord};
 use tonic::{Request, Response, Status};
 
 use super::{

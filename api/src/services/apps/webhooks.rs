@@ -1,9 +1,8 @@
 //! `Apps/SetWebhook`, `GetWebhook`, `RemoveWebhook`.
 
-use cluster_proto::{AppId, admin};
+use cluster_proto::{AppId, admin, command::Webhook};
 use raft_store::{
     CommandBody,
-    command::Webhook,
     receipts::{PageLimits, ReceiptKind},
     tables::WebhookRecord,
 };

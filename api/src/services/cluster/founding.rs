@@ -5,13 +5,14 @@ use std::{collections::BTreeSet, time::Duration};
 use anyhow::Context as _;
 use cluster_proto::{
     Level, NodeId,
+    command::Quotas,
     credential::{AUDIENCE_API, ApiClaims, Scope, SigningKey},
     link::NodeAddresses,
 };
 use control::ControlHandle;
 use futures_util::future::try_join_all;
 use net::tokens::{self, IssueError};
-use raft_store::{Applied, Command, CommandBody, MachineClock as _, SystemClock, command::Quotas};
+use raft_store::{Applied, Command, CommandBody, MachineClock as _, SystemClock};
 use tonic::Status;
 
 use super::newcomers::check_api;

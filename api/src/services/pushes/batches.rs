@@ -10,13 +10,14 @@ use std::{
 use cluster_proto::{
     Audience, Qos, TerminalSet,
     admin::{self, PushResult},
+    command::AcceptPush,
     credential::Scope,
 };
 use futures_util::{
     future::{MaybeDone, join_all, maybe_done},
     stream::{FuturesUnordered, StreamExt as _, unfold},
 };
-use raft_store::{Applied, CommandBody, command::AcceptPush};
+use raft_store::{Applied, CommandBody};
 use tokio::{
     sync::mpsc,
     task::{Unconstrained, unconstrained},

@@ -3,12 +3,12 @@
 use cluster_proto::{
     Level, Qos,
     admin::{self, release::Pace as Asked},
+    command::{OnLow, Pace, ReleasePlan, Stage},
     limits::{SCHEDULE_AHEAD_MAX, STAGES_MAX},
 };
 use jiff::{Timestamp, Zoned};
 use raft_store::{
     Tables,
-    command::{OnLow, Pace, ReleasePlan, Stage},
     tables::{ReleasePhase, ReleaseRecord},
 };
 use tonic::Status;

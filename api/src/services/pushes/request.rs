@@ -5,11 +5,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use cluster_proto::{
     AppId, Audience, Message, MessageProperties, Qos, admin,
+    command::{AcceptPush, IdempotencyKey, PushOptions},
     limits::{IDEMPOTENCY_KEY_LEN_MAX, PAYLOAD_LEN_MAX, PROPERTIES_LEN_MAX, PUSH_TTL_NOW},
 };
 use fabric_core::subscriptions::filter::{is_sys_topic, validate_topic};
 use prost::Message as _;
-use raft_store::command::{AcceptPush, IdempotencyKey, PushOptions};
 use tonic::Status;
 use xxhash_rust::xxh3::xxh3_128;
 

@@ -1,8 +1,8 @@
 //! Terminals by expression: changed or deleted. What an expression means is resolved once, into a set of numbers;
 //! then the set is gone through in bounded steps, each of which passes over whoever is deleted meanwhile.
 
-use cluster_proto::{AppId, Audience, TerminalNo, TerminalSet, admin};
-use raft_store::{Applied, CommandBody, command::LabelChange};
+use cluster_proto::{AppId, Audience, TerminalNo, TerminalSet, admin, command::LabelChange};
+use raft_store::{Applied, CommandBody};
 use tonic::Status;
 
 use crate::{

@@ -2,12 +2,13 @@
 
 use cluster_proto::{
     AppId, TerminalId, TerminalNo, admin,
+    command::NewTerminal,
     credential::{AUDIENCE_TERMINAL, SigningKey, TerminalClaims},
 };
 use futures_util::stream::{BoxStream, StreamExt as _, unfold};
 use net::tokens;
 use prost::Message as _;
-use raft_store::{Tables, command::NewTerminal};
+use raft_store::Tables;
 use tonic::Status;
 
 use super::MESSAGE_LEN;

@@ -5,12 +5,13 @@ use std::{collections::VecDeque, pin::Pin};
 use cluster_proto::{
     AppId, TerminalNo,
     admin::{self, RegisterStreamResponse, Stop},
+    command::NewTerminal,
 };
 use futures_util::{
     FutureExt as _, StreamExt as _,
     stream::{FuturesOrdered, Stream},
 };
-use raft_store::{Applied, CommandBody, command::NewTerminal};
+use raft_store::{Applied, CommandBody};
 use tonic::Status;
 use tonic_types::ErrorInfo;
 

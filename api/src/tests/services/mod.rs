@@ -13,11 +13,12 @@ use cluster_proto::{
         self, Explanation, TargetState, apps_client::AppsClient, cluster_client::ClusterClient,
         pushes_client::PushesClient, terminals_client::TerminalsClient,
     },
+    command::QuotaChange,
     credential::Scope,
     limits::TAGS_MAX,
 };
 use net::tokens::{Keyring, public_key};
-use raft_store::{CommandBody, command::QuotaChange};
+use raft_store::CommandBody;
 use tonic::{Code, Request, Status};
 
 use super::{

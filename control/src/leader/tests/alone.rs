@@ -1,7 +1,7 @@
 //! Each machine without a leader: it is lent what it needs, and nothing else exists.
 
+use cluster_proto::command::{NewTerminal, Quotas};
 use fabric_core::link::{Binding, Who};
-use raft_store::command::{NewTerminal, Quotas};
 
 use super::*;
 use crate::leader::{

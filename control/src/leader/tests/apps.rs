@@ -1,5 +1,4 @@
-use cluster_proto::DropReason;
-use raft_store::command::QuotaChange;
+use cluster_proto::{DropReason, command::QuotaChange};
 
 use super::*;
 
@@ -170,7 +169,7 @@ fn a_deleted_app_is_removed_step_by_step_when_its_terminals_are_gone() {
     else {
         panic!("no app")
     };
-    let terminals = ["tv-1", "tv-2"].map(|id| raft_store::command::NewTerminal {
+    let terminals = ["tv-1", "tv-2"].map(|id| cluster_proto::command::NewTerminal {
         id: terminal(id),
         tags: None,
         alias: None,

@@ -1,4 +1,4 @@
-use raft_store::command::PushOptions;
+use cluster_proto::command::PushOptions;
 
 use super::*;
 

@@ -19,17 +19,16 @@ use std::collections::BTreeSet;
 
 use cluster_proto::{
     AppId, Audience, Epoch, Incarnation, Level, Message, NodeId, Outcome, PushId, PushKind, Qos, State,
-    TerminalId, TerminalNo, TerminalSet, Will, limits::OWED_PER_PULL_MAX, link::*,
+    TerminalId, TerminalNo, TerminalSet, Will, command::AcceptPush, limits::OWED_PER_PULL_MAX, link::*,
 };
 use raft_store::{
-    Applied, ClusterSettings, Command, CommandBody, ProposeError, Refusal, command::AcceptPush,
-    tables::TablesOptions,
+    Applied, ClusterSettings, Command, CommandBody, ProposeError, Refusal, tables::TablesOptions,
 };
 use tokio::sync::oneshot;
+use world::*;
 
 use super::{
     cluster::CONFIRMED_WITHIN_MS,
     edges::{EDGE_LOST_MS, EDGE_SILENT_MS, RESUME_GRACE_MS},
     *,
 };
-use world::*;

@@ -1,8 +1,8 @@
-use cluster_proto::LeaderMs;
-use raft_store::{
+use cluster_proto::{
+    LeaderMs,
     command::{OnLow, Pace, PushOptions, ReleasePlan, Stage},
-    tables::ReleasePhase,
 };
+use raft_store::tables::ReleasePhase;
 
 use super::*;
 

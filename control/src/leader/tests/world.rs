@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use cluster_proto::{
     MessageProperties,
+    command::{NewTerminal, PushOptions, Quotas},
     link::{
         After, Bind, Bound, Hello, Owed, PushDelivery, Receipt, SessionReplyBody, SessionRequestBody,
         SharedDelivery, SharedInFlight, Subscribe, Subscription, Unacknowledged, Unbind, Unsubscribe,
@@ -12,7 +13,6 @@ use cluster_proto::{
 };
 use raft_store::{
     CommandBatch, Effect,
-    command::{NewTerminal, PushOptions, Quotas},
     tables::{self, EntryPosition, StateMachine},
 };
 

@@ -1,6 +1,6 @@
 //! The keys that sign and verify credentials.
 
-use cluster_proto::{command::SigningKey, credential::PublicKey};
+use cluster_proto::credential::{PublicKey, SigningKey};
 
 use crate::{
     Applied, Effect,

@@ -3,17 +3,19 @@
 
 use cluster_proto::TerminalNo;
 
-use crate::tables::storage::{
-    blocks::BlockSets,
-    cache::{
-        owed::{Kept, KeptRows},
-        runs::{Ahead, Run},
+use crate::{
+    mutex::lock,
+    tables::storage::{
+        blocks::BlockSets,
+        cache::{
+            owed::{Kept, KeptRows},
+            runs::{Ahead, Run},
+        },
+        db::{Read as _, Steps, Visit},
+        error::StoreError,
+        keys::{self, Key},
+        view::View,
     },
-    db::{Read as _, Steps, Visit},
-    error::StoreError,
-    keys::{self, Key},
-    lock,
-    view::View,
 };
 
 /// Rows of a run. Few where assertions are on, so that tests have runs.

@@ -25,10 +25,10 @@ use super::{
     error::{OpenError, StoreError},
     fronts::Fronts,
     keys::{self, Family, Key},
-    lock, merge,
+    merge,
     value::Stored,
 };
-use crate::{disk, open::ROCKSDB_FILES};
+use crate::{disk, mutex::lock, open::ROCKSDB_FILES};
 
 const MARKER: &str = "current";
 

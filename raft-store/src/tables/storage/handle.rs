@@ -12,11 +12,11 @@ use std::{
 use super::{
     db::{Db, Snapshot},
     error::StoreError,
-    lock,
     position::Position,
     txn::Outcome,
     view::View,
 };
+use crate::mutex::lock;
 
 /// Reads of the committed tables. Cheap to clone; a read waits at most for one batch to be written.
 #[derive(Clone, Debug)]

@@ -17,9 +17,3 @@ pub(super) mod position;
 pub(super) mod txn;
 pub(super) mod value;
 pub(super) mod view;
-
-use std::sync::{Mutex, PoisonError};
-
-pub(super) fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}

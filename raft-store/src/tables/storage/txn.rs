@@ -33,11 +33,10 @@ use super::{
     db::{Db, Prefix, Read, Visit, prefix, read},
     error::StoreError,
     keys::{self, Family, Key},
-    lock,
     noted::Noted,
     value::{self, Stored},
 };
-use crate::effect::Effect;
+use crate::{effect::Effect, mutex::lock};
 
 /// One of so many changes of a stored set writes the whole set instead of what it gains, so that a read has a bounded
 /// number of parts to unite, however often a set changes before it is flushed. (A block that was not read for its changes

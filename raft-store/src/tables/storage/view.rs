@@ -16,10 +16,10 @@ use super::{
     db::{Db, Read, Visit, read, visit_rows},
     error::StoreError,
     keys::{self, Key},
-    lock,
     position::{EntryPosition, Position},
     txn::{Agreed, Outcome},
 };
+use crate::mutex::lock;
 
 /// The committed tables at one position.
 #[derive(Debug)]
