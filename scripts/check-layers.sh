@@ -1,8 +1,5 @@
 #!/usr/bin/env bash
-# The directions of dependencies (docs/ARCHITECTURE.md), read from Cargo's own metadata:
-#   node -> raft-store -> fabric-core -> cluster-proto; openraft and RocksDB in raft-store only; no runtime, socket or
-#   TLS below raft-store; chaos-tests and load-test see cluster-proto only and start the product as processes; conformance-tests uses
-#   its processes. chaos-sys, which may have unsafe code, is for chaos-tests alone.
+# The directions of dependencies between the crates (docs/ARCHITECTURE.md), read from Cargo's own metadata, and within each.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 # shellcheck source=scripts/env.sh
@@ -63,6 +60,9 @@ free edge        openraft rocksdb tonic
 free control     rumqttd tonic
 free api         rumqttd
 free raft-store  quinn tonic rustls rumqttd
+
+mapfile -t crates < <(jq -r '.packages[].manifest_path | rtrimstr("/Cargo.toml")' <<<"$metadata")
+scripts/check-modules.py "${crates[@]}" || broken=1
 
 [ "$broken" -eq 0 ] || exit 1
 echo "layers: as they should be"

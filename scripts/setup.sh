@@ -45,6 +45,7 @@ missing_packages() {
   command -v mosquitto_sub >/dev/null || echo mosquitto-clients
   command -v curl          >/dev/null || echo curl
   command -v jq            >/dev/null || echo jq
+  command -v python3       >/dev/null || echo python3
   command -v xz            >/dev/null || echo xz-utils
   command -v ip            >/dev/null || echo iproute2
 }
