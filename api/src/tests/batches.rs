@@ -122,7 +122,7 @@ async fn nothing_of_a_batch_gets_ahead_of_what_the_log_did_not_take() {
     let mut requests = vec![push("a"); 100];
     requests[..16].iter_mut().for_each(|of_first_window| of_first_window.payload = vec![0; LARGE]);
     let request = with_admin(&node.member, admin::PushBatchRequest { requests });
-    let results = client.push_batch(request).await.expect("answered").into_inner().results;
+    let results = in_time(client.push_batch(request)).await.expect("answered").into_inner().results;
     assert_eq!(codes(&results), [Code::ResourceExhausted; 100]);
 }
 

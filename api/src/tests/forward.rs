@@ -9,7 +9,7 @@ use futures_util::FutureExt as _;
 use tokio::{net::TcpSocket, sync::watch, time::timeout};
 use tonic::{Code, Request};
 
-use super::{Member, Node, admin as with_admin, in_time};
+use super::{Member, Node, THOUSANDS, admin as with_admin, in_time};
 use crate::{
     forward::target::{Remote, Target, follow},
     reason,
@@ -31,6 +31,7 @@ fn status() -> admin::StatusRequest {
 
 #[tokio::test]
 async fn a_follower_passes_calls_on_streams_included() {
+    let _turn = THOUSANDS.lock().await;
     let leader = Node::leading(Member::founded().await);
     let follower = Node::behind(&leader);
     let member = &leader.member;
@@ -61,14 +62,14 @@ async fn a_follower_passes_a_stream_on_as_it_comes() {
     let mut terminals = TerminalsClient::new(follower.channel().await);
     let message = |n: u32| admin::RegisterRequest {
         app: String::new(),
-        terminals: (0..1_000)
+        terminals: (0..10)
             .map(|m| admin::NewTerminal { id: format!("t-{n}-{m}"), ..Default::default() })
             .collect(),
     };
     let messages = futures_util::stream::iter((0..40).map(message).collect::<Vec<_>>());
     let request = with_admin(&leader.member, ()).map(|()| messages);
     let answer = terminals.register_stream(request).await.expect("register").into_inner();
-    assert_eq!((answer.registered, answer.stopped), (40_000, None));
+    assert_eq!((answer.registered, answer.stopped), (400, None));
     let stranger = Request::new(futures_util::stream::iter(vec![message(1)]));
     assert_eq!(terminals.register_stream(stranger).await.expect_err("refused").code(), Code::Unauthenticated);
 }

@@ -67,6 +67,10 @@ async fn eventually(mut holds: impl AsyncFnMut() -> bool) {
     .await;
 }
 
+/// Tests with thousands of terminals take turns: on a busy machine, applying them side by side takes longer than the log
+/// waits for an entry.
+static THOUSANDS: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+
 /// A runtime whose tasks are gone when it is dropped: none may hold the tables when their directory goes.
 struct Threads(Option<runtime::Runtime>);
 

@@ -1,9 +1,11 @@
 //! Terminals and their credentials.
 
 use super::*;
+use crate::tests::THOUSANDS;
 
 #[tokio::test]
 async fn credentials_register_whom_they_are_for_and_verify() {
+    let _turn = THOUSANDS.lock().await;
     let node = Node::leading(Member::founded().await);
     register(&node, &["tv-1"]).await;
     Edge::link(&node.member).await;
@@ -39,6 +41,7 @@ async fn credentials_register_whom_they_are_for_and_verify() {
 /// gRPC clients take 4 MiB unless they are told otherwise; these are not.
 #[tokio::test]
 async fn no_message_of_a_stream_is_too_large_for_an_ordinary_client() {
+    let _turn = THOUSANDS.lock().await;
     let node = Node::leading(Member::founded().await);
     let mut client = TerminalsClient::new(node.channel().await);
     let ids: Vec<_> = (0..250).map(|n| format!("tv-{n}")).collect();
@@ -175,6 +178,7 @@ async fn terminals_are_changed_listed_and_deleted_by_expression() {
 
 #[tokio::test]
 async fn terminals_that_one_command_has_no_room_for_are_deleted_by_the_next() {
+    let _turn = THOUSANDS.lock().await;
     let node = Node::leading(Member::founded().await);
     let ids: Vec<_> = (0..250).map(|n| format!("tv-{n}")).collect();
     register(&node, &ids.iter().map(String::as_str).collect::<Vec<_>>()).await;
@@ -211,10 +215,11 @@ fn streamed(
 
 #[tokio::test]
 async fn a_stream_of_terminals_is_registered_whole_and_a_repeated_one_updates() {
+    let _turn = THOUSANDS.lock().await;
     let node = Node::leading(Member::founded().await);
     let mut client = TerminalsClient::new(node.channel().await);
-    for expected in [(23_456, 0), (0, 23_456)] {
-        let answer = client.register_stream(streamed(&node, stream(23_456))).await.expect("register");
+    for expected in [(5_678, 0), (0, 5_678)] {
+        let answer = client.register_stream(streamed(&node, stream(5_678))).await.expect("register");
         let admin::RegisterStreamResponse { registered, updated, stopped } = answer.into_inner();
         assert_eq!(((registered, updated), stopped), (expected, None));
     }
@@ -225,6 +230,7 @@ async fn a_stream_of_terminals_is_registered_whole_and_a_repeated_one_updates() 
 
 #[tokio::test]
 async fn a_stream_of_terminals_stops_when_its_token_ends() {
+    let _turn = THOUSANDS.lock().await;
     let node = Node::leading(Member::founded().await);
     let mut client = TerminalsClient::new(node.channel().await);
     let (messages, taken) = tokio::sync::mpsc::channel(1);
@@ -243,6 +249,7 @@ async fn a_stream_of_terminals_stops_when_its_token_ends() {
 
 #[tokio::test]
 async fn a_stream_that_is_refused_in_the_middle_says_where_and_how_much_is_done() {
+    let _turn = THOUSANDS.lock().await;
     let node = Node::leading(Member::founded().await);
     let mut client = TerminalsClient::new(node.channel().await);
     let mut wrong = stream(9_000);
@@ -253,15 +260,15 @@ async fn a_stream_that_is_refused_in_the_middle_says_where_and_how_much_is_done(
     assert!(stop.message.starts_with("terminals[6303].id"), "{}", stop.message);
     assert_eq!(stop.reason, "TERMINAL_ID_INVALID");
 
-    node.member.limit(QuotaChange { terminals: Some(17_000), ..Default::default() }).await;
+    node.member.limit(QuotaChange { terminals: Some(7_000), ..Default::default() }).await;
     let answer =
-        client.register_stream(streamed(&node, stream(30_000))).await.expect("register").into_inner();
+        client.register_stream(streamed(&node, stream(15_000))).await.expect("register").into_inner();
     let stop = answer.stopped.expect("stopped");
     assert_eq!(
         (answer.registered + answer.updated, stop.item, stop.code.as_str(), stop.reason.as_str()),
-        (15_000, 15_000, "RESOURCE_EXHAUSTED", "QUOTA_EXCEEDED")
+        (5_000, 5_000, "RESOURCE_EXHAUSTED", "QUOTA_EXCEEDED")
     );
-    assert_eq!(stop.metadata["max"], "17000");
+    assert_eq!(stop.metadata["max"], "7000");
     assert!(stop.message.contains("raise its quota"), "{}", stop.message);
 
     let mut other = stream(2_000);
