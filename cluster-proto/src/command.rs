@@ -197,7 +197,7 @@ pub enum CommandBody {
         /// Which.
         push: PushId,
     },
-    /// Goes on with the release of a push that is held; the next stage follows whatever the share.
+    /// Goes on with the release of a push that is held; the next stage follows whatever the fraction.
     ResumePush {
         /// The app it must belong to.
         app: AppId,
@@ -578,7 +578,7 @@ pub enum Pace {
         /// What happens if it went badly.
         on_low: OnLow,
     },
-    /// The same, where [`Stage::delivered_min`] is a share of those who could have got it, not of all released.
+    /// The same, where [`Stage::delivered_min`] is a fraction of those who could have got it, not of all released.
     StagesOfReached {
         /// As above.
         stages: Vec<Stage>,
@@ -594,7 +594,7 @@ pub struct Stage {
     pub upto: u16,
     /// Milliseconds until it is looked at how many have it.
     pub wait_ms: u64,
-    /// The next stage follows if at least this share of all released have acknowledged by then, in hundredths of a
+    /// The next stage follows if at least this fraction of all released have acknowledged by then, in hundredths of a
     /// percent.
     pub delivered_min: u16,
 }

@@ -17,7 +17,7 @@ pub const RELEASED: &[(u32, &[u8])] = include!(concat!(env!("OUT_DIR"), "/releas
 pub struct Level(u32);
 
 impl Level {
-    /// Version 0.1.0 (commit 8449918), which did not know levels: the version that it gave to its tables.
+    /// Version 0.1.0 (commit 8449918), which did not know levels: the format number that it gave to its tables.
     pub const FIRST: Self = Self(6);
     /// The log raises levels and holds the settings of the cluster; control nodes compare their tables.
     pub const SETTINGS: Self = Self(7);
@@ -73,7 +73,7 @@ mod tests {
     use crate::{link, raft_rpc};
 
     #[test]
-    fn the_first_level_speaks_the_protocols_of_the_first_release() {
+    fn the_first_level_speaks_the_protocols_of_the_first_version() {
         assert_eq!(raft_rpc::alpn(Level::FIRST), b"carillon-raft/1");
         assert_eq!(link::alpn(Level::FIRST), b"carillon-link/3");
         assert_eq!(raft_rpc::alpn(Level::SETTINGS), b"carillon-raft/7");

@@ -181,7 +181,7 @@ mod tests {
 
     /// Callers keep them.
     #[test]
-    fn cursors_of_the_first_release_lead_where_they_led() {
+    fn cursors_of_the_first_version_lead_where_they_led() {
         let deltas = ReceiptCursor::deltas(AppId(1), 300, 2).skipping(500);
         let coalescing = ReceiptCursor::coalescing(AppId(7), 300, PushId(9), PushId(8), 3);
         for (text, place) in

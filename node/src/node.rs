@@ -1,8 +1,8 @@
 //! Puts the parts of one node together: what starts in which order, and how it stops.
 //!
 //! ```text
-//!  start:  certificates ► QUIC ► control group ► leader's actor ► API ► edge ► ready
-//!  stop:   not ready ► edge drains ► API ► leadership handed over, storage closed ► QUIC
+//!  start:  certificates ► QUIC ► control group ► leader's actor ► API, webhooks ► edge ► ready
+//!  stop:   not ready ► edge drains ► API, webhooks ► leadership handed over, storage closed ► QUIC
 //! ```
 
 mod api_server;

@@ -17,7 +17,7 @@ use world::{
     DAY_MS,
     audience::{Facts, Labels, TAGS, expression, labels, meant},
     id, message,
-    store::{Store, accept, bind_no, create, set, terminals},
+    store::{Store, accept, connection, create, set, terminals},
 };
 
 /// The topic of every push.
@@ -122,7 +122,7 @@ impl World {
     fn subscribe(&mut self) {
         for _ in 0..120 {
             let n = self.rng.random_range(0..self.registered + 60);
-            let holder = bind_no(n, 1, 1);
+            let holder = connection(n, 1, 1);
             let filter = *FILTERS.choose(&mut self.rng).unwrap();
             let qos = *[Qos::AtMostOnce, Qos::AtLeastOnce].choose(&mut self.rng).unwrap();
             let no = self.store.subscribe_with(&holder, filter, qos).no;
@@ -133,7 +133,7 @@ impl World {
                 self.subscribers.insert(no.0, matching.map(|held| held.qos).max() == Some(Qos::AtMostOnce));
             }
         }
-        self.store.subscribe(&bind_no(1, 1, 1), "$share/g/a/+");
+        self.store.subscribe(&connection(1, 1, 1), "$share/g/a/+");
         let group = self.store.tables.shares_matching(AppId::DEFAULT, TOPIC)[0];
         self.subscribers.insert(group.0, false);
     }

@@ -16,7 +16,7 @@ use raft_store::{
 };
 use world::{
     DAY_MS, Generator, id, message,
-    store::{Store, accept, bind_no, create, open, set, terminals, will},
+    store::{Store, accept, connection, create, open, set, terminals, will},
 };
 
 const OTHER: AppId = AppId(2);
@@ -129,7 +129,7 @@ fn nothing_of_a_deleted_app_is_accepted_and_its_terminals_are_told() {
         matches!(effect, Effect::Revoked { app: OTHER, terminal: None, issued_until: u64::MAX })
     };
     assert!(store.effects.iter().any(is_revoked));
-    let mut holder = bind_no(1, 1, 1);
+    let mut holder = connection(1, 1, 1);
     holder.app = OTHER;
     for body in [
         register(),
@@ -190,7 +190,7 @@ fn pushes_are_refused_over_the_stored_bytes_until_some_are_purged() {
     assert_eq!(store.apply(push()), refused);
     // One that is kept for nobody takes no room, and a retained one does.
     let published = accept(message(PushKind::Topic, "nobody", None), Audience::Topic);
-    let holder = bind_no(1, 1, 1);
+    let holder = connection(1, 1, 1);
     let answer = store.lane(&holder, Lane::Publish, CommandBody::AcceptPush(published));
     assert!(matches!(answer, Applied::Accepted { audience: 0, .. }), "{answer:?}");
     let retained = cluster_proto::Message { retain: true, ..message(PushKind::Topic, "kept", None) };
@@ -244,11 +244,11 @@ fn terminals_owed_too_much_for_one_entry_are_deleted_in_steps_and_each_as_a_whol
 fn a_deleted_terminal_is_settled_everywhere_and_nothing_said_of_it_later_counts() {
     let mut store = Store::new();
     store.register(200);
-    let holder = bind_no(0, 1, 1);
+    let holder = connection(0, 1, 1);
     let no = store.connect(OpenSession { will: Some(will("a", 0)), ..open(&holder, 60) }).no;
     store.subscribe(&holder, "a");
     store.subscribe(&holder, "$share/g/a");
-    store.subscribe(&bind_no(1, 1, 2), "a");
+    store.subscribe(&connection(1, 1, 2), "a");
     let small = store.push(PushKind::Identity, Audience::Terminals(terminals(0..3)));
     let broad = store.push(PushKind::Identity, Audience::All);
     let topic = store.publish("a");

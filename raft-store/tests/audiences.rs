@@ -12,11 +12,11 @@ use cluster_proto::{
 use raft_store::{Applied, CommandBody, Effect, Refusal};
 use world::{
     id,
-    store::{Store, bind_no, open, set, terminals},
+    store::{Store, connection, open, set, terminals},
 };
 
 fn holder(n: u32) -> Holder {
-    bind_no(n, 1, 1)
+    connection(n, 1, 1)
 }
 
 fn end(store: &mut Store, n: u32) {
@@ -297,7 +297,7 @@ fn session_expiry_stops_at_its_bound_of_rows_and_ends_each_session_as_a_whole() 
 #[test]
 fn an_older_connection_cannot_take_a_session_back() {
     let mut store = Store::new();
-    let open = |number| CommandBody::OpenSession(open(&bind_no(1, 1, number), 60));
+    let open = |number| CommandBody::OpenSession(open(&connection(1, 1, number), 60));
     store.apply(open(5));
     assert_eq!(store.apply(open(4)), Applied::Refused(Refusal::Stale));
     assert!(

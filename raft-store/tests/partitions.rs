@@ -10,7 +10,7 @@ use cluster_proto::{
 use raft_store::{Applied, ClusterSettings, CommandBody, receipts::PageLimits};
 use world::{
     message,
-    store::{Store, accept, bind_no, create},
+    store::{Store, accept, connection, create},
 };
 
 const PARTITION: Partition = Partition(3);
@@ -40,7 +40,7 @@ fn pushes_and_waves_have_ids_of_their_partition() {
 
 #[test]
 fn a_purge_keeps_the_lent_numbers_and_receipts_of_the_pushes_that_are_left() {
-    let (mut store, client) = (store(), bind_no(1, 1, 1));
+    let (mut store, client) = (store(), connection(1, 1, 1));
     let begin = store.tables.receipts_begin(AppId::DEFAULT);
     let no = store.subscribe(&client, "a").no;
     let (first, second) = (store.publish("a"), store.publish("a"));

@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn what_no_release_knows_is_answered_as_ever() {
+    fn what_no_version_knows_is_answered_as_ever() {
         assert_eq!(unknown(&earlier(), PUSH, &staged(77).encode_to_vec()), None);
         // Field 1000, a varint; then bytes that are no message; then a method that does not exist.
         assert_eq!(unknown(&earlier(), PUSH, &[0xc0, 0x3e, 1]), None);
@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn methods_of_the_first_release_are_not_new() {
+    fn methods_of_the_first_version_are_not_new() {
         assert!(!is_new(PUSH));
         assert!(is_new("/carillon.v1.Cluster/GetSettings"));
     }

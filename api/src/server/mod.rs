@@ -129,7 +129,7 @@ impl Server {
     /// Accepts nothing new and lets calls in flight finish for a while. Those that last longer end with the process, and hold
     /// up nobody until then.
     pub async fn stop(self) {
-        let Self { stop, mut serving, .. } = self;
+        let Self { stop, mut serving, _tasks, .. } = self;
         // Nobody to tell: it has ended by itself.
         let _ = stop.send(());
         if tokio::time::timeout(STOP_WITHIN, &mut serving).await.is_err() {

@@ -16,8 +16,6 @@ pub enum Condition {
     Leader,
     /// The edge is linked to the leader.
     Link,
-    /// The data directory takes writes.
-    Storage,
     /// The control member's tables are those of the others.
     Tables,
     /// It is not for certificates that it reaches no leader.

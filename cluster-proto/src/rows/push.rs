@@ -69,7 +69,7 @@ pub enum ReleasePhase {
     Waiting,
     /// Somebody holds it.
     Held,
-    /// Too few had acknowledged: this share of those released, in hundredths of a percent.
+    /// Too few had acknowledged: this fraction of those released, in hundredths of a percent.
     HeldLow(u16),
     /// As above, and it is being recalled, or was.
     Halted(u16),

@@ -86,7 +86,7 @@ async fn dry_run(args: PushArgs, client: &mut Client, out: &mut Out) -> Result<(
     })
 }
 
-/// Of now or never it is said, though it is the default: a node of the first release would keep the push for a day.
+/// Of now or never it is said, though it is the default: a node of the first version would keep the push for a day.
 fn ttl_ms(ttl: Option<Duration>) -> u64 {
     let ttl = ttl.map(|ttl| if ttl.is_zero() { PUSH_TTL_NOW } else { ttl });
     ttl.map_or(0, |ttl| u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX))

@@ -14,12 +14,13 @@ const INFO: &str = "info,openraft=error,openraft::raft=off,rustls::msgs=error";
 const WARN: &str = "warn,openraft=error,openraft::raft=off,rustls::msgs=error";
 
 /// The parts of the program as filters name them, and where they log.
-const PARTS: [(&str, &str); 7] = [
+const PARTS: [(&str, &str); 8] = [
     ("carillon::api", "api"),
     ("carillon::auth", "net::tokens"),
     ("carillon::control", "control"),
     ("carillon::edge", "edge"),
     ("carillon::raft", "control::raft"),
+    ("carillon::telemetry", "api::telemetry"),
     ("carillon::transport", "net"),
     ("carillon::webhook", "api::webhook"),
 ];

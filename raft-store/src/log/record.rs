@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn records_of_the_first_release_are_read_and_written_as_they_were() {
+    fn records_of_the_first_version_are_read_and_written_as_they_were() {
         let node = NodeAddresses { link: "l".to_owned(), api: "a".to_owned(), mqtt: String::new() };
         let members = Membership::from(BTreeMap::from([(1, node)]));
         for (payload, record) in [

@@ -18,7 +18,7 @@ use super::{
     kept_log::settings,
     world::{
         DAY_MS, Entry, message,
-        store::{Store, accept, bind_no, open, set, subscribe, terminals, will},
+        store::{Store, accept, connection, open, set, subscribe, terminals, will},
     },
 };
 use crate::{Command, CommandBody};
@@ -102,10 +102,10 @@ fn terminals_with_many_rows(store: &mut Store) {
 
 /// More sessions end, and more wills are published, than in the entry that says so.
 fn sessions_of_a_lost_edge(store: &mut Store) {
-    let ending = (0..1_002).map(|n| subscribe(&bind_no(n, 1, 1), "a", Qos::AtLeastOnce));
+    let ending = (0..1_002).map(|n| subscribe(&connection(n, 1, 1), "a", Qos::AtLeastOnce));
     let staying = (1_002..2_004).map(|n| {
         let will = Some(will("w", 0));
-        CommandBody::OpenSession(OpenSession { will, ..open(&bind_no(n, 1, 1), 60) })
+        CommandBody::OpenSession(OpenSession { will, ..open(&connection(n, 1, 1), 60) })
     });
     store.entry(ending.chain(staying).map(Command::own).collect());
     store.publish("a");
@@ -121,7 +121,7 @@ fn labels_and_subscriptions(store: &mut Store) {
         let terminals = TerminalSet::one(TerminalNo(1));
         store.apply(CommandBody::UpdateTerminals { app: AppId::DEFAULT, terminals, change });
     }
-    let (many, long) = (bind_no(1, 2, 1), bind_no(2, 2, 1));
+    let (many, long) = (connection(1, 2, 1), connection(2, 2, 1));
     for filters in [
         0..subscriptions_per_session_max(Level::FIRST),
         subscriptions_per_session_max(Level::FIRST)..subscriptions_per_session_max(Level::FIRST) + 1,
@@ -147,7 +147,7 @@ fn labels_and_subscriptions(store: &mut Store) {
 fn wills(store: &mut Store) {
     let longest = PUSH_TTL_MAX.as_millis() as u64;
     for (n, ttl_ms) in [(10, None), (11, Some(longest)), (12, Some(longest + 1))] {
-        let holder = bind_no(n, 2, 1);
+        let holder = connection(n, 2, 1);
         let will = Some(Will { ttl_ms, ..will("1", 0) });
         store.connect(OpenSession { will, ..open(&holder, 60) });
         store.detach(&holder, 60, WillFate::Publish, Vec::new());
@@ -156,7 +156,7 @@ fn wills(store: &mut Store) {
 
 /// More than are remembered of a lane.
 fn refusals(store: &mut Store) {
-    let holder = bind_no(0, 2, 1);
+    let holder = connection(0, 2, 1);
     let commands = (0..1_026).map(|_| store.numbered(&holder, Lane::Session, CommandBody::Nothing)).collect();
     store.entry(commands);
 }

@@ -1,4 +1,4 @@
-//! Shared subscription shares.
+//! Shares.
 
 use std::collections::BTreeMap;
 

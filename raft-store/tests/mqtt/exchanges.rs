@@ -9,12 +9,12 @@ use raft_store::{Applied, CommandBody, Refusal};
 
 use crate::world::{
     message,
-    store::{Opened, Store, bind_no, open, set, steps_of},
+    store::{Opened, Store, connection, open, set, steps_of},
 };
 
 /// A terminal with a session that stays, subscribed to `a`, over connection 1 at edge 1.
 fn subscriber(store: &mut Store) -> (Holder, TerminalNo) {
-    let holder = bind_no(1, 1, 1);
+    let holder = connection(1, 1, 1);
     let no = store.connect(open(&holder, 60)).no;
     store.subscribe(&holder, "a");
     (holder, no)
@@ -30,7 +30,7 @@ fn unacknowledged(packet_id: u16, push: PushId, target: TerminalNo) -> Unacknowl
 
 /// The terminal connects again, at edge 2.
 fn resume(store: &mut Store, connection_no: u64) -> Opened {
-    store.connect(open(&bind_no(1, 2, connection_no), 60))
+    store.connect(open(&connection(1, 2, connection_no), 60))
 }
 
 #[test]
@@ -75,7 +75,7 @@ fn a_step_of_a_connection_that_lost_the_session_is_void() {
     let (old, no) = subscriber(&mut store);
     let push = store.publish("a");
     store.steps(&old, &[(1, begin(push, no))]);
-    let new = bind_no(1, 2, 1);
+    let new = connection(1, 2, 1);
     store.connect(open(&new, 60));
     store.steps(&old, &[(1, Step::Receive), (2, begin(push, no))]);
     assert_eq!(stages(&store, no), [(1, OutboundStage::Begun)]);
@@ -109,7 +109,7 @@ fn steps_out_of_order_change_nothing() {
     store.steps(&holder, &[(1, begin(push, no)), (1, Step::Receive), (1, Step::Receive)]);
     assert_eq!(stages(&store, no), [(1, OutboundStage::Received)]);
     // Without a session there is nobody to go on.
-    let stranger = bind_no(2, 1, 1);
+    let stranger = connection(2, 1, 1);
     let body = steps_of(TerminalNo(99), &stranger, &[(1, begin(push, no))]);
     store.lane(&stranger, Lane::Receipts, body);
     assert!(store.tables.outbound(TerminalNo(99)).is_empty());
@@ -213,7 +213,7 @@ fn the_end_of_a_connection_and_the_takeover_tell_the_same_delivery_and_it_goes_o
     let pushes = [store.publish("a"), store.publish("a")];
     let sent = vec![unacknowledged(1, pushes[0], no), unacknowledged(2, pushes[1], no)];
     store.detach(&holder, 60, WillFate::Publish, sent[..1].to_vec());
-    let take_over = OpenSession { unacknowledged: Some(sent), ..open(&bind_no(1, 2, 1), 60) };
+    let take_over = OpenSession { unacknowledged: Some(sent), ..open(&connection(1, 2, 1), 60) };
     let first = store.connect(take_over.clone());
     let expected = [(1, pushes[0], OutboundStage::Sent), (2, pushes[1], OutboundStage::Sent)];
     assert_eq!(first.outbound, expected);
@@ -229,7 +229,7 @@ fn the_same_connect_again_does_not_undo_what_its_connection_did_since() {
     let pushes = [store.publish("a"), store.publish("a")];
     let sent = vec![unacknowledged(1, pushes[0], no)];
     store.detach(&holder, 60, WillFate::Publish, sent.clone());
-    let new = bind_no(1, 2, 1);
+    let new = connection(1, 2, 1);
     let take_over = OpenSession { unacknowledged: Some(sent), ..open(&new, 60) };
     store.connect(take_over.clone());
     store.deliver(pushes[0], no);
@@ -246,7 +246,7 @@ fn a_takeover_knows_better_than_a_step_that_never_came() {
     // PUBCOMP came, its step did not; the packet id was used again.
     let take_over = OpenSession {
         unacknowledged: Some(vec![unacknowledged(1, pushes[1], no)]),
-        ..open(&bind_no(1, 2, 1), 60)
+        ..open(&connection(1, 2, 1), 60)
     };
     assert_eq!(store.connect(take_over).outbound, [(1, pushes[1], OutboundStage::Sent)]);
 }
@@ -269,7 +269,7 @@ fn each_end_of_a_connection_tells_all_that_was_not_acknowledged() {
     let sent = vec![unacknowledged(1, pushes[0], no), unacknowledged(2, pushes[1], no)];
     store.detach(&holder, 60, WillFate::Publish, sent);
     resume(&mut store, 1);
-    store.detach(&bind_no(1, 2, 1), 60, WillFate::Publish, vec![unacknowledged(2, pushes[1], no)]);
+    store.detach(&connection(1, 2, 1), 60, WillFate::Publish, vec![unacknowledged(2, pushes[1], no)]);
     assert_eq!(resume(&mut store, 2).outbound, [(2, pushes[1], OutboundStage::Sent)]);
 }
 
@@ -284,7 +284,7 @@ fn a_takeover_goes_on_with_what_the_connection_before_it_left_not_the_one_before
     assert_eq!(both.len(), 2);
     assert_eq!(resume(&mut store, 2).outbound, both, "nobody knows what connection 1 did");
     let left = Some(vec![unacknowledged(2, pushes[1], no)]);
-    let take_over = OpenSession { unacknowledged: left, ..open(&bind_no(1, 2, 3), 60) };
+    let take_over = OpenSession { unacknowledged: left, ..open(&connection(1, 2, 3), 60) };
     assert_eq!(store.connect(take_over).outbound, both[1..]);
 }
 
@@ -349,11 +349,11 @@ fn exchanges_end_with_the_session() {
     let push = store.publish("a");
     store.steps(&holder, &[(1, begin(push, no))]);
     store.publish_exactly_once(&holder, "nobody", 5);
-    let fresh = store.connect(OpenSession { clean_start: true, ..open(&bind_no(1, 2, 1), 60) });
+    let fresh = store.connect(OpenSession { clean_start: true, ..open(&connection(1, 2, 1), 60) });
     assert!(!fresh.present && fresh.outbound.is_empty() && fresh.inbound.is_empty());
     let again = resume(&mut store, 1);
     assert!(again.outbound.is_empty() && again.inbound.is_empty());
-    store.detach(&bind_no(1, 2, 1), 0, WillFate::Discard, Vec::new());
+    store.detach(&connection(1, 2, 1), 0, WillFate::Discard, Vec::new());
     store.purge();
     assert!(store.tables.row_count().unwrap() <= before + 1, "nothing is left but the count of receipts");
 }
@@ -370,7 +370,7 @@ fn a_qos_2_publish_is_accepted_once_until_it_is_released() {
     let again = Applied::Accepted { push, audience: 1, repeated: true };
     assert_eq!(store.publish_exactly_once(&holder, "a", 5), again);
     // The same over another connection, at another edge.
-    let new = bind_no(1, 2, 1);
+    let new = connection(1, 2, 1);
     assert_eq!(store.connect(open(&new, 60)).inbound, [5]);
     assert_eq!(store.publish_exactly_once(&new, "a", 5), again);
     assert_eq!(store.tables.owed_len(no, 9), 1);
@@ -400,7 +400,7 @@ fn what_a_connection_says_of_exchanges_after_it_lost_the_session_is_void() {
     let mut store = Store::new();
     let (old, _) = subscriber(&mut store);
     store.publish_exactly_once(&old, "a", 5);
-    let new = bind_no(1, 2, 1);
+    let new = connection(1, 2, 1);
     store.connect(open(&new, 60));
     // What the old edge still had in its lane. The terminal sends both again over the new connection.
     store.release(&old, 5);

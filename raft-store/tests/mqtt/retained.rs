@@ -14,7 +14,7 @@ use rand::{Rng as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
 
 use crate::world::{
     message,
-    store::{Store, accept, bind_no, create, kept, subscribe, terminals},
+    store::{Store, accept, connection, create, kept, subscribe, terminals},
 };
 
 const APP: AppId = AppId::DEFAULT;
@@ -71,7 +71,7 @@ fn the_last_message_of_a_topic_is_kept_and_an_empty_one_removes_it() {
 #[test]
 fn a_retained_push_is_a_push_and_is_kept_as_it_was_published() {
     let mut store = Store::new();
-    let holder = bind_no(1, 1, 1);
+    let holder = connection(1, 1, 1);
     let no = store.subscribe(&holder, "a").no;
     let properties =
         cluster_proto::MessageProperties { content_type: Some("text/plain".into()), ..Default::default() };
@@ -111,7 +111,7 @@ fn a_push_to_named_terminals_is_retained_too() {
 #[test]
 fn a_subscription_gets_what_was_retained_before_it_even_within_one_entry() {
     let mut store = Store::new();
-    let holder = bind_no(1, 1, 1);
+    let holder = connection(1, 1, 1);
     let push = |topic: &str| CommandBody::AcceptPush(accept(retained(topic, "1"), Audience::Topic));
     let commands = [push("a/before"), subscribe(&holder, "a/+", Qos::AtLeastOnce), push("a/after")];
     let answers = store.entry(commands.map(Command::own).into());
@@ -130,7 +130,7 @@ fn a_subscription_gets_what_was_retained_before_it_even_within_one_entry() {
 #[test]
 fn what_edges_relay_beside_the_log_is_there_for_every_subscription() {
     let mut store = Store::new();
-    let index = store.subscribe(&bind_no(1, 1, 1), "a").index;
+    let index = store.subscribe(&connection(1, 1, 1), "a").index;
     // Shown live before the edge knew of the subscription, kept after it.
     store.apply(retain("a", "1"));
     let page = store.tables.retained(APP, "a", index, None, store.at_ms);
@@ -309,7 +309,7 @@ fn an_app_retains_at_most_so_many_bytes() {
 #[test]
 fn a_qos_2_publish_that_is_refused_is_not_remembered() {
     let mut store = Store::with(ClusterSettings { retained_max: 0, ..Default::default() });
-    let holder = bind_no(1, 1, 1);
+    let holder = connection(1, 1, 1);
     let no = store.connect(crate::world::store::open(&holder, 60)).no;
     let exchange = Some(cluster_proto::link::Inbound { no, bind_no: 1, packet_id: 3 });
     let push = AcceptPush { exchange, ..accept(retained("a", "1"), Audience::Topic) };

@@ -1,4 +1,4 @@
-//! Shared subscription shares (MQTT section 4.8.2).
+//! Shares (MQTT section 4.8.2).
 
 use cluster_proto::{
     AppId, DropReason, Level, PushId, Qos, State, TerminalId, TerminalNo,
@@ -8,13 +8,13 @@ use cluster_proto::{
 };
 use raft_store::{Applied, ClusterSettings, CommandBody, Refusal, tables::TablesOptions};
 
-use crate::world::store::{Store, bind_no, create, open, set};
+use crate::world::store::{Store, connection, create, open, set};
 
 const APP: AppId = AppId::DEFAULT;
 
 /// Members of `$share/g/a/+`, by terminal, and the share.
 fn share(store: &mut Store, members: std::ops::Range<u32>) -> (Vec<Holder>, TerminalNo) {
-    let holders: Vec<_> = members.map(|n| bind_no(n, 1, n.into())).collect();
+    let holders: Vec<_> = members.map(|n| connection(n, 1, n.into())).collect();
     for holder in &holders {
         store.connect(open(holder, 60));
         store.subscribe(holder, "$share/g/a/+");
@@ -44,7 +44,7 @@ fn a_push_is_for_the_share_and_not_for_its_members() {
 #[test]
 fn shares_are_told_apart_by_app_name_and_filter() {
     let mut store = Store::new();
-    let holder = bind_no(1, 1, 1);
+    let holder = connection(1, 1, 1);
     let filters = ["$share/g/a/+", "$share/h/a/+", "$share/g/a/b", "$share/g/a/#", "$share/g/+/b"];
     for filter in filters {
         store.subscribe(&holder, filter);
@@ -59,7 +59,7 @@ fn shares_are_told_apart_by_app_name_and_filter() {
     assert!(store.tables.shares_matching(AppId(2), "a/b").is_empty());
 
     let Applied::App(app) = store.apply(create("other")) else { panic!() };
-    let other = Holder { app, ..bind_no(1, 2, 1) };
+    let other = Holder { app, ..connection(1, 2, 1) };
     store.subscribe(&other, "$share/g/a/+");
     assert_ne!(store.tables.shares_of(store.no(&other)), shares[..1]);
     assert_eq!(store.tables.shares_matching(app, "a/b").len(), 1);
@@ -120,14 +120,14 @@ fn a_shares_number_returns_when_the_last_push_that_may_name_it_is_purged() {
     assert_ne!(second, first);
     store.purge();
     assert!(store.tables.terminal_by_no(first).is_none());
-    assert_eq!(store.subscribe(&bind_no(7, 1, 7), "b").no, first);
+    assert_eq!(store.subscribe(&connection(7, 1, 7), "b").no, first);
     assert!(store.tables.is_share(second));
 }
 
 #[test]
 fn members_leave_with_their_edge() {
     let mut store = Store::new();
-    let (clean, kept) = (bind_no(1, 1, 1), bind_no(2, 1, 2));
+    let (clean, kept) = (connection(1, 1, 1), connection(2, 1, 2));
     store.subscribe(&clean, "$share/g/a");
     store.connect(open(&kept, 60));
     store.subscribe(&kept, "$share/g/a");
@@ -135,9 +135,9 @@ fn members_leave_with_their_edge() {
     let share = store.tables.shares_of(kept_no)[0];
     store.end_edge(1, 1);
     assert_eq!(store.tables.share_members(share), [(kept_no, Qos::ExactlyOnce)]);
-    let resumed = store.connect(open(&bind_no(2, 2, 1), 60));
+    let resumed = store.connect(open(&connection(2, 2, 1), 60));
     assert_eq!(resumed.subscriptions, ["$share/g/a"]);
-    store.connect(OpenSession { clean_start: true, ..open(&bind_no(2, 2, 2), 60) });
+    store.connect(OpenSession { clean_start: true, ..open(&connection(2, 2, 2), 60) });
     assert!(!store.tables.has_shares());
 }
 
@@ -147,7 +147,7 @@ fn a_share_is_never_taken_for_a_client_of_that_name() {
     let (_, share) = share(&mut store, 1..2);
     let id = TerminalId::new("$share/g/a/+").unwrap();
     assert!(store.tables.terminal_by_id(APP, &id).is_none());
-    let client = Holder { terminal: id.clone(), ..bind_no(0, 1, 50) };
+    let client = Holder { terminal: id.clone(), ..connection(0, 1, 50) };
     let lent = store.subscribe(&client, "b").no;
     assert_ne!(lent, share);
     assert_eq!(store.tables.terminal_by_no(lent).unwrap().id, store.tables.terminal_by_no(share).unwrap().id);
@@ -162,7 +162,7 @@ fn a_share_is_never_taken_for_a_client_of_that_name() {
 #[test]
 fn any_filter_makes_a_name_that_can_be_shown() {
     let mut store = Store::new();
-    let holder = bind_no(1, 1, 1);
+    let holder = connection(1, 1, 1);
     let long = "é".repeat(400);
     for filter in [format!("$share/g/{long}"), "$share/g/a\u{1}b".to_owned()] {
         store.subscribe(&holder, &filter);
@@ -182,13 +182,13 @@ fn shared_subscriptions_count_as_subscriptions_of_their_session() {
             qos: Qos::AtLeastOnce,
             options: SubscriptionOptions::default(),
         };
-        let holder = bind_no(1, 1, 1);
+        let holder = connection(1, 1, 1);
         CommandBody::Subscribe { holder, subscriptions: range.map(subscription).collect() }
     };
     store.apply(filters(0..subscriptions_per_session_max(Level::FIRST)));
     assert_eq!(store.apply(filters(999..1001)), Applied::Refused(Refusal::TooManySubscriptions));
     assert_eq!(
-        store.tables.shares_of(store.no(&bind_no(1, 1, 1))).len(),
+        store.tables.shares_of(store.no(&connection(1, 1, 1))).len(),
         subscriptions_per_session_max(Level::FIRST)
     );
 }

@@ -228,7 +228,7 @@ impl Opened {
 }
 
 /// A connection of terminal `n`.
-pub fn bind_no(n: u32, edge: u64, bind_no: u64) -> Holder {
+pub fn connection(n: u32, edge: u64, bind_no: u64) -> Holder {
     Holder { app: AppId::DEFAULT, terminal: id(n), edge: NodeId(edge), incarnation: Incarnation(1), bind_no }
 }
 

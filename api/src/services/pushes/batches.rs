@@ -125,7 +125,7 @@ impl Services {
         match self.propose(command).await? {
             Applied::Accepted { push, audience, repeated } => {
                 tracing::debug!(%push, audience, repeated, %app, caller = caller.name, "push accepted");
-                // The first release gave 0 to what is unsaid.
+                // The first version gave 0 to what is unsaid.
                 let qos =
                     repeated.then(|| self.tables.push(push)).flatten().map_or(qos, |first| first.message.qos);
                 let online_only = now_or_never || qos == Qos::AtMostOnce;

@@ -178,19 +178,19 @@ fn pending(holding: &Holding, owed_before: usize) -> (Explanation, String) {
 }
 
 fn not_released(release: &ReleaseRecord) -> String {
-    let percent = |share: u16| f64::from(share) / 100.0;
+    let percent = |fraction: u16| f64::from(fraction) / 100.0;
     match release.phase {
         ReleasePhase::Waiting => {
             "its part of the push is released later: next_at_ms of the status says when the next one is"
                 .to_owned()
         }
         ReleasePhase::Held => "the push is held: resume or cancel it".to_owned(),
-        ReleasePhase::HeldLow(share) => format!(
+        ReleasePhase::HeldLow(fraction) => format!(
             "the push is held, because only {} % of those it was released to had acknowledged: resume or cancel it",
-            percent(share)
+            percent(fraction)
         ),
-        ReleasePhase::Halted(share) => {
-            format!("the push is being recalled, because only {} % had acknowledged", percent(share))
+        ReleasePhase::Halted(fraction) => {
+            format!("the push is being recalled, because only {} % had acknowledged", percent(fraction))
         }
         ReleasePhase::Done => "the push is withdrawn".to_owned(),
     }

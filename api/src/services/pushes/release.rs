@@ -44,7 +44,7 @@ pub(super) fn plan(asked: admin::Release, qos: Qos, now_ms: u64) -> Result<Relea
     Ok(ReleasePlan { not_before_ms, pace })
 }
 
-/// Until the upgrade is finished, stages count as the first release counts.
+/// Until the upgrade is finished, stages count as the first version counts.
 pub(super) fn for_level(plan: &mut ReleasePlan, level: Level) {
     if let Pace::StagesOfReached { stages, on_low } = &mut plan.pace
         && level < Level::SETTINGS
@@ -125,18 +125,18 @@ fn stages(asked: admin::Stages, qos: Qos, wait_max_ms: u64) -> Result<Pace, Stat
 /// How far a push is released.
 pub(super) fn status(tables: &Tables, release: &ReleaseRecord) -> admin::ReleaseStatus {
     use admin::ReleasePhase as Phase;
-    let (phase, share) = match release.phase {
+    let (phase, fraction) = match release.phase {
         ReleasePhase::Waiting => (Phase::WaitingForTime, 0),
         ReleasePhase::Held => (Phase::Held, 0),
-        ReleasePhase::HeldLow(share) => (Phase::HeldLow, share),
-        ReleasePhase::Halted(share) => (Phase::Halted, share),
+        ReleasePhase::HeldLow(fraction) => (Phase::HeldLow, fraction),
+        ReleasePhase::Halted(fraction) => (Phase::Halted, fraction),
         ReleasePhase::Done => (Phase::Released, 0),
     };
     admin::ReleaseStatus {
         phase: phase as i32,
         released: release.released,
         next_at_ms: if phase == Phase::WaitingForTime { tables.true_ms(release.due_ms) } else { 0 },
-        share: share.into(),
+        fraction: fraction.into(),
     }
 }
 

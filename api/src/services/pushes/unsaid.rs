@@ -1,7 +1,7 @@
 //! Pushes over HTTP/JSON that do not say their QoS: they get 1.
 //!
 //! Protobuf cannot tell that from 0, and the message must stay as it was sent, since idempotency keys go by it. So it is said
-//! beside the message, in a header: a digit for each push of the call, `1` where it is unsaid. A leader of the first release
+//! beside the message, in a header: a digit for each push of the call, `1` where it is unsaid. A leader of the first version
 //! does not look at it.
 
 use cluster_proto::Qos;

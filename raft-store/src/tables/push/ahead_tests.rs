@@ -12,7 +12,7 @@ use crate::{
     Command, CommandBody,
     released_tests::world::{
         message,
-        store::{Store, accept, bind_no, set},
+        store::{Store, accept, connection, set},
     },
     tables::{self, TablesOptions},
 };
@@ -87,7 +87,7 @@ fn sequence(seed: u64) -> Store {
     let (mut store, mut rng) = (Store::new(), StdRng::seed_from_u64(seed));
     store.register(REGISTERED);
     for n in 0..REGISTERED + SLOW {
-        store.subscribe(&bind_no(n, 1, 1), "a");
+        store.subscribe(&connection(n, 1, 1), "a");
     }
     for _ in 0..30 {
         let pushes = [(); 4].map(|()| {

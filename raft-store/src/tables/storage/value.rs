@@ -80,7 +80,7 @@ stored! {
     WaveRow => "wave",
     OutboundRow => "outbound delivery",
     InboundRow => "inbound exchange",
-    ShareRow => "shared subscription group",
+    ShareRow => "share",
     RetainedRow => "retained message",
     RetainedCount => "count of retained messages",
     RetainedTopic => "topic of a retained message",

@@ -137,7 +137,7 @@ fn shown_id(name: &str, filter: &str) -> Result<TerminalId, StoreError> {
 fn members(tables: &impl Read, share: TerminalNo) -> Result<Vec<(TerminalNo, Qos)>, StoreError> {
     let mut members = Vec::new();
     tables.scan_prefix(&keys::share_members(share), &mut |key, bytes| {
-        let member = keys::no_of(key).ok_or_else(|| StoreError::damaged("group member key", key))?;
+        let member = keys::no_of(key).ok_or_else(|| StoreError::damaged("share member key", key))?;
         members.push((member, Qos::decode(key, bytes)?));
         Ok(true)
     })?;

@@ -26,7 +26,7 @@ impl ShareIndex {
     pub(crate) fn load(tables: &impl Read) -> Result<Self, StoreError> {
         let mut index = Self::default();
         tables.scan_prefix(&keys::shares(), &mut |key, bytes| {
-            let share = keys::no_of(key).ok_or_else(|| StoreError::damaged("group key", key))?;
+            let share = keys::no_of(key).ok_or_else(|| StoreError::damaged("share key", key))?;
             index.follow(ShareChange::Added(share, ShareRow::decode(key, bytes)?));
             Ok(true)
         })?;
