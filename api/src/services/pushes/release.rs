@@ -136,7 +136,7 @@ pub(super) fn status(tables: &Tables, release: &ReleaseRecord) -> admin::Release
         phase: phase as i32,
         released: release.released,
         next_at_ms: if phase == Phase::WaitingForTime { tables.true_ms(release.due_ms) } else { 0 },
-        fraction: fraction.into(),
+        share: fraction.into(),
     }
 }
 
