@@ -27,10 +27,11 @@ fn main() -> Result<(), Box<dyn Error>> {
 fn released() -> Result<String, Box<dyn Error>> {
     let mut pairs = Vec::new();
     for file in std::fs::read_dir("released")? {
-        let path = std::path::absolute(file?.path())?;
+        let path = file?.path();
         let name = path.file_stem().and_then(|name| name.to_str()).unwrap_or_default();
         let level: u32 = name.strip_prefix("api-").ok_or("not api-LEVEL.binpb")?.parse()?;
-        pairs.push(format!("({level}, include_bytes!({path:?}))"));
+        // Not its path: checkouts share what is built, and this one may be gone when another compiles it.
+        pairs.push(format!("({level}, b\"{}\")", std::fs::read(&path)?.escape_ascii()));
     }
     pairs.sort();
     Ok(format!("&[{}]", pairs.join(", ")))
