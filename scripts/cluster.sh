@@ -201,7 +201,7 @@ found_cluster() {
   for id in $(seq 1 "$control"); do
     members+=(--node "id=$id,link=$(link "$id"),api=$(api "$id"),mqtt=$(mqtt "$id")")
   done
-  "$carillon" cluster init --api "$(api 1)" --ca "$dir/certs/ca.pem" \
+  env -u CARILLON_TOKEN "$carillon" cluster init --api "$(api 1)" --ca "$dir/certs/ca.pem" \
     --cert "$dir/certs/operator.pem" --key "$dir/certs/operator.key" \
     "${members[@]}" --token-out "$dir/admin.token" >"$dir/init.log" 2>&1 || fail "cluster init failed: $(cat "$dir/init.log")"
 }
