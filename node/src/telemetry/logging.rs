@@ -2,7 +2,7 @@
 
 use std::io::IsTerminal as _;
 
-use tracing_subscriber::{EnvFilter, fmt, util::SubscriberInitExt as _};
+use tracing_subscriber::{EnvFilter, filter::LevelFilter, fmt, util::SubscriberInitExt as _};
 
 use crate::config::{Log, LogFormat};
 
@@ -43,20 +43,24 @@ pub fn init(config: &Log) {
     }
 }
 
-/// A filter that says of each crate what `filter` says of its part, or else of `carillon`. Of two equal targets the later counts.
+/// A filter that says of each part's target what `filter` says of the part, or else of `carillon`, or else of everything: some
+/// targets lie within others. Of two equal targets the later counts.
 fn with_crates(filter: &str) -> String {
-    let (mut of_all, mut of_parts) = (Vec::new(), Vec::new());
-    for directive in filter.split(',').map(str::trim) {
-        let (target, rest) = directive.split_at(directive.find(['[', '=']).unwrap_or(directive.len()));
-        for (part, logs_as) in PARTS {
-            if let Some(below) = directive.strip_prefix(part) {
-                of_parts.push(format!("{logs_as}{below}"));
-            } else if target == "carillon" && !logs_as.contains("::") {
-                of_all.push(format!("{logs_as}{rest}"));
-            }
-        }
+    if !filter.contains("carillon") {
+        return filter.to_owned();
     }
-    [of_all, of_parts, vec![filter.to_owned()]].concat().join(",")
+    let directives = || filter.split(',').map(str::trim).filter(|directive| !directive.is_empty());
+    let of_everything = directives().filter_map(|directive| directive.parse().ok()).next_back();
+    let mut all = Vec::new();
+    for (part, logs_as) in PARTS {
+        all.push(format!("{logs_as}={}", of_everything.unwrap_or(LevelFilter::OFF)));
+        let of_carillon = directives().filter_map(|directive| directive.strip_prefix("carillon"));
+        let of_carillon = of_carillon.map(|rest| rest.trim_start_matches(':'));
+        let of_carillon = of_carillon.filter(|rest| !rest.starts_with(char::is_alphabetic));
+        let of_part = directives().filter_map(|directive| directive.strip_prefix(part));
+        all.extend(of_carillon.chain(of_part).map(|rest| format!("{logs_as}{rest}")));
+    }
+    format!("{},{filter}", all.join(","))
 }
 
 #[cfg(test)]
@@ -71,6 +75,9 @@ mod tests {
             ("info", [false, false]),
             ("info,carillon::edge=debug", [true, false]),
             ("info,carillon::raft::peer=debug", [false, true]),
+            ("debug,carillon::control=off", [true, true]),
+            ("carillon::control=debug", [false, false]),
+            ("carillon::=debug", [true, true]),
             ("carillon=debug", [true, true]),
             ("carillon::edge=warn,carillon", [false, true]),
             ("edge=warn,carillon=debug", [false, true]),
