@@ -57,7 +57,8 @@ macro_rules! duties {
     };
 }
 
-// In the order in which the edge opens their streams, all before it says Hello.
+// In the order in which the edge opens their streams, all before it says Hello. The leader waits for each, so a new one must
+// depend on the level of the link.
 duties! {
     control: Control, EdgeControl => LeaderControl;
     session: Session, SessionRequest => SessionReply;
