@@ -46,16 +46,14 @@ fn random() -> Vec<Entry> {
     log
 }
 
-/// As the layout of commands names them.
+/// As the layout of commands numbers them.
 fn assert_has_every_command(log: &[Entry]) {
     let commands = log.iter().filter_map(|(_, batch)| batch.as_ref()).flat_map(|batch| &batch.commands);
-    let name = |debug: String| debug.split([' ', '(', '{']).next().map(str::to_owned);
-    let drawn: BTreeSet<_> = commands.filter_map(|command| name(format!("{:?}", command.body))).collect();
+    let number = |body| postcard::to_stdvec(body).expect("encode")[0];
+    let drawn: BTreeSet<_> = commands.map(|command| number(&command.body)).collect();
     let [(_, layouts), ..] = layouts::texts();
     let body =
         layouts.split("\n\n").find(|layout| layout.starts_with("enum CommandBody\n")).expect("commands");
-    let all = body.lines().skip(1).filter_map(|line| line.split_whitespace().nth(1));
-    let missing: Vec<_> =
-        all.filter_map(|line| name(line.to_owned())).filter(|name| !drawn.contains(name)).collect();
+    let missing: Vec<_> = (0..).zip(body.lines().skip(1)).filter(|(n, _)| !drawn.contains(n)).collect();
     assert!(missing.is_empty(), "the generator in tests/world draws none of {missing:?}");
 }
