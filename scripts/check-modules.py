@@ -4,7 +4,7 @@
 usage: scripts/check-modules.py CRATE-DIRECTORY...
 
 A module stands for all below it, so folders do not form circles either. Names are followed through re-exports to where they
-are defined. Tests are left out. The sources are read as rustfmt leaves them.
+are defined. Tests may form circles. The sources are read as rustfmt leaves them.
 """
 
 import graphlib
@@ -80,8 +80,8 @@ def circles(crate):
 
 
 def long_functions(crate):
-    for _, file, text in sources(crate):
-        for function in FUNCTION.finditer(text):
+    for file in sorted(Path(crate).rglob("*.rs")):
+        for function in FUNCTION.finditer(file.read_text()):
             lines = function[0].count("\n") + 1
             if lines > FUNCTION_LINES_MAX:
                 yield f"{file}: {function[2]} has {lines} lines, the most is {FUNCTION_LINES_MAX}"

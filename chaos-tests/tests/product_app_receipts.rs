@@ -159,8 +159,14 @@ async fn terminals_report_what_became_of_pushes_on_them() {
     assert_eq!((status.audience, status.delivered), (100, 2));
     assert_eq!(back_end.status(push).await.unwrap().opened, 2);
 
-    // What means nothing is counted by nobody, and MQTT 5 is told.
-    let not_for_it = pushed(&back_end, "terminal:tv-1", "order-3").await;
+    report_what_means_nothing(&back_end, &mut old, &mut new).await;
+    cluster.stop().await.unwrap();
+    fs::remove_dir_all(dir).unwrap();
+}
+
+/// It is counted by nobody, and MQTT 5 is told.
+async fn report_what_means_nothing(back_end: &BackEnd, old: &mut Old, new: &mut New) {
+    let not_for_it = pushed(back_end, "terminal:tv-1", "order-3").await;
     for (payload, told) in [
         (not_for_it.to_string(), PubAckReason::NoMatchingSubscribers),
         ("key:nobody's".to_owned(), PubAckReason::NoMatchingSubscribers),
@@ -177,6 +183,4 @@ async fn terminals_report_what_became_of_pushes_on_them() {
         _ => None,
     });
     assert_eq!(codes.await, [v5::mqttbytes::v5::SubscribeReasonCode::NotAuthorized]);
-    cluster.stop().await.unwrap();
-    fs::remove_dir_all(dir).unwrap();
 }

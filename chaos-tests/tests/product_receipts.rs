@@ -245,13 +245,7 @@ async fn a_webhook_gets_every_receipt_signed_and_in_order_over_failures_and_the_
         }
     }
     for push in &pushes {
-        until(&format!("all receipts of push {push} were posted"), async || {
-            let stands = world.stands(*push).await;
-            let online =
-                stands.get("delivered").map_or(0, |ids| ids.iter().filter(|id| number(id) < 8).count());
-            stands == receiver.told(*push) && (online == 8 || stands.contains_key("dropped"))
-        })
-        .await;
+        until_posted(&world, &receiver, *push).await;
     }
     assert!(receiver.failed() > 0, "no post was answered with a failure");
     until("the place is committed, and there is no lag", async || {
@@ -275,16 +269,30 @@ async fn a_webhook_gets_every_receipt_signed_and_in_order_over_failures_and_the_
     world.set_webhook(set(receiver.url())).await.unwrap();
     let last = *pushes.last().unwrap();
     until("what was missed is posted", async || receiver.told(last) == world.stands(last).await).await;
-    let removed = world.back_end.call(WebhookRequest::default(), |channel, request| async move {
-        AppsClient::new(channel).remove_webhook(request).await
-    });
-    removed.await.unwrap();
-    assert_eq!(world.webhook().await.unwrap_err().code(), Code::NotFound);
+    remove_webhook(&world).await;
     for node in &world.cluster.nodes {
         let log = fs::read_to_string(node.log_path()).unwrap();
         assert!(!log.contains(&secret["whsec_".len()..]), "node {} logged the secret", node.id);
     }
     world.stop().await;
+}
+
+/// The receiver was told all of a push, which the eight terminals that are online have answered.
+async fn until_posted(world: &World, receiver: &Receiver, push: u64) {
+    until(&format!("all receipts of push {push} were posted"), async || {
+        let stands = world.stands(push).await;
+        let online = stands.get("delivered").map_or(0, |ids| ids.iter().filter(|id| number(id) < 8).count());
+        stands == receiver.told(push) && (online == 8 || stands.contains_key("dropped"))
+    })
+    .await;
+}
+
+async fn remove_webhook(world: &World) {
+    let removed = world.back_end.call(WebhookRequest::default(), |channel, request| async move {
+        AppsClient::new(channel).remove_webhook(request).await
+    });
+    removed.await.unwrap();
+    assert_eq!(world.webhook().await.unwrap_err().code(), Code::NotFound);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -114,11 +114,27 @@ fn nothing_of_an_app_is_visible_to_another_over_mqtt_or_grpc() {
 
     // And over gRPC: neither by number nor by name.
     let id = push.to_string();
+    finds_only_its_own(&b, &id);
+    let foreign = nodes.refused(&["status", &id, "--app", &a.name, "--token", &b.token]);
+    assert!(foreign.contains("PERMISSION_DENIED"), "{foreign}");
+    // Nor what tells of all apps together.
+    for call in [&["cluster", "status"][..], &["terminal", "credential", "spy", "--subscribe", "$SYS/#"]] {
+        let said = b.refused(call);
+        assert!(said.contains("APP_NOT_ALLOWED"), "{call:?}: {said}");
+    }
+    // A credential of one app is none of the other, under whichever name it comes.
+    let stolen = Connect { user_name: Some(b.name.into_bytes()), ..a.connect("listener") };
+    assert_eq!(Client::ask(nodes.mqtt(1), &stolen).1.reason, NOT_AUTHORIZED);
+    assert_eq!(number(&a.status(push), "audience"), 4);
+}
+
+/// `id` is a push of another app, and `witness` a terminal of it.
+fn finds_only_its_own(b: &App<'_>, id: &str) {
     for call in [
-        &["status", &id][..],
-        &["status", &id, "--terminals", "pending"],
-        &["cancel", &id],
-        &["explain", &id, "listener"],
+        &["status", id][..],
+        &["status", id, "--terminals", "pending"],
+        &["cancel", id],
+        &["explain", id, "listener"],
         &["push", "--topic", "x", "--payload", "x", "--to", &format!("all and not delivered:{id}")],
         &["terminal", "get", "witness"],
         &["terminal", "subscriptions", "witness"],
@@ -133,17 +149,6 @@ fn nothing_of_an_app_is_visible_to_another_over_mqtt_or_grpc() {
     let meant = b.command(&["terminal", "list", "--where", "all or online", "--json"]);
     assert!(meant.contains("late") && !meant.contains("witness"), "{meant}");
     assert_eq!(b.command(&["app", "list", "--json"]).matches("\"name\"").count(), 1);
-    let foreign = nodes.refused(&["status", &id, "--app", &a.name, "--token", &b.token]);
-    assert!(foreign.contains("PERMISSION_DENIED"), "{foreign}");
-    // Nor what tells of all apps together.
-    for call in [&["cluster", "status"][..], &["terminal", "credential", "spy", "--subscribe", "$SYS/#"]] {
-        let said = b.refused(call);
-        assert!(said.contains("APP_NOT_ALLOWED"), "{call:?}: {said}");
-    }
-    // A credential of one app is none of the other, under whichever name it comes.
-    let stolen = Connect { user_name: Some(b.name.into_bytes()), ..a.connect("listener") };
-    assert_eq!(Client::ask(nodes.mqtt(1), &stolen).1.reason, NOT_AUTHORIZED);
-    assert_eq!(number(&a.status(push), "audience"), 4);
 }
 
 #[test]
@@ -248,50 +253,8 @@ fn terminals_come_by_the_thousand_and_are_changed_listed_and_deleted_by_expressi
     let nodes = nodes();
     let _steady = nodes.steady();
     let app = App::new(&nodes, &["--terminals", "12001"]);
-    let file = std::env::temp_dir().join(unique("terminals"));
-    let line = |n: u32| match n % 2 {
-        0 => format!("t{n:05} os=tv floor={}\n", n % 10),
-        _ => format!(
-            "{{\"id\": \"t{n:05}\", \"tags\": {{\"os\": \"phone\"}}, \"alias\": \"user {}\"}}\n",
-            n % 7
-        ),
-    };
-    fs::write(&file, (0..12_000).map(line).collect::<String>()).expect("a file");
-    let from_file = ["terminal", "register", "--from-file", &file.to_string_lossy(), "--json"];
-    let answer = app.command(&from_file);
-    assert_eq!((number(&answer, "registered"), number(&answer, "updated")), (12_000, 0));
-    // More than the quota: all of it that fits in whole commands, and where it stopped.
-    fs::write(&file, (0..20_000).map(line).collect::<String>()).expect("a file");
-    let said = app.refused(&from_file);
-    assert!(
-        said.contains("stopped at terminal 10001 of 20000") && said.contains("RESOURCE_EXHAUSTED"),
-        "{said}"
-    );
-    fs::write(&file, "t1\nt 2\n").expect("a file");
-    assert!(app.refused(&from_file).contains("line 2"));
-    fs::remove_file(&file).expect("a file");
-
-    let update = |meant: &str, change: &[&str]| {
-        let answer = app.command(&[&["terminal", "update", "--where", meant, "--json"], change].concat());
-        number(&answer, "changed")
-    };
-    assert_eq!(
-        update("tag:os=tv and not tag:floor=0", &["--tag", "lobby=no", "--remove-tag", "floor"]),
-        4_800
-    );
-    assert_eq!(update("tag:os=tv and not tag:floor=0", &["--tag", "lobby=no", "--remove-tag", "floor"]), 0);
-    assert_eq!(update("alias:\"user 3\"", &["--alias", ""]), 857);
-    let list = |meant: &str, more: &[&str]| {
-        app.command(&[&["terminal", "list", "--where", meant, "--json"], more].concat())
-    };
-    assert_eq!(list("tag:lobby=no", &["--limit", "0"]).matches("\"id\"").count(), 4_800);
-    let page = list("tag:lobby=no", &["--limit", "2", "--after", "t00002"]);
-    assert!(
-        page.contains("t00004") && page.contains("t00006") && page.matches("\"id\"").count() == 2,
-        "{page}"
-    );
-    assert!(app.refused(&["terminal", "list", "--where", "topic"]).contains("INVALID_ARGUMENT"));
-    assert_eq!(list("not seen:90d", &[]).matches("\"id\"").count(), 0, "all were registered today");
+    register_twelve_thousand(&app);
+    update_and_list(&app);
 
     // One is connected and has a push in flight, one is not.
     let credential = app.credential("t00000");
@@ -326,4 +289,53 @@ fn terminals_come_by_the_thousand_and_are_changed_listed_and_deleted_by_expressi
     let fresh = Client::ask(nodes.mqtt(1), &app.connect("t00000").resume()).1;
     assert_eq!((fresh.reason, fresh.session_present), (0, false));
     assert_eq!(has(&nodes.command(&["app", "get", &app.name, "--json"]), "terminals"), 6_001);
+}
+
+fn register_twelve_thousand(app: &App<'_>) {
+    let file = std::env::temp_dir().join(unique("terminals"));
+    let line = |n: u32| match n % 2 {
+        0 => format!("t{n:05} os=tv floor={}\n", n % 10),
+        _ => format!(
+            "{{\"id\": \"t{n:05}\", \"tags\": {{\"os\": \"phone\"}}, \"alias\": \"user {}\"}}\n",
+            n % 7
+        ),
+    };
+    fs::write(&file, (0..12_000).map(line).collect::<String>()).expect("a file");
+    let from_file = ["terminal", "register", "--from-file", &file.to_string_lossy(), "--json"];
+    let answer = app.command(&from_file);
+    assert_eq!((number(&answer, "registered"), number(&answer, "updated")), (12_000, 0));
+    // More than the quota: all of it that fits in whole commands, and where it stopped.
+    fs::write(&file, (0..20_000).map(line).collect::<String>()).expect("a file");
+    let said = app.refused(&from_file);
+    assert!(
+        said.contains("stopped at terminal 10001 of 20000") && said.contains("RESOURCE_EXHAUSTED"),
+        "{said}"
+    );
+    fs::write(&file, "t1\nt 2\n").expect("a file");
+    assert!(app.refused(&from_file).contains("line 2"));
+    fs::remove_file(&file).expect("a file");
+}
+
+fn update_and_list(app: &App<'_>) {
+    let update = |meant: &str, change: &[&str]| {
+        let answer = app.command(&[&["terminal", "update", "--where", meant, "--json"], change].concat());
+        number(&answer, "changed")
+    };
+    assert_eq!(
+        update("tag:os=tv and not tag:floor=0", &["--tag", "lobby=no", "--remove-tag", "floor"]),
+        4_800
+    );
+    assert_eq!(update("tag:os=tv and not tag:floor=0", &["--tag", "lobby=no", "--remove-tag", "floor"]), 0);
+    assert_eq!(update("alias:\"user 3\"", &["--alias", ""]), 857);
+    let list = |meant: &str, more: &[&str]| {
+        app.command(&[&["terminal", "list", "--where", meant, "--json"], more].concat())
+    };
+    assert_eq!(list("tag:lobby=no", &["--limit", "0"]).matches("\"id\"").count(), 4_800);
+    let page = list("tag:lobby=no", &["--limit", "2", "--after", "t00002"]);
+    assert!(
+        page.contains("t00004") && page.contains("t00006") && page.matches("\"id\"").count() == 2,
+        "{page}"
+    );
+    assert!(app.refused(&["terminal", "list", "--where", "topic"]).contains("INVALID_ARGUMENT"));
+    assert_eq!(list("not seen:90d", &[]).matches("\"id\"").count(), 0, "all were registered today");
 }

@@ -5,10 +5,14 @@
 use std::sync::Arc;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use cluster_proto::{AppId, EdgeMs, Message, MessageProperties, PushId, PushKind, Qos};
+use cluster_proto::{
+    AppId, EdgeMs, Epoch, Message, MessageProperties, PushId, PushKind, Qos, SessionId, TerminalNo,
+    link::{Bound, PublishOutcome},
+};
 use edge::codec::{Outgoing, Own, PublishTemplate, decode, encode, write_delivery};
 use fabric_core::mqtt::{
-    Action, Alias, Delivery, Malformed, Moment, Packet, ProtocolVersion, Reason, Session, SessionConfig,
+    Action, Alias, AuthRefusal, Changed, Delivery, Grant, Malformed, Moment, Packet, Permissions,
+    ProtocolVersion, Reason, Session, SessionConfig,
     packet::{Ack, Auth, Codes, ConnAck, ConnAckProperties, Connect, Disconnect, Publish},
     size::{OwnProperties, codes_len, connack_len, publish_len},
 };
@@ -601,12 +605,6 @@ fn answer(
     out: &mut Vec<Action<Arc<Message>>>,
     closed: &mut bool,
 ) {
-    use cluster_proto::{
-        Epoch, SessionId, TerminalNo,
-        link::{Bound, PublishOutcome},
-    };
-    use fabric_core::mqtt::{AuthRefusal, Changed, Grant, Permissions};
-
     while !out.is_empty() {
         for action in std::mem::take(out) {
             assert!(!*closed, "after the end: {action:?}");
@@ -625,19 +623,7 @@ fn answer(
                     session.handle_authenticated(at, Ok(grant), out);
                 }
                 Action::Bind { session_expiry_s, .. } => {
-                    let epoch = Epoch::default();
-                    let subscriptions = Vec::new();
-                    let bound = Bound {
-                        no: None,
-                        epoch,
-                        session_present: false,
-                        session: None,
-                        session_expiry_s,
-                        subscriptions,
-                        inbound: Vec::new(),
-                        outbound: Vec::new(),
-                    };
-                    session.handle_bound(at, Ok((bound, Vec::new())), out);
+                    session.handle_bound(at, Ok((bound(session_expiry_s), Vec::new())), out);
                 }
                 Action::Send(packet) => encode(&packet, session.version(), &mut BytesMut::new()),
                 Action::Accept(incoming) => {
@@ -661,5 +647,18 @@ fn answer(
                 _ => {}
             }
         }
+    }
+}
+
+fn bound(session_expiry_s: u32) -> Bound {
+    Bound {
+        no: None,
+        epoch: Epoch::default(),
+        session_present: false,
+        session: None,
+        session_expiry_s,
+        subscriptions: Vec::new(),
+        inbound: Vec::new(),
+        outbound: Vec::new(),
     }
 }

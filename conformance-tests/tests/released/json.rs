@@ -49,52 +49,7 @@ fn every_released_answer_for_programs_has_its_fields_and_its_status() {
     tv.subscribe("news/+", 1);
     told.command("push --to terminal:tv-1 --topic news --payload hi", run);
     tv.take();
-    for line in [
-        "status 2 --watch",
-        "status 2 --terminals delivered",
-        "explain 2 tv-1",
-        "explain 2 radio",
-        "status 1",
-        "explain 1 radio",
-        "push --to terminal:radio --topic news",
-        "explain 3 radio",
-        "cancel 3",
-        "push --to all --topic news --at {tomorrow}",
-        "status 4",
-        "hold 4",
-        "resume 4",
-        "cancel 4 --wait",
-        "push --to all --topic news --dry-run",
-        "push --batch {pushes}",
-        "receipts",
-        "receipts --expand",
-        "terminal get tv-1",
-        "terminal get radio",
-        "terminal list",
-        "terminal subscriptions tv-1",
-        "terminal update --where tag:os=tv --tag room=1",
-        "terminal kick tv-1",
-        "terminal credential radio",
-        "terminal credential --from-file {ids} --out {credentials}",
-        "terminal revoke radio",
-        "terminal delete radio",
-        "terminal delete --where tag:os=tv",
-        "terminal delete --where tag:os=tv --yes",
-        "webhook set http://{silent}/",
-        "webhook set http://{silent}/ --state dropped",
-        "webhook show",
-        "webhook remove",
-        "app delete shop --confirm shop",
-        "cluster status",
-        "cluster status --local",
-        "cluster settings",
-        "cluster settings --retained-max 5",
-        // Refused, wrong usage, and an outcome that is not known.
-        "status 1000000",
-        "push --to all",
-        "push --batch {ids}",
-        "push --to all --topic news --api {silent} --timeout 1s",
-    ] {
+    for line in AFTER_A_DELIVERY {
         told.command(line, run);
     }
     for (method, path, body) in [
@@ -111,6 +66,54 @@ fn every_released_answer_for_programs_has_its_fields_and_its_status() {
     fs::remove_dir_all(dir).expect("remove");
     kept::compare("json.txt", &told.facts);
 }
+
+/// Once `tv-1` has taken push 2.
+const AFTER_A_DELIVERY: &[&str] = &[
+    "status 2 --watch",
+    "status 2 --terminals delivered",
+    "explain 2 tv-1",
+    "explain 2 radio",
+    "status 1",
+    "explain 1 radio",
+    "push --to terminal:radio --topic news",
+    "explain 3 radio",
+    "cancel 3",
+    "push --to all --topic news --at {tomorrow}",
+    "status 4",
+    "hold 4",
+    "resume 4",
+    "cancel 4 --wait",
+    "push --to all --topic news --dry-run",
+    "push --batch {pushes}",
+    "receipts",
+    "receipts --expand",
+    "terminal get tv-1",
+    "terminal get radio",
+    "terminal list",
+    "terminal subscriptions tv-1",
+    "terminal update --where tag:os=tv --tag room=1",
+    "terminal kick tv-1",
+    "terminal credential radio",
+    "terminal credential --from-file {ids} --out {credentials}",
+    "terminal revoke radio",
+    "terminal delete radio",
+    "terminal delete --where tag:os=tv",
+    "terminal delete --where tag:os=tv --yes",
+    "webhook set http://{silent}/",
+    "webhook set http://{silent}/ --state dropped",
+    "webhook show",
+    "webhook remove",
+    "app delete shop --confirm shop",
+    "cluster status",
+    "cluster status --local",
+    "cluster settings",
+    "cluster settings --retained-max 5",
+    // Refused, wrong usage, and an outcome that is not known.
+    "status 1000000",
+    "push --to all",
+    "push --batch {ids}",
+    "push --to all --topic news --api {silent} --timeout 1s",
+];
 
 /// A call over HTTP. With 1.0, the answer ends with the connection.
 fn call(told: &mut Told, server: &Server, method: &str, path: &str, body: &str) {

@@ -237,23 +237,10 @@ impl World {
                 self.terminal.answer(|session, at, out| session.handle_bound(at, result, out))
             }
             Input::Answer(n, ok) => self.answer(n, ok),
+            // What is owed is looked through again and again.
+            Input::Push { .. } if self.last_push > PUSHES_MAX => return,
             Input::Push { qos, urgent, missing, ttl_ms, more } => {
-                let mut out = Vec::new();
-                // What is owed is looked through again and again.
-                if self.last_push > PUSHES_MAX {
-                    return;
-                }
-                for _ in 0..=more {
-                    let mut queued = self.next(qos, urgent, ttl_ms);
-                    if missing {
-                        queued.message = None;
-                    }
-                    // The leader sends to those it takes for live, and what is urgent to everyone.
-                    if self.live || urgent {
-                        out.extend(self.terminal.queue(queued));
-                    }
-                }
-                out
+                self.push(qos, urgent, missing, ttl_ms, more)
             }
             Input::Owed { count, live } => self.owed(count, live),
             Input::Payload { back, gone } => self.payload(self.back(back), gone),
@@ -262,17 +249,7 @@ impl World {
                 self.withdrawn.insert(push);
                 self.terminal.answer(|session, at, out| session.withdraw(at, push, None, out))
             }
-            Input::Show => {
-                let mut out = Vec::new();
-                let news = message(Qos::AtMostOnce);
-                self.terminal.session.show(at, &news, false, Matching::Any, None, &mut out);
-                // Without status: nothing to follow but that it comes alone.
-                assert!(out.len() <= 1);
-                if self.closed {
-                    assert_eq!(out, []);
-                }
-                return;
-            }
+            Input::Show => return self.show(),
             Input::Room(room) => {
                 self.terminal.room = room;
                 self.terminal.answer(|session, at, out| session.handle_writable(at, out))
@@ -287,14 +264,40 @@ impl World {
                 self.forget_link();
                 self.resume()
             }
-            Input::Unbind => self
-                .terminal
-                .answer(|session, _, out| session.close(CloseCause::Unbound(UnbindReason::TakenOver), out)),
-            Input::Lost => {
-                self.terminal.answer(|session, _, out| session.close(CloseCause::ConnectionLost, out))
-            }
+            Input::Unbind => self.close(CloseCause::Unbound(UnbindReason::TakenOver)),
+            Input::Lost => self.close(CloseCause::ConnectionLost),
         };
         self.observe(out);
+    }
+
+    fn close(&mut self, cause: CloseCause) -> Vec<Out> {
+        self.terminal.answer(|session, _, out| session.close(cause, out))
+    }
+
+    fn push(&mut self, qos: Qos, urgent: bool, missing: bool, ttl_ms: Option<u64>, more: u8) -> Vec<Out> {
+        let mut out = Vec::new();
+        for _ in 0..=more {
+            let mut queued = self.next(qos, urgent, ttl_ms);
+            if missing {
+                queued.message = None;
+            }
+            // The leader sends to those it takes for live, and what is urgent to everyone.
+            if self.live || urgent {
+                out.extend(self.terminal.queue(queued));
+            }
+        }
+        out
+    }
+
+    fn show(&mut self) {
+        let (at, mut out) = (self.terminal.at(), Vec::new());
+        let news = message(Qos::AtMostOnce);
+        self.terminal.session.show(at, &news, false, Matching::Any, None, &mut out);
+        // Without status: nothing to follow but that it comes alone.
+        assert!(out.len() <= 1);
+        if self.closed {
+            assert_eq!(out, []);
+        }
     }
 
     /// Nothing that is asked for again is answered on another link.

@@ -209,18 +209,6 @@ impl Model {
 
     fn body(&mut self, origin: Option<&Origin>, body: &CommandBody) -> Applied {
         match body {
-            CommandBody::CreateApp { .. } => Applied::App(AppId(2)),
-            CommandBody::RegisterTerminals { terminals, .. } => {
-                let before = self.numbers.registered.len();
-                let new = terminals.iter().filter(|new| !self.numbers.registered.contains_key(&new.id));
-                let most = self.quotas.terminals;
-                if most > 0 && new.clone().count() > 0 && (before + new.count()) as u64 > most {
-                    self.seen.registrations_refused += 1;
-                    return Applied::Refused(Refusal::TerminalQuota(most));
-                }
-                let nos = terminals.iter().map(|terminal| self.register(terminal)).collect();
-                Applied::Registered { nos, new: (self.numbers.registered.len() - before) as u64 }
-            }
             CommandBody::EdgeStarted { edge, incarnation } => {
                 self.end_life(edge.0, incarnation.0 - 1);
                 self.edges.insert(edge.0, (incarnation.0, false, BTreeMap::new()));
@@ -260,6 +248,27 @@ impl Model {
             CommandBody::ReleasePushes { limit } => self.release_pushes(*limit),
             CommandBody::HoldPush { app, push } => self.hold(*app, *push),
             CommandBody::ResumePush { app, push } => self.resume(*app, *push),
+            _ => self.administration(body),
+        }
+    }
+
+    fn register_all(&mut self, terminals: &[NewTerminal]) -> Applied {
+        let before = self.numbers.registered.len();
+        let new = terminals.iter().filter(|new| !self.numbers.registered.contains_key(&new.id));
+        let most = self.quotas.terminals;
+        if most > 0 && new.clone().count() > 0 && (before + new.count()) as u64 > most {
+            self.seen.registrations_refused += 1;
+            return Applied::Refused(Refusal::TerminalQuota(most));
+        }
+        let nos = terminals.iter().map(|terminal| self.register(terminal)).collect();
+        Applied::Registered { nos, new: (self.numbers.registered.len() - before) as u64 }
+    }
+
+    /// What is about apps and terminals, and what the model leaves to other tests.
+    fn administration(&mut self, body: &CommandBody) -> Applied {
+        match body {
+            CommandBody::CreateApp { .. } => Applied::App(AppId(2)),
+            CommandBody::RegisterTerminals { terminals, .. } => self.register_all(terminals),
             // Looked at by the tests of receipts.
             CommandBody::PurgeReceipts { .. }
             | CommandBody::SetWebhook { .. }
@@ -294,6 +303,7 @@ impl Model {
             | CommandBody::ReleaseReached(_) => unreachable!("the model is of the first level"),
             CommandBody::SetTime { .. } => unreachable!("tests/time.rs has it"),
             CommandBody::RecordAppReceipts(_) => panic!("never drawn: tests/app_receipts.rs has their model"),
+            _ => unreachable!("the model lacks {body:?}"),
         }
     }
 

@@ -165,6 +165,14 @@ impl Model {
             key,
             origin.is_none() || key.is_some(),
         );
+        self.follow_options(push, accept);
+        if let Some(exchange) = &accept.exchange {
+            self.take(exchange, push, len);
+        }
+        Applied::Accepted { push, audience: len, repeated: false }
+    }
+
+    fn follow_options(&mut self, push: PushId, accept: &AcceptPush) {
         if let Some(push) = self.pushes.kept.get_mut(&push) {
             push.urgent = accept.options.urgent;
             push.collapse_key.clone_from(&accept.options.collapse_key);
@@ -174,10 +182,6 @@ impl Model {
         {
             self.mark(push);
         }
-        if let Some(exchange) = &accept.exchange {
-            self.take(exchange, push, len);
-        }
-        Applied::Accepted { push, audience: len, repeated: false }
     }
 
     pub(crate) fn publish(&mut self, wills: Vec<Will>) {

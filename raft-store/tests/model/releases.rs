@@ -140,13 +140,13 @@ impl Model {
             Pace::Stages { stages, on_low } => {
                 let before = (next as usize).checked_sub(1).map(|before| stages[before]);
                 if let Some(before) = before.filter(|_| !anyway && released > 0) {
-                    let share = (delivered * 10_000 / released).min(10_000) as u16;
-                    if share < before.delivered_min {
+                    let fraction = (delivered * 10_000 / released).min(10_000) as u16;
+                    if fraction < before.delivered_min {
                         self.seen.low += 1;
                         let release = self.pushes.kept.get_mut(&id).unwrap().release.as_mut().unwrap();
                         release.phase = match on_low {
-                            OnLow::Hold => ReleasePhase::HeldLow(share),
-                            OnLow::Halt => ReleasePhase::Halted(share),
+                            OnLow::Hold => ReleasePhase::HeldLow(fraction),
+                            OnLow::Halt => ReleasePhase::Halted(fraction),
                         };
                         return;
                     }
@@ -158,6 +158,11 @@ impl Model {
                 (all.into_iter().filter(is_in).collect(), more)
             }
         };
+        self.wave(id, part, more);
+    }
+
+    /// `more`: where the next one begins, and when.
+    fn wave(&mut self, id: PushId, part: BTreeSet<u32>, more: Option<(u32, u64)>) {
         let push = self.pushes.kept.get_mut(&id).unwrap();
         let pending = part.iter().filter(|no| push.states[*no] == State::Pending).count();
         let release = push.release.as_mut().unwrap();

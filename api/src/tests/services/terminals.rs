@@ -151,6 +151,10 @@ async fn terminals_are_changed_listed_and_deleted_by_expression() {
     assert_eq!(listed("all", "").await, all);
     assert_eq!(listed("all", "online").await, all[2..]);
 
+    delete_by_id_and_by_expression(&node).await;
+}
+
+async fn delete_by_id_and_by_expression(node: &Node) {
     let mut client = TerminalsClient::new(node.channel().await);
     let ids = |ids: &[&str]| admin::DeleteTerminalsRequest {
         ids: ids.iter().map(|id| (*id).to_owned()).collect(),

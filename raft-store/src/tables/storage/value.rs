@@ -128,6 +128,64 @@ mod tests {
     /// What is on disk must stay readable: a change here is a new version of that value, not a new expectation.
     #[test]
     fn stored_values_stay_as_they_are() {
+        let session = SessionRow {
+            session: SessionId(5),
+            edge: NodeId(2),
+            incarnation: Incarnation(3),
+            bind_no: 4,
+            expiry_s: 60,
+            detached_at_ms: Some(9),
+            present: true,
+            subscriptions: 2,
+            will: WillState::Due(300),
+        };
+        let outbound =
+            OutboundRow { push: PushId(1), target: TerminalNo(2), stage: OutboundStage::Received, order: 3 };
+        let share = ShareRow { app: AppId(1), name: "g".into(), filter: "a".into() };
+        let retained = RetainedRow { id: PushId(1), kept_at: 1, size: 300, expires_at_ms: Some(2) };
+        let head = Head { term: 1, index: 2, digest: 3, at_ms: 4, last_push: 5, ..Head::default() };
+        let edge = EdgeRow { incarnation: Incarnation(1), ended: false, seqs: [1, 2, 3] };
+        golden(&RefusedRow { seqs: vec![1, 300] }, "010201ac02");
+        let subscription = SubscriptionRow { qos: Qos::ExactlyOnce, options: SubscriptionOptions::default() };
+        golden(&session, "01050203043c0109010202ac02");
+        golden(&outbound, "0101020203");
+        golden(&InboundRow { push: PushId(1), audience: 300 }, "0101ac02");
+        golden(&share, "010101670161");
+        golden(&retained, "010101ac020102");
+        golden(&RetainedTopic { app: AppId(1), topic: "a".into() }, "01010161");
+        golden(&RetainedCount { messages: 1, bytes: 300 }, "0101ac02");
+        golden(&head, "01010203040500000000000000000000");
+        golden(&edge, "010100010203");
+        golden(&subscription, "010200000000");
+        golden(&IdempotencyRow { push: PushId(1), digest: 2, audience: 3 }, "01010203");
+        let terminal = TerminalRow {
+            app: AppId(1),
+            id: TerminalId::new("tv").expect("valid"),
+            labels: Labels { tags: vec![("k".into(), "v".into())], alias: Some("u".into()) },
+            registered_at_ms: 300,
+            waits_for: None,
+        };
+        golden(&terminal, "010102747601016b0176010175ac0200");
+        let count = ReceiptCount { begin: (300, 1), first_at_ms: 2, rows: 3, bytes: 4, purged: PushId(5) };
+        golden(&count, "01ac020102030405");
+        let webhook = Webhook { url: "u".into(), secret: vec![7].into(), expand: true, kinds: vec![1, 240] };
+        let webhook = WebhookRow { webhook, generation: 300, set_at_ms: 2, is_gone: false };
+        golden(&webhook, "0101750107010201f0ac020200");
+        golden(&ReceiptCursor::deltas(AppId(1), 300, 2), "010100ac020200");
+        let old = OldSecret { secret: vec![7].into(), until_ms: 300 };
+        golden(&OldSecrets { secrets: vec![old] }, "01010107ac02");
+        let quotas =
+            Quotas { terminals: 300, connections: 1, pushes_per_s: 2, pushes_burst: 3, stored_bytes: 4 };
+        let removal = Some(Removal::Numbers(PushId(5), TerminalNo(6)));
+        golden(
+            &AppRow { name: "a".into(), revoked_until: 1, quotas, removal },
+            "01016101ac020102030401020506",
+        );
+        golden(&AppCount { terminals: 300, bytes: 1 }, "01ac0201");
+    }
+
+    #[test]
+    fn stored_pushes_stay_as_they_are() {
         let push = PushRow {
             app: AppId(1),
             kind: PushKind::Topic,
@@ -157,22 +215,6 @@ mod tests {
             release: Some(release),
             ..broad.clone()
         };
-        let session = SessionRow {
-            session: SessionId(5),
-            edge: NodeId(2),
-            incarnation: Incarnation(3),
-            bind_no: 4,
-            expiry_s: 60,
-            detached_at_ms: Some(9),
-            present: true,
-            subscriptions: 2,
-            will: WillState::Due(300),
-        };
-        let outbound =
-            OutboundRow { push: PushId(1), target: TerminalNo(2), stage: OutboundStage::Received, order: 3 };
-        let share = ShareRow { app: AppId(1), name: "g".into(), filter: "a".into() };
-        let retained = RetainedRow { id: PushId(1), kept_at: 1, size: 300, expires_at_ms: Some(2) };
-        let head = Head { term: 1, index: 2, digest: 3, at_ms: 4, last_push: 5, ..Head::default() };
         let owed = OwedValue {
             topic: true,
             withdrawn: false,
@@ -182,19 +224,8 @@ mod tests {
             expires_at_ms: 300,
             wave: None,
         };
-        let edge = EdgeRow { incarnation: Incarnation(1), ended: false, seqs: [1, 2, 3] };
-        golden(&RefusedRow { seqs: vec![1, 300] }, "010201ac02");
-        let subscription = SubscriptionRow { qos: Qos::ExactlyOnce, options: SubscriptionOptions::default() };
         golden(&push, "01010101ac0201ac020101010001016b010101630001090100000107011102");
         golden(&broad, "01010101ac0201ac020101010001016b010101630001090100010100c801");
-        golden(&session, "01050203043c0109010202ac02");
-        golden(&outbound, "0101020203");
-        golden(&InboundRow { push: PushId(1), audience: 300 }, "0101ac02");
-        golden(&share, "010101670161");
-        golden(&retained, "010101ac020102");
-        golden(&RetainedTopic { app: AppId(1), topic: "a".into() }, "01010161");
-        golden(&RetainedCount { messages: 1, bytes: 300 }, "0101ac02");
-        golden(&head, "01010203040500000000000000000000");
         golden(&owed, "010100000100ac0200");
         golden(
             &planned,
@@ -202,33 +233,6 @@ mod tests {
         );
         golden(&WaveRow { push: PushId(1), slice: Slice::Buckets { from: 1, to: 300 } }, "01010201ac02");
         golden(&CollapseRow { after: Some((TerminalNo(2), PushId(300))), released: 1 }, "010102ac0201");
-        golden(&edge, "010100010203");
-        golden(&subscription, "010200000000");
-        golden(&IdempotencyRow { push: PushId(1), digest: 2, audience: 3 }, "01010203");
-        let terminal = TerminalRow {
-            app: AppId(1),
-            id: TerminalId::new("tv").expect("valid"),
-            labels: Labels { tags: vec![("k".into(), "v".into())], alias: Some("u".into()) },
-            registered_at_ms: 300,
-            waits_for: None,
-        };
-        golden(&terminal, "010102747601016b0176010175ac0200");
-        let count = ReceiptCount { begin: (300, 1), first_at_ms: 2, rows: 3, bytes: 4, purged: PushId(5) };
-        golden(&count, "01ac020102030405");
-        let webhook = Webhook { url: "u".into(), secret: vec![7].into(), expand: true, kinds: vec![1, 240] };
-        let webhook = WebhookRow { webhook, generation: 300, set_at_ms: 2, is_gone: false };
-        golden(&webhook, "0101750107010201f0ac020200");
-        golden(&ReceiptCursor::deltas(AppId(1), 300, 2), "010100ac020200");
-        let old = OldSecret { secret: vec![7].into(), until_ms: 300 };
-        golden(&OldSecrets { secrets: vec![old] }, "01010107ac02");
-        let quotas =
-            Quotas { terminals: 300, connections: 1, pushes_per_s: 2, pushes_burst: 3, stored_bytes: 4 };
-        let removal = Some(Removal::Numbers(PushId(5), TerminalNo(6)));
-        golden(
-            &AppRow { name: "a".into(), revoked_until: 1, quotas, removal },
-            "01016101ac020102030401020506",
-        );
-        golden(&AppCount { terminals: 300, bytes: 1 }, "01ac0201");
     }
 
     #[test]
