@@ -5,6 +5,8 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 # shellcheck source=scripts/env.sh
 . scripts/env.sh
+# Compiled whole, as what is published.
+export CARGO_INCREMENTAL=0
 
 stored=scripts/bench-guard.txt
 # Percent. Hash seeds and the database's skip lists differ between runs by less; memcpy and its like are chosen by the
