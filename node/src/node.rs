@@ -12,6 +12,7 @@ mod control_role;
 mod edge_role;
 mod membership;
 mod open_files;
+mod supervisor;
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
@@ -200,10 +201,12 @@ impl Node {
         Ok(())
     }
 
-    async fn run_until_stopped(self) -> anyhow::Result<()> {
+    async fn run_until_stopped(mut self) -> anyhow::Result<()> {
         tracing::info!(node = self.base.config.node.id, "started");
         let mut terminate = signal(SignalKind::terminate())?;
         let mut interrupt = signal(SignalKind::interrupt())?;
+        let Threads { network, hub } = self.base.threads.clone();
+        self.base.background.extend(supervisor::started(self.base.health.clone(), vec![network, hub]));
         let failed = async {
             match &self.control {
                 Some(control) => wait_failed(control.handle.group().failed()).await,
@@ -227,6 +230,7 @@ impl Node {
             anyhow::bail!("the control group stopped: {reason}; restart this node");
         }
         tracing::info!("stopping; a second signal stops at once");
+        supervisor::stopping();
         tokio::select! {
             () = self.stop() => Ok(()),
             _ = terminate.recv() => end_at_once(),

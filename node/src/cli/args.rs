@@ -9,7 +9,7 @@ use cluster_proto::Audience;
 use fabric_core::audience;
 use net::Roles;
 
-use super::release::ReleaseArgs;
+use super::{describe::Describe, release::ReleaseArgs};
 use crate::config::{parse_duration, parse_size};
 
 /// One push to many terminals, and exactly who has it.
@@ -130,6 +130,8 @@ pub(super) enum Command {
         #[command(subcommand)]
         command: CertsCommand,
     },
+    #[command(flatten)]
+    Describe(Describe),
 }
 
 #[derive(Debug, Args)]

@@ -15,6 +15,7 @@ mod client;
 mod cluster;
 mod config;
 mod csv;
+mod describe;
 mod files;
 mod list;
 mod nodes;
@@ -120,6 +121,7 @@ fn run(cli: Cli) -> Result<(), Failure> {
         Command::Node(args) => nodes::node(args),
         Command::Config { json, command } => config::run(command, &mut Out::new(json)),
         Command::Certs { json, command } => certs::run(command, &mut Out::new(json)),
+        Command::Describe(command) => describe::run(command),
         remote => {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
             runtime.block_on(async {
@@ -183,7 +185,7 @@ async fn call(command: Command) -> Result<(), Failure> {
             webhooks::run(command, &mut client, &mut out).await
         }
         // Handled without a client.
-        Command::Dev(_) | Command::Node(_) | Command::Config { .. } | Command::Certs { .. } => Ok(()),
+        _ => Ok(()),
     }
 }
 

@@ -1,0 +1,72 @@
+//! What systemd is told of a node that it runs. Without systemd nothing is sent.
+
+use std::time::Duration;
+
+use api::telemetry::Health;
+use sd_notify::NotifyState;
+use tokio::{runtime::Handle, task::JoinHandle};
+
+/// So many signs of life are due within the watchdog's time.
+const SIGNS: u32 = 4;
+
+/// The node listens. It need not have a leader: the nodes of a new cluster are started before it is founded.
+///
+/// The tasks that are returned go on telling how it is.
+pub(super) fn started(health: Health, watched: Vec<Handle>) -> impl Iterator<Item = JoinHandle<()>> {
+    tell(NotifyState::Ready);
+    let watchdog = sd_notify::watchdog_enabled().map(|time| tokio::spawn(show_life(time / SIGNS, watched)));
+    watchdog.into_iter().chain([tokio::spawn(show_health(health))])
+}
+
+pub(super) fn stopping() {
+    tell(NotifyState::Stopping);
+}
+
+/// The line that `systemctl status` shows.
+async fn show_health(health: Health) {
+    let mut changes = health.watch();
+    loop {
+        tell(NotifyState::Status(&status(&health.reasons())));
+        if changes.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+/// Each sign passes through all of `watched`, so one that hangs has the node restarted.
+/// A missing leader does not: a restart would bring none.
+async fn show_life(every: Duration, watched: Vec<Handle>) {
+    loop {
+        for threads in &watched {
+            if threads.spawn(async {}).await.is_err() {
+                return;
+            }
+        }
+        tell(NotifyState::Watchdog);
+        tokio::time::sleep(every).await;
+    }
+}
+
+/// One line: reasons quote other nodes, and systemd takes a second line for an order.
+fn status(reasons: &[String]) -> String {
+    match reasons {
+        [] => "ready".to_owned(),
+        _ => format!("not ready: {}", reasons.join("; ").replace(char::is_control, " ")),
+    }
+}
+
+fn tell(state: NotifyState<'_>) {
+    if let Err(error) = sd_notify::notify(&[state]) {
+        tracing::warn!(%error, "systemd does not listen at NOTIFY_SOCKET");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_reason_cannot_give_orders_to_systemd() {
+        assert_eq!(status(&["link: refused\nMAINPID=1".to_owned()]), "not ready: link: refused MAINPID=1");
+    }
+}
