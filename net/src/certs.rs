@@ -168,11 +168,13 @@ pub fn sign_node(
     hosts: &[String],
     until: SystemTime,
 ) -> Result<CertificatePaths, CertsError> {
-    let mut params = params(&format!("Carillon node {id}"), until);
+    let identity = Identity { node: id, roles };
+    let holder = if identity == Identity::EDGES { "edges".to_owned() } else { format!("node {id}") };
+    let mut params = params(&format!("Carillon {holder}"), until);
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     params.extended_key_usages =
         vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
-    let name = Peer::Node(Identity { node: id, roles }).to_string();
+    let name = Peer::Node(identity).to_string();
     params.subject_alt_names = vec![
         SanType::URI(ia5(&name)?),
         SanType::DnsName(ia5(SERVER_NAME)?),

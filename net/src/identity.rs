@@ -2,8 +2,9 @@
 //! name in a verified certificate is the truth.
 //!
 //! A node carries the URI `carillon://node/<id>?roles=control,edge`, an operator `carillon://operator`.
+//! Edges that come and go by themselves share `carillon://edges`.
 
-use std::{fmt, str::FromStr};
+use std::{fmt, ops::Range, str::FromStr};
 
 use cluster_proto::NodeId;
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
@@ -11,11 +12,15 @@ use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 const SCHEME: &str = "carillon://";
 const OPERATOR: &str = "carillon://operator";
 const NODE: &str = "carillon://node/";
+const EDGES: &str = "carillon://edges";
+
+/// The ids of edges that share a certificate: those with ten digits.
+const SHARED_IDS: Range<u64> = 1_000_000_000..10_000_000_000;
 
 /// A node, by its certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Identity {
-    /// The node.
+    /// The node; 0, which none has, in [`Self::EDGES`].
     pub node: NodeId,
     /// What it may do.
     pub roles: Roles,
@@ -52,7 +57,7 @@ pub enum IdentityError {
     #[error("certificate has two carillon names: {0} and {1}")]
     TwoNames(String, String),
     /// A name of ours that cannot be read.
-    #[error("certificate name {0:?} is neither carillon://node/<id>?roles=<roles> nor carillon://operator")]
+    #[error("certificate name {0:?} is none of {NODE}<id>?roles=<roles>, {EDGES} and {OPERATOR}")]
     BadName(String),
     /// A role nobody knows, or none at all.
     #[error(transparent)]
@@ -106,9 +111,30 @@ impl FromStr for Roles {
     }
 }
 
+impl Identity {
+    /// Any of the edges that share a certificate.
+    pub const EDGES: Self = Self { node: NodeId(0), roles: Roles::EDGE };
+
+    /// Whether its holder may run under this id.
+    pub fn may_be(self, node: NodeId) -> bool {
+        if self == Self::EDGES { SHARED_IDS.contains(&node.0) } else { self.node == node }
+    }
+
+    /// The id of one of [`Self::EDGES`]. No two that run have one address; and as addresses are used again, so are the ids,
+    /// each of which leaves a row in the tables.
+    pub fn id_at(link_address: &str) -> NodeId {
+        let digest = ring::digest::digest(&ring::digest::SHA256, link_address.as_bytes());
+        let number = digest.as_ref()[..8].iter().fold(0, |number, byte| number << 8 | u64::from(*byte));
+        NodeId(SHARED_IDS.start + number % (SHARED_IDS.end - SHARED_IDS.start))
+    }
+}
+
 impl fmt::Display for Identity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "node {} ({})", self.node, self.roles)
+        match *self {
+            Self::EDGES => f.write_str("one of the edges that share a certificate"),
+            Self { node, roles } => write!(f, "node {node} ({roles})"),
+        }
     }
 }
 
@@ -133,8 +159,10 @@ impl Peer {
 
     /// Reads a name such as `carillon://node/7?roles=edge`.
     pub fn from_name(name: &str) -> Result<Self, IdentityError> {
-        if name == OPERATOR {
-            return Ok(Self::Operator);
+        match name {
+            OPERATOR => return Ok(Self::Operator),
+            EDGES => return Ok(Self::Node(Identity::EDGES)),
+            _ => {}
         }
         let bad = || IdentityError::BadName(name.to_owned());
         let (id, roles) =
@@ -149,6 +177,7 @@ impl fmt::Display for Peer {
     /// The name as it stands in the certificate.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Self::Node(Identity::EDGES) => f.write_str(EDGES),
             Self::Node(identity) => write!(f, "{NODE}{}?roles={}", identity.node, identity.roles),
             Self::Operator => f.write_str(OPERATOR),
         }
@@ -166,6 +195,18 @@ mod tests {
             assert_eq!(Peer::from_name(&peer.to_string()), Ok(peer));
         }
         assert_eq!(Peer::from_name("carillon://operator"), Ok(Peer::Operator));
+    }
+
+    #[test]
+    fn edges_that_share_a_certificate_have_ids_of_their_own_and_cannot_pose_as_other_nodes() {
+        assert_eq!(Peer::from_name("carillon://edges"), Ok(Peer::Node(Identity::EDGES)));
+        let ids: std::collections::BTreeSet<_> =
+            (0..1_024).map(|n| Identity::id_at(&format!("10.0.{}.{}:7401", n / 256, n % 256))).collect();
+        assert_eq!(ids.len(), 1_024);
+        assert!(ids.iter().all(|id| Identity::EDGES.may_be(*id)));
+        assert!([0, 1, 999_999_999].iter().all(|id| !Identity::EDGES.may_be(NodeId(*id))));
+        let own = Identity { node: NodeId(7), roles: Roles::EDGE };
+        assert!(own.may_be(NodeId(7)) && !ids.iter().any(|id| own.may_be(*id)));
     }
 
     #[test]

@@ -12,6 +12,8 @@ mod control_role;
 mod edge_role;
 mod membership;
 mod open_files;
+mod renewal;
+mod signals;
 mod supervisor;
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
@@ -20,10 +22,7 @@ use anyhow::Context as _;
 use api::telemetry::{self, Condition, Health, http::Pages};
 use edge::EdgeHandle;
 use net::{Certificates, Endpoint, Roles, level::ToldLevel, quic::Alpn, tls::Reload, tokens::Keyring};
-use rustix::{
-    fs,
-    process::{Signal, getpid, kill_process, umask},
-};
+use rustix::{fs, process::umask};
 use tokio::{
     net::TcpListener,
     runtime::{self, Handle},
@@ -33,7 +32,10 @@ use tokio::{
 };
 
 pub use self::certificates::{check_certificates, open_keys};
-use self::control_role::Control;
+use self::{
+    control_role::Control,
+    signals::{Stop, end_at_once},
+};
 use crate::{
     config::{self, Config},
     private_file::write_secret,
@@ -86,22 +88,20 @@ where
 
 /// Runs the node of `config` until it is told to stop or cannot go on.
 pub async fn run(config: Config, threads: Threads) -> anyhow::Result<()> {
-    let certificates = Certificates::load(&certificates::paths(&config)?)?;
-    let node = Node::start(config, certificates, Mode::Cluster, threads).await?;
-    node.run_until_stopped().await
+    let stop = Stop::listen()?;
+    Node::start(config, Mode::Cluster, threads).await?.run_until(stop).await
 }
 
 /// Runs one node with both roles on embedded defaults: founds its cluster of one on first start.
 pub async fn dev(config: Config, threads: Threads) -> anyhow::Result<()> {
-    let data_dir = config.node.data_dir.clone();
-    std::fs::create_dir_all(&data_dir).with_context(|| format!("create {}", data_dir.display()))?;
-    let certificates = Certificates::ephemeral(&data_dir.join("certs"), config.node_id())?;
-    let node = Node::start(config, certificates, Mode::Dev, threads).await?;
+    let (stop, data_dir) = (Stop::listen()?, &config.node.data_dir);
+    std::fs::create_dir_all(data_dir).with_context(|| format!("create {}", data_dir.display()))?;
+    let node = Node::start(config, Mode::Dev, threads).await?;
     if let Err(error) = node.found_alone().await {
         node.stop().await;
         return Err(error);
     }
-    node.run_until_stopped().await
+    node.run_until(stop).await
 }
 
 /// How a node was started.
@@ -163,12 +163,12 @@ struct Node {
 }
 
 impl Node {
-    async fn start(
-        config: Config,
-        certificates: Certificates,
-        mode: Mode,
-        threads: Threads,
-    ) -> anyhow::Result<Self> {
+    async fn start(config: Config, mode: Mode, threads: Threads) -> anyhow::Result<Self> {
+        let (hangup, files) = (signal(SignalKind::hangup())?, renewal::Files::of(&config));
+        let certificates = match mode {
+            Mode::Cluster => Certificates::load(&certificates::paths(&config)?)?,
+            Mode::Dev => Certificates::ephemeral(&config.node.data_dir.join("certs"), config.node_id())?,
+        };
         let roles = roles(&config);
         let mut base = Base::start(config, &certificates, mode, threads).await?;
         let (api_keyring, level) = (Keyring::default(), ToldLevel::default());
@@ -185,7 +185,7 @@ impl Node {
             false => None,
         };
         base.background.extend([
-            tokio::spawn(certificates::reload_on_hangup(base.tls.clone())),
+            tokio::spawn(renewal::follow(base.tls.clone(), hangup, files)),
             tokio::spawn(certificates::watch_refusals(base.endpoint.clone(), base.health.clone())),
         ]);
         base.health.met(Condition::Serving);
@@ -201,10 +201,8 @@ impl Node {
         Ok(())
     }
 
-    async fn run_until_stopped(mut self) -> anyhow::Result<()> {
-        tracing::info!(node = self.base.config.node.id, "started");
-        let mut terminate = signal(SignalKind::terminate())?;
-        let mut interrupt = signal(SignalKind::interrupt())?;
+    async fn run_until(mut self, mut stop: Stop) -> anyhow::Result<()> {
+        tracing::info!(node = self.base.config.node_id().0, "started");
         let Threads { network, hub } = self.base.threads.clone();
         self.base.background.extend(supervisor::started(self.base.health.clone(), vec![network, hub]));
         let failed = async {
@@ -214,8 +212,7 @@ impl Node {
             }
         };
         let failure = tokio::select! {
-            _ = terminate.recv() => None,
-            _ = interrupt.recv() => None,
+            () = stop.asked() => None,
             reason = failed => Some(reason),
         };
         if let Some(reason) = failure {
@@ -233,8 +230,7 @@ impl Node {
         supervisor::stopping();
         tokio::select! {
             () = self.stop() => Ok(()),
-            _ = terminate.recv() => end_at_once(),
-            _ = interrupt.recv() => end_at_once(),
+            () = stop.asked() => end_at_once(),
         }
     }
 
@@ -251,13 +247,6 @@ impl Node {
         self.base.background.iter().for_each(JoinHandle::abort);
         tracing::info!("stopped");
     }
-}
-
-/// Not by an exit, whose destructors crash RocksDB under the threads that still use it.
-fn end_at_once() -> ! {
-    // There is always a process to end.
-    let _ = kill_process(getpid(), Signal::KILL);
-    std::process::abort()
 }
 
 async fn wait_failed(mut failed: watch::Receiver<Option<String>>) -> String {

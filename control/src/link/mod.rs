@@ -121,8 +121,8 @@ async fn tell<T: Serialize + DeserializeOwned>(queue: mpsc::Receiver<T>, mut to_
 /// Who is not served here: edges whose certificate does not say so, and everybody where this node does not lead, or no
 /// majority answers it.
 fn not_welcome(handle: &ControlHandle, peer: &Identity, hello: &Hello) -> Option<LeaderControl> {
-    if peer.node != hello.edge || !peer.roles.edge {
-        let reason = format!("certificate of node {} does not allow edge {}", peer.node, hello.edge);
+    if !peer.may_be(hello.edge) || !peer.roles.edge {
+        let reason = format!("the certificate of {peer} does not allow edge {}", hello.edge);
         return Some(LeaderControl::Refused { reason, incarnation_over: false });
     }
     let leadership = handle.leadership();

@@ -9,7 +9,7 @@ use cluster_proto::Audience;
 use fabric_core::audience;
 use net::Roles;
 
-use super::{describe::Describe, release::ReleaseArgs};
+use super::{describe::Describe, health::HealthArgs, release::ReleaseArgs};
 use crate::config::{parse_duration, parse_size};
 
 /// One push to many terminals, and exactly who has it.
@@ -70,6 +70,8 @@ pub(super) enum Command {
     Dev(DevArgs),
     /// Runs a node of a cluster
     Node(NodeArgs),
+    /// Asks the node on this machine whether it is ready; the exit status says it
+    Health(HealthArgs),
     /// Checks and shows configs
     Config {
         /// Output for machines
@@ -164,9 +166,9 @@ pub(super) struct DevArgs {
 
 #[derive(Debug, Args)]
 pub(super) struct NodeArgs {
-    /// Config file (TOML)
+    /// Config file (TOML); without one, variables such as CARILLON_NODE__ID say everything
     #[arg(long, short, value_name = "FILE")]
-    pub config: PathBuf,
+    pub config: Option<PathBuf>,
 }
 
 #[derive(Debug, Subcommand)]
@@ -196,6 +198,9 @@ pub(super) enum ClusterCommand {
         /// Where to write the admin token (mode 0600); without it, it is printed
         #[arg(long, value_name = "FILE")]
         token_out: Option<PathBuf>,
+        /// A cluster that is founded already is no failure; there is no token then
+        #[arg(long)]
+        if_new: bool,
     },
     /// Members, leader, edges
     Status {
@@ -637,6 +642,18 @@ pub(super) enum CertsCommand {
         #[arg(long, value_name = "ROLES", default_value = "control,edge")]
         roles: Roles,
         /// A name or address under which terminals and clients reach it; may be repeated
+        #[arg(long = "host", value_name = "HOST")]
+        hosts: Vec<String>,
+        /// Directory
+        #[arg(long, value_name = "DIR")]
+        out: PathBuf,
+    },
+    /// Makes one certificate for any number of edges, which take their ids from their addresses: node.pem and node.key
+    Edges {
+        /// Directory of the authority
+        #[arg(long = "ca", value_name = "DIR")]
+        authority: PathBuf,
+        /// A name or address under which terminals and clients reach them; may be repeated
         #[arg(long = "host", value_name = "HOST")]
         hosts: Vec<String>,
         /// Directory

@@ -6,7 +6,10 @@ use std::{
 };
 
 use cluster_proto::NodeId;
-use net::certs::{self, AUTHORITY_FILE, AUTHORITY_KEY_FILE, CertsError};
+use net::{
+    Identity,
+    certs::{self, AUTHORITY_FILE, AUTHORITY_KEY_FILE, CertsError},
+};
 use serde_json::json;
 
 use super::{Failure, args::CertsCommand, files, output::Out};
@@ -20,17 +23,11 @@ pub(super) fn run(command: CertsCommand, out: &mut Out) -> Result<(), Failure> {
             told(out, "the authority", &cert, &key)
         }
         CertsCommand::Node { authority, id, roles, hosts, out: dir } => {
-            needs_authority(&authority)?;
-            make_dir(&dir)?;
-            let made = certs::write_node(&authority, NodeId(id), roles, &hosts)?;
-            place(
-                out,
-                &format!("the certificate of node {id}"),
-                (&made.cert, &made.key),
-                &authority,
-                &dir,
-                "node",
-            )
+            let holder = Identity { node: NodeId(id), roles };
+            node(out, &format!("the certificate of node {id}"), holder, &hosts, &authority, &dir)
+        }
+        CertsCommand::Edges { authority, hosts, out: dir } => {
+            node(out, "the certificate of the edges", Identity::EDGES, &hosts, &authority, &dir)
         }
         CertsCommand::Operator { authority, out: dir } => {
             needs_authority(&authority)?;
@@ -39,6 +36,20 @@ pub(super) fn run(command: CertsCommand, out: &mut Out) -> Result<(), Failure> {
             place(out, "the operator's certificate", (&made.cert, &made.key), &authority, &dir, "operator")
         }
     }
+}
+
+fn node(
+    out: &mut Out,
+    what: &str,
+    holder: Identity,
+    hosts: &[String],
+    authority: &Path,
+    dir: &Path,
+) -> Result<(), Failure> {
+    needs_authority(authority)?;
+    make_dir(dir)?;
+    let made = certs::write_node(authority, holder.node, holder.roles, hosts)?;
+    place(out, what, (&made.cert, &made.key), authority, dir, "node")
 }
 
 /// Certificates are made beside their authority; this moves them where they are wanted, with a copy of `ca.pem`.

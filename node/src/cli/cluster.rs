@@ -6,11 +6,14 @@ use std::{
     time::{Duration, Instant},
 };
 
-use api::LOCAL_HEADER;
+use api::{
+    LOCAL_HEADER,
+    reason::{self, Reason},
+};
 use cluster_proto::admin;
 use serde::Serialize;
 use serde_json::json;
-use tonic::Request;
+use tonic::{Request, Response};
 
 use super::{
     Failure,
@@ -27,7 +30,9 @@ const LOOK_EVERY: Duration = Duration::from_millis(50);
 
 pub(super) async fn run(command: ClusterCommand, client: &mut Client, out: &mut Out) -> Result<(), Failure> {
     match command {
-        ClusterCommand::Init { nodes, token_out } => init(nodes, token_out, client, out).await,
+        ClusterCommand::Init { nodes, token_out, if_new } => {
+            init(nodes, token_out, if_new, client, out).await
+        }
         ClusterCommand::Status { local } => {
             let request = admin::ClusterStatusRequest {};
             let status = client.call(Repeat::Read, request, |channel, request| async move {
@@ -137,6 +142,7 @@ async fn next_leader(term: u64, client: &mut Client) -> Result<admin::ClusterSta
 async fn init(
     nodes: Vec<NodeSpec>,
     token_out: Option<PathBuf>,
+    if_new: bool,
     client: &mut Client,
     out: &mut Out,
 ) -> Result<(), Failure> {
@@ -148,9 +154,18 @@ async fn init(
     let count = nodes.len();
     // Founding can be repeated until it has answered.
     let answer = client.call(Repeat::Slow, admin::InitRequest { nodes }, |channel, request| async move {
-        client::cluster(channel).init(request).await
+        match client::cluster(channel).init(request).await {
+            Err(status) if if_new && reason::info(&status).reason == Reason::ClusterInitialised.name() => {
+                Ok(Response::new(None))
+            }
+            answer => answer.map(|answer| answer.map(Some)),
+        }
     });
-    let token = answer.await?.admin_token;
+    let Some(founded) = answer.await? else {
+        return out
+            .result(&json!({ "founded_before": true }), || "the cluster is founded already".to_owned());
+    };
+    let token = founded.admin_token;
     match (file, token_out) {
         (Some(mut file), Some(path)) => {
             writeln!(file, "{token}")?;

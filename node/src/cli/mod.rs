@@ -17,6 +17,7 @@ mod config;
 mod csv;
 mod describe;
 mod files;
+mod health;
 mod list;
 mod nodes;
 mod output;
@@ -119,6 +120,7 @@ fn run(cli: Cli) -> Result<(), Failure> {
     match cli.command {
         Command::Dev(args) => nodes::dev(args),
         Command::Node(args) => nodes::node(args),
+        Command::Health(args) => health::run(&args),
         Command::Config { json, command } => config::run(command, &mut Out::new(json)),
         Command::Certs { json, command } => certs::run(command, &mut Out::new(json)),
         Command::Describe(command) => describe::run(command),

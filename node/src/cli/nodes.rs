@@ -26,7 +26,7 @@ pub(super) fn dev(args: DevArgs) -> Result<(), Failure> {
 }
 
 pub(super) fn node(args: NodeArgs) -> Result<(), Failure> {
-    let config = Config::load(Some(&args.config), variables()?, Purpose::Run)?;
+    let config = Config::load(args.config.as_deref(), variables()?, Purpose::Run)?;
     telemetry::logging::init(&config.log);
     Ok(node::block_on(config.node.roles.control, |threads| node::run(config, threads))?)
 }

@@ -141,6 +141,7 @@ pub struct Tls {
     pub ca: Option<PathBuf>,
     pub cert: Option<PathBuf>,
     pub key: Option<PathBuf>,
+    pub watch: bool,
 }
 
 /// `[raft]`.
@@ -408,9 +409,12 @@ impl Config {
         if problems.is_empty() { Ok(config) } else { Err(ConfigError(problems)) }
     }
 
-    /// The node's id.
+    /// The node's id. An edge that is given none takes it from its address.
     pub fn node_id(&self) -> NodeId {
-        NodeId(self.node.id)
+        match self.node.id {
+            0 => net::Identity::id_at(&self.advertised().link),
+            id => NodeId(id),
+        }
     }
 
     /// Where others reach this node: what is advertised, or else the listeners.

@@ -34,7 +34,7 @@ macro_rules! settings {
 }
 
 settings! {
-    node.id: "Number of this node, from 1; never reused for another machine. Required.";
+    node.id: "Number of this node, from 1; never reused for another machine. Required, except with the certificate of `carillon certs edges`.";
     node.roles: "What it does: \"control\" keeps the log and the tables, \"edge\" serves MQTT terminals.";
     node.data_dir: "Where the log and the tables live. One node per directory.";
 
@@ -91,6 +91,7 @@ settings! {
     tls.ca: "Authority of the cluster (PEM); `carillon certs authority` makes one. Required for `carillon node`.";
     tls.cert: "Certificate of this node, with its id and roles; `carillon certs node` makes it. Required.";
     tls.key: "Its key. Required.";
+    tls.watch: "Read all certificates again when their files change, without SIGHUP: for mounted secrets.";
 
     raft.heartbeat: "How often the leader tells that it lives.";
     raft.election_timeout_min: "A follower that hears nothing for a random time between these two stands for election.";

@@ -50,7 +50,7 @@ impl Check {
     }
 
     fn node(&mut self, config: &Config) {
-        self.that(config.node.id != 0, || {
+        self.that(config.node.id != 0 || !config.node.roles.control, || {
             "`node.id` is missing: give every node a number of its own, from 1".to_owned()
         });
         let roles = config.node.roles;

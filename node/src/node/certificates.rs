@@ -1,16 +1,14 @@
-//! The certificate of this node: whether it is its own, and SIGHUP, which has it read again, as all others.
+//! The certificate of this node: whether it is its own, and whether others take it.
 
-use std::{collections::BTreeSet, os::unix::fs::PermissionsExt as _, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, os::unix::fs::PermissionsExt as _, time::Duration};
 
-use anyhow::Context as _;
+use anyhow::{Context as _, bail};
 use api::telemetry::{Condition, Health};
 use net::{
-    Certificates, Endpoint, LinkTls,
+    Certificates, Endpoint, Identity, LinkTls,
     certs::CertificatePaths,
     pem::{Authorities, Pair},
-    tls::Reload,
 };
-use tokio::signal::unix::{SignalKind, signal};
 
 use super::{edge_role, roles};
 use crate::config::Config;
@@ -71,12 +69,20 @@ pub fn open_keys(config: &Config) -> Vec<String> {
 pub(super) fn check_identity(config: &Config, certificates: &Certificates) -> anyhow::Result<()> {
     let roles = roles(config);
     let identity = certificates.identity().context("the certificate of tls.cert is not a node's")?;
-    anyhow::ensure!(
-        identity.node == config.node_id(),
-        "the certificate of tls.cert is node {}'s, but node.id is {}",
-        identity.node,
-        config.node.id
-    );
+    match (identity, config.node.id) {
+        _ if identity.may_be(config.node_id()) => {}
+        (Identity::EDGES, _) => {
+            bail!(
+                "the certificate of tls.cert is for edges that take their ids from their addresses: leave node.id out"
+            )
+        }
+        (Identity { node, .. }, 0) => {
+            bail!("`node.id` is missing: the certificate of tls.cert is node {node}'s")
+        }
+        (Identity { node, .. }, id) => {
+            bail!("the certificate of tls.cert is node {node}'s, but node.id is {id}")
+        }
+    }
     anyhow::ensure!(
         (identity.roles.control || !roles.control) && (identity.roles.edge || !roles.edge),
         "the certificate of tls.cert does not allow the roles of node.roles; make one with `carillon certs node`"
@@ -94,25 +100,6 @@ pub(super) async fn watch_refusals(endpoint: Endpoint, health: Health) {
         match endpoint.refusal().filter(|_| is_alone) {
             Some(why) => health.unmet(Condition::Certificate, why),
             None => health.met(Condition::Certificate),
-        }
-    }
-}
-
-/// SIGHUP: certificates are read again. Those in use stay where the new ones cannot be used. Without certificates the
-/// signal does nothing: it must not end the node.
-pub(super) async fn reload_on_hangup(slots: Vec<Arc<dyn Reload>>) {
-    let mut hangup = match signal(SignalKind::hangup()) {
-        Ok(hangup) => hangup,
-        Err(error) => return tracing::error!("certificates will not be read again: {error}"),
-    };
-    while hangup.recv().await.is_some() {
-        for slot in &slots {
-            match slot.reload() {
-                Ok(()) => tracing::info!(listener = slot.listener(), "certificates read again"),
-                Err(error) => {
-                    tracing::error!(listener = slot.listener(), "the certificates in use stay: {error:#}");
-                }
-            }
         }
     }
 }

@@ -1,0 +1,96 @@
+//! Certificates are read again at SIGHUP, and with `tls.watch` when their files change.
+
+use std::{
+    os::unix::fs::MetadataExt as _,
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
+
+use net::tls::Reload;
+use tokio::{signal::unix::Signal, time::sleep};
+
+use crate::config::Config;
+
+const LOOK_EVERY: Duration = Duration::from_secs(2);
+
+/// Tells one content of a file from the next: a mounted secret gets new files, an editor may write into the old one.
+type Stamp = Option<(u64, i64, i64)>;
+
+/// Those in use stay where the new ones cannot be used. Without certificates the signal does nothing: it must not end the
+/// node.
+pub(super) async fn follow(slots: Vec<Arc<dyn Reload>>, mut hangup: Signal, mut files: Files) {
+    loop {
+        tokio::select! {
+            Some(()) = hangup.recv() => {}
+            () = files.changed() => {}
+        }
+        for slot in &slots {
+            match slot.reload() {
+                Ok(()) => tracing::info!(listener = slot.listener(), "certificates read again"),
+                Err(error) => {
+                    tracing::error!(listener = slot.listener(), "the certificates in use stay: {error:#}");
+                }
+            }
+        }
+    }
+}
+
+/// The files that are watched, each as it was last seen.
+pub(super) struct Files(Vec<(PathBuf, Stamp)>);
+
+impl Files {
+    /// To be called before they are read.
+    pub(super) fn of(config: &Config) -> Self {
+        let Config { tls, api, mqtt, .. } = config;
+        let own = [&tls.ca, &tls.cert, &tls.key, &api.tls_cert, &api.tls_key];
+        let single = own.into_iter().chain([&mqtt.tls_cert, &mqtt.tls_key, &mqtt.tls_client_ca]).flatten();
+        let by_name = mqtt.tls_certs_by_name.iter().flat_map(|pair| [&pair.cert, &pair.key]);
+        Self(single.chain(by_name).filter(|_| tls.watch).map(|path| (path.clone(), stamp(path))).collect())
+    }
+
+    async fn changed(&mut self) {
+        while !self.look() {
+            sleep(LOOK_EVERY).await;
+        }
+    }
+
+    /// Whether any has changed since the last look.
+    fn look(&mut self) -> bool {
+        let mut has_changed = false;
+        for (path, seen) in &mut self.0 {
+            has_changed |= std::mem::replace(seen, stamp(path)) != *seen;
+        }
+        has_changed
+    }
+}
+
+fn stamp(path: &Path) -> Stamp {
+    path.metadata().ok().map(|file| (file.ino(), file.ctime(), file.ctime_nsec()))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{fs, os::unix::fs::symlink};
+
+    use super::*;
+
+    #[test]
+    fn a_secret_whose_link_is_turned_is_seen_once_and_only_if_that_is_asked_for() {
+        let dir = tempfile::tempdir().expect("directory");
+        let mount = |version: &str| {
+            fs::write(dir.path().join(version), "same").expect("write");
+            symlink(version, dir.path().join("next")).expect("link");
+            fs::rename(dir.path().join("next"), dir.path().join("tls.crt")).expect("rename");
+        };
+        mount("first");
+        let mut config = Config::default();
+        config.tls.cert = Some(dir.path().join("tls.crt"));
+        let mut unwatched = Files::of(&config);
+        config.tls.watch = true;
+        let mut files = Files::of(&config);
+        assert!(!files.look());
+        mount("second");
+        assert_eq!([files.look(), files.look(), unwatched.look()], [true, false, false]);
+    }
+}
