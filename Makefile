@@ -14,7 +14,7 @@ DIR    ?= .cluster
 MINUTES ?= 5
 FUZZ_TARGETS := decode_v3 decode_v5 session
 
-.PHONY: help setup build demo test interop load-test bench bench-status bench-growth bench-guard million released cluster cluster-down chaos test-upgrade fuzz fuzz-smoke ci fix fmt-check clippy layers links check-guide doc
+.PHONY: help setup build package image demo test interop load-test bench bench-status bench-growth bench-guard million released cluster cluster-down chaos test-upgrade fuzz fuzz-smoke ci fix fmt-check clippy layers links check-guide check-deploy doc
 
 help: ## this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -25,6 +25,14 @@ setup: ## install what is missing and compile RocksDB once (some 11 minutes, onl
 build: ## the carillon binary, release profile
 	@$(SETUP)
 	@$(RELEASE) --bin carillon
+
+package: ## the Debian package and the archive, in dist/
+	@$(SETUP) --package
+	@deploy/package.sh
+
+image: ## the container image, in dist/
+	@$(SETUP) --package
+	@deploy/image.sh
 
 load-test: ## the load-test harness, carillon-load, release profile: docs/load-testing.md
 	@$(SETUP)
@@ -120,11 +128,18 @@ check-guide: ## the commands of docs/guide.md, as printed, against a fresh `cari
 	@$(CARGO) build --workspace --bin carillon
 	@scripts/check-guide.sh
 
+# With the dev profile's program, which is there anyway; CARILLON names another.
+check-deploy: ## package, image, manifests and the commands of docs/operations.md, on machines of their own; needs root
+	@$(SETUP) --deploy
+	@$(CARGO) build --workspace --bin carillon
+	@. scripts/env.sh && export CARILLON=$${CARILLON:-$$CARGO_TARGET_DIR/debug/carillon} PATH=$$PATH:/usr/sbin \
+	  && deploy/check-image.sh && deploy/check-operations.sh
+
 doc:
 	@$(SETUP)
 	@. scripts/env.sh && RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps
 
-ci: fmt-check links layers clippy doc test check-guide fuzz-smoke ## the gate: formatting, links, layers, clippy, docs, tests, the guide, some seconds of fuzzing; changes nothing
+ci: fmt-check links layers clippy doc test check-guide check-deploy fuzz-smoke ## the gate: formatting, links, layers, clippy, docs, tests, the guide, what is deployed, some seconds of fuzzing; changes nothing
 
 fix: ## rewrite what can be: formatting, clippy's suggestions
 	@$(SETUP)

@@ -31,17 +31,7 @@ work=$(mktemp -d "${TMPDIR:-/tmp}/carillon-guide.XXXXXX")
 mkdir "$work/bin" "$work/run"
 ln -s "$carillon" "$work/bin/carillon"
 
-# The blocks, each command with the line it is printed on (for the error), and what ends with the shell.
-{
-  echo 'set -Eeuo pipefail'
-  echo 'trap '\''kill $(jobs -p) 2>/dev/null || true'\'' EXIT'
-  echo 'trap '\''printf "guide: line %s failed: %s\n" "$line" "$BASH_COMMAND" >&2'\'' ERR'
-  awk '
-    /^```sh$/ { inside = 1; printf "line=%d\necho \"--- line %d\"\n", NR + 1, NR + 1; next }
-    /^```/    { inside = 0; next }
-    inside    { print }
-  ' "$guide"
-} >"$work/guide.sh"
+scripts/as-printed.sh "$guide" >"$work/guide.sh"
 
 run=(env "PATH=$work/bin:$PATH" bash "$work/guide.sh")
 if unshare --user --map-root-user --net --pid --fork --kill-child sh -c 'ip link set lo up' 2>/dev/null; then

@@ -2,21 +2,24 @@
 # Prepares a machine to build and try Carillon: system packages, and RocksDB compiled once for all later builds.
 # Safe to run again: when nothing is missing it says so and ends in well under a second.
 #
-#   scripts/setup.sh [--quiet] [--interop] [--bench]
+#   scripts/setup.sh [--quiet] [--interop] [--bench] [--package] [--deploy]
 #
 # --quiet: no word when there is nothing to do. --interop: also MQTT clients of other vendors, for interoperability tests.
 # --bench: also mosquitto, which Carillon is compared with, and valgrind, which counts instructions.
+# --package: also what makes the package and the image. --deploy: that, and what tries them, the manifests and the boards.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
 cache=${CARILLON_CACHE:-$HOME/.cache/carillon}
-quiet=false interop=false bench=false
+quiet=false interop=false bench=false package=false deploy=false
 for argument in "$@"; do
   case $argument in
     --quiet) quiet=true ;;
     --interop) interop=true ;;
     --bench) bench=true ;;
-    *) printf 'setup: unknown option %s (there are --quiet, --interop and --bench)\n' "$argument" >&2; exit 2 ;;
+    --package) package=true ;;
+    --deploy) package=true deploy=true ;;
+    *) printf 'setup: unknown option %s (there are --quiet, --interop, --bench, --package and --deploy)\n' "$argument" >&2; exit 2 ;;
   esac
 done
 
@@ -48,6 +51,16 @@ missing_packages() {
   command -v python3       >/dev/null || echo python3
   command -v xz            >/dev/null || echo xz-utils
   command -v ip            >/dev/null || echo iproute2
+  if $package; then
+    command -v dh >/dev/null || echo debhelper
+    [ -d /usr/share/ca-certificates/mozilla ] || echo ca-certificates
+  fi
+  if $deploy; then
+    local tool
+    for tool in mmdebstrap runc skopeo umoci; do PATH=$PATH:/usr/sbin command -v $tool >/dev/null || echo $tool; done
+    command -v systemd-nspawn >/dev/null || echo systemd-container
+    command -v kubectl        >/dev/null || echo kubernetes-client
+  fi
 }
 
 install_packages() {
@@ -101,16 +114,15 @@ node_clients=(mqtt@5.14.1)
 # have_stamp FILE WANTED: whether FILE says that exactly WANTED was installed; the stamp is written last.
 have_stamp() { [ -f "$1" ] && [ "$(cat "$1")" = "$2" ]; }
 
-install_python_clients() {
-  local dir=$1
-  have_stamp "$dir/.installed" "${python_clients[*]}" && return
-  command -v python3 >/dev/null || fail "--interop needs python3 (with its venv module)"
-  say "installing ${python_clients[*]} into $dir"
+# install_python DIR PACKAGE...
+install_python() {
+  local dir=$1 wanted=${*:2}
+  have_stamp "$dir/.installed" "$wanted" && return
+  say "installing $wanted into $dir"
   rm -rf "$dir"
   python3 -m venv "$dir" || fail "python3 cannot make a venv in $dir: on Debian, install python3-venv"
-  "$dir/bin/pip" install --quiet --disable-pip-version-check "${python_clients[@]}" \
-    || fail "pip could not install ${python_clients[*]}: is there a network?"
-  printf '%s' "${python_clients[*]}" > "$dir/.installed"
+  "$dir/bin/pip" install --quiet --disable-pip-version-check "${@:2}" || fail "pip could not install $wanted: is there a network?"
+  printf '%s' "$wanted" > "$dir/.installed"
 }
 
 install_node_clients() {
@@ -129,7 +141,7 @@ ensure_interop() {
   mkdir -p "$cache/interop"
   exec 9>"$cache/interop.lock"
   flock 9
-  install_python_clients "$cache/interop/venv"
+  install_python "$cache/interop/venv" "${python_clients[@]}"
   install_node_clients "$cache/interop/node"
   exec 9>&-
 }
@@ -172,4 +184,6 @@ mapfile -t wanted < <(missing_packages)
 ensure_rocksdb
 if $interop; then ensure_interop; fi
 if $bench; then ensure_bench; fi
+# It brings the published schemas of Kubernetes.
+if $deploy; then install_python "$cache/deploy" kubernetes-validate==1.37.0; fi
 $quiet || say "everything is there (packages; RocksDB $(locked rocksdb) in $cache)"

@@ -1,0 +1,17 @@
+# Three control nodes and as many edges as wanted: docs/kubernetes.md.
+# The certificates come first, from certs.sh or cert-manager.yaml.
+apiVersion: kustomize.config.k8s.io/v1beta1
+kind: Kustomization
+namespace: carillon
+resources:
+  - control.yaml
+  - edge.yaml
+  - found.yaml
+images:
+  - name: carillon
+    newName: carillon
+    newTag: 0.2.0
+  # Kubernetes refuses to change a Job: an upgrade leaves this one as it is.
+  - name: founder
+    newName: carillon
+    newTag: 0.2.0
