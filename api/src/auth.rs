@@ -6,13 +6,13 @@
 
 use std::{sync::Arc, time::Duration};
 
-use cluster_proto::credential::Scope;
+use cluster_proto::{audit::Actor, credential::Scope};
 use futures_util::stream::{Stream, StreamExt as _};
 use http::{Extensions, HeaderMap, header::AUTHORIZATION};
 use net::{
     identity::{Identity, Peer},
     tls::Shown,
-    tokens::{ApiTokenCache, Keyring},
+    tokens::{self, ApiTokenCache, Keyring},
 };
 use raft_store::{MachineClock, Tables};
 use tokio::time::timeout;
@@ -21,7 +21,11 @@ use tonic::{
     transport::server::{TcpConnectInfo, TlsConnectInfo},
 };
 
-use crate::{reason::Reason, status};
+use crate::{
+    origin::{Arrival, Origin},
+    reason::Reason,
+    status,
+};
 
 /// Set by a control node on the call of an operator that it passes on.
 pub(crate) const OPERATOR_HEADER: &str = "carillon-operator";
@@ -45,10 +49,13 @@ pub(crate) struct Gate {
 }
 
 /// A verified caller.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub(crate) struct Caller {
     /// For logs.
     pub name: String,
+    /// Absent for an operator.
+    token_id: Option<String>,
+    arrival: Arrival,
     /// App it is limited to.
     app: Option<String>,
     app_id: Option<u32>,
@@ -170,8 +177,9 @@ impl Gate {
 
     /// The caller of a raw request, whatever it may do.
     pub(crate) fn caller(&self, headers: &HeaderMap, extensions: &Extensions) -> Result<Caller, Status> {
+        let arrival = Arrival::of(headers, extensions);
         match operator_until_s(headers, extensions) {
-            Some(until_s) if self.now_ms() / 1_000 <= until_s => return Ok(Caller::operator()),
+            Some(until_s) if self.now_ms() / 1_000 <= until_s => return Ok(Caller::operator(arrival)),
             Some(_) if !headers.contains_key(AUTHORIZATION) => {
                 let why = "the operator's certificate has expired: `carillon certs operator` makes a new one";
                 return Err(Reason::OperatorNeeded.status(why));
@@ -184,13 +192,48 @@ impl Gate {
         let token = bearer(headers)?;
         let claims = self.tokens.verify_api(&self.keyring, token, self.now_ms() / 1_000);
         let claims = claims.map_err(|error| status::auth(&error))?;
-        Ok(Caller { name: claims.sub, app: claims.app, app_id: claims.app_id, scopes: claims.scopes })
+        let token_id = Some(tokens::api_id(token, claims.jti));
+        Ok(Caller {
+            name: claims.sub,
+            token_id,
+            arrival,
+            app: claims.app,
+            app_id: claims.app_id,
+            scopes: claims.scopes,
+        })
     }
 }
 
 impl Caller {
-    fn operator() -> Self {
-        Self { name: "operator".to_owned(), app: None, app_id: None, scopes: vec![Scope::Admin] }
+    fn operator(arrival: Arrival) -> Self {
+        Self {
+            name: "operator".to_owned(),
+            token_id: None,
+            arrival,
+            app: None,
+            app_id: None,
+            scopes: vec![Scope::Admin],
+        }
+    }
+
+    /// As the audit log names it.
+    pub(crate) fn actor(&self) -> Actor {
+        let Origin { address, via, certificate } = self.arrival.origin();
+        Actor {
+            name: self.name.clone(),
+            id: self.token_id.clone().unwrap_or(certificate),
+            is_operator: self.token_id.is_none(),
+            from: address.map(|address| address.to_string()).unwrap_or_default(),
+            via,
+        }
+    }
+
+    /// The app that a list is narrowed to: the one asked for, or else the caller's own; `None`: all.
+    pub(crate) fn narrowed(&self, asked: &str) -> Result<Option<String>, Status> {
+        match asked {
+            "" => Ok(self.app.clone()),
+            name => self.in_app(name).map(|()| Some(name.to_owned())),
+        }
     }
 
     /// Admin may everything; everybody may read.

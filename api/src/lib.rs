@@ -7,11 +7,13 @@
 //!                                    ▼                              ▼
 //!                          the node that leads                  receipts ──► webhook ──► back-end
 //! ```
-//! `auth` says who calls, and what they may. Every refusal has a [`reason`]; our errors become refusals in [`status`].
+//! `auth` says who calls, and what they may; `origin`, from where.
+//! Every refusal has a [`reason`]; our errors become refusals in [`status`].
 
 mod auth;
 mod forward;
 mod json;
+mod origin;
 pub mod reason;
 mod receipts;
 mod server;

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     AppId, Audience, Incarnation, LeaderMs, Level, Message, NodeId, PushHead, PushId, TerminalId, TerminalNo,
     TerminalSet, Will,
+    audit::Act,
     credential::SigningKey,
     link::{AppReceipts, ExchangeStep, Inbound, Origin, Receipt, Subscription, Unacknowledged, WillFate},
     receipts::ReceiptCursor,
@@ -316,9 +317,24 @@ pub enum CommandBody {
     /// As [`Self::ReleasePushes`], of those of these that are due: each with how many could have got it so far, which the
     /// leader knows and apply does not ([`Pace::StagesOfReached`]).
     ReleaseReached(Vec<(PushId, u64)>),
+    /// A command, and who asked for it: recorded unless the command is refused. Answers what the command answers.
+    Audited {
+        /// For the audit log.
+        act: Box<Act>,
+        /// [`Self::Nothing`], where the act has no command of its own.
+        body: Box<Self>,
+    },
 }
 
 impl CommandBody {
+    /// The same with a record of who asked for it, if there is one.
+    pub fn audited(self, act: Option<Act>) -> Self {
+        match act {
+            Some(act) => Self::Audited { act: Box::new(act), body: Box::new(self) },
+            None => self,
+        }
+    }
+
     /// The level a group must have before this may enter its log: every member knows it then. Without a wildcard, so that
     /// a new command does not compile without its level.
     #[inline]
@@ -367,6 +383,7 @@ impl CommandBody {
             },
             // Whoever does not know the new level must not take part in it.
             Self::Raise { level, .. } => *level,
+            Self::Audited { body, .. } => body.since().max(Level::SETTINGS),
             Self::ChangeSettings(_)
             | Self::SetTime { .. }
             | Self::SetSubscriptionQuota { .. }

@@ -70,6 +70,9 @@ pub struct ApiClaims {
     pub iat: u64,
     /// Expiry, seconds since the epoch.
     pub exp: u64,
+    /// Its id, 16 hex digits; absent in tokens that were not recorded when they were issued.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub jti: Option<String>,
 }
 
 /// What an API token may do.

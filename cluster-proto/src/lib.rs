@@ -10,6 +10,7 @@
 //! - [`set`]: sets of terminals, as they travel and as they are stored.
 //! - [`status`]: the states of one (push, terminal) and their reasons.
 //! - [`credential`]: the claims inside terminal and API tokens.
+//! - [`audit`]: who changed what.
 //! - [`link`]: the conversation between a push edge and the leader.
 //! - [`command`]: what may enter the log, with the [`settings`] of the cluster and the places in streams of [`receipts`].
 //! - [`rows`]: what the replicated tables hold.
@@ -24,6 +25,7 @@
 //! a struct is a new variant. Each is sent and logged only where its [`level`] is reached.
 
 pub mod audience;
+pub mod audit;
 pub mod codec;
 pub mod command;
 pub mod credential;

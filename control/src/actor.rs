@@ -305,7 +305,7 @@ impl Actor {
     fn ask(&mut self, question: Question) {
         match question {
             // Certainly not done; a question that is dropped later may be.
-            Question::Cancel(_, _, reply) if self.leading.is_none() => {
+            Question::Cancel(.., reply) if self.leading.is_none() => {
                 // A caller that left needs no answer.
                 let _ = reply.send(Err(ProposeError::NotLeader { leader: None }));
             }
@@ -412,7 +412,7 @@ struct Batch {
 
 impl Batch {
     fn add(&mut self, token: Token, command: Command) {
-        self.bytes += size(&command);
+        self.bytes += size(&command.body);
         self.tokens.push(token);
         self.commands.push(command);
     }
@@ -423,8 +423,9 @@ impl Batch {
 }
 
 /// About how long a command is: what carries payloads, filters or sets is counted, the rest is small.
-fn size(command: &Command) -> usize {
-    match &command.body {
+fn size(body: &CommandBody) -> usize {
+    match body {
+        CommandBody::Audited { body, .. } => 1_024 + size(body),
         CommandBody::AcceptPush(accept) => accept.message.size(),
         CommandBody::Retain { message, .. } => message.size(),
         CommandBody::OpenSession(open) => 256 + open.will.as_ref().map_or(0, |will| will.message.size()),

@@ -1,6 +1,6 @@
 //! What the API asks of the control role on this node.
 
-use cluster_proto::{AppId, NodeId, PushId, TerminalId, TerminalSet, link::UnbindReason};
+use cluster_proto::{AppId, NodeId, PushId, TerminalId, TerminalSet, audit::Act, link::UnbindReason};
 use net::tokens::Keyring;
 use raft_store::{Applied, ControlGroup, Effect, Leadership, ProposeError};
 use tokio::sync::{mpsc, oneshot, watch};
@@ -68,10 +68,15 @@ impl ControlHandle {
         self.ask(|reply| Question::Kick(app, terminal.clone(), reason, reply)).await
     }
 
-    /// Recalls a push: settles at once whoever does not hold it; the others' edges are asked.
-    pub async fn cancel_push(&self, app: AppId, push: PushId) -> Result<Applied, ProposeError> {
+    /// Recalls a push: settles at once whoever does not hold it; the others' edges are asked. `act` is recorded with it.
+    pub async fn cancel_push(
+        &self,
+        app: AppId,
+        push: PushId,
+        act: Option<Act>,
+    ) -> Result<Applied, ProposeError> {
         let (reply, answer) = oneshot::channel();
-        if self.actor.questions.send(Question::Cancel(app, push, reply)).await.is_err() {
+        if self.actor.questions.send(Question::Cancel(app, push, act.map(Box::new), reply)).await.is_err() {
             return Err(ProposeError::Stopped);
         }
         // Leadership was lost with it: it may have been proposed.

@@ -46,6 +46,7 @@ use self::{
 };
 use crate::{
     auth::{Gate, OPERATOR_HEADER, OPERATOR_UNTIL_HEADER},
+    origin::{self, Arrival, HOPS_HEADER},
     reason::Reason,
     status::{self, chain},
     telemetry::metrics::{API_CALL_SECONDS, API_CALLS_TOTAL, API_FORWARDED_TOTAL, API_UNKNOWN_TOTAL},
@@ -59,8 +60,6 @@ const RETRY_PAUSE: Duration = Duration::from_millis(25);
 const REPLACED_GRACE: Duration = Duration::from_millis(500);
 /// Largest request: 100,000 terminal ids of the longest kind, or a push with the largest payload.
 pub(crate) const REQUEST_LEN_MAX: usize = 32 * 1024 * 1024;
-/// How often a call was passed on.
-const HOPS_HEADER: &str = "carillon-hops";
 /// A node without the control role to a control node, and from there to the leader, and once more for a leader that
 /// has just changed.
 const HOPS_MAX: u8 = 3;
@@ -383,7 +382,9 @@ impl Call {
 
     /// What the next node must know.
     fn mark(&self, headers: &mut HeaderMap) {
-        headers.insert(HeaderName::from_static(HOPS_HEADER), HeaderValue::from(u16::from(self.hops) + 1));
+        let Parts { uri, headers: came_with, extensions, .. } = &self.parts;
+        let origin = (!methods::is_frequent(uri.path())).then(|| Arrival::of(came_with, extensions).origin());
+        origin::mark(headers, self.hops.saturating_add(1), origin.as_ref());
         headers.remove(OPERATOR_HEADER);
         if let Some(until_s) = self.operator {
             headers.insert(HeaderName::from_static(OPERATOR_UNTIL_HEADER), HeaderValue::from(until_s));

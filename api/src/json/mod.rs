@@ -142,6 +142,9 @@ impl Json {
         if let Some(digits) = unsaid::header(route.rpc.input().name(), query, &body) {
             call.headers_mut().insert(unsaid::HEADER, digits);
         }
+        if let Some(connection) = crate::origin::connection(&parts.extensions) {
+            call.extensions_mut().insert(connection.clone());
+        }
         let response = match inner.oneshot(call).await {
             Ok(response) => response,
             Err(never) => match never {},

@@ -3,8 +3,8 @@
 use std::{future::Future, sync::Arc, time::Duration};
 
 use cluster_proto::admin::{
-    DESCRIPTORS, apps_server::AppsServer, cluster_server::ClusterServer, pushes_server::PushesServer,
-    terminals_server::TerminalsServer,
+    DESCRIPTORS, access_server::AccessServer, apps_server::AppsServer, cluster_server::ClusterServer,
+    pushes_server::PushesServer, terminals_server::TerminalsServer,
 };
 use net::tls::TlsSlot;
 use tonic::{service::Routes, transport};
@@ -69,6 +69,7 @@ impl Bound {
                 .add_service(
                     TerminalsServer::new(services.clone()).max_decoding_message_size(REQUEST_LEN_MAX),
                 )
+                .add_service(AccessServer::new(services.clone()))
                 .add_service(AppsServer::new(services.clone()))
                 .add_service(ClusterServer::new(services));
         }

@@ -1,9 +1,13 @@
 //! The gRPC services, a folder each, and what they share.
 //!
+//! Whatever an administrator changes is recorded: see `audit`.
+//!
 //! Times in the tables are the log's. Callers are told true ones: see [`Tables::true_ms`].
 
+mod access;
 pub(crate) mod apps;
 mod audience;
+mod audit;
 pub(crate) mod cluster;
 pub(crate) mod pushes;
 mod terminals;

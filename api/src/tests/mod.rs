@@ -194,6 +194,7 @@ fn token(member: &Member, scopes: &[Scope], app: Option<&str>) -> String {
         scopes: scopes.to_vec(),
         iat: now,
         exp: now + TOKEN_TTL.as_secs(),
+        jti: None,
     };
     tokens::issue_api(&member.key(), &claims).expect("issue")
 }

@@ -4,6 +4,7 @@ use std::{net::SocketAddr, sync::Arc};
 
 use cluster_proto::{
     AppId, Level, NodeId, PushId, TerminalId, TerminalNo, TerminalSet,
+    audit::Act,
     link::{
         Committed, Deliver, EdgeControl, Hello, LeaderControl, Publish, Published, Receipts, SessionReply,
         SessionRequest, Transient, UnbindReason,
@@ -105,7 +106,7 @@ pub(crate) enum Question {
     /// End its connection; was it online?
     Kick(AppId, TerminalId, UnbindReason, oneshot::Sender<bool>),
     /// Recall this push.
-    Cancel(AppId, PushId, oneshot::Sender<Answer>),
+    Cancel(AppId, PushId, Option<Box<Act>>, oneshot::Sender<Answer>),
     /// Where is this terminal, and may it hold this push?
     Holding(AppId, TerminalId, PushId, oneshot::Sender<Holding>),
     /// Charge a push to an app; else, for how many milliseconds it must wait.

@@ -321,7 +321,9 @@ impl Leader {
                     let _ = reply.send(roster.bound_as(&cx.tables, app, &terminal).is_some_and(kick));
                 }
             }
-            Question::Cancel(app, push, reply) => self.recaller().cancel(app, push, reply),
+            Question::Cancel(app, push, act, reply) => {
+                self.recaller().cancel(app, push, act.map(|act| *act), reply)
+            }
             Question::Holding(app, terminal, push, reply) => {
                 let _ = reply.send(flight.holding(&cx.tables, app, &terminal, push));
             }

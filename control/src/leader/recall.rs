@@ -1,6 +1,6 @@
 //! Recalling a push, because a caller wants it or because its roll-out went badly.
 
-use cluster_proto::{AppId, PushId};
+use cluster_proto::{AppId, PushId, audit::Act};
 use raft_store::{Applied, Command, CommandBody, ProposeError, Refusal};
 use tokio::sync::oneshot;
 
@@ -15,7 +15,13 @@ pub(super) struct Recaller<'a> {
 
 impl Recaller<'_> {
     /// Recalls a push: whoever may hold it is asked, all others are settled when this is committed.
-    pub(super) fn cancel(&mut self, app: AppId, push: PushId, reply: oneshot::Sender<Answer>) {
+    pub(super) fn cancel(
+        &mut self,
+        app: AppId,
+        push: PushId,
+        act: Option<Act>,
+        reply: oneshot::Sender<Answer>,
+    ) {
         if !self.flight.is_known() {
             // Some edge has not said yet what it holds. The caller tries again; one that left needs no answer.
             let _ = reply.send(Err(ProposeError::NotLeader { leader: None }));
@@ -26,7 +32,7 @@ impl Recaller<'_> {
             let _ = reply.send(Ok(Applied::Refused(Refusal::UnknownPush(push))));
             return;
         };
-        self.recall(app, push, Waiting::Cancelled(push, reply));
+        self.recall(app, push, act, Waiting::Cancelled(push, reply));
     }
 
     /// Roll-outs that went badly. One at a time: there are few.
@@ -36,15 +42,17 @@ impl Recaller<'_> {
         }
         let halted = self.cx.tables.halted(1).pop();
         if let Some((app, push)) = halted.filter(|(_, push)| !self.withheld.is_recalling(*push)) {
-            self.recall(app, push, Waiting::Recalled(push));
+            self.recall(app, push, None, Waiting::Recalled(push));
         }
     }
 
     /// Who has it is decided here: until the outcome is known it is handed to nobody else.
-    fn recall(&mut self, app: AppId, push: PushId, waiting: Waiting) {
+    fn recall(&mut self, app: AppId, push: PushId, act: Option<Act>, waiting: Waiting) {
         self.withheld.begin_recall(push);
         let in_flight = self.flight.holders(&self.cx.tables, push);
-        self.cx.out.propose(Command::own(CommandBody::CancelPush { app, push, in_flight }), waiting);
+        self.cx
+            .out
+            .propose(Command::own(CommandBody::CancelPush { app, push, in_flight }.audited(act)), waiting);
     }
 
     /// Says whether the outcome of the recall is known now. Once it is committed the tables say so; if it failed, the push
@@ -54,7 +62,7 @@ impl Recaller<'_> {
             && let Some((app, _)) = self.cx.tables.whole_push(push)
         {
             // It may still be committed, with who had it then: asked again until that is certain.
-            self.recall(app, push, Waiting::Recalled(push));
+            self.recall(app, push, None, Waiting::Recalled(push));
         }
         let is_done = *result == Ok(Applied::Done);
         let is_decided = self.withheld.end_recall(push, is_done);

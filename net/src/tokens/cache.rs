@@ -174,6 +174,7 @@ mod tests {
             scopes: vec![Scope::Push],
             iat: 1_000,
             exp: 2_000,
+            jti: None,
         };
         let token = issue_api(&key, &claims).expect("issue");
         let cache = ApiTokenCache::new(8);

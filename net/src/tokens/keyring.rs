@@ -182,6 +182,7 @@ mod tests {
             scopes: vec![Scope::Push],
             iat: 1_000,
             exp,
+            jti: None,
         }
     }
 

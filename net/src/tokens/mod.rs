@@ -10,9 +10,11 @@
 
 mod cache;
 mod eddsa;
+mod id;
 mod issue;
 mod keyring;
 
 pub use cache::{ApiTokenCache, TokenCache};
+pub use id::{api_id, fingerprint};
 pub use issue::{IssueError, generate_key, issue_api, issue_terminal, public_key};
 pub use keyring::{AuthError, Keyring};

@@ -9,7 +9,7 @@ use cluster_proto::Audience;
 use fabric_core::audience;
 use net::Roles;
 
-use super::{describe::Describe, health::HealthArgs, release::ReleaseArgs};
+use super::{audit::AuditArgs, describe::Describe, health::HealthArgs, release::ReleaseArgs};
 use crate::config::{parse_duration, parse_size};
 
 /// One push to many terminals, and exactly who has it.
@@ -26,9 +26,16 @@ impl Cli {
     pub(super) fn read(line: impl IntoIterator<Item: Into<OsString> + Clone>) -> Result<Self, clap::Error> {
         let typed = Self::command().try_get_matches_from(line)?;
         let mut cli = Self::from_arg_matches(&typed)?;
-        if let Command::Cluster { command: ClusterCommand::Add { is_limited, .. }, .. } = &mut cli.command {
-            let source = typed.subcommand().and_then(|(_, typed)| typed.value_source("timeout"));
-            *is_limited = source == Some(ValueSource::CommandLine);
+        let is_typed = |option| {
+            typed.subcommand().and_then(|(_, typed)| typed.value_source(option))
+                == Some(ValueSource::CommandLine)
+        };
+        match &mut cli.command {
+            Command::Cluster { command: ClusterCommand::Add { is_limited, .. }, .. } => {
+                *is_limited = is_typed("timeout")
+            }
+            Command::Audit(args) if is_typed("app") => args.only_app.clone_from(&args.shared.app),
+            _ => {}
         }
         Ok(cli)
     }
@@ -124,6 +131,7 @@ pub(super) enum Command {
     },
     /// Issues an API token with chosen scopes
     Token(TokenArgs),
+    Audit(AuditArgs),
     /// Makes the authority of a cluster, and the certificates it signs
     Certs {
         /// Output for machines

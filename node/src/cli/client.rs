@@ -402,12 +402,14 @@ macro_rules! clients {
 type Pushes = cluster_proto::admin::pushes_client::PushesClient<Channel>;
 type Terminals = cluster_proto::admin::terminals_client::TerminalsClient<Channel>;
 type Apps = cluster_proto::admin::apps_client::AppsClient<Channel>;
+type Access = cluster_proto::admin::access_client::AccessClient<Channel>;
 type Cluster = cluster_proto::admin::cluster_client::ClusterClient<Channel>;
 
 clients! {
     pushes: Pushes;
     terminals: Terminals;
     apps: Apps;
+    access: Access;
     cluster: Cluster;
 }
 

@@ -10,6 +10,7 @@
 
 mod apps;
 mod args;
+mod audit;
 mod certs;
 mod client;
 mod cluster;
@@ -153,6 +154,10 @@ async fn call(command: Command) -> Result<(), Failure> {
         Command::Token(args) => {
             let (mut client, mut out) = open(&args.shared)?;
             apps::token(args, &mut client, &mut out).await
+        }
+        Command::Audit(args) => {
+            let (mut client, mut out) = open(&args.shared)?;
+            audit::run(args, &mut client, &mut out).await
         }
         Command::Push(args) => {
             let (mut client, mut out) = open(&args.shared)?;

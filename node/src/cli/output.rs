@@ -50,6 +50,14 @@ impl Out {
         self.part(&format!("{}\n", text.trim_end_matches('\n')));
     }
 
+    /// Some rows of a table that is printed as it comes.
+    pub(super) fn rows(&mut self, table: &mut Table, rows: &[Vec<String>]) {
+        let lines = table.lines(rows);
+        if !lines.is_empty() {
+            self.text(&lines);
+        }
+    }
+
     /// Some items of a JSON array that is printed as it comes, between two [`Self::part`]s.
     pub(super) fn items<T: Serialize>(&mut self, items: &[T], are_first: bool) -> Result<(), Failure> {
         let array = serde_json::to_string(items).map_err(|error| Failure::Refused(error.to_string()))?;

@@ -59,6 +59,7 @@ fn issued() -> Vec<String> {
         scopes: vec![Scope::Push, Scope::Terminals, Scope::Read],
         iat: ISSUED,
         exp: EXPIRES,
+        jti: None,
     };
     let admin = ApiClaims { app: None, app_id: None, scopes: vec![Scope::Admin], ..push.clone() };
     let terminals = [least, most].map(|claims| (issue_terminal(&key(), &claims), json(claims)));

@@ -2,6 +2,7 @@
 
 use cluster_proto::{
     AppReceipt, Audience, DropReason, Outcome, PushKind, Qos, TerminalNo, TerminalSet,
+    audit::Shelf,
     command::{OnLow, Pace},
     link::{Lane, NodeAddresses, OutboundStage, PushName, Step, WillFate},
     raft_rpc::Part,
@@ -50,6 +51,7 @@ fn commands() -> String {
         .with::<OnLow>()
         .with::<Pace>()
         .with::<At>()
+        .with::<Shelf>()
         .with::<CommandBody>()
         .with::<CommandBatch>()
         .text()
@@ -58,6 +60,7 @@ fn commands() -> String {
 /// Every value of the tables; their keys are in the digests of the kept logs.
 fn tables() -> String {
     let enums = Layouts::new()
+        .with::<Shelf>()
         .with::<PushKind>()
         .with::<OutboundStage>()
         .with::<OnLow>()

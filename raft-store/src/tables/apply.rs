@@ -7,7 +7,7 @@ use cluster_proto::link::Origin;
 
 use super::{
     app::{self, quotas},
-    cluster::{self, edges, refusals, signing},
+    cluster::{self, audit, edges, refusals, signing},
     push::{collapse, release, withdraw},
     receipts::{deltas, reported, webhooks, witnessed},
     retained,
@@ -62,6 +62,13 @@ fn command(txn: &mut Txn<'_>, command: Command) -> Result<Applied, StoreError> {
 fn body(txn: &mut Txn<'_>, origin: Option<&Origin>, body: CommandBody) -> Result<Applied, StoreError> {
     match body {
         CommandBody::Nothing => Ok(Applied::Done),
+        CommandBody::Audited { act, body } => {
+            let answer = self::body(txn, origin, *body)?;
+            if !matches!(answer, Applied::Refused(_)) {
+                audit::record(txn, *act)?;
+            }
+            Ok(answer)
+        }
         CommandBody::Raise { level, settings } => cluster::raise(txn, level, settings),
         CommandBody::ChangeSettings(change) => cluster::change_settings(txn, &change),
         CommandBody::InstallKey(key) => signing::install_key(txn, &key),

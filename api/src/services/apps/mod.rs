@@ -14,7 +14,7 @@ use raft_store::{Applied, CommandBody, tables::AppRecord};
 use tonic::{Request, Response, Status};
 
 use super::{
-    Services,
+    Services, audit,
     validate::{self, invalid},
 };
 use crate::{reason::Reason, status};
@@ -29,13 +29,15 @@ impl Apps for Services {
         &self,
         request: Request<admin::CreateAppRequest>,
     ) -> Result<Response<admin::App>, Status> {
-        self.gate.allow(&request, Scope::Admin)?.everywhere()?;
+        let caller = self.gate.allow(&request, Scope::Admin)?;
+        caller.everywhere()?;
         let admin::CreateAppRequest { name, quotas } = request.into_inner();
         validate::new_app(&name)?;
         let subscriptions = subscriptions(quotas)?.filter(|_| self.tables.app_by_name(&name).is_none());
+        let act = caller.act("app.create", &name, quotas_in_words(quotas));
         let quotas = Quotas::default().changed(&change(quotas));
         let body = CommandBody::CreateApp { name: name.clone(), quotas };
-        match self.propose(body).await? {
+        match self.propose_as(act, body).await? {
             Applied::App(app) => {
                 self.limit_subscriptions(app, subscriptions).await.map_err(status::done_but)?;
                 self.describe_app(app, name).await.map(Response::new)
@@ -57,13 +59,15 @@ impl Apps for Services {
         &self,
         request: Request<admin::UpdateAppRequest>,
     ) -> Result<Response<admin::App>, Status> {
-        self.gate.allow(&request, Scope::Admin)?.everywhere()?;
+        let caller = self.gate.allow(&request, Scope::Admin)?;
+        caller.everywhere()?;
         let admin::UpdateAppRequest { name, quotas } = request.into_inner();
         let name = validate::app_name(&name).to_owned();
         let app = self.app(&name).await?;
-        self.limit_subscriptions(app, subscriptions(quotas)?).await?;
+        let subscriptions = subscriptions(quotas)?;
         let body = CommandBody::SetQuotas { app, change: change(quotas) };
-        self.commit(body).await?;
+        self.commit_as(caller.act("app.update", &name, quotas_in_words(quotas)), body).await?;
+        self.limit_subscriptions(app, subscriptions).await.map_err(status::done_but)?;
         self.describe_app(app, name).await.map(Response::new)
     }
 
@@ -81,7 +85,7 @@ impl Apps for Services {
             return Err(invalid(Reason::FieldInvalid, "confirm", why));
         }
         let app = self.app(&name).await?;
-        self.commit(CommandBody::DeleteApp { app }).await?;
+        self.commit_as(caller.act("app.delete", &name, ""), CommandBody::DeleteApp { app }).await?;
         tracing::info!(app = name, caller = caller.name, "delete app");
         Ok(Response::new(admin::DeleteAppResponse {}))
     }
@@ -120,7 +124,7 @@ impl Apps for Services {
         let name = validate::app_name(&request.app).to_owned();
         caller.in_app(&name)?;
         let app = self.app(&name).await?;
-        let answer = self.put_webhook(app, request).await?;
+        let answer = self.put_webhook(&caller, (app, &name), request).await?;
         tracing::info!(app = name, caller = caller.name, "set webhook");
         Ok(Response::new(answer))
     }
@@ -146,7 +150,7 @@ impl Apps for Services {
         let name = validate::app_name(&request.app).to_owned();
         caller.in_app(&name)?;
         let app = self.app(&name).await?;
-        let was_set = self.drop_webhook(app).await?;
+        let was_set = self.drop_webhook(caller.act("webhook.remove", &name, ""), app).await?;
         tracing::info!(app = name, caller = caller.name, "removed webhook");
         Ok(Response::new(admin::RemoveWebhookResponse { was_set }))
     }
@@ -218,6 +222,18 @@ fn change(quotas: Option<admin::Quotas>) -> QuotaChange {
     }
 }
 
+fn quotas_in_words(quotas: Option<admin::Quotas>) -> String {
+    let quotas = quotas.unwrap_or_default();
+    audit::given([
+        ("terminals", quotas.terminals),
+        ("connections", quotas.connections),
+        ("pushes_per_s", quotas.pushes_per_s),
+        ("pushes_burst", quotas.pushes_burst),
+        ("stored_bytes", quotas.stored_bytes),
+        ("subscriptions", quotas.subscriptions.map(u64::from)),
+    ])
+}
+
 fn claims(request: admin::IssueTokenRequest, app: Option<AppId>, now_s: u64) -> Result<ApiClaims, Status> {
     let scopes = request.scopes.iter().map(|scope| self::scope(scope)).collect::<Result<Vec<_>, _>>()?;
     if scopes.is_empty() {
@@ -237,6 +253,7 @@ fn claims(request: admin::IssueTokenRequest, app: Option<AppId>, now_s: u64) -> 
         scopes,
         iat: now_s,
         exp: now_s + ttl_s,
+        jti: None,
     })
 }
 

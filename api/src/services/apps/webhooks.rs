@@ -1,6 +1,6 @@
 //! `Apps/SetWebhook`, `GetWebhook`, `RemoveWebhook`.
 
-use cluster_proto::{AppId, admin, command::Webhook};
+use cluster_proto::{AppId, admin, audit::Act, command::Webhook};
 use raft_store::{
     CommandBody,
     receipts::{PageLimits, ReceiptKind},
@@ -9,6 +9,7 @@ use raft_store::{
 use tonic::Status;
 
 use crate::{
+    auth::Caller,
     reason::Reason,
     receipts,
     services::{Services, validate::wrong},
@@ -20,7 +21,8 @@ const STATES: &str = "accepted, delivered, sent, expired, cancelled, collapsed, 
 impl Services {
     pub(super) async fn put_webhook(
         &self,
-        app: AppId,
+        caller: &Caller,
+        (app, name): (AppId, &str),
         request: admin::SetWebhookRequest,
     ) -> Result<admin::SetWebhookResponse, Status> {
         self.webhooks.check_url(&request.url).map_err(|why| wrong(Reason::FieldInvalid, "url", why))?;
@@ -43,9 +45,11 @@ impl Services {
                 (secret.map_err(|why| wrong(Reason::FieldInvalid, "secret", why))?.0, String::new())
             }
         };
+        let kept = if secret.is_empty() { "same" } else { "new" };
+        let act = caller.act("webhook.set", name, format_args!("{}, {kept} secret", site(&request.url)));
         let webhook = Webhook { url: request.url, secret: secret.into(), expand: request.expand, kinds };
         let body = CommandBody::SetWebhook { app, webhook, from };
-        self.commit(body).await?;
+        self.commit_as(act, body).await?;
         let old_secret_until_ms =
             self.tables.webhook(app).map_or(0, |record| self.old_secret_until_ms(&record));
         Ok(admin::SetWebhookResponse { secret: shown, old_secret_until_ms })
@@ -85,12 +89,19 @@ impl Services {
     }
 
     /// Says whether there was one.
-    pub(super) async fn drop_webhook(&self, app: AppId) -> Result<bool, Status> {
+    pub(super) async fn drop_webhook(&self, act: Act, app: AppId) -> Result<bool, Status> {
         self.linearize().await?;
         let was_set = self.tables.webhook(app).is_some();
-        self.commit(CommandBody::RemoveWebhook { app }).await?;
+        self.commit_as(act, CommandBody::RemoveWebhook { app }).await?;
         Ok(was_set)
     }
+}
+
+/// Scheme, host and port: any other part of a URL may be a secret.
+fn site(url: &str) -> String {
+    let url: http::Uri = url.parse().unwrap_or_default();
+    let port = url.port().map(|port| format!(":{port}")).unwrap_or_default();
+    format!("{}://{}{port}", url.scheme_str().unwrap_or_default(), url.host().unwrap_or_default())
 }
 
 fn no_webhook(app: &str) -> Status {

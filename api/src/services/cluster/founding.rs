@@ -100,6 +100,7 @@ fn admin_token(key: &SigningKey, now_s: u64) -> Result<String, IssueError> {
         scopes: vec![Scope::Admin],
         iat: now_s,
         exp: now_s + ADMIN_TOKEN_TTL_S,
+        jti: None,
     };
     tokens::issue_api(key, &claims)
 }

@@ -10,9 +10,11 @@ mod settings;
 use cluster_proto::{
     NodeId,
     admin::{self, cluster_server::Cluster},
+    audit::Act,
     credential::Scope,
     link::NodeAddresses,
 };
+use raft_store::MembershipError;
 use tonic::{Request, Response, Status};
 
 use self::{
@@ -52,13 +54,15 @@ impl Cluster for Services {
         &self,
         request: Request<admin::AddNodeRequest>,
     ) -> Result<Response<admin::ClusterStatusResponse>, Status> {
-        self.gate.allow(&request, Scope::Admin)?.everywhere()?;
+        let caller = self.gate.allow(&request, Scope::Admin)?;
+        caller.everywhere()?;
         let missing = || invalid(Reason::FieldMissing, "node", "node is missing: which one is added?");
         let asked = request.into_inner().node.ok_or_else(missing)?;
         let (id, addresses) = node(asked)?;
         tracing::info!(node = %id, link = addresses.link, "add node");
         check_api(self.group(), id, &addresses).await.map_err(status::membership)?;
-        self.group().add_learner(id, addresses).await.map_err(status::membership)?;
+        let act = caller.act("node.add", "", format_args!("node {id} at {}", addresses.link));
+        self.change_members(act, self.group().add_learner(id, addresses)).await?;
         caught_up(&self.control, id).await?;
         Ok(Response::new(self.cluster_status().await))
     }
@@ -67,9 +71,9 @@ impl Cluster for Services {
         &self,
         request: Request<admin::NodeRequest>,
     ) -> Result<Response<admin::ClusterStatusResponse>, Status> {
-        let id = self.named(request)?;
+        let (id, act) = self.named(request, "node.promote")?;
         tracing::info!(node = %id, "promote node");
-        self.group().promote(id).await.map_err(status::membership)?;
+        self.change_members(act, self.group().promote(id)).await?;
         Ok(Response::new(self.cluster_status().await))
     }
 
@@ -77,9 +81,9 @@ impl Cluster for Services {
         &self,
         request: Request<admin::NodeRequest>,
     ) -> Result<Response<admin::ClusterStatusResponse>, Status> {
-        let id = self.named(request)?;
+        let (id, act) = self.named(request, "node.remove")?;
         tracing::info!(node = %id, "remove node");
-        self.group().remove(id).await.map_err(status::membership)?;
+        self.change_members(act, self.group().remove(id)).await?;
         Ok(Response::new(self.cluster_status().await))
     }
 
@@ -87,10 +91,13 @@ impl Cluster for Services {
         &self,
         request: Request<admin::NodeRequest>,
     ) -> Result<Response<admin::ClusterStatusResponse>, Status> {
-        self.gate.allow(&request, Scope::Admin)?.everywhere()?;
+        let caller = self.gate.allow(&request, Scope::Admin)?;
+        caller.everywhere()?;
         let to = Some(request.into_inner().id).filter(|id| *id != 0).map(NodeId);
         tracing::info!(?to, "transfer leadership");
-        self.group().transfer_leader(to).await.map_err(status::membership)?;
+        let what = to.map_or("to any node".to_owned(), |to| format!("to node {to}"));
+        self.change_members(caller.act("leader.transfer", "", what), self.group().transfer_leader(to))
+            .await?;
         Ok(Response::new(self.cluster_status().await))
     }
 
@@ -119,17 +126,28 @@ impl Cluster for Services {
         &self,
         request: Request<admin::ClusterSettings>,
     ) -> Result<Response<admin::ClusterSettings>, Status> {
-        self.gate.allow(&request, Scope::Admin)?.everywhere()?;
-        self.change_settings(request.into_inner()).await.map(Response::new)
+        let caller = self.gate.allow(&request, Scope::Admin)?;
+        caller.everywhere()?;
+        self.change_settings(&caller, request.into_inner()).await.map(Response::new)
     }
 }
 
 impl Services {
-    fn named(&self, request: Request<admin::NodeRequest>) -> Result<NodeId, Status> {
-        self.gate.allow(&request, Scope::Admin)?.everywhere()?;
+    /// Raft's own entries have no room for a record: it gets the entry before.
+    async fn change_members(
+        &self,
+        act: Act,
+        change: impl Future<Output = Result<(), MembershipError>>,
+    ) -> Result<(), Status> {
+        self.recorded(act, async { change.await.map_err(status::membership) }).await
+    }
+
+    fn named(&self, request: Request<admin::NodeRequest>, action: &str) -> Result<(NodeId, Act), Status> {
+        let caller = self.gate.allow(&request, Scope::Admin)?;
+        caller.everywhere()?;
         match request.into_inner().id {
             0 => Err(invalid(Reason::FieldMissing, "id", "id is missing: which node?")),
-            id => Ok(NodeId(id)),
+            id => Ok((NodeId(id), caller.act(action, "", format_args!("node {id}")))),
         }
     }
 }

@@ -11,8 +11,9 @@ use tonic::Status;
 
 use super::members::unfinished;
 use crate::{
+    auth::Caller,
     reason::Reason,
-    services::{Services, validate::wrong},
+    services::{Services, audit, validate::wrong},
     status,
 };
 
@@ -24,6 +25,7 @@ impl Services {
 
     pub(super) async fn change_settings(
         &self,
+        caller: &Caller,
         asked: admin::ClusterSettings,
     ) -> Result<admin::ClusterSettings, Status> {
         if self.tables.level() < Level::SETTINGS {
@@ -33,7 +35,13 @@ impl Services {
         }
         let change = checked(&asked, self.ttl_max)?;
         tracing::info!(?change, "change settings of the cluster");
-        self.commit(CommandBody::ChangeSettings(change)).await?;
+        let what = audit::given([
+            ("owed_per_terminal_max", change.owed_per_terminal_max),
+            ("ttl_default_ms", change.ttl_default_ms),
+            ("retained_max", change.retained_max),
+            ("retained_bytes_max", change.retained_bytes_max),
+        ]);
+        self.commit_as(caller.act("cluster.settings", "", what), CommandBody::ChangeSettings(change)).await?;
         Ok(told(self.tables.settings()))
     }
 }

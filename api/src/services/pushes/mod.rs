@@ -12,6 +12,7 @@ mod window;
 use cluster_proto::{
     AppId, AppReceipt, DropReason, PushId, State, TerminalId, TerminalNo, TerminalSet,
     admin::{self, TargetState, pushes_server::Pushes},
+    audit::Act,
     credential::Scope,
 };
 use futures_util::stream::{BoxStream, StreamExt as _, unfold};
@@ -80,8 +81,9 @@ impl Pushes for Services {
         &self,
         request: Request<admin::CancelRequest>,
     ) -> Result<Response<admin::StatusResponse>, Status> {
-        let (app, push) = self.named_push(request, Scope::Push, |asked| (asked.app, asked.push)).await?;
-        match self.control.cancel_push(app, push).await.map_err(status::propose)? {
+        let (app, push, act) =
+            self.push_to_change(request, "push.cancel", |asked| (asked.app, asked.push)).await?;
+        match self.control.cancel_push(app, push, self.kept(act)).await.map_err(status::propose)? {
             Applied::Done => self.status_of(app, push).await.map(Response::new).map_err(status::done_but),
             other => Err(status::unexpected(&other)),
         }
@@ -91,21 +93,22 @@ impl Pushes for Services {
         &self,
         request: Request<admin::HoldRequest>,
     ) -> Result<Response<admin::StatusResponse>, Status> {
-        self.change_release(request, |app, push| CommandBody::HoldPush { app, push }).await
+        self.change_release(request, "push.hold", |app, push| CommandBody::HoldPush { app, push }).await
     }
 
     async fn resume(
         &self,
         request: Request<admin::HoldRequest>,
     ) -> Result<Response<admin::StatusResponse>, Status> {
-        self.change_release(request, |app, push| CommandBody::ResumePush { app, push }).await
+        self.change_release(request, "push.resume", |app, push| CommandBody::ResumePush { app, push }).await
     }
 
     async fn status(
         &self,
         request: Request<admin::StatusRequest>,
     ) -> Result<Response<admin::StatusResponse>, Status> {
-        let (app, push) = self.named_push(request, Scope::Read, |asked| (asked.app, asked.push)).await?;
+        let (caller, asked) = (self.gate.allow(&request, Scope::Read)?, request.into_inner());
+        let (app, push) = self.push_for(&caller, &asked.app, asked.push).await?;
         self.status_of(app, push).await.map(Response::new)
     }
 
@@ -186,23 +189,25 @@ impl Services {
     async fn change_release(
         &self,
         request: Request<admin::HoldRequest>,
+        action: &str,
         command: impl FnOnce(AppId, PushId) -> CommandBody,
     ) -> Result<Response<admin::StatusResponse>, Status> {
-        let (app, push) = self.named_push(request, Scope::Push, |asked| (asked.app, asked.push)).await?;
-        self.commit(command(app, push)).await?;
+        let (app, push, act) = self.push_to_change(request, action, |asked| (asked.app, asked.push)).await?;
+        self.commit_as(act, command(app, push)).await?;
         self.status_of(app, push).await.map(Response::new).map_err(status::done_but)
     }
 
-    /// The push that a request names, if its caller may do `scope` in its app.
-    async fn named_push<T>(
+    /// The push that a request names, if its caller may push in its app.
+    async fn push_to_change<T>(
         &self,
         request: Request<T>,
-        scope: Scope,
+        action: &str,
         named: impl FnOnce(T) -> (String, u64),
-    ) -> Result<(AppId, PushId), Status> {
-        let caller = self.gate.allow(&request, scope)?;
+    ) -> Result<(AppId, PushId, Act), Status> {
+        let caller = self.gate.allow(&request, Scope::Push)?;
         let (name, push) = named(request.into_inner());
-        self.push_for(&caller, &name, push).await
+        let (app, push) = self.push_for(&caller, &name, push).await?;
+        Ok((app, push, caller.routine(action, validate::app_name(&name), format_args!("push {push}"))))
     }
 
     /// A push of an app in which this caller may act.

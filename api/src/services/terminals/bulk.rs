@@ -1,11 +1,13 @@
 //! Terminals by expression: changed or deleted. What an expression means is resolved once, into a set of numbers;
 //! then the set is gone through in bounded steps, each of which passes over whoever is deleted meanwhile.
 
-use cluster_proto::{AppId, Audience, TerminalNo, TerminalSet, admin, command::LabelChange};
+use cluster_proto::{AppId, Audience, TerminalNo, TerminalSet, admin, audit::Act, command::LabelChange};
+use fabric_core::audience::Text;
 use raft_store::{Applied, CommandBody};
 use tonic::Status;
 
 use crate::{
+    auth::Caller,
     reason::Reason,
     services::{Services, audience, validate},
     status,
@@ -19,23 +21,30 @@ const DELETED_AT_ONCE: usize = 200;
 impl Services {
     pub(super) async fn update_terminals(
         &self,
-        app: AppId,
+        caller: &Caller,
+        (app, name): (AppId, &str),
         mut request: admin::UpdateTerminalsRequest,
     ) -> Result<admin::UpdateTerminalsResponse, Status> {
         let change = validate::label_change(&mut request)?;
         let audience = audience::of_terminals(request.audience)?;
+        let act = caller.routine(
+            "terminal.update",
+            name,
+            format_args!("{} of {}", labels(&change), Text(&audience)),
+        );
         let meant = self.meant(app, audience, String::new()).await?;
         let body = |terminals| {
             let change = LabelChange::clone(&change);
             CommandBody::UpdateTerminals { app, terminals, change }
         };
-        let (changed, left) = self.in_steps(&meant, UPDATED_AT_ONCE, "changed", body).await?;
+        let (changed, left) = self.in_steps(act, &meant, UPDATED_AT_ONCE, "changed", body).await?;
         Ok(admin::UpdateTerminalsResponse { changed, left })
     }
 
     pub(super) async fn delete_terminals(
         &self,
-        app: AppId,
+        caller: &Caller,
+        (app, name): (AppId, &str),
         request: admin::DeleteTerminalsRequest,
     ) -> Result<admin::DeleteTerminalsResponse, Status> {
         let audience = match (request.ids.is_empty(), request.audience) {
@@ -50,27 +59,30 @@ impl Services {
                 return Err(validate::invalid(Reason::FieldsConflict, "ids", why));
             }
         };
+        let act = caller.routine("terminal.delete", name, Text(&audience));
         let meant = self.meant(app, audience, String::new()).await?;
         let body = |terminals| CommandBody::DeleteTerminals { app, terminals };
-        let (deleted, _) = self.in_steps(&meant, DELETED_AT_ONCE, "deleted", body).await?;
+        let (deleted, _) = self.in_steps(act, &meant, DELETED_AT_ONCE, "deleted", body).await?;
         Ok(admin::DeleteTerminalsResponse { deleted })
     }
 
     /// One command after the other; how many terminals were changed, and how many left. Making the call again does the
-    /// rest.
+    /// rest. The first command has the record.
     async fn in_steps(
         &self,
+        act: Act,
         meant: &TerminalSet,
         at_once: usize,
         done: &str,
         body: impl Fn(TerminalSet) -> CommandBody,
     ) -> Result<(u64, u64), Status> {
         let (mut all_changed, mut all_full) = (0, 0);
+        let mut act = self.kept(Act { what: format!("{} ({} in all)", act.what, meant.len()), ..act });
         let mut from = TerminalNo(0);
         loop {
             let step: TerminalSet = meant.0.range(from.0..).take(at_once).map(TerminalNo).collect();
             let Some(last) = step.0.max() else { return Ok((all_changed, all_full)) };
-            let failed = match self.propose(body(step)).await {
+            let failed = match self.propose(body(step).audited(act.take())).await {
                 Ok(Applied::Changed { changed, full, next }) => {
                     all_changed += changed;
                     all_full += full;
@@ -92,4 +104,10 @@ impl Services {
             });
         }
     }
+}
+
+/// Which labels change; not to what, which may tell of people.
+fn labels(change: &LabelChange) -> String {
+    let keys = change.set.iter().map(|(key, _)| key).chain(&change.remove).map(|key| format!("tag {key}"));
+    keys.chain(change.alias.iter().map(|_| "alias".to_owned())).collect::<Vec<_>>().join(", ")
 }

@@ -19,7 +19,7 @@ use raft_store::{CommandBody, tables::TerminalRecord};
 use tonic::{Request, Response, Status, Streaming};
 
 use super::{Services, validate};
-use crate::status;
+use crate::{auth::Caller, status};
 
 const DAY_MS: u64 = 24 * 3_600 * 1_000;
 /// A message of a stream ends with the item that brings it to so many bytes. gRPC clients take 4 MiB unless they are told
@@ -64,7 +64,7 @@ impl Terminals for Services {
         let name = validate::app_name(&request.app).to_owned();
         caller.in_app(&name)?;
         let app = self.app(&name).await?;
-        let answer = self.update_terminals(app, request).await?;
+        let answer = self.update_terminals(&caller, (app, &name), request).await?;
         tracing::info!(app = name, changed = answer.changed, caller = caller.name, "update terminals");
         Ok(Response::new(answer))
     }
@@ -78,7 +78,7 @@ impl Terminals for Services {
         let name = validate::app_name(&request.app).to_owned();
         caller.in_app(&name)?;
         let app = self.app(&name).await?;
-        let answer = self.delete_terminals(app, request).await?;
+        let answer = self.delete_terminals(&caller, (app, &name), request).await?;
         tracing::info!(app = name, deleted = answer.deleted, caller = caller.name, "delete terminals");
         Ok(Response::new(answer))
     }
@@ -87,7 +87,7 @@ impl Terminals for Services {
         &self,
         request: Request<admin::GetTerminalRequest>,
     ) -> Result<Response<admin::Terminal>, Status> {
-        let (name, app, id) = self.one(request, Scope::Read).await?;
+        let (_, name, app, id) = self.one(request, Scope::Read).await?;
         self.linearize().await?;
         let record = self.tables.terminal_by_id(app, &id).ok_or_else(|| status::no_terminal(&id))?;
         let last_seen = self.tables.last_seen(&TerminalSet::one(record.no), self.group().now_ms());
@@ -112,7 +112,7 @@ impl Terminals for Services {
         request: Request<admin::GetTerminalRequest>,
     ) -> Result<Response<admin::SubscriptionsResponse>, Status> {
         let after = request.get_ref().after.clone();
-        let (_, app, id) = self.one(request, Scope::Read).await?;
+        let (_, _, app, id) = self.one(request, Scope::Read).await?;
         self.linearize().await?;
         let record = self.tables.terminal_by_id(app, &id).ok_or_else(|| status::no_terminal(&id))?;
         let (mut answer, mut len) = (admin::SubscriptionsResponse::default(), 0);
@@ -133,10 +133,12 @@ impl Terminals for Services {
         &self,
         request: Request<admin::GetTerminalRequest>,
     ) -> Result<Response<admin::KickResponse>, Status> {
-        let (_, app, id) = self.one(request, Scope::Terminals).await?;
+        let (caller, name, app, id) = self.one(request, Scope::Terminals).await?;
         // No check of registration: an anonymous client can be ended too.
-        let was_online = self.control.disconnect(app, &id, UnbindReason::Kicked).await;
-        let was_online = was_online.ok_or_else(status::presence_unknown)?;
+        let kick = async {
+            self.control.disconnect(app, &id, UnbindReason::Kicked).await.ok_or_else(status::presence_unknown)
+        };
+        let was_online = self.recorded(caller.routine("terminal.kick", &name, &id), kick).await?;
         Ok(Response::new(admin::KickResponse { was_online }))
     }
 
@@ -155,11 +157,11 @@ impl Terminals for Services {
         &self,
         request: Request<admin::GetTerminalRequest>,
     ) -> Result<Response<admin::RevokeResponse>, Status> {
-        let (_, app, id) = self.one(request, Scope::Terminals).await?;
+        let (caller, name, app, id) = self.one(request, Scope::Terminals).await?;
         // A credential issued in the second of the last revocation is dated after it, and must be void too.
         let issued_until = (self.gate.now_ms() / 1_000).max(self.tables.revoked_until(app, &id) + 1);
-        let body = CommandBody::Revoke { app, terminal: Some(id), issued_until };
-        self.commit(body).await?;
+        let act = caller.routine("terminal.revoke", &name, &id);
+        self.commit_as(act, CommandBody::Revoke { app, terminal: Some(id), issued_until }).await?;
         Ok(Response::new(admin::RevokeResponse { issued_until }))
     }
 }
@@ -169,13 +171,13 @@ impl Services {
         &self,
         request: Request<admin::GetTerminalRequest>,
         scope: Scope,
-    ) -> Result<(String, AppId, TerminalId), Status> {
+    ) -> Result<(Caller, String, AppId, TerminalId), Status> {
         let caller = self.gate.allow(&request, scope)?;
         let request = request.into_inner();
         let name = validate::app_name(&request.app).to_owned();
         caller.in_app(&name)?;
         let app = self.app(&name).await?;
-        Ok((name, app, validate::id("id", request.id)?))
+        Ok((caller, name, app, validate::id("id", request.id)?))
     }
 
     /// How many pushes each is owed. Outside the runtime's own threads: the sets of thousands may have to be read.

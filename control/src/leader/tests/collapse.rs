@@ -97,7 +97,7 @@ fn a_push_stays_for_whoever_the_newer_one_is_recalled_from_before_it_is_replaced
     let ([old, new], (token, collapse)) = replacing(&mut w);
     assert_eq!(pull(&mut w, a, "tv-1", nos[0]), None);
     let (reply, _) = oneshot::channel();
-    w.event(Event::Ask(Question::Cancel(APP, new, reply)));
+    w.event(Event::Ask(Question::Cancel(APP, new, None, reply)));
     let applied = w.commit(collapse);
     w.event(Event::Applied(token, Ok(applied)));
     assert_eq!(owed(w.page(a)), Some(vec![old]));
@@ -169,7 +169,7 @@ fn a_recall_of_a_replaced_push_leaves_who_was_replaced_collapsed() {
     let old = push_keyed(&mut w, &["tv-1", "tv-2"]);
     push_keyed(&mut w, &["tv-1"]);
     let (reply, _answer) = oneshot::channel();
-    w.event(Event::Ask(Question::Cancel(APP, old, reply)));
+    w.event(Event::Ask(Question::Cancel(APP, old, None, reply)));
     assert!(w.state_has(old, State::Cancelled, nos[1]));
     w.receipt(a, 1, old, nos[0], Outcome::NotWritten);
     assert!(w.state_has(old, State::Collapsed, nos[0]));

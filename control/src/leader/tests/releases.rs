@@ -104,7 +104,7 @@ fn a_recall_between_a_release_and_its_hint_hands_out_nothing() {
     w.commits = false;
     w.pass(1_000);
     let (reply, mut answer) = oneshot::channel();
-    w.event(Event::Ask(Question::Cancel(APP, push, reply)));
+    w.event(Event::Ask(Question::Cancel(APP, push, None, reply)));
     assert_eq!(w.held.len(), 2, "the release, and the recall decided when nobody had it");
     w.commit_held();
     w.run();
@@ -126,7 +126,7 @@ fn a_recall_asks_the_edge_about_the_wave_it_has_in_flight() {
     w.pass(200);
     let wave = deliveries(&w.take(a))[0].push;
     let (reply, _answer) = oneshot::channel();
-    w.event(Event::Ask(Question::Cancel(APP, push, reply)));
+    w.event(Event::Ask(Question::Cancel(APP, push, None, reply)));
     assert_eq!(withdrawals(&w.take(a)), [(wave, TerminalSet::one(nos[0]))]);
     assert!(w.state_has(push, State::Pending, nos[0]) && w.state_has(push, State::Cancelled, nos[1]));
     w.answer(a, wave, nos[0], Outcome::NotWritten);

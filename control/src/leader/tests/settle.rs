@@ -58,13 +58,13 @@ fn a_recall_of_what_is_not_there_or_another_s_holds_nothing_back() {
     w.commits = false;
     let next = PushId(w.tables.applied().last_push.0 + 1);
     let (reply, mut answer) = oneshot::channel();
-    w.event(Event::Ask(Question::Cancel(APP, next, reply)));
+    w.event(Event::Ask(Question::Cancel(APP, next, None, reply)));
     let refused = Ok(Applied::Refused(Refusal::UnknownPush(next)));
     assert_eq!(answer.try_recv(), Ok(refused.clone()));
     let push = w.push_to(&["tv-1"]);
     assert_eq!((push, deliveries(&w.take(a)).len()), (next, 1));
     let (reply, mut answer) = oneshot::channel();
-    w.event(Event::Ask(Question::Cancel(AppId(9), next, reply)));
+    w.event(Event::Ask(Question::Cancel(AppId(9), next, None, reply)));
     assert_eq!(answer.try_recv(), Ok(refused));
     assert!(w.held.is_empty() && w.state_has(push, State::Pending, nos[0]));
 }
@@ -81,7 +81,7 @@ fn a_push_being_recalled_is_handed_to_nobody() {
     let (_, effects) = w.commit_unseen(Command::own(CommandBody::AcceptPush(accept)));
     let next = w.tables.applied().last_push;
     let (reply, mut answer) = oneshot::channel();
-    w.event(Event::Ask(Question::Cancel(APP, next, reply)));
+    w.event(Event::Ask(Question::Cancel(APP, next, None, reply)));
     let (token, cancel) = w.held.pop().expect("a proposal");
     for effect in effects {
         if let raft_store::Effect::Accepted(push) = effect {
@@ -99,7 +99,7 @@ fn a_push_being_recalled_is_handed_to_nobody() {
 fn recall(w: &mut World, push: PushId) -> (Token, Command) {
     w.commits = false;
     let (reply, _) = oneshot::channel();
-    w.event(Event::Ask(Question::Cancel(APP, push, reply)));
+    w.event(Event::Ask(Question::Cancel(APP, push, None, reply)));
     w.commits = true;
     w.held.pop().expect("a proposal")
 }

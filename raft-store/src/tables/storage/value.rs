@@ -2,6 +2,7 @@
 
 use cluster_proto::{
     AppId, Qos, TerminalId, TerminalNo,
+    audit::AuditRow,
     codec::decode_value,
     credential::SigningKey,
     raft_rpc::ClusterId,
@@ -91,6 +92,7 @@ stored! {
     AppCount => "count of an app",
     ClusterSettings => "settings of the cluster",
     TimeRow => "time",
+    AuditRow => "audit record",
     ClusterId => "id of the cluster",
 }
 

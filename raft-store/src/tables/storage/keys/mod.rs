@@ -5,6 +5,7 @@
 //! A text inside a key that is followed by another field carries its length, because nothing may be assumed about
 //! its bytes.
 
+mod access;
 mod app;
 mod cluster;
 mod owed;
@@ -18,7 +19,8 @@ mod terminal;
 use cluster_proto::{AppId, PushId, TerminalNo};
 
 pub(crate) use self::{
-    app::*, cluster::*, owed::*, push::*, receipts::*, retained::*, session::*, subscription::*, terminal::*,
+    access::*, app::*, cluster::*, owed::*, push::*, receipts::*, retained::*, session::*, subscription::*,
+    terminal::*,
 };
 use super::error::StoreError;
 pub(crate) use super::key::Key;
@@ -42,7 +44,7 @@ pub(crate) enum Family {
     Sets,
     /// Which topics have a retained message, without the messages.
     Retained,
-    /// Deltas of the receipt streams, and webhooks.
+    /// Deltas of the receipt streams, webhooks, and the audit log.
     Receipts,
 }
 
@@ -155,6 +157,8 @@ mod tag {
     pub(super) const WEBHOOK: u8 = 0x82;
     pub(super) const WEBHOOK_PLACE: u8 = 0x83;
     pub(super) const WEBHOOK_OLD_SECRETS: u8 = 0x84;
+    pub(super) const AUDIT: u8 = 0x85;
+    pub(super) const AUDIT_COUNT: u8 = 0x86;
 }
 
 struct Builder(Key);

@@ -1,0 +1,63 @@
+//! Who changed what: it enters the log with the change, and the tables keep it.
+
+use serde::{Deserialize, Serialize};
+
+use crate::NodeId;
+
+/// Records kept on each [`Shelf`]; one more removes the oldest.
+pub const RECORDS_MAX: u64 = 100_000;
+
+/// Who calls, and from where.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Actor {
+    /// Of the token; `operator` for a certificate.
+    pub name: String,
+    /// The id of the token, or the beginning of the certificate's SHA-256 fingerprint.
+    pub id: String,
+    /// It showed an operator's certificate.
+    pub is_operator: bool,
+    /// `address:port`, as the node that was called saw it.
+    pub from: String,
+    /// That node, if it passed the call on.
+    pub via: Option<NodeId>,
+}
+
+/// What somebody does. Never holds a secret.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Act {
+    /// Who.
+    pub actor: Actor,
+    /// `noun.verb`, such as `app.create`.
+    pub action: String,
+    /// The name of the app; empty: it is about the cluster.
+    pub app: String,
+    /// To what, and how, in words.
+    pub what: String,
+    /// Where it is kept.
+    pub shelf: Shelf,
+}
+
+/// Each shelf has its own bound, so that what back-ends do all day never displaces what administrators do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Shelf {
+    /// Apps, members, settings, keys, lasting tokens.
+    Administration,
+    /// Terminals, pushes, short tokens.
+    Routine,
+}
+
+impl Shelf {
+    /// Both.
+    pub const ALL: [Self; 2] = [Self::Administration, Self::Routine];
+}
+
+/// An act that was applied.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AuditRow {
+    /// The place of its command among all that were applied: orders the records of all shelves.
+    pub no: u64,
+    /// The true time of its entry, milliseconds since the epoch.
+    pub at_ms: u64,
+    /// What was done.
+    pub act: Act,
+}

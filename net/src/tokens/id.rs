@@ -1,0 +1,16 @@
+//! What a token is listed and revoked by.
+
+use sha2::{Digest as _, Sha256};
+
+/// The first eight bytes of SHA-256, in hex.
+pub fn fingerprint(bytes: &[u8]) -> String {
+    let digest = Sha256::digest(bytes);
+    format!("{:016x}", digest.first_chunk().map_or(0, |first| u64::from_be_bytes(*first)))
+}
+
+/// The id of an API token: the one that it carries, or else the fingerprint of what was signed. Not of the signature, of
+/// which another spelling must not make another token.
+pub fn api_id(token: &str, carried: Option<String>) -> String {
+    carried
+        .unwrap_or_else(|| fingerprint(token.rsplit_once('.').map_or(token, |(signed, _)| signed).as_bytes()))
+}
