@@ -12,6 +12,7 @@
 
 mod auth;
 mod forward;
+mod https;
 mod json;
 mod origin;
 pub mod reason;

@@ -335,6 +335,11 @@ impl CommandBody {
         }
     }
 
+    /// Whether it brings a new push.
+    pub fn is_push(&self) -> bool {
+        matches!(self, Self::AcceptPush(_) | Self::AcceptPushNow(_))
+    }
+
     /// The level a group must have before this may enter its log: every member knows it then. Without a wildcard, so that
     /// a new command does not compile without its level.
     #[inline]

@@ -9,6 +9,7 @@
 //! - [`audience`]: whom it is for.
 //! - [`set`]: sets of terminals, as they travel and as they are stored.
 //! - [`status`]: the states of one (push, terminal) and their reasons.
+//! - [`trace`]: where in a trace something happens.
 //! - [`credential`]: the claims inside terminal and API tokens.
 //! - [`audit`]: who changed what.
 //! - [`link`]: the conversation between a push edge and the leader.
@@ -42,6 +43,7 @@ pub mod set;
 pub mod settings;
 pub mod status;
 pub mod time;
+pub mod trace;
 
 #[cfg(feature = "grpc")]
 pub mod admin;

@@ -33,7 +33,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     AppId, AppReceipt, Epoch, Incarnation, LeaderMs, Level, Message, NodeId, Outcome, PushHead, PushId, Qos,
-    SessionId, TerminalId, TerminalNo, TerminalSet, Will, credential::PublicKey,
+    SessionId, TerminalId, TerminalNo, TerminalSet, Will, credential::PublicKey, trace::TraceContext,
 };
 
 /// ALPN of the link at a level.
@@ -704,6 +704,17 @@ pub enum Deliver {
     WithdrawShared(SharedInFlight),
     /// After Resume: these terminals, reported live, lack more than is sent again, and have to pull.
     Behind(TerminalSet),
+    /// As Push, with what the edge needs to measure it. From [`Level::SETTINGS`] on.
+    Timed(PushDelivery, Timing),
+}
+
+/// Where the way of a push began.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Timing {
+    /// When it was accepted; of a wave, when that was dispatched.
+    pub accepted_at_ms: LeaderMs,
+    /// The span of its dispatch, if it is traced.
+    pub trace: Option<TraceContext>,
 }
 
 /// A push for one member of a share.

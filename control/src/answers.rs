@@ -1,6 +1,8 @@
 //! What the leader knows beyond the tables.
 
-use cluster_proto::{Level, NodeId, link::NodeAddresses};
+use std::collections::BTreeMap;
+
+use cluster_proto::{AppId, Level, NodeId, PushId, link::NodeAddresses};
 
 /// What the leader knows of a terminal and a push.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -11,6 +13,21 @@ pub struct Holding {
     pub holds: bool,
     /// Every edge has told what it holds.
     pub known: bool,
+}
+
+/// What the leader has in hand. Its size is that of the apps and the edges.
+#[derive(Clone, Debug)]
+pub struct Load {
+    /// The last push that was dispatched.
+    pub dispatched: PushId,
+    /// Pushes that were handed to edges and lack receipts.
+    pub pushes_in_flight: u64,
+    /// The receipts that they lack.
+    pub deliveries_in_flight: u64,
+    /// Terminals that are connected.
+    pub bindings: BTreeMap<AppId, u64>,
+    /// All that are not declared ended.
+    pub edges: Vec<EdgeInfo>,
 }
 
 /// An edge as the leader sees it.

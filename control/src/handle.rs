@@ -6,7 +6,7 @@ use raft_store::{Applied, ControlGroup, Effect, Leadership, ProposeError};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::{
-    EdgeInfo, Holding,
+    EdgeInfo, Holding, Load,
     actor::{Actor, ActorHandle},
     leader::{Question, Settings},
     leadership,
@@ -96,6 +96,11 @@ impl ControlHandle {
     /// How many terminals of an app are connected.
     pub async fn connected_to(&self, app: AppId) -> u64 {
         self.ask(|reply| Question::Connected(app, reply)).await.unwrap_or(0)
+    }
+
+    /// What the leader has in hand; `None` where this node does not lead.
+    pub async fn load(&self) -> Option<Load> {
+        self.ask(Question::Load).await
     }
 
     /// All edges that are not declared ended.

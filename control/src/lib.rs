@@ -20,7 +20,7 @@ mod queues;
 pub mod raft;
 
 pub use self::{
-    answers::{EdgeInfo, Holding},
+    answers::{EdgeInfo, Holding, Load},
     handle::ControlHandle,
     leader::Settings,
     link::{local::local_links, quic::serve_link},

@@ -12,6 +12,7 @@
 //! - `messages`: what hub and shards tell each other; `shared`: the few words both look at.
 //! - `auth`: who a terminal is.
 //! - `metrics`: every metric of an edge; `notices`: what is said when a limit is enforced.
+//! - `timing`: how long pushes take until they are written.
 //!
 //! Decisions live in `fabric_core`: `mqtt::Session` for a terminal, `link::EdgeLink` for the link.
 
@@ -27,6 +28,7 @@ mod metrics;
 mod notices;
 mod shard;
 mod shared;
+mod timing;
 
 use std::{net::SocketAddr, sync::Arc, thread, time::Duration};
 

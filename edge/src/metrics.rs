@@ -5,6 +5,10 @@ use metrics::{counter, describe_counter, describe_gauge, gauge};
 
 /// Connections open, from TCP accept to close.
 pub(crate) const CONNECTIONS: &str = "carillon_edge_connections";
+/// Terminals that are bound here now.
+pub(crate) const BINDINGS: &str = "carillon_edge_bindings";
+/// From accepted until a terminal's PUBLISH is written.
+pub(crate) const WRITTEN_SECONDS: &str = "carillon_push_written_seconds";
 /// Terminals bound: CONNACK was sent.
 pub(crate) const CONNECTS: &str = "carillon_edge_connects_total";
 /// Connections closed before CONNECT, by `listener` and `reason`.
@@ -48,6 +52,7 @@ pub(crate) const CACHE_BYTES: &str = "carillon_edge_payload_cache_bytes";
 /// Registers the help texts. Call once.
 pub(crate) fn describe() {
     describe_gauge!(CONNECTIONS, "MQTT connections open");
+    describe_gauge!(BINDINGS, "terminals whose CONNECT was accepted, and that are still here");
     describe_counter!(CONNECTS, "CONNECTs accepted");
     describe_counter!(TURNED_AWAY, "connections closed before CONNECT, by listener and reason");
     describe_counter!(REFUSED, "CONNECTs refused, by reason");

@@ -8,6 +8,7 @@
 //! - `link_tls`: the same for what nodes show each other.
 //! - [`frames`]: typed frames on streams, batched.
 //! - [`link`]: the streams between an edge and the leader; [`level`] and [`version`]: what nodes tell of themselves.
+//! - [`spans`]: what they tell of the way of a push.
 //! - [`tokens`]: credentials of terminals and tokens of the API.
 //!
 //! This crate lies below `edge` and `control`, and knows neither Raft nor RocksDB.
@@ -24,6 +25,7 @@ mod link_tls;
 pub mod pem;
 pub mod quic;
 mod setup;
+pub mod spans;
 pub mod tls;
 pub mod tokens;
 mod validity;

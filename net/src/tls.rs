@@ -31,7 +31,7 @@ use crate::{
     validity::now_s,
 };
 
-/// When a certificate expires, Unix seconds. Labels: `listener` (`mqtt`, `api`, `link`), `file`.
+/// When a certificate expires, Unix seconds. Labels: `listener` (`mqtt`, `api`, `link`, `http`), `file`.
 const EXPIRES: &str = "carillon_certificate_expires_timestamp";
 /// A certificate that ends within this time is worth a warning when it is read.
 const EXPIRES_SOON: Duration = Duration::from_secs(14 * 86_400);

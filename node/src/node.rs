@@ -11,6 +11,7 @@ mod cluster_settings;
 mod control_role;
 mod edge_role;
 mod membership;
+mod monitoring;
 mod open_files;
 mod renewal;
 mod signals;
@@ -19,7 +20,7 @@ mod supervisor;
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use anyhow::Context as _;
-use api::telemetry::{self, Condition, Health, http::Pages};
+use api::telemetry::{self, Condition, Health, Metrics, http::Pages};
 use edge::EdgeHandle;
 use net::{Certificates, Endpoint, Roles, level::ToldLevel, quic::Alpn, tls::Reload, tokens::Keyring};
 use rustix::{fs, process::umask};
@@ -118,6 +119,7 @@ struct Base {
     config: Config,
     threads: Threads,
     health: Health,
+    metrics: Metrics,
     endpoint: Endpoint,
     /// Certificates that SIGHUP reads again.
     tls: Vec<Arc<dyn Reload>>,
@@ -139,18 +141,20 @@ impl Base {
         open_keys(&config).iter().for_each(|warning| tracing::warn!("{warning}"));
         let health = Health::new(&conditions(roles));
         let http = listen_tcp(config.http.address, "http.address").await?;
-        let background =
-            vec![tokio::spawn(telemetry::http::serve(http, Pages { health: health.clone(), metrics }))];
+        let pages =
+            Pages { health: health.clone(), metrics: metrics.clone(), access: monitoring::access(&config)? };
+        let mut tls: Vec<Arc<dyn Reload>> = pages.access.files().collect();
+        let mut background = vec![tokio::spawn(telemetry::http::serve(http, pages))];
+        background.extend(monitoring::send_spans(&config)?);
         let alpns: &[Alpn] = if roles.control { &[Alpn::Raft, Alpn::Link] } else { &[] };
         let endpoint = {
             let _network = threads.network.enter();
             Endpoint::bind(config.link.address, certificates, alpns)?
         };
-        let mut tls: Vec<Arc<dyn Reload>> = Vec::new();
         if mode == Mode::Cluster {
             tls.push(Arc::new(certificates::of_links(&config, &endpoint, certificates)?));
         }
-        Ok(Self { config, threads, health, endpoint, tls, background })
+        Ok(Self { config, threads, health, metrics, endpoint, tls, background })
     }
 }
 

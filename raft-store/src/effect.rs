@@ -45,6 +45,8 @@ pub struct AcceptedPush {
     pub head: PushHead<LeaderMs>,
     /// The push itself.
     pub of: PushId,
+    /// Absent: it is a wave, which was meant to wait.
+    pub accepted_at_ms: Option<LeaderMs>,
     /// What to deliver.
     pub message: Arc<Message>,
     /// Everyone still pending when this was made.

@@ -33,7 +33,7 @@ use tokio::{
 
 use self::running::Running;
 use crate::{
-    Applied, Command, CommandBody, Effect, Options,
+    Applied, Command, Effect, Options,
     clock::Clock,
     leadership::{self, Leadership, Positions},
     membership::{self, Member, MembershipError},
@@ -135,11 +135,7 @@ impl ControlGroup {
     /// Proposes commands in one log entry, in order, nothing between them. For lack of disk new pushes are refused, unless
     /// they come with something else: that must not be held up.
     pub async fn propose_all(&self, commands: Vec<Command>) -> Result<Vec<Applied>, ProposeError> {
-        if self.disk_full()
-            && commands.iter().all(|command| {
-                matches!(command.body, CommandBody::AcceptPush(_) | CommandBody::AcceptPushNow(_))
-            })
-        {
+        if self.disk_full() && commands.iter().all(|command| command.body.is_push()) {
             return Err(ProposeError::DiskFull);
         }
         let reached = self.inner.tables.level();

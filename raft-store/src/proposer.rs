@@ -80,8 +80,12 @@ pub(crate) type Outcome = Result<Vec<Applied>, Refused>;
 /// The log, as far as the proposer needs it.
 pub(crate) trait Log: Send + Sync + 'static {
     /// Hands over one entry; when this returns, its place behind all earlier ones is fixed. The future it gives
-    /// resolves when the entry is applied or its fate is known.
-    fn submit(&self, proposal: Proposal) -> impl Future<Output = BoxFuture<'static, Outcome>> + Send;
+    /// resolves when the entry is applied or its fate is known. `pushes`: how many of its commands are.
+    fn submit(
+        &self,
+        proposal: Proposal,
+        pushes: usize,
+    ) -> impl Future<Output = BoxFuture<'static, Outcome>> + Send;
 
     /// The time of the log, never before what was already applied. A leader that does not know it yet finds out first.
     fn now_ms(&self) -> impl Future<Output = u64> + Send;
@@ -96,6 +100,7 @@ pub(crate) struct Proposer {
 
 struct Request {
     commands: Vec<EncodedCommand>,
+    pushes: usize,
     bytes: Queued,
     reply: oneshot::Sender<Result<Vec<Applied>, ProposeError>>,
 }
@@ -140,6 +145,7 @@ impl Proposer {
         if commands.is_empty() {
             return Ok(Vec::new());
         }
+        let pushes = commands.iter().filter(|command| command.body.is_push()).count();
         let commands: Vec<_> =
             commands.iter().map(EncodedCommand::new).collect::<Result<_, _>>().map_err(|error| {
                 tracing::error!(%error, "a command does not encode");
@@ -151,7 +157,7 @@ impl Proposer {
             return Err(ProposeError::Full);
         }
         let (reply, answer) = oneshot::channel();
-        let request = Request { commands, bytes: Queued::new(bytes, &self.queued_bytes)?, reply };
+        let request = Request { commands, pushes, bytes: Queued::new(bytes, &self.queued_bytes)?, reply };
         self.queue.try_send(request).map_err(|error| match error {
             mpsc::error::TrySendError::Full(_) => ProposeError::Full,
             mpsc::error::TrySendError::Closed(_) => ProposeError::Stopped,
@@ -242,7 +248,8 @@ impl<L: Log> Task<L> {
         let commands: Vec<_> =
             batch.requests.iter().flat_map(|request| request.commands.iter()).cloned().collect();
         telemetry::proposed(commands.len());
-        let outcome = self.log.submit(Proposal::join(self.last_ms, &commands)).await;
+        let pushes = batch.requests.iter().map(|request| request.pushes).sum();
+        let outcome = self.log.submit(Proposal::join(self.last_ms, &commands), pushes).await;
         self.in_flight.push_back(InFlight { batch, outcome });
     }
 

@@ -21,7 +21,7 @@ struct ByHand {
 }
 
 impl Log for ByHand {
-    async fn submit(&self, proposal: Proposal) -> BoxFuture<'static, Outcome> {
+    async fn submit(&self, proposal: Proposal, _: usize) -> BoxFuture<'static, Outcome> {
         let batch = proposal.decode().expect("decode");
         let names = batch.commands.into_iter().map(|command| name(&command)).collect();
         let (answer, outcome) = oneshot::channel();

@@ -1,9 +1,9 @@
 //! The proposer's view of openraft.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use cluster_proto::NodeId;
-use futures_util::future::{self, BoxFuture, FutureExt};
+use futures_util::future::{self, BoxFuture, FutureExt, TryFutureExt};
 use openraft::{
     errors::{ClientWriteError, ForwardReason},
     impls::ProgressResponder,
@@ -17,6 +17,7 @@ use crate::{
     proposer::{Log, Outcome, Refused},
     state_machine::Raft,
     tables::Tables,
+    telemetry,
     type_config::{Proposal, TypeConfig},
 };
 
@@ -33,8 +34,16 @@ pub(crate) struct RaftLog {
 }
 
 impl Log for RaftLog {
-    async fn submit(&self, proposal: Proposal) -> BoxFuture<'static, Outcome> {
-        let (responder, answer) = ProgressResponder::complete_only();
+    async fn submit(&self, proposal: Proposal, pushes: usize) -> BoxFuture<'static, Outcome> {
+        let began = Instant::now();
+        let (responder, answer) = if pushes == 0 {
+            ProgressResponder::complete_only()
+        } else {
+            let (responder, committed, answer) = ProgressResponder::<TypeConfig, _>::new();
+            // A task of its own: the proposer looks at an entry only when the one before it is applied.
+            tokio::spawn(committed.map_ok(move |_| telemetry::pushes_on_disk(pushes, began.elapsed())));
+            (responder, answer)
+        };
         let leadership = self.leadership.clone();
         let term = leadership.borrow().term;
         if self.raft.client_write_ff(proposal, Some(responder)).await.is_err() {
@@ -49,7 +58,7 @@ impl Log for RaftLog {
                 () = tokio::time::sleep(APPLY_MAX) => Err(Refused::Unknown),
             }
         };
-        outcome.boxed()
+        outcome.inspect_ok(move |_| telemetry::pushes_applied(pushes, began.elapsed())).boxed()
     }
 
     async fn now_ms(&self) -> u64 {

@@ -23,6 +23,10 @@ pub const COMMANDS_TOTAL: &str = "carillon_proposed_commands_total";
 pub const LOG_WRITE_SECONDS: &str = "carillon_log_write_seconds";
 /// One slice of entries applied.
 pub const APPLY_SECONDS: &str = "carillon_apply_seconds";
+/// From the making of a push's entry until a majority has it on disk.
+pub const PUSH_ON_DISK_SECONDS: &str = "carillon_push_on_disk_seconds";
+/// From the same moment until the leader has applied it.
+pub const PUSH_APPLIED_SECONDS: &str = "carillon_push_applied_seconds";
 /// Hints for the leader's work that found its queue full; a rescan finds what they were about.
 pub const EFFECTS_DROPPED_TOTAL: &str = "carillon_effects_dropped_total";
 /// 1 while the tables of this node are known to differ from those of others.
@@ -51,6 +55,8 @@ pub(crate) fn describe() {
         "how far this node's clock is ahead of most control nodes'"
     );
     describe_counter!(REPLICA_MENDED_TOTAL, "times this node's tables differed and were replaced");
+    // It is there before it grows, or an alert would miss the first time.
+    counter!(REPLICA_MENDED_TOTAL).increment(0);
 }
 
 pub(crate) fn leadership(term: u64, leads: bool) {
@@ -81,6 +87,14 @@ pub(crate) fn log_written(took: Duration) {
 
 pub(crate) fn applied(took: Duration) {
     histogram!(APPLY_SECONDS).record(took);
+}
+
+pub(crate) fn pushes_on_disk(pushes: usize, took: Duration) {
+    histogram!(PUSH_ON_DISK_SECONDS).record_many(took, pushes);
+}
+
+pub(crate) fn pushes_applied(pushes: usize, took: Duration) {
+    histogram!(PUSH_APPLIED_SECONDS).record_many(took, pushes);
 }
 
 pub(crate) fn effect_dropped() {

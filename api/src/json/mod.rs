@@ -27,7 +27,10 @@ use std::{
 };
 
 use bytes::Bytes;
-use cluster_proto::admin::DESCRIPTORS;
+use cluster_proto::{
+    admin::DESCRIPTORS,
+    trace::{TRACEPARENT, TRACESTATE},
+};
 use http::{
     HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Version,
     header::{AUTHORIZATION, CONTENT_ENCODING, CONTENT_TYPE, TE},
@@ -218,6 +221,11 @@ fn call(route: &Route, headers: &HeaderMap, message: Bytes) -> Request<Body> {
         if let Some(value) = headers.get(name) {
             to.insert(http::HeaderName::from_static(name), value.clone());
         }
+    }
+    for name in [TRACEPARENT, TRACESTATE] {
+        to.extend(
+            headers.get_all(name).iter().map(|value| (http::HeaderName::from_static(name), value.clone())),
+        );
     }
     call
 }

@@ -1,27 +1,33 @@
 //! `/livez`, `/readyz`, `/metrics`.
+//!
+//! With a certificate the port speaks TLS and plain HTTP side by side: probes need neither TLS nor a token.
 
 use std::{convert::Infallible, io, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use http::{Method, Request, Response, StatusCode, header::CONTENT_TYPE};
+use http::{
+    Method, Request, Response, StatusCode,
+    header::{CONTENT_TYPE, WWW_AUTHENTICATE},
+};
 use http_body_util::Full;
 use hyper::{body::Incoming, server::conn::http1, service::service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
-use metrics_exporter_prometheus::PrometheusHandle;
 use tokio::{
+    io::{AsyncRead, AsyncWrite},
     net::{TcpListener, TcpStream},
     sync::Semaphore,
-    time::MissedTickBehavior,
+    time::timeout,
 };
+use tokio_rustls::TlsAcceptor;
 
-use super::Health;
+use super::{Access, Health, Metrics};
 
 /// Probes and scrapers are few. Over it, new connections wait in the listener's backlog.
 const CONNECTIONS_MAX: usize = 64;
 /// A client that sends its request slower than this is no probe.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(5);
-/// How often histograms are drained while nobody scrapes; without it they grow.
-const UPKEEP_EVERY: Duration = Duration::from_secs(5);
+/// What TLS begins with, and no request in clear.
+const TLS_HANDSHAKE: u8 = 0x16;
 /// After a failed accept (no file descriptors left), so that the loop does not spin.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
@@ -31,30 +37,33 @@ pub struct Pages {
     /// For `/readyz`.
     pub health: Health,
     /// For `/metrics`.
-    pub metrics: PrometheusHandle,
+    pub metrics: Metrics,
+    /// Who may read those.
+    pub access: Access,
 }
 
 /// Serves until dropped.
 pub async fn serve(listener: TcpListener, pages: Pages) {
+    tokio::join!(pages.metrics.keep_up(), accept_all(listener, &pages));
+}
+
+async fn accept_all(listener: TcpListener, pages: &Pages) {
     let room = Arc::new(Semaphore::new(CONNECTIONS_MAX));
-    let mut upkeep = tokio::time::interval(UPKEEP_EVERY);
-    upkeep.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
-        tokio::select! {
-            _ = upkeep.tick() => pages.metrics.run_upkeep(),
-            accepted = accept(&listener, &room) => match accepted {
-                Ok((stream, permit)) => {
-                    let pages = pages.clone();
-                    tokio::spawn(async move {
-                        connection(stream, pages).await;
-                        drop(permit);
-                    });
-                }
-                Err(error) => {
-                    tracing::warn!(%error, "accept http connection");
-                    tokio::time::sleep(ACCEPT_PAUSE).await;
-                }
-            },
+        match accept(&listener, &room).await {
+            Ok((stream, permit)) => {
+                let pages = pages.clone();
+                tokio::spawn(async move {
+                    if let Err(error) = connection(stream, &pages).await {
+                        tracing::debug!(%error, "http connection");
+                    }
+                    drop(permit);
+                });
+            }
+            Err(error) => {
+                tracing::warn!(%error, "accept http connection");
+                tokio::time::sleep(ACCEPT_PAUSE).await;
+            }
         }
     }
 }
@@ -68,31 +77,53 @@ async fn accept(
     Ok((stream, permit))
 }
 
-async fn connection(stream: TcpStream, pages: Pages) {
-    let service = service_fn(move |request| {
-        let response = answer(&pages, &request);
+async fn connection(stream: TcpStream, pages: &Pages) -> anyhow::Result<()> {
+    let Some(tls) = &pages.access.tls else { return requests(stream, pages, false).await };
+    let mut first = [0];
+    timeout(HEADER_TIMEOUT, stream.peek(&mut first)).await??;
+    if first != [TLS_HANDSHAKE] {
+        return requests(stream, pages, true).await;
+    }
+    let stream = timeout(HEADER_TIMEOUT, TlsAcceptor::from(tls.current()).accept(stream)).await??;
+    Box::pin(requests(stream, pages, false)).await
+}
+
+/// `lacks_tls`: it could have had it.
+async fn requests(
+    stream: impl AsyncRead + AsyncWrite + Unpin,
+    pages: &Pages,
+    lacks_tls: bool,
+) -> anyhow::Result<()> {
+    let service = service_fn(|request| {
+        let response = answer(pages, &request, lacks_tls);
         async move { Ok::<_, Infallible>(response) }
     });
     let served = http1::Builder::new()
         .timer(TokioTimer::new())
         .header_read_timeout(HEADER_TIMEOUT)
-        .serve_connection(TokioIo::new(stream), service)
-        .await;
-    if let Err(error) = served {
-        tracing::debug!(%error, "http connection");
-    }
+        .serve_connection(TokioIo::new(stream), service);
+    Ok(served.await?)
 }
 
-fn answer(pages: &Pages, request: &Request<Incoming>) -> Response<Full<Bytes>> {
+fn answer(pages: &Pages, request: &Request<Incoming>, lacks_tls: bool) -> Response<Full<Bytes>> {
     if request.method() != Method::GET && request.method() != Method::HEAD {
         return page(StatusCode::METHOD_NOT_ALLOWED, "only GET is here\n".to_owned());
     }
     match request.uri().path() {
         "/livez" => page(StatusCode::OK, "alive\n".to_owned()),
         "/readyz" => ready(&pages.health),
-        "/metrics" => page(StatusCode::OK, pages.metrics.render()),
+        "/metrics" if lacks_tls => page(StatusCode::FORBIDDEN, "ask for /metrics with https\n".to_owned()),
+        "/metrics" if !pages.access.lets_in(request.headers()) => unauthorized(),
+        "/metrics" => page(StatusCode::OK, pages.metrics.render(pages.health.is_ready())),
         _ => page(StatusCode::NOT_FOUND, "there are /livez, /readyz and /metrics\n".to_owned()),
     }
+}
+
+fn unauthorized() -> Response<Full<Bytes>> {
+    let why = "send `authorization: Bearer TOKEN` with a token of http.token_file\n";
+    let mut response = page(StatusCode::UNAUTHORIZED, why.to_owned());
+    response.headers_mut().insert(WWW_AUTHENTICATE, http::HeaderValue::from_static("Bearer"));
+    response
 }
 
 fn ready(health: &Health) -> Response<Full<Bytes>> {
@@ -132,10 +163,13 @@ mod tests {
     #[tokio::test]
     async fn readiness_names_the_reason_and_follows_the_node() {
         let health = Health::new(&[Condition::Serving, Condition::Leader]);
-        let metrics = PrometheusBuilder::new().build_recorder().handle();
+        let metrics = Metrics::new(PrometheusBuilder::new().build_recorder().handle());
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind");
         let address = listener.local_addr().expect("address");
-        let server = tokio::spawn(serve(listener, Pages { health: health.clone(), metrics }));
+        let server = tokio::spawn(serve(
+            listener,
+            Pages { health: health.clone(), metrics, access: Access::default() },
+        ));
 
         assert!(get(address, "/livez").await.starts_with("HTTP/1.1 200"));
         assert!(get(address, "/readyz").await.starts_with("HTTP/1.1 503"));

@@ -1,8 +1,13 @@
 //! The metrics recorder, and the metrics of this crate's API.
 
+use std::time::{Duration, Instant};
+
 use metrics::{Unit, describe_counter, describe_gauge, describe_histogram};
 use metrics_exporter_prometheus::{BuildError, Matcher, PrometheusBuilder, PrometheusHandle};
 use net::version;
+use tokio::sync::watch;
+
+use super::{page::Page, process::Process, stages::Stages};
 
 /// Calls answered. Labels: `method` (one of the API's), `code` (a gRPC status code's name).
 pub const API_CALLS_TOTAL: &str = "carillon_api_calls_total";
@@ -18,18 +23,69 @@ pub const BUILD_INFO: &str = "carillon_build_info";
 /// From a cached answer (a fifth of a millisecond) to a call that waited for an election.
 const SECONDS_BUCKETS: [f64; 14] =
     [0.000_2, 0.000_5, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 2.0, 5.0];
+/// How often histograms are drained while nobody scrapes; without it they grow.
+const UPKEEP_EVERY: Duration = Duration::from_secs(5);
+/// What was told of the cluster longer ago is not shown: whoever tells it is stuck.
+const TOLD_FOR: Duration = Duration::from_secs(10);
 
-/// Installs the process's recorder, once; the handle renders it. Every metric named `…_seconds` is a histogram.
-pub fn install() -> Result<PrometheusHandle, BuildError> {
+/// All metrics of this process. Clones share them.
+#[derive(Clone, Debug)]
+pub struct Metrics {
+    recorded: PrometheusHandle,
+    stages: Stages,
+    process: Process,
+    of_cluster: watch::Sender<Option<(Instant, String)>>,
+}
+
+/// Installs the process's recorder, once. Every histogram is named `…_seconds`.
+pub fn install() -> Result<Metrics, BuildError> {
     let recorder = PrometheusBuilder::new()
         .set_buckets_for_metric(Matcher::Suffix("_seconds".to_owned()), &SECONDS_BUCKETS)?
         .build_recorder();
-    let handle = recorder.handle();
-    if metrics::set_global_recorder(recorder).is_err() {
+    let all = Metrics::new(recorder.handle());
+    if metrics::set_global_recorder(all.stages.before(recorder)).is_err() {
         tracing::warn!("a metrics recorder was installed before; /metrics shows nothing new");
     }
     describe();
-    Ok(handle)
+    Ok(all)
+}
+
+impl Metrics {
+    pub(super) fn new(recorded: PrometheusHandle) -> Self {
+        Self {
+            recorded,
+            stages: Stages::default(),
+            process: Process::new(),
+            of_cluster: watch::Sender::default(),
+        }
+    }
+
+    /// Waits for nobody, and takes no longer with more terminals.
+    pub(super) fn render(&self, is_ready: bool) -> String {
+        let mut page = Page::default();
+        page.gauge("carillon_ready", "1 while /readyz says so").is(u8::from(is_ready));
+        self.stages.show(&mut page);
+        self.process.show(&mut page);
+        let text = self.recorded.render() + &page.into_text();
+        let of_cluster = self.of_cluster.borrow();
+        text + of_cluster.as_ref().filter(|(at, _)| at.elapsed() < TOLD_FOR).map_or("", |(_, told)| told)
+    }
+
+    /// Replaces what was told before.
+    pub(super) fn tell_of_cluster(&self, page: Page) {
+        self.of_cluster.send_replace(Some((Instant::now(), page.into_text())));
+    }
+
+    /// What must be done between scrapes, until dropped.
+    pub(super) async fn keep_up(&self) {
+        let drain = async {
+            loop {
+                tokio::time::sleep(UPKEEP_EVERY).await;
+                self.recorded.run_upkeep();
+            }
+        };
+        tokio::join!(self.process.keep_counting(), drain);
+    }
 }
 
 fn describe() {

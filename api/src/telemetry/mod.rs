@@ -1,7 +1,22 @@
-//! What probes and scrapers look at, on a port of its own: health and metrics.
+//! How a node is watched: health and metrics on a port of their own ([`http`]), and traces ([`otlp`]).
+//!
+//! What happens is counted where it happens, in the recorder of [`metrics`]. What is so now, of the process, the cluster and
+//! its apps, is written anew each time.
 
+mod access;
+mod apps;
+mod cluster;
 mod health;
 pub mod http;
 pub mod metrics;
+pub mod otlp;
+mod page;
+mod process;
+mod stages;
 
-pub use self::health::{Condition, Health};
+pub use self::{
+    access::Access,
+    cluster::watch_cluster,
+    health::{Condition, Health},
+    metrics::Metrics,
+};

@@ -9,26 +9,18 @@ use std::{net::IpAddr, path::Path, time::Duration};
 use anyhow::Context as _;
 use http::{HeaderValue, Method, Request, StatusCode, Uri, header};
 use http_body_util::{BodyExt as _, Full, Limited};
-use hyper_rustls::HttpsConnector;
-use hyper_util::{
-    client::legacy::{self, connect::HttpConnector},
-    rt::{TokioExecutor, TokioTimer},
-};
 use jiff::{Timestamp, fmt::rfc2822};
-use net::{pem::Authorities, provider};
 use raft_store::{MachineClock as _, SystemClock};
-use rustls::{ClientConfig, RootCertStore};
 
 use super::{
     batch::{Post, timestamp},
     sign::Signer,
 };
-use crate::status::chain;
+use crate::{https, status::chain};
 
 const URL_LEN_MAX: usize = 2_048;
 /// Of an answer, so that its connection can be used again; one with more is closed.
 const ANSWER_LEN_MAX: usize = 64 * 1024;
-const IDLE_MAX: Duration = Duration::from_secs(30);
 /// A receiver that wants to be left alone for longer is asked after this all the same.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(3_600);
 
@@ -103,7 +95,7 @@ fn retry_after(value: &HeaderValue, now: Timestamp) -> Option<Duration> {
 /// Posts. Cheap to clone; connections are shared, and kept for a while.
 #[derive(Clone)]
 pub(super) struct Client {
-    inner: legacy::Client<HttpsConnector<HttpConnector>, Full<bytes::Bytes>>,
+    inner: https::Client,
     timeout: Duration,
 }
 
@@ -116,27 +108,7 @@ impl std::fmt::Debug for Client {
 impl Client {
     /// Trusts the authorities of the system, and those of `ca`.
     pub(super) fn new(ca: Option<&Path>, timeout: Duration) -> anyhow::Result<Self> {
-        let mut roots = RootCertStore::empty();
-        let system = rustls_native_certs::load_native_certs();
-        roots.add_parsable_certificates(system.certs);
-        if let Some(path) = ca {
-            roots.extend(Authorities::read(path).context("`webhook.ca`")?.roots.roots);
-        }
-        let tls = ClientConfig::builder_with_provider(provider())
-            .with_safe_default_protocol_versions()?
-            .with_root_certificates(roots)
-            .with_no_client_auth();
-        let mut http = HttpConnector::new();
-        http.enforce_http(false);
-        http.set_nodelay(true);
-        http.set_connect_timeout(Some(timeout));
-        let connector =
-            hyper_rustls::HttpsConnectorBuilder::new().with_tls_config(tls).https_or_http().enable_http1();
-        let inner = legacy::Client::builder(TokioExecutor::new())
-            .pool_timer(TokioTimer::new())
-            .pool_idle_timeout(IDLE_MAX)
-            .pool_max_idle_per_host(1)
-            .build(connector.wrap_connector(http));
+        let inner = https::client(ca, timeout).context("`webhook.ca`")?;
         Ok(Self { inner, timeout })
     }
 
@@ -287,7 +259,7 @@ mod tests {
     /// Answers one request after the other with 204, over TLS.
     async fn serve(pair: &rcgen::CertifiedKey<rcgen::KeyPair>) -> std::net::SocketAddr {
         let key = PrivateKeyDer::try_from(pair.signing_key.serialize_der()).expect("key");
-        let tls = rustls::ServerConfig::builder_with_provider(provider())
+        let tls = rustls::ServerConfig::builder_with_provider(net::provider())
             .with_safe_default_protocol_versions()
             .expect("versions")
             .with_no_client_auth()

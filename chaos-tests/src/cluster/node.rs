@@ -310,6 +310,11 @@ key = "{dir}/certs/node.key"
         }
     }
 
+    /// SIGHUP.
+    pub fn hang_up(&self) -> Result<()> {
+        self.process.iter().try_for_each(|child| signal(child, Signal::HUP))
+    }
+
     /// SIGSTOP.
     pub fn pause(&mut self) -> Result<()> {
         if let Some(child) = &self.process {

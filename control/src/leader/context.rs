@@ -1,9 +1,9 @@
-//! What every machine is lent: the time, the tables, and where its decisions go.
+//! What every machine is lent: the time, the tables, and where its decisions and measurements go.
 
 use cluster_proto::{NodeId, PushId};
 use raft_store::Tables;
 
-use super::{event::Now, output::Output};
+use super::{event::Now, output::Output, timings::Timings};
 
 /// What the config says of the leader's work.
 #[derive(Clone, Debug)]
@@ -35,11 +35,12 @@ pub(super) struct Context {
     pub(super) term: Term,
     pub(super) tables: Tables,
     pub(super) out: Output,
+    pub(super) timings: Timings,
 }
 
 impl Context {
     pub(super) fn new(leader: NodeId, number: u64, tables: Tables, settings: Settings, now: Now) -> Self {
         let term = Term { leader, number, inherited: tables.applied().last_push, settings };
-        Self { now, term, tables, out: Output::default() }
+        Self { now, term, tables, out: Output::default(), timings: Timings::new() }
     }
 }

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_proto::{
-    Message, NodeId, PushId, Qos, TerminalSet,
+    LeaderMs, Level, Message, NodeId, PushId, Qos, TerminalSet,
     limits::{INLINE_PAYLOAD_LEN_MAX, SMALL_AUDIENCE_MAX},
-    link::{Deliver, PushDelivery},
+    link::{Deliver, PushDelivery, Timing},
 };
 use fabric_core::link::Handed;
 use raft_store::effect::AcceptedPush;
@@ -13,7 +13,7 @@ use raft_store::effect::AcceptedPush;
 use super::{
     collapse,
     context::Context,
-    edges::{Edge, Edges},
+    edges::Edges,
     flight::Flight,
     relay::Relay,
     withheld::{Offer, Withheld},
@@ -61,7 +61,7 @@ impl Dispatcher<'_> {
         if is_behind && push.pending.is_empty() && push.shown {
             // In no table: no rescan finds it, and nobody but best-effort subscribers gets it.
             for (node, targets) in self.targets_by_edge(push) {
-                send(self.cx, &self.flight.roster.edges, node, push, targets, Some(&push.message));
+                send(self.cx, &self.flight.roster.edges, node, push, targets, Some(&push.message), None);
             }
             return;
         }
@@ -103,12 +103,15 @@ impl Dispatcher<'_> {
         self.state.last = push.head.id();
         let mut handed = TerminalSet::new();
         let mut sent_to = BTreeSet::new();
+        let dispatching = self.cx.timings.begin(self.cx.now.wall_ms, push);
+        let timing = Some(dispatching.timing);
         for (node, targets) in self.targets_by_edge(push) {
             handed.0 |= &targets.0;
-            send(self.cx, &self.flight.roster.edges, node, push, targets, Some(&push.message));
+            send(self.cx, &self.flight.roster.edges, node, push, targets, Some(&push.message), timing);
             sent_to.insert(node);
         }
         self.flight.handed.add(push.head.id(), &handed);
+        self.cx.timings.handed(self.cx.now.wall_ms, dispatching, handed);
         self.flight.shares.dispatch(self.cx, self.flight.roster, self.flight.handed, push, sent_to);
         if push.message.qos == Qos::AtMostOnce {
             self.flight.settle_offline(self.cx, push.head.id(), &push.pending);
@@ -165,9 +168,11 @@ fn send(
     push: &AcceptedPush,
     targets: TerminalSet,
     message: Option<&Message>,
+    timing: Option<Timing>,
 ) {
     // Without a link, Resume will find what is missing.
-    let Some(link) = edges.get(node).and_then(Edge::live_link) else { return };
+    let Some(edge) = edges.get(node) else { return };
+    let Some(link) = edge.live_link() else { return };
     let targets_qos0 = TerminalSet(&push.qos0.0 & &targets.0);
     // A push without audience is not stored: nobody could fetch it.
     let inline = message.filter(|m| m.payload.len() <= INLINE_PAYLOAD_LEN_MAX || push.pending.is_empty());
@@ -177,7 +182,11 @@ fn send(
         message: inline.cloned(),
         ..PushDelivery::new(push.head, targets)
     };
-    cx.out.deliver(link, Deliver::Push(delivery));
+    let frame = match timing.filter(|_| edge.speaks(Level::SETTINGS)) {
+        Some(timing) => Deliver::Timed(delivery, timing),
+        None => Deliver::Push(delivery),
+    };
+    cx.out.deliver(link, frame);
 }
 
 /// After Resume: what these live terminals are owed and neither hold nor have answered.
@@ -194,12 +203,15 @@ pub(super) fn send_again(
     let again = AcceptedPush {
         head: record.options.head(push, record.expires_at_ms),
         of: push,
+        accepted_at_ms: record.release.is_none().then_some(LeaderMs(record.accepted_at_ms)),
         message: record.message,
         pending: TerminalSet::new(),
         shown: false,
         qos0: cx.tables.audience_qos0(push),
         collapses: false,
     };
+    let dispatching = cx.timings.begin(cx.now.wall_ms, &again);
     // The edge may well have the payload cached; it asks if not. Best-effort subscribers were shown it once.
-    send(cx, edges, node, &again, targets, None);
+    send(cx, edges, node, &again, targets.clone(), None, Some(dispatching.timing));
+    cx.timings.handed(cx.now.wall_ms, dispatching, targets);
 }

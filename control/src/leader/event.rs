@@ -13,7 +13,7 @@ use cluster_proto::{
 use raft_store::{Applied, Command, ProposeError, effect::AcceptedPush};
 use tokio::sync::oneshot;
 
-use crate::{EdgeInfo, Holding};
+use crate::{EdgeInfo, Holding, Load};
 
 /// One link of an edge, never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -113,6 +113,8 @@ pub(crate) enum Question {
     Admit(AppId, oneshot::Sender<Result<(), u64>>),
     /// How many terminals of an app are connected?
     Connected(AppId, oneshot::Sender<u64>),
+    /// How much is there to do?
+    Load(oneshot::Sender<Load>),
     /// All linked edges.
     Edges(oneshot::Sender<Vec<EdgeInfo>>),
 }

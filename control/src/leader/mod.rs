@@ -42,6 +42,7 @@ mod settle;
 mod shares;
 #[cfg(test)]
 mod tests;
+mod timings;
 mod unbind;
 mod withheld;
 
@@ -77,6 +78,7 @@ use self::{
     unbind::Unbinder,
     withheld::Withheld,
 };
+use crate::Load;
 
 /// See the module.
 #[derive(Debug)]
@@ -333,6 +335,15 @@ impl Leader {
             Question::Connected(app, reply) => {
                 let _ = reply.send(roster.presence().connected(app));
             }
+            Question::Load(reply) => {
+                let _ = reply.send(Load {
+                    dispatched: self.dispatch.last(),
+                    pushes_in_flight: handed.len() as u64,
+                    deliveries_in_flight: handed.deliveries(),
+                    bindings: roster.presence().by_app().clone(),
+                    edges: roster.edge_infos(),
+                });
+            }
             Question::Edges(reply) => {
                 let _ = reply.send(roster.edge_infos());
             }
@@ -354,6 +365,7 @@ impl Leader {
         self.cluster.follow_agreement(cx, &roster.edges, &mut self.quotas);
         self.relay.tell_who_forwards(cx, &roster.edges);
         roster.follow_day(cx);
+        cx.timings.tick(now.wall_ms);
         for chore in Chore::ALL {
             if self.chores.begin(now, chore) {
                 self.do_chore(chore);

@@ -16,6 +16,7 @@ use fabric_core::mqtt::{
 };
 
 use super::decode::put_varint;
+use crate::timing::Stamp;
 
 /// A message on its way to many terminals, with its PUBLISH packets as they were first needed. Cheap to clone; shards
 /// share it.
@@ -25,6 +26,7 @@ pub struct Outgoing(Arc<Inner>);
 #[derive(Debug)]
 struct Inner {
     message: Message,
+    stamp: Option<Stamp>,
     /// Somebody got it.
     is_written: AtomicBool,
     templates: OnceLock<Box<Templates>>,
@@ -39,7 +41,21 @@ const TEMPLATES: usize = 9;
 impl Outgoing {
     /// Nothing is encoded yet.
     pub fn new(message: Message) -> Self {
-        Self(Arc::new(Inner { message, is_written: AtomicBool::new(false), templates: OnceLock::new() }))
+        Self::stamped(message, None)
+    }
+
+    /// The same, timed if there is a stamp.
+    pub(crate) fn stamped(message: Message, stamp: Option<Stamp>) -> Self {
+        Self(Arc::new(Inner {
+            message,
+            stamp,
+            is_written: AtomicBool::new(false),
+            templates: OnceLock::new(),
+        }))
+    }
+
+    pub(crate) fn stamp(&self) -> Option<&Stamp> {
+        self.0.stamp.as_ref()
     }
 
     /// Bytes it holds, for the bound of a cache.

@@ -6,7 +6,7 @@ use cluster_proto::{
     AppId, EdgeMs, Epoch, Level, Message, Outcome, PushId, TerminalId, TerminalNo, TerminalSet, codec,
     link::{
         Deliver, Fetch, LeaderControl, Owed, OwedPush, Payload, PushDelivery, SharedDelivery, SharedInFlight,
-        Transient, UnbindReason,
+        Timing, Transient, UnbindReason,
     },
 };
 use fabric_core::mqtt::{CloseCause, MessageHandle as _, Queued, Shared};
@@ -20,6 +20,7 @@ use crate::{
     listener::Kind,
     messages::{OwedPart, PushPart, ShardDelivery, Targets, ToShard},
     metrics as names,
+    timing::Stamp,
 };
 
 impl Hub {
@@ -95,7 +96,11 @@ impl Hub {
 
     pub(super) fn handle_deliver(&mut self, frame: Deliver) {
         match frame {
-            Deliver::Push(delivery) => self.deliver_push(delivery),
+            Deliver::Push(delivery) => self.deliver_push(delivery, None),
+            Deliver::Timed(delivery, Timing { accepted_at_ms, trace }) => {
+                let stamp = Stamp::new(self.link.leader_clock().edge_ms(accepted_at_ms), trace);
+                self.deliver_push(delivery, Some(stamp));
+            }
             Deliver::Owed(owed) => self.deliver_owed(owed),
             Deliver::Withdraw { push, targets } => self.deliver_withdraw(push, &targets),
             Deliver::Shared(delivery) => self.deliver_shared(delivery),
@@ -108,13 +113,11 @@ impl Hub {
         }
     }
 
-    fn deliver_push(&mut self, delivery: PushDelivery) {
+    fn deliver_push(&mut self, delivery: PushDelivery, stamp: Option<Stamp>) {
         let head = self.link.leader_clock().edge_head(delivery.head());
         let PushDelivery { targets, targets_qos0, best_effort, message, .. } = delivery;
-        let message = match message {
-            Some(message) => Some(self.keep(head.id(), message)),
-            None => self.cache.get(head.id()),
-        };
+        let message = message.or_else(|| Some(self.cache.get(head.id())?.message().clone()));
+        let message = message.map(|message| self.keep(head.id(), message, stamp.clone()));
         let qos0 = Arc::new(targets_qos0);
         let parts = self.bindings.split(&targets);
         let places = message.as_ref().and_then(|message| Places::of(message.message()));
@@ -124,6 +127,7 @@ impl Hub {
             }
             if message.is_none() {
                 self.await_payload(head.id(), shard);
+                self.stamps.extend(stamp.clone().map(|stamp| (head.id(), stamp)));
             }
             let part =
                 PushPart { head, targets, qos0: Arc::clone(&qos0), best_effort, message: message.clone() };
@@ -161,7 +165,7 @@ impl Hub {
     fn deliver_shared(&mut self, delivery: SharedDelivery) {
         let head = self.link.leader_clock().edge_head(delivery.head());
         let SharedDelivery { to, granted, dup, message, .. } = delivery;
-        let message = message.map(|message| self.keep(to.push, message));
+        let message = message.map(|message| self.keep(to.push, message, None));
         let Some(shard) = self.bindings.shard_of(to.member) else {
             return self.link.receipt(to.push, Outcome::NotWritten, to.share);
         };
@@ -184,19 +188,24 @@ impl Hub {
 
     // ------------------------------------------------------------ payloads
 
-    fn keep(&mut self, push: PushId, message: Message) -> Outgoing {
-        let shared = Outgoing::new(message);
+    fn keep(&mut self, push: PushId, message: Message, stamp: Option<Stamp>) -> Outgoing {
+        let shared = Outgoing::stamped(message, stamp);
         self.cache.insert(push, shared.clone());
         shared
     }
 
     /// From the cache; otherwise it is fetched for this shard.
     pub(super) fn message(&mut self, push: PushId, shard: u16) -> Option<Outgoing> {
-        let message = self.cache.get(push);
-        if message.is_none() {
+        let Some(message) = self.cache.get(push) else {
             self.await_payload(push, shard);
-        }
-        message
+            return None;
+        };
+        // Who comes for a push later is not timed: it was not kept waiting.
+        Some(if message.stamp().is_some() {
+            self.keep(push, message.message().clone(), None)
+        } else {
+            message
+        })
     }
 
     fn await_payload(&mut self, push: PushId, shard: u16) {
@@ -215,7 +224,8 @@ impl Hub {
     fn handle_payload(&mut self, payload: Payload) {
         let Payload { push, message } = payload;
         let Some(shards) = self.fetching.remove(&push) else { return };
-        let message = message.map(|message| self.keep(push, message));
+        let stamp = self.stamps.remove(&push);
+        let message = message.map(|message| self.keep(push, message, stamp));
         for shard in shards {
             self.ports.push(shard, ToShard::Payload(push, message.clone()));
         }

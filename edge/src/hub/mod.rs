@@ -65,6 +65,7 @@ use super::{
     metrics as names,
     notices::Notices,
     shared::EdgeShared,
+    timing::Stamp,
 };
 
 /// Frames and batches handled before the outputs are carried out: what comes together leaves together.
@@ -143,6 +144,8 @@ pub(crate) struct Hub {
     ends: Ends,
     /// Payloads that deliveries wait for, and where.
     fetching: HashMap<PushId, HashSet<u16>>,
+    /// Of those among them that were dispatched.
+    stamps: HashMap<PushId, Stamp>,
     gathering: Option<Gathering>,
     is_isolated: bool,
     refusal_told_ms: Option<EdgeMs>,
@@ -233,6 +236,7 @@ impl Hub {
             unbinding: HashMap::new(),
             ends: Ends::default(),
             fetching: HashMap::new(),
+            stamps: HashMap::new(),
             gathering: None,
             is_isolated: false,
             refusal_told_ms: None,
@@ -625,6 +629,7 @@ impl Hub {
         gauge!(names::WAITING, "lane" => "publish").set(publishes as f64);
         gauge!(names::WAITING, "lane" => "receipts").set(receipts as f64);
         gauge!(names::WAITING, "lane" => "session").set(requests as f64);
+        gauge!(names::BINDINGS).set(self.bindings.len() as f64);
         gauge!(names::CACHE_BYTES).set(self.cache.bytes() as f64);
         self.shared.set_bound(self.bindings.len());
     }

@@ -112,6 +112,9 @@ impl Shard {
         let Some(connection) = self.connections.get_mut(slot as usize) else { return };
         codec::write_delivery(delivery, connection.session.version(), connection.out.tail(&mut self.pool));
         self.counters.delivered[delivery.qos as usize].add(1);
+        if let Some(stamp) = delivery.message.stamp() {
+            self.written.add(stamp);
+        }
         self.stats.packets_sent += 1;
         self.stats.publishes_sent += 1;
     }

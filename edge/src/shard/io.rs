@@ -234,6 +234,7 @@ impl Shard {
         self.send_to_peers();
         self.shared.set_stats(self.index, &self.stats);
         self.counters.tell();
+        self.written.tell();
     }
 
     /// Writes what waits for a terminal, if there is anything new.

@@ -60,6 +60,7 @@ use super::{
     metrics::ShardCounters,
     notices::Notices,
     shared::EdgeShared,
+    timing::Written,
 };
 
 /// Bytes read from a socket at once.
@@ -117,6 +118,7 @@ pub(crate) struct Shard {
     hub_news: Rc<Notify>,
     peers: Vec<Peer>,
     counters: ShardCounters,
+    written: Written,
     /// The same for `$SYS`; handed on at the end of every batch.
     stats: Stats,
     rates: Rates,
@@ -172,6 +174,7 @@ impl Shard {
             hub_news,
             peers,
             counters: ShardCounters::new(),
+            written: Written::new(),
             stats: Stats::default(),
             notices: Notices::default(),
         }

@@ -12,25 +12,34 @@ use cluster_proto::{PushId, TerminalNo, TerminalSet};
 #[derive(Debug, Default)]
 pub struct Handed {
     pushes: BTreeMap<PushId, TerminalSet>,
+    /// The sizes of all sets together.
+    deliveries: u64,
 }
 
 impl Handed {
     /// `terminals` were handed `push`.
     pub fn add(&mut self, push: PushId, terminals: &TerminalSet) {
         if !terminals.is_empty() {
-            self.pushes.entry(push).or_default().0 |= &terminals.0;
+            let handed = self.pushes.entry(push).or_default();
+            let before = handed.len();
+            handed.0 |= &terminals.0;
+            self.deliveries += handed.len() - before;
         }
     }
 
     /// `no` was handed `push`; says whether it had been before.
     pub fn add_one(&mut self, push: PushId, no: TerminalNo) -> bool {
-        !self.pushes.entry(push).or_default().insert(no)
+        let is_new = self.pushes.entry(push).or_default().insert(no);
+        self.deliveries += u64::from(is_new);
+        !is_new
     }
 
     /// Receipts of `terminals` for `push` are committed.
     pub fn settle(&mut self, push: PushId, terminals: &TerminalSet) {
         let Some(handed) = self.pushes.get_mut(&push) else { return };
+        let before = handed.len();
         handed.0 -= &terminals.0;
+        self.deliveries -= before - handed.len();
         if handed.is_empty() {
             self.pushes.remove(&push);
         }
@@ -38,7 +47,7 @@ impl Handed {
 
     /// Nobody is owed `push` any more.
     pub fn forget(&mut self, push: PushId) {
-        self.pushes.remove(&push);
+        self.deliveries -= self.pushes.remove(&push).map_or(0, |handed| handed.len());
     }
 
     /// Who may hold `push`.
@@ -65,6 +74,11 @@ impl Handed {
         self.pushes.len()
     }
 
+    /// To how many terminals, added up over the pushes.
+    pub fn deliveries(&self) -> u64 {
+        self.deliveries
+    }
+
     /// Whether nothing is in flight.
     pub fn is_empty(&self) -> bool {
         self.pushes.is_empty()
@@ -86,5 +100,18 @@ mod tests {
         assert_eq!(handed.of(push), TerminalSet::one(TerminalNo(2)));
         handed.settle(push, &TerminalSet::one(TerminalNo(2)));
         assert!(handed.is_empty());
+    }
+
+    #[test]
+    fn a_terminal_counts_once_for_each_push_that_it_may_hold() {
+        let mut handed = Handed::default();
+        handed.add(PushId(1), &(0..10).map(TerminalNo).collect());
+        handed.add(PushId(1), &(5..20).map(TerminalNo).collect());
+        handed.add_one(PushId(1), TerminalNo(3));
+        handed.add_one(PushId(2), TerminalNo(3));
+        handed.settle(PushId(1), &(15..99).map(TerminalNo).collect());
+        assert_eq!(handed.deliveries(), 16);
+        handed.forget(PushId(1));
+        assert_eq!(handed.deliveries(), 1);
     }
 }

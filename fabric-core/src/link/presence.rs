@@ -49,6 +49,11 @@ pub struct Presence {
 }
 
 impl Presence {
+    /// How many terminals are bound, of each app that has any.
+    pub fn by_app(&self) -> &BTreeMap<AppId, u64> {
+        &self.by_app
+    }
+
     /// How many terminals of an app are bound.
     pub fn connected(&self, app: AppId) -> u64 {
         self.by_app.get(&app).copied().unwrap_or(0)

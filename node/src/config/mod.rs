@@ -61,6 +61,7 @@ pub struct Config {
     pub api: Api,
     pub mqtt: Mqtt,
     pub http: Http,
+    pub traces: Traces,
     pub tls: Tls,
     pub raft: Raft,
     pub push: Push,
@@ -132,6 +133,18 @@ pub struct Api {
 #[allow(missing_docs)]
 pub struct Http {
     pub address: SocketAddr,
+    pub tls_cert: Option<PathBuf>,
+    pub tls_key: Option<PathBuf>,
+    pub token_file: Option<PathBuf>,
+}
+
+/// `[traces]`.
+#[derive(Clone, Debug, PartialEq)]
+#[allow(missing_docs)]
+pub struct Traces {
+    pub endpoint: Option<String>,
+    pub ca: Option<PathBuf>,
+    pub sample: f64,
 }
 
 /// `[tls]`: the identity of the node. Paths.
@@ -273,7 +286,13 @@ impl Default for Api {
 
 impl Default for Http {
     fn default() -> Self {
-        Self { address: everywhere(HTTP_PORT) }
+        Self { address: everywhere(HTTP_PORT), tls_cert: None, tls_key: None, token_file: None }
+    }
+}
+
+impl Default for Traces {
+    fn default() -> Self {
+        Self { endpoint: None, ca: None, sample: 0.01 }
     }
 }
 

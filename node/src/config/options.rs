@@ -87,6 +87,13 @@ settings! {
     mqtt.sys_interval: "How often $SYS topics are published. 0s: never.";
 
     http.address: "/livez, /readyz and /metrics.";
+    http.tls_cert: "Certificate chain (PEM). With it /metrics is served over TLS only; /livez and /readyz in clear too. Empty: no TLS.";
+    http.tls_key: "Its key (PEM).";
+    http.token_file: "A file of bearer tokens, one a line; /metrics needs one of them. SIGHUP reads it again. Empty: it needs none.";
+
+    traces.endpoint: "A collector that takes OTLP over HTTP, like http://collector:4318. Empty: no traces.";
+    traces.ca: "Authorities (PEM) of the collector, beside those of the system. Empty: none.";
+    traces.sample: "The fraction of pushes without a traceparent that are traced, 0 to 1. Of the others their caller decides.";
 
     tls.ca: "Authority of the cluster (PEM); `carillon certs authority` makes one. Required for `carillon node`.";
     tls.cert: "Certificate of this node, with its id and roles; `carillon certs node` makes it. Required.";

@@ -32,6 +32,7 @@ pub(super) fn problems(config: &Config, purpose: Purpose) -> Vec<Problem> {
     check.receipts(config);
     check.mqtt(&config.mqtt);
     check.certificates(config);
+    check.monitoring(config);
     if purpose == Purpose::Run {
         check.node(config);
         check.addresses(config);
@@ -99,6 +100,19 @@ impl Check {
         self.that(webhook.retry_min <= webhook.retry_max, || {
             "`webhook.retry_min` is longer than `webhook.retry_max`: lower one or raise the other".to_owned()
         });
+    }
+
+    fn monitoring(&mut self, config: &Config) {
+        let (http, traces) = (&config.http, &config.traces);
+        self.that(http.tls_cert.is_some() == http.tls_key.is_some(), || {
+            "`http.tls_cert` and `http.tls_key` belong together: set both or neither".to_owned()
+        });
+        self.that((0.0..=1.0).contains(&traces.sample), || {
+            "`traces.sample` must be 0 to 1: 0.01 traces one push in a hundred".to_owned()
+        });
+        if let Some(Err(why)) = traces.endpoint.as_deref().map(api::telemetry::otlp::url) {
+            self.that(false, || format!("`traces.endpoint` {why}"));
+        }
     }
 
     fn raft(&mut self, config: &Config) {
@@ -178,7 +192,11 @@ impl Check {
                 Some(path) => self.readable(key, path),
             }
         }
-        let optional: [(&str, &Option<PathBuf>); 6] = [
+        let optional: [(&str, &Option<PathBuf>); _] = [
+            ("http.tls_cert", &config.http.tls_cert),
+            ("http.tls_key", &config.http.tls_key),
+            ("http.token_file", &config.http.token_file),
+            ("traces.ca", &config.traces.ca),
             ("webhook.ca", &config.webhook.ca),
             ("api.tls_cert", &config.api.tls_cert),
             ("api.tls_key", &config.api.tls_key),

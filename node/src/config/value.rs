@@ -117,6 +117,16 @@ macro_rules! number {
 }
 number!(u16, u32, u64, usize);
 
+impl Value for f64 {
+    fn read(raw: &Raw) -> Result<Self, String> {
+        raw.text()?.parse().map_err(|_| "must be a number, like 0.25".to_owned())
+    }
+
+    fn print(&self) -> String {
+        self.to_string()
+    }
+}
+
 impl Value for bool {
     fn read(raw: &Raw) -> Result<Self, String> {
         match raw.text()? {

@@ -10,7 +10,7 @@ use net::{
     pem::{Authorities, Pair},
 };
 
-use super::{edge_role, roles};
+use super::{edge_role, monitoring, roles};
 use crate::config::Config;
 
 /// Where it lies.
@@ -39,8 +39,16 @@ pub fn check_certificates(config: &Config) -> anyhow::Result<()> {
     let certificates = Certificates::load(&paths)?;
     check_identity(config, &certificates)?;
     LinkTls::check(&paths, &certificates)?;
-    if let Some((cert, key)) = config.api.tls_cert.as_ref().zip(config.api.tls_key.as_ref()) {
-        Pair::read(cert, key)?.validity.check_now()?;
+    for (cert, key) in
+        [(&config.api.tls_cert, &config.api.tls_key), (&config.http.tls_cert, &config.http.tls_key)]
+    {
+        if let Some((cert, key)) = cert.as_ref().zip(key.as_ref()) {
+            Pair::read(cert, key)?.validity.check_now()?;
+        }
+    }
+    monitoring::access(config)?;
+    if let Some(path) = &config.traces.ca {
+        Authorities::read(path)?;
     }
     if let Some(tls) = edge_role::terminal_tls(config)?.filter(|_| config.node.roles.edge) {
         tls.load()?.certificates.iter().try_for_each(|validity| validity.check_now())?;
@@ -54,11 +62,17 @@ pub fn check_certificates(config: &Config) -> anyhow::Result<()> {
 /// A warning for each key that everybody on the machine may read. A group may be meant to.
 pub fn open_keys(config: &Config) -> Vec<String> {
     let by_name = config.mqtt.tls_certs_by_name.iter().map(|pair| &pair.key);
-    let keys: BTreeSet<_> = [&config.tls.key, &config.api.tls_key, &config.mqtt.tls_key]
-        .into_iter()
-        .flatten()
-        .chain(by_name)
-        .collect();
+    let keys: BTreeSet<_> = [
+        &config.tls.key,
+        &config.api.tls_key,
+        &config.mqtt.tls_key,
+        &config.http.tls_key,
+        &config.http.token_file,
+    ]
+    .into_iter()
+    .flatten()
+    .chain(by_name)
+    .collect();
     let open = keys
         .into_iter()
         .filter(|key| key.metadata().is_ok_and(|found| found.permissions().mode() & 0o004 != 0));

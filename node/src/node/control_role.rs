@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use api::telemetry::{Condition, Health};
+use api::telemetry::{Condition, Health, watch_cluster};
 use control::{
     ControlHandle, Settings,
     raft::{QuicTransport, RaftServer},
@@ -23,7 +23,7 @@ pub(super) struct Control {
 impl Control {
     /// `keyring` is kept up to date with the tables.
     pub(super) async fn start(base: &mut Base, keyring: Keyring) -> anyhow::Result<Self> {
-        let Base { config, threads, health, endpoint, background, .. } = base;
+        let Base { config, threads, health, metrics, endpoint, background, .. } = base;
         let options = group_options(config);
         let transport = Arc::new(QuicTransport::new(endpoint.clone(), options.partition));
         let (group, effects) = ControlGroup::start(options, transport).await?;
@@ -39,6 +39,7 @@ impl Control {
         background.extend([
             threads.network.spawn(accept_connections(endpoint.clone(), raft, handle.clone())),
             tokio::spawn(membership::watch(handle.clone(), health.clone())),
+            tokio::spawn(watch_cluster(handle.clone(), metrics.clone())),
             tokio::spawn(watch_tables(handle.group().agreement(), health.clone())),
         ]);
         Ok(Self { handle, actor: threads.hub.spawn(actor) })

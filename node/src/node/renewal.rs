@@ -42,8 +42,17 @@ pub(super) struct Files(Vec<(PathBuf, Stamp)>);
 impl Files {
     /// To be called before they are read.
     pub(super) fn of(config: &Config) -> Self {
-        let Config { tls, api, mqtt, .. } = config;
-        let own = [&tls.ca, &tls.cert, &tls.key, &api.tls_cert, &api.tls_key];
+        let Config { tls, api, mqtt, http, .. } = config;
+        let own = [
+            &tls.ca,
+            &tls.cert,
+            &tls.key,
+            &api.tls_cert,
+            &api.tls_key,
+            &http.tls_cert,
+            &http.tls_key,
+            &http.token_file,
+        ];
         let single = own.into_iter().chain([&mqtt.tls_cert, &mqtt.tls_key, &mqtt.tls_client_ca]).flatten();
         let by_name = mqtt.tls_certs_by_name.iter().flat_map(|pair| [&pair.cert, &pair.key]);
         Self(single.chain(by_name).filter(|_| tls.watch).map(|path| (path.clone(), stamp(path))).collect())

@@ -55,6 +55,7 @@ pub use self::{
     load::TablesOptions,
     machine::{Contents, Flusher, StateMachine, open},
     push::{
+        census::{Census, OwedCount},
         collapse::ToCollapse,
         owed::OwedRow,
         sets::Counts,

@@ -28,6 +28,7 @@ use tonic_types::ErrorInfo;
 use super::{
     release,
     request::{self, PushLimits},
+    traced::{CallTrace, PushTrace},
     unsaid,
     window::Window,
 };
@@ -49,6 +50,7 @@ pub(super) struct Online(Option<TerminalSet>);
 struct Checked {
     accept: AcceptPush,
     now_or_never: bool,
+    trace: PushTrace,
 }
 
 impl Services {
@@ -56,24 +58,45 @@ impl Services {
     pub(super) async fn push_one(
         &self,
         caller: &Caller,
+        trace: &CallTrace,
         request: admin::PushRequest,
         qos_default: Qos,
     ) -> Result<admin::PushResponse, Status> {
-        let checked = self.checked(caller, request, qos_default).await;
+        let checked = self.checked(caller, trace, request, qos_default).await;
         self.accept(caller, self.with_online(checked, &mut Online::default()).await?).await
     }
 
-    /// The command of a request that this caller may make.
+    /// The trace of a push that is refused ends here.
     async fn checked(
+        &self,
+        caller: &Caller,
+        trace: &CallTrace,
+        request: admin::PushRequest,
+        qos_default: Qos,
+    ) -> Result<Checked, Status> {
+        let (mut trace, now_or_never) = (trace.push(&request), request.now_or_never);
+        match self.command(caller, request, qos_default).await {
+            Ok(mut accept) => {
+                trace.pass_on(&mut accept.message.properties);
+                Ok(Checked { accept, now_or_never, trace })
+            }
+            Err(status) => {
+                trace.answered(Err(&status));
+                Err(status)
+            }
+        }
+    }
+
+    /// The command of a request that this caller may make.
+    async fn command(
         &self,
         caller: &Caller,
         request: admin::PushRequest,
         qos_default: Qos,
-    ) -> Result<Checked, Status> {
+    ) -> Result<AcceptPush, Status> {
         let name = validate::app_name(&request.app).to_owned();
         caller.in_app(&name)?;
         let app = self.app(&name).await?;
-        let now_or_never = request.now_or_never;
         let mut accept = request::push(request, app, self.push_limits(qos_default), self.gate.now_ms())?;
         if let Some(plan) = &mut accept.options.release {
             release::for_level(plan, self.tables.level());
@@ -82,7 +105,7 @@ impl Services {
             return Err(status::disk_full());
         }
         self.control.admit_push(app).await.map_err(status::too_fast)?;
-        Ok(Checked { accept, now_or_never })
+        Ok(accept)
     }
 
     fn push_limits(&self, qos_default: Qos) -> PushLimits {
@@ -96,14 +119,14 @@ impl Services {
         checked: Result<Checked, Status>,
         online: &mut Online,
     ) -> Result<Checked, Status> {
-        let Checked { mut accept, now_or_never } = checked?;
+        let Checked { mut accept, now_or_never, trace } = checked?;
         if now_or_never || accept.audience.mentions_online() {
             if online.0.is_none() {
                 online.0 = self.online_for(&Audience::Online).await?;
             }
             accept.online = online.0.as_ref().map(|online| self.those_that_matter(&accept, online));
         }
-        Ok(Checked { accept, now_or_never })
+        Ok(Checked { accept, now_or_never, trace })
     }
 
     /// Who is online goes into the log: for a push to a few, not a million others.
@@ -118,7 +141,20 @@ impl Services {
     }
 
     async fn accept(&self, caller: &Caller, checked: Checked) -> Result<admin::PushResponse, Status> {
-        let Checked { accept, now_or_never } = checked;
+        let Checked { accept, now_or_never, trace } = checked;
+        let commit = trace.commit();
+        let answer = self.commit_push(caller, accept, now_or_never).await;
+        commit.into_iter().for_each(|span| span.finish());
+        trace.answered(answer.as_ref());
+        answer
+    }
+
+    async fn commit_push(
+        &self,
+        caller: &Caller,
+        accept: AcceptPush,
+        now_or_never: bool,
+    ) -> Result<admin::PushResponse, Status> {
         let (app, qos) = (accept.message.app, accept.message.qos);
         let command =
             if now_or_never { CommandBody::AcceptPushNow(accept) } else { CommandBody::AcceptPush(accept) };
@@ -142,10 +178,10 @@ impl Services {
     ) -> Result<admin::PushBatchResponse, Status> {
         let caller = self.gate.allow(&request, Scope::Push)?;
         let (metadata, _, request) = request.into_parts();
-        let requests = request::batch(request)?;
+        let (requests, trace) = (request::batch(request)?, CallTrace::of(&metadata));
         let mut checked = Vec::with_capacity(requests.len());
         for (place, request) in requests.into_iter().enumerate() {
-            checked.push(self.checked(&caller, request, unsaid::qos(&metadata, place)).await);
+            checked.push(self.checked(&caller, &trace, request, unsaid::qos(&metadata, place)).await);
         }
         let (mut window, mut results) = (Window::default(), Vec::with_capacity(checked.len()));
         let mut checked = checked.into_iter();
@@ -189,11 +225,12 @@ impl Services {
         &self,
         request: Request<Streaming<admin::PushRequest>>,
     ) -> Result<impl futures_util::Stream<Item = Result<PushResult, Status>> + Send + 'static, Status> {
+        let trace = CallTrace::of(request.metadata());
         let (caller, requests) = self.gate.allow_stream(request, Scope::Push)?;
         let (answers, taken) = mpsc::channel(ANSWERS_MAX);
         let services = self.clone();
         tokio::spawn(async move {
-            if let Err(status) = services.work_on(caller, requests, &answers).await {
+            if let Err(status) = services.work_on(caller, &trace, requests, &answers).await {
                 // A caller that is gone needs no status.
                 let _ = answers.send(Err(status)).await;
             }
@@ -204,6 +241,7 @@ impl Services {
     async fn work_on(
         &self,
         mut caller: LastingCaller,
+        trace: &CallTrace,
         mut requests: Streaming<admin::PushRequest>,
         answers: &mpsc::Sender<Result<PushResult, Status>>,
     ) -> Result<(), Status> {
@@ -229,7 +267,7 @@ impl Services {
                     Ok(Some(request)) => {
                         let (services, caller, index) = (self, caller.known().clone(), count);
                         count += 1;
-                        let answer = async move { services.push_one(&caller, request, Qos::AtMostOnce).await };
+                        let answer = async move { services.push_one(&caller, trace, request, Qos::AtMostOnce).await };
                         let begun = begin(answer).await;
                         in_flight.push(async move { result(index, finish(begun).await) });
                     }

@@ -5,6 +5,7 @@ mod explain;
 mod receipts;
 mod release;
 pub(crate) mod request;
+mod traced;
 pub(crate) mod unsaid;
 mod watch;
 mod window;
@@ -22,7 +23,7 @@ use raft_store::{
 };
 use tonic::{Request, Response, Status, Streaming};
 
-use self::watch::Watch;
+use self::{traced::CallTrace, watch::Watch};
 use super::{Services, validate};
 use crate::{auth::Caller, reason::Reason, status};
 
@@ -42,7 +43,8 @@ impl Pushes for Services {
     ) -> Result<Response<admin::PushResponse>, Status> {
         let caller = self.gate.allow(&request, Scope::Push)?;
         let qos_default = unsaid::qos(request.metadata(), 0);
-        self.push_one(&caller, request.into_inner(), qos_default).await.map(Response::new)
+        let trace = CallTrace::of(request.metadata());
+        self.push_one(&caller, &trace, request.into_inner(), qos_default).await.map(Response::new)
     }
 
     async fn push_batch(

@@ -234,21 +234,27 @@ fn check_properties(properties: &MessageProperties) -> Result<(), Status> {
     if let Some(topic) = &properties.response_topic {
         check_topic("response_topic", topic)?;
     }
-    let user = properties.user_properties.iter().flat_map(|(name, value)| [name.as_str(), value.as_str()]);
-    let texts = properties.content_type.iter().map(String::as_str).chain(user);
-    let mut len = properties.response_topic.as_ref().map_or(0, String::len)
-        + properties.correlation_data.as_ref().map_or(0, Bytes::len);
-    for text in texts {
-        if text.contains('\0') {
-            let why = "a property contains U+0000, which MQTT strings must not";
-            return Err(invalid(Reason::FieldInvalid, "properties", why));
-        }
-        len += text.len();
+    if texts(properties).any(|text| text.contains('\0')) {
+        let why = "a property contains U+0000, which MQTT strings must not";
+        return Err(invalid(Reason::FieldInvalid, "properties", why));
     }
+    let len = properties_len(properties);
     if len > PROPERTIES_LEN_MAX {
         return Err(too_much("properties", len, PROPERTIES_LEN_MAX, "bytes"));
     }
     Ok(())
+}
+
+/// What counts against [`PROPERTIES_LEN_MAX`].
+pub(super) fn properties_len(properties: &MessageProperties) -> usize {
+    properties.response_topic.as_ref().map_or(0, String::len)
+        + properties.correlation_data.as_ref().map_or(0, Bytes::len)
+        + texts(properties).map(str::len).sum::<usize>()
+}
+
+fn texts(properties: &MessageProperties) -> impl Iterator<Item = &str> {
+    let user = properties.user_properties.iter().flat_map(|(name, value)| [name.as_str(), value.as_str()]);
+    properties.content_type.iter().map(String::as_str).chain(user)
 }
 
 #[cfg(test)]

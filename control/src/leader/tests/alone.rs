@@ -117,7 +117,7 @@ fn subscribe(filter: &str, seq: u64) -> Subscribe {
 /// The pushes handed out since the last look, live or in pages.
 fn handed_out(out: &mut Output) -> Vec<PushId> {
     let pushes = |action| match action {
-        Action::Deliver(_, Deliver::Push(delivery)) => vec![delivery.push],
+        Action::Deliver(_, Deliver::Push(delivery) | Deliver::Timed(delivery, _)) => vec![delivery.push],
         Action::Deliver(_, Deliver::Owed(page)) => page.pushes.iter().map(|owed| owed.push).collect(),
         _ => Vec::new(),
     };

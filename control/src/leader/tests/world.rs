@@ -560,7 +560,7 @@ pub(super) fn owed(page: Option<Owed>) -> Option<Vec<PushId>> {
 
 pub(super) fn deliveries(sent: &[Sent]) -> Vec<PushDelivery> {
     let push = |sent: &Sent| match sent {
-        Sent::Deliver(Deliver::Push(delivery)) => Some(delivery.clone()),
+        Sent::Deliver(Deliver::Push(delivery) | Deliver::Timed(delivery, _)) => Some(delivery.clone()),
         _ => None,
     };
     sent.iter().filter_map(push).collect()

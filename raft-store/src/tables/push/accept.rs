@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use cluster_proto::{
-    Message, PushId, PushKind, State, TerminalSet,
+    LeaderMs, Message, PushId, PushKind, State, TerminalSet,
     command::{IdempotencyKey, PushOptions},
     limits::SMALL_AUDIENCE_MAX,
     rows::{AudienceRow, IdempotencyRow, OwedValue, PushRow, Slice},
@@ -84,6 +84,7 @@ pub(crate) fn push(
     txn.effects.push(Effect::Accepted(Arc::new(AcceptedPush {
         head,
         of: push,
+        accepted_at_ms: Some(LeaderMs(txn.now_ms())),
         message: Arc::new(message),
         pending: TerminalSet(pending),
         shown,

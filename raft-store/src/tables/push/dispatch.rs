@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use cluster_proto::{
-    Message, PushId, Qos, State, TerminalNo, TerminalSet,
+    LeaderMs, Message, PushId, Qos, State, TerminalNo, TerminalSet,
     rows::{CollapseRow, PushRow},
 };
 
@@ -146,6 +146,7 @@ fn accepted_push(view: &View, id: PushId) -> Result<Option<Arc<AcceptedPush>>, S
     Ok(Some(Arc::new(AcceptedPush {
         head: push.row.options.head(id, push.row.expires_at_ms),
         of: push.id,
+        accepted_at_ms: push.row.release.is_none().then_some(LeaderMs(push.row.accepted_at_ms)),
         message: Arc::new(message),
         // Whoever is asked whether it has it is handed it no more.
         pending: TerminalSet(push.in_state(view, State::Pending)? - push.collapsing(view)?),

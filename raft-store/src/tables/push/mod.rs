@@ -2,13 +2,14 @@
 //!
 //! [`sets::PushSets`] is one push, and the only way to change its states. Below it are the two forms of an audience
 //! ([`small`], [`broad`]) and the indexes they keep. Above it is the life of a push ([`accept`], [`release`], [`collapse`],
-//! [`withdraw`], [`abandon`]) and what is asked about it: by callers ([`status`]), by the leader ([`dispatch`]), and for a
-//! terminal ([`owed`]).
+//! [`withdraw`], [`abandon`]) and what is asked about it: by callers ([`status`]), by the leader ([`dispatch`]), for a
+//! terminal ([`owed`]), and for metrics ([`census`]).
 
 pub(super) mod abandon;
 pub(super) mod accept;
 pub(super) mod ahead;
 pub(super) mod broad;
+pub(super) mod census;
 pub(super) mod collapse;
 mod collapse_keys;
 mod dispatch;

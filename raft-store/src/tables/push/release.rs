@@ -375,6 +375,7 @@ fn release_wave(txn: &mut Txn<'_>, sets: &mut PushSets, slice: Slice) -> Result<
         txn.effects.push(Effect::Accepted(Arc::new(AcceptedPush {
             head: sets.row.options.head(wave, sets.row.expires_at_ms),
             of: sets.id,
+            accepted_at_ms: None,
             message: Arc::new(message),
             pending: TerminalSet(pending),
             shown: sets.row.shown && is_first,

@@ -9,9 +9,12 @@ use std::{
     time::{Duration, Instant},
 };
 
+use cluster_proto::{AppId, receipts::ReceiptKind};
+
 use super::{
     db::{Db, Snapshot},
     error::StoreError,
+    noted::Tally,
     position::Position,
     txn::Outcome,
     view::View,
@@ -32,12 +35,18 @@ struct Shared {
     failure: Mutex<Option<StoreError>>,
     /// Since when apply has waited for the disk.
     waits_since: Mutex<Option<Instant>>,
+    /// Of what was committed since it was last taken.
+    tally: Mutex<Tally>,
 }
 
 impl Tables {
     pub(in crate::tables) fn new(view: View) -> Self {
-        let shared =
-            Shared { view: RwLock::new(view), failure: Mutex::new(None), waits_since: Mutex::new(None) };
+        let shared = Shared {
+            view: RwLock::new(view),
+            failure: Mutex::new(None),
+            waits_since: Mutex::new(None),
+            tally: Mutex::default(),
+        };
         Self { shared: Arc::new(shared) }
     }
 
@@ -59,6 +68,12 @@ impl Tables {
     /// How long apply has been waiting for the disk to take what was applied before.
     pub(crate) fn waits_for_disk(&self) -> Option<Duration> {
         lock(&self.shared.waits_since).map(|since| since.elapsed())
+    }
+
+    /// What was applied since this was last asked: how many pushes were accepted, and how many terminals gained a state.
+    pub fn take_tally(&self) -> Vec<(AppId, ReceiptKind, u64)> {
+        let tally = std::mem::take(&mut *lock(&self.shared.tally));
+        tally.into_iter().map(|((app, kind), count)| (app, ReceiptKind::from_code(kind), count)).collect()
     }
 
     /// The first failed read, if any failed: answers since then may be incomplete, and the process should end.
@@ -113,7 +128,14 @@ impl Tables {
     }
 
     /// Readers see the whole slice or nothing of it: database, head, shares and cache change under one lock.
-    pub(in crate::tables) fn commit(&self, outcome: Outcome, digests: Vec<u128>) -> Result<(), StoreError> {
+    pub(in crate::tables) fn commit(
+        &self,
+        mut outcome: Outcome,
+        digests: Vec<u128>,
+    ) -> Result<(), StoreError> {
+        for (what, count) in std::mem::take(&mut outcome.tally) {
+            *lock(&self.shared.tally).entry(what).or_default() += count;
+        }
         self.view_mut().commit(outcome, digests)
     }
 }

@@ -7,19 +7,32 @@ use roaring::RoaringBitmap;
 
 /// What an entry did to terminals.
 #[derive(Debug, Default)]
-pub(crate) struct Noted(BTreeMap<(AppId, PushId, u8), Note>);
+pub(crate) struct Noted {
+    entry: BTreeMap<(AppId, PushId, u8), Note>,
+    /// Of the entries before it in the slice.
+    pub(super) tally: Tally,
+}
+
+/// How many pushes were accepted, and how many terminals gained a state, by app and kind. For metrics: it is in no row.
+pub(super) type Tally = BTreeMap<(AppId, u8), u64>;
 
 impl Noted {
     /// All of it, by app, push and kind.
     pub(crate) fn take(&mut self) -> BTreeMap<(AppId, PushId, u8), Note> {
-        std::mem::take(&mut self.0)
+        for ((app, _, kind), note) in &self.entry {
+            *self.tally.entry((*app, *kind)).or_default() += match note {
+                Note::Accepted(_) => 1,
+                Note::Gained(terminals) => terminals.len(),
+            };
+        }
+        std::mem::take(&mut self.entry)
     }
 
     pub(crate) fn gained(&mut self, app: AppId, push: PushId, kind: u8, gained: RoaringBitmap) {
         if gained.is_empty() {
             return;
         }
-        match self.0.entry((app, push, kind)) {
+        match self.entry.entry((app, push, kind)) {
             Entry::Vacant(place) => drop(place.insert(Note::Gained(gained))),
             Entry::Occupied(mut place) => match place.get_mut() {
                 Note::Gained(before) => *before |= gained,
@@ -29,7 +42,7 @@ impl Noted {
     }
 
     pub(crate) fn accepted(&mut self, app: AppId, push: PushId, audience_len: u64) {
-        self.0.insert((app, push, ReceiptKind::Accepted.code()), Note::Accepted(audience_len));
+        self.entry.insert((app, push, ReceiptKind::Accepted.code()), Note::Accepted(audience_len));
     }
 }
 

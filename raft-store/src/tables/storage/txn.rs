@@ -33,7 +33,7 @@ use super::{
     db::{Db, Prefix, Read, Visit, prefix, read},
     error::StoreError,
     keys::{self, Family, Key},
-    noted::Noted,
+    noted::{Noted, Tally},
     value::{self, Stored},
 };
 use crate::{effect::Effect, mutex::lock};
@@ -110,6 +110,7 @@ pub(crate) struct Outcome {
     pub(super) owed: Vec<Prefix>,
     /// Of each queue that got rows, the first of them.
     pub(super) queued: Vec<Key>,
+    pub(super) tally: Tally,
 }
 
 impl<'a> Txn<'a> {
@@ -437,7 +438,18 @@ impl<'a> Txn<'a> {
         let (head, agreed, share_changes) = (self.head, self.agreed, self.share_changes);
         let outdated = self.unread.into_inner().into_keys().collect();
         let blocks = self.blocks.into_inner();
-        Ok(Outcome { batch, head, agreed, blocks, outdated, share_changes, apps, owed, queued })
+        Ok(Outcome {
+            batch,
+            head,
+            agreed,
+            blocks,
+            outdated,
+            share_changes,
+            apps,
+            owed,
+            queued,
+            tally: self.noted.tally,
+        })
     }
 
     /// A row as the database has it, which no change of this slice touches before its end.

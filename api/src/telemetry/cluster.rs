@@ -1,0 +1,155 @@
+//! What a control node knows of the cluster. It is written down once a second, so that no scrape waits for the tables or the
+//! leader; and anew each time, so that nothing stays of a removed member or of a lead that is over.
+
+use std::{
+    collections::BTreeMap,
+    time::{Duration, Instant, SystemTime, UNIX_EPOCH},
+};
+
+use cluster_proto::AppId;
+use control::{ControlHandle, Load};
+use raft_store::{
+    ControlGroup, Tables,
+    tables::{Census, OwedCount},
+};
+use tokio::{
+    sync::watch,
+    task::spawn_blocking,
+    time::{MissedTickBehavior, interval, sleep, timeout},
+};
+
+use super::{apps::Apps, metrics::Metrics, page::Page};
+
+const EVERY: Duration = Duration::from_secs(1);
+/// What a leader that is busier does not tell is left out.
+const ASK_LEADER_MAX: Duration = Duration::from_secs(2);
+/// Between two counts of what is owed.
+const CENSUS_PAUSE: Duration = Duration::from_secs(5);
+/// Pushes counted in one step.
+const CENSUS_PAGE: usize = 1_024;
+/// A count rests this many times as long as a step took: it takes a twentieth of a core at most.
+const CENSUS_REST_FACTOR: u32 = 19;
+
+/// What was owed, and when counting it began.
+type Counted = (BTreeMap<AppId, OwedCount>, SystemTime);
+
+/// Keeps `metrics` told until dropped.
+pub async fn watch_cluster(control: ControlHandle, metrics: Metrics) {
+    let (owed, counted) = watch::channel(None);
+    tokio::join!(keep_counting(&control, owed), keep_telling(&control, &metrics, counted));
+}
+
+async fn keep_telling(control: &ControlHandle, metrics: &Metrics, counted: watch::Receiver<Option<Counted>>) {
+    let (mut apps, mut tick) = (Apps::default(), interval(EVERY));
+    tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    loop {
+        tick.tick().await;
+        let load = timeout(ASK_LEADER_MAX, control.load()).await.ok().flatten();
+        let leads = control.leadership().borrow().is_leader;
+        let (group, counted) = (control.group().clone(), counted.borrow().clone());
+        let written = spawn_blocking(move || {
+            let mut page = Page::default();
+            show_apps(&mut page, &mut apps, &group.tables(), leads);
+            if leads {
+                show_members(&mut page, &group);
+                load.inspect(|load| show_load(&mut page, &apps, &group.tables(), load));
+                counted.inspect(|counted| show_owed(&mut page, &apps, counted));
+            }
+            (apps, page)
+        });
+        let Ok((kept, page)) = written.await else { return };
+        apps = kept;
+        metrics.tell_of_cluster(page);
+    }
+}
+
+/// Every member applies everything. The leader alone counts it, so that the sum over nodes is the cluster's.
+fn show_apps(page: &mut Page, apps: &mut Apps, tables: &Tables, leads: bool) {
+    let (tally, all) = (tables.take_tally(), tables.apps());
+    if leads {
+        let records = all.iter().filter_map(|(app, _)| Some((*app, tables.app_record(*app)?))).collect();
+        apps.follow(all);
+        apps.count(tally);
+        apps.show_records(page, &records);
+    } else {
+        apps.follow(all);
+    }
+    apps.show_counted(page);
+}
+
+fn show_members(page: &mut Page, group: &ControlGroup) {
+    let (members, replicas) = (group.members(), group.replicas().borrow().clone());
+    let mut voter = page.gauge("carillon_member_voter", "1 for a voter, 0 for a learner");
+    members.iter().for_each(|member| voter.with(&[("member", &member.id)], u8::from(member.voter)));
+
+    let mut reachable =
+        page.gauge("carillon_member_reachable", "1 if it answered the leader's last question");
+    for replica in replicas.iter().filter(|replica| members.iter().any(|member| member.id == replica.node)) {
+        reachable.with(&[("member", &replica.node)], u8::from(replica.silent.is_none()));
+    }
+
+    let committed = group.positions().borrow().committed.unwrap_or(0);
+    let mut lag =
+        page.gauge("carillon_member_lag_entries", "committed log entries that it is not known to have");
+    for member in &members {
+        lag.with(&[("member", &member.id)], committed.saturating_sub(member.matched.unwrap_or(0)));
+    }
+
+    let help = "how far its clock is ahead of the majority's, or of the leader's where no majority agrees";
+    let mut clock = page.gauge("carillon_member_clock_ahead_seconds", help);
+    for (member, ahead_ms) in group.clocks().ahead_ms {
+        clock.with(&[("member", &member)], ahead_ms as f64 / 1_000.0);
+    }
+}
+
+fn show_load(page: &mut Page, apps: &Apps, tables: &Tables, load: &Load) {
+    apps.show_bindings(page, &load.bindings);
+    let mut position = page.gauge("carillon_dispatch_position", "the last push id that got so far");
+    position.with(&[("position", &"accepted")], tables.applied().last_push.0);
+    position.with(&[("position", &"dispatched")], load.dispatched.0);
+    page.gauge("carillon_in_flight_pushes", "pushes at edges that lack receipts").is(load.pushes_in_flight);
+    page.gauge("carillon_in_flight_deliveries", "the receipts that they lack").is(load.deliveries_in_flight);
+    let linked = load.edges.iter().filter(|edge| edge.linked).count();
+    let mut edges = page.gauge("carillon_edges", "edges that are not declared ended");
+    edges.with(&[("state", &"linked")], linked);
+    edges.with(&[("state", &"awaited")], load.edges.len() - linked);
+}
+
+fn show_owed(page: &mut Page, apps: &Apps, (owed, at): &Counted) {
+    apps.show_owed(page, owed);
+    let at_s = at.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+    page.gauge("carillon_owed_counted_timestamp", "when the count of what is owed began, Unix seconds")
+        .is(at_s);
+}
+
+async fn keep_counting(control: &ControlHandle, owed: watch::Sender<Option<Counted>>) {
+    let mut leadership = control.leadership();
+    while leadership.wait_for(|now| now.is_leader).await.is_ok() {
+        let count_again_and_again = async {
+            while let Some(counted) = count(control.group().tables()).await {
+                owed.send_replace(Some(counted));
+                sleep(CENSUS_PAUSE).await;
+            }
+        };
+        tokio::select! {
+            () = count_again_and_again => return,
+            _ = leadership.wait_for(|now| !now.is_leader) => {}
+        }
+        owed.send_replace(None);
+    }
+}
+
+/// `None`: the node stops.
+async fn count(tables: Tables) -> Option<Counted> {
+    let (mut census, at) = (Census::default(), SystemTime::now());
+    loop {
+        let (tables, began) = (tables.clone(), Instant::now());
+        let step = spawn_blocking(move || (tables.count_owed(&mut census, CENSUS_PAGE), census));
+        let (is_done, further) = step.await.ok()?;
+        sleep(began.elapsed() * CENSUS_REST_FACTOR).await;
+        if is_done {
+            return Some((further.by_app, at));
+        }
+        census = further;
+    }
+}

@@ -1,0 +1,96 @@
+//! Where in a trace something happens, as W3C Trace Context writes it.
+
+use std::{fmt, str::FromStr};
+
+use serde::{Deserialize, Serialize};
+
+use crate::MessageProperties;
+
+/// The header, and the user property, that holds a [`TraceContext`].
+pub const TRACEPARENT: &str = "traceparent";
+/// The one beside it, which is its vendors' and is passed on unread.
+pub const TRACESTATE: &str = "tracestate";
+
+/// A span of a trace. Neither id is 0.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TraceContext {
+    /// The trace.
+    pub trace: u128,
+    /// The span.
+    pub span: u64,
+    /// Whoever began the trace records it.
+    pub sampled: bool,
+}
+
+/// Text that is no `traceparent`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("it is no traceparent of W3C Trace Context")]
+pub struct NoTraceparent;
+
+impl TraceContext {
+    /// The one that a message carries to terminals.
+    pub fn of(properties: &MessageProperties) -> Option<Self> {
+        properties.user_properties.iter().find(|(name, _)| name == TRACEPARENT)?.1.parse().ok()
+    }
+}
+
+impl FromStr for TraceContext {
+    type Err = NoTraceparent;
+
+    fn from_str(text: &str) -> Result<Self, NoTraceparent> {
+        let mut parts = text.split('-');
+        let mut hex = |len: usize| {
+            let is_digit = |byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
+            let part = parts.next().filter(|part| part.len() == len && part.bytes().all(is_digit));
+            part.and_then(|part| u128::from_str_radix(part, 16).ok()).ok_or(NoTraceparent)
+        };
+        let (version, trace, span, flags) = (hex(2)?, hex(32)?, hex(16)? as u64, hex(2)?);
+        // Later versions begin alike, and may go on.
+        if version == 0xff || (version == 0 && parts.next().is_some()) || trace == 0 || span == 0 {
+            return Err(NoTraceparent);
+        }
+        Ok(Self { trace, span, sampled: flags & 1 == 1 })
+    }
+}
+
+impl fmt::Display for TraceContext {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "00-{:032x}-{:016x}-{:02x}", self.trace, self.span, u8::from(self.sampled))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SAMPLED: &str = "00-0af7651916cd43dd8448eb211c80319c-00f067aa0ba902b7-01";
+
+    #[test]
+    fn a_traceparent_is_written_as_it_was_read() {
+        let context: TraceContext = SAMPLED.parse().expect("valid");
+        assert_eq!((context.span, context.sampled), (0x00f0_67aa_0ba9_02b7, true));
+        assert_eq!(context.to_string(), SAMPLED);
+    }
+
+    #[test]
+    fn later_versions_and_flags_are_read_as_far_as_they_are_known() {
+        let later = format!("cc{}02-more", &SAMPLED[2..53]).parse::<TraceContext>();
+        assert_eq!(later.map(|context| context.sampled), Ok(false));
+    }
+
+    #[test]
+    fn what_the_specification_forbids_is_no_context() {
+        for text in [
+            String::new(),
+            SAMPLED.to_uppercase(),
+            format!("{SAMPLED}-more"),
+            format!("ff{}", &SAMPLED[2..]),
+            SAMPLED[..54].to_owned(),
+            SAMPLED.replace("-00f0", "-+0f0"),
+            SAMPLED.replace("00f067aa0ba902b7", &"0".repeat(16)),
+            SAMPLED.replace("0af7651916cd43dd8448eb211c80319c", &"0".repeat(32)),
+        ] {
+            assert_eq!(text.parse::<TraceContext>(), Err(NoTraceparent), "{text}");
+        }
+    }
+}

@@ -1,0 +1,71 @@
+//! The numbers are those of what was done, and end with what they are of.
+
+use conformance_tests::eventually;
+
+use crate::Site;
+
+#[test]
+fn a_push_is_counted_at_each_stage_for_connected_terminals_and_is_owed_to_the_others() {
+    let site = Site::new(1, |_, config| config);
+    let ids = ["a", "b", "away"].map(|kind| site.nodes.registered(kind));
+    let mut terminals = [site.terminal(&ids[0]), site.terminal(&ids[1])];
+    terminals.iter_mut().for_each(|terminal| site.wait_live(terminal));
+    site.comes_to(1, "carillon_app_bindings{app=\"default\"}", Some(2.0));
+    site.comes_to(2, "carillon_edge_bindings", Some(2.0));
+    let stages = || {
+        [(1, "on_disk"), (1, "applied"), (2, "written"), (1, "acknowledged")].map(|(node, stage)| {
+            site.metric(node, &format!("carillon_push_{stage}_seconds_count")).expect(stage)
+        })
+    };
+    let before = stages();
+    let grown =
+        |by: [f64; 4]| eventually("the stages", || stages() == [0, 1, 2, 3].map(|n| before[n] + by[n]));
+
+    let push = site.push("all");
+    let messages = terminals.each_mut().map(|terminal| terminal.message());
+    grown([1.0, 1.0, 2.0, 0.0]);
+    site.comes_to(1, "carillon_in_flight_deliveries", Some(2.0));
+    site.comes_to(1, "carillon_dispatch_position{position=\"dispatched\"}", Some(push as f64));
+    site.comes_to(1, "carillon_app_pushes_total{app=\"default\"}", Some(push as f64));
+
+    terminals.iter_mut().zip(&messages).for_each(|(terminal, message)| terminal.acknowledge(message));
+    grown([1.0, 1.0, 2.0, 2.0]);
+    site.comes_to(1, "carillon_in_flight_deliveries", Some(0.0));
+    site.comes_to(1, "carillon_app_owed_deliveries{app=\"default\"}", Some(1.0));
+
+    // It was not kept waiting.
+    let mut late = site.terminal(&ids[2]);
+    late.take();
+    let delivered = "carillon_app_outcomes_total{app=\"default\",state=\"delivered\"}";
+    site.comes_to(1, delivered, Some(push as f64 + 2.0));
+    grown([1.0, 1.0, 2.0, 2.0]);
+}
+
+#[test]
+fn nothing_stays_of_a_deleted_app_a_removed_member_or_a_lead_that_is_over() {
+    let site = Site::new(3, |_, config| config);
+    let leader = || site.json(&["cluster", "status"])["leader"].as_u64().unwrap_or(1);
+    let is_shown = |text: &str| site.page(leader()).contains(text);
+    site.nodes.command(&["app", "create", "shop"]);
+    eventually("the app is shown", || is_shown("carillon_app_terminals{app=\"shop\"} 0"));
+    site.nodes.command(&["app", "delete", "shop", "--confirm", "shop"]);
+    eventually("the app is gone", || (1..=3).all(|node| !site.page(node).contains("shop")));
+
+    let former = leader();
+    eventually("the member is shown", || {
+        is_shown(&format!("carillon_member_reachable{{member=\"{former}\"}} 1"))
+    });
+    eventually("it is removed", || {
+        site.nodes.run(&["cluster", "remove", &former.to_string()]).status.success()
+    });
+    eventually("the member is gone", || {
+        let page = site.page(leader());
+        page.contains("carillon_member_lag_entries{") && !page.contains(&format!("member=\"{former}\""))
+    });
+    eventually("its lead is over", || {
+        let page = site.page(former);
+        page.contains("process_open_fds ")
+            && !page.contains("carillon_member_")
+            && !page.contains("in_flight")
+    });
+}

@@ -1,0 +1,212 @@
+//! How long pushes take from accepted to acknowledged, and their spans on the leader. Decides nothing.
+//!
+//! Timed are the terminals that a push is dispatched to. One that connects later and pulls it was not kept waiting by
+//! Carillon. Receipts come as sets, so the work is that of a push and a frame, never of a terminal.
+
+use std::{
+    collections::{BTreeMap, VecDeque},
+    time::Duration,
+};
+
+use cluster_proto::{
+    LeaderMs, Outcome, PushId, TerminalSet,
+    link::{Receipt, Timing},
+    trace::TraceContext,
+};
+use net::spans::{self, Span};
+use raft_store::effect::AcceptedPush;
+
+/// From accepted until the leader hears of a terminal's acknowledgement.
+const ACKNOWLEDGED_SECONDS: &str = "carillon_push_acknowledged_seconds";
+/// Pushes that are timed at once; beyond, the oldest are given up.
+const TIMED_MAX: usize = 64 * 1024;
+/// Who has not answered after so long is not waited for.
+const TIMED_FOR_MS: u64 = 300_000;
+/// The same for a span, which nobody sees before it ends.
+const TRACED_FOR_MS: u64 = 30_000;
+/// Of a push that goes out in waves, so many have spans.
+const TRACED_DISPATCHES_MAX: u8 = 8;
+/// Pushes whose dispatches are counted for that.
+const COUNTED_MAX: usize = 4_096;
+
+#[derive(Debug)]
+pub(super) struct Timings {
+    acknowledged: metrics::Histogram,
+    timed: BTreeMap<PushId, Timed>,
+    /// When spans end at the latest, the earliest first.
+    span_ends: VecDeque<(u64, PushId)>,
+    traced_dispatches: BTreeMap<PushId, u8>,
+}
+
+#[derive(Debug)]
+struct Timed {
+    accepted_at_ms: u64,
+    unanswered: TerminalSet,
+    acknowledged: u64,
+    span: Option<Box<Span>>,
+}
+
+/// A push while it is handed to edges.
+#[derive(Debug)]
+pub(super) struct Dispatching {
+    push: PushId,
+    /// For the edges.
+    pub(super) timing: Timing,
+    span: Option<Span>,
+}
+
+impl Timings {
+    pub(super) fn new() -> Self {
+        Self {
+            acknowledged: metrics::histogram!(ACKNOWLEDGED_SECONDS),
+            timed: BTreeMap::new(),
+            span_ends: VecDeque::new(),
+            traced_dispatches: BTreeMap::new(),
+        }
+    }
+
+    /// A wave counts from now: until now it was meant to wait.
+    pub(super) fn begin(&mut self, now_ms: u64, push: &AcceptedPush) -> Dispatching {
+        let span = spans::are_on().then(|| self.dispatch_span(push)).flatten();
+        let accepted_at_ms = push.accepted_at_ms.unwrap_or(LeaderMs(now_ms));
+        let timing = Timing { accepted_at_ms, trace: span.as_ref().map(|span| span.context) };
+        Dispatching { push: push.head.id(), timing, span }
+    }
+
+    fn dispatch_span(&mut self, push: &AcceptedPush) -> Option<Span> {
+        let span = Span::below(TraceContext::of(&push.message.properties)?, "dispatch")?;
+        if push.accepted_at_ms.is_none() {
+            if self.traced_dispatches.len() >= COUNTED_MAX && !self.traced_dispatches.contains_key(&push.of) {
+                self.traced_dispatches.pop_first();
+            }
+            let count = self.traced_dispatches.entry(push.of).or_default();
+            *count = count.checked_add(1).filter(|count| *count <= TRACED_DISPATCHES_MAX)?;
+        }
+        Some(span.with("carillon.push", push.of.0))
+    }
+
+    /// The edges of these terminals were sent it.
+    pub(super) fn handed(&mut self, now_ms: u64, dispatching: Dispatching, terminals: TerminalSet) {
+        let Dispatching { push, timing, span } = dispatching;
+        if let Some(span) = span {
+            span.with("carillon.terminals", terminals.len()).finish();
+        }
+        if terminals.is_empty() {
+            return;
+        }
+        if let Some(timed) = self.timed.get_mut(&push) {
+            timed.unanswered.0 |= terminals.0;
+            return;
+        }
+        let span = timing.trace.and_then(|dispatch| Span::below(dispatch, "acknowledge")).map(Box::new);
+        if span.is_some() && self.span_ends.len() < TIMED_MAX {
+            self.span_ends.push_back((now_ms + TRACED_FOR_MS, push));
+        }
+        let accepted_at_ms = timing.accepted_at_ms.0;
+        self.timed.insert(push, Timed { accepted_at_ms, unanswered: terminals, acknowledged: 0, span });
+        if self.timed.len() > TIMED_MAX
+            && let Some((_, mut oldest)) = self.timed.pop_first()
+        {
+            oldest.end_span();
+        }
+    }
+
+    /// An edge reports these. What it repeats counts once.
+    pub(super) fn heard(&mut self, now_ms: u64, receipts: &[Receipt]) {
+        for Receipt { push, outcome, terminals } in receipts {
+            let Some(timed) = self.timed.get_mut(push) else { continue };
+            let answered = timed.unanswered.0.intersection_len(&terminals.0);
+            timed.unanswered.0 -= &terminals.0;
+            if *outcome == Outcome::Delivered && answered > 0 {
+                let took = Duration::from_millis(now_ms.saturating_sub(timed.accepted_at_ms));
+                self.acknowledged.record_many(took, answered as usize);
+                timed.acknowledged += answered;
+            }
+            timed.span.iter_mut().for_each(|span| span.extend());
+            if timed.unanswered.is_empty() {
+                timed.end_span();
+                self.timed.remove(push);
+            }
+        }
+    }
+
+    /// Gives up on those who take too long.
+    pub(super) fn tick(&mut self, now_ms: u64) {
+        while let Some((_, push)) = self.span_ends.pop_front_if(|(at_ms, _)| *at_ms <= now_ms) {
+            self.timed.get_mut(&push).into_iter().for_each(Timed::end_span);
+        }
+        while let Some(oldest) = self.timed.first_entry()
+            && oldest.get().accepted_at_ms + TIMED_FOR_MS <= now_ms
+        {
+            oldest.remove().end_span();
+        }
+    }
+}
+
+impl Timed {
+    fn end_span(&mut self) {
+        let Some(span) = self.span.take() else { return };
+        let span = span.with("carillon.acknowledged", self.acknowledged);
+        span.with("carillon.unanswered", self.unanswered.len()).send();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::{Arc, Mutex};
+
+    use cluster_proto::TerminalNo;
+
+    use super::*;
+
+    /// Seconds, and how many terminals.
+    #[derive(Default)]
+    struct Recorded(Mutex<Vec<(f64, usize)>>);
+
+    impl metrics::HistogramFn for Recorded {
+        fn record(&self, seconds: f64) {
+            self.record_many(seconds, 1);
+        }
+
+        fn record_many(&self, seconds: f64, count: usize) {
+            self.0.lock().expect("lock").push((seconds, count));
+        }
+    }
+
+    fn set(nos: std::ops::Range<u32>) -> TerminalSet {
+        nos.map(TerminalNo).collect()
+    }
+
+    fn hand(timings: &mut Timings, push: u64, terminals: TerminalSet) {
+        let timing = Timing { accepted_at_ms: LeaderMs(1_000), trace: None };
+        timings.handed(1_001, Dispatching { push: PushId(push), timing, span: None }, terminals);
+    }
+
+    fn receipt(outcome: Outcome, terminals: TerminalSet) -> [Receipt; 1] {
+        [Receipt { push: PushId(1), outcome, terminals }]
+    }
+
+    #[test]
+    fn who_was_handed_a_push_and_acknowledges_counts_once_and_nobody_else() {
+        let recorded = Arc::new(Recorded::default());
+        let acknowledged = metrics::Histogram::from_arc(Arc::clone(&recorded));
+        let mut timings = Timings { acknowledged, ..Timings::new() };
+        hand(&mut timings, 1, set(0..100));
+        timings.heard(1_250, &receipt(Outcome::Delivered, set(0..60)));
+        timings.heard(1_300, &receipt(Outcome::Delivered, set(0..60)));
+        timings.heard(1_400, &receipt(Outcome::Sent, set(60..70)));
+        timings.heard(3_000, &receipt(Outcome::Delivered, set(60..500)));
+        assert_eq!(*recorded.0.lock().expect("lock"), [(0.25, 60), (2.0, 30)]);
+        assert!(timings.timed.is_empty());
+    }
+
+    #[test]
+    fn pushes_that_nobody_answers_are_bounded_in_number_and_age() {
+        let mut timings = Timings::new();
+        (0..=TIMED_MAX as u64).for_each(|push| hand(&mut timings, push, set(0..1)));
+        timings.tick(1_000 + TIMED_FOR_MS - 1);
+        assert_eq!(timings.timed.len(), TIMED_MAX);
+        timings.tick(1_000 + TIMED_FOR_MS);
+        assert!(timings.timed.is_empty());
+    }
+}

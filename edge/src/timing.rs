@@ -1,0 +1,130 @@
+//! How long pushes take from accepted to written, and their spans on an edge.
+//!
+//! A message that was dispatched carries a [`Stamp`]. For each PUBLISH a shard adds one to a count; it reads the clock and
+//! tells the histogram once a turn, when its sockets have been written.
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicU8, Ordering},
+    },
+    time::{Duration, SystemTime},
+};
+
+use cluster_proto::{EdgeMs, trace::TraceContext};
+use net::spans::{self, Span};
+
+use crate::{clock, metrics::WRITTEN_SECONDS};
+
+/// Of one dispatch on one edge, however many terminals and turns it takes.
+const SPANS_MAX: u8 = 16;
+
+/// When a push was accepted, and whether it is traced.
+#[derive(Clone, Debug)]
+pub(crate) struct Stamp {
+    accepted_ms: EdgeMs,
+    traced: Option<Arc<Traced>>,
+}
+
+#[derive(Debug)]
+struct Traced {
+    dispatch: TraceContext,
+    arrived: SystemTime,
+    spans_left: AtomicU8,
+}
+
+impl Stamp {
+    /// Of a push that arrives now.
+    pub(crate) fn new(accepted_ms: EdgeMs, dispatch: Option<TraceContext>) -> Self {
+        let traced = dispatch.filter(|_| spans::are_on()).map(|dispatch| {
+            Arc::new(Traced { dispatch, arrived: SystemTime::now(), spans_left: AtomicU8::new(SPANS_MAX) })
+        });
+        Self { accepted_ms, traced }
+    }
+}
+
+/// What a shard has written in this turn.
+pub(crate) struct Written {
+    histogram: metrics::Histogram,
+    /// Packets one behind the other of pushes that were accepted at the same time.
+    runs: Vec<(EdgeMs, usize)>,
+    traced: Vec<(Arc<Traced>, u64)>,
+}
+
+impl Written {
+    pub(crate) fn new() -> Self {
+        Self { histogram: metrics::histogram!(WRITTEN_SECONDS), runs: Vec::new(), traced: Vec::new() }
+    }
+
+    /// One PUBLISH.
+    #[inline]
+    pub(crate) fn add(&mut self, stamp: &Stamp) {
+        match self.runs.last_mut() {
+            Some((accepted_ms, count)) if *accepted_ms == stamp.accepted_ms => *count += 1,
+            _ => self.runs.push((stamp.accepted_ms, 1)),
+        }
+        if let Some(traced) = &stamp.traced {
+            self.add_traced(traced);
+        }
+    }
+
+    #[cold]
+    fn add_traced(&mut self, traced: &Arc<Traced>) {
+        match self.traced.last_mut() {
+            Some((last, count)) if Arc::ptr_eq(last, traced) => *count += 1,
+            _ if traced.take_span() => self.traced.push((Arc::clone(traced), 1)),
+            _ => {}
+        }
+    }
+
+    /// The turn is over.
+    pub(crate) fn tell(&mut self) {
+        if self.runs.is_empty() {
+            return;
+        }
+        let now_ms = clock::now_ms();
+        for (accepted_ms, count) in self.runs.drain(..) {
+            self.histogram.record_many(Duration::from_millis(now_ms.ms_since(accepted_ms)), count);
+        }
+        for (traced, count) in self.traced.drain(..) {
+            let Some(span) = Span::below(traced.dispatch, "write") else { continue };
+            Span { start: traced.arrived, ..span }.with("carillon.terminals", count).finish();
+        }
+    }
+}
+
+impl Traced {
+    fn take_span(&self) -> bool {
+        self.spans_left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)).is_ok()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn traced() -> Stamp {
+        let dispatch = TraceContext { trace: 1, span: 1, sampled: true };
+        let traced = Traced { dispatch, arrived: SystemTime::now(), spans_left: AtomicU8::new(SPANS_MAX) };
+        Stamp { accepted_ms: EdgeMs(7), traced: Some(Arc::new(traced)) }
+    }
+
+    #[test]
+    fn a_fan_out_is_one_count_and_one_span() {
+        let (mut written, stamp) = (Written::new(), traced());
+        (0..1_000_000).for_each(|_| written.add(&stamp));
+        assert_eq!(written.runs, [(EdgeMs(7), 1_000_000)]);
+        assert!(matches!(written.traced[..], [(_, 1_000_000)]));
+    }
+
+    #[test]
+    fn a_push_that_takes_many_turns_has_a_bounded_number_of_spans() {
+        let (mut written, stamp, mut spans) = (Written::new(), traced(), 0);
+        for _ in 0..1_000 {
+            written.add(&stamp);
+            spans += written.traced.len();
+            written.tell();
+        }
+        assert_eq!(spans, usize::from(SPANS_MAX));
+    }
+}

@@ -1,0 +1,21 @@
+//! Who may read the metrics of a node and where its spans go, as its config says.
+
+use api::telemetry::{Access, otlp};
+use tokio::task::JoinHandle;
+
+use crate::config::Config;
+
+/// Reads the files.
+pub(super) fn access(config: &Config) -> anyhow::Result<Access> {
+    let http = config.http.clone();
+    Access::read(http.tls_cert.zip(http.tls_key), http.token_file)
+}
+
+/// The task that sends spans, if there is a collector.
+pub(super) fn send_spans(config: &Config) -> anyhow::Result<Option<JoinHandle<()>>> {
+    let traces = config.traces.clone();
+    let Some(endpoint) = traces.endpoint else { return Ok(None) };
+    let (cluster, node) = (config.cluster.name.clone(), config.node_id());
+    let options = otlp::Options { endpoint, ca: traces.ca, sample: traces.sample, cluster, node };
+    Ok(Some(tokio::spawn(otlp::start(options)?)))
+}
