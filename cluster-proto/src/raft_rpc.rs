@@ -38,6 +38,42 @@ pub enum RaftCall {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterId(pub u64);
 
+impl ClusterId {
+    /// Stands for a cluster that has not reached that level.
+    pub const UNNAMED: Self = Self(0);
+}
+
+/// A cluster and where its data began. One that is restored or recovered is an *heir*: it keeps the origin and takes a later
+/// id, and all of that origin with an earlier id are superseded by it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Lineage {
+    /// The cluster that was founded empty.
+    pub origin: ClusterId,
+    /// This one.
+    pub id: ClusterId,
+}
+
+impl Lineage {
+    /// Of a cluster that is nobody's heir.
+    pub const fn founded(id: ClusterId) -> Self {
+        Self { origin: id, id }
+    }
+
+    /// Whether it was restored or recovered.
+    pub fn is_heir(self) -> bool {
+        self.origin != self.id
+    }
+
+    /// Whether it has taken the place of `other`.
+    pub fn supersedes(self, other: Self) -> bool {
+        self.origin == other.origin && self.id.0 > other.id.0
+    }
+}
+
+/// The answer to every call of a member whose cluster is superseded. Callers know it by these words, which never change.
+pub const SUPERSEDED: &str =
+    "its cluster was restored or recovered without the caller, whose data is of no use any more";
+
 /// What the log of a control node counts for. One that is empty, or that lost what it had, has forgotten what it promised:
 /// with its vote a node could be elected that lacks what was accepted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -201,6 +237,8 @@ pub enum RaftStream {
     Snapshot,
     /// As [`Self::Calls`], of a member that knows its cluster: a node of another one refuses them all.
     CallsOf(ClusterId),
+    /// As that, of a member of an heir.
+    CallsOfHeir(Lineage),
 }
 
 /// A call, with a number that comes back in its answer. Answers come in any order.

@@ -33,6 +33,7 @@ use tokio::{
 };
 
 pub use self::certificates::{check_certificates, open_keys};
+pub(crate) use self::{certificates::paths as certificate_paths, control_role::group_options};
 use self::{
     control_role::Control,
     signals::{Stop, end_at_once},

@@ -29,11 +29,19 @@ impl PrivateFile {
 
     /// Makes it appear.
     pub(crate) fn finish(mut self) -> io::Result<()> {
-        if let Some(mut file) = self.file.take() {
+        self.settle().map_err(|error| named(&self.path, &error))
+    }
+
+    fn settle(&mut self) -> io::Result<()> {
+        if let Some(file) = &mut self.file {
             file.flush()?;
             file.get_ref().sync_all()?;
         }
-        fs::rename(&self.partial, &self.path).map_err(|error| named(&self.path, &error))
+        fs::rename(&self.partial, &self.path)?;
+        self.file = None;
+        // One that may only be written to cannot be opened.
+        let dir = self.path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
+        File::open(dir).map_or(Ok(()), |dir| dir.sync_all())
     }
 }
 

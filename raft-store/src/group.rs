@@ -4,6 +4,7 @@
 //! it (`log-writer`, `apply`).
 
 mod calls;
+mod fence;
 #[cfg(test)]
 mod install_tests;
 mod members;
@@ -12,6 +13,7 @@ mod start;
 
 use std::{
     fmt,
+    path::PathBuf,
     sync::{
         Arc, Mutex,
         atomic::{AtomicBool, Ordering},
@@ -64,6 +66,7 @@ pub struct ControlGroup {
 
 struct Inner {
     addresses: NodeAddresses,
+    data_dir: PathBuf,
     answer_within: Duration,
     raft: Raft,
     tables: Tables,

@@ -33,6 +33,11 @@ pub(crate) fn renew(root: &Path) -> io::Result<()> {
     File::open(root)?.sync_all()
 }
 
+/// The directory may be moved before its next start, and is the original then.
+pub(crate) fn forget(root: &Path) -> io::Result<()> {
+    fs::remove_file(root.join(FILE))
+}
+
 fn birth(file: &Metadata) -> String {
     let born = file.created().ok().and_then(|at| at.duration_since(UNIX_EPOCH).ok());
     format!("{}\n", born.unwrap_or_default().as_nanos())

@@ -11,6 +11,7 @@
 
 pub mod alarm;
 pub mod applied;
+pub mod backup;
 pub mod effect;
 pub mod group;
 pub mod leadership;
@@ -19,6 +20,7 @@ pub mod open;
 pub mod proposer;
 pub mod reads;
 pub mod receipts;
+pub mod refound;
 pub mod tables;
 pub mod telemetry;
 pub mod transport;

@@ -6,6 +6,8 @@
 //! NODE       id of the node it belongs to
 //! IDENTITY   tells the directory from a copy of it
 //! DIFFERS    only while its tables are known to differ from those of the others
+//! FENCED     only once its cluster is known to have been restored or recovered without it
+//! RESTORING, RECOVERING  only until that command is done
 //! log/       RocksDB: log, vote
 //! tables/    RocksDB: the replicated state
 //! snapshots/ checkpoints of tables/
@@ -31,6 +33,11 @@ pub const DATA_VERSION: u32 = 3;
 /// them when an upgrade is taken back. Changed only with a level.
 pub(crate) const ROCKSDB_FILES: i32 = 7;
 
+/// Files whose presence keeps a node from starting.
+pub(crate) const FENCED: &str = "FENCED";
+pub(crate) const RESTORING: &str = "RESTORING";
+pub(crate) const RECOVERING: &str = "RECOVERING";
+
 /// Why a data directory cannot be used. Each says what to do.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
@@ -39,6 +46,20 @@ pub enum OpenError {
         "data directory {0} is in use by another process; stop it, or give this node a directory of its own"
     )]
     InUse(PathBuf),
+    /// Its cluster is superseded.
+    #[error(
+        "data directory {0} is fenced, because its cluster was restored or recovered without it: empty it, start this node, \
+         and take it into the new cluster with `carillon cluster add` and `carillon cluster promote`"
+    )]
+    Fenced(PathBuf),
+    /// A command that rewrites it was interrupted.
+    #[error("`carillon {command}` did not finish in data directory {dir}: run it again")]
+    Unfinished {
+        /// Which directory.
+        dir: PathBuf,
+        /// `restore` or `recover`.
+        command: &'static str,
+    },
     /// Written by a newer version.
     #[error(
         "data directory {dir} has format {found}, this carillon reads up to {DATA_VERSION}; start the newer carillon that wrote it"
@@ -136,15 +157,14 @@ pub(crate) struct DataDir {
 
 impl DataDir {
     pub(crate) fn open(root: &Path, node: NodeId) -> Result<Self, OpenError> {
-        let io = |action| move |source| OpenError::Io { dir: root.to_owned(), action, source };
-        private::create_dir(root).map_err(io("create it"))?;
-        let lock = File::create(root.join("LOCK")).map_err(io("create LOCK"))?;
-        match lock.try_lock() {
-            Ok(()) => {}
-            Err(TryLockError::WouldBlock) => return Err(OpenError::InUse(root.to_owned())),
-            Err(TryLockError::Error(source)) => return Err(io("lock it")(source)),
-        }
-        let open = private::close(root).map_err(io("close it to others"))?;
+        let lock = lock(root)?;
+        check_marks(root, None)?;
+        Self::locked(root, node, lock)
+    }
+
+    /// The same under a [`lock`] that is held, whatever marks it has.
+    pub(crate) fn locked(root: &Path, node: NodeId, lock: File) -> Result<Self, OpenError> {
+        let open = private::close(root).map_err(failed(root, "close it to others"))?;
         if !open.is_empty() {
             tracing::warn!(
                 dir = %root.display(),
@@ -197,6 +217,35 @@ impl DataDir {
     }
 }
 
+/// Creates the directory if need be, and keeps every other process out of it until the file is closed.
+pub(crate) fn lock(root: &Path) -> Result<File, OpenError> {
+    private::create_dir(root).map_err(failed(root, "create it"))?;
+    let lock = File::create(root.join("LOCK")).map_err(failed(root, "create LOCK"))?;
+    match lock.try_lock() {
+        Ok(()) => Ok(lock),
+        Err(TryLockError::WouldBlock) => Err(OpenError::InUse(root.to_owned())),
+        Err(TryLockError::Error(source)) => Err(failed(root, "lock it")(source)),
+    }
+}
+
+/// Refuses a directory that has one of the marks, other than `but`.
+pub(crate) fn check_marks(root: &Path, but: Option<&str>) -> Result<(), OpenError> {
+    let dir = root.to_owned();
+    match [FENCED, RESTORING, RECOVERING]
+        .into_iter()
+        .find(|mark| Some(*mark) != but && root.join(mark).exists())
+    {
+        None => Ok(()),
+        Some(FENCED) => Err(OpenError::Fenced(dir)),
+        Some(RESTORING) => Err(OpenError::Unfinished { dir, command: "restore" }),
+        Some(_) => Err(OpenError::Unfinished { dir, command: "recover" }),
+    }
+}
+
+pub(crate) fn failed(root: &Path, action: &'static str) -> impl FnOnce(io::Error) -> OpenError {
+    move |source| OpenError::Io { dir: root.to_owned(), action, source }
+}
+
 /// The number in a file, which gets `default` if it is not there.
 fn read_or_write(root: &Path, name: &str, default: u64) -> Result<u64, OpenError> {
     if let Some(found) = read(root, name)? {
@@ -207,7 +256,7 @@ fn read_or_write(root: &Path, name: &str, default: u64) -> Result<u64, OpenError
 }
 
 /// The number in a file, if it is there.
-fn read(root: &Path, name: &str) -> Result<Option<u64>, OpenError> {
+pub(crate) fn read(root: &Path, name: &str) -> Result<Option<u64>, OpenError> {
     let path = root.join(name);
     match fs::read_to_string(&path) {
         Ok(text) => text.trim().parse().map(Some).map_err(|_| OpenError::Damaged { file: path, found: text }),
@@ -217,7 +266,7 @@ fn read(root: &Path, name: &str) -> Result<Option<u64>, OpenError> {
 }
 
 /// Synced, so that a directory is never without.
-fn write(root: &Path, name: &str, value: u64) -> Result<(), OpenError> {
+pub(crate) fn write(root: &Path, name: &str, value: u64) -> Result<(), OpenError> {
     let io = |source| OpenError::Io { dir: root.to_owned(), action: "write to it", source };
     write_synced(root, name, value).map_err(io)
 }

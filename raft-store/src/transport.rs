@@ -7,7 +7,7 @@ use bytes::Bytes;
 use cluster_proto::{
     Level, NodeId,
     link::NodeAddresses,
-    raft_rpc::{ClusterId, RaftCall},
+    raft_rpc::{Lineage, RaftCall},
 };
 use tokio::io::{AsyncRead, AsyncWrite};
 
@@ -17,7 +17,7 @@ pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 /// Carries Raft calls to other control nodes.
 pub trait Transport: Send + Sync + fmt::Debug + 'static {
     /// Says it on every connection from now on, so that nodes with the data of another cluster refuse them.
-    fn speak_for(&self, cluster: ClusterId);
+    fn speak_for(&self, cluster: Lineage);
 
     /// The highest level that both this node and `target` know; absent while they have no connection.
     fn level(&self, target: NodeId) -> Option<Level>;

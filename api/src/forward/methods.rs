@@ -59,6 +59,7 @@ pub(super) fn method(path: &str) -> (&'static str, Kind) {
         ("/carillon.v1.Cluster/RemoveNode", Kind::Write),
         ("/carillon.v1.Cluster/TransferLeader", Kind::Write),
         ("/carillon.v1.Cluster/AcceptLoss", Kind::Local),
+        ("/carillon.v1.Cluster/Backup", Kind::Read),
         ("/carillon.v1.Cluster/GetSettings", Kind::Read),
         ("/carillon.v1.Cluster/UpdateSettings", Kind::Write),
         ("", Kind::Local),

@@ -18,6 +18,7 @@ use std::{sync::Arc, time::Duration};
 use cluster_proto::{AppId, Audience, TerminalSet};
 use control::{ControlHandle, EdgeInfo};
 use raft_store::{Applied, Command, CommandBody, ControlGroup, Tables, receipts::ReceiptCursor};
+use tokio::sync::Semaphore;
 use tonic::Status;
 
 use crate::{auth::Gate, reason::Reason, status, webhook::Webhooks};
@@ -31,6 +32,8 @@ pub(crate) struct Services {
     /// The longest time to live of a push.
     ttl_max: Duration,
     webhooks: Arc<Webhooks>,
+    /// One backup at a time.
+    backups: Arc<Semaphore>,
 }
 
 impl Services {
@@ -43,7 +46,7 @@ impl Services {
     ) -> Self {
         let tables = control.group().tables();
         let gate = gate.knowing_apps(tables.clone());
-        Self { control, tables, gate, ttl_max, webhooks }
+        Self { control, tables, gate, ttl_max, webhooks, backups: Arc::new(Semaphore::new(1)) }
     }
 
     fn group(&self) -> &ControlGroup {

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use cluster_proto::{
     Level, NodeId,
     link::NodeAddresses,
-    raft_rpc::{ClusterId, RaftCall},
+    raft_rpc::{Lineage, RaftCall},
 };
 use raft_store::{
     ControlGroup,
@@ -56,7 +56,7 @@ impl Wires {
 pub(super) struct Wire(pub(super) NodeId, pub(super) Arc<Wires>);
 
 impl Transport for Wire {
-    fn speak_for(&self, _: ClusterId) {}
+    fn speak_for(&self, _: Lineage) {}
 
     fn level(&self, _: NodeId) -> Option<Level> {
         Some(Level::NEWEST)

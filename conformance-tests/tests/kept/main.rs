@@ -4,6 +4,7 @@
 //! directory, with the very program of that release.
 
 mod answers;
+mod backups;
 mod directory;
 mod scene;
 
@@ -32,14 +33,18 @@ fn what_a_killed_node_of_an_earlier_release_stored_is_whole() {
     for packed in kept {
         println!("{}", packed.display());
         let (node, facts) = directory::open(&packed);
-        for answer in facts["answers"].as_array().expect("answers") {
-            answers::assert_same(&node, answer);
-        }
-        a_credential_lets_its_terminal_in(&node, &facts["credential"]);
-        exchanges_go_on(&node, &facts["exchanges"]);
-        a_will_is_published_and_another_waits(&node);
-        everything_retained_is_told(&node);
+        is_whole(&node, &facts);
     }
+}
+
+fn is_whole(node: &Nodes, facts: &Value) {
+    for answer in facts["answers"].as_array().expect("answers") {
+        answers::assert_same(node, answer);
+    }
+    a_credential_lets_its_terminal_in(node, &facts["credential"]);
+    exchanges_go_on(node, &facts["exchanges"]);
+    a_will_is_published_and_another_waits(node);
+    everything_retained_is_told(node);
 }
 
 fn a_credential_lets_its_terminal_in(node: &Nodes, credential: &Value) {

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use cluster_proto::{
     Level, NodeId,
-    raft_rpc::{ClusterId, RaftCall},
+    raft_rpc::{ClusterId, Lineage, RaftCall},
 };
 use raft_store::{
     ControlGroup,
@@ -27,8 +27,15 @@ impl RaftHandler for ControlGroup {
         Box::pin(self.receive_snapshot(stream))
     }
 
-    fn cluster_id(&self) -> Option<ClusterId> {
-        self.tables().cluster_id()
+    fn lineage(&self) -> Option<Lineage> {
+        let tables = self.tables();
+        // In this order: a snapshot may bring both in between.
+        let has_data = tables.applied().index > 0;
+        tables.lineage().or(has_data.then_some(Lineage::founded(ClusterId::UNNAMED)))
+    }
+
+    fn superseded(&self) {
+        self.fence();
     }
 
     fn members(&self) -> Vec<NodeId> {

@@ -9,6 +9,7 @@ pub mod server;
 pub mod transport;
 
 mod group;
+mod kinship;
 mod lane;
 mod peer;
 mod snapshot_io;

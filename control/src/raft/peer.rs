@@ -19,7 +19,7 @@ use std::{
 
 use cluster_proto::{
     Level, NodeId,
-    raft_rpc::{ClusterId, RaftCall, RaftFrame, RaftStream},
+    raft_rpc::{Lineage, RaftCall, RaftFrame, RaftStream},
 };
 use net::{
     Connection, Endpoint,
@@ -52,7 +52,7 @@ const APPEND_PRIORITY: i32 = 1;
 #[derive(Clone, Debug)]
 pub(super) struct Caller {
     pub(super) endpoint: Endpoint,
-    pub(super) cluster: Arc<OnceLock<ClusterId>>,
+    pub(super) cluster: Arc<OnceLock<Lineage>>,
 }
 
 /// A target of calls. Its task ends, and its connection closes, when it is dropped.
@@ -215,9 +215,12 @@ async fn dial(caller: &Caller, target: NodeId, address: &str) -> Result<Link, St
             return Err(format!("{address} answered as {}", connection.peer));
         }
         let cluster = caller.cluster.get().copied().filter(|_| connection.level >= Level::SETTINGS);
-        open_lanes(connection, cluster.map_or(RaftStream::Calls, RaftStream::CallsOf))
-            .await
-            .map_err(|e| e.to_string())
+        let header = match cluster {
+            Some(cluster) if cluster.is_heir() => RaftStream::CallsOfHeir(cluster),
+            Some(cluster) => RaftStream::CallsOf(cluster.id),
+            None => RaftStream::Calls,
+        };
+        open_lanes(connection, header).await.map_err(|e| e.to_string())
     };
     timeout(DIAL_TIMEOUT, connecting).await.unwrap_or_else(|_| Err(format!("{address} does not answer")))
 }

@@ -6,7 +6,8 @@
 //! 2. Vote, PreVote and TransferLeader are refused from a node that this node knows to have been *removed*: it was
 //!    a member in a membership seen here, and is not in the current one. It has missed its removal and must not
 //!    disturb elections. Node ids are never reused, so it does not come back under this one.
-//! 3. Nothing is served of a node that has the data of another cluster.
+//! 3. Nothing is served of a node that has the data of another cluster. Where one of the two clusters was restored or
+//!    recovered from the other, the node of the earlier one is fenced.
 //! 4. Everything else is served.
 //!
 //! Not "current members only", because this node's membership may be older than the caller's. A member that was
@@ -24,7 +25,7 @@ use std::{
 use bytes::Bytes;
 use cluster_proto::{
     Level, NodeId,
-    raft_rpc::{ClusterId, RaftAnswer, RaftCall, RaftRequest, RaftStream},
+    raft_rpc::{Lineage, RaftAnswer, RaftCall, RaftRequest, RaftStream, SUPERSEDED},
 };
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use net::{
@@ -36,7 +37,7 @@ use raft_store::transport::{BoxFuture, SnapshotStream};
 use tokio::{sync::Semaphore, task::JoinSet};
 use tracing::{debug, info, warn};
 
-use super::snapshot_io;
+use super::{kinship::Kinship, snapshot_io};
 
 /// Calls of one stream being handled. When reached, no more are read and the caller's queue fills.
 const CALLS_MAX: usize = 256;
@@ -62,8 +63,11 @@ pub trait RaftHandler: Send + Sync + 'static {
     /// Voters and learners as this node knows them; empty while it belongs to no group.
     fn members(&self) -> Vec<NodeId>;
 
-    /// Whose data this node has, if it knows.
-    fn cluster_id(&self) -> Option<ClusterId>;
+    /// Whose data this node has, if it has any.
+    fn lineage(&self) -> Option<Lineage>;
+
+    /// Another cluster has taken the place of that one.
+    fn superseded(&self);
 }
 
 /// Serves Raft connections. Cheap to clone.
@@ -86,6 +90,14 @@ pub enum Refusal {
         "its data directory is of another cluster than that of node {0}: put the right one in place of the wrong one, or empty that"
     )]
     OtherCluster(NodeId),
+    /// The caller's cluster has an heir, which this node belongs to.
+    #[error("{SUPERSEDED}")]
+    Superseded,
+    /// The other way round.
+    #[error(
+        "its data directory is from before the cluster was restored or recovered: empty it, and start the node again"
+    )]
+    Fenced,
 }
 
 /// Remembers who was a member, for rule 2. Empty after a restart: then a removed node is a stranger, served until
@@ -163,11 +175,9 @@ impl Inner {
         snapshots: Arc<Semaphore>,
     ) {
         let served = match stream.header {
-            RaftStream::CallsOf(theirs) if self.handler.cluster_id().is_some_and(|own| own != theirs) => {
-                snapshots.close();
-                refuse_calls(stream, Refusal::OtherCluster(from.0)).await
-            }
-            RaftStream::Calls | RaftStream::CallsOf(_) => self.serve_calls(from, stream).await,
+            RaftStream::Calls => self.meet(from, None, stream, &snapshots).await,
+            RaftStream::CallsOf(id) => self.meet(from, Some(Lineage::founded(id)), stream, &snapshots).await,
+            RaftStream::CallsOfHeir(theirs) => self.meet(from, Some(theirs), stream, &snapshots).await,
             RaftStream::Snapshot => self.serve_snapshot(from.0, stream, &snapshots).await,
         };
         let Err(reason) = served else { return };
@@ -182,11 +192,38 @@ impl Inner {
         }
     }
 
-    /// Calls begin in the order they came (appends rely on it) and are answered as they finish.
+    /// Serves as much of the calls of a node as its cluster may have.
+    async fn meet(
+        &self,
+        from: (NodeId, Level),
+        theirs: Option<Lineage>,
+        stream: Accepted<RaftStream>,
+        snapshots: &Semaphore,
+    ) -> Result<(), FrameError> {
+        let refusal = match Kinship::of(self.handler.lineage(), theirs) {
+            Kinship::Same => return self.serve_calls(from, stream, None).await,
+            Kinship::Foreign => Refusal::OtherCluster(from.0),
+            Kinship::Earlier => Refusal::Superseded,
+            Kinship::Later => {
+                self.handler.superseded();
+                Refusal::Fenced
+            }
+        };
+        snapshots.close();
+        match theirs {
+            Some(_) => refuse_calls(stream, refusal).await,
+            // It may be empty, and ask whether there is a cluster.
+            None => self.serve_calls(from, stream, Some(refusal)).await,
+        }
+    }
+
+    /// Calls begin in the order they came (appends rely on it) and are answered as they finish. With a `refusal` only
+    /// questions are.
     async fn serve_calls(
         &self,
         from: (NodeId, Level),
         stream: Accepted<RaftStream>,
+        refusal: Option<Refusal>,
     ) -> Result<(), FrameError> {
         let (mut sender, mut receiver): (FrameSender<RaftAnswer>, FrameReceiver<RaftRequest>) =
             stream.into_bi()?;
@@ -195,7 +232,7 @@ impl Inner {
             let has_room = running.len() < CALLS_MAX && sender.unflushed() < UNFLUSHED_MAX;
             tokio::select! {
                 request = receiver.recv(), if has_room => match request? {
-                    Some(request) => running.push(self.answer(from, request)),
+                    Some(request) => running.push(self.answer(from, request, refusal)),
                     None => return Ok(()),
                 },
                 Some(answer) = running.next(), if !running.is_empty() => push_answer(&mut sender, answer)?,
@@ -204,9 +241,15 @@ impl Inner {
         }
     }
 
-    async fn answer(&self, (from, level): (NodeId, Level), request: RaftRequest) -> RaftAnswer {
+    async fn answer(
+        &self,
+        (from, level): (NodeId, Level),
+        request: RaftRequest,
+        refusal: Option<Refusal>,
+    ) -> RaftAnswer {
         let RaftRequest { id, frame } = request;
-        let result = match self.admit(from, frame.call) {
+        let refusal = refusal.filter(|_| !matches!(frame.call, RaftCall::Look | RaftCall::Part));
+        let result = match refusal.map_or_else(|| self.admit(from, frame.call), Err) {
             Ok(()) => self.handler.call(from, level, frame.call, frame.body).await,
             Err(refusal) => {
                 debug!(%refusal, call = ?frame.call, "Raft call refused");

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use cluster_proto::{
     Level, NodeId, Partition,
     link::NodeAddresses,
-    raft_rpc::{ClusterId, RaftCall},
+    raft_rpc::{ClusterId, Lineage, RaftCall},
 };
 use net::{Certificates, Endpoint, certs, identity::Roles, quic::Alpn};
 use raft_store::transport::{BoxFuture, SnapshotStream, Transport, TransportError};
@@ -84,8 +84,10 @@ impl RaftHandler for Echo {
         })
     }
 
-    fn cluster_id(&self) -> Option<ClusterId> {
-        Some(ClusterId(1))
+    fn superseded(&self) {}
+
+    fn lineage(&self) -> Option<Lineage> {
+        Some(Lineage::founded(ClusterId(1)))
     }
 
     fn members(&self) -> Vec<NodeId> {
@@ -275,7 +277,9 @@ impl RaftHandler for Reader {
         })
     }
 
-    fn cluster_id(&self) -> Option<ClusterId> {
+    fn superseded(&self) {}
+
+    fn lineage(&self) -> Option<Lineage> {
         None
     }
 
@@ -287,8 +291,8 @@ impl RaftHandler for Reader {
 #[tokio::test]
 async fn calls_of_another_cluster_are_refused_and_those_of_the_same_are_served() {
     let (same, other) = (Pair::new(), Pair::new());
-    same.transport.speak_for(ClusterId(1));
-    other.transport.speak_for(ClusterId(2));
+    same.transport.speak_for(Lineage::founded(ClusterId(1)));
+    other.transport.speak_for(Lineage::founded(ClusterId(2)));
     assert_eq!(same.call(RaftCall::Vote, "hello").await.expect("answer"), "2:hello");
     let refused = other.call(RaftCall::Vote, "hello").await.expect_err("refused");
     assert!(refused.to_string().contains("of another cluster"), "{refused}");

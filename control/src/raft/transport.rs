@@ -11,12 +11,12 @@ use bytes::Bytes;
 use cluster_proto::{
     Level, NodeId, Partition,
     link::NodeAddresses,
-    raft_rpc::{ClusterId, RaftCall, RaftFrame, RaftStream},
+    raft_rpc::{Lineage, RaftCall, RaftFrame, RaftStream, SUPERSEDED},
 };
 use net::{Endpoint, frames};
 use raft_store::transport::{BoxFuture, SnapshotStream, Transport, TransportError};
 use tokio::{
-    sync::oneshot,
+    sync::{Notify, oneshot},
     time::{Instant, timeout_at},
 };
 
@@ -38,6 +38,7 @@ pub struct QuicTransport {
     partition: Partition,
     /// One per target. A node that moved gets a new one; the old one's connection closes when its last call ends.
     peers: Mutex<BTreeMap<NodeId, Arc<Peer>>>,
+    superseded: Notify,
 }
 
 impl QuicTransport {
@@ -47,7 +48,13 @@ impl QuicTransport {
             caller: Caller { endpoint, cluster: Arc::default() },
             partition,
             peers: Mutex::new(BTreeMap::new()),
+            superseded: Notify::new(),
         }
+    }
+
+    /// Waits until a node has answered that it took the place of this node's cluster.
+    pub async fn superseded(&self) {
+        self.superseded.notified().await;
     }
 
     /// `is_question`: it may be asked at an address that is not the member's, which must not cost the member its connection.
@@ -83,8 +90,12 @@ impl QuicTransport {
         // The lane is gone and the call with it: it never left.
         sent.map_err(|_| unreachable(link.close_reason()))?;
         let answered = timeout_at(deadline, answered).await.map_err(timed_out)?;
-        let refused = |reason| TransportError::Refused { target, reason };
-        answered.map_err(|_| broken(link.close_reason()))?.map_err(refused)
+        answered.map_err(|_| broken(link.close_reason()))?.map_err(|reason| {
+            if reason == SUPERSEDED {
+                self.superseded.notify_one();
+            }
+            TransportError::Refused { target, reason }
+        })
     }
 
     async fn snapshot(&self, peer: &Peer) -> Result<SnapshotStream, TransportError> {
@@ -115,8 +126,11 @@ fn unreachable(peer: &Peer, reason: String) -> TransportError {
 }
 
 impl Transport for QuicTransport {
-    fn speak_for(&self, cluster: ClusterId) {
-        self.caller.cluster.get_or_init(|| cluster);
+    fn speak_for(&self, cluster: Lineage) {
+        // Heirs answer only questions on connections that do not say whose they are.
+        if self.caller.cluster.set(cluster).is_ok() && cluster.is_heir() {
+            self.peers.lock().unwrap_or_else(PoisonError::into_inner).clear();
+        }
     }
 
     fn level(&self, target: NodeId) -> Option<Level> {

@@ -9,7 +9,14 @@ use cluster_proto::Audience;
 use fabric_core::audience;
 use net::Roles;
 
-use super::{audit::AuditArgs, describe::Describe, health::HealthArgs, release::ReleaseArgs};
+use super::{
+    audit::AuditArgs,
+    backup::BackupArgs,
+    describe::Describe,
+    health::HealthArgs,
+    refound::{RecoverArgs, RestoreArgs},
+    release::ReleaseArgs,
+};
 use crate::config::{parse_duration, parse_size};
 
 /// One push to many terminals, and exactly who has it.
@@ -132,6 +139,12 @@ pub(super) enum Command {
     /// Issues an API token with chosen scopes
     Token(TokenArgs),
     Audit(AuditArgs),
+    /// Writes everything that a running cluster stores into one encrypted file
+    Backup(BackupArgs),
+    /// Starts a new cluster from a backup: fills the empty data directory of its first node
+    Restore(RestoreArgs),
+    /// After the loss of a majority: makes a new cluster of one from the data of a stopped control node
+    Recover(RecoverArgs),
     /// Makes the authority of a cluster, and the certificates it signs
     Certs {
         /// Output for machines

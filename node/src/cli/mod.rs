@@ -11,6 +11,7 @@
 mod apps;
 mod args;
 mod audit;
+mod backup;
 mod certs;
 mod client;
 mod cluster;
@@ -24,8 +25,10 @@ mod nodes;
 mod output;
 mod pushes;
 mod receipts;
+mod refound;
 mod registration;
 mod release;
+mod seal;
 mod settings;
 mod terminals;
 mod webhooks;
@@ -124,6 +127,11 @@ fn run(cli: Cli) -> Result<(), Failure> {
         Command::Health(args) => health::run(&args),
         Command::Config { json, command } => config::run(command, &mut Out::new(json)),
         Command::Certs { json, command } => certs::run(command, &mut Out::new(json)),
+        Command::Backup(backup::BackupArgs { command: Some(command), shared, .. }) => {
+            backup::offline(command, &mut Out::new(shared.json))
+        }
+        Command::Restore(args) => refound::restore(args),
+        Command::Recover(args) => refound::recover(&args),
         Command::Describe(command) => describe::run(command),
         remote => {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
@@ -190,6 +198,10 @@ async fn call(command: Command) -> Result<(), Failure> {
         Command::Webhook { shared, command } => {
             let (mut client, mut out) = open(&shared)?;
             webhooks::run(command, &mut client, &mut out).await
+        }
+        Command::Backup(args) => {
+            let (mut client, mut out) = open(&args.shared)?;
+            backup::take(args, &mut client, &mut out).await
         }
         // Handled without a client.
         _ => Ok(()),

@@ -14,7 +14,7 @@ use super::{edge_role, monitoring, roles};
 use crate::config::Config;
 
 /// Where it lies.
-pub(super) fn paths(config: &Config) -> anyhow::Result<CertificatePaths> {
+pub(crate) fn paths(config: &Config) -> anyhow::Result<CertificatePaths> {
     Ok(CertificatePaths {
         ca: config.tls.ca.clone().context("tls.ca is not set")?,
         cert: config.tls.cert.clone().context("tls.cert is not set")?,

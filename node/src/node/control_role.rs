@@ -26,7 +26,8 @@ impl Control {
         let Base { config, threads, health, metrics, endpoint, background, .. } = base;
         let options = group_options(config);
         let transport = Arc::new(QuicTransport::new(endpoint.clone(), options.partition));
-        let (group, effects) = ControlGroup::start(options, transport).await?;
+        let (group, effects) = ControlGroup::start(options, transport.clone()).await?;
+        background.push(tokio::spawn(fence_when_superseded(transport, group.clone())));
         background.push(tokio::spawn(cluster_settings::tell_ignored(group.clone(), config.clone())));
         let settings = Settings {
             ttl_max_ms: millis(config.push.ttl_max),
@@ -52,7 +53,7 @@ impl Control {
     }
 }
 
-fn group_options(config: &Config) -> Options {
+pub(crate) fn group_options(config: &Config) -> Options {
     Options {
         heartbeat: config.raft.heartbeat,
         election_timeout: (config.raft.election_timeout_min, config.raft.election_timeout_max),
@@ -65,6 +66,11 @@ fn group_options(config: &Config) -> Options {
         version: net::version::full().to_owned(),
         ..Options::new(config.node_id(), config.advertised(), config.node.data_dir.clone())
     }
+}
+
+async fn fence_when_superseded(transport: Arc<QuicTransport>, group: ControlGroup) {
+    transport.superseded().await;
+    group.fence();
 }
 
 /// Every QUIC connection of another node, by what it wants to speak. Ends with the endpoint.

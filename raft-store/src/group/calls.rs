@@ -41,7 +41,9 @@ impl ControlGroup {
     pub async fn receive_snapshot(&self, stream: SnapshotStream) -> Result<(), String> {
         self.takes_part(false).await?;
         let differs = self.inner.replicas.differs();
-        network::serve_snapshot(&self.inner.raft, &self.inner.snapshots, differs, stream).await
+        network::serve_snapshot(&self.inner.raft, &self.inner.snapshots, differs, stream).await?;
+        self.inner.tables.lineage().into_iter().for_each(|cluster| self.inner.transport.speak_for(cluster));
+        Ok(())
     }
 
     async fn serve_raft(

@@ -42,6 +42,7 @@ impl Inner {
     ) -> Result<Self, OpenError> {
         let Running { runtime, storage, .. } = running;
         let differs_since = Mark::new(&options.data_dir).read();
+        tables.lineage().into_iter().for_each(|cluster| transport.speak_for(cluster));
         let part = OwnPart::new(storage.log.clone());
         let may_lead = differs_since.is_none() && part.now().counts();
         let config = Config { enable_elect: may_lead, ..config(options)? };
@@ -65,6 +66,7 @@ impl Inner {
         runtime.spawn(read);
         let inner = Self {
             addresses: options.addresses.clone(),
+            data_dir: options.data_dir.clone(),
             answer_within: options.answer_within,
             raft,
             tables,

@@ -31,7 +31,7 @@ impl Mark {
     }
 
     /// Durable when it returns.
-    pub(super) fn write(&self, differs_since: Option<u64>) -> io::Result<()> {
+    pub(crate) fn write(&self, differs_since: Option<u64>) -> io::Result<()> {
         match differs_since {
             Some(index) => write_synced(&self.data_dir, NAME, index),
             None => {

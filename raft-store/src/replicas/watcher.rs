@@ -71,7 +71,7 @@ impl Watcher {
                 Ok(()) = leadership.changed() => {}
                 () = sleep(WITHOUT_TIME_EVERY), if lacks_time => {}
             }
-            if let Some(cluster) = self.mender.tables.cluster_id() {
+            if let Some(cluster) = self.mender.tables.lineage() {
                 self.mender.transport.speak_for(cluster);
             }
             let now = agreement.borrow_and_update().clone();

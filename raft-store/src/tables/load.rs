@@ -56,6 +56,7 @@ pub(super) fn view(db: Db, options: &TablesOptions) -> Result<View, OpenError> {
             settings: options.settings,
             time: TimeRow::default(),
             id: None,
+            origin: None,
         },
         digests: RecentDigests::new(0, 0),
         cache: Mutex::new(BlockCache::new(options.cache_bytes)),
@@ -69,6 +70,7 @@ pub(super) fn view(db: Db, options: &TablesOptions) -> Result<View, OpenError> {
         view.agreed.settings = settings;
     }
     view.agreed.id = read(&view, &keys::cluster_id())?;
+    view.agreed.origin = read(&view, &keys::origin())?;
     view.agreed.time = read(&view, &keys::time())?.unwrap_or_default();
     match read(&view, &keys::head())? {
         Some(head) => view.head = head,

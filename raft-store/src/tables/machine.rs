@@ -8,6 +8,7 @@ use std::{
 use super::{
     apply,
     load::{self, TablesOptions},
+    spanning::refound::{self, Refounding},
     storage::{
         cache::memory::Memory,
         db::{self, Db, Incoming},
@@ -83,6 +84,18 @@ impl StateMachine {
         self.tables.wait_for_room(&db)?;
         self.tables.commit(outcome, digests)?;
         Ok(results)
+    }
+
+    /// Makes the tables those of a new cluster, as one atomic write outside any log.
+    pub(crate) fn refound(&mut self, new: &Refounding, membership: Vec<u8>) -> Result<(), StoreError> {
+        let (view, mut effects) = (self.tables.view(), Vec::new());
+        let (caches, head) = ((&view.cache, &view.owed), view.head.clone());
+        let mut txn = Txn::new(&view.db, caches, &mut self.memory, view.agreed, head, &mut effects);
+        refound::apply(&mut txn, new)?;
+        txn.put_membership(membership);
+        let outcome = txn.finish()?;
+        drop(view);
+        self.tables.commit(outcome, Vec::new())
     }
 
     /// The last entry applied.

@@ -34,6 +34,7 @@ mod app;
 mod apply;
 mod audience;
 mod cluster;
+mod export;
 mod load;
 mod machine;
 mod push;
@@ -47,7 +48,6 @@ mod terminal;
 
 pub use cluster_proto::rows::{ReleasePhase, Withdrawn};
 
-pub(crate) use self::machine::open_checkpoint;
 #[cfg(test)]
 pub(crate) use self::storage::value::with_stored;
 pub use self::{
@@ -71,3 +71,4 @@ pub use self::{
     },
     terminal::{registry::TerminalRecord, revocations::Standing},
 };
+pub(crate) use self::{export::Import, machine::open_checkpoint, spanning::refound::Refounding};

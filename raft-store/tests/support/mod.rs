@@ -16,7 +16,7 @@ use cluster_proto::{
     AppId, Audience, Level, Message, MessageProperties, NodeId, PushKind, Qos,
     command::{AcceptPush, PushOptions},
     link::NodeAddresses,
-    raft_rpc::{ClusterId, RaftCall},
+    raft_rpc::{Lineage, RaftCall},
 };
 use raft_store::{
     Applied, Command, CommandBody, ControlGroup, Leadership, OpenError, Options, Positions, ProposeError,
@@ -113,7 +113,7 @@ struct Wire {
 }
 
 impl Transport for Wire {
-    fn speak_for(&self, _: ClusterId) {}
+    fn speak_for(&self, _: Lineage) {}
 
     fn level(&self, target: NodeId) -> Option<Level> {
         self.wires.reach(self.own, target).ok().map(|_| self.wires.level_between(self.own, target))

@@ -1,5 +1,6 @@
 //! The service of the cluster: founding, membership, who is where.
 
+mod backup;
 mod clocks;
 pub(crate) mod founding;
 mod members;
@@ -112,6 +113,17 @@ impl Cluster for Services {
         tracing::warn!("this node is to vote although it lost its log");
         self.group().accept_loss().await.map_err(status::membership)?;
         Ok(Response::new(admin::AcceptLossResponse {}))
+    }
+
+    type BackupStream = backup::Parts;
+
+    async fn backup(
+        &self,
+        request: Request<admin::BackupRequest>,
+    ) -> Result<Response<Self::BackupStream>, Status> {
+        let (caller, _) = self.gate.allow_stream(request, Scope::Admin)?;
+        caller.known().everywhere()?;
+        self.back_up(caller).await.map(Response::new)
     }
 
     async fn get_settings(

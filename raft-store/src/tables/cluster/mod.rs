@@ -7,7 +7,7 @@ pub(super) mod signing;
 
 use cluster_proto::{
     Level, Partition,
-    raft_rpc::ClusterId,
+    raft_rpc::{ClusterId, Lineage},
     rows::TimeRow,
     settings::{ClusterSettings, SettingsChange},
 };
@@ -32,6 +32,12 @@ impl Tables {
     /// Whose tables these are; known from [`Level::SETTINGS`] on.
     pub fn cluster_id(&self) -> Option<ClusterId> {
         self.view().agreed.id
+    }
+
+    /// The same, and where its data began.
+    pub fn lineage(&self) -> Option<Lineage> {
+        let agreed = self.view().agreed;
+        agreed.id.map(|id| Lineage { origin: agreed.origin.unwrap_or(id), id })
     }
 
     /// What apply goes by.

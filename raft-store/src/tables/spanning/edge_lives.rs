@@ -19,6 +19,11 @@ pub(crate) fn started(
     match txn.read::<EdgeRow>(&keys::edge(edge))? {
         Some(row) if row.incarnation == incarnation && !row.ended => return Ok(Applied::Done),
         Some(row) if row.incarnation >= incarnation => return Ok(Applied::IncarnationOver),
+        // It may have run on from the cluster before, whose lanes and bindings it would bring along.
+        None if txn.agreed.origin.is_some() => {
+            txn.put(keys::edge(edge), &EdgeRow { incarnation, ended: true, seqs: [0; 3] });
+            return Ok(Applied::IncarnationOver);
+        }
         _ => {}
     }
     let earlier = Incarnation(incarnation.0.saturating_sub(1));

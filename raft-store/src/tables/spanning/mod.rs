@@ -3,6 +3,7 @@
 pub(super) mod accept_push;
 pub(super) mod edge_lives;
 pub(super) mod purge;
+pub(super) mod refound;
 pub(super) mod remove_app;
 pub(super) mod terminals;
 pub(super) mod time;

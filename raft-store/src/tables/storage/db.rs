@@ -301,6 +301,28 @@ impl Snapshot<'_> {
     }
 }
 
+impl Snapshot<'_> {
+    /// As [`Self::for_each`], until `visit` fails, and without taking the cache from those who serve.
+    pub(crate) fn try_for_each<E: From<StoreError>>(
+        &self,
+        mut visit: impl FnMut(&[u8], &[u8]) -> Result<(), E>,
+    ) -> Result<(), E> {
+        for family in Family::ALL {
+            let mut options = ReadOptions::default();
+            options.set_total_order_seek(true);
+            options.fill_cache(false);
+            let mut rows = self.rocks.raw_iterator_cf_opt(self.db.family(family)?, options);
+            rows.seek_to_first();
+            while let Some((key, value)) = rows.item() {
+                visit(key, value)?;
+                rows.next();
+            }
+            rows.status().map_err(StoreError::from)?;
+        }
+        Ok(())
+    }
+}
+
 impl Read for Snapshot<'_> {
     fn get(&self, key: &Key) -> Result<Option<Vec<u8>>, StoreError> {
         Ok(self.rocks.get_cf(self.db.family(Family::of(key))?, key)?)

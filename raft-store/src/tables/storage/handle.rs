@@ -91,10 +91,7 @@ impl Tables {
     }
 
     /// A long read at one position.
-    pub(in crate::tables) fn scan_all<T>(
-        &self,
-        scan: impl FnOnce(&mut Snapshot<'_>) -> Result<T, StoreError>,
-    ) -> Result<T, StoreError> {
+    pub(in crate::tables) fn scan_all<T>(&self, scan: impl FnOnce(&mut Snapshot<'_>) -> T) -> T {
         let view = self.view();
         let db = view.db.clone();
         let mut snapshot = db.snapshot();

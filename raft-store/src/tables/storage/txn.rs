@@ -614,4 +614,6 @@ pub(crate) struct Agreed {
     pub(crate) settings: ClusterSettings,
     pub(crate) time: TimeRow,
     pub(crate) id: Option<ClusterId>,
+    /// Only if the cluster is an heir.
+    pub(crate) origin: Option<ClusterId>,
 }

@@ -19,6 +19,11 @@ pub(crate) fn app_count(app: AppId) -> Key {
     Builder::new(tag::APP_COUNT).u32(app.0).done()
 }
 
+/// All of them.
+pub(crate) fn app_counts() -> Key {
+    Builder::new(tag::APP_COUNT).done()
+}
+
 /// app → how many subscriptions each of its sessions may have.
 pub(crate) fn subscription_quota(app: AppId) -> Key {
     Builder::new(tag::SUBSCRIPTION_QUOTA).u32(app.0).done()

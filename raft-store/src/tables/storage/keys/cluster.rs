@@ -24,6 +24,11 @@ pub(crate) fn cluster_id() -> Key {
     Builder::new(tag::CLUSTER_ID).done()
 }
 
+/// The cluster whose data this one was restored or recovered from, or that one's origin.
+pub(crate) fn origin() -> Key {
+    Builder::new(tag::ORIGIN).done()
+}
+
 /// How the time of the log stands to the true one.
 pub(crate) fn time() -> Key {
     Builder::new(tag::TIME).done()

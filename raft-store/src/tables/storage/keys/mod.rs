@@ -99,6 +99,7 @@ mod tag {
     pub(super) const TIME: u8 = 0x0a;
     pub(super) const CLUSTER_ID: u8 = 0x0b;
     pub(super) const SUBSCRIPTION_QUOTA: u8 = 0x0c;
+    pub(super) const ORIGIN: u8 = 0x0f;
 
     pub(super) const TERMINAL_ID: u8 = 0x10;
     pub(super) const TERMINAL: u8 = 0x11;

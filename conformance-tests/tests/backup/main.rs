@@ -1,0 +1,30 @@
+//! Backups, and the ways back from a lost cluster, against real processes.
+#![allow(clippy::unwrap_used, reason = "test code: a panic is a failed test")]
+
+mod files;
+mod recover;
+mod restore;
+mod site;
+mod whole;
+
+use std::process::Output;
+
+use serde_json::Value;
+
+/// Of a command that succeeds.
+#[track_caller]
+fn printed(output: Output) -> String {
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    String::from_utf8(output.stdout).unwrap()
+}
+
+#[track_caller]
+fn json(output: Output) -> Value {
+    serde_json::from_str(&printed(output)).unwrap()
+}
+
+#[track_caller]
+fn is_refused(output: Output, why: &str) {
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert!(matches!(output.status.code(), Some(1 | 2)) && said.contains(why), "{}: {said}", output.status);
+}

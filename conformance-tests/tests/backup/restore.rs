@@ -1,0 +1,126 @@
+//! A restored cluster is a new one, whatever is left of the old.
+
+use std::{
+    fs,
+    time::{Duration, Instant},
+};
+
+use conformance_tests::{V5, build::Connect, client::Client, eventually, packet::Packet};
+
+use crate::{printed, site::Site};
+
+#[test]
+fn an_old_majority_that_comes_back_is_fenced_for_good_and_changes_nothing() {
+    let mut site = Site::start(3, 0);
+    site.ok("terminal register tv-1");
+    let kept = site.push("all", "kept");
+    site.back_up("b");
+    let lost = site.push("all", "lost");
+    site.kill(&[1, 2, 3]);
+    site.empty(1);
+    assert!(printed(site.restore("b", 1)).contains("carillon cluster promote"));
+
+    // They have a leader and take pushes before they meet the new one.
+    [2, 3].into_iter().for_each(|id| site.launch(id));
+    site.wait_ready(2);
+    site.push("all", "astray");
+    site.launch(1);
+    for id in [2, 3] {
+        site.ends_fenced(id);
+    }
+    site.wait_ready(1);
+    assert_eq!(site.count(kept, "pending"), 1);
+    assert!(!site.run(&format!("status {lost}")).status.success());
+
+    let audit = site.ok("audit --since 1d");
+    assert!(audit.contains("backup.take") && audit.contains("cluster.restore"), "{audit}");
+
+    // Also with nobody there to tell them.
+    site.kill(&[1]);
+    site.launch(2);
+    site.ends_fenced(2);
+
+    site.launch(1);
+    site.wait_ready(1);
+    site.grow(&[2, 3]);
+    site.kill(&[1]);
+    assert_eq!(site.count(kept, "pending"), 1);
+    site.push("all", "new");
+}
+
+#[test]
+fn nothing_that_was_numbered_after_the_backup_is_taken_for_something_new() {
+    let mut site = Site::start(1, 1);
+    let early = site.login("early");
+    let (mut terminal, _) = site.connect(2, &early);
+    terminal.subscribe("chat", 1);
+    site.back_up("b");
+
+    // The edge runs on, with all of this in its lanes and caches.
+    let late = site.login("late");
+    let late_no = site.json("terminal get late")["no"].as_u64().unwrap();
+    site.ok("app create late");
+    let of_late_app = site.json("terminal credential tv --app late");
+    let lost = site.push("terminal:early", "lost");
+    assert_eq!(terminal.take().text(), "lost");
+    terminal.publish("elsewhere", "lost", 1);
+    eventually("it is delivered", || site.count(lost, "delivered") == 1);
+    let receipts = site.ok("receipts --json");
+    let cursor = conformance_tests::answer::text(receipts.lines().last().unwrap(), "cursor");
+    site.kill(&[1]);
+    site.empty(1);
+    printed(site.restore("b", 1));
+    site.launch(1);
+    site.wait_ready(1);
+
+    // The edge begins a new life, and its terminals come again.
+    let last = terminal.next(Instant::now() + Duration::from_secs(60));
+    assert!(matches!(last, None | Some(Packet::Disconnect(_))), "{last:?}");
+    let (mut terminal, has_session) = site.connect(2, &early);
+    assert!(has_session);
+    let new = site.push("terminal:early", "new");
+    assert!(new > lost + 1_000_000, "{new}");
+    assert_eq!(terminal.take().text(), "new");
+    assert!(site.ok(&format!("receipts --json --from {cursor}")).contains(&new.to_string()));
+
+    site.ok("terminal register newcomer");
+    assert!(site.json("terminal get newcomer")["no"].as_u64().unwrap() > late_no);
+    let for_newcomer = site.push("terminal:newcomer", "private");
+    let (mut late, _) = site.connect(2, &late);
+    late.publish("chat", "hello", 1);
+    assert_eq!(terminal.take().text(), "hello");
+    assert_eq!(site.count(for_newcomer, "pending"), 1);
+
+    site.ok("app create late");
+    let stranger = Connect::new(V5, "tv").login("late", of_late_app["token"].as_str().unwrap());
+    assert_ne!(Client::ask(site.mqtt(1), &stranger).1.reason, 0);
+}
+
+#[test]
+fn a_backup_is_restored_with_no_certificate_of_its_cluster_and_time_has_passed() {
+    let old = Site::start(1, 0);
+    old.ok("terminal register tv-1");
+    let lasting = old.push("all", "lasting");
+    let brief = old.json("push --to all --topic news --ttl 30m")["push"].as_u64().unwrap();
+    let mut new = Site::start(1, 0);
+    old.ok(&format!("backup --out {0}/b --recipient @{0}/backup.pub", new.dir.display()));
+    drop(old);
+
+    // A node that was started and never joined anything is no obstacle.
+    new.kill(&[1]);
+    new.empty(1);
+    new.launch(1);
+    new.runtime.block_on(new.cluster.node(1).wait_listening(Duration::from_secs(60))).unwrap();
+    new.kill(&[1]);
+    printed(new.restore("b", 1));
+    new.cluster.node(1).shift_clock(3_600).unwrap();
+    new.launch(1);
+    new.wait_ready(1);
+
+    let ask =
+        "token admin --scope admin --all-apps --cert certs/operator.pem --key certs/operator.key --json";
+    let token = crate::json(new.command(ask).env_remove("CARILLON_TOKEN").output().unwrap());
+    fs::write(new.dir.join("admin.token"), token["token"].as_str().unwrap()).unwrap();
+    eventually("it has expired", || new.count(brief, "expired") == 1);
+    assert_eq!(new.count(lasting, "pending"), 1);
+}

@@ -1,0 +1,75 @@
+//! How the cluster of a caller stands to that of the node it calls.
+
+use cluster_proto::raft_rpc::{ClusterId, Lineage};
+
+const UNNAMED: Lineage = Lineage::founded(ClusterId::UNNAMED);
+
+/// What the caller's cluster is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Kinship {
+    /// This one, for all that is known.
+    Same,
+    /// Another.
+    Foreign,
+    /// One whose place this one has taken.
+    Earlier,
+    /// One that has taken the place of this one.
+    Later,
+}
+
+impl Kinship {
+    /// `own` is absent while this node has no data, `theirs` where the caller does not say.
+    pub(super) fn of(own: Option<Lineage>, theirs: Option<Lineage>) -> Self {
+        let (Some(own), theirs) = (own, theirs.unwrap_or(UNNAMED)) else { return Self::Same };
+        // Members of a founded cluster learn its id one after the other; an heir has had one from its beginning.
+        let may_learn = (own == UNNAMED || theirs == UNNAMED) && !own.is_heir() && !theirs.is_heir();
+        if own == theirs || may_learn {
+            Self::Same
+        } else if own.supersedes(theirs) {
+            Self::Earlier
+        } else if theirs.supersedes(own) {
+            Self::Later
+        } else {
+            Self::Foreign
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn cluster(origin: u64, id: u64) -> Option<Lineage> {
+        Some(Lineage { origin: ClusterId(origin), id: ClusterId(id) })
+    }
+
+    #[test]
+    fn of_two_clusters_with_one_origin_the_later_one_stays() {
+        for (earlier, later) in [(cluster(5, 5), cluster(5, 8)), (cluster(5, 8), cluster(5, 9))] {
+            assert_eq!(Kinship::of(later, earlier), Kinship::Earlier);
+            assert_eq!(Kinship::of(earlier, later), Kinship::Later);
+            assert_eq!(Kinship::of(later, later), Kinship::Same);
+        }
+    }
+
+    #[test]
+    fn a_cluster_of_another_origin_fences_nobody() {
+        assert_eq!(Kinship::of(cluster(5, 5), cluster(6, 9)), Kinship::Foreign);
+        assert_eq!(Kinship::of(cluster(6, 9), cluster(5, 5)), Kinship::Foreign);
+        assert_eq!(Kinship::of(cluster(5, 5), cluster(6, 6)), Kinship::Foreign);
+    }
+
+    #[test]
+    fn who_has_no_id_belongs_to_any_founded_cluster_and_to_no_heir() {
+        assert_eq!(Kinship::of(cluster(5, 5), None), Kinship::Same);
+        assert_eq!(Kinship::of(cluster(0, 0), cluster(5, 5)), Kinship::Same);
+        assert_eq!(Kinship::of(cluster(5, 8), None), Kinship::Foreign);
+        assert_eq!(Kinship::of(cluster(0, 8), None), Kinship::Earlier);
+        assert_eq!(Kinship::of(cluster(0, 0), cluster(0, 8)), Kinship::Later);
+    }
+
+    #[test]
+    fn an_empty_node_listens_to_an_heir() {
+        assert_eq!(Kinship::of(None, cluster(5, 8)), Kinship::Same);
+    }
+}

@@ -1,0 +1,349 @@
+//! A backup: every row of the tables at one position, as a stream of bytes that is written and read in one pass.
+//!
+//! ```text
+//! "carillon backup\n", u32 format
+//! gzip of:  u32 length, Summary (postcard)
+//!           per row: u32 length of the key, u32 length of the value, key, value
+//!           eight zero bytes, then XXH3-128 of all that is before them and of them
+//! ```
+//!
+//! Numbers are big-endian. Rows mean what the level in the summary says, and no file of RocksDB is in it: a release that
+//! knows the level restores it.
+
+use std::{
+    fmt,
+    io::{self, BufRead as _, BufReader, Read, Write},
+};
+
+use cluster_proto::{Level, NodeId, PushId, codec::decode_value, link::NodeAddresses, raft_rpc::ClusterId};
+use flate2::{Compression, bufread::GzDecoder, write::GzEncoder};
+use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::Xxh3;
+
+use crate::{Tables, tables::StoreError, type_config::StoredMembership};
+
+const MAGIC: &[u8; 16] = b"carillon backup\n";
+/// Raised when [`Summary`] or the framing changes; every earlier one is read for good.
+const FORMAT: u32 = 1;
+/// Rows are hashed and compressed in pieces of about this size.
+const PIECE_LEN: usize = 64 * 1024;
+
+/// What a backup holds.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Summary {
+    /// Of its tables.
+    pub level: u32,
+    /// The program that took it.
+    pub version: String,
+    /// The origin of its cluster, which stays through restores.
+    pub cluster: ClusterId,
+    /// Milliseconds since the epoch.
+    pub taken_at_ms: u64,
+    /// Its last log entry.
+    pub index: u64,
+    /// The last push that was accepted.
+    pub last_push: PushId,
+    /// Registered terminals.
+    pub terminals: u64,
+    /// The voters of its cluster, by id.
+    pub voters: Vec<(NodeId, NodeAddresses)>,
+}
+
+/// Why a backup is of no use. Each follows the name of the file, and says what to do.
+#[derive(Debug, thiserror::Error)]
+pub enum BackupError {
+    /// Some other file.
+    #[error("is no backup: name a file that `carillon backup` wrote")]
+    Foreign,
+    /// Of a later release.
+    #[error(
+        "is newer than this program: it has format {0}, and this carillon reads up to {FORMAT}; use the release that took \
+         it, or a later one"
+    )]
+    NewerFormat(u32),
+    /// Of a later release, in a format that this one knows.
+    #[error(
+        "is newer than this program: carillon {version} took it at level {level}, and this one knows levels up to {}; use \
+         that release, or a later one",
+        Level::NEWEST
+    )]
+    NewerLevel {
+        /// Of its tables.
+        level: u32,
+        /// The program that took it.
+        version: String,
+    },
+    /// Not the bytes that were written.
+    #[error("is cut off or damaged ({0}): copy it again from where it was written, or use another backup")]
+    Broken(String),
+    /// Whatever it comes from fails.
+    #[error("cannot be read: {0}")]
+    Io(io::Error),
+}
+
+impl From<io::Error> for BackupError {
+    fn from(error: io::Error) -> Self {
+        match error.kind() {
+            io::ErrorKind::UnexpectedEof => Self::Broken("it ends too early".to_owned()),
+            io::ErrorKind::InvalidData | io::ErrorKind::InvalidInput => Self::Broken(error.to_string()),
+            _ => Self::Io(error),
+        }
+    }
+}
+
+impl From<StoreError> for io::Error {
+    fn from(error: StoreError) -> Self {
+        Self::other(error)
+    }
+}
+
+impl Tables {
+    /// Writes a backup of the tables as they are now. Blocks for as long as `out` does, and holds up nobody else.
+    pub fn back_up(&self, version: &str, wall_ms: u64, out: impl Write) -> io::Result<Summary> {
+        let partition = self.partition();
+        self.export(|tables| {
+            let membership = tables.membership.as_deref().map(decode_value::<StoredMembership>);
+            let summary = Summary {
+                level: tables.level,
+                version: version.to_owned(),
+                cluster: tables.origin,
+                taken_at_ms: wall_ms,
+                index: tables.head.index,
+                last_push: PushId::new(partition, tables.head.last_push),
+                terminals: tables.terminals,
+                voters: voters(&membership.transpose().map_err(io::Error::other)?.unwrap_or_default()),
+            };
+            let mut writer = Writer::new(out, &summary)?;
+            tables.rows(|key, value| writer.row(key, value))?;
+            writer.finish().map(|()| summary)
+        })
+    }
+}
+
+pub(crate) fn voters(stored: &StoredMembership) -> Vec<(NodeId, NodeAddresses)> {
+    let members = stored.membership();
+    members.voter_ids().filter_map(|id| Some((NodeId(id), members.get_node(&id)?.clone()))).collect()
+}
+
+struct Writer<W: Write> {
+    out: GzEncoder<W>,
+    piece: Vec<u8>,
+    hash: Xxh3,
+}
+
+impl<W: Write> Writer<W> {
+    fn new(mut out: W, summary: &Summary) -> io::Result<Self> {
+        out.write_all(MAGIC)?;
+        out.write_all(&FORMAT.to_be_bytes())?;
+        let summary = postcard::to_stdvec(summary).map_err(io::Error::other)?;
+        let piece = [&length(&summary)?[..], &summary].concat();
+        Ok(Self { out: GzEncoder::new(out, Compression::fast()), piece, hash: Xxh3::new() })
+    }
+
+    fn row(&mut self, key: &[u8], value: &[u8]) -> io::Result<()> {
+        for part in [&length(key)?[..], &length(value)?, key, value] {
+            self.piece.extend_from_slice(part);
+        }
+        if self.piece.len() >= PIECE_LEN { self.write_piece() } else { Ok(()) }
+    }
+
+    fn write_piece(&mut self) -> io::Result<()> {
+        self.hash.update(&self.piece);
+        self.out.write_all(&self.piece)?;
+        self.piece.clear();
+        Ok(())
+    }
+
+    fn finish(mut self) -> io::Result<()> {
+        self.row(&[], &[])?;
+        self.write_piece()?;
+        self.out.write_all(&self.hash.digest128().to_be_bytes())?;
+        self.out.finish()?.flush()
+    }
+}
+
+fn length(bytes: &[u8]) -> io::Result<[u8; 4]> {
+    u32::try_from(bytes.len()).map(u32::to_be_bytes).map_err(io::Error::other)
+}
+
+/// A backup that is being read. Nothing of it is certain until it has been read to its end.
+pub struct Backup<R> {
+    summary: Summary,
+    body: Body<R>,
+}
+
+struct Body<R> {
+    input: BufReader<GzDecoder<BufReader<R>>>,
+    hash: Xxh3,
+}
+
+impl<R: Read> Backup<R> {
+    /// Reads its beginning.
+    pub fn open(input: R) -> Result<Self, BackupError> {
+        let mut input = BufReader::with_capacity(PIECE_LEN, input);
+        let mut magic = Vec::new();
+        input.by_ref().take(MAGIC.len() as u64).read_to_end(&mut magic)?;
+        if !MAGIC.starts_with(&magic) {
+            return Err(BackupError::Foreign);
+        }
+        match u32::from_be_bytes(array(&mut input)?) {
+            FORMAT => {}
+            0 => return Err(BackupError::Foreign),
+            newer => return Err(BackupError::NewerFormat(newer)),
+        }
+        let input = BufReader::with_capacity(PIECE_LEN, GzDecoder::new(input));
+        let (mut body, mut bytes) = (Body { input, hash: Xxh3::new() }, Vec::new());
+        let len = body.length()?;
+        body.fill(&mut bytes, len)?;
+        let summary: Summary =
+            decode_value(&bytes).map_err(|error| BackupError::Broken(error.to_string()))?;
+        if summary.level > Level::NEWEST.number() {
+            return Err(BackupError::NewerLevel { level: summary.level, version: summary.version });
+        }
+        Ok(Self { summary, body })
+    }
+
+    /// What it says of itself.
+    pub fn summary(&self) -> &Summary {
+        &self.summary
+    }
+
+    /// Reads the rest; answers its digest if that is right.
+    pub fn verify(self) -> Result<u128, BackupError> {
+        self.rows(|_, _| Ok(()))
+    }
+
+    /// The same, and shows every key and value on the way.
+    pub(crate) fn rows<E: From<BackupError>>(
+        mut self,
+        mut visit: impl FnMut(&[u8], &[u8]) -> Result<(), E>,
+    ) -> Result<u128, E> {
+        let (mut key, mut value) = (Vec::new(), Vec::new());
+        while self.body.row(&mut key, &mut value).map_err(BackupError::from)? {
+            visit(&key, &value)?;
+        }
+        Ok(self.body.finish()?)
+    }
+}
+
+impl<R> fmt::Debug for Backup<R> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Backup").field("summary", &self.summary).finish_non_exhaustive()
+    }
+}
+
+impl<R: Read> Body<R> {
+    /// Whether there was another.
+    fn row(&mut self, key: &mut Vec<u8>, value: &mut Vec<u8>) -> io::Result<bool> {
+        let (key_len, value_len) = (self.length()?, self.length()?);
+        self.fill(key, key_len)?;
+        self.fill(value, value_len)?;
+        Ok(key_len > 0)
+    }
+
+    fn length(&mut self) -> io::Result<usize> {
+        let bytes = array(&mut self.input)?;
+        self.hash.update(&bytes);
+        Ok(u32::from_be_bytes(bytes) as usize)
+    }
+
+    /// Grows with what is there, not with what a damaged length says.
+    fn fill(&mut self, bytes: &mut Vec<u8>, len: usize) -> io::Result<()> {
+        bytes.clear();
+        while bytes.len() < len {
+            let had = bytes.len();
+            bytes.resize(len.min(had + PIECE_LEN), 0);
+            self.input.read_exact(&mut bytes[had..])?;
+        }
+        self.hash.update(bytes);
+        Ok(())
+    }
+
+    fn finish(mut self) -> Result<u128, BackupError> {
+        let digest = u128::from_be_bytes(array(&mut self.input)?);
+        if digest != self.hash.digest128() {
+            return Err(BackupError::Broken("its digest is not that of its contents".to_owned()));
+        }
+        // Only at their ends do compression and encryption make their last checks.
+        if !self.input.fill_buf()?.is_empty() || !self.input.get_mut().get_mut().fill_buf()?.is_empty() {
+            return Err(BackupError::Broken("something follows its end".to_owned()));
+        }
+        Ok(digest)
+    }
+}
+
+fn array<const N: usize>(input: &mut impl Read) -> io::Result<[u8; N]> {
+    let mut bytes = [0; N];
+    input.read_exact(&mut bytes).map(|()| bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn written(level: u32) -> Vec<u8> {
+        let summary = Summary {
+            level,
+            version: "9.9.9".to_owned(),
+            cluster: ClusterId(5),
+            taken_at_ms: 6,
+            index: 7,
+            last_push: PushId(8),
+            terminals: 9,
+            voters: Vec::new(),
+        };
+        let mut bytes = Vec::new();
+        let mut writer = Writer::new(&mut bytes, &summary).expect("begin");
+        writer.row(b"mark", b"").expect("row");
+        writer.row(b"long", &[7; PIECE_LEN + 1]).expect("row");
+        writer.finish().expect("finish");
+        bytes
+    }
+
+    fn rows(bytes: &[u8]) -> Result<Vec<(Vec<u8>, Vec<u8>)>, BackupError> {
+        let mut rows = Vec::new();
+        Backup::open(bytes)?.rows(|key, value| {
+            rows.push((key.to_vec(), value.to_vec()));
+            Ok::<_, BackupError>(())
+        })?;
+        Ok(rows)
+    }
+
+    #[test]
+    fn rows_are_read_as_they_were_written() {
+        let expected = [(b"mark".to_vec(), Vec::new()), (b"long".to_vec(), vec![7; PIECE_LEN + 1])];
+        assert_eq!(rows(&written(7)).expect("read"), expected);
+    }
+
+    #[test]
+    fn a_backup_that_is_cut_off_anywhere_or_goes_on_is_refused() {
+        let bytes = written(7);
+        for len in 0..bytes.len() {
+            assert!(matches!(rows(&bytes[..len]), Err(BackupError::Broken(_))), "{len}");
+        }
+        assert!(matches!(rows(&[&bytes[..], b"\n"].concat()), Err(BackupError::Broken(_))));
+    }
+
+    #[test]
+    fn a_changed_row_is_found_by_the_digest_although_it_was_compressed_anew() {
+        let bytes = written(7);
+        let (head, compressed) = bytes.split_at(MAGIC.len() + 4);
+        let mut body = Vec::new();
+        GzDecoder::new(compressed).read_to_end(&mut body).expect("gzip");
+        body[1_000] ^= 1;
+        let mut changed = GzEncoder::new(head.to_vec(), Compression::fast());
+        changed.write_all(&body).expect("gzip");
+        let error = rows(&changed.finish().expect("gzip")).expect_err("changed");
+        assert!(error.to_string().contains("its digest"), "{error}");
+    }
+
+    #[test]
+    fn a_backup_of_a_later_release_says_which_to_use() {
+        let error = rows(&written(Level::NEWEST.number() + 1)).expect_err("newer level");
+        assert!(error.to_string().contains("carillon 9.9.9 took it"), "{error}");
+        let mut bytes = written(7);
+        bytes[MAGIC.len() + 3] = 2;
+        assert!(matches!(rows(&bytes), Err(BackupError::NewerFormat(2))));
+        assert!(matches!(rows(b"PK\x03\x04"), Err(BackupError::Foreign)));
+    }
+}

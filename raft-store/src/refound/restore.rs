@@ -1,0 +1,93 @@
+//! Fills a data directory from a backup.
+
+use std::{
+    fs::{self, File},
+    io::{self, Read},
+    path::Path,
+};
+
+use cluster_proto::{NodeId, raft_rpc::ClusterId};
+
+use super::{RefoundError, Survivor, act, begin_anew, lock, storage, unmark};
+use crate::{
+    Options,
+    backup::Backup,
+    databases::Databases,
+    open::{self, DataDir, FENCED, RECOVERING, RESTORING, failed},
+    snapshot::sync_dir,
+    tables::Import,
+};
+
+/// All that a node stores, but its lock.
+const STORED: [&str; 7] = ["VERSION", "NODE", "IDENTITY", "DIFFERS", "log", "tables", "snapshots"];
+
+/// Makes the node of `options` the only member of a new cluster that has what the backup has. Its data directory must hold no
+/// data, and holds none after a failure.
+pub fn restore(options: &Options, backup: Backup<impl Read>) -> Result<(), RefoundError> {
+    let (root, lock) = (&options.data_dir, lock(options)?);
+    let shared = || lock.try_clone().map_err(failed(root, "lock it"));
+    if !root.join(RESTORING).exists() {
+        check_empty(options, shared()?, backup.summary().cluster)?;
+    }
+    open::write(root, RESTORING, 0)?;
+    clear(root).map_err(failed(root, "empty it"))?;
+    let filled = fill(options, shared()?, backup);
+    // If this fails too, the mark stays and says what to do.
+    if filled.is_err() && clear(root).is_ok() {
+        let _ = fs::remove_file(root.join(RESTORING));
+    }
+    filled
+}
+
+/// A node that was started and never joined anything has left nothing to keep.
+fn check_empty(options: &Options, lock: File, backup: ClusterId) -> Result<(), RefoundError> {
+    let dir = options.data_dir.clone();
+    if !STORED.iter().chain(&[FENCED, RECOVERING]).any(|name| dir.join(name).exists()) {
+        return Ok(());
+    }
+    let (Ok(Some(node)), Ok(Some(_))) = (open::read(&dir, "NODE"), open::read(&dir, "VERSION")) else {
+        return Err(RefoundError::Occupied(dir));
+    };
+    let survivor = Survivor::locked(Options { node: NodeId(node), ..options.clone() }, lock);
+    match survivor.map(|survivor| survivor.left().cluster) {
+        Err(RefoundError::Empty(_)) => Ok(()),
+        Ok(found) if found != backup => Err(RefoundError::OtherCluster { dir, found, backup }),
+        Ok(_) | Err(_) => Err(RefoundError::Occupied(dir)),
+    }
+}
+
+fn fill(options: &Options, lock: File, backup: Backup<impl Read>) -> Result<(), RefoundError> {
+    let dir = DataDir::locked(&options.data_dir, options.node, lock)?;
+    let mut import = Import::new(&dir.path("tables")).map_err(storage)?;
+    let act =
+        act(options, "cluster.restore", format!("from a backup of log index {}", backup.summary().index));
+    backup.rows(|key, value| import.put(key, value).map_err(RefoundError::from))?;
+    import.finish()?;
+    begin_anew(options, &mut Databases::open(&dir, options.of_tables())?, act)?;
+    unmark(&dir, RESTORING)
+}
+
+fn clear(root: &Path) -> io::Result<()> {
+    for path in STORED.map(|name| root.join(name)) {
+        match fs::metadata(&path) {
+            // It may be a link to another disk, and stays one.
+            Ok(found) if found.is_dir() => clear_dir(&path)?,
+            Ok(_) => fs::remove_file(&path)?,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            Err(error) => return Err(error),
+        }
+    }
+    sync_dir(root)
+}
+
+fn clear_dir(dir: &Path) -> io::Result<()> {
+    for entry in fs::read_dir(dir)? {
+        let entry = entry?;
+        if entry.file_type()?.is_dir() {
+            fs::remove_dir_all(entry.path())
+        } else {
+            fs::remove_file(entry.path())
+        }?;
+    }
+    if dir.is_symlink() { sync_dir(dir) } else { fs::remove_dir(dir) }
+}

@@ -1,0 +1,99 @@
+//! All rows of the tables, out and in again, whatever the database makes of them on disk.
+
+use std::path::Path;
+
+use cluster_proto::{
+    Level,
+    raft_rpc::ClusterId,
+    rows::{AppCount, Head},
+};
+use rocksdb::WriteBatch;
+
+use super::{
+    Tables,
+    storage::{
+        db::{Db, Read as _, Snapshot, read},
+        error::{OpenError, StoreError},
+        keys::{self, Family},
+        value::Stored as _,
+    },
+};
+
+/// Bytes of rows that are written together.
+const BATCH_LEN: usize = 4 * 1024 * 1024;
+
+/// The tables at one position, whatever is applied later.
+pub(crate) struct Export<'a> {
+    snapshot: &'a Snapshot<'a>,
+    pub(crate) head: Head,
+    pub(crate) level: u32,
+    pub(crate) origin: ClusterId,
+    /// Raft's.
+    pub(crate) membership: Option<Vec<u8>>,
+    /// Registered ones, of all apps.
+    pub(crate) terminals: u64,
+}
+
+impl Tables {
+    /// Commits do not wait for it. The database keeps what they replace until it returns.
+    pub(crate) fn export<T, E: From<StoreError>>(
+        &self,
+        take: impl FnOnce(&Export<'_>) -> Result<T, E>,
+    ) -> Result<T, E> {
+        self.scan_all(|snapshot| take(&Export::of(snapshot)?))
+    }
+}
+
+impl<'a> Export<'a> {
+    fn of(snapshot: &'a Snapshot<'a>) -> Result<Self, StoreError> {
+        let mut terminals = 0;
+        snapshot.scan_prefix(&keys::app_counts(), &mut |key, bytes| {
+            terminals += AppCount::decode(key, bytes)?.terminals;
+            Ok(true)
+        })?;
+        let origin = read(snapshot, &keys::origin())?.or(read(snapshot, &keys::cluster_id())?);
+        Ok(Self {
+            snapshot,
+            head: read(snapshot, &keys::head())?.unwrap_or_default(),
+            level: read(snapshot, &keys::format())?.unwrap_or(Level::FIRST.number()),
+            origin: origin.unwrap_or(ClusterId::UNNAMED),
+            membership: snapshot.get(&keys::membership())?,
+            terminals,
+        })
+    }
+
+    /// Every key and value, in the order of the keys.
+    pub(crate) fn rows<E: From<StoreError>>(
+        &self,
+        visit: impl FnMut(&[u8], &[u8]) -> Result<(), E>,
+    ) -> Result<(), E> {
+        self.snapshot.try_for_each(visit)
+    }
+}
+
+/// New tables that are being filled with the rows of an [`Export`].
+pub(crate) struct Import {
+    db: Db,
+    batch: WriteBatch,
+}
+
+impl Import {
+    /// There must be none under `path`.
+    pub(crate) fn new(path: &Path) -> Result<Self, OpenError> {
+        Ok(Self { db: Db::open_current(path)?, batch: WriteBatch::default() })
+    }
+
+    pub(crate) fn put(&mut self, key: &[u8], value: &[u8]) -> Result<(), StoreError> {
+        self.batch.put_cf(self.db.family(Family::of(key))?, key, value);
+        if self.batch.size_in_bytes() >= BATCH_LEN {
+            self.db.write(std::mem::take(&mut self.batch))?;
+        }
+        Ok(())
+    }
+
+    /// Durable and closed when it returns.
+    pub(crate) fn finish(self) -> Result<(), StoreError> {
+        self.db.write(self.batch)?;
+        self.db.flush()
+    }
+}
