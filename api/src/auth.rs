@@ -175,6 +175,15 @@ impl Gate {
         operator_until_s(headers, extensions).filter(|until_s| self.now_ms() / 1_000 <= *until_s)
     }
 
+    /// Whether a control node calls, with a certificate that has not ended.
+    pub(crate) fn is_control_node(&self, extensions: &Extensions) -> bool {
+        let chain = extensions.get::<TlsConnectInfo<TcpConnectInfo>>().and_then(TlsConnectInfo::peer_certs);
+        chain.as_ref().and_then(|chain| chain.first()).is_some_and(|own| {
+            matches!(Peer::from_certificate(own), Ok(Peer::Node(Identity { roles, .. })) if roles.control)
+                && Shown::of(own).is_some_and(|shown| self.now_ms() / 1_000 <= shown.until_s)
+        })
+    }
+
     /// The caller of a raw request, whatever it may do.
     pub(crate) fn caller(&self, headers: &HeaderMap, extensions: &Extensions) -> Result<Caller, Status> {
         let arrival = Arrival::of(headers, extensions);

@@ -31,7 +31,7 @@ pub use self::{
     forward::{CONTROL_API, LOCAL_HEADER, answering::first_to_answer},
     json::from_json,
     server::{Options, Role, Server},
-    services::cluster::founding::found_alone,
+    services::{cluster::founding::found_alone, diagnosis},
     tls::{CertificateFiles, NODE_NAME},
     webhook::WebhookOptions,
 };

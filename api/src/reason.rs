@@ -133,6 +133,8 @@ reasons! {
         RateExceeded = "RATE_EXCEEDED",
         /// The log is behind.
         TooManyCalls = "TOO_MANY_CALLS",
+        /// A node serves no more of them at a time.
+        TooManyTraces = "TOO_MANY_TRACES",
         /// Refused before the log blocks.
         DiskFull = "DISK_FULL",
     }

@@ -706,6 +706,13 @@ pub enum Deliver {
     Behind(TerminalSet),
     /// As Push, with what the edge needs to measure it. From [`Level::SETTINGS`] on.
     Timed(PushDelivery, Timing),
+    /// Before a frame that names a wave of a push which somebody follows. From [`Level::SETTINGS`] on.
+    Wave {
+        /// The id in that frame.
+        wave: PushId,
+        /// The push.
+        of: PushId,
+    },
 }
 
 /// Where the way of a push began.

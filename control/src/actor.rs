@@ -12,12 +12,12 @@ use std::{
 };
 
 use cluster_proto::{
-    NodeId,
+    Level, NodeId,
     limits::PROPOSAL_BATCH_LEN_MAX,
     link::{EdgeControl, Hello},
 };
 use futures_util::{FutureExt, StreamExt, stream::FuturesUnordered};
-use net::tokens::Keyring;
+use net::{taps::Taps, tokens::Keyring};
 use raft_store::{
     Applied, Command, CommandBody, ControlGroup, Effect, LED_WITHIN, Leadership, ProposeError,
     alarm::{Alarm, Say},
@@ -31,6 +31,7 @@ use tokio::{
 use crate::{
     leader::{Action, Event, Leader, LinkId, Now, Question, Settings, TICK_MS, Token},
     queues::LinkSender,
+    tapped::Tapped,
 };
 
 /// Heartbeats waiting for the leader. When full, readers of control streams wait.
@@ -71,6 +72,7 @@ pub(crate) struct ActorHandle {
     /// heartbeat would be answered too late, and its edge would give up the link and begin again.
     pub(crate) work: mpsc::Sender<Event>,
     pub(crate) questions: mpsc::Sender<Question>,
+    pub(crate) taps: Taps,
 }
 
 impl ActorHandle {
@@ -101,6 +103,7 @@ pub(crate) struct Actor {
     leadership: watch::Receiver<Leadership>,
     /// Verifies the API's callers; follows the tables on every member.
     keyring: Keyring,
+    taps: Taps,
     leading: Option<Leading>,
     /// By the clock that counts while the machine sleeps: what a majority answered before is old after it.
     started_ms: u64,
@@ -117,7 +120,8 @@ pub(crate) struct Actor {
 struct Leading {
     term: u64,
     leader: Leader,
-    links: BTreeMap<LinkId, LinkSender>,
+    /// Each with its edge.
+    links: BTreeMap<LinkId, (NodeId, LinkSender)>,
     proposals: Proposals,
 }
 
@@ -134,6 +138,7 @@ impl Actor {
         let (work_tx, work) = mpsc::channel(WORK_MAX);
         let (questions_tx, questions) = mpsc::channel(QUESTIONS_MAX);
         let (leadership, started_ms) = (group.leadership(), group.boot_ms());
+        let taps = Taps::default();
         let actor = Self {
             me,
             group,
@@ -145,6 +150,7 @@ impl Actor {
             questions,
             leadership,
             keyring,
+            taps: taps.clone(),
             leading: None,
             started_ms,
             looked: Instant::now(),
@@ -158,6 +164,7 @@ impl Actor {
             heartbeats: heartbeats_tx,
             work: work_tx,
             questions: questions_tx,
+            taps,
         };
         (actor, handle)
     }
@@ -337,7 +344,7 @@ impl Actor {
                 // Dropping the sender closes the connection; the edge tries elsewhere.
                 let Some(leading) = &mut self.leading else { return };
                 let caller = sender.caller;
-                leading.links.insert(link, sender);
+                leading.links.insert(link, (hello.edge, sender));
                 self.handle(Event::Opened(link, caller, hello));
             }
         }
@@ -370,6 +377,9 @@ impl Actor {
             if let Event::LinkClosed(link) = event {
                 leading.links.remove(&link);
             }
+            if self.taps.is_any() {
+                leading.tap_event(&Tapped { taps: &self.taps, tables: self.group.tables() }, &event);
+            }
             leading.leader.handle(now, event);
         }
     }
@@ -388,7 +398,11 @@ impl Actor {
     fn carry_out(&mut self) {
         let Some(leading) = &mut self.leading else { return };
         let mut batch = Batch::default();
+        let tapped = self.taps.is_any().then(|| Tapped { taps: &self.taps, tables: self.group.tables() });
         for action in leading.leader.take_actions() {
+            if let Some(tapped) = &tapped {
+                leading.tap_action(tapped, &action);
+            }
             let Action::Propose(token, command) = action else {
                 leading.send(action);
                 continue;
@@ -500,9 +514,35 @@ impl Leading {
         }
     }
 
+    fn tap_event(&self, tapped: &Tapped<'_>, event: &Event) {
+        match event {
+            Event::Accepted(push) => tapped.accepted(push),
+            Event::Session(link, request) if let Some((edge, _)) = self.links.get(link) => {
+                tapped.asked(*edge, &request.body);
+            }
+            _ => {}
+        }
+    }
+
+    fn tap_action(&self, tapped: &Tapped<'_>, action: &Action) {
+        match action {
+            Action::Control(link, frame) if let Some((edge, _)) = self.links.get(link) => {
+                tapped.ordered(*edge, frame);
+            }
+            Action::Deliver(link, frame) if let Some((edge, sender)) = self.links.get(link) => {
+                let waves = tapped.delivered(*edge, frame);
+                for wave in waves.into_iter().filter(|_| sender.caller.level >= Level::SETTINGS) {
+                    // Where it finds no room the frame itself finds none, and the link is closed.
+                    let _ = sender.deliver.try_send(wave);
+                }
+            }
+            _ => {}
+        }
+    }
+
     /// True also for a link that is gone already: there is nothing to close.
     fn with(&self, link: LinkId, send: impl FnOnce(&LinkSender) -> bool) -> bool {
-        self.links.get(&link).is_none_or(send)
+        self.links.get(&link).is_none_or(|(_, sender)| send(sender))
     }
 }
 

@@ -1,7 +1,7 @@
 //! What the API asks of the control role on this node.
 
 use cluster_proto::{AppId, NodeId, PushId, TerminalId, TerminalSet, audit::Act, link::UnbindReason};
-use net::tokens::Keyring;
+use net::{taps::Taps, tokens::Keyring};
 use raft_store::{Applied, ControlGroup, Effect, Leadership, ProposeError};
 use tokio::sync::{mpsc, oneshot, watch};
 
@@ -42,6 +42,11 @@ impl ControlHandle {
     /// The replicated group.
     pub fn group(&self) -> &ControlGroup {
         &self.group
+    }
+
+    /// Who follows terminals and pushes through the leader; an edge of the same node is given these.
+    pub fn taps(&self) -> Taps {
+        self.actor.taps.clone()
     }
 
     pub(crate) fn actor(&self) -> &ActorHandle {

@@ -18,6 +18,7 @@ mod leadership;
 mod link;
 mod queues;
 pub mod raft;
+mod tapped;
 
 pub use self::{
     answers::{EdgeInfo, Holding, Load},

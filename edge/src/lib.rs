@@ -35,7 +35,7 @@ use std::{net::SocketAddr, sync::Arc, thread, time::Duration};
 use anyhow::Result;
 use cluster_proto::{NodeId, link::NodeAddresses};
 use fabric_core::mqtt::SessionConfig;
-use net::{level::ToldLevel, link::Dialler, tokens::Keyring};
+use net::{level::ToldLevel, link::Dialler, taps::Taps, tokens::Keyring};
 use tokio::{
     runtime::Handle,
     sync::{mpsc, oneshot, watch},
@@ -133,6 +133,8 @@ pub struct EdgeOptions {
     pub limits: Limits,
     /// Follows what the leader tells.
     pub level: ToldLevel,
+    /// Who follows terminals and pushes.
+    pub taps: Taps,
 }
 
 /// Whether terminals can connect, and pushes reach them; or why not.
@@ -170,8 +172,10 @@ pub async fn start(
     metrics::describe();
     let shards = shard_count(options.shards);
     let Open { by_shard, addresses: listeners } = options.listeners.open(shards)?;
-    let shared =
-        Arc::new(EdgeShared::new(options.node, options.anonymous, keyring, options.limits.clone(), shards));
+    let mut shared =
+        EdgeShared::new(options.node, options.anonymous, keyring, options.limits.clone(), shards);
+    shared.taps = options.taps;
+    let shared = Arc::new(shared);
     let (inboxes, receivers): (Vec<_>, Vec<_>) = (0..shards).map(|_| mpsc::channel(INBOX_MAX)).unzip();
     let (hub_inbox, from_shards) = mpsc::channel(HUB_INBOX_MAX);
     let mut threads = Vec::new();
@@ -224,6 +228,12 @@ impl EdgeHandle {
     /// The edge in numbers.
     pub fn stats(&self) -> EdgeStats {
         EdgeStats { connections: self.shared.connections(), bound: self.shared.bound() }
+    }
+
+    /// Tells, whenever it is called, how many connections are open and how many may be.
+    pub fn occupancy(&self) -> impl Fn() -> (usize, usize) + Send + Sync + use<> {
+        let shared = Arc::clone(&self.shared);
+        move || (shared.connections(), shared.limits.connections_max)
     }
 
     /// Stops listening, tells every terminal that the edge goes down, has what they left committed, and ends the

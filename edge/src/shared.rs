@@ -11,7 +11,7 @@ use std::{
 use arc_swap::ArcSwap;
 use cluster_proto::{AppId, EdgeMs, Level, NodeId, limits::subscriptions_per_session_max, link::Stats};
 use fabric_core::mqtt::SessionConfig;
-use net::tokens::Keyring;
+use net::{taps::Taps, tokens::Keyring};
 
 use crate::{Limits, gate::Gate, interest::Interest, listener::Kind};
 
@@ -23,6 +23,7 @@ pub(crate) struct EdgeShared {
     pub(crate) session_config: Arc<SessionConfig>,
     pub(crate) limits: Limits,
     pub(crate) gate: Arc<Gate>,
+    pub(crate) taps: Taps,
     lease_until_ms: AtomicU64,
     forward_transient: AtomicBool,
     draining: AtomicBool,
@@ -102,6 +103,7 @@ impl EdgeShared {
             session_config: Arc::new(session_config),
             gate: Gate::new(limits.gate),
             limits,
+            taps: Taps::default(),
             lease_until_ms: AtomicU64::new(0),
             forward_transient: AtomicBool::new(false),
             draining: AtomicBool::new(false),

@@ -492,7 +492,7 @@ proptest! {
         let push = push.filter(|_| v5).map(PushId);
         let alias = alias.filter(|_| v5).map(|(number, known)| Alias { number, known });
         let delivery = Delivery {
-            message: outgoing, qos, packet_id, dup, expiry_s, retain, alias, push,
+            message: outgoing, qos, packet_id, dup, expiry_s, retain, alias, push, id: PushId(0),
             subscription_ids: subscription_ids.clone().into(),
         };
         let mut buffer = BytesMut::new();

@@ -1,8 +1,9 @@
 //! The certificate that nodes show each other, read again while the node runs.
 
-use std::fmt;
+use std::{fmt, slice, sync::Arc};
 
 use anyhow::Context as _;
+use arc_swap::ArcSwap;
 
 use crate::{
     Endpoint,
@@ -22,6 +23,20 @@ pub struct LinkTls {
     endpoint: Endpoint,
     paths: CertificatePaths,
     is_ours: Box<IsOurs>,
+    in_use: ArcSwap<InUse>,
+}
+
+struct InUse {
+    own: Validity,
+    authorities: Vec<Validity>,
+}
+
+impl InUse {
+    fn of(paths: &CertificatePaths, certificates: &Certificates) -> anyhow::Result<Self> {
+        let authority = |one| Validity::of(&paths.ca, slice::from_ref(one)).ok();
+        let authorities = certificates.ca.iter().filter_map(authority).collect();
+        Ok(Self { own: Validity::of(&paths.cert, &certificates.chain)?, authorities })
+    }
 }
 
 impl LinkTls {
@@ -33,12 +48,12 @@ impl LinkTls {
         certificates: &Certificates,
         is_ours: impl Fn(&Certificates) -> anyhow::Result<()> + Send + Sync + 'static,
     ) -> anyhow::Result<Self> {
-        let slot = Self { endpoint, paths, is_ours: Box::new(is_ours) };
-        let validity = Validity::of(&slot.paths.cert, &certificates.chain)?;
+        let in_use = ArcSwap::from_pointee(InUse::of(&paths, certificates)?);
+        let slot = Self { endpoint, paths, is_ours: Box::new(is_ours), in_use };
         if let Err(error) = Self::check(&slot.paths, certificates) {
             tracing::warn!(listener = LISTENER, "other nodes will refuse this one: {error:#}");
         }
-        tell(LISTENER, &[validity], now_s());
+        tell(LISTENER, &slot.in_use(), now_s());
         Ok(slot)
     }
 
@@ -59,11 +74,20 @@ impl Reload for LinkTls {
     fn reload(&self) -> anyhow::Result<()> {
         let certificates = Certificates::load(&self.paths)?;
         (self.is_ours)(&certificates)?;
-        let validity = Validity::of(&self.paths.cert, &certificates.chain)?;
+        let in_use = InUse::of(&self.paths, &certificates)?;
         Self::check(&self.paths, &certificates)?;
         self.endpoint.renew(&certificates).with_context(|| format!("use {}", self.paths.cert.display()))?;
-        tell(LISTENER, &[validity], now_s());
+        self.in_use.store(Arc::new(in_use));
+        tell(LISTENER, &self.in_use(), now_s());
         Ok(())
+    }
+
+    fn in_use(&self) -> Vec<Validity> {
+        vec![self.in_use.load().own.clone()]
+    }
+
+    fn authorities(&self) -> Vec<Validity> {
+        self.in_use.load().authorities.clone()
     }
 }
 

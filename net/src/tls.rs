@@ -43,6 +43,16 @@ pub trait Reload: fmt::Debug + Send + Sync {
 
     /// Reads everything again. What cannot be used changes nothing: the error says what and where.
     fn reload(&self) -> anyhow::Result<()>;
+
+    /// What is shown now, whatever lies in the files.
+    fn in_use(&self) -> Vec<Validity> {
+        Vec::new()
+    }
+
+    /// The authorities of the cluster that are trusted now, where they are this one's to read.
+    fn authorities(&self) -> Vec<Validity> {
+        Vec::new()
+    }
 }
 
 /// What was read from files.
@@ -60,6 +70,7 @@ type Load = dyn Fn() -> anyhow::Result<Loaded> + Send + Sync;
 pub struct TlsSlot {
     listener: &'static str,
     current: ArcSwap<ServerConfig>,
+    in_use: ArcSwap<Vec<Validity>>,
     load: Box<Load>,
 }
 
@@ -79,7 +90,8 @@ impl TlsSlot {
         }
         tell(listener, &loaded.certificates, now_s);
         let current = ArcSwap::from_pointee(loaded.config);
-        Ok(Arc::new(Self { listener, current, load: Box::new(load) }))
+        let in_use = ArcSwap::from_pointee(loaded.certificates);
+        Ok(Arc::new(Self { listener, current, in_use, load: Box::new(load) }))
     }
 
     /// For a connection that begins now.
@@ -94,6 +106,7 @@ impl TlsSlot {
         loaded.certificates.iter().try_for_each(|validity| validity.check(now_s))?;
         tell(self.listener, &loaded.certificates, now_s);
         self.current.store(Arc::new(loaded.config));
+        self.in_use.store(Arc::new(loaded.certificates));
         Ok(())
     }
 }
@@ -105,6 +118,10 @@ impl Reload for TlsSlot {
 
     fn reload(&self) -> anyhow::Result<()> {
         Self::reload(self)
+    }
+
+    fn in_use(&self) -> Vec<Validity> {
+        Vec::clone(&self.in_use.load())
     }
 }
 

@@ -10,6 +10,7 @@ mod certificates;
 mod cluster_settings;
 mod control_role;
 mod edge_role;
+mod machine;
 mod membership;
 mod monitoring;
 mod open_files;
@@ -36,6 +37,7 @@ pub use self::certificates::{check_certificates, open_keys};
 pub(crate) use self::{certificates::paths as certificate_paths, control_role::group_options};
 use self::{
     control_role::Control,
+    machine::ThisMachine,
     signals::{Stop, end_at_once},
 };
 use crate::{
@@ -184,11 +186,15 @@ impl Node {
         let handle = control.as_ref().map(|control| &control.handle);
         // Without a control role the API has no keys but those that the edge gets over its link.
         let edge_keyring = if roles.control { Keyring::default() } else { api_keyring.clone() };
-        let api = api_server::start(&mut base, mode, handle, api_keyring, level.clone()).await?;
+        let taps = handle.map(|control| control.taps()).unwrap_or_default();
+        let machine = ThisMachine::new(base.config.clone(), taps.clone());
+        let api =
+            api_server::start(&mut base, mode, handle, api_keyring, level.clone(), machine.clone()).await?;
         let edge = match roles.edge {
-            true => Some(edge_role::start(&mut base, handle, edge_keyring, level).await?),
+            true => Some(edge_role::start(&mut base, handle, edge_keyring, level, taps).await?),
             false => None,
         };
+        machine.started(base.tls.clone(), edge.as_ref());
         base.background.extend([
             tokio::spawn(renewal::follow(base.tls.clone(), hangup, files)),
             tokio::spawn(certificates::watch_refusals(base.endpoint.clone(), base.health.clone())),

@@ -7,6 +7,8 @@ pub(super) enum Kind {
     Local,
     /// The leader's view if there is a leader, else this node's.
     View,
+    /// Any control node answers, leader or not; an edge passes it on. May be made again.
+    Near,
     /// Changes nothing: may be made again.
     Read,
     /// May have been done when its answer is lost.
@@ -51,6 +53,15 @@ pub(super) fn method(path: &str) -> (&'static str, Kind) {
         ("/carillon.v1.Apps/GetWebhook", Kind::Read),
         ("/carillon.v1.Apps/RemoveWebhook", Kind::Write),
         ("/carillon.v1.Access/Audit", Kind::Read),
+        ("/carillon.v1.Diagnosis/Examine", Kind::Near),
+        ("/carillon.v1.Diagnosis/GetLogLevel", Kind::Near),
+        ("/carillon.v1.Diagnosis/SetLogLevel", Kind::Near),
+        ("/carillon.v1.Diagnosis/Trace", Kind::Near),
+        // Never passed on: they would come with this node's certificate, which is all that they ask for.
+        ("/carillon.v1.ThisNode/Report", Kind::Local),
+        ("/carillon.v1.ThisNode/Edges", Kind::Local),
+        ("/carillon.v1.ThisNode/Log", Kind::Local),
+        ("/carillon.v1.ThisNode/Follow", Kind::Local),
         // Repeatable until it has answered.
         ("/carillon.v1.Cluster/Init", Kind::Read),
         ("/carillon.v1.Cluster/Status", Kind::View),

@@ -176,7 +176,7 @@ impl Forward {
             return Err(send_on(remotes));
         }
         let local = parts.headers.contains_key(LOCAL_HEADER) || target == Target::Nowhere;
-        if kind == Kind::View && local && !matches!(target, Target::Any(_)) {
+        if (kind == Kind::Near || kind == Kind::View && local) && !matches!(target, Target::Any(_)) {
             return answer_here(inner, Request::from_parts(parts, body)).await;
         }
         let hops = hops(&parts.headers);

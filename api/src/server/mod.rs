@@ -10,7 +10,7 @@ use control::ControlHandle;
 use futures_util::FutureExt as _;
 use net::{
     level::ToldLevel,
-    tls::{Reload, TlsSlot},
+    tls::{Reload, TlsSlot, Validity},
     tokens::Keyring,
 };
 use raft_store::SystemClock;
@@ -29,7 +29,7 @@ use crate::{
         older::Older,
         target::{Remote, Target, follow},
     },
-    services::Services,
+    services::{Services, diagnosis},
     telemetry::Health,
     tls::CertificateFiles,
     webhook::{WebhookOptions, Webhooks},
@@ -48,6 +48,8 @@ pub struct Options {
     pub keyring: Keyring,
     /// What `grpc.health.v1` tells.
     pub health: Health,
+    /// What the node tells of itself.
+    pub machine: Arc<dyn diagnosis::Machine>,
     /// Who answers calls.
     pub role: Role,
 }
@@ -104,7 +106,9 @@ impl Server {
                 (None, Older::Told(level))
             }
         };
+        let this_node = diagnosis::ThisNode::new(options.machine, gate.clone(), options.health.clone());
         let bound = Bound {
+            diagnosis: diagnosis::routes(this_node, services.clone(), channels.clone(), &mut tasks),
             door: Door::new(listener, options.connections_max),
             tls: tls.as_ref().map(|tls| Arc::clone(&tls.slot)),
             forward: Forward::new(watched, channels, gate.clone(), older),
@@ -167,5 +171,9 @@ impl Reload for Certified {
         self.slot.reload()?;
         self.channels.renew(&tls);
         Ok(())
+    }
+
+    fn in_use(&self) -> Vec<Validity> {
+        self.slot.in_use()
     }
 }

@@ -47,6 +47,8 @@ pub(crate) struct Bound {
     pub(crate) forward: Forward,
     pub(crate) gate: Gate,
     pub(crate) health: Health,
+    /// The services of [`crate::diagnosis`].
+    pub(crate) diagnosis: Routes,
 }
 
 impl Bound {
@@ -62,7 +64,8 @@ impl Bound {
         let reflection = reflection_builder().build_v1().map_err(unusable)?;
         // What most tools speak still.
         let reflection_alpha = reflection_builder().build_v1alpha().map_err(unusable)?;
-        let mut routes = Routes::new(health).add_service(reflection).add_service(reflection_alpha);
+        let mut routes =
+            self.diagnosis.add_service(health).add_service(reflection).add_service(reflection_alpha);
         if let Some(services) = services {
             routes = routes
                 .add_service(PushesServer::new(services.clone()).max_decoding_message_size(REQUEST_LEN_MAX))

@@ -9,6 +9,7 @@ pub(crate) mod apps;
 mod audience;
 mod audit;
 pub(crate) mod cluster;
+pub mod diagnosis;
 pub(crate) mod pushes;
 mod terminals;
 pub(crate) mod validate;

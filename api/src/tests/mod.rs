@@ -129,8 +129,14 @@ impl Node {
             let channels = Channels::new(tls.as_ref());
             let (health, older) = (Health::new(&[]), Older::Told(ToldLevel::default()));
             let forward = Forward::new(watched, channels, gate.clone(), older);
-            let bound =
-                Bound { door: Door::new(listener, usize::MAX), tls: tls.map(slot), forward, gate, health };
+            let bound = Bound {
+                door: Door::new(listener, usize::MAX),
+                tls: tls.map(slot),
+                forward,
+                gate,
+                health,
+                diagnosis: Default::default(),
+            };
             bound.serve(Some(services), std::future::pending()).await.expect("serve");
         });
         Self { clock, metrics: recorder.handle(), address, target, _threads: threads, member }

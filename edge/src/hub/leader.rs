@@ -105,6 +105,7 @@ impl Hub {
             Deliver::Withdraw { push, targets } => self.deliver_withdraw(push, &targets),
             Deliver::Shared(delivery) => self.deliver_shared(delivery),
             Deliver::WithdrawShared(held) => self.withdraw_shared(held),
+            Deliver::Wave { wave, of } => self.shared.taps.wave(wave, of),
             Deliver::Behind(targets) => {
                 for (shard, part) in (0u16..).zip(self.bindings.split(&targets)) {
                     self.deliver(shard, ShardDelivery::Behind(part));

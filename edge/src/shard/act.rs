@@ -37,6 +37,9 @@ impl Shard {
         if actions.is_empty() {
             return;
         }
+        if self.is_tapped {
+            self.tap_actions(slot, actions);
+        }
         for action in actions.drain(..) {
             self.perform_one(slot, action);
         }

@@ -254,6 +254,9 @@ impl Shard {
             if dropped > 0 {
                 self.counters.dropped_slow.increment(dropped);
                 self.stats.publishes_dropped += dropped;
+                if self.is_tapped {
+                    self.tap_too_slow(slot, dropped);
+                }
             }
             messages = &messages[looked_at..];
         }

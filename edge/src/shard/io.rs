@@ -119,6 +119,9 @@ impl Shard {
         match codec::decode(buffer, connection.session.decode_version(), len_max) {
             Ok(Some(packet)) => {
                 self.stats.packets_received += 1;
+                if self.is_tapped {
+                    self.tap_packet(slot, &packet);
+                }
                 let mut is_answered = true;
                 if let Packet::Publish(publish) = &packet {
                     is_answered = publish.qos != Qos::AtMostOnce;
@@ -138,6 +141,9 @@ impl Shard {
             Err(malformed) => {
                 let peer = connection.socket.peer();
                 tracing::debug!(%peer, reason = %malformed.reason, "malformed packet: {malformed}");
+                if self.is_tapped {
+                    self.tap_malformed(slot, &malformed);
+                }
                 self.show_run();
                 self.with_session(slot, |session, _, out| session.handle_malformed(malformed, out));
                 false

@@ -10,6 +10,7 @@
 //! - [`fanout`]: deliveries and QoS 0 messages.
 //! - [`inbox`]: what the hub and other shards say.
 //! - [`meter`]: how fast terminals may publish.
+//! - [`tapped`]: what those are told who follow a terminal or a push.
 //! - [`run`]: the thread and its tasks.
 //! - [`opening`]: from TCP to the first byte of MQTT: [`proxy`], TLS, [`websocket`].
 //! - [`socket`]: what MQTT is spoken over.
@@ -27,6 +28,7 @@ mod proxy;
 mod ready;
 mod run;
 mod socket;
+mod tapped;
 #[cfg(test)]
 mod tests;
 mod websocket;
@@ -123,6 +125,9 @@ pub(crate) struct Shard {
     stats: Stats,
     rates: Rates,
     notices: Notices,
+    /// Somebody follows a terminal or a push, as of the beginning of this batch.
+    is_tapped: bool,
+    claimed: Option<tapped::Claimed>,
 }
 
 /// Another shard.
@@ -177,6 +182,8 @@ impl Shard {
             written: Written::new(),
             stats: Stats::default(),
             notices: Notices::default(),
+            is_tapped: false,
+            claimed: None,
         }
     }
 
@@ -239,6 +246,7 @@ impl Shard {
     /// Every batch of work begins with a look at the clock and ends with [`Shard::finish`].
     fn begin(&mut self) {
         self.now_ms = clock::now_ms();
+        self.is_tapped = self.shared.taps.is_any();
     }
 
     /// What a session may do now. Deliveries need the lease; without it they are queued.

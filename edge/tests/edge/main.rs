@@ -87,6 +87,7 @@ impl Fixture {
             anonymous: setting.anonymous,
             limits: setting.limits,
             level: Default::default(),
+            taps: Default::default(),
         };
         let edge = edge::start(options, endpoint, &Handle::current(), Arc::new(Keyring::default()))
             .await

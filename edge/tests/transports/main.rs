@@ -93,6 +93,7 @@ impl Fixture {
                 ..Limits::default()
             },
             level: Default::default(),
+            taps: Default::default(),
         };
         let endpoint = Endpoint::bind(localhost(), &own, &[]).expect("bind");
         let edge = edge::start(options, endpoint, &Handle::current(), Arc::new(Keyring::default()))

@@ -198,6 +198,8 @@ pub struct Delivery<M> {
     pub alias: Option<Alias>,
     /// To be told as the user property [`super::size::PUSH_PROPERTY`], for MQTT 5.
     pub push: Option<PushId>,
+    /// The push that it is, told or not; 0 of a message without status.
+    pub id: PushId,
 }
 
 /// A topic alias of a PUBLISH to the terminal.

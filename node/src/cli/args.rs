@@ -13,6 +13,7 @@ use super::{
     audit::AuditArgs,
     backup::BackupArgs,
     describe::Describe,
+    diagnosis_args::{DoctorArgs, LogLevelArgs, TraceArgs},
     health::HealthArgs,
     refound::{RecoverArgs, RestoreArgs},
     release::ReleaseArgs,
@@ -122,6 +123,27 @@ pub(super) enum Command {
     Resume(HoldArgs),
     /// What became of every terminal of every push, from any kept position on
     Receipts(ReceiptsArgs),
+    /// Asks every node, and says what is wrong and what to do
+    Doctor {
+        #[command(flatten)]
+        args: DoctorArgs,
+        #[command(flatten)]
+        shared: Shared,
+    },
+    /// Shows what the nodes log, or changes it for a while
+    LogLevel {
+        #[command(flatten)]
+        args: LogLevelArgs,
+        #[command(flatten)]
+        shared: Shared,
+    },
+    /// Follows one terminal or one push through all nodes, as it happens
+    Trace {
+        #[command(flatten)]
+        args: TraceArgs,
+        #[command(flatten)]
+        shared: Shared,
+    },
     /// Where the receipts of an app are posted to
     Webhook {
         #[command(flatten)]

@@ -222,6 +222,13 @@ impl Client {
         Ok(answers)
     }
 
+    /// For each address a channel that connects when it is used, and a request.
+    pub(super) fn to_each<M: Clone>(&self, message: M) -> Vec<(String, Channel, Request<M>)> {
+        let to =
+            |node: &Node| (node.address.clone(), node.endpoint.connect_lazy(), self.request(message.clone()));
+        self.nodes.iter().map(to).collect()
+    }
+
     async fn attempt<M, T, F, Fut>(&mut self, within: Duration, request: Request<M>, send: &F) -> Tried<T>
     where
         F: Fn(Channel, Request<M>) -> Fut,
@@ -401,6 +408,8 @@ macro_rules! clients {
 
 type Pushes = cluster_proto::admin::pushes_client::PushesClient<Channel>;
 type Terminals = cluster_proto::admin::terminals_client::TerminalsClient<Channel>;
+type Diagnosis = cluster_proto::admin::diagnosis_client::DiagnosisClient<Channel>;
+type ThisNode = cluster_proto::admin::this_node_client::ThisNodeClient<Channel>;
 type Apps = cluster_proto::admin::apps_client::AppsClient<Channel>;
 type Access = cluster_proto::admin::access_client::AccessClient<Channel>;
 type Cluster = cluster_proto::admin::cluster_client::ClusterClient<Channel>;
@@ -408,6 +417,8 @@ type Cluster = cluster_proto::admin::cluster_client::ClusterClient<Channel>;
 clients! {
     pushes: Pushes;
     terminals: Terminals;
+    diagnosis: Diagnosis;
+    this_node: ThisNode;
     apps: Apps;
     access: Access;
     cluster: Cluster;

@@ -18,9 +18,12 @@ mod cluster;
 mod config;
 mod csv;
 mod describe;
+mod diagnosis_args;
+mod doctor;
 mod files;
 mod health;
 mod list;
+mod log_level;
 mod nodes;
 mod output;
 mod pushes;
@@ -31,6 +34,7 @@ mod release;
 mod seal;
 mod settings;
 mod terminals;
+mod trace;
 mod webhooks;
 
 #[cfg(test)]
@@ -195,6 +199,9 @@ async fn call(command: Command) -> Result<(), Failure> {
             let (mut client, mut out) = open(&args.shared)?;
             receipts::run(args, &mut client, &mut out).await
         }
+        Command::Doctor { args, shared } => doctor::run(args, open(&shared)?).await,
+        Command::LogLevel { args, shared } => log_level::run(args, open(&shared)?).await,
+        Command::Trace { args, shared } => trace::run(args, open(&shared)?).await,
         Command::Webhook { shared, command } => {
             let (mut client, mut out) = open(&shared)?;
             webhooks::run(command, &mut client, &mut out).await

@@ -28,7 +28,7 @@ use cluster_proto::{NodeId, limits, link::NodeAddresses};
 pub use self::{
     env::variables,
     mqtt::Mqtt,
-    print::{example, print},
+    print::{example, print, value_of},
     validate::{Purpose, explain_bind},
     value::{
         ByteSize, CertificatePair, ClientAuth, ClientIdentity, ProxyProtocol, parse_duration, parse_size,

@@ -24,6 +24,11 @@ pub fn print(config: &Config) -> String {
     out
 }
 
+/// The effective value of one key, as a config file has it.
+pub fn value_of(config: &Config, key: &str) -> Option<String> {
+    super::options::find(key).map(|setting| (setting.get)(config))
+}
+
 /// A commented config file with every default.
 pub fn example() -> String {
     let mut config = Config::default();

@@ -1,6 +1,8 @@
 //! The API of a node, as its config says.
 
-use api::{CertificateFiles, Options, Role, Server, WebhookOptions};
+use std::sync::Arc;
+
+use api::{CertificateFiles, Options, Role, Server, WebhookOptions, diagnosis::Machine};
 use control::ControlHandle;
 use net::{level::ToldLevel, tokens::Keyring};
 
@@ -14,6 +16,7 @@ pub(super) async fn start(
     control: Option<&ControlHandle>,
     keyring: Keyring,
     level: ToldLevel,
+    machine: Arc<dyn Machine>,
 ) -> anyhow::Result<Server> {
     let config = &base.config;
     let listener = listen_tcp(config.api.address, "api.address").await?;
@@ -29,7 +32,8 @@ pub(super) async fn start(
         None => Role::Edge { control_api: config.cluster.control_api.clone(), level },
     };
     let (connections_max, health) = (open_files::callers_max(config), base.health.clone());
-    let server = Server::start(listener, Options { certificates, connections_max, keyring, health, role })?;
+    let server =
+        Server::start(listener, Options { certificates, connections_max, keyring, health, machine, role })?;
     base.tls.extend(server.tls());
     Ok(server)
 }

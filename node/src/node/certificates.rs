@@ -1,6 +1,6 @@
 //! The certificate of this node: whether it is its own, and whether others take it.
 
-use std::{collections::BTreeSet, os::unix::fs::PermissionsExt as _, time::Duration};
+use std::{collections::BTreeSet, os::unix::fs::PermissionsExt as _, path::PathBuf, time::Duration};
 
 use anyhow::{Context as _, bail};
 use api::telemetry::{Condition, Health};
@@ -61,6 +61,12 @@ pub fn check_certificates(config: &Config) -> anyhow::Result<()> {
 
 /// A warning for each key that everybody on the machine may read. A group may be meant to.
 pub fn open_keys(config: &Config) -> Vec<String> {
+    readable_keys(config)
+        .map(|key| format!("the key {} is readable by others: `chmod 600` it", key.display()))
+        .collect()
+}
+
+pub(super) fn readable_keys(config: &Config) -> impl Iterator<Item = &PathBuf> {
     let by_name = config.mqtt.tls_certs_by_name.iter().map(|pair| &pair.key);
     let keys: BTreeSet<_> = [
         &config.tls.key,
@@ -73,10 +79,7 @@ pub fn open_keys(config: &Config) -> Vec<String> {
     .flatten()
     .chain(by_name)
     .collect();
-    let open = keys
-        .into_iter()
-        .filter(|key| key.metadata().is_ok_and(|found| found.permissions().mode() & 0o004 != 0));
-    open.map(|key| format!("the key {} is readable by others: `chmod 600` it", key.display())).collect()
+    keys.into_iter().filter(|key| key.metadata().is_ok_and(|found| found.permissions().mode() & 0o004 != 0))
 }
 
 /// The certificate and the config must speak of the same node.

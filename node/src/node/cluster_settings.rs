@@ -40,7 +40,7 @@ pub(super) async fn tell_ignored(group: ControlGroup, config: Config) {
 }
 
 /// Keys that were set and differ, with their places.
-fn ignored<'a>(config: &'a Config, cluster: &ClusterSettings) -> Vec<(&'static str, &'a str)> {
+pub(super) fn ignored<'a>(config: &'a Config, cluster: &ClusterSettings) -> Vec<(&'static str, &'a str)> {
     let own = of(config);
     let keys = [
         ("push.owed_per_terminal_max", own.owed_per_terminal_max != cluster.owed_per_terminal_max),

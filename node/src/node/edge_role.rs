@@ -11,6 +11,7 @@ use net::{
     Identity,
     level::ToldLevel,
     link::Dialler,
+    taps::Taps,
     tls::{Clients, Reload, TerminalTls, TlsSlot},
     tokens::Keyring,
 };
@@ -25,6 +26,7 @@ pub(super) async fn start(
     control: Option<&ControlHandle>,
     keyring: Keyring,
     level: ToldLevel,
+    taps: Taps,
 ) -> anyhow::Result<EdgeHandle> {
     let config = &base.config;
     let tls = mqtt_tls(config)?;
@@ -52,6 +54,7 @@ pub(super) async fn start(
         anonymous: config.mqtt.anonymous,
         limits: limits(config),
         level,
+        taps,
     };
     // The edge's keys come over the link, with or without a control role beside it.
     let edge = edge::start(options, dialler, &base.threads.hub, Arc::new(keyring)).await?;

@@ -1,17 +1,26 @@
 //! Log lines on standard error.
 
+mod changes;
+
 use std::io::IsTerminal as _;
 
-use tracing_subscriber::{EnvFilter, filter::LevelFilter, fmt, util::SubscriberInitExt as _};
+use tracing::{Level, Metadata, Subscriber};
+use tracing_subscriber::{
+    EnvFilter, Layer,
+    filter::LevelFilter,
+    fmt,
+    layer::{Context, SubscriberExt as _},
+    registry, reload,
+    util::SubscriberInitExt as _,
+};
 
+pub use self::changes::{change, changed, check};
 use crate::config::{Log, LogFormat};
 
-/// What the level `info` is: Carillon says itself who leads, who joins and who does not answer. openraft warns of each call that
+/// Part of `info` and `warn`: Carillon says itself who leads, who joins and who does not answer. openraft warns of each call that
 /// fails, some twenty times a second for a member that is down, and logs as an error what it answers its caller. rustls
 /// warns of each terminal that names the server by its address.
-const INFO: &str = "info,openraft=error,openraft::raft=off,rustls::msgs=error";
-/// The same for `warn`.
-const WARN: &str = "warn,openraft=error,openraft::raft=off,rustls::msgs=error";
+const QUIET: &str = "openraft=error,openraft::raft=off,rustls::msgs=error";
 
 /// The parts of the program as filters name them, and where they log.
 const PARTS: [(&str, &str); 8] = [
@@ -25,22 +34,41 @@ const PARTS: [(&str, &str); 8] = [
     ("carillon::webhook", "api::webhook"),
 ];
 
+/// What may say more than `info`, whatever a filter asks. Other libraries print what they carry: tungstenite each frame,
+/// with the password of its CONNECT; h2 headers, with tokens; rustls handshakes.
+const DISCREET: [&str; 9] =
+    ["api", "carillon", "cluster_proto", "control", "edge", "fabric_core", "net", "openraft", "raft_store"];
+
 /// Sets up the process's log; call once. A second call changes nothing.
 pub fn init(config: &Log) {
-    let level = match &*config.level.0 {
-        "info" => INFO,
-        "warn" => WARN,
-        level => level,
+    let (filter, handle) = reload::Layer::new(filter_of(&config.level.0));
+    let lines = fmt::layer().with_writer(std::io::stderr);
+    let lines = match config.format {
+        LogFormat::Json => lines.json().flatten_event(true).boxed(),
+        LogFormat::Text => lines.with_ansi(std::io::stderr().is_terminal()).boxed(),
     };
-    let filter = EnvFilter::try_new(with_crates(level)).unwrap_or_else(|_| EnvFilter::new(INFO));
-    let builder = fmt().with_env_filter(filter).with_writer(std::io::stderr);
-    let done = match config.format {
-        LogFormat::Json => builder.json().flatten_event(true).finish().try_init(),
-        LogFormat::Text => builder.with_ansi(std::io::stderr().is_terminal()).finish().try_init(),
-    };
-    if done.is_err() {
-        tracing::debug!("the log was set up before");
+    match registry().with(filter).with(Discretion).with(lines).try_init() {
+        Ok(()) => changes::allow(handle, &config.level.0),
+        Err(_) => tracing::debug!("the log was set up before"),
     }
+}
+
+/// Holds libraries to [`DISCREET`].
+struct Discretion;
+
+impl<S: Subscriber> Layer<S> for Discretion {
+    fn enabled(&self, what: &Metadata<'_>, _: Context<'_, S>) -> bool {
+        *what.level() <= Level::INFO
+            || what.target().split("::").next().is_some_and(|name| DISCREET.contains(&name))
+    }
+}
+
+/// What a filter says of one part wins over [`QUIET`]: it comes later.
+fn filter_of(filter: &str) -> EnvFilter {
+    let is_quiet = filter.split(',').any(|directive| matches!(directive, "info" | "warn"))
+        && !filter.contains("openraft");
+    let filter = if is_quiet { format!("{QUIET},{filter}") } else { filter.to_owned() };
+    EnvFilter::try_new(with_crates(&filter)).unwrap_or_else(|_| EnvFilter::new(format!("{QUIET},info")))
 }
 
 /// A filter that says of each part's target what `filter` says of the part, or else of `carillon`, or else of everything: some
@@ -65,9 +93,23 @@ fn with_crates(filter: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use tracing::{Level, enabled, subscriber::with_default};
+    use tracing::{enabled, subscriber::with_default};
 
     use super::*;
+
+    #[test]
+    fn libraries_that_print_what_they_carry_say_no_more_than_info() {
+        let found =
+            with_default(registry().with(filter_of("trace,tungstenite=trace")).with(Discretion), || {
+                [
+                    enabled!(target: "tungstenite::protocol", Level::DEBUG),
+                    enabled!(target: "h2::codec", Level::TRACE),
+                    enabled!(target: "h2::codec", Level::INFO),
+                    enabled!(target: "edge::shard", Level::TRACE),
+                ]
+            });
+        assert_eq!(found, [false, false, true, true]);
+    }
 
     #[test]
     fn filters_that_name_carillon_reach_its_crates() {

@@ -13,7 +13,7 @@ use super::{
 use crate::services::Services;
 
 impl Services {
-    pub(super) async fn cluster_status(&self) -> admin::ClusterStatusResponse {
+    pub(in crate::services) async fn cluster_status(&self) -> admin::ClusterStatusResponse {
         let leadership = *self.control.leadership().borrow();
         let members = self.group().ask_members().await;
         let replicas = self.group().replicas().borrow().clone();

@@ -170,6 +170,7 @@ impl<M: MessageHandle> Live<M> {
         out: &mut Vec<Action<M>>,
     ) -> Result<usize, TooLarge> {
         let Outgoing { push, message, qos, dup, expires_at_ms, view } = outgoing;
+        let id = push.unwrap_or_default();
         let push = if self.asks_for_push { push.or_else(|| no_push(message.message())) } else { None };
         let subscription_ids = if cx.version.is_v5() { view.identifiers } else { Box::default() };
         let alias = aliases::find(self.aliases.as_deref(), &message.message().topic, self.alias_maximum);
@@ -193,6 +194,7 @@ impl<M: MessageHandle> Live<M> {
             retain,
             alias,
             push,
+            id,
         }));
         Ok(len)
     }

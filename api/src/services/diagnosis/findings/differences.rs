@@ -1,0 +1,58 @@
+//! What should be the same on all nodes: releases, clocks, some settings.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cluster_proto::admin::{ExaminedNode, NodeReport};
+
+use super::{Found, PROBLEM, WARNING, named, reports, span};
+
+/// As much as the leader tolerates among control nodes.
+const CLOCKS_DIFFER_MAX_MS: u64 = 2_000;
+
+pub(super) fn judge(nodes: &[ExaminedNode], found: &mut Found) {
+    clocks(nodes, found);
+    if let Some(values) = differing(nodes, |report| Some(&report.release)) {
+        let advice = "bring all nodes to one release: docs/upgrades.md";
+        found.add(WARNING, "release", &[], format!("releases differ: {values}"), advice);
+    }
+    for key in reports(nodes).flat_map(|report| report.settings.keys()).collect::<BTreeSet<_>>() {
+        if let Some(values) = differing(nodes, |report| report.settings.get(key)) {
+            let advice = "set it alike and restart those nodes: what happens now depends on which node is met, or leads";
+            found.add(WARNING, "setting-differs", &[], format!("{key} differs: {values}"), advice);
+        }
+    }
+}
+
+/// Who has which value, if there is more than one.
+fn differing(nodes: &[ExaminedNode], value: impl Fn(&NodeReport) -> Option<&String>) -> Option<String> {
+    let mut having: BTreeMap<&String, Vec<u64>> = BTreeMap::new();
+    for report in reports(nodes) {
+        if let Some(value) = value(report) {
+            having.entry(value).or_default().push(report.id);
+        }
+    }
+    let each: Vec<_> = having.iter().map(|(value, ids)| format!("{value} on {}", named(ids))).collect();
+    (each.len() > 1).then(|| each.join("; "))
+}
+
+/// Beside the clock in the middle; of two there, that which is nearer to the asker's. A slow answer proves nothing.
+fn clocks(nodes: &[ExaminedNode], found: &mut Found) {
+    let mut all: Vec<_> = nodes.iter().filter(|node| node.report.is_some()).collect();
+    all.sort_by_key(|node| node.clock_ahead_ms);
+    let middle = [all.len().saturating_sub(1) / 2, all.len() / 2].into_iter().filter_map(|at| all.get(at));
+    let Some(middle) = middle.min_by_key(|node| node.clock_ahead_ms.unsigned_abs()) else { return };
+    for node in &all {
+        let apart_ms = node.clock_ahead_ms.abs_diff(middle.clock_ahead_ms);
+        if apart_ms > CLOCKS_DIFFER_MAX_MS + node.round_trip_ms / 2 + middle.round_trip_ms / 2 {
+            let how = if node.clock_ahead_ms > middle.clock_ahead_ms { "ahead of" } else { "behind" };
+            let what = format!(
+                "its clock is {} {how} that of node {}",
+                span(apart_ms.saturating_add(500) / 1_000),
+                middle.id
+            );
+            let advice =
+                "set it, and keep it right with NTP: credentials and certificates are checked against it";
+            found.add(PROBLEM, "clock", &[node.id], what, advice);
+        }
+    }
+}

@@ -1,0 +1,228 @@
+//! Whether the nodes answer, have a leader, and reach each other.
+
+use std::collections::BTreeMap;
+
+use cluster_proto::admin::{ClusterStatusResponse, ExaminedNode, NodeReport, NodeStatus};
+
+use super::{Found, NOTE, PROBLEM, WARNING, named, reports};
+
+/// One missing answer to the leader is no news.
+const SILENT_AFTER_MS: u64 = 3_000;
+/// So many entries are sent in a moment.
+const BEHIND_MAX: u64 = 1_000;
+/// More new leaders than restarting five nodes in turn brings, within the time below.
+const ELECTIONS_MAX: usize = 5;
+const ELECTIONS_WITHIN_MS: u64 = 10 * 60_000;
+
+pub(super) fn judge(nodes: &[ExaminedNode], found: &mut Found) {
+    let view = best_view(nodes);
+    let is_founded = view.is_none_or(|(_, view)| members(view).next().is_some());
+    let leader = view.and_then(|(_, view)| view.leader);
+    match view {
+        Some(_) if !is_founded => {
+            let advice = "found it with `carillon cluster init`; if it had data before, see docs/backup.md";
+            found.add(
+                PROBLEM,
+                "not-founded",
+                &[],
+                "no control node that answers belongs to a cluster",
+                advice,
+            );
+        }
+        Some((of, view)) => {
+            match leader {
+                None => leaderless(nodes, view, found),
+                Some(leader) if leader == of => led(nodes, view, found),
+                Some(_) => {}
+            }
+            voters(view, found);
+        }
+        None => {}
+    }
+    nodes
+        .iter()
+        .filter(|node| node.report.is_none())
+        .for_each(|node| silent(node, view.map(|(_, view)| view), found));
+    reports(nodes).for_each(|report| unready(report, is_founded, leader.is_some() || view.is_none(), found));
+    digests(nodes, found);
+    elections(nodes, found);
+}
+
+/// The leader's own, else one that knows a leader, else that of the node which has applied most; and whose it is.
+fn best_view(nodes: &[ExaminedNode]) -> Option<(u64, &ClusterStatusResponse)> {
+    let views = reports(nodes).filter_map(|report| Some((report.id, report.cluster.as_ref()?)));
+    views.max_by_key(|(of, view)| {
+        (view.leader.map(|leader| (view.term, leader == *of)), members(view).next().is_some(), applied(view))
+    })
+}
+
+fn id(node: &NodeStatus) -> u64 {
+    node.node.as_ref().map_or(0, |node| node.id)
+}
+
+fn members(view: &ClusterStatusResponse) -> impl Iterator<Item = &NodeStatus> {
+    view.nodes.iter().filter(|node| node.member != "none")
+}
+
+fn voter_ids(view: &ClusterStatusResponse) -> Vec<u64> {
+    members(view).filter(|node| node.member == "voter").map(id).collect()
+}
+
+/// By the node whose view it is.
+fn applied(view: &ClusterStatusResponse) -> u64 {
+    view.nodes.iter().map(|node| node.applied).max().unwrap_or(0)
+}
+
+fn answers(nodes: &[ExaminedNode], id: u64) -> bool {
+    nodes.iter().any(|node| node.id == id && (node.report.is_some() || node.is_older))
+}
+
+fn leaderless(nodes: &[ExaminedNode], view: &ClusterStatusResponse, found: &mut Found) {
+    let (here, away): (Vec<_>, Vec<_>) = voter_ids(view).into_iter().partition(|id| answers(nodes, *id));
+    if here.len() <= away.len() {
+        let what =
+            format!("only {} of {} voters answer: nothing is accepted", here.len(), here.len() + away.len());
+        let advice = format!(
+            "start {}; if their data is gone for good, see `carillon recover` in docs/backup.md",
+            named(&away)
+        );
+        return found.add(PROBLEM, "no-majority", &[], what, advice);
+    }
+    let seen = if view.members.is_empty() { String::new() } else { format!(" ({})", view.members) };
+    let what = format!("a majority of the voters runs, but none leads: nothing is accepted{seen}");
+    let advice =
+        "an election takes seconds; if it stays so, let the nodes reach each other's link.address over UDP";
+    found.add(PROBLEM, "no-leader", &[], what, advice);
+}
+
+/// What only the leader knows.
+fn led(nodes: &[ExaminedNode], view: &ClusterStatusResponse, found: &mut Found) {
+    for member in members(view).filter(|member| answers(nodes, id(member))) {
+        let behind = applied(view).saturating_sub(member.matched);
+        if member.silent_ms >= SILENT_AFTER_MS {
+            let link = member.node.as_ref().map_or("", |node| &node.link);
+            let what = format!("it runs, but the leader does not reach it at {link}");
+            let advice =
+                "let UDP through to that address, and check cluster.advertise_link and its certificate";
+            found.add(PROBLEM, "link", &[id(member)], what, advice);
+        } else if behind > BEHIND_MAX && view.leader != Some(id(member)) {
+            let advice = "if that does not shrink, look at its disk and at the network to the leader";
+            found.add(
+                WARNING,
+                "behind",
+                &[id(member)],
+                format!("it is {behind} entries behind the leader"),
+                advice,
+            );
+        }
+    }
+    if !view.nodes.iter().any(|node| node.edge_linked) {
+        let advice = "start a node with the role edge, and check its cluster.seeds";
+        found.add(PROBLEM, "no-edge", &[], "no edge takes terminals", advice);
+    }
+    if !view.tables.is_empty() {
+        let differs = |node: &&NodeStatus| matches!(node.tables.as_str(), "differ" | "undecided");
+        let ids: Vec<_> = members(view).filter(differs).map(id).collect();
+        found.add(PROBLEM, "digests", &ids, &view.tables, DIGESTS_ADVICE);
+    }
+    if !view.upgrade.is_empty() {
+        found.add(WARNING, "upgrade", &[], &view.upgrade, "finish the upgrade: docs/upgrades.md");
+    }
+}
+
+fn voters(view: &ClusterStatusResponse, found: &mut Found) {
+    let count = voter_ids(view).len();
+    let advice = "`carillon cluster add` and `carillon cluster promote` make it three or five";
+    if count < 3 {
+        let what =
+            format!("the control group has {count} of the 3 voters that it needs to outlive the loss of one");
+        found.add(WARNING, "voters", &[], what, advice);
+    } else if count.is_multiple_of(2) {
+        let what = format!("{count} voters outlive no more failures than {} would", count - 1);
+        found.add(
+            WARNING,
+            "voters",
+            &[],
+            what,
+            "add a voter, or take one out with `carillon cluster remove`",
+        );
+    }
+    for learner in members(view).filter(|node| node.member == "learner") {
+        let advice = format!("`carillon cluster promote {}` makes it a voter", id(learner));
+        found.add(NOTE, "learner", &[id(learner)], "it gets the log, and does not vote", advice);
+    }
+}
+
+fn silent(node: &ExaminedNode, view: Option<&ClusterStatusResponse>, found: &mut Found) {
+    // An address that the caller named: who listens there is not known.
+    let ids: &[u64] = if node.id == 0 { &[] } else { &[node.id] };
+    if node.is_older {
+        let what = format!("the release at {} is older, and cannot be examined", node.api);
+        return found.add(WARNING, "release", ids, what, "upgrade it: docs/upgrades.md");
+    }
+    let is_member = view.is_some_and(|view| members(view).any(|member| id(member) == node.id));
+    let gone = if is_member {
+        format!("; if it is gone for good: `carillon cluster remove {}`", node.id)
+    } else {
+        String::new()
+    };
+    let advice = format!(
+        "start it; if it runs, let control nodes reach that address, or correct cluster.advertise_api{gone}"
+    );
+    found.add(PROBLEM, "unreachable", ids, format!("no report from {}: {}", node.api, node.error), advice);
+}
+
+/// The reasons of `/readyz`, but for those that only repeat what is wrong with the whole cluster.
+fn unready(report: &NodeReport, is_founded: bool, may_have_leader: bool, found: &mut Found) {
+    for reason in &report.not_ready {
+        let (condition, why) = reason.split_once(": ").unwrap_or(("", reason));
+        let (code, advice) = match condition {
+            "leader" if !is_founded || (!may_have_leader && why.starts_with("no leader is known")) => {
+                continue;
+            }
+            "link" if !may_have_leader => continue,
+            "link" => (
+                "link",
+                "let it reach the link.address of the control nodes over UDP, and check its cluster.seeds",
+            ),
+            "certificate" => ("link", "give it a certificate of this cluster's authority, and send SIGHUP"),
+            "tables" => ("digests", DIGESTS_ADVICE),
+            _ => ("not-ready", "if that does not pass, read its log"),
+        };
+        found.add(PROBLEM, code, &[report.id], format!("it is not ready: {why}"), advice);
+    }
+}
+
+const DIGESTS_ADVICE: &str =
+    "a majority that agrees mends the others by itself; check their disks and memory (docs/operations.md)";
+
+/// The leader compares all the time. This needs none, and sees those that happen to stand at one position.
+fn digests(nodes: &[ExaminedNode], found: &mut Found) {
+    let mut at: BTreeMap<u64, Vec<(u64, &str)>> = BTreeMap::new();
+    for node in reports(nodes).flat_map(|report| &report.cluster).flat_map(|view| &view.nodes) {
+        if node.applied > 0 {
+            at.entry(node.applied).or_default().push((id(node), &node.digest));
+        }
+    }
+    for (position, there) in at {
+        if there.iter().any(|(_, digest)| *digest != there[0].1) {
+            let ids: Vec<_> = there.iter().map(|(id, _)| *id).collect();
+            let what = format!("their tables are not all the same at log position {position}");
+            found.add(PROBLEM, "digests", &ids, what, DIGESTS_ADVICE);
+        }
+    }
+}
+
+fn elections(nodes: &[ExaminedNode], found: &mut Found) {
+    let lately = |report: &NodeReport| {
+        report.elections_ago_ms.iter().filter(|ago| **ago < ELECTIONS_WITHIN_MS).count()
+    };
+    let most = reports(nodes).map(lately).max().unwrap_or(0);
+    if most > ELECTIONS_MAX {
+        let what =
+            format!("{most} elections in {} minutes: each holds up pushes", ELECTIONS_WITHIN_MS / 60_000);
+        let advice = "look for slow disks, busy processors and lost packets on the control nodes; where they are far \
+                      apart, raise raft.election_timeout_min and raft.election_timeout_max";
+        found.add(WARNING, "elections", &[], what, advice);
+    }
+}

@@ -1,0 +1,71 @@
+//! What the reports of the nodes say is wrong: a function of them alone.
+//!
+//! `group` judges the control group, `differences` what should be the same on all nodes, and `machine` each node by itself.
+
+mod differences;
+mod group;
+mod machine;
+#[cfg(test)]
+mod tests;
+
+use cluster_proto::admin::{ExaminedNode, Finding, NodeReport};
+
+/// Something does not work, or soon will not.
+pub const PROBLEM: &str = "problem";
+/// It works, and somebody should act.
+pub const WARNING: &str = "warning";
+/// Worth knowing.
+const NOTE: &str = "note";
+
+/// The worst first. What is the same on several nodes is one finding.
+pub fn findings(nodes: &[ExaminedNode]) -> Vec<Finding> {
+    let mut found = Found::default();
+    group::judge(nodes, &mut found);
+    differences::judge(nodes, &mut found);
+    reports(nodes).for_each(|report| machine::judge(report, &mut found));
+    found.0.sort_by_key(|finding| {
+        [PROBLEM, WARNING, NOTE].iter().position(|severity| *severity == finding.severity)
+    });
+    found.0
+}
+
+#[derive(Debug, Default)]
+struct Found(Vec<Finding>);
+
+impl Found {
+    fn add(
+        &mut self,
+        severity: &str,
+        code: &str,
+        nodes: &[u64],
+        what: impl Into<String>,
+        advice: impl Into<String>,
+    ) {
+        let (what, advice) = (what.into(), advice.into());
+        let is_same =
+            |other: &&mut Finding| other.code == code && other.what == what && other.advice == advice;
+        if let Some(same) = self.0.iter_mut().find(is_same) {
+            same.nodes.extend(nodes);
+            return same.nodes.dedup();
+        }
+        let (severity, code) = (severity.to_owned(), code.to_owned());
+        self.0.push(Finding { severity, code, nodes: nodes.to_vec(), what, advice });
+    }
+}
+
+fn reports(nodes: &[ExaminedNode]) -> impl Iterator<Item = &NodeReport> {
+    nodes.iter().filter_map(|node| node.report.as_ref())
+}
+
+/// `node 1`, `nodes 1, 2`.
+fn named(ids: &[u64]) -> String {
+    let all: Vec<_> = ids.iter().map(u64::to_string).collect();
+    format!("{} {}", if ids.len() == 1 { "node" } else { "nodes" }, all.join(", "))
+}
+
+/// In the largest unit of which there are two.
+fn span(seconds: u64) -> String {
+    let units = [("days", 86_400), ("h", 3_600), ("min", 60)];
+    let (name, unit) = units.into_iter().find(|(_, unit)| seconds >= 2 * unit).unwrap_or(("s", 1));
+    format!("{} {name}", seconds / unit)
+}

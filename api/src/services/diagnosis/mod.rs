@@ -1,0 +1,123 @@
+//! What is wrong, what is logged, and what happens to one terminal or push: questions to all nodes.
+//!
+//! ```text
+//!  caller ── token ──► any control node ── its own certificate ──► every node, at once
+//!                      (`Diagnosis`)                               (`ThisNode`)
+//! ```
+//! No leader is needed, and a caller's token never reaches an edge this way. `nodes` finds and asks them; [`findings`]
+//! judges their reports.
+
+mod elections;
+mod findings;
+mod log_level;
+mod nodes;
+mod this_node;
+mod trace;
+
+use std::{fmt::Debug, time::Duration};
+
+use cluster_proto::{
+    NodeId,
+    admin::{self, diagnosis_server, this_node_server::ThisNodeServer},
+    credential::Scope,
+};
+use futures_util::{future::join_all, stream::BoxStream};
+use net::taps::Taps;
+use raft_store::ClusterSettings;
+use tokio::task::JoinSet;
+use tonic::{Request, Response, Status, service::Routes};
+
+pub(crate) use self::this_node::ThisNode;
+use self::{elections::Elections, nodes::Nodes};
+pub use self::{
+    findings::{PROBLEM, WARNING, findings},
+    nodes::examine,
+};
+use super::Services;
+use crate::forward::channels::Channels;
+
+/// What only the program around the API knows of its node, or can do.
+pub trait Machine: Debug + Send + Sync {
+    /// Which node.
+    fn id(&self) -> NodeId;
+
+    /// Who follows terminals and pushes through it.
+    fn taps(&self) -> &Taps;
+
+    /// Its roles, certificates, disk, files and settings; `cluster`: those that hold for all nodes. May block.
+    fn report(&self, cluster: Option<ClusterSettings>) -> admin::NodeReport;
+
+    /// What it logs.
+    fn log(&self) -> admin::NodeLogLevel;
+
+    /// Why a filter cannot be logged by.
+    fn check_log(&self, filter: &str) -> Result<(), String>;
+
+    /// Logs by a filter for a while; `None`: as it is configured.
+    fn change_log(&self, change: Option<(&str, Duration)>) -> Result<(), String>;
+}
+
+/// The services of a node: `services` if it has the control role. What they need done meanwhile goes into `tasks`.
+pub(crate) fn routes(
+    mut here: ThisNode,
+    services: Option<Services>,
+    channels: Channels,
+    tasks: &mut JoinSet<()>,
+) -> Routes {
+    let Some(services) = services else { return Routes::new(ThisNodeServer::new(here)) };
+    let elections = Elections::default();
+    tasks.spawn(elections.clone().count(services.control.leadership()));
+    here.control = Some((services.clone(), elections));
+    let nodes = Nodes::new(here.clone(), services.clone(), channels);
+    Routes::new(ThisNodeServer::new(here))
+        .add_service(diagnosis_server::DiagnosisServer::new(Diagnosis { services, nodes }))
+}
+
+#[derive(Clone, Debug)]
+struct Diagnosis {
+    services: Services,
+    nodes: Nodes,
+}
+
+#[tonic::async_trait]
+impl diagnosis_server::Diagnosis for Diagnosis {
+    type TraceStream = BoxStream<'static, Result<admin::TraceResponse, Status>>;
+
+    async fn examine(
+        &self,
+        request: Request<admin::ExamineRequest>,
+    ) -> Result<Response<admin::ExamineResponse>, Status> {
+        self.services.gate.allow(&request, Scope::Read)?.everywhere()?;
+        let known = self.nodes.known().await;
+        let nodes = join_all(known.iter().map(|node| self.nodes.examine(node))).await;
+        let at_ms = self.services.gate.now_ms();
+        Ok(Response::new(admin::ExamineResponse { findings: findings(&nodes), nodes, at_ms }))
+    }
+
+    async fn get_log_level(
+        &self,
+        request: Request<admin::GetLogLevelRequest>,
+    ) -> Result<Response<admin::LogLevels>, Status> {
+        self.services.gate.allow(&request, Scope::Read)?.everywhere()?;
+        let nodes = self.chosen(request.get_ref().node).await?;
+        Ok(Response::new(self.log_levels(&nodes, None).await))
+    }
+
+    async fn set_log_level(
+        &self,
+        request: Request<admin::SetLogLevelRequest>,
+    ) -> Result<Response<admin::LogLevels>, Status> {
+        let caller = self.services.gate.allow(&request, Scope::Admin)?;
+        caller.everywhere()?;
+        self.change_log_level(&caller, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn trace(
+        &self,
+        request: Request<admin::TraceRequest>,
+    ) -> Result<Response<Self::TraceStream>, Status> {
+        let scope = if request.get_ref().terminal.is_empty() { Scope::Push } else { Scope::Terminals };
+        let (caller, request) = self.services.gate.allow_stream(request, scope)?;
+        self.begin_trace(caller, request).await.map(Response::new)
+    }
+}

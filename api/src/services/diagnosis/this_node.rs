@@ -1,0 +1,189 @@
+//! What every node answers for itself.
+
+use std::{sync::Arc, time::Duration};
+
+use cluster_proto::{
+    AppId, Level, PushId,
+    admin::{self, this_node_server},
+    credential::Scope,
+};
+use futures_util::{
+    StreamExt as _,
+    future::ready,
+    stream::{BoxStream, once, unfold},
+};
+use net::taps::{Event, Subject, Tap, Target, now_us};
+use tonic::{Request, Response, Status};
+
+use super::{Machine, elections::Elections};
+use crate::{
+    auth::Gate,
+    reason::Reason,
+    services::{Services, validate},
+    status,
+    telemetry::Health,
+};
+
+/// Events in one message.
+pub(super) const EVENTS_PER_MESSAGE: usize = 256;
+
+/// The events of one node, or of all.
+pub(super) type Events = BoxStream<'static, Result<admin::TraceResponse, Status>>;
+
+/// See the module.
+#[derive(Clone, Debug)]
+pub(crate) struct ThisNode {
+    pub(super) machine: Arc<dyn Machine>,
+    pub(super) control: Option<(Services, Elections)>,
+    gate: Gate,
+    health: Health,
+}
+
+impl ThisNode {
+    pub(crate) fn new(machine: Arc<dyn Machine>, gate: Gate, health: Health) -> Self {
+        Self { machine, control: None, gate, health }
+    }
+
+    pub(super) async fn own_report(&self) -> Result<admin::NodeReport, Status> {
+        let tables = self.control.as_ref().map(|(services, _)| &services.tables);
+        let settings =
+            tables.filter(|tables| tables.level() >= Level::SETTINGS).map(|tables| tables.settings());
+        let machine = Arc::clone(&self.machine);
+        let report = tokio::task::spawn_blocking(move || machine.report(settings));
+        let mut report = report.await.map_err(|_| status::going_down())?;
+        if let Some((services, elections)) = &self.control {
+            report.cluster = Some(services.cluster_status().await);
+            report.elections_ago_ms = elections.ago_ms();
+        }
+        Ok(admin::NodeReport {
+            id: self.machine.id().0,
+            release: net::version::full().to_owned(),
+            now_ms: self.gate.now_ms(),
+            not_ready: self.health.reasons(),
+            log: Some(self.machine.log()),
+            ..report
+        })
+    }
+
+    /// Those too that are draining, or have lost their link a moment ago.
+    pub(super) async fn own_edges(&self) -> Vec<admin::Node> {
+        let Some((services, _)) = &self.control else { return Vec::new() };
+        let edges = services.control.edge_infos().await.into_iter();
+        edges
+            .map(|edge| admin::Node { id: edge.node.0, api: edge.addresses.api, ..Default::default() })
+            .collect()
+    }
+
+    pub(super) fn own_log(&self, request: &admin::LogRequest) -> Result<admin::NodeLogLevel, Status> {
+        self.is_meant(request.node)?;
+        if let Some(admin::SetLogLevelRequest { filter, for_ms, .. }) = &request.change {
+            let change = (!filter.is_empty()).then(|| (filter.as_str(), Duration::from_millis(*for_ms)));
+            self.machine
+                .change_log(change)
+                .map_err(|why| validate::wrong(Reason::FieldInvalid, "filter", why))?;
+        }
+        Ok(self.machine.log())
+    }
+
+    pub(super) fn own_events(&self, request: admin::FollowRequest) -> Result<Events, Status> {
+        self.is_meant(request.node)?;
+        let trace = request.trace.unwrap_or_default();
+        let subject = Subject { app: AppId(request.app_id), target: target(&trace)?, app_name: trace.app };
+        let taps = self.machine.taps();
+        let tap =
+            taps.open(subject).map_err(|full| Reason::TooManyTraces.status(format!("{full}: end one")))?;
+        request.waves.into_iter().for_each(|wave| taps.wave(PushId(wave), PushId(trace.push)));
+        let events =
+            unfold(tap, move |mut tap| async move { Some((Ok(next(&mut tap, request.node).await), tap)) });
+        Ok(once(ready(Ok(admin::TraceResponse::default()))).chain(events).boxed())
+    }
+
+    fn is_meant(&self, node: u64) -> Result<(), Status> {
+        match self.machine.id().0 {
+            own if own == node => Ok(()),
+            own => Err(Reason::NodeNotFound.status(format!("node {own} answers at its address"))),
+        }
+    }
+
+    /// It has looked at its own caller.
+    fn control_node<T>(&self, request: Request<T>) -> Result<T, Status> {
+        match self.gate.is_control_node(request.extensions()) {
+            true => Ok(request.into_inner()),
+            false => {
+                Err(Reason::OperatorNeeded.status("only control nodes call this: use carillon.v1.Diagnosis"))
+            }
+        }
+    }
+}
+
+/// What a request wants followed.
+pub(super) fn target(request: &admin::TraceRequest) -> Result<Target, Status> {
+    match (request.terminal.as_str(), request.push) {
+        ("", 0) => Err(validate::invalid(Reason::FieldMissing, "terminal", "name a terminal or a push")),
+        ("", push) => Ok(Target::Push(PushId(push))),
+        (terminal, 0) => validate::id("terminal", terminal.to_owned()).map(Target::Terminal),
+        _ => Err(validate::invalid(
+            Reason::FieldsConflict,
+            "push",
+            "terminal and push are both given: leave one out",
+        )),
+    }
+}
+
+async fn next(tap: &mut Tap, node: u64) -> admin::TraceResponse {
+    let told = |Event { at_us, kind, terminal, push, detail }| admin::TraceEvent {
+        at_us,
+        node,
+        kind: kind.to_owned(),
+        terminal: terminal.map(String::from).unwrap_or_default(),
+        push: push.unwrap_or_default().0,
+        detail,
+        lost: 0,
+    };
+    let mut events: Vec<_> = tap.next(EVENTS_PER_MESSAGE).await.into_iter().map(told).collect();
+    let lost = tap.take_lost();
+    if lost > 0 {
+        let detail = format!("{lost} events came faster than they were read");
+        events.push(admin::TraceEvent { lost, ..remark(node, "lost", detail) });
+    }
+    admin::TraceResponse { events }
+}
+
+/// An event that is about the trace itself.
+pub(super) fn remark(node: u64, kind: &str, detail: String) -> admin::TraceEvent {
+    admin::TraceEvent { at_us: now_us(), node, kind: kind.to_owned(), detail, ..Default::default() }
+}
+
+#[tonic::async_trait]
+impl this_node_server::ThisNode for ThisNode {
+    type FollowStream = Events;
+
+    async fn report(
+        &self,
+        request: Request<admin::ReportRequest>,
+    ) -> Result<Response<admin::NodeReport>, Status> {
+        if !self.gate.is_control_node(request.extensions()) {
+            self.gate.allow(&request, Scope::Read)?.everywhere()?;
+        }
+        self.own_report().await.map(Response::new)
+    }
+
+    async fn edges(
+        &self,
+        request: Request<admin::EdgesRequest>,
+    ) -> Result<Response<admin::EdgesResponse>, Status> {
+        self.control_node(request)?;
+        Ok(Response::new(admin::EdgesResponse { edges: self.own_edges().await }))
+    }
+
+    async fn log(
+        &self,
+        request: Request<admin::LogRequest>,
+    ) -> Result<Response<admin::NodeLogLevel>, Status> {
+        self.own_log(&self.control_node(request)?).map(Response::new)
+    }
+
+    async fn follow(&self, request: Request<admin::FollowRequest>) -> Result<Response<Events>, Status> {
+        self.own_events(self.control_node(request)?).map(Response::new)
+    }
+}

@@ -1,0 +1,105 @@
+//! What the leader tells those who follow a terminal or a push, read off its inputs and outputs. Nothing here is called
+//! while nobody does.
+
+use cluster_proto::{
+    AppId, NodeId, PushId, TerminalId, TerminalNo, TerminalSet,
+    link::{Deliver, LeaderControl, SessionRequestBody, UnbindReason},
+};
+use net::taps::{About, Subject, Taps, Target};
+use raft_store::{Tables, effect::AcceptedPush};
+
+/// The taps of this node, and the tables that say what numbers and waves mean.
+pub(crate) struct Tapped<'a> {
+    pub(crate) taps: &'a Taps,
+    pub(crate) tables: Tables,
+}
+
+/// The terminals that a frame names.
+#[derive(Clone, Copy)]
+enum Whom<'a> {
+    One(TerminalNo),
+    Many(&'a TerminalSet),
+}
+
+impl Tapped<'_> {
+    pub(crate) fn asked(&self, edge: NodeId, request: &SessionRequestBody) {
+        if let SessionRequestBody::Bind(bind) = request {
+            self.taps.tell(about(bind.app, &bind.terminal), "bind", || format!("node {edge} asks for it"));
+        }
+    }
+
+    pub(crate) fn accepted(&self, push: &AcceptedPush) {
+        let kind = if push.head.id() == push.of { "accepted" } else { "released" };
+        self.tell(push.head.id(), Whom::Many(&push.pending), kind, "on a majority's disks");
+    }
+
+    pub(crate) fn ordered(&self, edge: NodeId, frame: &LeaderControl) {
+        let LeaderControl::Unbind { app, terminal, reason, .. } = frame else { return };
+        let kind = if *reason == UnbindReason::TakenOver { "takeover" } else { "unbind" };
+        self.taps.tell(about(*app, terminal), kind, || format!("node {edge} is to close its connection"));
+    }
+
+    /// Answers what the edge must hear before the frame, to know the waves of pushes that are followed.
+    pub(crate) fn delivered(&self, edge: NodeId, frame: &Deliver) -> Vec<Deliver> {
+        let (kind, how) = match frame {
+            Deliver::Push(_) | Deliver::Timed(..) => ("dispatched", "to"),
+            Deliver::Owed(_) => ("dispatched", "as owed, to"),
+            Deliver::Shared(_) => ("dispatched", "for a share, to"),
+            _ => ("withdrawn", "from"),
+        };
+        let pushes = match frame {
+            Deliver::Push(delivery) | Deliver::Timed(delivery, _) => vec![(delivery.push, Whom::Many(&delivery.targets))],
+            Deliver::Owed(owed) => owed.pushes.iter().map(|one| (one.push, Whom::One(owed.no))).collect(),
+            Deliver::Shared(delivery) => vec![(delivery.to.push, Whom::One(delivery.to.member))],
+            Deliver::Withdraw { push, targets } => vec![(*push, Whom::Many(targets))],
+            Deliver::WithdrawShared(held) => vec![(held.push, Whom::One(held.member))],
+            Deliver::Behind(_) | Deliver::Wave { .. } => Vec::new(),
+        };
+        let detail = format!("{how} node {edge}");
+        let wave = |(wave, whom)| Some(Deliver::Wave { wave, of: self.tell(wave, whom, kind, &detail)? });
+        pushes.into_iter().filter_map(wave).collect()
+    }
+
+    /// Answers the push of which `id` is a wave, if that push is followed.
+    fn tell(&self, id: PushId, whom: Whom<'_>, kind: &'static str, detail: &str) -> Option<PushId> {
+        let mut whole = None;
+        for subject in self.taps.subjects() {
+            match subject.target {
+                Target::Terminal(ref terminal) if self.names(whom, subject.app, terminal) => {
+                    self.taps.tell_of(&subject, Some(id), kind, detail);
+                }
+                Target::Push(push) if self.is_part(id, push) => {
+                    self.tell_of_push(&subject, id, whom, kind, detail);
+                    whole = Some(push).filter(|push| *push != id);
+                }
+                _ => {}
+            }
+        }
+        whole
+    }
+
+    fn tell_of_push(&self, subject: &Subject, id: PushId, whom: Whom<'_>, kind: &'static str, detail: &str) {
+        let len = match whom {
+            Whom::One(_) => 1,
+            Whom::Many(set) => set.len(),
+        };
+        let terminals = if len == 1 { "terminal" } else { "terminals" };
+        self.taps.tell_of(subject, Some(id), kind, &format!("{detail}, for {len} {terminals}"));
+    }
+
+    fn names(&self, whom: Whom<'_>, app: AppId, terminal: &TerminalId) -> bool {
+        self.tables.terminal_no(app, terminal).is_some_and(|no| match whom {
+            Whom::One(one) => one == no,
+            Whom::Many(set) => set.contains(no),
+        })
+    }
+
+    /// Waves come after their push.
+    fn is_part(&self, id: PushId, push: PushId) -> bool {
+        id == push || (id > push && self.tables.whole_push(id).is_some_and(|(_, whole)| whole == push))
+    }
+}
+
+fn about(app: AppId, terminal: &TerminalId) -> About<'_> {
+    About { app, terminal: Some(terminal), push: None }
+}

@@ -1,0 +1,253 @@
+//! What a shard tells those who follow a terminal or a push. Nothing here is called while nobody does.
+
+use cluster_proto::{AppId, Outcome, TerminalId, link::UnbindReason};
+use fabric_core::mqtt::{
+    Action, CloseCause, Delivery, Malformed, MessageHandle as _, Packet, ProtocolVersion, Reason,
+    packet::Connect,
+};
+use net::taps::{About, Target};
+
+use super::Shard;
+use crate::{clock, codec::Outgoing};
+
+/// Characters of a topic or a filter that are told.
+const TEXT_LEN_MAX: usize = 256;
+/// Filters of one packet that are told.
+const FILTERS_MAX: usize = 8;
+
+/// Who the last CONNECT says it is: until it is let in, its session does not know.
+#[derive(Debug)]
+pub(super) struct Claimed {
+    serial: u64,
+    app: AppId,
+    terminal: TerminalId,
+}
+
+impl Shard {
+    /// A packet came, and its session is about to get it.
+    #[cold]
+    pub(super) fn tap_packet(&mut self, slot: u32, packet: &Packet) {
+        if let Packet::Connect(connect) = packet {
+            return self.tap_connect(slot, connect);
+        }
+        let Some(about) = self.about(slot) else { return };
+        let tell = |kind, detail: &dyn Fn() -> String| self.shared.taps.tell(about, kind, detail);
+        match packet {
+            Packet::Publish(publish) => tell("publish", &|| {
+                let (topic, qos, len) = (quoted(&publish.topic), publish.qos as u8, publish.payload.len());
+                let alias = publish.topic_alias.map(|alias| format!(", alias {alias}")).unwrap_or_default();
+                let flags = flags(publish.packet_id, publish.dup, publish.retain);
+                format!("{topic}{alias}, QoS {qos}, {len} bytes{flags}")
+            }),
+            Packet::Subscribe(subscribe) => tell("subscribe", &|| {
+                some(
+                    subscribe
+                        .filters
+                        .iter()
+                        .map(|one| format!("{} QoS {}", quoted(&one.filter), one.qos as u8)),
+                )
+            }),
+            Packet::Unsubscribe(unsubscribe) => {
+                tell("unsubscribe", &|| some(unsubscribe.filters.iter().map(|filter| quoted(filter))));
+            }
+            Packet::PingReq => tell("ping", &String::new),
+            Packet::Auth(_) => tell("auth", &|| "it brings a fresh credential".to_owned()),
+            Packet::Disconnect(disconnect) => tell("disconnect", &|| format!("{:?}", disconnect.reason)),
+            // Acknowledgements are told with their pushes, as receipts.
+            _ => {}
+        }
+    }
+
+    #[cold]
+    pub(super) fn tap_malformed(&self, slot: u32, malformed: &Malformed) {
+        if let Some(about) = self.about(slot) {
+            self.shared.taps.tell(about, "malformed", || malformed.to_string());
+        }
+    }
+
+    /// A session has asked for these.
+    #[cold]
+    pub(super) fn tap_actions(&self, slot: u32, actions: &[Action<Outgoing>]) {
+        let Some(about) = self.about(slot) else { return };
+        let taps = &self.shared.taps;
+        for action in actions {
+            match action {
+                Action::Send(packet) => self.tap_answer(about, packet),
+                Action::Deliver(delivery) => {
+                    let push = Some(delivery.id).filter(|id| id.0 != 0);
+                    taps.tell(About { push, ..about }, "written", || written(delivery));
+                }
+                Action::Receipt { push, outcome, .. } => {
+                    let (kind, detail) = match outcome {
+                        Outcome::Delivered => ("acknowledged", ""),
+                        Outcome::Dropped(reason) => ("dropped", reason.name()),
+                        Outcome::NotWritten => ("not-written", "given back to the leader"),
+                        Outcome::Sent => continue,
+                    };
+                    taps.tell(About { push: Some(*push), ..about }, kind, || detail.to_owned());
+                }
+                Action::Close(close) => {
+                    let kind =
+                        if matches!(close.cause, CloseCause::Refused(_)) { "refused" } else { "closed" };
+                    taps.tell(about, kind, || why_closed(close.cause));
+                }
+                _ => {}
+            }
+        }
+    }
+
+    /// QoS 0 messages found no room on its connection.
+    #[cold]
+    pub(super) fn tap_too_slow(&self, slot: u32, dropped: u64) {
+        if let Some(about) = self.about(slot) {
+            self.shared
+                .taps
+                .tell(about, "dropped", || format!("{dropped} QoS 0 messages: it reads too slowly"));
+        }
+    }
+
+    fn tap_answer(&self, about: About<'_>, packet: &Packet) {
+        let tell = |kind, detail: &dyn Fn() -> String| self.shared.taps.tell(about, kind, detail);
+        match packet {
+            Packet::ConnAck(ack) if ack.reason == Reason::SUCCESS => {
+                tell("bound", &|| {
+                    if ack.session_present { "session present" } else { "new session" }.to_owned()
+                });
+            }
+            Packet::SubAck(ack) => tell("subscribed", &|| some(ack.codes.iter().map(|code| granted(*code)))),
+            Packet::UnsubAck(ack) => tell("unsubscribed", &|| some(ack.codes.iter().map(Reason::to_string))),
+            Packet::PubAck(ack) | Packet::PubRec(ack) => {
+                tell("published", &|| format!("packet {}: {}", ack.packet_id, ack.reason));
+            }
+            _ => {}
+        }
+    }
+
+    /// A CONNECT is of the app of its credential, if the cluster has signed that, expired or not; else of its user name.
+    fn tap_connect(&mut self, slot: u32, connect: &Connect) {
+        let Some(connection) = self.connections.get(slot as usize) else { return };
+        let may_be = |id: &TerminalId| connect.client_id.is_empty() || id.as_str() == connect.client_id;
+        let mut subjects = self.shared.taps.subjects();
+        subjects.retain(|subject| matches!(&subject.target, Target::Terminal(id) if may_be(id)));
+        if subjects.is_empty() || connection.session.grant().is_some() {
+            return;
+        }
+        let token = connect.properties.authentication_data.as_ref().or(connect.password.as_ref());
+        let claims =
+            token.map(|token| self.shared.keyring.verify_terminal(&String::from_utf8_lossy(token), 0));
+        let signed = claims.as_ref().and_then(|claims| claims.as_ref().ok());
+        let certified = connection.socket.certificate().and_then(|shown| shown.common_name.as_deref());
+        let named = Some(connect.client_id.as_str()).filter(|id| !id.is_empty());
+        let named = named.or(signed.map(|claims| claims.sub.as_str())).or(certified);
+        let Some(terminal) = named.and_then(|id| TerminalId::new(id).ok()) else { return };
+        let user_name = connect.user_name.as_deref().filter(|name| !name.is_empty()).unwrap_or("default");
+        let by_name =
+            || subjects.iter().find(|subject| subject.app_name == user_name).map(|subject| subject.app);
+        let Some(app) = signed.map(|claims| AppId(claims.app_id)).or_else(by_name) else { return };
+        let credential = || match &claims {
+            None => "no credential".to_owned(),
+            Some(Err(error)) => format!("a credential that is of no use ({})", shortened(&error.to_string())),
+            Some(Ok(claims)) if claims.exp <= clock::wall_s() => {
+                format!("a credential that expired {} s ago", clock::wall_s().saturating_sub(claims.exp))
+            }
+            Some(Ok(claims)) if claims.sub != terminal.as_str() => {
+                format!("the credential of {:?}", claims.sub)
+            }
+            Some(Ok(claims)) if connect.user_name.as_ref().is_some_and(|name| *name != claims.app) => {
+                format!("a credential, but a user name other than {:?}", claims.app)
+            }
+            Some(Ok(_)) => "a credential".to_owned(),
+        };
+        self.shared.taps.tell(About { app, terminal: Some(&terminal), push: None }, "connect", || {
+            let (peer, listener) = (connection.socket.peer(), connection.socket.kind().name());
+            format!("from {peer} over {listener}, {}, {}", asked(connect), credential())
+        });
+        self.claimed = Some(Claimed { serial: connection.serial, app, terminal });
+    }
+
+    fn about(&self, slot: u32) -> Option<About<'_>> {
+        let connection = self.connections.get(slot as usize)?;
+        let granted = connection.session.grant().map(|grant| (grant.app, &grant.terminal));
+        let claimed = self.claimed.as_ref().filter(|claimed| claimed.serial == connection.serial);
+        let (app, terminal) = granted.or(claimed.map(|claimed| (claimed.app, &claimed.terminal)))?;
+        Some(About { app, terminal: Some(terminal), push: None })
+    }
+}
+
+fn asked(connect: &Connect) -> String {
+    let version = match connect.version {
+        ProtocolVersion::V31 => "3.1",
+        ProtocolVersion::V311 => "3.1.1",
+        ProtocolVersion::V5 => "5",
+    };
+    let start = if connect.clean_start { "clean start" } else { "resumes" };
+    let will =
+        connect.will.as_ref().map(|will| format!(", will on {}", quoted(&will.topic))).unwrap_or_default();
+    format!("MQTT {version}, {start}, keep alive {} s{will}", connect.keep_alive_s)
+}
+
+fn written(delivery: &Delivery<Outgoing>) -> String {
+    let message = delivery.message.message();
+    let flags = flags(delivery.packet_id, delivery.dup, delivery.retain);
+    format!("{}, QoS {}, {} bytes{flags}", quoted(&message.topic), delivery.qos as u8, message.payload.len())
+}
+
+fn flags(packet_id: u16, dup: bool, retain: bool) -> String {
+    let packet = if packet_id == 0 { String::new() } else { format!(", packet {packet_id}") };
+    format!("{packet}{}{}", if dup { ", again" } else { "" }, if retain { ", retained" } else { "" })
+}
+
+fn granted(code: Reason) -> String {
+    if code.0 < 0x80 { format!("QoS {}", code.0) } else { format!("{code:?}") }
+}
+
+fn why_closed(cause: CloseCause) -> String {
+    match cause {
+        CloseCause::Refused(reason) => return format!("{reason:?}"),
+        CloseCause::Peer(reason) => return format!("it broke the protocol or a limit: {reason:?}"),
+        CloseCause::Disconnected => "it said DISCONNECT",
+        CloseCause::ConnectionLost => "the connection ended without DISCONNECT",
+        CloseCause::ConnectTimeout => "no CONNECT in time",
+        CloseCause::KeepAliveTimeout => "silent for longer than its keep alive allows",
+        CloseCause::CredentialExpired => "its credential expired",
+        CloseCause::Unbound(UnbindReason::TakenOver) => "taken over by another connection",
+        CloseCause::Unbound(UnbindReason::Kicked) => "kicked",
+        CloseCause::Unbound(UnbindReason::Revoked) => "its credential is revoked",
+        CloseCause::Unbound(UnbindReason::Deleted) => "it is deleted",
+        CloseCause::ServerShuttingDown => "the edge stops",
+        CloseCause::ServerUnavailable => "the edge has no leader",
+        CloseCause::TooSlow => "it reads too slowly",
+        CloseCause::UseAnotherServer | CloseCause::ServerMoved => "sent to another edge",
+    }
+    .to_owned()
+}
+
+/// The first few, and how many more.
+fn some(all: impl ExactSizeIterator<Item = String>) -> String {
+    let more = all.len().checked_sub(FILTERS_MAX).filter(|more| *more > 0).map(|more| format!("{more} more"));
+    all.take(FILTERS_MAX).chain(more).collect::<Vec<_>>().join(", ")
+}
+
+/// What a terminal has named: in quotes, with nothing in it that commands a screen.
+fn quoted(text: &str) -> String {
+    format!("{:?}", shortened(text))
+}
+
+fn shortened(text: &str) -> String {
+    match text.char_indices().nth(TEXT_LEN_MAX) {
+        Some((end, _)) => format!("{}…", &text[..end]),
+        None => text.to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_a_terminal_names_stays_one_short_line() {
+        assert_eq!(quoted("a\n\u{1b}[2J\"b"), r#""a\n\u{1b}[2J\"b""#);
+        assert_eq!(quoted(&"é".repeat(9_000)).chars().count(), TEXT_LEN_MAX + 3);
+        assert_eq!(some((0..10).map(|n| n.to_string())), "0, 1, 2, 3, 4, 5, 6, 7, 2 more");
+    }
+}

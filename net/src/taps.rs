@@ -1,0 +1,292 @@
+//! Who follows a terminal or a push through this node, and what they are told.
+//!
+//! Those who do the work ask [`Taps::is_any`] once for a batch, and nothing else while nobody follows. They never wait: what
+//! finds no room is counted.
+
+use std::{
+    collections::BTreeSet,
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicBool, AtomicU64, Ordering},
+    },
+    time::{SystemTime, UNIX_EPOCH},
+};
+
+use arc_swap::ArcSwap;
+use cluster_proto::{AppId, PushId, TerminalId};
+use tokio::sync::mpsc;
+
+/// Taps of a node at a time: each event is held against all of them.
+pub const TAPS_MAX: usize = 32;
+/// Those of one app, so that it cannot keep the others from theirs.
+pub const TAPS_PER_APP_MAX: usize = 8;
+/// Events that wait for one follower.
+const EVENTS_MAX: usize = 4_096;
+/// Waves of a push that a tap knows; the oldest are forgotten.
+pub const WAVES_MAX: usize = 4_096;
+
+/// What is followed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Subject {
+    /// Whose it is.
+    pub app: AppId,
+    /// The same, as a CONNECT names it.
+    pub app_name: String,
+    /// Which.
+    pub target: Target,
+}
+
+/// One terminal, or one push.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Target {
+    /// Whether it is registered or not.
+    Terminal(TerminalId),
+    /// With all its waves.
+    Push(PushId),
+}
+
+/// Whom and what an event concerns.
+#[derive(Clone, Copy, Debug)]
+pub struct About<'a> {
+    /// The app.
+    pub app: AppId,
+    /// The terminal, if it is one.
+    pub terminal: Option<&'a TerminalId>,
+    /// The push or the wave, if there is one.
+    pub push: Option<PushId>,
+}
+
+/// Something that happened. It never holds a credential or a payload.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Event {
+    /// Microseconds since the epoch, by this machine's clock.
+    pub at_us: u64,
+    /// One word.
+    pub kind: &'static str,
+    /// As in [`About`].
+    pub terminal: Option<TerminalId>,
+    /// As in [`About`].
+    pub push: Option<PushId>,
+    /// For people; what others have named is in quotes.
+    pub detail: String,
+}
+
+/// All taps of a node. Clones share them.
+#[derive(Clone, Debug, Default)]
+pub struct Taps(Arc<Inner>);
+
+#[derive(Debug, Default)]
+struct Inner {
+    is_any: AtomicBool,
+    open: ArcSwap<Vec<Arc<Open>>>,
+    /// Held by whoever changes the two above.
+    changing: Mutex<()>,
+}
+
+#[derive(Debug)]
+struct Open {
+    subject: Subject,
+    waves: Mutex<BTreeSet<PushId>>,
+    events: mpsc::Sender<Event>,
+    lost: AtomicU64,
+}
+
+/// The follower's end. Dropping it closes the tap.
+#[derive(Debug)]
+pub struct Tap {
+    taps: Taps,
+    open: Arc<Open>,
+    events: mpsc::Receiver<Event>,
+}
+
+/// There are as many taps as there may be.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("a node serves {TAPS_MAX} traces at a time, {TAPS_PER_APP_MAX} of one app")]
+pub struct TooManyTaps;
+
+impl Taps {
+    /// Begins to follow.
+    pub fn open(&self, subject: Subject) -> Result<Tap, TooManyTaps> {
+        let (sender, events) = mpsc::channel(EVENTS_MAX);
+        let open =
+            Arc::new(Open { subject, waves: Mutex::default(), events: sender, lost: AtomicU64::new(0) });
+        self.change(|all| {
+            let of_app = all.iter().filter(|other| other.subject.app == open.subject.app).count();
+            if all.len() >= TAPS_MAX || of_app >= TAPS_PER_APP_MAX {
+                return Err(TooManyTaps);
+            }
+            all.push(Arc::clone(&open));
+            Ok(())
+        })?;
+        Ok(Tap { taps: self.clone(), open, events })
+    }
+
+    /// Whether anything is followed: one relaxed load.
+    #[inline]
+    pub fn is_any(&self) -> bool {
+        self.0.is_any.load(Ordering::Relaxed)
+    }
+
+    /// What is followed, each once.
+    pub fn subjects(&self) -> Vec<Subject> {
+        let mut subjects = Vec::new();
+        for open in self.0.open.load().iter() {
+            if !subjects.contains(&open.subject) {
+                subjects.push(open.subject.clone());
+            }
+        }
+        subjects
+    }
+
+    /// Tells those who follow the terminal or the push. `detail` is called only for those who have room.
+    pub fn tell(&self, about: About<'_>, kind: &'static str, detail: impl Fn() -> String) {
+        for open in self.0.open.load().iter().filter(|open| open.wants(about)) {
+            open.tell(about, kind, &detail);
+        }
+    }
+
+    /// Tells only those who follow `subject`.
+    pub fn tell_of(&self, subject: &Subject, push: Option<PushId>, kind: &'static str, detail: &str) {
+        let terminal = match &subject.target {
+            Target::Terminal(terminal) => Some(terminal),
+            Target::Push(_) => None,
+        };
+        for open in self.0.open.load().iter().filter(|open| open.subject == *subject) {
+            open.tell(About { app: subject.app, terminal, push }, kind, &|| detail.to_owned());
+        }
+    }
+
+    /// A part of the push `of` goes out under the id `wave`.
+    pub fn wave(&self, wave: PushId, of: PushId) {
+        for open in self.0.open.load().iter().filter(|open| open.subject.target == Target::Push(of)) {
+            let mut waves = lock(&open.waves);
+            waves.insert(wave);
+            if waves.len() > WAVES_MAX {
+                waves.pop_first();
+            }
+        }
+    }
+
+    fn change<T>(&self, change: impl FnOnce(&mut Vec<Arc<Open>>) -> T) -> T {
+        let _changing = lock(&self.0.changing);
+        let mut all = Vec::clone(&self.0.open.load());
+        let result = change(&mut all);
+        self.0.is_any.store(!all.is_empty(), Ordering::Relaxed);
+        self.0.open.store(Arc::new(all));
+        result
+    }
+}
+
+impl Open {
+    fn wants(&self, about: About<'_>) -> bool {
+        about.app == self.subject.app
+            && match &self.subject.target {
+                Target::Terminal(terminal) => about.terminal == Some(terminal),
+                Target::Push(push) => {
+                    about.push.is_some_and(|id| id == *push || lock(&self.waves).contains(&id))
+                }
+            }
+    }
+
+    fn tell(&self, about: About<'_>, kind: &'static str, detail: &dyn Fn() -> String) {
+        let Ok(room) = self.events.try_reserve() else {
+            self.lost.fetch_add(1, Ordering::Relaxed);
+            return;
+        };
+        let (terminal, push) = (about.terminal.cloned(), about.push);
+        room.send(Event { at_us: now_us(), kind, terminal, push, detail: detail() });
+    }
+}
+
+impl Tap {
+    /// Waits for events, and takes at most so many.
+    pub async fn next(&mut self, most: usize) -> Vec<Event> {
+        let mut events = Vec::new();
+        self.events.recv_many(&mut events, most).await;
+        events
+    }
+
+    /// How many found no room since this was asked last.
+    pub fn take_lost(&self) -> u64 {
+        self.open.lost.swap(0, Ordering::Relaxed)
+    }
+}
+
+impl Drop for Tap {
+    fn drop(&mut self) {
+        self.taps.change(|all| all.retain(|open| !Arc::ptr_eq(open, &self.open)));
+    }
+}
+
+/// The time of events.
+pub fn now_us() -> u64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_micros() as u64)
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn id(name: &str) -> TerminalId {
+        TerminalId::new(name).expect("id")
+    }
+
+    fn subject(app: u32, target: Target) -> Subject {
+        Subject { app: AppId(app), app_name: String::new(), target }
+    }
+
+    fn tell(taps: &Taps, app: u32, terminal: &str, push: u64, kind: &'static str) {
+        let about = About { app: AppId(app), terminal: Some(&id(terminal)), push: Some(PushId(push)) };
+        taps.tell(about, kind, String::new);
+    }
+
+    async fn kinds(tap: &mut Tap) -> Vec<&'static str> {
+        tap.next(usize::MAX).await.into_iter().map(|event| event.kind).collect()
+    }
+
+    #[tokio::test]
+    async fn a_tap_hears_of_its_terminal_and_not_of_a_namesake_in_another_app() {
+        let taps = Taps::default();
+        let mut tap = taps.open(subject(1, Target::Terminal(id("tv")))).expect("tap");
+        tell(&taps, 2, "tv", 7, "namesake");
+        tell(&taps, 1, "radio", 7, "another");
+        tell(&taps, 1, "tv", 7, "its own");
+        assert_eq!(kinds(&mut tap).await, ["its own"]);
+    }
+
+    #[tokio::test]
+    async fn a_push_is_followed_in_its_waves() {
+        let taps = Taps::default();
+        let mut tap = taps.open(subject(1, Target::Push(PushId(7)))).expect("tap");
+        taps.wave(PushId(8), PushId(6));
+        taps.wave(PushId(9), PushId(7));
+        [(7, "itself"), (8, "another's"), (9, "wave")]
+            .into_iter()
+            .for_each(|(push, kind)| tell(&taps, 1, "tv", push, kind));
+        assert_eq!(kinds(&mut tap).await, ["itself", "wave"]);
+    }
+
+    #[tokio::test]
+    async fn what_finds_no_room_is_counted() {
+        let taps = Taps::default();
+        let mut tap = taps.open(subject(1, Target::Push(PushId(7)))).expect("tap");
+        (0..EVENTS_MAX + 5).for_each(|_| tell(&taps, 1, "tv", 7, "written"));
+        assert_eq!((kinds(&mut tap).await.len(), tap.take_lost(), tap.take_lost()), (EVENTS_MAX, 5, 0));
+    }
+
+    #[test]
+    fn taps_are_bounded_by_app_and_in_all_and_end_with_their_followers() {
+        let taps = Taps::default();
+        let open = |app| taps.open(subject(app, Target::Push(PushId(1))));
+        let mut held: Vec<_> = (0..TAPS_MAX).filter_map(|_| open(1).ok()).collect();
+        assert_eq!(held.len(), TAPS_PER_APP_MAX);
+        held.extend((2..100).filter_map(|app| open(app).ok()));
+        assert!(held.len() == TAPS_MAX && taps.is_any());
+        drop(held);
+        assert!(!taps.is_any() && open(1).is_ok());
+    }
+}

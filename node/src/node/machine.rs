@@ -1,0 +1,183 @@
+//! What the node tells `carillon doctor` of its config and its machine.
+
+use std::{
+    fmt,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
+
+use api::diagnosis::Machine;
+use cluster_proto::{NodeId, admin};
+use edge::EdgeHandle;
+use net::{
+    taps::Taps,
+    tls::{Reload, Validity},
+};
+use raft_store::ClusterSettings;
+use rustix::process::{Resource, getrlimit};
+
+use super::{certificates, cluster_settings};
+use crate::{
+    config::{self, Config, Mqtt},
+    telemetry::logging,
+};
+
+/// Whoever leads acts by its own. Only these and the next are told: other settings may be secrets.
+const ALIKE_ON_CONTROL: [&str; 8] = [
+    "raft.heartbeat",
+    "raft.election_timeout_min",
+    "raft.election_timeout_max",
+    "push.ttl_max",
+    "push.retention",
+    "receipts.retention",
+    "receipts.bytes_max",
+    "webhook.allow_http",
+];
+/// A terminal that moves would notice.
+const ALIKE_ON_EDGES: [&str; 7] = [
+    "mqtt.anonymous",
+    "mqtt.anonymous_sys",
+    "mqtt.keep_alive_max",
+    "mqtt.packet_size_max",
+    "mqtt.session_expiry_max",
+    "mqtt.subscriptions_per_session",
+    "mqtt.response_information",
+];
+
+/// See the module.
+pub(super) struct ThisMachine {
+    config: Config,
+    taps: Taps,
+    /// The API begins before the edge.
+    started: OnceLock<Started>,
+}
+
+struct Started {
+    tls: Vec<Arc<dyn Reload>>,
+    occupancy: Option<Box<dyn Fn() -> (usize, usize) + Send + Sync>>,
+}
+
+impl ThisMachine {
+    pub(super) fn new(config: Config, taps: Taps) -> Arc<Self> {
+        Arc::new(Self { config, taps, started: OnceLock::new() })
+    }
+
+    /// Everything runs.
+    pub(super) fn started(&self, tls: Vec<Arc<dyn Reload>>, edge: Option<&EdgeHandle>) {
+        self.started
+            .get_or_init(|| Started { tls, occupancy: edge.map(|edge| Box::new(edge.occupancy()) as _) });
+    }
+
+    fn certificates(&self) -> Vec<admin::CertificateInUse> {
+        let mut all = Vec::new();
+        for slot in self.started.get().iter().flat_map(|started| &started.tls) {
+            let own = slot.in_use().into_iter().map(|one| (one, false));
+            let authorities = slot.authorities().into_iter().map(|one| (one, true));
+            for (Validity { file, from_s, until_s }, is_authority) in own.chain(authorities) {
+                let one = admin::CertificateInUse {
+                    file: file.display().to_string(),
+                    is_authority,
+                    from_s,
+                    until_s,
+                };
+                if !all.contains(&one) {
+                    all.push(one);
+                }
+            }
+        }
+        all
+    }
+
+    fn disk(&self) -> admin::Disk {
+        let dir = &self.config.node.data_dir;
+        let reserve_bytes = self.config.storage.disk_reserve.0;
+        let disk = admin::Disk { dir: dir.display().to_string(), reserve_bytes, ..Default::default() };
+        match rustix::fs::statvfs(dir) {
+            Ok(stat) => admin::Disk {
+                free_bytes: stat.f_bavail.saturating_mul(stat.f_frsize),
+                total_bytes: stat.f_blocks.saturating_mul(stat.f_frsize),
+                ..disk
+            },
+            Err(error) => admin::Disk { error: error.to_string(), ..disk },
+        }
+    }
+
+    fn settings(&self) -> impl Iterator<Item = (String, String)> {
+        let roles = &self.config.node.roles;
+        let keys = ALIKE_ON_CONTROL.into_iter().filter(|_| roles.control);
+        let keys = keys.chain(ALIKE_ON_EDGES.into_iter().filter(|_| roles.edge)).chain(["cluster.name"]);
+        keys.filter_map(|key| Some((key.to_owned(), config::value_of(&self.config, key)?)))
+    }
+}
+
+impl Machine for ThisMachine {
+    fn id(&self) -> NodeId {
+        self.config.node_id()
+    }
+
+    fn taps(&self) -> &Taps {
+        &self.taps
+    }
+
+    fn report(&self, cluster: Option<ClusterSettings>) -> admin::NodeReport {
+        let config = &self.config;
+        let occupancy = self.started.get().and_then(|started| started.occupancy.as_ref()).map(|read| read());
+        let (connections, connections_max) = occupancy.unwrap_or_default();
+        let is_set = occupancy.is_some() && config.mqtt.connections_max != Mqtt::default().connections_max;
+        let ignored = cluster.iter().flat_map(|cluster| cluster_settings::ignored(config, cluster));
+        admin::NodeReport {
+            control: config.node.roles.control,
+            edge: config.node.roles.edge,
+            certificates: self.certificates(),
+            disk: config.node.roles.control.then(|| self.disk()),
+            files_open: files_open(),
+            files_max: getrlimit(Resource::Nofile).current.unwrap_or(0),
+            connections: connections as u64,
+            connections_max: connections_max as u64,
+            connections_wanted: if is_set { config.mqtt.connections_max as u64 } else { 0 },
+            settings: self.settings().collect(),
+            ignored: ignored.map(|(key, _)| key.to_owned()).collect(),
+            open_keys: certificates::readable_keys(config).map(|key| key.display().to_string()).collect(),
+            ..Default::default()
+        }
+    }
+
+    fn log(&self) -> admin::NodeLogLevel {
+        let configured = self.config.log.level.0.clone();
+        let (filter, left) = logging::changed().unwrap_or_else(|| (configured.clone(), Duration::ZERO));
+        let left_ms = left.as_micros().div_ceil(1_000) as u64;
+        admin::NodeLogLevel { node: self.id().0, filter, configured, left_ms, error: String::new() }
+    }
+
+    fn check_log(&self, filter: &str) -> Result<(), String> {
+        logging::check(filter)
+    }
+
+    fn change_log(&self, change: Option<(&str, Duration)>) -> Result<(), String> {
+        logging::change(change)
+    }
+}
+
+impl fmt::Debug for ThisMachine {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ThisMachine").field("id", &self.id()).finish_non_exhaustive()
+    }
+}
+
+/// Since Linux 6.2 the size of this directory is their number; counting a million takes a while. 0: not known.
+fn files_open() -> u64 {
+    const OPEN: &str = "/proc/self/fd";
+    let told = std::fs::metadata(OPEN).ok().map(|dir| dir.len()).filter(|len| *len > 0);
+    told.unwrap_or_else(|| std::fs::read_dir(OPEN).map_or(0, |all| all.count() as u64))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_setting_that_is_compared_exists() {
+        let machine = ThisMachine::new(Config::default(), Taps::default());
+        assert_eq!(machine.settings().count(), ALIKE_ON_CONTROL.len() + ALIKE_ON_EDGES.len() + 1);
+    }
+}
