@@ -48,7 +48,9 @@ impl Tapped<'_> {
             _ => ("withdrawn", "from"),
         };
         let pushes = match frame {
-            Deliver::Push(delivery) | Deliver::Timed(delivery, _) => vec![(delivery.push, Whom::Many(&delivery.targets))],
+            Deliver::Push(delivery) | Deliver::Timed(delivery, _) => {
+                vec![(delivery.push, Whom::Many(&delivery.targets))]
+            }
             Deliver::Owed(owed) => owed.pushes.iter().map(|one| (one.push, Whom::One(owed.no))).collect(),
             Deliver::Shared(delivery) => vec![(delivery.to.push, Whom::One(delivery.to.member))],
             Deliver::Withdraw { push, targets } => vec![(*push, Whom::Many(targets))],

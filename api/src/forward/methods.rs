@@ -61,6 +61,7 @@ pub(super) fn method(path: &str) -> (&'static str, Kind) {
         ("/carillon.v1.ThisNode/Report", Kind::Local),
         ("/carillon.v1.ThisNode/Edges", Kind::Local),
         ("/carillon.v1.ThisNode/Log", Kind::Local),
+        ("/carillon.v1.ThisNode/Record", Kind::Local),
         ("/carillon.v1.ThisNode/Follow", Kind::Local),
         // Repeatable until it has answered.
         ("/carillon.v1.Cluster/Init", Kind::Read),

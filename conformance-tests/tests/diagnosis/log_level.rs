@@ -28,6 +28,10 @@ fn a_level_is_changed_on_one_node_or_all_and_comes_back_by_itself() {
         site.log(id).matches("credential refused").count()
     };
     assert_eq!(filters(&site, "log-level info,carillon::edge=debug --node 2"), ["info,carillon::edge=debug"]);
+    assert!(
+        String::from_utf8_lossy(&site.run(1, "audit").stdout)
+            .contains("node 2: info,carillon::edge=debug for 600 s")
+    );
     assert_eq!([refusals(1), refusals(2)], [0, 1]);
     assert_eq!(filters(&site, "log-level --reset"), configured);
     assert_eq!(refusals(2), 1);

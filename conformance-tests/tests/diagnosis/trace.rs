@@ -82,6 +82,10 @@ fn a_terminal_is_followed_from_edge_to_edge_and_across_a_change_of_leader() {
     let mut tv = connect(&site, 4, &login);
     let mut trace = Trace::start(&site, asked, "terminal tv", 4);
 
+    let audit = site.run(asked, "audit --json");
+    let audit = String::from_utf8_lossy(&audit.stdout);
+    assert!(audit.contains("trace.start") && audit.contains("terminal tv"), "{audit}");
+
     tv.subscribe("a/\"b\"", 1);
     trace.tells(4, "subscribe", r#"a/\\\"b\\\""#);
     tv.publish("answers", "confidential", 1);

@@ -5,7 +5,7 @@ use futures_util::future::join_all;
 use tonic::Status;
 
 use super::{
-    Diagnosis,
+    Diagnosis, audit,
     nodes::{Known, why},
 };
 use crate::{auth::Caller, reason::Reason, services::validate};
@@ -27,7 +27,12 @@ impl Diagnosis {
             checked.map_err(|why| validate::wrong(Reason::FieldInvalid, "filter", why))?;
         }
         let nodes = self.chosen(change.node).await?;
-        tracing::info!(by = caller.name, node = change.node, filter = change.filter, "change the log level");
+        let whom = if change.node == 0 { "all nodes".to_owned() } else { format!("node {}", change.node) };
+        let what = match change.filter.as_str() {
+            "" => format!("{whom}: as configured"),
+            filter => format!("{whom}: {filter} for {} s", change.for_ms.div_ceil(1_000)),
+        };
+        audit::record(&self.nodes, caller.act("log.level", "", what)).await;
         Ok(self.log_levels(&nodes, Some(change)).await)
     }
 

@@ -7,6 +7,7 @@
 //! No leader is needed, and a caller's token never reaches an edge this way. `nodes` finds and asks them; [`findings`]
 //! judges their reports.
 
+mod audit;
 mod elections;
 mod findings;
 mod log_level;

@@ -16,7 +16,7 @@ use super::this_node::{Events, ThisNode};
 use crate::{forward::channels::Channels, reason::Reason, services::Services};
 
 /// Time for a new connection over a long way, and for a control node to miss another.
-const ANSWER_WITHIN: Duration = Duration::from_secs(4);
+pub(super) const ANSWER_WITHIN: Duration = Duration::from_secs(4);
 
 /// A node, and the address of its API.
 #[derive(Clone, Debug, PartialEq, Eq)]

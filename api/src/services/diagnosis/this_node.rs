@@ -3,8 +3,9 @@
 use std::{sync::Arc, time::Duration};
 
 use cluster_proto::{
-    AppId, Level, PushId,
+    AppId, Level, NodeId, PushId,
     admin::{self, this_node_server},
+    audit::{Act, Actor, Shelf},
     credential::Scope,
 };
 use futures_util::{
@@ -98,6 +99,12 @@ impl ThisNode {
         Ok(once(ready(Ok(admin::TraceResponse::default()))).chain(events).boxed())
     }
 
+    pub(super) async fn own_record(&self, act: Act) -> Result<(), Status> {
+        let (services, _) =
+            self.control.as_ref().ok_or_else(|| status::unavailable("this node does not lead"))?;
+        services.record(act).await
+    }
+
     fn is_meant(&self, node: u64) -> Result<(), Status> {
         match self.machine.id().0 {
             own if own == node => Ok(()),
@@ -128,6 +135,15 @@ pub(super) fn target(request: &admin::TraceRequest) -> Result<Target, Status> {
             "terminal and push are both given: leave one out",
         )),
     }
+}
+
+/// What is done in one app is routine.
+fn act(record: admin::AuditRecord) -> Act {
+    let admin::AuditRecord { actor: name, token_id, certificate, from, via, action, app, what, .. } = record;
+    let is_operator = token_id.is_empty();
+    let id = if is_operator { certificate } else { token_id };
+    let shelf = if app.is_empty() { Shelf::Administration } else { Shelf::Routine };
+    Act { actor: Actor { name, id, is_operator, from, via: Some(NodeId(via)) }, action, app, what, shelf }
 }
 
 async fn next(tap: &mut Tap, node: u64) -> admin::TraceResponse {
@@ -181,6 +197,14 @@ impl this_node_server::ThisNode for ThisNode {
         request: Request<admin::LogRequest>,
     ) -> Result<Response<admin::NodeLogLevel>, Status> {
         self.own_log(&self.control_node(request)?).map(Response::new)
+    }
+
+    async fn record(
+        &self,
+        request: Request<admin::AuditRecord>,
+    ) -> Result<Response<admin::RecordResponse>, Status> {
+        self.own_record(act(self.control_node(request)?)).await?;
+        Ok(Response::new(admin::RecordResponse {}))
     }
 
     async fn follow(&self, request: Request<admin::FollowRequest>) -> Result<Response<Events>, Status> {

@@ -181,6 +181,11 @@ fn unready(report: &NodeReport, is_founded: bool, may_have_leader: bool, found: 
                 continue;
             }
             "link" if !may_have_leader => continue,
+            "drain" => {
+                let advice = format!("`carillon cluster undrain {}` when its maintenance is over", report.id);
+                found.add(WARNING, "drained", &[report.id], "it is drained, and takes no terminals", advice);
+                continue;
+            }
             "link" => (
                 "link",
                 "let it reach the link.address of the control nodes over UDP, and check its cluster.seeds",

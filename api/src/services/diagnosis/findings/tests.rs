@@ -118,6 +118,15 @@ fn who_runs_and_has_no_link_or_is_far_behind_is_named() {
 }
 
 #[test]
+fn a_drained_node_is_a_warning_and_one_that_is_unready_otherwise_a_problem() {
+    let found = after(|nodes| {
+        report(nodes, 2).not_ready = vec!["drain: drained".to_owned()];
+        report(nodes, 3).not_ready = vec!["serving: stopping".to_owned()];
+    });
+    assert_eq!(found, ["problem not-ready [3]", "warning drained [2]"]);
+}
+
+#[test]
 fn digests_are_compared_at_one_position_only() {
     assert_eq!(
         after(|nodes| view(nodes, 2).nodes[1].digest = "other".to_owned()),

@@ -21,7 +21,7 @@ use tonic::{Code, Status};
 
 use self::merge::Merge;
 use super::{
-    Diagnosis,
+    Diagnosis, audit,
     nodes::Known,
     this_node::{EVENTS_PER_MESSAGE, Events, remark, target},
 };
@@ -44,19 +44,24 @@ impl Diagnosis {
         caller.known().in_app(&request.app)?;
         let target = target(&request)?;
         let (app, target) = self.find(&request.app, target).await?;
-        if let Target::Push(push) = target {
-            request.push = push.0;
-        }
+        let what = match &target {
+            Target::Terminal(terminal) => format!("terminal {terminal}"),
+            Target::Push(push) => {
+                request.push = push.0;
+                format!("push {push}")
+            }
+        };
+        let act = caller.known().routine("trace.start", &request.app, what);
         let own = self.nodes.here.machine.id().0;
         let follow =
             admin::FollowRequest { node: own, trace: Some(request), app_id: app.0, waves: Vec::new() };
         let here = self.nodes.here.own_events(self.with_waves(follow.clone()))?;
-        tracing::info!(by = caller.known().name, %app, ?target, "trace");
         let (sink, events) = mpsc::channel(EVENTS_PER_MESSAGE);
         let mut tasks = JoinSet::new();
         tasks.spawn(settled::follow(self.services.clone(), app, target, sink.clone()));
         tasks.spawn(self.clone().follow_others(follow, sink.clone()));
         tasks.spawn(async move { pass_on(own, here, &sink).await });
+        audit::record(&self.nodes, act).await;
         let trace = Trace { diagnosis: self.clone(), caller, events, merge: Merge::default(), _tasks: tasks };
         Ok(unfold(Some(trace), Trace::next).boxed())
     }
