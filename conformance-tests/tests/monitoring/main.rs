@@ -12,6 +12,9 @@ use conformance_tests::{V5, build::Connect, client::Client, nodes::Nodes, server
 use serde_json::Value;
 use tokio::runtime::Runtime;
 
+/// A line of a batch.
+const TO_ALL: &str = "{\"audience\": {\"expression\": \"all\"}, \"topic\": \"news\", \"qos\": 1}\n";
+
 /// Control nodes, and one edge more, which passes calls on.
 struct Site {
     nodes: Nodes,

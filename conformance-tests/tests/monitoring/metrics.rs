@@ -2,7 +2,7 @@
 
 use conformance_tests::eventually;
 
-use crate::Site;
+use crate::{Site, TO_ALL};
 
 #[test]
 fn a_push_is_counted_at_each_stage_for_connected_terminals_and_is_owed_to_the_others() {
@@ -39,6 +39,17 @@ fn a_push_is_counted_at_each_stage_for_connected_terminals_and_is_owed_to_the_ot
     let delivered = "carillon_app_outcomes_total{app=\"default\",state=\"delivered\"}";
     site.comes_to(1, delivered, Some(push as f64 + 2.0));
     grown([1.0, 1.0, 2.0, 2.0]);
+}
+
+#[test]
+fn what_is_owed_is_counted_over_several_pages_and_without_what_is_not_released() {
+    let site = Site::new(1, |_, config| config);
+    ["a", "b"].into_iter().for_each(|kind| drop(site.nodes.registered(kind)));
+    let tomorrow = (jiff::Timestamp::now() + jiff::SignedDuration::from_hours(24)).strftime("%FT%TZ");
+    site.nodes.push("all", &["--topic", "news", "--payload", "later", "--at", &tomorrow.to_string()]);
+    site.nodes.push_all(&TO_ALL.repeat(1_100));
+    site.comes_to(1, "carillon_app_owed_pushes{app=\"default\"}", Some(1_100.0));
+    site.comes_to(1, "carillon_app_owed_deliveries{app=\"default\"}", Some(2_200.0));
 }
 
 #[test]

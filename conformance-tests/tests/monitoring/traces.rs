@@ -7,7 +7,7 @@ use conformance_tests::{eventually, packet::Publish, property::Value as Property
 use serde_json::{Value, json};
 use tonic::transport::{Certificate, ClientTlsConfig, Endpoint};
 
-use crate::{Site, collector::Collector};
+use crate::{Site, TO_ALL, collector::Collector};
 
 const CALLER: &str = "00f067aa0ba902b7";
 
@@ -118,7 +118,7 @@ fn a_collector_that_never_answers_costs_spans_which_are_counted_and_no_push() {
     let silent = TcpListener::bind("127.0.0.1:0").expect("a port");
     let site = traced(silent.local_addr().expect("an address"), 1.0);
     let dropped = |outcome| site.metric(1, &format!("carillon_trace_spans_total{{outcome=\"{outcome}\"}}"));
-    let batch = "{\"audience\": {\"expression\": \"all\"}, \"topic\": \"news\", \"qos\": 1}\n".repeat(1_000);
+    let batch = TO_ALL.repeat(1_000);
     eventually("the queue is full", || {
         assert_eq!(site.nodes.push_all(&batch).len(), 1_000);
         dropped("queue-full") > Some(0.0)
