@@ -8,12 +8,15 @@ use std::{
     path::Path,
 };
 
-use conformance_tests::server::server;
+use conformance_tests::{eventually, server::server};
 
 use crate::kept::{self, Facts};
 
 #[test]
 fn every_released_metric_is_documented_and_shown_with_its_type_and_labels() {
+    // What the leader alone shows comes a moment after its election.
+    let of_leader = ["carillon_edges{", "carillon_member_reachable{", "carillon_member_clock_ahead_seconds{"];
+    eventually("the leader's metrics", || of_leader.iter().all(|series| page().contains(series)));
     let (page, documented) = (page(), documented());
     let mut code = String::new();
     ["../node/src", "../api/src", "../net/src", "../edge/src", "../control/src", "../raft-store/src"]
