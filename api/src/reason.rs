@@ -117,6 +117,8 @@ reasons! {
         ClusterNotInitialised = "CLUSTER_NOT_INITIALISED",
         /// The control group cannot be changed like this, or not now.
         MembershipRefused = "MEMBERSHIP_REFUSED",
+        /// No other would do its work.
+        LastNode = "LAST_NODE",
         /// Its name is not free yet.
         AppBeingRemoved = "APP_BEING_REMOVED",
         /// The app every cluster has.

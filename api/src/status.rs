@@ -161,6 +161,7 @@ pub(crate) fn refusal(refusal: &Refusal) -> Status {
         Refusal::StoredQuota(max) => return over_quota("stored_bytes", *max, refusal),
         Refusal::AppBeingRemoved => Reason::AppBeingRemoved,
         Refusal::DefaultApp => Reason::AppProtected,
+        Refusal::LastNode(_) => Reason::LastNode,
         // Terminals are answered so, never calls.
         Refusal::TooManySubscriptions | Refusal::RetainedQuota | Refusal::Stale => Reason::Internal,
     };

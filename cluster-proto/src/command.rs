@@ -324,6 +324,36 @@ pub enum CommandBody {
         /// [`Self::Nothing`], where the act has no command of its own.
         body: Box<Self>,
     },
+    /// Drains a node, or changes the rate of its drain.
+    Drain {
+        /// Which.
+        node: NodeId,
+        /// As in [`crate::drain::Order`].
+        rate: u32,
+        /// How many it holds.
+        terminals: u64,
+        /// The nodes that would do its work; refused if all of them are drained.
+        relies_on: Vec<NodeId>,
+    },
+    /// Takes a drain back. Nothing happens if there is none.
+    Undrain {
+        /// Whose.
+        node: NodeId,
+    },
+    /// Has the edges made even, or changes the rate at which they are.
+    Rebalance {
+        /// As in [`crate::drain::Order`].
+        rate: u32,
+        /// How many are to move.
+        terminals: u64,
+    },
+    /// Ends the rebalance before its time.
+    AbortRebalance,
+    /// A rebalance has done what it could.
+    Rebalanced {
+        /// Which; a later one goes on.
+        since_ms: u64,
+    },
 }
 
 impl CommandBody {
@@ -390,6 +420,11 @@ impl CommandBody {
             Self::Raise { level, .. } => *level,
             Self::Audited { body, .. } => body.since().max(Level::SETTINGS),
             Self::ChangeSettings(_)
+            | Self::Drain { .. }
+            | Self::Undrain { .. }
+            | Self::Rebalance { .. }
+            | Self::AbortRebalance
+            | Self::Rebalanced { .. }
             | Self::SetTime { .. }
             | Self::SetSubscriptionQuota { .. }
             | Self::AcceptPushNow(_)

@@ -14,6 +14,7 @@
 //! - [`audit`]: who changed what.
 //! - [`link`]: the conversation between a push edge and the leader.
 //! - [`command`]: what may enter the log, with the [`settings`] of the cluster and the places in streams of [`receipts`].
+//! - [`drain`]: moving terminals off an edge.
 //! - [`rows`]: what the replicated tables hold.
 //! - [`raft_rpc`]: the envelope of Raft's own messages; their bodies are opaque here.
 //! - [`codec`]: frames to bytes and back, bounded.
@@ -30,6 +31,7 @@ pub mod audit;
 pub mod codec;
 pub mod command;
 pub mod credential;
+pub mod drain;
 pub mod head;
 pub mod ids;
 pub mod level;

@@ -33,7 +33,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     AppId, AppReceipt, Epoch, Incarnation, LeaderMs, Level, Message, NodeId, Outcome, PushHead, PushId, Qos,
-    SessionId, TerminalId, TerminalNo, TerminalSet, Will, credential::PublicKey, trace::TraceContext,
+    SessionId, TerminalId, TerminalNo, TerminalSet, Will,
+    credential::PublicKey,
+    drain::{Intake, SendAway},
+    trace::TraceContext,
 };
 
 /// ALPN of the link at a level.
@@ -175,6 +178,8 @@ pub enum EdgeControl {
     /// Where terminals of other edges may be sent, `host:port`, at most one for each kind; after Hello. From
     /// [`Level::SETTINGS`] on.
     Listeners(Vec<(ListenerKind, String)>),
+    /// Whether it takes terminals; after Welcome, and after every change. From [`Level::SETTINGS`] on.
+    Intake(Intake),
 }
 
 /// Who is calling.
@@ -291,6 +296,12 @@ pub enum LeaderControl {
     /// How many subscriptions a session may have, of all apps that say so; now and after every change. From
     /// [`Level::SETTINGS`] on.
     SubscriptionQuotas(Vec<(AppId, u32)>),
+    /// Whether the edge is drained, where its [`Intake`] says otherwise. From [`Level::SETTINGS`] on.
+    Drained(bool),
+    /// Some terminals are to go elsewhere. From [`Level::SETTINGS`] on.
+    SendAway(SendAway),
+    /// To an edge that stops: so do all others, and no pace would spare anybody. From [`Level::SETTINGS`] on.
+    Alone,
 }
 
 /// Counters of an edge since it started, or of all linked edges together; what `$SYS` shows.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use cluster_proto::{AppId, Level, NodeId, PushId, link::NodeAddresses};
+use cluster_proto::{AppId, Level, NodeId, PushId, drain::Order, link::NodeAddresses};
 
 /// What the leader knows of a terminal and a push.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -41,10 +41,66 @@ pub struct EdgeInfo {
     pub draining: bool,
     /// Terminals with a number connected there.
     pub terminals: u64,
+    /// The same with clients that have none.
+    pub connected: u64,
+    /// It is linked, not drained, and does not stop.
+    pub takes_terminals: bool,
     /// Where it is reached.
     pub addresses: NodeAddresses,
     /// What its link speaks.
     pub level: Level,
     /// As it said; those of the first version do not.
     pub version: Option<String>,
+}
+
+/// Terminals that are being moved between edges.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Moves {
+    /// By node.
+    pub drains: Vec<DrainInfo>,
+    /// If one is under way.
+    pub rebalance: Option<RebalanceInfo>,
+    /// How many terminals a rebalance would move now.
+    pub excess: u64,
+}
+
+/// A node that is drained, or stops.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DrainInfo {
+    /// Which.
+    pub node: NodeId,
+    /// `None`: it only stops.
+    pub order: Option<Order>,
+    /// Still connected there.
+    pub terminals: u64,
+    /// How far it is.
+    pub state: DrainState,
+}
+
+/// How far a drain is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DrainState {
+    /// Load balancers are given time.
+    Notice,
+    /// Terminals leave.
+    Moving,
+    /// It waits for this edge to link, or to be declared ended.
+    Unlinked(NodeId),
+    /// It waits for places on other edges.
+    NoRoom,
+    /// No other edge is left, so this one serves.
+    Suspended,
+    /// The edge's version knows no drains.
+    TooOld,
+    /// It holds no terminal, and takes none.
+    Drained,
+}
+
+/// A rebalance under way.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RebalanceInfo {
+    /// As it was ordered.
+    pub order: Order,
+    /// Terminals still to be sent away.
+    pub left: u64,
 }

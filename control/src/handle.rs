@@ -6,7 +6,7 @@ use raft_store::{Applied, ControlGroup, Effect, Leadership, ProposeError};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::{
-    EdgeInfo, Holding, Load,
+    EdgeInfo, Holding, Load, Moves,
     actor::{Actor, ActorHandle},
     leader::{Question, Settings},
     leadership,
@@ -111,6 +111,11 @@ impl ControlHandle {
     /// All edges that are not declared ended.
     pub async fn edge_infos(&self) -> Vec<EdgeInfo> {
         self.ask(Question::Edges).await.unwrap_or_default()
+    }
+
+    /// How far the drains and the rebalance are.
+    pub async fn moves(&self) -> Option<Moves> {
+        self.ask(Question::Moves).await
     }
 
     /// `None` where this node does not lead.

@@ -21,7 +21,7 @@ pub mod raft;
 mod tapped;
 
 pub use self::{
-    answers::{EdgeInfo, Holding, Load},
+    answers::{DrainInfo, DrainState, EdgeInfo, Holding, Load, Moves, RebalanceInfo},
     handle::ControlHandle,
     leader::Settings,
     link::{local::local_links, quic::serve_link},

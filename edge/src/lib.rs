@@ -10,6 +10,7 @@
 //! - `hub`: one task: the link machine, bindings, payloads, receipts.
 //! - [`codec`]: MQTT bytes ⇄ packets.
 //! - `messages`: what hub and shards tell each other; `shared`: the few words both look at.
+//! - `peers`: where else terminals may go.
 //! - `auth`: who a terminal is.
 //! - `metrics`: every metric of an edge; `notices`: what is said when a limit is enforced.
 //! - `timing`: how long pushes take until they are written.
@@ -26,6 +27,7 @@ mod listener;
 mod messages;
 mod metrics;
 mod notices;
+mod peers;
 mod shard;
 mod shared;
 mod timing;
@@ -82,6 +84,8 @@ pub struct Limits {
     pub bind_timeout: Duration,
     /// An edge that has heard no control node on another machine for this long sends its terminals elsewhere.
     pub isolation_grace: Duration,
+    /// Between turning unready and refusing terminals: load balancers notice meanwhile.
+    pub drain_notice: Duration,
     /// Between two rounds of `$SYS` topics; zero: never.
     pub sys_interval: Duration,
     /// Clients without credentials may read `$SYS` topics.
@@ -104,6 +108,7 @@ impl Default for Limits {
             keep_alive_s_max: 0,
             bind_timeout: Duration::from_secs(5),
             isolation_grace: Duration::from_secs(60),
+            drain_notice: Duration::from_secs(5),
             sys_interval: Duration::from_secs(10),
             anonymous_sys: false,
             session: SessionConfig::default(),
@@ -146,6 +151,7 @@ pub struct EdgeHandle {
     listeners: Vec<(Kind, SocketAddr)>,
     shared: Arc<EdgeShared>,
     ready: watch::Receiver<Readiness>,
+    drained: watch::Receiver<bool>,
     orders: mpsc::Sender<Order>,
     shards: Vec<thread::JoinHandle<()>>,
     hub: JoinHandle<()>,
@@ -195,6 +201,7 @@ pub async fn start(
     }
     let (orders, orders_rx) = mpsc::channel(4);
     let (ready_tx, ready) = watch::channel(Err(hub::NO_LINK.to_owned()));
+    let (drained_tx, drained) = watch::channel(false);
     let hub = Hub::new(HubParts {
         shared: Arc::clone(&shared),
         dialler: dialler.into(),
@@ -205,19 +212,25 @@ pub async fn start(
         from_shards,
         orders: orders_rx,
         ready: ready_tx,
+        drained: drained_tx,
         level: options.level,
     });
     let hub = hub_runtime.spawn(hub.run());
     for (kind, address) in &listeners {
         tracing::info!(listener = kind.name(), %address, shards, "edge listens");
     }
-    Ok(EdgeHandle { listeners, shared, ready, orders, shards: threads, hub })
+    Ok(EdgeHandle { listeners, shared, ready, drained, orders, shards: threads, hub })
 }
 
 impl EdgeHandle {
     /// Follows whether the edge has resumed with a leader.
     pub fn ready(&self) -> watch::Receiver<Readiness> {
         self.ready.clone()
+    }
+
+    /// Follows whether an operator has drained the edge. Known before it is ready.
+    pub fn drained(&self) -> watch::Receiver<bool> {
+        self.drained.clone()
     }
 
     /// Where this kind is listened for.
@@ -234,6 +247,17 @@ impl EdgeHandle {
     pub fn occupancy(&self) -> impl Fn() -> (usize, usize) + Send + Sync + use<> {
         let shared = Arc::clone(&self.shared);
         move || (shared.connections(), shared.limits.connections_max)
+    }
+
+    /// Sends terminals away as fast as the other edges take them, and fast enough to be done `within` this time. Returns
+    /// when the rest may go at once, by [`Self::drain`]: they are few, or no other edge is left.
+    pub async fn leave(&self, within: Duration) {
+        let (done, left) = oneshot::channel();
+        let within_ms = u64::try_from(within.as_millis()).unwrap_or(u64::MAX);
+        // An error on either way is a hub that has ended.
+        if self.orders.send(Order::Leave(within_ms, done)).await.is_ok() {
+            let _ = left.await;
+        }
     }
 
     /// Stops listening, tells every terminal that the edge goes down, has what they left committed, and ends the

@@ -62,10 +62,21 @@ pub(crate) enum ToShard {
     Leased,
     /// The link is lost.
     LinkLost,
+    /// Close so many connections that have their CONNACK.
+    SendAway(usize, Leave),
     /// Stop listening and close every connection.
     Drain,
     /// End the thread.
     Stop,
+}
+
+/// Why terminals are sent away.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Leave {
+    /// Other edges are to have them.
+    Elsewhere,
+    /// This edge reaches no control node, and knows nothing of other edges.
+    CutOff,
 }
 
 /// A shard's part of a [`cluster_proto::link::Deliver`].

@@ -9,11 +9,13 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
-use cluster_proto::{AppId, EdgeMs, Level, NodeId, limits::subscriptions_per_session_max, link::Stats};
+use cluster_proto::{
+    AppId, EdgeMs, Level, NodeId, drain::Destination, limits::subscriptions_per_session_max, link::Stats,
+};
 use fabric_core::mqtt::SessionConfig;
 use net::{taps::Taps, tokens::Keyring};
 
-use crate::{Limits, gate::Gate, interest::Interest, listener::Kind};
+use crate::{Limits, gate::Gate, interest::Interest, listener::Kind, peers::Peers};
 
 #[derive(Debug)]
 pub(crate) struct EdgeShared {
@@ -27,6 +29,8 @@ pub(crate) struct EdgeShared {
     lease_until_ms: AtomicU64,
     forward_transient: AtomicBool,
     draining: AtomicBool,
+    /// CONNECT is answered with where else to go.
+    refusing: AtomicBool,
     /// MQTT user names choose an app.
     apps: ArcSwap<HashMap<String, AppId>>,
     /// Subscriptions that a session may have, of the apps that say; and the most that the cluster keeps.
@@ -36,9 +40,7 @@ pub(crate) struct EdgeShared {
     interests: Vec<Arc<Interest>>,
     /// By shard, each written by its shard alone.
     stats: Vec<ShardStats>,
-    /// Where else terminals may go, and whose turn it is; by the kind of listener.
-    peers: ArcSwap<[Vec<String>; Kind::COUNT]>,
-    next_peer: [AtomicUsize; Kind::COUNT],
+    pub(crate) peers: Peers,
     connections: AtomicUsize,
     bound: AtomicUsize,
 }
@@ -107,13 +109,13 @@ impl EdgeShared {
             lease_until_ms: AtomicU64::new(0),
             forward_transient: AtomicBool::new(false),
             draining: AtomicBool::new(false),
+            refusing: AtomicBool::new(false),
             apps: ArcSwap::default(),
             subscription_quotas: ArcSwap::default(),
             subscriptions_kept: AtomicUsize::new(subscriptions_per_session_max(Level::FIRST)),
             interests: (0..shards).map(|_| Arc::default()).collect(),
             stats: (0..shards).map(|_| ShardStats::default()).collect(),
-            peers: ArcSwap::default(),
-            next_peer: Default::default(),
+            peers: Peers::default(),
             connections: AtomicUsize::new(0),
             bound: AtomicUsize::new(0),
         }
@@ -141,6 +143,14 @@ impl EdgeShared {
 
     pub(crate) fn set_draining(&self) {
         self.draining.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_refusing(&self) -> bool {
+        self.refusing.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_refusing(&self, refusing: bool) {
+        self.refusing.store(refusing, Ordering::Relaxed);
     }
 
     pub(crate) fn app(&self, name: &str) -> Option<AppId> {
@@ -184,19 +194,15 @@ impl EdgeShared {
         sum
     }
 
-    pub(crate) fn set_peers(&self, peers: Vec<(Kind, String)>) {
-        let mut by_kind = <[Vec<String>; Kind::COUNT]>::default();
-        peers.into_iter().for_each(|(kind, address)| by_kind[kind as usize].push(address));
-        self.peers.store(Arc::new(by_kind));
+    /// Terminals with CONNACK on each shard.
+    pub(crate) fn connected_by_shard(&self) -> Vec<u64> {
+        self.stats.iter().map(|shard| shard.load().connected).collect()
     }
 
-    /// Another edge to which a terminal may go that came to this kind of listener: each in its turn. `None`: there is no
-    /// other, or none that says where it has such a listener.
-    pub(crate) fn next_peer(&self, kind: Kind) -> Option<String> {
-        let all = self.peers.load();
-        let peers = &all[kind as usize];
-        let turn = self.next_peer[kind as usize].fetch_add(1, Ordering::Relaxed);
-        peers.get(turn.checked_rem(peers.len())?).cloned()
+    /// All with the same weight.
+    pub(crate) fn set_peers(&self, peers: Vec<(Kind, String)>) {
+        self.peers
+            .set(peers.into_iter().map(|(kind, address)| Destination { kind, address, weight: 1 }).collect());
     }
 
     /// Takes a place for a connection; `false`: all are taken.
@@ -248,19 +254,11 @@ mod tests {
     }
 
     #[test]
-    fn counters_of_all_shards_are_summed_and_peers_take_turns() {
+    fn counters_of_all_shards_are_summed() {
         let shared = EdgeShared::new(NodeId(1), false, Arc::default(), Limits::default(), 2);
         shared.set_stats(0, &Stats { connected: 1, bytes_sent: 10, connects: 5, ..Stats::default() });
         shared.set_stats(1, &Stats { connected: 2, bytes_sent: 20, connects: 6, ..Stats::default() });
         let stats = shared.stats();
         assert_eq!((stats.connected, stats.bytes_sent, stats.connects), (3, 30, 11));
-        assert_eq!(shared.next_peer(Kind::Tcp), None);
-        let peers = [(Kind::Tcp, "a:1"), (Kind::Tls, "a:2"), (Kind::Tcp, "b:1")];
-        shared.set_peers(peers.map(|(kind, address)| (kind, address.to_owned())).into());
-        let first = shared.next_peer(Kind::Tcp);
-        assert_eq!(shared.next_peer(Kind::Tls).as_deref(), Some("a:2"));
-        assert_ne!(first, shared.next_peer(Kind::Tcp));
-        assert_eq!(first, shared.next_peer(Kind::Tcp));
-        assert_eq!(shared.next_peer(Kind::Wss), None, "nobody has such a listener");
     }
 }

@@ -12,10 +12,10 @@ use std::{
 
 use anyhow::{Context as _, Result, bail, ensure};
 use cluster_proto::admin::{
-    ClusterStatusRequest, Credential, IssueCredentialsRequest, NewTerminal, PushBatchRequest, PushRequest,
-    PushResponse, PushResult, ReceiptsRequest, ReceiptsResponse, RegisterRequest, StatusRequest,
-    StatusResponse, cluster_client::ClusterClient, pushes_client::PushesClient,
-    terminals_client::TerminalsClient,
+    ClusterStatusRequest, Credential, DrainRequest, Drains, GetDrainsRequest, IssueCredentialsRequest,
+    NewTerminal, NodeRequest, PushBatchRequest, PushRequest, PushResponse, PushResult, ReceiptsRequest,
+    ReceiptsResponse, RegisterRequest, StatusRequest, StatusResponse, cluster_client::ClusterClient,
+    pushes_client::PushesClient, terminals_client::TerminalsClient,
 };
 use tokio::{
     sync::mpsc,
@@ -96,6 +96,28 @@ impl Api {
     /// The id of the node that leads.
     pub(crate) async fn leader(&self) -> Result<u64> {
         Ok(self.find_leader().await?.0)
+    }
+
+    /// Orders it, and does not wait.
+    pub(crate) async fn drain(&self, id: u64) -> Result<Drains> {
+        self.call("drain a node", DrainRequest { id, rate: 0 }, async |channel, request| {
+            ClusterClient::new(channel).drain(request).await
+        })
+        .await
+    }
+
+    pub(crate) async fn undrain(&self, id: u64) -> Result<Drains> {
+        self.call("undrain a node", NodeRequest { id }, async |channel, request| {
+            ClusterClient::new(channel).undrain(request).await
+        })
+        .await
+    }
+
+    pub(crate) async fn drains(&self) -> Result<Drains> {
+        self.call("ask for the drains", GetDrainsRequest {}, async |channel, request| {
+            ClusterClient::new(channel).get_drains(request).await
+        })
+        .await
     }
 
     /// How many calls had to be made again so far.

@@ -146,6 +146,8 @@ pub(crate) enum Step {
     /// Keeps connections alive and takes what comes, until the time is over or Stop. With `reconnect` a client whose
     /// connection ends connects again at once (after a back-off when that fails), and in a Drain that follows, too.
     Hold { seconds: f64, reconnect: bool },
+    /// Connections that begin from now on go to these addresses, in place of [`Target::addresses`]. Not empty.
+    Aim(Vec<SocketAddr>),
     /// Ends connections.
     Disconnect { group: GroupName, how: Farewell },
     /// Clients of the group connect and disconnect again, over and over.
@@ -237,6 +239,8 @@ pub(crate) struct Tally {
     pub(crate) connecting: Latencies,
     /// When the last of these got it; none did: zero.
     pub(crate) last_connected_ns: u64,
+    /// From the end of a connection that nobody asked for until the client was ready again.
+    pub(crate) away: Latencies,
     /// Of these, those that resumed a session.
     pub(crate) resumed: u64,
     /// Tries that failed, and connections that ended without being asked to, by reason.

@@ -9,6 +9,7 @@ mod api_server;
 mod certificates;
 mod cluster_settings;
 mod control_role;
+mod drained;
 mod edge_role;
 mod machine;
 mod membership;
@@ -45,7 +46,7 @@ use crate::{
     private_file::write_secret,
 };
 
-/// Terminals are told to go elsewhere within this time; after it connections are cut.
+/// The last terminals are told to go elsewhere, and what they leave is committed, within this time.
 const DRAIN_MAX: Duration = Duration::from_secs(10);
 
 /// Of a node with a control role. One carries bulk, the other goes on with heartbeats.
@@ -248,6 +249,7 @@ impl Node {
     async fn stop(self) {
         self.base.health.unmet(Condition::Serving, "stopping");
         if let Some(edge) = self.edge {
+            edge.leave(self.base.config.drain.stop_within).await;
             edge.drain(DRAIN_MAX).await;
         }
         self.api.stop().await;

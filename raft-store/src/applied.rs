@@ -1,7 +1,7 @@
 //! What apply answers to the proposer, one per command.
 
 use cluster_proto::{
-    AppId, PushId, SessionId, TerminalId, TerminalNo,
+    AppId, NodeId, PushId, SessionId, TerminalId, TerminalNo,
     link::{Outbound, Subscription},
 };
 
@@ -125,4 +125,10 @@ pub enum Refusal {
     /// The app every cluster has.
     #[error("the app default cannot be deleted")]
     DefaultApp,
+    /// No other node would do its work.
+    #[error(
+        "node {0} is the last edge that takes terminals, or the last control node that may lead: start another, or \
+         undrain one (carillon cluster undrain NODE); to end the service, stop the node"
+    )]
+    LastNode(NodeId),
 }

@@ -4,6 +4,7 @@
 //! it (`log-writer`, `apply`).
 
 mod calls;
+mod drained;
 mod fence;
 #[cfg(test)]
 mod install_tests;
@@ -231,7 +232,8 @@ impl ControlGroup {
         if let Some(to) = to.filter(|to| self.inner.clock.wrong().contains(to)) {
             return Err(MembershipError::WrongClock(to));
         }
-        membership::transfer_leader(&self.inner.raft, to, &self.inner.replicas.unfit()).await
+        let unfit = if to.is_some() { self.inner.replicas.unfit() } else { self.passed_over() };
+        membership::transfer_leader(&self.inner.raft, to, &unfit).await
     }
 
     /// What the log of this member counts for.
@@ -277,19 +279,19 @@ impl ControlGroup {
         }
     }
 
-    /// Saves the others an election timeout.
-    async fn hand_over(&self) {
+    /// Saves the others an election timeout. Says whether this member leads no more.
+    async fn hand_over(&self) -> bool {
         if !self.inner.leadership.borrow().is_leader {
-            return;
+            return true;
         }
-        let unfit = self.inner.replicas.unfit();
+        let unfit = self.passed_over();
         let caught_up = membership::successor_caught_up(&self.inner.raft, &unfit);
-        if timeout(CATCH_UP_BEFORE_TRANSFER_MAX, caught_up).await.is_err() {
-            return;
+        // Under load it may never have the very last entry, and gets it during the transfer.
+        if timeout(CATCH_UP_BEFORE_TRANSFER_MAX, caught_up).await.is_err() && !self.has_heir() {
+            return false;
         }
-        if let Err(error) = membership::transfer_leader(&self.inner.raft, None, &unfit).await {
-            tracing::info!(%error, "stopping without handing leadership over");
-        }
+        let handed_over = membership::transfer_leader(&self.inner.raft, None, &unfit).await;
+        handed_over.inspect_err(|error| tracing::info!(%error, "leadership was not handed over")).is_ok()
     }
 }
 

@@ -20,6 +20,8 @@ pub enum Condition {
     Tables,
     /// It is not for certificates that it reaches no leader.
     Certificate,
+    /// No operator has drained the node.
+    Drain,
 }
 
 /// Shared by all who know a part of it. Begins with every required condition unmet.

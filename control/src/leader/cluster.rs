@@ -84,17 +84,13 @@ impl Cluster {
 
     /// Tells each edge where else its terminals may go, if that has changed.
     pub(super) fn tell_peers(&mut self, out: &mut Output, edges: &Edges) {
-        let takes_terminals =
-            |edge: &Edge| edge.is_live() && !edge.draining && !edge.addresses.mqtt.is_empty();
+        let takes_terminals = |edge: &Edge| edge.takes_terminals() && !edge.addresses.mqtt.is_empty();
         // Edges that do not say what is spoken there nearly always mean TCP, and told everybody so.
         let first = |edge: &Edge| (ListenerKind::Tcp, edge.addresses.mqtt.clone());
         let all: Vec<(NodeId, _, Vec<_>)> = edges
             .iter()
             .filter(|(_, edge)| takes_terminals(edge))
-            .map(|(node, edge)| {
-                let listeners = edge.listeners.clone().unwrap_or_else(|| vec![first(edge)]);
-                (node, first(edge), listeners)
-            })
+            .map(|(node, edge)| (node, first(edge), edge.reached()))
             .collect();
         for (node, edge) in edges.iter() {
             let Some(link) = edge.live_link() else { continue };

@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 
 use cluster_proto::{
     Incarnation, LeaderMs, Level, NodeId, PushId, TerminalSet,
+    drain::Intake,
     link::{
         BindingReport, EdgeControl, Lane, LeaderControl, ListenerKind, NodeAddresses, SharedInFlight, Welcome,
     },
@@ -50,6 +51,8 @@ pub(super) struct Edge {
     /// Who opened it, or the last one.
     pub(super) caller: Caller,
     pub(super) draining: bool,
+    /// As it said, or was told since.
+    pub(super) intake: Intake,
     /// Without a link: declared ended at this monotonic time.
     pub(super) lost_at_ms: u64,
     /// When its last control frame came, in monotonic time.
@@ -90,6 +93,7 @@ impl Edge {
             link: None,
             caller: Caller { level: Level::FIRST, address: None },
             draining: false,
+            intake: Intake::OPEN,
             lost_at_ms: now.mono_ms,
             heard_ms: now.mono_ms,
             phase: Phase::Unlinked,
@@ -104,6 +108,21 @@ impl Edge {
 
     pub(super) fn is_live(&self) -> bool {
         self.phase == Phase::Live
+    }
+
+    /// Its process is not about to end.
+    pub(super) fn stays(&self) -> bool {
+        !self.draining && !self.intake.stops
+    }
+
+    /// Whether terminals may be sent there.
+    pub(super) fn takes_terminals(&self) -> bool {
+        self.is_live() && self.stays() && !self.intake.is_drained
+    }
+
+    /// Where terminals may be sent. Edges that do not say what is spoken there nearly always mean TCP.
+    pub(super) fn reached(&self) -> Vec<(ListenerKind, String)> {
+        self.listeners.clone().unwrap_or_else(|| vec![(ListenerKind::Tcp, self.addresses.mqtt.clone())])
     }
 
     /// Its link, once deliveries flow on it.
@@ -218,7 +237,7 @@ impl Edges {
         edge.link = Some(link);
         (edge.caller, edge.version) = (caller, version);
         edge.heard_ms = cx.now.mono_ms;
-        edge.draining = false;
+        (edge.draining, edge.intake) = (false, Intake::OPEN);
         edge.told |= is_new_life;
         if is_new_life {
             edge.phase = Phase::Starting;
@@ -292,6 +311,7 @@ impl Edges {
             (EdgeControl::Version(version), _) => edge.version = Some(version),
             (EdgeControl::Listeners(listeners), _) => edge.listeners = Some(listeners),
             (EdgeControl::Draining, _) => edge.draining = true,
+            (EdgeControl::Intake(intake), _) => edge.intake = intake,
             (EdgeControl::Bindings(reports), Phase::Resuming(resume)) => resume.bindings.extend(reports),
             (EdgeControl::SharedInFlight(held), Phase::Resuming(resume)) => resume.shared.extend(held),
             (EdgeControl::InFlight(items), Phase::Resuming(resume)) => {
@@ -312,6 +332,19 @@ impl Edges {
     }
 
     // ------------------------------------------------------------ going
+
+    /// Tells the edges that take themselves for drained and are not, and the other way round.
+    pub(super) fn set_drained(&mut self, out: &mut Output, is_drained: impl Fn(NodeId) -> bool) {
+        for (node, edge) in &mut self.edges {
+            let is_drained = is_drained(*node);
+            let hears = edge.speaks(Level::SETTINGS) && !edge.is_starting();
+            if let Some(link) = edge.link.filter(|_| hears && edge.intake.is_drained != is_drained) {
+                edge.intake.is_drained = is_drained;
+                edge.intake.refuses &= edge.intake.stops;
+                out.control(link, LeaderControl::Drained(is_drained));
+            }
+        }
+    }
 
     /// Answers the edge that has lost its link, and the rival that takes its place.
     pub(super) fn link_closed(&mut self, now: Now, link: LinkId) -> Option<(NodeId, Option<Process>)> {

@@ -13,7 +13,7 @@ use cluster_proto::{
 use raft_store::{Applied, Command, ProposeError, effect::AcceptedPush};
 use tokio::sync::oneshot;
 
-use crate::{EdgeInfo, Holding, Load};
+use crate::{EdgeInfo, Holding, Load, Moves};
 
 /// One link of an edge, never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -117,6 +117,8 @@ pub(crate) enum Question {
     Load(oneshot::Sender<Load>),
     /// All linked edges.
     Edges(oneshot::Sender<Vec<EdgeInfo>>),
+    /// How far are the drains and the rebalance?
+    Moves(oneshot::Sender<Moves>),
 }
 
 /// What the leader wants done.

@@ -24,6 +24,7 @@ mod cluster;
 mod collapse;
 mod context;
 mod dispatch;
+mod drains;
 mod due;
 mod edges;
 mod event;
@@ -62,6 +63,7 @@ use self::{
     cluster::Cluster,
     context::Context,
     dispatch::{Dispatch, Dispatcher},
+    drains::Drains,
     event::Answer,
     flight::Flight,
     lanes::{Changed, Lanes},
@@ -87,6 +89,7 @@ pub(crate) struct Leader {
     // Edges and their terminals.
     roster: Roster,
     cluster: Cluster,
+    drains: Drains,
     restoring: Option<Restoring>,
     binds: BindQueue,
     // What comes in.
@@ -111,6 +114,7 @@ impl Leader {
         Self {
             roster: Roster::new(&cx),
             cluster: Cluster::new(&cx.tables),
+            drains: Drains::default(),
             restoring: None,
             binds: BindQueue::default(),
             lanes: Lanes::default(),
@@ -221,8 +225,9 @@ impl Leader {
             | EdgeControl::Bindings(_)
             | EdgeControl::InFlight(_)
             | EdgeControl::SharedInFlight(_) => edges.note(node, frame),
-            EdgeControl::Listeners(_) | EdgeControl::Draining => {
+            EdgeControl::Listeners(_) | EdgeControl::Draining | EdgeControl::Intake(_) => {
                 edges.note(node, frame);
+                self.drains.follow(cx, edges);
                 self.cluster.tell_peers(&mut cx.out, edges);
             }
             EdgeControl::Filters(delta) => self.relay.update(cx, edges, node, delta),
@@ -347,6 +352,9 @@ impl Leader {
             Question::Edges(reply) => {
                 let _ = reply.send(roster.edge_infos());
             }
+            Question::Moves(reply) => {
+                let _ = reply.send(self.drains.moves(cx, roster));
+            }
         }
     }
 
@@ -366,6 +374,7 @@ impl Leader {
         self.relay.tell_who_forwards(cx, &roster.edges);
         roster.follow_day(cx);
         cx.timings.tick(now.wall_ms);
+        self.drains.tick(cx, roster);
         for chore in Chore::ALL {
             if self.chores.begin(now, chore) {
                 self.do_chore(chore);

@@ -110,6 +110,8 @@ impl Roster {
             linked: edge.is_live(),
             draining: edge.draining,
             terminals: self.len_at(node),
+            connected: self.presence.at(node),
+            takes_terminals: edge.takes_terminals(),
             addresses: edge.addresses.clone(),
             level: edge.caller.level,
             version: edge.version.clone(),

@@ -65,6 +65,9 @@ impl Hub {
             LeaderControl::PeerListeners(peers) => self.shared.set_peers(peers),
             LeaderControl::SubscriptionQuotas(quotas) => self.shared.set_subscription_quotas(quotas),
             LeaderControl::Level(level) => self.follow_level(level),
+            LeaderControl::Drained(is_drained) => self.set_drained(is_drained),
+            LeaderControl::SendAway(order) => self.send_away(order),
+            LeaderControl::Alone => self.departure.set_alone(),
             // The machine keeps these to itself.
             LeaderControl::Welcome(_)
             | LeaderControl::Redirect { .. }

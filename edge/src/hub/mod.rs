@@ -7,6 +7,7 @@
 //! - [`cache`]: payloads by push id.
 //! - [`filters`]: which filters have subscribers here.
 //! - [`leader`]: what comes from the leader.
+//! - [`leaving`]: terminals leave at a pace.
 //! - [`terminals`]: what comes from the shards.
 //! - [`publishes`]: what terminals publish.
 //! - [`retained`]: retained messages for new subscriptions.
@@ -16,6 +17,7 @@ pub(super) mod bindings;
 pub(super) mod cache;
 pub(super) mod filters;
 mod leader;
+mod leaving;
 pub(super) mod ports;
 mod publishes;
 mod retained;
@@ -31,10 +33,11 @@ use std::{
 
 use cluster_proto::{
     AppId, EdgeMs, Epoch, Incarnation, Level, PushId, TerminalId, TerminalSet,
+    drain::Intake,
     link::{BindingReport, Deliver, EdgeControl, FilterDelta, NodeAddresses, SharedInFlight},
 };
 use fabric_core::{
-    link::{EdgeLink, EdgeLinkOptions, EdgeOutput},
+    link::{EdgeLink, EdgeLinkOptions, EdgeOutput, departure::Departure},
     mqtt::{CloseCause, RequestNo},
 };
 use metrics::{counter, gauge};
@@ -83,6 +86,8 @@ pub(super) const NO_LINK: &str = "the edge has no link to the leader";
 /// What the handle asks of the hub.
 #[derive(Debug)]
 pub(crate) enum Order {
+    /// Send terminals away at a pace, within so many milliseconds. Answered when the rest may go at once.
+    Leave(u64, oneshot::Sender<()>),
     /// Close every terminal, have receipts committed, and end. Answered when done.
     Drain(oneshot::Sender<()>),
     /// End now.
@@ -100,6 +105,7 @@ pub(crate) struct HubParts {
     pub(crate) from_shards: mpsc::Receiver<Vec<ToHub>>,
     pub(crate) orders: mpsc::Receiver<Order>,
     pub(crate) ready: watch::Sender<Readiness>,
+    pub(crate) drained: watch::Sender<bool>,
     pub(crate) level: ToldLevel,
 }
 
@@ -111,6 +117,7 @@ pub(crate) struct Hub {
     from_shards: mpsc::Receiver<Vec<ToHub>>,
     orders: mpsc::Receiver<Order>,
     ready: watch::Sender<Readiness>,
+    drained: watch::Sender<bool>,
     level: ToldLevel,
 
     /// Where terminals of other edges may be sent.
@@ -148,6 +155,11 @@ pub(crate) struct Hub {
     stamps: HashMap<PushId, Stamp>,
     gathering: Option<Gathering>,
     is_isolated: bool,
+    departure: Departure,
+    /// What this leader was told.
+    told_intake: Option<Intake>,
+    /// Waits for the answer to [`Order::Leave`].
+    left: Option<oneshot::Sender<()>>,
     refusal_told_ms: Option<EdgeMs>,
     /// Every shard closes all terminals: for a new life, or for good.
     ending: Option<Ending>,
@@ -205,6 +217,8 @@ impl Hub {
             now_ms,
         );
         let sys = Sys::new(parts.shared.node, parts.shared.limits.sys_interval, now_ms);
+        let limits = &parts.shared.limits;
+        let departure = Departure::new(limits.connections_max as u64, limits.drain_notice.as_millis() as u64);
         Self {
             bindings: Bindings::new(parts.inboxes.len()),
             cache: MessageCache::new(parts.shared.limits.payload_cache_bytes),
@@ -214,6 +228,7 @@ impl Hub {
             from_shards: parts.from_shards,
             orders: parts.orders,
             ready: parts.ready,
+            drained: parts.drained,
             level: parts.level,
             reached: parts.reached,
             link,
@@ -239,6 +254,9 @@ impl Hub {
             stamps: HashMap::new(),
             gathering: None,
             is_isolated: false,
+            departure,
+            told_intake: None,
+            left: None,
             refusal_told_ms: None,
             ending: None,
             now_ms,
@@ -269,7 +287,8 @@ impl Hub {
                 self.handle(event);
             }
             self.handle_more();
-            self.leave_if_isolated();
+            self.notice_isolation();
+            self.follow_departure();
             self.show_sys();
             self.finish_batch();
             if self.is_drained() {
@@ -288,7 +307,7 @@ impl Hub {
         let may_deliver = self.may_deliver();
         let deadline_ms =
             self.sys.as_ref().map_or(EdgeMs::NEVER, |sys| sys.next_ms).min(self.link.poll_timeout());
-        let timeout_ms = deadline_ms.ms_since(clock::now_ms()).min(60_000);
+        let timeout_ms = deadline_ms.min(self.departure.poll_timeout()).ms_since(clock::now_ms()).min(60_000);
         let (heard, frames, delivers) = match &mut self.streams {
             Some(LinkStreams { heard, frames, delivers, .. }) => (Some(heard), Some(frames), Some(delivers)),
             None => (None, None, None),
@@ -333,6 +352,7 @@ impl Hub {
             Event::Heard(frame) | Event::Leader(frame) => self.handle_leader(frame),
             Event::Deliver(frame) => self.handle_deliver(frame),
             Event::Dialled(result) => self.handle_dialled(result),
+            Event::Order(Order::Leave(within_ms, done)) => self.leave(within_ms, done),
             Event::Order(Order::Drain(done)) => self.drain(done),
             Event::Order(Order::Stop) | Event::Timeout | Event::Room => {}
         }
@@ -402,6 +422,9 @@ impl Hub {
                     self.shared.set_peers(Vec::new());
                     // Their answers went with the old link, which tells their end instead.
                     self.binds.retain(|_, bind| !bind.is_over);
+                    // Before Resume: a drained edge is told so before it is live.
+                    self.told_intake = None;
+                    self.follow_departure();
                     self.gather();
                 }
                 EdgeOutput::Live => self.go_live(),
@@ -522,6 +545,7 @@ impl Hub {
             self.fetch(push);
         }
         self.refusal_told_ms = None;
+        self.departure.went_live();
         self.set_ready(Ok(()));
     }
 
@@ -558,13 +582,12 @@ impl Hub {
 
     /// An edge without a leader keeps its terminals: a new one is being elected. One that hears no control node for long, but
     /// for the one in this process, is cut off, and its terminals do better elsewhere.
-    fn leave_if_isolated(&mut self) {
+    fn notice_isolation(&mut self) {
         let silent_ms = self.now_ms.ms_since(self.link.last_contact_ms());
         let grace_ms = self.shared.limits.isolation_grace.as_millis() as u64;
         let is_isolated = silent_ms >= grace_ms;
         if is_isolated && !self.is_isolated {
-            tracing::warn!(silent_ms, "no other control node is reached: closing all terminals");
-            self.ports.push_all(|| ToShard::CloseAll(CloseCause::ServerUnavailable));
+            tracing::warn!(silent_ms, "no other control node is reached: sending the terminals away");
         }
         self.is_isolated = is_isolated;
     }

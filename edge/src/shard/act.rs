@@ -133,6 +133,10 @@ impl Shard {
         let certified = shown.filter(|_| self.shared.limits.certificates_let_in);
         let (now_ms, wall_s) = (self.now_ms, clock::wall_s());
         let result = self.authenticator.authenticate(&self.shared, credentials, certified, now_ms, wall_s);
+        // Where the other edges are is told only to those who may use them.
+        if result.is_ok() && self.shared.is_refusing() {
+            return self.send_away(slot);
+        }
         let result = result.map(|grant| self.within_certificate(slot, grant));
         self.with_session(slot, |session, at, out| session.handle_authenticated(at, result, out));
     }
@@ -288,20 +292,6 @@ impl Shard {
     }
 
     // ------------------------------------------------------------ the end
-
-    /// This edge goes down: a terminal is told where else to go, each of the others in turn. Not to another kind of
-    /// listener: what came over TLS would leave in clear.
-    pub(super) fn send_away(&mut self, slot: u32) {
-        let kind = self.connections.get(slot as usize).map(|connection| connection.socket.kind());
-        match kind.and_then(|kind| self.shared.next_peer(kind)) {
-            Some(peer) => self.with_session(slot, |session, _, out| {
-                session.redirect(CloseCause::UseAnotherServer, Some(&peer), out);
-            }),
-            None => {
-                self.with_session(slot, |session, _, out| session.close(CloseCause::ServerShuttingDown, out))
-            }
-        };
-    }
 
     fn close(&mut self, slot: u32, close: Close) {
         let Close { cause, session_expiry_s, will, unacknowledged, .. } = close;

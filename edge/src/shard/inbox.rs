@@ -51,6 +51,7 @@ impl Shard {
             ToShard::LinkLive(link) => self.link_live(link),
             ToShard::Leased => self.leased(),
             ToShard::LinkLost => self.link_lost(),
+            ToShard::SendAway(count, leave) => self.send_some_away(count, leave),
             ToShard::Drain => {
                 self.slots().into_iter().for_each(|slot| self.send_away(slot));
                 self.tell_hub(ToHub::AllClosed);

@@ -9,6 +9,7 @@
 //! - [`act`]: carrying out what sessions ask.
 //! - [`fanout`]: deliveries and QoS 0 messages.
 //! - [`inbox`]: what the hub and other shards say.
+//! - [`leaving`]: which terminals are sent away.
 //! - [`meter`]: how fast terminals may publish.
 //! - [`tapped`]: what those are told who follow a terminal or a push.
 //! - [`run`]: the thread and its tasks.
@@ -21,6 +22,7 @@ mod fanout;
 mod inbox;
 mod index;
 mod io;
+mod leaving;
 mod meter;
 mod opening;
 mod out_buffer;
@@ -91,6 +93,8 @@ pub(crate) struct Shard {
     shared: Arc<EdgeShared>,
     connections: Slab<Connection>,
     last_serial: u64,
+    /// The slot from which on terminals are looked for that are to leave.
+    next_to_leave: usize,
     by_no: HashMap<TerminalNo, u32>,
     subscriptions: Index,
     authenticator: Authenticator,
@@ -162,6 +166,7 @@ impl Shard {
             shared,
             connections: Slab::new(),
             last_serial: 0,
+            next_to_leave: 0,
             by_no: HashMap::new(),
             authenticator: Authenticator::new(),
             wheel: Wheel::new(TICK_MS, now_ms),

@@ -6,14 +6,17 @@
 //! - [`lease`]: how long the edge may act without hearing from the leader.
 //! - [`leader_clock`]: what the leader's clock says, for expiries.
 //! - [`backoff`]: delays between attempts.
+//! - [`departure`]: when an edge refuses terminals, and sends them away by itself.
 //!
 //! The leader's memory:
 //! - [`presence`]: which terminal is on which edge.
 //! - [`handed`]: what is in flight.
 //! - [`edge_filters`]: which edges have subscribers for a topic.
 //! - [`shares`]: which member of a share is to get which push.
+//! - [`pace`]: how many terminals may be sent away, and where to.
 
 pub mod backoff;
+pub mod departure;
 pub mod edge;
 pub mod edge_filters;
 pub mod handed;
@@ -21,6 +24,7 @@ pub mod lane;
 pub mod leader_clock;
 pub mod lease;
 pub mod outbox;
+pub mod pace;
 pub mod presence;
 pub mod requests;
 pub mod shares;

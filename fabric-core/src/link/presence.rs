@@ -46,6 +46,8 @@ pub struct Presence {
     named: BTreeMap<(AppId, TerminalId), Binding>,
     /// How many there are of each app that has any.
     by_app: BTreeMap<AppId, u64>,
+    /// The same by edge.
+    by_edge: BTreeMap<NodeId, u64>,
 }
 
 impl Presence {
@@ -57,6 +59,11 @@ impl Presence {
     /// How many terminals of an app are bound.
     pub fn connected(&self, app: AppId) -> u64 {
         self.by_app.get(&app).copied().unwrap_or(0)
+    }
+
+    /// How many terminals are bound to an edge, with a number or without.
+    pub fn at(&self, edge: NodeId) -> u64 {
+        self.by_edge.get(&edge).copied().unwrap_or(0)
     }
 
     /// Some bindings of an app, at most `limit`. Looks at those of all apps, until it has them.
@@ -71,18 +78,9 @@ impl Presence {
         named.chain(numbered).filter(|(_, binding)| binding.app == app).take(limit).collect()
     }
 
-    fn count(&mut self, added: Option<AppId>, removed: Option<AppId>) {
-        if let Some(app) = added {
-            *self.by_app.entry(app).or_default() += 1;
-        }
-        if let Some(app) = removed
-            && let Some(count) = self.by_app.get_mut(&app)
-        {
-            *count -= 1;
-            if *count == 0 {
-                self.by_app.remove(&app);
-            }
-        }
+    fn count(&mut self, added: Option<Binding>, removed: Option<Binding>) {
+        count(&mut self.by_app, added.map(|it| it.app), removed.map(|it| it.app));
+        count(&mut self.by_edge, added.map(|it| it.edge), removed.map(|it| it.edge));
     }
 
     /// The binding of `who`, if it is online.
@@ -114,14 +112,14 @@ impl Presence {
                 self.named.insert((app, terminal), binding);
             }
         }
-        self.count(Some(binding.app), existing.map(|binding| binding.app));
+        self.count(Some(binding), existing);
         Ok(existing)
     }
 
     /// Removes the binding of `who` if it still has this epoch.
     pub fn unbind(&mut self, who: &Who, epoch: Epoch) -> Option<Binding> {
-        let app = self.get(who).filter(|b| b.epoch == epoch)?.app;
-        self.count(None, Some(app));
+        let binding = *self.get(who).filter(|b| b.epoch == epoch)?;
+        self.count(None, Some(binding));
         match who {
             Who::Named(app, terminal) => self.named.remove(&(*app, terminal.clone())),
             Who::Numbered(no) => {
@@ -148,21 +146,35 @@ impl Presence {
     /// Moves the binding of a client that was just lent a number.
     pub fn give_number(&mut self, app: AppId, terminal: &TerminalId, no: TerminalNo) -> bool {
         let Some(binding) = self.named.remove(&(app, terminal.clone())) else { return false };
-        self.count(None, Some(binding.app));
+        self.count(None, Some(binding));
         self.bind(Who::Numbered(no), binding).is_ok()
     }
 
     /// Removes every binding of clients without a number on `edge`.
     pub fn unbind_named_of(&mut self, edge: NodeId) {
-        let gone: Vec<_> = self.named.values().filter(|b| b.edge == edge).map(|b| b.app).collect();
+        let gone: Vec<_> = self.named.values().filter(|b| b.edge == edge).copied().collect();
         self.named.retain(|_, binding| binding.edge != edge);
-        gone.into_iter().for_each(|app| self.count(None, Some(app)));
+        gone.into_iter().for_each(|binding| self.count(None, Some(binding)));
     }
 }
 
 impl Page {
     fn new() -> Self {
         Self { slots: vec![None; PAGE_LEN].into_boxed_slice(), used: 0 }
+    }
+}
+
+fn count<K: Ord>(counts: &mut BTreeMap<K, u64>, added: Option<K>, removed: Option<K>) {
+    if let Some(key) = added {
+        *counts.entry(key).or_default() += 1;
+    }
+    if let Some(key) = removed
+        && let Some(count) = counts.get_mut(&key)
+    {
+        *count -= 1;
+        if *count == 0 {
+            counts.remove(&key);
+        }
     }
 }
 

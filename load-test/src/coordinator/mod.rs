@@ -27,7 +27,7 @@ pub(crate) use self::{
     site::Node,
 };
 use crate::{
-    args::LoadArgs,
+    args::{Carrier, LoadArgs},
     figures::Findings,
     outcome::{HARNESS_WAS_BUSY, Outcome},
     push_api::Api,
@@ -92,6 +92,11 @@ impl Run {
     pub(crate) fn usual(&self, group: GroupName) -> Connect {
         let (per_second, at_once) = (self.load.connect_rate, self.load.connecting.unwrap_or(CONNECTING));
         Connect { group, per_second, at_once, clean: true, subscribe: true }
+    }
+
+    /// Clients that connect from now on do so to these nodes.
+    pub(crate) async fn aim_at(&mut self, nodes: &[Node], carrier: Carrier) -> Result<()> {
+        self.step(Step::Aim(site::addresses(nodes, carrier)?)).await.map(drop)
     }
 
     /// Ends all connections of a group, and the sessions that would outlive them.

@@ -70,7 +70,7 @@ pub(super) fn step(step: &Step, all: &[Group], worker: usize, workers: usize) ->
                 *per_second = rate(*per_second, GroupName::Publishers);
             }
         }
-        Step::Drain { .. } | Step::Hold { .. } | Step::Disconnect { .. } => {}
+        Step::Aim(_) | Step::Drain { .. } | Step::Hold { .. } | Step::Disconnect { .. } => {}
     }
     step
 }

@@ -150,6 +150,11 @@ fn doors(nodes: &[Node]) -> Vec<&Node> {
     if edges.is_empty() { nodes.iter().collect() } else { edges }
 }
 
+/// Where these nodes listen.
+pub(super) fn addresses(nodes: &[Node], carrier: Carrier) -> Result<Vec<SocketAddr>> {
+    resolve(&nodes.iter().map(|node| node.address(carrier).to_owned()).collect::<Vec<_>>())
+}
+
 fn resolve(targets: &[String]) -> Result<Vec<SocketAddr>> {
     let mut addresses = Vec::new();
     for target in targets {

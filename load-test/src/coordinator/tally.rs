@@ -39,6 +39,7 @@ impl Tally {
         self.last_connected_ns = self.last_connected_ns.max(other.last_connected_ns);
         self.connected += other.connected;
         self.connecting.add(&other.connecting);
+        self.away.add(&other.away);
         self.resumed += other.resumed;
         add_reasons(&mut self.failed, &other.failed);
         add_reasons(&mut self.lost, &other.lost);

@@ -3,6 +3,7 @@
 mod churn;
 mod conn;
 mod deliver;
+mod drain;
 mod kill;
 mod limit;
 mod million;
@@ -45,6 +46,8 @@ pub(crate) enum Scenario {
     KillLeader(kill::KillArgs),
     /// Kills an edge of a cluster under pushes. With SIGKILL: use no cluster that anybody needs
     KillEdge(kill::KillArgs),
+    /// Drains edges of a cluster under pushes, and undrains them: see scripts/drain.sh
+    Drain(drain::DrainArgs),
     /// Connects a million terminals, pushes to all, kills the leader and pushes again: see scripts/million.sh
     Million(million::MillionArgs),
 }
@@ -64,6 +67,7 @@ impl Scenario {
             Self::Push(args) => Box::pin(push::run(args)).await,
             Self::KillLeader(args) => Box::pin(kill::leader(args)).await,
             Self::KillEdge(args) => Box::pin(kill::edge(args)).await,
+            Self::Drain(args) => Box::pin(drain::run(args)).await,
             Self::Million(args) => Box::pin(million::run(args)).await,
         }
     }
@@ -81,6 +85,7 @@ impl Scenario {
             Self::Limit(args) => &args.common,
             Self::Push(args) => &args.common,
             Self::KillLeader(args) | Self::KillEdge(args) => &args.common,
+            Self::Drain(args) => &args.common,
             Self::Million(args) => &args.common,
         };
         &common.output

@@ -35,6 +35,8 @@ pub(super) struct Client {
     pub(super) phase: Phase,
     /// When the phase began; but since a client is ready, when it last wrote.
     pub(super) since_ns: u64,
+    /// When it lost a connection, until it has the next.
+    pub(super) lost_ns: Option<u64>,
     pub(super) group: usize,
     /// Connections begun: the next one goes to the next address.
     pub(super) begun: u32,

@@ -37,6 +37,10 @@ impl Dialer {
         Ok(Self { target, tls, registry, ports: PORTS.cycle() })
     }
 
+    pub(super) fn aim_at(&mut self, addresses: Vec<SocketAddr>) {
+        self.target.addresses = addresses;
+    }
+
     /// To the address whose `turn` it is. Events have the number of the client as their token.
     pub(super) fn dial(&mut self, client: usize, turn: u32) -> io::Result<Wire> {
         let address = self.target.addresses[turn as usize % self.target.addresses.len()];

@@ -47,7 +47,7 @@ pub(super) struct Fleet {
     keep_alive_s: u16,
     /// What was asked for, or the shortest that a broker wanted instead; zero: none.
     keep_alive_ns: u64,
-    dialer: Dialer,
+    pub(super) dialer: Dialer,
     /// Who was woken, while they publish.
     woken: Vec<usize>,
     /// The client that is looked at next.
@@ -163,7 +163,10 @@ impl Fleet {
         if let Some(reasons) = reasons {
             *reasons.entry(reason::of(error)).or_default() += 1;
         }
-        let client = &self.clients[index];
+        let client = &mut self.clients[index];
+        if phase == Phase::Ready {
+            client.lost_ns = Some(self.now_ns);
+        }
         let connects_again = match self.then {
             Then::Nothing => false,
             Then::Retry(group) => client.group == group && client.failures < CONNECT_TRIES,

@@ -182,6 +182,9 @@ impl Fleet {
             return;
         }
         client.phase = Phase::Ready;
+        if let Some(lost_ns) = client.lost_ns.take() {
+            self.tally.away.record_ns(self.now_ns.saturating_sub(lost_ns));
+        }
         if self.then == Then::Reconnect {
             client.failures = 0;
         }

@@ -104,6 +104,10 @@ impl Steps {
                 }
                 (Kind::Hold, Some(seconds))
             }
+            Step::Aim(addresses) => {
+                fleet.dialer.aim_at(addresses);
+                (Kind::Hold, Some(0.0))
+            }
             Step::Disconnect { group, how } => {
                 fleet.disconnect(fleet.group(group)?, how);
                 (Kind::Disconnect, None)

@@ -14,6 +14,7 @@ use super::{
     backup::BackupArgs,
     describe::Describe,
     diagnosis_args::{DoctorArgs, LogLevelArgs, TraceArgs},
+    drain::{DrainArgs, RebalanceArgs},
     health::HealthArgs,
     refound::{RecoverArgs, RestoreArgs},
     release::ReleaseArgs,
@@ -270,6 +271,17 @@ pub(super) enum ClusterCommand {
         /// Node id
         id: u64,
     },
+    /// Empties a node: not ready first, then its terminals leave at a pace, and it hands the lead over; returns when it is
+    /// empty, and holds until `undrain`
+    Drain(DrainArgs),
+    /// Ends a drain, finished or not: the node takes terminals again
+    Undrain {
+        /// Node id
+        #[arg(value_name = "NODE")]
+        id: u64,
+    },
+    /// Moves the excess of fuller edges to emptier ones, at a pace
+    Rebalance(RebalanceArgs),
     /// Lets the control node at --api vote although its data directory was emptied or is a copy: only for a cluster that
     /// finds no leader without it. What only the lost directories had is lost; needs --ca, --cert and --key of an operator
     AcceptLoss,

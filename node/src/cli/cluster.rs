@@ -19,6 +19,7 @@ use super::{
     Failure,
     args::{ClusterCommand, NodeSpec},
     client::{self, Client, Repeat},
+    drain,
     output::{Out, table},
     settings,
 };
@@ -60,6 +61,9 @@ pub(super) async fn run(command: ClusterCommand, client: &mut Client, out: &mut 
                 });
             show(status.await?, out)
         }
+        ClusterCommand::Drain(args) => drain::drain(args, client, out).await,
+        ClusterCommand::Undrain { id } => drain::undrain(id, client, out).await,
+        ClusterCommand::Rebalance(args) => drain::rebalance(args, client, out).await,
         ClusterCommand::AcceptLoss => {
             let request = admin::AcceptLossRequest {};
             let answer = client.call(Repeat::Same, request, |channel, request| async move {
@@ -206,6 +210,7 @@ impl NodeSpec {
 }
 
 fn show(status: admin::ClusterStatusResponse, out: &mut Out) -> Result<(), Failure> {
+    let drains = status.drains.as_ref().map(drain::lines).unwrap_or_default();
     let json = Json::from(status);
     out.result(&json, || {
         let leader = json.nodes.iter().find(|node| Some(node.id) == json.leader);
@@ -234,7 +239,8 @@ fn show(status: admin::ClusterStatusResponse, out: &mut Out) -> Result<(), Failu
         };
         let told =
             [upgrade, &json.members, &json.clocks, &json.tables].into_iter().filter(|text| !text.is_empty());
-        let told: String = told.map(|text| format!("\n{text}")).collect();
+        let told: String =
+            told.chain(drains.iter().map(String::as_str)).map(|text| format!("\n{text}")).collect();
         format!("{head}, term {}{level}\n{}{told}", json.term, table(&columns, &rows))
     })
 }
@@ -248,6 +254,7 @@ struct Json {
     tables: String,
     members: String,
     clocks: String,
+    drains: Option<serde_json::Value>,
     nodes: Vec<NodeJson>,
 }
 
@@ -273,10 +280,20 @@ struct NodeJson {
 
 impl From<admin::ClusterStatusResponse> for Json {
     fn from(status: admin::ClusterStatusResponse) -> Self {
-        let admin::ClusterStatusResponse { leader, term, nodes, level, upgrade, tables, members, clocks } =
-            status;
+        let admin::ClusterStatusResponse {
+            leader,
+            term,
+            nodes,
+            level,
+            upgrade,
+            tables,
+            members,
+            clocks,
+            drains,
+        } = status;
         let nodes = nodes.into_iter().map(NodeJson::from).collect();
-        Self { leader, term, level, upgrade, tables, members, clocks, nodes }
+        let drains = drains.as_ref().map(drain::to_json);
+        Self { leader, term, level, upgrade, tables, members, clocks, drains, nodes }
     }
 }
 

@@ -20,6 +20,7 @@ mod csv;
 mod describe;
 mod diagnosis_args;
 mod doctor;
+mod drain;
 mod files;
 mod health;
 mod list;

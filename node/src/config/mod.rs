@@ -60,6 +60,7 @@ pub struct Config {
     pub link: Link,
     pub api: Api,
     pub mqtt: Mqtt,
+    pub drain: Drain,
     pub http: Http,
     pub traces: Traces,
     pub tls: Tls,
@@ -126,6 +127,14 @@ pub struct Api {
     pub address: SocketAddr,
     pub tls_cert: Option<PathBuf>,
     pub tls_key: Option<PathBuf>,
+}
+
+/// `[drain]`.
+#[derive(Clone, Debug, PartialEq)]
+#[allow(missing_docs)]
+pub struct Drain {
+    pub notice: Duration,
+    pub stop_within: Duration,
 }
 
 /// `[http]`.
@@ -281,6 +290,12 @@ impl Default for Link {
 impl Default for Api {
     fn default() -> Self {
         Self { address: everywhere(API_PORT), tls_cert: None, tls_key: None }
+    }
+}
+
+impl Default for Drain {
+    fn default() -> Self {
+        Self { notice: Duration::from_secs(5), stop_within: Duration::from_secs(60) }
     }
 }
 

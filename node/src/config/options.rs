@@ -86,6 +86,9 @@ settings! {
     mqtt.response_information: "What MQTT 5 terminals that ask for response information are told: the start of their response topics. Empty: nothing.";
     mqtt.sys_interval: "How often $SYS topics are published. 0s: never.";
 
+    drain.notice: "How long a node that is drained or stops goes on taking terminals after it turned unready: the time load balancers need to notice.";
+    drain.stop_within: "After SIGTERM its terminals are gone within this time, the notice included. Let its supervisor wait 30s longer. 0s: all at once.";
+
     http.address: "/livez, /readyz and /metrics.";
     http.tls_cert: "Certificate chain (PEM). With it /metrics is served over TLS only; /livez and /readyz in clear too. Empty: no TLS.";
     http.tls_key: "Its key (PEM).";

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use anyhow::Context as _;
 use api::telemetry::{Condition, Health};
+use cluster_proto::NodeId;
 use control::ControlHandle;
 use edge::{EdgeHandle, EdgeOptions, GateLimits, Kind, Limits, Listener, Listeners, Readiness};
 use fabric_core::mqtt::SessionConfig;
@@ -17,7 +18,7 @@ use net::{
 };
 use tokio::sync::watch;
 
-use super::{Base, millis, open_files, roles};
+use super::{Base, drained, millis, open_files, roles};
 use crate::config::{ClientAuth, ClientIdentity, Config};
 
 /// `control` is this node's, if it has that role. The edge keeps `keyring` and `level` as its leader tells them.
@@ -58,18 +59,29 @@ pub(super) async fn start(
     };
     // The edge's keys come over the link, with or without a control role beside it.
     let edge = edge::start(options, dialler, &base.threads.hub, Arc::new(keyring)).await?;
-    base.background.push(tokio::spawn(watch_edge(edge.ready(), base.health.clone())));
+    let watch = watch_edge(edge.ready(), edge.drained(), config.node_id(), base.health.clone());
+    base.background.push(tokio::spawn(watch));
     Ok(edge)
 }
 
-async fn watch_edge(mut ready: watch::Receiver<Readiness>, health: Health) {
+async fn watch_edge(
+    mut ready: watch::Receiver<Readiness>,
+    mut is_drained: watch::Receiver<bool>,
+    node: NodeId,
+    health: Health,
+) {
     loop {
-        match &*ready.borrow_and_update() {
+        // In this order, so that a node that starts drained is not ready for a moment.
+        let link = ready.borrow_and_update().clone();
+        drained::show(&health, node, *is_drained.borrow_and_update());
+        match link {
             Ok(()) => health.met(Condition::Link),
             Err(why) => health.unmet(Condition::Link, why),
         }
-        if ready.changed().await.is_err() {
-            return;
+        tokio::select! {
+            Ok(()) = ready.changed() => {}
+            Ok(()) = is_drained.changed() => {}
+            else => return,
         }
     }
 }
@@ -102,6 +114,7 @@ fn limits(config: &Config) -> Limits {
         publish_bytes_rate: mqtt.publish_bytes_rate.0,
         keep_alive_s_max: u16::try_from(mqtt.keep_alive_max.as_secs()).unwrap_or(u16::MAX),
         sys_interval: mqtt.sys_interval,
+        drain_notice: config.drain.notice,
         anonymous_sys: mqtt.anonymous_sys,
         session,
         ..Limits::default()

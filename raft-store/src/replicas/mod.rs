@@ -65,6 +65,8 @@ struct Shared {
     agreement: watch::Sender<Agreement>,
     members: watch::Sender<Vec<Replica>>,
     is_mending: AtomicBool,
+    /// It is drained, and lets others go first in an election.
+    is_yielding: AtomicBool,
 }
 
 impl Replicas {
@@ -90,6 +92,7 @@ impl Replicas {
             own: Mutex::new(own),
             members: watch::Sender::default(),
             is_mending: AtomicBool::new(false),
+            is_yielding: AtomicBool::new(false),
         };
         let replicas = Self { shared: Arc::new(shared) };
         replicas.publish(&replicas.own());
@@ -162,7 +165,14 @@ impl Replicas {
     /// Whoever must not lead does not stand for election. Looked at with every report: a wrong clock is set right.
     fn stand_or_not(&self, own: &Own) {
         let may = !own.differs() && self.shared.part.now().counts() && !self.shared.clock.is_wrong();
-        self.shared.raft.runtime_config().elect(may);
+        self.shared.raft.runtime_config().elect(may && !self.shared.is_yielding.load(Ordering::Relaxed));
+    }
+
+    /// While it yields, this member does not stand for election.
+    pub(crate) fn set_yielding(&self, is_yielding: bool) {
+        if self.shared.is_yielding.swap(is_yielding, Ordering::Relaxed) != is_yielding {
+            self.stand_or_not(&self.own());
+        }
     }
 
     /// The log is needed as it is.

@@ -7,7 +7,7 @@ use cluster_proto::link::Origin;
 
 use super::{
     app::{self, quotas},
-    cluster::{self, audit, edges, refusals, signing},
+    cluster::{self, audit, drains, edges, refusals, signing},
     push::{collapse, release, withdraw},
     receipts::{deltas, reported, webhooks, witnessed},
     retained,
@@ -71,6 +71,13 @@ fn body(txn: &mut Txn<'_>, origin: Option<&Origin>, body: CommandBody) -> Result
         }
         CommandBody::Raise { level, settings } => cluster::raise(txn, level, settings),
         CommandBody::ChangeSettings(change) => cluster::change_settings(txn, &change),
+        CommandBody::Drain { node, rate, terminals, relies_on } => {
+            drains::drain(txn, node, rate, terminals, &relies_on)
+        }
+        CommandBody::Undrain { node } => drains::undrain(txn, node),
+        CommandBody::Rebalance { rate, terminals } => drains::rebalance(txn, rate, terminals),
+        CommandBody::AbortRebalance => drains::end_rebalance(txn, None),
+        CommandBody::Rebalanced { since_ms } => drains::end_rebalance(txn, Some(since_ms)),
         CommandBody::InstallKey(key) => signing::install_key(txn, &key),
         CommandBody::CreateApp { name, quotas } => app::create(txn, name, quotas),
         CommandBody::DeleteApp { app } => app::delete(txn, app),

@@ -52,9 +52,24 @@ impl Generator {
         self.numbered(body)
     }
 
+    fn order(&mut self) -> CommandBody {
+        let [node, other] = [(); 2].map(|()| cluster_proto::NodeId(self.rng.random_range(1..4)));
+        let (rate, terminals) = (self.rng.random_range(0..3), 5);
+        match self.rng.random_range(0..6) {
+            0 => CommandBody::Undrain { node },
+            1 => CommandBody::Rebalance { rate, terminals },
+            2 => CommandBody::AbortRebalance,
+            3 => CommandBody::Rebalanced {
+                since_ms: self.tables.orders().rebalance.map_or(0, |it| it.since_ms),
+            },
+            _ => CommandBody::Drain { node, rate, terminals, relies_on: vec![other] },
+        }
+    }
+
     fn of_level_7(&mut self) -> CommandBody {
         let mut push = accept(message(PushKind::Identity, "a", None), Audience::All);
-        match self.rng.random_range(0..6) {
+        match self.rng.random_range(0..7) {
+            6 => self.order(),
             0 => CommandBody::SetSubscriptionQuota { app: AppId::DEFAULT, most: self.rng.random_range(0..3) },
             1 => {
                 push.online = Some((0..200).step_by(self.rng.random_range(1..9)).map(TerminalNo).collect());

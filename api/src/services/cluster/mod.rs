@@ -2,6 +2,7 @@
 
 mod backup;
 mod clocks;
+mod drains;
 pub(crate) mod founding;
 mod members;
 mod newcomers;
@@ -95,11 +96,49 @@ impl Cluster for Services {
         let caller = self.gate.allow(&request, Scope::Admin)?;
         caller.everywhere()?;
         let to = Some(request.into_inner().id).filter(|id| *id != 0).map(NodeId);
+        to.map_or(Ok(()), |to| self.check_may_lead(to))?;
         tracing::info!(?to, "transfer leadership");
         let what = to.map_or("to any node".to_owned(), |to| format!("to node {to}"));
         self.change_members(caller.act("leader.transfer", "", what), self.group().transfer_leader(to))
             .await?;
         Ok(Response::new(self.cluster_status().await))
+    }
+
+    async fn drain(&self, request: Request<admin::DrainRequest>) -> Result<Response<admin::Drains>, Status> {
+        let rate = request.get_ref().rate;
+        let (id, act) = self.named(request.map(|asked| admin::NodeRequest { id: asked.id }), "node.drain")?;
+        self.drain_node(act, id, rate).await.map(Response::new)
+    }
+
+    async fn undrain(&self, request: Request<admin::NodeRequest>) -> Result<Response<admin::Drains>, Status> {
+        let (id, act) = self.named(request, "node.undrain")?;
+        self.undrain_node(act, id).await.map(Response::new)
+    }
+
+    async fn rebalance(
+        &self,
+        request: Request<admin::RebalanceRequest>,
+    ) -> Result<Response<admin::Drains>, Status> {
+        let caller = self.gate.allow(&request, Scope::Admin)?;
+        caller.everywhere()?;
+        self.begin_rebalance(&caller, request.into_inner().rate).await.map(Response::new)
+    }
+
+    async fn abort_rebalance(
+        &self,
+        request: Request<admin::AbortRebalanceRequest>,
+    ) -> Result<Response<admin::Drains>, Status> {
+        let caller = self.gate.allow(&request, Scope::Admin)?;
+        caller.everywhere()?;
+        self.end_rebalance(&caller).await.map(Response::new)
+    }
+
+    async fn get_drains(
+        &self,
+        request: Request<admin::GetDrainsRequest>,
+    ) -> Result<Response<admin::Drains>, Status> {
+        self.gate.allow(&request, Scope::Read)?.everywhere()?;
+        self.drains().await.map(Response::new)
     }
 
     async fn accept_loss(

@@ -44,6 +44,7 @@ impl Services {
                 None => self.group().obstacles(),
             },
             clocks: clocks::wrong(&self.group().clocks()),
+            drains: self.drains_if_known().await,
         }
     }
 

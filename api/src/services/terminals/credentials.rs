@@ -44,8 +44,12 @@ impl Services {
         let numbered = self.numbered(app, ids).await?;
         let key = self.tables.signing_key().ok_or_else(status::not_initialised)?;
         let edges = self.edges().await;
-        let edges: Vec<_> =
-            edges.into_iter().map(|e| e.addresses.mqtt).filter(|mqtt| !mqtt.is_empty()).collect();
+        let edges: Vec<_> = edges
+            .into_iter()
+            .filter(|e| e.takes_terminals)
+            .map(|e| e.addresses.mqtt)
+            .filter(|mqtt| !mqtt.is_empty())
+            .collect();
         tracing::info!(app = name, count = numbered.len(), caller = caller.name, "issue credentials");
         let now_s = self.gate.now_ms() / 1_000;
         let issuer = Issuer { name, app, ttl_s, publish, subscribe, key, edges, now_s };

@@ -6,6 +6,7 @@ mod binds;
 mod cluster;
 mod collapse;
 mod dispatch;
+mod drains;
 mod edges;
 mod lanes;
 mod releases;

@@ -106,7 +106,10 @@ impl Server {
             }
             EdgeControl::Draining => self.log().draining = true,
             EdgeControl::Listeners(listeners) => self.log().listeners = listeners,
-            EdgeControl::Hello(_) | EdgeControl::Version(_) | EdgeControl::InFlight(_) => {}
+            EdgeControl::Hello(_)
+            | EdgeControl::Version(_)
+            | EdgeControl::InFlight(_)
+            | EdgeControl::Intake(_) => {}
         }
         Some(())
     }

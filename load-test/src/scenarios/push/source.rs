@@ -108,6 +108,11 @@ impl Source {
         self.part = Part { began_ns, end_ns, per_second, ..Part::default() };
     }
 
+    /// No more are due.
+    pub(crate) fn end(&mut self) {
+        self.part.end_ns = now_ns();
+    }
+
     /// The next push, with when it is due; none when the time is over. Time is what `now_ns` says.
     pub(super) fn take(&mut self, turns: &mut Turns, now_ns: u64) -> Option<Due> {
         let part = &mut self.part;

@@ -1,6 +1,7 @@
 //! The cluster as a whole: its level, its settings and its time; the keys it signs with; its edges; its audit log.
 
 pub(super) mod audit;
+pub(super) mod drains;
 pub(super) mod edges;
 pub(super) mod refusals;
 pub(super) mod signing;

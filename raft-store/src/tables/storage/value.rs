@@ -5,6 +5,7 @@ use cluster_proto::{
     audit::AuditRow,
     codec::decode_value,
     credential::SigningKey,
+    drain::Orders,
     raft_rpc::ClusterId,
     receipts::ReceiptCursor,
     rows::{
@@ -93,6 +94,7 @@ stored! {
     ClusterSettings => "settings of the cluster",
     TimeRow => "time",
     AuditRow => "audit record",
+    Orders => "drains",
     ClusterId => "id of the cluster",
 }
 

@@ -34,6 +34,11 @@ pub(crate) fn time() -> Key {
     Builder::new(tag::TIME).done()
 }
 
+/// The drains and the rebalance that are in force.
+pub(crate) fn orders() -> Key {
+    Builder::new(tag::ORDERS).done()
+}
+
 /// The Raft membership, opaque here.
 pub(crate) fn membership() -> Key {
     Builder::new(tag::MEMBERSHIP).done()

@@ -125,6 +125,7 @@ mod tag {
     pub(super) const SHARE: u8 = 0x2a;
     pub(super) const SHARE_MEMBER: u8 = 0x2b;
     pub(super) const HANDED_OUT: u8 = 0x2c;
+    pub(super) const ORDERS: u8 = 0x2d;
 
     pub(super) const PUSH: u8 = 0x30;
     pub(super) const IDEMPOTENCY: u8 = 0x31;

@@ -1,0 +1,181 @@
+//! Draining nodes and making edges even: what may be ordered, and how it stands.
+
+use cluster_proto::{Level, NodeId, admin, audit::Act};
+use control::{DrainInfo, DrainState, EdgeInfo, Moves, RebalanceInfo};
+use raft_store::CommandBody;
+use tonic::Status;
+
+use super::members::unfinished;
+use crate::{auth::Caller, reason::Reason, services::Services, status};
+
+impl Services {
+    pub(super) async fn drain_node(
+        &self,
+        act: Act,
+        node: NodeId,
+        rate: u32,
+    ) -> Result<admin::Drains, Status> {
+        self.may_order()?;
+        self.moves().await?;
+        let edges = self.control.edge_infos().await;
+        let edge = edges.iter().find(|edge| edge.node == node);
+        if edge.is_some_and(|edge| edge.linked && edge.level < Level::SETTINGS) {
+            return Err(Reason::UpgradeUnfinished.status(format!("node {node} {TOO_OLD}")));
+        }
+        let relies_on = self.stand_ins(node, &edges)?;
+        let terminals = edge.map_or(0, |edge| edge.connected);
+        tracing::info!(%node, rate, terminals, "drain node");
+        let act = Act { what: format!("{}, {}", act.what, moved(terminals, rate)), ..act };
+        self.commit_as(act, CommandBody::Drain { node, rate, terminals, relies_on }).await?;
+        self.drains().await
+    }
+
+    pub(super) async fn undrain_node(&self, act: Act, node: NodeId) -> Result<admin::Drains, Status> {
+        self.may_order()?;
+        self.linearize().await?;
+        if self.tables.is_drained(node) {
+            tracing::info!(%node, "undrain node");
+            self.commit_as(act, CommandBody::Undrain { node }).await?;
+        } else if self.tables.last_life(node).is_none() && !self.is_member(node) {
+            return Err(unknown(node));
+        }
+        self.drains().await
+    }
+
+    pub(super) async fn begin_rebalance(&self, caller: &Caller, rate: u32) -> Result<admin::Drains, Status> {
+        self.may_order()?;
+        let terminals = self.moves().await?.excess;
+        tracing::info!(rate, terminals, "rebalance edges");
+        let act = caller.act("rebalance.start", "", moved(terminals, rate));
+        self.commit_as(act, CommandBody::Rebalance { rate, terminals }).await?;
+        self.drains().await
+    }
+
+    pub(super) async fn end_rebalance(&self, caller: &Caller) -> Result<admin::Drains, Status> {
+        self.may_order()?;
+        tracing::info!("abort the rebalance");
+        self.commit_as(caller.act("rebalance.abort", "", ""), CommandBody::AbortRebalance).await?;
+        self.drains().await
+    }
+
+    pub(super) async fn drains(&self) -> Result<admin::Drains, Status> {
+        Ok(self.told(self.moves().await?))
+    }
+
+    /// For the status of the cluster, which a node also answers when it does not lead.
+    pub(super) async fn drains_if_known(&self) -> Option<admin::Drains> {
+        Some(self.told(self.control.moves().await?))
+    }
+
+    /// It would hand the lead on at once.
+    pub(super) fn check_may_lead(&self, node: NodeId) -> Result<(), Status> {
+        match self.tables.is_drained(node) {
+            true => Err(Reason::MembershipRefused.status(format!(
+                "node {node} is drained, and leads only while no other can: first `carillon cluster undrain {node}`"
+            ))),
+            false => Ok(()),
+        }
+    }
+
+    fn may_order(&self) -> Result<(), Status> {
+        if self.tables.level() >= Level::SETTINGS {
+            return Ok(());
+        }
+        let (members, replicas) = (self.group().members(), self.group().replicas());
+        let waits_for = unfinished(self.tables.level(), &members, &replicas.borrow());
+        Err(status::upgrade_unfinished(Level::SETTINGS, &waits_for))
+    }
+
+    async fn moves(&self) -> Result<Moves, Status> {
+        self.linearize().await?;
+        self.control.moves().await.ok_or_else(|| status::unavailable("there is no leader now"))
+    }
+
+    /// The nodes that would do the work of this one: edges, or, if it has never been one, voters.
+    fn stand_ins(&self, node: NodeId, edges: &[EdgeInfo]) -> Result<Vec<NodeId>, Status> {
+        let all: Vec<_> = if self.tables.last_life(node).is_some() {
+            let others = || edges.iter().filter(|edge| edge.node != node);
+            if !others().any(|edge| edge.takes_terminals) && others().any(|edge| !edge.linked) {
+                return Err(Reason::PresenceUnknown
+                    .status("the other edges are not linked to the leader yet: try again"));
+            }
+            others().filter(|edge| edge.takes_terminals).map(|edge| edge.node).collect()
+        } else if self.is_member(node) {
+            self.group().members().iter().filter(|member| member.voter).map(|member| member.id).collect()
+        } else {
+            return Err(unknown(node));
+        };
+        Ok(all.into_iter().filter(|other| *other != node).collect())
+    }
+
+    fn is_member(&self, node: NodeId) -> bool {
+        self.group().members().iter().any(|member| member.id == node)
+    }
+
+    fn told(&self, moves: Moves) -> admin::Drains {
+        let rebalance = |RebalanceInfo { order, left }| admin::Rebalancing {
+            terminals: left,
+            terminals_at_start: order.terminals,
+            rate: order.rate,
+            since_ms: self.tables.true_ms(order.since_ms),
+        };
+        admin::Drains {
+            nodes: moves.drains.into_iter().map(|drain| self.told_drain(drain)).collect(),
+            rebalance: moves.rebalance.map(rebalance),
+            excess: moves.excess,
+        }
+    }
+
+    fn told_drain(&self, DrainInfo { node, order, terminals, state }: DrainInfo) -> admin::NodeDrain {
+        let leads = order.is_some() && node == self.group().own().0;
+        let (state, detail) = match state {
+            DrainState::Drained if leads && self.group().has_heir() => {
+                ("waiting", "it hands the lead over".to_owned())
+            }
+            DrainState::Drained if leads => ("drained", "it leads, because no other node can".to_owned()),
+            state => in_words(state),
+        };
+        admin::NodeDrain {
+            id: node.0,
+            state: state.to_owned(),
+            detail,
+            terminals,
+            terminals_at_start: order.map_or(0, |order| order.terminals),
+            rate: order.map_or(0, |order| order.rate),
+            since_ms: order.map_or(0, |order| self.tables.true_ms(order.since_ms)),
+            stopping: order.is_none(),
+        }
+    }
+}
+
+const TOO_OLD: &str = "runs release 0.1.0, which cannot be drained: upgrade it; stopping it sends its terminals away all at once";
+
+fn in_words(state: DrainState) -> (&'static str, String) {
+    let (state, detail) = match state {
+        DrainState::Notice => {
+            ("notice", "it is not ready, and gives load balancers time to notice (drain.notice)")
+        }
+        DrainState::Moving => ("moving", ""),
+        DrainState::Drained => ("drained", ""),
+        DrainState::Unlinked(edge) => return ("waiting", format!("edge {edge} has no link to the leader")),
+        DrainState::NoRoom => ("waiting", "the other edges are full (mqtt.connections_max): start another"),
+        DrainState::TooOld => return ("suspended", format!("it {TOO_OLD}")),
+        DrainState::Suspended => {
+            ("suspended", "no other edge is left, so it serves terminals until one is back")
+        }
+    };
+    (state, detail.to_owned())
+}
+
+/// For the audit log.
+fn moved(terminals: u64, rate: u32) -> String {
+    match rate {
+        0 => format!("{terminals} terminals"),
+        _ => format!("{terminals} terminals, at most {rate} a second"),
+    }
+}
+
+fn unknown(node: NodeId) -> Status {
+    Reason::NodeNotFound
+        .status(format!("the cluster has no node {node}: `carillon cluster status` lists its nodes"))
+}

@@ -1,0 +1,49 @@
+//! Which terminals are sent away, and what they are told.
+
+use fabric_core::mqtt::CloseCause;
+
+use super::Shard;
+use crate::messages::Leave;
+
+/// So many terminals are looked at for each that is to leave.
+const CHOICE: usize = 4;
+
+impl Shard {
+    /// Those go first to which no push is on its way: they get nothing twice, and wait for nothing.
+    pub(super) fn send_some_away(&mut self, count: usize, leave: Leave) {
+        let mut slots = self.next_live(count * CHOICE);
+        slots
+            .sort_by_cached_key(|slot| self.connections[*slot as usize].session.in_flight().next().is_some());
+        for slot in slots.into_iter().take(count) {
+            match leave {
+                Leave::Elsewhere => self.send_away(slot),
+                Leave::CutOff => {
+                    self.with_session(slot, |session, _, out| {
+                        session.close(CloseCause::ServerUnavailable, out)
+                    });
+                }
+            }
+        }
+    }
+
+    /// A terminal is told where else to go. Not to another kind of listener: what came over TLS would leave in clear.
+    pub(super) fn send_away(&mut self, slot: u32) {
+        let kind = self.connections.get(slot as usize).map(|connection| connection.socket.kind());
+        let peer = kind.and_then(|kind| self.shared.peers.next(kind));
+        let cause = match peer.is_none() && self.shared.is_draining() {
+            true => CloseCause::ServerShuttingDown,
+            false => CloseCause::UseAnotherServer,
+        };
+        self.with_session(slot, |session, _, out| session.redirect(cause, peer.as_deref(), out));
+    }
+
+    /// At most so many terminals with CONNACK, from where it looked last.
+    fn next_live(&mut self, most: usize) -> Vec<u32> {
+        let (from, end) = (self.next_to_leave, self.connections.capacity());
+        let is_live = |slot: &usize| self.connections.get(*slot).is_some_and(|it| it.session.is_live());
+        let slots: Vec<_> =
+            (from..end).chain(0..from).filter(is_live).take(most).map(|slot| slot as u32).collect();
+        self.next_to_leave = slots.last().map_or(0, |last| *last as usize + 1);
+        slots
+    }
+}

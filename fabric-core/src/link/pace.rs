@@ -1,0 +1,232 @@
+//! How many terminals may be sent away, and where to.
+//!
+//! No more are on their way than the other edges have bound in the last second. So however slow these are, a terminal
+//! waits about a second for them; and while they are faster, the pace grows with every round.
+//!
+//! Most terminals pause before they connect again. That says nothing of the edges, so the pause is measured on the first
+//! who leave, and added to the second.
+
+use std::collections::VecDeque;
+
+use cluster_proto::drain::AT_ONCE;
+
+/// How long a terminal should wait for an edge.
+const WAIT_MS: u64 = 1_000;
+/// Terminals that take longer to come back are not waited for.
+const PAUSE_MS_MAX: u64 = 10_000;
+/// An edge with at most so many percent more than its share is even.
+const EVEN_WITHIN_PERCENT: u64 = 5;
+
+/// One for all edges that send terminals away: they share those that take them.
+#[derive(Debug, Default)]
+pub struct Pace {
+    /// Sent away, and not seen again.
+    away: Counts,
+    arrived: Counts,
+    pause: Pause,
+}
+
+/// How long terminals wait of their own accord.
+#[derive(Debug, Default)]
+enum Pause {
+    #[default]
+    Unknown,
+    /// It is over when as many more have arrived: half of the first who left.
+    Measuring {
+        since_ms: u64,
+        awaited: u64,
+    },
+    Known(u64),
+}
+
+/// Numbers of terminals with their times, oldest first; at most one for each tick.
+#[derive(Debug, Default)]
+struct Counts(VecDeque<(u64, u64)>);
+
+impl Pace {
+    /// How many may be sent away now.
+    pub fn allowance(&mut self, now_ms: u64) -> u64 {
+        let round_ms = WAIT_MS + if let Pause::Known(ms) = self.pause { ms } else { 0 };
+        self.arrived.forget(now_ms, round_ms);
+        // Some never come back, or not to another edge.
+        self.away.forget(now_ms, round_ms + WAIT_MS);
+        self.arrived.sum().max(AT_ONCE).saturating_sub(self.away())
+    }
+
+    /// How many are on their way.
+    pub fn away(&self) -> u64 {
+        self.away.sum()
+    }
+
+    /// So many were sent away.
+    pub fn sent(&mut self, now_ms: u64, count: u64) {
+        self.away.add(now_ms, count);
+        if count > 0 && matches!(self.pause, Pause::Unknown) {
+            self.pause = Pause::Measuring { since_ms: now_ms, awaited: count.div_ceil(2) };
+        }
+    }
+
+    /// The edges that take terminals have so many more.
+    pub fn arrived(&mut self, now_ms: u64, count: u64) {
+        self.arrived.add(now_ms, count);
+        self.away.remove_oldest(count);
+        if let Pause::Measuring { since_ms, awaited } = &mut self.pause {
+            *awaited = awaited.saturating_sub(count);
+            match now_ms - *since_ms {
+                ms if ms > PAUSE_MS_MAX => self.pause = Pause::Known(0),
+                ms if *awaited == 0 => self.pause = Pause::Known(ms),
+                _ => {}
+            }
+        }
+    }
+}
+
+impl Counts {
+    fn add(&mut self, now_ms: u64, count: u64) {
+        if count > 0 {
+            self.0.push_back((now_ms, count));
+        }
+    }
+
+    fn sum(&self) -> u64 {
+        self.0.iter().map(|(_, count)| count).sum()
+    }
+
+    fn forget(&mut self, now_ms: u64, after_ms: u64) {
+        while self.0.pop_front_if(|(at_ms, _)| *at_ms + after_ms <= now_ms).is_some() {}
+    }
+
+    fn remove_oldest(&mut self, mut count: u64) {
+        while let Some((_, whole)) = self.0.pop_front_if(|(_, oldest)| *oldest <= count) {
+            count -= whole;
+        }
+        if let Some((_, oldest)) = self.0.front_mut() {
+            *oldest -= count;
+        }
+    }
+}
+
+/// How full an edge is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Load {
+    /// Bound there.
+    pub terminals: u64,
+    /// The most it holds.
+    pub places: u64,
+}
+
+impl Load {
+    /// How many more it holds.
+    pub fn room(self) -> u64 {
+        self.places.saturating_sub(self.terminals)
+    }
+}
+
+/// How many of `coming` terminals each edge should get, so that they end as even as their places allow.
+pub fn shares(loads: &[Load], coming: u64) -> Vec<u64> {
+    let share = |load: &Load, level: u64| level.min(load.places).saturating_sub(load.terminals);
+    let highest = loads.iter().map(|load| load.terminals).max().unwrap_or(0) + coming;
+    let level = lowest(highest, |level| loads.iter().map(|load| share(load, level)).sum::<u64>() >= coming);
+    loads.iter().map(|load| share(load, level)).collect()
+}
+
+/// How many terminals each edge has to give up for all to be even; none where it is nearly so.
+pub fn excess(loads: &[Load]) -> Vec<u64> {
+    let all: u64 = loads.iter().map(|load| load.terminals).sum();
+    let level = lowest(all, |level| loads.iter().map(|load| level.min(load.places)).sum::<u64>() >= all);
+    let above = |load: &Load| load.terminals.saturating_sub(level);
+    loads
+        .iter()
+        .map(above)
+        .map(|above| if above * 100 > level * EVEN_WITHIN_PERCENT { above } else { 0 })
+        .collect()
+}
+
+/// The lowest level that is enough, or else `highest`.
+fn lowest(mut highest: u64, is_enough: impl Fn(u64) -> bool) -> u64 {
+    let mut level = 0;
+    while level < highest {
+        let middle = level.midpoint(highest);
+        match is_enough(middle) {
+            true => highest = middle,
+            false => level = middle + 1,
+        }
+    }
+    level
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TICK_MS: u64 = 200;
+
+    /// Drains terminals that pause so long, into edges that bind so many a second. Answers how long it took, and the longest
+    /// that any waited for an edge.
+    fn drain(mut left: u64, pause_ms: u64, binds_per_s: u64) -> (u64, u64) {
+        let (mut pace, mut now_ms, mut longest_ms) = (Pace::default(), 0, 0);
+        let mut knocking = VecDeque::<(u64, u64)>::new();
+        while left > 0 || !knocking.is_empty() {
+            now_ms += TICK_MS;
+            let (mut bound, most) = (0, binds_per_s * TICK_MS / 1_000);
+            while let Some((since_ms, count)) =
+                knocking.front_mut().filter(|it| it.0 <= now_ms && bound < most)
+            {
+                let taken = (*count).min(most - bound);
+                (*count, bound, longest_ms) =
+                    (*count - taken, bound + taken, longest_ms.max(now_ms - *since_ms));
+                knocking.pop_front_if(|(_, count)| *count == 0);
+            }
+            pace.arrived(now_ms, bound);
+            let count = pace.allowance(now_ms).min(left);
+            pace.sent(now_ms, count);
+            knocking.extend((count > 0).then_some((now_ms + pause_ms, count)));
+            left -= count;
+        }
+        (now_ms, longest_ms)
+    }
+
+    #[test]
+    fn the_pace_is_that_of_the_other_edges_and_nobody_waits_long_for_them() {
+        for binds_per_s in [500, 2_000, 20_000, 100_000] {
+            let (took_ms, longest_ms) = drain(1_000_000, 0, binds_per_s);
+            assert!(took_ms < 1_000_000_000 / binds_per_s + 3_000, "{binds_per_s}/s: {took_ms} ms");
+            assert!(longest_ms <= 2_000, "{binds_per_s}/s: one waited {longest_ms} ms");
+        }
+    }
+
+    #[test]
+    fn terminals_that_pause_before_they_come_back_are_not_taken_for_slow_edges() {
+        let (took_ms, longest_ms) = drain(1_000_000, 3_000, 20_000);
+        assert!(took_ms < 120_000, "{took_ms} ms");
+        assert!(longest_ms <= 2_000, "one waited {longest_ms} ms");
+    }
+
+    #[test]
+    fn terminals_that_never_come_back_slow_a_drain_down_and_do_not_stop_it() {
+        let mut pace = Pace::default();
+        assert_eq!(pace.allowance(0), AT_ONCE);
+        pace.sent(0, AT_ONCE);
+        assert_eq!((pace.allowance(1_999), pace.allowance(2_000)), (0, AT_ONCE));
+    }
+
+    fn loads<const N: usize>(terminals: [u64; N]) -> [Load; N] {
+        terminals.map(|terminals| Load { terminals, places: 1_000 })
+    }
+
+    #[test]
+    fn emptier_edges_get_more_and_none_more_than_it_holds() {
+        assert_eq!(shares(&loads([0, 100, 900]), 300), [200, 100, 0]);
+        assert_eq!(shares(&loads([0, 100, 900]), 5_000), [1_000, 900, 100]);
+        let small = Load { terminals: 0, places: 10 };
+        assert_eq!(shares(&[small, Load { terminals: 50, places: u64::MAX }], 100), [10, 90]);
+    }
+
+    #[test]
+    fn only_what_is_above_an_even_share_is_excess() {
+        assert_eq!(excess(&loads([900, 0, 0])), [600, 0, 0]);
+        assert_eq!(excess(&loads([310, 300, 290])), [0, 0, 0], "nearly even");
+        assert_eq!(excess(&loads([1, 0])), [0, 0]);
+        assert_eq!(excess(&[loads([900])[0], Load { terminals: 0, places: 10 }]), [10, 0]);
+    }
+}

@@ -1,0 +1,24 @@
+//! A drained node is not ready.
+
+use std::time::Duration;
+
+use api::telemetry::{Condition, Health};
+use cluster_proto::NodeId;
+use raft_store::Tables;
+
+const LOOK_EVERY: Duration = Duration::from_millis(250);
+
+pub(super) fn show(health: &Health, node: NodeId, is_drained: bool) {
+    match is_drained {
+        true => health.unmet(Condition::Drain, format!("drained until `carillon cluster undrain {node}`")),
+        false => health.met(Condition::Drain),
+    }
+}
+
+/// For a node without an edge, which the leader would tell.
+pub(super) async fn watch_tables(tables: Tables, node: NodeId, health: Health) {
+    loop {
+        show(&health, node, tables.is_drained(node));
+        tokio::time::sleep(LOOK_EVERY).await;
+    }
+}
