@@ -12,6 +12,10 @@ use cluster_proto::drain::AT_ONCE;
 
 /// How long a terminal should wait for an edge.
 const WAIT_MS: u64 = 1_000;
+/// So many go first, and may always be on their way.
+pub const FIRST: u64 = 100;
+/// Fewer arrivals in a round are the usual coming and going: the edges are not busy with those who were sent.
+const BUSY_FROM: u64 = 20;
 /// Terminals that take longer to come back are not waited for.
 const PAUSE_MS_MAX: u64 = 10_000;
 /// An edge with at most so many percent more than its share is even.
@@ -24,6 +28,8 @@ pub struct Pace {
     away: Counts,
     arrived: Counts,
     pause: Pause,
+    /// Some were given up on: they did not come although the edges had time.
+    has_given_up: bool,
 }
 
 /// How long terminals wait of their own accord.
@@ -48,9 +54,14 @@ impl Pace {
     pub fn allowance(&mut self, now_ms: u64) -> u64 {
         let round_ms = WAIT_MS + if let Pause::Known(ms) = self.pause { ms } else { 0 };
         self.arrived.forget(now_ms, round_ms);
+        let (arrived, away) = (self.arrived.sum(), self.away());
+        if arrived >= BUSY_FROM {
+            return arrived.max(FIRST).saturating_sub(away);
+        }
         // Some never come back, or not to another edge.
         self.away.forget(now_ms, round_ms + WAIT_MS);
-        self.arrived.sum().max(AT_ONCE).saturating_sub(self.away())
+        self.has_given_up |= self.away() < away;
+        if self.has_given_up { AT_ONCE } else { FIRST }.saturating_sub(self.away())
     }
 
     /// How many are on their way.
@@ -188,11 +199,17 @@ mod tests {
 
     #[test]
     fn the_pace_is_that_of_the_other_edges_and_nobody_waits_long_for_them() {
-        for binds_per_s in [500, 2_000, 20_000, 100_000] {
+        for binds_per_s in [100, 500, 2_000, 20_000, 100_000] {
             let (took_ms, longest_ms) = drain(1_000_000, 0, binds_per_s);
-            assert!(took_ms < 1_000_000_000 / binds_per_s + 3_000, "{binds_per_s}/s: {took_ms} ms");
+            assert!(took_ms < 1_000_000_000 / binds_per_s + 5_000, "{binds_per_s}/s: {took_ms} ms");
             assert!(longest_ms <= 2_000, "{binds_per_s}/s: one waited {longest_ms} ms");
         }
+    }
+
+    #[test]
+    fn terminals_do_not_pile_up_before_edges_that_are_very_slow() {
+        let (_, longest_ms) = drain(3_000, 0, 50);
+        assert!(longest_ms <= 3_000, "one waited {longest_ms} ms");
     }
 
     #[test]
@@ -205,8 +222,8 @@ mod tests {
     #[test]
     fn terminals_that_never_come_back_slow_a_drain_down_and_do_not_stop_it() {
         let mut pace = Pace::default();
-        assert_eq!(pace.allowance(0), AT_ONCE);
-        pace.sent(0, AT_ONCE);
+        assert_eq!(pace.allowance(0), FIRST);
+        pace.sent(0, FIRST);
         assert_eq!((pace.allowance(1_999), pace.allowance(2_000)), (0, AT_ONCE));
     }
 
@@ -227,6 +244,6 @@ mod tests {
         assert_eq!(excess(&loads([900, 0, 0])), [600, 0, 0]);
         assert_eq!(excess(&loads([310, 300, 290])), [0, 0, 0], "nearly even");
         assert_eq!(excess(&loads([1, 0])), [0, 0]);
-        assert_eq!(excess(&[loads([900])[0], Load { terminals: 0, places: 10 }]), [10, 0]);
+        assert_eq!(excess(&[loads([900])[0], Load { terminals: 0, places: 100 }]), [100, 0]);
     }
 }

@@ -1,4 +1,5 @@
-use cluster_proto::drain::{AT_ONCE, Intake, SendAway};
+use cluster_proto::drain::{Intake, SendAway};
+use fabric_core::link::pace::FIRST;
 
 use super::*;
 use crate::{DrainState, Moves};
@@ -76,10 +77,10 @@ fn terminals_leave_after_the_notice_within_the_rate_and_more_of_them_to_the_empt
 
 #[test]
 fn more_terminals_leave_only_as_those_before_them_are_bound_elsewhere() {
-    let (mut w, links) = world([2 * AT_ONCE, 0]);
+    let (mut w, links) = world([2 * FIRST, 0]);
     order(&mut w, 1, 0, 2);
     w.event(Event::Control(links[0], EdgeControl::Intake(REFUSING)));
-    assert_eq!(count_after(&mut w, &links, 3), AT_ONCE);
+    assert_eq!(count_after(&mut w, &links, 3), FIRST);
     arrive(&mut w, links[1], 9, 0..30);
     assert_eq!(count_after(&mut w, &links, 3), 30);
 }
