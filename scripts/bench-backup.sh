@@ -51,7 +51,7 @@ register() {
 push() {
   "$harness" push --cluster "$dir" --clients 100 --rate "$rate" --seconds "$load_s" --out "$dir/load.json" >/dev/null 2>>"$dir/load.log" \
     || fail "the load failed: $(tail -5 "$dir/load.log")"
-  jq '.figures[] | select(.name == "push p99") | .value' "$dir/load.json" >>"$dir/$1"
+  jq '.figures[] | select(.name == "push p99") | .value | round' "$dir/load.json" >>"$dir/$1"
 }
 
 # With a low priority, as docs/backup.md runs it on a machine that serves.

@@ -2,9 +2,12 @@
 
 use std::{
     fs,
+    io::Read as _,
     os::unix::fs::{MetadataExt as _, chown},
     process::Stdio,
 };
+
+use conformance_tests::eventually;
 
 use crate::{is_refused, json, printed, site::Site};
 
@@ -51,6 +54,27 @@ fn only_an_administrator_of_all_apps_gets_a_backup() {
     }
     let names = fs::read_dir(&site.dir).unwrap().map(|entry| entry.unwrap().file_name());
     assert_eq!(names.filter(|name| *name == "b" || name.to_string_lossy().starts_with("b.")).count(), 0);
+}
+
+#[test]
+fn a_caller_that_reads_nothing_holds_up_no_push_and_its_end_frees_the_node() {
+    let site = Site::start(1, 0);
+    site.ok("terminal register tv-1");
+    // More than all buffers on the way hold, and nothing to compress.
+    let mut noise = vec![0; 1_000_000];
+    for _ in 0..8 {
+        fs::File::open("/dev/urandom").unwrap().read_exact(&mut noise).unwrap();
+        fs::write(site.dir.join("noise"), &noise).unwrap();
+        site.ok("push --to all --topic news --payload-file noise");
+    }
+    let mut stalled = site.command("backup --out - --unencrypted").stdout(Stdio::piped()).spawn().unwrap();
+    stalled.stdout.as_mut().unwrap().read_exact(&mut [0]).unwrap();
+    is_refused(site.run("backup --out b --unencrypted"), "another backup is being taken");
+    let push = site.push("all", "meanwhile");
+
+    stalled.kill().and_then(|()| stalled.wait()).unwrap();
+    eventually("it is given up", || site.ok("audit").contains("backup.take.failed"));
+    assert_eq!(site.back_up("b")["last_push"], push);
 }
 
 #[test]

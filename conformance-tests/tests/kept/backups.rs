@@ -37,19 +37,18 @@ fn restore(backup: &Path, node: &Node) {
 }
 
 #[test]
-#[ignore = "adds a file to the repository"]
+#[ignore = "adds files to the repository"]
 fn keep_a_backup_of_this_release() {
     let (node, _) = directory::open(&directory::of(FIRST_RELEASE));
     let identity = fs::read_to_string(format!("{FOLDER}/identity.txt")).expect("the key");
     let recipient = identity.lines().find_map(|line| line.strip_prefix("# public key: ")).expect("its half");
     let taken = format!("{FOLDER}/new");
-    let mut level = 0;
+    // One for each level that the cluster passes and that has none yet.
     eventually("the cluster has left the first level", || {
-        level =
-            number(&node.command(&["backup", "--json", "--recipient", recipient, "--out", &taken]), "level");
-        level > 6
+        let told = node.command(&["backup", "--json", "--recipient", recipient, "--out", &taken]);
+        let kept = format!("{FOLDER}/level-{}.backup", number(&told, "level"));
+        if Path::new(&kept).exists() { fs::remove_file(&taken) } else { fs::rename(&taken, kept) }
+            .expect("keep");
+        number(&told, "level") > 6
     });
-    let kept = format!("{FOLDER}/level-{level}.backup");
-    let linked = fs::hard_link(&taken, &kept);
-    fs::remove_file(taken).and(linked).expect(&kept);
 }

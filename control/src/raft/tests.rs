@@ -289,6 +289,14 @@ impl RaftHandler for Reader {
 }
 
 #[tokio::test]
+async fn a_node_that_an_heir_of_its_cluster_calls_says_that_its_data_is_of_no_use() {
+    let pair = Pair::new();
+    pair.transport.speak_for(Lineage { origin: ClusterId(1), id: ClusterId(2) });
+    let refused = pair.call(RaftCall::Look, "hello").await.expect_err("refused");
+    assert!(refused.to_string().contains("from before the cluster was restored"), "{refused}");
+}
+
+#[tokio::test]
 async fn calls_of_another_cluster_are_refused_and_those_of_the_same_are_served() {
     let (same, other) = (Pair::new(), Pair::new());
     same.transport.speak_for(Lineage::founded(ClusterId(1)));

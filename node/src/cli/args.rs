@@ -163,7 +163,12 @@ pub(super) enum Command {
     Token(TokenArgs),
     Audit(AuditArgs),
     /// Writes everything that a running cluster stores into one encrypted file
-    Backup(BackupArgs),
+    Backup {
+        #[command(flatten)]
+        args: BackupArgs,
+        #[command(flatten)]
+        shared: Shared,
+    },
     /// Starts a new cluster from a backup: fills the empty data directory of its first node
     Restore(RestoreArgs),
     /// After the loss of a majority: makes a new cluster of one from the data of a stopped control node

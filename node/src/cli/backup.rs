@@ -15,7 +15,6 @@ use tonic::{Status, Streaming};
 
 use super::{
     Failure,
-    args::Shared,
     client::{self, Client, Repeat},
     output::{Out, note, time},
     seal::{self, SealArgs, Sealed, SourceArgs},
@@ -35,8 +34,6 @@ pub(super) struct BackupArgs {
     out: Option<PathBuf>,
     #[command(flatten)]
     seal: SealArgs,
-    #[command(flatten)]
-    pub shared: Shared,
 }
 
 #[derive(Debug, Subcommand)]

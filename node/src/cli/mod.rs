@@ -132,7 +132,7 @@ fn run(cli: Cli) -> Result<(), Failure> {
         Command::Health(args) => health::run(&args),
         Command::Config { json, command } => config::run(command, &mut Out::new(json)),
         Command::Certs { json, command } => certs::run(command, &mut Out::new(json)),
-        Command::Backup(backup::BackupArgs { command: Some(command), shared, .. }) => {
+        Command::Backup { args: backup::BackupArgs { command: Some(command), .. }, shared } => {
             backup::offline(command, &mut Out::new(shared.json))
         }
         Command::Restore(args) => refound::restore(args),
@@ -207,8 +207,8 @@ async fn call(command: Command) -> Result<(), Failure> {
             let (mut client, mut out) = open(&shared)?;
             webhooks::run(command, &mut client, &mut out).await
         }
-        Command::Backup(args) => {
-            let (mut client, mut out) = open(&args.shared)?;
+        Command::Backup { args, shared } => {
+            let (mut client, mut out) = open(&shared)?;
             backup::take(args, &mut client, &mut out).await
         }
         // Handled without a client.

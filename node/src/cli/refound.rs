@@ -24,9 +24,7 @@ use rustix::{
 use serde_json::{Value, json};
 
 use super::{
-    Failure,
-    args::NodeSpec,
-    backup,
+    Failure, backup,
     output::{Out, note, time},
     seal::SourceArgs,
 };
@@ -45,9 +43,6 @@ pub(super) struct RestoreArgs {
     /// Config of that node, for its id and addresses; without one: the environment's, or else those of the backup's first voter
     #[arg(long, short, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// Its id and addresses, instead
-    #[arg(long, value_name = "id=N,link=ADDR,api=ADDR[,mqtt=ADDR]", value_parser = NodeSpec::parse)]
-    node: Option<NodeSpec>,
     /// Output for machines
     #[arg(long)]
     json: bool,
@@ -79,10 +74,8 @@ pub(super) fn restore(args: RestoreArgs) -> Result<(), Failure> {
     let (_, mut options) = load(args.config.as_deref(), args.data_dir)?;
     let backup = args.source.open()?;
     let summary = backup.summary().clone();
-    if let Some(NodeSpec { id, link, api, mqtt }) = args.node {
-        (options.node, options.addresses) = (NodeId(id), NodeAddresses { link, api, mqtt });
-    } else if options.node == NodeId(0) {
-        let unnamed = || Failure::Usage("name the node to restore with --config or --node".to_owned());
+    if options.node == NodeId(0) {
+        let unnamed = || Failure::Usage("name the node to restore with --config".to_owned());
         (options.node, options.addresses) = summary.voters.first().cloned().ok_or_else(unnamed)?;
     }
     act_as_owner(&options.data_dir)?;
