@@ -300,10 +300,10 @@ mod tests {
         bytes
     }
 
-    fn rows(bytes: &[u8]) -> Result<Vec<(Vec<u8>, Vec<u8>)>, BackupError> {
+    fn rows(bytes: &[u8]) -> Result<Vec<[Vec<u8>; 2]>, BackupError> {
         let mut rows = Vec::new();
         Backup::open(bytes)?.rows(|key, value| {
-            rows.push((key.to_vec(), value.to_vec()));
+            rows.push([key.to_vec(), value.to_vec()]);
             Ok::<_, BackupError>(())
         })?;
         Ok(rows)
@@ -311,7 +311,7 @@ mod tests {
 
     #[test]
     fn rows_are_read_as_they_were_written() {
-        let expected = [(b"mark".to_vec(), Vec::new()), (b"long".to_vec(), vec![7; PIECE_LEN + 1])];
+        let expected = [[b"mark".to_vec(), Vec::new()], [b"long".to_vec(), vec![7; PIECE_LEN + 1]]];
         assert_eq!(rows(&written(7)).expect("read"), expected);
     }
 

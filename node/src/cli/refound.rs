@@ -8,7 +8,7 @@ use std::{
 
 use anyhow::Context as _;
 use clap::Args;
-use cluster_proto::{NodeId, PushId, link::NodeAddresses};
+use cluster_proto::{PushId, link::NodeAddresses};
 use control::raft::QuicTransport;
 use net::{Certificates, Endpoint};
 use raft_store::{
@@ -71,10 +71,10 @@ impl From<RefoundError> for Failure {
 }
 
 pub(super) fn restore(args: RestoreArgs) -> Result<(), Failure> {
-    let (_, mut options) = load(args.config.as_deref(), args.data_dir)?;
+    let (config, mut options) = load(args.config.as_deref(), args.data_dir)?;
     let backup = args.source.open()?;
     let summary = backup.summary().clone();
-    if options.node == NodeId(0) {
+    if config.node.id == 0 {
         let unnamed = || Failure::Usage("name the node to restore with --config".to_owned());
         (options.node, options.addresses) = summary.voters.first().cloned().ok_or_else(unnamed)?;
     }
@@ -94,7 +94,7 @@ pub(super) fn restore(args: RestoreArgs) -> Result<(), Failure> {
 
 pub(super) fn recover(args: &RecoverArgs) -> Result<(), Failure> {
     let (config, options) = load(args.config.as_deref(), args.data_dir.clone())?;
-    let paths = node::certificate_paths(&config).ok().filter(|_| options.node != NodeId(0));
+    let paths = node::certificate_paths(&config).ok().filter(|_| config.node.id != 0);
     let needed = "recover asks the other control nodes whether they live, with the id and certificate of this one: name its \
                   --config";
     let paths = paths.ok_or_else(|| Failure::Usage(needed.to_owned()))?;
