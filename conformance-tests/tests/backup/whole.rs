@@ -52,9 +52,19 @@ impl Fleet {
     fn push(&mut self, site: &Site) {
         let key = Key(self.accepted.len() as u64);
         let to = if key.0.is_multiple_of(2) { "all" } else { "topic" };
-        let mut push = site.command(&format!("push --json --topic news --to {to} --payload"));
+        let mut push = site
+            .command(&format!("push --json --topic news --to {to} --idempotency-key {} --payload", key.0));
         let answer = crate::json(push.arg(String::from_utf8(key.payload()).unwrap()).output().unwrap());
         self.accepted.push(answer["push"].as_u64().unwrap());
+    }
+
+    /// With a push before, and one while it is drained.
+    fn drain(&mut self, site: &Site, id: u64) {
+        self.push(site);
+        site.ok(&format!("cluster drain {id} --no-wait"));
+        self.push(site);
+        site.ok(&format!("cluster drain {id}"));
+        self.wait_online(TERMINALS as usize);
     }
 
     fn wait_online(&self, count: usize) {
@@ -76,7 +86,7 @@ impl Fleet {
 }
 
 #[test]
-fn three_nodes_with_a_thousand_terminals_are_backed_up_lost_restored_and_whole() {
+fn three_nodes_with_a_thousand_terminals_are_backed_up_drained_lost_restored_and_whole() {
     let mut site = Site::start(3, 0);
     let mut fleet = Fleet::connect(&site);
     fleet.push(&site);
@@ -84,6 +94,14 @@ fn three_nodes_with_a_thousand_terminals_are_backed_up_lost_restored_and_whole()
     fleet.push(&site);
     assert!(backup.wait().unwrap().success());
 
+    for id in [1, 2, 3] {
+        fleet.drain(&site, id);
+        // The last one is still drained in the backup, and must not be in the new cluster.
+        if id < 3 {
+            site.ok(&format!("cluster undrain {id}"));
+            site.wait_ready(id);
+        }
+    }
     fleet.have_everything(&site);
 
     // What is accepted for these is nowhere but in the last backup.
