@@ -34,8 +34,8 @@ const PARTS: [(&str, &str); 8] = [
     ("carillon::webhook", "api::webhook"),
 ];
 
-/// What may say more than `info`, whatever a filter asks. Other libraries print what they carry: tungstenite each frame,
-/// with the password of its CONNECT; h2 headers, with tokens; rustls handshakes.
+/// What may say more than `info`, whatever a filter asks. Other libraries do not know what is secret in what they carry:
+/// rustls prints whole handshakes, with the tickets of sessions.
 const DISCREET: [&str; 9] =
     ["api", "carillon", "cluster_proto", "control", "edge", "fabric_core", "net", "openraft", "raft_store"];
 
