@@ -203,7 +203,7 @@ found_cluster() {
   done
   env -u CARILLON_TOKEN "$carillon" cluster init --api "$(api 1)" --ca "$dir/certs/ca.pem" \
     --cert "$dir/certs/operator.pem" --key "$dir/certs/operator.key" \
-    "${members[@]}" --token-out "$dir/admin.token" >"$dir/init.log" 2>&1 || fail "cluster init failed: $(cat "$dir/init.log")"
+    "${members[@]}" --token-ttl 366d --token-out "$dir/admin.token" >"$dir/init.log" 2>&1 || fail "cluster init failed: $(cat "$dir/init.log")"
 }
 
 node_json() {

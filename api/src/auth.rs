@@ -6,7 +6,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use cluster_proto::{audit::Actor, credential::Scope};
+use cluster_proto::{access::TokenRow, audit::Actor, credential::Scope};
 use futures_util::stream::{Stream, StreamExt as _};
 use http::{Extensions, HeaderMap, header::AUTHORIZATION};
 use net::{
@@ -25,6 +25,7 @@ use crate::{
     origin::{Arrival, Origin},
     reason::Reason,
     status,
+    uses::Uses,
 };
 
 /// Set by a control node on the call of an operator that it passes on.
@@ -43,6 +44,8 @@ pub(crate) const CALLER_EVERY: Duration = Duration::from_secs(5);
 pub(crate) struct Gate {
     keyring: Keyring,
     tokens: Arc<ApiTokenCache>,
+    /// Noted where services are.
+    uses: Arc<Uses>,
     clock: Arc<dyn MachineClock>,
     /// Where services are.
     tables: Option<Tables>,
@@ -54,7 +57,7 @@ pub(crate) struct Caller {
     /// For logs.
     pub name: String,
     /// Absent for an operator.
-    token_id: Option<String>,
+    pub token_id: Option<String>,
     arrival: Arrival,
     /// App it is limited to.
     app: Option<String>,
@@ -110,7 +113,7 @@ impl Gate {
     /// Verifies with these keys, by this clock.
     pub(crate) fn new(keyring: Keyring, clock: Arc<dyn MachineClock>) -> Self {
         let tokens = Arc::new(ApiTokenCache::new(TOKENS_MAX));
-        Self { keyring, tokens, clock, tables: None }
+        Self { keyring, tokens, uses: Arc::default(), clock, tables: None }
     }
 
     /// The same gate, which tells tokens of an app from those of an earlier one of its name.
@@ -126,6 +129,19 @@ impl Gate {
     /// Whether tokens can be verified here at all.
     pub(crate) fn has_keys(&self) -> bool {
         !self.keyring.is_empty()
+    }
+
+    pub(crate) fn keyring(&self) -> &Keyring {
+        &self.keyring
+    }
+
+    pub(crate) fn uses(&self) -> &Uses {
+        &self.uses
+    }
+
+    /// Whether the token of a call names a key that this node does not have.
+    pub(crate) fn lacks_key(&self, headers: &HeaderMap) -> bool {
+        key_id(headers).is_some_and(|kid| !self.keyring.has(&kid))
     }
 
     /// The caller of a request, if it may do `scope`.
@@ -145,7 +161,7 @@ impl Gate {
         Ok((LastingCaller { gate, headers, extensions, scope, caller, looked_at_ms }, requests))
     }
 
-    /// The same of a call that lasts, looked at again: its token may have expired, its app may be deleted.
+    /// The same of a call that lasts, looked at again: its token may be expired or revoked, its app may be deleted.
     pub(crate) fn allow_still(
         &self,
         headers: &HeaderMap,
@@ -199,9 +215,19 @@ impl Gate {
             return Err(status::not_initialised());
         }
         let token = bearer(headers)?;
-        let claims = self.tokens.verify_api(&self.keyring, token, self.now_ms() / 1_000);
-        let claims = claims.map_err(|error| status::auth(&error))?;
-        let token_id = Some(tokens::api_id(token, claims.jti));
+        let now_s = self.now_ms() / 1_000;
+        let claims = self.tokens.verify_api(&self.keyring, token, now_s);
+        let mut claims = claims.map_err(|error| status::auth(&error))?;
+        let id = tokens::api_id(token, claims.jti.take());
+        if self.keyring.revoked().has(&id, &claims.sub, claims.app.as_deref(), claims.iat) {
+            let why = format!("the token {id} of {:?} is revoked: ask for a new one", claims.sub);
+            return Err(Reason::TokenRevoked.status(why));
+        }
+        if self.tables.is_some() {
+            let row = || TokenRow::new(id.clone(), tokens::key_id(token).unwrap_or_default(), claims.clone());
+            self.uses.note(&id, now_s, row);
+        }
+        let token_id = Some(id);
         Ok(Caller {
             name: claims.sub,
             token_id,
@@ -286,6 +312,11 @@ fn operator_until_s(headers: &HeaderMap, extensions: &Extensions) -> Option<u64>
     Some(Shown::of(chain.first()?)?.until_s.min(told.unwrap_or(u64::MAX)))
 }
 
+/// The id of the key that the token of a call names.
+pub(crate) fn key_id(headers: &HeaderMap) -> Option<String> {
+    tokens::key_id(bearer(headers).ok()?)
+}
+
 fn bearer(headers: &HeaderMap) -> Result<&str, Status> {
     let missing = || {
         Reason::TokenMissing
@@ -301,12 +332,7 @@ fn other_app(own: &str, why: &str) -> Status {
 }
 
 fn lacks(caller: &Caller, scope: Scope) -> Status {
-    let scope = match scope {
-        Scope::Admin => "admin",
-        Scope::Push => "push",
-        Scope::Terminals => "terminals",
-        Scope::Read => "read",
-    };
+    let scope = scope.name();
     Reason::ScopeMissing.status_with(
         [("scope", scope.to_owned())],
         format!("the token of {:?} lacks the scope {scope:?}: use another token", caller.name),

@@ -7,7 +7,7 @@
 //!                                    ▼                              ▼
 //!                          the node that leads                  receipts ──► webhook ──► back-end
 //! ```
-//! `auth` says who calls, and what they may; `origin`, from where.
+//! `auth` says who calls, and what they may; `origin`, from where; `uses`, when last.
 //! Every refusal has a [`reason`]; our errors become refusals in [`status`].
 
 mod auth;
@@ -22,6 +22,7 @@ mod services;
 pub mod status;
 pub mod telemetry;
 mod tls;
+mod uses;
 mod webhook;
 
 #[cfg(test)]

@@ -17,7 +17,7 @@ use tonic::transport::server::{TcpConnectInfo, TlsConnectInfo};
 
 /// How often a call was passed on.
 pub(crate) const HOPS_HEADER: &str = "carillon-hops";
-/// The address, the node that saw it (0: the one that says so), and the fingerprint of an operator; spaces between.
+/// The address, the node that saw it (`-`: the one that says so), and the fingerprint of an operator; spaces between.
 const ORIGIN_HEADER: &str = "carillon-origin";
 
 /// What a call came with. Nothing of it is read until somebody asks: most calls leave no record.
@@ -66,13 +66,14 @@ impl Arrival {
 impl Origin {
     fn read(told: &str) -> Option<Self> {
         let mut words = told.split(' ');
-        let (address, via) = (words.next()?.parse().ok()?, words.next()?.parse().ok()?);
+        let (address, via) = (words.next()?.parse().ok()?, words.next()?.parse().ok());
         let certificate = words.next().filter(|word| word.len() == 16).unwrap_or_default().to_owned();
-        Some(Self { address: Some(address), via: Some(NodeId(via)).filter(|_| via != 0), certificate })
+        Some(Self { address: Some(address), via: via.map(NodeId), certificate })
     }
 
     fn header(&self) -> Option<HeaderValue> {
-        let told = format!("{} {} {}", self.address?, self.via.map_or(0, |node| node.0), self.certificate);
+        let via = self.via.map_or("-".to_owned(), |node| node.0.to_string());
+        let told = format!("{} {via} {}", self.address?, self.certificate);
         told.trim_end().parse().ok()
     }
 }

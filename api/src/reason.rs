@@ -81,6 +81,8 @@ reasons! {
         TokenInvalid = "TOKEN_INVALID",
         /// It was valid once.
         TokenExpired = "TOKEN_EXPIRED",
+        /// An administrator has voided it.
+        TokenRevoked = "TOKEN_REVOKED",
     }
     PermissionDenied {
         /// The token is for other things.
@@ -101,6 +103,10 @@ reasons! {
         ReleaseNotFound = "RELEASE_NOT_FOUND",
         /// The app has none.
         WebhookNotFound = "WEBHOOK_NOT_FOUND",
+        /// No API token of this id or name is listed.
+        TokenNotFound = "TOKEN_NOT_FOUND",
+        /// No signing key of this id.
+        KeyNotFound = "KEY_NOT_FOUND",
         /// Not a member of the control group.
         NodeNotFound = "NODE_NOT_FOUND",
         /// Over HTTP: no method has this path.
@@ -123,6 +129,10 @@ reasons! {
         AppBeingRemoved = "APP_BEING_REMOVED",
         /// The app every cluster has.
         AppProtected = "APP_PROTECTED",
+        /// The call would void the token that it is made with.
+        TokenInUse = "TOKEN_IN_USE",
+        /// The key that signs cannot be retired.
+        KeyInUse = "KEY_IN_USE",
         /// Some control node does not know it.
         UpgradeUnfinished = "UPGRADE_UNFINISHED",
     }

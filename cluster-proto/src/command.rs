@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     AppId, Audience, Incarnation, LeaderMs, Level, Message, NodeId, PushHead, PushId, TerminalId, TerminalNo,
     TerminalSet, Will,
+    access::AccessChange,
     audit::Act,
     credential::SigningKey,
     link::{AppReceipts, ExchangeStep, Inbound, Origin, Receipt, Subscription, Unacknowledged, WillFate},
@@ -354,6 +355,8 @@ pub enum CommandBody {
         /// Which; a later one goes on.
         since_ms: u64,
     },
+    /// Changes what is kept about API tokens and signing keys.
+    Access(AccessChange),
 }
 
 impl CommandBody {
@@ -425,6 +428,7 @@ impl CommandBody {
             | Self::Rebalance { .. }
             | Self::AbortRebalance
             | Self::Rebalanced { .. }
+            | Self::Access(_)
             | Self::SetTime { .. }
             | Self::SetSubscriptionQuota { .. }
             | Self::AcceptPushNow(_)

@@ -70,7 +70,7 @@ pub struct ApiClaims {
     pub iat: u64,
     /// Expiry, seconds since the epoch.
     pub exp: u64,
-    /// Its id, 16 hex digits; absent in tokens that were not recorded when they were issued.
+    /// Its id, 16 hex digits; absent in tokens of the first version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub jti: Option<String>,
 }
@@ -87,6 +87,18 @@ pub enum Scope {
     Terminals,
     /// Read only.
     Read,
+}
+
+impl Scope {
+    /// As callers write it.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Admin => "admin",
+            Self::Push => "push",
+            Self::Terminals => "terminals",
+            Self::Read => "read",
+        }
+    }
 }
 
 /// A public key tokens are verified with.

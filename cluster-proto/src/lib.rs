@@ -11,6 +11,7 @@
 //! - [`status`]: the states of one (push, terminal) and their reasons.
 //! - [`trace`]: where in a trace something happens.
 //! - [`credential`]: the claims inside terminal and API tokens.
+//! - [`access`]: what is kept about tokens and keys.
 //! - [`audit`]: who changed what.
 //! - [`link`]: the conversation between a push edge and the leader.
 //! - [`command`]: what may enter the log, with the [`settings`] of the cluster and the places in streams of [`receipts`].
@@ -26,6 +27,7 @@
 //! Frames, commands and rows are postcard: variants are only ever added at the end of an enum, and a change of
 //! a struct is a new variant. Each is sent and logged only where its [`level`] is reached.
 
+pub mod access;
 pub mod audience;
 pub mod audit;
 pub mod codec;

@@ -34,6 +34,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     AppId, AppReceipt, Epoch, Incarnation, LeaderMs, Level, Message, NodeId, Outcome, PushHead, PushId, Qos,
     SessionId, TerminalId, TerminalNo, TerminalSet, Will,
+    access::Revocation,
     credential::PublicKey,
     drain::{Intake, SendAway},
     trace::TraceContext,
@@ -302,6 +303,9 @@ pub enum LeaderControl {
     SendAway(SendAway),
     /// To an edge that stops: so do all others, and no pace would spare anybody. From [`Level::SETTINGS`] on.
     Alone,
+    /// All API tokens that are void, replacing what the edge had; on a new link before [`Self::Keys`], and only if there
+    /// are any. From [`Level::SETTINGS`] on.
+    RevokedTokens(Vec<Revocation>),
 }
 
 /// Counters of an edge since it started, or of all linked edges together; what `$SYS` shows.

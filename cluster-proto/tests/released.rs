@@ -7,7 +7,8 @@ use std::path::PathBuf;
 
 use bytes::Bytes;
 use cluster_proto::{
-    AppReceipt, DropReason, Message, Outcome, PushKind, Qos, TerminalNo, TerminalSet, link, raft_rpc,
+    AppReceipt, DropReason, Message, Outcome, PushKind, Qos, TerminalNo, TerminalSet, access::Revocation,
+    link, raft_rpc,
 };
 use layout::Layouts;
 
@@ -26,6 +27,7 @@ fn link() -> String {
         .with::<DropReason>()
         .with::<Outcome>()
         .with::<AppReceipt>()
+        .with::<Revocation>()
         .with::<link::Lane>()
         .with::<link::ListenerKind>()
         .with::<link::FilterUse>()

@@ -175,6 +175,12 @@ impl Alone<'_> {
         self.nodes.runtime.block_on(self.cluster.node(id).stop()).expect("stop");
     }
 
+    /// Starts one that does not run, and waits for nothing.
+    pub fn begin(&mut self, id: u64) {
+        let _inside = self.nodes.runtime.enter();
+        self.cluster.node(id).start().expect("start");
+    }
+
     /// SIGSTOP.
     pub fn pause(&mut self, id: u64) {
         self.cluster.node(id).pause().expect("pause");

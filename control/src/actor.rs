@@ -104,6 +104,8 @@ pub(crate) struct Actor {
     /// Verifies the API's callers; follows the tables on every member.
     keyring: Keyring,
     taps: Taps,
+    /// Of the revocations in it.
+    revocations_version: u64,
     leading: Option<Leading>,
     /// By the clock that counts while the machine sleeps: what a majority answered before is old after it.
     started_ms: u64,
@@ -151,6 +153,7 @@ impl Actor {
             leadership,
             keyring,
             taps: taps.clone(),
+            revocations_version: 0,
             leading: None,
             started_ms,
             looked: Instant::now(),
@@ -390,8 +393,14 @@ impl Actor {
         }
     }
 
-    fn follow_keys(&self) {
-        self.keyring.replace(self.group.tables().public_keys());
+    /// Revocations first: without keys no token is taken.
+    fn follow_keys(&mut self) {
+        let tables = self.group.tables();
+        let version = tables.revocations_version();
+        if std::mem::replace(&mut self.revocations_version, version) != version {
+            self.keyring.revoke(tables.revocations());
+        }
+        self.keyring.replace(tables.public_keys());
     }
 
     /// Carries out what the leader decided, in order; proposals are entered before anything else happens.

@@ -121,6 +121,7 @@ fn live(n: u32) -> Session<Outgoing> {
         terminal: TerminalId::new(id).expect("a valid id"),
         no,
         credential_issued_at: 0,
+        signed_by: None,
         expires_at_ms: None,
         permissions: Permissions::everything(),
     };

@@ -1,6 +1,6 @@
 //! Who a terminal is: the answer to CONNECT, decided on the shard with keys and revocations the leader sent.
 
-use std::collections::HashMap;
+use std::{collections::HashMap, num::NonZeroU32};
 
 use cluster_proto::{AppId, EdgeMs, TerminalId, TerminalNo, credential::TerminalClaims};
 use fabric_core::mqtt::{AuthRefusal, Credentials, Grant, Permissions};
@@ -11,7 +11,7 @@ use net::{
 
 use crate::shared::EdgeShared;
 
-/// Verified credentials remembered by a shard, at most 36 bytes each.
+/// Verified credentials remembered by a shard, at most 44 bytes each.
 const TOKENS_MAX: usize = 256 * 1024;
 /// Revocations remembered by a shard. Beyond, the leader alone refuses (it checks every Bind), and connections that
 /// exist are closed all the same: that happens when the revocation comes.
@@ -81,14 +81,14 @@ impl Authenticator {
             return Err(AuthRefusal::Unavailable);
         }
         let token = std::str::from_utf8(token).map_err(|_| AuthRefusal::BadCredential)?;
-        let claims = self.tokens.verify_terminal(&shared.keyring, token, wall_s).map_err(|error| {
+        let (claims, key) = self.tokens.verify_terminal(&shared.keyring, token, wall_s).map_err(|error| {
             tracing::debug!("credential refused: {error}");
-            refusal(&error)
+            refusal(&error, shared.has_lease(now_ms))
         })?;
         if user_name.is_some_and(|name| name != claims.app) {
             return Err(AuthRefusal::NotAuthorized);
         }
-        self.unless_void(grant_of(claims, now_ms, wall_s)?)
+        self.unless_void(grant_of(claims, key, now_ms, wall_s)?)
     }
 
     fn unless_void(&self, grant: Grant) -> Result<Grant, AuthRefusal> {
@@ -115,14 +115,21 @@ impl Revocations {
     }
 }
 
-fn refusal(error: &AuthError) -> AuthRefusal {
+/// Without a lease the edge may have missed a new key.
+fn refusal(error: &AuthError, has_lease: bool) -> AuthRefusal {
     match error {
+        AuthError::UnknownKey(_) if !has_lease => AuthRefusal::Unavailable,
         AuthError::Expired(_) => AuthRefusal::NotAuthorized,
         _ => AuthRefusal::BadCredential,
     }
 }
 
-fn grant_of(claims: TerminalClaims, now_ms: EdgeMs, wall_s: u64) -> Result<Grant, AuthRefusal> {
+fn grant_of(
+    claims: TerminalClaims,
+    key: NonZeroU32,
+    now_ms: EdgeMs,
+    wall_s: u64,
+) -> Result<Grant, AuthRefusal> {
     let terminal = TerminalId::new(claims.sub).map_err(|_| AuthRefusal::BadCredential)?;
     let remaining_ms = claims.exp.saturating_sub(wall_s).saturating_mul(1_000);
     Ok(Grant {
@@ -131,6 +138,7 @@ fn grant_of(claims: TerminalClaims, now_ms: EdgeMs, wall_s: u64) -> Result<Grant
         terminal,
         no: Some(TerminalNo(claims.no)),
         credential_issued_at: claims.iat,
+        signed_by: Some(key),
         expires_at_ms: Some(now_ms.saturating_add(remaining_ms)),
     })
 }
@@ -144,7 +152,15 @@ fn by_certificate(shown: &Shown, user_name: Option<&str>) -> Result<Grant, AuthR
     }
     let permissions = Permissions::everything();
     let (app, credential_issued_at) = (AppId::DEFAULT, shown.from_s.max(1));
-    Ok(Grant { app, terminal, no: None, credential_issued_at, expires_at_ms: None, permissions })
+    Ok(Grant {
+        app,
+        terminal,
+        no: None,
+        credential_issued_at,
+        signed_by: None,
+        expires_at_ms: None,
+        permissions,
+    })
 }
 
 fn anonymous(shared: &EdgeShared, credentials: Credentials) -> Result<Grant, AuthRefusal> {
@@ -155,7 +171,15 @@ fn anonymous(shared: &EdgeShared, credentials: Credentials) -> Result<Grant, Aut
     let terminal = credentials.client_id.unwrap_or(credentials.assigned_id);
     let sys = || Permissions::new(&terminal, None, Some(&["#".to_owned(), "$SYS/#".to_owned()]));
     let permissions = if shared.limits.anonymous_sys { sys() } else { Permissions::everything() };
-    Ok(Grant { app, terminal, no: None, credential_issued_at: 0, expires_at_ms: None, permissions })
+    Ok(Grant {
+        app,
+        terminal,
+        no: None,
+        credential_issued_at: 0,
+        signed_by: None,
+        expires_at_ms: None,
+        permissions,
+    })
 }
 
 #[cfg(test)]

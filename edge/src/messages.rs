@@ -54,6 +54,8 @@ pub(crate) enum ToShard {
     CloseAll(CloseCause),
     /// Credentials are void: close whoever has one.
     Revoked(AppId, Option<TerminalId>, u64),
+    /// A key has left the keyring: what it signed is void.
+    KeyRetired,
     /// Tell of all terminals, for Resume; answered with [`ToHub::Report`].
     Report(LinkNo),
     /// The link is live: whoever is catching up pulls.

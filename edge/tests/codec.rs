@@ -617,6 +617,7 @@ fn answer(
                         terminal,
                         no: None,
                         credential_issued_at: 0,
+                        signed_by: None,
                         expires_at_ms: None,
                         permissions,
                     };

@@ -96,6 +96,7 @@ fn opening(n: u16) -> Opening {
         terminal: TerminalId::new(id).expect("a valid id"),
         no,
         credential_issued_at: 0,
+        signed_by: None,
         expires_at_ms: None,
         permissions: Permissions::everything(),
     };

@@ -21,7 +21,7 @@ pub enum Effect {
         /// Seconds since the epoch.
         issued_until: u64,
     },
-    /// Signing keys changed.
+    /// Signing keys changed, or which API tokens are void.
     KeysChanged,
     /// Apps changed.
     AppsChanged,

@@ -1,5 +1,8 @@
 //! Which methods may be made again when their answer is lost.
 
+/// What one node asks another about a token.
+pub(super) const CHECK_TOKEN: &str = "/carillon.v1.Access/CheckToken";
+
 /// What a method needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
@@ -52,6 +55,12 @@ pub(super) fn method(path: &str) -> (&'static str, Kind) {
         ("/carillon.v1.Apps/SetWebhook", Kind::Write),
         ("/carillon.v1.Apps/GetWebhook", Kind::Read),
         ("/carillon.v1.Apps/RemoveWebhook", Kind::Write),
+        ("/carillon.v1.Access/ListTokens", Kind::Read),
+        ("/carillon.v1.Access/RevokeToken", Kind::Write),
+        ("/carillon.v1.Access/ListKeys", Kind::Read),
+        ("/carillon.v1.Access/RotateKey", Kind::Write),
+        ("/carillon.v1.Access/RetireKey", Kind::Write),
+        (CHECK_TOKEN, Kind::Local),
         ("/carillon.v1.Access/Audit", Kind::Read),
         ("/carillon.v1.Diagnosis/Examine", Kind::Near),
         ("/carillon.v1.Diagnosis/GetLogLevel", Kind::Near),

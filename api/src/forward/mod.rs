@@ -14,6 +14,7 @@
 pub(crate) mod answering;
 pub(crate) mod body;
 pub(crate) mod channels;
+pub(crate) mod inquiry;
 mod methods;
 pub(crate) mod older;
 pub(crate) mod target;
@@ -40,7 +41,8 @@ use self::{
     answering::Answering,
     body::{Sent, Watched},
     channels::{Channels, READY_WITHIN},
-    methods::{Kind, method},
+    inquiry::{Inquiry, Peers},
+    methods::{CHECK_TOKEN, Kind, method},
     older::Older,
     target::{Remote, Target},
 };
@@ -76,12 +78,24 @@ pub(crate) struct Forward {
     answering: Answering,
     gate: Gate,
     older: Older,
+    inquiry: Inquiry,
 }
 
 impl Forward {
-    pub(crate) fn new(target: watch::Receiver<Target>, channels: Channels, gate: Gate, older: Older) -> Self {
+    pub(crate) fn new(
+        target: watch::Receiver<Target>,
+        channels: Channels,
+        gate: Gate,
+        older: Older,
+        peers: Peers,
+    ) -> Self {
         let answering = Answering::new(channels.clone());
-        Self { target, channels, answering, gate, older }
+        let inquiry = Inquiry::new(gate.clone(), channels.clone(), peers);
+        Self { target, channels, answering, gate, older, inquiry }
+    }
+
+    pub(crate) fn inquiry(&self) -> Inquiry {
+        self.inquiry.clone()
     }
 }
 
@@ -120,7 +134,14 @@ where
         Box::pin(async move {
             let (method, kind) = method(request.uri().path());
             if kind == Kind::Local {
-                return inner.oneshot(request).await;
+                let (parts, body) = request.into_parts();
+                // Health and reflection are for everybody, and who is asked about a token does not ask in turn.
+                if !["", CHECK_TOKEN].contains(&method)
+                    && let Err(refused) = forward.inquiry.confirm(&parts.headers, &parts.extensions).await
+                {
+                    return Ok(refused.into_http());
+                }
+                return inner.oneshot(Request::from_parts(parts, body)).await;
             }
             let began = Instant::now();
             let answer = forward.route(request, kind, inner).await;
@@ -165,9 +186,7 @@ impl Forward {
         let operator = self.gate.operator(&parts.headers, &parts.extensions);
         let target = self.target.borrow().clone();
         // Who is nobody is told here: the leader's time and this node's memory are for callers.
-        if self.gate.has_keys() {
-            self.gate.caller(&parts.headers, &parts.extensions)?;
-        }
+        self.inquiry.know(&parts.headers, &parts.extensions).await?;
         if let Target::Any(remotes) = &target
             && operator.is_some()
             && !remotes.is_empty()
@@ -177,6 +196,7 @@ impl Forward {
         }
         let local = parts.headers.contains_key(LOCAL_HEADER) || target == Target::Nowhere;
         if (kind == Kind::Near || kind == Kind::View && local) && !matches!(target, Target::Any(_)) {
+            self.inquiry.confirm(&parts.headers, &parts.extensions).await?;
             return answer_here(inner, Request::from_parts(parts, body)).await;
         }
         let hops = hops(&parts.headers);
@@ -189,6 +209,7 @@ impl Forward {
         let call = Call { parts, bytes, kind, operator, hops };
         match self.try_until_answered(&call, inner.clone()).await {
             Err(_) if kind == Kind::View && !matches!(target, Target::Any(_)) => {
+                self.inquiry.confirm(&call.parts.headers, &call.parts.extensions).await?;
                 let body = Body::new(Watched::new(call.bytes.clone(), Sent::default()));
                 answer_here(inner, call.request(body)).await
             }
@@ -336,6 +357,12 @@ impl Forward {
         S: Service<Request<Body>, Response = Response<Body>, Error = Infallible> + Send + 'static,
         S::Future: Send,
     {
+        // All else that a replaced leader does fails for want of a majority.
+        if call.kind == Kind::View
+            && let Err(refused) = self.inquiry.confirm(&call.parts.headers, &call.parts.extensions).await
+        {
+            return judge(refused.into_http());
+        }
         let request = call.request(Body::new(Watched::new(call.bytes.clone(), Sent::default())));
         match answer_here(inner, request).await {
             Ok(response) => judge(response),

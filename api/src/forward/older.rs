@@ -31,6 +31,10 @@ pub(crate) enum Older {
 impl Older {
     /// Refuses a framed request that says something the cluster does not know.
     pub(crate) fn check(&self, path: &str, framed: &[u8]) -> Result<(), Status> {
+        // Before it is founded a cluster has the first level, whatever its nodes know.
+        if path == "/carillon.v1.Cluster/Init" {
+            return Ok(());
+        }
         let level = match self {
             Self::Read(tables) => Some(tables.level()),
             Self::Told(told) => told.get(),

@@ -46,7 +46,7 @@ use self::{
     answer::Refusal,
     routes::{Found, Route, Routes},
 };
-use crate::{auth::Gate, forward::LOCAL_HEADER, reason::Reason, services::pushes::unsaid};
+use crate::{forward::LOCAL_HEADER, forward::inquiry::Inquiry, reason::Reason, services::pushes::unsaid};
 
 /// Where the OpenAPI document is.
 const DOCUMENT: &str = "/openapi.json";
@@ -56,7 +56,7 @@ const GRPC: &str = "application/grpc";
 #[derive(Clone, Debug)]
 pub(crate) struct Json {
     api: Arc<Api>,
-    gate: Gate,
+    inquiry: Inquiry,
 }
 
 #[derive(Debug)]
@@ -68,11 +68,11 @@ struct Api {
 
 impl Json {
     /// From the descriptors in this binary; an error says what is wrong with them.
-    pub(crate) fn new(gate: Gate) -> Result<Self, String> {
+    pub(crate) fn new(inquiry: Inquiry) -> Result<Self, String> {
         let pool = DescriptorPool::decode(DESCRIPTORS).map_err(|error| error.to_string())?;
         let routes = Routes::of(&pool)?;
         let document = openapi::document(&routes).to_string().into();
-        Ok(Self { api: Arc::new(Api { routes, document }), gate })
+        Ok(Self { api: Arc::new(Api { routes, document }), inquiry })
     }
 }
 
@@ -134,7 +134,7 @@ impl Json {
                 return Err(Reason::PathNotFound.status(nothing_at(parts.uri.path())).into());
             }
         };
-        self.know(&parts.headers)?;
+        self.know(&parts.headers).await?;
         let body = request::read(body).await?;
         // Of no body, clients say that it is a form.
         if !body.is_empty() {
@@ -158,11 +158,8 @@ impl Json {
     /// Callers are known before anything they send is looked at, unless this node has no keys yet: then the leader knows
     /// them, or the cluster is not founded. Their token is what counts, never the certificate of an operator: a browser
     /// that has one sends it wherever a page tells it to.
-    fn know(&self, headers: &HeaderMap) -> Result<(), Status> {
-        if !self.gate.has_keys() {
-            return Ok(());
-        }
-        self.gate.caller(headers, &http::Extensions::new()).map(drop)
+    async fn know(&self, headers: &HeaderMap) -> Result<(), Status> {
+        self.inquiry.know(headers, &http::Extensions::new()).await
     }
 }
 

@@ -26,6 +26,7 @@ use crate::{
     forward::{
         Forward,
         channels::Channels,
+        inquiry::Peers,
         older::Older,
         target::{Remote, Target, follow},
     },
@@ -93,6 +94,10 @@ impl Server {
         let gate = Gate::new(options.keyring, Arc::new(SystemClock));
         let (target, watched) = watch::channel(Target::Nowhere);
         let mut tasks = JoinSet::new();
+        let peers = match &options.role {
+            Role::Control { control, .. } => Peers::Of(control.group().clone()),
+            Role::Edge { control_api, .. } => Peers::Listed(control_api.clone()),
+        };
         let (services, older) = match options.role {
             Role::Control { control, ttl_max, webhooks } => {
                 let webhooks = Webhooks::new(webhooks)?;
@@ -106,13 +111,15 @@ impl Server {
                 (None, Older::Told(level))
             }
         };
+        if let Some(services) = &services {
+            tasks.spawn(services.clone().keep_tokens());
+        }
         let this_node = diagnosis::ThisNode::new(options.machine, gate.clone(), options.health.clone());
         let bound = Bound {
             diagnosis: diagnosis::routes(this_node, services.clone(), channels.clone(), &mut tasks),
             door: Door::new(listener, options.connections_max),
             tls: tls.as_ref().map(|tls| Arc::clone(&tls.slot)),
-            forward: Forward::new(watched, channels, gate.clone(), older),
-            gate,
+            forward: Forward::new(watched, channels, gate, older, peers),
             health: options.health,
         };
         let (stop, stopped) = oneshot::channel();

@@ -12,7 +12,6 @@ use tonic_health::{ServingStatus, server::HealthReporter};
 
 use super::{door::Door, listener};
 use crate::{
-    auth::Gate,
     forward::{Forward, REQUEST_LEN_MAX},
     json::Json,
     services::Services,
@@ -45,7 +44,6 @@ pub(crate) struct Bound {
     /// Absent: in clear.
     pub(crate) tls: Option<Arc<TlsSlot>>,
     pub(crate) forward: Forward,
-    pub(crate) gate: Gate,
     pub(crate) health: Health,
     /// The services of [`crate::diagnosis`].
     pub(crate) diagnosis: Routes,
@@ -76,7 +74,7 @@ impl Bound {
                 .add_service(AppsServer::new(services.clone()))
                 .add_service(ClusterServer::new(services));
         }
-        let json = Json::new(self.gate).map_err(ServeError::Json)?;
+        let json = Json::new(self.forward.inquiry()).map_err(ServeError::Json)?;
         // HTTP/1.1 is for JSON; the time a request's head may take is hyper's default, 30 seconds.
         let router = transport::Server::builder()
             .accept_http1(true)

@@ -22,7 +22,7 @@ use raft_store::{Applied, Command, CommandBody, ControlGroup, Tables, receipts::
 use tokio::sync::Semaphore;
 use tonic::Status;
 
-use crate::{auth::Gate, reason::Reason, status, webhook::Webhooks};
+use crate::{auth::Gate, forward::inquiry, reason::Reason, status, webhook::Webhooks};
 
 /// The services over the control group. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -35,6 +35,8 @@ pub(crate) struct Services {
     webhooks: Arc<Webhooks>,
     /// One backup at a time.
     backups: Arc<Semaphore>,
+    /// Held while signing keys are changed.
+    keys_change: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl Services {
@@ -47,7 +49,15 @@ impl Services {
     ) -> Self {
         let tables = control.group().tables();
         let gate = gate.knowing_apps(tables.clone());
-        Self { control, tables, gate, ttl_max, webhooks, backups: Arc::new(Semaphore::new(1)) }
+        Self {
+            control,
+            tables,
+            gate,
+            ttl_max,
+            webhooks,
+            backups: Arc::new(Semaphore::new(1)),
+            keys_change: Arc::default(),
+        }
     }
 
     fn group(&self) -> &ControlGroup {
@@ -57,6 +67,11 @@ impl Services {
     /// After it, the tables hold everything that was answered before it was called.
     async fn linearize(&self) -> Result<(), Status> {
         self.group().linearize().await.map(drop).map_err(|_| status::unavailable("there is no leader now"))
+    }
+
+    /// Before signing without a log write: a leader that was replaced has missed revocations.
+    async fn still_leads(&self) -> Result<(), Status> {
+        if inquiry::leads(self.group()) { Ok(()) } else { self.linearize().await }
     }
 
     /// Puts one command into the log, and waits until it is applied.

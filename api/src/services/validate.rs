@@ -20,7 +20,7 @@ pub(crate) const PERMISSIONS_MAX: usize = 32;
 pub(super) const APP_DEFAULT: &str = "default";
 const CREDENTIAL_TTL_DEFAULT: Duration = Duration::from_secs(24 * 3_600);
 /// Longer-lived secrets on devices are better renewed.
-pub(crate) const CREDENTIAL_TTL_MAX: Duration = Duration::from_secs(366 * 24 * 3_600);
+pub(crate) const CREDENTIAL_TTL_MAX: Duration = Duration::from_secs(cluster_proto::access::TTL_MAX_S);
 
 /// The app a request means.
 pub(crate) fn app_name(asked: &str) -> &str {
@@ -37,6 +37,15 @@ pub(crate) fn lifetime(field: &str, asked: u64, default: u64, max: u64, set_by: 
         )),
         asked => Ok(asked),
     }
+}
+
+/// Who holds an API token.
+pub(crate) fn token_name(name: &str) -> Result<(), Status> {
+    if name.is_empty() || name.len() > 256 || name.contains(char::is_control) {
+        let why = "name must have 1 to 256 bytes: who holds the token, for logs";
+        return Err(invalid(Reason::FieldInvalid, "name", why));
+    }
+    Ok(())
 }
 
 /// Terminal ids, at least one.

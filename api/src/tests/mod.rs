@@ -34,6 +34,7 @@ use crate::{
     forward::{
         Forward,
         channels::Channels,
+        inquiry::Peers,
         older::Older,
         target::{Remote, Target},
     },
@@ -128,12 +129,11 @@ impl Node {
             let listener = TcpListener::from_std(listener).expect("listener");
             let channels = Channels::new(tls.as_ref());
             let (health, older) = (Health::new(&[]), Older::Told(ToldLevel::default()));
-            let forward = Forward::new(watched, channels, gate.clone(), older);
+            let forward = Forward::new(watched, channels, gate, older, Peers::Listed(Vec::new()));
             let bound = Bound {
                 door: Door::new(listener, usize::MAX),
                 tls: tls.map(slot),
                 forward,
-                gate,
                 health,
                 diagnosis: Default::default(),
             };

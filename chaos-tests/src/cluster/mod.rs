@@ -210,6 +210,11 @@ impl Cluster {
             command.args(["--node", &described(node)]);
         }
         command.arg("--token-out").arg(&token);
+        // Clocks jump by up to 300 days. The first version has no such option, and needs none.
+        let help = Command::new(binary).args(["cluster", "init", "--help"]).output().await?;
+        if String::from_utf8_lossy(&help.stdout).contains("--token-ttl") {
+            command.args(["--token-ttl", "366d"]);
+        }
         run(command).await?;
         self.admin_token = fs::read_to_string(&token)?.trim().to_owned();
         Ok(())

@@ -27,6 +27,8 @@ use super::{
 
 /// An edge may act for this long after it sent the last heartbeat that was answered.
 pub(super) const LEASE_MS: u64 = 5_000;
+/// How long an edge goes on after the last heartbeat that was answered.
+pub const LEASE: std::time::Duration = std::time::Duration::from_millis(LEASE_MS);
 /// How often edges send heartbeats.
 pub(super) const HEARTBEAT_MS: u64 = 500;
 /// A link on which nothing was heard for this long is closed. Its edge, which is without answers, has given it up before.
@@ -283,8 +285,17 @@ impl Edges {
             now_ms: LeaderMs(cx.now.wall_ms),
         };
         cx.out.control(link, LeaderControl::Welcome(welcome));
-        cx.out.control(link, LeaderControl::Keys(cx.tables.public_keys()));
+        tell_keys(cx, edge, link);
         Some(receipts)
+    }
+
+    /// Keys or revocations of API tokens have changed.
+    pub(super) fn tell_keys(&self, cx: &mut Context) {
+        for edge in self.edges.values() {
+            if let Some(link) = edge.link {
+                tell_keys(cx, edge, link);
+            }
+        }
     }
 
     /// A control frame came. Answers the edge that sent it, unless the link is no edge's, or not yet.
@@ -420,4 +431,13 @@ impl Edges {
         }
         same_life
     }
+}
+
+/// Revocations first: an edge without keys takes no token.
+fn tell_keys(cx: &mut Context, edge: &Edge, link: LinkId) {
+    let revocations = cx.tables.revocations();
+    if !revocations.is_empty() && edge.speaks(Level::SETTINGS) {
+        cx.out.control(link, LeaderControl::RevokedTokens(revocations));
+    }
+    cx.out.control(link, LeaderControl::Keys(cx.tables.public_keys()));
 }

@@ -54,7 +54,6 @@ use cluster_proto::{
 use fabric_core::link::Handed;
 use raft_store::{Command, Tables};
 
-pub use self::context::Settings;
 pub(crate) use self::event::{Action, Caller, Event, LinkId, Now, Question, TICK_MS, Token};
 use self::{
     bind::Binder,
@@ -80,6 +79,7 @@ use self::{
     unbind::Unbinder,
     withheld::Withheld,
 };
+pub use self::{context::Settings, edges::LEASE};
 use crate::Load;
 
 /// See the module.
@@ -153,7 +153,7 @@ impl Leader {
             Event::Revoked { app, terminal, issued_until } => {
                 edges.tell_all(&mut cx.out, &LeaderControl::Revoke { app, terminal, issued_until });
             }
-            Event::KeysChanged => edges.tell_all(&mut cx.out, &LeaderControl::Keys(cx.tables.public_keys())),
+            Event::KeysChanged => edges.tell_keys(cx),
             Event::AppsChanged => self.quotas.follow(cx, edges),
             Event::AgreementChanged => self.cluster.follow_agreement(cx, edges, &mut self.quotas),
             Event::Deleted(app, terminals) => self.unbinder().terminals_deleted(app, terminals),

@@ -50,7 +50,12 @@ impl Hub {
 
     pub(super) fn handle_leader_control(&mut self, frame: LeaderControl) {
         match frame {
-            LeaderControl::Keys(keys) => self.shared.keyring.replace(keys),
+            LeaderControl::Keys(keys) => {
+                if self.shared.keyring.replace(keys) {
+                    self.ports.push_all(|| ToShard::KeyRetired);
+                }
+            }
+            LeaderControl::RevokedTokens(revocations) => self.shared.keyring.revoke(revocations),
             LeaderControl::Revoke { app, terminal, issued_until } => {
                 self.ports.push_all(|| ToShard::Revoked(app, terminal.clone(), issued_until));
             }

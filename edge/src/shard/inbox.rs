@@ -46,6 +46,7 @@ impl Shard {
                 }
             }
             ToShard::CloseAll(cause) => self.close_all(cause),
+            ToShard::KeyRetired => self.key_retired(),
             ToShard::Revoked(app, terminal, issued_until) => self.revoked(app, terminal, issued_until),
             ToShard::Report(link) => self.report(link),
             ToShard::LinkLive(link) => self.link_live(link),
@@ -198,6 +199,17 @@ impl Shard {
             }
         }
         self.authenticator.revoke(app, terminal, issued_until);
+    }
+
+    fn key_retired(&mut self) {
+        let left = self.shared.keyring.marks();
+        for slot in self.slots() {
+            let grant = self.connections[slot as usize].session.grant();
+            if grant.and_then(|grant| grant.signed_by).is_some_and(|key| !left.contains(&key)) {
+                let cause = CloseCause::Unbound(UnbindReason::Revoked);
+                self.with_session(slot, |session, _, out| session.close(cause, out));
+            }
+        }
     }
 
     fn slots(&self) -> Vec<u32> {

@@ -171,6 +171,8 @@ pub struct Grant {
     pub no: Option<TerminalNo>,
     /// Seconds since the epoch; 0 if anonymous.
     pub credential_issued_at: u64,
+    /// The mark of the key that signed its credential; absent if it showed none.
+    pub signed_by: Option<std::num::NonZeroU32>,
     /// When the connection must end.
     pub expires_at_ms: Option<EdgeMs>,
     /// What it may publish and subscribe to.

@@ -246,6 +246,7 @@ pub(crate) fn grant() -> Grant {
         terminal: TerminalId::new("tv-1").unwrap(),
         no: Some(NO),
         credential_issued_at: 1,
+        signed_by: None,
         expires_at_ms: None,
         permissions: Permissions::everything(),
     }

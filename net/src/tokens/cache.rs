@@ -1,7 +1,8 @@
 //! Remembers verified credentials.
 
 use std::{
-    collections::HashSet,
+    collections::HashMap,
+    num::NonZeroU32,
     sync::{Mutex, PoisonError},
 };
 
@@ -18,19 +19,19 @@ use super::{
 /// Terminal credentials whose signature was checked, by hash, for one owner (an edge shard): no lock. After the loss of an
 /// edge everybody reconnects with the same token, and only what it says has to be read then.
 #[derive(Debug)]
-pub struct TokenCache(Verified);
+pub struct TokenCache(Verified<NonZeroU32>);
 
 /// The same for API tokens, which every call brings along.
 #[derive(Debug)]
-pub struct ApiTokenCache(Mutex<Verified>);
+pub struct ApiTokenCache(Mutex<Verified<()>>);
 
 /// Bounded: a full one forgets half of its entries, whichever, and they are checked again.
 #[derive(Debug)]
-struct Verified {
+struct Verified<T> {
     capacity: usize,
     /// Of the keyring they were checked with.
     generation: u64,
-    tokens: HashSet<TokenHash>,
+    tokens: HashMap<TokenHash, T>,
 }
 
 /// The first half of SHA-256. A cryptographic hash, because whoever finds another token with the hash of a genuine one
@@ -43,21 +44,21 @@ impl TokenCache {
         Self(Verified::new(capacity))
     }
 
-    /// As [`Keyring::verify_terminal`]. A replaced keyring empties the cache.
+    /// As [`Keyring::verify_terminal`], with the [mark](Keyring::marks) of its key. A replaced keyring empties the cache.
     pub fn verify_terminal(
         &mut self,
         ring: &Keyring,
         token: &str,
         now: u64,
-    ) -> Result<TerminalClaims, AuthError> {
+    ) -> Result<(TerminalClaims, NonZeroU32), AuthError> {
         let (hash, generation) = (hash(token), ring.generation());
-        if self.0.contains(generation, &hash) {
+        if let Some(mark) = self.0.get(generation, &hash) {
             let claims: TerminalClaims = read(token)?;
-            return not_expired(claims.exp, now).map(|()| claims);
+            return not_expired(claims.exp, now).map(|()| (claims, mark));
         }
-        let claims = ring.verify_terminal(token, now)?;
-        self.0.insert(generation, hash);
-        Ok(claims)
+        let (claims, mark) = ring.verify_marked(token, now)?;
+        self.0.insert(generation, hash, mark);
+        Ok((claims, mark))
     }
 }
 
@@ -70,47 +71,47 @@ impl ApiTokenCache {
     /// As [`Keyring::verify_api`]. A replaced keyring empties the cache.
     pub fn verify_api(&self, ring: &Keyring, token: &str, now: u64) -> Result<ApiClaims, AuthError> {
         let (hash, generation) = (hash(token), ring.generation());
-        if self.verified().contains(generation, &hash) {
+        if self.verified().get(generation, &hash).is_some() {
             let claims: ApiClaims = read(token)?;
             return not_expired(claims.exp, now).map(|()| claims);
         }
         // Not under the lock: forged tokens must not hold up the calls of others.
         let claims = ring.verify_api(token, now)?;
-        self.verified().insert(generation, hash);
+        self.verified().insert(generation, hash, ());
         Ok(claims)
     }
 
-    fn verified(&self) -> std::sync::MutexGuard<'_, Verified> {
+    fn verified(&self) -> std::sync::MutexGuard<'_, Verified<()>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Verified {
+impl<T: Copy> Verified<T> {
     fn new(capacity: usize) -> Self {
-        Self { capacity: capacity.max(2), generation: 0, tokens: HashSet::new() }
+        Self { capacity: capacity.max(2), generation: 0, tokens: HashMap::new() }
     }
 
-    fn contains(&mut self, generation: u64, hash: &TokenHash) -> bool {
+    fn get(&mut self, generation: u64, hash: &TokenHash) -> Option<T> {
         if generation > self.generation {
             self.tokens.clear();
             self.generation = generation;
         }
-        generation == self.generation && self.tokens.contains(hash)
+        self.tokens.get(hash).copied().filter(|_| generation == self.generation)
     }
 
     /// `generation`: as it was before the check. One that was replaced meanwhile says nothing any more.
-    fn insert(&mut self, generation: u64, hash: TokenHash) {
+    fn insert(&mut self, generation: u64, hash: TokenHash, value: T) {
         if generation != self.generation {
             return;
         }
         if self.tokens.len() >= self.capacity {
             let mut keep = false;
-            self.tokens.retain(|_| {
+            self.tokens.retain(|_, _| {
                 keep = !keep;
                 keep
             });
         }
-        self.tokens.insert(hash);
+        self.tokens.insert(hash, value);
     }
 }
 
@@ -155,7 +156,7 @@ mod tests {
         let token = issue_terminal(&key, &claims("tv-1")).expect("issue");
         let mut cache = TokenCache::new(8);
         for _ in 0..2 {
-            assert_eq!(cache.verify_terminal(&ring, &token, 1_500), Ok(claims("tv-1")));
+            assert_eq!(cache.verify_terminal(&ring, &token, 1_500), Ok((claims("tv-1"), ring.marks()[0])));
         }
         assert_eq!(cache.verify_terminal(&ring, &token, 2_000), Err(AuthError::Expired(2_000)));
         ring.replace(Vec::new());
@@ -186,7 +187,7 @@ mod tests {
         let credential = issue_terminal(&key, &self::claims("tv-1")).expect("issue");
         assert!(cache.verify_api(&ring, &credential, 1_500).is_err());
         ring.replace(vec![public_key(&key)]);
-        assert!(cache.verified().contains(ring.generation(), &hash(&token)), "the same keys again");
+        assert!(cache.verified().get(ring.generation(), &hash(&token)).is_some(), "the same keys again");
         ring.replace(Vec::new());
         assert_eq!(cache.verify_api(&ring, &token, 1_500), Err(AuthError::UnknownKey(key.kid)));
     }
@@ -195,12 +196,12 @@ mod tests {
     fn a_check_with_keys_that_were_replaced_meanwhile_is_not_remembered() {
         let mut verified = Verified::new(8);
         let hash = hash("token");
-        assert!(!verified.contains(1, &hash));
-        assert!(!verified.contains(2, &hash), "the keys are replaced while it is checked");
-        verified.insert(1, hash);
-        assert!(!verified.contains(2, &hash));
-        verified.insert(2, hash);
-        assert!(verified.contains(2, &hash) && !verified.contains(1, &hash));
+        assert!(verified.get(1, &hash).is_none());
+        assert!(verified.get(2, &hash).is_none(), "the keys are replaced while it is checked");
+        verified.insert(1, hash, ());
+        assert!(verified.get(2, &hash).is_none());
+        verified.insert(2, hash, ());
+        assert!(verified.get(2, &hash).is_some() && verified.get(1, &hash).is_none());
     }
 
     #[test]

@@ -14,3 +14,8 @@ pub fn api_id(token: &str, carried: Option<String>) -> String {
     carried
         .unwrap_or_else(|| fingerprint(token.rsplit_once('.').map_or(token, |(signed, _)| signed).as_bytes()))
 }
+
+/// The id of the key that a token says it is signed with.
+pub fn key_id(token: &str) -> Option<String> {
+    jsonwebtoken::decode_header(token).ok()?.kid
+}

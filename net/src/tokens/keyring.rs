@@ -1,14 +1,17 @@
 //! Verifies tokens with the public keys of the control group.
 
-use std::{collections::HashMap, fmt, sync::Arc};
+use std::{collections::HashMap, fmt, num::NonZeroU32, ops::Deref, sync::Arc};
 
 use arc_swap::ArcSwap;
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
-use cluster_proto::credential::{AUDIENCE_API, AUDIENCE_TERMINAL, ApiClaims, PublicKey, TerminalClaims};
+use cluster_proto::{
+    access::Revocation,
+    credential::{AUDIENCE_API, AUDIENCE_TERMINAL, ApiClaims, PublicKey, TerminalClaims},
+};
 use jsonwebtoken::{Algorithm, DecodingKey, Validation, errors::ErrorKind};
 use serde::de::DeserializeOwned;
 
-use super::eddsa;
+use super::{eddsa, revoked::Revoked};
 
 /// Longest token looked at, bytes: ours have a few hundred; permissions make them longer.
 const TOKEN_LEN_MAX: usize = 16 * 1024;
@@ -17,6 +20,7 @@ const TOKEN_LEN_MAX: usize = 16 * 1024;
 #[derive(Clone)]
 pub struct Keyring {
     keys: Arc<ArcSwap<Keys>>,
+    revoked: Arc<ArcSwap<Revoked>>,
 }
 
 #[derive(Default)]
@@ -24,7 +28,7 @@ struct Keys {
     /// Counts replacements, so that caches notice them.
     generation: u64,
     public: Vec<PublicKey>,
-    by_kid: HashMap<String, DecodingKey>,
+    by_kid: HashMap<String, (DecodingKey, NonZeroU32)>,
 }
 
 /// Why a token is refused.
@@ -53,22 +57,25 @@ impl Keyring {
     /// A keyring of these keys.
     pub fn new(keys: Vec<PublicKey>) -> Self {
         eddsa::install();
-        let ring = Self { keys: Arc::new(ArcSwap::from_pointee(Keys::default())) };
+        let ring = Self { keys: Arc::new(ArcSwap::from_pointee(Keys::default())), revoked: Arc::default() };
         ring.replace(keys);
         ring
     }
 
     /// Replaces all keys. A key that is not 32 bytes on the curve verifies nothing. The same keys again change nothing:
-    /// what was verified with them stays remembered.
-    pub fn replace(&self, public: Vec<PublicKey>) {
-        if self.keys.load().public == public {
-            return;
+    /// what was verified with them stays remembered. Says whether a key is gone.
+    pub fn replace(&self, public: Vec<PublicKey>) -> bool {
+        let before = self.keys.load_full();
+        if before.public == public {
+            return false;
         }
         let by_kid: HashMap<_, _> = public
             .iter()
             .filter_map(|key| {
                 let x = URL_SAFE_NO_PAD.encode(key.ed25519);
-                DecodingKey::from_ed_components(&x).ok().map(|decoding| (key.kid.clone(), decoding))
+                DecodingKey::from_ed_components(&x)
+                    .ok()
+                    .map(|decoding| (key.kid.clone(), (decoding, mark(key))))
             })
             .collect();
         self.keys.rcu(|old| Keys {
@@ -76,6 +83,27 @@ impl Keyring {
             public: public.clone(),
             by_kid: by_kid.clone(),
         });
+        before.public.iter().any(|key| !public.contains(key))
+    }
+
+    /// Replaces all revocations of API tokens.
+    pub fn revoke(&self, revocations: Vec<Revocation>) {
+        self.revoked.store(Arc::new(Revoked::new(revocations)));
+    }
+
+    /// The API tokens that are void.
+    pub fn revoked(&self) -> impl Deref<Target = Arc<Revoked>> + use<> {
+        self.revoked.load()
+    }
+
+    /// Whether the key with this id is here.
+    pub fn has(&self, kid: &str) -> bool {
+        self.keys.load().by_kid.contains_key(kid)
+    }
+
+    /// The marks of all keys. A mark is four bytes of the key: what a connection remembers of who signed its credential.
+    pub fn marks(&self) -> Vec<NonZeroU32> {
+        self.keys.load().public.iter().map(mark).collect()
     }
 
     /// Whether there is no key: nothing can be verified yet.
@@ -90,26 +118,35 @@ impl Keyring {
 
     /// The claims of a terminal credential, if it is valid at `now` (seconds since the epoch).
     pub fn verify_terminal(&self, token: &str, now: u64) -> Result<TerminalClaims, AuthError> {
-        let claims: TerminalClaims = self.verify(token, AUDIENCE_TERMINAL)?;
-        not_expired(claims.exp, now).map(|()| claims)
+        self.verify_marked(token, now).map(|(claims, _)| claims)
+    }
+
+    /// The same, with the mark of its key.
+    pub(super) fn verify_marked(
+        &self,
+        token: &str,
+        now: u64,
+    ) -> Result<(TerminalClaims, NonZeroU32), AuthError> {
+        let (claims, mark): (TerminalClaims, _) = self.verify(token, AUDIENCE_TERMINAL)?;
+        not_expired(claims.exp, now).map(|()| (claims, mark))
     }
 
     /// The claims of an API token, if it is valid at `now` (seconds since the epoch).
     pub fn verify_api(&self, token: &str, now: u64) -> Result<ApiClaims, AuthError> {
-        let claims: ApiClaims = self.verify(token, AUDIENCE_API)?;
+        let (claims, _): (ApiClaims, _) = self.verify(token, AUDIENCE_API)?;
         not_expired(claims.exp, now).map(|()| claims)
     }
 
-    fn verify<C: DeserializeOwned>(&self, token: &str, audience: &str) -> Result<C, AuthError> {
+    fn verify<C: DeserializeOwned>(&self, token: &str, audience: &str) -> Result<(C, NonZeroU32), AuthError> {
         if token.len() > TOKEN_LEN_MAX {
             return Err(AuthError::Malformed);
         }
         let header = jsonwebtoken::decode_header(token).map_err(|_| AuthError::Malformed)?;
         let kid = header.kid.ok_or(AuthError::Malformed)?;
         let keys = self.keys.load();
-        let Some(key) = keys.by_kid.get(&kid) else { return Err(AuthError::UnknownKey(kid)) };
+        let Some((key, mark)) = keys.by_kid.get(&kid) else { return Err(AuthError::UnknownKey(kid)) };
         let data = jsonwebtoken::decode(token, key, &validation(audience)).map_err(|e| refused(e.kind()))?;
-        Ok(data.claims)
+        Ok((data.claims, *mark))
     }
 }
 
@@ -124,6 +161,11 @@ impl fmt::Debug for Keyring {
         let keys = self.keys.load();
         f.debug_struct("Keyring").field("kids", &keys.by_kid.keys().collect::<Vec<_>>()).finish()
     }
+}
+
+fn mark(key: &PublicKey) -> NonZeroU32 {
+    let [a, b, c, d, ..] = key.ed25519;
+    NonZeroU32::new(u32::from_be_bytes([a, b, c, d])).unwrap_or(NonZeroU32::MIN)
 }
 
 pub(super) fn not_expired(exp: u64, now: u64) -> Result<(), AuthError> {

@@ -6,15 +6,18 @@
 //!   [`ApiTokenCache`] does so for the calls of the API.
 //!
 //! A token of one audience never passes for the other: a terminal's password is no API token.
-//! Revocation is not decided here: the caller compares `iat` with what the tables or the link say.
+//! Revocation is not decided here: the caller compares `iat` with what the tables or the link say, and looks an API token
+//! up in [`Keyring::revoked`].
 
 mod cache;
 mod eddsa;
 mod id;
 mod issue;
 mod keyring;
+mod revoked;
 
 pub use cache::{ApiTokenCache, TokenCache};
-pub use id::{api_id, fingerprint};
+pub use id::{api_id, fingerprint, key_id};
 pub use issue::{IssueError, generate_key, issue_api, issue_terminal, public_key};
 pub use keyring::{AuthError, Keyring};
+pub use revoked::Revoked;

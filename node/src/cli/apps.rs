@@ -1,13 +1,13 @@
-//! `carillon app` and `carillon token`.
+//! `carillon app`.
 
 use cluster_proto::admin;
 use serde_json::json;
 
 use super::{
     Failure,
-    args::{AppCommand, QuotaArgs, TokenArgs},
+    args::{AppCommand, QuotaArgs},
     client::{self, Client, Repeat},
-    output::{Out, note, table, time},
+    output::{Out, table},
 };
 
 pub(super) async fn run(command: AppCommand, client: &mut Client, out: &mut Out) -> Result<(), Failure> {
@@ -107,22 +107,4 @@ fn show(app: &admin::App, out: &mut Out) -> Result<(), Failure> {
         ];
         table(&[&app.name.to_uppercase(), "HAS", "MAY HAVE"], &rows)
     })
-}
-
-pub(super) async fn token(args: TokenArgs, client: &mut Client, out: &mut Out) -> Result<(), Failure> {
-    let request = admin::IssueTokenRequest {
-        name: args.name,
-        scopes: args.scopes,
-        app: if args.all_apps { String::new() } else { client.app.clone() },
-        ttl_s: args.ttl.as_secs().max(1),
-    };
-    let answer = client.call(Repeat::Read, request, |channel, request| async move {
-        client::apps(channel).issue_token(request).await
-    });
-    let answer = answer.await?;
-    out.result(&json!({ "token": answer.token, "expires": answer.expires }), || answer.token.clone())?;
-    if !out.is_json() {
-        note(&format!("valid until {}", time(answer.expires.saturating_mul(1_000))));
-    }
-    Ok(())
 }

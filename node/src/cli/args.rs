@@ -16,8 +16,10 @@ use super::{
     diagnosis_args::{DoctorArgs, LogLevelArgs, TraceArgs},
     drain::{DrainArgs, RebalanceArgs},
     health::HealthArgs,
+    keys::KeyCommand,
     refound::{RecoverArgs, RestoreArgs},
     release::ReleaseArgs,
+    tokens::{self, TokenArgs},
 };
 use crate::config::{parse_duration, parse_size};
 
@@ -33,7 +35,12 @@ pub(super) struct Cli {
 impl Cli {
     /// Reads a command line.
     pub(super) fn read(line: impl IntoIterator<Item: Into<OsString> + Clone>) -> Result<Self, clap::Error> {
-        let typed = Self::command().try_get_matches_from(line)?;
+        let line: Vec<OsString> = line.into_iter().map(Into::into).collect();
+        let mut command = Self::command();
+        if tokens::issues(&line) {
+            command = command.mut_subcommand("token", |_| Shared::augment_args(tokens::issuing()));
+        }
+        let typed = command.try_get_matches_from(line)?;
         let mut cli = Self::from_arg_matches(&typed)?;
         let is_typed = |option| {
             typed.subcommand().and_then(|(_, typed)| typed.value_source(option))
@@ -43,6 +50,7 @@ impl Cli {
             Command::Cluster { command: ClusterCommand::Add { is_limited, .. }, .. } => {
                 *is_limited = is_typed("timeout")
             }
+            Command::Token { args, shared } if is_typed("app") => args.only_app.clone_from(&shared.app),
             Command::Audit(args) if is_typed("app") => args.only_app.clone_from(&args.shared.app),
             _ => {}
         }
@@ -159,8 +167,20 @@ pub(super) enum Command {
         #[command(subcommand)]
         command: AppCommand,
     },
-    /// Issues an API token with chosen scopes
-    Token(TokenArgs),
+    /// Issues an API token with chosen scopes; lists and revokes tokens
+    Token {
+        #[command(flatten)]
+        args: TokenArgs,
+        #[command(flatten)]
+        shared: Shared,
+    },
+    /// Rotates, lists and retires the keys that sign tokens and credentials
+    Key {
+        #[command(flatten)]
+        shared: Shared,
+        #[command(subcommand)]
+        command: KeyCommand,
+    },
     Audit(AuditArgs),
     /// Writes everything that a running cluster stores into one encrypted file
     Backup {
@@ -247,6 +267,9 @@ pub(super) enum ClusterCommand {
         /// Where to write the admin token (mode 0600); without it, it is printed
         #[arg(long, value_name = "FILE")]
         token_out: Option<PathBuf>,
+        /// How long the admin token is valid
+        #[arg(long, value_name = "DURATION", default_value = "1d", value_parser = parse_duration)]
+        token_ttl: Duration,
         /// A cluster that is founded already is no failure; there is no token then
         #[arg(long)]
         if_new: bool,
@@ -663,23 +686,6 @@ pub(super) enum AppCommand {
     },
     /// All apps
     List,
-}
-
-#[derive(Debug, Args)]
-pub(super) struct TokenArgs {
-    /// Who holds it, for logs
-    pub name: String,
-    /// What it may do; may be repeated
-    #[arg(long = "scope", value_name = "SCOPE", required = true, value_parser = ["admin", "push", "terminals", "read"])]
-    pub scopes: Vec<String>,
-    /// Not limited to --app
-    #[arg(long)]
-    pub all_apps: bool,
-    /// How long it is valid
-    #[arg(long, value_name = "DURATION", default_value = "90d", value_parser = parse_duration)]
-    pub ttl: Duration,
-    #[command(flatten)]
-    pub shared: Shared,
 }
 
 #[derive(Debug, Subcommand)]

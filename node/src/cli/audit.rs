@@ -65,9 +65,10 @@ fn json(record: &admin::AuditRecord) -> serde_json::Value {
 fn row(record: &admin::AuditRecord) -> Vec<String> {
     let admin::AuditRecord { no, at_ms, actor, token_id, certificate, from, via, action, app, what } =
         record.clone();
-    let who = match token_id.is_empty() {
-        true => format!("{actor} (certificate {certificate})"),
-        false => format!("{actor} (token {token_id})"),
+    let who = match (token_id.as_str(), certificate.as_str()) {
+        ("", "") => actor,
+        ("", _) => format!("{actor} (certificate {certificate})"),
+        _ => format!("{actor} (token {token_id})"),
     };
     let from = if via == 0 { from } else { format!("{from} via node {via}") };
     vec![

@@ -20,7 +20,7 @@ use super::{
     args::{ClusterCommand, NodeSpec},
     client::{self, Client, Repeat},
     drain,
-    output::{Out, table},
+    output::{Out, note, table, time},
     settings,
 };
 use crate::private_file::PrivateFile;
@@ -31,8 +31,8 @@ const LOOK_EVERY: Duration = Duration::from_millis(50);
 
 pub(super) async fn run(command: ClusterCommand, client: &mut Client, out: &mut Out) -> Result<(), Failure> {
     match command {
-        ClusterCommand::Init { nodes, token_out, if_new } => {
-            init(nodes, token_out, if_new, client, out).await
+        ClusterCommand::Init { nodes, token_out, token_ttl, if_new } => {
+            init(nodes, token_out, token_ttl, if_new, client, out).await
         }
         ClusterCommand::Status { local } => {
             let request = admin::ClusterStatusRequest {};
@@ -146,6 +146,7 @@ async fn next_leader(term: u64, client: &mut Client) -> Result<admin::ClusterSta
 async fn init(
     nodes: Vec<NodeSpec>,
     token_out: Option<PathBuf>,
+    token_ttl: Duration,
     if_new: bool,
     client: &mut Client,
     out: &mut Out,
@@ -156,8 +157,9 @@ async fn init(
         false => nodes.into_iter().map(NodeSpec::into_proto).collect(),
     };
     let count = nodes.len();
+    let request = admin::InitRequest { nodes, token_ttl_s: token_ttl.as_secs().max(1) };
     // Founding can be repeated until it has answered.
-    let answer = client.call(Repeat::Slow, admin::InitRequest { nodes }, |channel, request| async move {
+    let answer = client.call(Repeat::Slow, request, |channel, request| async move {
         match client::cluster(channel).init(request).await {
             Err(status) if if_new && reason::info(&status).reason == Reason::ClusterInitialised.name() => {
                 Ok(Response::new(None))
@@ -169,17 +171,27 @@ async fn init(
         return out
             .result(&json!({ "founded_before": true }), || "the cluster is founded already".to_owned());
     };
-    let token = founded.admin_token;
+    let admin::InitResponse { admin_token: token, expires } = founded;
+    // A leader of the first version tells no end.
+    if expires > 0 && !out.is_json() {
+        note(&format!(
+            "the admin token is valid until {}; with it, or with the operator's certificate, \
+             `carillon token NAME --scope admin --all-apps --ttl 90d` issues a lasting one",
+            time(expires.saturating_mul(1_000))
+        ));
+    }
     match (file, token_out) {
         (Some(mut file), Some(path)) => {
             writeln!(file, "{token}")?;
             file.finish()?;
-            let json = json!({ "nodes": count, "token_file": path });
+            let json = json!({ "nodes": count, "token_file": path, "expires": expires });
             out.result(&json, || {
                 format!("the cluster of {count} nodes is founded; the admin token is in {}", path.display())
             })
         }
-        _ => out.result(&json!({ "nodes": count, "admin_token": token }), || token.clone()),
+        _ => {
+            out.result(&json!({ "nodes": count, "admin_token": token, "expires": expires }), || token.clone())
+        }
     }
 }
 

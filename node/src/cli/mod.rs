@@ -23,6 +23,7 @@ mod doctor;
 mod drain;
 mod files;
 mod health;
+mod keys;
 mod list;
 mod log_level;
 mod nodes;
@@ -35,6 +36,7 @@ mod release;
 mod seal;
 mod settings;
 mod terminals;
+mod tokens;
 mod trace;
 mod webhooks;
 
@@ -164,9 +166,13 @@ async fn call(command: Command) -> Result<(), Failure> {
             let (mut client, mut out) = open(&shared)?;
             apps::run(command, &mut client, &mut out).await
         }
-        Command::Token(args) => {
-            let (mut client, mut out) = open(&args.shared)?;
-            apps::token(args, &mut client, &mut out).await
+        Command::Token { args, shared } => {
+            let (mut client, mut out) = open(&shared)?;
+            tokens::run(args, &mut client, &mut out).await
+        }
+        Command::Key { shared, command } => {
+            let (mut client, mut out) = open(&shared)?;
+            keys::run(command, &mut client, &mut out).await
         }
         Command::Audit(args) => {
             let (mut client, mut out) = open(&args.shared)?;

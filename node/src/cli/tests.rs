@@ -64,6 +64,13 @@ fn every_documented_command_is_accepted() {
         "carillon certs authority --out d",
         "carillon certs node --ca d --id 1 --roles control,edge --host a.example --out n",
         "carillon certs operator --ca d --out d",
+        "carillon token --json list",
+        "carillon token list --scope push --ttl 1d --json",
+        "carillon token --scope=push revoke",
+        "carillon token help --scope push",
+        "carillon token revoke --file f --app shop",
+        "carillon key retire 0123 --confirm",
+        "carillon audit --since 1d",
     ] {
         if let Err(error) = parse(line) {
             panic!("{line}: {error}");
@@ -95,6 +102,9 @@ fn wrong_usage_ends_with_status_2() {
         "carillon cluster add --node id=4,link=d:1",
         "carillon cluster add --node id=four,link=d:1,api=d:2",
         "carillon token t --scope god",
+        "carillon token t",
+        "carillon token revoke",
+        "carillon token revoke t --file f",
         "carillon certs node --ca d --id 0 --out n",
         "carillon certs node --ca d --id 1 --roles captain --out n",
         "carillon cluster status --cert o.pem",

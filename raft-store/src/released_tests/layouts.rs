@@ -2,8 +2,10 @@
 
 use cluster_proto::{
     AppReceipt, Audience, DropReason, Outcome, PushKind, Qos, TerminalNo, TerminalSet,
+    access::{AccessChange, Revocation},
     audit::Shelf,
     command::{OnLow, Pace},
+    credential::Scope,
     link::{Lane, NodeAddresses, OutboundStage, PushName, Step, WillFate},
     raft_rpc::Part,
     receipts::At,
@@ -52,6 +54,9 @@ fn commands() -> String {
         .with::<Pace>()
         .with::<At>()
         .with::<Shelf>()
+        .with::<Scope>()
+        .with::<Revocation>()
+        .with::<AccessChange>()
         .with::<CommandBody>()
         .with::<CommandBatch>()
         .text()
@@ -60,6 +65,8 @@ fn commands() -> String {
 /// Every value of the tables; their keys are in the digests of the kept logs.
 fn tables() -> String {
     let enums = Layouts::new()
+        .with::<Scope>()
+        .with::<Revocation>()
         .with::<Shelf>()
         .with::<PushKind>()
         .with::<OutboundStage>()

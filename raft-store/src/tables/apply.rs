@@ -7,7 +7,7 @@ use cluster_proto::link::Origin;
 
 use super::{
     app::{self, quotas},
-    cluster::{self, audit, drains, edges, refusals, signing},
+    cluster::{self, access, audit, drains, edges, refusals, signing},
     push::{collapse, release, withdraw},
     receipts::{deltas, reported, webhooks, witnessed},
     retained,
@@ -79,6 +79,7 @@ fn body(txn: &mut Txn<'_>, origin: Option<&Origin>, body: CommandBody) -> Result
         CommandBody::AbortRebalance => drains::end_rebalance(txn, None),
         CommandBody::Rebalanced { since_ms } => drains::end_rebalance(txn, Some(since_ms)),
         CommandBody::InstallKey(key) => signing::install_key(txn, &key),
+        CommandBody::Access(change) => access::change(txn, change),
         CommandBody::CreateApp { name, quotas } => app::create(txn, name, quotas),
         CommandBody::DeleteApp { app } => app::delete(txn, app),
         CommandBody::SetQuotas { app, change } => quotas::set(txn, app, &change),

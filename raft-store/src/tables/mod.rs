@@ -17,7 +17,7 @@
 //! Each has the access to its rows, its commands and its queries side by side, and uses only those before it:
 //!
 //! 1. `storage`: the database, keys, caches, and the transaction that apply works in.
-//! 2. `cluster`: level, settings, signing keys, edges, the audit log.
+//! 2. `cluster`: level, settings, signing keys, API tokens, edges, the audit log.
 //! 3. `app`: apps and their quotas.
 //! 4. `retained`: retained messages.
 //! 5. `terminal`: numbers, labels, revocations.
@@ -52,6 +52,7 @@ pub use cluster_proto::rows::{ReleasePhase, Withdrawn};
 pub(crate) use self::storage::value::with_stored;
 pub use self::{
     app::quotas::AppRecord,
+    cluster::signing::KeyRecord,
     load::TablesOptions,
     machine::{Contents, Flusher, StateMachine, open},
     push::{

@@ -1,6 +1,10 @@
-//! The service of access: who did what.
+//! The service of access: API tokens, signing keys, and who did what.
 
+pub(super) mod issue;
+mod keys;
 mod records;
+mod tokens;
+mod upkeep;
 
 use cluster_proto::{
     Level,
@@ -10,10 +14,86 @@ use cluster_proto::{
 use tonic::{Request, Response, Status};
 
 use super::Services;
-use crate::status;
+use crate::{
+    auth,
+    forward::inquiry,
+    origin::Arrival,
+    reason::{self, Reason},
+    status,
+};
+
+/// Tokens or records in one answer.
+const PAGE_LEN_MAX: usize = 1_000;
 
 #[tonic::async_trait]
 impl Access for Services {
+    async fn list_tokens(
+        &self,
+        request: Request<admin::ListTokensRequest>,
+    ) -> Result<Response<admin::ListTokensResponse>, Status> {
+        let caller = self.gate.allow(&request, Scope::Admin)?;
+        self.upgraded().await?;
+        self.token_page(&caller, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn revoke_token(
+        &self,
+        request: Request<admin::RevokeTokenRequest>,
+    ) -> Result<Response<admin::RevokeTokenResponse>, Status> {
+        let caller = self.gate.allow(&request, Scope::Admin)?;
+        self.upgraded().await?;
+        self.revoke_tokens(&caller, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn list_keys(
+        &self,
+        request: Request<admin::ListKeysRequest>,
+    ) -> Result<Response<admin::KeysResponse>, Status> {
+        self.gate.allow(&request, Scope::Admin)?.everywhere()?;
+        self.upgraded().await?;
+        Ok(Response::new(self.keys()))
+    }
+
+    async fn rotate_key(
+        &self,
+        request: Request<admin::RotateKeyRequest>,
+    ) -> Result<Response<admin::KeysResponse>, Status> {
+        let caller = self.gate.allow(&request, Scope::Admin)?;
+        caller.everywhere()?;
+        self.upgraded().await?;
+        self.rotate(&caller).await?;
+        Ok(Response::new(self.keys()))
+    }
+
+    async fn retire_key(
+        &self,
+        request: Request<admin::RetireKeyRequest>,
+    ) -> Result<Response<admin::KeysResponse>, Status> {
+        let caller = self.gate.allow(&request, Scope::Admin)?;
+        caller.everywhere()?;
+        self.upgraded().await?;
+        let own_key = caller.token_id.as_ref().and_then(|_| auth::key_id(request.metadata().as_ref()));
+        self.retire(&caller, own_key, request.into_inner()).await?;
+        Ok(Response::new(self.keys()))
+    }
+
+    async fn check_token(
+        &self,
+        request: Request<admin::CheckTokenRequest>,
+    ) -> Result<Response<admin::CheckTokenResponse>, Status> {
+        if Arrival::of(request.metadata().as_ref(), request.extensions()).origin().via.is_none() {
+            return Err(Reason::OperatorNeeded.status("only nodes ask this, with their certificates"));
+        }
+        if !self.gate.has_keys() {
+            return Err(status::not_initialised());
+        }
+        let (leads, applied) = (inquiry::leads(self.group()), self.tables.applied().index);
+        let refused = self.gate.allow(&request, Scope::Read).err();
+        let (reason, message) =
+            refused.map(|why| (reason::info(&why).reason, why.message().to_owned())).unwrap_or_default();
+        Ok(Response::new(admin::CheckTokenResponse { reason, message, applied, leads }))
+    }
+
     async fn audit(
         &self,
         request: Request<admin::AuditRequest>,
@@ -37,6 +117,5 @@ impl Services {
 
 /// How many items a page has.
 fn page_len(asked: u32) -> usize {
-    const PAGE_LEN_MAX: usize = 1_000;
     if asked == 0 { PAGE_LEN_MAX } else { PAGE_LEN_MAX.min(asked as usize) }
 }

@@ -9,7 +9,6 @@ use cluster_proto::{
     credential::{AUDIENCE_API, ApiClaims, Scope},
     limits::subscriptions_per_session_max,
 };
-use net::tokens;
 use raft_store::{Applied, CommandBody, tables::AppRecord};
 use tonic::{Request, Response, Status};
 
@@ -20,7 +19,7 @@ use super::{
 use crate::{reason::Reason, status};
 
 /// A token for a back-end is renewed at least this often.
-pub(crate) const API_TOKEN_TTL_MAX_S: u64 = 366 * 24 * 3_600;
+pub(crate) const API_TOKEN_TTL_MAX_S: u64 = cluster_proto::access::TTL_MAX_S;
 const API_TOKEN_TTL_DEFAULT_S: u64 = 90 * 24 * 3_600;
 
 #[tonic::async_trait]
@@ -172,10 +171,9 @@ impl Apps for Services {
             }
         };
         let claims = claims(request, app, self.gate.now_ms() / 1_000)?;
-        let key = self.tables.signing_key().ok_or_else(status::not_initialised)?;
-        let token = tokens::issue_api(&key, &claims).map_err(|error| status::issue(&error))?;
+        let (token, id) = self.issue_api_token(&caller, claims.clone()).await?;
         tracing::info!(holder = claims.sub, app = ?claims.app, scopes = ?claims.scopes, caller = caller.name, "issue API token");
-        Ok(Response::new(admin::IssueTokenResponse { token, expires: claims.exp }))
+        Ok(Response::new(admin::IssueTokenResponse { token, expires: claims.exp, id }))
     }
 }
 
@@ -235,15 +233,18 @@ fn quotas_in_words(quotas: Option<admin::Quotas>) -> String {
 }
 
 fn claims(request: admin::IssueTokenRequest, app: Option<AppId>, now_s: u64) -> Result<ApiClaims, Status> {
-    let scopes = request.scopes.iter().map(|scope| self::scope(scope)).collect::<Result<Vec<_>, _>>()?;
+    let mut scopes = Vec::new();
+    for name in &request.scopes {
+        let scope = scope(name)?;
+        if !scopes.contains(&scope) {
+            scopes.push(scope);
+        }
+    }
     if scopes.is_empty() {
         let why = "scopes is empty: name admin, push, terminals or read";
         return Err(invalid(Reason::FieldMissing, "scopes", why));
     }
-    if request.name.is_empty() || request.name.len() > 256 || request.name.contains(char::is_control) {
-        let why = "name must have 1 to 256 bytes: who holds the token, for logs";
-        return Err(invalid(Reason::FieldInvalid, "name", why));
-    }
+    validate::token_name(&request.name)?;
     let ttl_s = validate::lifetime("ttl_s", request.ttl_s, API_TOKEN_TTL_DEFAULT_S, API_TOKEN_TTL_MAX_S, "")?;
     Ok(ApiClaims {
         aud: AUDIENCE_API.to_owned(),

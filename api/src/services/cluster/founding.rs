@@ -2,23 +2,27 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use anyhow::Context as _;
 use cluster_proto::{
     Level, NodeId,
+    access::{TTL_MAX_S, TokenRow},
+    audit::{Act, Actor, Shelf},
     command::Quotas,
     credential::{AUDIENCE_API, ApiClaims, Scope, SigningKey},
     link::NodeAddresses,
 };
 use control::ControlHandle;
 use futures_util::future::try_join_all;
-use net::tokens::{self, IssueError};
-use raft_store::{Applied, Command, CommandBody, MachineClock as _, SystemClock};
+use net::tokens::{self, Revoked};
+use raft_store::{Applied, Command, CommandBody, MachineClock as _, SystemClock, Tables};
 use tonic::Status;
 
 use super::newcomers::check_api;
 use crate::{
     reason::Reason,
-    services::validate::{APP_DEFAULT, invalid},
+    services::{
+        access::issue,
+        validate::{APP_DEFAULT, invalid},
+    },
     status,
 };
 
@@ -26,11 +30,27 @@ use crate::{
 const RAISED_WITHIN: Duration = Duration::from_secs(2);
 /// How long a founder waits for the first election.
 const FIRST_LEADER_WITHIN: Duration = Duration::from_secs(5);
-/// The first admin token; operators make more with their certificate.
-const ADMIN_TOKEN_TTL_S: u64 = 366 * 24 * 3_600;
+/// The first admin token tends to stay behind in terminals and files. It is for issuing the lasting ones.
+pub(super) const FIRST_TOKEN_TTL_S: u64 = 24 * 3_600;
 /// Between two tries to found a cluster.
 const FOUND_PAUSE: Duration = Duration::from_millis(50);
 const FOUND_WITHIN: Duration = Duration::from_secs(15);
+
+/// Who founds a cluster, and how long the admin token that it is answered with is valid.
+pub(crate) struct Founder {
+    pub actor: Actor,
+    pub token_ttl_s: u64,
+}
+
+impl Founder {
+    /// This node, unasked.
+    pub(crate) fn own(control: &ControlHandle, token_ttl_s: u64) -> Self {
+        Self {
+            actor: Actor { name: format!("node {}", control.group().own().0), ..Actor::default() },
+            token_ttl_s,
+        }
+    }
+}
 
 /// Founds a cluster of `nodes`, once: the group, the default app, the first signing key. Answers an admin token.
 ///
@@ -39,6 +59,7 @@ const FOUND_WITHIN: Duration = Duration::from_secs(15);
 pub(crate) async fn found(
     control: &ControlHandle,
     nodes: Vec<(NodeId, NodeAddresses)>,
+    founder: Founder,
     now_s: u64,
 ) -> Result<String, Status> {
     let (group, tables) = (control.group(), control.group().tables());
@@ -62,10 +83,19 @@ pub(crate) async fn found(
     let raised = async { while tables.level() < Level::NEWEST && positions.changed().await.is_ok() {} };
     let _ = tokio::time::timeout(RAISED_WITHIN, raised).await;
     let key = tokens::generate_key(&mut rand::rng());
-    match group.propose(Command::own(CommandBody::InstallKey(key.clone()))).await.map_err(status::propose)? {
-        Applied::Done => admin_token(&key, now_s).map_err(|error| status::issue(&error)),
-        other => Err(status::unexpected(&other)),
+    let (token, row) = admin_token(&tables, &key, now_s, founder.token_ttl_s)?;
+    let mut commands = vec![Command::own(CommandBody::InstallKey(key))];
+    if tables.level() >= Level::SETTINGS {
+        let what = format!("key {}, token {} of {}", row.kid, row.id, row.name);
+        let (action, app) = ("cluster.init".to_owned(), String::new());
+        let act = Act { actor: founder.actor, action, app, what, shelf: Shelf::Administration };
+        commands.push(Command::own(issue::noted(row).audited(Some(act))));
     }
+    let answers = group.propose_all(commands).await.map_err(status::propose)?;
+    answers
+        .iter()
+        .find(|answer| **answer != Applied::Done)
+        .map_or(Ok(token), |other| Err(status::unexpected(other)))
 }
 
 /// For `carillon dev`: founds a cluster of this node unless it is founded. Answers a fresh admin token at every start,
@@ -77,9 +107,12 @@ pub async fn found_alone(control: &ControlHandle, addresses: NodeAddresses) -> a
     loop {
         let now_s = SystemClock.read().wall_ms / 1_000;
         if let Some(key) = tables.signing_key() {
-            return admin_token(&key, now_s).context("issue the admin token");
+            let signed = admin_token(&tables, &key, now_s, TTL_MAX_S);
+            return signed
+                .map(|(token, _)| token)
+                .map_err(|why| anyhow::anyhow!("issue the admin token: {}", why.message()));
         }
-        match found(control, vec![own.clone()], now_s).await {
+        match found(control, vec![own.clone()], Founder::own(control, TTL_MAX_S), now_s).await {
             Ok(token) => return Ok(token),
             Err(status) if tokio::time::Instant::now() >= deadline => {
                 anyhow::bail!("found the cluster: {}", status.message());
@@ -91,7 +124,12 @@ pub async fn found_alone(control: &ControlHandle, addresses: NodeAddresses) -> a
 }
 
 /// A token that may do everything, for `cluster init` and for `carillon dev`.
-fn admin_token(key: &SigningKey, now_s: u64) -> Result<String, IssueError> {
+fn admin_token(
+    tables: &Tables,
+    key: &SigningKey,
+    now_s: u64,
+    ttl_s: u64,
+) -> Result<(String, TokenRow), Status> {
     let claims = ApiClaims {
         aud: AUDIENCE_API.to_owned(),
         sub: "admin".to_owned(),
@@ -99,10 +137,10 @@ fn admin_token(key: &SigningKey, now_s: u64) -> Result<String, IssueError> {
         app_id: None,
         scopes: vec![Scope::Admin],
         iat: now_s,
-        exp: now_s + ADMIN_TOKEN_TTL_S,
+        exp: now_s + ttl_s,
         jti: None,
     };
-    tokens::issue_api(key, &claims)
+    issue::sign(key, &Revoked::new(tables.revocations()), claims)
 }
 
 /// Until this node leads, or another one does.

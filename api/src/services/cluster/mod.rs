@@ -11,6 +11,7 @@ mod settings;
 
 use cluster_proto::{
     NodeId,
+    access::TTL_MAX_S,
     admin::{self, cluster_server::Cluster},
     audit::Act,
     credential::Scope,
@@ -20,10 +21,13 @@ use raft_store::MembershipError;
 use tonic::{Request, Response, Status};
 
 use self::{
-    founding::found,
+    founding::{FIRST_TOKEN_TTL_S, Founder, found},
     newcomers::{caught_up, check_api},
 };
-use super::{Services, validate::invalid};
+use super::{
+    Services,
+    validate::{invalid, lifetime},
+};
 use crate::{reason::Reason, status};
 
 #[tonic::async_trait]
@@ -38,9 +42,13 @@ impl Cluster for Services {
                 "founding a cluster needs an operator certificate: `carillon certs operator` makes one",
             ));
         }
-        let nodes = request.into_inner().nodes.into_iter().map(node).collect::<Result<Vec<_>, _>>()?;
-        let admin_token = found(&self.control, nodes, self.gate.now_ms() / 1_000).await?;
-        Ok(Response::new(admin::InitResponse { admin_token }))
+        let actor = self.gate.allow(&request, Scope::Admin)?.actor();
+        let admin::InitRequest { nodes, token_ttl_s } = request.into_inner();
+        let token_ttl_s = lifetime("token_ttl_s", token_ttl_s, FIRST_TOKEN_TTL_S, TTL_MAX_S, "")?;
+        let nodes = nodes.into_iter().map(node).collect::<Result<Vec<_>, _>>()?;
+        let now_s = self.gate.now_ms() / 1_000;
+        let admin_token = found(&self.control, nodes, Founder { actor, token_ttl_s }, now_s).await?;
+        Ok(Response::new(admin::InitResponse { admin_token, expires: now_s + token_ttl_s }))
     }
 
     async fn status(
@@ -98,6 +106,8 @@ impl Cluster for Services {
         let to = Some(request.into_inner().id).filter(|id| *id != 0).map(NodeId);
         to.map_or(Ok(()), |to| self.check_may_lead(to))?;
         tracing::info!(?to, "transfer leadership");
+        // The next leader lists them; the lead is handed over whatever becomes of this.
+        let _ = self.write_uses().await;
         let what = to.map_or("to any node".to_owned(), |to| format!("to node {to}"));
         self.change_members(caller.act("leader.transfer", "", what), self.group().transfer_leader(to))
             .await?;

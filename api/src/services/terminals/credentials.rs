@@ -42,6 +42,7 @@ impl Services {
         }
         let app = self.app(&name).await?;
         let numbered = self.numbered(app, ids).await?;
+        self.still_leads().await?;
         let key = self.tables.signing_key().ok_or_else(status::not_initialised)?;
         let edges = self.edges().await;
         let edges: Vec<_> = edges

@@ -4,16 +4,16 @@ use super::*;
 
 #[tokio::test]
 async fn a_cluster_is_founded_once_and_its_token_works() {
-    let member = Member::unfounded(|_| ()).await;
+    let (member, half) = (Member::unfounded(|_| ()).await, Member::unfounded(|_| ()).await);
+    let found = async |control, nodes, now_s| found(control, nodes, Founder::own(control, 60), now_s).await;
     let alone = |id| vec![(NodeId(id), addresses(NodeId(id)))];
     assert_eq!(code(found(&member.control, alone(8), 100).await), Code::InvalidArgument);
     let token = found(&member.control, alone(1), 100).await.expect("founded");
     let claims = Keyring::new(vec![public_key(&member.key())]).verify_api(&token, 101).expect("valid");
-    assert_eq!(claims.scopes, [Scope::Admin]);
+    assert_eq!((claims.scopes, claims.exp), (vec![Scope::Admin], 160));
     assert_eq!(code(found(&member.control, alone(1), 100).await), Code::AlreadyExists);
 
     // An answer that was lost before the key was installed: founding goes on where it stopped.
-    let half = Member::unfounded(|_| ()).await;
     half.group().initialize(alone(1)).await.expect("initialized");
     in_time(half.control.leadership().wait_for(|now| now.is_leader)).await.expect("leads");
     half.apply(CommandBody::CreateApp { name: "default".to_owned(), quotas: Default::default() }).await;

@@ -1,5 +1,6 @@
 //! The services, as a caller sees them. Here is what holds across them.
 
+mod access;
 mod apps;
 mod cluster;
 mod pushes;
@@ -28,7 +29,10 @@ use super::{
     member::{LateClock, addresses},
     now_s, stream_of, with,
 };
-use crate::{reason, services::cluster::founding::found};
+use crate::{
+    reason,
+    services::cluster::founding::{Founder, found},
+};
 
 fn to_all(key: &str) -> admin::PushRequest {
     admin::PushRequest {

@@ -1,5 +1,6 @@
-//! The cluster as a whole: its level, its settings and its time; the keys it signs with; its edges; its audit log.
+//! The cluster as a whole: its level, its settings and its time; the keys it signs with, and API tokens; its edges; its audit log.
 
+pub(super) mod access;
 pub(super) mod audit;
 pub(super) mod drains;
 pub(super) mod edges;

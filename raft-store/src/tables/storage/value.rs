@@ -2,6 +2,7 @@
 
 use cluster_proto::{
     AppId, Qos, TerminalId, TerminalNo,
+    access::{KeyRow, RevocationsRow, TokenRow},
     audit::AuditRow,
     codec::decode_value,
     credential::SigningKey,
@@ -93,6 +94,9 @@ stored! {
     AppCount => "count of an app",
     ClusterSettings => "settings of the cluster",
     TimeRow => "time",
+    TokenRow => "API token",
+    RevocationsRow => "revocations of API tokens",
+    KeyRow => "times of a signing key",
     AuditRow => "audit record",
     Orders => "drains",
     ClusterId => "id of the cluster",

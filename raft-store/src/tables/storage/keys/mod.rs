@@ -30,7 +30,7 @@ pub(crate) use super::key::Key;
 pub(crate) enum Family {
     /// Applied position, versions, apps, keys, edges: few and small.
     Meta,
-    /// Terminals by id and number, revocations, numbers lent.
+    /// Terminals by id and number, revocations, numbers lent; API tokens.
     Terminals,
     /// Sessions, what goes with them, shares, and the index from filters to subscribers.
     Sessions,
@@ -99,6 +99,8 @@ mod tag {
     pub(super) const TIME: u8 = 0x0a;
     pub(super) const CLUSTER_ID: u8 = 0x0b;
     pub(super) const SUBSCRIPTION_QUOTA: u8 = 0x0c;
+    pub(super) const KEY_TIMES: u8 = 0x0d;
+    pub(super) const NEXT_KEY: u8 = 0x0e;
     pub(super) const ORIGIN: u8 = 0x0f;
 
     pub(super) const TERMINAL_ID: u8 = 0x10;
@@ -111,6 +113,10 @@ mod tag {
     pub(super) const ALIASED: u8 = 0x17;
     pub(super) const SEEN: u8 = 0x18;
     pub(super) const FORMER_NO: u8 = 0x19;
+    pub(super) const TOKEN: u8 = 0x1a;
+    pub(super) const TOKEN_EXPIRY: u8 = 0x1b;
+    pub(super) const REVOCATIONS: u8 = 0x1c;
+    pub(super) const REVOCATIONS_VERSION: u8 = 0x1d;
 
     pub(super) const SESSION: u8 = 0x20;
     pub(super) const SUBSCRIPTION: u8 = 0x21;
@@ -213,6 +219,7 @@ impl Builder {
 pub(crate) fn queue_of(key: &[u8]) -> Option<&[u8]> {
     match *key.first()? {
         tag::LENT_WAITING
+        | tag::TOKEN_EXPIRY
         | tag::SESSION_EXPIRY
         | tag::WILL_DUE
         | tag::EXPIRY

@@ -1,0 +1,100 @@
+//! `Access/ListKeys`, `RotateKey`, `RetireKey`.
+
+use std::time::Duration;
+
+use cluster_proto::{
+    access::{AccessChange, KEYS_MAX},
+    admin,
+};
+use control::LEASE;
+use net::tokens;
+use raft_store::{CommandBody, tables::KeyRecord};
+use tonic::Status;
+
+use crate::{
+    auth::Caller,
+    reason::Reason,
+    services::{Services, validate::invalid},
+};
+
+/// Between a key's announcement and its first signature. An edge that has not heard of it by then has lost its lease, and
+/// asks terminals with an unknown key to try again instead of refusing them.
+const ANNOUNCED_FOR: Duration = LEASE.saturating_add(Duration::from_secs(1));
+
+impl Services {
+    pub(super) fn keys(&self) -> admin::KeysResponse {
+        let true_ms = |log_ms: Option<u64>| log_ms.map_or(0, |log_ms| self.tables.true_ms(log_ms));
+        let told = |KeyRecord { kid, signed, expires_at_ms }| admin::Key {
+            id: kid,
+            state: "verifies".to_owned(),
+            signs_from_ms: true_ms(signed.from_ms),
+            signs_until_ms: true_ms(signed.until_ms),
+            expires_at_ms: true_ms(expires_at_ms),
+        };
+        let mut keys: Vec<_> = self.tables.key_records().into_iter().map(told).collect();
+        if let Some(newest) = keys.last_mut() {
+            newest.state = "signs".to_owned();
+        }
+        keys.extend(self.tables.next_kid().map(|id| admin::Key {
+            id,
+            state: "next".to_owned(),
+            ..Default::default()
+        }));
+        admin::KeysResponse { keys }
+    }
+
+    pub(super) async fn rotate(&self, caller: &Caller) -> Result<(), Status> {
+        let _alone = self.keys_change.lock().await;
+        if self.tables.key_records().len() >= KEYS_MAX {
+            return Err(Reason::QuotaExceeded.status_with(
+                [("quota", "keys".to_owned()), ("max", KEYS_MAX.to_string())],
+                format!(
+                    "there are {KEYS_MAX} keys, and no more may be: retire the oldest (carillon key list)"
+                ),
+            ));
+        }
+        let key = tokens::generate_key(&mut rand::rng());
+        let announce = CommandBody::Access(AccessChange::AnnounceKey(key.clone()));
+        self.commit_as(caller.act("key.announce", "", &key.kid), announce).await?;
+        tokio::time::sleep(ANNOUNCED_FOR).await;
+        self.commit_as(caller.act("key.rotate", "", &key.kid), CommandBody::InstallKey(key)).await
+    }
+
+    /// `own_key` signed the token of the caller.
+    pub(super) async fn retire(
+        &self,
+        caller: &Caller,
+        own_key: Option<String>,
+        asked: admin::RetireKeyRequest,
+    ) -> Result<(), Status> {
+        let _alone = self.keys_change.lock().await;
+        let admin::RetireKeyRequest { id, confirm } = asked;
+        if !self.tables.public_keys().iter().any(|key| key.kid == id) {
+            return Err(Reason::KeyNotFound
+                .status(format!("there is no key {id:?}: `carillon key list` names those there are")));
+        }
+        if self.tables.signing_key().is_some_and(|key| key.kid == id) {
+            return Err(Reason::KeyInUse
+                .status(format!("key {id} is the one that signs: run `carillon key rotate` first")));
+        }
+        if own_key.as_ref() == Some(&id) {
+            return Err(Reason::TokenInUse.status(format!(
+                "key {id} signed the token that the call is made with: issue a new one (carillon token NAME --scope admin \
+                 --all-apps) and retire the key with that, or use an operator's certificate"
+            )));
+        }
+        let listed = self.find(caller, |token| token.kid == id).await?.count;
+        if !confirm {
+            let why = format!(
+                "this voids every API token ({listed} listed) and every terminal credential that key {id} signed, and \
+                 disconnects those terminals: issue new ones first, then confirm it (--confirm)"
+            );
+            return Err(invalid(Reason::FieldMissing, "confirm", why));
+        }
+        let act = caller.act("key.retire", "", format_args!("{id}, with {listed} listed tokens"));
+        self.commit_as(act, CommandBody::Access(AccessChange::RetireKey(id))).await?;
+        // As after a revocation.
+        self.gate.keyring().replace(self.tables.public_keys());
+        Ok(())
+    }
+}

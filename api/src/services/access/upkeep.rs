@@ -1,0 +1,50 @@
+//! What the leader does about tokens by itself: it writes down their last uses, and forgets what has expired.
+
+use std::time::Duration;
+
+use cluster_proto::{Level, access::AccessChange};
+use raft_store::CommandBody;
+use tonic::Status;
+
+use crate::services::Services;
+
+/// A leader that is lost takes the uses of at most so long with it.
+const EVERY: Duration = Duration::from_secs(30);
+/// Tokens in one command.
+const AT_ONCE: usize = 1_000;
+
+impl Services {
+    /// Never ends.
+    pub(crate) async fn keep_tokens(self) {
+        loop {
+            tokio::time::sleep(EVERY).await;
+            self.gate.uses().forget_expired(self.gate.now_ms() / 1_000);
+            if self.control.leadership().borrow().is_leader
+                && let Err(why) = self.write_uses().await.and(self.forget_expired().await)
+            {
+                tracing::debug!(why = why.message(), "the upkeep of tokens waits for its next turn");
+            }
+        }
+    }
+
+    pub(crate) async fn write_uses(&self) -> Result<(), Status> {
+        let mut after = String::new();
+        while self.tables.level() >= Level::SETTINGS {
+            let used = self.gate.uses().page(&after, AT_ONCE);
+            let Some(last) = used.last() else { break };
+            after.clone_from(&last.id);
+            self.commit(CommandBody::Access(AccessChange::NoteTokens(used.clone()))).await?;
+            self.gate.uses().written(&used);
+        }
+        Ok(())
+    }
+
+    async fn forget_expired(&self) -> Result<(), Status> {
+        // What expires meanwhile waits for the next turn.
+        let now_ms = self.group().now_ms();
+        while self.group().knows_time() && self.tables.access_due(now_ms) {
+            self.commit(CommandBody::Access(AccessChange::Expire { limit: AT_ONCE as u32 })).await?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,120 @@
+//! What the tables keep of tokens, keys and who did what, and for how long.
+#![allow(clippy::unwrap_used, clippy::print_stdout, reason = "a test fails by panicking and prints its seed")]
+
+mod world;
+
+use cluster_proto::{
+    AppId, Level,
+    access::{AccessChange, Revocation, TokenRow},
+    audit::{Act, Actor, RECORDS_MAX, Shelf},
+    credential::{Scope, SigningKey},
+};
+use raft_store::{Applied, ClusterSettings, Command, CommandBody};
+use world::store::{Store, create};
+
+const DAY_MS: u64 = 86_400_000;
+
+fn upgraded() -> Store {
+    let mut store = Store::new();
+    store.apply(CommandBody::Raise { level: Level::SETTINGS, settings: ClusterSettings::default() });
+    store
+}
+
+fn by(shelf: Shelf, what: impl ToString, body: CommandBody) -> CommandBody {
+    let (action, app) = (String::new(), String::new());
+    body.audited(Some(Act { actor: Actor::default(), action, app, what: what.to_string(), shelf }))
+}
+
+fn told(store: &Store, since_ms: u64, after: u64, limit: usize) -> Vec<String> {
+    store.tables.audit(since_ms, after, limit).into_iter().map(|row| row.act.what).collect()
+}
+
+fn key(n: u8) -> SigningKey {
+    SigningKey { kid: n.to_string(), pkcs8: vec![n].into(), ed25519: [n; 32] }
+}
+
+fn kids(store: &Store) -> Vec<String> {
+    store.tables.public_keys().into_iter().map(|key| key.kid).collect()
+}
+
+/// Says whether anything had expired by then.
+fn pass(store: &mut Store, ms: u64) -> bool {
+    store.at_ms += ms;
+    let was_due = store.tables.access_due(store.at_ms);
+    store.apply(CommandBody::Access(AccessChange::Expire { limit: 100 }));
+    assert!(!store.tables.access_due(store.at_ms));
+    was_due
+}
+
+#[test]
+fn a_change_is_recorded_in_its_own_entry_and_a_refused_one_is_not() {
+    let mut store = upgraded();
+    assert!(matches!(store.apply(by(Shelf::Administration, "made", create("tv"))), Applied::App(_)));
+    let delete = CommandBody::DeleteApp { app: AppId::DEFAULT };
+    assert!(matches!(store.apply(by(Shelf::Administration, "deleted", delete)), Applied::Refused(_)));
+    assert_eq!(told(&store, 0, 0, 10), ["made"]);
+}
+
+#[test]
+fn records_of_both_shelves_are_read_in_order_from_a_time_or_a_number() {
+    let mut store = upgraded();
+    for n in 0..6 {
+        store.at_ms += 1_000;
+        store.apply(by(Shelf::ALL[n % 2], n, CommandBody::Nothing));
+    }
+    assert_eq!(told(&store, 0, 0, 3), ["0", "1", "2"]);
+    assert_eq!(told(&store, 0, store.tables.audit(0, 0, 3)[2].no, 2), ["3", "4"]);
+    assert_eq!(told(&store, store.at_ms - 1_000, 0, 10), ["4", "5"]);
+}
+
+#[test]
+fn routine_displaces_only_routine() {
+    let mut store = upgraded();
+    store.apply(by(Shelf::Administration, "kept", CommandBody::Nothing));
+    store.entry(
+        (0..RECORDS_MAX + 2).map(|n| Command::own(by(Shelf::Routine, n, CommandBody::Nothing))).collect(),
+    );
+    assert_eq!(told(&store, 0, 0, 2), ["kept", "2"]);
+    assert_eq!(store.tables.rows_by_tag().unwrap()[&0x85] as u64, RECORDS_MAX + 1);
+}
+
+#[test]
+fn a_token_is_forgotten_when_it_expires_and_its_revocation_a_day_later() {
+    let mut store = upgraded();
+    let (id, expires_s) = ("a".to_owned(), store.at_ms / 1_000 + 60);
+    let (name, kid, scopes) = ("crm".to_owned(), "1".to_owned(), vec![Scope::Push]);
+    let token = TokenRow {
+        id: id.clone(),
+        name,
+        app: None,
+        app_id: None,
+        scopes,
+        kid,
+        issued_s: 1,
+        expires_s,
+        used_s: 0,
+    };
+    let uses = [0, 9, 7].map(|used_s| TokenRow { used_s, ..token.clone() });
+    store.apply(CommandBody::Access(AccessChange::NoteTokens(uses.into())));
+    store.apply(CommandBody::Access(AccessChange::Revoke { revocation: Revocation::Id(id), expires_s }));
+    assert!(!pass(&mut store, 58_000));
+    assert_eq!(store.tables.tokens("", 10), [TokenRow { used_s: 9, ..token }]);
+    assert!(pass(&mut store, 3_000));
+    assert_eq!((store.tables.tokens("", 10).len(), store.tables.revocations().len()), (0, 1));
+    assert!(pass(&mut store, DAY_MS));
+    assert_eq!(store.tables.revocations(), []);
+}
+
+#[test]
+fn a_key_verifies_before_it_signs_and_until_all_it_signed_has_expired() {
+    let mut store = upgraded();
+    store.apply(CommandBody::InstallKey(key(1)));
+    store.apply(CommandBody::Access(AccessChange::AnnounceKey(key(2))));
+    assert_eq!((kids(&store).join(" "), store.tables.signing_key()), ("1 2".to_owned(), Some(key(1))));
+    store.apply(CommandBody::InstallKey(key(2)));
+    store.apply(CommandBody::Access(AccessChange::RetireKey("2".to_owned())));
+    assert!(!pass(&mut store, 366 * DAY_MS));
+    assert_eq!((kids(&store).join(" "), store.tables.signing_key()), ("1 2".to_owned(), Some(key(2))));
+    assert!(pass(&mut store, DAY_MS));
+    assert_eq!(kids(&store), ["2"]);
+}
