@@ -129,11 +129,11 @@ check-guide: ## the commands of docs/guide.md, as printed, against a fresh `cari
 	@scripts/check-guide.sh
 
 # With the dev profile's program, which is there anyway; CARILLON names another.
-check-deploy: ## package, image, manifests and the commands of docs/operations.md, on machines of their own; needs root
+check-deploy: ## package, image, manifests, board, alerts and the commands of docs/operations.md: deploy/README.md
 	@$(SETUP) --deploy
 	@$(CARGO) build --workspace --bin carillon
 	@. scripts/env.sh && export CARILLON=$${CARILLON:-$$CARGO_TARGET_DIR/debug/carillon} PATH=$$PATH:/usr/sbin \
-	  && deploy/check-image.sh && deploy/check-operations.sh
+	  && deploy/check-monitoring.sh && deploy/check-image.sh && deploy/check-operations.sh
 
 doc:
 	@$(SETUP)

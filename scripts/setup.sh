@@ -57,14 +57,14 @@ missing_packages() {
   fi
   if $deploy; then
     local tool
-    for tool in mmdebstrap runc skopeo umoci; do PATH=$PATH:/usr/sbin command -v $tool >/dev/null || echo $tool; done
+    for tool in mmdebstrap prometheus runc skopeo umoci; do PATH=$PATH:/usr/sbin command -v $tool >/dev/null || echo $tool; done
     command -v systemd-nspawn >/dev/null || echo systemd-container
     command -v kubectl        >/dev/null || echo kubernetes-client
   fi
 }
 
 install_packages() {
-  local packages=("$@") as_root=()
+  local packages=("$@") as_root=() package
   command -v apt-get >/dev/null \
     || fail "these are missing and there is no apt-get here to install them: ${packages[*]} (names as in Debian 12)"
   if [ "$(id -u)" -ne 0 ]; then
@@ -77,6 +77,18 @@ install_packages() {
     || fail "apt-get update failed: is there a network? Wanted: ${packages[*]}"
   "${as_root[@]}" env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "${packages[@]}" >/dev/null \
     || fail "apt-get install failed for: ${packages[*]}"
+  for package in "${packages[@]}"; do
+    case $package in mosquitto | prometheus) stop_service "$package" "${as_root[@]}" ;; esac
+  done
+}
+
+# stop_service NAME [sudo…]: Debian starts a server with its package, now and with the machine. Whoever had one before keeps it.
+stop_service() {
+  if [ -d /run/systemd/system ]; then
+    "${@:2}" systemctl --quiet disable --now "$1"
+  else
+    "${@:2}" service "$1" stop && "${@:2}" update-rc.d "$1" disable
+  fi >/dev/null 2>&1 || say "the service $1 may be running: Carillon does not need it"
 }
 
 # ---- RocksDB -----------------------------------------------------------------------------------------------------
@@ -156,20 +168,7 @@ missing_bench_packages() {
 ensure_bench() {
   local wanted
   mapfile -t wanted < <(missing_bench_packages)
-  [ "${#wanted[@]}" -gt 0 ] || return 0
-  install_packages "${wanted[@]}"
-  case " ${wanted[*]} " in *' mosquitto '*) stop_mosquitto ;; esac
-}
-
-# Debian starts a broker with the package, now and with the machine. Whoever had one before keeps it.
-stop_mosquitto() {
-  local as_root=()
-  [ "$(id -u)" -eq 0 ] || as_root=(sudo -n)
-  if [ -d /run/systemd/system ]; then
-    "${as_root[@]}" systemctl --quiet disable --now mosquitto
-  else
-    "${as_root[@]}" service mosquitto stop && "${as_root[@]}" update-rc.d mosquitto disable
-  fi >/dev/null 2>&1 || say "the service mosquitto may be running: benchmarks do not need it"
+  [ "${#wanted[@]}" -eq 0 ] || install_packages "${wanted[@]}"
 }
 
 # ---- main --------------------------------------------------------------------------------------------------------
