@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{NodeId, link::ListenerKind};
+use crate::{NodeId, listener::ListenerKind};
 
 /// So many terminals may be sent away at once, whatever is known of the other edges.
 pub const AT_ONCE: u64 = 500;

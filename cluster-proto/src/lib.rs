@@ -39,6 +39,7 @@ pub mod ids;
 pub mod level;
 pub mod limits;
 pub mod link;
+mod listener;
 pub mod message;
 pub mod raft_rpc;
 pub mod receipts;

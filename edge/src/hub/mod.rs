@@ -32,7 +32,7 @@ use std::{
 };
 
 use cluster_proto::{
-    AppId, EdgeMs, Epoch, Incarnation, Level, PushId, TerminalId, TerminalSet,
+    AppId, EdgeMs, Epoch, Incarnation, Level, NodeId, PushId, TerminalId, TerminalSet,
     drain::Intake,
     link::{BindingReport, Deliver, EdgeControl, FilterDelta, NodeAddresses, SharedInFlight},
 };
@@ -200,22 +200,25 @@ enum Event {
     Room,
 }
 
+/// The link of an edge that begins its life.
+fn first_link(edge: NodeId, addresses: NodeAddresses, seeds: Vec<String>, now_ms: EdgeMs) -> EdgeLink {
+    let incarnation = Incarnation(wall_ms());
+    let options = EdgeLinkOptions {
+        edge,
+        incarnation,
+        addresses,
+        seeds,
+        seed: incarnation.0 ^ edge.0.rotate_left(32),
+        publishes_max: PUBLISHES_MAX,
+        requests_max: REQUESTS_MAX,
+    };
+    EdgeLink::new(options, now_ms)
+}
+
 impl Hub {
     pub(crate) fn new(parts: HubParts) -> Self {
         let now_ms = clock::now_ms();
-        let incarnation = Incarnation(wall_ms());
-        let link = EdgeLink::new(
-            EdgeLinkOptions {
-                edge: parts.shared.node,
-                incarnation,
-                addresses: parts.addresses,
-                seeds: parts.control_seeds,
-                seed: incarnation.0 ^ parts.shared.node.0.rotate_left(32),
-                publishes_max: PUBLISHES_MAX,
-                requests_max: REQUESTS_MAX,
-            },
-            now_ms,
-        );
+        let link = first_link(parts.shared.node, parts.addresses, parts.control_seeds, now_ms);
         let sys = Sys::new(parts.shared.node, parts.shared.limits.sys_interval, now_ms);
         let limits = &parts.shared.limits;
         let departure = Departure::new(limits.connections_max as u64, limits.drain_notice.as_millis() as u64);

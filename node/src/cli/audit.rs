@@ -9,9 +9,9 @@ use serde_json::json;
 
 use super::{
     Failure,
-    args::Shared,
     client::{self, Client, Repeat},
     output::{Out, Table, time},
+    shared::Shared,
 };
 use crate::config::parse_duration;
 

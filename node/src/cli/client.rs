@@ -11,7 +11,7 @@ use tonic::{
     transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity},
 };
 
-use super::{Failure, args::Shared, files};
+use super::{Failure, files, shared::Shared};
 use crate::config::{ADMIN_TOKEN_FILE, DATA_DIR};
 
 const CONNECT_WITHIN: Duration = Duration::from_secs(2);

@@ -4,8 +4,9 @@ use serde_json::json;
 
 use super::{
     Failure,
-    args::{ConfigArgs, ConfigCommand},
+    args::ConfigCommand,
     output::{Out, note},
+    shared::ConfigArgs,
 };
 use crate::{
     config::{Config, ConfigError, Purpose, example, print, variables},

@@ -42,8 +42,8 @@ struct Node {
     release: String,
 }
 
-pub(super) async fn run(args: DoctorArgs, (mut client, mut out): (Client, Out)) -> Result<(), Failure> {
-    let named = ask_each(&client).await;
+pub(super) async fn run(args: DoctorArgs, client: &mut Client, out: &mut Out) -> Result<(), Failure> {
+    let named = ask_each(client).await;
     let asked = client.call(Repeat::Slow, admin::ExamineRequest {}, |channel, request| async move {
         client::diagnosis(channel).examine(request).await
     });

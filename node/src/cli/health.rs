@@ -11,7 +11,7 @@ use anyhow::Context as _;
 use clap::Args;
 use serde_json::json;
 
-use super::{Failure, args::ConfigArgs, output::Out};
+use super::{Failure, output::Out, shared::ConfigArgs};
 use crate::config::{Config, Purpose, parse_duration, variables};
 
 const ANSWER_WITHIN: Duration = Duration::from_secs(5);

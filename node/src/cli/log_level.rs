@@ -28,7 +28,7 @@ struct Level {
     error: String,
 }
 
-pub(super) async fn run(args: LogLevelArgs, (mut client, mut out): (Client, Out)) -> Result<(), Failure> {
+pub(super) async fn run(args: LogLevelArgs, client: &mut Client, out: &mut Out) -> Result<(), Failure> {
     let node = args.node.unwrap_or(0);
     let is_change = args.filter.is_some() || args.reset;
     let answer = if is_change {

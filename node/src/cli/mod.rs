@@ -35,6 +35,7 @@ mod registration;
 mod release;
 mod seal;
 mod settings;
+mod shared;
 mod terminals;
 mod tokens;
 mod trace;
@@ -48,9 +49,10 @@ use std::{fmt, process::ExitCode};
 use clap::CommandFactory as _;
 
 use self::{
-    args::{Cli, Command, Shared},
+    args::{Cli, Command},
     client::Client,
     output::Out,
+    shared::Shared,
 };
 
 /// Why a command did not succeed; its number is the exit status.
@@ -140,88 +142,39 @@ fn run(cli: Cli) -> Result<(), Failure> {
         Command::Restore(args) => refound::restore(args),
         Command::Recover(args) => refound::recover(&args),
         Command::Describe(command) => describe::run(command),
-        remote => {
-            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-            runtime.block_on(async {
-                tokio::select! {
-                    done = call(remote) => done,
-                    _ = tokio::signal::ctrl_c() => Err(Failure::Refused("interrupted".to_owned())),
-                }
-            })
-        }
+        Command::Backup { args, shared } => call(&shared, args, backup::take),
+        Command::Cluster { shared, command } => call(&shared, command, cluster::run),
+        Command::Terminal { shared, command } => call(&shared, command, terminals::run),
+        Command::App { shared, command } => call(&shared, command, apps::run),
+        Command::Webhook { shared, command } => call(&shared, command, webhooks::run),
+        Command::Token { args, shared } => call(&shared, args, tokens::run),
+        Command::Key { shared, command } => call(&shared, command, keys::run),
+        Command::Doctor { args, shared } => call(&shared, args, doctor::run),
+        Command::LogLevel { args, shared } => call(&shared, args, log_level::run),
+        Command::Trace { args, shared } => call(&shared, args, trace::run),
+        Command::Audit(args) => call(&args.shared.clone(), args, audit::run),
+        Command::Push(args) => call(&args.shared.clone(), *args, pushes::push),
+        Command::Status(args) => call(&args.shared.clone(), args, pushes::status),
+        Command::Explain(args) => call(&args.shared.clone(), args, pushes::explain),
+        Command::Cancel(args) => call(&args.shared.clone(), args, pushes::cancel),
+        Command::Hold(args) => call(&args.shared.clone(), args, pushes::hold),
+        Command::Resume(args) => call(&args.shared.clone(), args, pushes::resume),
+        Command::Receipts(args) => call(&args.shared.clone(), args, receipts::run),
     }
 }
 
-async fn call(command: Command) -> Result<(), Failure> {
-    match command {
-        Command::Cluster { shared, command } => {
-            let (mut client, mut out) = open(&shared)?;
-            cluster::run(command, &mut client, &mut out).await
+/// Runs a command that calls a cluster, until it ends or is interrupted.
+fn call<A>(
+    shared: &Shared,
+    args: A,
+    command: impl AsyncFnOnce(A, &mut Client, &mut Out) -> Result<(), Failure>,
+) -> Result<(), Failure> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    runtime.block_on(async {
+        let (mut client, mut out) = (Client::new(shared)?, Out::new(shared.json));
+        tokio::select! {
+            done = command(args, &mut client, &mut out) => done,
+            _ = tokio::signal::ctrl_c() => Err(Failure::Refused("interrupted".to_owned())),
         }
-        Command::Terminal { shared, command } => {
-            let (mut client, mut out) = open(&shared)?;
-            terminals::run(command, &mut client, &mut out).await
-        }
-        Command::App { shared, command } => {
-            let (mut client, mut out) = open(&shared)?;
-            apps::run(command, &mut client, &mut out).await
-        }
-        Command::Token { args, shared } => {
-            let (mut client, mut out) = open(&shared)?;
-            tokens::run(args, &mut client, &mut out).await
-        }
-        Command::Key { shared, command } => {
-            let (mut client, mut out) = open(&shared)?;
-            keys::run(command, &mut client, &mut out).await
-        }
-        Command::Audit(args) => {
-            let (mut client, mut out) = open(&args.shared)?;
-            audit::run(args, &mut client, &mut out).await
-        }
-        Command::Push(args) => {
-            let (mut client, mut out) = open(&args.shared)?;
-            pushes::push(*args, &mut client, &mut out).await
-        }
-        Command::Status(args) => {
-            let (mut client, mut out) = open(&args.shared)?;
-            pushes::status(args, &mut client, &mut out).await
-        }
-        Command::Explain(args) => {
-            let (mut client, mut out) = open(&args.shared)?;
-            pushes::explain(args, &mut client, &mut out).await
-        }
-        Command::Cancel(args) => {
-            let (mut client, mut out) = open(&args.shared)?;
-            pushes::cancel(args, &mut client, &mut out).await
-        }
-        Command::Hold(args) => {
-            let (mut client, mut out) = open(&args.shared)?;
-            pushes::hold(args, &mut client, &mut out).await
-        }
-        Command::Resume(args) => {
-            let (mut client, mut out) = open(&args.shared)?;
-            pushes::resume(args, &mut client, &mut out).await
-        }
-        Command::Receipts(args) => {
-            let (mut client, mut out) = open(&args.shared)?;
-            receipts::run(args, &mut client, &mut out).await
-        }
-        Command::Doctor { args, shared } => doctor::run(args, open(&shared)?).await,
-        Command::LogLevel { args, shared } => log_level::run(args, open(&shared)?).await,
-        Command::Trace { args, shared } => trace::run(args, open(&shared)?).await,
-        Command::Webhook { shared, command } => {
-            let (mut client, mut out) = open(&shared)?;
-            webhooks::run(command, &mut client, &mut out).await
-        }
-        Command::Backup { args, shared } => {
-            let (mut client, mut out) = open(&shared)?;
-            backup::take(args, &mut client, &mut out).await
-        }
-        // Handled without a client.
-        _ => Ok(()),
-    }
-}
-
-fn open(shared: &Shared) -> Result<(Client, Out), Failure> {
-    Ok((Client::new(shared)?, Out::new(shared.json)))
+    })
 }

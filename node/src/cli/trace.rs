@@ -27,16 +27,16 @@ struct Event {
     lost: Option<u64>,
 }
 
-pub(super) async fn run(args: TraceArgs, (mut client, mut out): (Client, Out)) -> Result<(), Failure> {
+pub(super) async fn run(args: TraceArgs, client: &mut Client, out: &mut Out) -> Result<(), Failure> {
     let (terminal, push) = match args.subject {
         Subject::Terminal { id } => (id, 0),
         Subject::Push { id } => (String::new(), id),
     };
     let request = admin::TraceRequest { app: client.app.clone(), terminal, push };
-    let mut stream = open(&request, &mut client).await?;
+    let mut stream = open(&request, client).await?;
     let following = async {
         loop {
-            show_all(&mut stream, push != 0, &mut out).await?;
+            show_all(&mut stream, push != 0, out).await?;
             let detail = "the node that gathered this trace is lost: events may be missing here".to_owned();
             let gap = admin::TraceEvent {
                 at_us: net::taps::now_us(),
@@ -44,9 +44,9 @@ pub(super) async fn run(args: TraceArgs, (mut client, mut out): (Client, Out)) -
                 detail,
                 ..Default::default()
             };
-            show(gap, false, &mut out)?;
+            show(gap, false, out)?;
             client.broken();
-            stream = open(&request, &mut client).await?;
+            stream = open(&request, client).await?;
         }
     };
     match tokio::time::timeout(args.lasts.unwrap_or(Duration::MAX), following).await {

@@ -3,7 +3,7 @@
 //! A refused command changes nothing, except that it uses up the sequence its edge gave it, and that this is remembered
 //! as refused: the answer may be lost.
 
-use cluster_proto::link::Origin;
+use cluster_proto::{audit::Act, link::Origin};
 
 use super::{
     app::{self, quotas},
@@ -60,75 +60,73 @@ fn command(txn: &mut Txn<'_>, command: Command) -> Result<Applied, StoreError> {
 }
 
 fn body(txn: &mut Txn<'_>, origin: Option<&Origin>, body: CommandBody) -> Result<Applied, StoreError> {
+    use CommandBody::*;
     match body {
-        CommandBody::Nothing => Ok(Applied::Done),
-        CommandBody::Audited { act, body } => {
-            let answer = self::body(txn, origin, *body)?;
-            if !matches!(answer, Applied::Refused(_)) {
-                audit::record(txn, *act)?;
-            }
-            Ok(answer)
-        }
-        CommandBody::Raise { level, settings } => cluster::raise(txn, level, settings),
-        CommandBody::ChangeSettings(change) => cluster::change_settings(txn, &change),
-        CommandBody::Drain { node, rate, terminals, relies_on } => {
-            drains::drain(txn, node, rate, terminals, &relies_on)
-        }
-        CommandBody::Undrain { node } => drains::undrain(txn, node),
-        CommandBody::Rebalance { rate, terminals } => drains::rebalance(txn, rate, terminals),
-        CommandBody::AbortRebalance => drains::end_rebalance(txn, None),
-        CommandBody::Rebalanced { since_ms } => drains::end_rebalance(txn, Some(since_ms)),
-        CommandBody::InstallKey(key) => signing::install_key(txn, &key),
-        CommandBody::Access(change) => access::change(txn, change),
-        CommandBody::CreateApp { name, quotas } => app::create(txn, name, quotas),
-        CommandBody::DeleteApp { app } => app::delete(txn, app),
-        CommandBody::SetQuotas { app, change } => quotas::set(txn, app, &change),
-        CommandBody::SetSubscriptionQuota { app, most } => quotas::set_subscriptions(txn, app, most),
-        CommandBody::Retain { message, ttl_ms } => retained::retain(txn, &message, ttl_ms),
-        CommandBody::ExpireRetained { limit } => retained::expire(txn, limit),
-        CommandBody::UpdateTerminals { app, terminals, change } => {
-            registry::change_labels(txn, app, &terminals, &change)
-        }
-        CommandBody::RecordSeen { day, terminals } => seen::record(txn, day, &terminals),
-        CommandBody::ReleasePushes { limit } => release::advance_due(txn, limit),
-        CommandBody::ReleaseReached(reached) => release::advance_reached(txn, &reached),
-        CommandBody::HoldPush { app, push } => release::hold(txn, app, push),
-        CommandBody::ResumePush { app, push } => release::resume(txn, app, push),
-        CommandBody::Collapse { by, pushes, released, next } => {
-            collapse::replace(txn, by, &pushes, released, next)
-        }
-        CommandBody::ExpirePushes { pushes } => withdraw::expire(txn, &pushes),
-        CommandBody::CancelPush { app, push, in_flight } => withdraw::cancel(txn, app, push, &in_flight),
-        CommandBody::OpenSession(open) => connect::open(txn, &open),
-        CommandBody::DetachSession { holder, expiry_s, will, unacknowledged } => {
+        Audited { act, body } => audited(txn, origin, *act, *body),
+        Nothing => Ok(Applied::Done),
+        Raise { level, settings } => cluster::raise(txn, level, settings),
+        ChangeSettings(change) => cluster::change_settings(txn, &change),
+        Drain { node, rate, terminals, relies_on } => drains::drain(txn, node, rate, terminals, &relies_on),
+        Undrain { node } => drains::undrain(txn, node),
+        Rebalance { rate, terminals } => drains::rebalance(txn, rate, terminals),
+        AbortRebalance => drains::end_rebalance(txn, None),
+        Rebalanced { since_ms } => drains::end_rebalance(txn, Some(since_ms)),
+        InstallKey(key) => signing::install_key(txn, &key),
+        Access(change) => access::change(txn, change),
+        CreateApp { name, quotas } => app::create(txn, name, quotas),
+        DeleteApp { app } => app::delete(txn, app),
+        SetQuotas { app, change } => quotas::set(txn, app, &change),
+        SetSubscriptionQuota { app, most } => quotas::set_subscriptions(txn, app, most),
+        Retain { message, ttl_ms } => retained::retain(txn, &message, ttl_ms),
+        ExpireRetained { limit } => retained::expire(txn, limit),
+        UpdateTerminals { app, terminals, change } => registry::change_labels(txn, app, &terminals, &change),
+        RecordSeen { day, terminals } => seen::record(txn, day, &terminals),
+        ReleasePushes { limit } => release::advance_due(txn, limit),
+        ReleaseReached(reached) => release::advance_reached(txn, &reached),
+        HoldPush { app, push } => release::hold(txn, app, push),
+        ResumePush { app, push } => release::resume(txn, app, push),
+        Collapse { by, pushes, released, next } => collapse::replace(txn, by, &pushes, released, next),
+        ExpirePushes { pushes } => withdraw::expire(txn, &pushes),
+        CancelPush { app, push, in_flight } => withdraw::cancel(txn, app, push, &in_flight),
+        OpenSession(open) => connect::open(txn, &open),
+        DetachSession { holder, expiry_s, will, unacknowledged } => {
             connect::detach(txn, &holder, expiry_s, will, unacknowledged.as_deref())
         }
-        CommandBody::Subscribe { holder, subscriptions } => subscribe::add(txn, &holder, &subscriptions),
-        CommandBody::Unsubscribe { holder, filters } => subscribe::remove(txn, &holder, &filters),
-        CommandBody::PubRel(exchange) => exchanges::pubrel(txn, origin, &exchange),
-        CommandBody::PublishWills { limit } => wills::publish_due(txn, limit),
-        CommandBody::ExpireSessions { limit } => ending::expire(txn, limit),
-        CommandBody::RecordReceipts { items, steps } => witnessed::record(txn, origin, &items, &steps),
-        CommandBody::RecordAppReceipts(receipts) => reported::record(txn, &receipts),
-        CommandBody::PurgeReceipts { before_ms, bytes_max, limit } => {
-            deltas::purge(txn, before_ms, bytes_max, limit)
-        }
-        CommandBody::SetWebhook { app, webhook, from } => webhooks::set(txn, app, webhook, from),
-        CommandBody::RemoveWebhook { app } => webhooks::remove(txn, app),
-        CommandBody::AdvanceWebhook { app, generation, place, is_gone } => {
+        Subscribe { holder, subscriptions } => subscribe::add(txn, &holder, &subscriptions),
+        Unsubscribe { holder, filters } => subscribe::remove(txn, &holder, &filters),
+        PubRel(exchange) => exchanges::pubrel(txn, origin, &exchange),
+        PublishWills { limit } => wills::publish_due(txn, limit),
+        ExpireSessions { limit } => ending::expire(txn, limit),
+        RecordReceipts { items, steps } => witnessed::record(txn, origin, &items, &steps),
+        RecordAppReceipts(receipts) => reported::record(txn, &receipts),
+        PurgeReceipts { before_ms, bytes_max, limit } => deltas::purge(txn, before_ms, bytes_max, limit),
+        SetWebhook { app, webhook, from } => webhooks::set(txn, app, webhook, from),
+        RemoveWebhook { app } => webhooks::remove(txn, app),
+        AdvanceWebhook { app, generation, place, is_gone } => {
             webhooks::advance(txn, app, generation, place, is_gone)
         }
-        CommandBody::AcceptPush(push) => accept_push::accept(txn, origin, push),
-        CommandBody::AcceptPushNow(push) => accept_push::accept_now(txn, push),
-        CommandBody::PurgePushes { settled_before_ms, limit } => purge::pushes(txn, settled_before_ms, limit),
-        CommandBody::RegisterTerminals { app, terminals } => terminals::register(txn, app, &terminals),
-        CommandBody::Revoke { app, terminal, issued_until } => {
-            terminals::revoke(txn, app, terminal, issued_until)
-        }
-        CommandBody::DeleteTerminals { app, terminals } => terminals::delete(txn, app, &terminals),
-        CommandBody::RemoveApp { app, limit } => remove_app::step(txn, app, limit),
-        CommandBody::EdgeStarted { edge, incarnation } => edge_lives::started(txn, edge, incarnation),
-        CommandBody::EdgeEnded { edge, incarnation } => edge_lives::ended(txn, edge, incarnation),
-        CommandBody::SetTime { ahead_ms, limit } => time::set(txn, ahead_ms, limit),
+        AcceptPush(push) => accept_push::accept(txn, origin, push),
+        AcceptPushNow(push) => accept_push::accept_now(txn, push),
+        PurgePushes { settled_before_ms, limit } => purge::pushes(txn, settled_before_ms, limit),
+        RegisterTerminals { app, terminals } => terminals::register(txn, app, &terminals),
+        Revoke { app, terminal, issued_until } => terminals::revoke(txn, app, terminal, issued_until),
+        DeleteTerminals { app, terminals } => terminals::delete(txn, app, &terminals),
+        RemoveApp { app, limit } => remove_app::step(txn, app, limit),
+        EdgeStarted { edge, incarnation } => edge_lives::started(txn, edge, incarnation),
+        EdgeEnded { edge, incarnation } => edge_lives::ended(txn, edge, incarnation),
+        SetTime { ahead_ms, limit } => time::set(txn, ahead_ms, limit),
     }
+}
+
+fn audited(
+    txn: &mut Txn<'_>,
+    origin: Option<&Origin>,
+    act: Act,
+    body: CommandBody,
+) -> Result<Applied, StoreError> {
+    let answer = self::body(txn, origin, body)?;
+    if !matches!(answer, Applied::Refused(_)) {
+        audit::record(txn, act)?;
+    }
+    Ok(answer)
 }
