@@ -201,14 +201,8 @@ fn a_rotation_refuses_nobody_and_a_retired_key_voids_what_it_signed() {
     }
 }
 
-#[test]
-fn the_audit_log_says_who_changed_what_from_where() {
-    let site = Site::start();
-    let issued = site.json("token ada --scope admin --all-apps");
-    let (ada, leader) = (issued["token"].as_str().unwrap(), site.leader());
-    let follower = leader % 3 + 1;
-    site.curl(EDGE, ada, "apps", &["--json", r#"{"name":"shop"}"#]);
-    assert_done(&site.command(follower, None, "app update shop --terminals 5").output().unwrap());
+/// Answers what `webhook set` has printed.
+fn change_one_of_each_kind(site: &Site) -> String {
     site.text("terminal register tv-1");
     let push = site.json("push --to all --topic news --stages 50%/10m/90%,100%")["push"].clone();
     let receiver = TcpListener::bind("127.0.0.1:0").unwrap();
@@ -229,6 +223,18 @@ fn the_audit_log_says_who_changed_what_from_where() {
     ] {
         site.text(&line);
     }
+    webhook
+}
+
+#[test]
+fn the_audit_log_says_who_changed_what_from_where() {
+    let site = Site::start();
+    let issued = site.json("token ada --scope admin --all-apps");
+    let (ada, leader) = (issued["token"].as_str().unwrap(), site.leader());
+    let follower = leader % 3 + 1;
+    site.curl(EDGE, ada, "apps", &["--json", r#"{"name":"shop"}"#]);
+    assert_done(&site.command(follower, None, "app update shop --terminals 5").output().unwrap());
+    let webhook = change_one_of_each_kind(&site);
     site.refused("cluster remove 9");
     site.text(&format!("cluster transfer-leader {follower}"));
 

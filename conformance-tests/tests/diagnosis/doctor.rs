@@ -18,7 +18,6 @@ fn found(output: &Output) -> Vec<String> {
 fn finds(site: &Site, at: u64, expected: &[&str]) {
     eventually(&format!("doctor finds {expected:?}"), || {
         let found = found(&site.run(at, "doctor --json"));
-        println!("{found:?}");
         expected.iter().all(|one| found.iter().any(|found| found == one))
     });
 }
