@@ -127,6 +127,31 @@ def the_first_pod_loses_its_disk_and_the_job_runs_again():
     assert founder.log().count("is founded; the admin token") == 1
 
 
+def all_disks_are_lost_and_a_backup_is_restored():
+    first = control[0]
+    backup = subprocess.check_output(site.runc("exec", first.id, *"carillon backup --out - --unencrypted".split()))
+
+    def restart(change):
+        for pod in control:
+            pod.signal("KILL")
+            pod.wait()
+        change()
+        for pod in control:
+            pod.start()
+        eventually(lambda: all(pod.probe("livenessProbe") for pod in control))
+
+    restart(lambda: [shutil.rmtree(pod.volume("data")) for pod in control])
+    restored = "/var/lib/carillon/restored"
+    restore = site.runc("exec", first.id, "carillon", "restore", "--from", "-", "--data-dir", restored)
+    subprocess.run(restore, input=backup, check=True, stdout=subprocess.DEVNULL)
+    restart(lambda: first.container["env"].append({"name": "CARILLON_NODE__DATA_DIR", "value": restored}))
+    eventually(lambda: first.probe("readinessProbe"))
+    for pod in control[1:]:
+        name = f"{pod.name}.{spec['serviceName']}"
+        carillon("cluster", "add", "--node", f"id={pod.index},link={name}:7401,api={name}:7400")
+        carillon("cluster", "promote", pod.index)
+
+
 def renewed_certificates_are_taken_without_a_signal():
     def ends():
         lines = (line for pod in control + edges for line in pod.get("/metrics").splitlines())
@@ -144,6 +169,7 @@ try:
     keeps_a_push(all_pods_restart_at_once)
     keeps_a_push(each_pod_comes_back_at_the_address_of_another)
     keeps_a_push(the_first_pod_loses_its_disk_and_the_job_runs_again)
+    keeps_a_push(all_disks_are_lost_and_a_backup_is_restored)
     keeps_a_push(renewed_certificates_are_taken_without_a_signal)
 except BaseException:
     for pod in control + edges + [founder]:

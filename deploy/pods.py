@@ -71,7 +71,8 @@ class Pod:
         config = copy.deepcopy(self.site.image)
         process, linux = config["process"], config["linux"]
         config["root"] = {"path": str(self.site.work / "bundle/rootfs"), "readonly": True}
-        process.update(terminal=False, capabilities={}, rlimits=[], env=process["env"] + self.variables())
+        variables = dict(variable.split("=", 1) for variable in process["env"]) | self.variables()
+        process.update(terminal=False, capabilities={}, rlimits=[], env=[*map("=".join, variables.items())])
         if "args" in self.container:
             process["args"][1:] = self.container["args"]
         linux.pop("resources", None)
@@ -93,7 +94,7 @@ class Pod:
                 known[variable["name"]] = fields[variable["valueFrom"]["fieldRef"]["fieldPath"]]
             else:
                 known[variable["name"]] = re.sub(r"\$\((\w+)\)", lambda found: known[found[1]], variable.get("value", ""))
-        return [f"{name}={value}" for name, value in known.items()]
+        return known
 
     def volume(self, name):
         for volume in self.spec["volumes"]:

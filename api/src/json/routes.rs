@@ -236,8 +236,11 @@ mod tests {
         let ours = pool.services().filter(|service| service.full_name().starts_with("carillon."));
         for rpc in ours.flat_map(|service| service.methods().collect::<Vec<_>>()) {
             let name = rpc.full_name().to_owned();
-            let operators = name.starts_with("carillon.v1.Cluster.") && name != "carillon.v1.Cluster.Status";
-            let expected = !operators && !rpc.is_client_streaming();
+            let of_nodes = name.starts_with("carillon.v1.ThisNode.") || rpc.name() == "CheckToken";
+            let is_shown = ["Status", "Drain", "Undrain", "GetDrains", "Rebalance", "AbortRebalance"]
+                .contains(&rpc.name());
+            let of_operators = name.starts_with("carillon.v1.Cluster.") && !is_shown;
+            let expected = !of_nodes && !of_operators && !rpc.is_client_streaming();
             let has = routes.iter().any(|route| route.rpc.full_name() == name);
             assert_eq!(has, expected, "{name}: does it have a google.api.http option?");
         }

@@ -2,6 +2,8 @@
 
 use cluster_proto::{
     AppId, AppReceipt, Audience, Level, Message, PushId, PushKind, Qos, TerminalNo,
+    access::{AccessChange, Revocation, TokenRow},
+    audit::{Act, Actor, Shelf},
     command::{
         Holder, NewTerminal, OnLow, OpenSession, Pace, QuotaChange, Quotas, ReleasePlan, Stage, Webhook,
     },
@@ -28,6 +30,12 @@ impl Generator {
                 let command = self.operation();
                 batch.commands.push(command);
             }
+            if self.tables.level() >= Level::SETTINGS && self.index.is_multiple_of(8) {
+                let turn = self.index / 8;
+                batch
+                    .commands
+                    .extend([self.order(turn), access(turn, batch.at_ms / 1_000)].map(Command::own));
+            }
         }
         (position, batch)
     }
@@ -52,24 +60,24 @@ impl Generator {
         self.numbered(body)
     }
 
-    fn order(&mut self) -> CommandBody {
-        let [node, other] = [(); 2].map(|()| cluster_proto::NodeId(self.rng.random_range(1..4)));
-        let (rate, terminals) = (self.rng.random_range(0..3), 5);
-        match self.rng.random_range(0..6) {
-            0 => CommandBody::Undrain { node },
-            1 => CommandBody::Rebalance { rate, terminals },
+    /// Commands about drains, whose kinds take turns.
+    fn order(&self, turn: u64) -> CommandBody {
+        let [node, other] = [turn / 6, turn / 12].map(|n| cluster_proto::NodeId(n % 3 + 1));
+        let (rate, terminals) = (turn as u32, 5);
+        match turn % 6 {
+            0 => CommandBody::Drain { node, rate, terminals, relies_on: vec![other] },
+            1 | 3 => CommandBody::Rebalance { rate, terminals },
             2 => CommandBody::AbortRebalance,
-            3 => CommandBody::Rebalanced {
+            4 => CommandBody::Rebalanced {
                 since_ms: self.tables.orders().rebalance.map_or(0, |it| it.since_ms),
             },
-            _ => CommandBody::Drain { node, rate, terminals, relies_on: vec![other] },
+            _ => CommandBody::Undrain { node: other },
         }
     }
 
     fn of_level_7(&mut self) -> CommandBody {
         let mut push = accept(message(PushKind::Identity, "a", None), Audience::All);
-        match self.rng.random_range(0..7) {
-            6 => self.order(),
+        match self.rng.random_range(0..6) {
             0 => CommandBody::SetSubscriptionQuota { app: AppId::DEFAULT, most: self.rng.random_range(0..3) },
             1 => {
                 push.online = Some((0..200).step_by(self.rng.random_range(1..9)).map(TerminalNo).collect());
@@ -237,4 +245,28 @@ impl Generator {
         let message = Message { app, ..message(audience.kind(), topic, None) };
         CommandBody::AcceptPush(accept(message, audience))
     }
+}
+
+/// Commands about tokens and keys, whose kinds take turns; every other one is audited.
+fn access(turn: u64, now_s: u64) -> CommandBody {
+    let (id, name, kid) = (turn.to_string(), "shop".to_owned(), format!("next-{}", turn / 5));
+    let expires_s = now_s + turn % 3;
+    let change = match turn % 5 {
+        0 => {
+            let (app, app_id, scopes) = (None, None, Vec::new());
+            let token =
+                TokenRow { id, name, app, app_id, scopes, kid, issued_s: now_s, expires_s, used_s: 0 };
+            AccessChange::NoteTokens(vec![token])
+        }
+        1 => AccessChange::Revoke {
+            revocation: Revocation::Name { name, app: None, issued_until: now_s },
+            expires_s,
+        },
+        2 => AccessChange::AnnounceKey(SigningKey { kid, pkcs8: vec![1].into(), ed25519: [1; 32] }),
+        3 => AccessChange::RetireKey(kid),
+        _ => AccessChange::Expire { limit: 2 },
+    };
+    let (action, app, what) = ("access".to_owned(), String::new(), turn.to_string());
+    let act = Act { actor: Actor::default(), action, app, what, shelf: Shelf::ALL[turn as usize / 2 % 2] };
+    CommandBody::Access(change).audited(turn.is_multiple_of(2).then_some(act))
 }

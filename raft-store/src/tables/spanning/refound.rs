@@ -48,8 +48,6 @@ pub(crate) fn apply(txn: &mut Txn<'_>, new: &Refounding) -> Result<(), StoreErro
     end_edges(txn)?;
     // Drains were ordered for the nodes of the old cluster.
     txn.delete(keys::orders());
-    // Drains were about the nodes of the old cluster.
-    txn.delete(keys::orders());
     (txn.head.term, txn.head.index) = (new.position.term, new.position.index);
     deltas::write(txn)?;
     txn.finish_entry();
