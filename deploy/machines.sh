@@ -24,7 +24,7 @@ boot() {
   ip netns add "node$1"
   ip link add "node$1" master switch up type veth peer eth0 netns "node$1"
   ip -n "node$1" address add "$host/24" dev eth0
-  ip -n "node$1" link set eth0 up
+  for device in lo eth0; do ip -n "node$1" link set $device up; done
   (
     echo 0 >"$group/cgroup.procs"
     exec systemd-nspawn --quiet --boot --directory "$work/$host" --machine "node$1" --register=no --keep-unit \

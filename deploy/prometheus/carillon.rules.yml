@@ -11,6 +11,14 @@ groups:
           summary: "Cluster {{ $labels.cluster }} has no leader"
           description: "No push is accepted and no terminal connects. Start the control nodes that are down; `carillon doctor` says which."
 
+      - alert: CarillonSeveralLeaders
+        expr: sum by (cluster) (carillon_raft_is_leader) > 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Cluster {{ $labels.cluster }} has several leaders"
+          description: "Its nodes belong to different clusters, as after a restore on more than one. Run `carillon doctor` with all of them in --api."
+
       - alert: CarillonNodeDown
         expr: up{job="carillon"} == 0
         for: 1m

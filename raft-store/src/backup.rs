@@ -22,7 +22,8 @@ use xxhash_rust::xxh3::Xxh3;
 
 use crate::{Tables, tables::StoreError, type_config::StoredMembership};
 
-const MAGIC: &[u8; 16] = b"carillon backup\n";
+/// How every backup begins.
+pub const MAGIC: &[u8; 16] = b"carillon backup\n";
 /// Raised when [`Summary`] or the framing changes; every earlier one is read for good.
 const FORMAT: u32 = 1;
 /// Rows are hashed and compressed in pieces of about this size.

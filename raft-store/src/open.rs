@@ -48,7 +48,7 @@ pub enum OpenError {
     InUse(PathBuf),
     /// Its cluster is superseded.
     #[error(
-        "data directory {0} is fenced, because its cluster was restored or recovered without it: empty it, start this node, \
+        "data directory {0} is fenced, because its cluster was restored or recovered without it: move it away, start this node, \
          and take it into the new cluster with `carillon cluster add` and `carillon cluster promote`"
     )]
     Fenced(PathBuf),

@@ -7,7 +7,7 @@ use std::{
 
 use conformance_tests::{V5, build::Connect, client::Client, eventually, packet::Packet};
 
-use crate::{printed, site::Site};
+use crate::{is_refused, printed, site::Site};
 
 #[test]
 fn an_old_majority_that_comes_back_is_fenced_for_good_and_changes_nothing() {
@@ -123,4 +123,40 @@ fn a_backup_is_restored_with_no_certificate_of_its_cluster_and_time_has_passed()
     fs::write(new.dir.join("admin.token"), token["token"].as_str().unwrap()).unwrap();
     eventually("it has expired", || new.count(brief, "expired") == 1);
     assert_eq!(new.count(lasting, "pending"), 1);
+}
+
+#[test]
+fn nothing_is_restored_or_recovered_beside_a_cluster_that_runs() {
+    let mut site = Site::start(3, 0);
+    site.back_up("b");
+    is_refused(site.run("backup --out backup.key --recipient @backup.pub"), "exists and is no backup");
+    site.kill(&[1]);
+    // As a recovery leaves it that was interrupted while the others were away.
+    fs::write(site.cluster.node(1).data_dir().join("RECOVERING"), "1\n").unwrap();
+    is_refused(site.run("recover --config node-1/carillon.toml"), "lives again without this one");
+    site.empty(1);
+    is_refused(site.restore("b", 1), "a restore would fence it");
+    site.push("all", "it goes on");
+}
+
+#[test]
+fn a_token_that_the_backup_lacks_can_be_revoked_and_two_restores_are_told() {
+    let mut site = Site::start(2, 0);
+    site.back_up("b");
+    let late = site.json("token late --scope read --all-apps");
+    site.kill(&[1, 2]);
+    for id in [1, 2] {
+        site.empty(id);
+        printed(site.restore("b", id));
+    }
+    for id in [1, 2] {
+        site.launch(id);
+        site.wait_ready(id);
+    }
+    let doctor = site.run("doctor");
+    assert!(String::from_utf8_lossy(&doctor.stdout).contains("PROBLEM split"), "{doctor:?}");
+
+    site.kill(&[2]);
+    site.ok("token revoke late");
+    is_refused(site.run(&format!("app list --token {}", late["token"].as_str().unwrap())), "TOKEN_REVOKED");
 }

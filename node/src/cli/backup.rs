@@ -1,14 +1,15 @@
 //! `carillon backup`.
 
 use std::{
+    fs::File,
     io::{self, IsTerminal as _, Read, Write},
-    path::PathBuf,
+    path::{Path, PathBuf},
 };
 
 use age::Encryptor;
 use clap::{Args, Subcommand};
 use cluster_proto::admin::{BackupPart, BackupRequest};
-use raft_store::backup::{Backup, BackupError, Summary};
+use raft_store::backup::{Backup, BackupError, MAGIC, Summary};
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
 use tonic::{Status, Streaming};
@@ -77,6 +78,12 @@ pub(super) async fn take(args: BackupArgs, client: &mut Client, out: &mut Out) -
         let why = "is no plain file: name one, or - for standard output";
         return Err(Failure::Usage(format!("--out {} {why}", path.display())));
     }
+    if let Some(path) = path.as_ref().filter(|path| holds_something_else(path)) {
+        return Err(Failure::Refused(format!(
+            "{} exists and is no backup: name another file",
+            path.display()
+        )));
+    }
     let encryptor = args.seal.encryptor()?;
     let file = path.as_deref().map(PrivateFile::create).transpose()?;
     let call = |channel, request| async { client::cluster(channel).backup(request).await };
@@ -102,6 +109,13 @@ pub(super) async fn take(args: BackupArgs, client: &mut Client, out: &mut Out) -
         None => note(&checked.words()),
     }
     Ok(())
+}
+
+/// Such as the only key to all backups, whose name differs by a few letters.
+fn holds_something_else(path: &Path) -> bool {
+    let mut first = Vec::new();
+    let read = File::open(path).and_then(|file| file.take(MAGIC.len() as u64).read_to_end(&mut first));
+    read.is_ok() && !MAGIC.starts_with(&first) && !seal::AGE_MAGIC.starts_with(&first)
 }
 
 /// Until the call ends, or the file takes no more.

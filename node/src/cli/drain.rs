@@ -77,8 +77,8 @@ pub(super) async fn undrain(id: u64, client: &mut Client, out: &mut Out) -> Resu
     });
     let excess = answer.await?.excess;
     out.result(&json!({ "id": id, "excess": excess }), || match excess {
-        0 => format!("node {id} is not drained"),
-        _ => format!("node {id} is not drained; `carillon cluster rebalance` would move {excess} terminals"),
+        0 => format!("node {id} is in service"),
+        _ => format!("node {id} is in service; `carillon cluster rebalance` would move {excess} terminals"),
     })
 }
 
@@ -112,7 +112,7 @@ pub(super) async fn rebalance(
     }
     out.result(&to_json(&drains), || match (&drains.rebalance, drains.excess) {
         (Some(rebalance), _) => rebalance_line(rebalance),
-        (None, 0) => "the edges are even".to_owned(),
+        (None, 0) if !args.abort => "the edges are even".to_owned(),
         (None, excess) if args.abort => format!("no rebalance is under way; one would move {excess} terminals"),
         (None, excess) => format!(
             "the rebalance has ended, and {excess} terminals are still on fuller edges: it was aborted, or they came \

@@ -12,7 +12,7 @@ use cluster_proto::{PushId, link::NodeAddresses};
 use control::raft::QuicTransport;
 use net::{Certificates, Endpoint};
 use raft_store::{
-    Options,
+    MachineClock as _, Options, SystemClock,
     backup::Summary,
     refound::{self, Left, RefoundError, Survivor},
 };
@@ -78,7 +78,19 @@ pub(super) fn restore(args: RestoreArgs) -> Result<(), Failure> {
         let unnamed = || Failure::Usage("name the node to restore with --config".to_owned());
         (options.node, options.addresses) = summary.voters.first().cloned().ok_or_else(unnamed)?;
     }
+    let certificates = node::certificate_paths(&config).and_then(|paths| Ok(Certificates::load(&paths)?));
     act_as_owner(&options.data_dir)?;
+    match certificates {
+        Ok(certificates) => {
+            let check = async |_: &Endpoint, transport: &QuicTransport| {
+                Ok(refound::check_gone(transport, &summary, options.node).await?)
+            };
+            ask(&config, &certificates, check)?;
+        }
+        Err(why) => {
+            note(&format!("the old control nodes are not asked ({why}): make sure yourself that none runs"))
+        }
+    }
     refound::restore(&options, backup).map_err(|error| match error {
         RefoundError::Backup(error) => args.source.failed(&error),
         other => other.into(),
@@ -87,6 +99,7 @@ pub(super) fn restore(args: RestoreArgs) -> Result<(), Failure> {
         let dir = options.data_dir.display();
         note(&format!("the files belong to root: if the node runs as another user, `chown -R USER: {dir}`"));
     }
+    note(&age(summary.taken_at_ms, SystemClock.read().wall_ms));
     let mut json = backup::described(&summary);
     json["node"] = options.node.0.into();
     Out::new(args.json).result(&json, || restored(&summary, &options))
@@ -106,7 +119,10 @@ pub(super) fn recover(args: &RecoverArgs) -> Result<(), Failure> {
     let last_push = if args.dry_run { None } else { Some(survivor.recover()?) };
     Out::new(args.json).result(&left_json(&left, &options, last_push), || match last_push {
         Some(last_push) => recovered(&left, &options, last_push),
-        None => format!("{}\nNothing was changed.", left_words(&left, &options)),
+        None => format!(
+            "{}\nNothing was changed; without --dry-run it would be recovered.",
+            left_words(&left, &options)
+        ),
     })
 }
 
@@ -137,18 +153,9 @@ fn act_as_owner(dir: &Path) -> anyhow::Result<()> {
         })
 }
 
-/// From a port of its own: nobody must take this process for the node.
 fn check_lost(survivor: &Survivor, config: &Config, certificates: &Certificates) -> Result<(), Failure> {
-    let any = if config.link.address.is_ipv4() {
-        Ipv4Addr::UNSPECIFIED.into()
-    } else {
-        Ipv6Addr::UNSPECIFIED.into()
-    };
-    tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
-        let endpoint =
-            Endpoint::bind(SocketAddr::new(any, 0), certificates, &[]).map_err(anyhow::Error::from)?;
-        let transport = QuicTransport::new(endpoint.clone(), node::group_options(config).partition);
-        survivor.check_lost(&transport).await?;
+    ask(config, certificates, async |endpoint, transport| {
+        survivor.check_lost(transport).await?;
         // A node that answers so lives, and could not be counted.
         match endpoint.refusal() {
             Some(why) => {
@@ -157,6 +164,33 @@ fn check_lost(survivor: &Survivor, config: &Config, certificates: &Certificates)
             None => Ok(()),
         }
     })
+}
+
+/// Lets `check` ask control nodes, from a port of its own: nobody must take this process for the node.
+fn ask(
+    config: &Config,
+    certificates: &Certificates,
+    check: impl AsyncFnOnce(&Endpoint, &QuicTransport) -> Result<(), Failure>,
+) -> Result<(), Failure> {
+    let any = if config.link.address.is_ipv4() {
+        Ipv4Addr::UNSPECIFIED.into()
+    } else {
+        Ipv6Addr::UNSPECIFIED.into()
+    };
+    tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
+        let endpoint =
+            Endpoint::bind(SocketAddr::new(any, 0), certificates, &[]).map_err(anyhow::Error::from)?;
+        check(&endpoint, &QuicTransport::new(endpoint.clone(), node::group_options(config).partition)).await
+    })
+}
+
+/// The new cluster's ids, and what has expired, follow from this machine's clock.
+fn age(taken_ms: u64, now_ms: u64) -> String {
+    let what = if now_ms < taken_ms { "before the backup was taken" } else { "and pushes expire by it" };
+    format!(
+        "this machine's clock says {}, {what}: if that is wrong, set it and restore again before the node starts",
+        time(now_ms)
+    )
 }
 
 fn restored(summary: &Summary, options: &Options) -> String {
@@ -230,8 +264,8 @@ fn next_steps(Options { node, addresses, data_dir, .. }: &Options) -> String {
 Old members are fenced when they meet it. Next:
   1. Start node {node}. Tokens and credentials from before still work; an operator certificate gets a new token:
        carillon token admin --scope admin --all-apps --api {api} --ca FILE --cert FILE --key FILE
-  2. Revoke again what was revoked since.
-  3. Start each other control node with an empty data directory, and take it in:
+  2. Revoke again, by name, the tokens that were revoked since; rotate and retire again a key that was retired since.
+  3. Start each other control node with an empty data directory (restore and recover nothing there), and take it in:
        carillon cluster add --node id=N,link=ADDR,api=ADDR,mqtt=ADDR
        carillon cluster promote N
   4. Take a backup."

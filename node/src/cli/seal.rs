@@ -18,7 +18,7 @@ use raft_store::backup::{Backup, BackupError};
 use super::{Failure, files};
 use crate::private_file::write_secret;
 
-const AGE_MAGIC: &[u8] = b"age-encryption.org/";
+pub(super) const AGE_MAGIC: &[u8] = b"age-encryption.org/";
 /// The cost of a passphrase as age's program chooses it: about a second, and 256 MiB.
 const WORK: u8 = 18;
 /// What a file may ask for: 4 GiB.

@@ -133,7 +133,7 @@ async fn revoke(
     let json = json!({ "revoked": revoked, "tokens": tokens.iter().map(json).collect::<Vec<_>>() });
     out.result(&json, || match revoked - tokens.len() as u64 {
         _ if revoked == 0 => format!(
-            "no token named {name:?} is listed; any that was issued under this very name before the upgrade is revoked"
+            "no token named {name:?} is listed; any that was issued under this very name before the upgrade, or lost in a restore, is revoked"
         ),
         0 => shown(&tokens),
         more => format!("{}\nand {more} more", shown(&tokens)),

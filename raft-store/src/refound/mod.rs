@@ -2,10 +2,12 @@
 //!
 //! - `restore` fills an empty directory from a backup.
 //! - `survivor` reads what a stopped member left, and recovers from that.
+//! - `living` asks who of the old cluster still runs.
 //!
 //! Both end here: the tables become an heir's, and the log begins anew behind them with this node as the only voter. Until
 //! all of that is on disk, a mark keeps nodes from starting in the directory.
 
+mod living;
 mod restore;
 mod survivor;
 
@@ -19,6 +21,7 @@ use cluster_proto::{
 use openraft::Membership;
 
 pub use self::{
+    living::check_gone,
     restore::restore,
     survivor::{Left, Survivor},
 };
@@ -29,8 +32,8 @@ use crate::{
     identity,
     open::{DataDir, failed},
     snapshot::sync_dir,
-    tables::{Refounding, StoreError},
-    type_config::{StoredMembership, Vote, log_id},
+    tables::{EntryPosition, Refounding, StoreError},
+    type_config::{LogId, StoredMembership, Vote, log_id},
 };
 
 /// Why there is no new cluster. Each says what to do.
@@ -83,6 +86,18 @@ pub enum RefoundError {
         /// All.
         voters: usize,
     },
+    /// Nothing needs restoring.
+    #[error(
+        "node {0} runs and has data, and a restore would fence it: if only this node's disk is lost, start the node empty, \
+         and the others bring it back; to go back to the backup, stop all control nodes first, and restore on one alone"
+    )]
+    Runs(NodeId),
+    /// The others came back after a recovery was interrupted.
+    #[error(
+        "a majority of the control nodes lives again without this one: move the half recovered {0} away, and start this \
+         node empty"
+    )]
+    Overtaken(PathBuf),
     /// A better survivor.
     #[error("node {0} runs, and has more of the log than this one: stop it and recover there")]
     HasMore(NodeId),
@@ -149,4 +164,8 @@ fn unmark(dir: &DataDir, mark: &str) -> Result<(), RefoundError> {
         .and_then(|()| fs::remove_file(dir.path(mark)))
         .and_then(|()| sync_dir(dir.root()));
     Ok(unmarked.map_err(failed(dir.root(), "write to it"))?)
+}
+
+fn position(id: LogId) -> EntryPosition {
+    EntryPosition { term: id.leader_id.term, index: id.index }
 }

@@ -3,25 +3,23 @@
 use std::{fmt, fs::File, io};
 
 use cluster_proto::{
-    Level, NodeId, PushId,
+    NodeId, PushId,
     codec::decode_value,
     link::NodeAddresses,
-    raft_rpc::{ClusterId, Lineage, Part, SUPERSEDED},
+    raft_rpc::{ClusterId, Lineage, Part},
 };
-use futures_util::future::join_all;
 use openraft::EntryPayload;
 
-use super::{RefoundError, act, begin_anew, lock, storage, unmark};
+use super::{RefoundError, act, begin_anew, living::living, lock, position, storage, unmark};
 use crate::{
     CommandBatch, CommandBody, Options, backup,
     databases::Databases,
     log::{db::LogDb, store::READ_LEN_MAX},
     open::{self, DataDir, RECOVERING, failed},
-    part,
     replicas::Mark,
     tables::EntryPosition,
     transport::Transport,
-    type_config::{Entry, LogId, StoredMembership},
+    type_config::{Entry, StoredMembership},
 };
 
 /// How far the data of a survivor goes.
@@ -111,15 +109,14 @@ impl Survivor {
 
     /// Asks the other voters, and fails unless the cluster is lost and this is the best that answers.
     pub async fn check_lost(&self, transport: &dyn Transport) -> Result<(), RefoundError> {
-        // There is no way back from a recovery that has begun.
-        if self.dir.path(RECOVERING).exists() {
-            return Ok(());
-        }
         self.lineage.into_iter().for_each(|cluster| transport.speak_for(cluster));
-        let asked = self.left.others.iter().map(|(node, addresses)| ask(transport, *node, addresses));
-        let answers: Vec<_> = join_all(asked).await.into_iter().collect::<Result<_, _>>()?;
-        let living: Vec<_> = answers.into_iter().flatten().collect();
-        let alive = living.len() + usize::from(self.votes);
+        let living = living(transport, &self.left.others).await?;
+        // There is no way back into its cluster from a recovery that has begun.
+        let has_begun = self.dir.path(RECOVERING).exists();
+        if has_begun && 2 * living.len() > self.voters {
+            return Err(RefoundError::Overtaken(self.options.data_dir.clone()));
+        }
+        let alive = living.len() + usize::from(self.votes && !has_begun);
         if 2 * alive > self.voters {
             return Err(RefoundError::MajorityLives { alive, voters: self.voters });
         }
@@ -184,26 +181,6 @@ impl Beyond {
     }
 }
 
-/// The end of the log of a voter that answers and has its data.
-async fn ask(
-    transport: &dyn Transport,
-    node: NodeId,
-    addresses: &NodeAddresses,
-) -> Result<Option<(NodeId, EntryPosition)>, RefoundError> {
-    match transport.ask_level(node, addresses).await {
-        Ok(level) if level >= Level::SETTINGS => {}
-        // It tells nothing of its log.
-        Ok(_) => return Ok(Some((node, EntryPosition::default()))),
-        Err(_) => return Ok(None),
-    }
-    match part::look(transport, (node, addresses), None).await {
-        Ok(log) => Ok(log.part.counts().then(|| (node, log.last.map(position).unwrap_or_default()))),
-        Err(why) if why.ends_with(SUPERSEDED) => Err(RefoundError::Superseded(node)),
-        // Slow, or of another cluster: somebody must look before anything is given up.
-        Err(_) => Ok(Some((node, EntryPosition::default()))),
-    }
-}
-
 /// Shows the log behind the index `after`, a bounded part at a time.
 fn each_slice(
     log: &LogDb,
@@ -226,8 +203,4 @@ fn commands(entry: &Entry) -> io::Result<Option<CommandBatch>> {
         EntryPayload::Normal(proposal) => proposal.decode().map(Some).map_err(io::Error::other),
         EntryPayload::Blank | EntryPayload::Membership(_) => Ok(None),
     }
-}
-
-fn position(id: LogId) -> EntryPosition {
-    EntryPosition { term: id.leader_id.term, index: id.index }
 }

@@ -95,12 +95,14 @@ impl Services {
         found: &Found,
     ) -> Result<(), Status> {
         let standing = self.tables.revocations();
-        if standing.iter().filter(|earlier| !revocation.includes(earlier)).count() >= REVOCATIONS_MAX {
+        // No app can use up what the cluster's administrators need.
+        let max = if caller.everywhere().is_ok() { REVOCATIONS_MAX } else { REVOCATIONS_MAX / 2 };
+        if standing.iter().filter(|earlier| !revocation.includes(earlier)).count() >= max {
             return Err(Reason::QuotaExceeded.status_with(
-                [("quota", "revocations".to_owned()), ("max", REVOCATIONS_MAX.to_string())],
+                [("quota", "revocations".to_owned()), ("max", max.to_string())],
                 format!(
-                    "{REVOCATIONS_MAX} revocations stand until their tokens expire, and no more may: rotate the key and \
-                     retire the old one (carillon key), which voids all that it signed"
+                    "{max} revocations stand until their tokens expire, and no more may: to void a token now, rotate the \
+                     key and retire the old one (carillon key), which voids all that it signed"
                 ),
             ));
         }
@@ -128,7 +130,9 @@ impl Services {
     ) -> Result<(Revocation, Found), Status> {
         token_name(name)?;
         let found = self.find(caller, |token| token.name == name && is_within(token, app.as_ref())).await?;
-        let some_are_unlisted = self.tables.key_records().iter().any(|key| key.signed.from_ms.is_none());
+        // Issued before the upgrade, or after the backup that this cluster was restored from.
+        let some_are_unlisted = self.tables.key_records().iter().any(|key| key.signed.from_ms.is_none())
+            || self.tables.lineage().is_some_and(|lineage| lineage.is_heir());
         if found.count == 0 && !some_are_unlisted {
             return Err(not_found());
         }

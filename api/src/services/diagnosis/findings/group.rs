@@ -44,6 +44,7 @@ pub(super) fn judge(nodes: &[ExaminedNode], found: &mut Found) {
         .filter(|node| node.report.is_none())
         .for_each(|node| silent(node, view.map(|(_, view)| view), found));
     reports(nodes).for_each(|report| unready(report, is_founded, leader.is_some() || view.is_none(), found));
+    split(nodes, found);
     digests(nodes, found);
     elections(nodes, found);
 }
@@ -93,6 +94,20 @@ fn leaderless(nodes: &[ExaminedNode], view: &ClusterStatusResponse, found: &mut 
     let advice =
         "an election takes seconds; if it stays so, let the nodes reach each other's link.address over UDP";
     found.add(PROBLEM, "no-leader", &[], what, advice);
+}
+
+/// A leader that another has replaced is still a member of that one's group; these are not.
+fn split(nodes: &[ExaminedNode], found: &mut Found) {
+    let views = reports(nodes).filter_map(|report| Some((report.id, report.cluster.as_ref()?)));
+    let leaders: Vec<_> = views.filter(|(of, view)| view.leader == Some(*of)).collect();
+    let is_stranger = |of: u64| leaders.iter().any(|(_, view)| members(view).all(|member| id(member) != of));
+    let ids: Vec<_> = leaders.iter().map(|(of, _)| *of).filter(|of| is_stranger(*of)).collect();
+    if !ids.is_empty() {
+        let what = "each leads a cluster of its own, as after a restore on several nodes";
+        let advice =
+            "keep one; stop the others, move their data away, start them, and `carillon cluster add` them";
+        found.add(PROBLEM, "split", &ids, what, advice);
+    }
 }
 
 /// What only the leader knows.
@@ -160,7 +175,9 @@ fn silent(node: &ExaminedNode, view: Option<&ClusterStatusResponse>, found: &mut
         let what = format!("the release at {} is older, and cannot be examined", node.api);
         return found.add(WARNING, "release", ids, what, "upgrade it: docs/upgrades.md");
     }
-    let is_member = view.is_some_and(|view| members(view).any(|member| id(member) == node.id));
+    // Without a leader nobody can be removed.
+    let is_member =
+        view.is_some_and(|view| view.leader.is_some() && members(view).any(|member| id(member) == node.id));
     let gone = if is_member {
         format!("; if it is gone for good: `carillon cluster remove {}`", node.id)
     } else {
@@ -174,13 +191,15 @@ fn silent(node: &ExaminedNode, view: Option<&ClusterStatusResponse>, found: &mut
 
 /// The reasons of `/readyz`, but for those that only repeat what is wrong with the whole cluster.
 fn unready(report: &NodeReport, is_founded: bool, may_have_leader: bool, found: &mut Found) {
+    let has_no_cluster =
+        report.not_ready.iter().any(|reason| reason.starts_with("leader: this node has no data"));
     for reason in &report.not_ready {
         let (condition, why) = reason.split_once(": ").unwrap_or(("", reason));
         let (code, advice) = match condition {
             "leader" if !is_founded || (!may_have_leader && why.starts_with("no leader is known")) => {
                 continue;
             }
-            "link" if !may_have_leader => continue,
+            "link" if !may_have_leader || has_no_cluster => continue,
             "drain" => {
                 let advice = format!("`carillon cluster undrain {}` when its maintenance is over", report.id);
                 found.add(WARNING, "drained", &[report.id], "it is drained, and takes no terminals", advice);
@@ -199,7 +218,7 @@ fn unready(report: &NodeReport, is_founded: bool, may_have_leader: bool, found: 
 }
 
 const DIGESTS_ADVICE: &str =
-    "a majority that agrees mends the others by itself; check their disks and memory (docs/operations.md)";
+    "a majority that agrees mends the others by itself; check their disks and memory (docs/failures.md)";
 
 /// The leader compares all the time. This needs none, and sees those that happen to stand at one position.
 fn digests(nodes: &[ExaminedNode], found: &mut Found) {

@@ -1,0 +1,58 @@
+//! Who of an old cluster still runs. A new one would fence them, with whatever they have accepted.
+
+use cluster_proto::{
+    Level, NodeId,
+    link::NodeAddresses,
+    raft_rpc::{ClusterId, Lineage, SUPERSEDED},
+};
+use futures_util::future::try_join_all;
+
+use super::{RefoundError, position};
+use crate::{backup::Summary, part, tables::EntryPosition, transport::Transport};
+
+/// Fails if a voter of the backup other than `own` runs with data.
+pub async fn check_gone(
+    transport: &dyn Transport,
+    backup: &Summary,
+    own: NodeId,
+) -> Result<(), RefoundError> {
+    // As the first of its line, which supersedes nobody.
+    if backup.cluster != ClusterId::UNNAMED {
+        transport.speak_for(Lineage::founded(backup.cluster));
+    }
+    let others: Vec<_> = backup.voters.iter().filter(|(node, _)| *node != own).cloned().collect();
+    match living(transport, &others).await {
+        Ok(living) => living.first().map_or(Ok(()), |(node, _)| Err(RefoundError::Runs(*node))),
+        Err(RefoundError::Superseded(node)) => Err(RefoundError::Runs(node)),
+        Err(other) => Err(other),
+    }
+}
+
+/// Those that answer and have their data, each with the end of its log.
+pub(super) async fn living(
+    transport: &dyn Transport,
+    voters: &[(NodeId, NodeAddresses)],
+) -> Result<Vec<(NodeId, EntryPosition)>, RefoundError> {
+    let answers =
+        try_join_all(voters.iter().map(|(node, addresses)| ask(transport, *node, addresses))).await?;
+    Ok(answers.into_iter().flatten().collect())
+}
+
+async fn ask(
+    transport: &dyn Transport,
+    node: NodeId,
+    addresses: &NodeAddresses,
+) -> Result<Option<(NodeId, EntryPosition)>, RefoundError> {
+    match transport.ask_level(node, addresses).await {
+        Ok(level) if level >= Level::SETTINGS => {}
+        // It tells nothing of its log.
+        Ok(_) => return Ok(Some((node, EntryPosition::default()))),
+        Err(_) => return Ok(None),
+    }
+    match part::look(transport, (node, addresses), None).await {
+        Ok(log) => Ok(log.part.counts().then(|| (node, log.last.map(position).unwrap_or_default()))),
+        Err(why) if why.ends_with(SUPERSEDED) => Err(RefoundError::Superseded(node)),
+        // Slow, or of another cluster: somebody must look before anything is given up.
+        Err(_) => Ok(Some((node, EntryPosition::default()))),
+    }
+}
