@@ -27,6 +27,13 @@ scripts/as-printed.sh "${PAGE:-docs/operations.md}" >"$work/manual.sh"
 # shellcheck disable=SC1091
 (unset "${!CARILLON_@}"; PATH=$work/archive/bin:$PATH; cd "$work"; . ./manual.sh)
 
+for n in 1 2 3; do
+  ssh "10.0.0.$n" systemctl stop carillon
+  began=$(date +%s%3N)
+  ssh "10.0.0.$n" 'systemctl start carillon && carillon health --wait 1m' >/dev/null
+  echo "operations: node $n is ready $(($(date +%s%3N) - began)) ms after its start"
+done
+
 pid=$(unit MainPID)
 [ "$(on_first stat -c %U "/proc/$pid")" = carillon ] || fail "the node does not run as its own user"
 on_first systemd-analyze security --threshold=20 carillon >/dev/null || fail "the unit is not hardened"
