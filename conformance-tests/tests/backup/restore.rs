@@ -136,7 +136,7 @@ fn nothing_is_restored_or_recovered_beside_a_cluster_that_runs() {
     is_refused(site.run("recover --config node-1/carillon.toml"), "lives again without this one");
     site.empty(1);
     is_refused(site.restore("b", 1), "a restore would fence it");
-    site.push("all", "it goes on");
+    site.push("all", "onwards");
 }
 
 #[test]

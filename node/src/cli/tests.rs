@@ -1,11 +1,9 @@
 //! What can be typed, and what cannot.
 
-use clap::Parser as _;
-
 use super::args::{Cli, ClusterCommand, Command, NodeSpec, TerminalCommand};
 
 fn parse(line: &str) -> Result<Cli, clap::Error> {
-    Cli::try_parse_from(line.split_whitespace())
+    Cli::read(line.split_whitespace())
 }
 
 #[test]

@@ -77,13 +77,8 @@ async fn the_administrator_of_an_app_sees_and_revokes_only_what_is_of_that_app()
     assert_eq!(client.revoke_token(by(&shop, named("crm"))).await.expect("revoke").get_ref().revoked, 1);
     assert_eq!(why(client.rotate_key(by(&shop, admin::RotateKeyRequest {})).await), "APP_NOT_ALLOWED");
     let mut records = async |token| {
-        client
-            .audit(by(token, admin::AuditRequest::default()))
-            .await
-            .expect("audit")
-            .into_inner()
-            .records
-            .len()
+        let page = client.audit(by(token, admin::AuditRequest::default())).await.expect("audit");
+        page.get_ref().records.iter().filter(|record| record.action.starts_with("token.")).count()
     };
     assert_eq!((records(&shop).await, records(&other.token).await), (3, 4));
 }

@@ -92,7 +92,7 @@ fn a_lost_majority_is_told_first_and_not_again_by_each_node() {
         lose_leader(nodes);
         (nodes[0].report, nodes[1].report) = (None, None);
     });
-    assert_eq!(found, ["problem no-majority []", "problem unreachable [1]", "problem unreachable [2]"]);
+    assert_eq!(found, ["problem no-majority []", "problem unreachable [1, 2]"]);
     assert_eq!(after(lose_leader), ["problem no-leader []"]);
 }
 
