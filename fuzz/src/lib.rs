@@ -8,5 +8,11 @@
 #[allow(dead_code, reason = "the targets use a part of it")]
 pub mod codec;
 
+/// What the codec carries along with a message, and never looks into.
+mod timing {
+    #[derive(Debug)]
+    pub(crate) struct Stamp;
+}
+
 pub mod decode;
 pub mod session;
