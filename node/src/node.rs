@@ -200,7 +200,6 @@ impl Node {
             tokio::spawn(renewal::follow(base.tls.clone(), hangup, files)),
             tokio::spawn(certificates::watch_refusals(base.endpoint.clone(), base.health.clone())),
         ]);
-        base.health.met(Condition::Serving);
         Ok(Self { base, control, edge, api })
     }
 
@@ -214,6 +213,8 @@ impl Node {
     }
 
     async fn run_until(mut self, mut stop: Stop) -> anyhow::Result<()> {
+        // Not before: whoever finds `carillon dev` ready looks for its token.
+        self.base.health.met(Condition::Serving);
         tracing::info!(node = self.base.config.node_id().0, "started");
         let Threads { network, hub } = self.base.threads.clone();
         self.base.background.extend(supervisor::started(self.base.health.clone(), vec![network, hub]));
