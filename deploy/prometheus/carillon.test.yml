@@ -13,6 +13,14 @@ tests:
 
   - interval: 1m
     input_series:
+      - {series: 'carillon_raft_is_leader{cluster="c",instance="1"}', values: 1x20}
+      - {series: 'carillon_raft_is_leader{cluster="c",instance="2"}', values: 0x4 1x15}
+    promql_expr_test:
+      - {eval_time: 4m, expr: 'ALERTS{alertname="CarillonSeveralLeaders"}', exp_samples: []}
+      - {eval_time: 6m, expr: 'count(ALERTS{alertname="CarillonSeveralLeaders", alertstate="firing"})', exp_samples: [{value: 1}]}
+
+  - interval: 1m
+    input_series:
       - {series: 'up{job="carillon"}', values: 1x4 0x15}
     promql_expr_test:
       - {eval_time: 4m, expr: 'ALERTS{alertname="CarillonNodeDown"}', exp_samples: []}
