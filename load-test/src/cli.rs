@@ -26,7 +26,7 @@ pub(crate) enum Command {
     /// Makes one page with plots from results
     Report(ReportArgs),
     /// Runs a set of scenarios against several brokers in turn, and compares them
-    Bench(BenchArgs),
+    Bench(Box<BenchArgs>),
     #[command(hide = true)]
     Worker,
     #[command(hide = true)]

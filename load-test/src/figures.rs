@@ -25,6 +25,8 @@ pub(crate) const OUT_OF_ORDER: &str = "out of order";
 /// A second.
 pub(crate) const PUSHES: &str = "accepted pushes";
 pub(crate) const CPU_PER_PUSHES: &str = "CPU-seconds per million pushes";
+/// Seconds, from the death of a node.
+pub(crate) const UNTIL_NEXT_PUSH: &str = "time until the next push was accepted";
 
 /// Figures in the order in which they were found, the most important first.
 #[derive(Debug, Default)]

@@ -35,7 +35,7 @@ fn main() -> Result<()> {
     match Cli::parse().command {
         Command::Scenario(scenario) => run(&scenario),
         Command::Report(args) => report::run(args),
-        Command::Bench(args) => bench::run(args),
+        Command::Bench(args) => bench::run(&args),
         Command::Worker => worker::run(),
         Command::Relay(args) => relay::run(args),
     }

@@ -28,6 +28,9 @@ pub(crate) struct Outcome {
     pub(crate) latencies: BTreeMap<String, Latencies>,
     /// One a second.
     pub(crate) seconds: Vec<Second>,
+    /// Where the server's CPU time went, in the last part of the run that was measured.
+    #[serde(default)]
+    pub(crate) processes: Vec<ProcessTime>,
     /// What a reader must know before believing it: the harness was the bottleneck, the machine was busy, messages were
     /// lost.
     pub(crate) warnings: Vec<String>,
@@ -55,6 +58,15 @@ pub(crate) struct Second {
     /// CPU time of the broker's processes in this second, kernel time included.
     pub(crate) server_cpu_s: f64,
     pub(crate) server_resident_kib: u64,
+}
+
+/// CPU time of one of the server's processes, kernel time included.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct ProcessTime {
+    pub(crate) pid: u32,
+    pub(crate) cpu_s: f64,
+    /// Seconds of each thread, by their names, the oldest first. Those that ended meanwhile count in `cpu_s` only.
+    pub(crate) threads: BTreeMap<String, Vec<f64>>,
 }
 
 impl Outcome {

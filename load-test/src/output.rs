@@ -59,6 +59,7 @@ mod tests {
             figures: vec![Figure { name: "deliveries".into(), value: 500.0, unit: "/s".into() }],
             latencies: BTreeMap::new(),
             seconds: Vec::new(),
+            processes: Vec::new(),
             warnings: vec!["w".into()],
         };
         assert_eq!(table(&outcome), "p2p · b\n\n  QoS         1\n\n  deliveries  500/s\n\n  Warning: w\n");

@@ -1,26 +1,28 @@
 //! The results as Markdown: a summary for the documentation, and details for whoever ran it.
 
-use std::{collections::BTreeSet, fmt::Write as _, fs, path::Path, time::Duration};
+use std::{collections::BTreeSet, fmt::Write as _, fs, path::Path};
 
 use anyhow::{Context as _, Result};
 
 use super::{
-    found::{Found, Subject},
-    rows::{Aim, Measure, Row},
+    contestants::Subject,
+    found::{Found, Judged},
+    rows::{Measure, Row},
 };
 use crate::{outcome::HARNESS_WAS_BUSY, report::ratio};
 
-const BEGIN: &str = "<!-- make bench: begin -->";
-const END: &str = "<!-- make bench: end -->";
+/// Names of the marks in the document.
+const SUMMARY: &str = "make bench";
+const CAPACITY: &str = "make bench, one control group";
 
 /// Each figure once, and which rows to doubt.
-pub(super) fn summary(all: &[Found], conditions: &str, fsync: Duration) -> String {
-    let (compared, alone): (Vec<_>, Vec<_>) = all.iter().partition(|found| found.row.mosquitto);
+pub(super) fn summary(all: &[Found], conditions: &str) -> String {
+    let (alone, compared): (Vec<_>, Vec<_>) = all.iter().partition(|found| found.row.peers.is_empty());
     let is_of_harness = |warning: &str| warning.starts_with(HARNESS_WAS_BUSY);
     [
         format!("{conditions}\n"),
-        table(&["row", "figure", "Carillon", "mosquitto", "aim"], &compared, fsync),
-        table(&["row", "figure", "Carillon", "aim"], &alone, fsync),
+        table(&["row", "figure", "Carillon", "released", "others", "aim"], &compared),
+        table(&["row", "figure", "Carillon", "released", "aim"], &alone),
         rows_that_warned(all, "The harness limited the rate in", is_of_harness),
         rows_that_warned(all, "There were other warnings in", |warning| !is_of_harness(warning)),
     ]
@@ -32,58 +34,99 @@ pub(super) fn details(all: &[Found]) -> String {
     commands(all) + &warnings(all)
 }
 
+/// Whether the document has its marks: better known before measuring than after.
+pub(super) fn check(path: &Path) -> Result<()> {
+    filled(path, "", "").map(drop)
+}
+
 /// Replaces what stands between the marks of the document.
-pub(super) fn write(path: &Path, text: &str) -> Result<()> {
+pub(super) fn write(path: &Path, summary: &str, capacity: &str) -> Result<()> {
+    fs::write(path, filled(path, summary, capacity)?).with_context(|| format!("write {}", path.display()))
+}
+
+fn filled(path: &Path, summary: &str, capacity: &str) -> Result<String> {
     let document = fs::read_to_string(path).with_context(|| format!("read {}", path.display()))?;
-    let document = replaced(&document, text).with_context(|| {
-        format!("{} must have the marks {BEGIN} and {END}, to write between them", path.display())
+    let document = replaced(&document, SUMMARY, summary).with_context(|| {
+        let [begin, end] = marks(SUMMARY);
+        format!("{} must have the marks {begin} and {end}, to write between them", path.display())
     })?;
-    fs::write(path, document).with_context(|| format!("write {}", path.display()))
+    // A document without marks of its own for this gets the summary alone.
+    Ok(replaced(&document, CAPACITY, capacity).unwrap_or(document))
 }
 
-fn replaced(document: &str, text: &str) -> Option<String> {
-    let (before, rest) = document.split_once(BEGIN)?;
-    let (_, after) = rest.split_once(END)?;
-    Some(format!("{before}{BEGIN}\n{text}\n{END}{after}"))
+fn marks(name: &str) -> [String; 2] {
+    ["begin", "end"].map(|which| format!("<!-- {name}: {which} -->"))
 }
 
-fn table(columns: &[&str], rows: &[&Found], fsync: Duration) -> String {
-    if rows.is_empty() {
+fn replaced(document: &str, name: &str, text: &str) -> Option<String> {
+    let [begin, end] = marks(name);
+    let (before, rest) = document.split_once(&begin)?;
+    let (_, after) = rest.split_once(&end)?;
+    Some(format!("{before}{begin}\n{text}\n{end}{after}"))
+}
+
+/// Nothing where there are no lines.
+pub(super) fn markdown(columns: &[&str], lines: &[Vec<String>]) -> String {
+    if lines.is_empty() {
         return String::new();
     }
     let mut table = format!("\n| {} |\n{}|\n", columns.join(" | "), "| --- ".repeat(columns.len()));
-    for found in rows {
-        let mut title = Some(format!("`{}`: {}", found.row.name, found.row.about));
-        for measure in found.row.measures {
-            let cells = cells(found, measure, fsync).join(" | ");
-            let _ = writeln!(table, "| {} | {cells} |", title.take().unwrap_or_default());
-        }
+    for cells in lines {
+        let _ = writeln!(table, "| {} |", cells.join(" | "));
     }
     table
 }
 
-fn cells(found: &Found, measure: &Measure, fsync: Duration) -> Vec<String> {
-    let value = |subject| found.value(subject, measure.figure);
-    let shown = |subject| cell(value(subject).map(|value| found.show(value, measure.figure)));
-    let mut cells = vec![measure.figure.to_owned(), shown(Subject::Carillon)];
-    if found.row.mosquitto {
-        let advantage = found.advantage(measure, value(Subject::Mosquitto));
-        cells.push(format!("{} ({})", shown(Subject::Mosquitto), cell(advantage.map(ratio))));
-    }
-    let aims = measure.aims.iter().map(|aim| {
-        let judged = found.judge(measure, *aim, fsync);
-        let met = match judged.met {
-            Some(true) => "met",
-            Some(false) => "**not met**",
-            None => "open",
-        };
-        match aim {
-            Aim::Limit(_) => format!("{} ({}): {met}", judged.aim, shown(Subject::Limit)),
-            _ => format!("{}: {met}", judged.aim),
+fn table(columns: &[&str], rows: &[&Found]) -> String {
+    let mut lines = Vec::new();
+    for found in rows {
+        let mut title = Some(format!("`{}`: {}", found.row.name, found.row.about));
+        for measure in found.row.measures {
+            lines.push(cells(title.take().unwrap_or_default(), found, measure));
         }
-    });
+    }
+    markdown(columns, &lines)
+}
+
+fn cells(title: String, found: &Found, measure: &Measure) -> Vec<String> {
+    let shown = |subject| shown(found, measure, subject);
+    let mut cells =
+        vec![title, measure.figure.to_owned(), shown(Subject::Carillon), shown(Subject::Released)];
+    if !found.row.peers.is_empty() {
+        let named = |subject: Subject| {
+            // What it was measured as may say more: NATS with fsync or without.
+            let first = found.outcomes.get(&subject).and_then(|outcomes| outcomes.first());
+            let name = first.filter(|_| subject != Subject::Limit).map(|outcome| outcome.broker.clone());
+            format!("{}: {}", name.unwrap_or_else(|| subject.to_string()), shown(subject))
+        };
+        cells.push(found.row.others().map(named).collect::<Vec<_>>().join("<br>"));
+    }
+    let aims = measure.aims.iter().map(|aim| verdict(&found.judge(measure, *aim)));
     cells.push(aims.collect::<Vec<_>>().join("<br>"));
     cells
+}
+
+/// The value, and how many times better Carillon is; or why there is none.
+fn shown(found: &Found, measure: &Measure, subject: Subject) -> String {
+    let Some(value) = found.value(subject, measure.figure) else {
+        return cell(found.absent.get(&subject).map(ToString::to_string));
+    };
+    let text = found.show(value, measure.figure);
+    match found.advantage(measure, Some(value)) {
+        Some(advantage) if subject != Subject::Carillon => format!("{text} ({})", ratio(advantage)),
+        _ => text,
+    }
+}
+
+fn verdict(Judged { aim, met, without }: &Judged) -> String {
+    let without: Vec<_> = without.iter().map(ToString::to_string).collect();
+    let without =
+        if without.is_empty() { String::new() } else { format!(", without {}", without.join(" and ")) };
+    match met {
+        Some(true) => format!("{aim}: met{without}"),
+        Some(false) => format!("{aim}: **not met**{without}"),
+        None => format!("{aim}: open"),
+    }
 }
 
 fn rows_that_warned(all: &[Found], opening: &str, counts: impl Fn(&str) -> bool) -> String {
@@ -125,20 +168,25 @@ fn warnings(all: &[Found]) -> String {
     format!("\n### What the runs warned of\n\n{}\n", lines.join("\n"))
 }
 
-fn cell(text: Option<String>) -> String {
+pub(super) fn cell(text: Option<String>) -> String {
     text.unwrap_or_else(|| "–".to_owned())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::bench::found::tests::found;
+    use crate::bench::{contestants::Absence, found::tests::found};
 
     fn results() -> [Found; 1] {
-        let mut found = found(
-            "fanout",
-            &[(Subject::Carillon, &[136e4]), (Subject::Mosquitto, &[136e3]), (Subject::Limit, &[4e6])],
-        );
+        let values: [(Subject, &[f64]); 4] = [
+            (Subject::Carillon, &[136e4]),
+            (Subject::Released, &[68e4]),
+            (Subject::Mosquitto, &[136e3]),
+            (Subject::Limit, &[4e6]),
+        ];
+        let mut found = found("fanout", &values);
+        found.absent =
+            [(Subject::Flashmq, Absence::NotInstalled), (Subject::Rumqttd, Absence::Failed)].into();
         let outcome = &mut found.outcomes.get_mut(&Subject::Carillon).expect("a subject")[0];
         outcome.warnings.push("3 messages were lost".into());
         [found]
@@ -146,29 +194,47 @@ mod tests {
 
     #[test]
     fn ratios_say_how_many_times_better_and_whether_that_is_enough() {
-        let text = summary(&results(), "Here.", Duration::ZERO);
-        let wanted =
-            "| 1.36 M | 136 k (10×) | 14.2×: **not met**<br>within 1.3× of the limit (4 M): **not met** |";
-        assert!(text.contains(wanted), "{text}");
+        let text = summary(&results(), "Here.");
+        for wanted in
+            ["| 1.36 M | 680 k (2×) | mosquitto: 136 k (10×)<br>", "<br>0.77× the limit: **not met** |"]
+        {
+            assert!(text.contains(wanted), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_broker_that_was_not_measured_is_named_in_its_row_and_in_the_verdict() {
+        let text = summary(&results(), "Here.");
+        assert!(text.contains("<br>FlashMQ: not installed<br>rumqttd: failed<br>"), "{text}");
+        assert!(text.contains("| 2.2× the best other: met, without FlashMQ and rumqttd<br>"), "{text}");
     }
 
     #[test]
     fn every_figure_has_its_command_and_every_doubt_is_told() {
         let text = details(&results());
         assert!(text.contains("make bench ONLY=fanout "), "{text}");
-        assert!(text.contains("- fanout, a: 3 messages were lost"), "{text}");
+        assert!(text.contains("- fanout, Carillon: 3 messages were lost"), "{text}");
     }
 
     #[test]
     fn the_summary_names_rows_that_warned_and_leaves_out_the_details() {
-        let text = summary(&results(), "Here.", Duration::ZERO);
+        let text = summary(&results(), "Here.");
         assert!(text.ends_with("|\n\nThere were other warnings in `fanout`.\n"), "{text}");
     }
 
     #[test]
     fn only_what_stands_between_the_marks_is_replaced() {
-        let document = format!("before {BEGIN} old {END} after");
-        assert_eq!(replaced(&document, "new"), Some(format!("before {BEGIN}\nnew\n{END} after")));
-        assert_eq!(replaced("no marks", "new"), None);
+        let ([begin, end], [other_begin, other_end]) = (marks(SUMMARY), marks(CAPACITY));
+        let after = format!("{other_begin} other {other_end}");
+        let document = format!("before {begin} old {end} {after}");
+        assert_eq!(replaced(&document, SUMMARY, "new"), Some(format!("before {begin}\nnew\n{end} {after}")));
+        assert_eq!(replaced("no marks", SUMMARY, "new"), None);
+    }
+
+    #[test]
+    fn the_benchmarks_page_has_a_place_for_each_part() {
+        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/benchmarks.md");
+        let page = filled(&path, "THE SUMMARY", "THE CAPACITY").expect("it has the marks");
+        assert!(page.contains("THE SUMMARY") && page.contains("THE CAPACITY"));
     }
 }

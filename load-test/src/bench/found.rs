@@ -1,27 +1,23 @@
 //! What a row came to: figures over all rounds, beside those of others, and whether the aims are met.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::collections::BTreeMap;
 
-use super::rows::{Aim, Better, Measure, Row};
+use super::{
+    contestants::{Absence, Subject},
+    rows::{Aim, Better, Measure, Row},
+};
 use crate::{
     outcome::Outcome,
-    report::{Spread, measured},
+    report::{Spread, measured, ratio},
 };
-
-/// What was measured in a row.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Subject {
-    Carillon,
-    Mosquitto,
-    /// The relay that only copies bytes.
-    Limit,
-}
 
 #[derive(Debug)]
 pub(super) struct Found {
     pub(super) row: &'static Row,
     /// One for each round.
     pub(super) outcomes: BTreeMap<Subject, Vec<Outcome>>,
+    /// Why a subject has no outcome, or not all.
+    pub(super) absent: BTreeMap<Subject, Absence>,
 }
 
 /// An aim, and what became of it.
@@ -30,9 +26,15 @@ pub(super) struct Judged {
     pub(super) aim: String,
     /// None: something to compare with is missing.
     pub(super) met: Option<bool>,
+    /// Other brokers that it is about, and that were not measured.
+    pub(super) without: Vec<Subject>,
 }
 
 impl Found {
+    pub(super) fn new(row: &'static Row, absent: BTreeMap<Subject, Absence>) -> Self {
+        Self { row, outcomes: BTreeMap::new(), absent }
+    }
+
     pub(super) fn all(&self) -> impl Iterator<Item = &Outcome> {
         self.outcomes.values().flatten()
     }
@@ -56,36 +58,40 @@ impl Found {
         ratio.is_finite().then_some(ratio)
     }
 
-    pub(super) fn judge(&self, measure: &Measure, aim: Aim, fsync: Duration) -> Judged {
-        let bound = self.bound(measure, aim, fsync);
-        let own = self.value(Subject::Carillon, measure.figure);
-        let met = bound.zip(own).map(|(bound, own)| match measure.better {
-            Better::More => own >= bound,
-            Better::Less => own <= bound,
-        });
-        let aim = match aim {
-            Aim::Value(value) => self.show(value, measure.figure),
-            Aim::Mosquitto(times) => format!("{times}×"),
-            Aim::Limit(times) => format!("within {times}× of the limit"),
-            Aim::Fsyncs(times) => format!("{times} fsyncs and 1 ms"),
-            Aim::Figure(times, figure) => format!("{times}× {figure}"),
+    pub(super) fn judge(&self, measure: &Measure, aim: Aim) -> Judged {
+        let lead = |subject| self.advantage(measure, self.value(subject, measure.figure));
+        let reaches = |lead: Option<f64>, times: f64| lead.map(|lead| lead >= times);
+        // The best of them first.
+        let mut leads: Vec<f64> = self.row.peers.iter().copied().filter_map(lead).collect();
+        leads.sort_by(f64::total_cmp);
+        let unmeasured =
+            self.row.peers.iter().copied().filter(|peer| self.value(*peer, measure.figure).is_none());
+        let without = match aim {
+            Aim::BestPeer(_) | Aim::AllPeersButOne => unmeasured.collect(),
+            _ => Vec::new(),
         };
-        Judged { aim, met }
+        let (aim, met) = match aim {
+            Aim::Value(value) => (self.show(value, measure.figure), self.is_within(measure, Some(value))),
+            Aim::Released { aim, from } => {
+                let times = if measure.better == Better::More { aim / from } else { from / aim };
+                (format!("{} released", ratio(times)), reaches(lead(Subject::Released), times))
+            }
+            Aim::BestPeer(times) => {
+                (format!("{times}× the best other"), reaches(leads.first().copied(), times))
+            }
+            Aim::AllPeersButOne => ("ahead of all but one".to_owned(), reaches(leads.get(1).copied(), 1.0)),
+            Aim::Limit(share) => (format!("{share}× the limit"), reaches(lead(Subject::Limit), share)),
+            Aim::Figure(times, figure) => {
+                let bound = self.value(Subject::Carillon, figure).map(|value| times * value);
+                (format!("{times}× {figure}"), self.is_within(measure, bound))
+            }
+        };
+        Judged { aim, met, without }
     }
 
-    fn bound(&self, measure: &Measure, aim: Aim, fsync: Duration) -> Option<f64> {
-        let better_than = |subject, times: f64| {
-            let value = self.value(subject, measure.figure)?;
-            Some(if measure.better == Better::More { value * times } else { value / times })
-        };
-        match aim {
-            Aim::Value(value) => Some(value),
-            Aim::Mosquitto(times) => better_than(Subject::Mosquitto, times),
-            Aim::Limit(times) => better_than(Subject::Limit, times.recip()),
-            // Latencies are figures in microseconds.
-            Aim::Fsyncs(times) => Some(times * fsync.as_secs_f64() * 1e6 + 1e3),
-            Aim::Figure(times, figure) => self.value(Subject::Carillon, figure).map(|value| times * value),
-        }
+    fn is_within(&self, measure: &Measure, bound: Option<f64>) -> Option<bool> {
+        let (own, bound) = (self.value(Subject::Carillon, measure.figure)?, bound?);
+        Some(if measure.better == Better::More { own >= bound } else { own <= bound })
     }
 }
 
@@ -100,49 +106,91 @@ pub(super) mod tests {
     /// What the row of this name came to with these values of its first figure.
     pub(in crate::bench) fn found(name: &str, values: &[(Subject, &[f64])]) -> Found {
         let row = ROWS.iter().find(|row| row.name == name).expect("a row");
-        let outcome = |value: &f64| Outcome {
+        let outcome = |subject: Subject, value: f64| Outcome {
             scenario: "fanout".into(),
-            broker: "a".into(),
+            broker: subject.to_string(),
             command: String::new(),
             began_at_s: 0,
             conditions: Vec::new(),
-            figures: vec![Figure { name: row.measures[0].figure.into(), value: *value, unit: String::new() }],
+            figures: vec![Figure { name: row.measures[0].figure.into(), value, unit: String::new() }],
             latencies: BTreeMap::new(),
             seconds: Vec::new(),
+            processes: Vec::new(),
             warnings: Vec::new(),
         };
-        let outcomes =
-            values.iter().map(|(subject, values)| (*subject, values.iter().map(outcome).collect())).collect();
-        Found { row, outcomes }
+        let mut found = Found::new(row, BTreeMap::new());
+        for &(subject, values) in values {
+            found.outcomes.insert(subject, values.iter().map(|value| outcome(subject, *value)).collect());
+        }
+        found
     }
 
     fn judged(found: &Found) -> Vec<Judged> {
         let measure = &found.row.measures[0];
-        measure.aims.iter().map(|aim| found.judge(measure, *aim, Duration::from_micros(300))).collect()
+        measure.aims.iter().map(|aim| found.judge(measure, *aim)).collect()
+    }
+
+    fn met(name: &str, values: &[(Subject, &[f64])]) -> Vec<Option<bool>> {
+        judged(&found(name, values)).iter().map(|judged| judged.met).collect()
     }
 
     #[test]
-    fn aims_are_judged_by_medians_against_mosquitto_and_the_limit() {
-        let rounds: [(Subject, &[f64]); 3] = [
-            (Subject::Carillon, &[2e6, 9e6, 1.9e6]),
-            (Subject::Mosquitto, &[136e3]),
-            (Subject::Limit, &[3e6]),
-        ];
-        let aims = judged(&found("fanout", &rounds));
-        let wanted = [("14.2×", Some(true)), ("within 1.3× of the limit", Some(false))];
-        assert_eq!(aims, wanted.map(|(aim, met)| Judged { aim: aim.into(), met }));
+    fn aims_are_judged_by_medians_against_the_best_other_broker_and_the_limit() {
+        let beside = |rumqttd: f64| {
+            let rounds: [(Subject, &[f64]); 4] = [
+                (Subject::Carillon, &[2e6, 9e6, 1.9e6]),
+                (Subject::Mosquitto, &[136e3]),
+                (Subject::Rumqttd, &[rumqttd]),
+                (Subject::Limit, &[3e6]),
+            ];
+            met("fanout", &rounds)
+        };
+        assert_eq!(beside(0.9e6), [Some(true), Some(false)]);
+        assert_eq!(beside(1e6), [Some(false), Some(false)]);
     }
 
     #[test]
     fn an_aim_is_open_while_there_is_nothing_to_judge() {
-        let aims = judged(&found("fanout", &[(Subject::Carillon, &[2e6])]));
-        assert_eq!(aims[1], Judged { aim: "within 1.3× of the limit".into(), met: None });
+        assert_eq!(met("fanout", &[(Subject::Carillon, &[2e6])]), [None, None]);
+        assert_eq!(
+            met("p2p-qos1", &[(Subject::Carillon, &[2e6]), (Subject::Mosquitto, &[1.0])]),
+            [None, None]
+        );
+    }
+
+    #[test]
+    fn an_aim_is_the_same_multiple_of_the_released_carillon_on_a_slower_machine() {
+        let beside = |own: f64| {
+            judged(&found("p2p-qos1-nodes", &[(Subject::Carillon, &[own]), (Subject::Released, &[600.0])]))
+        };
+        assert_eq!(
+            beside(2_510.0),
+            [Judged { aim: "4.17× released".into(), met: Some(true), without: Vec::new() }]
+        );
+        assert_eq!(beside(2_490.0)[0].met, Some(false));
     }
 
     #[test]
     fn less_is_better_for_times() {
-        let found = found("push-latency", &[(Subject::Carillon, &[2_000.0])]);
-        assert_eq!(judged(&found)[0].met, Some(false));
-        assert_eq!(found.advantage(&found.row.measures[0], Some(4_000.0)), Some(2.0));
+        let beside =
+            |own: f64| met("push-latency", &[(Subject::Carillon, &[own]), (Subject::Released, &[7_400.0])]);
+        assert_eq!((beside(3_990.0), beside(4_010.0)), (vec![Some(true)], vec![Some(false)]));
+        let peers: [(Subject, &[f64]); 3] =
+            [(Subject::Carillon, &[130.0]), (Subject::Mosquitto, &[112.0]), (Subject::Rumqttd, &[190.0])];
+        assert_eq!(met("p2p-latency", &peers), [Some(false)]);
+    }
+
+    #[test]
+    fn one_broker_may_be_ahead_where_the_aim_says_so() {
+        let beside = |own: f64| {
+            let all: [(Subject, &[f64]); 4] = [
+                (Subject::Carillon, &[own]),
+                (Subject::Mosquitto, &[39e3]),
+                (Subject::Flashmq, &[100e3]),
+                (Subject::Rumqttd, &[70e3]),
+            ];
+            met("p2p-qos1", &all)[1]
+        };
+        assert_eq!((beside(71e3), beside(69e3)), (Some(true), Some(false)));
     }
 }

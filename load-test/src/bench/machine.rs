@@ -9,6 +9,7 @@ use std::{
 };
 
 use anyhow::{Context as _, Result};
+use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 
 use crate::report::Spread;
 
@@ -24,7 +25,7 @@ pub(super) fn conditions() -> String {
         line.split_once(':').map(|(_, value)| value.trim().to_owned()).unwrap_or_default()
     };
     let model = field(&read("/proc/cpuinfo"), "model name");
-    let cores = std::thread::available_parallelism().map_or(0, usize::from);
+    let cores = cores();
     let memory = field(&read("/proc/meminfo"), "MemTotal");
     let memory = memory.trim_end_matches(" kB").parse().unwrap_or(0u64) >> 20;
     let load = read("/proc/loadavg").split(' ').next().unwrap_or_default().to_owned();
@@ -46,12 +47,30 @@ fn commit() -> String {
     if changed { format!("commit {commit} with changes") } else { format!("commit {commit}") }
 }
 
-/// The first line that a mosquitto tells of itself.
-pub(super) fn mosquitto_version(program: &Path) -> Result<String> {
-    let answer = Command::new(program).arg("-h").output().with_context(|| {
-        format!("run {}; `scripts/setup.sh --bench` installs mosquitto", program.display())
-    })?;
-    Ok(String::from_utf8_lossy(&answer.stdout).lines().next().unwrap_or("mosquitto").trim().to_owned())
+/// The cores that this process may use.
+pub(super) fn cores() -> usize {
+    std::thread::available_parallelism().map_or(0, usize::from)
+}
+
+/// While it lives, this thread and the processes that it starts run on some of the cores only.
+#[derive(Debug)]
+pub(super) struct Confined(CpuSet);
+
+impl Confined {
+    pub(super) fn to(cores: usize) -> Result<Self> {
+        let all = sched_getaffinity(None).context("ask which cores may be used")?;
+        let mut some = CpuSet::new();
+        (0..CpuSet::MAX_CPU).filter(|core| all.is_set(*core)).take(cores).for_each(|core| some.set(core));
+        sched_setaffinity(None, &some).with_context(|| format!("keep to {cores} cores"))?;
+        Ok(Self(all))
+    }
+}
+
+impl Drop for Confined {
+    fn drop(&mut self) {
+        // It was allowed a moment ago.
+        let _ = sched_setaffinity(None, &self.0);
+    }
 }
 
 /// The usual time of an fsync in this directory, where the servers' logs will lie.
@@ -67,4 +86,22 @@ pub(super) fn fsync_time(dir: &Path) -> Result<Duration> {
     }
     fs::remove_file(path)?;
     Ok(Duration::from_secs_f64(Spread::of(seconds).map_or(0.0, |spread| spread.median)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_is_started_while_confined_has_fewer_cores_and_later_all_again() {
+        let count = || {
+            let mut nproc = Command::new("nproc");
+            nproc.env_remove("OMP_NUM_THREADS").output().expect("nproc runs").stdout
+        };
+        let all = count();
+        let confined = Confined::to(1).expect("there is a core");
+        assert_eq!(count(), b"1\n");
+        drop(confined);
+        assert_eq!(count(), all);
+    }
 }

@@ -3,10 +3,13 @@
 //! Every measurement has a server of its own, started for it and stopped after it.
 //! Those that are compared take turns, so that what else the machine does falls on all of them.
 
+mod capacity;
+mod contestants;
 mod document;
 mod found;
 mod http;
 mod machine;
+mod peers;
 mod ports;
 mod process;
 mod rows;
@@ -14,7 +17,6 @@ mod run;
 mod servers;
 
 use std::{
-    collections::BTreeMap,
     fmt::Display,
     fs,
     io::{self, Write as _},
@@ -26,26 +28,24 @@ use anyhow::{Context as _, Result, bail, ensure};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use self::{
-    found::{Found, Subject},
+    contestants::{Absence, ContestantArgs, Lineup, Subject},
+    found::Found,
     rows::{ROWS, Row},
     servers::CLUSTER_SCRIPT,
 };
-use crate::{outcome::Outcome, report};
+use crate::{args::positive, outcome::Outcome, report};
 
 /// Medians are taken of so many.
 const ROUNDS: u32 = 3;
+/// How long a measurement sends, and with `--quick`.
+const SECONDS: f64 = 10.0;
+const QUICK_SECONDS: f64 = 3.0;
 
 /// What `carillon-load bench` is told.
 #[derive(clap::Args, Debug)]
 pub(crate) struct BenchArgs {
-    /// The carillon binary
-    #[arg(long, value_name = "BIN")]
-    carillon: PathBuf,
-    /// The mosquitto binary; without it Carillon is measured alone
-    #[arg(long, value_name = "BIN")]
-    mosquitto: Option<PathBuf>,
     /// A Markdown file to write the results into, between its marks; without it they are printed
-    #[arg(long, value_name = "FILE", conflicts_with = "only")]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["only", "with"])]
     docs: Option<PathBuf>,
     /// Only these rows
     #[arg(long, value_name = "NAME[,...]", value_delimiter = ',')]
@@ -53,14 +53,33 @@ pub(crate) struct BenchArgs {
     /// One round instead of three, and 3 seconds each
     #[arg(long)]
     quick: bool,
+    /// How often everybody is measured in a row [default: 3]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=100))]
+    rounds: Option<u32>,
+    /// The same for rows without an aim, among which are the slow ones [default: as --rounds]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=100))]
+    other_rounds: Option<u32>,
+    /// How long a measurement sends [default: 10]
+    #[arg(long, value_name = "S", value_parser = positive)]
+    seconds: Option<f64>,
     /// Where results are kept, a report is written, and servers have their data while they run
     #[arg(long, value_name = "DIR", default_value = "target/bench")]
     out: PathBuf,
+    #[command(flatten)]
+    contestants: ContestantArgs,
 }
 
 impl BenchArgs {
     fn rounds(&self) -> u32 {
-        if self.quick { 1 } else { ROUNDS }
+        self.rounds.unwrap_or(if self.quick { 1 } else { ROUNDS })
+    }
+
+    fn other_rounds(&self) -> u32 {
+        self.other_rounds.unwrap_or(self.rounds())
+    }
+
+    fn seconds(&self) -> f64 {
+        self.seconds.unwrap_or(if self.quick { QUICK_SECONDS } else { SECONDS })
     }
 
     /// For one server after the other.
@@ -70,9 +89,12 @@ impl BenchArgs {
 }
 
 /// Measures, and writes down what was found, also where some of it failed.
-pub(crate) fn run(args: BenchArgs) -> Result<()> {
+pub(crate) fn run(args: &BenchArgs) -> Result<()> {
     let rows = chosen(&args.only)?;
-    ensure!(args.carillon.is_file(), "there is no {}: `make build` makes it", args.carillon.display());
+    let lineup = Lineup::new(&args.contestants, machine::cores())?;
+    if let Some(path) = &args.docs {
+        document::check(path)?;
+    }
     ensure!(
         Path::new(CLUSTER_SCRIPT).is_file(),
         "there is no {CLUSTER_SCRIPT}: run it in a checkout of Carillon"
@@ -84,10 +106,10 @@ pub(crate) fn run(args: BenchArgs) -> Result<()> {
     servers::clear(&args.server_dir());
 
     let fsync = machine::fsync_time(&args.out)?;
-    let conditions = conditions(&args, fsync)?;
+    let conditions = conditions(args, &lineup, fsync);
     let (mut all, mut failed) = (Vec::new(), 0);
     for row in rows {
-        let (found, failures) = measure(&args, row)?;
+        let (found, failures) = measure(args, &lineup, row)?;
         all.push(found);
         failed += failures;
     }
@@ -95,11 +117,12 @@ pub(crate) fn run(args: BenchArgs) -> Result<()> {
     let outcomes: Vec<Outcome> = all.iter().flat_map(Found::all).cloned().collect();
     let (plots, results) = (args.out.join("report.html"), args.out.join("results.md"));
     report::write(&outcomes, &plots)?;
-    let summary = document::summary(&all, &conditions, fsync);
-    let whole = format!("{summary}{}", document::details(&all));
+    let summary = document::summary(&all, &conditions);
+    let capacity = capacity::tables(&all, machine::cores());
+    let whole = format!("{summary}{capacity}{}", document::details(&all));
     fs::write(&results, &whole).with_context(|| format!("write {}", results.display()))?;
     if let Some(path) = &args.docs {
-        document::write(path, &summary)?;
+        document::write(path, &summary, &capacity)?;
         say(format!("\nwritten to {}", path.display()))?;
     } else {
         say(format!("\n{whole}"))?;
@@ -123,48 +146,42 @@ fn raise_limits() -> Result<()> {
     setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).context("raise the limit of open files")
 }
 
-fn conditions(args: &BenchArgs, fsync: Duration) -> Result<String> {
-    let (machine, rounds) = (machine::conditions(), args.rounds());
-    let fsync = report::duration(fsync.as_nanos() as f64);
-    let peer = match &args.mosquitto {
-        Some(program) => machine::mosquitto_version(program)?,
-        None => "no other broker".to_owned(),
-    };
-    Ok(format!("{machine}\nRounds: {rounds}. An fsync of 4 KiB: {fsync}. Beside Carillon: {peer}."))
+fn conditions(args: &BenchArgs, lineup: &Lineup, fsync: Duration) -> String {
+    let (rounds, others, seconds) = (args.rounds(), args.other_rounds(), args.seconds());
+    let others = if others == rounds { String::new() } else { format!(" ({others} in rows without an aim)") };
+    format!(
+        "{}\nRounds: {rounds}{others}, of {seconds} s. An fsync of 4 KiB: {}. Beside Carillon: {}.",
+        machine::conditions(),
+        report::duration(fsync.as_nanos() as f64),
+        lineup.versions()
+    )
 }
 
 /// All rounds of a row, and how many of its measurements failed: these are told and left out.
-fn measure(args: &BenchArgs, row: &'static Row) -> Result<(Found, u32)> {
+fn measure(args: &BenchArgs, lineup: &Lineup, row: &'static Row) -> Result<(Found, u32)> {
     say(row.about)?;
-    let (mut outcomes, mut failed) = (BTreeMap::<_, Vec<_>>::new(), 0);
-    for round in 1..=args.rounds() {
-        for subject in subjects(args, row) {
-            let outcome = run::run(args, row, subject, round);
+    let (subjects, absent) = lineup.of(row.others(), capacity::cores_to_try(row));
+    let (mut found, mut failed) = (Found::new(row, absent), 0);
+    let rounds = if row.has_aims() { args.rounds() } else { args.other_rounds() };
+    for number in 1..=rounds * row.repeats {
+        // NATS needs minutes for what is outstanding, and no aim depends on it.
+        for &subject in subjects.iter().filter(|subject| number == 1 || **subject != Subject::Nats) {
+            let outcome = run::run(args, lineup, row, subject, number);
             ensure!(!process::is_interrupted(), "interrupted: all servers are stopped, nothing is written");
             match outcome {
                 Ok(outcome) => {
                     say(line(row, &outcome))?;
-                    outcomes.entry(subject).or_default().push(outcome);
+                    found.outcomes.entry(subject).or_default().push(outcome);
                 }
                 Err(error) => {
-                    say(format!("  {subject:?} failed: {error:#}"))?;
+                    say(format!("  {subject} failed: {error:#}"))?;
+                    found.absent.insert(subject, Absence::Failed);
                     failed += 1;
                 }
             }
         }
     }
-    Ok((Found { row, outcomes }, failed))
-}
-
-fn subjects(args: &BenchArgs, row: &Row) -> Vec<Subject> {
-    let mut subjects = vec![Subject::Carillon];
-    if row.mosquitto && args.mosquitto.is_some() {
-        subjects.push(Subject::Mosquitto);
-    }
-    if row.limit.is_some() {
-        subjects.push(Subject::Limit);
-    }
-    subjects
+    Ok((found, failed))
 }
 
 /// What one measurement found of what the row is about.

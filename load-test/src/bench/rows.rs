@@ -1,7 +1,9 @@
 //! What `bench` measures, against what, and the aims: all of it data.
 
+use super::contestants::Subject;
 use crate::figures::{
     CPU_PER_CONNECTIONS, CPU_PER_PUSHES, DELIVERIES_PER_CPU_SECOND, PUSHES, RESIDENT_PER_CONNECTION,
+    UNTIL_NEXT_PUSH,
 };
 
 /// Pushes for each fsync of the leader's log: `bench` adds it to what a push scenario finds.
@@ -16,16 +18,30 @@ pub(super) struct Row {
     /// As after `carillon-load`.
     pub(super) scenario: &'static str,
     pub(super) carillon: Carillon,
-    pub(super) mosquitto: bool,
+    /// Other brokers that can do the same. The released Carillon is in every row.
+    pub(super) peers: &'static [Subject],
     /// The same through the relay that only copies bytes, as after `carillon-load`.
     pub(super) limit: Option<&'static str>,
     pub(super) measures: &'static [Measure],
+    /// Measurements in a round: more where one gives a single sample.
+    pub(super) repeats: u32,
+}
+
+impl Row {
+    /// Who is measured beside Carillon and its release.
+    pub(super) fn others(&self) -> impl Iterator<Item = Subject> {
+        self.peers.iter().copied().chain(self.limit.map(|_| Subject::Limit))
+    }
+
+    pub(super) fn has_aims(&self) -> bool {
+        self.measures.iter().any(|measure| !measure.aims.is_empty())
+    }
 }
 
 /// What of Carillon runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Carillon {
-    /// `carillon dev`: one process, as mosquitto is.
+    /// `carillon dev`: one process, as other brokers are.
     One,
     /// `scripts/cluster.sh up` with so many control nodes, which serve terminals too. The harness gets tokens for its
     /// clients there.
@@ -53,13 +69,15 @@ pub(super) enum Better {
 pub(super) enum Aim {
     /// So much.
     Value(f64),
-    /// So many times better than mosquitto in the same run. The factors are set to match or beat the fastest other
-    /// broker; as multiples of mosquitto they carry over to other machines.
-    Mosquitto(f64),
-    /// Within so many times of the relay.
+    /// As much better than the released Carillon in the same run as `aim` is than `from`, which that one reached on the
+    /// machine where the aim was set.
+    Released { aim: f64, from: f64 },
+    /// So many times as good as the best other broker in the same run.
+    BestPeer(f64),
+    /// As good as the second best.
+    AllPeersButOne,
+    /// This share of what the relay does.
     Limit(f64),
-    /// So many times the time of an fsync, and a millisecond.
-    Fsyncs(f64),
     /// So many times another figure of this row.
     Figure(f64, &'static str),
 }
@@ -70,11 +88,12 @@ const ROW: Row = Row {
     about: "",
     scenario: "",
     carillon: Carillon::One,
-    mosquitto: true,
+    peers: &[Subject::Mosquitto, Subject::Flashmq, Subject::Rumqttd],
     limit: None,
     measures: &[PER_CPU_SECOND],
+    repeats: 1,
 };
-const ALONE: Row = Row { mosquitto: false, ..ROW };
+const ALONE: Row = Row { peers: &[], ..ROW };
 const MORE: Measure = Measure { figure: "", better: Better::More, aims: &[] };
 const LESS: Measure = Measure { better: Better::Less, ..MORE };
 const PER_CPU_SECOND: Measure = Measure { figure: DELIVERIES_PER_CPU_SECOND, ..MORE };
@@ -90,7 +109,7 @@ pub(super) const ROWS: &[Row] = &[
         about: "fan-out 1 → 1000, QoS 0, at most 32 outstanding",
         scenario: "fanout --subscribers 1000",
         limit: Some("limit --subscribers 1000 --coalesce 8"),
-        measures: &[Measure { aims: &[Aim::Mosquitto(14.2), Aim::Limit(1.3)], ..PER_CPU_SECOND }],
+        measures: &[Measure { aims: &[Aim::BestPeer(2.2), Aim::Limit(0.77)], ..PER_CPU_SECOND }],
         ..ROW
     },
     Row {
@@ -98,7 +117,14 @@ pub(super) const ROWS: &[Row] = &[
         about: "fan-out 1 → 1000, QoS 0, at most 256 outstanding, late readers",
         scenario: "fanout --subscribers 1000 --outstanding 256 --read-delay-us 2000",
         limit: Some("limit --subscribers 1000 --outstanding 256 --read-delay-us 2000 --coalesce 64"),
-        measures: &[Measure { aims: &[Aim::Mosquitto(34.7), Aim::Limit(1.3)], ..PER_CPU_SECOND }],
+        measures: &[Measure { aims: &[Aim::BestPeer(2.2), Aim::Limit(0.75)], ..PER_CPU_SECOND }],
+        ..ROW
+    },
+    Row {
+        name: "fanout-qos1-one",
+        about: "fan-out 1 → 1000, QoS 1, one node",
+        scenario: "fanout --subscribers 1000 --qos 1",
+        measures: &[Measure { aims: &[Aim::BestPeer(1.3)], ..PER_CPU_SECOND }],
         ..ROW
     },
     Row {
@@ -106,21 +132,23 @@ pub(super) const ROWS: &[Row] = &[
         about: "fan-out 1 → 1000, QoS 1, three nodes",
         scenario: "fanout --subscribers 1000 --qos 1",
         carillon: Carillon::Nodes(3),
-        measures: &[Measure { aims: &[Aim::Mosquitto(6.0)], ..PER_CPU_SECOND }],
-        ..ROW
+        ..ALONE
     },
     Row {
         name: "p2p",
         about: "500 pairs, QoS 0",
         scenario: "p2p --pairs 500",
-        measures: &[Measure { aims: &[Aim::Mosquitto(2.45)], ..PER_CPU_SECOND }],
+        measures: &[Measure { aims: &[Aim::BestPeer(2.0)], ..PER_CPU_SECOND }],
         ..ROW
     },
     Row {
         name: "p2p-qos1",
         about: "500 pairs, QoS 1, one node",
         scenario: "p2p --pairs 500 --qos 1",
-        measures: &[Measure { aims: &[Aim::Value(12e3)], ..PER_CPU_SECOND }],
+        measures: &[Measure {
+            aims: &[Aim::Released { aim: 70e3, from: 20.9e3 }, Aim::AllPeersButOne],
+            ..PER_CPU_SECOND
+        }],
         ..ROW
     },
     Row {
@@ -128,15 +156,15 @@ pub(super) const ROWS: &[Row] = &[
         about: "500 pairs, QoS 1, three nodes",
         scenario: "p2p --pairs 500 --qos 1",
         carillon: Carillon::Nodes(3),
-        mosquitto: false,
-        measures: &[Measure { aims: &[Aim::Value(6e3)], ..PER_CPU_SECOND }],
+        peers: &[Subject::Nats],
+        measures: &[Measure { aims: &[Aim::Released { aim: 25e3, from: 6e3 }], ..PER_CPU_SECOND }],
         ..ROW
     },
     Row {
         name: "fanin",
         about: "fan-in 100 → 1, QoS 0",
         scenario: "fanin --publishers 100",
-        measures: &[Measure { aims: &[Aim::Mosquitto(9.6)], ..PER_CPU_SECOND }],
+        measures: &[Measure { aims: &[Aim::BestPeer(1.5)], ..PER_CPU_SECOND }],
         ..ROW
     },
     Row {
@@ -144,8 +172,8 @@ pub(super) const ROWS: &[Row] = &[
         about: "500 pairs, 1,000 messages/s, QoS 0",
         scenario: "p2p --pairs 500 --rate 1000",
         measures: &[
-            Measure { aims: &[Aim::Mosquitto(1.02)], ..P50 },
-            Measure { aims: &[Aim::Mosquitto(1.0)], ..P99 },
+            Measure { aims: &[Aim::BestPeer(1.0)], ..P50 },
+            Measure { aims: &[Aim::BestPeer(1.0)], ..P99 },
         ],
         ..ROW
     },
@@ -154,8 +182,8 @@ pub(super) const ROWS: &[Row] = &[
         about: "fan-out 1 → 1000, 5 messages/s, QoS 0",
         scenario: "fanout --subscribers 1000 --rate 5",
         measures: &[
-            Measure { aims: &[Aim::Mosquitto(1.0)], ..P50 },
-            Measure { aims: &[Aim::Mosquitto(1.0)], ..P99 },
+            Measure { aims: &[Aim::BestPeer(1.0)], ..P50 },
+            Measure { aims: &[Aim::BestPeer(1.0)], ..P99 },
         ],
         ..ROW
     },
@@ -164,41 +192,55 @@ pub(super) const ROWS: &[Row] = &[
         about: "from call to terminal, 20 pushes/s, three nodes",
         scenario: "push --clients 100 --to each --call unary --rate 20",
         carillon: Carillon::Nodes(3),
-        mosquitto: false,
         measures: &[
-            Measure { aims: &[Aim::Fsyncs(3.0)], ..P50 },
+            Measure { aims: &[Aim::Released { aim: 2_000.0, from: 3_700.0 }], ..P50 },
             Measure { aims: &[Aim::Figure(4.0, "delivery p50")], ..P99 },
         ],
-        ..ROW
+        ..ALONE
     },
     Row {
         name: "push",
         about: "256 bytes to one offline terminal each, 100 per call, three nodes",
         scenario: "push --clients 10000 --to offline --call batch --batch 100 --in-flight 16 --payload 256",
         carillon: Carillon::Nodes(3),
-        mosquitto: false,
         measures: &[
-            Measure { aims: &[Aim::Value(20e3)], ..ACCEPTED },
+            Measure { aims: &[Aim::Released { aim: 60e3, from: 16.2e3 }], ..ACCEPTED },
             Measure { figure: PUSHES_PER_FSYNC, aims: &[Aim::Value(50.0)], ..MORE },
-            PER_PUSH,
+            Measure { aims: &[Aim::Released { aim: 30.0, from: 105.0 }], ..PER_PUSH },
         ],
-        ..ROW
+        ..ALONE
     },
     Row {
         name: "push-unary",
         about: "256 bytes to one offline terminal each, one per call, three nodes",
         scenario: "push --clients 10000 --to offline --call unary --in-flight 64 --payload 256",
         carillon: Carillon::Nodes(3),
-        mosquitto: false,
-        measures: &[ACCEPTED, Measure { figure: PUSHES_PER_FSYNC, ..MORE }, PER_PUSH],
-        ..ROW
+        measures: &[
+            Measure { aims: &[Aim::Released { aim: 12e3, from: 3.4e3 }], ..ACCEPTED },
+            Measure { figure: PUSHES_PER_FSYNC, ..MORE },
+            PER_PUSH,
+        ],
+        ..ALONE
+    },
+    Row {
+        name: "failover",
+        about: "SIGKILL of the leader, 100 pushes/s, three nodes and an edge",
+        scenario: "kill-leader --clients 100 --seconds 3",
+        carillon: Carillon::Edges(1),
+        measures: &[Measure {
+            figure: UNTIL_NEXT_PUSH,
+            aims: &[Aim::Released { aim: 0.3, from: 0.737 }],
+            ..LESS
+        }],
+        repeats: 4,
+        ..ALONE
     },
     Row {
         name: "idle",
         about: "idle, with a token and one subscription",
         scenario: "conn --clients 10000 --hold 5 --subscribe",
         carillon: Carillon::Nodes(1),
-        measures: &[Measure { aims: &[Aim::Value(1.5)], ..RESIDENT }],
+        measures: &[Measure { aims: &[Aim::Released { aim: 1.2, from: 1.88 }], ..RESIDENT }],
         ..ROW
     },
     Row {
@@ -206,16 +248,15 @@ pub(super) const ROWS: &[Row] = &[
         about: "idle, with a token and one subscription, TLS",
         scenario: "conn --clients 10000 --hold 5 --subscribe --transport tls",
         carillon: Carillon::Nodes(1),
-        mosquitto: false,
         measures: &[Measure { aims: &[Aim::Value(12.0)], ..RESIDENT }],
-        ..ROW
+        ..ALONE
     },
     // At a rate below 20,000 a second, from which on Carillon refuses connections.
     Row {
         name: "churn",
         about: "CONNECT, CONNACK, DISCONNECT, anonymous",
         scenario: "churn --at-once 50 --connect-rate 10000",
-        measures: &[Measure { figure: CPU_PER_CONNECTIONS, aims: &[Aim::Mosquitto(1.0)], ..LESS }],
+        measures: &[Measure { figure: CPU_PER_CONNECTIONS, aims: &[Aim::BestPeer(1.0)], ..LESS }],
         ..ROW
     },
     Row {
@@ -223,9 +264,24 @@ pub(super) const ROWS: &[Row] = &[
         about: "CONNECT, CONNACK, DISCONNECT, with a token",
         scenario: "churn --at-once 50 --connect-rate 10000",
         carillon: Carillon::Nodes(1),
-        mosquitto: false,
         measures: &[Measure { figure: CPU_PER_CONNECTIONS, ..LESS }],
-        ..ROW
+        ..ALONE
+    },
+    // With an edge apart, so that the leader's CPU time is that of the control role.
+    Row {
+        name: "churn-edge",
+        about: "CONNECT, CONNACK, DISCONNECT, with a token, three nodes and an edge",
+        scenario: "churn --at-once 200 --connect-rate 18000",
+        carillon: Carillon::Edges(1),
+        measures: &[Measure { figure: CPU_PER_CONNECTIONS, ..LESS }],
+        ..ALONE
+    },
+    Row {
+        name: "push-online",
+        about: "256 bytes to one connected terminal each, 100 per call, three nodes and an edge",
+        scenario: "push --clients 5000 --to each --call batch --batch 100 --in-flight 16 --payload 256",
+        carillon: Carillon::Edges(1),
+        ..ALONE
     },
     // What a delivery costs as there are more subscribers.
     Row { name: "fanout-1", about: "fan-out 1 → 1", scenario: "fanout --subscribers 1", ..ALONE },
@@ -300,6 +356,19 @@ mod tests {
             let words = ["carillon-load"].into_iter().chain(scenario.split_whitespace());
             if let Err(error) = Cli::try_parse_from(words) {
                 panic!("{scenario}: {error}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_row_has_whom_its_aims_compare_with() {
+        for row in ROWS {
+            for aim in row.measures.iter().flat_map(|measure| measure.aims) {
+                match aim {
+                    Aim::BestPeer(_) | Aim::AllPeersButOne => assert!(row.peers.len() > 1, "{}", row.name),
+                    Aim::Limit(_) => assert!(row.limit.is_some(), "{}", row.name),
+                    Aim::Value(_) | Aim::Released { .. } | Aim::Figure(..) => {}
+                }
             }
         }
     }

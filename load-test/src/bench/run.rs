@@ -11,11 +11,13 @@ use std::{
 use anyhow::{Context as _, Result, ensure};
 
 use super::{
-    BenchArgs, document,
-    found::Subject,
-    http, process,
+    BenchArgs, capacity,
+    contestants::{Lineup, Subject},
+    document, http,
+    machine::Confined,
+    peers, process,
     rows::{Carillon, PUSHES_PER_FSYNC, Row},
-    servers::{Server, end_of_log},
+    servers::{Node, Server, end_of_log},
 };
 use crate::{
     outcome::{Figure, Outcome},
@@ -25,31 +27,44 @@ use crate::{
 /// The longest takes a few minutes: it registers a million terminals.
 const LIMIT: Duration = Duration::from_secs(600);
 
-/// Of [`BenchArgs::quick`].
-const QUICK: [&str; 2] = ["--seconds", "3"];
-
 /// Runs the scenario of a row once. The result is kept, too.
-pub(super) fn run(args: &BenchArgs, row: &Row, subject: Subject, round: u32) -> Result<Outcome> {
-    let server = start(args, row, subject)?;
+pub(super) fn run(
+    args: &BenchArgs,
+    lineup: &Lineup,
+    row: &Row,
+    subject: Subject,
+    number: u32,
+) -> Result<Outcome> {
+    let _confined = if let Subject::OnCores(cores) = subject { Some(Confined::to(cores)?) } else { None };
+    let server = start(lineup, row, subject, &args.server_dir())?;
     let scenario = if subject == Subject::Limit { row.limit.unwrap_or(row.scenario) } else { row.scenario };
     let mut arguments: Vec<&str> = scenario.split_whitespace().collect();
+    let seconds = args.seconds().to_string();
+    if !arguments.contains(&"--seconds") {
+        arguments.extend(["--seconds", &seconds]);
+    }
     if let Some(server) = &server {
         arguments.extend(server.arguments.iter().map(String::as_str));
     }
-    if args.quick {
-        arguments.extend(QUICK);
-    }
-    let name = name(row, subject);
+    let name = name(lineup, row, subject);
     arguments.extend(["--name", &name, "--json"]);
-    let kind = format!("{subject:?}").to_lowercase();
-    let path = args.out.join(format!("{}-{kind}-{round}.json", row.name));
+    let path = args.out.join(format!("{}-{}-{number}.json", row.name, subject.in_file_names()));
 
-    let log = server.as_ref().filter(|_| row.measures.iter().any(|one| one.figure == PUSHES_PER_FSYNC));
-    let before = log.map(Logs::read).transpose()?;
+    let work = capacity::work_of(row);
+    let counts_fsyncs = row.measures.iter().any(|one| one.figure == PUSHES_PER_FSYNC);
+    let asked = server.as_ref().filter(|_| counts_fsyncs || work.is_some());
+    let nodes = asked.map_or(&[][..], |server| &server.nodes);
+    let before = Logs::read(nodes)?;
     let mut outcome = load(&arguments, &path)?;
-    if let Some((server, before)) = log.zip(before) {
-        let value = Logs::read(server)?.commands_per_write_since(&before);
+    let after = Logs::read(nodes)?;
+    if counts_fsyncs {
+        let value = after.commands_per_write_since(&before);
         outcome.figures.push(Figure { name: PUSHES_PER_FSYNC.to_owned(), value, unit: String::new() });
+    }
+    match (work, after.leader().filter(|leader| before.leader() == Some(*leader))) {
+        (Some(work), Some(leader)) => work.add_costs(&mut outcome, leader),
+        (Some(_), None) => outcome.warnings.push("the leader changed: its CPU time is not known".to_owned()),
+        (None, _) => {}
     }
     if subject == Subject::Limit {
         put_beside_brokers(&mut outcome);
@@ -69,29 +84,34 @@ fn put_beside_brokers(outcome: &mut Outcome) {
 }
 
 /// What results call it.
-fn name(row: &Row, subject: Subject) -> String {
-    match (subject, row.carillon) {
-        (Subject::Carillon, Carillon::One | Carillon::Nodes(1)) => "Carillon".into(),
-        (Subject::Carillon, Carillon::Nodes(nodes)) => format!("Carillon, {nodes} nodes"),
-        (Subject::Carillon, Carillon::Edges(edges)) => format!("Carillon, edges: {edges}"),
-        (Subject::Mosquitto, _) => "mosquitto".into(),
-        (Subject::Limit, _) => "limit".into(),
+fn name(lineup: &Lineup, row: &Row, subject: Subject) -> String {
+    let name = lineup.name(subject);
+    match row.carillon {
+        _ if !subject.is_carillon() => name,
+        Carillon::One | Carillon::Nodes(1) => name,
+        Carillon::Nodes(nodes) => format!("{name}, {nodes} nodes"),
+        Carillon::Edges(edges) => format!("{name}, edges: {edges}"),
     }
 }
 
 /// The scenario `limit` has a server of its own.
-fn start(args: &BenchArgs, row: &Row, subject: Subject) -> Result<Option<Server>> {
-    let dir = args.server_dir();
-    let server = match (subject, row.carillon) {
-        (Subject::Carillon, Carillon::One) => Server::carillon(&args.carillon, &dir)?,
-        (Subject::Carillon, Carillon::Nodes(nodes)) => Server::cluster(&args.carillon, nodes, 0, &dir)?,
-        (Subject::Carillon, Carillon::Edges(edges)) => Server::cluster(&args.carillon, 3, edges, &dir)?,
-        (Subject::Mosquitto, _) => {
-            Server::mosquitto(args.mosquitto.as_deref().context("--mosquitto was not given")?, &dir)?
-        }
-        (Subject::Limit, _) => return Ok(None),
+fn start(lineup: &Lineup, row: &Row, subject: Subject, dir: &Path) -> Result<Option<Server>> {
+    let program = || lineup.program(subject);
+    let cluster =
+        |control, edges| Server::cluster(program()?, lineup.cluster_script(subject), control, edges, dir);
+    let server = match subject {
+        Subject::Carillon | Subject::OnCores(_) | Subject::Released => match row.carillon {
+            Carillon::One => Server::carillon(program()?, dir),
+            Carillon::Nodes(nodes) => cluster(nodes, 0),
+            Carillon::Edges(edges) => cluster(3, edges),
+        },
+        Subject::Mosquitto => peers::mosquitto(program()?, dir),
+        Subject::Flashmq => peers::flashmq(program()?, dir),
+        Subject::Rumqttd => peers::rumqttd(program()?, dir),
+        Subject::Nats => peers::nats(program()?, lineup.nats_can_fsync(), dir),
+        Subject::Limit => return Ok(None),
     };
-    Ok(Some(server))
+    server.map(Some)
 }
 
 /// Options of the harness by other means: they are for another cluster.
@@ -116,21 +136,30 @@ fn load(arguments: &[&str], path: &Path) -> Result<Outcome> {
 struct Logs(Vec<Log>);
 
 struct Log {
+    pid: u32,
+    leads: bool,
     commands: f64,
     /// Each ends with an fsync.
     writes: f64,
 }
 
 impl Logs {
-    fn read(server: &Server) -> Result<Self> {
-        let log = |address| -> Result<Log> {
-            let page = http::get(address, "/metrics")?;
+    fn read(nodes: &[Node]) -> Result<Self> {
+        let log = |node: &Node| -> Result<Log> {
+            let page = http::get(node.http, "/metrics")?;
             Ok(Log {
+                pid: node.pid,
+                leads: http::metric(&page, "carillon_raft_is_leader") > 0.0,
                 commands: http::metric(&page, "carillon_proposed_commands_total"),
                 writes: http::metric(&page, "carillon_log_write_seconds_count"),
             })
         };
-        server.http.iter().copied().map(log).collect::<Result<_>>().map(Self)
+        nodes.iter().map(log).collect::<Result<_>>().map(Self)
+    }
+
+    /// Its pid.
+    fn leader(&self) -> Option<u32> {
+        self.0.iter().find(|log| log.leads).map(|log| log.pid)
     }
 
     /// Of the node that proposed the most: the leader.
@@ -148,7 +177,9 @@ mod tests {
 
     #[test]
     fn the_leader_is_who_proposed_most_since() {
-        let logs = |all: [(f64, f64); 2]| Logs(all.map(|(commands, writes)| Log { commands, writes }).into());
+        let logs = |all: [(f64, f64); 2]| {
+            Logs(all.map(|(commands, writes)| Log { pid: 1, leads: false, commands, writes }).into())
+        };
         let (before, after) = (logs([(900.0, 90.0), (0.0, 80.0)]), logs([(901.0, 100.0), (500.0, 90.0)]));
         assert_eq!(after.commands_per_write_since(&before), 50.0);
     }

@@ -2,7 +2,7 @@
 
 use std::{
     fs::{self, File},
-    net::{SocketAddr, TcpStream},
+    net::SocketAddr,
     os::unix::process::CommandExt as _,
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
@@ -28,13 +28,13 @@ const LOG_LINES: usize = 15;
 /// A broker that runs. Dropping it stops it and removes its data.
 #[derive(Debug)]
 pub(super) struct Server {
-    /// None: a cluster.
-    process: Option<Child>,
+    /// None where a script started them.
+    processes: Vec<Child>,
     dir: PathBuf,
     /// How the harness is told of it.
     pub(super) arguments: Vec<String>,
-    /// Where its nodes tell their metrics.
-    pub(super) http: Vec<SocketAddr>,
+    /// Of a cluster of Carillon.
+    pub(super) nodes: Vec<Node>,
 }
 
 /// What is read of `cluster.json`.
@@ -43,9 +43,18 @@ struct Cluster {
     nodes: Vec<Node>,
 }
 
-#[derive(Deserialize)]
-struct Node {
-    http: SocketAddr,
+#[derive(Debug, Deserialize)]
+pub(super) struct Node {
+    pub(super) pid: u32,
+    /// Where it tells its metrics.
+    pub(super) http: SocketAddr,
+}
+
+/// A process of a broker that is yet to be started.
+#[derive(Debug)]
+pub(super) struct Launch {
+    pub(super) command: Command,
+    pub(super) mqtt: SocketAddr,
 }
 
 impl Server {
@@ -57,40 +66,25 @@ impl Server {
         for (option, address) in [("--mqtt", mqtt), ("--api", api), ("--http", health), ("--link", link)] {
             command.args([option, &address.to_string()]);
         }
-        Self::start(command, dir, mqtt, || http::get(health, "/readyz").is_ok())
-    }
-
-    /// mosquitto, in `dir`. It keeps nothing on disk, drops nothing, and waits with nothing.
-    pub(super) fn mosquitto(program: &Path, dir: &Path) -> Result<Self> {
-        let [mqtt] = ports::free()?;
-        let config = format!(
-            "listener {} {}\n\
-             allow_anonymous true\n\
-             persistence false\n\
-             max_queued_messages 0\n\
-             max_inflight_messages 0\n\
-             set_tcp_nodelay true\n\
-             log_type error\n",
-            mqtt.port(),
-            mqtt.ip()
-        );
-        make(dir)?;
-        let path = dir.join("mosquitto.conf");
-        fs::write(&path, config).with_context(|| format!("write {}", path.display()))?;
-        let mut command = Command::new(program);
-        command.arg("-c").arg(path);
-        Self::start(command, dir, mqtt, || TcpStream::connect(mqtt).is_ok())
+        Self::start(vec![Launch { command, mqtt }], dir, |_| http::get(health, "/readyz").is_ok())
     }
 
     /// A cluster of so many control nodes, and edges that are no control nodes, in `dir`.
-    pub(super) fn cluster(program: &Path, control: u32, edges: u32, dir: &Path) -> Result<Self> {
+    pub(super) fn cluster(
+        program: &Path,
+        script: &Path,
+        control: u32,
+        edges: u32,
+        dir: &Path,
+    ) -> Result<Self> {
         make(dir)?;
         let arguments = vec!["--cluster".to_owned(), dir.display().to_string()];
-        let mut server = Self { process: None, dir: dir.to_owned(), arguments, http: Vec::new() };
-        let mut script = Command::new(CLUSTER_SCRIPT);
+        let mut server = Self { processes: Vec::new(), dir: dir.to_owned(), arguments, nodes: Vec::new() };
+        let mut script = Command::new(script);
         script.args(["up", "--anonymous", "--control", &control.to_string(), "--edges", &edges.to_string()]);
         script.arg("--dir").arg(dir);
-        script.env("CARILLON", program);
+        // The token of another cluster would be taken for that of this one.
+        script.env("CARILLON", program).env_remove("CARILLON_TOKEN");
         let mut script = spawn(script, dir)?;
         let status = process::wait(&mut script, CLUSTER_START_LIMIT).context("start a cluster")?;
         if !status.success() {
@@ -98,29 +92,36 @@ impl Server {
         }
         let text = fs::read_to_string(dir.join("cluster.json")).context("read what the cluster is")?;
         let cluster: Cluster = serde_json::from_str(&text).context("understand cluster.json")?;
-        server.http = cluster.nodes.into_iter().map(|node| node.http).collect();
+        server.nodes = cluster.nodes;
         Ok(server)
     }
 
-    fn start(command: Command, dir: &Path, mqtt: SocketAddr, is_ready: impl Fn() -> bool) -> Result<Self> {
+    /// Starts all, and waits until each `is_ready` at its address.
+    pub(super) fn start(
+        launches: Vec<Launch>,
+        dir: &Path,
+        is_ready: impl Fn(SocketAddr) -> bool,
+    ) -> Result<Self> {
         make(dir)?;
-        let name = command.get_program().display().to_string();
-        let mut child = spawn(command, dir)?;
-        let arguments = ["--target", &mqtt.to_string(), "--server-pid", &child.id().to_string()]
-            .map(str::to_owned)
-            .into();
-        let ready = process::wait_ready(&mut child, START_LIMIT, is_ready);
-        let server = Self { process: Some(child), dir: dir.to_owned(), arguments, http: Vec::new() };
-        ready.with_context(|| format!("start {name}: {}", end_of_log(&log(dir))))?;
+        let mut server =
+            Self { processes: Vec::new(), dir: dir.to_owned(), arguments: Vec::new(), nodes: Vec::new() };
+        let addresses: Vec<_> = launches.iter().map(|launch| launch.mqtt).collect();
+        for launch in launches {
+            server.processes.push(spawn(launch.command, dir)?);
+        }
+        for (child, mqtt) in server.processes.iter_mut().zip(addresses) {
+            process::wait_ready(child, START_LIMIT, || is_ready(mqtt))
+                .with_context(|| format!("start the server: {}", end_of_log(&log(dir))))?;
+            let told = ["--target", &mqtt.to_string(), "--server-pid", &child.id().to_string()];
+            server.arguments.extend(told.map(str::to_owned));
+        }
         Ok(server)
     }
 }
 
 impl Drop for Server {
     fn drop(&mut self) {
-        if let Some(child) = &mut self.process {
-            process::stop(child);
-        }
+        self.processes.iter_mut().for_each(process::stop);
         clear(&self.dir);
     }
 }
@@ -135,14 +136,18 @@ pub(super) fn clear(dir: &Path) {
     let _ = fs::remove_dir_all(dir);
 }
 
-fn make(dir: &Path) -> Result<()> {
+pub(super) fn make(dir: &Path) -> Result<()> {
     fs::create_dir_all(dir).with_context(|| format!("make the directory {}", dir.display()))
 }
 
 /// In a process group of its own: Ctrl-C reaches this process alone, which then stops the others in order.
 fn spawn(mut command: Command, dir: &Path) -> Result<Child> {
     let path = log(dir);
-    let output = File::create(&path).with_context(|| format!("write {}", path.display()))?;
+    let output = File::options()
+        .create(true)
+        .append(true)
+        .open(&path)
+        .with_context(|| format!("write {}", path.display()))?;
     let errors = output.try_clone()?;
     let name = command.get_program().display().to_string();
     let command = command.stdin(Stdio::null()).stdout(output).stderr(errors).process_group(0);

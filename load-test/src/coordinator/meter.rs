@@ -6,8 +6,9 @@ use anyhow::Result;
 
 use super::{
     machine::Machine,
-    server::{Processes, Usage},
+    server::{Processes, Threads, Usage},
 };
+use crate::outcome::ProcessTime;
 
 /// The kernel counts CPU time in hundredths of a second: shares of less than this say little.
 const TELLING: Duration = Duration::from_secs(1);
@@ -23,10 +24,11 @@ pub(crate) struct Meter {
 }
 
 /// A moment to measure from.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Mark {
     at: Instant,
     server: Usage,
+    server_threads: Vec<Threads>,
     workers: Usage,
     coordinator: Usage,
     machine: Machine,
@@ -63,10 +65,16 @@ impl Meter {
         Mark {
             at: Instant::now(),
             server: self.server.read(),
+            server_threads: self.server.threads(),
             workers: self.workers.read(),
             coordinator: self.coordinator.read(),
             machine: Machine::read(),
         }
+    }
+
+    /// What each of the server's processes took, and in which threads.
+    pub(crate) fn processes_since(&self, mark: &Mark) -> Vec<ProcessTime> {
+        self.server.threads().iter().zip(&mark.server_threads).map(|(now, then)| now.since(then)).collect()
     }
 
     pub(crate) fn since(&mut self, mark: &Mark) -> Cost {

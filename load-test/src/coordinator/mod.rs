@@ -200,6 +200,7 @@ impl Run {
     /// What a part of the run found, with what it took since the mark, and warnings where that cannot be relied on.
     pub(crate) fn measured(&mut self, tally: Tally, mark: &Mark) -> Phase {
         let cost = self.meter.since(mark);
+        self.outcome.processes = self.meter.processes_since(mark);
         self.warn_if(tally.busy > BUSY_MAX, || {
             let busy = tally.busy * 100.0;
             format!("{HARNESS_WAS_BUSY}: a worker of the harness was busy {busy:.0} % of the time")

@@ -71,6 +71,7 @@ impl Run {
             figures: Vec::new(),
             latencies: BTreeMap::new(),
             seconds: Vec::new(),
+            processes: Vec::new(),
             warnings: Vec::new(),
         };
         let (groups, nodes, load) = (plan.groups, site.nodes, common.load.clone());

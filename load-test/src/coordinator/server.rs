@@ -1,9 +1,11 @@
 //! What processes take, kernel time included: read from `/proc`, so they must be on this machine.
 
-use std::fs;
+use std::{collections::BTreeMap, fs};
 
 use anyhow::{Result, ensure};
 use rustix::param::clock_ticks_per_second;
+
+use crate::outcome::ProcessTime;
 
 /// CPU time since they began, and resident memory now, of some processes together.
 #[derive(Clone, Copy, Debug, Default)]
@@ -20,6 +22,36 @@ struct Process {
     pid: u32,
     /// What it had taken when it was last seen: a process that is killed has taken that.
     cpu_s: f64,
+}
+
+/// CPU time of a process and of its threads, since they began.
+#[derive(Clone, Debug)]
+pub(crate) struct Threads {
+    pid: u32,
+    cpu_s: f64,
+    /// Name and seconds.
+    each: BTreeMap<ThreadId, (String, f64)>,
+}
+
+/// When it began, and its number: numbers alone start over, and tell no age.
+type ThreadId = (u64, u32);
+
+impl Threads {
+    fn read(process: &Process) -> Self {
+        let pid = process.pid;
+        let tasks = fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
+        let each = tasks.filter_map(|task| thread(&fs::read_to_string(task.path().join("stat")).ok()?));
+        Self { pid, cpu_s: cpu_s(pid).unwrap_or(process.cpu_s), each: each.collect() }
+    }
+
+    pub(crate) fn since(&self, then: &Self) -> ProcessTime {
+        let mut threads = BTreeMap::<_, Vec<_>>::new();
+        for (id, (name, cpu_s)) in &self.each {
+            let before_s = then.each.get(id).map_or(0.0, |(_, cpu_s)| *cpu_s);
+            threads.entry(name.clone()).or_default().push(cpu_s - before_s);
+        }
+        ProcessTime { pid: self.pid, cpu_s: self.cpu_s - then.cpu_s, threads }
+    }
 }
 
 impl Processes {
@@ -44,11 +76,27 @@ impl Processes {
         }
         sum
     }
+
+    pub(crate) fn threads(&self) -> Vec<Threads> {
+        self.0.iter().map(Threads::read).collect()
+    }
 }
 
 fn cpu_s(pid: u32) -> Option<f64> {
-    let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-    Some(ticks(&stat)? as f64 / clock_ticks_per_second() as f64)
+    seconds(&fs::read_to_string(format!("/proc/{pid}/stat")).ok()?)
+}
+
+/// Its id, name and CPU time.
+fn thread(stat: &str) -> Option<(ThreadId, (String, f64))> {
+    let (id, rest) = stat.split_once(" (")?;
+    let (name, fields) = rest.rsplit_once(')')?;
+    // `starttime` of proc(5).
+    let began = fields.split_whitespace().nth(19)?.parse().ok()?;
+    Some(((began, id.parse().ok()?), (name.to_owned(), seconds(stat)?)))
+}
+
+fn seconds(stat: &str) -> Option<f64> {
+    Some(ticks(stat)? as f64 / clock_ticks_per_second() as f64)
 }
 
 /// User and system time of all threads, `utime` and `stime` of proc(5).
@@ -73,6 +121,19 @@ mod tests {
         let stat = "12 (a) 1 2 (b) S 1 12 12 0 -1 4194560 900 0 3 0 150 25 7 7 20 0 1 0 100 1 1 1";
         assert_eq!(ticks(stat), Some(175));
         assert_eq!(ticks("12 (a) S 1"), None);
+        assert_eq!(thread(stat).map(|(id, (name, _))| (id, name)), Some(((100, 12), "a) 1 2 (b".to_owned())));
+    }
+
+    #[test]
+    fn threads_of_one_name_are_told_by_age_and_one_that_ended_counts_in_the_process_only() {
+        let threads = |cpu_s, each: &[(ThreadId, f64)]| Threads {
+            pid: 1,
+            cpu_s,
+            each: each.iter().map(|(id, cpu_s)| (*id, ("network".to_owned(), *cpu_s))).collect(),
+        };
+        let before = threads(10.0, &[((1, 900), 1.0), ((2, 901), 9.0)]);
+        let taken = threads(14.0, &[((1, 900), 3.0), ((3, 7), 1.0)]).since(&before);
+        assert_eq!((taken.cpu_s, &taken.threads["network"][..]), (4.0, &[2.0, 1.0][..]));
     }
 
     #[test]

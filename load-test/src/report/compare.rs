@@ -123,6 +123,7 @@ pub(super) mod tests {
             figures: vec![Figure { name: "deliveries/s".into(), value: rate, unit: "/s".into() }],
             latencies: [("delivery".to_owned(), latencies)].into(),
             seconds: (1..=10).map(second).collect(),
+            processes: Vec::new(),
             warnings: Vec::new(),
         }
     }

@@ -17,7 +17,7 @@ use crate::{
     args::{Common, count},
     clock::now_ns,
     coordinator::{Node, Plan, Run, tag},
-    figures::{CONNECTIONS_LOST, DUPLICATES, Findings, LOST},
+    figures::{CONNECTIONS_LOST, DUPLICATES, Findings, LOST, UNTIL_NEXT_PUSH},
     outcome::Outcome,
     push_api::Api,
     step::{Connect, GroupName, Hears, Step},
@@ -97,7 +97,7 @@ async fn kill_one(args: &KillArgs, mut run: Run, node: Node) -> Result<Outcome> 
     let mended_s =
         source.borrow().mended_after_s().context("no push was accepted after the node was killed")?;
     let mut found = Findings::default();
-    found.add("time until the next push was accepted", mended_s, "s");
+    found.add(UNTIL_NEXT_PUSH, mended_s, "s");
     found.add("longest wait for a delivery", tally.latency.longest().as_secs_f64(), "s");
     found.add(CONNECTIONS_LOST, lost as f64, "");
     if lost > 0 {

@@ -1,0 +1,177 @@
+//! How far one control group goes: rates as measured on this machine, and as reckoned from the leader's CPU time.
+//!
+//! All that the leader does must fit into its cores, and what a thread does into one, however many there are.
+
+use super::{
+    contestants::Subject,
+    document::{cell, markdown},
+    found::Found,
+    rows::Row,
+};
+use crate::{
+    figures::{CONNECTIONS, CPU_PER_CONNECTIONS, CPU_PER_DELIVERIES, CPU_PER_PUSHES, DELIVERIES, PUSHES},
+    outcome::{Figure, Outcome},
+    report::measured,
+};
+
+const CORES: [usize; 4] = [2, 4, 8, 16];
+
+/// Threads of a control node that do not become more with the cores, and how many there are of each.
+const FIXED_THREADS: [(&str, usize); 5] =
+    [("apply", 1), ("hub", 1), ("raft", 1), ("log-writer", 1), ("network", 2)];
+
+/// The figure of all the leader's threads together, in microseconds for one piece of work.
+const LEADER: &str = "CPU time of the leader for each";
+
+/// Something that passes through the leader, and the row that has as much of it as it can.
+#[derive(Debug)]
+pub(super) struct Work {
+    about: &'static str,
+    row: &'static str,
+    /// The figure of how many a second.
+    rate: &'static str,
+    /// The figure of the CPU-seconds of all processes, and for how many that is.
+    cost: (&'static str, f64),
+}
+
+const WORKS: [Work; 4] = [
+    Work { about: "accepted pushes", row: "push", rate: PUSHES, cost: (CPU_PER_PUSHES, 1e6) },
+    Work {
+        about: "pushes to one terminal, with their receipts",
+        row: "push-online",
+        rate: DELIVERIES,
+        cost: (CPU_PER_DELIVERIES, 1e6),
+    },
+    Work {
+        about: "receipts of pushes to all",
+        row: "edges-1",
+        rate: DELIVERIES,
+        cost: (CPU_PER_DELIVERIES, 1e6),
+    },
+    Work { about: "connects", row: "churn-edge", rate: CONNECTIONS, cost: (CPU_PER_CONNECTIONS, 1e3) },
+];
+
+pub(super) fn work_of(row: &Row) -> Option<&'static Work> {
+    WORKS.iter().find(|work| work.row == row.name)
+}
+
+/// The numbers of cores for which the rate of this row is wanted.
+pub(super) fn cores_to_try(row: &Row) -> &'static [usize] {
+    if work_of(row).is_some() { &CORES } else { &[] }
+}
+
+impl Work {
+    /// Adds what one piece cost the process `leader`, and its threads: their shares of what it cost all processes.
+    pub(super) fn add_costs(&self, outcome: &mut Outcome, leader: u32) {
+        let all_s: f64 = outcome.processes.iter().map(|process| process.cpu_s).sum();
+        let leader = outcome.processes.iter().find(|process| process.pid == leader);
+        let (Some(leader), Some(cost_s)) = (leader, outcome.figure(self.cost.0)) else { return };
+        let each_us = cost_s / self.cost.1 * 1e6;
+        // Younger threads of the same name are lent for work that blocks, and are as many as it takes.
+        let oldest = |name: &str, count| Some(leader.threads.get(name)?.iter().take(count).sum());
+        let threads =
+            FIXED_THREADS.iter().filter_map(|&(name, count)| Some((of_thread(name), oldest(name, count)?)));
+        let costs = [(LEADER.to_owned(), leader.cpu_s)].into_iter().chain(threads);
+        let costs =
+            costs
+                .map(|(name, cpu_s)| Figure { name, value: each_us * cpu_s / all_s, unit: "µs".to_owned() });
+        outcome.figures.extend(costs.filter(|figure| figure.value.is_finite()));
+    }
+}
+
+fn of_thread(name: &str) -> String {
+    format!("CPU time of the leader's {name} for each")
+}
+
+/// The rates and the CPU times of those rows that were measured, on a machine with so many cores.
+pub(super) fn tables(all: &[Found], machine: usize) -> String {
+    let (mut rates, mut costs) = (Vec::new(), Vec::new());
+    for work in &WORKS {
+        let Some(found) = all.iter().find(|found| found.row.name == work.row) else { continue };
+        let title = format!("{} (`{}`)", work.about, work.row);
+        let on = |cores| if cores == machine { Subject::Carillon } else { Subject::OnCores(cores) };
+        let seen = CORES.map(|cores| cell(found.value(on(cores), work.rate).map(|rate| measured(rate, ""))));
+        let reckoned = CORES.map(|cores| {
+            cell(reckon(found, cores).map(|(rate, by)| format!("{} ({by})", measured(rate, ""))))
+        });
+        rates.push([&[title, "measured".to_owned()][..], &seen].concat());
+        rates.push([&[String::new(), "reckoned".to_owned()][..], &reckoned].concat());
+
+        let figures = [LEADER.to_owned()].into_iter().chain(FIXED_THREADS.map(|(name, _)| of_thread(name)));
+        let times =
+            figures.map(|figure| cell(found.value(Subject::Carillon, &figure).map(|us| measured(us, ""))));
+        costs.push([work.about.to_owned()].into_iter().chain(times).collect());
+    }
+    let cores = CORES.map(|cores| format!("{cores} cores"));
+    let rate_columns = [&["per second", ""][..], &cores.each_ref().map(String::as_str)].concat();
+    let cost_columns =
+        [&["leader's CPU time for each, µs", "all threads"][..], &FIXED_THREADS.map(|(name, _)| name)]
+            .concat();
+    markdown(&rate_columns, &rates) + &markdown(&cost_columns, &costs)
+}
+
+/// How many a second a leader with so many cores can do, and what bounds that.
+fn reckon(found: &Found, cores: usize) -> Option<(f64, &'static str)> {
+    let rate =
+        |figure: &str, threads: usize| Some(threads as f64 * 1e6 / found.value(Subject::Carillon, figure)?);
+    let mut bounds = vec![(rate(LEADER, cores)?, "cores")];
+    for (name, threads) in FIXED_THREADS {
+        // A thread that is not there under this name would seem to bound nothing.
+        bounds.push((rate(&of_thread(name), threads)?, name));
+    }
+    bounds.into_iter().min_by(|a, b| a.0.total_cmp(&b.0))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        bench::{found::tests::found, rows::ROWS},
+        outcome::ProcessTime,
+    };
+
+    /// A push costs three nodes 100 µs, of which the leader has half.
+    fn pushes(threads: &[(&str, &[f64])]) -> Found {
+        let mut found = found("push", &[(Subject::Carillon, &[16e3]), (Subject::OnCores(2), &[9e3])]);
+        let outcome = &mut found.outcomes.get_mut(&Subject::Carillon).expect("a subject")[0];
+        outcome.figures.push(Figure { name: CPU_PER_PUSHES.into(), value: 100.0, unit: "s".into() });
+        let threads = threads.iter().map(|(name, cpu_s)| ((*name).to_owned(), cpu_s.to_vec())).collect();
+        let follower =
+            |pid| ProcessTime { pid, cpu_s: 5.0, threads: [("apply".to_owned(), vec![4.0])].into() };
+        outcome.processes = vec![follower(1), ProcessTime { pid: 2, cpu_s: 10.0, threads }, follower(3)];
+        WORKS[0].add_costs(outcome, 2);
+        found
+    }
+
+    const THREADS: [(&str, &[f64]); 5] = [
+        ("apply", &[2.0]),
+        ("hub", &[1.0]),
+        ("raft", &[1.0, 3.0]),
+        ("log-writer", &[0.0]),
+        ("network", &[2.0, 1.0]),
+    ];
+
+    #[test]
+    fn more_cores_help_until_one_thread_is_full() {
+        let text = tables(&[pushes(&THREADS)], 4);
+        let wanted = "| reckoned | 40 k (cores) | 80 k (cores) | 100 k (apply) | 100 k (apply) |";
+        assert!(text.contains(wanted), "{text}");
+        assert!(text.contains("| accepted pushes | 50 | 10 | 5 | 5 | 0 | 15 |"), "{text}");
+    }
+
+    #[test]
+    fn nothing_is_called_measured_beyond_the_cores_of_the_machine() {
+        let text = tables(&[pushes(&THREADS)], 4);
+        assert!(text.contains("| measured | 9000 | 16 k | – | – |"), "{text}");
+    }
+
+    #[test]
+    fn nothing_is_reckoned_when_a_thread_is_not_found() {
+        assert_eq!(reckon(&pushes(&THREADS[1..]), 16), None);
+    }
+
+    #[test]
+    fn every_work_has_its_row() {
+        assert_eq!(ROWS.iter().filter_map(work_of).count(), WORKS.len());
+    }
+}
