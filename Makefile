@@ -14,7 +14,7 @@ DIR    ?= .cluster
 MINUTES ?= 5
 FUZZ_TARGETS := decode_v3 decode_v5 session
 
-.PHONY: help setup build package image demo test interop load-test bench bench-status bench-growth bench-guard million released cluster cluster-down chaos test-upgrade fuzz fuzz-smoke ci fix fmt-check clippy layers links check-guide check-deploy doc
+.PHONY: help setup build package image demo test interop load-test bench bench-wire bench-status bench-growth bench-guard million released cluster cluster-down chaos test-upgrade fuzz fuzz-smoke ci fix fmt-check clippy layers links check-guide check-deploy doc
 
 help: ## this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -74,13 +74,17 @@ released: ## what a release freezes, on the commit that is released: docs/testin
 	@$(SETUP)
 	@scripts/released.sh
 
-# With ONLY or QUICK, a trial that leaves the document as it is. Results and plots are kept in target/bench.
-bench: ## Carillon and mosquitto in turn, half an hour: docs/benchmarks.md; a trial: ONLY=row,row or QUICK=1
+# With ONLY, WITH or QUICK, a trial that leaves the document as it is. Results and plots are kept in target/bench.
+bench: ## Carillon, its release and other brokers in turn: docs/benchmarks.md; ROUNDS=3 OTHER_ROUNDS=3 DURATION=10; a trial: ONLY=row,row WITH=released or QUICK=1
 	@$(SETUP) --bench
 	@$(RELEASE) --bin carillon --bin carillon-load
-	@. scripts/env.sh && PATH=$$PATH:/usr/sbin "$$CARGO_TARGET_DIR/release/carillon-load" bench \
-	  --carillon "$$CARGO_TARGET_DIR/release/carillon" --mosquitto mosquitto $(if $(QUICK),--quick) \
-	  $(if $(ONLY),--only $(ONLY),$(if $(QUICK),,--docs docs/benchmarks.md))
+	@scripts/bench.sh $(if $(QUICK),--quick) $(if $(ONLY),--only $(ONLY)) $(if $(WITH),--with $(WITH)) \
+	  $(if $(ROUNDS),--rounds $(ROUNDS)) $(if $(OTHER_ROUNDS),--other-rounds $(OTHER_ROUNDS)) $(if $(DURATION),--seconds $(DURATION)) \
+	  $(if $(ONLY)$(WITH)$(QUICK),,--docs docs/benchmarks.md)
+
+bench-wire: build ## bytes of a push and of an idle hour, beside HTTP long polling and XMPP: docs/benchmarks.md
+	@$(SETUP) --wire
+	@. scripts/env.sh && scripts/bench-wire.py "$$CARGO_TARGET_DIR/release/carillon"
 
 million: ## a million terminals on this machine, two pushes to all, a killed leader between; TERMINALS=20000: a trial
 	@$(SETUP)
@@ -99,7 +103,7 @@ bench-growth: ## what is kept must cost nothing: four cases at N and 10 N, docs/
 	@. scripts/env.sh && "$$CARGO_TARGET_DIR/release/carillon-chaos" growth $(if $(ONLY),--only $(ONLY))
 
 bench-guard: ## instructions of the hot paths against the stored ones; UPDATE=1 stores new ones
-	@scripts/setup.sh --bench
+	@scripts/setup.sh --guard
 	@scripts/bench-guard.sh $(if $(UPDATE),--update)
 
 fuzz: ## every fuzz target in turn, MINUTES each

@@ -2,24 +2,27 @@
 # Prepares a machine to build and try Carillon: system packages, and RocksDB compiled once for all later builds.
 # Safe to run again: when nothing is missing it says so and ends in well under a second.
 #
-#   scripts/setup.sh [--quiet] [--interop] [--bench] [--package] [--deploy]
+#   scripts/setup.sh [--quiet] [--interop] [--bench] [--guard] [--wire] [--package] [--deploy]
 #
 # --quiet: no word when there is nothing to do. --interop: also MQTT clients of other vendors, for interoperability tests.
-# --bench: also mosquitto, which Carillon is compared with, and valgrind, which counts instructions.
+# --guard: also valgrind, which counts instructions. --bench: that, and the brokers that Carillon is compared with.
+# --wire: also nginx with nchan, and prosody, whose bytes on the wire it is compared with.
 # --package: also what makes the package and the image. --deploy: that, and what tries them, the manifests and the boards.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
 cache=${CARILLON_CACHE:-$HOME/.cache/carillon}
-quiet=false interop=false bench=false package=false deploy=false
+quiet=false interop=false bench=false guard=false wire=false package=false deploy=false
 for argument in "$@"; do
   case $argument in
     --quiet) quiet=true ;;
     --interop) interop=true ;;
-    --bench) bench=true ;;
+    --bench) bench=true guard=true ;;
+    --guard) guard=true ;;
+    --wire) wire=true ;;
     --package) package=true ;;
     --deploy) package=true deploy=true ;;
-    *) printf 'setup: unknown option %s (there are --quiet, --interop, --bench, --package and --deploy)\n' "$argument" >&2; exit 2 ;;
+    *) printf 'setup: unknown option %s (there are --quiet, --interop, --bench, --guard, --wire, --package and --deploy)\n' "$argument" >&2; exit 2 ;;
   esac
 done
 
@@ -51,6 +54,12 @@ missing_packages() {
   command -v python3       >/dev/null || echo python3
   command -v xz            >/dev/null || echo xz-utils
   command -v ip            >/dev/null || echo iproute2
+  if $guard; then command -v valgrind >/dev/null || echo valgrind; fi
+  if $wire; then
+    PATH=$PATH:/usr/sbin command -v nginx >/dev/null || echo nginx
+    [ -f /usr/lib/nginx/modules/ngx_nchan_module.so ] || echo libnginx-mod-nchan
+    command -v prosody >/dev/null || echo prosody
+  fi
   if $package; then
     command -v dh >/dev/null || echo debhelper
     [ -d /usr/share/ca-certificates/mozilla ] || echo ca-certificates
@@ -78,7 +87,9 @@ install_packages() {
   "${as_root[@]}" env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "${packages[@]}" >/dev/null \
     || fail "apt-get install failed for: ${packages[*]}"
   for package in "${packages[@]}"; do
-    case $package in mosquitto | prometheus) stop_service "$package" "${as_root[@]}" ;; esac
+    case $package in
+      flashmq | mosquitto | nats-server | nginx | prometheus | prosody) stop_service "$package" "${as_root[@]}" ;;
+    esac
   done
 }
 
@@ -160,15 +171,28 @@ ensure_interop() {
 
 # ---- what benchmarks need ----------------------------------------------------------------------------------------
 
-missing_bench_packages() {
-  PATH=$PATH:/usr/sbin command -v mosquitto >/dev/null || echo mosquitto
-  command -v valgrind >/dev/null || echo valgrind
+rumqttd_version=0.20.0
+
+have_peer() { PATH=$PATH:/usr/sbin:$cache/peers/bin command -v "$1" >/dev/null; }
+
+# Whether this release of the distribution has the package.
+is_offered() { [ -n "$(apt-cache madison "$1" 2>/dev/null)" ]; }
+
+# Not --locked: the version of `metrics` that it names does not compile with Rust 1.95.
+install_rumqttd() {
+  say "compiling rumqttd $rumqttd_version into $cache/peers, once on this machine: some minutes"
+  CARGO_PROFILE_RELEASE_LTO=true CARGO_PROFILE_RELEASE_CODEGEN_UNITS=1 env -u CARGO_TARGET_DIR \
+    cargo install --quiet rumqttd --version $rumqttd_version --no-default-features --root "$cache/peers"
 }
 
+# A broker that cannot be had is no error: the rows of `make bench` say that it is not installed.
 ensure_bench() {
-  local wanted
-  mapfile -t wanted < <(missing_bench_packages)
-  [ "${#wanted[@]}" -eq 0 ] || install_packages "${wanted[@]}"
+  local peer
+  have_peer mosquitto || install_packages mosquitto
+  for peer in flashmq nats-server; do
+    if ! have_peer $peer && is_offered $peer; then (install_packages $peer) || say "going on without $peer"; fi
+  done
+  have_peer rumqttd || install_rumqttd || say "going on without rumqttd"
 }
 
 # ---- main --------------------------------------------------------------------------------------------------------

@@ -1,0 +1,44 @@
+#!/usr/bin/env bash
+# `carillon-load bench` with the released Carillon and with every other broker that is installed. Compiles nothing.
+#
+#   scripts/bench.sh [--only ROW,ROW] [--with released,mosquitto] [--rounds N] [--seconds S] ...
+#
+# The programs are $CARILLON and $CARILLON_LOAD, or else those of the release profile; and $CARILLON_RELEASED, or else the
+# one that the upgrade tests keep. Other brokers are looked for on the PATH, then where scripts/setup.sh --bench puts them.
+set -euo pipefail
+cd "$(dirname "$0")/.."
+. scripts/env.sh
+
+release=8449918 # the aims in load-test/src/bench/rows.rs are multiples of this one
+kept=$CARGO_TARGET_DIR/released
+PATH=$PATH:/usr/sbin:${CARILLON_CACHE:-$HOME/.cache/carillon}/peers/bin
+
+say() { printf 'bench: %s\n' "$*" >&2; }
+
+# keep FILE COMMAND...: what the command prints, as a program; once, and never half of it.
+keep() {
+  [ -x "$1" ] && return
+  mkdir -p "$kept"
+  "${@:2}" >"$1.$$" && chmod +x "$1.$$" && mv "$1.$$" "$1" && return
+  rm -f "$1.$$"
+  return 1
+}
+
+contestants=(--carillon "${CARILLON:-$CARGO_TARGET_DIR/release/carillon}")
+
+released=${CARILLON_RELEASED:-$kept/carillon-$release}
+[ -n "${CARILLON_RELEASED:-}" ] || keep "$released" xz --decompress --stdout "chaos-tests/tests/released/$release/carillon.xz"
+# Its clusters are started by the script of its day: today's uses options that it does not have.
+if ! keep "$kept/cluster-$release.sh" git show "$release:scripts/cluster.sh"; then
+  say "without the released Carillon: this checkout lacks commit $release (git fetch --unshallow)"
+elif [ -z "${CARILLON_RELEASED:-}" ] && ! "$released" --version >/dev/null; then
+  say "without the released Carillon, which does not run here: build commit $release and set CARILLON_RELEASED"
+else
+  contestants+=(--released "$released" --released-cluster "$kept/cluster-$release.sh")
+fi
+
+for peer in mosquitto flashmq rumqttd nats-server; do
+  if program=$(command -v $peer); then contestants+=("--${peer%-server}" "$program"); fi
+done
+
+exec "${CARILLON_LOAD:-$CARGO_TARGET_DIR/release/carillon-load}" bench "${contestants[@]}" "$@"
