@@ -70,10 +70,6 @@ impl Lineage {
     }
 }
 
-/// The answer to every call of a member whose cluster is superseded. Callers know it by these words, which never change.
-pub const SUPERSEDED: &str =
-    "its cluster was restored or recovered without the caller, whose data is of no use any more";
-
 /// What the log of a control node counts for. One that is empty, or that lost what it had, has forgotten what it promised:
 /// with its vote a node could be elected that lacks what was accepted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -255,6 +251,18 @@ pub struct RaftRequest {
 pub struct RaftAnswer {
     /// As asked.
     pub id: u64,
-    /// The encoded answer, or why there is none.
-    pub result: Result<Bytes, String>,
+    /// What became of the call.
+    pub result: RaftResult,
+}
+
+/// See [`RaftAnswer`]. The first release has a `Result` here, which the first two variants are laid out as.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename = "Result")]
+pub enum RaftResult {
+    /// The encoded answer.
+    Ok(Bytes),
+    /// Why there is none, for people.
+    Err(String),
+    /// The caller's cluster has an heir, which the called node belongs to. From [`Level::SETTINGS`] on.
+    Superseded,
 }

@@ -5,7 +5,6 @@ mod layout;
 
 use std::path::PathBuf;
 
-use bytes::Bytes;
 use cluster_proto::{
     AppReceipt, DropReason, Message, Outcome, PushKind, Qos, TerminalNo, TerminalSet, access::Revocation,
     link, raft_rpc,
@@ -64,7 +63,7 @@ fn raft() -> String {
     Layouts::new()
         .with::<raft_rpc::RaftCall>()
         .with::<raft_rpc::RaftStream>()
-        .with::<Result<Bytes, String>>()
+        .with::<raft_rpc::RaftResult>()
         .with::<raft_rpc::RaftRequest>()
         .with::<raft_rpc::RaftAnswer>()
         .with::<raft_rpc::Part>()

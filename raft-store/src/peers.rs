@@ -10,7 +10,7 @@ use bytes::Bytes;
 use cluster_proto::{NodeId, codec::decode_value, link::NodeAddresses, raft_rpc::RaftCall};
 use serde::{Serialize, de::DeserializeOwned};
 
-use crate::transport::Transport;
+use crate::transport::{Transport, TransportError};
 
 /// For a question beside Raft's, and two round trips on top of it.
 const ASK_TIMEOUT: Duration = Duration::from_millis(800);
@@ -30,17 +30,26 @@ impl AddressBook {
     }
 }
 
+/// Why a question has no answer.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Unanswered {
+    #[error(transparent)]
+    Transport(#[from] TransportError),
+    #[error("{0}")]
+    Unreadable(String),
+}
+
 /// A call that is not Raft's, to a node whose version knows it.
 pub(crate) async fn ask<A: DeserializeOwned>(
     transport: &dyn Transport,
     (node, addresses): (NodeId, &NodeAddresses),
     call: RaftCall,
     request: &impl Serialize,
-) -> Result<A, String> {
-    let body = postcard::to_stdvec(request).map_err(|e| e.to_string())?;
+) -> Result<A, Unanswered> {
+    let body = postcard::to_stdvec(request).map_err(|e| Unanswered::Unreadable(e.to_string()))?;
     let limit = ASK_TIMEOUT + 2 * transport.round_trip(node).unwrap_or_default();
-    let answer = transport.call(node, addresses, call, Bytes::from(body), limit).await;
-    decode_value(&answer.map_err(|e| e.to_string())?).map_err(|e| e.to_string())
+    let answer = transport.call(node, addresses, call, Bytes::from(body), limit).await?;
+    decode_value(&answer).map_err(|e| Unanswered::Unreadable(e.to_string()))
 }
 
 pub(crate) fn request<T: DeserializeOwned>(body: &Bytes) -> Result<T, String> {

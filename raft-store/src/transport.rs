@@ -93,6 +93,8 @@ pub enum TransportError {
         target: NodeId,
         /// Why.
         reason: String,
+        /// Its cluster has taken the place of the caller's.
+        superseded: bool,
     },
     /// No answer in time.
     #[error("node {target} did not answer in time")]

@@ -90,7 +90,7 @@ impl Transport for Wire {
             let member = wires.members.lock().expect("members").get(&target).cloned();
             let member = member.ok_or(TransportError::Timeout { target })?;
             let answer = member.handle_call(*own, Level::NEWEST, call, body).await;
-            answer.map_err(|reason| TransportError::Refused { target, reason })
+            answer.map_err(|reason| TransportError::Refused { target, reason, superseded: false })
         })
     }
 

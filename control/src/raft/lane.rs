@@ -2,8 +2,7 @@
 
 use std::collections::HashMap;
 
-use bytes::Bytes;
-use cluster_proto::raft_rpc::{RaftAnswer, RaftFrame, RaftRequest};
+use cluster_proto::raft_rpc::{RaftAnswer, RaftFrame, RaftRequest, RaftResult};
 use net::frames::{FrameError, FrameReceiver, FrameSender};
 use tokio::sync::{mpsc, oneshot};
 use tracing::{debug, warn};
@@ -19,7 +18,7 @@ const UNFLUSHED_MAX: usize = 64 * 1024;
 #[derive(Debug)]
 pub(super) struct Call {
     pub(super) frame: RaftFrame,
-    pub(super) answer: oneshot::Sender<Result<Bytes, String>>,
+    pub(super) answer: oneshot::Sender<RaftResult>,
 }
 
 /// Serves a stream until the last caller is gone or the stream breaks; then the connection is closed, since a
@@ -43,7 +42,7 @@ pub(super) async fn run(
 
 struct Lane {
     sender: FrameSender<RaftRequest>,
-    waiting: HashMap<u64, oneshot::Sender<Result<Bytes, String>>>,
+    waiting: HashMap<u64, oneshot::Sender<RaftResult>>,
     last_id: u64,
 }
 
@@ -95,7 +94,7 @@ impl Lane {
         match self.sender.push(&RaftRequest { id: self.last_id, frame: call.frame }) {
             Ok(()) => drop(self.waiting.insert(self.last_id, call.answer)),
             // Too long for a frame: this call fails, the stream is as it was.
-            Err(FrameError::Codec(error)) => drop(call.answer.send(Err(error.to_string()))),
+            Err(FrameError::Codec(error)) => drop(call.answer.send(RaftResult::Err(error.to_string()))),
             Err(error) => return Err(error),
         }
         Ok(())

@@ -25,7 +25,7 @@ use std::{
 use bytes::Bytes;
 use cluster_proto::{
     Level, NodeId,
-    raft_rpc::{Lineage, RaftAnswer, RaftCall, RaftRequest, RaftStream, SUPERSEDED},
+    raft_rpc::{Lineage, RaftAnswer, RaftCall, RaftRequest, RaftResult, RaftStream},
 };
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use net::{
@@ -91,13 +91,23 @@ pub enum Refusal {
     )]
     OtherCluster(NodeId),
     /// The caller's cluster has an heir, which this node belongs to.
-    #[error("{SUPERSEDED}")]
+    #[error("its cluster was restored or recovered without the caller, whose data is of no use any more")]
     Superseded,
     /// The other way round.
     #[error(
         "its data directory is from before the cluster was restored or recovered: empty it, and start the node again"
     )]
     Fenced,
+}
+
+impl Refusal {
+    /// As a caller that speaks `level` is told.
+    fn told(self, level: Level) -> RaftResult {
+        match self {
+            Self::Superseded if level >= Level::SETTINGS => RaftResult::Superseded,
+            _ => RaftResult::Err(self.to_string()),
+        }
+    }
 }
 
 /// Remembers who was a member, for rule 2. Empty after a restart: then a removed node is a stranger, served until
@@ -211,7 +221,7 @@ impl Inner {
         };
         snapshots.close();
         match theirs {
-            Some(_) => refuse_calls(stream, refusal).await,
+            Some(_) => refuse_calls(stream, refusal.told(from.1)).await,
             // It may be empty, and ask whether there is a cluster.
             None => self.serve_calls(from, stream, Some(refusal)).await,
         }
@@ -250,10 +260,13 @@ impl Inner {
         let RaftRequest { id, frame } = request;
         let refusal = refusal.filter(|_| !matches!(frame.call, RaftCall::Look | RaftCall::Part));
         let result = match refusal.map_or_else(|| self.admit(from, frame.call), Err) {
-            Ok(()) => self.handler.call(from, level, frame.call, frame.body).await,
+            Ok(()) => {
+                let answer = self.handler.call(from, level, frame.call, frame.body).await;
+                answer.map_or_else(RaftResult::Err, RaftResult::Ok)
+            }
             Err(refusal) => {
                 debug!(%refusal, call = ?frame.call, "Raft call refused");
-                Err(refusal.to_string())
+                refusal.told(level)
             }
         };
         RaftAnswer { id, result }
@@ -291,10 +304,10 @@ impl Inner {
 }
 
 /// The connection stays: the caller would dial again and again, and tell of each time.
-async fn refuse_calls(stream: Accepted<RaftStream>, refusal: Refusal) -> Result<(), FrameError> {
+async fn refuse_calls(stream: Accepted<RaftStream>, refusal: RaftResult) -> Result<(), FrameError> {
     let (mut sender, mut receiver) = stream.into_bi()?;
     while let Some(RaftRequest { id, .. }) = receiver.recv().await? {
-        push_answer(&mut sender, RaftAnswer { id, result: Err(refusal.to_string()) })?;
+        push_answer(&mut sender, RaftAnswer { id, result: refusal.clone() })?;
         sender.flush().await?;
     }
     Ok(())
@@ -303,7 +316,9 @@ async fn refuse_calls(stream: Accepted<RaftStream>, refusal: Refusal) -> Result<
 fn push_answer(sender: &mut FrameSender<RaftAnswer>, answer: RaftAnswer) -> Result<(), FrameError> {
     let id = answer.id;
     match sender.push(&answer) {
-        Err(FrameError::Codec(error)) => sender.push(&RaftAnswer { id, result: Err(error.to_string()) }),
+        Err(FrameError::Codec(error)) => {
+            sender.push(&RaftAnswer { id, result: RaftResult::Err(error.to_string()) })
+        }
         pushed => pushed,
     }
 }
@@ -321,6 +336,11 @@ mod tests {
     const ONE: NodeId = NodeId(1);
     const TWO: NodeId = NodeId(2);
     const THREE: NodeId = NodeId(3);
+
+    #[test]
+    fn the_first_release_is_told_in_words_that_it_is_superseded() {
+        assert!(matches!(Refusal::Superseded.told(Level::FIRST), RaftResult::Err(_)));
+    }
 
     #[test]
     fn a_joining_node_listens_to_everybody() {

@@ -51,6 +51,7 @@ struct Echo {
     /// Chunks of a snapshot it may read.
     snapshot_reads: Semaphore,
     snapshot_len: AtomicUsize,
+    lineage: Lineage,
 }
 
 impl RaftHandler for Echo {
@@ -87,7 +88,7 @@ impl RaftHandler for Echo {
     fn superseded(&self) {}
 
     fn lineage(&self) -> Option<Lineage> {
-        Some(Lineage::founded(ClusterId(1)))
+        Some(self.lineage)
     }
 
     fn members(&self) -> Vec<NodeId> {
@@ -107,9 +108,14 @@ struct Pair {
 
 impl Pair {
     fn new() -> Self {
+        Self::answering_for(Lineage::founded(ClusterId(1)))
+    }
+
+    fn answering_for(lineage: Lineage) -> Self {
         let authority = Authority::new();
         let server = authority.endpoint(1, Roles::CONTROL);
-        let echo = Arc::new(Echo { snapshot_reads: Semaphore::new(0), snapshot_len: AtomicUsize::new(0) });
+        let echo =
+            Arc::new(Echo { snapshot_reads: Semaphore::new(0), snapshot_len: AtomicUsize::new(0), lineage });
         let transport = Arc::new(QuicTransport::new(authority.endpoint(2, Roles::CONTROL), Partition::FIRST));
         let addresses = NodeAddresses { link: address(&server), ..NodeAddresses::default() };
         let mut serving = JoinSet::new();
@@ -294,6 +300,15 @@ async fn a_node_that_an_heir_of_its_cluster_calls_says_that_its_data_is_of_no_us
     pair.transport.speak_for(Lineage { origin: ClusterId(1), id: ClusterId(2) });
     let refused = pair.call(RaftCall::Look, "hello").await.expect_err("refused");
     assert!(refused.to_string().contains("from before the cluster was restored"), "{refused}");
+}
+
+#[tokio::test]
+async fn a_node_that_calls_an_heir_of_its_cluster_learns_that_it_is_superseded() {
+    let pair = Pair::answering_for(Lineage { origin: ClusterId(1), id: ClusterId(2) });
+    pair.transport.speak_for(Lineage::founded(ClusterId(1)));
+    let refused = pair.call(RaftCall::Vote, "hello").await.expect_err("refused");
+    assert!(matches!(refused, TransportError::Refused { superseded: true, .. }), "{refused}");
+    tokio::time::timeout(PATIENCE, pair.transport.superseded()).await.expect("told");
 }
 
 #[tokio::test]

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use cluster_proto::{
     Level, NodeId, Partition,
     link::NodeAddresses,
-    raft_rpc::{Lineage, RaftCall, RaftFrame, RaftStream, SUPERSEDED},
+    raft_rpc::{Lineage, RaftCall, RaftFrame, RaftResult, RaftStream},
 };
 use net::{Endpoint, frames};
 use raft_store::transport::{BoxFuture, SnapshotStream, Transport, TransportError};
@@ -23,6 +23,7 @@ use tokio::{
 use super::{
     lane::Call,
     peer::{Caller, Link, Peer},
+    server::Refusal,
     snapshot_io,
 };
 
@@ -90,12 +91,15 @@ impl QuicTransport {
         // The lane is gone and the call with it: it never left.
         sent.map_err(|_| unreachable(link.close_reason()))?;
         let answered = timeout_at(deadline, answered).await.map_err(timed_out)?;
-        answered.map_err(|_| broken(link.close_reason()))?.map_err(|reason| {
-            if reason == SUPERSEDED {
+        let (reason, superseded) = match answered.map_err(|_| broken(link.close_reason()))? {
+            RaftResult::Ok(answer) => return Ok(answer),
+            RaftResult::Err(reason) => (reason, false),
+            RaftResult::Superseded => {
                 self.superseded.notify_one();
+                (Refusal::Superseded.to_string(), true)
             }
-            TransportError::Refused { target, reason }
-        })
+        };
+        Err(TransportError::Refused { target, reason, superseded })
     }
 
     async fn snapshot(&self, peer: &Peer) -> Result<SnapshotStream, TransportError> {

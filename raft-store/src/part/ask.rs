@@ -19,7 +19,7 @@ pub(crate) async fn look(
     if level < Level::SETTINGS {
         return Err(format!("node {node} is of release {}, which tells nothing of its log", level.version()));
     }
-    peers::ask(transport, (node, addresses), RaftCall::Look, &had).await
+    peers::ask(transport, (node, addresses), RaftCall::Look, &had).await.map_err(|e| e.to_string())
 }
 
 /// Tells a node what its log counts for, and hears what it does then. One of a version that knows nothing of it needs no word.
@@ -32,5 +32,8 @@ pub(crate) async fn tell(
     if level < Level::SETTINGS {
         return Ok(None);
     }
-    peers::ask(transport, (node, addresses), RaftCall::Part, &request).await.map(Some)
+    peers::ask(transport, (node, addresses), RaftCall::Part, &request)
+        .await
+        .map(Some)
+        .map_err(|e| e.to_string())
 }

@@ -3,12 +3,18 @@
 use cluster_proto::{
     Level, NodeId,
     link::NodeAddresses,
-    raft_rpc::{ClusterId, Lineage, SUPERSEDED},
+    raft_rpc::{ClusterId, Lineage, RaftCall},
 };
 use futures_util::future::try_join_all;
 
 use super::{RefoundError, position};
-use crate::{backup::Summary, part, tables::EntryPosition, transport::Transport};
+use crate::{
+    backup::Summary,
+    part::Looked,
+    peers::{self, Unanswered},
+    tables::EntryPosition,
+    transport::{Transport, TransportError},
+};
 
 /// Fails if a voter of the backup other than `own` runs with data.
 pub async fn check_gone(
@@ -49,9 +55,11 @@ async fn ask(
         Ok(_) => return Ok(Some((node, EntryPosition::default()))),
         Err(_) => return Ok(None),
     }
-    match part::look(transport, (node, addresses), None).await {
+    match peers::ask::<Looked>(transport, (node, addresses), RaftCall::Look, &None::<u64>).await {
         Ok(log) => Ok(log.part.counts().then(|| (node, log.last.map(position).unwrap_or_default()))),
-        Err(why) if why.ends_with(SUPERSEDED) => Err(RefoundError::Superseded(node)),
+        Err(Unanswered::Transport(TransportError::Refused { superseded: true, .. })) => {
+            Err(RefoundError::Superseded(node))
+        }
         // Slow, or of another cluster: somebody must look before anything is given up.
         Err(_) => Ok(Some((node, EntryPosition::default()))),
     }

@@ -202,7 +202,9 @@ impl Watcher {
         }
         let (transport, asked_ms) = (&*self.mender.transport, self.clock.boot_ms());
         let report: Report =
-            peers::ask(transport, (member.id, &member.addresses), RaftCall::Report, question).await?;
+            peers::ask(transport, (member.id, &member.addresses), RaftCall::Report, question)
+                .await
+                .map_err(|e| e.to_string())?;
         let (wall_ms, answered_ms) = (report.time.wall_ms, self.clock.boot_ms());
         Ok(Some((Sight { node: member.id, wall_ms, asked_ms, answered_ms }, report)))
     }

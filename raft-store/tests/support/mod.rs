@@ -159,7 +159,7 @@ impl Transport for Wire {
             if answer.is_err() && matches!(call, RaftCall::Vote | RaftCall::PreVote) {
                 self.wires.declined.send_modify(|declined| *declined += 1);
             }
-            answer.map_err(|reason| TransportError::Refused { target, reason })
+            answer.map_err(|reason| TransportError::Refused { target, reason, superseded: false })
         })
     }
 
