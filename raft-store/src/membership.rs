@@ -19,7 +19,7 @@ use crate::{state_machine::Raft, transport::Transport, type_config::TypeConfig};
 
 /// A learner this close to the end of the log may become a voter without slowing commits down.
 const PROMOTE_LAG_MAX: u64 = 1_000;
-const CHANGE_MAX: Duration = Duration::from_secs(30);
+pub(crate) const CHANGE_MAX: Duration = Duration::from_secs(30);
 const TRANSFER_MAX: Duration = Duration::from_secs(5);
 const RETRY_EVERY: Duration = Duration::from_millis(50);
 

@@ -221,6 +221,36 @@ async fn a_promotion_whose_caller_went_away_is_finished() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_removal_waits_for_the_change_that_is_under_way() {
+    let world = World::start(4, usual).await;
+    world.same_everywhere().await;
+    let (leader, group) = world.leader(&[]).await;
+    let others: Vec<_> = world.ids().into_iter().filter(|id| *id != leader).collect();
+    // So that neither is done before the other begins.
+    world.wires.set_round_trip(Duration::from_millis(40));
+    assert_eq!(tokio::join!(group.remove(others[0]), group.remove(others[1])), (Ok(()), Ok(())));
+    assert_eq!(group.members().len(), 2);
+    drop(group);
+    world.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn of_two_removals_at_once_none_leaves_the_group_without_a_majority() {
+    let world = World::start(4, usual).await;
+    world.same_everywhere().await;
+    let (leader, group) = world.leader(&[]).await;
+    let others: Vec<_> = world.ids().into_iter().filter(|id| *id != leader).collect();
+    world.kill(others[2]).await;
+    world.wires.set_round_trip(Duration::from_millis(40));
+    let removed = tokio::join!(group.remove(others[0]), group.remove(others[1]));
+    let declined = |removed| matches!(removed, &Err(MembershipError::Declined { .. }));
+    assert!(declined(&removed.0) || declined(&removed.1), "{removed:?}");
+    world.write("onwards").await;
+    drop(group);
+    world.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_emptied_voter_does_not_elect_a_node_of_the_first_release_either() {
     let world = World::start_with(3, usual, &[TWO]).await;
     world.write("before").await;

@@ -9,7 +9,7 @@ use cluster_proto::{
 };
 use futures_util::future::{join_all, try_join_all};
 use openraft::raft::VoteRequest;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::ControlGroup;
 use crate::{
@@ -166,9 +166,31 @@ impl ControlGroup {
         }
     }
 
-    /// Removes a member.
+    /// Removes a member, after any change that is under way.
     pub async fn remove(&self, id: NodeId) -> Result<(), MembershipError> {
-        if !self.can_spare(id).await {
+        let until = Instant::now() + membership::CHANGE_MAX;
+        let was_member = self.members().iter().any(|member| member.id == id);
+        let mut removed = self.try_remove(id).await;
+        // From the beginning: the other change may have made the member a learner, or one that cannot be spared.
+        while removed == Err(MembershipError::InProgress) && Instant::now() + 2 * ASK_AGAIN_AFTER < until {
+            sleep(ASK_AGAIN_AFTER).await;
+            removed = match timeout_at(until, self.try_remove(id)).await {
+                Ok(Err(MembershipError::UnknownNode(_))) if was_member => Ok(()),
+                Ok(removed) => removed,
+                Err(_) => Err(MembershipError::Unknown),
+            };
+        }
+        removed
+    }
+
+    async fn try_remove(&self, id: NodeId) -> Result<(), MembershipError> {
+        let members_at = membership::index(&self.inner.raft);
+        let can_spare = self.can_spare(id).await;
+        // Then the answer is about other voters.
+        if membership::index(&self.inner.raft) != members_at {
+            return Err(MembershipError::InProgress);
+        }
+        if !can_spare {
             let reason =
                 "no majority of the other voters answers: remove those first that are gone".to_owned();
             return Err(MembershipError::Declined { node: id, reason });
