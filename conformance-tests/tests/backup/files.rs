@@ -125,6 +125,27 @@ fn a_restore_destroys_no_data_and_takes_no_backup_of_another_cluster() {
 }
 
 #[test]
+fn the_roots_of_new_file_systems_are_no_data() {
+    let mut site = Site::start(1, 0);
+    site.ok("terminal register tv-1");
+    site.back_up("b");
+    site.kill(&[1]);
+    site.empty(1);
+    let data = site.cluster.node(1).data_dir();
+    for root in ["", "log", "tables"] {
+        fs::create_dir_all(data.join(root).join("lost+found")).unwrap();
+    }
+    fs::write(data.join("log/000004.log"), "").unwrap();
+    is_refused(site.restore("b", 1), "holds data");
+    fs::remove_file(data.join("log/000004.log")).unwrap();
+    printed(site.restore("b", 1));
+    assert!(data.join("log/lost+found").exists());
+    site.launch(1);
+    site.wait_ready(1);
+    site.ok("terminal get tv-1");
+}
+
+#[test]
 fn what_root_restores_belongs_to_the_owner_of_the_directory() {
     const NOBODY: u32 = 65_534;
     let site = Site::start(1, 0);

@@ -2,7 +2,11 @@
 
 use std::{
     fs::{self, File},
-    io::{self, Read},
+    io::{
+        self,
+        ErrorKind::{DirectoryNotEmpty, NotADirectory, ResourceBusy},
+        Read,
+    },
     path::Path,
 };
 
@@ -20,6 +24,8 @@ use crate::{
 
 /// All that a node stores, but its lock.
 const STORED: [&str; 7] = ["VERSION", "NODE", "IDENTITY", "DIFFERS", "log", "tables", "snapshots"];
+/// At the root of a file system, and none of a node's business.
+const LOST_AND_FOUND: &str = "lost+found";
 
 /// Makes the node of `options` the only member of a new cluster that has what the backup has. Its data directory must hold no
 /// data, and holds none after a failure.
@@ -42,7 +48,7 @@ pub fn restore(options: &Options, backup: Backup<impl Read>) -> Result<(), Refou
 /// A node that was started and never joined anything has left nothing to keep.
 fn check_empty(options: &Options, lock: File, backup: ClusterId) -> Result<(), RefoundError> {
     let dir = options.data_dir.clone();
-    if !STORED.iter().chain(&[FENCED, RECOVERING]).any(|name| dir.join(name).exists()) {
+    if !STORED.iter().chain(&[FENCED, RECOVERING]).any(|name| holds_something(&dir.join(name))) {
         return Ok(());
     }
     let (Ok(Some(node)), Ok(Some(_))) = (open::read(&dir, "NODE"), open::read(&dir, "VERSION")) else {
@@ -53,6 +59,14 @@ fn check_empty(options: &Options, lock: File, backup: ClusterId) -> Result<(), R
         Err(RefoundError::Empty(_)) => Ok(()),
         Ok(found) if found != backup => Err(RefoundError::OtherCluster { dir, found, backup }),
         Ok(_) | Err(_) => Err(RefoundError::Occupied(dir)),
+    }
+}
+
+/// A directory that was only made, or mounted, does not.
+fn holds_something(path: &Path) -> bool {
+    match fs::read_dir(path) {
+        Ok(mut entries) => entries.any(|entry| !entry.is_ok_and(|entry| entry.file_name() == LOST_AND_FOUND)),
+        Err(_) => path.exists(),
     }
 }
 
@@ -70,7 +84,7 @@ fn fill(options: &Options, lock: File, backup: Backup<impl Read>) -> Result<(), 
 fn clear(root: &Path) -> io::Result<()> {
     for path in STORED.map(|name| root.join(name)) {
         match fs::metadata(&path) {
-            // It may be a link to another disk, and stays one.
+            // It may be another disk, or a link to one, and stays that.
             Ok(found) if found.is_dir() => clear_dir(&path)?,
             Ok(_) => fs::remove_file(&path)?,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
@@ -83,11 +97,19 @@ fn clear(root: &Path) -> io::Result<()> {
 fn clear_dir(dir: &Path) -> io::Result<()> {
     for entry in fs::read_dir(dir)? {
         let entry = entry?;
+        if entry.file_name() == LOST_AND_FOUND {
+            continue;
+        }
         if entry.file_type()?.is_dir() {
             fs::remove_dir_all(entry.path())
         } else {
             fs::remove_file(entry.path())
         }?;
     }
-    if dir.is_symlink() { sync_dir(dir) } else { fs::remove_dir(dir) }
+    match fs::remove_dir(dir) {
+        Err(error) if matches!(error.kind(), NotADirectory | ResourceBusy | DirectoryNotEmpty) => {
+            sync_dir(dir)
+        }
+        removed => removed,
+    }
 }
