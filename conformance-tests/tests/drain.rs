@@ -2,13 +2,14 @@
 
 use std::{
     collections::BTreeSet,
+    fs,
     io::{Read as _, Write as _},
     net::{SocketAddr, TcpStream},
     thread,
     time::{Duration, Instant},
 };
 
-use chaos_tests::cluster::{Cluster, Doors};
+use chaos_tests::cluster::{Cluster, Doors, Setup, find_binary};
 use conformance_tests::{
     V5, V311,
     answer::{number, text},
@@ -136,7 +137,7 @@ fn the_last_edge_is_not_drained_and_a_drained_one_serves_while_it_is_the_last() 
     }
     assert!(nodes.command(&["cluster", "drain", "1"]).contains("it leads, because no other node can"));
     let refusal = nodes.refused(&["cluster", "drain", "2"]);
-    assert!(refusal.contains("node 2 is the last edge") && refusal.contains("start another"), "{refusal}");
+    assert!(refusal.contains("node 2 is the last edge that takes terminals: start another"), "{refusal}");
 
     let http = alone.node(1).ports.http;
     alone.kill(2);
@@ -145,6 +146,22 @@ fn the_last_edge_is_not_drained_and_a_drained_one_serves_while_it_is_the_last() 
     start_again(&mut alone, &runtime, 2);
     assert_eq!(sent_to(&mut client), nodes.mqtt(2));
     nodes.command(&["cluster", "undrain", "1"]);
+}
+
+#[test]
+fn the_last_control_node_that_may_lead_is_not_drained() {
+    let (runtime, dir) = (Runtime::new().expect("a runtime"), scratch(&unique("drain")));
+    let binary = find_binary().expect("the product");
+    let setup = Setup { binary, control: 1, edges: 1, doors: Doors::default(), settings: "" };
+    let mut cluster = runtime.block_on(Cluster::prepare(&dir, &setup)).expect("a cluster");
+    let config = dir.join("node-1/carillon.toml");
+    let both = fs::read_to_string(&config).expect("a config");
+    fs::write(config, both.replace(r#"["control", "edge"]"#, r#"["control"]"#)).expect("write");
+    runtime.block_on(cluster.begin(&setup.binary)).expect("founded");
+    let nodes = Nodes::of(runtime, cluster, dir);
+    eventually("the level is reached", || nodes.run(&["key", "list"]).status.success());
+    let refusal = nodes.refused(&["cluster", "drain", "1"]);
+    assert!(refusal.contains("node 1 is the last control node that may lead: add"), "{refusal}");
 }
 
 #[test]

@@ -126,9 +126,6 @@ pub enum Refusal {
     #[error("the app default cannot be deleted")]
     DefaultApp,
     /// No other node would do its work.
-    #[error(
-        "node {0} is the last edge that takes terminals, or the last control node that may lead: start another, or \
-         undrain one (carillon cluster undrain NODE); to end the service, stop the node"
-    )]
+    #[error("no other node would do the work of node {0}")]
     LastNode(NodeId),
 }

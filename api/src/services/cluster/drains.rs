@@ -2,7 +2,7 @@
 
 use cluster_proto::{Level, NodeId, admin, audit::Act};
 use control::{DrainInfo, DrainState, EdgeInfo, Moves, RebalanceInfo};
-use raft_store::CommandBody;
+use raft_store::{Applied, CommandBody, Refusal};
 use tonic::Status;
 
 use super::members::unfinished;
@@ -22,12 +22,16 @@ impl Services {
         if edge.is_some_and(|edge| edge.linked && edge.level < Level::SETTINGS) {
             return Err(Reason::UpgradeUnfinished.status(format!("node {node} {TOO_OLD}")));
         }
-        let relies_on = self.stand_ins(node, &edges)?;
+        let is_edge = self.tables.last_life(node).is_some();
+        let relies_on = self.stand_ins(node, is_edge, &edges)?;
         let terminals = edge.map_or(0, |edge| edge.connected);
         tracing::info!(%node, rate, terminals, "drain node");
         let act = Act { what: format!("{}, {}", act.what, moved(terminals, rate)), ..act };
-        self.commit_as(act, CommandBody::Drain { node, rate, terminals, relies_on }).await?;
-        self.drains().await
+        match self.propose_as(act, CommandBody::Drain { node, rate, terminals, relies_on }).await? {
+            Applied::Done => self.drains().await,
+            Applied::Refused(Refusal::LastNode(_)) => Err(last(node, is_edge)),
+            other => Err(status::unexpected(&other)),
+        }
     }
 
     pub(super) async fn undrain_node(&self, act: Act, node: NodeId) -> Result<admin::Drains, Status> {
@@ -92,8 +96,8 @@ impl Services {
     }
 
     /// The nodes that would do the work of this one: edges, or, if it has never been one, voters.
-    fn stand_ins(&self, node: NodeId, edges: &[EdgeInfo]) -> Result<Vec<NodeId>, Status> {
-        let all: Vec<_> = if self.tables.last_life(node).is_some() {
+    fn stand_ins(&self, node: NodeId, is_edge: bool, edges: &[EdgeInfo]) -> Result<Vec<NodeId>, Status> {
+        let all: Vec<_> = if is_edge {
             let others = || edges.iter().filter(|edge| edge.node != node);
             if !others().any(|edge| edge.takes_terminals) && others().any(|edge| !edge.linked) {
                 return Err(Reason::PresenceUnknown
@@ -173,6 +177,17 @@ fn moved(terminals: u64, rate: u32) -> String {
         0 => format!("{terminals} terminals"),
         _ => format!("{terminals} terminals, at most {rate} a second"),
     }
+}
+
+fn last(node: NodeId, is_edge: bool) -> Status {
+    let (what, remedy) = match is_edge {
+        true => ("edge that takes terminals", "start another"),
+        false => ("control node that may lead", "add and promote another"),
+    };
+    Reason::LastNode.status(format!(
+        "node {node} is the last {what}: {remedy}, or undrain one (carillon cluster undrain NODE); to end the service, \
+         stop the node"
+    ))
 }
 
 fn unknown(node: NodeId) -> Status {
