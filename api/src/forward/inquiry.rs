@@ -25,7 +25,7 @@ use super::channels::Channels;
 use crate::{auth::Gate, reason::Reason};
 
 /// Who has not answered by then is not waited for.
-const ANSWERS_WITHIN: Duration = Duration::from_secs(1);
+pub(super) const ANSWERS_WITHIN: Duration = Duration::from_secs(1);
 /// A token that was found valid is not asked about again for so long.
 const FRESH: Duration = Duration::from_secs(2);
 /// Of those; over it, all are forgotten.

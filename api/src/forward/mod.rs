@@ -226,7 +226,7 @@ impl Forward {
         if call.hops >= HOPS_MAX {
             return Err(status::unavailable("the nodes do not agree on the leader yet"));
         }
-        let deadline = Instant::now() + if call.hops == 0 { ROUTE_WITHIN } else { Duration::ZERO };
+        let deadline = Instant::now() + call.patience();
         loop {
             let target = self.target.borrow_and_update().clone();
             let remote = match &target {
@@ -301,8 +301,7 @@ impl Forward {
         S: Service<Request<Body>, Response = Response<Body>, Error = Infallible> + Clone + Send + 'static,
         S::Future: Send,
     {
-        // Only the node that was called waits for a leader; the others say at once that they know none.
-        let deadline = Instant::now() + if call.hops == 0 { ROUTE_WITHIN } else { Duration::ZERO };
+        let deadline = Instant::now() + call.patience();
         let mut last = status::unavailable("there is no leader now");
         let mut failed = None;
         loop {
@@ -403,6 +402,18 @@ impl Forward {
 }
 
 impl Call {
+    /// How long it looks for a leader: its caller must still be there to hear that there is none.
+    fn patience(&self) -> Duration {
+        // Only the node that was called waits; the others say at once that they know none.
+        if self.hops > 0 {
+            return Duration::ZERO;
+        }
+        let afterwards = if self.kind == Kind::View { inquiry::ANSWERS_WITHIN } else { Duration::ZERO };
+        let given =
+            grpc_timeout(&self.parts.headers).map(|given| (given - given / 4).saturating_sub(afterwards));
+        given.map_or(ROUTE_WITHIN, |given| given.min(ROUTE_WITHIN))
+    }
+
     fn request(&self, body: Body) -> Request<Body> {
         Request::from_parts(self.parts.clone(), body)
     }
@@ -485,6 +496,22 @@ fn hops(headers: &HeaderMap) -> u8 {
     value.map_or(0, |value| value.parse().unwrap_or(HOPS_MAX))
 }
 
+/// How long the caller waits, if it says so.
+fn grpc_timeout(headers: &HeaderMap) -> Option<Duration> {
+    let text = headers.get("grpc-timeout")?.to_str().ok()?;
+    let (count, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
+    let unit = match unit {
+        "H" => Duration::from_secs(3_600),
+        "M" => Duration::from_secs(60),
+        "S" => Duration::from_secs(1),
+        "m" => Duration::from_millis(1),
+        "u" => Duration::from_micros(1),
+        "n" => Duration::from_nanos(1),
+        _ => return None,
+    };
+    unit.checked_mul(count.parse().ok()?)
+}
+
 fn record(method: &'static str, began: Instant, response: &Response<Body>) {
     // A streamed answer's last word comes later; counted is how it began.
     let code = Status::from_header_map(response.headers()).map_or(Code::Ok, |status| status.code());
@@ -495,6 +522,16 @@ fn record(method: &'static str, began: Instant, response: &Response<Body>) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_timeout_is_read_in_its_unit_or_not_at_all() {
+        let read = |value: &'static str| {
+            let header = (HeaderName::from_static("grpc-timeout"), HeaderValue::from_static(value));
+            grpc_timeout(&HeaderMap::from_iter([header])).map(|given| given.as_millis())
+        };
+        assert_eq!(["2M", "2S", "2m", "2000u"].map(read), [120_000, 2_000, 2, 2].map(Some));
+        assert_eq!(["", "S", "2", "2s", "-2S", "99999999999H"].map(read), [None; 6]);
+    }
 
     #[test]
     fn hops_that_cannot_be_read_end_the_call() {

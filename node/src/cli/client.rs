@@ -1,12 +1,17 @@
 //! Calls to a cluster: over several addresses, and made again where that is safe.
 
-use std::{future::Future, net::IpAddr, path::PathBuf, time::Duration};
+use std::{
+    future::Future,
+    net::IpAddr,
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 use api::{CONTROL_API, NODE_NAME, first_to_answer, reason, status};
 use net::pem;
 use tokio::time::{Instant, timeout};
 use tonic::{
-    Code, Request, Response, Status,
+    Code, Request, Response, Status, TimeoutExpired,
     metadata::{Ascii, MetadataValue},
     transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity},
 };
@@ -27,6 +32,8 @@ const PAUSE: Duration = Duration::from_millis(50);
 const KEEP_ALIVE: Duration = Duration::from_secs(2);
 /// A page of a list, or 1,000 credentials with many edges.
 const ANSWER_LEN_MAX: usize = 64 * 1024 * 1024;
+
+const OLDER_NODE: &str = "the node is of an older release that does not know this call: upgrade it, or name only upgraded nodes in --api";
 
 /// Whether a call may be made again when its answer was lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -125,6 +132,7 @@ impl Client {
             };
             let tried = self.attempt(within, request, &send).await;
             self.answers = matches!(tried, Tried::Done(_) | Tried::Refused(_));
+            let advice = if matches!(tried, Tried::NotDone(_)) { "" } else { self.advice() };
             let last = match tried {
                 Tried::Done(answer) => return Ok(answer),
                 Tried::Refused(status) if self.follow(&status)? => continue,
@@ -147,7 +155,7 @@ impl Client {
             if began.elapsed() >= patience {
                 return Err(match lost {
                     Some(why) if repeat != Repeat::Read => unknown(&why),
-                    _ => Failure::Refused(format!("{last}{}", self.advice())),
+                    _ => Failure::Refused(format!("{last}{advice}")),
                 });
             }
             if failed % self.nodes.len() == 0 {
@@ -229,7 +237,7 @@ impl Client {
         self.nodes.iter().map(to).collect()
     }
 
-    async fn attempt<M, T, F, Fut>(&mut self, within: Duration, request: Request<M>, send: &F) -> Tried<T>
+    async fn attempt<M, T, F, Fut>(&mut self, within: Duration, mut request: Request<M>, send: &F) -> Tried<T>
     where
         F: Fn(Channel, Request<M>) -> Fut,
         Fut: Future<Output = Result<Response<T>, Status>>,
@@ -239,10 +247,16 @@ impl Client {
             Ok(channel) => channel,
             Err(why) => return Tried::NotReached(why),
         };
+        if within < TRY_WITHIN {
+            // Or the node would still look for a leader when the time is over, and seem to be what is wrong.
+            request.set_timeout(within);
+        }
         let tried = match timeout(within, send(channel, request)).await {
             Ok(Ok(response)) => return Tried::Done(response.into_inner()),
-            Ok(Err(status)) => judge(&node.address, status),
-            Err(_) => Tried::Lost(format!("{} did not answer in {} s", node.address, within.as_secs())),
+            Ok(Err(status)) if status.message() != TimeoutExpired(()).to_string() => {
+                judge(&node.address, status)
+            }
+            _ => Tried::Lost(format!("{} did not answer in {:.0} s", node.address, within.as_secs_f32())),
         };
         if !matches!(tried, Tried::Refused(_)) {
             node.channel = None;
@@ -308,7 +322,7 @@ pub(super) fn refused(status: &Status) -> Failure {
 fn in_words(status: &Status) -> String {
     // All that a gRPC library says of a method it does not know.
     if status.code() == Code::Unimplemented && status.message().is_empty() {
-        return told("the node is of an older release that does not know this call", "UNIMPLEMENTED", "");
+        return told(OLDER_NODE, "UNIMPLEMENTED", "");
     }
     told(status.message(), status::code_name(status.code()), &reason::info(status).reason)
 }
@@ -369,6 +383,12 @@ fn token(shared: &Shared, addresses: &[&str]) -> Result<Option<String>, Failure>
     if let Some(token) = shared.token.as_deref().filter(|token| !token.is_empty()) {
         return match token.strip_prefix('@') {
             Some(path) => Ok(Some(files::read_secret(&PathBuf::from(path))?)),
+            // What was typed is not repeated: it may be a secret all the same.
+            None if shared.cert.is_none() && (token.contains('/') || Path::new(token).is_file()) => {
+                Err(Failure::Refused(
+                    "the token looks like a path: to read it from a file, give --token or CARILLON_TOKEN as @FILE".to_owned(),
+                ))
+            }
             None => Ok(Some(token.trim_start_matches('\u{feff}').trim().to_owned())),
         };
     }
