@@ -15,7 +15,13 @@ fn a_level_is_changed_on_one_node_or_all_and_comes_back_by_itself() {
     let configured = filters(&site, "log-level");
     assert!(site.refused(2, "log-level verbose").contains("\"verbose\" is no level"));
     assert!(site.refused(2, "log-level debug --node 9").contains("name one of 1, 2"));
-    assert!(site.refused(2, "log-level debug --for 2d").contains("a day"));
+    let too_long = site.run(2, "log-level debug --for 2d");
+    assert!(
+        String::from_utf8_lossy(&too_long.stderr).contains("--for <DURATION>': a day at most"),
+        "{too_long:?}"
+    );
+    let path = site.dir.join("admin.token");
+    assert!(site.refused(2, &format!("log-level --token {}", path.display())).contains("@FILE"));
     let reader = site.token("token reader --scope read");
     assert!(site.refused(2, &format!("log-level debug --token {reader}")).contains("SCOPE_MISSING"));
     assert_eq!(filters(&site, "log-level"), configured);

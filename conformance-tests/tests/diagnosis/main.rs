@@ -2,6 +2,7 @@
 
 mod doctor;
 mod log_level;
+mod outage;
 mod trace;
 
 use std::{

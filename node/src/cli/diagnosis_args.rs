@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use api::diagnosis::LOG_LEVEL_FOR_MAX_MS;
 use clap::{Args, Subcommand, builder::NonEmptyStringValueParser};
 
 use crate::config::parse_duration;
@@ -55,6 +56,11 @@ pub(super) enum Subject {
 }
 
 fn parse_time(text: &str) -> Result<Duration, String> {
-    parse_duration(text)
-        .and_then(|time| if time.is_zero() { Err("must be more than 0".to_owned()) } else { Ok(time) })
+    match parse_duration(text)? {
+        Duration::ZERO => Err("must be more than 0".to_owned()),
+        time if time > Duration::from_millis(LOG_LEVEL_FOR_MAX_MS) => {
+            Err("a day at most: for longer, set log.level in the config".to_owned())
+        }
+        time => Ok(time),
+    }
 }

@@ -1,37 +1,47 @@
 //! Who changed a log level or began a trace goes into the audit log, by way of the leader.
 //!
-//! Both are needed most when there is none. Then they are done all the same, and only the log of the asked node tells.
+//! Both are needed most when there is none. Then they are done for an operator, and only the log of the asked node tells.
+//! A token is not enough then: it may have been revoked where this node does not hear of it.
 
 use cluster_proto::{
     NodeId, admin,
     audit::{Act, Actor},
 };
 use tokio::time::timeout;
+use tonic::{Code, Status};
 
 use super::nodes::{ANSWER_WITHIN, Nodes};
+use crate::reason::Reason;
 
-pub(super) async fn record(nodes: &Nodes, act: Act) {
+/// Fails where the act must not be done.
+pub(super) async fn record(nodes: &Nodes, act: Act) -> Result<(), Status> {
     let (action, app, what, by) = (&act.action, &act.app, &act.what, &act.actor.name);
-    let is_recorded = match nodes.leader() {
+    let recorded = match nodes.leader() {
         Some(leader) if nodes.is_here(&leader) => {
-            matches!(timeout(ANSWER_WITHIN, nodes.here.own_record(act.clone())).await, Ok(Ok(())))
+            timeout(ANSWER_WITHIN, nodes.here.own_record(act.clone())).await.ok()
         }
         Some(leader) => {
             let record = passed_on(act.clone(), nodes.here.machine.id());
-            nodes.call(&leader, |mut leader| async move { leader.record(record).await }).await.is_ok()
+            Some(nodes.call(&leader, |mut leader| async move { leader.record(record).await }).await.map(drop))
         }
-        None => false,
+        None => None,
     };
-    if !is_recorded {
-        tracing::warn!(
-            action,
-            app,
-            what,
-            by,
-            from = act.actor.from,
-            "no leader has put this into the audit log"
-        );
+    match recorded {
+        Some(Ok(())) => return Ok(()),
+        // Where the first release leads, nothing is recorded, and no token is revoked.
+        Some(Err(status)) if status.code() == Code::Unimplemented => {}
+        _ if act.actor.is_operator => {}
+        _ => return Err(token_in_doubt()),
     }
+    tracing::warn!(action, app, what, by, from = act.actor.from, "no leader has put this into the audit log");
+    Ok(())
+}
+
+pub(super) fn token_in_doubt() -> Status {
+    Reason::NoLeader.status(
+        "this node reaches no leader, and so cannot know whether the token is revoked: try again, or show an operator's \
+         certificate (--cert, --key)",
+    )
 }
 
 fn passed_on(act: Act, by: NodeId) -> admin::AuditRecord {

@@ -12,7 +12,7 @@ use crate::{auth::Caller, reason::Reason, services::validate};
 
 const FOR_DEFAULT_MS: u64 = 10 * 60_000;
 /// What is to last longer belongs into the config.
-const FOR_MAX_MS: u64 = 24 * 3_600_000;
+pub const FOR_MAX_MS: u64 = 24 * 3_600_000;
 
 impl Diagnosis {
     pub(super) async fn change_log_level(
@@ -32,7 +32,7 @@ impl Diagnosis {
             "" => format!("{whom}: as configured"),
             filter => format!("{whom}: {filter} for {} s", change.for_ms.div_ceil(1_000)),
         };
-        audit::record(&self.nodes, caller.act("log.level", "", what)).await;
+        audit::record(&self.nodes, caller.act("log.level", "", what)).await?;
         Ok(self.log_levels(&nodes, Some(change)).await)
     }
 

@@ -4,7 +4,7 @@
 //!  caller ── token ──► any control node ── its own certificate ──► every node, at once
 //!                      (`Diagnosis`)                               (`ThisNode`)
 //! ```
-//! No leader is needed, and a caller's token never reaches an edge this way. `nodes` finds and asks them; [`findings`]
+//! No leader is needed (but see `audit`), and a caller's token never reaches an edge this way. `nodes` finds and asks them; [`findings`]
 //! judges their reports.
 
 mod audit;
@@ -32,6 +32,7 @@ pub(crate) use self::this_node::ThisNode;
 use self::{elections::Elections, nodes::Nodes};
 pub use self::{
     findings::{PROBLEM, WARNING, findings},
+    log_level::FOR_MAX_MS as LOG_LEVEL_FOR_MAX_MS,
     nodes::examine,
 };
 use super::Services;

@@ -31,6 +31,8 @@ use crate::{auth::LastingCaller, services::validate, status};
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 /// So often at least the caller gets a message: proxies cut what is silent.
 const SILENT_MAX: Duration = Duration::from_secs(20);
+/// Longer than an election takes. After it a token may be revoked without this node's knowing.
+const LEADERLESS_MAX: Duration = Duration::from_secs(5);
 
 type Sink = mpsc::Sender<admin::TraceEvent>;
 
@@ -61,8 +63,9 @@ impl Diagnosis {
         tasks.spawn(settled::follow(self.services.clone(), app, target, sink.clone()));
         tasks.spawn(self.clone().follow_others(follow, sink.clone()));
         tasks.spawn(async move { pass_on(own, here, &sink).await });
-        audit::record(&self.nodes, act).await;
-        let trace = Trace { diagnosis: self.clone(), caller, events, merge: Merge::default(), _tasks: tasks };
+        audit::record(&self.nodes, act).await?;
+        let (merge, led_at) = (Merge::default(), Instant::now());
+        let trace = Trace { diagnosis: self.clone(), caller, led_at, events, merge, _tasks: tasks };
         Ok(unfold(Some(trace), Trace::next).boxed())
     }
 
@@ -161,6 +164,8 @@ async fn pass_on(node: u64, mut events: Events, sink: &Sink) {
 struct Trace {
     diagnosis: Diagnosis,
     caller: LastingCaller,
+    /// When this node last had a leader.
+    led_at: Instant,
     events: mpsc::Receiver<admin::TraceEvent>,
     merge: Merge,
     /// Aborted with it.
@@ -178,7 +183,7 @@ impl Trace {
     async fn message(&mut self) -> Result<admin::TraceResponse, Status> {
         let began = Instant::now();
         loop {
-            self.caller.now()?;
+            self.check_caller()?;
             let mut events = self.merge.take(Instant::now());
             if !events.is_empty() || began.elapsed() >= SILENT_MAX {
                 self.name_whole_pushes(&mut events);
@@ -190,6 +195,14 @@ impl Trace {
                 _ => self.merge.add(Instant::now(), came),
             }
         }
+    }
+
+    fn check_caller(&mut self) -> Result<(), Status> {
+        let is_operator = self.caller.now()?.token_id.is_none();
+        if is_operator || self.diagnosis.services.control.leadership().borrow().leader.is_some() {
+            self.led_at = Instant::now();
+        }
+        if self.led_at.elapsed() < LEADERLESS_MAX { Ok(()) } else { Err(audit::token_in_doubt()) }
     }
 
     /// Edges know a push that is released in waves by the ids of those, which callers never see.
