@@ -23,7 +23,7 @@ impl PrivateFile {
         // Left over, perhaps, or put there by somebody who may read it.
         let _ = fs::remove_file(&partial);
         let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&partial);
-        let file = file.map_err(|error| named(&partial, &error))?;
+        let file = file.map_err(|error| named(path, &error))?;
         Ok(Self { path: path.to_owned(), partial, file: Some(io::BufWriter::new(file)) })
     }
 
@@ -81,6 +81,14 @@ mod tests {
     use std::os::unix::fs::PermissionsExt as _;
 
     use super::*;
+
+    #[test]
+    fn an_error_names_the_file_that_was_asked_for() {
+        let dir = tempfile::tempdir().expect("dir");
+        let path = dir.path().join("missing/admin.token");
+        let error = write_secret(&path, "secret").expect_err("no directory").to_string();
+        assert!(error.starts_with(&format!("{}: ", path.display())), "{error}");
+    }
 
     #[test]
     fn a_secret_is_its_owners_alone_and_complete_or_absent() {
