@@ -2,7 +2,8 @@
 
 use std::{fmt, sync::Arc};
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
+use cluster_proto::Level;
 
 use super::streams::{self, LinkStreams};
 use crate::{Endpoint, alpn::Alpn};
@@ -19,24 +20,34 @@ pub struct Dialler {
 struct Own {
     address: String,
     open: Arc<dyn Fn() -> LinkStreams + Send + Sync>,
+    reached: Arc<dyn Fn() -> Level + Send + Sync>,
 }
 
 impl Dialler {
-    /// At `address`, which is this node's own, `open` is called instead: see [`super::local`].
+    /// At `address`, which is this node's own, `open` is called instead: see [`super::local`]. `reached` tells the level
+    /// of its tables.
     pub fn with_own(
         endpoint: Endpoint,
         address: String,
         open: impl Fn() -> LinkStreams + Send + Sync + 'static,
+        reached: impl Fn() -> Level + Send + Sync + 'static,
     ) -> Self {
-        Self { endpoint, own: Some(Own { address, open: Arc::new(open) }) }
+        Self { endpoint, own: Some(Own { address, open: Arc::new(open), reached: Arc::new(reached) }) }
     }
 
     /// Dials and opens every stream.
     pub async fn open(&self, address: &str) -> Result<LinkStreams> {
-        match &self.own {
-            Some(own) if own.address == address => Ok((own.open)()),
-            _ => streams::over(self.endpoint.connect(address, Alpn::Link).await?).await,
+        if let Some(own) = self.own.as_ref().filter(|own| own.address == address) {
+            return Ok((own.open)());
         }
+        let connection = self.endpoint.connect(address, Alpn::Link).await?;
+        // If it leads, then the cluster that this one was restored from: the first release cannot be fenced.
+        ensure!(
+            self.own.as_ref().is_none_or(|own| connection.level >= (own.reached)()),
+            "{address} runs release {}, which is too old for this node's cluster",
+            connection.level.version()
+        );
+        streams::over(connection).await
     }
 }
 

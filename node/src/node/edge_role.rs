@@ -37,7 +37,8 @@ pub(super) async fn start(
         Some(control) => {
             let edge = Identity { node: config.node_id(), roles: roles(config) };
             let open = control::local_links(control.clone(), edge);
-            Dialler::with_own(base.endpoint.clone(), advertised.link.clone(), open)
+            let tables = control.group().tables();
+            Dialler::with_own(base.endpoint.clone(), advertised.link.clone(), open, move || tables.level())
         }
         None => base.endpoint.clone().into(),
     };
