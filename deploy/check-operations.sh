@@ -53,6 +53,10 @@ on_first kill -STOP "$(unit MainPID)"
 eventually is NRestarts 1
 eventually is StatusText ready
 
+on_first 'touch /var/lib/carillon/FENCED && ! systemctl restart carillon' 2>/dev/null
+is SubState failed || fail "a fenced node is started again and again"
+on_first 'rm /var/lib/carillon/FENCED && systemctl start carillon'
+
 on_first dpkg --purge carillon >/dev/null 2>&1
 is ActiveState inactive || fail "the node runs on without its package"
 [ -n "$(on_first ls /var/lib/carillon)" ] || fail "purging the package has removed the data"

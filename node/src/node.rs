@@ -236,6 +236,9 @@ impl Node {
             // Raft's state is not to be trusted any more; the log is, and the next start replays it.
             if let Some(control) = &self.control {
                 control.handle.group().clone().shutdown_now().await;
+                if let Some(fenced) = control.handle.group().fenced() {
+                    return Err(fenced.into());
+                }
             }
             anyhow::bail!("the control group stopped: {reason}; restart this node");
         }

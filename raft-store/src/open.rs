@@ -48,8 +48,8 @@ pub enum OpenError {
     InUse(PathBuf),
     /// Its cluster is superseded.
     #[error(
-        "data directory {0} is fenced, because its cluster was restored or recovered without it: move it away, start this node, \
-         and take it into the new cluster with `carillon cluster add` and `carillon cluster promote`"
+        "data directory {0} is fenced, because its cluster was restored or recovered without it, and no node starts in it: \
+         move its contents away, start this node empty, and take it into the new cluster with `carillon cluster add` and `carillon cluster promote`"
     )]
     Fenced(PathBuf),
     /// A command that rewrites it was interrupted.

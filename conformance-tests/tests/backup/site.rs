@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use chaos_tests::cluster::{Cluster, Doors, Node, READY_LIMIT, find_binary};
+use chaos_tests::cluster::{Cluster, Doors, Node, READY_LIMIT, Setup, find_binary};
 use conformance_tests::{V5, build::Connect, client::Client, eventually, server::scratch, unique};
 use serde_json::Value;
 use tokio::runtime::Runtime;
@@ -22,22 +22,31 @@ pub(crate) struct Site {
     pub(crate) runtime: Runtime,
     /// Commands are run in it.
     pub(crate) dir: PathBuf,
+    /// The node that commands call; without one, any that answers.
+    pub(crate) called: Option<u64>,
 }
 
 impl Site {
     /// With a key for backups, `backup.key`, whose public half is in `backup.pub`.
     pub(crate) fn start(control: u64, edges: u64) -> Self {
+        Self::start_of(find_binary().unwrap(), control, edges)
+    }
+
+    /// The same with nodes of this program; commands are those of the one that is tested.
+    pub(crate) fn start_of(binary: PathBuf, control: u64, edges: u64) -> Self {
         let (runtime, dir) = (Runtime::new().unwrap(), scratch(&unique("backup")));
         let doors = Doors { anonymous: true, websocket: false };
-        let cluster = runtime.block_on(Cluster::start_with(&dir, control, edges, doors)).unwrap();
-        let site = Self { cluster, runtime, dir };
+        let setup = Setup { binary, control, edges, doors, settings: "" };
+        let cluster = runtime.block_on(Cluster::start_from(&dir, &setup)).unwrap();
+        let site = Self { cluster, runtime, dir, called: None };
         fs::write(site.dir.join("backup.pub"), site.ok("backup key --out backup.key")).unwrap();
         site
     }
 
     /// `carillon` with these words, as the administrator.
     pub(crate) fn command(&self, line: &str) -> Command {
-        let apis: Vec<_> = self.cluster.nodes.iter().map(|node| Node::address(node.ports.api)).collect();
+        let called = self.cluster.nodes.iter().filter(|node| self.called.is_none_or(|id| id == node.id));
+        let apis: Vec<_> = called.map(|node| Node::address(node.ports.api)).collect();
         let mut command = Command::new(find_binary().unwrap());
         command.args(line.split(' ')).current_dir(&self.dir).env("CARILLON_API", apis.join(","));
         command.env("CARILLON_CA", "certs/ca.pem").env("CARILLON_TOKEN", "@admin.token");
@@ -124,10 +133,17 @@ impl Site {
     #[track_caller]
     pub(crate) fn ends_fenced(&mut self, id: u64) {
         let node = self.cluster.node(id);
-        assert_eq!(self.runtime.block_on(node.wait_end(END_LIMIT)).unwrap().code(), Some(1));
+        assert_eq!(self.runtime.block_on(node.wait_end(END_LIMIT)).unwrap().code(), Some(4));
         let log = fs::read_to_string(node.log_path()).unwrap();
         assert!(log.contains("is fenced") && log.contains("carillon cluster add"), "{log}");
+        assert!(!log.contains("restart this node"), "{log}");
         fs::write(node.log_path(), "").unwrap();
+    }
+
+    pub(crate) fn add(&self, id: u64) -> Output {
+        let ports = self.cluster.nodes[id as usize - 1].ports;
+        let [link, api, mqtt] = [ports.link, ports.api, ports.mqtt].map(Node::address);
+        self.run(&format!("cluster add --node id={id},link={link},api={api},mqtt={mqtt}"))
     }
 
     /// Takes stopped control nodes in, with empty directories.
@@ -135,11 +151,8 @@ impl Site {
         for &id in ids {
             self.empty(id);
             self.launch(id);
-            let ports = self.cluster.node(id).ports;
-            let [link, api, mqtt] = [ports.link, ports.api, ports.mqtt].map(Node::address);
-            let add = format!("cluster add --node id={id},link={link},api={api},mqtt={mqtt}");
             // The node is not there at once.
-            eventually("the node is added", || self.run(&add).status.success());
+            eventually("the node is added", || self.add(id).status.success());
             self.ok(&format!("cluster promote {id}"));
             self.wait_ready(id);
         }

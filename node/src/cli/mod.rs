@@ -1,7 +1,7 @@
 //! The command line.
 //!
 //! Exit status: 0 done, 1 refused or failed (nothing was done, or the reason says what), 2 wrong usage, 3 the outcome
-//! is unknown.
+//! is unknown, 4 the node is fenced.
 //!
 //! - `args`: what can be typed.
 //! - `client`: calls to a cluster, over several addresses, repeated where that is safe.
@@ -64,6 +64,8 @@ pub(crate) enum Failure {
     Usage(String),
     /// It may or may not have been done.
     Unknown(String),
+    /// A node ends, and starting it again is of no use.
+    Fenced(String),
 }
 
 impl Failure {
@@ -72,6 +74,7 @@ impl Failure {
             Self::Refused(_) => 1,
             Self::Usage(_) => 2,
             Self::Unknown(_) => 3,
+            Self::Fenced(_) => 4,
         }
     }
 }
@@ -79,7 +82,9 @@ impl Failure {
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Refused(why) | Self::Usage(why) | Self::Unknown(why) => f.write_str(why),
+            Self::Refused(why) | Self::Usage(why) | Self::Unknown(why) | Self::Fenced(why) => {
+                f.write_str(why)
+            }
         }
     }
 }

@@ -1,5 +1,7 @@
 //! `carillon dev` and `carillon node`.
 
+use raft_store::OpenError;
+
 use super::{
     Failure,
     args::{DevArgs, NodeArgs},
@@ -22,11 +24,18 @@ pub(super) fn dev(args: DevArgs) -> Result<(), Failure> {
     let mut config = Config::dev_with(&options, variables()?)?;
     config.log.level = LogLevel(args.log_level);
     telemetry::logging::init(&config.log);
-    Ok(node::block_on(true, |threads| node::dev(config, threads))?)
+    node::block_on(true, |threads| node::dev(config, threads)).map_err(ended)
 }
 
 pub(super) fn node(args: NodeArgs) -> Result<(), Failure> {
     let config = Config::load(args.config.as_deref(), variables()?, Purpose::Run)?;
     telemetry::logging::init(&config.log);
-    Ok(node::block_on(config.node.roles.control, |threads| node::run(config, threads))?)
+    node::block_on(config.node.roles.control, |threads| node::run(config, threads)).map_err(ended)
+}
+
+fn ended(error: anyhow::Error) -> Failure {
+    match error.downcast_ref() {
+        Some(fenced @ OpenError::Fenced(_)) => Failure::Fenced(fenced.to_string()),
+        _ => error.into(),
+    }
 }

@@ -19,4 +19,10 @@ impl ControlGroup {
             true
         });
     }
+
+    /// That error, if it is why this member has [failed](Self::failed).
+    pub fn fenced(&self) -> Option<OpenError> {
+        let fenced = OpenError::Fenced(self.inner.data_dir.clone());
+        (*self.inner.failed.borrow() == Some(fenced.to_string())).then_some(fenced)
+    }
 }
