@@ -1,13 +1,19 @@
 #!/usr/bin/env bash
-# Every relative link in the documentation leads to a file.
+# Every relative link in the documentation leads to a file, and its anchor to a heading.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
+# Of a page's headings, as GitHub makes them.
+anchors() { sed -nE '/^```/,/^```/d; /^#+ /{ s/^#+ //; s/[^[:alnum:] _-]//g; s/ /-/g; s/.*/\L&/p }' "$1"; }
+
 broken=0
 while IFS=: read -r file link; do
-  target=${link#](} target=${target%)} target=${target%%#*}
-  case $target in ''|http://*|https://*|mailto:*) continue ;; esac
-  [ -e "$(dirname "$file")/$target" ] || { printf 'docs: %s links to %s, which is not there\n' "$file" "$target" >&2; broken=1; }
+  link=${link#](} link=${link%)} target=${link%%#*}
+  case $target in http://*|https://*|mailto:*) continue ;; '') path=$file ;; *) path=$(dirname "$file")/$target ;; esac
+  if [ ! -e "$path" ] || { [[ $path == *.md && $link == *#* ]] && ! grep -qxF -- "${link#*#}" <(anchors "$path"); }; then
+    printf 'docs: %s links to %s, which is not there\n' "$file" "$link" >&2
+    broken=1
+  fi
 done < <(git ls-files -z '*.md' | xargs -0 grep -oHE '\]\([^) ]+\)')
 [ "$broken" -eq 0 ] || exit 1
 echo "docs: every link leads somewhere"
