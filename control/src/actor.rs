@@ -16,7 +16,7 @@ use cluster_proto::{
     limits::PROPOSAL_BATCH_LEN_MAX,
     link::{EdgeControl, Hello},
 };
-use futures_util::{FutureExt, StreamExt, stream::FuturesUnordered};
+use futures_util::{StreamExt, stream::FuturesUnordered};
 use net::{taps::Taps, tokens::Keyring};
 use raft_store::{
     Applied, Command, CommandBody, ControlGroup, Effect, LED_WITHIN, Leadership, ProposeError,
@@ -479,20 +479,13 @@ impl Leading {
         if batch.commands.is_empty() {
             return;
         }
-        let group = group.clone();
-        let mut answers = Box::pin(async move {
-            match group.propose_all(batch.commands).await {
-                Ok(results) => batch.tokens.into_iter().zip(results.into_iter().map(Ok)).collect(),
-                Err(error) => {
-                    batch.tokens.into_iter().map(|token| (token, Err(error.clone()))).collect::<Answers>()
-                }
+        let (proposed, tokens) = (group.propose_all(&batch.commands), batch.tokens);
+        self.proposals.push(Box::pin(async move {
+            match proposed.await {
+                Ok(results) => tokens.into_iter().zip(results.into_iter().map(Ok)).collect(),
+                Err(error) => tokens.into_iter().map(|token| (token, Err(error.clone()))).collect(),
             }
-        });
-        // The first poll queues it.
-        match answers.as_mut().now_or_never() {
-            Some(done) => self.proposals.push(Box::pin(async move { done })),
-            None => self.proposals.push(answers),
-        }
+        }));
     }
 
     fn send(&mut self, action: Action) {

@@ -23,7 +23,7 @@ use std::{
 };
 
 use cluster_proto::{
-    NodeId,
+    Level, NodeId,
     link::NodeAddresses,
     raft_rpc::{Clocks, Part},
 };
@@ -43,7 +43,7 @@ use crate::{
     mutex::lock,
     open::OpenError,
     part::{Heard, OwnPart, Witness},
-    proposer::{ProposeError, Proposer},
+    proposer::{ProposeError, Proposed, Proposer},
     reads::{ReadError, Reads},
     replicas::{Agreement, Replica, Replicas},
     snapshot::SnapshotStore,
@@ -132,24 +132,30 @@ impl ControlGroup {
 
     /// Proposes one command and waits until it is applied here.
     pub async fn propose(&self, command: Command) -> Result<Applied, ProposeError> {
-        let mut answers = self.propose_all(vec![command]).await?;
-        answers.pop().ok_or(ProposeError::Unknown)
+        self.propose_all(&[command]).one().await
     }
 
-    /// Proposes commands in one log entry, in order, nothing between them. For lack of disk new pushes are refused, unless
-    /// they come with something else: that must not be held up.
-    pub async fn propose_all(&self, commands: Vec<Command>) -> Result<Vec<Applied>, ProposeError> {
+    /// Proposes commands in one log entry, in order, nothing between them, and behind all that were proposed before this call.
+    /// For lack of disk new pushes are refused, unless they come with something else: that must not be held up.
+    pub fn propose_all(&self, commands: &[Command]) -> Proposed {
+        match self.proposer_for(commands) {
+            Ok(proposer) => proposer.propose(commands),
+            Err(error) => Proposed::answered(Err(error)),
+        }
+    }
+
+    fn proposer_for(&self, commands: &[Command]) -> Result<Proposer, ProposeError> {
         if self.disk_full() && commands.iter().all(|command| command.body.is_push()) {
             return Err(ProposeError::DiskFull);
         }
-        let reached = self.inner.tables.level();
+        let needed = commands.iter().map(|command| command.body.since()).max();
+        // The tables are not asked without need: they wait for a commit.
         if let Some(needed) =
-            commands.iter().map(|command| command.body.since()).max().filter(|l| *l > reached)
+            needed.filter(|level| *level > Level::FIRST && *level > self.inner.tables.level())
         {
             return Err(ProposeError::Level(needed));
         }
-        let proposer = lock(&self.inner.proposer).clone().ok_or(ProposeError::Stopped)?;
-        proposer.propose(&commands).await
+        lock(&self.inner.proposer).clone().ok_or(ProposeError::Stopped)
     }
 
     /// Waits until the tables here hold everything committed before this call.

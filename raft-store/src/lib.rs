@@ -70,7 +70,7 @@ pub use leadership::{LED_WITHIN, Leadership, Positions};
 pub use membership::{Member, MembershipError};
 pub use open::OpenError;
 pub use options::Options;
-pub use proposer::ProposeError;
+pub use proposer::{ProposeError, Proposed};
 pub use reads::ReadError;
 pub use replicas::{Agreement, Replica, Silent, Standing};
 pub use tables::Tables;

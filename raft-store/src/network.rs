@@ -81,7 +81,7 @@ impl Peer {
         request: &Q,
         limit: Duration,
     ) -> Result<A, RpcError> {
-        let body = postcard::to_stdvec(request).map_err(|e| RPCError::Network(NetworkError::new(&e)))?;
+        let body = encode(request).map_err(|e| RPCError::Network(NetworkError::new(&e)))?;
         let limit = limit + Duration::from_secs((body.len() / SLOWEST_BYTES_PER_S) as u64);
         let (transport, addresses) = (&self.network.transport, self.addresses());
         let answer = transport.call(self.target, &addresses, call, Bytes::from(body), limit).await;
@@ -202,6 +202,12 @@ impl RaftNetworkV2<TypeConfig> for Peer {
     ) -> Result<TransferLeaderResponse<TypeConfig>, RpcError> {
         self.call(RaftCall::TransferLeader, &req, option.soft_ttl()).await
     }
+}
+
+/// Measured first: a vector that grows would move the entries in it several times.
+fn encode(request: &impl Serialize) -> postcard::Result<Vec<u8>> {
+    let len = postcard::serialize_with_flavor(request, postcard::ser_flavors::Size::default())?;
+    postcard::to_extend(request, Vec::with_capacity(len))
 }
 
 /// The receiving side of [`Peer::send_snapshot`].

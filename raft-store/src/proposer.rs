@@ -9,10 +9,12 @@
 use std::{
     collections::VecDeque,
     future::Future,
+    pin::Pin,
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering},
     },
+    task::{Context, Poll},
     time::Duration,
 };
 
@@ -25,7 +27,7 @@ use tokio::{
 
 use crate::{
     Applied, Command, telemetry,
-    type_config::{EncodedCommand, Proposal},
+    type_config::{Encoded, Proposal},
 };
 
 /// Calls waiting. When full, further ones are refused as [`ProposeError::Full`] and nothing is kept of them.
@@ -99,10 +101,39 @@ pub(crate) struct Proposer {
 }
 
 struct Request {
-    commands: Vec<EncodedCommand>,
-    pushes: usize,
+    commands: Encoded,
     bytes: Queued,
-    reply: oneshot::Sender<Result<Vec<Applied>, ProposeError>>,
+    reply: oneshot::Sender<Answers>,
+}
+
+type Answers = Result<Vec<Applied>, ProposeError>;
+
+/// Commands that have their place in the order of the log, or are refused. Resolves to their answers when they are applied
+/// here. If it is dropped before they have entered the log, they never do.
+#[derive(Debug)]
+#[must_use = "what nobody waits for may not be proposed"]
+pub struct Proposed(oneshot::Receiver<Answers>);
+
+impl Proposed {
+    pub(crate) fn answered(answers: Answers) -> Self {
+        let (reply, answer) = oneshot::channel();
+        drop(reply.send(answers));
+        Self(answer)
+    }
+
+    /// The answer to a single command.
+    pub async fn one(self) -> Result<Applied, ProposeError> {
+        self.await?.pop().ok_or(ProposeError::Unknown)
+    }
+}
+
+impl Future for Proposed {
+    type Output = Answers;
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Answers> {
+        // The task was cut off with the request in hand: whether it had been handed on is not known.
+        Pin::new(&mut self.0).poll(cx).map(|answers| answers.unwrap_or(Err(ProposeError::Unknown)))
+    }
 }
 
 /// Bytes counted against [`QUEUE_BYTES_MAX`] until dropped.
@@ -140,30 +171,31 @@ impl Proposer {
         (Self { queue, queued_bytes: Arc::default() }, task.run())
     }
 
-    /// Proposes `commands` in one entry, in order, and waits until they are applied here.
-    pub(crate) async fn propose(&self, commands: &[Command]) -> Result<Vec<Applied>, ProposeError> {
+    /// Queues `commands` now, for one entry, in order.
+    pub(crate) fn propose(&self, commands: &[Command]) -> Proposed {
         if commands.is_empty() {
-            return Ok(Vec::new());
+            return Proposed::answered(Ok(Vec::new()));
         }
-        let pushes = commands.iter().filter(|command| command.body.is_push()).count();
-        let commands: Vec<_> =
-            commands.iter().map(EncodedCommand::new).collect::<Result<_, _>>().map_err(|error| {
-                tracing::error!(%error, "a command does not encode");
-                ProposeError::Stopped
-            })?;
-        let bytes = commands.iter().map(EncodedCommand::len).sum();
+        self.queue(commands).unwrap_or_else(|error| Proposed::answered(Err(error)))
+    }
+
+    fn queue(&self, commands: &[Command]) -> Result<Proposed, ProposeError> {
+        let commands = Encoded::new(commands).map_err(|error| {
+            tracing::error!(%error, "a command does not encode");
+            ProposeError::Stopped
+        })?;
+        let bytes = commands.len();
         if bytes > PROPOSAL_LEN_MAX {
             tracing::warn!(bytes, max = PROPOSAL_LEN_MAX, "a proposal is refused for its size");
             return Err(ProposeError::Full);
         }
         let (reply, answer) = oneshot::channel();
-        let request = Request { commands, pushes, bytes: Queued::new(bytes, &self.queued_bytes)?, reply };
+        let request = Request { commands, bytes: Queued::new(bytes, &self.queued_bytes)?, reply };
         self.queue.try_send(request).map_err(|error| match error {
             mpsc::error::TrySendError::Full(_) => ProposeError::Full,
             mpsc::error::TrySendError::Closed(_) => ProposeError::Stopped,
         })?;
-        // The task was cut off with the request in hand: whether it had been handed on is not known.
-        answer.await.map_err(|_| ProposeError::Unknown)?
+        Ok(Proposed(answer))
     }
 }
 
@@ -245,11 +277,11 @@ impl<L: Log> Task<L> {
 
     async fn submit(&mut self, batch: Batch) {
         self.last_ms = self.log.now_ms().await.max(self.last_ms);
-        let commands: Vec<_> =
-            batch.requests.iter().flat_map(|request| request.commands.iter()).cloned().collect();
-        telemetry::proposed(commands.len());
-        let pushes = batch.requests.iter().map(|request| request.pushes).sum();
-        let outcome = self.log.submit(Proposal::join(self.last_ms, &commands), pushes).await;
+        let parts = batch.requests.iter().map(|request| &request.commands);
+        telemetry::proposed(parts.clone().map(|part| part.count).sum());
+        let pushes = parts.clone().map(|part| part.pushes).sum();
+        let proposal = Proposal::join(self.last_ms, parts);
+        let outcome = self.log.submit(proposal, pushes).await;
         self.in_flight.push_back(InFlight { batch, outcome });
     }
 
@@ -276,11 +308,11 @@ async fn first_outcome(in_flight: &mut VecDeque<InFlight>) -> Outcome {
 
 impl Batch {
     /// A caller that is gone does not need its answer; so sends are not checked.
-    fn answer(self, mut answers: Vec<Applied>) {
+    fn answer(self, answers: Vec<Applied>) {
+        let mut answers = answers.into_iter();
         for request in self.requests {
-            let rest = answers.split_off(request.commands.len().min(answers.len()));
-            let own = std::mem::replace(&mut answers, rest);
-            let complete = own.len() == request.commands.len();
+            let own: Vec<_> = answers.by_ref().take(request.commands.count).collect();
+            let complete = own.len() == request.commands.count;
             drop(request.reply.send(if complete { Ok(own) } else { Err(ProposeError::Unknown) }));
         }
     }

@@ -54,13 +54,7 @@ impl World {
     /// Queues commands before anything else runs.
     fn propose(&self, names: &[&str]) -> Waiting {
         let commands: Vec<_> = names.iter().map(|name| command(name)).collect();
-        let proposer = self.proposer.clone();
-        let mut call = Box::pin(async move { proposer.propose(&commands).await });
-        // The first poll queues it, so that the order of calls is the order of commands.
-        match (&mut call).now_or_never() {
-            Some(done) => tokio::spawn(std::future::ready(done)),
-            None => tokio::spawn(call),
-        }
+        tokio::spawn(self.proposer.propose(&commands))
     }
 
     async fn next(&mut self) -> Submitted {

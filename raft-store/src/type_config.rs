@@ -19,6 +19,8 @@ use crate::{Applied, Command, CommandBatch};
 /// The byte in front of an encoded [`CommandBatch`] that needs no more than [`Level::FIRST`]; later levels are their own
 /// number. Versions 1 and 2 were never released.
 const FIRST_BATCH: u8 = 3;
+/// Most commands are shorter, and are encoded without being moved.
+const USUAL_COMMAND_LEN: usize = 512;
 
 openraft::declare_raft_types!(
     /// See the module.
@@ -66,16 +68,14 @@ pub(crate) enum ProposalError {
 impl Proposal {
     /// Joins already encoded commands. Postcard writes a struct as its fields in order and a sequence as its length
     /// and its items, so the result is the encoding of the [`CommandBatch`].
-    pub(crate) fn join(at_ms: u64, commands: &[EncodedCommand]) -> Self {
-        let len = commands.iter().map(EncodedCommand::len).sum::<usize>();
-        let mut bytes = BytesMut::with_capacity(len + 24);
-        let level = commands.iter().map(|command| command.since).max().unwrap_or(Level::FIRST);
+    pub(crate) fn join<'a>(at_ms: u64, parts: impl IntoIterator<Item = &'a Encoded> + Clone) -> Self {
+        let all = || parts.clone().into_iter();
+        let mut bytes = BytesMut::with_capacity(all().map(Encoded::len).sum::<usize>() + 24);
+        let level = all().map(|part| part.since).max().unwrap_or(Level::FIRST);
         bytes.extend_from_slice(&[batch_byte(level)]);
         put_varint(&mut bytes, at_ms);
-        put_varint(&mut bytes, commands.len() as u64);
-        for command in commands {
-            bytes.extend_from_slice(&command.bytes);
-        }
+        put_varint(&mut bytes, all().map(|part| part.count as u64).sum());
+        all().for_each(|part| bytes.extend_from_slice(&part.bytes));
         Self(bytes.freeze())
     }
 
@@ -118,16 +118,28 @@ impl fmt::Display for Proposal {
     }
 }
 
-/// One encoded [`Command`], made by whoever proposes it, so that the proposer only copies.
-#[derive(Clone)]
-pub(crate) struct EncodedCommand {
+/// Commands one behind the other, encoded by whoever proposes them, so that the proposer only copies.
+pub(crate) struct Encoded {
     bytes: Vec<u8>,
+    pub(crate) count: usize,
+    /// How many of them are pushes.
+    pub(crate) pushes: usize,
     since: Level,
 }
 
-impl EncodedCommand {
-    pub(crate) fn new(command: &Command) -> Result<Self, postcard::Error> {
-        Ok(Self { bytes: postcard::to_stdvec(command)?, since: command.body.since() })
+impl Encoded {
+    pub(crate) fn new(commands: &[Command]) -> Result<Self, postcard::Error> {
+        let room = Vec::with_capacity(commands.len() * USUAL_COMMAND_LEN);
+        let mut bytes =
+            commands.iter().try_fold(room, |bytes, command| postcard::to_extend(command, bytes))?;
+        // The queue is bounded by lengths.
+        bytes.shrink_to(USUAL_COMMAND_LEN.max(2 * bytes.len()));
+        Ok(Self {
+            bytes,
+            count: commands.len(),
+            pushes: commands.iter().filter(|command| command.body.is_push()).count(),
+            since: commands.iter().map(|command| command.body.since()).max().unwrap_or(Level::FIRST),
+        })
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -163,7 +175,7 @@ mod tests {
                 Command::own(CommandBody::CreateApp { name: format!("app-{n}"), quotas: Default::default() })
             })
             .collect();
-        let encoded: Vec<_> = commands.iter().map(|c| EncodedCommand::new(c).expect("encode")).collect();
+        let encoded: Vec<_> = commands.chunks(7).map(|some| Encoded::new(some).expect("encode")).collect();
         for at_ms in [0, 127, 128, 1_800_000_000_000, u64::MAX] {
             let batch = Proposal::join(at_ms, &encoded).decode().expect("decode");
             assert_eq!(batch, CommandBatch { at_ms, commands: commands.clone() });
@@ -172,10 +184,10 @@ mod tests {
 
     #[test]
     fn a_batch_says_which_level_its_commands_need() {
-        let encode = |body| EncodedCommand::new(&Command::own(body)).expect("encode");
+        let encode = |body| Encoded::new(&[Command::own(body)]).expect("encode");
         let (old, new) =
             (encode(CommandBody::Nothing), encode(CommandBody::ChangeSettings(Default::default())));
-        assert_eq!(Proposal::join(1, &[old.clone(), old.clone()]).0[0], 3);
+        assert_eq!(Proposal::join(1, [&old, &old]).0[0], 3);
         assert_eq!(Proposal::join(1, &[old, new]).0[0], 7);
     }
 

@@ -35,6 +35,10 @@ const WRITE_BUFFER_LEN: usize = 32 * 1024 * 1024;
 /// Two full buffers may wait for their flush before writes stall.
 const WRITE_BUFFERS: i32 = 4;
 
+/// Bytes of a batch for the key and the lengths of one entry, and for all else.
+const KEY_ROOM: usize = 16;
+const POINTERS_ROOM: usize = 256;
+
 /// See the module. Blocking: called from the writer thread, and for reads from blocking tasks.
 pub(crate) struct LogDb {
     db: DB,
@@ -139,7 +143,13 @@ impl LogDb {
     }
 
     pub(crate) fn batch(&self) -> LogBatch<'_> {
-        LogBatch { db: self, batch: WriteBatch::default(), sync: false }
+        self.batch_for([])
+    }
+
+    /// One that takes these entries, and some pointers, without being moved.
+    pub(crate) fn batch_for<'a>(&self, entries: impl IntoIterator<Item = &'a Entry>) -> LogBatch<'_> {
+        let len: usize = entries.into_iter().map(|entry| KEY_ROOM + record::usual_len(entry)).sum();
+        LogBatch { db: self, batch: WriteBatch::with_capacity_bytes(len + POINTERS_ROOM), sync: false }
     }
 
     /// Gives files that hold nothing but purged entries back to the file system at once, without a compaction.

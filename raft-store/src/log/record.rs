@@ -6,12 +6,15 @@
 use std::io;
 
 use cluster_proto::codec::{ValueError, decode_value};
+use openraft::EntryPayload;
 use xxhash_rust::xxh3::Xxh3;
 
 use crate::type_config::Entry;
 
 const VERSION: u8 = 1;
 const HEADER_LEN: usize = 1 + 8;
+/// Term, index, kind and length.
+const ENVELOPE_LEN_MAX: usize = 10 + 10 + 1 + 10;
 
 /// Why a stored record cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -32,8 +35,15 @@ impl From<RecordError> for io::Error {
     }
 }
 
+/// Room for the record of any entry but one with a membership.
+pub(crate) fn usual_len(entry: &Entry) -> usize {
+    let commands = if let EntryPayload::Normal(proposal) = &entry.payload { proposal.len() } else { 0 };
+    HEADER_LEN + ENVELOPE_LEN_MAX + commands
+}
+
 pub(crate) fn encode(entry: &Entry) -> io::Result<Vec<u8>> {
-    let mut record = vec![0; HEADER_LEN];
+    let mut record = Vec::with_capacity(usual_len(entry));
+    record.resize(HEADER_LEN, 0);
     record[0] = VERSION;
     let mut record = postcard::to_extend(entry, record).map_err(io::Error::other)?;
     let checksum = checksum(entry.log_id.index, &record[HEADER_LEN..]);
@@ -66,7 +76,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     use cluster_proto::link::NodeAddresses;
-    use openraft::{EntryPayload, Membership};
+    use openraft::Membership;
 
     use super::*;
     use crate::type_config::{Proposal, log_id};

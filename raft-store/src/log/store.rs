@@ -452,13 +452,13 @@ mod tests {
     use super::*;
     use crate::{
         Command, CommandBody,
-        type_config::{EncodedCommand, Proposal, log_id},
+        type_config::{Encoded, Proposal, log_id},
     };
 
     fn entry(index: u64, len: usize) -> Entry {
         let command =
             Command::own(CommandBody::CreateApp { name: "a".repeat(len), quotas: Default::default() });
-        let proposal = Proposal::join(7, &[EncodedCommand::new(&command).expect("encode")]);
+        let proposal = Proposal::join(7, &[Encoded::new(&[command]).expect("encode")]);
         Entry { log_id: log_id(1, index), payload: EntryPayload::Normal(proposal) }
     }
 

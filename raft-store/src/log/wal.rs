@@ -222,7 +222,7 @@ mod tests {
     use crate::{
         Command, CommandBody,
         log::db::LogDb,
-        type_config::{EncodedCommand, Entry, Proposal, log_id},
+        type_config::{Encoded, Entry, Proposal, log_id},
     };
 
     const PAGE_LEN: usize = 4096;
@@ -238,7 +238,7 @@ mod tests {
         for (index, len) in (first..).zip(lens) {
             let name = (0..*len).map(|at| char::from(b'a' + (at % 23) as u8)).collect();
             let command = Command::own(CommandBody::CreateApp { name, quotas: Default::default() });
-            let proposal = Proposal::join(7, &[EncodedCommand::new(&command).expect("encode")]);
+            let proposal = Proposal::join(7, &[Encoded::new(&[command]).expect("encode")]);
             let mut batch = db.batch();
             batch
                 .put(&Entry { log_id: log_id(1, index), payload: EntryPayload::Normal(proposal) })

@@ -143,7 +143,11 @@ impl Thread {
     }
 
     fn write(&self, ops: &[Op], committed: Option<LogId>) -> io::Result<()> {
-        let mut batch = self.db.batch();
+        let appended = ops.iter().flat_map(|op| match op {
+            Op::Append { entries, .. } => &entries[..],
+            _ => &[],
+        });
+        let mut batch = self.db.batch_for(appended);
         for op in ops {
             add(&mut batch, op)?;
         }

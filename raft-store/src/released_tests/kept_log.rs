@@ -8,7 +8,7 @@ use super::{folder, world::Entry};
 use crate::{
     ClusterSettings, CommandBatch, Tables,
     tables::{self, EntryPosition, StateMachine, TablesOptions},
-    type_config::{EncodedCommand, Proposal},
+    type_config::{Encoded, Proposal},
 };
 
 /// Commands of every kind.
@@ -93,8 +93,7 @@ impl KeptEntry {
 
 /// As the leader does.
 fn propose(batch: &CommandBatch) -> Proposal {
-    let commands = batch.commands.iter().map(|command| EncodedCommand::new(command).expect("encode"));
-    Proposal::join(batch.at_ms, &commands.collect::<Vec<_>>())
+    Proposal::join(batch.at_ms, [&Encoded::new(&batch.commands).expect("encode")])
 }
 
 /// The commands, each cut to a line or two.

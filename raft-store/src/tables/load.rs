@@ -64,6 +64,7 @@ pub(super) fn view(db: Db, options: &TablesOptions) -> Result<View, OpenError> {
         runs: Mutex::default(),
         shares: ShareIndex::default(),
         apps: BTreeMap::new(),
+        app_names: BTreeMap::new(),
     };
     view.agreed.level = stored_level(&view)?;
     if let Some(settings) = read(&view, &keys::settings())? {
@@ -79,6 +80,7 @@ pub(super) fn view(db: Db, options: &TablesOptions) -> Result<View, OpenError> {
     view.digests = RecentDigests::new(view.head.index, view.head.digest);
     view.shares = ShareIndex::load(&view)?;
     view.apps = app::all(&view)?.into_iter().collect();
+    view.app_names = view.apps.iter().map(|(app, row)| (row.name.clone(), *app)).collect();
     Ok(view)
 }
 

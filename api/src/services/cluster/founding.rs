@@ -91,7 +91,7 @@ pub(crate) async fn found(
         let act = Act { actor: founder.actor, action, app, what, shelf: Shelf::Administration };
         commands.push(Command::own(issue::noted(row).audited(Some(act))));
     }
-    let answers = group.propose_all(commands).await.map_err(status::propose)?;
+    let answers = group.propose_all(&commands).await.map_err(status::propose)?;
     answers
         .iter()
         .find(|answer| **answer != Applied::Done)

@@ -8,16 +8,17 @@ use std::{
 };
 
 use cluster_proto::{
-    Audience, Qos, TerminalSet,
+    AppId, Audience, Qos, TerminalSet,
     admin::{self, PushResult},
     command::AcceptPush,
     credential::Scope,
 };
 use futures_util::{
-    future::{MaybeDone, join_all, maybe_done},
+    future::{MaybeDone, maybe_done},
     stream::{FuturesUnordered, StreamExt as _, unfold},
 };
-use raft_store::{Applied, CommandBody};
+use net::spans::Span;
+use raft_store::{Applied, Command, CommandBody, Proposed};
 use tokio::{
     sync::mpsc,
     task::{Unconstrained, unconstrained},
@@ -53,6 +54,16 @@ struct Checked {
     trace: PushTrace,
 }
 
+/// A push that is proposed.
+struct Accepting {
+    proposed: Proposed,
+    app: AppId,
+    qos: Qos,
+    now_or_never: bool,
+    trace: PushTrace,
+    commit: Option<Box<Span>>,
+}
+
 impl Services {
     /// One push, from the request to its answer.
     pub(super) async fn push_one(
@@ -63,7 +74,8 @@ impl Services {
         qos_default: Qos,
     ) -> Result<admin::PushResponse, Status> {
         let checked = self.checked(caller, trace, request, qos_default).await;
-        self.accept(caller, self.with_online(checked, &mut Online::default()).await?).await
+        let push = self.propose_push(self.with_online(checked, &mut Online::default()).await?);
+        self.accepted(caller, push).await
     }
 
     /// The trace of a push that is refused ends here.
@@ -140,35 +152,31 @@ impl Services {
         meant.map_or_else(|| online.clone(), |meant| TerminalSet(meant.0 & &online.0))
     }
 
-    async fn accept(&self, caller: &Caller, checked: Checked) -> Result<admin::PushResponse, Status> {
+    /// Behind all that were proposed before.
+    fn propose_push(&self, checked: Checked) -> Accepting {
         let Checked { accept, now_or_never, trace } = checked;
-        let commit = trace.commit();
-        let answer = self.commit_push(caller, accept, now_or_never).await;
+        let (app, qos, commit) = (accept.message.app, accept.message.qos, trace.commit());
+        let command =
+            if now_or_never { CommandBody::AcceptPushNow(accept) } else { CommandBody::AcceptPush(accept) };
+        let proposed = self.group().propose_all(&[Command::own(command)]);
+        Accepting { proposed, app, qos, now_or_never, trace, commit }
+    }
+
+    async fn accepted(&self, caller: &Caller, push: Accepting) -> Result<admin::PushResponse, Status> {
+        let Accepting { proposed, app, qos, now_or_never, trace, commit } = push;
+        let answer = proposed.one().await.map_err(status::propose).and_then(|applied| {
+            let Applied::Accepted { push, audience, repeated } = applied else {
+                return Err(status::unexpected(&applied));
+            };
+            tracing::debug!(%push, audience, repeated, %app, caller = caller.name, "push accepted");
+            // The first version gave 0 to what is unsaid.
+            let qos = repeated.then(|| self.tables.push(push)).flatten().map_or(qos, |first| first.message.qos);
+            let online_only = now_or_never || qos == Qos::AtMostOnce;
+            Ok(admin::PushResponse { push: push.0, audience, repeated, online_only })
+        });
         commit.into_iter().for_each(|span| span.finish());
         trace.answered(answer.as_ref());
         answer
-    }
-
-    async fn commit_push(
-        &self,
-        caller: &Caller,
-        accept: AcceptPush,
-        now_or_never: bool,
-    ) -> Result<admin::PushResponse, Status> {
-        let (app, qos) = (accept.message.app, accept.message.qos);
-        let command =
-            if now_or_never { CommandBody::AcceptPushNow(accept) } else { CommandBody::AcceptPush(accept) };
-        match self.propose(command).await? {
-            Applied::Accepted { push, audience, repeated } => {
-                tracing::debug!(%push, audience, repeated, %app, caller = caller.name, "push accepted");
-                // The first version gave 0 to what is unsaid.
-                let qos =
-                    repeated.then(|| self.tables.push(push)).flatten().map_or(qos, |first| first.message.qos);
-                let online_only = now_or_never || qos == Qos::AtMostOnce;
-                Ok(admin::PushResponse { push: push.0, audience, repeated, online_only })
-            }
-            other => Err(status::unexpected(&other)),
-        }
     }
 
     /// All are checked first, and then proposed in their order, a window at a time: the proposer gathers them into entries.
@@ -194,10 +202,12 @@ impl Services {
                 let is_open =
                     push.as_ref().is_ok_and(|push| !matches!(push.accept.audience, Audience::Terminals(_)));
                 room -= usize::from(is_open);
-                let push = self.with_online(push, &mut online).await;
-                begun.push(begin(async { self.accept(&caller, push?).await }).await);
+                begun.push(self.with_online(push, &mut online).await.map(|push| self.propose_push(push)));
             }
-            let answers = join_all(begun.into_iter().map(finish)).await;
+            let mut answers = Vec::with_capacity(begun.len());
+            for push in begun {
+                answers.push(async { self.accepted(&caller, push?).await }.await);
+            }
             answers.iter().flatten().for_each(|answer| window.accepted(answer.audience));
             // Its caller repeats such a one, and the rest must not get ahead of it.
             let stop = answers

@@ -23,7 +23,8 @@ use crate::{Applied, Effect, Refusal};
 impl Tables {
     /// The app of a name.
     pub fn app_by_name(&self, name: &str) -> Option<AppId> {
-        self.ask(|view| by_name(view, name))
+        let view = self.view();
+        view.app_names.get(name).copied().filter(|app| view.app(*app).is_some())
     }
 
     /// All apps, by number.
@@ -63,12 +64,6 @@ pub(super) fn all(tables: &impl Read) -> Result<Vec<(AppId, AppRow)>, StoreError
         Ok(true)
     })?;
     Ok(apps)
-}
-
-/// The app of a name, unless it is deleted.
-fn by_name(tables: &impl Read, name: &str) -> Result<Option<AppId>, StoreError> {
-    let Some(app) = read::<AppId>(tables, &keys::app_name(name))? else { return Ok(None) };
-    Ok(find(tables, app)?.map(|_| app))
 }
 
 /// What is there before the first command: the app every cluster has.

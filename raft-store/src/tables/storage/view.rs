@@ -34,6 +34,8 @@ pub(crate) struct View {
     pub(crate) shares: ShareIndex,
     /// Every terminal that connects is one of an app.
     pub(crate) apps: BTreeMap<AppId, AppRow>,
+    /// Of the same; every call of the API names one.
+    pub(crate) app_names: BTreeMap<String, AppId>,
 }
 
 impl Read for View {
@@ -75,18 +77,25 @@ impl View {
         lock(&self.owed).forget(&outcome.owed);
         (self.head, self.agreed) = (outcome.head, outcome.agreed);
         outcome.share_changes.into_iter().for_each(|change| self.shares.follow(change));
-        for app in outcome.apps {
-            match read(self, &keys::app(app))? {
-                Some(row) => self.apps.insert(app, row),
-                None => self.apps.remove(&app),
-            };
-        }
+        outcome.apps.into_iter().try_for_each(|app| self.read_app(app))?;
         let mut cache = lock(&self.cache);
         for (push, block) in outcome.outdated {
             cache.take(push, block);
         }
         for ((push, block), sets) in outcome.blocks {
             cache.insert(push, block, sets);
+        }
+        Ok(())
+    }
+
+    /// In the order of their numbers: a name passes only to a higher one.
+    fn read_app(&mut self, app: AppId) -> Result<(), StoreError> {
+        if let Some(before) = self.apps.remove(&app) {
+            self.app_names.remove(&before.name);
+        }
+        if let Some(row) = read::<AppRow>(self, &keys::app(app))? {
+            self.app_names.insert(row.name.clone(), app);
+            self.apps.insert(app, row);
         }
         Ok(())
     }
