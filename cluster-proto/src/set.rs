@@ -1,6 +1,10 @@
 //! Sets of terminals.
 
-use std::fmt;
+use std::{
+    borrow::Cow,
+    fmt,
+    ops::{BitAnd, BitOr, BitOrAssign, Sub, SubAssign},
+};
 
 use roaring::RoaringBitmap;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser};
@@ -8,15 +12,31 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser};
 use crate::TerminalNo;
 
 /// A set of terminals: a compressed bitmap of terminal numbers. Travels as a short list when it is small.
-#[derive(Clone, PartialEq, Default)]
-pub struct TerminalSet(pub RoaringBitmap);
+#[derive(Clone, Default)]
+pub struct TerminalSet(Members);
+
+/// Most pushes are for one terminal, and each is in a dozen sets on its way. A bitmap of one takes two allocations.
+#[derive(Clone)]
+enum Members {
+    One(TerminalNo),
+    /// May have just one, too.
+    Any(RoaringBitmap),
+}
+
+impl Default for Members {
+    fn default() -> Self {
+        Self::Any(RoaringBitmap::new())
+    }
+}
 
 /// Sets up to this size are shorter as a list of varints.
 const LIST_LEN_MAX: u64 = 32;
+/// Of a bitmap with one number, in its portable format.
+const ONE_LEN: usize = 18;
 
 #[derive(Serialize, Deserialize)]
-enum Wire {
-    List(Vec<u32>),
+enum Wire<'a> {
+    List(Cow<'a, [u32]>),
     Bitmap(Vec<u8>),
 }
 
@@ -28,60 +48,219 @@ impl TerminalSet {
 
     /// The set of one terminal.
     pub fn one(no: TerminalNo) -> Self {
-        Self(RoaringBitmap::from_iter([no.0]))
+        Self(Members::One(no))
     }
 
     /// Whether `no` is in the set.
+    #[inline]
     pub fn contains(&self, no: TerminalNo) -> bool {
-        self.0.contains(no.0)
+        match &self.0 {
+            Members::One(one) => *one == no,
+            Members::Any(bitmap) => bitmap.contains(no.0),
+        }
     }
 
     /// Adds `no`; says whether it was new.
+    #[inline]
     pub fn insert(&mut self, no: TerminalNo) -> bool {
-        self.0.insert(no.0)
+        match &mut self.0 {
+            Members::One(one) if *one == no => return false,
+            Members::One(one) => self.0 = Members::Any(RoaringBitmap::from([one.0, no.0])),
+            Members::Any(bitmap) if bitmap.is_empty() => self.0 = Members::One(no),
+            Members::Any(bitmap) => return bitmap.insert(no.0),
+        }
+        true
     }
 
     /// Removes `no`; says whether it was there.
     pub fn remove(&mut self, no: TerminalNo) -> bool {
-        self.0.remove(no.0)
+        match &mut self.0 {
+            Members::One(one) if *one == no => self.0 = Members::default(),
+            Members::One(_) => return false,
+            Members::Any(bitmap) => return bitmap.remove(no.0),
+        }
+        true
     }
 
     /// How many terminals.
+    #[inline]
     pub fn len(&self) -> u64 {
-        self.0.len()
+        match &self.0 {
+            Members::One(_) => 1,
+            Members::Any(bitmap) => bitmap.len(),
+        }
     }
 
     /// Whether there are none.
+    #[inline]
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        matches!(&self.0, Members::Any(bitmap) if bitmap.is_empty())
     }
 
     /// The terminals in ascending order.
+    #[inline]
     pub fn iter(&self) -> impl Iterator<Item = TerminalNo> + '_ {
-        self.0.iter().map(TerminalNo)
+        match &self.0 {
+            Members::One(one) => Iter::One(Some(*one)),
+            Members::Any(bitmap) => Iter::Any(bitmap.iter()),
+        }
+    }
+
+    /// How many are in both.
+    pub fn intersection_len(&self, other: &Self) -> u64 {
+        match (&self.0, &other.0) {
+            (Members::One(one), _) => other.contains(*one).into(),
+            (_, Members::One(one)) => self.contains(*one).into(),
+            (Members::Any(ours), Members::Any(theirs)) => ours.intersection_len(theirs),
+        }
+    }
+
+    /// Bytes of its bitmap in the portable format.
+    pub fn serialized_size(&self) -> usize {
+        match &self.0 {
+            Members::One(_) => ONE_LEN,
+            Members::Any(bitmap) => bitmap.serialized_size(),
+        }
+    }
+
+    /// For all that only a bitmap does.
+    pub fn bitmap(&self) -> Cow<'_, RoaringBitmap> {
+        match &self.0 {
+            Members::One(one) => Cow::Owned(RoaringBitmap::from([one.0])),
+            Members::Any(bitmap) => Cow::Borrowed(bitmap),
+        }
+    }
+
+    /// The same, to keep or change.
+    pub fn into_bitmap(self) -> RoaringBitmap {
+        match self.0 {
+            Members::One(one) => RoaringBitmap::from([one.0]),
+            Members::Any(bitmap) => bitmap,
+        }
+    }
+}
+
+enum Iter<'a> {
+    One(Option<TerminalNo>),
+    Any(roaring::bitmap::Iter<'a>),
+}
+
+impl Iterator for Iter<'_> {
+    type Item = TerminalNo;
+
+    #[inline]
+    fn next(&mut self) -> Option<TerminalNo> {
+        match self {
+            Self::One(one) => one.take(),
+            Self::Any(nos) => nos.next().map(TerminalNo),
+        }
+    }
+
+    fn size_hint(&self) -> (usize, Option<usize>) {
+        match self {
+            Self::One(one) => one.iter().size_hint(),
+            Self::Any(nos) => nos.size_hint(),
+        }
+    }
+}
+
+impl From<RoaringBitmap> for TerminalSet {
+    fn from(bitmap: RoaringBitmap) -> Self {
+        match bitmap.min() {
+            Some(only) if bitmap.max() == Some(only) => Self::one(TerminalNo(only)),
+            _ => Self(Members::Any(bitmap)),
+        }
     }
 }
 
 impl FromIterator<TerminalNo> for TerminalSet {
     fn from_iter<I: IntoIterator<Item = TerminalNo>>(nos: I) -> Self {
-        Self(nos.into_iter().map(|no| no.0).collect())
+        let mut nos = nos.into_iter();
+        let Some(first) = nos.next() else { return Self::new() };
+        let Some(second) = nos.next() else { return Self::one(first) };
+        Self(Members::Any([first, second].into_iter().chain(nos).map(|no| no.0).collect()))
+    }
+}
+
+impl PartialEq for TerminalSet {
+    fn eq(&self, other: &Self) -> bool {
+        self.bitmap() == other.bitmap()
+    }
+}
+
+impl BitAnd for &TerminalSet {
+    type Output = TerminalSet;
+
+    fn bitand(self, other: Self) -> TerminalSet {
+        match (&self.0, &other.0) {
+            (Members::One(one), _) if other.contains(*one) => TerminalSet::one(*one),
+            (_, Members::One(one)) if self.contains(*one) => TerminalSet::one(*one),
+            (Members::Any(ours), Members::Any(theirs)) => (ours & theirs).into(),
+            _ => TerminalSet::new(),
+        }
+    }
+}
+
+impl BitOrAssign<&Self> for TerminalSet {
+    fn bitor_assign(&mut self, other: &Self) {
+        match (&mut self.0, &other.0) {
+            (_, Members::One(one)) => drop(self.insert(*one)),
+            (_, Members::Any(theirs)) if theirs.is_empty() => {}
+            (Members::One(one), Members::Any(theirs)) => {
+                let mut both = theirs.clone();
+                both.insert(one.0);
+                self.0 = Members::Any(both);
+            }
+            (Members::Any(ours), Members::Any(theirs)) => *ours |= theirs,
+        }
+    }
+}
+
+impl SubAssign<&Self> for TerminalSet {
+    fn sub_assign(&mut self, other: &Self) {
+        match (&mut self.0, &other.0) {
+            (_, Members::One(one)) => drop(self.remove(*one)),
+            (Members::One(one), _) if other.contains(*one) => self.0 = Members::default(),
+            (Members::One(_), _) => {}
+            (Members::Any(ours), Members::Any(theirs)) => *ours -= theirs,
+        }
+    }
+}
+
+impl BitOr<&Self> for TerminalSet {
+    type Output = Self;
+
+    fn bitor(mut self, other: &Self) -> Self {
+        self |= other;
+        self
+    }
+}
+
+impl Sub<&Self> for TerminalSet {
+    type Output = Self;
+
+    fn sub(mut self, other: &Self) -> Self {
+        self -= other;
+        self
     }
 }
 
 impl fmt::Debug for TerminalSet {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "TerminalSet(len={})", self.0.len())
+        write!(f, "TerminalSet(len={})", self.len())
     }
 }
 
 impl Serialize for TerminalSet {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let wire = if self.0.len() <= LIST_LEN_MAX {
-            Wire::List(self.0.iter().collect())
-        } else {
-            let mut bytes = Vec::with_capacity(self.0.serialized_size());
-            self.0.serialize_into(&mut bytes).map_err(ser::Error::custom)?;
-            Wire::Bitmap(bytes)
+        let wire = match &self.0 {
+            Members::One(one) => Wire::List(std::slice::from_ref(&one.0).into()),
+            Members::Any(bitmap) if bitmap.len() <= LIST_LEN_MAX => Wire::List(bitmap.iter().collect()),
+            Members::Any(bitmap) => {
+                let mut bytes = Vec::with_capacity(bitmap.serialized_size());
+                bitmap.serialize_into(&mut bytes).map_err(ser::Error::custom)?;
+                Wire::Bitmap(bytes)
+            }
         };
         wire.serialize(serializer)
     }
@@ -90,10 +269,10 @@ impl Serialize for TerminalSet {
 impl<'de> Deserialize<'de> for TerminalSet {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         match Wire::deserialize(deserializer)? {
-            Wire::List(nos) => Ok(Self(nos.into_iter().collect())),
+            Wire::List(nos) => Ok(nos.iter().copied().map(TerminalNo).collect()),
             // The checked reader: bytes from a peer must not build a bitmap that panics later.
             Wire::Bitmap(bytes) => {
-                RoaringBitmap::deserialize_from(&bytes[..]).map(Self).map_err(de::Error::custom)
+                RoaringBitmap::deserialize_from(&bytes[..]).map(Self::from).map_err(de::Error::custom)
             }
         }
     }
@@ -109,6 +288,44 @@ mod tests {
             let set: TerminalSet = (0..n).map(|i| TerminalNo(i * 3)).collect();
             let bytes = postcard::to_allocvec(&set).expect("serialize");
             assert_eq!(postcard::from_bytes::<TerminalSet>(&bytes).expect("deserialize"), set);
+        }
+    }
+
+    /// Every subset of three numbers in two blocks, in each form that it can have.
+    fn all_forms() -> Vec<(TerminalSet, RoaringBitmap)> {
+        let subset = |mask: u32| (0..3).filter(|bit| mask >> bit & 1 == 1).map(|bit| bit * 40_000).collect();
+        let forms = |bitmap: RoaringBitmap| {
+            [TerminalSet(Members::Any(bitmap.clone())), bitmap.clone().into()]
+                .map(|set| (set, bitmap.clone()))
+        };
+        (0..8).map(subset).flat_map(forms).collect()
+    }
+
+    #[test]
+    fn a_set_of_one_is_its_bitmap_in_everything() {
+        for (set, bitmap) in all_forms() {
+            assert_eq!((set.len(), set.is_empty()), (bitmap.len(), bitmap.is_empty()));
+            assert_eq!(set.serialized_size(), bitmap.serialized_size());
+            assert!(set.iter().eq(bitmap.iter().map(TerminalNo)));
+            let list = postcard::to_allocvec(&Wire::List(bitmap.iter().collect()));
+            assert_eq!(postcard::to_allocvec(&set), list);
+            let (mut set, mut bitmap) = (set, bitmap);
+            assert_eq!(set.insert(TerminalNo(0)), bitmap.insert(0));
+            assert_eq!(set.remove(TerminalNo(40_000)), bitmap.remove(40_000));
+            assert_eq!(set.into_bitmap(), bitmap);
+        }
+    }
+
+    #[test]
+    fn sets_of_either_form_combine_as_their_bitmaps() {
+        for (one, ours) in all_forms() {
+            for (other, theirs) in all_forms() {
+                assert_eq!(one == other, ours == theirs);
+                assert_eq!(one.intersection_len(&other), ours.intersection_len(&theirs));
+                assert_eq!((&one & &other).into_bitmap(), &ours & &theirs);
+                assert_eq!((one.clone() | &other).into_bitmap(), &ours | &theirs);
+                assert_eq!((one.clone() - &other).into_bitmap(), &ours - &theirs);
+            }
         }
     }
 

@@ -453,15 +453,15 @@ fn size(body: &CommandBody) -> usize {
         CommandBody::Retain { message, .. } => message.size(),
         CommandBody::OpenSession(open) => 256 + open.will.as_ref().map_or(0, |will| will.message.size()),
         CommandBody::RecordReceipts { items, steps } => {
-            let sets: usize = items.iter().map(|item| item.terminals.0.serialized_size()).sum();
+            let sets: usize = items.iter().map(|item| item.terminals.serialized_size()).sum();
             sets + steps.len() * 32
         }
-        CommandBody::RecordSeen { terminals, .. } => terminals.0.serialized_size(),
-        CommandBody::CancelPush { in_flight, .. } => 256 + in_flight.0.serialized_size(),
+        CommandBody::RecordSeen { terminals, .. } => terminals.serialized_size(),
+        CommandBody::CancelPush { in_flight, .. } => 256 + in_flight.serialized_size(),
         CommandBody::Collapse { pushes, .. } => {
-            pushes.iter().map(|(_, set)| 64 + set.0.serialized_size()).sum()
+            pushes.iter().map(|(_, set)| 64 + set.serialized_size()).sum()
         }
-        CommandBody::ExpirePushes { pushes } => pushes.iter().map(|(_, set)| set.0.serialized_size()).sum(),
+        CommandBody::ExpirePushes { pushes } => pushes.iter().map(|(_, set)| set.serialized_size()).sum(),
         CommandBody::RecordAppReceipts(receipts) => receipts.size(),
         CommandBody::Subscribe { subscriptions, .. } => {
             256 + subscriptions.iter().map(|wanted| 16 + wanted.filter.len()).sum::<usize>()

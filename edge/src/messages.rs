@@ -1,6 +1,6 @@
 //! What the hub and the shards of an edge tell each other.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::collections::BTreeMap;
 
 use cluster_proto::{
     AppId, EdgeMs, Epoch, Message, Outcome, PushHead, PushId, TerminalId, TerminalNo, TerminalSet, Will,
@@ -104,7 +104,7 @@ pub(crate) enum ShardDelivery {
     /// Take back what a member holds for its share.
     WithdrawShared(SharedInFlight),
     /// Terminals that have to pull.
-    Behind(Targets),
+    Behind(TerminalSet),
 }
 
 /// A binding, and what the session goes on with.
@@ -129,20 +129,11 @@ pub(crate) struct RetainedPage {
 #[derive(Debug)]
 pub(crate) struct PushPart {
     pub(crate) head: PushHead<EdgeMs>,
-    pub(crate) targets: Targets,
-    /// Of the whole push, shared by the shards.
-    pub(crate) qos0: Arc<TerminalSet>,
+    pub(crate) targets: TerminalSet,
+    pub(crate) qos0: TerminalSet,
     pub(crate) best_effort: bool,
     /// `None`: [`ToShard::Payload`] follows.
     pub(crate) message: Option<Outgoing>,
-}
-
-/// Terminals of one shard. Most pushes are for one terminal: no bitmap for those.
-#[derive(Debug)]
-pub(crate) enum Targets {
-    None,
-    One(TerminalNo),
-    Many(TerminalSet),
 }
 
 /// See [`cluster_proto::link::OwedPush`].

@@ -152,7 +152,7 @@ impl World {
         let mut left = self.store.tables.audience(push).unwrap();
         for outcome in [Outcome::Delivered, Outcome::Sent, Outcome::Dropped(DropReason::Refused)] {
             let some: TerminalSet = left.iter().filter(|_| self.rng.random_ratio(1, 3)).collect();
-            left.0 -= &some.0;
+            left -= &some;
             self.store.receipt(push, outcome, some);
         }
         if self.rng.random_ratio(1, 4) {
@@ -209,7 +209,7 @@ impl World {
                     PushKind::Topic => expected.iter().copied().filter(is_qos0).collect(),
                     PushKind::Identity => BTreeSet::new(),
                 };
-                assert_eq!(qos0.0.iter().collect::<BTreeSet<_>>(), expected_qos0, "{audience:?}");
+                assert_eq!(qos0.bitmap().iter().collect::<BTreeSet<_>>(), expected_qos0, "{audience:?}");
                 expected.len()
             }
         }
@@ -249,7 +249,7 @@ impl Facts for World {
 }
 
 fn hash(set: &TerminalSet) -> HashSet<u32> {
-    set.0.iter().collect()
+    set.bitmap().iter().collect()
 }
 
 #[test]

@@ -155,7 +155,7 @@ impl World {
 }
 
 fn hash(set: &TerminalSet) -> HashSet<u32> {
-    set.0.iter().collect()
+    set.bitmap().iter().collect()
 }
 
 #[test]

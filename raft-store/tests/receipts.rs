@@ -76,7 +76,7 @@ impl Consumer {
             for state in State::ALL.into_iter().filter(|state| *state != State::Pending) {
                 assert_eq!(
                     self.in_state(push, state),
-                    tables.targets(push, state).unwrap().0,
+                    tables.targets(push, state).unwrap().into_bitmap(),
                     "{push} {state:?}"
                 );
             }

@@ -53,21 +53,21 @@ fn propose(
 ) {
     let in_flight = |(push, nos): &(PushId, TerminalSet)| {
         let mut behind = flight.roster.catching_up(nos);
-        before.iter().filter(|(of, _)| of == push).for_each(|(_, nos)| behind.0 -= &nos.0);
-        (*push, TerminalSet((flight.holders(&cx.tables, *push).0 & &nos.0) | behind.0))
+        before.iter().filter(|(of, _)| of == push).for_each(|(_, nos)| behind -= nos);
+        (*push, (&flight.holders(&cx.tables, *push) & nos) | &behind)
     };
     let mut rows = ROWS_PER_COLLAPSE;
     let (found, pushes) = loop {
         let Some(found) = cx.tables.to_collapse(by, rows) else { return };
         let pushes: Vec<_> = found.replaced.iter().map(in_flight).collect();
-        let len: usize = pushes.iter().map(|(_, set)| set.0.serialized_size()).sum();
+        let len: usize = pushes.iter().map(|(_, set)| set.serialized_size()).sum();
         if len <= COLLAPSE_LEN_MAX || rows == 1 {
             break (found, pushes);
         }
         rows = (rows / 4).max(1);
     };
     let taken_back = found.replaced.into_iter().zip(&pushes);
-    let taken_back = taken_back.map(|((push, nos), (_, held))| (push, TerminalSet(nos.0 - &held.0)));
+    let taken_back = taken_back.map(|((push, nos), (_, held))| (push, nos - held));
     withheld.begin_collapse(by, taken_back.collect());
     let body = CommandBody::Collapse { by, pushes, released: found.released, next: found.next };
     cx.out.propose(Command::own(body), Waiting::Collapsed(by));
@@ -102,6 +102,6 @@ pub(super) fn ask_about(cx: &mut Context, flight: &Flight<'_>, push: PushId) {
         return;
     }
     for (id, pending) in cx.tables.pending_by_id(push) {
-        flight.ask_about(cx, id, &TerminalSet(pending.0 & &set.0));
+        flight.ask_about(cx, id, &(&pending & &set));
     }
 }

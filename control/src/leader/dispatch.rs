@@ -106,7 +106,7 @@ impl Dispatcher<'_> {
         let dispatching = self.cx.timings.begin(self.cx.now.wall_ms, push);
         let timing = Some(dispatching.timing);
         for (node, targets) in self.targets_by_edge(push) {
-            handed.0 |= &targets.0;
+            handed |= &targets;
             send(self.cx, &self.flight.roster.edges, node, push, targets, Some(&push.message), timing);
             sent_to.insert(node);
         }
@@ -146,7 +146,7 @@ impl Dispatcher<'_> {
         } else {
             for (node, edge) in roster.by_edge() {
                 let reached = if push.head.is_urgent() { &edge.bound } else { &edge.live };
-                let part = TerminalSet(&push.pending.0 & &reached.0);
+                let part = &push.pending & reached;
                 if !part.is_empty() {
                     parts.insert(*node, part);
                 }
@@ -173,7 +173,7 @@ fn send(
     // Without a link, Resume will find what is missing.
     let Some(edge) = edges.get(node) else { return };
     let Some(link) = edge.live_link() else { return };
-    let targets_qos0 = TerminalSet(&push.qos0.0 & &targets.0);
+    let targets_qos0 = &push.qos0 & &targets;
     // A push without audience is not stored: nobody could fetch it.
     let inline = message.filter(|m| m.payload.len() <= INLINE_PAYLOAD_LEN_MAX || push.pending.is_empty());
     let delivery = PushDelivery {

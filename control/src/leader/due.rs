@@ -78,7 +78,7 @@ fn reached(cx: &Context, flight: &Flight<'_>, push: PushId) -> u64 {
         cx.tables.counts(push).map_or(0, |counts| answers.iter().map(|state| counts.of(*state)).sum());
     let online = flight.online().unwrap_or_default();
     let silent = |(wave, pending): (PushId, TerminalSet)| {
-        pending.0.intersection_len(&(&online.0 | &flight.handed.of(wave).0))
+        pending.intersection_len(&(flight.handed.of(wave) | &online))
     };
     answered + cx.tables.pending_by_id(push).into_iter().map(silent).sum::<u64>()
 }

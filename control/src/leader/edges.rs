@@ -327,7 +327,7 @@ impl Edges {
             (EdgeControl::SharedInFlight(held), Phase::Resuming(resume)) => resume.shared.extend(held),
             (EdgeControl::InFlight(items), Phase::Resuming(resume)) => {
                 for (push, set) in items {
-                    resume.in_flight.entry(push).or_default().0 |= set.0;
+                    *resume.in_flight.entry(push).or_default() |= &set;
                 }
             }
             _ => {}

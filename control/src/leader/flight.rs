@@ -42,9 +42,9 @@ impl<'a> Flight<'a> {
     pub(super) fn online(&self) -> Option<TerminalSet> {
         let is_known = self.roster.edges.all_told();
         let edges = self.roster.by_edge().values();
-        let bound = || edges.fold(TerminalSet::new(), |all, edge| TerminalSet(all.0 | &edge.bound.0));
+        let bound = || edges.fold(TerminalSet::new(), |all, edge| all | &edge.bound);
         // A number may have been lent to a share after a client that was registered meanwhile gave it back.
-        is_known.then(|| TerminalSet(bound().0 - &self.shares.numbers().0))
+        is_known.then(|| bound() - self.shares.numbers())
     }
 
     pub(super) fn holding(
@@ -70,7 +70,7 @@ impl<'a> Flight<'a> {
                 self.roster.is_bound(*no)
                     || self.shares.holder(*no, id).is_some_and(|member| self.roster.is_bound(member))
             };
-            all.0 |= self.handed.of(id).iter().filter(is_held).collect::<TerminalSet>().0;
+            all |= &self.handed.of(id).iter().filter(is_held).collect();
         }
         all
     }

@@ -528,7 +528,7 @@ impl Leader {
     fn collapsed(&mut self, by: PushId, result: &Answer) {
         let flight = Flight::new(&self.roster, &mut self.handed, &mut self.shares);
         for (push, nos) in collapse::answered(&mut self.cx, &flight, &mut self.withheld, by, result) {
-            if !nos.0.is_disjoint(&self.shares.numbers().0) {
+            if nos.intersection_len(self.shares.numbers()) > 0 {
                 // Shares left it out meanwhile, and may be owed it still.
                 self.shares.read_again_from(push);
             }

@@ -99,9 +99,7 @@ impl Roster {
 
     /// Who of `nos` is bound and not live: a page may bring them anything they are owed.
     pub(super) fn catching_up(&self, nos: &TerminalSet) -> TerminalSet {
-        self.by_edge.values().fold(TerminalSet::new(), |all, edge| {
-            TerminalSet(all.0 | ((&edge.bound.0 & &nos.0) - &edge.live.0))
-        })
+        self.by_edge.values().fold(TerminalSet::new(), |all, edge| all | &((&edge.bound & nos) - &edge.live))
     }
 
     pub(super) fn edge_infos(&self) -> Vec<EdgeInfo> {

@@ -60,20 +60,21 @@ impl Seen {
     pub(super) fn recorded(&mut self, day: u32, terminals: TerminalSet, result: &Answer) -> bool {
         if day == self.day {
             let into = if result.is_ok() { &mut self.recorded } else { &mut self.fresh };
-            into.0 |= terminals.0;
+            *into |= &terminals;
         }
         result.is_ok() && !self.fresh.is_empty()
     }
 
     /// Takes a part out that fits into a command.
     fn take(&mut self) -> TerminalSet {
-        let Some(first) = self.fresh.0.min() else { return TerminalSet::new() };
+        let mut part = self.fresh.clone().into_bitmap();
+        let Some(first) = part.min() else { return TerminalSet::new() };
         let last = (first | 0xffff).saturating_add((BLOCKS_AT_ONCE_MAX - 1) << 16);
-        let mut part = self.fresh.0.clone();
         if let Some(after) = last.checked_add(1) {
             part.remove_range(after..);
         }
-        self.fresh.0 -= &part;
-        TerminalSet(part)
+        let part = part.into();
+        self.fresh -= &part;
+        part
     }
 }

@@ -145,7 +145,7 @@ impl Shares {
         push: &AcceptedPush,
         mut sent_to: BTreeSet<NodeId>,
     ) {
-        let shares = TerminalSet(&push.pending.0 & &self.turns.numbers().0);
+        let shares = &push.pending & self.turns.numbers();
         for share in shares.iter() {
             let Some(given) = self.turns.arrived(share, push.head.id()) else { continue };
             let node = roster.edge_of(given.member);
@@ -311,7 +311,7 @@ impl Shares {
             reported.iter().map(|held| (held.push, held.share)).collect();
         // A receipt that is not committed names the share alone.
         for (push, set) in in_flight {
-            let shares = TerminalSet(&set.0 & &self.turns.numbers().0);
+            let shares = set & self.turns.numbers();
             told.extend(shares.iter().map(|share| (*push, share)));
         }
         for member in &members {
@@ -422,7 +422,7 @@ impl Shares {
             return;
         }
         for item in &receipts.items {
-            let shares = TerminalSet(&item.terminals.0 & &self.turns.numbers().0);
+            let shares = &item.terminals & self.turns.numbers();
             for share in shares.iter() {
                 self.share_answered(cx, roster, node, share, item);
             }

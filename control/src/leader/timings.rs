@@ -95,7 +95,7 @@ impl Timings {
             return;
         }
         if let Some(timed) = self.timed.get_mut(&push) {
-            timed.unanswered.0 |= terminals.0;
+            timed.unanswered |= &terminals;
             return;
         }
         let span = timing.trace.and_then(|dispatch| Span::below(dispatch, "acknowledge")).map(Box::new);
@@ -115,8 +115,8 @@ impl Timings {
     pub(super) fn heard(&mut self, now_ms: u64, receipts: &[Receipt]) {
         for Receipt { push, outcome, terminals } in receipts {
             let Some(timed) = self.timed.get_mut(push) else { continue };
-            let answered = timed.unanswered.0.intersection_len(&terminals.0);
-            timed.unanswered.0 -= &terminals.0;
+            let answered = timed.unanswered.intersection_len(terminals);
+            timed.unanswered -= terminals;
             if *outcome == Outcome::Delivered && answered > 0 {
                 let took = Duration::from_millis(now_ms.saturating_sub(timed.accepted_at_ms));
                 self.acknowledged.record_many(took, answered as usize);

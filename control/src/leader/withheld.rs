@@ -35,7 +35,7 @@ impl Withheld {
 
     /// Whether `push` is taken back from any of `nos` by what is being committed.
     pub(super) fn is_from_any(&self, push: PushId, nos: &TerminalSet) -> bool {
-        let of = |(old, from): &(PushId, TerminalSet)| *old == push && !from.0.is_disjoint(&nos.0);
+        let of = |(old, from): &(PushId, TerminalSet)| *old == push && from.intersection_len(nos) > 0;
         self.is_recalling(push) || self.collapses.values().flatten().any(of)
     }
 

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use cluster_proto::{AppId, Epoch, SessionId, TerminalId, TerminalNo, TerminalSet, link::Bound};
 
-use crate::messages::{ConnId, Targets};
+use crate::messages::ConnId;
 
 /// One binding the leader gave to this edge.
 #[derive(Clone, Debug)]
@@ -136,14 +136,14 @@ impl Bindings {
     }
 
     /// The part of `targets` on each shard, and who is not here (any more).
-    pub(crate) fn split(&self, targets: &TerminalSet) -> Vec<Targets> {
+    pub(crate) fn split(&self, targets: &TerminalSet) -> Vec<TerminalSet> {
         if targets.len() > LOOK_UP_MAX {
-            return self.shard_sets.iter().map(|set| targets_of(TerminalSet(&targets.0 & &set.0))).collect();
+            return self.shard_sets.iter().map(|set| targets & set).collect();
         }
-        let mut parts: Vec<Targets> = self.shard_sets.iter().map(|_| Targets::None).collect();
+        let mut parts = vec![TerminalSet::new(); self.shard_sets.len()];
         for no in targets.iter() {
             if let Some(shard) = self.by_no.get(&no) {
-                parts[usize::from(*shard)].add(no);
+                parts[usize::from(*shard)].insert(no);
             }
         }
         parts
@@ -151,7 +151,7 @@ impl Bindings {
 
     /// Those of `targets` that are not on this edge.
     pub(crate) fn absent(&self, targets: &TerminalSet) -> TerminalSet {
-        self.shard_sets.iter().fold(targets.clone(), |rest, set| TerminalSet(rest.0 - &set.0))
+        self.shard_sets.iter().fold(targets.clone(), |rest, set| rest - set)
     }
 
     fn insert_no(&mut self, no: TerminalNo, shard: u16) {
@@ -163,39 +163,6 @@ impl Bindings {
     fn remove_no(&mut self, no: TerminalNo) {
         if let Some(shard) = self.by_no.remove(&no) {
             self.shard_sets[usize::from(shard)].remove(no);
-        }
-    }
-}
-
-fn targets_of(set: TerminalSet) -> Targets {
-    match set.len() {
-        0 => Targets::None,
-        1 => set.iter().next().map_or(Targets::None, Targets::One),
-        _ => Targets::Many(set),
-    }
-}
-
-impl Targets {
-    fn add(&mut self, no: TerminalNo) {
-        *self = match std::mem::replace(self, Self::None) {
-            Self::None => Self::One(no),
-            Self::One(first) => Self::Many([first, no].into_iter().collect()),
-            Self::Many(mut set) => {
-                set.insert(no);
-                Self::Many(set)
-            }
-        };
-    }
-
-    pub(crate) fn is_none(&self) -> bool {
-        matches!(self, Self::None)
-    }
-
-    pub(crate) fn for_each(&self, mut f: impl FnMut(TerminalNo)) {
-        match self {
-            Self::None => {}
-            Self::One(no) => f(*no),
-            Self::Many(set) => set.iter().for_each(f),
         }
     }
 }
@@ -226,12 +193,8 @@ mod tests {
         bindings.bind(AppId::DEFAULT, terminal, (conn, 1), 0, &bound(no, conn.serial))
     }
 
-    fn nos(targets: &Targets) -> Vec<u32> {
-        match targets {
-            Targets::None => Vec::new(),
-            Targets::One(no) => vec![no.0],
-            Targets::Many(set) => set.iter().map(|no| no.0).collect(),
-        }
+    fn nos(targets: &TerminalSet) -> Vec<u32> {
+        targets.iter().map(|no| no.0).collect()
     }
 
     #[test]
@@ -262,7 +225,7 @@ mod tests {
         assert!(bindings.unbind(AppId::DEFAULT, &terminal, conn(0, 1)).is_none());
         assert_eq!(bindings.shard_of(TerminalNo(7)), Some(1));
         let parts = bindings.split(&TerminalSet::one(TerminalNo(7)));
-        assert!(parts[0].is_none() && nos(&parts[1]) == [7]);
+        assert!(parts[0].is_empty() && nos(&parts[1]) == [7]);
         assert!(bindings.unbind(AppId::DEFAULT, &terminal, conn(1, 2)).is_some());
         assert_eq!(bindings.shard_of(TerminalNo(7)), None);
         assert_eq!((bindings.len(), bindings.len_of(AppId::DEFAULT)), (0, 0));

@@ -1,7 +1,5 @@
 //! What comes from the leader.
 
-use std::sync::Arc;
-
 use cluster_proto::{
     AppId, EdgeMs, Epoch, Level, Message, Outcome, PushId, TerminalId, TerminalNo, TerminalSet, codec,
     link::{
@@ -18,7 +16,7 @@ use crate::{
     codec::Outgoing,
     interest::Places,
     listener::Kind,
-    messages::{OwedPart, PushPart, ShardDelivery, Targets, ToShard},
+    messages::{OwedPart, PushPart, ShardDelivery, ToShard},
     metrics as names,
     timing::Stamp,
 };
@@ -127,19 +125,18 @@ impl Hub {
         let PushDelivery { targets, targets_qos0, best_effort, message, .. } = delivery;
         let message = message.or_else(|| Some(self.cache.get(head.id())?.message().clone()));
         let message = message.map(|message| self.keep(head.id(), message, stamp.clone()));
-        let qos0 = Arc::new(targets_qos0);
         let parts = self.bindings.split(&targets);
         let places = message.as_ref().and_then(|message| Places::of(message.message()));
         for (shard, targets) in (0u16..).zip(parts) {
-            if targets.is_none() && !(best_effort && self.shared.interest(shard).may_match(places.as_ref())) {
+            if targets.is_empty() && !(best_effort && self.shared.interest(shard).may_match(places.as_ref())) {
                 continue;
             }
             if message.is_none() {
                 self.await_payload(head.id(), shard);
                 self.stamps.extend(stamp.clone().map(|stamp| (head.id(), stamp)));
             }
-            let part =
-                PushPart { head, targets, qos0: Arc::clone(&qos0), best_effort, message: message.clone() };
+            let qos0 = &targets_qos0 & &targets;
+            let part = PushPart { head, targets, qos0, best_effort, message: message.clone() };
             self.deliver(shard, ShardDelivery::Push(part));
         }
     }
@@ -162,12 +159,9 @@ impl Hub {
             self.link.receipt(push, Outcome::NotWritten, no);
         }
         for (shard, part) in (0u16..).zip(self.bindings.split(targets)) {
-            let set = match part {
-                Targets::None => continue,
-                Targets::One(no) => TerminalSet::one(no),
-                Targets::Many(set) => set,
-            };
-            self.deliver(shard, ShardDelivery::Withdraw(push, set));
+            if !part.is_empty() {
+                self.deliver(shard, ShardDelivery::Withdraw(push, part));
+            }
         }
     }
 

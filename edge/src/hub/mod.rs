@@ -507,7 +507,7 @@ impl Hub {
         let Some(gathering) = self.gathering.as_mut().filter(|_| link_no == self.link_no) else { return };
         gathering.terminals.extend(report.terminals);
         for (push, set) in report.in_flight {
-            gathering.in_flight.entry(push).or_default().0 |= set.0;
+            *gathering.in_flight.entry(push).or_default() |= &set;
         }
         gathering.shared.extend(report.shared);
         gathering.awaited -= 1;

@@ -57,12 +57,12 @@ impl Shard {
             ShardDelivery::Withdraw(push, targets) => self.withdraw(push, &targets),
             ShardDelivery::Shared(member, queued) => self.deliver_shared(member, queued),
             ShardDelivery::WithdrawShared(held) => self.withdraw_shared(held),
-            ShardDelivery::Behind(targets) => targets.for_each(|no| self.fall_behind(no)),
+            ShardDelivery::Behind(targets) => targets.iter().for_each(|no| self.fall_behind(no)),
         }
     }
 
     fn deliver_push(&mut self, part: &PushPart) {
-        part.targets.for_each(|no| self.deliver_push_to(no, part));
+        part.targets.iter().for_each(|no| self.deliver_push_to(no, part));
         if part.best_effort {
             match &part.message {
                 Some(message) => self.show_best_effort(message.clone(), part.head.expires_at_ms()),

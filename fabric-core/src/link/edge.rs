@@ -421,7 +421,7 @@ impl EdgeLink {
         self.tell_filters(filters);
         let mut all = in_flight;
         for (push, set) in self.outbox.uncommitted() {
-            all.entry(push).or_default().0 |= &set.0;
+            *all.entry(push).or_default() |= &set;
         }
         for frame in chunks_of_sets(all) {
             self.control(EdgeControl::InFlight(frame));
@@ -731,7 +731,7 @@ fn chunks_of_sets(sets: BTreeMap<PushId, TerminalSet>) -> Vec<Vec<(PushId, Termi
             frames.push(Vec::new());
             len = 0;
         }
-        len += 16 + set.0.serialized_size();
+        len += 16 + set.serialized_size();
         frames.last_mut().expect("never empty").push((push, set));
     }
     frames.retain(|frame| !frame.is_empty());

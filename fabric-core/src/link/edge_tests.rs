@@ -593,7 +593,7 @@ impl Leader {
                     self.steps.extend(batch.steps.iter().map(|step| step.packet_id));
                 }
                 for item in batch.items {
-                    self.delivered.entry(item.push).or_default().0 |= &item.terminals.0;
+                    *self.delivered.entry(item.push).or_default() |= &item.terminals;
                 }
                 Some(ToEdge::Committed(Committed { seq: batch.seq }))
             }

@@ -22,7 +22,7 @@ impl Handed {
         if !terminals.is_empty() {
             let handed = self.pushes.entry(push).or_default();
             let before = handed.len();
-            handed.0 |= &terminals.0;
+            *handed |= terminals;
             self.deliveries += handed.len() - before;
         }
     }
@@ -38,7 +38,7 @@ impl Handed {
     pub fn settle(&mut self, push: PushId, terminals: &TerminalSet) {
         let Some(handed) = self.pushes.get_mut(&push) else { return };
         let before = handed.len();
-        handed.0 -= &terminals.0;
+        *handed -= terminals;
         self.deliveries -= before - handed.len();
         if handed.is_empty() {
             self.pushes.remove(&push);

@@ -154,10 +154,10 @@ impl Outbox {
     pub fn uncommitted(&self) -> BTreeMap<PushId, TerminalSet> {
         let mut sets: BTreeMap<PushId, TerminalSet> = BTreeMap::new();
         for ((push, _), set) in &self.open {
-            sets.entry(*push).or_default().0 |= &set.0;
+            *sets.entry(*push).or_default() |= set;
         }
         for receipt in self.closed.iter().flat_map(|batch| &batch.items) {
-            sets.entry(receipt.push).or_default().0 |= &receipt.terminals.0;
+            *sets.entry(receipt.push).or_default() |= &receipt.terminals;
         }
         sets
     }

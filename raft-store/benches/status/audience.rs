@@ -1,6 +1,6 @@
 //! A broad push to an expression: how long until its audience is frozen and answered.
 
-use cluster_proto::{Audience, TerminalSet};
+use cluster_proto::{Audience, TerminalNo};
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 
 use crate::{
@@ -16,7 +16,7 @@ pub(crate) fn measure(log: &mut Log, terminals: u32, report: &mut Report) -> Res
     let (earlier, ..) = log.push(Audience::All)?;
     let mut rng = StdRng::seed_from_u64(1);
     let some = (1..=terminals).filter(|_| rng.random_ratio(1, 3));
-    log.delivered(earlier, TerminalSet(some.collect()))?;
+    log.delivered(earlier, some.map(TerminalNo).collect())?;
     log.flush()?;
 
     let not = |audience| Audience::Not(Box::new(audience));

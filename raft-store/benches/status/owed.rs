@@ -55,7 +55,7 @@ pub(crate) fn prepare(log: &mut Log, arguments: &Arguments, report: &mut Report)
         for _ in 0..pending {
             delivered.remove(rng.random_range(first << 16..(first + span) << 16));
         }
-        settle.add(log.delivered(push, TerminalSet(delivered))?.cost);
+        settle.add(log.delivered(push, TerminalSet::from(delivered))?.cost);
     }
     log.flush()?;
     let each = settle.cpu / arguments.pushes;

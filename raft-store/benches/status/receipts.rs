@@ -23,7 +23,7 @@ pub(crate) fn measure(log: &mut Log, terminals: u32, report: &mut Report) -> Res
         let (push, ..) = log.push(Audience::All)?;
         let (mut cost, mut len, mut slowest) = (Cost::default(), 0, std::time::Duration::ZERO);
         for some in order.chunks(batch) {
-            let terminals = TerminalSet(some.iter().copied().collect::<RoaringBitmap>());
+            let terminals = TerminalSet::from(some.iter().copied().collect::<RoaringBitmap>());
             let entry = log.delivered(push, terminals)?;
             cost.add(entry.cost);
             len += entry.len;

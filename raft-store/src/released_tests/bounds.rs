@@ -52,7 +52,7 @@ fn from_to(first: u32, last: u32) -> TerminalSet {
     let mut set = RoaringBitmap::new();
     set.insert_range(first..=last);
     set.optimize();
-    TerminalSet(set)
+    TerminalSet::from(set)
 }
 
 fn sizes_of_audiences(store: &mut Store) {

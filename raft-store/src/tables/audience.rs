@@ -52,7 +52,7 @@ impl Tables {
         let about = About { app, kind: audience.kind(), topic, publisher: None, online, now_ms };
         let resolved = self.scan_all(|snapshot| {
             let resolved = resolve(snapshot, audience, &about)?;
-            Ok(Some(resolved.map(|resolved| TerminalSet(resolved.union(|part| &part.any)))))
+            Ok(Some(resolved.map(|resolved| resolved.any)))
         });
         self.answered(resolved).unwrap_or_else(|| Ok(TerminalSet::new()))
     }
@@ -85,7 +85,7 @@ pub(crate) trait Source: Read {
     /// The filters with wildcards that match a topic.
     fn wildcards_matching(&self, app: AppId, topic: &str) -> Result<Vec<Arc<str>>, StoreError>;
 
-    /// All that subscribe with a filter, by block.
+    /// All that subscribe with a filter.
     fn subscribers(&mut self, app: AppId, filter: &str) -> Result<Subscribers, StoreError>;
 }
 
@@ -118,54 +118,61 @@ pub(super) fn resolve(
     if *audience == Audience::Topic && about.kind == PushKind::Topic {
         return subscribers(source, about).map(Ok);
     }
-    let plan = match Plan::new(source, audience, about) {
-        Ok(plan) => plan,
-        Err(Stop::Refused(refusal)) => return Ok(Err(refusal)),
-        Err(Stop::Failed(error)) => return Err(error),
+    let resolved = match audience {
+        Audience::Terminals(ids) if about.kind == PushKind::Identity => {
+            named(source, about.app, ids).map(Resolved::of)
+        }
+        _ => planned(source, audience, about),
     };
+    match resolved {
+        Ok(resolved) => Ok(Ok(resolved)),
+        Err(Stop::Refused(refusal)) => Ok(Err(refusal)),
+        Err(Stop::Failed(error)) => Err(error),
+    }
+}
+
+fn planned(source: &mut impl Source, audience: &Audience, about: &About<'_>) -> Result<Resolved, Stop> {
+    let plan = Plan::new(source, audience, about)?;
     let mentioned = if audience.mentions_topic() { subscribers(source, about)? } else { Resolved::default() };
-    let given = Given { app: about.app, subscribers: mentioned, online: online(about), now_ms: about.now_ms };
-    let resolved = match about.kind {
-        PushKind::Topic => plan.among_subscribers(source, &given),
-        PushKind::Identity => plan.among_registered(source, &given),
-    };
-    resolved.map(Ok)
+    let online = about.online.map(blocks_of).unwrap_or_default();
+    let given =
+        Given { app: about.app, subscribers: blocks_of(&mentioned.any), online, now_ms: about.now_ms };
+    Ok(match about.kind {
+        PushKind::Topic => {
+            let any = plan.among_subscribers(source, &given)?.into();
+            Resolved { qos0: &mentioned.qos0 & &any, any, shown: false }
+        }
+        PushKind::Identity => Resolved::of(plan.among_registered(source, &given)?.into()),
+    })
 }
 
 /// Everyone who subscribes to the topic.
 pub(super) fn subscribers(source: &mut impl Source, about: &About<'_>) -> Result<Resolved, StoreError> {
-    let mut resolved = Resolved { shown: true, ..Resolved::default() };
     // Granted more than QoS 0 by some filter: what is left of the audience is granted QoS 0 by all.
-    let mut granted = RoaringBitmap::new();
+    let (mut any, mut granted) = (TerminalSet::new(), TerminalSet::new());
     let wildcards = source.wildcards_matching(about.app, about.topic)?;
     for filter in wildcards.iter().map(AsRef::as_ref).chain([about.topic]) {
-        for (block, chunk) in source.subscribers(about.app, filter)?.iter() {
-            let mut any = chunk.any.clone();
-            if let Some(publisher) = about.publisher.filter(|no| chunk.no_local.contains(no.0)) {
-                any.remove(publisher.0);
-            }
-            granted |= &any - &chunk.qos0;
-            resolved.blocks.entry(*block).or_default().any |= any;
+        let Subscribers { any: mut these, qos0, no_local } = source.subscribers(about.app, filter)?;
+        if let Some(publisher) = about.publisher.filter(|no| no_local.contains(*no)) {
+            these.remove(publisher);
         }
+        any |= &these;
+        granted |= &(these - &qos0);
     }
-    resolved.blocks.retain(|_, part| !part.any.is_empty());
-    for part in resolved.blocks.values_mut() {
-        part.qos0 = &part.any - &granted;
-    }
-    Ok(resolved)
+    Ok(Resolved { qos0: any.clone() - &granted, any, shown: true })
 }
 
 /// What was read once for the whole expression.
 struct Given {
     app: AppId,
     /// Of the topic, where the expression mentions it.
-    subscribers: Resolved,
+    subscribers: BTreeMap<u16, RoaringBitmap>,
     online: BTreeMap<u16, RoaringBitmap>,
     now_ms: u64,
 }
 
-fn online(about: &About<'_>) -> BTreeMap<u16, RoaringBitmap> {
-    about.online.map(|online| by_block(&online.0).into_iter().collect()).unwrap_or_default()
+fn blocks_of(set: &TerminalSet) -> BTreeMap<u16, RoaringBitmap> {
+    by_block(&set.bitmap()).into_iter().collect()
 }
 
 /// Why there is no plan.
@@ -204,7 +211,7 @@ impl Plan {
         let app = about.app;
         let one = |member: &Audience| Self::new(tables, member, about);
         Ok(match audience {
-            Audience::Terminals(ids) => Self::Set(named(tables, app, ids)?),
+            Audience::Terminals(ids) => Self::Set(blocks_of(&named(tables, app, ids)?)),
             Audience::Aliases(aliases) => Self::Set(aliased(tables, app, aliases)?),
             Audience::Tag { key, value } => Self::Rows(keys::tagged_blocks(app, key, value)),
             Audience::All => Self::Registered,
@@ -230,17 +237,15 @@ impl Plan {
         })
     }
 
-    fn among_subscribers(&self, tables: &impl Read, given: &Given) -> Result<Resolved, StoreError> {
-        let mut resolved = Resolved::default();
-        for (block, part) in &given.subscribers.blocks {
-            let any = self.narrow(tables, given, *block, &part.any)?;
-            let qos0 = &part.qos0 & &any;
-            resolved.insert(*block, any, qos0);
+    fn among_subscribers(&self, tables: &impl Read, given: &Given) -> Result<RoaringBitmap, StoreError> {
+        let mut meant = RoaringBitmap::new();
+        for (block, part) in &given.subscribers {
+            meant |= self.narrow(tables, given, *block, part)?;
         }
-        Ok(resolved)
+        Ok(meant)
     }
 
-    fn among_registered(&self, tables: &impl Read, given: &Given) -> Result<Resolved, StoreError> {
+    fn among_registered(&self, tables: &impl Read, given: &Given) -> Result<RoaringBitmap, StoreError> {
         if let Self::Set(sets) = self {
             return Ok(registered_of(sets));
         }
@@ -249,13 +254,11 @@ impl Plan {
             Some(blocks) => blocks,
             None => row_blocks(tables, &registered)?,
         };
-        let mut resolved = Resolved::default();
+        let mut meant = RoaringBitmap::new();
         for block in blocks {
-            let registered = row(tables, &registered, block)?;
-            let any = self.narrow(tables, given, block, &registered)?;
-            resolved.insert(block, any, RoaringBitmap::new());
+            meant |= self.narrow(tables, given, block, &row(tables, &registered, block)?)?;
         }
-        Ok(resolved)
+        Ok(meant)
     }
 
     /// Blocks outside of which nobody is meant; absent: it says nothing about that.
@@ -264,7 +267,7 @@ impl Plan {
             Self::Set(set) => Some(set.keys().copied().collect()),
             Self::Rows(prefix) => Some(row_blocks(tables, prefix)?),
             Self::Push(push, _) => Some(broad::blocks(tables, *push)?.into_iter().collect()),
-            Self::Subscribers => Some(given.subscribers.blocks.keys().copied().collect()),
+            Self::Subscribers => Some(given.subscribers.keys().copied().collect()),
             Self::Online => Some(given.online.keys().copied().collect()),
             Self::Registered | Self::Sample(_) | Self::Not(_) | Self::Seen(_) => None,
             Self::And(members) => {
@@ -311,9 +314,7 @@ impl Plan {
             // are registered nor among subscribers.
             Self::Registered if TerminalNo(u32::from(block) << 16).is_registered() => part.clone(),
             Self::Registered => RoaringBitmap::new(),
-            Self::Subscribers => {
-                given.subscribers.blocks.get(&block).map(|of| part & &of.any).unwrap_or_default()
-            }
+            Self::Subscribers => of(&given.subscribers),
             Self::Sample(sample) if sample.is_everyone() => part.clone(),
             Self::Sample(sample) => part.iter().filter(|no| sample.contains(TerminalNo(*no))).collect(),
             Self::And(members) => {
@@ -354,26 +355,21 @@ fn not_deleted(
 }
 
 /// A set of numbers of this app, without those that are lent. For the push to a few terminals: nothing else is read.
-fn registered_of(sets: &BTreeMap<u16, RoaringBitmap>) -> Resolved {
-    let mut resolved = Resolved::default();
-    for (block, set) in sets {
-        let registered = set.iter().filter(|no| TerminalNo(*no).is_registered()).collect();
-        resolved.insert(*block, registered, RoaringBitmap::new());
-    }
-    resolved
+fn registered_of(sets: &BTreeMap<u16, RoaringBitmap>) -> RoaringBitmap {
+    sets.values().flatten().filter(|no| TerminalNo(*no).is_registered()).collect()
 }
 
-fn named(tables: &impl Read, app: AppId, ids: &[TerminalId]) -> Result<BTreeMap<u16, RoaringBitmap>, Stop> {
-    let (mut sets, mut unknown) = (BTreeMap::<u16, RoaringBitmap>::new(), Vec::new());
+fn named(tables: &impl Read, app: AppId, ids: &[TerminalId]) -> Result<TerminalSet, Stop> {
+    let (mut set, mut unknown) = (TerminalSet::new(), Vec::new());
     for id in ids {
         let no = read::<TerminalNo>(tables, &keys::terminal_id(app, id))?;
         match no.filter(|no| no.is_registered()) {
-            Some(no) => drop(sets.entry(no.block()).or_default().insert(no.0)),
+            Some(no) => drop(set.insert(no)),
             None if unknown.len() < UNKNOWN_NAMED_MAX => unknown.push(id.clone()),
             None => {}
         }
     }
-    if unknown.is_empty() { Ok(sets) } else { Err(Stop::Refused(Refusal::UnknownTerminals(unknown))) }
+    if unknown.is_empty() { Ok(set) } else { Err(Stop::Refused(Refusal::UnknownTerminals(unknown))) }
 }
 
 fn aliased(

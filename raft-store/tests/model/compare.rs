@@ -62,7 +62,7 @@ impl Model {
         for accepted in accepted {
             let pending = tables.targets(accepted.head.id(), State::Pending).unwrap();
             let asked = tables.collapsing(accepted.of);
-            assert_eq!(accepted.pending, TerminalSet(pending.0 - asked.0));
+            assert_eq!(accepted.pending, pending - &asked);
         }
     }
 
@@ -156,7 +156,7 @@ impl Model {
             let message = message(audience.kind(), topic, None);
             let facts = Told { model: self, message: &message, online: Some(online) };
             let found = tables.resolve(audience, AppId::DEFAULT, topic, Some(online), self.at_ms);
-            let found = found.map(|meant| meant.0.iter().collect::<HashSet<_>>());
+            let found = found.map(|meant| meant.bitmap().iter().collect::<HashSet<_>>());
             assert_eq!(found, meant(audience, &facts), "{audience:?} of {topic}");
         }
     }
@@ -249,7 +249,7 @@ impl Model {
         let held: Vec<_> = self.pushes.kept.iter().filter_map(held).collect();
         assert_eq!(tables.collapsing_after(PushId(0), usize::MAX), held);
         for (id, push) in &self.pushes.kept {
-            let collapsing: BTreeSet<_> = tables.collapsing(*id).0.iter().collect();
+            let collapsing: BTreeSet<_> = tables.collapsing(*id).bitmap().iter().collect();
             assert_eq!(collapsing, push.collapsing(), "in flight and replaced: {id}");
             assert_eq!(tables.push(*id).unwrap().replaced_by, push.replaced_by);
         }
@@ -257,7 +257,7 @@ impl Model {
             let told = tables.to_collapse(by, usize::MAX).unwrap();
             let naive = self.replaces(by);
             for (push, nos) in &told.replaced {
-                assert_eq!(nos.0.iter().collect::<BTreeSet<_>>(), naive[push], "{by} replaces {push}");
+                assert_eq!(nos.bitmap().iter().collect::<BTreeSet<_>>(), naive[push], "{by} replaces {push}");
             }
             // Those the leader has been through are told again only where they are in flight.
             let told: BTreeSet<_> = told.replaced.into_iter().map(|(push, _)| push).collect();

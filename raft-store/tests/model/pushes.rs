@@ -97,7 +97,7 @@ impl Facts for Told<'_> {
     }
 
     fn online(&self) -> HashSet<u32> {
-        self.online.iter().flat_map(|online| online.0.iter()).collect()
+        self.online.iter().flat_map(|online| online.iter().map(|no| no.0)).collect()
     }
 
     fn seen(&self, days: u8) -> HashSet<u32> {

@@ -149,7 +149,7 @@ impl Services {
                 self.tables.resolve(audience, message.app, &message.topic, None, self.group().now_ms()).ok()
             })
             .flatten();
-        meant.map_or_else(|| online.clone(), |meant| TerminalSet(meant.0 & &online.0))
+        meant.map_or_else(|| online.clone(), |meant| &meant & online)
     }
 
     /// Behind all that were proposed before.
@@ -170,7 +170,8 @@ impl Services {
             };
             tracing::debug!(%push, audience, repeated, %app, caller = caller.name, "push accepted");
             // The first version gave 0 to what is unsaid.
-            let qos = repeated.then(|| self.tables.push(push)).flatten().map_or(qos, |first| first.message.qos);
+            let qos =
+                repeated.then(|| self.tables.push(push)).flatten().map_or(qos, |first| first.message.qos);
             let online_only = now_or_never || qos == Qos::AtMostOnce;
             Ok(admin::PushResponse { push: push.0, audience, repeated, online_only })
         });

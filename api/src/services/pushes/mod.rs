@@ -171,7 +171,7 @@ impl Pushes for Services {
         let mut targets = match listed {
             Listed::States(states) => {
                 let targets = states.iter().filter_map(|state| self.tables.targets(push, *state));
-                targets.fold(TerminalSet::new(), |all, some| TerminalSet(all.0 | some.0))
+                targets.fold(TerminalSet::new(), |all, some| all | &some)
             }
             Listed::Reported(what) => self.tables.reported(push, what).unwrap_or_default(),
         };
@@ -180,7 +180,9 @@ impl Pushes for Services {
             let former =
                 self.tables.former_no(app, &after).filter(|no| self.tables.state_of(push, *no).is_some());
             let last = former.map_or_else(|| self.number_of(app, push, &after), Ok)?;
-            targets.0.remove_range(..=last.0);
+            let mut left = targets.into_bitmap();
+            left.remove_range(..=last.0);
+            targets = left.into();
         }
         let limit = if request.limit == 0 { usize::MAX } else { request.limit as usize };
         Ok(Response::new(pages(self.tables.clone(), targets, limit).boxed()))
@@ -310,7 +312,7 @@ fn listed(asked: TargetState) -> Result<Listed, Status> {
 /// Some of a set, at most `count`, at equal distances.
 fn spread(set: &TerminalSet, count: usize) -> impl Iterator<Item = TerminalNo> + '_ {
     let (len, count) = (set.len(), (count as u64).min(set.len()));
-    (0..count).filter_map(move |n| set.0.select((n * len / count) as u32).map(TerminalNo))
+    (0..count).filter_map(move |n| set.bitmap().select((n * len / count) as u32).map(TerminalNo))
 }
 
 /// How terminals in ascending order are listed.
@@ -325,7 +327,7 @@ fn pages(
     targets: TerminalSet,
     limit: usize,
 ) -> impl futures_util::Stream<Item = Result<admin::ListTargetsResponse, Status>> + Send {
-    unfold((tables, targets.0.into_iter().take(limit)), |(tables, mut rest)| async move {
+    unfold((tables, targets.into_bitmap().into_iter().take(limit)), |(tables, mut rest)| async move {
         let nos: Vec<_> = rest.by_ref().take(PAGE_LEN).map(TerminalNo).collect();
         let ids = shown(&tables, &nos);
         if ids.is_empty() { None } else { Some((Ok(admin::ListTargetsResponse { ids }), (tables, rest))) }

@@ -80,8 +80,8 @@ impl Services {
         let mut act = self.kept(Act { what: format!("{} ({} in all)", act.what, meant.len()), ..act });
         let mut from = TerminalNo(0);
         loop {
-            let step: TerminalSet = meant.0.range(from.0..).take(at_once).map(TerminalNo).collect();
-            let Some(last) = step.0.max() else { return Ok((all_changed, all_full)) };
+            let step: TerminalSet = meant.bitmap().range(from.0..).take(at_once).map(TerminalNo).collect();
+            let Some(last) = step.bitmap().max() else { return Ok((all_changed, all_full)) };
             let failed = match self.propose(body(step).audited(act.take())).await {
                 Ok(Applied::Changed { changed, full, next }) => {
                     all_changed += changed;

@@ -53,7 +53,8 @@ impl Services {
 
     /// The next page of a set, after a number; at most `limit`. Whoever is deleted meanwhile is left out.
     fn page_of(&self, meant: &TerminalSet, after: TerminalNo, limit: usize) -> Vec<TerminalRecord> {
-        let next = meant.0.range(after.0.saturating_add(1)..);
+        let meant = meant.bitmap();
+        let next = meant.range(after.0.saturating_add(1)..);
         next.filter_map(|no| self.tables.terminal_by_no(TerminalNo(no))).take(limit).collect()
     }
 }

@@ -3,12 +3,11 @@
 use std::sync::Arc;
 
 use cluster_proto::{
-    LeaderMs, Message, PushId, PushKind, State, TerminalSet,
+    LeaderMs, Message, PushId, PushKind, TerminalSet,
     command::{IdempotencyKey, PushOptions},
     limits::SMALL_AUDIENCE_MAX,
     rows::{AudienceRow, IdempotencyRow, OwedValue, PushRow, Slice},
 };
-use roaring::RoaringBitmap;
 
 use super::{
     broad,
@@ -48,7 +47,7 @@ pub(crate) fn push(
     let release = options.release.as_ref().and_then(|plan| release::begin(txn, plan));
     let expires_at_ms = release.map_or(txn.now_ms(), |release| release.due_ms).saturating_add(ttl_ms);
     let head = options.head(push, expires_at_ms);
-    let (shown, qos0) = (audience.shown, TerminalSet(audience.union(|part| &part.qos0)));
+    let (shown, qos0) = (audience.shown, audience.qos0.clone());
     let (pending, collapses) = if is_kept(&message, audience.len(), by_back_end) {
         let size = message.size() as u64;
         quotas::count_bytes(txn, message.app, size as i64)?;
@@ -73,7 +72,7 @@ pub(crate) fn push(
             remember(txn, key, push, &row);
         }
         txn.insert(keys::payload(push), &message);
-        store(txn, PushSets { id: push, row, part: Slice::All }, audience, &qos0.0)?
+        store(txn, PushSets { id: push, row, part: Slice::All }, audience)?
     } else {
         (not_kept(txn), false)
     };
@@ -86,7 +85,7 @@ pub(crate) fn push(
         of: push,
         accepted_at_ms: Some(LeaderMs(txn.now_ms())),
         message: Arc::new(message),
-        pending: TerminalSet(pending),
+        pending,
         shown,
         qos0,
         collapses,
@@ -101,11 +100,11 @@ fn remember(txn: &mut Txn<'_>, call: &IdempotencyKey, push: PushId, row: &PushRo
 }
 
 /// Nobody subscribes to the topic: nothing will ever be asked about it, so nothing is written.
-fn not_kept(txn: &mut Txn<'_>) -> RoaringBitmap {
+fn not_kept(txn: &mut Txn<'_>) -> TerminalSet {
     if txn.head.oldest_push == txn.head.last_push {
         txn.head.oldest_push += 1;
     }
-    RoaringBitmap::new()
+    TerminalSet::new()
 }
 
 /// Writes the audience; answers who is pending, and whether older pushes are to be replaced.
@@ -113,9 +112,8 @@ fn store(
     txn: &mut Txn<'_>,
     mut sets: PushSets,
     audience: Resolved,
-    qos0: &RoaringBitmap,
-) -> Result<(RoaringBitmap, bool), StoreError> {
-    let all = audience.union(|part| &part.any);
+) -> Result<(TerminalSet, bool), StoreError> {
+    let all = &audience.any;
     txn.note_accepted(sets.row.app, sets.id, sets.row.audience_len);
     let value = sets.owed_value();
     if let Some(release) = sets.row.release {
@@ -129,20 +127,21 @@ fn store(
     let is_small = all.len() <= SMALL_AUDIENCE_MAX as u64;
     let mut collapses = false;
     if let Some(keyed) = keyed.filter(|_| !all.is_empty() && sets.row.release.is_none()) {
-        let small: Vec<u32> = if is_small { all.iter().collect() } else { Vec::new() };
+        let small: Vec<u32> = if is_small { all.iter().map(|no| no.0).collect() } else { Vec::new() };
         collapses = collapse_keys::mark(txn, keyed, sets.id, &small)?;
     }
     let pending = if is_small {
         let value = OwedValue { held: sets.row.release.is_some(), ..value };
-        let targets = small::accept(txn, of, &all, qos0, value)?;
-        let pending = small::in_state(&targets, State::Pending);
-        txn.note(sets.row.app, sets.id, OVER_QUOTA.code(), small::in_state(&targets, OVER_QUOTA));
+        let targets = small::accept(txn, of, &audience, value)?;
+        let over_quota = small::in_state(&targets, OVER_QUOTA);
+        let pending = audience.any - &over_quota;
+        txn.note(sets.row.app, sets.id, OVER_QUOTA.code(), over_quota);
         sets.row.audience = AudienceRow::Small(targets);
         pending
     } else {
         keyed.into_iter().for_each(|keyed| keyed.insert(txn, collapse_keys::BROAD, sets.id));
-        sets.row.audience = AudienceRow::Broad(broad::accept(txn, sets.index(), audience, value)?);
-        all
+        sets.row.audience = AudienceRow::Broad(broad::accept(txn, sets.index(), &audience, value)?);
+        audience.any
     };
     sets.close(txn)?;
     Ok((pending, collapses))

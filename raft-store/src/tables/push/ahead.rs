@@ -140,7 +140,7 @@ impl Wanted {
         // One with a plan is not kept either: receipts of its other waves may change it first.
         let row = txn.read::<PushRow>(&keys::push(push))?.filter(|row| row.release.is_none());
         if let Some(PushRow { audience: AudienceRow::Broad(_), options, .. }) = &row {
-            for (block, part) in by_block(&terminals.0) {
+            for (block, part) in by_block(&terminals.bitmap()) {
                 if self.rows.len() < TAKEN_ROWS_MAX && is_cheaper(txn, push, block, &part) {
                     let (with, is_ordinary) = (self.settling.len() as u32, !options.urgent);
                     self.settling.push((push, block, state));

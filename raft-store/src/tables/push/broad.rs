@@ -81,18 +81,19 @@ impl Index {
 pub(super) fn accept(
     txn: &mut Txn<'_>,
     index: Index,
-    audience: Resolved,
+    audience: &Resolved,
     value: OwedValue,
 ) -> Result<Vec<(u8, u64)>, StoreError> {
-    let len = audience.len();
-    for (block, part) in audience.blocks {
-        if is_sparse(part.any.len(), part.any.len()) {
-            let rows = index.of_terminals(txn, &part.any, &part.qos0, value)?;
+    let (len, all_qos0) = (audience.len(), audience.qos0.bitmap());
+    for (block, any) in by_block(&audience.any.bitmap()) {
+        let qos0 = &any & &*all_qos0;
+        if is_sparse(any.len(), any.len()) {
+            let rows = index.of_terminals(txn, &any, &qos0, value)?;
             rows.into_iter().for_each(|(key, row)| txn.insert(key, &row));
         } else {
             txn.insert(index.of_block(block), &value);
         }
-        txn.insert_block(index.push, block, part.any, part.qos0);
+        txn.insert_block(index.push, block, any, qos0);
     }
     Ok(vec![(State::Pending.code(), len)])
 }

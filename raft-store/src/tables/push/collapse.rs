@@ -60,7 +60,7 @@ impl Tables {
 
     /// For whom a push is replaced, and pending because it is in flight.
     pub fn collapsing(&self, push: PushId) -> TerminalSet {
-        self.ask_push(push, |view, push| Ok(TerminalSet(push.collapsing(view)?))).unwrap_or_default()
+        self.ask_push(push, |view, push| Ok(TerminalSet::from(push.collapsing(view)?))).unwrap_or_default()
     }
 }
 
@@ -82,7 +82,7 @@ pub(crate) fn replace(
             let Some(mut old) = PushSets::open(txn, *push)? else { continue };
             let same_key = old.row.options.collapse_key == new.row.options.collapse_key;
             if same_key && old.row.app == new.row.app && old.row.settled_at_ms.is_none() {
-                old.collapse(txn, by, &gets, &in_flight.0)?;
+                old.collapse(txn, by, &gets, &in_flight.bitmap())?;
                 old.close(txn)?;
             }
         }
@@ -146,7 +146,7 @@ fn to_collapse(tables: &impl Read, by: PushId, limit: usize) -> Result<Option<To
         let Some(old) = old else { continue };
         let nos = old.pending_of(tables, &gets)?;
         if !nos.is_empty() {
-            replaced.push((push, TerminalSet(nos)));
+            replaced.push((push, TerminalSet::from(nos)));
         }
     }
     Ok(Some(ToCollapse { replaced, released, next: last.filter(|_| looked_at >= limit) }))

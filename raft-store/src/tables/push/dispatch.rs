@@ -73,7 +73,7 @@ impl Tables {
         self.ask_push(push, |view, push| {
             let pending = push.whole(view, State::Pending)?;
             if push.row.release.is_none() {
-                return Ok(vec![(push.id, TerminalSet(pending))]);
+                return Ok(vec![(push.id, TerminalSet::from(pending))]);
             }
             // Read once, not once for each wave.
             let parts =
@@ -81,7 +81,7 @@ impl Tables {
             Ok(parts
                 .into_iter()
                 .filter(|(_, part)| !part.is_empty())
-                .map(|(id, part)| (id, TerminalSet(part)))
+                .map(|(id, part)| (id, TerminalSet::from(part)))
                 .collect())
         })
         .unwrap_or_default()
@@ -149,9 +149,9 @@ fn accepted_push(view: &View, id: PushId) -> Result<Option<Arc<AcceptedPush>>, S
         accepted_at_ms: push.row.release.is_none().then_some(LeaderMs(push.row.accepted_at_ms)),
         message: Arc::new(message),
         // Whoever is asked whether it has it is handed it no more.
-        pending: TerminalSet(push.in_state(view, State::Pending)? - push.collapsing(view)?),
+        pending: TerminalSet::from(push.in_state(view, State::Pending)? - push.collapsing(view)?),
         shown,
-        qos0: TerminalSet(push.qos0(view)?),
+        qos0: TerminalSet::from(push.qos0(view)?),
         collapses: read::<CollapseRow>(view, &keys::collapse(push.id))?.is_some(),
     })))
 }

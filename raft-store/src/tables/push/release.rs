@@ -377,9 +377,9 @@ fn release_wave(txn: &mut Txn<'_>, sets: &mut PushSets, slice: Slice) -> Result<
             of: sets.id,
             accepted_at_ms: None,
             message: Arc::new(message),
-            pending: TerminalSet(pending),
+            pending: TerminalSet::from(pending),
             shown: sets.row.shown && is_first,
-            qos0: TerminalSet(qos0),
+            qos0: TerminalSet::from(qos0),
             collapses,
         })));
     }

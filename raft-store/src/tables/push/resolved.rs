@@ -1,38 +1,25 @@
 //! The terminals that a new push is for.
 
-use std::collections::BTreeMap;
+use cluster_proto::TerminalSet;
 
-use roaring::RoaringBitmap;
-
-/// A resolved audience, by block.
+/// A resolved audience.
 #[derive(Debug, Default)]
 pub(crate) struct Resolved {
-    pub(crate) blocks: BTreeMap<u16, Part>,
+    /// Everyone.
+    pub(crate) any: TerminalSet,
+    /// Those whose matching subscriptions all granted QoS 0.
+    pub(crate) qos0: TerminalSet,
     /// It is all subscribers of the topic, as the expression `topic` says.
     pub(crate) shown: bool,
 }
 
 impl Resolved {
+    /// Of an identity push.
+    pub(crate) fn of(any: TerminalSet) -> Self {
+        Self { any, ..Self::default() }
+    }
+
     pub(crate) fn len(&self) -> u64 {
-        self.blocks.values().map(|part| part.any.len()).sum()
+        self.any.len()
     }
-
-    pub(crate) fn union(&self, part: impl Fn(&Part) -> &RoaringBitmap) -> RoaringBitmap {
-        self.blocks.values().fold(RoaringBitmap::new(), |all, block| all | part(block))
-    }
-
-    pub(crate) fn insert(&mut self, block: u16, any: RoaringBitmap, qos0: RoaringBitmap) {
-        if !any.is_empty() {
-            self.blocks.insert(block, Part { any, qos0 });
-        }
-    }
-}
-
-/// One block of it.
-#[derive(Debug, Default)]
-pub(crate) struct Part {
-    /// Everyone.
-    pub(crate) any: RoaringBitmap,
-    /// Those whose matching subscriptions all granted QoS 0.
-    pub(crate) qos0: RoaringBitmap,
 }

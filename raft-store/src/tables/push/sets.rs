@@ -1,7 +1,7 @@
 //! One push while apply works on it: its row, and its audience in one of two representations behind one interface.
 
 use cluster_proto::{
-    AppReceipt, PushId, PushKind, State, TerminalNo,
+    AppReceipt, PushId, PushKind, State, TerminalNo, TerminalSet,
     rows::{AudienceRow, OwedValue, PushRow, ReleasePhase, Slice, WaveRow, Withdrawn},
 };
 use roaring::RoaringBitmap;
@@ -51,7 +51,10 @@ impl PushSets {
         terminals: &RoaringBitmap,
         state: State,
     ) -> Result<(), StoreError> {
-        self.settle_ahead(txn, &mut RowsAhead::default(), terminals, state)
+        match self.row.audience {
+            AudienceRow::Small(_) => self.settle_small(txn, |no| terminals.contains(no.0), state),
+            AudienceRow::Broad(_) => self.settle_broad(txn, &mut RowsAhead::default(), terminals, state),
+        }
     }
 
     /// The same, of one of the receipts that `ahead` was taken for.
@@ -59,35 +62,47 @@ impl PushSets {
         &mut self,
         txn: &mut Txn<'_>,
         ahead: &mut RowsAhead,
-        terminals: &RoaringBitmap,
+        terminals: &TerminalSet,
         state: State,
     ) -> Result<(), StoreError> {
-        debug_assert_ne!(state, State::Pending, "pending is where a push begins");
-        let gained = match &self.row.audience {
-            AudienceRow::Small(_) => self.settle_small(txn, terminals, state)?,
-            AudienceRow::Broad(_) => {
-                let mut gained = RoaringBitmap::new();
-                for (block, terminals) in by_block(terminals) {
-                    gained |= self.settle_block(txn, ahead, block, &terminals, state)?;
-                }
-                gained
-            }
-        };
-        txn.note(self.row.app, self.id, state.code(), gained);
-        Ok(())
+        match self.row.audience {
+            AudienceRow::Small(_) => self.settle_small(txn, |no| terminals.contains(no), state),
+            AudienceRow::Broad(_) => self.settle_broad(txn, ahead, &terminals.bitmap(), state),
+        }
     }
 
-    /// Answers who is newly in the state.
     fn settle_small(
         &mut self,
         txn: &mut Txn<'_>,
-        terminals: &RoaringBitmap,
+        is_named: impl Fn(TerminalNo) -> bool,
         state: State,
-    ) -> Result<RoaringBitmap, StoreError> {
+    ) -> Result<(), StoreError> {
         let waves = self.waves(txn)?;
         let (of, audience) = parts(self.id, &mut self.row, &waves);
-        let AudienceRow::Small(targets) = audience else { return Ok(RoaringBitmap::new()) };
-        Ok(small::settle(txn, of, targets, terminals, state))
+        let AudienceRow::Small(targets) = audience else { return Ok(()) };
+        let gained = small::settle(txn, of, targets, is_named, state);
+        self.note(txn, state, gained);
+        Ok(())
+    }
+
+    fn settle_broad(
+        &mut self,
+        txn: &mut Txn<'_>,
+        ahead: &mut RowsAhead,
+        terminals: &RoaringBitmap,
+        state: State,
+    ) -> Result<(), StoreError> {
+        let mut gained = RoaringBitmap::new();
+        for (block, terminals) in by_block(terminals) {
+            gained |= self.settle_block(txn, ahead, block, &terminals, state)?;
+        }
+        self.note(txn, state, gained.into());
+        Ok(())
+    }
+
+    fn note(&self, txn: &mut Txn<'_>, state: State, gained: TerminalSet) {
+        debug_assert_ne!(state, State::Pending, "pending is where a push begins");
+        txn.note(self.row.app, self.id, state.code(), gained);
     }
 
     /// One block of a broad push; answers who is newly in the state.
@@ -195,7 +210,7 @@ impl PushSets {
                 }
             }
         }
-        txn.note(self.row.app, self.id, what.code(), all.gained.clone());
+        txn.note(self.row.app, self.id, what.code(), all.gained.clone().into());
         Ok(all)
     }
 
@@ -339,7 +354,9 @@ impl PushSets {
         terminals: &RoaringBitmap,
     ) -> Result<RoaringBitmap, StoreError> {
         match &self.row.audience {
-            AudienceRow::Small(targets) => Ok(small::in_state(targets, State::Pending) & terminals),
+            AudienceRow::Small(targets) => {
+                Ok(small::in_state(targets, State::Pending).into_bitmap() & terminals)
+            }
             AudienceRow::Broad(_) => broad::pending_of(tables, self.id, terminals),
         }
     }
@@ -358,7 +375,7 @@ impl PushSets {
     /// Who is in a state, whatever the part.
     pub(crate) fn whole(&self, tables: &impl Read, state: State) -> Result<RoaringBitmap, StoreError> {
         match &self.row.audience {
-            AudienceRow::Small(targets) => Ok(small::in_state(targets, state)),
+            AudienceRow::Small(targets) => Ok(small::in_state(targets, state).into_bitmap()),
             AudienceRow::Broad(_) => broad::union(tables, self.id, |block| block.in_state(state)),
         }
     }
@@ -419,7 +436,7 @@ impl PushSets {
             return Ok(false);
         }
         match &self.row.audience {
-            AudienceRow::Small(targets) => Ok(small::in_state(targets, State::Pending).contains(no.0)),
+            AudienceRow::Small(targets) => Ok(small::in_state(targets, State::Pending).contains(no)),
             AudienceRow::Broad(_) => Ok(tables.block(self.id, no.block())?.pending.contains(no.0)),
         }
     }

@@ -1,12 +1,12 @@
 //! Audiences of a few terminals: a state byte for each in the push's row, and an owed row for each pending one.
 
 use cluster_proto::{
-    AppReceipt, DropReason, PushId, State, TerminalNo,
+    AppReceipt, DropReason, PushId, State, TerminalNo, TerminalSet,
     rows::{OwedValue, SmallTarget},
 };
 use roaring::RoaringBitmap;
 
-use super::{collapse_keys::Keyed, waves::Waves};
+use super::{collapse_keys::Keyed, resolved::Resolved, waves::Waves};
 use crate::tables::storage::{blocks::Reported, db::Read, error::StoreError, keys, txn::Txn};
 
 /// Settled at accept.
@@ -26,19 +26,18 @@ pub(crate) struct Of<'a> {
 pub(super) fn accept(
     txn: &mut Txn<'_>,
     Of { push, urgent, keyed, .. }: Of<'_>,
-    audience: &RoaringBitmap,
-    qos0: &RoaringBitmap,
+    audience: &Resolved,
     value: OwedValue,
 ) -> Result<Vec<SmallTarget>, StoreError> {
     let mut targets = Vec::with_capacity(audience.len() as usize);
-    for no in audience {
-        let (terminal, qos0) = (TerminalNo(no), qos0.contains(no));
+    for terminal in audience.any.iter() {
+        let qos0 = audience.qos0.contains(terminal);
         let state = if is_over_quota(txn, terminal)? { OVER_QUOTA } else { State::Pending };
         if state == State::Pending {
             insert_owed(txn, urgent, terminal, push, OwedValue { qos0, ..value });
             keyed.into_iter().for_each(|keyed| keyed.insert(txn, terminal, push));
         }
-        targets.push(SmallTarget { no, qos0, state: state.code(), reported: 0 });
+        targets.push(SmallTarget { no: terminal.0, qos0, state: state.code(), reported: 0 });
     }
     Ok(targets)
 }
@@ -49,17 +48,17 @@ pub(super) fn settle(
     txn: &mut Txn<'_>,
     Of { push, urgent, keyed, waves }: Of<'_>,
     targets: &mut [SmallTarget],
-    terminals: &RoaringBitmap,
+    is_named: impl Fn(TerminalNo) -> bool,
     state: State,
-) -> RoaringBitmap {
-    let mut gained = RoaringBitmap::new();
-    for target in targets.iter_mut().filter(|target| terminals.contains(target.no)) {
+) -> TerminalSet {
+    let mut gained = TerminalSet::new();
+    for target in targets.iter_mut().filter(|target| is_named(TerminalNo(target.no))) {
         // A state of a newer version is final.
         let Some(before) = State::from_code(target.state).filter(|before| before.may_become(state)) else {
             continue;
         };
         target.state = state.code();
-        gained.insert(target.no);
+        gained.insert(TerminalNo(target.no));
         if before == State::Pending {
             remove_owed(txn, urgent, TerminalNo(target.no), waves.of_terminal(push, target.no).0);
             keyed.into_iter().for_each(|keyed| keyed.remove(txn, TerminalNo(target.no), push));
@@ -93,8 +92,8 @@ fn bit(what: AppReceipt) -> u8 {
     1 << what as u8
 }
 
-pub(super) fn in_state(targets: &[SmallTarget], state: State) -> RoaringBitmap {
-    targets.iter().filter(|target| target.state == state.code()).map(|target| target.no).collect()
+pub(super) fn in_state(targets: &[SmallTarget], state: State) -> TerminalSet {
+    targets.iter().filter(|target| target.state == state.code()).map(|target| TerminalNo(target.no)).collect()
 }
 
 pub(super) fn insert_owed(txn: &mut Txn<'_>, urgent: bool, no: TerminalNo, push: PushId, value: OwedValue) {

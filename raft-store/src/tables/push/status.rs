@@ -84,12 +84,12 @@ impl Tables {
 
     /// Who is in a state.
     pub fn targets(&self, push: PushId, state: State) -> Option<TerminalSet> {
-        self.ask_push(push, |view, push| Ok(TerminalSet(push.in_state(view, state)?)))
+        self.ask_push(push, |view, push| Ok(TerminalSet::from(push.in_state(view, state)?)))
     }
 
     /// Who reported this.
     pub fn reported(&self, push: PushId, what: AppReceipt) -> Option<TerminalSet> {
-        self.ask_push(push, |view, push| Ok(TerminalSet(push.reported(view, what)?)))
+        self.ask_push(push, |view, push| Ok(TerminalSet::from(push.reported(view, what)?)))
     }
 
     /// What the application on one terminal reported.
@@ -104,12 +104,12 @@ impl Tables {
 
     /// Everyone a push is for.
     pub fn audience(&self, push: PushId) -> Option<TerminalSet> {
-        self.ask_push(push, |view, push| Ok(TerminalSet(push.audience(view)?)))
+        self.ask_push(push, |view, push| Ok(TerminalSet::from(push.audience(view)?)))
     }
 
     /// Those of them whose subscription granted QoS 0 only.
     pub fn audience_qos0(&self, push: PushId) -> TerminalSet {
-        self.ask_push(push, |view, push| Ok(TerminalSet(push.qos0(view)?))).unwrap_or_default()
+        self.ask_push(push, |view, push| Ok(TerminalSet::from(push.qos0(view)?))).unwrap_or_default()
     }
 
     /// Whether the terminal must still get the push.

@@ -48,7 +48,7 @@ impl Tables {
 pub(crate) fn expire(txn: &mut Txn<'_>, pushes: &[(PushId, TerminalSet)]) -> Result<Applied, StoreError> {
     for (push, in_flight) in pushes {
         let Some(mut push) = PushSets::open(txn, *push)? else { continue };
-        push.withdraw(txn, Withdrawn::Expired, &in_flight.0)?;
+        push.withdraw(txn, Withdrawn::Expired, &in_flight.bitmap())?;
         push.close(txn)?;
     }
     Ok(Applied::Done)
@@ -64,7 +64,7 @@ pub(crate) fn cancel(
         return Ok(Applied::Refused(Refusal::UnknownPush(push)));
     };
     if sets.row.settled_at_ms.is_none() {
-        sets.withdraw(txn, Withdrawn::Cancelled, &in_flight.0)?;
+        sets.withdraw(txn, Withdrawn::Cancelled, &in_flight.bitmap())?;
         txn.effects.push(Effect::Cancelled(sets.id));
         sets.close(txn)?;
     }

@@ -77,11 +77,11 @@ pub(crate) fn write(txn: &mut Txn<'_>) -> Result<(), StoreError> {
         let part = part.get_or_insert_with(|| Part::new(app, txn.now_ms()));
         match note {
             Note::Accepted(len) => part.add(txn, push, kind, &len.to_be_bytes())?,
-            Note::Gained(mut set) if set.serialized_size() <= PART_LEN_MAX => {
-                part.add(txn, push, kind, &set_body(&mut set))?;
+            Note::Gained(set) if set.serialized_size() <= PART_LEN_MAX => {
+                part.add(txn, push, kind, &set_body(&mut set.into_bitmap()))?;
             }
             Note::Gained(set) => {
-                for mut some in split(&set) {
+                for mut some in split(&set.bitmap()) {
                     part.add(txn, push, kind, &set_body(&mut some))?;
                 }
             }

@@ -30,7 +30,7 @@ pub(crate) fn record(
         // Purged: nobody asks any more.
         let Some(mut push) = push else { continue };
         match receipt.outcome.state() {
-            Some(state) => push.settle_ahead(txn, &mut ahead, &receipt.terminals.0, state)?,
+            Some(state) => push.settle_ahead(txn, &mut ahead, &receipt.terminals, state)?,
             None if !not_written(txn, &mut push, receipt)? => continue,
             None => {}
         }
@@ -49,7 +49,7 @@ pub(crate) fn record(
 /// *Not written* of a push that is neither withdrawn nor replaced for the terminal leaves it pending: then nothing
 /// changes.
 fn not_written(txn: &mut Txn<'_>, push: &mut PushSets, receipt: &Receipt) -> Result<bool, StoreError> {
-    let terminals = &receipt.terminals.0;
+    let terminals = &*receipt.terminals.bitmap();
     let replaced = push.collapsing(txn)? & terminals;
     let decided = if push.row.withdrawn.is_some() { terminals.clone() } else { replaced.clone() };
     if decided.is_empty() {

@@ -74,7 +74,7 @@ pub(crate) fn accept_now(txn: &mut Txn<'_>, push: AcceptPush) -> Result<Applied,
     let Some(mut sets) = PushSets::open(txn, push)?.filter(|sets| sets.row.settled_at_ms.is_none()) else {
         return Ok(answer);
     };
-    let mut offline = sets.in_state(txn, State::Pending)? - online.0;
+    let mut offline = sets.in_state(txn, State::Pending)? - online.into_bitmap();
     let lent: Vec<_> = offline.iter().rev().map(TerminalNo).take_while(|no| !no.is_registered()).collect();
     for no in lent {
         if txn.get(&keys::share(no))?.is_some() {
@@ -86,7 +86,7 @@ pub(crate) fn accept_now(txn: &mut Txn<'_>, push: AcceptPush) -> Result<Applied,
     if let Some(Effect::Accepted(accepted)) = txn.effects.last_mut()
         && accepted.head.id() == push
     {
-        Arc::make_mut(accepted).pending.0 -= offline;
+        Arc::make_mut(accepted).pending -= &offline.into();
     }
     Ok(answer)
 }

@@ -13,7 +13,7 @@ use std::{
 };
 
 use cluster_proto::{
-    AppId, AppReceipt, Level, Partition, PushId, State,
+    AppId, AppReceipt, Level, Partition, PushId, State, TerminalSet,
     raft_rpc::ClusterId,
     rows::{FilterChunk, Head, KIND_AUDIENCE, KIND_QOS0, TimeRow, encode_set},
     settings::ClusterSettings,
@@ -370,7 +370,7 @@ impl<'a> Txn<'a> {
     }
 
     /// Whoever moves terminals to a state says so here: the receipt stream of the app tells it.
-    pub(crate) fn note(&mut self, app: AppId, push: PushId, kind: u8, gained: RoaringBitmap) {
+    pub(crate) fn note(&mut self, app: AppId, push: PushId, kind: u8, gained: TerminalSet) {
         self.noted.gained(app, push, kind, gained);
     }
 

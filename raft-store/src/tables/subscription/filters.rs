@@ -62,13 +62,15 @@ pub(crate) fn subscribers(txn: &mut Txn<'_>, app: AppId, filter: &str) -> Result
 
 /// The same, from the tables, by [`keys::filter_blocks`].
 pub(crate) fn read_subscribers(tables: &impl Read, prefix: &[u8]) -> Result<Subscribers, StoreError> {
-    let mut found = Vec::new();
+    let mut all = FilterChunk::default();
     tables.scan_prefix(prefix, &mut |key, bytes| {
-        let block = keys::block_of(key).ok_or_else(|| StoreError::damaged("filter", key))?;
-        found.push((block, value::decode_filter(key, bytes)?));
+        let FilterChunk { any, qos0, no_local } = value::decode_filter(key, bytes)?;
+        all.any |= any;
+        all.qos0 |= qos0;
+        all.no_local |= no_local;
         Ok(true)
     })?;
-    Ok(Subscribers::new(found))
+    Ok(Subscribers { any: all.any.into(), qos0: all.qos0.into(), no_local: all.no_local.into() })
 }
 
 /// The filters with wildcards that match a topic, from the tables: a walk along the sorted filters, level by level,

@@ -225,7 +225,7 @@ pub(crate) fn registered_of(
     terminals: &TerminalSet,
 ) -> Result<Vec<TerminalNo>, StoreError> {
     let mut nos = Vec::new();
-    for (block, part) in by_block(&terminals.0) {
+    for (block, part) in by_block(&terminals.bitmap()) {
         let key = keys::registered(app, block);
         if let Some(bytes) = txn.get(&key)? {
             nos.extend((part & value::decode_set(&key, &bytes)?).iter().map(TerminalNo));

@@ -32,7 +32,7 @@ impl Tables {
     /// The last day on which each of these terminals was connected, or registered: days since the epoch, UTC. Those who
     /// were not within [`cluster_proto::limits::SEEN_DAYS_MAX`] days before `now_ms` are left out.
     pub fn last_seen(&self, terminals: &TerminalSet, now_ms: u64) -> BTreeMap<TerminalNo, u32> {
-        self.ask(|view| last(view, view.agreed.time.true_ms(now_ms), &terminals.0))
+        self.ask(|view| last(view, view.agreed.time.true_ms(now_ms), &terminals.bitmap()))
     }
 
     /// Whether who was connected on some day is too old to be asked for at `now_ms`.
@@ -66,7 +66,7 @@ pub(super) fn registered(txn: &mut Txn<'_>, block: u16, nos: &RoaringBitmap) -> 
 /// clock may be a little before that of the entry.
 pub(crate) fn record(txn: &mut Txn<'_>, day: u32, terminals: &TerminalSet) -> Result<Applied, StoreError> {
     if (first_day(txn.true_ms())..=day_of(txn.true_ms()).saturating_add(1)).contains(&day) {
-        for (block, nos) in by_block(&terminals.0) {
+        for (block, nos) in by_block(&terminals.bitmap()) {
             if TerminalNo(u32::from(block) << 16).is_registered() {
                 *txn.set_mut(keys::seen(day, block))? |= nos;
             }

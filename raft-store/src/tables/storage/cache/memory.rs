@@ -1,9 +1,8 @@
 //! What apply keeps in memory because asking the tables each time would cost too much. Everything here is derived
 //! from the tables, so forgetting any of it changes no result.
 
-use std::{collections::HashMap, sync::Arc};
-
-use cluster_proto::{AppId, TerminalNo, rows::FilterChunk};
+use cluster_proto::{AppId, TerminalNo, TerminalSet};
+use foldhash::HashMap;
 
 use super::wildcards::Wildcards;
 use crate::tables::storage::{
@@ -22,8 +21,13 @@ const FILTERS_MAX: usize = 50_000;
 /// Filters with more subscribers than this are not remembered: uniting large sets costs more than reading them.
 const SUBSCRIBERS_MAX: u64 = 1_024;
 
-/// The subscribers of a filter, by block.
-pub(crate) type Subscribers = Arc<Vec<(u16, FilterChunk)>>;
+/// The subscribers of a filter: its [`cluster_proto::rows::FilterChunk`]s together.
+#[derive(Clone, Debug)]
+pub(crate) struct Subscribers {
+    pub(crate) any: TerminalSet,
+    pub(crate) qos0: TerminalSet,
+    pub(crate) no_local: TerminalSet,
+}
 
 /// See the module.
 #[derive(Debug, Default)]
@@ -32,7 +36,7 @@ pub(crate) struct Memory {
     pub(crate) wildcards: Wildcards,
     owed: HashMap<TerminalNo, u32>,
     /// By the prefix of the filter's keys. Spares a publish to few the search in the database.
-    filters: HashMap<Key, Subscribers>,
+    filters: std::collections::HashMap<Key, Subscribers>,
 }
 
 impl Memory {
@@ -70,7 +74,7 @@ impl Memory {
     }
 
     pub(crate) fn remember_subscribers(&mut self, filter: Key, subscribers: &Subscribers) {
-        if subscribers.iter().map(|(_, chunk)| chunk.any.len()).sum::<u64>() > SUBSCRIBERS_MAX {
+        if subscribers.any.len() > SUBSCRIBERS_MAX {
             return;
         }
         if self.filters.len() >= FILTERS_MAX {
