@@ -16,7 +16,7 @@ use super::{
         handle::Tables,
         keys,
         position::{EntryPosition, Position},
-        txn::Txn,
+        txn::{Txn, Workspace},
     },
 };
 use crate::{Applied, CommandBatch, Effect, mutex::lock};
@@ -41,6 +41,7 @@ fn open_db(db: Db, path: &Path, options: TablesOptions) -> Result<(Tables, State
         path: path.to_path_buf(),
         options,
         memory,
+        work: Workspace::default(),
         durable: Arc::new(Mutex::new(durable)),
     };
     Ok((tables, machine))
@@ -53,6 +54,7 @@ pub struct StateMachine {
     path: PathBuf,
     options: TablesOptions,
     memory: Memory,
+    work: Workspace,
     durable: Arc<Mutex<EntryPosition>>,
 }
 
@@ -69,8 +71,8 @@ impl StateMachine {
         let view = self.tables.view();
         let (head, mut results) = (view.head.clone(), Vec::with_capacity(entries.len()));
         let mut digests = Vec::with_capacity(entries.len());
-        let mut txn =
-            Txn::new(&view.db, (&view.cache, &view.owed), &mut self.memory, view.agreed, head, effects);
+        let own = (&mut self.memory, &mut self.work);
+        let mut txn = Txn::new(&view.db, (&view.cache, &view.owed), own, view.agreed, head, effects);
         for (position, batch) in entries {
             results.push(apply::entry(&mut txn, position, batch)?);
             digests.push(txn.head.digest);
@@ -90,7 +92,8 @@ impl StateMachine {
     pub(crate) fn refound(&mut self, new: &Refounding, membership: Vec<u8>) -> Result<(), StoreError> {
         let (view, mut effects) = (self.tables.view(), Vec::new());
         let (caches, head) = ((&view.cache, &view.owed), view.head.clone());
-        let mut txn = Txn::new(&view.db, caches, &mut self.memory, view.agreed, head, &mut effects);
+        let own = (&mut self.memory, &mut self.work);
+        let mut txn = Txn::new(&view.db, caches, own, view.agreed, head, &mut effects);
         refound::apply(&mut txn, new)?;
         txn.put_membership(membership);
         let outcome = txn.finish()?;
@@ -143,7 +146,7 @@ impl StateMachine {
         let view = load::view(incoming.open()?, &self.options)?;
         let memory = Memory::load(&view)?;
         incoming.put_in_use()?;
-        self.memory = memory;
+        (self.memory, self.work) = (memory, Workspace::default());
         let contents = Contents { position: view.applied(), membership: view.db.get(&keys::membership())? };
         *lock(&self.durable) = view.position();
         let old = std::mem::replace(&mut *self.tables.view_mut(), view);

@@ -167,7 +167,7 @@ impl Wanted {
             are_there[twice.with as usize] = false;
         }
         let gone = keys.into_iter().zip(&self.rows).filter(|(_, row)| are_there[row.with as usize]);
-        txn.delete_all(gone.map(|(key, _)| key));
+        gone.for_each(|(key, _)| txn.delete(key));
         Ok(are_there)
     }
 }

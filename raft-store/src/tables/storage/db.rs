@@ -523,6 +523,11 @@ pub(crate) trait Read {
     /// The value of a key.
     fn get(&self, key: &Key) -> Result<Option<Vec<u8>>, StoreError>;
 
+    /// Shows it, without a copy where it is in memory.
+    fn show<T>(&self, key: &Key, look: impl FnOnce(&[u8]) -> T) -> Result<Option<T>, StoreError> {
+        Ok(self.get(key)?.map(|bytes| look(&bytes)))
+    }
+
     /// Visits `from..end` in order until `visit` answers `false`.
     fn scan(&self, from: &[u8], end: Key, visit: Visit<'_>) -> Result<(), StoreError>;
 
@@ -563,5 +568,5 @@ pub(crate) type Visit<'a> = &'a mut dyn FnMut(&[u8], &[u8]) -> Result<bool, Stor
 
 /// Decodes what [`Read::get`] finds.
 pub(crate) fn read<T: Stored>(tables: &impl Read, key: &Key) -> Result<Option<T>, StoreError> {
-    tables.get(key)?.map(|bytes| T::decode(key, &bytes)).transpose()
+    tables.show(key, |bytes| T::decode(key, bytes))?.transpose()
 }

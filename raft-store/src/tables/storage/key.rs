@@ -1,4 +1,4 @@
-//! The bytes of a key. Apply looks for keys in ordered maps more often than it does anything else, so nearly all of
+//! The bytes of a key. Apply looks for keys and sorts them more often than it does anything else, so nearly all of
 //! them lie in place and are compared as two numbers (measured: a fifth of apply was in comparing vectors).
 
 use std::{cmp::Ordering, hash, ops::Deref};
@@ -23,10 +23,12 @@ impl Key {
         Self(Bytes::Short([0; SHORT_LEN_MAX + 1]))
     }
 
+    #[inline]
     pub(crate) fn push(&mut self, byte: u8) {
         self.extend(&[byte]);
     }
 
+    #[inline]
     pub(crate) fn extend(&mut self, more: &[u8]) {
         match &mut self.0 {
             Bytes::Long(bytes) => bytes.extend_from_slice(more),
@@ -77,6 +79,7 @@ impl AsRef<[u8]> for Key {
 }
 
 impl Ord for Key {
+    #[inline]
     fn cmp(&self, other: &Self) -> Ordering {
         match (&self.0, &other.0) {
             (Bytes::Short(one), Bytes::Short(other)) => halves(one).cmp(&halves(other)),
@@ -99,8 +102,12 @@ impl PartialOrd for Key {
 }
 
 impl PartialEq for Key {
+    #[inline]
     fn eq(&self, other: &Self) -> bool {
-        self.cmp(other).is_eq()
+        match (&self.0, &other.0) {
+            (Bytes::Short(one), Bytes::Short(other)) => one == other,
+            _ => self[..] == other[..],
+        }
     }
 }
 
@@ -138,7 +145,7 @@ mod tests {
         #[test]
         fn keys_have_the_order_of_their_bytes(one in bytes(), other in bytes()) {
             let (a, b) = (Key::from(&one[..]), Key::from(&other[..]));
-            prop_assert_eq!(a.cmp(&b), one.cmp(&other));
+            prop_assert_eq!((a.cmp(&b), a == b), (one.cmp(&other), one == other));
         }
 
         #[test]

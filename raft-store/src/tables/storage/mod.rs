@@ -4,6 +4,7 @@
 
 pub(super) mod blocks;
 pub(super) mod cache;
+mod changes;
 pub(super) mod db;
 pub(super) mod error;
 mod fronts;

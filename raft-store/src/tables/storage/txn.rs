@@ -1,14 +1,12 @@
 //! The transaction apply works in: an overlay over the committed tables. Apply reads its own writes; nothing
 //! reaches the database before the whole slice of entries is done, and then as one batch sorted by key.
 //!
-//! Two layers: the changes of the current entry, and those of earlier entries of the same slice. When an entry
-//! ends, its changes are hashed into the digest chain and folded into the slice. So the digest depends on entries
-//! only, never on how many of them were applied together.
+//! When an entry ends, its changes are hashed into the digest chain. So the digest depends on entries only, never on how
+//! many of them were applied together.
 
 use std::{
     cell::RefCell,
-    collections::{BTreeMap, HashMap, btree_map::Entry},
-    ops::Bound,
+    collections::{BTreeMap, btree_map::Entry},
     sync::{Arc, Mutex},
 };
 
@@ -28,13 +26,15 @@ use super::{
         blocks::BlockCache,
         memory::Memory,
         owed::{Kept, OwedCache},
+        rows::RowCache,
         shares::ShareChange,
     },
+    changes::{Change, Changes},
     db::{Db, Prefix, Read, Visit, prefix, read},
     error::StoreError,
     keys::{self, Family, Key},
     noted::{Noted, Tally},
-    value::{self, Stored},
+    value::{self, Stored, Value},
 };
 use crate::{effect::Effect, mutex::lock};
 
@@ -44,11 +44,18 @@ use crate::{effect::Effect, mutex::lock};
 /// tests see both.
 const WHOLE_SET_OF: u64 = if cfg!(debug_assertions) { 3 } else { 64 };
 
-/// Rows of the database that are remembered, about; what is read beyond is read again.
-const SEEN_ROWS_MAX: usize = 32 * 1024;
+/// Bytes of a batch for the kind, the family and the lengths of one row, and for most unions.
+const BATCH_ROW_ROOM: usize = 12;
+const UNION_ROOM: usize = 64;
 
-/// Longer rows are read again.
-const SEEN_LEN_MAX: usize = 1024;
+/// What one transaction leaves to the next. It belongs to one database.
+#[derive(Debug, Default)]
+pub(crate) struct Workspace {
+    changes: Changes,
+    stored: RefCell<RowCache>,
+    /// Where values are encoded.
+    scratch: Vec<u8>,
+}
 
 /// One slice of entries being applied.
 pub(crate) struct Txn<'a> {
@@ -63,11 +70,7 @@ pub(crate) struct Txn<'a> {
     pub(crate) head: Head,
     /// For the index of shares, which changes with the commit.
     pub(crate) share_changes: Vec<ShareChange>,
-    entry: BTreeMap<Key, Change>,
-    slice: BTreeMap<Key, Change>,
-    /// Rows as the database has them: commands of a slice ask for the same ones again and again, those of their app, their
-    /// edge, and the terminal that connects, subscribes and leaves.
-    seen: RefCell<HashMap<Key, Option<Vec<u8>>, foldhash::fast::RandomState>>,
+    work: &'a mut Workspace,
     /// What became of terminals in the current entry, for the receipt streams.
     pub(crate) noted: Noted,
     /// Blocks of broad pushes as this slice left them; the cache keeps them after the commit.
@@ -78,22 +81,6 @@ pub(crate) struct Txn<'a> {
 
 /// Who went to which state in blocks of pushes, in order.
 type Unread = BTreeMap<(PushId, u16), Vec<(State, RoaringBitmap)>>;
-
-/// What becomes of a key.
-enum Change {
-    /// `fresh`: the database does not have the key, so that deleting it again costs nothing.
-    Put {
-        bytes: Vec<u8>,
-        fresh: bool,
-    },
-    Delete,
-    /// Add to the stored set.
-    Union(RoaringBitmap),
-    /// An index chunk, decoded as long as its entry lasts. Empty: deleted.
-    Set(RoaringBitmap),
-    /// As above. Boxed, because it is rare and large.
-    Filter(Box<FilterChunk>),
-}
 
 /// What a slice leaves to be committed.
 pub(crate) struct Outcome {
@@ -117,28 +104,14 @@ impl<'a> Txn<'a> {
     pub(crate) fn new(
         db: &'a Db,
         (cache, owed): (&'a Mutex<BlockCache>, &'a Mutex<OwedCache>),
-        memory: &'a mut Memory,
+        (memory, work): (&'a mut Memory, &'a mut Workspace),
         agreed: Agreed,
         head: Head,
         effects: &'a mut Vec<Effect>,
     ) -> Self {
-        let (share_changes, entry, slice, seen, noted, blocks, unread) = Default::default();
-        Self {
-            db,
-            cache,
-            owed,
-            memory,
-            agreed,
-            effects,
-            head,
-            share_changes,
-            entry,
-            slice,
-            seen,
-            noted,
-            blocks,
-            unread,
-        }
+        work.changes.clear();
+        let (share_changes, noted, blocks, unread) = Default::default();
+        Self { db, cache, owed, memory, agreed, effects, head, share_changes, work, noted, blocks, unread }
     }
 
     /// What apply does differently than the version before stands behind this: tables of a lower level are treated as that
@@ -193,7 +166,7 @@ impl<'a> Txn<'a> {
             }
         }
         for (key, found) in keys.iter().zip(&mut found) {
-            if let Some(change) = self.entry.get(key).or_else(|| self.slice.get(key)) {
+            if let Some(change) = self.work.changes.get(key) {
                 *found = !matches!(change, Change::Delete);
             }
         }
@@ -201,71 +174,55 @@ impl<'a> Txn<'a> {
     }
 
     pub(crate) fn put<T: Stored>(&mut self, key: Key, value: &T) {
-        let bytes = value.encode();
-        match self.entry.entry(key) {
-            Entry::Occupied(mut place) => {
-                let fresh = matches!(place.get(), Change::Put { fresh: true, .. });
-                place.insert(Change::Put { bytes, fresh });
-            }
-            Entry::Vacant(place) => drop(place.insert(Change::Put { bytes, fresh: false })),
-        }
-    }
-
-    /// As [`Self::insert`], of bytes that are encoded already.
-    pub(crate) fn insert_bytes(&mut self, key: Key, bytes: Vec<u8>) {
-        self.entry.insert(key, Change::Put { bytes, fresh: true });
+        let value = self.encode(value);
+        *self.work.changes.touch(key, false) = Change::Put(value);
     }
 
     /// Like `put` of a key that certainly does not exist.
     pub(crate) fn insert<T: Stored>(&mut self, key: Key, value: &T) {
-        // What was deleted before it may still be in the database.
-        let is_gone = |change: &Change| matches!(change, Change::Delete | Change::Set(_) | Change::Filter(_));
-        let was_gone = self.slice.get(&key).is_some_and(is_gone);
-        let bytes = value.encode();
-        match self.entry.entry(key) {
-            Entry::Occupied(mut place) => {
-                let fresh = !was_gone && !is_gone(place.get());
-                place.insert(Change::Put { bytes, fresh });
-            }
-            Entry::Vacant(place) => drop(place.insert(Change::Put { bytes, fresh: !was_gone })),
-        }
+        let value = self.encode(value);
+        self.insert_bytes(key, value);
+    }
+
+    /// As [`Self::insert`], of bytes that are encoded already.
+    pub(crate) fn insert_bytes(&mut self, key: Key, bytes: impl Into<Value>) {
+        debug_assert!(
+            self.work.changes.get(&key).is_some() || !matches!(self.db.get(&key), Ok(Some(_))),
+            "{key:?} exists, and would stay if it were deleted"
+        );
+        *self.work.changes.touch(key, true) = Change::Put(bytes.into());
+    }
+
+    fn encode<T: Stored>(&mut self, value: &T) -> Value {
+        self.work.scratch = value.encode_in(std::mem::take(&mut self.work.scratch));
+        Value::from_slice(&self.work.scratch)
     }
 
     pub(crate) fn delete(&mut self, key: Key) {
-        self.entry.insert(key, Change::Delete);
-    }
-
-    /// As [`Self::delete`] of each; cheaper for many in ascending order.
-    pub(crate) fn delete_all(&mut self, keys: impl Iterator<Item = Key>) {
-        let mut gone: BTreeMap<_, _> = keys.map(|key| (key, Change::Delete)).collect();
-        if gone.len() > self.entry.len() {
-            // Builds a map anew, which costs less than so many insertions.
-            self.entry.append(&mut gone);
-        } else {
-            self.entry.extend(gone);
-        }
+        *self.work.changes.touch(key, false) = Change::Delete;
     }
 
     /// An index chunk to change; written when the entry ends.
     pub(crate) fn set_mut(&mut self, key: Key) -> Result<&mut RoaringBitmap, StoreError> {
-        if !matches!(self.entry.get(&key), Some(Change::Set(_))) {
-            let set = self.get(&key)?.map(|bytes| value::decode_set(&key, &bytes)).transpose()?;
-            self.entry.insert(key.clone(), Change::Set(set.unwrap_or_default()));
+        if !matches!(self.work.changes.get(&key), Some(Change::Set(_))) {
+            let set = self.show(&key, |bytes| value::decode_set(&key, bytes))?.transpose()?;
+            *self.work.changes.touch(key.clone(), false) = Change::Set(set.unwrap_or_default());
         }
-        match self.entry.get_mut(&key) {
-            Some(Change::Set(set)) => Ok(set),
+        match self.work.changes.touch(key.clone(), false) {
+            Change::Set(set) => Ok(set),
             _ => Err(StoreError::damaged("set", &key)),
         }
     }
 
     /// As [`Self::set_mut`], of the filter index.
     pub(crate) fn filter_mut(&mut self, key: Key) -> Result<&mut FilterChunk, StoreError> {
-        if !matches!(self.entry.get(&key), Some(Change::Filter(_))) {
-            let chunk = self.get(&key)?.map(|bytes| value::decode_filter(&key, &bytes)).transpose()?;
-            self.entry.insert(key.clone(), Change::Filter(Box::new(chunk.unwrap_or_default())));
+        if !matches!(self.work.changes.get(&key), Some(Change::Filter(_))) {
+            let chunk = self.show(&key, |bytes| value::decode_filter(&key, bytes))?.transpose()?;
+            *self.work.changes.touch(key.clone(), false) =
+                Change::Filter(Box::new(chunk.unwrap_or_default()));
         }
-        match self.entry.get_mut(&key) {
-            Some(Change::Filter(chunk)) => Ok(chunk),
+        match self.work.changes.touch(key.clone(), false) {
+            Change::Filter(chunk) => Ok(chunk),
             _ => Err(StoreError::damaged("filter", &key)),
         }
     }
@@ -278,11 +235,9 @@ impl<'a> Txn<'a> {
         mut audience: RoaringBitmap,
         mut qos0: RoaringBitmap,
     ) {
-        let bytes = encode_set(&mut audience);
-        self.entry.insert(keys::set(push, block, KIND_AUDIENCE), Change::Put { bytes, fresh: true });
+        self.insert_bytes(keys::set(push, block, KIND_AUDIENCE), encode_set(&mut audience));
         if !qos0.is_empty() {
-            let bytes = encode_set(&mut qos0);
-            self.entry.insert(keys::set(push, block, KIND_QOS0), Change::Put { bytes, fresh: true });
+            self.insert_bytes(keys::set(push, block, KIND_QOS0), encode_set(&mut qos0));
         }
         self.blocks.get_mut().insert((push, block), Arc::new(BlockSets::new(audience, qos0)));
     }
@@ -363,9 +318,9 @@ impl<'a> Txn<'a> {
     }
 
     fn add_to_set(&mut self, key: Key, gained: &RoaringBitmap) {
-        match self.entry.entry(key).or_insert(Change::Union(RoaringBitmap::new())) {
-            Change::Union(operand) => *operand |= gained,
-            change => *change = Change::Union(gained.clone()),
+        match self.work.changes.touch(key, false) {
+            Change::Union { gained: before, .. } => *before |= gained,
+            change => *change = Change::Union { gained: gained.clone(), earlier: RoaringBitmap::new() },
         }
     }
 
@@ -381,107 +336,86 @@ impl<'a> Txn<'a> {
 
     /// Ends an entry: chains its changes into the digest. Independent of slices, and of how the database stores it.
     pub(crate) fn finish_entry(&mut self) {
-        if self.seen.get_mut().len() >= SEEN_ROWS_MAX {
-            self.seen.get_mut().clear();
-        }
         let mut hash = Xxh3::new();
         hash.update(&self.head.digest.to_be_bytes());
-        let mut entry = std::mem::take(&mut self.entry);
-        for (key, change) in &mut entry {
-            change.settle_down();
-            change.hash(key, &mut hash);
-        }
-        if self.slice.is_empty() {
-            self.slice = entry;
-        } else {
-            entry.into_iter().for_each(|(key, change)| self.fold(key, change));
-        }
+        self.work.changes.end_entry(&mut hash);
         // The counters, with the digest before this entry.
         hash.update(&self.head.encode());
         self.head.digest = hash.digest128();
     }
 
+    /// After the last entry: it is in no digest.
     pub(crate) fn put_membership(&mut self, membership: Vec<u8>) {
-        self.slice.insert(keys::membership(), Change::Put { bytes: membership, fresh: false });
+        *self.work.changes.touch(keys::membership(), false) = Change::Put(membership.into());
     }
 
     pub(crate) fn finish(mut self) -> Result<Outcome, StoreError> {
-        self.slice.insert(keys::head(), Change::Put { bytes: self.head.encode(), fresh: false });
-        let apps = self.slice.range(keys::apps()..keys::prefix_end(&keys::apps()));
-        let apps = apps.filter_map(|(key, _)| keys::app_of(key)).collect();
-        let (mut batch, mut owed) = (WriteBatch::default(), Vec::new());
-        let (mut queued, withdrawns) = (Vec::<Key>::new(), keys::withdrawns());
-        for (key, change) in self.slice {
-            if let Some(queue) = keys::queue_of(&key) {
-                if matches!(change, Change::Put { .. }) {
-                    queued.extend(
-                        queued.last().is_none_or(|last| !last.starts_with(queue)).then(|| key.clone()),
-                    );
-                } else if queue == &withdrawns[..] && self.db.get(&key)?.is_none() {
+        self.put(keys::head(), &self.head.clone());
+        let (rows, withdrawns) = (self.work.changes.net(), keys::withdrawns());
+        let mut batch = WriteBatch::with_capacity_bytes(rows.iter().map(room_for).sum());
+        let (mut apps, mut owed, mut queued) = (Vec::new(), Vec::new(), Vec::<Key>::new());
+        for of_tag in rows.chunk_by(|one, other| one.0.first() == other.0.first()) {
+            let Some(&(first, _)) = of_tag.first() else { continue };
+            let family = self.db.family(Family::of(first))?;
+            if first.starts_with(&keys::apps()) {
+                apps.extend(of_tag.iter().filter_map(|(key, _)| keys::app_of(key)));
+            } else if Family::of(first) == Family::Owed {
+                owed.extend(of_tag.iter().map(|(key, _)| prefix(key)));
+                owed.dedup();
+            }
+            for &(key, change) in of_tag {
+                match change {
+                    Change::Put(value) => {
+                        let is_first = |queue| queued.last().is_none_or(|last| !last.starts_with(queue));
+                        if keys::queue_of(key).is_some_and(is_first) {
+                            queued.push(key.clone());
+                        }
+                        self.work.stored.borrow_mut().set(key, Some(value));
+                        batch.put_cf(family, key, value);
+                    }
+                    Change::Union { earlier, .. } => match whole_set(&self.blocks, key, self.head.index) {
+                        Some(mut whole) => batch.put_cf(family, key, encode_set(&mut whole)),
+                        None => batch.merge_cf(family, key, encode_set(&mut earlier.clone())),
+                    },
                     // Most are settled by the entry that withdraws them; a mark of each would lie behind the few that wait.
-                    continue;
+                    _ if key.starts_with(&withdrawns) && self.db.get(key)?.is_none() => {}
+                    Change::Delete | Change::Set(_) | Change::Filter(_) => {
+                        self.work.stored.borrow_mut().set(key, None);
+                        batch.delete_cf(family, key);
+                    }
                 }
             }
-            if Family::of(&key) == Family::Owed && owed.last() != Some(&prefix(&key)) {
-                owed.push(prefix(&key));
-            }
-            let family = self.db.family(Family::of(&key))?;
-            match change {
-                Change::Put { bytes, .. } => batch.put_cf(family, key, bytes),
-                Change::Union(mut set) => match whole_set(&self.blocks, &key, self.head.index) {
-                    Some(mut whole) => batch.put_cf(family, key, encode_set(&mut whole)),
-                    None => batch.merge_cf(family, key, encode_set(&mut set)),
-                },
-                Change::Delete | Change::Set(_) | Change::Filter(_) => batch.delete_cf(family, key),
-            }
         }
-        let (head, agreed, share_changes) = (self.head, self.agreed, self.share_changes);
-        let outdated = self.unread.into_inner().into_keys().collect();
-        let blocks = self.blocks.into_inner();
-        Ok(Outcome {
-            batch,
-            head,
-            agreed,
-            blocks,
-            outdated,
-            share_changes,
-            apps,
-            owed,
-            queued,
-            tally: self.noted.tally,
-        })
+        let (head, agreed, share_changes, tally) =
+            (self.head, self.agreed, self.share_changes, self.noted.tally);
+        let (blocks, outdated) = (self.blocks.into_inner(), self.unread.into_inner().into_keys().collect());
+        Ok(Outcome { batch, head, agreed, blocks, outdated, share_changes, apps, owed, queued, tally })
     }
 
     /// A row as the database has it, which no change of this slice touches before its end.
-    fn stored(&self, key: &Key) -> Result<Option<Vec<u8>>, StoreError> {
-        let mut seen = self.seen.borrow_mut();
-        if let Some(value) = seen.get(key) {
-            return Ok(value.clone());
+    fn stored(&self, key: &Key) -> Result<Option<Value>, StoreError> {
+        let mut cache = self.work.stored.borrow_mut();
+        if let Some(known) = cache.get(key) {
+            debug_assert_eq!(
+                known.as_deref(),
+                self.db.get(key)?.as_deref(),
+                "the cache is wrong about {key:?}"
+            );
+            return Ok(known);
         }
         let value = self.db.get(key)?;
-        if seen.len() < SEEN_ROWS_MAX && value.as_ref().is_none_or(|value| value.len() <= SEEN_LEN_MAX) {
-            seen.insert(key.clone(), value.clone());
-        }
-        Ok(value)
+        cache.set(key, value.as_deref());
+        Ok(value.map(Value::from_vec))
     }
+}
 
-    /// Adds a change of the entry to those of the slice.
-    fn fold(&mut self, key: Key, change: Change) {
-        let mut place = match self.slice.entry(key) {
-            Entry::Occupied(place) => place,
-            Entry::Vacant(place) => {
-                place.insert(change);
-                return;
-            }
-        };
-        match (place.get_mut(), change) {
-            // What the database never had is gone without a trace.
-            (Change::Put { fresh: true, .. }, Change::Delete) => drop(place.remove()),
-            (Change::Put { fresh: true, bytes }, Change::Put { bytes: newer, .. }) => *bytes = newer,
-            (Change::Union(set), Change::Union(gained)) => *set |= gained,
-            (before, change) => *before = change,
-        }
-    }
+fn room_for((key, change): &(&Key, &Change)) -> usize {
+    let value = match change {
+        Change::Put(value) => value.len(),
+        Change::Union { .. } => UNION_ROOM,
+        _ => 0,
+    };
+    BATCH_ROW_ROOM + key.len() + value
 }
 
 /// A block as the transaction left it: as it is committed, in memory or not, and what was settled without reading it.
@@ -514,80 +448,37 @@ fn whole_set(
     blocks.borrow().get(&(push, block))?.stored(kind)
 }
 
-impl Change {
-    /// Turns a decoded chunk into what is written.
-    fn settle_down(&mut self) {
-        let bytes = match self {
-            Self::Set(set) if !set.is_empty() => encode_set(set),
-            Self::Filter(chunk) if !chunk.any.is_empty() => chunk.encode(),
-            Self::Set(_) | Self::Filter(_) => return *self = Self::Delete,
-            Self::Put { .. } | Self::Delete | Self::Union(_) => return,
-        };
-        *self = Self::Put { bytes, fresh: false };
-    }
-
-    fn hash(&mut self, key: &[u8], hash: &mut Xxh3) {
-        hash.update(&(key.len() as u32).to_be_bytes());
-        hash.update(key);
-        let mut value = |tag: u8, bytes: &[u8]| {
-            hash.update(&[tag]);
-            hash.update(&(bytes.len() as u32).to_be_bytes());
-            hash.update(bytes);
-        };
-        match self {
-            Self::Put { bytes, .. } => value(1, bytes),
-            Self::Union(set) => value(2, &encode_set(set)),
-            Self::Delete | Self::Set(_) | Self::Filter(_) => value(0, &[]),
-        }
-    }
-
-    /// The value a reader sees; `None` where it is gone. Unions are read through [`Read::block`] only.
-    fn bytes(&self) -> Option<Vec<u8>> {
-        match self {
-            Self::Put { bytes, .. } => Some(bytes.clone()),
-            Self::Delete => None,
-            Self::Union(set) => Some(encode_set(&mut set.clone())),
-            Self::Set(set) => (!set.is_empty()).then(|| encode_set(&mut set.clone())),
-            Self::Filter(chunk) => (!chunk.any.is_empty()).then(|| chunk.clone().encode()),
-        }
-    }
-}
-
 impl Read for Txn<'_> {
     fn get(&self, key: &Key) -> Result<Option<Vec<u8>>, StoreError> {
-        match self.entry.get(key).or_else(|| self.slice.get(key)) {
-            Some(change) => Ok(change.bytes()),
-            None => self.stored(key),
+        self.show(key, <[u8]>::to_vec)
+    }
+
+    fn show<T>(&self, key: &Key, look: impl FnOnce(&[u8]) -> T) -> Result<Option<T>, StoreError> {
+        match self.work.changes.get(key) {
+            Some(change) => Ok(change.show(look)),
+            None => Ok(self.stored(key)?.map(|value| look(&value))),
         }
     }
 
     fn scan(&self, from: &[u8], end: Key, visit: Visit<'_>) -> Result<(), StoreError> {
-        let range = (Bound::Included(Key::from(from)), Bound::Excluded(end.clone()));
-        let mut entry = self.entry.range::<Key, _>(range.clone()).peekable();
-        let mut slice = self.slice.range::<Key, _>(range).peekable();
+        let changes = self.work.changes.in_order(Family::of(from));
+        let mut changed = changes.range(Key::from(from), end.clone()).peekable();
         let mut stored = self.db.iterator(from, end)?;
         loop {
-            let keys =
-                [entry.peek().map(|(key, _)| &key[..]), slice.peek().map(|(key, _)| &key[..]), stored.key()];
-            let Some(key) = keys.into_iter().flatten().min() else { return Ok(stored.status()?) };
-            // The newest layer that has the key decides; all that have it move on.
-            let in_layer = keys.map(|k| k == Some(key));
-            let key = Key::from(key);
-            let change = if in_layer[0] { entry.peek() } else { slice.peek().filter(|_| in_layer[1]) };
-            let go_on = match change {
-                Some((_, change)) => change.bytes().map_or(Ok(true), |bytes| visit(&key, &bytes))?,
-                None => visit(&key, stored.value().unwrap_or_default())?,
+            // A change hides the stored row of its key.
+            let change = changed.next_if(|(key, _)| stored.key().is_none_or(|other| key[..] <= *other));
+            let (go_on, is_stored) = match (change, stored.item()) {
+                (Some((key, change)), row) => {
+                    let go_on = change.show(|bytes| visit(key, bytes)).unwrap_or(Ok(true))?;
+                    (go_on, row.is_some_and(|(other, _)| key[..] == *other))
+                }
+                (None, Some((key, value))) => (visit(key, value)?, true),
+                (None, None) => return Ok(stored.status()?),
             };
             if !go_on {
                 return Ok(());
             }
-            if in_layer[0] {
-                entry.next();
-            }
-            if in_layer[1] {
-                slice.next();
-            }
-            if in_layer[2] {
+            if is_stored {
                 stored.next();
             }
         }

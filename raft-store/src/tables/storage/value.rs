@@ -18,8 +18,12 @@ use cluster_proto::{
 };
 use roaring::RoaringBitmap;
 use serde::{Serialize, de::DeserializeOwned};
+use smallvec::SmallVec;
 
 use super::error::StoreError;
+
+/// The bytes of a row; those of most lie in place.
+pub(crate) type Value = SmallVec<[u8; 48]>;
 
 /// A value of the tables.
 pub(crate) trait Stored: Serialize + DeserializeOwned {
@@ -30,7 +34,12 @@ pub(crate) trait Stored: Serialize + DeserializeOwned {
 
     /// To bytes.
     fn encode(&self) -> Vec<u8> {
-        let mut bytes = Vec::with_capacity(64);
+        self.encode_in(Vec::with_capacity(64))
+    }
+
+    /// The same in the room of another vector.
+    fn encode_in(&self, mut bytes: Vec<u8>) -> Vec<u8> {
+        bytes.clear();
         bytes.push(Self::VERSION);
         // Our types have nothing postcard cannot write (no maps of unknown length), so this cannot fail; an
         // impossible failure leaves a value that reads as damaged.

@@ -4,6 +4,7 @@ pub(crate) mod blocks;
 pub(crate) mod digests;
 pub(crate) mod memory;
 pub(crate) mod owed;
+pub(crate) mod rows;
 pub(crate) mod runs;
 pub(crate) mod shares;
 mod wildcards;

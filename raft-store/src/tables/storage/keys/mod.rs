@@ -241,6 +241,12 @@ pub(crate) fn queue_of(key: &[u8]) -> Option<&[u8]> {
     }
 }
 
+/// Whether apply may well ask for this very row, after it wrote or read it. The others are searched, or left alone.
+pub(crate) fn is_read_again(key: &[u8]) -> bool {
+    !matches!(Family::of(key), Family::Payloads | Family::Owed | Family::Sets)
+        && !matches!(key.first(), Some(&(tag::EXPIRY | tag::RETENTION | tag::IDEMPOTENCY | tag::RECEIPTS)))
+}
+
 /// One block of what has a key for each.
 pub(crate) fn in_block(blocks: Key, block: u16) -> Key {
     Builder(blocks).u16(block).done()

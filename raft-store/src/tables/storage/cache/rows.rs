@@ -1,0 +1,87 @@
+//! Rows that apply has read or written lately, as the database has them.
+//!
+//! Commands ask for the same ones again and again: those of their app and their edge, the terminal that connects and
+//! subscribes, and the push that is acknowledged a moment after it was accepted.
+
+use foldhash::HashMap;
+
+use crate::tables::storage::{
+    keys::{self, Key},
+    value::Value,
+};
+
+/// Of one generation: as many as fill a table of 65,536 places, 6 MiB.
+const ROWS_MAX: usize = if cfg!(debug_assertions) { 448 } else { 57_344 };
+/// Longer rows are read again.
+const ROW_LEN_MAX: usize = 256;
+
+/// `None`: there is no such row.
+type Known = Option<Value>;
+
+/// When the young generation is full, the old one is forgotten. What is used moves to the young one, which hides the old.
+#[derive(Debug, Default)]
+pub(crate) struct RowCache {
+    young: HashMap<Key, Known>,
+    old: HashMap<Key, Known>,
+}
+
+impl RowCache {
+    pub(crate) fn get(&mut self, key: &Key) -> Option<Known> {
+        if let Some(known) = self.young.get(key) {
+            return Some(known.clone());
+        }
+        let known = self.old.remove(key)?;
+        self.set(key, known.as_deref());
+        Some(known)
+    }
+
+    /// The database has this now. Every row that is written must be told.
+    pub(crate) fn set(&mut self, key: &Key, value: Option<&[u8]>) {
+        if !keys::is_read_again(key) {
+            return;
+        }
+        if value.is_some_and(|value| value.len() > ROW_LEN_MAX) {
+            self.young.remove(key);
+            self.old.remove(key);
+            return;
+        }
+        if self.young.len() >= ROWS_MAX {
+            std::mem::swap(&mut self.young, &mut self.old);
+            self.young.clear();
+        }
+        self.young.insert(key.clone(), value.map(Value::from_slice));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use cluster_proto::PushId;
+
+    use super::*;
+
+    fn fill(cache: &mut RowCache, from: u64) {
+        (from..).take(ROWS_MAX).for_each(|id| cache.set(&keys::push(PushId(id)), None));
+    }
+
+    #[test]
+    fn what_a_row_was_never_comes_back_from_the_old_generation() {
+        for newer in [Some(&b"new"[..]), None, Some(&[0; ROW_LEN_MAX + 1][..])] {
+            let (mut cache, key) = (RowCache::default(), keys::push(PushId(0)));
+            cache.set(&key, Some(b"old"));
+            fill(&mut cache, 1);
+            cache.set(&key, newer);
+            assert!(cache.get(&key).is_none_or(|known| known.as_deref() == newer));
+        }
+    }
+
+    #[test]
+    fn a_row_that_is_used_stays_while_others_pass() {
+        let (mut cache, used) = (RowCache::default(), keys::push(PushId(0)));
+        cache.set(&used, Some(b"row"));
+        for id in 1..=3 * ROWS_MAX as u64 {
+            cache.set(&keys::push(PushId(id)), None);
+            assert!(cache.get(&used).is_some());
+        }
+        assert!(cache.get(&keys::push(PushId(1))).is_none());
+    }
+}

@@ -1,0 +1,292 @@
+//! What a slice of entries does to the tables, by key.
+//!
+//! Apply asks for single keys far more often than for ranges, so the rows are hashed. They are put in order when an entry
+//! ends, when the slice does, and for a search.
+
+use std::{
+    cell::{Ref, RefCell},
+    collections::BTreeMap,
+};
+
+use cluster_proto::rows::{FilterChunk, encode_set};
+use foldhash::fast::RandomState;
+use indexmap::{IndexMap, map::Entry};
+use roaring::RoaringBitmap;
+use xxhash_rust::xxh3::Xxh3;
+
+use super::{
+    keys::{Family, Key},
+    value::Value,
+};
+
+/// Room for so many rows is kept from one slice to the next.
+const KEPT_ROWS_MAX: usize = 128 * 1024;
+/// The hash is quick with long pieces, and rows are short.
+const HASHED_AT_ONCE: usize = 4 * 1024;
+
+/// What becomes of a key.
+#[derive(Debug)]
+pub(super) enum Change {
+    Put(Value),
+    Delete,
+    /// What the stored set gains by this entry, and by those before it.
+    Union {
+        gained: RoaringBitmap,
+        earlier: RoaringBitmap,
+    },
+    /// An index chunk, decoded as long as its entry lasts. Empty: deleted.
+    Set(RoaringBitmap),
+    /// As above. Boxed, because it is rare and large.
+    Filter(Box<FilterChunk>),
+}
+
+/// See the module.
+#[derive(Debug, Default)]
+pub(super) struct Changes {
+    rows: IndexMap<Key, Row, RandomState>,
+    /// Those that the current entry has changed.
+    touched: Vec<Place>,
+    /// By family, of those that were searched.
+    ordered: [RefCell<Ordered>; Family::ALL.len()],
+    unhashed: Vec<u8>,
+}
+
+#[derive(Debug)]
+struct Row {
+    change: Change,
+    /// The database does not have the key: deleted again, it is gone without a trace.
+    is_new: bool,
+    is_touched: bool,
+}
+
+impl Row {
+    /// It came and went in entries that have ended. Searches would pass over ever more of these.
+    fn is_gone(&self) -> bool {
+        self.is_new && !self.is_touched && matches!(self.change, Change::Delete)
+    }
+}
+
+/// The tag of a key, and where its row is.
+type Place = (u8, usize);
+
+/// The keys of a family among the first `upto` rows, but those that are gone.
+#[derive(Debug, Default)]
+struct Ordered {
+    places: BTreeMap<Key, usize>,
+    upto: usize,
+}
+
+/// The changes of one family, for a search.
+pub(super) struct InOrder<'a> {
+    changes: &'a Changes,
+    ordered: Ref<'a, Ordered>,
+}
+
+impl Changes {
+    /// For the next slice.
+    pub(super) fn clear(&mut self) {
+        if self.rows.capacity() > KEPT_ROWS_MAX {
+            *self = Self::default();
+        }
+        self.rows.clear();
+        self.touched.clear();
+        self.ordered = Default::default();
+    }
+
+    pub(super) fn get(&self, key: &Key) -> Option<&Change> {
+        self.rows.get(key).map(|row| &row.change)
+    }
+
+    /// The change of a key, for the current entry to set. `is_absent`: there is certainly no such row now.
+    pub(super) fn touch(&mut self, key: Key, is_absent: bool) -> &mut Change {
+        let (tag, entry) = (tag_of(&key), self.rows.entry(key));
+        let place = (tag, entry.index());
+        let row = match entry {
+            // What was deleted before may still be in the database.
+            Entry::Occupied(row) => {
+                let ordered = self.ordered[Family::of(row.key()) as usize].get_mut();
+                if row.index() < ordered.upto && row.get().is_gone() {
+                    ordered.places.insert(row.key().clone(), row.index());
+                }
+                row.into_mut()
+            }
+            Entry::Vacant(row) => {
+                row.insert(Row { change: Change::Delete, is_new: is_absent, is_touched: false })
+            }
+        };
+        if !std::mem::replace(&mut row.is_touched, true) {
+            self.touched.push(place);
+        }
+        &mut row.change
+    }
+
+    /// Hashes what the entry has changed, by key.
+    pub(super) fn end_entry(&mut self, hash: &mut Xxh3) {
+        sort(&self.rows, &mut self.touched);
+        for (_, place) in self.touched.drain(..) {
+            let Some((key, row)) = self.rows.get_index_mut(place) else { continue };
+            row.is_touched = false;
+            row.change.end_entry(key, &mut self.unhashed);
+            if row.is_gone() {
+                self.ordered[Family::of(key) as usize].get_mut().places.remove(key);
+            }
+            if self.unhashed.len() >= HASHED_AT_ONCE {
+                hash.update(&self.unhashed);
+                self.unhashed.clear();
+            }
+        }
+        hash.update(&self.unhashed);
+        self.unhashed.clear();
+        self.unhashed.shrink_to(2 * HASHED_AT_ONCE);
+    }
+
+    /// What the database must be told, by key.
+    pub(super) fn net(&self) -> Vec<(&Key, &Change)> {
+        let left = self.rows.iter().enumerate().filter(|(_, (_, row))| !row.is_gone());
+        let mut places: Vec<Place> = left.map(|(place, (key, _))| (tag_of(key), place)).collect();
+        sort(&self.rows, &mut places);
+        let rows = places.into_iter().filter_map(|(_, place)| self.rows.get_index(place));
+        rows.map(|(key, row)| (key, &row.change)).collect()
+    }
+
+    /// Each row is put in order once, by the first search of its family after it came.
+    pub(super) fn in_order(&self, family: Family) -> InOrder<'_> {
+        let ordered = &self.ordered[family as usize];
+        // A search within a search finds nothing new.
+        if ordered.borrow().upto < self.rows.len() {
+            let Ordered { places, upto } = &mut *ordered.borrow_mut();
+            let new = self.rows[*upto..].iter().zip(*upto..);
+            let new = new.filter(|((key, row), _)| Family::of(key) == family && !row.is_gone());
+            places.extend(new.map(|((key, _), place)| (key.clone(), place)));
+            *upto = self.rows.len();
+        }
+        InOrder { changes: self, ordered: ordered.borrow() }
+    }
+}
+
+impl InOrder<'_> {
+    pub(super) fn range(&self, from: Key, end: Key) -> impl Iterator<Item = (&Key, &Change)> {
+        let places = self.ordered.places.range(from..end);
+        places.map(|(key, place)| (key, &self.changes.rows[*place].change))
+    }
+}
+
+fn tag_of(key: &Key) -> u8 {
+    key.first().copied().unwrap_or_default()
+}
+
+/// By tag first: the rows of most tags come in order, as push ids do.
+fn sort(rows: &IndexMap<Key, Row, RandomState>, places: &mut [Place]) {
+    places.sort_by_key(|(tag, _)| *tag);
+    for of_tag in places.chunk_by_mut(|one, other| one.0 == other.0) {
+        of_tag.sort_by_key(|(_, place)| rows.get_index(*place).map(|(key, _)| key));
+    }
+}
+
+impl Change {
+    /// Appends what the digest takes of it; it is a put, a deletion or a union from then on.
+    fn end_entry(&mut self, key: &[u8], hashed: &mut Vec<u8>) {
+        if matches!(self, Self::Set(_) | Self::Filter(_)) {
+            *self = self.encode_chunk().map_or(Self::Delete, |bytes| Self::Put(bytes.into()));
+        }
+        let mut append = |kind: u8, value: &[u8]| {
+            hashed.extend_from_slice(&(key.len() as u32).to_be_bytes());
+            hashed.extend_from_slice(key);
+            hashed.push(kind);
+            hashed.extend_from_slice(&(value.len() as u32).to_be_bytes());
+            hashed.extend_from_slice(value);
+        };
+        match self {
+            Self::Put(value) => append(1, value),
+            Self::Union { gained, earlier } => {
+                append(2, &encode_set(gained));
+                *earlier |= std::mem::take(gained);
+            }
+            Self::Delete | Self::Set(_) | Self::Filter(_) => append(0, &[]),
+        }
+    }
+
+    fn encode_chunk(&mut self) -> Option<Vec<u8>> {
+        match self {
+            Self::Set(set) if !set.is_empty() => Some(encode_set(set)),
+            Self::Filter(chunk) if !chunk.any.is_empty() => Some(chunk.encode()),
+            _ => None,
+        }
+    }
+
+    /// Shows the value that a reader sees; `None` where it is gone. Of a union that is only a part: those are read as blocks.
+    pub(super) fn show<T>(&self, look: impl FnOnce(&[u8]) -> T) -> Option<T> {
+        match self {
+            Self::Put(value) => Some(look(value)),
+            Self::Delete => None,
+            Self::Union { gained, earlier } => Some(look(&encode_set(&mut (gained | earlier)))),
+            Self::Set(set) => (!set.is_empty()).then(|| look(&encode_set(&mut set.clone()))),
+            Self::Filter(chunk) => (!chunk.any.is_empty()).then(|| look(&chunk.clone().encode())),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn key(bytes: [u8; 2]) -> Key {
+        Key::from(&bytes[..])
+    }
+
+    fn put(changes: &mut Changes, bytes: [u8; 2], is_absent: bool) {
+        *changes.touch(key(bytes), is_absent) = Change::Put(bytes[..].into());
+    }
+
+    fn end_entry(changes: &mut Changes) -> u128 {
+        let mut hash = Xxh3::new();
+        changes.end_entry(&mut hash);
+        hash.digest128()
+    }
+
+    #[test]
+    fn a_row_that_comes_and_goes_never_reaches_the_database_but_one_that_it_had_does() {
+        let mut changes = Changes::default();
+        put(&mut changes, [0x30, 1], true);
+        *changes.touch(key([0x30, 2]), false) = Change::Delete;
+        put(&mut changes, [0x30, 2], true);
+        end_entry(&mut changes);
+        for last in [1, 2] {
+            *changes.touch(key([0x30, last]), false) = Change::Delete;
+        }
+        end_entry(&mut changes);
+        assert!(matches!(changes.net()[..], [(left, Change::Delete)] if *left == key([0x30, 2])));
+    }
+
+    #[test]
+    fn the_hash_of_an_entry_depends_neither_on_the_order_of_its_changes_nor_on_entries_before_it() {
+        let (mut one, mut other) = (Changes::default(), Changes::default());
+        put(&mut other, [0x30, 2], true);
+        put(&mut other, [0x58, 9], true);
+        end_entry(&mut other);
+        let keys = [[0x40, 1], [0x30, 2], [0x30, 1]];
+        keys.iter().for_each(|key| put(&mut one, *key, false));
+        keys.iter().rev().for_each(|key| put(&mut other, *key, false));
+        assert_eq!(end_entry(&mut one), end_entry(&mut other));
+    }
+
+    #[test]
+    fn a_search_finds_what_came_since_the_last_in_order() {
+        let mut changes = Changes::default();
+        let found = |changes: &Changes| -> Vec<u8> {
+            let pushes = changes.in_order(Family::Pushes);
+            pushes.range(key([0x30, 0]), key([0x31, 0])).map(|(key, _)| key[1]).collect()
+        };
+        put(&mut changes, [0x30, 5], true);
+        put(&mut changes, [0x40, 1], true);
+        assert_eq!(found(&changes), [5]);
+        put(&mut changes, [0x30, 2], true);
+        put(&mut changes, [0x31, 3], true);
+        assert_eq!(found(&changes), [2, 5]);
+        *changes.touch(key([0x30, 2]), false) = Change::Delete;
+        end_entry(&mut changes);
+        assert_eq!(found(&changes), [5], "what came and went is not passed over");
+        put(&mut changes, [0x30, 2], true);
+        assert_eq!(found(&changes), [2, 5]);
+    }
+}
