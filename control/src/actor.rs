@@ -180,6 +180,7 @@ impl Actor {
         self.follow_keys();
         let mut frames = Vec::with_capacity(EVENTS_PER_TURN);
         let mut events = Vec::with_capacity(EVENTS_PER_TURN);
+        let mut effects = Vec::with_capacity(EVENTS_PER_TURN);
         loop {
             self.keep_links();
             let has_more = self.advance_binds();
@@ -204,9 +205,9 @@ impl Actor {
                     if n == 0 {
                         return;
                     }
-                    events.drain(..).for_each(|event| self.handle(event));
+                    self.handle_all(events.drain(..));
                 }
-                Some(effect) = self.effects.recv() => self.effect(effect),
+                1.. = self.effects.recv_many(&mut effects, EVENTS_PER_TURN) => self.effects(&mut effects).await,
                 Some(question) = self.questions.recv() => self.ask(question),
                 answers = next_answers(&mut self.leading) => self.answered(answers),
                 _ = tick.tick() => {
@@ -353,7 +354,17 @@ impl Actor {
         }
     }
 
-    fn effect(&mut self, effect: Effect) {
+    async fn effects(&mut self, effects: &mut Vec<Effect>) {
+        let (now, is_full) = (self.now(), effects.len() == EVENTS_PER_TURN);
+        effects.drain(..).for_each(|effect| self.effect(now, effect));
+        if is_full {
+            // The links run on this thread, and take what was dispatched while the processor's cache has it.
+            self.carry_out();
+            yield_now().await;
+        }
+    }
+
+    fn effect(&mut self, now: Now, effect: Effect) {
         let event = match effect {
             Effect::Accepted(push) => Event::Accepted(push),
             Effect::Cancelled(push) => Event::Cancelled(push),
@@ -367,11 +378,20 @@ impl Actor {
             Effect::AgreementChanged => Event::AgreementChanged,
             Effect::Deleted { app, terminals, .. } => Event::Deleted(app, terminals),
         };
-        self.handle(event);
+        self.handle_at(now, event);
     }
 
     fn handle(&mut self, event: Event) {
+        self.handle_at(self.now(), event);
+    }
+
+    /// What has come together, with one look at the clocks.
+    fn handle_all(&mut self, events: impl Iterator<Item = Event>) {
         let now = self.now();
+        events.for_each(|event| self.handle_at(now, event));
+    }
+
+    fn handle_at(&mut self, now: Now, event: Event) {
         if let Some(leading) = &mut self.leading {
             if matches!(event, Event::Tick) {
                 leading.leader.set_disk_full(self.group.disk_full());
@@ -388,9 +408,7 @@ impl Actor {
     }
 
     fn answered(&mut self, answers: Answers) {
-        for (token, result) in answers {
-            self.handle(Event::Applied(token, result));
-        }
+        self.handle_all(answers.into_iter().map(|(token, result)| Event::Applied(token, result)));
     }
 
     /// Revocations first: without keys no token is taken.

@@ -5,10 +5,12 @@ use tokio::sync::mpsc;
 
 use crate::leader::Caller;
 
-/// Frames waiting per stream and link, except deliveries. When full, the link is closed and the edge resumes.
+/// Frames waiting per stream and link, except deliveries and answers to publishes. When full, the link is closed and the edge resumes.
 const QUEUE_MAX: usize = 16 * 1024;
 /// Deliveries waiting per link: an edge this far behind is better served from the tables.
 const DELIVER_QUEUE_MAX: usize = 64 * 1024;
+/// As many as an edge may have under way: their answers come in bursts.
+const PUBLISHED_QUEUE_MAX: usize = 64 * 1024;
 /// QoS 0 messages waiting per link; when full they are dropped and counted.
 const TRANSIENT_QUEUE_MAX: usize = 4 * 1024;
 
@@ -40,7 +42,7 @@ pub(crate) struct Queues {
 pub(crate) fn queues(caller: Caller) -> (LinkSender, Queues) {
     let (control, control_rx) = mpsc::channel(QUEUE_MAX);
     let (session, session_rx) = mpsc::channel(QUEUE_MAX);
-    let (published, published_rx) = mpsc::channel(QUEUE_MAX);
+    let (published, published_rx) = mpsc::channel(PUBLISHED_QUEUE_MAX);
     let (committed, committed_rx) = mpsc::channel(QUEUE_MAX);
     let (deliver, deliver_rx) = mpsc::channel(DELIVER_QUEUE_MAX);
     let (transient, transient_rx) = mpsc::channel(TRANSIENT_QUEUE_MAX);

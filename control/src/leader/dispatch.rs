@@ -102,17 +102,20 @@ impl Dispatcher<'_> {
         }
         self.state.last = push.head.id();
         let mut handed = TerminalSet::new();
-        let mut sent_to = BTreeSet::new();
+        let mut kept_by = BTreeSet::new();
         let dispatching = self.cx.timings.begin(self.cx.now.wall_ms, push);
         let timing = Some(dispatching.timing);
         for (node, targets) in self.targets_by_edge(push) {
             handed |= &targets;
+            // An edge does not keep what it is sent for a single terminal.
+            if targets.len() != 1 {
+                kept_by.insert(node);
+            }
             send(self.cx, &self.flight.roster.edges, node, push, targets, Some(&push.message), timing);
-            sent_to.insert(node);
         }
         self.flight.handed.add(push.head.id(), &handed);
         self.cx.timings.handed(self.cx.now.wall_ms, dispatching, handed);
-        self.flight.shares.dispatch(self.cx, self.flight.roster, self.flight.handed, push, sent_to);
+        self.flight.shares.dispatch(self.cx, self.flight.roster, self.flight.handed, push, kept_by);
         if push.message.qos == Qos::AtMostOnce {
             self.flight.settle_offline(self.cx, push.head.id(), &push.pending);
         }

@@ -136,20 +136,20 @@ impl Shares {
     }
 
     /// A push is dispatched: one member of each share in its audience gets it, if there is room.
-    /// The edges in `sent_to` have the message.
+    /// The edges in `kept_by` have the message.
     pub(super) fn dispatch(
         &mut self,
         cx: &mut Context,
         roster: &Roster,
         handed: &mut Handed,
         push: &AcceptedPush,
-        mut sent_to: BTreeSet<NodeId>,
+        mut kept_by: BTreeSet<NodeId>,
     ) {
         let shares = &push.pending & self.turns.numbers();
         for share in shares.iter() {
             let Some(given) = self.turns.arrived(share, push.head.id()) else { continue };
             let node = roster.edge_of(given.member);
-            let is_new = node.is_some_and(|node| sent_to.insert(node));
+            let is_new = node.is_some_and(|node| kept_by.insert(node));
             let message = is_new.then_some(&*push.message);
             let row = OwedRow { head: push.head, of: push.of, qos0: false };
             self.send(cx, roster, handed, delivery(share, &row, given), message);

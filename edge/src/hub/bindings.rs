@@ -24,7 +24,7 @@ pub(crate) struct Binding {
 pub(crate) struct Bindings {
     by_terminal: HashMap<(AppId, TerminalId), Binding>,
     /// On which shard.
-    by_no: HashMap<TerminalNo, u16>,
+    by_no: foldhash::HashMap<TerminalNo, u16>,
     /// How many of each app, for its limit.
     by_app: HashMap<AppId, usize>,
     shard_sets: Vec<TerminalSet>,
@@ -37,7 +37,7 @@ impl Bindings {
     pub(crate) fn new(shards: usize) -> Self {
         Self {
             by_terminal: HashMap::new(),
-            by_no: HashMap::new(),
+            by_no: HashMap::default(),
             by_app: HashMap::new(),
             shard_sets: vec![TerminalSet::new(); shards],
         }

@@ -124,7 +124,11 @@ impl Hub {
         let head = self.link.leader_clock().edge_head(delivery.head());
         let PushDelivery { targets, targets_qos0, best_effort, message, .. } = delivery;
         let message = message.or_else(|| Some(self.cache.get(head.id())?.message().clone()));
-        let message = message.map(|message| self.keep(head.id(), message, stamp.clone()));
+        // For one terminal it is needed again only if that loses its connection, and would displace what many need.
+        let message = message.map(|message| match targets.len() {
+            1 => Outgoing::stamped(message, stamp.clone()),
+            _ => self.keep(head.id(), message, stamp.clone()),
+        });
         let parts = self.bindings.split(&targets);
         let places = message.as_ref().and_then(|message| Places::of(message.message()));
         for (shard, targets) in (0u16..).zip(parts) {

@@ -136,7 +136,7 @@ pub(crate) struct Hub {
     /// whatever shards the connections are on.
     last_bind_no: u64,
     changes: HashMap<u64, PendingChange>,
-    publishes: HashMap<u64, PendingPublish>,
+    publishes: foldhash::HashMap<u64, PendingPublish>,
     publishes_len: usize,
     /// QoS 0 messages dropped here.
     publishes_dropped: u64,
@@ -243,7 +243,7 @@ impl Hub {
             bind_of: HashMap::new(),
             last_bind_no: 0,
             changes: HashMap::new(),
-            publishes: HashMap::new(),
+            publishes: HashMap::default(),
             publishes_len: 0,
             publishes_dropped: 0,
             retains: Retains::default(),

@@ -95,7 +95,7 @@ pub(crate) struct Shard {
     last_serial: u64,
     /// The slot from which on terminals are looked for that are to leave.
     next_to_leave: usize,
-    by_no: HashMap<TerminalNo, u32>,
+    by_no: foldhash::HashMap<TerminalNo, u32>,
     subscriptions: Index,
     authenticator: Authenticator,
     wheel: Wheel<u32>,
@@ -167,7 +167,7 @@ impl Shard {
             connections: Slab::new(),
             last_serial: 0,
             next_to_leave: 0,
-            by_no: HashMap::new(),
+            by_no: HashMap::default(),
             authenticator: Authenticator::new(),
             wheel: Wheel::new(TICK_MS, now_ms),
             waiting: HashMap::new(),

@@ -32,6 +32,7 @@ enum Job {
     Apply {
         entries: Vec<Committed>,
         membership: Option<StoredMembership>,
+        is_proposed_here: bool,
         reply: oneshot::Sender<io::Result<Vec<Vec<Applied>>>>,
     },
     AppliedState {
@@ -102,12 +103,14 @@ impl ApplyThread {
         Ok((Self { jobs, flusher }, join))
     }
 
+    /// `is_proposed_here`: one of the entries at least, so this node has led.
     pub(crate) async fn apply(
         &self,
         entries: Vec<Committed>,
         membership: Option<StoredMembership>,
+        is_proposed_here: bool,
     ) -> io::Result<Vec<Vec<Applied>>> {
-        self.ask(|reply| Job::Apply { entries, membership, reply }).await
+        self.ask(|reply| Job::Apply { entries, membership, is_proposed_here, reply }).await
     }
 
     pub(crate) async fn applied_state(&self) -> io::Result<(Option<LogId>, StoredMembership)> {
@@ -169,7 +172,10 @@ impl Thread {
     fn handle(&mut self, job: Job) -> bool {
         // A reply that nobody waits for any more is openraft stopping.
         match job {
-            Job::Apply { entries, membership, reply } => drop(reply.send(self.apply(entries, membership))),
+            Job::Apply { entries, membership, is_proposed_here, reply } => {
+                let answers = self.apply(entries, membership);
+                drop(reply.send(answers.inspect(|_| self.pass_on_hints(is_proposed_here))));
+            }
             Job::AppliedState { reply } => drop(reply.send(self.applied_state())),
             Job::Snapshot { reply } => drop(reply.send(self.snapshot())),
             Job::Install { meta, data, reply } => drop(reply.send(self.install(&meta, data))),
@@ -198,16 +204,19 @@ impl Thread {
             self.machine.apply(batches, membership, &mut self.hints).map_err(io::Error::other)?;
         telemetry::applied(begin.elapsed());
         answers.splice(0..0, (0..founding).map(|_| Vec::new()));
-        self.pass_on_hints();
         self.progress.set_durable(self.machine.durable_position());
         Ok(answers)
     }
 
     /// Never waits: apply must not hang on the leader's work. A hint that does not fit is dropped and found again by
     /// a rescan of the tables (I7); where none would find it, the leader is told that it lacks one.
-    fn pass_on_hints(&mut self) {
+    fn pass_on_hints(&mut self, is_proposed_here: bool) {
         if self.effects.is_closed() {
             return self.hints.clear();
+        }
+        if !is_proposed_here {
+            // A leader dispatches only the pushes of its own term.
+            self.hints.retain(|hint| !matches!(hint, Effect::Accepted(_)));
         }
         for hint in self.hints.drain(..) {
             let is_found =

@@ -36,7 +36,8 @@ impl RaftTables {
         if entries.is_empty() {
             return Ok(());
         }
-        let answers = self.thread.apply(entries, membership).await?;
+        let is_proposed_here = responders.iter().any(Option::is_some);
+        let answers = self.thread.apply(entries, membership, is_proposed_here).await?;
         for (responder, answers) in responders.into_iter().zip(answers) {
             if let Some(responder) = responder {
                 responder.send(Answers(answers));
