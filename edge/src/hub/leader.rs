@@ -132,7 +132,8 @@ impl Hub {
         let parts = self.bindings.split(&targets);
         let places = message.as_ref().and_then(|message| Places::of(message.message()));
         for (shard, targets) in (0u16..).zip(parts) {
-            if targets.is_empty() && !(best_effort && self.shared.interest(shard).may_match(places.as_ref())) {
+            if targets.is_empty() && !(best_effort && self.shared.interest(shard).may_match(places.as_ref()))
+            {
                 continue;
             }
             if message.is_none() {
@@ -174,7 +175,7 @@ impl Hub {
         let SharedDelivery { to, granted, dup, message, .. } = delivery;
         let message = message.map(|message| self.keep(to.push, message, None));
         let Some(shard) = self.bindings.shard_of(to.member) else {
-            return self.link.receipt(to.push, Outcome::NotWritten, to.share);
+            return self.link.share_receipt(to.push, Outcome::NotWritten, to.share);
         };
         let message = message.or_else(|| self.message(to.push, shard));
         let shared = Some(Shared { share: to.share, granted });
@@ -185,7 +186,7 @@ impl Hub {
     fn withdraw_shared(&mut self, held: SharedInFlight) {
         match self.bindings.shard_of(held.member) {
             Some(shard) => self.deliver(shard, ShardDelivery::WithdrawShared(held)),
-            None => self.link.receipt(held.push, Outcome::NotWritten, held.share),
+            None => self.link.share_receipt(held.push, Outcome::NotWritten, held.share),
         }
     }
 

@@ -102,6 +102,7 @@ impl Hub {
             }
             ToHub::Transient(message, expires_at_ms) => self.forward(&message, expires_at_ms),
             ToHub::Receipt(push, outcome, no) => self.link.receipt(push, outcome, no),
+            ToHub::ShareReceipt(push, outcome, share) => self.link.share_receipt(push, outcome, share),
             ToHub::Step { conn, request, step } => {
                 let seq = self.link.step(step);
                 self.recording.extend(request.map(|request| (seq, conn, request)));

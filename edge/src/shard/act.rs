@@ -86,10 +86,13 @@ impl Shard {
             Action::Subscribed { filter, best_effort } => self.index(slot, &filter, best_effort, true),
             Action::Unsubscribed { filter, best_effort } => self.index(slot, &filter, best_effort, false),
             Action::Receipt { push, outcome, share } => {
+                let of_share = share.map(|share| ToHub::ShareReceipt(push, outcome, share));
                 // Of a terminal without a number nothing is ever tracked.
-                if let Some(target) = share.or_else(|| self.no_of(slot)) {
+                if let Some(receipt) =
+                    of_share.or_else(|| Some(ToHub::Receipt(push, outcome, self.no_of(slot)?)))
+                {
                     self.counters.receipts.add(1);
-                    self.tell_hub(ToHub::Receipt(push, outcome, target));
+                    self.tell_hub(receipt);
                 }
             }
             Action::Step { request, packet_id, step } => self.step(slot, request, packet_id, step),

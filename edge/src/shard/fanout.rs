@@ -123,7 +123,7 @@ impl Shard {
     fn deliver_shared(&mut self, member: TerminalNo, queued: Queued<Outgoing>) {
         let Some(slot) = self.by_no.get(&member).copied() else {
             let target = queued.shared.map_or(member, |shared| shared.share);
-            return self.tell_hub(ToHub::Receipt(queued.head.id(), Outcome::NotWritten, target));
+            return self.tell_hub(ToHub::ShareReceipt(queued.head.id(), Outcome::NotWritten, target));
         };
         if queued.message.is_none() {
             self.await_payload(queued.head.id(), slot);
@@ -137,7 +137,7 @@ impl Shard {
             Some(slot) => {
                 self.with_session(slot, |session, at, out| session.withdraw(at, push, Some(share), out));
             }
-            None => self.tell_hub(ToHub::Receipt(push, Outcome::NotWritten, share)),
+            None => self.tell_hub(ToHub::ShareReceipt(push, Outcome::NotWritten, share)),
         }
     }
 

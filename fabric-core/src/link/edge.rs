@@ -464,9 +464,14 @@ impl EdgeLink {
         seq
     }
 
-    /// An outcome, of a terminal or of a share. Call [`EdgeLink::flush_receipts`] after a batch of these.
+    /// An outcome of a terminal. Call [`EdgeLink::flush_receipts`] after a batch of these.
     pub fn receipt(&mut self, push: PushId, outcome: Outcome, no: TerminalNo) {
         self.outbox.add(push, outcome, no);
+    }
+
+    /// The same of a share.
+    pub fn share_receipt(&mut self, push: PushId, outcome: Outcome, share: TerminalNo) {
+        self.outbox.add_of_share(push, outcome, share);
     }
 
     /// A step of a QoS 2 exchange, behind the outcomes and steps before it. It is committed when

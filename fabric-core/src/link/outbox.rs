@@ -58,7 +58,7 @@ impl Default for Outbox {
 }
 
 impl Outbox {
-    /// Keeps an outcome until it is committed. `no`: the terminal, or the share it got the push for.
+    /// Keeps the outcome of a terminal until it is committed.
     pub fn add(&mut self, push: PushId, outcome: Outcome, no: TerminalNo) {
         let set = self.open.entry((push, outcome)).or_insert_with(|| {
             self.open_len += ITEM_LEN;
@@ -70,10 +70,12 @@ impl Outbox {
         if self.open_len >= BATCH_LEN_MAX {
             self.close_batch();
         }
-        if !no.is_registered() {
-            // It may be a share's: the leader gives its member more only when it knows what that has.
-            self.hurry();
-        }
+    }
+
+    /// The same of a share: the leader gives its member more only when it knows what that has.
+    pub fn add_of_share(&mut self, push: PushId, outcome: Outcome, share: TerminalNo) {
+        self.add(push, outcome, share);
+        self.hurry();
     }
 
     /// Keeps a step until it is committed: when everything up to the sequence answered is.
@@ -260,9 +262,10 @@ mod tests {
         outbox.committed(EdgeMs(100), 1);
         deliver(&mut outbox, 1..2);
         outbox.next_unsent(EdgeMs(100)).expect("a batch");
-        deliver(&mut outbox, 2..3);
-        assert_eq!(outbox.next_unsent(EdgeMs(100)), None, "receipts of terminals gather");
-        outbox.add(PUSH, Outcome::Delivered, TerminalNo::UNREGISTERED_FIRST);
+        let lent = TerminalNo::UNREGISTERED_FIRST;
+        outbox.add(PUSH, Outcome::Delivered, lent);
+        assert_eq!(outbox.next_unsent(EdgeMs(100)), None, "receipts of terminals gather, registered or not");
+        outbox.add_of_share(PUSH, Outcome::Delivered, TerminalNo(lent.0 + 1));
         outbox.next_unsent(EdgeMs(100)).expect("a batch");
     }
 
