@@ -45,6 +45,7 @@ mod replicas;
 mod snapshot;
 mod snapshot_stream;
 mod state_machine;
+mod succession;
 mod type_config;
 
 #[cfg(test)]

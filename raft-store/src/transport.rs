@@ -32,6 +32,11 @@ pub trait Transport: Send + Sync + fmt::Debug + 'static {
         addresses: &'a NodeAddresses,
     ) -> BoxFuture<'a, Result<Level, TransportError>>;
 
+    /// Whether the process of `target` is there, by the word of its machine.
+    fn knock<'a>(&'a self, _target: NodeId, _addresses: &'a NodeAddresses) -> BoxFuture<'a, Door> {
+        Box::pin(async { Door::Unknown })
+    }
+
     /// Sends one request and waits for its answer, no longer than `timeout`.
     fn call<'a>(
         &'a self,
@@ -49,6 +54,17 @@ pub trait Transport: Send + Sync + fmt::Debug + 'static {
         target: NodeId,
         addresses: &'a NodeAddresses,
     ) -> BoxFuture<'a, Result<SnapshotStream, TransportError>>;
+}
+
+/// What a machine says of a node's address.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Door {
+    /// A process listens there, though it may be busy or stopped.
+    Open,
+    /// None does.
+    Shut,
+    /// No answer.
+    Unknown,
 }
 
 /// The two halves of a snapshot stream. Dropping the writer without `shutdown` aborts the transfer.

@@ -37,6 +37,38 @@ async fn what_was_accepted_survives_the_loss_of_the_leader() {
     world.stop_all().await;
 }
 
+/// No timeout ends within a test.
+fn patient(options: &mut Options) {
+    options.election_timeout = (Duration::from_secs(600), Duration::from_secs(800));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_whose_process_is_gone_is_replaced_without_a_timeout() {
+    let world = World::start(3, patient).await;
+    let (old, _) = world.leader(&[]).await;
+    world.wires.found_open(old, 2).await;
+    world.kill(old).await;
+    world.write("after").await;
+    world.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_silent_leader_that_only_a_minority_takes_for_gone_is_not_replaced() {
+    let world = World::start(3, patient).await;
+    let (leader, group) = world.leader(&[]).await;
+    let term = group.leadership().borrow().term;
+    world.wires.found_open(leader, 2).await;
+    world.wires.shut_out(world.ids().into_iter().find(|id| *id != leader).expect("a follower"));
+    world.wires.cut(leader, true);
+    // Three turns, with two others to ask.
+    world.wires.pre_votes(6).await;
+    world.wires.cut(leader, false);
+    world.write("after").await;
+    assert!(world.groups().iter().all(|group| group.leadership().borrow().term == term));
+    drop(group);
+    world.stop_all().await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn all_members_restarted_at_once_have_the_same_state_as_before() {
     let world = World::start(3, usual).await;

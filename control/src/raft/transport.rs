@@ -2,7 +2,7 @@
 
 use std::{
     collections::BTreeMap,
-    fmt,
+    fmt, io,
     sync::{Arc, Mutex, PoisonError},
     time::Duration,
 };
@@ -14,10 +14,11 @@ use cluster_proto::{
     raft_rpc::{Lineage, RaftCall, RaftFrame, RaftResult, RaftStream},
 };
 use net::{Endpoint, frames};
-use raft_store::transport::{BoxFuture, SnapshotStream, Transport, TransportError};
+use raft_store::transport::{BoxFuture, Door, SnapshotStream, Transport, TransportError};
 use tokio::{
+    net::TcpStream,
     sync::{Notify, oneshot},
-    time::{Instant, timeout_at},
+    time::{Instant, timeout, timeout_at},
 };
 
 use super::{
@@ -31,6 +32,8 @@ use super::{
 const SNAPSHOT_OPEN_TIMEOUT: Duration = Duration::from_secs(5);
 /// A node that is running answers a handshake sooner.
 const ASK_LEVEL_TIMEOUT: Duration = Duration::from_secs(5);
+/// By then Raft has elected another leader anyway.
+const KNOCK_TIMEOUT: Duration = Duration::from_secs(2);
 const NOT_IN_TIME: &str = "no connection in time";
 
 /// Carries Raft calls over the node's QUIC endpoint.
@@ -156,6 +159,17 @@ impl Transport for QuicTransport {
         Box::pin(async move {
             let peer = self.peer(target, &addresses.link, true);
             link(&peer, deadline).await.map(|link| link.level())
+        })
+    }
+
+    /// At the API's address, because that is TCP: what says that nobody has a UDP port is rationed, and often filtered.
+    fn knock<'a>(&'a self, _: NodeId, addresses: &'a NodeAddresses) -> BoxFuture<'a, Door> {
+        Box::pin(async move {
+            match timeout(KNOCK_TIMEOUT, TcpStream::connect(&addresses.api)).await {
+                Ok(Ok(_)) => Door::Open,
+                Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused => Door::Shut,
+                _ => Door::Unknown,
+            }
         })
     }
 

@@ -105,7 +105,7 @@ settings! {
 
     raft.heartbeat: "How often the leader tells that it lives.";
     raft.election_timeout_min: "A follower that hears nothing for a random time between these two stands for election.";
-    raft.election_timeout_max: "See election_timeout_min. Time to a new leader is about this plus the random time.";
+    raft.election_timeout_max: "See election_timeout_min. A silent leader is replaced after about this plus the random time.";
     raft.snapshot_every: "Log entries between snapshots.";
     raft.log_keep: "Log entries kept behind a snapshot, so that a slow follower needs no snapshot.";
 

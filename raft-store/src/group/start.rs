@@ -29,6 +29,7 @@ use crate::{
     rejoin::{Inquiry, Returns},
     replicas::{Mark, Mender, Replicas, Watcher},
     state_machine::{Raft, RaftTables},
+    succession::Succession,
     tables::Tables,
     transport::Transport,
 };
@@ -105,6 +106,17 @@ impl Inner {
         runtime.spawn(self.inquiry(options).run());
         runtime.spawn(self.returns(acknowledged).run());
         runtime.spawn(self.watcher(options, storage, proposer).run());
+        runtime.spawn(self.succession(options).run(self.leadership.clone()));
+    }
+
+    fn succession(&self, options: &Options) -> Succession {
+        Succession {
+            raft: self.raft.clone(),
+            transport: self.transport.clone(),
+            replicas: self.replicas.clone(),
+            heard: self.heard.clone(),
+            heartbeat: options.heartbeat,
+        }
     }
 
     fn housekeeping(&self, options: &Options, storage: &Storage) -> Housekeeping {

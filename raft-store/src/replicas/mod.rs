@@ -164,8 +164,17 @@ impl Replicas {
 
     /// Whoever must not lead does not stand for election. Looked at with every report: a wrong clock is set right.
     fn stand_or_not(&self, own: &Own) {
+        self.shared.raft.runtime_config().elect(self.may_stand(own));
+    }
+
+    /// Whether this member stands for election.
+    pub(crate) fn stands(&self) -> bool {
+        self.may_stand(&self.own())
+    }
+
+    fn may_stand(&self, own: &Own) -> bool {
         let may = !own.differs() && self.shared.part.now().counts() && !self.shared.clock.is_wrong();
-        self.shared.raft.runtime_config().elect(may && !self.shared.is_yielding.load(Ordering::Relaxed));
+        may && !self.shared.is_yielding.load(Ordering::Relaxed)
     }
 
     /// While it yields, this member does not stand for election.

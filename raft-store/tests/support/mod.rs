@@ -21,7 +21,7 @@ use cluster_proto::{
 use raft_store::{
     Applied, Command, CommandBody, ControlGroup, Leadership, OpenError, Options, Positions, ProposeError,
     tables::Position,
-    transport::{BoxFuture, SnapshotStream, Transport, TransportError},
+    transport::{BoxFuture, Door, SnapshotStream, Transport, TransportError},
 };
 use tempfile::TempDir;
 use tokio::{sync::watch, time::timeout};
@@ -43,6 +43,11 @@ pub(crate) struct Wires {
     declined: watch::Sender<usize>,
     /// Where each member was called last.
     called_at: watch::Sender<BTreeMap<NodeId, String>>,
+    /// Who has found whose door open.
+    let_in: watch::Sender<BTreeSet<(NodeId, NodeId)>>,
+    /// Every door seems shut to these.
+    shut_out: Mutex<BTreeSet<NodeId>>,
+    pre_votes: watch::Sender<usize>,
 }
 
 impl Wires {
@@ -93,6 +98,37 @@ impl Wires {
         called.await.expect("in time").expect("calls");
     }
 
+    /// Waits until so many members have found the door of this one open.
+    pub(crate) async fn found_open(&self, node: NodeId, by: usize) {
+        let mut let_in = self.let_in.subscribe();
+        let found =
+            timeout(LIMIT, let_in.wait_for(|all| all.iter().filter(|(_, at)| *at == node).count() >= by));
+        found.await.expect("in time").expect("doors");
+    }
+
+    /// As a firewall does that rejects.
+    pub(crate) fn shut_out(&self, node: NodeId) {
+        self.shut_out.lock().expect("shut out").insert(node);
+    }
+
+    /// Waits until members were asked so often whether they would vote.
+    pub(crate) async fn pre_votes(&self, count: usize) {
+        let mut asked = self.pre_votes.subscribe();
+        timeout(LIMIT, asked.wait_for(|now| *now >= count)).await.expect("in time").expect("votes");
+    }
+
+    fn door(&self, from: NodeId, to: NodeId) -> Door {
+        if self.shut_out.lock().expect("shut out").contains(&from) {
+            return Door::Shut;
+        }
+        if self.reach(from, to).is_ok() {
+            self.let_in.send_if_modified(|let_in| let_in.insert((from, to)));
+            return Door::Open;
+        }
+        let cut = self.cut.lock().expect("cut");
+        if cut.contains(&from) || cut.contains(&to) { Door::Unknown } else { Door::Shut }
+    }
+
     pub(crate) fn snapshots_sent(&self) -> usize {
         self.snapshots.load(Ordering::Relaxed)
     }
@@ -133,6 +169,10 @@ impl Transport for Wire {
         })
     }
 
+    fn knock<'a>(&'a self, target: NodeId, _: &'a NodeAddresses) -> BoxFuture<'a, Door> {
+        Box::pin(async move { self.wires.door(self.own, target) })
+    }
+
     fn call<'a>(
         &'a self,
         target: NodeId,
@@ -145,6 +185,7 @@ impl Transport for Wire {
             self.wires.called_at.send_if_modified(|at| {
                 at.insert(target, addresses.link.clone()).as_ref() != Some(&addresses.link)
             });
+            self.wires.pre_votes.send_modify(|count| *count += usize::from(call == RaftCall::PreVote));
             if let Some(way) = self.round_trip(target) {
                 tokio::time::sleep(way).await;
             }

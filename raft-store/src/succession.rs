@@ -1,0 +1,103 @@
+//! A leader whose process has ended is replaced at once.
+//!
+//! Silence alone may be a busy machine, so Raft waits out a lease and an election timeout. But a machine that refuses a
+//! connection where the leader listened before has said that it is gone. A member that finds this gives up its lease, and
+//! asks in its turn whether it would be elected. It is, if a majority has found the same.
+
+use std::{sync::Arc, time::Duration};
+
+use cluster_proto::{NodeId, link::NodeAddresses};
+use openraft::{async_runtime::watch::WatchReceiver as _, raft::TransferLeaderRequest};
+use tokio::{sync::watch, time::sleep};
+
+use crate::{
+    Leadership,
+    part::Heard,
+    replicas::Replicas,
+    state_machine::Raft,
+    transport::{Door, Transport},
+    type_config::Vote,
+};
+
+/// Between two knocks.
+const PAUSE_MAX: Duration = Duration::from_secs(10);
+/// Turns of each member; then it is left to Raft's timeout. One with a shorter log is refused in each.
+const TURNS: u32 = 4;
+
+pub(crate) struct Succession {
+    pub(crate) raft: Raft,
+    pub(crate) transport: Arc<dyn Transport>,
+    pub(crate) replicas: Replicas,
+    pub(crate) heard: Heard,
+    pub(crate) heartbeat: Duration,
+}
+
+impl Succession {
+    /// Until Raft ends.
+    pub(crate) async fn run(self, mut leadership: watch::Receiver<Leadership>) {
+        loop {
+            let now = *leadership.borrow_and_update();
+            let follow = async {
+                if let Some(leader) = now.leader.filter(|leader| leader.0 != *self.raft.node_id()) {
+                    self.outlast(leader).await;
+                    self.succeed(leader, now.term).await;
+                }
+                std::future::pending().await
+            };
+            tokio::select! {
+                biased;
+                changed = leadership.changed() => if changed.is_err() { return },
+                () = follow => {}
+            }
+        }
+    }
+
+    /// Returns when the leader is gone. A door that was never open proves nothing: it may be a wrong address, or a firewall.
+    async fn outlast(&self, leader: NodeId) {
+        let mut pause = self.heartbeat / 2;
+        while self.knock(leader).await != Door::Open {
+            sleep(pause).await;
+            pause = (2 * pause).min(PAUSE_MAX);
+        }
+        let overdue = self.heartbeat * 3 / 2;
+        loop {
+            let silent = self.heard.ago();
+            if silent < overdue {
+                sleep(overdue - silent).await;
+            } else if self.knock(leader).await == Door::Shut && self.heard.ago() >= overdue {
+                return;
+            } else {
+                // The longer it is silent, the less there is to gain.
+                sleep((silent / 2).min(PAUSE_MAX)).await;
+            }
+        }
+    }
+
+    async fn knock(&self, leader: NodeId) -> Door {
+        let addresses: Option<NodeAddresses> =
+            self.raft.metrics().borrow_watched().membership_config.get_node(&leader.0).cloned();
+        match addresses {
+            Some(addresses) => self.transport.knock(leader, &addresses).await,
+            None => Door::Unknown,
+        }
+    }
+
+    async fn succeed(&self, leader: NodeId, term: u64) {
+        tracing::info!(%leader, "the leader's process is gone: no timeout is waited for");
+        // openraft ends a lease only for a transfer. One to the leader itself makes nobody a candidate.
+        let transfer = TransferLeaderRequest::new(Vote::new_committed(term, leader.0), leader.0, None);
+        if self.raft.handle_transfer_leader(transfer).await.is_err() {
+            return;
+        }
+        let voters: Vec<u64> = self.raft.metrics().borrow_watched().membership_config.voter_ids().collect();
+        let heirs = voters.into_iter().filter(|voter| *voter != leader.0).collect::<Vec<_>>();
+        // One after the other, or they would split the votes.
+        for heir in (0..TURNS).flat_map(|_| &heirs) {
+            sleep(self.heartbeat / 2).await;
+            if heir == self.raft.node_id() && self.replicas.stands() {
+                // It fails when Raft ends.
+                let _ = self.raft.trigger().elect(true).await;
+            }
+        }
+    }
+}
