@@ -10,9 +10,13 @@
 //! Numbers are big-endian. Rows mean what the level in the summary says, and no file of RocksDB is in it: a release that
 //! knows the level restores it.
 
+mod pace;
+
 use std::{
     fmt,
     io::{self, BufRead as _, BufReader, Read, Write},
+    thread,
+    time::Instant,
 };
 
 use cluster_proto::{Level, NodeId, PushId, codec::decode_value, link::NodeAddresses, raft_rpc::ClusterId};
@@ -20,6 +24,7 @@ use flate2::{Compression, bufread::GzDecoder, write::GzEncoder};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::Xxh3;
 
+use self::pace::Pace;
 use crate::{Tables, tables::StoreError, type_config::StoredMembership};
 
 /// How every backup begins.
@@ -99,7 +104,8 @@ impl From<StoreError> for io::Error {
 }
 
 impl Tables {
-    /// Writes a backup of the tables as they are now. Blocks for as long as `out` does, and holds up nobody else.
+    /// Writes a backup of the tables as they are now. Blocks for as long as `out` does, and holds up nobody else: while entries
+    /// are applied it works in short turns.
     pub fn back_up(&self, version: &str, wall_ms: u64, out: impl Write) -> io::Result<Summary> {
         let partition = self.partition();
         self.export(|tables| {
@@ -115,7 +121,14 @@ impl Tables {
                 voters: voters(&membership.transpose().map_err(io::Error::other)?.unwrap_or_default()),
             };
             let mut writer = Writer::new(out, &summary)?;
-            tables.rows(|key, value| writer.row(key, value))?;
+            let mut pace = Pace::new(tables.head.index, Instant::now());
+            tables.rows(|key, value| {
+                writer.row(key, value)?;
+                if writer.piece.is_empty() {
+                    thread::sleep(pace.rest(self.applied().index, Instant::now()));
+                }
+                io::Result::Ok(())
+            })?;
             writer.finish().map(|()| summary)
         })
     }

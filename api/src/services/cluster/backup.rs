@@ -26,9 +26,9 @@ use crate::{
 pub(crate) type Parts = BoxStream<'static, Result<BackupPart, Status>>;
 
 /// Small, so that other calls on the same connection and threads get their turn.
-const PART_LEN: usize = 64 * 1024;
+const PART_LEN: usize = 16 * 1024;
 /// Parts that wait, before the task and behind it.
-const PARTS_MAX: usize = 4;
+const PARTS_MAX: usize = 16;
 /// The database keeps what was replaced since a backup began: a caller may take nothing for so long,
 const STALLED_MAX: Duration = Duration::from_secs(60);
 /// and this long for everything.
