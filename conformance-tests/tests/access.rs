@@ -4,10 +4,10 @@
 use std::{
     fs,
     io::Read as _,
-    net::TcpListener,
+    net::{TcpListener, TcpStream},
     process::{Command, Output, Stdio},
     thread,
-    time::Duration,
+    time::{Duration, UNIX_EPOCH},
 };
 
 use chaos_tests::cluster::{Cluster, Doors, Setup, find_binary};
@@ -17,7 +17,7 @@ use conformance_tests::{
     client::Client,
     eventually,
     nodes::{EDGE, Nodes},
-    server::scratch,
+    server::{scratch, server},
 };
 use serde_json::Value;
 use tokio::runtime::Runtime;
@@ -199,6 +199,38 @@ fn a_rotation_refuses_nobody_and_a_retired_key_voids_what_it_signed() {
         assert_refused(&site.with(node, &old_token, "app list"), "TOKEN_INVALID");
         eventually("the credential is refused", || Client::ask(site.nodes.mqtt(node), &old).1.reason == 0x86);
     }
+}
+
+#[test]
+fn a_node_that_was_away_while_a_key_was_replaced_takes_nothing_of_the_old_one() {
+    let site = Site::start();
+    let (old, old_token) = (site.credential("old"), site.text("token before --scope read"));
+    let old_key = site.listed("before")["key"].as_str().unwrap().to_owned();
+    let (leader, mut alone) = (site.leader(), site.nodes.alone());
+    let away = leader % 3 + 1;
+    alone.kill(away);
+    site.text("key rotate");
+    let (new, new_token) = (site.credential("new"), site.text("token after --scope admin --all-apps"));
+    assert_done(&site.with(leader, &new_token, &format!("key retire {old_key} --confirm")));
+    alone.begin(away);
+    eventually("it takes the new token", || {
+        assert!(!site.with(away, &old_token, "cluster status --local").status.success(), "it took the old");
+        site.with(away, &new_token, "cluster status --local").status.success()
+    });
+    eventually("it takes the new credential", || {
+        let mqtt = site.nodes.mqtt(away);
+        TcpStream::connect(mqtt).is_ok() && {
+            assert_ne!(Client::ask(mqtt, &old).1.reason, 0, "it took the old");
+            Client::ask(mqtt, &new).1.reason == 0
+        }
+    });
+}
+
+#[test]
+fn the_admin_token_of_carillon_dev_outlives_a_day() {
+    let list: Value = serde_json::from_str(&server().command(&["token", "list", "--json"])).unwrap();
+    let in_a_month = UNIX_EPOCH.elapsed().unwrap().as_secs() + 30 * 86_400;
+    assert!(list["tokens"][0]["expires"].as_u64().unwrap() > in_a_month, "{list}");
 }
 
 /// Answers what `webhook set` has printed.

@@ -32,9 +32,13 @@ const SETTINGS: &str =
 
 /// `control` nodes with both roles, and `edges` more.
 fn start(control: u64, edges: u64) -> (Nodes, Handle) {
+    start_with(control, edges, SETTINGS)
+}
+
+fn start_with(control: u64, edges: u64, settings: &str) -> (Nodes, Handle) {
     let (runtime, dir) = (Runtime::new().expect("a runtime"), scratch(&unique("drain")));
     let doors = Doors { anonymous: true, websocket: false };
-    let cluster = runtime.block_on(Cluster::start_tuned(&dir, control, edges, doors, SETTINGS));
+    let cluster = runtime.block_on(Cluster::start_tuned(&dir, control, edges, doors, settings));
     let handle = runtime.handle().clone();
     let nodes = Nodes::of(runtime, cluster.expect("a cluster"), dir);
     eventually("the level is raised", || number(&status(&nodes), "level") > 6);
@@ -206,4 +210,13 @@ fn a_node_that_is_told_to_stop_turns_unready_and_sends_many_terminals_away_in_pa
     });
     let named: BTreeSet<_> = crowd.iter_mut().map(sent_to).collect();
     assert_eq!(named, [nodes.mqtt(1), nodes.mqtt(3)].into());
+}
+
+#[test]
+fn a_node_that_is_told_to_stop_keeps_its_limit_however_long_the_notice() {
+    let (nodes, _) = start_with(1, 1, "[drain]\nnotice = \"10m\"\nstop_within = \"2s\"\n");
+    let mut crowd = crowd(nodes.mqtt(2), 600);
+    // It fails long before the notice would be over.
+    nodes.alone().stop(2);
+    assert!(crowd.iter_mut().all(|terminal| sent_to(terminal) == nodes.mqtt(1)));
 }

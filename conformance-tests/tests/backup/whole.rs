@@ -109,6 +109,7 @@ fn three_nodes_with_a_thousand_terminals_are_backed_up_drained_lost_restored_and
     fleet.wait_online(TERMINALS as usize - AWAY);
     fleet.push(&site);
     fleet.push(&site);
+    let settings = site.json("cluster settings --retained-max 77");
     assert_eq!(site.back_up("last")["last_push"], *fleet.accepted.last().unwrap());
     site.kill(&[1, 2, 3]);
     [1, 2, 3].into_iter().for_each(|id| site.empty(id));
@@ -117,6 +118,7 @@ fn three_nodes_with_a_thousand_terminals_are_backed_up_drained_lost_restored_and
     site.launch(1);
     site.wait_ready(1);
     site.grow(&[2, 3]);
+    assert_eq!(site.json("cluster settings"), settings);
     fleet.handles.iter().for_each(|handle| handle.set_online(true));
     fleet.wait_online(TERMINALS as usize);
     fleet.push(&site);

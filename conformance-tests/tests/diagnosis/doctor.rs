@@ -1,6 +1,9 @@
-use std::process::Output;
+use std::{
+    process::Output,
+    time::{Duration, UNIX_EPOCH},
+};
 
-use chaos_tests::released;
+use chaos_tests::{cluster::find_binary, released};
 use conformance_tests::eventually;
 use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair, date_time_ymd};
 use serde_json::Value;
@@ -67,8 +70,12 @@ fn it_finds_what_is_wrong_with_machines_and_configs() {
     let mut site = Site::prepare(2, 1);
     let config = "[storage]\ndisk_reserve = \"1000000GB\"\n[push]\nttl_max = \"20d\"\n";
     site.node(2).add_config(config).expect("config");
+    let path = site.node(3).log_path().with_file_name("carillon.toml");
+    let more_than_files = "[mqtt]\nconnections_max = 4000000000";
+    let config = std::fs::read_to_string(&path).expect("config").replace("[mqtt]", more_than_files);
+    std::fs::write(path, config).expect("config");
     site.cluster.node(3).shift_clock(90).expect("a clock");
-    add_authority_that_has_ended(&site);
+    add_authority_that_ends_tomorrow(&site);
     site.begin();
     site.json(1, "cluster settings --ttl-default 1h");
     site.kill(2);
@@ -79,6 +86,7 @@ fn it_finds_what_is_wrong_with_machines_and_configs() {
     let expected = [
         "clock [3]",
         "disk [2]",
+        "files [3]",
         "certificate [1,2,3]",
         "setting-differs []",
         "setting-ignored [2]",
@@ -87,12 +95,35 @@ fn it_finds_what_is_wrong_with_machines_and_configs() {
     finds(&site, 1, &expected);
 }
 
-fn add_authority_that_has_ended(site: &Site) {
+fn add_authority_that_ends_tomorrow(site: &Site) {
     let mut params = CertificateParams::default();
-    (params.is_ca, params.not_after) = (IsCa::Ca(BasicConstraints::Unconstrained), date_time_ymd(2020, 1, 1));
-    let ended = params.self_signed(&KeyPair::generate().expect("a key")).expect("a certificate");
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    params.not_after =
+        date_time_ymd(1970, 1, 1) + UNIX_EPOCH.elapsed().expect("now") + Duration::from_secs(86_400);
+    let ending = params.self_signed(&KeyPair::generate().expect("a key")).expect("a certificate");
     let path = site.dir.join("certs/ca.pem");
-    std::fs::write(&path, std::fs::read_to_string(&path).expect("read") + &ended.pem()).expect("write");
+    std::fs::write(&path, std::fs::read_to_string(&path).expect("read") + &ending.pem()).expect("write");
+}
+
+/// In the first release apply went by each node's config. Of two nodes neither is a majority, so nobody repairs them.
+#[test]
+fn it_finds_tables_that_differ() {
+    let (mut site, first) = (Site::prepare(2, 0), released::all().expect("released binaries").remove(0));
+    site.node(2).add_config("[push]\nowed_per_terminal_max = 1").expect("config");
+    site.cluster.nodes.iter_mut().for_each(|node| node.set_binary(&first));
+    site.begin();
+    site.json(1, "terminal register tv");
+    for _ in 0..2 {
+        site.json(1, "push --to all --topic news --payload hello");
+    }
+    for id in [1, 2] {
+        site.kill(id);
+        site.cluster.node(id).set_binary(&find_binary().expect("the product"));
+    }
+    site.runtime.block_on(async { site.cluster.heal() }).expect("start");
+    eventually("doctor finds them", || {
+        String::from_utf8_lossy(&site.run(1, "doctor").stdout).contains("PROBLEM digests")
+    });
 }
 
 #[test]
