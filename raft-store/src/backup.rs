@@ -31,8 +31,8 @@ use crate::{Tables, tables::StoreError, type_config::StoredMembership};
 pub const MAGIC: &[u8; 16] = b"carillon backup\n";
 /// Raised when [`Summary`] or the framing changes; every earlier one is read for good.
 const FORMAT: u32 = 1;
-/// Rows are hashed and compressed in pieces of about this size.
-const PIECE_LEN: usize = 64 * 1024;
+/// Rows are hashed and compressed in pieces of about this size, with rests between them.
+const PIECE_LEN: usize = 32 * 1024;
 
 /// What a backup holds.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -6,7 +6,7 @@
 use std::time::{Duration, Instant};
 
 /// While the cluster is in use, a backup rests so many times as long as it has worked.
-const RESTS: u32 = 3;
+const RESTS: u32 = 5;
 /// A piece that took longer has waited for a core or for its caller, and left the machine to others meanwhile.
 const WORKED_MAX: Duration = Duration::from_millis(1);
 /// The cluster is in use for so long after an entry.
@@ -47,9 +47,9 @@ mod tests {
         let mut rest_us =
             |applied, at_us| pace.rest(applied, begin + Duration::from_micros(at_us)).as_micros();
         assert_eq!(rest_us(7, 500), 0);
-        assert_eq!(rest_us(8, 1_000), 1_500);
-        assert_eq!(rest_us(8, 2_700), 600);
-        assert_eq!(rest_us(8, 90_000), 3_000);
+        assert_eq!(rest_us(8, 1_000), 2_500);
+        assert_eq!(rest_us(8, 3_700), 1_000);
+        assert_eq!(rest_us(8, 90_000), 5_000);
         assert_eq!(rest_us(8, 101_000), 0);
     }
 }
