@@ -70,6 +70,8 @@ impl Raiser {
         let raise = Command::own(CommandBody::Raise { level, settings: self.settings });
         match self.proposer.propose(&[raise]).await {
             Ok(_) => {
+                // The cluster has its id now, and a connection that is made without it stays so.
+                self.tables.lineage().into_iter().for_each(|cluster| self.transport.speak_for(cluster));
                 tracing::info!(%level, "every control node knows this level: the cluster has it from now on")
             }
             // Looked at again.
