@@ -109,6 +109,7 @@ impl<'a> Txn<'a> {
         head: Head,
         effects: &'a mut Vec<Effect>,
     ) -> Self {
+        // Of a slice that failed.
         work.changes.clear();
         let (share_changes, noted, blocks, unread) = Default::default();
         Self { db, cache, owed, memory, agreed, effects, head, share_changes, work, noted, blocks, unread }
@@ -386,6 +387,7 @@ impl<'a> Txn<'a> {
                 }
             }
         }
+        self.work.changes.clear();
         let (head, agreed, share_changes, tally) =
             (self.head, self.agreed, self.share_changes, self.noted.tally);
         let (blocks, outdated) = (self.blocks.into_inner(), self.unread.into_inner().into_keys().collect());
