@@ -153,12 +153,7 @@ pub(crate) enum ToHub {
     /// A connection is gone. If it was bound or waited to be, its binding ends.
     Closed(Box<ClosedPart>),
     /// AUTH brought a fresh credential, issued then (seconds since the epoch).
-    Reauthenticated {
-        conn: ConnId,
-        app: AppId,
-        terminal: TerminalId,
-        issued_at: u64,
-    },
+    Reauthenticated { conn: ConnId, app: AppId, terminal: TerminalId, issued_at: u64 },
     /// Replicate.
     Subscribe {
         conn: ConnId,
@@ -168,13 +163,7 @@ pub(crate) enum ToHub {
         subscriptions: Vec<Subscription>,
     },
     /// Remove.
-    Unsubscribe {
-        conn: ConnId,
-        request: RequestNo,
-        app: AppId,
-        terminal: TerminalId,
-        filters: Vec<String>,
-    },
+    Unsubscribe { conn: ConnId, request: RequestNo, app: AppId, terminal: TerminalId, filters: Vec<String> },
     /// A PUBLISH for the log.
     Publish {
         conn: ConnId,
@@ -185,51 +174,23 @@ pub(crate) enum ToHub {
         exchange: Option<Inbound>,
     },
     /// What the application on a terminal reports; answered if there is a request.
-    AppReceipts {
-        conn: ConnId,
-        request: Option<RequestNo>,
-        terminal: TerminalId,
-        receipts: Box<AppReceipts>,
-    },
+    AppReceipts { conn: ConnId, request: Option<RequestNo>, terminal: TerminalId, receipts: Box<AppReceipts> },
     /// PUBREL of an exchange that was named in a Publish.
-    PubRel {
-        conn: ConnId,
-        request: RequestNo,
-        terminal: TerminalId,
-        exchange: Inbound,
-    },
+    PubRel { conn: ConnId, request: RequestNo, terminal: TerminalId, exchange: Inbound },
     /// A QoS 0 PUBLISH, for other edges, and when it expires.
     Transient(Outgoing, Option<EdgeMs>),
     /// A retained QoS 0 PUBLISH, to be kept, and when it expires. Nobody waits for an answer.
-    Retain {
-        conn: ConnId,
-        terminal: TerminalId,
-        message: Outgoing,
-        expires_at_ms: Option<EdgeMs>,
-    },
+    Retain { conn: ConnId, terminal: TerminalId, message: Outgoing, expires_at_ms: Option<EdgeMs> },
     /// Retained messages are asked for.
-    Retained {
-        conn: ConnId,
-        request: RequestNo,
-        terminal: TerminalId,
-        ask: Box<RetainedAsk>,
-    },
-    /// What became of a push, for a terminal or a share.
+    Retained { conn: ConnId, request: RequestNo, terminal: TerminalId, ask: Box<RetainedAsk> },
+    /// What became of a push, for a terminal.
     Receipt(PushId, Outcome, TerminalNo),
+    /// The same for a share, which leaves for the leader at once.
     ShareReceipt(PushId, Outcome, TerminalNo),
     /// A step of an outbound QoS 2 exchange, behind the receipts before it; answered if there is a request.
-    Step {
-        conn: ConnId,
-        request: Option<RequestNo>,
-        step: ExchangeStep,
-    },
+    Step { conn: ConnId, request: Option<RequestNo>, step: ExchangeStep },
     /// The terminal has room.
-    Pull {
-        no: TerminalNo,
-        epoch: Epoch,
-        after: After,
-        max: u16,
-    },
+    Pull { no: TerminalNo, epoch: Epoch, after: After, max: u16 },
     /// First subscriber of this shard.
     FilterAdded(AppId, Box<str>, FilterUse),
     /// Last subscriber of this shard.

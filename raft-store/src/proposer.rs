@@ -109,7 +109,7 @@ struct Request {
 type Answers = Result<Vec<Applied>, ProposeError>;
 
 /// Commands that have their place in the order of the log, or are refused. Resolves to their answers when they are applied
-/// here. If it is dropped before they have entered the log, they never do.
+/// here. Dropped while they wait in the queue, they are not proposed; later, they may be.
 #[derive(Debug)]
 #[must_use = "what nobody waits for may not be proposed"]
 pub struct Proposed(oneshot::Receiver<Answers>);

@@ -90,11 +90,11 @@ impl Succession {
             return;
         }
         let voters: Vec<u64> = self.raft.metrics().borrow_watched().membership_config.voter_ids().collect();
-        let heirs = voters.into_iter().filter(|voter| *voter != leader.0).collect::<Vec<_>>();
+        let candidates = voters.into_iter().filter(|voter| *voter != leader.0).collect::<Vec<_>>();
         // One after the other, or they would split the votes.
-        for heir in (0..TURNS).flat_map(|_| &heirs) {
+        for candidate in (0..TURNS).flat_map(|_| &candidates) {
             sleep(self.heartbeat / 2).await;
-            if heir == self.raft.node_id() && self.replicas.stands() {
+            if candidate == self.raft.node_id() && self.replicas.stands() {
                 // It fails when Raft ends.
                 let _ = self.raft.trigger().elect(true).await;
             }

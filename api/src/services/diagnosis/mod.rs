@@ -4,8 +4,8 @@
 //!  caller ── token ──► any control node ── its own certificate ──► every node, at once
 //!                      (`Diagnosis`)                               (`ThisNode`)
 //! ```
-//! No leader is needed (but see `audit`), and a caller's token never reaches an edge this way. `nodes` finds and asks them; [`findings`]
-//! judges their reports.
+//! No leader is needed (but see `audit`), and a caller's token never reaches an edge this way.
+//! `nodes` finds and asks them; [`findings`] judges their reports.
 
 mod audit;
 mod elections;

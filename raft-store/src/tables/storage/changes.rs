@@ -102,7 +102,7 @@ impl Changes {
         let (tag, entry) = (tag_of(&key), self.rows.entry(key));
         let place = (tag, entry.index());
         let row = match entry {
-            // What was deleted before may still be in the database.
+            // `is_new` stays: a row that this slice has deleted is absent, but may still be in the database.
             Entry::Occupied(row) => {
                 let ordered = self.ordered[Family::of(row.key()) as usize].get_mut();
                 if row.index() < ordered.upto && row.get().is_gone() {
