@@ -15,7 +15,7 @@ spec:
     metadata:
       labels: *labels
     spec:
-      terminationGracePeriodSeconds: 90
+      terminationGracePeriodSeconds: 95
       automountServiceAccountToken: false
       enableServiceLinks: false
       securityContext:
@@ -66,6 +66,9 @@ spec:
             periodSeconds: 1
             timeoutSeconds: 2
             failureThreshold: 3
+          # Services learn a moment later that a pod ends, and send it calls until then.
+          lifecycle:
+            preStop: {sleep: {seconds: 5}}
           resources:
             requests: {cpu: "1", memory: 1Gi}
           securityContext:

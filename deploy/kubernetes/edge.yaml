@@ -15,7 +15,7 @@ spec:
       labels: *labels
     spec:
       # It drains its terminals.
-      terminationGracePeriodSeconds: 90
+      terminationGracePeriodSeconds: 95
       automountServiceAccountToken: false
       enableServiceLinks: false
       securityContext:
@@ -66,6 +66,9 @@ spec:
             periodSeconds: 1
             timeoutSeconds: 2
             failureThreshold: 3
+          # Services learn a moment later that a pod ends, and send it terminals until then.
+          lifecycle:
+            preStop: {sleep: {seconds: 5}}
           resources:
             requests: {cpu: 500m, memory: 512Mi}
           securityContext:
