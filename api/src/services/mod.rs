@@ -16,10 +16,10 @@ pub(crate) mod validate;
 
 use std::{sync::Arc, time::Duration};
 
-use cluster_proto::{AppId, Audience, TerminalSet};
+use cluster_proto::{AppId, Audience, TerminalSet, audit::Act};
 use control::{ControlHandle, EdgeInfo};
 use raft_store::{Applied, Command, CommandBody, ControlGroup, Tables, receipts::ReceiptCursor};
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, watch};
 use tonic::Status;
 
 use crate::{auth::Gate, forward::inquiry, reason::Reason, status, webhook::Webhooks};
@@ -37,6 +37,8 @@ pub(crate) struct Services {
     backups: Arc<Semaphore>,
     /// Held while signing keys are changed.
     keys_change: Arc<tokio::sync::Mutex<()>>,
+    /// Its record has to wait for a leader.
+    loss_accepted: watch::Sender<Option<Act>>,
 }
 
 impl Services {
@@ -57,6 +59,7 @@ impl Services {
             webhooks,
             backups: Arc::new(Semaphore::new(1)),
             keys_change: Arc::default(),
+            loss_accepted: watch::Sender::default(),
         }
     }
 

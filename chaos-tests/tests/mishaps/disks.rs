@@ -11,10 +11,16 @@ use chaos_tests::{
 use cluster_proto::admin::PushRequest;
 use tokio::net::TcpStream;
 
-use crate::{copy, directory, end, is_unready, operate};
+use crate::{as_operator, copy, directory, end, is_unready, operate};
 
 async fn push(cluster: &Cluster, text: &str) -> u64 {
     BackEnd::new(cluster).unwrap().push(push_to("all", text)).await.unwrap().push
+}
+
+async fn has_its_id(cluster: &Cluster) {
+    for node in &cluster.nodes {
+        until("the level is raised", async || node.metric("carillon_level").await.unwrap() > 6.0).await;
+    }
 }
 
 async fn kill_all(cluster: &mut Cluster) {
@@ -124,6 +130,7 @@ async fn a_leader_whose_followers_were_both_emptied_names_the_command_and_goes_o
     let dir = directory("both-emptied");
     let mut cluster = Cluster::start(&dir, 3, 0).await.unwrap();
     let push = push(&cluster, "on the leader").await;
+    has_its_id(&cluster).await;
     let leader = BackEnd::new(&cluster).unwrap().leader().await.unwrap();
     let followers = [leader % 3 + 1, (leader + 1) % 3 + 1];
     for id in followers {
@@ -137,6 +144,12 @@ async fn a_leader_whose_followers_were_both_emptied_names_the_command_and_goes_o
     let (code, said) = operate(&dir, cluster.node(followers[0]), &["accept-loss"]).await;
     assert_eq!(code, 0, "{said}");
     check_whole(&mut cluster, push).await;
+    let (leader, whose) = (&*cluster.node(leader), format!("node {}", followers[0]));
+    until("the audit log tells of it", async || {
+        let (_, records) = as_operator(&dir, leader, &["audit"]).await;
+        records.lines().any(|record| record.contains("node.accept-loss") && record.contains(&whose))
+    })
+    .await;
     end(cluster, dir).await;
 }
 
@@ -144,11 +157,6 @@ async fn a_leader_whose_followers_were_both_emptied_names_the_command_and_goes_o
 async fn a_directory_of_an_earlier_cluster_with_the_same_nodes_takes_no_part() {
     let dir = directory("other-cluster");
     let mut cluster = Cluster::start(&dir, 3, 0).await.unwrap();
-    let has_its_id = async |cluster: &Cluster| {
-        for node in &cluster.nodes {
-            until("the level is raised", async || node.metric("carillon_level").await.unwrap() > 6.0).await;
-        }
-    };
     has_its_id(&cluster).await;
     cluster.node(3).stop().await.unwrap();
     kill_all(&mut cluster).await;

@@ -49,8 +49,13 @@ fn described(node: &Node) -> String {
 
 /// `carillon cluster ARGUMENTS` of an operator at this node: its exit status, and all that it says.
 async fn operate(dir: &Path, at: &Node, arguments: &[&str]) -> (i32, String) {
+    as_operator(dir, at, &[&["cluster"], arguments].concat()).await
+}
+
+/// The same of any command.
+async fn as_operator(dir: &Path, at: &Node, arguments: &[&str]) -> (i32, String) {
     let mut command = Command::new(find_binary().unwrap());
-    command.current_dir(dir.join("certs")).kill_on_drop(true).arg("cluster").args(arguments);
+    command.current_dir(dir.join("certs")).kill_on_drop(true).args(arguments);
     command.args([
         "--api",
         &Node::address(at.ports.api),

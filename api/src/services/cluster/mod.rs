@@ -159,8 +159,11 @@ impl Cluster for Services {
         if self.gate.operator(request.metadata().as_ref(), request.extensions()).is_none() {
             return Err(Reason::OperatorNeeded.status("this needs an operator certificate"));
         }
+        let caller = self.gate.allow(&request, Scope::Admin)?;
         tracing::warn!("this node is to vote although it lost its log");
         self.group().accept_loss().await.map_err(status::membership)?;
+        let what = format_args!("node {}", self.group().own().0);
+        self.loss_accepted.send_replace(Some(caller.act("node.accept-loss", "", what)));
         Ok(Response::new(admin::AcceptLossResponse {}))
     }
 

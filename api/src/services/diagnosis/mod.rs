@@ -71,6 +71,7 @@ pub(crate) fn routes(
     tasks.spawn(elections.clone().count(services.control.leadership()));
     here.control = Some((services.clone(), elections));
     let nodes = Nodes::new(here.clone(), services.clone(), channels);
+    tasks.spawn(audit::record_once_led(nodes.clone(), services.loss_accepted.subscribe()));
     Routes::new(ThisNodeServer::new(here))
         .add_service(diagnosis_server::DiagnosisServer::new(Diagnosis { services, nodes }))
 }
