@@ -25,6 +25,7 @@ use anyhow::Context as _;
 use api::telemetry::{self, Condition, Health, Metrics, http::Pages};
 use edge::EdgeHandle;
 use net::{Certificates, Endpoint, Roles, level::ToldLevel, quic::Alpn, tls::Reload, tokens::Keyring};
+use raft_store::{Failure, OpenError};
 use rustix::{fs, process::umask};
 use tokio::{
     net::TcpListener,
@@ -226,9 +227,9 @@ impl Node {
         };
         let failure = tokio::select! {
             () = stop.asked() => None,
-            reason = failed => Some(reason),
+            failure = failed => Some(failure),
         };
-        if let Some(reason) = failure {
+        if let Some(failure) = failure {
             // Its threads reach the tables.
             if let Some(edge) = self.edge {
                 edge.drain(Duration::ZERO).await;
@@ -236,11 +237,13 @@ impl Node {
             // Raft's state is not to be trusted any more; the log is, and the next start replays it.
             if let Some(control) = &self.control {
                 control.handle.group().clone().shutdown_now().await;
-                if let Some(fenced) = control.handle.group().fenced() {
-                    return Err(fenced.into());
-                }
             }
-            anyhow::bail!("the control group stopped: {reason}; restart this node");
+            return Err(match failure {
+                Failure::Fenced(dir) => OpenError::Fenced(dir).into(),
+                Failure::Broken(reason) => {
+                    anyhow::anyhow!("the control group stopped: {reason}; restart this node")
+                }
+            });
         }
         tracing::info!("stopping; a second signal stops at once");
         supervisor::stopping();
@@ -266,13 +269,13 @@ impl Node {
     }
 }
 
-async fn wait_failed(mut failed: watch::Receiver<Option<String>>) -> String {
+async fn wait_failed(mut failed: watch::Receiver<Option<Failure>>) -> Failure {
     loop {
         if let Some(reason) = failed.borrow_and_update().clone() {
             return reason;
         }
         if failed.changed().await.is_err() {
-            return "its threads are gone".to_owned();
+            return Failure::Broken("its threads are gone".to_owned());
         }
     }
 }

@@ -36,7 +36,7 @@ use tokio::{
 
 use self::running::Running;
 use crate::{
-    Applied, Command, Effect, Options,
+    Applied, Command, Effect, Failure, Options,
     clock::Clock,
     leadership::{self, Leadership, Positions},
     membership::{self, Member, MembershipError},
@@ -79,7 +79,7 @@ struct Inner {
     reads: Reads,
     leadership: watch::Receiver<Leadership>,
     positions: watch::Receiver<Positions>,
-    failed: watch::Sender<Option<String>>,
+    failed: watch::Sender<Option<Failure>>,
     disk_full: Arc<AtomicBool>,
     /// By this node, since it started.
     founded: Arc<AtomicBool>,
@@ -253,7 +253,7 @@ impl ControlGroup {
     }
 
     /// Becomes `Some` when this member is of no use any more and the process must exit.
-    pub fn failed(&self) -> watch::Receiver<Option<String>> {
+    pub fn failed(&self) -> watch::Receiver<Option<Failure>> {
         self.inner.failed.subscribe()
     }
 

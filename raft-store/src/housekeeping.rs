@@ -16,7 +16,7 @@ use tokio::{
 };
 
 use crate::{
-    LED_WITHIN,
+    Failure, LED_WITHIN,
     clock::Clock,
     disk,
     leadership::{self, Leadership, Positions},
@@ -59,7 +59,7 @@ pub(crate) struct Housekeeping {
     pub(crate) leadership: watch::Receiver<Leadership>,
     pub(crate) positions: watch::Receiver<Positions>,
     pub(crate) clock: Clock,
-    pub(crate) failed: watch::Sender<Option<String>>,
+    pub(crate) failed: watch::Sender<Option<Failure>>,
 }
 
 /// What was seen at the last tick.
@@ -123,7 +123,7 @@ impl Housekeeping {
 
     fn fail(&self, reason: String) {
         tracing::error!(%reason, "the control group member failed");
-        self.failed.send_replace(Some(reason));
+        self.failed.send_replace(Some(Failure::Broken(reason)));
     }
 
     fn look_at_disk(&self) {

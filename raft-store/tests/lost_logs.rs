@@ -6,7 +6,7 @@ use std::{fs, path::Path, time::Duration};
 
 use cluster_proto::{Level, NodeId, raft_rpc::Part};
 use futures_util::FutureExt as _;
-use raft_store::{Applied, ControlGroup, MembershipError, Options, Positions};
+use raft_store::{Applied, ControlGroup, Failure, MembershipError, Options, Positions};
 use support::{LIMIT, World, accept_push, addresses, until};
 use tokio::time::timeout;
 
@@ -283,7 +283,7 @@ async fn a_disk_that_turns_up_after_it_was_given_up_ends_its_own_member_and_no_o
     world.write("since").await;
     let mut failed = world.start_node(ONE).await.failed();
     let why = timeout(LIMIT, failed.wait_for(Option::is_some)).await.expect("in time").expect("runs").clone();
-    assert!(why.as_ref().is_some_and(|why| why.contains("empty it")), "{why:?}");
+    assert!(matches!(&why, Some(Failure::Broken(why)) if why.contains("empty it")), "{why:?}");
     world.kill(ONE).await;
     world.write("after").await;
     world.same_everywhere().await;

@@ -13,7 +13,7 @@ use openraft::{
 };
 
 use super::ControlGroup;
-use crate::{membership, network, peers, transport::SnapshotStream, type_config::TypeConfig};
+use crate::{Failure, membership, network, peers, transport::SnapshotStream, type_config::TypeConfig};
 
 const HEARD_LATELY: Duration = Duration::from_secs(1);
 const GIVEN_UP: &str = "the data directory holds entries that the cluster has gone on without, as after `carillon cluster \
@@ -78,7 +78,7 @@ impl ControlGroup {
         if committed.is_some_and(|ours| theirs.any(|theirs| theirs > ours && theirs.index <= ours.index))
             && !is_deposed()
         {
-            self.inner.failed.send_replace(Some(GIVEN_UP.to_owned()));
+            self.inner.failed.send_replace(Some(Failure::Broken(GIVEN_UP.to_owned())));
             return Err(GIVEN_UP.to_owned());
         }
         self.inner.heard.note(from);

@@ -1,7 +1,10 @@
 //! The end of a member whose cluster has an heir.
 
 use super::ControlGroup;
-use crate::open::{self, FENCED, OpenError};
+use crate::{
+    Failure,
+    open::{self, FENCED},
+};
 
 impl ControlGroup {
     /// Another cluster has taken the place of this member's: it fails, and its data directory never starts again.
@@ -15,14 +18,8 @@ impl ControlGroup {
             if let Err(error) = open::write(dir, FENCED, self.inner.clock.read().wall_ms) {
                 tracing::warn!(%error, "the data directory was not marked as fenced");
             }
-            *failed = Some(OpenError::Fenced(dir.clone()).to_string());
+            *failed = Some(Failure::Fenced(dir.clone()));
             true
         });
-    }
-
-    /// That error, if it is why this member has [failed](Self::failed).
-    pub fn fenced(&self) -> Option<OpenError> {
-        let fenced = OpenError::Fenced(self.inner.data_dir.clone());
-        (*self.inner.failed.borrow() == Some(fenced.to_string())).then_some(fenced)
     }
 }

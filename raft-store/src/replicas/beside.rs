@@ -10,6 +10,7 @@ use tokio::{
 };
 
 use crate::{
+    Failure,
     log::store::LogStore,
     snapshot::{SnapshotDir, SnapshotStore},
     state_machine::{ApplyProgress, ApplyThread, RaftTables},
@@ -60,7 +61,7 @@ impl Beside {
         &mut self,
         in_use: &mut RaftTables,
         log: &mut LogStore,
-        failed: &watch::Sender<Option<String>>,
+        failed: &watch::Sender<Option<Failure>>,
     ) -> io::Result<()> {
         let (applied, _) = in_use.applied_state().await?;
         self.apply(log, applied.map_or(0, |at| at.index)).await?;
@@ -71,7 +72,7 @@ impl Beside {
         let installed = in_use.install_snapshot(&snapshot.meta, snapshot.snapshot).await;
         if let Err(error) = &installed {
             // Which tables are in use on disk is not certain any more; a restart finds out.
-            failed.send_replace(Some(format!("replacing the tables failed: {error}")));
+            failed.send_replace(Some(Failure::Broken(format!("replacing the tables failed: {error}"))));
         }
         installed
     }

@@ -23,6 +23,7 @@ use tokio::{
 
 use super::beside::Beside;
 use crate::{
+    Failure,
     log::store::LogStore,
     membership::Member,
     snapshot::SnapshotStore,
@@ -51,7 +52,7 @@ pub(crate) struct Mender {
     pub(crate) tables: Tables,
     pub(crate) options: TablesOptions,
     /// Told when the tables in use are neither the old ones nor the new ones for certain.
-    pub(crate) failed: watch::Sender<Option<String>>,
+    pub(crate) failed: watch::Sender<Option<Failure>>,
 }
 
 impl Mender {
