@@ -69,6 +69,8 @@ struct Inner {
     addresses: NodeAddresses,
     data_dir: PathBuf,
     answer_within: Duration,
+    /// How long a follower keeps to a leader that it has heard.
+    lease: Duration,
     raft: Raft,
     tables: Tables,
     progress: ApplyProgress,

@@ -2,7 +2,8 @@
 //!
 //! Silence alone may be a busy machine, so Raft waits out a lease and an election timeout. But a machine that refuses a
 //! connection where the leader listened before has said that it is gone. A member that finds this gives up its lease, and
-//! asks in its turn whether it would be elected. It is, if a majority has found the same.
+//! asks in its turn whether it would be elected. It is, if a majority has found the same, and has not heard the leader
+//! since.
 
 use std::{sync::Arc, time::Duration};
 
@@ -39,8 +40,11 @@ impl Succession {
             let now = *leadership.borrow_and_update();
             let follow = async {
                 if let Some(leader) = now.leader.filter(|leader| leader.0 != *self.raft.node_id()) {
-                    self.outlast(leader).await;
-                    self.succeed(leader, now.term).await;
+                    // Again, if it was only out of reach.
+                    loop {
+                        self.outlast(leader).await;
+                        self.succeed(leader, now.term).await;
+                    }
                 }
                 std::future::pending().await
             };
@@ -84,6 +88,7 @@ impl Succession {
 
     async fn succeed(&self, leader: NodeId, term: u64) {
         tracing::info!(%leader, "the leader's process is gone: no timeout is waited for");
+        self.heard.give_up(leader);
         // openraft ends a lease only for a transfer. One to the leader itself makes nobody a candidate.
         let transfer = TransferLeaderRequest::new(Vote::new_committed(term, leader.0), leader.0, None);
         if self.raft.handle_transfer_leader(transfer).await.is_err() {
@@ -94,6 +99,9 @@ impl Succession {
         // One after the other, or they would split the votes.
         for candidate in (0..TURNS).flat_map(|_| &candidates) {
             sleep(self.heartbeat / 2).await;
+            if self.heard.is_back(Duration::MAX) {
+                return;
+            }
             if candidate == self.raft.node_id() && self.replicas.stands() {
                 // It fails when Raft ends.
                 let _ = self.raft.trigger().elect(true).await;

@@ -4,7 +4,10 @@ mod support;
 
 use std::time::{Duration, Instant};
 
-use cluster_proto::NodeId;
+use cluster_proto::{
+    Level, NodeId,
+    raft_rpc::{LeaderTime, RaftCall, ReportRequest},
+};
 use raft_store::{Leadership, MembershipError, Options, Positions, ProposeError, ReadError};
 use support::{World, addresses, create_app, until};
 
@@ -53,18 +56,36 @@ async fn a_leader_whose_process_is_gone_is_replaced_without_a_timeout() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_silent_leader_that_only_a_minority_takes_for_gone_is_not_replaced() {
+async fn a_silent_leader_that_only_a_minority_at_a_time_takes_for_gone_is_not_replaced() {
     let world = World::start(3, patient).await;
     let (leader, group) = world.leader(&[]).await;
     let term = group.leadership().borrow().term;
     world.wires.found_open(leader, 2).await;
-    world.wires.shut_out(world.ids().into_iter().find(|id| *id != leader).expect("a follower"));
-    world.wires.cut(leader, true);
-    // Three turns, with two others to ask.
-    world.wires.pre_votes(6).await;
-    world.wires.cut(leader, false);
-    world.write("after").await;
-    assert!(world.groups().iter().all(|group| group.leadership().borrow().term == term));
+    for (round, follower) in (1..).zip(world.ids().into_iter().filter(|id| *id != leader)) {
+        world.wires.shut_out(follower);
+        world.wires.cut(leader, true);
+        // Three turns, with two others to ask.
+        world.wires.pre_votes(6 * round).await;
+        world.wires.cut(leader, false);
+        world.write(&format!("after-{round}")).await;
+        world.same_everywhere().await;
+        assert!(world.groups().iter().all(|group| group.leadership().borrow().term == term));
+    }
+    drop(group);
+    world.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_late_word_of_a_former_leader_does_not_set_the_time_back() {
+    let world = World::start(3, patient).await;
+    world.write("before").await;
+    let (leader, group) = world.leader(&[]).await;
+    let former = world.ids().into_iter().find(|id| *id != leader).expect("a follower");
+    let before_ms = group.now_ms();
+    let time = LeaderTime { log_ms: Some(before_ms - 60_000), ..LeaderTime::default() };
+    let late = postcard::to_stdvec(&ReportRequest { time, ..ReportRequest::default() }).expect("encoded");
+    group.handle_call(former, Level::NEWEST, RaftCall::Report, late.into()).await.expect("answered");
+    assert!(group.now_ms() >= before_ms);
     drop(group);
     world.stop_all().await;
 }

@@ -58,6 +58,10 @@ impl ControlGroup {
         match call {
             RaftCall::AppendEntries => self.append(from, peers::request(body)?).await,
             RaftCall::Vote => peers::reply(raft.vote(self.candidacy(from, body).await?).await),
+            // openraft takes no lease up again that was given up.
+            RaftCall::PreVote if self.inner.heard.is_back(self.inner.lease) => {
+                Err("it hears its leader".to_owned())
+            }
             RaftCall::PreVote => peers::reply(raft.pre_vote(self.candidacy(from, body).await?).await),
             RaftCall::TransferLeader if self.inner.replicas.refuses_lead(body) => {
                 Err("its tables differ, or its log is in doubt".to_owned())
@@ -104,9 +108,10 @@ impl ControlGroup {
         // A leader that does not know of its successor knows less than this member.
         if self.inner.leadership.borrow().leader.is_none_or(|leader| leader == from) {
             witness.log.set_had(&question.had);
+            self.inner.clock.hear(&question.time);
         }
         self.inner.part.had(witness.index(self.own().0)).await?;
-        peers::answer(&self.inner.replicas.answer(&question))
+        peers::answer(&self.inner.replicas.report(&question))
     }
 
     async fn show_log(&self, had: &Bytes) -> Result<Bytes, String> {

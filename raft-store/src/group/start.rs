@@ -69,6 +69,7 @@ impl Inner {
             addresses: options.addresses.clone(),
             data_dir: options.data_dir.clone(),
             answer_within: options.answer_within,
+            lease: options.election_timeout.1,
             raft,
             tables,
             progress: storage.progress.clone(),

@@ -1,41 +1,52 @@
 //! Which leader spoke to this member last, and when. openraft goes on naming the last one, however long ago that was.
 
 use std::{
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
 use cluster_proto::NodeId;
 use tokio::time::Instant;
 
+use crate::mutex::lock;
+
 /// Clones share it.
 #[derive(Clone, Debug)]
 pub(crate) struct Heard {
     since: Instant,
     last: Arc<Mutex<Option<(NodeId, Instant)>>>,
+    /// The leader that was last taken for gone, and when.
+    given_up: Arc<Mutex<Option<(NodeId, Instant)>>>,
 }
 
 impl Heard {
     pub(crate) fn new() -> Self {
-        Self { since: Instant::now(), last: Arc::default() }
+        Self { since: Instant::now(), last: Arc::default(), given_up: Arc::default() }
     }
 
     pub(crate) fn note(&self, leader: NodeId) {
-        *self.lock() = Some((leader, Instant::now()));
+        *lock(&self.last) = Some((leader, Instant::now()));
     }
 
     /// How long ago any spoke; a start is no silence.
     pub(crate) fn ago(&self) -> Duration {
-        self.lock().map_or(self.since, |(_, at)| at).elapsed()
+        lock(&self.last).map_or(self.since, |(_, at)| at).elapsed()
     }
 
     /// How long ago this one spoke, if it was the last.
     pub(crate) fn of(&self, leader: NodeId) -> Option<Duration> {
-        self.lock().filter(|(heard, _)| *heard == leader).map(|(_, at)| at.elapsed())
+        lock(&self.last).filter(|(heard, _)| *heard == leader).map(|(_, at)| at.elapsed())
     }
 
-    fn lock(&self) -> MutexGuard<'_, Option<(NodeId, Instant)>> {
-        self.last.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(crate) fn give_up(&self, leader: NodeId) {
+        *lock(&self.given_up) = Some((leader, Instant::now()));
+    }
+
+    /// Whether the leader that was taken for gone has spoken since, and within so long.
+    pub(crate) fn is_back(&self, within: Duration) -> bool {
+        let (last, given_up) = (*lock(&self.last), *lock(&self.given_up));
+        last.zip(given_up)
+            .is_some_and(|((heard, at), (gone, since))| heard == gone && at > since && at.elapsed() < within)
     }
 }
 

@@ -112,13 +112,7 @@ impl Replicas {
     /// The receiving side of [`RaftCall::Report`].
     ///
     /// [`RaftCall::Report`]: cluster_proto::raft_rpc::RaftCall::Report
-    pub(crate) fn answer(&self, question: &ReportRequest) -> Report {
-        self.shared.clock.hear(&question.time);
-        self.report(question)
-    }
-
-    /// Answers the leader, after listening to it.
-    fn report(&self, question: &ReportRequest) -> Report {
+    pub(crate) fn report(&self, question: &ReportRequest) -> Report {
         if let Some(found) = &question.found {
             self.hear(found);
         }

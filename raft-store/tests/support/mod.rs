@@ -106,9 +106,9 @@ impl Wires {
         found.await.expect("in time").expect("doors");
     }
 
-    /// As a firewall does that rejects.
+    /// As a firewall does that rejects this node, and no other.
     pub(crate) fn shut_out(&self, node: NodeId) {
-        self.shut_out.lock().expect("shut out").insert(node);
+        *self.shut_out.lock().expect("shut out") = [node].into();
     }
 
     /// Waits until members were asked so often whether they would vote.
