@@ -84,6 +84,26 @@ fn what_a_recall_leaves_undecided_on_a_node_that_dies_is_final_soon() {
     assert_eq!(nodes.listed(push, "sent"), set([&tv]));
 }
 
+#[test]
+fn what_a_client_acknowledges_as_its_session_ends_is_delivered() {
+    let nodes = nodes();
+    let _steady = nodes.steady();
+    for _ in 0..5 {
+        let topic = unique("last");
+        let mut clients = [1, 2, 3, EDGE].map(|node| open(&nodes, &unique("brief"), node));
+        for client in &mut clients {
+            client.subscribe(&topic, 1);
+        }
+        let push = nodes.push("topic", &["--topic", &topic]);
+        for mut client in clients {
+            client.take();
+            client.bye();
+        }
+        eventually("all is final", || nodes.count(push, "pending") == 0);
+        assert_eq!(nodes.count(push, "delivered"), 4);
+    }
+}
+
 /// Why a terminal has or has not got a push; its list is that of its state.
 fn is_explained(nodes: &Nodes, push: u64, terminal: &str, state: &str, why: &str) {
     eventually(&format!("push {push} is {state} for {terminal}: {why}"), || {

@@ -17,7 +17,7 @@ use super::{
     leader_clock::LeaderClock,
     lease::Lease,
     outbox::Outbox,
-    requests::{Requests, TooManyParts, is_kept},
+    requests::{Requests, TooManyParts, is_kept, may_drop_pushes},
 };
 
 /// A QUIC connection that is not established after this long is given up.
@@ -498,20 +498,23 @@ impl EdgeLink {
     /// Asks about a session; the sequence of Subscribe and Unsubscribe is filled in here. `None`: too much waits, or there
     /// is no leader and it is nothing that waits for one (Pull, Retained).
     pub fn request(&mut self, body: SessionRequestBody) -> Option<u64> {
-        if !is_kept(&body) && !self.is_live() {
-            return None;
+        if !is_kept(&body) {
+            let request = self.is_live().then(|| self.requests.pass(body))?;
+            let number = request.request;
+            self.outputs.push_back(EdgeOutput::Session(request));
+            return Some(number);
         }
-        if matches!(body, SessionRequestBody::Bind(_) | SessionRequestBody::Unbind(_)) {
-            // Before a terminal is handed anything on its next connection, the leader must know what it acknowledged.
+        let may_drop = may_drop_pushes(&body);
+        // Before a terminal is handed anything on its next connection, the leader must know what it acknowledged.
+        if may_drop || matches!(body, SessionRequestBody::Bind(_) | SessionRequestBody::Unbind(_)) {
             self.outbox.hurry();
         }
         let request = self.requests.push(body)?;
-        let number = request.request;
-        if self.is_live() {
-            self.requests.sent();
-            self.outputs.push_back(EdgeOutput::Session(request));
+        if may_drop {
+            self.requests.hold(request, self.outbox.covering_seq());
         }
-        Some(number)
+        self.send_requests();
+        Some(request)
     }
 
     /// The connection behind a Bind is gone, or will not wait any longer; says whether its answer may still come: on this
@@ -640,6 +643,15 @@ impl EdgeLink {
     fn recorded(&mut self, now_ms: EdgeMs, seq: u64) {
         self.outbox.committed(now_ms, seq);
         self.outputs.push_back(EdgeOutput::Recorded { seq });
+        self.send_requests();
+    }
+
+    fn send_requests(&mut self) {
+        while self.is_live()
+            && let Some(request) = self.requests.next_unsent(self.outbox.committed_seq())
+        {
+            self.outputs.push_back(EdgeOutput::Session(request));
+        }
     }
 
     fn resumed(&mut self, now_ms: EdgeMs) {
@@ -653,8 +665,7 @@ impl EdgeLink {
         }
         self.flush_receipts(now_ms);
         self.send_publishes();
-        self.requests.sent();
-        self.outputs.extend(self.requests.unanswered().map(EdgeOutput::Session));
+        self.send_requests();
         self.outputs.push_back(EdgeOutput::Live);
         self.heartbeat(now_ms);
     }

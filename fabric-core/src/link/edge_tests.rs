@@ -445,6 +445,38 @@ fn draining_is_told_again_to_a_new_leader() {
     assert!(drain(&mut link).contains(&EdgeOutput::Control(EdgeControl::Draining)));
 }
 
+fn requests_sent(link: &mut EdgeLink) -> Vec<u64> {
+    let number = |output| if let EdgeOutput::Session(sent) = output { Some(sent.request) } else { None };
+    drain(link).into_iter().filter_map(number).collect()
+}
+
+/// The end of a session would count as dropped what it has acknowledged.
+#[test]
+fn the_end_of_a_session_waits_for_the_receipts_before_it_and_only_pulls_overtake_it() {
+    for is_link_lost in [false, true] {
+        let mut link = live_link();
+        link.receipt(PushId(1), Outcome::Delivered, TerminalNo(1));
+        let pull = SessionRequestBody::Pull {
+            no: TerminalNo(2),
+            epoch: Epoch::default(),
+            after: Default::default(),
+            max: 1,
+        };
+        let [before, end, behind, pull] =
+            [subscribe(), unbind(), bind(), pull].map(|body| link.request(body).expect("room"));
+        link.flush_receipts(EdgeMs(0));
+        assert_eq!(requests_sent(&mut link), [before, pull]);
+        if is_link_lost {
+            link.handle_disconnected(EdgeMs(10));
+            go_live(&mut link, EdgeMs(3_000), Vec::new());
+            assert_eq!(requests_sent(&mut link), [before]);
+        }
+        link.receipt(PushId(2), Outcome::Delivered, TerminalNo(2));
+        link.handle_committed(EdgeMs(3_000), Committed { seq: 1 });
+        assert_eq!(requests_sent(&mut link), [end, behind]);
+    }
+}
+
 #[test]
 fn a_bind_given_up_before_it_was_sent_is_forgotten() {
     let mut link = EdgeLink::new(options(), EdgeMs(0));

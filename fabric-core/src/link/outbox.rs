@@ -142,6 +142,11 @@ impl Outbox {
         self.closed.last_seq() + u64::from(self.has_open())
     }
 
+    /// The sequence up to which all is committed.
+    pub fn committed_seq(&self) -> u64 {
+        self.closed.last_seq() - self.closed.len() as u64
+    }
+
     /// Whether everything is committed.
     pub fn is_empty(&self) -> bool {
         !self.has_open() && self.closed.is_empty()

@@ -1,6 +1,6 @@
 //! Session requests that wait for an answer.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use cluster_proto::{
     Epoch, Level,
@@ -31,6 +31,10 @@ pub struct Requests {
     subscriptions: Vec<Subscription>,
     /// Requests up to here were sent, on this link or an earlier one.
     sent_upto: u64,
+    /// The same, on this link.
+    on_link_upto: u64,
+    /// Requests that are kept and not sent, in order, with the sequence of the receipts that are to be committed first.
+    held: VecDeque<(u64, u64)>,
     next_request: u64,
     next_seq: u64,
     kept_max: usize,
@@ -45,32 +49,42 @@ impl Requests {
             given_up: BTreeSet::new(),
             subscriptions: Vec::new(),
             sent_upto: 0,
+            on_link_upto: 0,
+            held: VecDeque::new(),
             next_request: 1,
             next_seq: 1,
             kept_max,
         }
     }
 
-    /// Takes a request and numbers it; `None` when full. An Unbind is always taken: there is at most one for each
-    /// connection that was bound.
-    pub fn push(&mut self, mut body: SessionRequestBody) -> Option<SessionRequest> {
-        let kept = is_kept(&body);
-        let always = !kept || matches!(body, SessionRequestBody::Unbind(_));
-        if !always && self.kept.len() >= self.kept_max {
+    /// Takes a request that is kept, and numbers it; `None` when full. An Unbind is always taken: there is at most one for
+    /// each connection that was bound.
+    pub fn push(&mut self, mut body: SessionRequestBody) -> Option<u64> {
+        debug_assert!(is_kept(&body));
+        if !matches!(body, SessionRequestBody::Unbind(_)) && self.kept.len() >= self.kept_max {
             return None;
         }
         if let Some(seq) = seq_mut(&mut body) {
             *seq = self.next_seq;
             self.next_seq += 1;
         }
-        let request = self.next_request;
-        self.next_request += 1;
-        if kept {
-            self.kept.insert(request, body.clone());
-        } else if let SessionRequestBody::Retained(_) = body {
+        let request = self.number();
+        self.kept.insert(request, body);
+        Some(request)
+    }
+
+    /// Numbers a request that is sent once, and at once.
+    pub fn pass(&mut self, body: SessionRequestBody) -> SessionRequest {
+        let request = self.number();
+        if let SessionRequestBody::Retained(_) = body {
             self.heard.insert(request);
         }
-        Some(SessionRequest { request, body })
+        SessionRequest { request, body }
+    }
+
+    fn number(&mut self) -> u64 {
+        self.next_request += 1;
+        self.next_request - 1
     }
 
     /// Puts a reply together that comes in parts; `None`: more of it follows.
@@ -97,9 +111,21 @@ impl Requests {
         self.kept.remove(&request).is_some() || self.heard.remove(&request)
     }
 
-    /// All that is kept is being sent.
-    pub fn sent(&mut self) {
-        self.sent_upto = self.next_request - 1;
+    /// The request that was just taken, and all that are kept behind it, wait until receipts are committed.
+    pub fn hold(&mut self, request: u64, receipts_seq: u64) {
+        self.held.push_back((request, receipts_seq));
+    }
+
+    /// The next of those that are kept, to be sent on this link; receipts are committed up to `receipts_seq`.
+    pub fn next_unsent(&mut self, receipts_seq: u64) -> Option<SessionRequest> {
+        while self.held.pop_front_if(|(_, awaited)| *awaited <= receipts_seq).is_some() {}
+        let (&request, body) = self.kept.range(self.on_link_upto + 1..).next()?;
+        if self.held.front().is_some_and(|(held, _)| *held <= request) {
+            return None;
+        }
+        self.on_link_upto = request;
+        self.sent_upto = self.sent_upto.max(request);
+        Some(SessionRequest { request, body: body.clone() })
     }
 
     /// Gives up a Bind whose connection is gone; says whether its answer may come on this link, if there is one. Numbered
@@ -107,7 +133,7 @@ impl Requests {
     pub fn give_up_bind(&mut self, request: u64, is_live: bool) -> bool {
         if request > self.sent_upto {
             self.kept.remove(&request);
-        } else if is_live {
+        } else if is_live && request <= self.on_link_upto {
             return self.kept.contains_key(&request) && self.given_up.insert(request);
         } else {
             self.end_instead(request);
@@ -117,6 +143,7 @@ impl Requests {
 
     /// A new link: only what is kept is answered on it.
     pub fn rewind(&mut self) {
+        self.on_link_upto = 0;
         self.heard.clear();
         self.subscriptions = Vec::new();
         for request in std::mem::take(&mut self.given_up) {
@@ -143,11 +170,6 @@ impl Requests {
             self.kept.remove(request);
         }
         requests
-    }
-
-    /// Everything unanswered, in the order asked.
-    pub fn unanswered(&self) -> impl Iterator<Item = SessionRequest> + '_ {
-        self.kept.iter().map(|(request, body)| SessionRequest { request: *request, body: body.clone() })
     }
 
     /// Whether everything is answered.
@@ -178,6 +200,14 @@ fn end_of(bind: &Bind) -> Unbind {
 /// Whether it is sent again on a new link.
 pub(super) fn is_kept(body: &SessionRequestBody) -> bool {
     !matches!(body, SessionRequestBody::Pull { .. } | SessionRequestBody::Retained(_))
+}
+
+/// Whether it may end a session or a share, and drop what that is owed: it must not overtake their receipts.
+pub(super) fn may_drop_pushes(body: &SessionRequestBody) -> bool {
+    matches!(
+        body,
+        SessionRequestBody::Unbind(Unbind { session_expiry_s: 0, .. }) | SessionRequestBody::Unsubscribe(_)
+    )
 }
 
 fn seq_of(body: &SessionRequestBody) -> Option<u64> {
@@ -228,16 +258,23 @@ mod tests {
         })
     }
 
+    /// Number and sequence of what a new link is sent.
+    fn sent_anew(requests: &mut Requests) -> Vec<(u64, Option<u64>)> {
+        requests.rewind();
+        std::iter::from_fn(|| requests.next_unsent(0))
+            .map(|sent| (sent.request, seq_of(&sent.body)))
+            .collect()
+    }
+
     #[test]
     fn only_subscription_changes_are_numbered_in_the_lane() {
         let mut requests = Requests::new(10);
-        requests.push(unbind());
-        let second = requests.push(subscribe()).expect("room");
-        let third = requests.push(subscribe()).expect("room");
-        assert_eq!((second.request, seq_of(&second.body)), (2, Some(1)));
-        assert_eq!((third.request, seq_of(&third.body)), (3, Some(2)));
+        for body in [unbind(), subscribe(), subscribe()] {
+            requests.push(body).expect("room");
+        }
+        assert_eq!(sent_anew(&mut requests), [(1, None), (2, Some(1)), (3, Some(2))]);
         assert_eq!(requests.answer_upto(1), [2]);
-        assert_eq!(requests.unanswered().map(|r| r.request).collect::<Vec<_>>(), [1, 3]);
+        assert_eq!(sent_anew(&mut requests), [(1, None), (3, Some(2))]);
     }
 
     #[test]
@@ -248,7 +285,8 @@ mod tests {
         assert!(requests.push(unbind()).is_some());
         requests.answer(1);
         requests.answer(2);
-        assert_eq!(requests.push(subscribe()).and_then(|r| seq_of(&r.body)), Some(2));
+        requests.push(subscribe());
+        assert_eq!(sent_anew(&mut requests), [(3, Some(2))]);
     }
 
     #[test]
@@ -263,12 +301,12 @@ mod tests {
                 after: None,
             })
         };
-        let first = requests.push(ask()).expect("not counted").request;
-        let second = requests.push(ask()).expect("not counted").request;
+        let first = requests.pass(ask()).request;
+        let second = requests.pass(ask()).request;
         assert!(requests.answer(first) && !requests.answer(first));
         requests.rewind();
         assert!(!requests.answer(second));
-        assert_eq!(requests.unanswered().count(), 1);
+        assert_eq!(sent_anew(&mut requests).len(), 1);
     }
 
     #[test]
@@ -280,7 +318,7 @@ mod tests {
             after: cluster_proto::link::After::default(),
             max: 1,
         };
-        assert!(requests.push(pull).is_some());
+        requests.pass(pull);
         assert!(requests.is_empty());
     }
 
