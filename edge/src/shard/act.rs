@@ -338,7 +338,9 @@ impl Shard {
     }
 
     pub(super) fn tell_hub(&mut self, message: ToHub) {
+        if self.to_hub.is_empty() {
+            self.hub_news.notify_one();
+        }
         self.to_hub.push(message);
-        self.hub_news.notify_one();
     }
 }

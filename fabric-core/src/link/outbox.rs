@@ -6,6 +6,7 @@ use cluster_proto::{
     EdgeMs, Outcome, PushId, TerminalNo, TerminalSet,
     link::{ExchangeStep, Receipt, Receipts},
 };
+use smallvec::SmallVec;
 
 use super::lane::Lane;
 
@@ -32,7 +33,8 @@ const STEP_LEN: usize = 40;
 /// every terminal's window; without a leader nothing new is handed out.
 #[derive(Clone, Debug)]
 pub struct Outbox {
-    open: BTreeMap<(PushId, Outcome), TerminalSet>,
+    /// In the order they came: sorting them once costs less than finding the place of each in a set.
+    open: BTreeMap<(PushId, Outcome), SmallVec<[TerminalNo; 4]>>,
     open_steps: Vec<ExchangeStep>,
     open_len: usize,
     closed: Lane<Receipts>,
@@ -60,13 +62,9 @@ impl Default for Outbox {
 impl Outbox {
     /// Keeps the outcome of a terminal until it is committed.
     pub fn add(&mut self, push: PushId, outcome: Outcome, no: TerminalNo) {
-        let set = self.open.entry((push, outcome)).or_insert_with(|| {
-            self.open_len += ITEM_LEN;
-            TerminalSet::new()
-        });
-        if set.insert(no) {
-            self.open_len += TERMINAL_LEN;
-        }
+        let terminals = self.open.entry((push, outcome)).or_default();
+        self.open_len += if terminals.is_empty() { ITEM_LEN + TERMINAL_LEN } else { TERMINAL_LEN };
+        terminals.push(no);
         if self.open_len >= BATCH_LEN_MAX {
             self.close_batch();
         }
@@ -160,8 +158,8 @@ impl Outbox {
     /// Everything uncommitted as sets per push: the leader must treat it as in flight until it is committed.
     pub fn uncommitted(&self) -> BTreeMap<PushId, TerminalSet> {
         let mut sets: BTreeMap<PushId, TerminalSet> = BTreeMap::new();
-        for ((push, _), set) in &self.open {
-            *sets.entry(*push).or_default() |= set;
+        for ((push, _), terminals) in &self.open {
+            *sets.entry(*push).or_default() |= &terminals.iter().copied().collect::<TerminalSet>();
         }
         for receipt in self.closed.iter().flat_map(|batch| &batch.items) {
             *sets.entry(receipt.push).or_default() |= &receipt.terminals;
@@ -186,7 +184,10 @@ impl Outbox {
         self.open_len = 0;
         let items = open
             .into_iter()
-            .map(|((push, outcome), terminals)| Receipt { push, outcome, terminals })
+            .map(|((push, outcome), mut terminals)| {
+                terminals.sort_unstable();
+                Receipt { push, outcome, terminals: terminals.into_iter().collect() }
+            })
             .collect();
         self.closed.push(|seq| Receipts { seq, items, steps });
     }
