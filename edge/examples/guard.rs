@@ -8,7 +8,7 @@
 //! once more, with panics that unwind.
 #![allow(clippy::print_stdout, reason = "it says which cases there are")]
 
-use std::sync::Arc;
+use std::{hint::black_box, sync::Arc};
 
 use bytes::BytesMut;
 use cluster_proto::{
@@ -18,6 +18,7 @@ use cluster_proto::{
 use edge::codec::{self, Outgoing};
 use fabric_core::mqtt::{
     Action, Grant, Matching, Moment, Packet, Permissions, ProtocolVersion, Queued, Session, SessionConfig,
+    Shown,
     packet::{Connect, ConnectProperties},
 };
 
@@ -50,10 +51,13 @@ fn fan_out_qos0() {
 /// A message without status.
 #[inline(never)]
 fn guard_fan_out_qos0(terminals: &mut [Session<Outgoing>], message: &Outgoing) -> u32 {
-    let (mut out, mut bytes, mut written) = (Vec::new(), BytesMut::new(), 0);
+    let (mut bytes, mut written) = (BytesMut::new(), 0);
     for session in terminals {
-        session.show(AT, message, false, Matching::Any, None, &mut out);
-        written += write(session, &mut out, &mut bytes);
+        if let Shown::Deliver(delivery) = session.show(AT, message, false, Matching::Any, None) {
+            codec::write_delivery(&delivery, session.version(), &mut bytes);
+            written += 1;
+        }
+        black_box(&mut bytes).clear();
     }
     written
 }

@@ -4,7 +4,7 @@
 //! never have the same body: they would be compiled into one.
 #![allow(clippy::print_stdout, reason = "it says which cases there are")]
 
-use std::sync::Arc;
+use std::{hint::black_box, sync::Arc};
 
 use bytes::Bytes;
 use cluster_proto::{
@@ -126,11 +126,10 @@ fn deliver_qos0() {
 /// Messages without status, as one terminal publishes them for others.
 #[inline(never)]
 fn guard_deliver_qos0(session: &mut Terminal, message: &Arc<Message>) -> u16 {
-    let (mut out, mut delivered) = (Vec::new(), 0);
+    let mut delivered = 0;
     for _ in 0..COUNT {
-        let shown = session.show(AT, message, false, Matching::Any, None, &mut out);
-        delivered += u16::from(matches!(shown, Shown::Delivered(_)));
-        out.clear();
+        let shown = black_box(&mut *session).show(AT, message, false, Matching::Any, None);
+        delivered += u16::from(matches!(black_box(shown), Shown::Deliver(_)));
     }
     delivered
 }

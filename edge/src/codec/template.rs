@@ -1,6 +1,7 @@
 //! PUBLISH to terminals: encoded once for many, patched for each.
 
 use std::{
+    borrow::Borrow,
     ops::Range,
     sync::{
         Arc, OnceLock,
@@ -81,8 +82,12 @@ impl MessageHandle for Outgoing {
 }
 
 /// Appends the PUBLISH of a delivery.
-pub fn write_delivery(delivery: &Delivery<Outgoing>, version: ProtocolVersion, buffer: &mut BytesMut) {
-    let Outgoing(inner) = &delivery.message;
+pub fn write_delivery(
+    delivery: &Delivery<impl Borrow<Outgoing>>,
+    version: ProtocolVersion,
+    buffer: &mut BytesMut,
+) {
+    let Outgoing(inner) = delivery.message.borrow();
     let (message, qos, has_expiry) = (&inner.message, delivery.qos, delivery.expiry_s.is_some());
     let own = Own {
         packet_id: delivery.packet_id,

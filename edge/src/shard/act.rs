@@ -1,5 +1,7 @@
 //! Carrying out what sessions ask.
 
+use std::borrow::Borrow;
+
 use cluster_proto::{
     AppId, EdgeMs, Qos, TerminalId, TerminalNo, Will,
     link::{After, AppReceipts, ExchangeStep, Inbound, RetainedAsk, Step},
@@ -114,11 +116,11 @@ impl Shard {
         self.stats.packets_sent += 1;
     }
 
-    fn put_delivery(&mut self, slot: u32, delivery: &Delivery<Outgoing>) {
+    pub(super) fn put_delivery(&mut self, slot: u32, delivery: &Delivery<impl Borrow<Outgoing>>) {
         let Some(connection) = self.connections.get_mut(slot as usize) else { return };
         codec::write_delivery(delivery, connection.session.version(), connection.out.tail(&mut self.pool));
         self.counters.delivered[delivery.qos as usize].add(1);
-        if let Some(stamp) = delivery.message.stamp() {
+        if let Some(stamp) = delivery.message.borrow().stamp() {
             self.written.add(stamp);
         }
         self.stats.packets_sent += 1;

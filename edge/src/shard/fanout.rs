@@ -228,37 +228,40 @@ impl Shard {
         }
     }
 
-    fn show(&mut self, slot: u32, mut messages: &[Transient], matching: Matching) {
-        while !messages.is_empty() {
-            let mut room = self.room_below(TRANSIENT_ROOM, slot);
-            if room == 0 {
-                // What came in one batch may be more than that, for a terminal that reads as fast as it can.
-                self.write(slot);
-                room = self.room_below(TRANSIENT_ROOM, slot);
-            }
-            let shown = self.with_session(slot, |session, at, out| {
-                let (mut looked_at, mut dropped) = (0, 0);
-                for Transient { message, publisher, expires_at_ms } in messages {
-                    let (at, own) = (Moment { room, ..at }, *publisher == Some(slot));
-                    looked_at += 1;
-                    match session.show(at, message, own, matching, *expires_at_ms, out) {
-                        Shown::Delivered(len) if len >= room => break,
-                        Shown::Delivered(len) => room -= len,
-                        Shown::Dropped => dropped += 1,
-                        Shown::NotWanted => {}
+    fn show(&mut self, slot: u32, messages: &[Transient], matching: Matching) {
+        let mut dropped = 0;
+        for Transient { message, publisher, expires_at_ms } in messages {
+            let at = Moment { ms: self.now_ms, room: self.room_to_show(slot) };
+            let Some(connection) = self.connections.get_mut(slot as usize) else { break };
+            match connection.session.show(at, message, *publisher == Some(slot), matching, *expires_at_ms) {
+                Shown::Deliver(delivery) => {
+                    if self.is_tapped {
+                        self.tap_shown(slot, &delivery);
                     }
+                    self.put_delivery(slot, &delivery);
+                    self.mark_dirty(slot);
                 }
-                (looked_at, dropped)
-            });
-            let Some((looked_at, dropped)) = shown else { return };
-            if dropped > 0 {
-                self.counters.dropped_slow.increment(dropped);
-                self.stats.publishes_dropped += dropped;
-                if self.is_tapped {
-                    self.tap_too_slow(slot, dropped);
-                }
+                Shown::Dropped => dropped += 1,
+                Shown::NotWanted => {}
             }
-            messages = &messages[looked_at..];
+        }
+        if dropped > 0 {
+            self.counters.dropped_slow.increment(dropped);
+            self.stats.publishes_dropped += dropped;
+            if self.is_tapped {
+                self.tap_too_slow(slot, dropped);
+            }
+        }
+    }
+
+    fn room_to_show(&mut self, slot: u32) -> usize {
+        match self.room_below(TRANSIENT_ROOM, slot) {
+            // What came in one batch may be more than that, for a terminal that reads as fast as it can.
+            0 => {
+                self.write(slot);
+                self.room_below(TRANSIENT_ROOM, slot)
+            }
+            room => room,
         }
     }
 

@@ -1,5 +1,7 @@
 //! What a shard tells those who follow a terminal or a push. Nothing here is called while nobody does.
 
+use std::borrow::Borrow;
+
 use cluster_proto::{AppId, Outcome, TerminalId, link::UnbindReason};
 use fabric_core::mqtt::{
     Action, CloseCause, Delivery, Malformed, MessageHandle as _, Packet, ProtocolVersion, Reason,
@@ -96,6 +98,14 @@ impl Shard {
         }
     }
 
+    /// A QoS 0 message is written.
+    #[cold]
+    pub(super) fn tap_shown(&self, slot: u32, delivery: &Delivery<&Outgoing>) {
+        if let Some(about) = self.about(slot) {
+            self.shared.taps.tell(about, "written", || written(delivery));
+        }
+    }
+
     /// QoS 0 messages found no room on its connection.
     #[cold]
     pub(super) fn tap_too_slow(&self, slot: u32, dropped: u64) {
@@ -186,8 +196,8 @@ fn asked(connect: &Connect) -> String {
     format!("MQTT {version}, {start}, keep alive {} s{will}", connect.keep_alive_s)
 }
 
-fn written(delivery: &Delivery<Outgoing>) -> String {
-    let message = delivery.message.message();
+fn written(delivery: &Delivery<impl Borrow<Outgoing>>) -> String {
+    let message = delivery.message.borrow().message();
     let flags = flags(delivery.packet_id, delivery.dup, delivery.retain);
     format!("{}, QoS {}, {} bytes{flags}", quoted(&message.topic), delivery.qos as u8, message.payload.len())
 }

@@ -290,14 +290,9 @@ impl World {
     }
 
     fn show(&mut self) {
-        let (at, mut out) = (self.terminal.at(), Vec::new());
         let news = message(Qos::AtMostOnce);
-        self.terminal.session.show(at, &news, false, Matching::Any, None, &mut out);
-        // Without status: nothing to follow but that it comes alone.
-        assert!(out.len() <= 1);
-        if self.closed {
-            assert_eq!(out, []);
-        }
+        let shown = self.terminal.session.show(self.terminal.at(), &news, false, Matching::Any, None);
+        assert!(!self.closed || shown == Shown::NotWanted);
     }
 
     /// Nothing that is asked for again is answered on another link.

@@ -142,15 +142,10 @@ fn a_recall_names_the_group() {
 #[test]
 fn a_qos_0_message_is_shown_to_the_member_that_was_chosen() {
     let terminal = &mut member(5);
-    let (at, mut out) = (terminal.at(), Vec::new());
-    let news: Arc<Message> = message(QOS0);
-    let shown = terminal.session.show(at, &news, false, Matching::Shared, None, &mut out);
-    assert!(matches!(shown, Shown::Delivered(_)));
-    assert_eq!(*deliveries(&out)[0].subscription_ids, [5]);
-    let shown =
-        terminal.session.show(at, &message_on("other", QOS0), false, Matching::Shared, None, &mut out);
-    assert_eq!(shown, Shown::NotWanted);
-    out.clear();
-    terminal.session.show(at, &news, false, Matching::Any, None, &mut out);
-    assert_eq!(*deliveries(&out)[0].subscription_ids, [99], "and to plain subscriptions without the share");
+    let (news, other): (Arc<Message>, _) = (message(QOS0), message_on("other", QOS0));
+    let mut show = |message, matching| terminal.session.show(terminal.at(), message, false, matching, None);
+    assert_eq!(*shown(show(&news, Matching::Shared)).subscription_ids, [5]);
+    assert_eq!(show(&other, Matching::Shared), Shown::NotWanted);
+    let plain = shown(show(&news, Matching::Any));
+    assert_eq!(*plain.subscription_ids, [99], "and to plain subscriptions without the share");
 }

@@ -7,15 +7,12 @@ fn a_message_without_status_is_shown_once_or_dropped() {
     let mut terminal = Terminal::live_with(connect(V311), bound_clean());
     terminal.send(subscribe(1, &[("news/#", QOS0)]));
     let news = message(QOS0);
-    let show = |terminal: &mut Terminal| {
-        let (at, mut out) = (terminal.at(), Vec::new());
-        let shown = terminal.session.show(at, &news, false, Matching::Any, None, &mut out);
-        (shown, packet_ids(&out))
-    };
-    let packet_len = 2 + 2 + news.topic.len() + news.payload.len();
-    assert_eq!(show(&mut terminal), (Shown::Delivered(packet_len), vec![0]));
+    let show =
+        |terminal: &mut Terminal| terminal.session.show(terminal.at(), &news, false, Matching::Any, None);
+    let delivery = shown(show(&mut terminal));
+    assert_eq!((delivery.message, delivery.qos, delivery.packet_id), (&news, QOS0, 0));
     terminal.room = 0;
-    assert_eq!(show(&mut terminal), (Shown::Dropped, vec![]));
+    assert_eq!(show(&mut terminal), Shown::Dropped);
 }
 
 #[test]
@@ -29,14 +26,9 @@ fn subscription_identifiers_come_back_and_no_local_is_kept() {
     ];
     terminal.subscribed(filters);
     let news = message(QOS0);
-    let (at, mut out) = (terminal.at(), Vec::new());
-    let shown = terminal.session.show(at, &news, false, Matching::Any, None, &mut out);
-    assert!(matches!(shown, Shown::Delivered(_)));
-    assert_eq!(*deliveries(&out)[0].subscription_ids, [11, 12]);
-    assert_eq!(
-        terminal.session.show(at, &news, true, Matching::Any, None, &mut Vec::new()),
-        Shown::NotWanted
-    );
+    let mut show = |own| terminal.session.show(terminal.at(), &news, own, Matching::Any, None);
+    assert_eq!(*shown(show(false)).subscription_ids, [11, 12]);
+    assert_eq!(show(true), Shown::NotWanted);
 }
 
 #[test]
@@ -62,9 +54,10 @@ fn retain_is_kept_as_published_where_the_subscription_asks() {
         assert_eq!(deliveries(&out)[0].retain, retain);
         let out = terminal.queue(queued(2, message(QOS0)));
         assert!(!deliveries(&out)[0].retain, "it was not published with RETAIN");
-        let (at, mut out) = (terminal.at(), Vec::new());
-        terminal.session.show(at, &kept, false, Matching::Any, None, &mut out);
-        assert_eq!(deliveries(&out)[0].retain, retain);
+        assert_eq!(
+            shown(terminal.session.show(terminal.at(), &kept, false, Matching::Any, None)).retain,
+            retain
+        );
     }
 }
 
@@ -75,19 +68,10 @@ fn a_push_that_comes_with_its_status_is_not_shown_beside_it() {
     terminal.subscribed(vec![subscription("news/#", QOS0, Default::default())]);
     let out = terminal.send(subscribe(2, &[("news/today", QOS1)]));
     terminal.changed(&out);
-    let at = terminal.at();
-    let mut show = |topic| {
-        terminal.session.show(
-            at,
-            &message_on(topic, QOS1),
-            false,
-            Matching::BestEffort,
-            None,
-            &mut Vec::new(),
-        )
-    };
-    assert_eq!(show("news/today"), Shown::NotWanted);
-    assert!(matches!(show("news/old"), Shown::Delivered(_)));
+    let (today, old) = (message_on("news/today", QOS1), message_on("news/old", QOS1));
+    let mut show = |message| terminal.session.show(terminal.at(), message, false, Matching::BestEffort, None);
+    assert_eq!(show(&today), Shown::NotWanted);
+    assert_eq!(shown(show(&old)).qos, QOS0);
 }
 
 /// [MQTT-3.8.3-3]: pushes name their publisher.

@@ -382,6 +382,12 @@ pub(crate) fn deliveries(out: &[Out]) -> Vec<&Delivery<Arc<Message>>> {
     found
 }
 
+/// What is written of a message without status.
+pub(crate) fn shown(shown: Shown<'_, Arc<Message>>) -> Delivery<&Arc<Message>> {
+    let Shown::Deliver(delivery) = shown else { panic!("it is not written: {shown:?}") };
+    delivery
+}
+
 pub(crate) fn packet_ids(out: &[Out]) -> Vec<u16> {
     deliveries(out).iter().map(|delivery| delivery.packet_id).collect()
 }

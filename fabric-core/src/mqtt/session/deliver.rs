@@ -100,15 +100,14 @@ impl<M: MessageHandle> Session<M> {
 
     /// Shows a message without status, once, at QoS 0: the caller's index says that a subscription matches. `own`: this
     /// terminal published it.
-    pub fn show(
+    pub fn show<'a>(
         &mut self,
         at: Moment,
-        message: &M,
+        message: &'a M,
         own: bool,
         matching: Matching,
         expires_at_ms: Option<EdgeMs>,
-        out: &mut Vec<Action<M>>,
-    ) -> Shown {
+    ) -> Shown<'a, M> {
         let Some((cx, live)) = self.live_mut() else { return Shown::NotWanted };
         let Some(view) = live.subscriptions.view_of_shown(message.message(), live.no, own, matching) else {
             return Shown::NotWanted;
@@ -116,9 +115,10 @@ impl<M: MessageHandle> Session<M> {
         if at.room == 0 || expires_at_ms.is_some_and(|expires| expires <= at.ms) {
             return Shown::Dropped;
         }
-        let (message, qos, dup) = (message.clone(), Qos::AtMostOnce, false);
-        match live.deliver(cx, at, Outgoing { push: None, message, qos, dup, expires_at_ms, view }, 0, out) {
-            Ok(len) => Shown::Delivered(len),
+        let outgoing =
+            Outgoing { push: None, message, qos: Qos::AtMostOnce, dup: false, expires_at_ms, view };
+        match live.delivery(cx, at, outgoing, 0) {
+            Ok((delivery, _)) => Shown::Deliver(delivery),
             Err(TooLarge) => Shown::Dropped,
         }
     }

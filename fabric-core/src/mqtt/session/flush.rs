@@ -1,5 +1,7 @@
 //! Handing out what is queued, as far as window and room go.
 
+use std::borrow::Borrow;
+
 use cluster_proto::{DropReason, EdgeMs, Message, Outcome, PushId, Qos, link::Step};
 
 use super::{Context, Live, exchange::push_receipt, order::awaits_suback};
@@ -138,8 +140,9 @@ impl<M: MessageHandle> Live<M> {
             (_, Some(packet_id)) => packet_id,
             (_, None) => deliveries.window.claim(push, share, qos, Phase::Sent),
         };
-        match self.deliver(cx, at, outgoing, given, out) {
-            Ok(len) => {
+        match self.delivery(cx, at, outgoing, given) {
+            Ok((delivery, len)) => {
+                out.push(Action::Deliver(delivery));
                 if given == 0 {
                     push_receipt(push, share, Outcome::Sent, out);
                 } else if recorded && let Some(entry) = self.deliveries.window.get_mut(given) {
@@ -161,42 +164,33 @@ impl<M: MessageHandle> Live<M> {
     }
 
     /// The last step of every PUBLISH: its length, its alias, its expiry.
-    pub(super) fn deliver(
+    #[inline]
+    pub(super) fn delivery<H: Borrow<M>>(
         &mut self,
         cx: &Context,
         at: Moment,
-        outgoing: Outgoing<M>,
+        outgoing: Outgoing<H>,
         packet_id: u16,
-        out: &mut Vec<Action<M>>,
-    ) -> Result<usize, TooLarge> {
-        let Outgoing { push, message, qos, dup, expires_at_ms, view } = outgoing;
-        let id = push.unwrap_or_default();
-        let push = if self.asks_for_push { push.or_else(|| no_push(message.message())) } else { None };
+    ) -> Result<(Delivery<H>, usize), TooLarge> {
+        let Outgoing { push, message: handle, qos, dup, expires_at_ms, view } = outgoing;
+        let (message, id) = (handle.borrow().message(), push.unwrap_or_default());
+        let push = if self.asks_for_push { push.or_else(|| no_push(message)) } else { None };
         let subscription_ids = if cx.version.is_v5() { view.identifiers } else { Box::default() };
-        let alias = aliases::find(self.aliases.as_deref(), &message.message().topic, self.alias_maximum);
-        let expires_at_ms = expires_at_ms.filter(|_| message.message().tells_expiry);
+        let alias = aliases::find(self.aliases.as_deref(), &message.topic, self.alias_maximum);
+        let expires_at_ms = expires_at_ms.filter(|_| message.tells_expiry);
         let has_expiry = expires_at_ms.is_some();
         let own = OwnProperties { subscription_ids: &subscription_ids, alias, push };
-        let len = publish_len(message.message(), cx.version, qos, has_expiry, own);
+        let len = publish_len(message, cx.version, qos, has_expiry, own);
         if len > self.packet_len_max as usize {
             return Err(TooLarge);
         }
-        aliases::give(&mut self.aliases, alias, &message.message().topic);
+        aliases::give(&mut self.aliases, alias, &message.topic);
         let expiry_s = remaining_s(at, expires_at_ms);
-        let (dup, retain) = (dup && packet_id != 0, view.retain);
-        out.push(Action::Deliver(Delivery {
-            message,
-            qos,
-            packet_id,
-            dup,
-            expiry_s,
-            subscription_ids,
-            retain,
-            alias,
-            push,
-            id,
-        }));
-        Ok(len)
+        let (message, dup, retain) = (handle, dup && packet_id != 0, view.retain);
+        Ok((
+            Delivery { message, qos, packet_id, dup, expiry_s, subscription_ids, retain, alias, push, id },
+            len,
+        ))
     }
 
     /// Puts something into the queue, its effective QoS decided if its message is here.

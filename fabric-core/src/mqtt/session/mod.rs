@@ -31,7 +31,7 @@ pub use self::auth::AUTH_METHOD;
 
 use self::{connect::Opening, live::Live};
 use super::{
-    action::{Action, Close, Grant, MessageHandle, Moment, RequestNo},
+    action::{Action, Close, Delivery, Grant, MessageHandle, Moment, RequestNo},
     deliveries::Feed,
     packet::{Disconnect, Malformed, Packet, ProtocolVersion},
     reason::{CloseCause, Reason},
@@ -91,10 +91,10 @@ pub struct Changed {
 }
 
 /// What became of a message without status.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Shown {
-    /// Handed out, in so many bytes.
-    Delivered(usize),
+#[derive(Clone, Debug, PartialEq)]
+pub enum Shown<'a, M> {
+    /// Write this PUBLISH. It borrows the message: a count of references that all shards share costs more than the rest.
+    Deliver(Delivery<&'a M>),
     /// The connection cannot take it now, it is too large for the terminal, or it has expired: dropped, to be counted.
     Dropped,
     /// No subscription wants it (No Local, or it has just been given up).
