@@ -125,6 +125,8 @@ fn bind(address: SocketAddr, share: bool) -> io::Result<TcpListener> {
     socket.set_reuse_address(true)?;
     socket.set_reuse_port(share)?;
     socket.set_nonblocking(true)?;
+    // Small answers must not wait for more. Connections inherit it.
+    socket.set_tcp_nodelay(true)?;
     socket.bind(&address.into())?;
     socket.listen(BACKLOG)?;
     Ok(socket.into())
@@ -149,6 +151,15 @@ mod tests {
         let port = |bound: &Vec<Bound>| bound[0].socket.local_addr().expect("address").port();
         let ports: Vec<u16> = by_shard.iter().map(port).collect();
         assert_eq!(ports, [addresses[0].1.port(); 3]);
+    }
+
+    #[test]
+    fn a_connection_holds_back_no_small_answer() {
+        let Open { by_shard, addresses } = listeners(localhost()).open(1).expect("bind");
+        let listener = &by_shard[0][0].socket;
+        listener.set_nonblocking(false).expect("blocks");
+        let _terminal = std::net::TcpStream::connect(addresses[0].1).expect("connect");
+        assert!(listener.accept().expect("accept").0.nodelay().expect("asked"));
     }
 
     #[test]

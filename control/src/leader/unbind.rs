@@ -36,13 +36,14 @@ impl Unbinder<'_> {
         let Unbind { app, terminal, epoch, bind_no, session_expiry_s, will, unacknowledged } = unbind;
         let Some((edge, &Edge { incarnation, .. })) = self.roster.edges.on(link) else { return };
         let tables = &self.cx.tables;
-        if let Some((who, binding)) = self.roster.bound_as(tables, app, &terminal)
+        let no = tables.terminal_no(app, &terminal);
+        if let Some((who, binding)) = self.roster.binding_of(app, &terminal, no)
             && binding.epoch == epoch
             && let Some(no) = self.roster.unbind(&who, binding)
         {
             self.shares.member_disconnected(self.cx.now, no, edge, session_expiry_s > 0);
         }
-        if !is_under_way && tables.terminal_no(app, &terminal).and_then(|no| tables.session(no)).is_none() {
+        if !is_under_way && no.and_then(|no| tables.session(no)).is_none() {
             return self.cx.out.reply(link, request, SessionReplyBody::Unbound);
         }
         let holder = Holder { app, terminal, edge, incarnation, bind_no };

@@ -59,8 +59,6 @@ impl Entrance {
             return Err(Turned::Full);
         }
         let handshake = self.shared.gate.knock(self.kind, since_ms)?;
-        // Small answers must not wait for more. A socket that refuses is about to fail anyway.
-        let _ = tcp.set_nodelay(true);
         if self.kind == Kind::Tcp && !self.proxy_protocol {
             let place = self.shared.gate.enter(peer, since_ms)?;
             return self.seat(Socket::new(Link::plain(tcp), place, None), since_ms);
