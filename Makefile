@@ -77,7 +77,8 @@ released: ## what a release freezes, on the commit that is released: docs/testin
 # With ONLY, WITH or QUICK, a trial that leaves the document as it is. Results and plots are kept in target/bench.
 bench: ## Carillon, its release and other brokers in turn: docs/benchmarks.md; ROUNDS=3 OTHER_ROUNDS=3 DURATION=10; a trial: ONLY=row,row WITH=released or QUICK=1
 	@$(SETUP) --bench
-	@$(RELEASE) --bin carillon --bin carillon-load
+	@$(RELEASE) --bin carillon-load
+	@$(CARGO) build --profile dist -p carillon
 	@scripts/bench.sh $(if $(QUICK),--quick) $(if $(ONLY),--only $(ONLY)) $(if $(WITH),--with $(WITH)) \
 	  $(if $(ROUNDS),--rounds $(ROUNDS)) $(if $(OTHER_ROUNDS),--other-rounds $(OTHER_ROUNDS)) $(if $(DURATION),--seconds $(DURATION)) \
 	  $(if $(ONLY)$(WITH)$(QUICK),,--docs docs/benchmarks.md)

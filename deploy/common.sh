@@ -23,9 +23,9 @@ build() {
   for from in "$crates"/*; do maps+=("$from=/crates"); done
   maps+=("$PWD=." "$target=/target")
   # mimalloc notes when it was compiled, and is not compiled again for a later commit.
-  SOURCE_DATE_EPOCH=0 CARGO_INCREMENTAL=0 CARGO_PROFILE_RELEASE_DEBUG=false CFLAGS="${maps[*]/#/-ffile-prefix-map=}" \
-    RUSTFLAGS="${maps[*]/#/--remap-path-prefix=}" cargo build --locked --release -p carillon --target-dir "$target"
-  CARILLON=$target/release/carillon
+  SOURCE_DATE_EPOCH=0 CARGO_PROFILE_DIST_DEBUG=false CFLAGS="${maps[*]/#/-ffile-prefix-map=}" \
+    RUSTFLAGS="${maps[*]/#/--remap-path-prefix=}" cargo build --locked --profile dist -p carillon --target-dir "$target"
+  CARILLON=$target/dist/carillon
 }
 
 # Puts the stripped program at $1, and sets `version`. CARILLON names one that is built already.

@@ -3,8 +3,8 @@
 #
 #   scripts/bench.sh [--only ROW,ROW] [--with released,mosquitto] [--rounds N] [--seconds S] ...
 #
-# The programs are $CARILLON and $CARILLON_LOAD, or else those of the release profile; and $CARILLON_RELEASED, or else the
-# one that the upgrade tests keep. Other brokers are looked for on the PATH, then where scripts/setup.sh --bench puts them.
+# The programs are $CARILLON and $CARILLON_LOAD, or else those that `make bench` builds; and $CARILLON_RELEASED, or else
+# the one that the upgrade tests keep. Other brokers are looked for on the PATH, then where scripts/setup.sh --bench puts them.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . scripts/env.sh
@@ -24,7 +24,7 @@ keep() {
   return 1
 }
 
-contestants=(--carillon "${CARILLON:-$CARGO_TARGET_DIR/release/carillon}")
+contestants=(--carillon "${CARILLON:-$CARGO_TARGET_DIR/dist/carillon}")
 
 released=${CARILLON_RELEASED:-$kept/carillon-$release}
 [ -n "${CARILLON_RELEASED:-}" ] || keep "$released" xz --decompress --stdout "chaos-tests/tests/released/$release/carillon.xz"
