@@ -106,8 +106,8 @@ impl Inquiry {
                 }
                 Ok(_) if voter.id == own => {}
                 Err(_) if voter.id == own => obstacles.push(format!(
-                    "this node does not answer at {}, where the others look for it: if it has moved, tell them with `carillon \
-                     cluster add`",
+                    "this node does not answer at {}, where the others look for it: wait if that name is being updated, \
+                     or else tell them with `carillon cluster add`",
                     voter.addresses.link
                 )),
                 Ok(there) => {
