@@ -40,10 +40,14 @@ impl Succession {
             let now = *leadership.borrow_and_update();
             let follow = async {
                 if let Some(leader) = now.leader.filter(|leader| leader.0 != *self.raft.node_id()) {
+                    self.find_open(leader).await;
                     // Again, if it was only out of reach.
                     loop {
                         self.outlast(leader).await;
                         self.succeed(leader, now.term).await;
+                        if !self.heard.is_back(Duration::MAX) {
+                            break;
+                        }
                     }
                 }
                 std::future::pending().await
@@ -56,13 +60,17 @@ impl Succession {
         }
     }
 
-    /// Returns when the leader is gone. A door that was never open proves nothing: it may be a wrong address, or a firewall.
-    async fn outlast(&self, leader: NodeId) {
+    /// A door that was never open proves nothing: it may be a wrong address, or a firewall.
+    async fn find_open(&self, leader: NodeId) {
         let mut pause = self.heartbeat / 2;
         while self.knock(leader).await != Door::Open {
             sleep(pause).await;
             pause = (2 * pause).min(PAUSE_MAX);
         }
+    }
+
+    /// Returns when the leader is gone.
+    async fn outlast(&self, leader: NodeId) {
         let overdue = self.heartbeat * 3 / 2;
         loop {
             let silent = self.heard.ago();
