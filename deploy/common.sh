@@ -23,7 +23,7 @@ build() {
   for from in "$crates"/*; do maps+=("$from=/crates"); done
   maps+=("$PWD=." "$target=/target")
   # mimalloc notes when it was compiled, and is not compiled again for a later commit.
-  SOURCE_DATE_EPOCH=0 CARGO_PROFILE_DIST_DEBUG=false CFLAGS="${maps[*]/#/-ffile-prefix-map=}" \
+  SOURCE_DATE_EPOCH=0 CARGO_INCREMENTAL=0 CARGO_PROFILE_DIST_DEBUG=false CFLAGS="${maps[*]/#/-ffile-prefix-map=}" \
     RUSTFLAGS="${maps[*]/#/--remap-path-prefix=}" cargo build --locked --profile dist -p carillon --target-dir "$target"
   CARILLON=$target/dist/carillon
 }

@@ -5,7 +5,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 # shellcheck source=scripts/env.sh
 . scripts/env.sh
-# Compiled whole, as what is published.
+# Compiled whole: the counts must not depend on earlier builds.
 export CARGO_INCREMENTAL=0
 
 stored=scripts/bench-guard.txt
