@@ -143,11 +143,6 @@ fn app_receipt(kind: u8) -> Option<AppReceipt> {
 
 /// Splits a set by block, ascending.
 pub(crate) fn by_block(set: &RoaringBitmap) -> Vec<(u16, RoaringBitmap)> {
-    if let Some((first, last)) = set.min().zip(set.max())
-        && first >> 16 == last >> 16
-    {
-        return vec![((first >> 16) as u16, set.clone())];
-    }
     let mut blocks = Vec::new();
     let mut next = set.iter();
     while let Some(first) = next.next() {
