@@ -12,6 +12,8 @@ use crate::{directory, is_whole};
 
 const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/kept/backups");
 const FIRST_RELEASE: &str = "8449918";
+/// Than the end of that node. A clock from before the backup would count as set back, and move the times that are told.
+const LATER_S: i64 = 30;
 
 #[test]
 fn every_kept_backup_is_restored_whole() {
@@ -21,7 +23,7 @@ fn every_kept_backup_is_restored_whole() {
     for backup in kept {
         println!("{}", backup.display());
         let (node, facts) =
-            directory::open_after(&directory::of(FIRST_RELEASE), |node| restore(&backup, node));
+            directory::open_after(&directory::of(FIRST_RELEASE), LATER_S, |node| restore(&backup, node));
         is_whole(&node, &facts);
     }
 }

@@ -57,11 +57,11 @@ pub(crate) fn now_s() -> i64 {
 /// Starts the product on a copy, and answers it with the facts. Its clock goes on where that of the killed node stopped:
 /// nothing has expired, whenever this runs.
 pub(crate) fn open(packed: &Path) -> (Nodes, Value) {
-    open_after(packed, |_| {})
+    open_after(packed, 0, |_| {})
 }
 
-/// The same, and the node is prepared first.
-pub(crate) fn open_after(packed: &Path, prepare: impl FnOnce(&Node)) -> (Nodes, Value) {
+/// The same so much later, and the node is prepared first.
+pub(crate) fn open_after(packed: &Path, later_s: i64, prepare: impl FnOnce(&Node)) -> (Nodes, Value) {
     let dir = scratch(&unique("kept"));
     let runtime = Runtime::new().expect("a runtime");
     let mut cluster = runtime.block_on(Cluster::prepare(&dir, &setup())).expect("prepare");
@@ -78,7 +78,7 @@ pub(crate) fn open_after(packed: &Path, prepare: impl FnOnce(&Node)) -> (Nodes, 
     fs::write(dir.join("admin.token"), facts["admin_token"].as_str().expect("a token")).expect("write");
     runtime.block_on(async {
         let killed_at_s = facts["killed_at_s"].as_i64().expect("a time");
-        cluster.node(1).shift_clock(killed_at_s - now_s()).expect("a clock");
+        cluster.node(1).shift_clock(killed_at_s + later_s - now_s()).expect("a clock");
         prepare(cluster.node(1));
         cluster.heal().expect("start");
         cluster.wait_ready().await.expect("it opens what the release stored");
