@@ -198,7 +198,7 @@ impl Cluster {
         report.line(
             "CPU of the leader, receipts included",
             format!("{:.2} s", spent.as_secs_f64()),
-            "below 5 s",
+            "below 1 s",
         );
         report.line(
             "resident; at most",
