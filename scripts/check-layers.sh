@@ -47,10 +47,11 @@ ours raft-store  fabric-core cluster-proto
 ours carillon-commit
 ours carillon-text
 ours net         cluster-proto carillon-text
-ours edge        net fabric-core cluster-proto
+ours login       net fabric-core cluster-proto
+ours edge        login net fabric-core cluster-proto
 ours control     net raft-store fabric-core cluster-proto
-ours api         control net raft-store fabric-core cluster-proto carillon-text
-ours carillon    api control edge net raft-store fabric-core cluster-proto carillon-commit carillon-text
+ours api         control login net raft-store fabric-core cluster-proto carillon-text
+ours carillon    api control edge login net raft-store fabric-core cluster-proto carillon-commit carillon-text
 ours chaos-sys
 ours chaos-tests cluster-proto chaos-sys
 ours conformance-tests chaos-tests

@@ -49,6 +49,7 @@ missing_packages() {
   have_libclang                       || echo libclang-dev
   command -v openssl >/dev/null || echo openssl
   command -v mosquitto_sub >/dev/null || echo mosquitto-clients
+  command -v mosquitto_passwd >/dev/null || echo mosquitto
   command -v curl          >/dev/null || echo curl
   command -v jq            >/dev/null || echo jq
   command -v python3       >/dev/null || echo python3

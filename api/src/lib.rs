@@ -12,7 +12,6 @@
 
 mod auth;
 mod forward;
-mod https;
 mod json;
 mod origin;
 pub mod reason;

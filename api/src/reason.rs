@@ -105,6 +105,8 @@ reasons! {
         WebhookNotFound = "WEBHOOK_NOT_FOUND",
         /// No API token of this id or name is listed.
         TokenNotFound = "TOKEN_NOT_FOUND",
+        /// No login step of this name.
+        LoginNotFound = "LOGIN_NOT_FOUND",
         /// No signing key of this id.
         KeyNotFound = "KEY_NOT_FOUND",
         /// Not a member of the control group.
@@ -115,6 +117,8 @@ reasons! {
     AlreadyExists {
         /// It belongs to another request.
         IdempotencyKeyReused = "IDEMPOTENCY_KEY_REUSED",
+        /// A login step of this name.
+        LoginExists = "LOGIN_EXISTS",
         /// Once is enough.
         ClusterInitialised = "CLUSTER_INITIALISED",
     }
@@ -141,6 +145,8 @@ reasons! {
         RequestTooLarge = "REQUEST_TOO_LARGE",
         /// Of what an app may have.
         QuotaExceeded = "QUOTA_EXCEEDED",
+        /// Of steps, rules and revocation lists together.
+        LoginsFull = "LOGINS_FULL",
         /// Of what an app may do in a second.
         RateExceeded = "RATE_EXCEEDED",
         /// The log is behind.

@@ -156,6 +156,8 @@ pub(crate) fn refusal(refusal: &Refusal) -> Status {
         Refusal::UnknownPush(_) => Reason::PushNotFound,
         Refusal::NoRelease(_) => Reason::ReleaseNotFound,
         Refusal::NoWebhook => Reason::WebhookNotFound,
+        Refusal::UnknownLogin(_) => Reason::LoginNotFound,
+        Refusal::LoginsFull => Reason::LoginsFull,
         Refusal::KeyReused => Reason::IdempotencyKeyReused,
         Refusal::TerminalQuota(max) => return over_quota("terminals", *max, refusal),
         Refusal::StoredQuota(max) => return over_quota("stored_bytes", *max, refusal),

@@ -16,6 +16,7 @@ use crate::{
     audit::Act,
     credential::SigningKey,
     link::{AppReceipts, ExchangeStep, Inbound, Origin, Receipt, Subscription, Unacknowledged, WillFate},
+    login::LoginChange,
     receipts::ReceiptCursor,
     settings::{ClusterSettings, SettingsChange},
 };
@@ -357,6 +358,8 @@ pub enum CommandBody {
     },
     /// Changes what is kept about API tokens and signing keys.
     Access(AccessChange),
+    /// Changes how terminals log in.
+    Login(LoginChange),
 }
 
 impl CommandBody {
@@ -429,6 +432,7 @@ impl CommandBody {
             | Self::AbortRebalance
             | Self::Rebalanced { .. }
             | Self::Access(_)
+            | Self::Login(_)
             | Self::SetTime { .. }
             | Self::SetSubscriptionQuota { .. }
             | Self::AcceptPushNow(_)

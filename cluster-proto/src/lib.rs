@@ -12,6 +12,7 @@
 //! - [`trace`]: where in a trace something happens.
 //! - [`credential`]: the claims inside terminal and API tokens.
 //! - [`access`]: what is kept about tokens and keys.
+//! - [`login`]: how terminals log in with what they have, and the rules that hold for them.
 //! - [`audit`]: who changed what.
 //! - [`link`]: the conversation between a push edge and the leader.
 //! - [`command`]: what may enter the log, with the [`settings`] of the cluster and the places in streams of [`receipts`].
@@ -40,6 +41,7 @@ pub mod level;
 pub mod limits;
 pub mod link;
 mod listener;
+pub mod login;
 pub mod message;
 pub mod raft_rpc;
 pub mod receipts;

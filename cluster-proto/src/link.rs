@@ -38,6 +38,7 @@ use crate::{
     access::Revocation,
     credential::PublicKey,
     drain::{Intake, SendAway},
+    login::{LoginAnswer, LoginAsk, Logins},
     trace::TraceContext,
 };
 
@@ -269,6 +270,11 @@ pub enum LeaderControl {
     /// All API tokens that are void, replacing what the edge had; on a new link before [`Self::Keys`], and only if there
     /// are any. From [`Level::SETTINGS`] on.
     RevokedTokens(Vec<Revocation>),
+    /// How terminals log in, and all apps; on a new link before [`Self::Keys`], unless none of it was ever set, and after
+    /// every change. From [`Level::SETTINGS`] on.
+    Logins(Box<Logins>, Vec<(AppId, String)>),
+    /// [`crate::login::LoginCounts::voided`]; told as [`Self::Logins`] is.
+    UsersVoided(u64),
 }
 
 /// Counters of an edge since it started, or of all linked edges together; what `$SYS` shows.
@@ -408,6 +414,8 @@ pub enum SessionRequestBody {
     },
     /// Ask for the retained messages a new subscription gets.
     Retained(RetainedAsk),
+    /// Ask what a login depends on. Only of a leader that has told [`LeaderControl::Logins`].
+    Login(Box<LoginAsk>),
 }
 
 /// How far the pushes of a terminal are queued: urgent ones overtake ordinary ones, so each priority has its own last.
@@ -584,6 +592,8 @@ pub enum SessionReplyBody {
     },
     /// No answer yet: further subscriptions of the [`Self::Bound`] that follows at once. From [`Level::SETTINGS`] on.
     Subscriptions(Vec<Subscription>),
+    /// Answers [`SessionRequestBody::Login`].
+    Login(Box<LoginAnswer>),
 }
 
 /// A binding.

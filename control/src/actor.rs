@@ -375,6 +375,7 @@ impl Actor {
             }
             // Edges learn new apps with their next Welcome; credentials carry the app's number.
             Effect::AppsChanged => Event::AppsChanged,
+            Effect::LoginsChanged => Event::LoginsChanged,
             Effect::AgreementChanged => Event::AgreementChanged,
             Effect::Deleted { app, terminals, .. } => Event::Deleted(app, terminals),
         };
@@ -473,6 +474,10 @@ fn size(body: &CommandBody) -> usize {
         CommandBody::RecordReceipts { items, steps } => {
             let sets: usize = items.iter().map(|item| item.terminals.serialized_size()).sum();
             sets + steps.len() * 32
+        }
+        CommandBody::RegisterTerminals { terminals, .. } => {
+            let tags = terminals.iter().flat_map(|terminal| terminal.tags.iter().flatten());
+            1_024 + tags.map(|(key, value)| 4 + key.len() + value.len()).sum::<usize>()
         }
         CommandBody::RecordSeen { terminals, .. } => terminals.serialized_size(),
         CommandBody::CancelPush { in_flight, .. } => 256 + in_flight.serialized_size(),

@@ -126,6 +126,7 @@ fn live(n: u32) -> Session<Outgoing> {
         no,
         credential_issued_at: 0,
         signed_by: None,
+        login: None,
         expires_at_ms: None,
         permissions: Permissions::everything(),
     };

@@ -42,7 +42,7 @@ impl Authenticator {
     pub(crate) fn authenticate(
         &mut self,
         shared: &EdgeShared,
-        credentials: Credentials,
+        credentials: &Credentials,
         certified: Option<&Shown>,
         now_ms: EdgeMs,
         wall_s: u64,
@@ -53,6 +53,8 @@ impl Authenticator {
                 self.unless_void(by_certificate(shown, credentials.user_name.as_deref())?)
             }
             None if shared.anonymous => anonymous(shared, credentials),
+            // No leader has been heard yet, which may tell of a step that lets it in.
+            None if shared.keyring.is_empty() => Err(AuthRefusal::Unavailable),
             None => Err(AuthRefusal::BadCredential),
         }
     }
@@ -89,6 +91,15 @@ impl Authenticator {
             return Err(AuthRefusal::NotAuthorized);
         }
         self.unless_void(grant_of(claims, key, now_ms, wall_s)?)
+    }
+
+    /// Whether what was granted a while ago holds.
+    pub(crate) fn still(&self, shared: &EdgeShared, grant: Grant) -> Result<Grant, AuthRefusal> {
+        match grant.signed_by {
+            Some(key) if !shared.keyring.marks().contains(&key) => Err(AuthRefusal::NotAuthorized),
+            _ if grant.credential_issued_at == 0 => Ok(grant),
+            _ => self.unless_void(grant),
+        }
     }
 
     fn unless_void(&self, grant: Grant) -> Result<Grant, AuthRefusal> {
@@ -140,6 +151,7 @@ fn grant_of(
         credential_issued_at: claims.iat,
         signed_by: Some(key),
         expires_at_ms: Some(now_ms.saturating_add(remaining_ms)),
+        login: None,
     })
 }
 
@@ -160,17 +172,18 @@ fn by_certificate(shown: &Shown, user_name: Option<&str>) -> Result<Grant, AuthR
         signed_by: None,
         expires_at_ms: None,
         permissions,
+        login: None,
     })
 }
 
-fn anonymous(shared: &EdgeShared, credentials: Credentials) -> Result<Grant, AuthRefusal> {
+fn anonymous(shared: &EdgeShared, credentials: &Credentials) -> Result<Grant, AuthRefusal> {
     let app = match credentials.user_name.as_deref() {
         None | Some("" | "default") => AppId::DEFAULT,
         Some(name) => shared.app(name).ok_or(AuthRefusal::NotAuthorized)?,
     };
-    let terminal = credentials.client_id.unwrap_or(credentials.assigned_id);
-    let sys = || Permissions::new(&terminal, None, Some(&["#".to_owned(), "$SYS/#".to_owned()]));
-    let permissions = if shared.limits.anonymous_sys { sys() } else { Permissions::everything() };
+    let terminal = credentials.client_id.as_ref().unwrap_or(&credentials.assigned_id).clone();
+    let permissions =
+        if shared.limits.anonymous_sys { Permissions::reading_sys() } else { Permissions::everything() };
     Ok(Grant {
         app,
         terminal,
@@ -179,6 +192,7 @@ fn anonymous(shared: &EdgeShared, credentials: Credentials) -> Result<Grant, Aut
         signed_by: None,
         expires_at_ms: None,
         permissions,
+        login: None,
     })
 }
 
@@ -238,7 +252,7 @@ mod tests {
         ) -> Result<Grant, AuthRefusal> {
             self.authenticator.authenticate(
                 &self.shared,
-                credentials(user, password),
+                &credentials(user, password),
                 None,
                 EdgeMs(50),
                 wall_s,
@@ -307,9 +321,10 @@ mod tests {
     {
         let mut fixture = fixture(false);
         let mut ask = |name: &str, user, password| {
-            let shown = Shown { common_name: Some(name.into()), from_s: 1_000, until_s: 2_000 };
+            let shown =
+                Shown { common_name: Some(name.into()), from_s: 1_000, until_s: 2_000, marks: [].into() };
             let credentials = credentials(user, password);
-            fixture.authenticator.authenticate(&fixture.shared, credentials, Some(&shown), EdgeMs(50), 1_500)
+            fixture.authenticator.authenticate(&fixture.shared, &credentials, Some(&shown), EdgeMs(50), 1_500)
         };
         let grant = ask("tv-9", None, None).expect("granted");
         assert_eq!((grant.app, grant.terminal.as_str(), grant.no), (AppId::DEFAULT, "tv-9", None));

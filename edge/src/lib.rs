@@ -11,7 +11,7 @@
 //! - [`codec`]: MQTT bytes ⇄ packets.
 //! - `messages`: what hub and shards tell each other; `shared`: the few words both look at.
 //! - `peers`: where else terminals may go.
-//! - `auth`: who a terminal is.
+//! - `auth`: who a terminal is, by a credential of the cluster; `logins`: by anything else.
 //! - `metrics`: every metric of an edge; `notices`: what is said when a limit is enforced.
 //! - `timing`: how long pushes take until they are written.
 //!
@@ -24,6 +24,7 @@ mod gate;
 mod hub;
 mod interest;
 mod listener;
+mod logins;
 mod messages;
 mod metrics;
 mod notices;
@@ -184,6 +185,7 @@ pub async fn start(
     let shared = Arc::new(shared);
     let (inboxes, receivers): (Vec<_>, Vec<_>) = (0..shards).map(|_| mpsc::channel(INBOX_MAX)).unzip();
     let (hub_inbox, from_shards) = mpsc::channel(HUB_INBOX_MAX);
+    let questions = logins::Desk::open(&shared.logins, inboxes.clone(), options.limits.bind_timeout)?;
     let mut threads = Vec::new();
     for ((index, listeners), inbox) in (0u16..).zip(by_shard).zip(receivers) {
         threads.push(shard::spawn(ShardParts {
@@ -210,6 +212,7 @@ pub async fn start(
         control_seeds: options.control_seeds,
         inboxes,
         from_shards,
+        questions,
         orders: orders_rx,
         ready: ready_tx,
         drained: drained_tx,

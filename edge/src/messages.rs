@@ -1,6 +1,9 @@
 //! What the hub and the shards of an edge tell each other.
 
-use std::collections::BTreeMap;
+use std::{
+    collections::{BTreeMap, HashSet},
+    sync::Arc,
+};
 
 use cluster_proto::{
     AppId, EdgeMs, Epoch, Message, Outcome, PushHead, PushId, TerminalId, TerminalNo, TerminalSet, Will,
@@ -11,7 +14,7 @@ use cluster_proto::{
 };
 use fabric_core::mqtt::{Changed, CloseCause, Kept, Queued, RequestNo};
 
-use crate::codec::Outgoing;
+use crate::{codec::Outgoing, logins::Decided};
 
 /// Names a connection for as long as the edge lives: its shard, its place there, and a serial number that is never
 /// given twice. The leader knows it by the number of its Bind ([`BoundPart::bind_no`]).
@@ -56,6 +59,12 @@ pub(crate) enum ToShard {
     Revoked(AppId, Option<TerminalId>, u64),
     /// A key has left the keyring: what it signed is void.
     KeyRetired,
+    /// Of the desk.
+    Decided(Box<Decided>),
+    /// A login step is gone, certificates are revoked, or these apps have other rules.
+    LoginsChanged(Arc<HashSet<AppId>>),
+    /// The users with these serials were changed or removed; `None`: any may have been.
+    UsersVoided(Option<Arc<HashSet<u64>>>),
     /// Tell of all terminals, for Resume; answered with [`ToHub::Report`].
     Report(LinkNo),
     /// The link is live: whoever is catching up pulls.

@@ -15,6 +15,8 @@ pub(crate) const CONNECTS: &str = "carillon_edge_connects_total";
 pub(crate) const TURNED_AWAY: &str = "carillon_edge_turned_away_total";
 /// CONNECTs refused, by `reason`.
 pub(crate) const REFUSED: &str = "carillon_edge_connects_refused_total";
+/// What login steps said, by `step` and `outcome`.
+pub(crate) const LOGINS: &str = "carillon_edge_logins_total";
 /// Connections ended, by `reason`.
 pub(crate) const CLOSED: &str = "carillon_edge_closed_total";
 /// PUBLISH packets written to terminals, by `qos`.
@@ -56,6 +58,7 @@ pub(crate) fn describe() {
     describe_counter!(CONNECTS, "CONNECTs accepted");
     describe_counter!(TURNED_AWAY, "connections closed before CONNECT, by listener and reason");
     describe_counter!(REFUSED, "CONNECTs refused, by reason");
+    describe_counter!(LOGINS, "what login steps said, by step and outcome");
     describe_counter!(CLOSED, "MQTT connections ended, by reason");
     describe_counter!(DELIVERIES, "PUBLISH packets written to terminals, by QoS");
     describe_counter!(PUBLISHES, "PUBLISH packets received from terminals, by QoS");

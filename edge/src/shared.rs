@@ -15,7 +15,7 @@ use cluster_proto::{
 use fabric_core::mqtt::SessionConfig;
 use net::{taps::Taps, tokens::Keyring};
 
-use crate::{Limits, gate::Gate, interest::Interest, listener::Kind, peers::Peers};
+use crate::{Limits, gate::Gate, interest::Interest, listener::Kind, logins::Logins, peers::Peers};
 
 #[derive(Debug)]
 pub(crate) struct EdgeShared {
@@ -26,6 +26,7 @@ pub(crate) struct EdgeShared {
     pub(crate) limits: Limits,
     pub(crate) gate: Arc<Gate>,
     pub(crate) taps: Taps,
+    pub(crate) logins: Arc<Logins>,
     lease_until_ms: AtomicU64,
     forward_transient: AtomicBool,
     draining: AtomicBool,
@@ -106,6 +107,7 @@ impl EdgeShared {
             gate: Gate::new(limits.gate),
             limits,
             taps: Taps::default(),
+            logins: Arc::default(),
             lease_until_ms: AtomicU64::new(0),
             forward_transient: AtomicBool::new(false),
             draining: AtomicBool::new(false),

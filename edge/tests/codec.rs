@@ -618,6 +618,7 @@ fn answer(
                         no: None,
                         credential_issued_at: 0,
                         signed_by: None,
+                        login: None,
                         expires_at_ms: None,
                         permissions,
                     };

@@ -97,6 +97,7 @@ fn opening(n: u16) -> Opening {
         no,
         credential_issued_at: 0,
         signed_by: None,
+        login: None,
         expires_at_ms: None,
         permissions: Permissions::everything(),
     };

@@ -5,6 +5,7 @@
 //! - [`pem`]: certificates and keys from files, or why not.
 //! - [`quic`]: one [`Endpoint`] per node, server and client at once.
 //! - [`tls`]: TLS over TCP towards clients, read again while the node runs.
+//! - [`https`]: the client with which a node calls others.
 //! - `link_tls`: the same for what nodes show each other.
 //! - [`frames`]: typed frames on streams, batched.
 //! - [`link`]: the streams between an edge and the leader; [`level`] and [`version`]: what nodes tell of themselves.
@@ -19,6 +20,7 @@ pub mod certs;
 mod crypto;
 mod error;
 pub mod frames;
+pub mod https;
 pub mod identity;
 pub mod level;
 pub mod link;

@@ -101,7 +101,7 @@ impl fmt::Debug for Pair {
 }
 
 /// With every block at the begin of a line: libraries pass over the others in silence.
-pub(crate) fn text(path: &Path) -> Result<String, CertsError> {
+pub fn text(path: &Path) -> Result<String, CertsError> {
     let bytes = fs::read(path).map_err(|source| CertsError::File { path: path.to_owned(), source })?;
     let text = match carillon_text::decode(&bytes, LEN_MAX) {
         Ok(text) => text,

@@ -21,6 +21,7 @@ use rustls::{
     },
     sign::CertifiedKey,
 };
+use sha2::{Digest as _, Sha256};
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
 pub use crate::validity::Validity;
@@ -265,6 +266,8 @@ pub struct Shown {
     /// Unix seconds.
     pub from_s: u64,
     pub until_s: u64,
+    /// What revocation lists know it by, and the authorities that were shown with it.
+    pub marks: Box<[u64]>,
 }
 
 impl Shown {
@@ -274,8 +277,23 @@ impl Shown {
         let validity = certificate.validity();
         let [from_s, until_s] = [validity.not_before, validity.not_after]
             .map(|time| u64::try_from(time.timestamp()).unwrap_or(0));
-        Some(Self { common_name: name.and_then(|name| name.as_str().ok()).map(Into::into), from_s, until_s })
+        let common_name = name.and_then(|name| name.as_str().ok()).map(Into::into);
+        let mark = revocation_mark(&certificate.issuer().to_string(), certificate.raw_serial());
+        Some(Self { common_name, from_s, until_s, marks: [mark].into() })
     }
+
+    /// Of the first.
+    pub fn of_chain(chain: &[CertificateDer<'_>]) -> Option<Self> {
+        let own = Self::of(chain.first()?)?;
+        let above = chain[1..].iter().filter_map(Self::of).flat_map(|shown| shown.marks);
+        Some(Self { marks: own.marks.iter().copied().chain(above).collect(), ..own })
+    }
+}
+
+/// As in [`cluster_proto::login::RevocationList::marks`], which are stored.
+pub fn revocation_mark(issuer: &str, serial: &[u8]) -> u64 {
+    let digest = Sha256::new().chain_update(issuer).chain_update([0]).chain_update(serial).finalize();
+    digest.first_chunk().copied().map_or(0, u64::from_be_bytes)
 }
 
 /// A TLS error as one of I/O.

@@ -3,6 +3,7 @@
 use cluster_proto::{
     AppId, NodeId, PushId, SessionId, TerminalId, TerminalNo,
     link::{Outbound, Subscription},
+    login::{LOGINS_LEN_MAX, STEPS_MAX},
 };
 
 /// The result of one applied command.
@@ -58,7 +59,7 @@ pub enum Applied {
     },
     /// Refused; nothing changed.
     Refused(Refusal),
-    /// Terminals were changed or deleted.
+    /// Terminals or users were changed or deleted.
     Changed {
         /// How many are different now, or gone.
         changed: u64,
@@ -128,4 +129,13 @@ pub enum Refusal {
     /// No other node would do its work.
     #[error("no other node would do the work of node {0}")]
     LastNode(NodeId),
+    /// No login step of this name.
+    #[error("there is no login step {0:?}: `carillon login list` names those there are")]
+    UnknownLogin(String),
+    /// Edges would be sent too much.
+    #[error(
+        "a cluster has at most {STEPS_MAX} login steps, and {LOGINS_LEN_MAX} bytes of steps, rules and revocation lists: \
+         remove some"
+    )]
+    LoginsFull,
 }

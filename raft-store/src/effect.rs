@@ -25,6 +25,8 @@ pub enum Effect {
     KeysChanged,
     /// Apps changed.
     AppsChanged,
+    /// Logins changed, or users that may be connected.
+    LoginsChanged,
     /// The level or the settings of the cluster changed.
     AgreementChanged,
     /// Terminals were deleted: their connections end.

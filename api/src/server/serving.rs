@@ -4,7 +4,7 @@ use std::{future::Future, sync::Arc, time::Duration};
 
 use cluster_proto::admin::{
     DESCRIPTORS, access_server::AccessServer, apps_server::AppsServer, cluster_server::ClusterServer,
-    pushes_server::PushesServer, terminals_server::TerminalsServer,
+    logins_server::LoginsServer, pushes_server::PushesServer, terminals_server::TerminalsServer,
 };
 use net::tls::TlsSlot;
 use tonic::{service::Routes, transport};
@@ -71,6 +71,7 @@ impl Bound {
                     TerminalsServer::new(services.clone()).max_decoding_message_size(REQUEST_LEN_MAX),
                 )
                 .add_service(AccessServer::new(services.clone()))
+                .add_service(LoginsServer::new(services.clone()).max_decoding_message_size(REQUEST_LEN_MAX))
                 .add_service(AppsServer::new(services.clone()))
                 .add_service(ClusterServer::new(services));
         }

@@ -10,6 +10,7 @@ mod audience;
 mod audit;
 pub(crate) mod cluster;
 pub mod diagnosis;
+mod logins;
 pub(crate) mod pushes;
 mod terminals;
 pub(crate) mod validate;

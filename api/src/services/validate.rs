@@ -123,18 +123,22 @@ fn check_tags(field: impl Display, tags: &[(String, String)]) -> Result<(), Stat
 }
 
 /// The name of a new app: part of MQTT user names, logs and metrics.
-pub(crate) fn new_app(name: &str) -> Result<(), Status> {
+pub(crate) fn new_app(asked: &str) -> Result<(), Status> {
+    name("name", "an app name", asked)
+}
+
+/// A name that may stand in paths, logs and metrics.
+pub(crate) fn name(field: &str, what: &str, name: &str) -> Result<(), Status> {
     let allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || matches!(c, '-' | '_' | '.');
     if name.is_empty() || name.len() > APP_NAME_LEN_MAX || !name.chars().all(allowed) {
-        let why =
-            format!("an app name has 1 to {APP_NAME_LEN_MAX} of the characters a-z 0-9 - _ ., not {name:?}");
-        return Err(invalid(Reason::FieldInvalid, "name", why));
+        let why = format!("{what} has 1 to {APP_NAME_LEN_MAX} of the characters a-z 0-9 - _ ., not {name:?}");
+        return Err(invalid(Reason::FieldInvalid, field, why));
     }
     if name.chars().all(|c| c == '.') {
         return Err(wrong(
             Reason::FieldInvalid,
-            "name",
-            "no path of a URL can name an app of dots alone; add a letter",
+            field,
+            "no path of a URL can hold a name of dots alone; add a letter",
         ));
     }
     Ok(())
@@ -184,7 +188,8 @@ pub(crate) fn some(what: &str, len: usize) -> Result<(), Status> {
 
 pub(crate) fn too_much(field: &str, len: usize, max: usize, unit: &str) -> Status {
     let facts = [("field", field.to_owned()), ("max", max.to_string())];
-    Reason::FieldTooLarge.status_with(facts, format!("{field} has {len}, the most is {max} {unit}"))
+    Reason::FieldTooLarge
+        .status_with(facts, format!("{field} has {len}, the most is {max} {unit}").trim_end())
 }
 
 #[cfg(test)]

@@ -10,13 +10,14 @@ use anyhow::Context as _;
 use http::{HeaderValue, Method, Request, StatusCode, Uri, header};
 use http_body_util::{BodyExt as _, Full, Limited};
 use jiff::{Timestamp, fmt::rfc2822};
+use net::https;
 use raft_store::{MachineClock as _, SystemClock};
 
 use super::{
     batch::{Post, timestamp},
     sign::Signer,
 };
-use crate::{https, status::chain};
+use crate::status::chain;
 
 const URL_LEN_MAX: usize = 2_048;
 /// Of an answer, so that its connection can be used again; one with more is closed.
@@ -25,14 +26,14 @@ const ANSWER_LEN_MAX: usize = 64 * 1024;
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(3_600);
 
 /// What may be set: `https`, or `http` to this machine, or to any where the config allows it.
-pub(super) fn check_url(text: &str, allow_http: bool) -> Result<Uri, String> {
+pub(crate) fn check_url(text: &str, allow_http: bool) -> Result<Uri, String> {
     if text.is_empty() || text.len() > URL_LEN_MAX {
         return Err(format!("it must have 1 to {URL_LEN_MAX} bytes"));
     }
     let uri: Uri = text.parse().map_err(|error| format!("it is no URL: {error}"))?;
     let host = uri.host().filter(|host| !host.is_empty()).ok_or("it names no host: https://HOST/PATH")?;
     if uri.authority().is_some_and(|authority| authority.as_str().contains('@')) {
-        return Err("it has a user name or password: who may post is told by the signature".to_owned());
+        return Err("it has a user name or password: give it without them".to_owned());
     }
     match uri.scheme_str() {
         Some("https") => Ok(uri),
@@ -108,7 +109,7 @@ impl std::fmt::Debug for Client {
 impl Client {
     /// Trusts the authorities of the system, and those of `ca`.
     pub(super) fn new(ca: Option<&Path>, timeout: Duration) -> anyhow::Result<Self> {
-        let inner = https::client(ca, timeout).context("`webhook.ca`")?;
+        let inner = https::trusting(ca, timeout).context("`webhook.ca`")?;
         Ok(Self { inner, timeout })
     }
 

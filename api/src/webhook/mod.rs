@@ -29,8 +29,8 @@ use http::Uri;
 use raft_store::receipts::{PageLimits, ReceiptCursor};
 use tokio::{task::JoinHandle, time::MissedTickBehavior};
 
-pub(crate) use self::sign::Secret;
 use self::{client::Client, delivery::Delivery};
+pub(crate) use self::{client::check_url, sign::Secret};
 
 /// The tables are looked at this often for webhooks that were set or removed.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
@@ -101,7 +101,7 @@ impl Webhooks {
 
     /// Whether this may be posted to.
     pub(crate) fn check_url(&self, text: &str) -> Result<Uri, String> {
-        client::check_url(text, self.options.allow_http)
+        check_url(text, self.options.allow_http)
     }
 
     pub(crate) fn state_of(&self, app: AppId) -> Option<WebhookState> {

@@ -21,6 +21,7 @@ use raft_store::{Applied, Command, CommandBody};
 use super::{
     context::Context,
     event::{Answer, Caller, LinkId, Now},
+    logins,
     output::{Output, Waiting},
     rival::{Process, Rival},
 };
@@ -198,6 +199,12 @@ impl Edges {
         self.edges.values().all(|edge| edge.told)
     }
 
+    /// The links of the edges that are welcome, and what each speaks.
+    pub(super) fn welcome_links(&self) -> impl Iterator<Item = (LinkId, Level)> {
+        let welcome = self.edges.values().filter(|edge| !edge.is_starting());
+        welcome.filter_map(|edge| Some((edge.link?, edge.caller.level)))
+    }
+
     pub(super) fn tell_all(&self, out: &mut Output, frame: &LeaderControl) {
         self.edges.values().filter_map(|edge| edge.link).for_each(|link| out.control(link, frame.clone()));
     }
@@ -285,6 +292,7 @@ impl Edges {
             now_ms: LeaderMs(cx.now.wall_ms),
         };
         cx.out.control(link, LeaderControl::Welcome(welcome));
+        logins::welcome(cx, link, edge.caller.level);
         tell_keys(cx, edge, link);
         Some(receipts)
     }

@@ -80,6 +80,8 @@ pub(crate) enum Event {
     KeysChanged,
     /// Apps or their quotas changed.
     AppsChanged,
+    /// Logins or users changed.
+    LoginsChanged,
     /// The level or the settings of the cluster changed.
     AgreementChanged,
     /// Terminals of an app were deleted.

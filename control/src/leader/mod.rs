@@ -30,6 +30,7 @@ mod edges;
 mod event;
 mod flight;
 mod lanes;
+mod logins;
 mod output;
 mod pull;
 mod quotas;
@@ -89,6 +90,7 @@ pub(crate) struct Leader {
     // Edges and their terminals.
     roster: Roster,
     cluster: Cluster,
+    logins: logins::Told,
     drains: Drains,
     restoring: Option<Restoring>,
     binds: BindQueue,
@@ -114,6 +116,7 @@ impl Leader {
         Self {
             roster: Roster::new(&cx),
             cluster: Cluster::new(&cx.tables),
+            logins: logins::Told::new(&cx.tables),
             drains: Drains::default(),
             restoring: None,
             binds: BindQueue::default(),
@@ -154,7 +157,11 @@ impl Leader {
                 edges.tell_all(&mut cx.out, &LeaderControl::Revoke { app, terminal, issued_until });
             }
             Event::KeysChanged => edges.tell_keys(cx),
-            Event::AppsChanged => self.quotas.follow(cx, edges),
+            Event::AppsChanged => {
+                self.quotas.follow(cx, edges);
+                self.logins.follow(cx, edges.welcome_links());
+            }
+            Event::LoginsChanged => self.logins.follow(cx, edges.welcome_links()),
             Event::AgreementChanged => self.cluster.follow_agreement(cx, edges, &mut self.quotas),
             Event::Deleted(app, terminals) => self.unbinder().terminals_deleted(app, terminals),
             Event::CredentialsUnknown => edges.close_all(&mut cx.out),
@@ -260,6 +267,7 @@ impl Leader {
                 self.pull(Pull::new(link, no, epoch, after, max));
             }
             SessionRequestBody::Retained(ask) => pull::retained(cx, link, request, &ask),
+            SessionRequestBody::Login(ask) => logins::ask(cx, link, request, *ask),
         }
     }
 
@@ -274,6 +282,7 @@ impl Leader {
             }
             Waiting::EdgeEnded(node, life) if result.is_ok() => self.edge_ended(node, life),
             Waiting::Bind(app, terminal) => self.binder().committed(&(app, terminal), result),
+            Waiting::Registered(admission) => logins::registered(cx, admission, &result),
             Waiting::Detached(link, request) => self.unbinder().detached(link, request, &result),
             Waiting::Changed(change) => self.subscriptions_changed(&change, result),
             Waiting::Published(publishing) => {
@@ -371,6 +380,7 @@ impl Leader {
         self.shares.tick(cx, roster);
         // A hint may have been lost, and a snapshot brings none.
         self.cluster.follow_agreement(cx, &roster.edges, &mut self.quotas);
+        self.logins.follow(cx, roster.edges.welcome_links());
         self.relay.tell_who_forwards(cx, &roster.edges);
         roster.follow_day(cx);
         cx.timings.tick(now.wall_ms);

@@ -20,6 +20,7 @@ pub(super) enum Waiting {
     EdgeStarted(LinkId),
     EdgeEnded(NodeId, Incarnation),
     Bind(AppId, TerminalId),
+    Registered(Admission),
     Detached(LinkId, u64),
     Changed(Change),
     Published(Publishing),
@@ -37,6 +38,16 @@ pub(super) enum Waiting {
     /// Housekeeping of one kind: no second while one is under way.
     Chore(Chore),
     Nothing,
+}
+
+/// A first login that registers its terminal.
+#[derive(Debug)]
+pub(super) struct Admission {
+    pub(super) link: LinkId,
+    pub(super) request: u64,
+    pub(super) app: AppId,
+    pub(super) terminal: TerminalId,
+    pub(super) issued_at: u64,
 }
 
 /// A change of subscriptions under way.

@@ -48,7 +48,10 @@ impl Hub {
 
     pub(super) fn handle_leader_control(&mut self, frame: LeaderControl) {
         match frame {
+            LeaderControl::Logins(logins, apps) => self.logins_told(*logins, apps),
+            LeaderControl::UsersVoided(count) => self.shared.logins.follow_voided(count),
             LeaderControl::Keys(keys) => {
+                self.keys_told();
                 if self.shared.keyring.replace(keys) {
                     self.ports.push_all(|| ToShard::KeyRetired);
                 }

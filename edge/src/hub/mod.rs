@@ -8,6 +8,7 @@
 //! - [`filters`]: which filters have subscribers here.
 //! - [`leader`]: what comes from the leader.
 //! - [`leaving`]: terminals leave at a pace.
+//! - [`logins`]: what they are told and ask.
 //! - [`terminals`]: what comes from the shards.
 //! - [`publishes`]: what terminals publish.
 //! - [`retained`]: retained messages for new subscriptions.
@@ -18,6 +19,7 @@ pub(super) mod cache;
 pub(super) mod filters;
 mod leader;
 mod leaving;
+mod logins;
 pub(super) mod ports;
 mod publishes;
 mod retained;
@@ -55,6 +57,7 @@ use self::{
     bindings::{Binding, Bindings},
     cache::MessageCache,
     filters::FilterCounts,
+    logins::LoginAsks,
     ports::Ports,
     publishes::{PendingPublish, Retains},
     retained::RetainedAsks,
@@ -64,6 +67,7 @@ use self::{
 use super::{
     Readiness, clock,
     listener::Kind,
+    logins::Question,
     messages::{ConnId, FeedReport, LinkNo, ShardReport, ToHub, ToShard},
     metrics as names,
     notices::Notices,
@@ -103,6 +107,7 @@ pub(crate) struct HubParts {
     pub(crate) control_seeds: Vec<String>,
     pub(crate) inboxes: Vec<mpsc::Sender<Vec<ToShard>>>,
     pub(crate) from_shards: mpsc::Receiver<Vec<ToHub>>,
+    pub(crate) questions: mpsc::Receiver<Question>,
     pub(crate) orders: mpsc::Receiver<Order>,
     pub(crate) ready: watch::Sender<Readiness>,
     pub(crate) drained: watch::Sender<bool>,
@@ -142,6 +147,7 @@ pub(crate) struct Hub {
     publishes_dropped: u64,
     retains: Retains,
     retained: RetainedAsks,
+    logins: LoginAsks,
     /// Steps that sessions wait for, by the sequence that covers them. Bounded by their windows.
     recording: VecDeque<(u64, ConnId, RequestNo)>,
     sys: Option<Sys>,
@@ -195,6 +201,7 @@ enum Event {
     Leader(FromLeader),
     Deliver(Deliver),
     Dialled(anyhow::Result<LinkStreams>),
+    Login(Question),
     Order(Order),
     Timeout,
     Room,
@@ -248,6 +255,7 @@ impl Hub {
             publishes_dropped: 0,
             retains: Retains::default(),
             retained: RetainedAsks::default(),
+            logins: LoginAsks::new(parts.questions),
             recording: VecDeque::new(),
             sys,
             notices: Notices::default(),
@@ -318,6 +326,7 @@ impl Hub {
         let others = async {
             tokio::select! {
                 Some(batch) = self.from_shards.recv() => Event::Shards(batch),
+                Some(question) = self.logins.questions.recv() => Event::Login(question),
                 frame = recv(frames) => Event::Leader(frame),
                 frame = recv(delivers), if may_deliver => Event::Deliver(frame),
                 streams = dialled(&mut self.dialling) => Event::Dialled(streams),
@@ -354,6 +363,7 @@ impl Hub {
             Event::Shards(batch) => batch.into_iter().for_each(|message| self.handle_shard(message)),
             Event::Heard(frame) | Event::Leader(frame) => self.handle_leader(frame),
             Event::Deliver(frame) => self.handle_deliver(frame),
+            Event::Login(question) => self.ask_login(question),
             Event::Dialled(result) => self.handle_dialled(result),
             Event::Order(Order::Leave(within_ms, done)) => self.leave(within_ms, done),
             Event::Order(Order::Drain(done)) => self.drain(done),
@@ -568,6 +578,7 @@ impl Hub {
         self.streams = None;
         self.gathering = None;
         self.retained.clear();
+        self.logins.link_lost();
         self.shared.set_lease(EdgeMs::PAST);
         self.shared.set_forward_transient(false);
         self.ports.push_all(|| ToShard::LinkLost);

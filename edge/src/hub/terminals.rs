@@ -363,6 +363,7 @@ impl Hub {
             self.link.unbound(epoch, None);
         }
         let Some(answer) = self.answer_retained(request, answer) else { return };
+        let Some(answer) = self.answer_login(request, answer) else { return };
         // Otherwise an Unbind.
         let Some(change) = self.changes.remove(&request) else { return };
         match answer {

@@ -7,13 +7,12 @@ use cluster_proto::{
     link::{After, AppReceipts, ExchangeStep, Inbound, RetainedAsk, Step},
 };
 use fabric_core::mqtt::{
-    Action, Close, CloseCause, Credentials, Delivery, Grant, Incoming, MessageHandle as _, Moment, Packet,
-    RequestNo, Session,
+    Action, Close, CloseCause, Delivery, Grant, Incoming, MessageHandle as _, Moment, Packet, RequestNo,
+    Session,
 };
 
 use super::{Actions, CLOSING_MS, GATHERED_TRANSIENT_MAX, OUT_LEN_MAX, Shard, fanout::Transient};
 use crate::{
-    clock,
     codec::{self, Outgoing},
     interest::Places,
     messages::{BindAsk, ClosedPart, ConnId, ToHub, ToShard},
@@ -105,7 +104,7 @@ impl Shard {
                     ToHub::Retained { conn, request, terminal, ask }
                 });
             }
-            Action::Reauthenticate(token) => self.reauthenticate(slot, &token),
+            Action::Reauthenticate(token) => self.reauthenticate(slot, token),
             Action::Close(close) => self.close(slot, close),
         }
     }
@@ -129,23 +128,6 @@ impl Shard {
 
     // ------------------------------------------------------------ CONNECT
 
-    fn authenticate(&mut self, slot: u32, credentials: Credentials) {
-        if self.shared.is_draining() {
-            return self.send_away(slot);
-        }
-        let shown =
-            self.connections.get(slot as usize).and_then(|connection| connection.socket.certificate());
-        let certified = shown.filter(|_| self.shared.limits.certificates_let_in);
-        let (now_ms, wall_s) = (self.now_ms, clock::wall_s());
-        let result = self.authenticator.authenticate(&self.shared, credentials, certified, now_ms, wall_s);
-        // Where the other edges are is told only to those who may use them.
-        if result.is_ok() && self.shared.is_refusing() {
-            return self.send_away(slot);
-        }
-        let result = result.map(|grant| self.within_certificate(slot, grant));
-        self.with_session(slot, |session, at, out| session.handle_authenticated(at, result, out));
-    }
-
     fn bind(&mut self, slot: u32, clean_start: bool, session_expiry_s: u32, will: Option<Box<Will>>) {
         let Some(conn) = self.conn_id(slot) else { return };
         let Some(grant) = self.grant_of(slot) else { return };
@@ -162,35 +144,13 @@ impl Shard {
         self.tell_hub(ToHub::Bind(Box::new(ask)));
     }
 
-    fn reauthenticate(&mut self, slot: u32, token: &[u8]) {
-        let result = self.authenticator.reauthenticate(&self.shared, token, self.now_ms, clock::wall_s());
-        let result = result.map(|grant| self.within_certificate(slot, grant));
-        self.with_session(slot, |session, at, out| session.handle_reauthenticated(at, result, out));
-        // The session refuses a credential of another terminal, and is closed then.
-        let live = self.connections.get(slot as usize).filter(|connection| connection.session.is_live());
-        let Some(issued_at) = live.and_then(|c| c.session.grant()).map(|grant| grant.credential_issued_at)
-        else {
-            return;
-        };
-        self.ask(slot, |conn, app, terminal| ToHub::Reauthenticated { conn, app, terminal, issued_at });
-    }
-
-    /// No connection outlives the certificate it has shown.
-    fn within_certificate(&self, slot: u32, grant: Grant) -> Grant {
-        let shown =
-            self.connections.get(slot as usize).and_then(|connection| connection.socket.certificate());
-        let left_s = shown.map(|shown| (shown.until_s + 1).saturating_sub(clock::wall_s()));
-        let ends_ms = left_s.map(|left_s| self.now_ms.saturating_add(left_s.saturating_mul(1_000)));
-        Grant { expires_at_ms: grant.expires_at_ms.into_iter().chain(ends_ms).min(), ..grant }
-    }
-
-    fn grant_of(&self, slot: u32) -> Option<&Grant> {
+    pub(super) fn grant_of(&self, slot: u32) -> Option<&Grant> {
         self.connections.get(slot as usize)?.session.grant()
     }
 
     // ------------------------------------------------------------ requests
 
-    fn ask(&mut self, slot: u32, build: impl FnOnce(ConnId, AppId, TerminalId) -> ToHub) {
+    pub(super) fn ask(&mut self, slot: u32, build: impl FnOnce(ConnId, AppId, TerminalId) -> ToHub) {
         let Some(conn) = self.conn_id(slot) else { return };
         let Some((app, terminal)) = self.grant_of(slot).map(|grant| (grant.app, grant.terminal.clone()))
         else {

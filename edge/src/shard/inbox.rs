@@ -46,6 +46,9 @@ impl Shard {
                 }
             }
             ToShard::CloseAll(cause) => self.close_all(cause),
+            ToShard::Decided(decided) => self.decided(*decided),
+            ToShard::LoginsChanged(ruled_anew) => self.logins_changed(&ruled_anew),
+            ToShard::UsersVoided(serials) => self.users_voided(serials.as_deref()),
             ToShard::KeyRetired => self.key_retired(),
             ToShard::Revoked(app, terminal, issued_until) => self.revoked(app, terminal, issued_until),
             ToShard::Report(link) => self.report(link),
@@ -194,8 +197,7 @@ impl Shard {
             // Anonymous clients have no credential that could be void.
             let void = grant.credential_issued_at != 0 && grant.credential_issued_at <= issued_until;
             if grant.app == app && named && void {
-                let cause = CloseCause::Unbound(UnbindReason::Revoked);
-                self.with_session(slot, |session, _, out| session.close(cause, out));
+                self.shut_out(slot);
             }
         }
         self.authenticator.revoke(app, terminal, issued_until);
@@ -206,13 +208,12 @@ impl Shard {
         for slot in self.slots() {
             let grant = self.connections[slot as usize].session.grant();
             if grant.and_then(|grant| grant.signed_by).is_some_and(|key| !left.contains(&key)) {
-                let cause = CloseCause::Unbound(UnbindReason::Revoked);
-                self.with_session(slot, |session, _, out| session.close(cause, out));
+                self.shut_out(slot);
             }
         }
     }
 
-    fn slots(&self) -> Vec<u32> {
+    pub(super) fn slots(&self) -> Vec<u32> {
         self.connections.iter().map(|(slot, _)| slot as u32).collect()
     }
 }

@@ -314,6 +314,7 @@ impl Shard {
     /// Looks at the connections whose time may have come.
     pub(super) fn tick(&mut self) {
         self.begin();
+        self.rule_some();
         for slot in self.wheel.advance(self.now_ms) {
             let now_ms = self.now_ms;
             let Some(connection) = self.connections.get_mut(slot as usize) else { continue };

@@ -7,6 +7,7 @@
 //! - [`ready`]: whose socket can be read or written.
 //! - [`io`]: bytes ⇄ packets, reading and writing sockets.
 //! - [`act`]: carrying out what sessions ask.
+//! - [`admit`]: who is let in, and with which permissions.
 //! - [`fanout`]: deliveries and QoS 0 messages.
 //! - [`inbox`]: what the hub and other shards say.
 //! - [`leaving`]: which terminals are sent away.
@@ -17,6 +18,7 @@
 //! - [`socket`]: what MQTT is spoken over.
 
 mod act;
+mod admit;
 mod connection;
 mod fanout;
 mod inbox;
@@ -98,6 +100,7 @@ pub(crate) struct Shard {
     by_no: foldhash::HashMap<TerminalNo, u32>,
     subscriptions: Index,
     authenticator: Authenticator,
+    unruled: admit::Unruled,
     wheel: Wheel<u32>,
     /// Deliveries that wait for a payload.
     waiting: HashMap<PushId, Waiting>,
@@ -169,6 +172,7 @@ impl Shard {
             next_to_leave: 0,
             by_no: HashMap::default(),
             authenticator: Authenticator::new(),
+            unruled: admit::Unruled::default(),
             wheel: Wheel::new(TICK_MS, now_ms),
             waiting: HashMap::new(),
             link: LinkNo::default(),

@@ -12,7 +12,7 @@ use std::{
 
 use bytes::BytesMut;
 use net::tls;
-use rustls::{ServerConfig, ServerConnection};
+use rustls::{ServerConfig, ServerConnection, pki_types::CertificateDer};
 use tokio::{io::AsyncReadExt as _, net::TcpStream, task::coop};
 use tungstenite::protocol::frame::coding::CloseCode;
 
@@ -117,8 +117,11 @@ impl Link {
     }
 
     fn certificate(&self) -> Option<Box<tls::Shown>> {
-        let certificates = self.tls.as_ref()?.peer_certificates()?;
-        tls::Shown::of(certificates.first()?).map(Box::new)
+        tls::Shown::of_chain(self.certificates()).map(Box::new)
+    }
+
+    fn certificates(&self) -> &[CertificateDer<'static>] {
+        self.tls.as_ref().and_then(|tls| tls.peer_certificates()).unwrap_or_default()
     }
 
     /// Appends what can be read at once, up to `len_max` or a little more. `Ok(0)` is the end.
@@ -239,6 +242,11 @@ impl Socket {
             let _ = self.try_flush();
         }
         self.link.close();
+    }
+
+    /// All that the terminal showed, its own first.
+    pub(crate) fn certificates(&self) -> &[CertificateDer<'static>] {
+        self.link.certificates()
     }
 
     /// Whether there is no good-bye to say: neither TLS nor WebSocket.

@@ -496,7 +496,7 @@ impl EdgeLink {
     }
 
     /// Asks about a session; the sequence of Subscribe and Unsubscribe is filled in here. `None`: too much waits, or there
-    /// is no leader and it is nothing that waits for one (Pull, Retained).
+    /// is no leader and it is nothing that waits for one (Pull, Retained, Login).
     pub fn request(&mut self, body: SessionRequestBody) -> Option<u64> {
         if !is_kept(&body) {
             let request = self.is_live().then(|| self.requests.pass(body))?;

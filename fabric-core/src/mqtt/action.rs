@@ -4,9 +4,11 @@ use bytes::Bytes;
 use cluster_proto::{
     AppId, EdgeMs, Message, Outcome, PushHead, PushId, Qos, TerminalId, TerminalNo, Will,
     link::{After, AppReceipts, Step, Subscription, Unacknowledged, WillFate},
+    login::TopicRule,
+    rows::Labels,
 };
 
-use super::{packet::Packet, permissions::Permissions, reason::CloseCause};
+use super::{packet::Packet, permissions::Permissions, reason::CloseCause, rules::Subject};
 
 /// A message on its way out. The session copies handles, never payloads; what the caller keeps behind the handle
 /// (encoded PUBLISH packets) is its own affair.
@@ -177,6 +179,60 @@ pub struct Grant {
     pub expires_at_ms: Option<EdgeMs>,
     /// What it may publish and subscribe to.
     pub permissions: Permissions,
+    /// Set if a login step let it in. Its id need not be the client id then.
+    pub login: Option<Box<LoggedIn>>,
+}
+
+impl Grant {
+    /// Before anything is known of its dates and rules.
+    pub fn of_login(app: AppId, terminal: TerminalId, login: LoggedIn) -> Self {
+        Self {
+            app,
+            terminal,
+            no: None,
+            credential_issued_at: 0,
+            signed_by: None,
+            expires_at_ms: None,
+            permissions: Permissions::everything(),
+            login: Some(Box::new(login)),
+        }
+    }
+
+    /// The rules that hold for it, in their order, in an app with these.
+    pub fn rules<'a>(&'a self, of_app: &'a [TopicRule]) -> [&'a [TopicRule]; 2] {
+        rules(self.login.as_deref(), of_app)
+    }
+
+    /// They hold from now on.
+    pub fn apply_rules(&mut self, of_app: &[TopicRule], labels: &Labels) {
+        let login = self.login.as_deref();
+        let user = login.and_then(|login| login.user.as_deref());
+        let subject = Subject { terminal: self.terminal.as_str(), user, labels };
+        self.permissions.set_rules(rules(login, of_app).into_iter().flatten(), &subject);
+    }
+}
+
+fn rules<'a>(login: Option<&'a LoggedIn>, of_app: &'a [TopicRule]) -> [&'a [TopicRule]; 2] {
+    match login {
+        Some(login) if login.is_superuser => [&[], &[]],
+        Some(login) => [&login.rules, of_app],
+        None => [&[], of_app],
+    }
+}
+
+/// What a login step knew of a terminal.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LoggedIn {
+    /// The id of the step.
+    pub step: u64,
+    /// The user name, if the step has proven it.
+    pub user: Option<Box<str>>,
+    /// [`cluster_proto::login::UserRow::serial`], if it is one of those users.
+    pub serial: Option<u64>,
+    /// No rules hold for it.
+    pub is_superuser: bool,
+    /// Its own, which come before the app's.
+    pub rules: Box<[TopicRule]>,
 }
 
 /// A PUBLISH to the terminal.

@@ -15,12 +15,13 @@ pub mod packet;
 mod permissions;
 pub mod reason;
 mod retained;
+pub mod rules;
 mod session;
 pub mod size;
 
 pub use action::{
-    Action, Alias, Close, Credentials, Delivery, Grant, Incoming, Kept, MessageHandle, Moment, Queued,
-    RequestNo, Shared,
+    Action, Alias, Close, Credentials, Delivery, Grant, Incoming, Kept, LoggedIn, MessageHandle, Moment,
+    Queued, RequestNo, Shared,
 };
 pub use held::Matching;
 pub use packet::{Malformed, Packet, ProtocolVersion};

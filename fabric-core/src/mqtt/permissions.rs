@@ -1,18 +1,26 @@
 //! What a terminal may publish and subscribe to.
 
-use cluster_proto::TerminalId;
+use cluster_proto::{
+    TerminalId,
+    login::{TopicAction, TopicRule},
+};
 
+use super::rules::{self, Subject};
 use crate::subscriptions::filter;
 
-/// What a terminal may publish and subscribe to, from its credential.
+/// What a terminal may publish and subscribe to: what its credential says, and where that says nothing, the rules.
 ///
 /// Filters are expanded once: `{terminal}` stands for the terminal id. An id with a character that has a meaning in
 /// filters would widen them (`+`, `#`) or shift them (`/`): filters that name it are then left out.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Permissions {
-    /// `None`: everything but `$SYS`.
+    /// `None`: as the rules say.
     publish: Option<Box<[Box<str>]>>,
     subscribe: Option<Box<[Box<str>]>>,
+    /// Expanded. `None`: there are none, and everything but `$SYS` is allowed.
+    rules: Option<Box<[TopicRule]>>,
+    /// Whatever the rules say.
+    reads_sys: bool,
 }
 
 const TERMINAL: &str = "{terminal}";
@@ -28,13 +36,47 @@ impl Permissions {
         Self {
             publish: publish.map(|filters| expand(terminal, filters)),
             subscribe: subscribe.map(|filters| expand(terminal, filters)),
+            ..Self::default()
         }
+    }
+
+    /// Everything, and reading `$SYS`.
+    pub fn reading_sys() -> Self {
+        Self { reads_sys: true, ..Self::default() }
+    }
+
+    /// Whether rules make a difference.
+    pub fn follows_rules(&self) -> bool {
+        self.publish.is_none() || self.subscribe.is_none()
+    }
+
+    /// These rules hold in place of those before. The first that matches decides; where none does, it is refused.
+    pub fn set_rules<'a>(&mut self, all: impl IntoIterator<Item = &'a TopicRule>, subject: &Subject<'_>) {
+        let mut all = all.into_iter().peekable();
+        let expand = |rule: &TopicRule| Some(TopicRule { filter: rules::expand(rule, subject)?, ..*rule });
+        self.rules = (all.peek().is_some() && self.follows_rules()).then(|| all.filter_map(expand).collect());
+    }
+
+    /// The rules as they hold for this terminal, if there are any.
+    pub fn rules(&self) -> Option<&[TopicRule]> {
+        self.rules.as_deref()
+    }
+
+    /// A rule that allows has to cover all of a filter; one that denies, any part.
+    fn is_allowed(&self, action: TopicAction, wanted: &str) -> bool {
+        let Some(rules) = &self.rules else { return !filter::is_sys_topic(wanted) };
+        let matches = |rule: &&TopicRule| match rule.allows {
+            true => filter::covers(&rule.filter, wanted),
+            false => filter::overlaps(&rule.filter, wanted),
+        };
+        let mut rules = rules.iter().filter(|rule| rule.action == action || rule.action == TopicAction::All);
+        rules.find(matches).is_some_and(|rule| rule.allows)
     }
 
     /// Whether it may publish to a valid topic.
     pub fn may_publish(&self, topic: &str) -> bool {
         match &self.publish {
-            None => !filter::is_sys_topic(topic),
+            None => !filter::is_sys_topic(topic) && self.is_allowed(TopicAction::Publish, topic),
             Some(filters) => filters.iter().any(|allowed| filter::matches(topic, allowed)),
         }
     }
@@ -42,7 +84,8 @@ impl Permissions {
     /// Whether it may subscribe to a valid, plain filter: all of it must be permitted.
     pub fn may_subscribe(&self, wanted: &str) -> bool {
         match &self.subscribe {
-            None => !filter::is_sys_topic(wanted),
+            None if self.reads_sys && filter::is_sys_topic(wanted) => true,
+            None => self.is_allowed(TopicAction::Subscribe, wanted),
             Some(filters) => filters.iter().any(|allowed| filter::covers(allowed, wanted)),
         }
     }
@@ -66,6 +109,50 @@ mod tests {
     fn permissions(terminal: &str, filters: &[&str]) -> Permissions {
         let filters: Vec<String> = filters.iter().map(|f| (*f).to_owned()).collect();
         Permissions::new(&TerminalId::new(terminal).unwrap(), Some(&filters), Some(&filters))
+    }
+
+    fn ruled(mut permissions: Permissions, lines: &[&str]) -> Permissions {
+        let all: Vec<_> = lines.iter().map(|line| rules::parse(line).unwrap()).collect();
+        permissions.set_rules(&all, &Subject { terminal: "tv-1", user: None, labels: &Default::default() });
+        permissions
+    }
+
+    #[test]
+    fn the_first_rule_that_matches_decides_and_without_one_it_is_refused() {
+        let lines = ["allow all d/{terminal}/#", "deny all d/+/secret", "allow subscribe d/#"];
+        let may = ruled(Permissions::everything(), &lines);
+        assert!(may.may_publish("d/tv-1/secret") && may.may_subscribe("d/+/state"));
+        assert!(
+            !may.may_publish("d/tv-2/state")
+                && !may.may_subscribe("d/tv-2/secret")
+                && !may.may_subscribe("e")
+        );
+    }
+
+    #[test]
+    fn no_wildcard_reaches_what_a_rule_denies() {
+        let may = ruled(Permissions::everything(), &["deny subscribe a/secret/#", "allow all #"]);
+        for wanted in ["#", "a/#", "+/+", "+/secret/x", "a/secret"] {
+            assert!(!may.may_subscribe(wanted), "{wanted}");
+        }
+        assert!(may.may_subscribe("+") && may.may_subscribe("b/#") && may.may_publish("a/secret"));
+    }
+
+    #[test]
+    fn rules_of_which_none_applies_allow_nothing() {
+        assert!(!ruled(Permissions::everything(), &["allow all {alias}/#"]).may_publish("a"));
+    }
+
+    #[test]
+    fn a_credential_that_names_filters_goes_before_the_rules() {
+        let own = Permissions::new(&TerminalId::new("tv-1").unwrap(), Some(&["a".to_owned()]), None);
+        let may = ruled(own, &["allow all b"]);
+        assert!(
+            may.may_publish("a")
+                && !may.may_publish("b")
+                && may.may_subscribe("b")
+                && !may.may_subscribe("a")
+        );
     }
 
     #[test]

@@ -202,6 +202,8 @@ pub enum AuthRefusal {
     Unavailable,
     /// Too much is being connected at once.
     Busy,
+    /// Its app has no room for another terminal.
+    Quota,
 }
 
 impl AuthRefusal {
@@ -212,6 +214,7 @@ impl AuthRefusal {
             Self::NotAuthorized => Reason::NOT_AUTHORIZED,
             Self::Unavailable => Reason::SERVER_UNAVAILABLE,
             Self::Busy => Reason::SERVER_BUSY,
+            Self::Quota => Reason::QUOTA_EXCEEDED,
         }
     }
 }
@@ -230,6 +233,7 @@ pub fn refused_reauthentication(refused: AuthRefusal) -> Reason {
     match refused {
         AuthRefusal::BadCredential | AuthRefusal::NotAuthorized => Reason::NOT_AUTHORIZED,
         AuthRefusal::Unavailable | AuthRefusal::Busy => Reason::SERVER_BUSY,
+        AuthRefusal::Quota => Reason::QUOTA_EXCEEDED,
     }
 }
 

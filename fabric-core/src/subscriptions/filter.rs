@@ -135,6 +135,22 @@ pub fn is_wildcard(filter: &str) -> bool {
     filter.bytes().any(|byte| byte == b'+' || byte == b'#')
 }
 
+/// Whether some topic matches both of two valid, plain filters.
+pub fn overlaps(one: &str, other: &str) -> bool {
+    // [MQTT-4.7.2-1]: no wildcard at the beginning matches a `$`.
+    if one.starts_with('$') != other.starts_with('$') {
+        return false;
+    }
+    let (mut ones, mut others) = (one.split('/'), other.split('/'));
+    loop {
+        match (ones.next(), others.next()) {
+            (Some("#"), _) | (_, Some("#")) | (None, None) => return true,
+            (Some(one), Some(other)) if one == other || one == "+" || other == "+" => {}
+            _ => return false,
+        }
+    }
+}
+
 /// Whether a topic, or a plain filter, is one of those the servers themselves publish to.
 pub fn is_sys_topic(topic: &str) -> bool {
     begins_with_level(topic, "$SYS")

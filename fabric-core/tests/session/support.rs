@@ -247,6 +247,7 @@ pub(crate) fn grant() -> Grant {
         no: Some(NO),
         credential_issued_at: 1,
         signed_by: None,
+        login: None,
         expires_at_ms: None,
         permissions: Permissions::everything(),
     }

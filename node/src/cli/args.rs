@@ -17,6 +17,7 @@ use super::{
     drain::{DrainArgs, RebalanceArgs},
     health::HealthArgs,
     keys::KeyCommand,
+    login::LoginCommand,
     refound::{RecoverArgs, RestoreArgs},
     release::ReleaseArgs,
     shared::{ConfigArgs, Shared},
@@ -137,6 +138,13 @@ pub(super) enum Command {
         shared: Shared,
         #[command(subcommand)]
         command: AppCommand,
+    },
+    /// Lets devices log in with what they have: passwords, tokens of other issuers, a hook, certificates; and their rules
+    Login {
+        #[command(flatten)]
+        shared: Shared,
+        #[command(subcommand)]
+        command: LoginCommand,
     },
     /// Issues an API token with chosen scopes; lists and revokes tokens
     Token {
@@ -405,6 +413,11 @@ pub(super) enum TerminalCommand {
     },
     /// Voids every credential of a terminal issued until now, and disconnects it
     Revoke {
+        /// Terminal id
+        id: String,
+    },
+    /// Lets a terminal that was revoked or deleted log in again by a password, a hook, or a token without iat
+    Readmit {
         /// Terminal id
         id: String,
     },

@@ -432,6 +432,7 @@ type Diagnosis = cluster_proto::admin::diagnosis_client::DiagnosisClient<Channel
 type ThisNode = cluster_proto::admin::this_node_client::ThisNodeClient<Channel>;
 type Apps = cluster_proto::admin::apps_client::AppsClient<Channel>;
 type Access = cluster_proto::admin::access_client::AccessClient<Channel>;
+type Logins = cluster_proto::admin::logins_client::LoginsClient<Channel>;
 type Cluster = cluster_proto::admin::cluster_client::ClusterClient<Channel>;
 
 clients! {
@@ -441,6 +442,7 @@ clients! {
     this_node: ThisNode;
     apps: Apps;
     access: Access;
+    logins: Logins;
     cluster: Cluster;
 }
 

@@ -79,7 +79,7 @@ fn name(cell: &str) -> String {
 }
 
 /// Without the spaces around them. `None`: a quote is not closed.
-fn cells(reader: &mut Reader, line: &str) -> Option<Vec<String>> {
+pub(super) fn cells(reader: &mut Reader, line: &str) -> Option<Vec<String>> {
     if line.trim().is_empty() {
         return Some(Vec::new());
     }

@@ -8,7 +8,29 @@ pub(super) use crate::private_file::named;
 
 /// The one line of a file that holds a secret.
 pub(super) fn read_secret(path: &Path) -> io::Result<String> {
-    Ok(carillon_text::read(path).map_err(|error| named(path, &error))?.trim().to_owned())
+    Ok(read_text(path)?.trim().to_owned())
+}
+
+/// The text of a file; the error names it.
+pub(super) fn read_text(path: &Path) -> io::Result<String> {
+    carillon_text::read(path).map_err(|error| named(path, &error))
+}
+
+/// Certificates and public keys for the cluster to read. A private key beside them stays here.
+pub(super) fn read_pem(path: &Path) -> io::Result<String> {
+    let (text, mut is_private) = (net::pem::text(path).map_err(io::Error::other)?, false);
+    let is_public = |line: &&str| {
+        let was_private = is_private;
+        is_private ^= line.contains("PRIVATE KEY-----");
+        !was_private && !is_private
+    };
+    match text.lines().filter(is_public).collect::<Vec<_>>().join("\n") {
+        public if public.trim().is_empty() => {
+            let why = "it has no certificate or public key; of a private key, `openssl pkey -pubout` makes the public one";
+            Err(named(path, &io::Error::other(why)))
+        }
+        public => Ok(public + "\n"),
+    }
 }
 
 /// One object of a file; the error names the field.

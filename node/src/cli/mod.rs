@@ -26,6 +26,7 @@ mod health;
 mod keys;
 mod list;
 mod log_level;
+mod login;
 mod nodes;
 mod output;
 mod pushes;
@@ -154,6 +155,7 @@ fn run(cli: Cli) -> Result<(), Failure> {
         Command::Webhook { shared, command } => call(&shared, command, webhooks::run),
         Command::Token { args, shared } => call(&shared, args, tokens::run),
         Command::Key { shared, command } => call(&shared, command, keys::run),
+        Command::Login { shared, command } => call(&shared, command, login::run),
         Command::Doctor { args, shared } => call(&shared, args, doctor::run),
         Command::LogLevel { args, shared } => call(&shared, args, log_level::run),
         Command::Trace { args, shared } => call(&shared, args, trace::run),

@@ -52,6 +52,7 @@ pub(super) async fn run(command: TerminalCommand, client: &mut Client, out: &mut
         TerminalCommand::Subscriptions { id } => subscriptions(id, client, out).await,
         TerminalCommand::Kick { id } => kick(id, client, out).await,
         TerminalCommand::Revoke { id } => revoke(id, client, out).await,
+        TerminalCommand::Readmit { id } => readmit(id, client, out).await,
         TerminalCommand::Credential { id: Some(id), ttl, may, out: None, .. } => {
             credential(id, &Asked { ttl, may }, client, out).await
         }
@@ -239,6 +240,15 @@ async fn revoke(id: String, client: &mut Client, out: &mut Out) -> Result<(), Fa
     out.result(&json!({ "terminal": id, "issued_until": until }), || {
         format!("credentials of terminal {id} issued until {} are void", time(until.saturating_mul(1_000)))
     })
+}
+
+async fn readmit(id: String, client: &mut Client, out: &mut Out) -> Result<(), Failure> {
+    let request = one(id.clone(), client);
+    let answer = client.call(Repeat::Same, request, |channel, request| async move {
+        client::terminals(channel).readmit(request).await
+    });
+    answer.await?;
+    out.result(&json!({ "terminal": id }), || format!("terminal {id} may log in again with what has no date"))
 }
 
 /// What credentials are asked for.

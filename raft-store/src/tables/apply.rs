@@ -8,6 +8,7 @@ use cluster_proto::{audit::Act, link::Origin};
 use super::{
     app::{self, quotas},
     cluster::{self, access, audit, drains, edges, refusals, signing},
+    login,
     push::{collapse, release, withdraw},
     receipts::{deltas, reported, webhooks, witnessed},
     retained,
@@ -73,6 +74,7 @@ fn body(txn: &mut Txn<'_>, origin: Option<&Origin>, body: CommandBody) -> Result
         Rebalanced { since_ms } => drains::end_rebalance(txn, Some(since_ms)),
         InstallKey(key) => signing::install_key(txn, &key),
         Access(change) => access::change(txn, change),
+        Login(change) => login::change(txn, change),
         CreateApp { name, quotas } => app::create(txn, name, quotas),
         DeleteApp { app } => app::delete(txn, app),
         SetQuotas { app, change } => quotas::set(txn, app, &change),

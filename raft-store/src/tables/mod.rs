@@ -26,7 +26,8 @@
 //! 8. `audience`: from an expression to terminals, by their labels, subscriptions and earlier pushes.
 //! 9. `session`: who holds it, its will and its exchanges. Its end settles pushes, and its will is one.
 //! 10. `receipts`: what edges and applications report, and the streams that tell of it.
-//! 11. `spanning`: commands that change several domains, such as accepting a push or removing an app.
+//! 11. `login`: steps, rules and users.
+//! 12. `spanning`: commands that change several domains, such as accepting a push or removing an app.
 //!
 //! `apply` leads each command to its place. The layouts of rows are [`cluster_proto::rows`].
 
@@ -36,6 +37,7 @@ mod audience;
 mod cluster;
 mod export;
 mod load;
+mod login;
 mod machine;
 mod push;
 mod receipts;

@@ -32,9 +32,10 @@ impl Generator {
             }
             if self.tables.level() >= Level::SETTINGS && self.index.is_multiple_of(8) {
                 let turn = self.index / 8;
-                batch
-                    .commands
-                    .extend([self.order(turn), access(turn, batch.at_ms / 1_000)].map(Command::own));
+                batch.commands.extend(
+                    [self.order(turn), access(turn, batch.at_ms / 1_000), super::logins::change(turn)]
+                        .map(Command::own),
+                );
             }
         }
         (position, batch)

@@ -106,7 +106,7 @@ impl Access for Services {
 
 impl Services {
     /// After it the tables are up to date, and of a level that has all this.
-    async fn upgraded(&self) -> Result<(), Status> {
+    pub(super) async fn upgraded(&self) -> Result<(), Status> {
         self.linearize().await?;
         match self.tables.level() >= Level::SETTINGS {
             true => Ok(()),
@@ -116,6 +116,6 @@ impl Services {
 }
 
 /// How many items a page has.
-fn page_len(asked: u32) -> usize {
+pub(super) fn page_len(asked: u32) -> usize {
     if asked == 0 { PAGE_LEN_MAX } else { PAGE_LEN_MAX.min(asked as usize) }
 }

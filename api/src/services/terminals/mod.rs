@@ -13,6 +13,7 @@ use cluster_proto::{
     credential::Scope,
     limits::OWED_PER_TERMINAL_MAX,
     link::{Subscription, UnbindReason},
+    login::LoginChange,
 };
 use futures_util::stream::BoxStream;
 use raft_store::{CommandBody, tables::TerminalRecord};
@@ -163,6 +164,16 @@ impl Terminals for Services {
         let act = caller.routine("terminal.revoke", &name, &id);
         self.commit_as(act, CommandBody::Revoke { app, terminal: Some(id), issued_until }).await?;
         Ok(Response::new(admin::RevokeResponse { issued_until }))
+    }
+
+    async fn readmit(
+        &self,
+        request: Request<admin::GetTerminalRequest>,
+    ) -> Result<Response<admin::ReadmitResponse>, Status> {
+        let (caller, name, app, id) = self.one(request, Scope::Terminals).await?;
+        let act = caller.routine("terminal.readmit", &name, &id);
+        self.commit_as(act, CommandBody::Login(LoginChange::Readmit(app, id))).await?;
+        Ok(Response::new(admin::ReadmitResponse {}))
     }
 }
 

@@ -11,14 +11,17 @@ use cluster_proto::NodeId;
 use http::{Request, Uri, header::CONTENT_TYPE};
 use http_body_util::{BodyExt as _, Full, Limited};
 use metrics::{counter, describe_counter};
-use net::spans::{self, SPANS_TOTAL, Span};
+use net::{
+    https,
+    spans::{self, SPANS_TOTAL, Span},
+};
 use raft_store::alarm::{Alarm, Say};
 use tokio::{
     sync::mpsc,
     time::{Instant, sleep, timeout},
 };
 
-use crate::{https, status::chain};
+use crate::status::chain;
 
 const PATH: &str = "/v1/traces";
 /// Spans in one post.
@@ -64,7 +67,7 @@ pub fn url(endpoint: &str) -> Result<Uri, &'static str> {
 pub fn start(options: Options) -> anyhow::Result<impl Future<Output = ()> + Send> {
     let Options { endpoint, ca, sample, cluster, node } = options;
     let url = url(&endpoint).map_err(|why| anyhow::anyhow!("`traces.endpoint` {why}"))?;
-    let client = https::client(ca.as_deref(), POST_MAX).context("`traces.ca`")?;
+    let client = https::trusting(ca.as_deref(), POST_MAX).context("`traces.ca`")?;
     let resource = vec![
         ("service.name", "carillon".to_owned()),
         ("service.namespace", cluster),

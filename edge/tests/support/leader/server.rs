@@ -116,6 +116,7 @@ impl Server {
 
     async fn session(&self, link: &mut Link, SessionRequest { request, body }: SessionRequest) -> Option<()> {
         let body = match body {
+            SessionRequestBody::Login(_) => panic!("this leader has told no logins"),
             SessionRequestBody::Bind(bind) => return self.bind(link, request, bind).await,
             SessionRequestBody::Unbind(unbind) => {
                 let mut log = self.log();

@@ -6,6 +6,7 @@ use super::{Context, Live, Session, Stage};
 use crate::mqtt::{
     action::{Action, Grant, MessageHandle, Moment},
     packet::{Auth, Connect, Packet},
+    permissions::Permissions,
     reason::{self, AuthRefusal, CloseCause, Reason},
 };
 
@@ -27,6 +28,15 @@ pub(super) fn credential(connect: &mut Connect) -> Result<Option<Bytes>, Reason>
 }
 
 impl<M: MessageHandle> Session<M> {
+    /// The rules have changed: it loses the subscriptions that it may not have any more.
+    pub fn set_permissions(&mut self, permissions: Permissions, out: &mut Vec<Action<M>>) {
+        let Some(grant) = &mut self.cx.grant else { return };
+        grant.permissions = permissions;
+        if let Some((cx, live)) = self.live_mut() {
+            live.give_up_forbidden(cx, out);
+        }
+    }
+
     /// The answer to [`Action::Reauthenticate`].
     pub fn handle_reauthenticated(
         &mut self,

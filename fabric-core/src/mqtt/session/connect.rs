@@ -98,7 +98,7 @@ impl<M: MessageHandle> Session<M> {
         let Stage::Authenticating(opening) = &mut self.stage else { return };
         let packet_len_max = opening.packet_len_max;
         let checked = result.map_err(AuthRefusal::reason).and_then(|grant| {
-            if opening.client_id.as_ref().is_some_and(|id| *id != grant.terminal) {
+            if grant.login.is_none() && opening.client_id.as_ref().is_some_and(|id| *id != grant.terminal) {
                 return Err(Reason::NOT_AUTHORIZED);
             }
             let will = opening.will.take().map(|will| will::keep(*will, &grant)).transpose()?;

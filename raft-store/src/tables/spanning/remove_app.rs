@@ -16,6 +16,7 @@ use super::{purge, terminals};
 use crate::{
     Applied, Effect,
     tables::{
+        login,
         push::sets::PushSets,
         receipts::webhooks,
         retained,
@@ -150,7 +151,8 @@ fn return_numbers(
 /// Whether nothing is left.
 fn remove_rest(txn: &mut Txn<'_>, app: AppId, limit: usize) -> Result<bool, StoreError> {
     let mut left = limit;
-    for all in [keys::revocations(app), keys::former_nos(app), keys::receipts_of(app)] {
+    let (users, readmissions) = (keys::user(app, ""), keys::readmissions(app));
+    for all in [keys::revocations(app), keys::former_nos(app), keys::receipts_of(app), users, readmissions] {
         let some = txn.keys(&all, left)?;
         left -= some.len();
         some.into_iter().for_each(|key| txn.delete(key));
@@ -161,6 +163,7 @@ fn remove_rest(txn: &mut Txn<'_>, app: AppId, limit: usize) -> Result<bool, Stor
 fn finish(txn: &mut Txn<'_>, app: AppId, name: &str) -> Result<Applied, StoreError> {
     if txn.level() >= Level::SETTINGS {
         txn.delete(keys::subscription_quota(app));
+        login::forget_app(txn, app)?;
     }
     txn.delete(keys::app_count(app));
     txn.delete(keys::retained_count(app));

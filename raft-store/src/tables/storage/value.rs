@@ -7,6 +7,7 @@ use cluster_proto::{
     codec::decode_value,
     credential::SigningKey,
     drain::Orders,
+    login::{LoginCounts, Logins, UserRow, VoidedUsers},
     raft_rpc::ClusterId,
     receipts::ReceiptCursor,
     rows::{
@@ -109,6 +110,10 @@ stored! {
     AuditRow => "audit record",
     Orders => "drains",
     ClusterId => "id of the cluster",
+    Logins => "logins",
+    LoginCounts => "counts of logins",
+    UserRow => "user",
+    VoidedUsers => "voided users",
 }
 
 /// A stored set.

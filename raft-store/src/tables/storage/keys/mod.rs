@@ -8,6 +8,7 @@
 mod access;
 mod app;
 mod cluster;
+mod login;
 mod owed;
 mod push;
 mod receipts;
@@ -19,8 +20,8 @@ mod terminal;
 use cluster_proto::{AppId, PushId, TerminalNo};
 
 pub(crate) use self::{
-    access::*, app::*, cluster::*, owed::*, push::*, receipts::*, retained::*, session::*, subscription::*,
-    terminal::*,
+    access::*, app::*, cluster::*, login::*, owed::*, push::*, receipts::*, retained::*, session::*,
+    subscription::*, terminal::*,
 };
 use super::error::StoreError;
 pub(crate) use super::key::Key;
@@ -30,7 +31,7 @@ pub(crate) use super::key::Key;
 pub(crate) enum Family {
     /// Applied position, versions, apps, keys, edges: few and small.
     Meta,
-    /// Terminals by id and number, revocations, numbers lent; API tokens.
+    /// Terminals by id and number, revocations, numbers lent; API tokens and users.
     Terminals,
     /// Sessions, what goes with them, shares, and the index from filters to subscribers.
     Sessions,
@@ -44,7 +45,7 @@ pub(crate) enum Family {
     Sets,
     /// Which topics have a retained message, without the messages.
     Retained,
-    /// Deltas of the receipt streams, webhooks, and the audit log.
+    /// Deltas of the receipt streams, webhooks, the audit log, and logins.
     Receipts,
 }
 
@@ -117,6 +118,8 @@ mod tag {
     pub(super) const TOKEN_EXPIRY: u8 = 0x1b;
     pub(super) const REVOCATIONS: u8 = 0x1c;
     pub(super) const REVOCATIONS_VERSION: u8 = 0x1d;
+    pub(super) const USER: u8 = 0x1e;
+    pub(super) const READMITTED: u8 = 0x1f;
 
     pub(super) const SESSION: u8 = 0x20;
     pub(super) const SUBSCRIPTION: u8 = 0x21;
@@ -167,6 +170,9 @@ mod tag {
     pub(super) const WEBHOOK_OLD_SECRETS: u8 = 0x84;
     pub(super) const AUDIT: u8 = 0x85;
     pub(super) const AUDIT_COUNT: u8 = 0x86;
+    pub(super) const LOGINS: u8 = 0x87;
+    pub(super) const LOGIN_COUNTS: u8 = 0x88;
+    pub(super) const VOIDED_USERS: u8 = 0x89;
 }
 
 struct Builder(Key);
@@ -234,6 +240,8 @@ pub(crate) fn queue_of(key: &[u8]) -> Option<&[u8]> {
         tag::TERMINAL_ID
         | tag::REVOKED
         | tag::FORMER_NO
+        | tag::USER
+        | tag::READMITTED
         | tag::RETAINED
         | tag::RECEIPTS
         | tag::BLOCK_OWED => key.get(..5),

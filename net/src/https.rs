@@ -1,4 +1,4 @@
-//! The client with which a node posts to others: receivers of webhooks, and a collector of traces.
+//! The client with which a node calls others: receivers of webhooks, a collector of traces, the servers of login steps.
 
 use std::{path::Path, time::Duration};
 
@@ -9,21 +9,28 @@ use hyper_util::{
     client::legacy::{self, connect::HttpConnector},
     rt::{TokioExecutor, TokioTimer},
 };
-use net::{pem::Authorities, provider};
 use rustls::{ClientConfig, RootCertStore};
+
+use crate::{pem::Authorities, provider};
 
 const IDLE_MAX: Duration = Duration::from_secs(30);
 
 /// Follows no redirects. Cheap to clone; connections are shared, and kept for a while.
-pub(crate) type Client = legacy::Client<HttpsConnector<HttpConnector>, Full<Bytes>>;
+pub type Client = legacy::Client<HttpsConnector<HttpConnector>, Full<Bytes>>;
 
-/// Trusts the authorities of the system, and those of `ca`.
-pub(crate) fn client(ca: Option<&Path>, connect_timeout: Duration) -> anyhow::Result<Client> {
-    let mut roots = RootCertStore::empty();
+/// For one call at a time. Trusts the authorities of the system, and those of `ca`.
+pub fn trusting(ca: Option<&Path>, connect_timeout: Duration) -> anyhow::Result<Client> {
+    let roots = ca.map(Authorities::read).transpose()?.map_or_else(RootCertStore::empty, |read| read.roots);
+    client(roots, connect_timeout, 1)
+}
+
+/// Trusts the authorities of the system and `roots`, and keeps so many connections to a host.
+pub fn client(
+    mut roots: RootCertStore,
+    connect_timeout: Duration,
+    kept_max: usize,
+) -> anyhow::Result<Client> {
     roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-    if let Some(path) = ca {
-        roots.extend(Authorities::read(path)?.roots.roots);
-    }
     let tls = ClientConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()?
         .with_root_certificates(roots)
@@ -37,6 +44,6 @@ pub(crate) fn client(ca: Option<&Path>, connect_timeout: Duration) -> anyhow::Re
     Ok(legacy::Client::builder(TokioExecutor::new())
         .pool_timer(TokioTimer::new())
         .pool_idle_timeout(IDLE_MAX)
-        .pool_max_idle_per_host(1)
+        .pool_max_idle_per_host(kept_max)
         .build(connector.wrap_connector(http)))
 }

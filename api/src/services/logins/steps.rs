@@ -1,0 +1,287 @@
+//! Steps as callers give them, and as they are shown.
+
+use cluster_proto::{
+    admin::{self, login::Method},
+    audience::check_tag_key,
+    limits::{TAGS_MAX, TERMINAL_ID_LEN_MAX},
+    link::ListenerKind,
+    login::{
+        CLIENT_ID, JwtKeys, LabelClaims, LoginApp, LoginChange, LoginHook, LoginMethod, LoginStep, Secret,
+        USER_NAME,
+    },
+};
+use raft_store::CommandBody;
+use tonic::Status;
+
+use crate::{
+    auth::Caller,
+    reason::Reason,
+    services::{
+        Services,
+        validate::{self, invalid, too_much, wrong},
+    },
+    webhook::check_url,
+};
+
+/// As the default and the most. A CONNECT waits for five seconds in all.
+const HOOK_TIMEOUT_MS: (u32, u32) = (3_000, 4_000);
+const HOOK_CALLS: (u32, u32) = (64, 1_024);
+const HOOK_CACHE_MS: (u32, u32) = (60_000, 24 * 3_600_000);
+const ANY_AUDIENCE: &str = "*";
+
+impl Services {
+    pub(super) async fn add_step(
+        &self,
+        caller: &Caller,
+        request: admin::AddLoginRequest,
+    ) -> Result<(), Status> {
+        let asked =
+            request.login.ok_or_else(|| invalid(Reason::FieldMissing, "login", "login is missing"))?;
+        let (app, app_name) = match (asked.app.as_str(), asked.app_claim.as_str()) {
+            (name, "") => {
+                (LoginApp::Fixed(self.app(validate::app_name(name)).await?), validate::app_name(name))
+            }
+            ("", claim) => (LoginApp::Claim(claim.to_owned()), ""),
+            _ => {
+                return Err(wrong(
+                    Reason::FieldsConflict,
+                    "login.app_claim",
+                    "give it or login.app, not both",
+                ));
+            }
+        };
+        let step = step(&asked, app)?;
+        if !request.replace && self.tables.logins().steps.iter().any(|other| other.name == step.name) {
+            let why = format!(
+                "there is a login step {:?}: choose another name, or replace it (--replace)",
+                step.name
+            );
+            return Err(Reason::LoginExists.status(why));
+        }
+        let act = caller.act("login.add", app_name, &step.name);
+        let before = Some(request.before).filter(|before| !before.is_empty());
+        self.commit_as(act, CommandBody::Login(LoginChange::SetStep { step: Box::new(step), before })).await
+    }
+
+    pub(super) fn steps(&self) -> admin::LoginsResponse {
+        let (logins, apps) = (self.tables.logins(), self.tables.apps());
+        let show = |step: LoginStep| {
+            let name = apps.iter().find(|(app, _)| step.app == LoginApp::Fixed(*app));
+            shown(step, name.map(|(_, name)| name.clone()).unwrap_or_default())
+        };
+        let revoked = logins.revoked.into_iter().map(|list| admin::RevokedCertificates {
+            issuer: list.issuer,
+            issued_at_ms: list.issued_s.saturating_mul(1_000),
+            count: list.marks.len() as u64,
+        });
+        admin::LoginsResponse {
+            logins: logins.steps.into_iter().map(show).collect(),
+            revoked: revoked.collect(),
+        }
+    }
+}
+
+pub(super) fn listener(field: &str, name: &str) -> Result<ListenerKind, Status> {
+    let all = [ListenerKind::Tcp, ListenerKind::Tls, ListenerKind::Ws, ListenerKind::Wss];
+    let unknown = || {
+        wrong(Reason::FieldInvalid, field, format!("there is no {name:?}; there are tcp, tls, ws and wss"))
+    };
+    all.into_iter().find(|kind| kind.name() == name).ok_or_else(unknown)
+}
+
+fn step(asked: &admin::Login, app: LoginApp) -> Result<LoginStep, Status> {
+    validate::name("login.name", "the name of a step", &asked.name)?;
+    if asked.client_id_prefix.len() > TERMINAL_ID_LEN_MAX {
+        return Err(too_much(
+            "login.client_id_prefix",
+            asked.client_id_prefix.len(),
+            TERMINAL_ID_LEN_MAX,
+            "bytes",
+        ));
+    }
+    let (method, terminal) = match &asked.method {
+        Some(Method::Passwd(passwd)) => {
+            (LoginMethod::Passwd { by_client_id: passwd.by_client_id }, CLIENT_ID)
+        }
+        Some(Method::Jwt(asked)) => (jwt(asked)?, "sub"),
+        Some(Method::Hook(asked)) => (LoginMethod::Hook(hook(asked)?), CLIENT_ID),
+        Some(Method::Certificate(_)) => (LoginMethod::Certificate, "cn"),
+        None => {
+            return Err(wrong(Reason::FieldMissing, "login", "give one of passwd, jwt, hook and certificate"));
+        }
+    };
+    let step = LoginStep {
+        id: 0,
+        name: asked.name.clone(),
+        app,
+        listeners: asked
+            .listeners
+            .iter()
+            .map(|name| listener("login.listeners", name))
+            .collect::<Result<_, _>>()?,
+        client_id_prefix: asked.client_id_prefix.clone(),
+        method,
+        trust: asked.trust.clone(),
+        terminal: if asked.terminal.is_empty() { terminal } else { &asked.terminal }.to_owned(),
+        register: labels(asked)?,
+    };
+    check_claims(&step)?;
+    login::check(&step).map_err(|why| wrong(Reason::FieldInvalid, "login", why))?;
+    Ok(step)
+}
+
+fn labels(asked: &admin::Login) -> Result<Option<LabelClaims>, Status> {
+    let mut tags: Vec<_> = asked.tags.clone().into_iter().collect();
+    tags.sort();
+    if tags.len() > TAGS_MAX {
+        return Err(too_much("login.tags", tags.len(), TAGS_MAX, "tags"));
+    }
+    for (key, _) in &tags {
+        check_tag_key(key)
+            .map_err(|error| wrong(Reason::LabelInvalid, "login.tags", format!("{key:?}: {error}")))?;
+    }
+    let labels = LabelClaims { alias: Some(asked.alias.clone()).filter(|alias| !alias.is_empty()), tags };
+    if !asked.register && labels != LabelClaims::default() {
+        return Err(wrong(
+            Reason::FieldMissing,
+            "login.register",
+            "only registered terminals have alias and tags",
+        ));
+    }
+    Ok(asked.register.then_some(labels))
+}
+
+/// A claim that the method never has would refuse everybody, or label nobody, in silence.
+fn check_claims(step: &LoginStep) -> Result<(), Status> {
+    let own: Option<&[&str]> = match step.method {
+        LoginMethod::Passwd { .. } => Some(&[]),
+        LoginMethod::Certificate => Some(&login::certificate::CLAIMS),
+        LoginMethod::Jwt { .. } | LoginMethod::Hook(_) => None,
+    };
+    let mut named = vec![("login.terminal", &step.terminal)];
+    if let LoginApp::Claim(claim) = &step.app {
+        named.push(("login.app_claim", claim));
+    }
+    for LabelClaims { alias, tags } in step.register.iter() {
+        named.extend(alias.iter().map(|claim| ("login.alias", claim)));
+        named.extend(tags.iter().map(|(_, claim)| ("login.tags", claim)));
+    }
+    let known = [&[CLIENT_ID, USER_NAME], own.unwrap_or_default()].concat();
+    let is_unknown = |claim: &str| {
+        claim.is_empty() || ((own.is_some() || claim.starts_with("mqtt:")) && !known.contains(&claim))
+    };
+    match named.into_iter().find(|(_, claim)| is_unknown(claim)) {
+        Some((field, claim)) => Err(wrong(
+            Reason::FieldInvalid,
+            field,
+            format!("there is no claim {claim:?}; there are {}", known.join(", ")),
+        )),
+        None => Ok(()),
+    }
+}
+
+fn jwt(asked: &admin::JwtLogin) -> Result<LoginMethod, Status> {
+    let keys = match (asked.jwks_url.as_str(), asked.public_keys.as_str(), &asked.secret[..]) {
+        ("", "", []) => {
+            return Err(wrong(Reason::FieldMissing, "login.jwt", "give jwks_url, public_keys or secret"));
+        }
+        (_, "", []) if asked.audiences.is_empty() => {
+            let why =
+                "an issuer signs tokens for others too: name the aud of yours (--audience), or * to take any";
+            return Err(wrong(Reason::FieldMissing, "login.jwt.audiences", why));
+        }
+        (text, "", []) => JwtKeys::Url(url("login.jwt.jwks_url", text, asked.allow_http)?),
+        ("", keys, []) => JwtKeys::Public(keys.to_owned()),
+        ("", "", secret) if secret.starts_with(b"-----BEGIN") => {
+            return Err(wrong(
+                Reason::FieldInvalid,
+                "login.jwt.secret",
+                "it is PEM: give it as a public key",
+            ));
+        }
+        ("", "", secret) => JwtKeys::Shared(Secret(secret.to_vec())),
+        _ => {
+            return Err(wrong(
+                Reason::FieldsConflict,
+                "login.jwt",
+                "give one of jwks_url, public_keys and secret",
+            ));
+        }
+    };
+    let is_any = asked.audiences.iter().any(|audience| audience == ANY_AUDIENCE);
+    let audiences = if is_any { Vec::new() } else { asked.audiences.clone() };
+    Ok(LoginMethod::Jwt { keys, issuer: asked.issuer.clone(), audiences })
+}
+
+fn hook(asked: &admin::HookLogin) -> Result<LoginHook, Status> {
+    let number = |field: &str, asked: Option<u32>, (default, max): (u32, u32)| match asked.unwrap_or(default)
+    {
+        asked if asked > max => {
+            Err(too_much(&format!("login.hook.{field}"), asked as usize, max as usize, ""))
+        }
+        asked => Ok(asked),
+    };
+    let given = |value| Some(value).filter(|value| *value != 0);
+    let mut headers: Vec<_> =
+        asked.headers.iter().map(|(name, value)| (name.clone(), Secret(value.clone().into()))).collect();
+    headers.sort_by(|one, other| one.0.cmp(&other.0));
+    Ok(LoginHook {
+        url: url("login.hook.url", &asked.url, asked.allow_http)?,
+        headers,
+        timeout_ms: number("timeout_ms", given(asked.timeout_ms), HOOK_TIMEOUT_MS)?,
+        calls_max: number("calls_max", given(asked.calls_max), HOOK_CALLS)?,
+        cache_ms: number("cache_ms", asked.cache_ms, HOOK_CACHE_MS)?,
+    })
+}
+
+fn url(field: &str, text: &str, allow_http: bool) -> Result<String, Status> {
+    let why = match (check_url(text, true), check_url(text, allow_http)) {
+        (_, Ok(_)) => return Ok(text.to_owned()),
+        (Ok(_), _) => "http is for this machine only: use https, or allow it (--allow-http)".to_owned(),
+        (Err(why), _) => why,
+    };
+    Err(wrong(Reason::FieldInvalid, field, why))
+}
+
+fn shown(step: LoginStep, app: String) -> admin::Login {
+    let is_clear = |url: &str| check_url(url, false).is_err();
+    let method = match step.method {
+        LoginMethod::Passwd { by_client_id } => Method::Passwd(admin::PasswdLogin { by_client_id }),
+        LoginMethod::Jwt { keys, issuer, audiences } => {
+            let audiences = if audiences.is_empty() { vec![ANY_AUDIENCE.to_owned()] } else { audiences };
+            let jwt = admin::JwtLogin { issuer, audiences, ..Default::default() };
+            Method::Jwt(match keys {
+                JwtKeys::Url(jwks_url) => {
+                    admin::JwtLogin { allow_http: is_clear(&jwks_url), jwks_url, ..jwt }
+                }
+                JwtKeys::Public(public_keys) => admin::JwtLogin { public_keys, ..jwt },
+                JwtKeys::Shared(_) => jwt,
+            })
+        }
+        LoginMethod::Hook(LoginHook { url, headers, timeout_ms, calls_max, cache_ms }) => {
+            Method::Hook(admin::HookLogin {
+                allow_http: is_clear(&url),
+                url,
+                headers: headers.into_iter().map(|(name, _)| (name, String::new())).collect(),
+                timeout_ms,
+                calls_max,
+                cache_ms: Some(cache_ms),
+            })
+        }
+        LoginMethod::Certificate => Method::Certificate(admin::CertificateLogin {}),
+    };
+    let (register, labels) = (step.register.is_some(), step.register.unwrap_or_default());
+    admin::Login {
+        name: step.name,
+        app,
+        app_claim: if let LoginApp::Claim(claim) = step.app { claim } else { String::new() },
+        listeners: step.listeners.iter().map(|kind| kind.name().to_owned()).collect(),
+        client_id_prefix: step.client_id_prefix,
+        method: Some(method),
+        trust: step.trust,
+        terminal: step.terminal,
+        register,
+        alias: labels.alias.unwrap_or_default(),
+        tags: labels.tags.into_iter().collect(),
+    }
+}

@@ -1,0 +1,147 @@
+//! `Logins/Test`: a login as an edge decides it, told step by step.
+
+use std::net::{IpAddr, Ipv4Addr};
+
+use cluster_proto::{
+    AppId, TerminalId, admin,
+    command::NewTerminal,
+    link::ListenerKind,
+    login::{LoginStep, Logins, UserRow},
+    rows::Labels,
+};
+use fabric_core::mqtt::Grant;
+use login::{Attempt, Chain, Identity, Users, Verdict, certificate};
+use net::{tls::Shown, tokens::AuthError};
+use raft_store::Tables;
+use tonic::Status;
+
+use super::{steps::listener, texts};
+use crate::{
+    reason::Reason,
+    services::{
+        Services,
+        validate::{self, wrong},
+    },
+};
+
+struct Kept<'a>(&'a Tables);
+
+impl Users for Kept<'_> {
+    async fn user(&self, app: AppId, name: &str) -> Result<Option<UserRow>, String> {
+        Ok(self.0.user(app, name))
+    }
+}
+
+impl Services {
+    pub(super) async fn try_login(
+        &self,
+        request: admin::TestLoginRequest,
+    ) -> Result<admin::TestLoginResponse, Status> {
+        let (attempt, logins) = (attempt(request)?, self.tables.logins());
+        let now_s = self.gate.now_ms() / 1_000;
+        let shown = Shown::of_chain(&attempt.certificates);
+        if shown.is_some_and(|shown| certificate::is_revoked(&logins.revoked, &shown.marks)) {
+            return Ok(said("deny", "its certificate is on a revocation list"));
+        }
+        if let Some(answer) = self.as_own_credential(&attempt, now_s) {
+            return Ok(answer);
+        }
+        let mut steps = Vec::new();
+        let tell = |step: &LoginStep, said: Result<&Verdict, &str>| {
+            let (outcome, why) =
+                said.map_or_else(|why| ("skipped", why), |verdict| (verdict.name(), verdict.why()));
+            steps.push(admin::LoginSaid {
+                name: step.name.clone(),
+                outcome: outcome.to_owned(),
+                why: why.to_owned(),
+            });
+        };
+        let chain = Chain::default().with(logins.steps.clone(), self.tables.apps());
+        let answer = match chain.decide(&attempt, &Kept(&self.tables), now_s, tell).await {
+            Verdict::Allow(identity) => self.admitted(&logins, &identity),
+            verdict => said(verdict.name(), verdict.why()),
+        };
+        Ok(admin::TestLoginResponse { steps, ..answer })
+    }
+
+    /// No step is asked about one.
+    fn as_own_credential(&self, attempt: &Attempt, now_s: u64) -> Option<admin::TestLoginResponse> {
+        let token = std::str::from_utf8(attempt.password.as_ref()?).ok()?;
+        let say = |outcome, what: &str| said(outcome, &format!("it is a credential of this cluster{what}"));
+        let claims = match self.gate.keyring().verify_terminal(token, now_s) {
+            Ok(claims) => claims,
+            Err(AuthError::Expired(_)) => return Some(say("deny", ", and has expired")),
+            Err(_) => return None,
+        };
+        if claims.sub != attempt.client_id || attempt.user.as_ref().is_some_and(|user| *user != claims.app) {
+            return Some(say(
+                "deny",
+                &format!(", for the client id {:?} and the user {:?}", claims.sub, claims.app),
+            ));
+        }
+        let id = TerminalId::new(claims.sub.as_str()).ok()?;
+        Some(match self.tables.admitted_since(AppId(claims.app_id), &id, Some(claims.iat)) {
+            Some(_) => admin::TestLoginResponse { app: claims.app, terminal: claims.sub, ..say("allow", "") },
+            None => say("deny", ", and is revoked"),
+        })
+    }
+
+    fn admitted(&self, logins: &Logins, identity: &Identity) -> admin::TestLoginResponse {
+        let Identity { app, terminal: NewTerminal { id, tags, alias }, issued_at, .. } = identity;
+        if self.tables.admitted_since(*app, id, *issued_at).is_none() {
+            let advice = if issued_at.is_some() {
+                "it needs a newer credential"
+            } else {
+                "`carillon terminal readmit` ends that"
+            };
+            return said("deny", &format!("terminal {id} is revoked, or was deleted: {advice}"));
+        }
+        let record = self.tables.terminal_by_id(*app, id).filter(|record| record.no.is_registered());
+        let registers = identity.register && record.is_none();
+        let labels = match record {
+            Some(record) => Labels { tags: record.tags, alias: record.alias },
+            None => Labels { tags: tags.clone().unwrap_or_default(), alias: alias.clone() },
+        };
+        let mut grant = Grant::of_login(*app, id.clone(), identity.login.clone());
+        grant.apply_rules(logins.rules_of(*app), &labels);
+        let name = self.tables.apps().into_iter().find(|(other, _)| other == app);
+        admin::TestLoginResponse {
+            app: name.map(|(_, name)| name).unwrap_or_default(),
+            terminal: id.to_string(),
+            registers,
+            alias: labels.alias.unwrap_or_default(),
+            tags: labels.tags.into_iter().collect(),
+            has_rules: grant.permissions.rules().is_some(),
+            rules: texts(grant.permissions.rules().unwrap_or_default()),
+            ..said("allow", "")
+        }
+    }
+}
+
+fn said(outcome: &str, why: &str) -> admin::TestLoginResponse {
+    admin::TestLoginResponse { outcome: outcome.to_owned(), why: why.to_owned(), ..Default::default() }
+}
+
+fn attempt(request: admin::TestLoginRequest) -> Result<Attempt, Status> {
+    let certificates = certificate::read(&request.certificate)
+        .map_err(|why| wrong(Reason::FieldInvalid, "certificate", why))?;
+    let listener = match request.listener.as_str() {
+        "" if certificates.is_empty() => ListenerKind::Tcp,
+        "" => ListenerKind::Tls,
+        name => listener("listener", name)?,
+    };
+    let address: IpAddr = match request.address.as_str() {
+        "" => Ipv4Addr::LOCALHOST.into(),
+        text => text
+            .parse()
+            .map_err(|_| wrong(Reason::FieldInvalid, "address", "give an IP address without a port"))?,
+    };
+    Ok(Attempt {
+        listener,
+        peer: (address, 0).into(),
+        client_id: validate::id("client_id", request.client_id)?.into(),
+        user: request.user,
+        password: request.password.map(Into::into),
+        certificates,
+    })
+}

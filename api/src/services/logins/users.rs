@@ -1,0 +1,142 @@
+//! The users of an app.
+
+use std::collections::HashSet;
+
+use cluster_proto::{
+    AppId, admin,
+    audit::Act,
+    login::{LoginApp, LoginChange, LoginMethod, Secret, USER_NAME_LEN_MAX, USERS_PER_CHANGE_MAX, User},
+};
+use login::hash::Hash;
+use raft_store::{Applied, CommandBody};
+use tonic::Status;
+
+use super::{read_rules, texts};
+use crate::{
+    auth::Caller,
+    reason::{self, Reason},
+    services::{
+        Services,
+        access::page_len,
+        validate::{self, too_much, wrong},
+    },
+    status,
+};
+
+/// Of the rules of one user: each of its connections keeps them.
+const RULES_LEN_MAX: usize = 16 * 1024;
+/// Bytes of users in one command, and in one answer.
+const USERS_LEN_MAX: usize = 2 * 1024 * 1024;
+
+impl Services {
+    pub(super) async fn put_users(
+        &self,
+        caller: &Caller,
+        request: admin::SetUsersRequest,
+    ) -> Result<admin::ChangedUsersResponse, Status> {
+        let (name, app) = self.app_of_users(caller, &request.app).await?;
+        if prost::Message::encoded_len(&request) > USERS_LEN_MAX {
+            return Err(status::too_large(USERS_LEN_MAX));
+        }
+        let names: Vec<_> = request.users.iter().map(|user| user.name.as_str()).collect();
+        check_names("users", &names)?;
+        let read =
+            |(at, asked): (usize, &admin::User)| Ok((asked.name.clone(), Some(user(caller, at, asked)?)));
+        let users = request.users.iter().enumerate().map(read).collect::<Result<_, Status>>()?;
+        self.change_users(caller.routine("user.set", name, names.join(", ")), app, users).await
+    }
+
+    pub(super) async fn drop_users(
+        &self,
+        caller: &Caller,
+        request: admin::RemoveUsersRequest,
+    ) -> Result<admin::ChangedUsersResponse, Status> {
+        let (name, app) = self.app_of_users(caller, &request.app).await?;
+        check_names("names", &request.names.iter().map(String::as_str).collect::<Vec<_>>())?;
+        let act = caller.routine("user.remove", name, request.names.join(", "));
+        self.change_users(act, app, request.names.into_iter().map(|name| (name, None)).collect()).await
+    }
+
+    pub(super) async fn user_page(
+        &self,
+        caller: &Caller,
+        request: admin::ListUsersRequest,
+    ) -> Result<admin::ListUsersResponse, Status> {
+        let (_, app) = self.app_of_users(caller, &request.app).await?;
+        let limit = page_len(request.limit);
+        let found = self.read_long(move |tables| tables.users(app, &request.after, limit + 1)).await?;
+        let (mut users, mut len) = (Vec::<admin::User>::new(), 0);
+        for (name, user) in found {
+            if let Some(last) = users.last().filter(|_| users.len() == limit || len > USERS_LEN_MAX) {
+                return Ok(admin::ListUsersResponse { next: last.name.clone(), users });
+            }
+            let method =
+                String::from_utf8_lossy(&user.hash.0).parse().map_or("unknown", |hash: Hash| hash.method());
+            let (is_superuser, rules) = (user.is_superuser, texts(&user.rules));
+            len += rules.iter().map(String::len).sum::<usize>();
+            users.push(admin::User { name, hash: method.to_owned(), is_superuser, rules });
+        }
+        Ok(admin::ListUsersResponse { users, next: String::new() })
+    }
+
+    async fn app_of_users<'a>(&self, caller: &Caller, asked: &'a str) -> Result<(&'a str, AppId), Status> {
+        let name = validate::app_name(asked);
+        caller.in_app(name)?;
+        self.upgraded().await?;
+        Ok((name, self.app(name).await?))
+    }
+
+    async fn change_users(
+        &self,
+        act: Act,
+        app: AppId,
+        users: Vec<(String, Option<User>)>,
+    ) -> Result<admin::ChangedUsersResponse, Status> {
+        let changed =
+            match self.propose_as(act, CommandBody::Login(LoginChange::SetUsers(app, users))).await? {
+                Applied::Changed { changed, .. } => changed,
+                other => return Err(status::unexpected(&other)),
+            };
+        let mut steps = self.tables.logins().steps.into_iter();
+        let has_step = steps.any(|step| {
+            step.app == LoginApp::Fixed(app) && matches!(step.method, LoginMethod::Passwd { .. })
+        });
+        Ok(admin::ChangedUsersResponse { changed, has_step })
+    }
+}
+
+fn check_names(field: &str, names: &[&str]) -> Result<(), Status> {
+    if names.len() > USERS_PER_CHANGE_MAX {
+        return Err(too_much(field, names.len(), USERS_PER_CHANGE_MAX, "users; split the call"));
+    }
+    validate::some(field, names.len())?;
+    let mut seen = HashSet::new();
+    for (at, name) in names.iter().enumerate() {
+        let why = match name.len() {
+            1..=USER_NAME_LEN_MAX if seen.insert(name) => continue,
+            1..=USER_NAME_LEN_MAX => format!("{name:?} is named twice"),
+            _ => format!("the name of a user has 1 to {USER_NAME_LEN_MAX} bytes"),
+        };
+        return Err(wrong(Reason::FieldInvalid, &format!("{field}[{at}]"), why));
+    }
+    Ok(())
+}
+
+fn user(caller: &Caller, at: usize, asked: &admin::User) -> Result<User, Status> {
+    asked
+        .hash
+        .parse::<Hash>()
+        .map_err(|why| wrong(Reason::FieldInvalid, &format!("users[{at}].hash"), why))?;
+    let field = format!("users[{at}].rules");
+    let len = asked.rules.iter().map(String::len).sum();
+    if len > RULES_LEN_MAX {
+        return Err(too_much(&field, len, RULES_LEN_MAX, "bytes"));
+    }
+    let rules = read_rules(&field, &asked.rules)?;
+    if rules.iter().any(|rule| rule.allows && rule.filter.starts_with('$')) {
+        caller.everywhere().map_err(|refused| {
+            reason::reworded(&refused, format!("{field}: $SYS tells of all apps, and {}", refused.message()))
+        })?;
+    }
+    Ok(User { hash: Secret(asked.hash.clone().into()), is_superuser: asked.is_superuser, rules })
+}

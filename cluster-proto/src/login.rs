@@ -1,0 +1,267 @@
+//! How terminals log in without a credential of this cluster, and what they may do then.
+
+use serde::{Deserialize, Serialize};
+
+use crate::{AppId, TerminalId, command::NewTerminal, link::ListenerKind, rows::Labels};
+
+/// Steps of a cluster.
+pub const STEPS_MAX: usize = 256;
+/// Rules of an app, or of one user.
+pub const RULES_MAX: usize = 256;
+/// Bytes of [`Logins`], which every edge is sent whole.
+pub const LOGINS_LEN_MAX: usize = 2 * 1024 * 1024;
+/// Users in one command.
+pub const USERS_PER_CHANGE_MAX: usize = 1_000;
+/// Longest name of a user, bytes.
+pub const USER_NAME_LEN_MAX: usize = 256;
+/// Changes of users that an edge can catch up on.
+pub const VOIDED_KEPT: u64 = 4_096;
+
+/// Stands for the client id of CONNECT where a claim is named.
+pub const CLIENT_ID: &str = "mqtt:client-id";
+/// Stands for its user name.
+pub const USER_NAME: &str = "mqtt:user";
+
+/// Bytes that are never logged, and never shown again.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Secret(pub Vec<u8>);
+
+impl std::fmt::Debug for Secret {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Secret(..)")
+    }
+}
+
+/// All that edges know of logins. Users are too many: the leader is asked for each.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Logins {
+    /// In the order in which they are asked.
+    pub steps: Vec<LoginStep>,
+    /// Of the apps that have any, by number.
+    pub rules: Vec<(AppId, Vec<TopicRule>)>,
+    /// One for each authority.
+    pub revoked: Vec<RevocationList>,
+}
+
+impl Logins {
+    /// Those of one app.
+    pub fn rules_of(&self, app: AppId) -> &[TopicRule] {
+        self.rules.iter().find(|(other, _)| *other == app).map_or(&[], |(_, rules)| rules)
+    }
+}
+
+/// One way in.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LoginStep {
+    /// Given by apply, never twice. Whom the step let in leaves when no step has it any more.
+    pub id: u64,
+    /// What operators know it by.
+    pub name: String,
+    /// Into which app it lets terminals.
+    pub app: LoginApp,
+    /// Where it is asked; none: everywhere.
+    pub listeners: Vec<ListenerKind>,
+    /// It is asked only about client ids that begin so.
+    pub client_id_prefix: String,
+    /// What it checks.
+    pub method: LoginMethod,
+    /// Authorities, PEM: of the server that it calls, beside the system's; or the only ones of certificates.
+    pub trust: String,
+    /// The claim that is the terminal's id.
+    pub terminal: String,
+    /// Set if a first login registers the terminal.
+    pub register: Option<LabelClaims>,
+}
+
+/// The app of a step.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum LoginApp {
+    /// This one.
+    Fixed(AppId),
+    /// The one that this claim names.
+    Claim(String),
+}
+
+/// What a step checks.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum LoginMethod {
+    /// The password, against the app's users.
+    Passwd {
+        /// Users are named by client ids.
+        by_client_id: bool,
+    },
+    /// The password, as a token of another issuer.
+    Jwt {
+        /// What verifies it.
+        keys: JwtKeys,
+        /// Its `iss`; empty: any.
+        issuer: String,
+        /// One of these is its `aud`; none: any.
+        audiences: Vec<String>,
+    },
+    /// Whatever a server of the operator checks.
+    Hook(LoginHook),
+    /// The certificate of the TLS handshake.
+    Certificate,
+}
+
+/// What verifies tokens.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum JwtKeys {
+    /// The key set there.
+    Url(String),
+    /// These public keys: PEM, or a key set.
+    Public(String),
+    /// What the issuer signs with, too.
+    Shared(Secret),
+}
+
+/// A server that is asked about each login.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LoginHook {
+    /// Where it is posted to.
+    pub url: String,
+    /// Sent with every call.
+    pub headers: Vec<(String, Secret)>,
+    /// For one call, its wait for a turn included.
+    pub timeout_ms: u32,
+    /// Calls under way at one edge.
+    pub calls_max: u32,
+    /// For how long a yes holds.
+    pub cache_ms: u32,
+}
+
+/// The claims that a new terminal's labels are taken from.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LabelClaims {
+    /// Of its alias.
+    pub alias: Option<String>,
+    /// `(key, claim)` sorted, each key once.
+    pub tags: Vec<(String, String)>,
+}
+
+/// Allows or denies some topics.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TopicRule {
+    /// Else it denies.
+    pub allows: bool,
+    /// What it is about.
+    pub action: TopicAction,
+    /// With placeholders.
+    pub filter: String,
+}
+
+/// What is done with a topic.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum TopicAction {
+    /// Wills too.
+    Publish,
+    /// Shared or not.
+    Subscribe,
+    /// Both.
+    All,
+}
+
+/// The certificates that an authority has revoked.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RevocationList {
+    /// Its name, as text.
+    pub issuer: String,
+    /// When it made the list, seconds since the epoch.
+    pub issued_s: u64,
+    /// Of each, the first eight bytes of SHA-256 over that name and the serial number; ascending.
+    pub marks: Vec<u64>,
+}
+
+/// Somebody with a password.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UserRow {
+    /// Given by apply, never twice; a user that is changed gets another.
+    pub serial: u64,
+    /// What is known of it.
+    pub user: User,
+}
+
+/// What is set of a user.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct User {
+    /// Of its password, as text that names the method.
+    pub hash: Secret,
+    /// No rules hold for it.
+    pub is_superuser: bool,
+    /// Its own, which come before the app's.
+    pub rules: Vec<TopicRule>,
+}
+
+/// Counters of all this.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LoginCounts {
+    /// Changes of [`Logins`]; a step has that of its first as id.
+    pub changes: u64,
+    /// The last [`UserRow::serial`].
+    pub users: u64,
+    /// Commands that changed or removed users.
+    pub voided: u64,
+}
+
+/// The serials of the users that one command changed or removed.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VoidedUsers(pub Vec<u64>);
+
+/// A change of all this.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum LoginChange {
+    /// Adds a step, or replaces the one of its name, whose id it keeps.
+    SetStep {
+        /// Its id is ignored.
+        step: Box<LoginStep>,
+        /// The step that it goes before; absent: the last place, or the one it has.
+        before: Option<String>,
+    },
+    /// Removes the step of this name.
+    RemoveStep(String),
+    /// Replaces the rules of an app.
+    SetRules(AppId, Vec<TopicRule>),
+    /// Replaces the list of its issuer.
+    SetRevocationList(RevocationList),
+    /// Adds or replaces users by name, and removes those that are given as nothing. Answers `Applied::Changed`.
+    SetUsers(AppId, Vec<(String, Option<User>)>),
+    /// What a terminal shows without a date counts as issued after its last revocation.
+    Readmit(AppId, TerminalId),
+}
+
+/// What an edge asks the leader for a login.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum LoginAsk {
+    /// The user of this name.
+    User(AppId, String),
+    /// Whether the terminal may come, and its labels.
+    Admit {
+        /// Its app.
+        app: AppId,
+        /// Its id, and the labels that it is registered with if it is to be.
+        terminal: NewTerminal,
+        /// When its credential was issued, seconds since the epoch; 0: it has none. Absent: that has no date.
+        issued_at: Option<u64>,
+        /// Unless it is registered, it is now.
+        register: bool,
+    },
+    /// Whom this one of [`LoginCounts::voided`] concerned, counted from 1.
+    Voided(u64),
+}
+
+/// Answers [`LoginAsk`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum LoginAnswer {
+    /// If there is one.
+    User(Option<UserRow>),
+    /// It may come.
+    Admitted {
+        /// When its credential counts as issued.
+        issued_at: u64,
+        /// As they are now.
+        labels: Labels,
+    },
+    /// Absent: that is too long ago.
+    Voided(Option<VoidedUsers>),
+}

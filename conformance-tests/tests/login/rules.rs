@@ -1,0 +1,63 @@
+//! Where terminals may publish and subscribe.
+
+use super::*;
+
+fn set(site: &Site, rules: &[&str]) {
+    site.nodes.command(&[&["login", "rules", "set"], rules].concat());
+}
+
+fn with_credential(site: &Site, id: &str, more: &str) -> Client {
+    let token = site.json(format!("terminal credential {id} {more}").trim())["token"].clone();
+    site.open(EDGE, &device(id, "default", token.as_str().unwrap()))
+}
+
+#[test]
+fn rules_hold_with_the_labels_of_each_terminal_and_after_those_of_its_user_or_credential() {
+    let site = Site::new();
+    set(
+        &site,
+        &[
+            "allow publish up/{terminal}/#",
+            "allow subscribe site/{tag:site}/#",
+            "allow all of/{alias}",
+            "allow all u/{user}",
+        ],
+    );
+    site.text("login add passwd");
+    site.set_user("bob", "pw", &["--rule", "deny publish up/#", "--rule", "allow subscribe up/#"]);
+    site.set_user("root", "pw", &["--superuser"]);
+    site.text("terminal register tv-1 --tag site=lima --alias ada");
+    // It comes in once the edge has the step, which it hears of after the rules.
+    let mut bob = site.open(EDGE, &device("tv-2", "bob", "pw"));
+    assert_eq!(
+        ["u/bob", "up/#", "u/ada", "site/+/#"].map(|filter| bob.subscribe(filter, 0)),
+        [0, 0, NOT_AUTHORIZED, NOT_AUTHORIZED]
+    );
+    assert_eq!(bob.publish("up/tv-2/a", "", 1), NOT_AUTHORIZED);
+    let mut own = with_credential(&site, "tv-1", "");
+    assert_eq!(
+        ["site/lima/+", "of/ada", "site/oslo/+", "#"].map(|filter| own.subscribe(filter, 0)),
+        [0, 0, NOT_AUTHORIZED, NOT_AUTHORIZED]
+    );
+    assert_eq!(["up/tv-1/a", "up/tv-2/a"].map(|topic| own.publish(topic, "", 1)), [0, NOT_AUTHORIZED]);
+    assert_eq!(with_credential(&site, "tv-3", "--subscribe news").subscribe("news", 0), 0);
+    let mut root = site.open(EDGE, &device("tool", "root", "pw"));
+    assert_eq!(["#", "$SYS/#"].map(|filter| root.subscribe(filter, 0)), [0, NOT_AUTHORIZED]);
+    let tried = site.json("login test --client-id tv-1 --user bob --password pw");
+    assert_eq!(tried["rules"][3], "allow subscribe site/lima/#");
+}
+
+#[test]
+fn changed_rules_reach_who_is_connected() {
+    let site = Site::new();
+    site.text("terminal register tv-1 --tag site=lima");
+    let mut client = with_credential(&site, "tv-1", "");
+    assert_eq!(["site/lima", "site/oslo"].map(|filter| client.subscribe(filter, 1)), [1, 1]);
+    set(&site, &["allow subscribe site/{tag:site}"]);
+    let held = || site.text("terminal subscriptions tv-1");
+    eventually("it loses what it may not have", || !held().contains("oslo"));
+    assert!(held().contains("site/lima"));
+    assert_eq!(client.publish("a", "", 1), NOT_AUTHORIZED);
+    site.text("login rules clear");
+    eventually("it may publish again", || client.publish("a", "", 1) != NOT_AUTHORIZED);
+}

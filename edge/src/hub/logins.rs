@@ -1,0 +1,76 @@
+//! What the leader tells of logins, and what they ask it.
+
+use std::{collections::HashMap, sync::Arc};
+
+use cluster_proto::{
+    AppId,
+    link::{RefuseReason, SessionReplyBody, SessionRequestBody},
+    login::{LoginAnswer, Logins},
+};
+use fabric_core::link::SessionAnswer;
+use tokio::sync::{mpsc, oneshot};
+
+use super::Hub;
+use crate::{logins::Question, messages::ToShard};
+
+#[derive(Debug)]
+pub(super) struct LoginAsks {
+    pub(super) questions: mpsc::Receiver<Question>,
+    /// By request, until the link is lost.
+    under_way: HashMap<u64, oneshot::Sender<Result<LoginAnswer, RefuseReason>>>,
+    /// By the leader of this link, which can be asked then.
+    are_told: bool,
+}
+
+impl LoginAsks {
+    pub(super) fn new(questions: mpsc::Receiver<Question>) -> Self {
+        Self { questions, under_way: HashMap::new(), are_told: false }
+    }
+
+    pub(super) fn link_lost(&mut self) {
+        self.under_way.clear();
+        self.are_told = false;
+    }
+}
+
+impl Hub {
+    pub(super) fn logins_told(&mut self, logins: Logins, apps: Vec<(AppId, String)>) {
+        self.logins.are_told = true;
+        self.shared.set_apps(apps.clone());
+        self.follow_logins(logins, apps);
+    }
+
+    /// Keys come after the logins, of a cluster that has any.
+    pub(super) fn keys_told(&mut self) {
+        if !self.logins.are_told {
+            self.follow_logins(Logins::default(), Vec::new());
+            self.shared.logins.follow_voided(0);
+        }
+    }
+
+    fn follow_logins(&mut self, logins: Logins, apps: Vec<(AppId, String)>) {
+        if let Some(ruled_anew) = self.shared.logins.follow(logins, apps).map(Arc::new) {
+            self.ports.push_all(|| ToShard::LoginsChanged(Arc::clone(&ruled_anew)));
+        }
+    }
+
+    pub(super) fn ask_login(&mut self, Question { ask, answer }: Question) {
+        if self.logins.are_told
+            && let Some(request) = self.link.request(SessionRequestBody::Login(Box::new(ask)))
+        {
+            self.logins.under_way.insert(request, answer);
+        }
+    }
+
+    /// Gives the answer back if it is not one to this.
+    pub(super) fn answer_login(&mut self, request: u64, answer: SessionAnswer) -> Option<SessionAnswer> {
+        let Some(asker) = self.logins.under_way.remove(&request) else { return Some(answer) };
+        // It may have given up.
+        let _ = asker.send(match answer {
+            SessionAnswer::Reply(SessionReplyBody::Login(answer)) => Ok(*answer),
+            SessionAnswer::Reply(SessionReplyBody::Refused(reason)) => Err(reason),
+            _ => Err(RefuseReason::Unavailable),
+        });
+        None
+    }
+}

@@ -1,0 +1,212 @@
+//! The thread on which logins are decided.
+
+use std::{
+    collections::HashMap,
+    io,
+    sync::{Arc, Mutex, PoisonError, atomic::Ordering},
+    time::Duration,
+};
+
+use cluster_proto::{
+    AppId,
+    command::NewTerminal,
+    link::RefuseReason,
+    login::{LoginAnswer, LoginAsk, LoginStep},
+    rows::Labels,
+};
+use fabric_core::mqtt::{AuthRefusal, Grant};
+use login::{Attempt, Guesses, Identity, Verdict};
+use metrics::counter;
+use tokio::{
+    runtime::{self, Runtime},
+    sync::{Semaphore, mpsc},
+    time::timeout,
+};
+
+use super::{Decided, Job, Logins, Policy, Question, leader::Leader, voided};
+use crate::{clock, messages::ToShard, metrics as names, notices::Notice};
+
+/// Logins under way, each with at most one question to the leader: fewer than its queue of answers holds.
+const JOBS_MAX: usize = 8 * 1024;
+
+#[derive(Debug)]
+pub(crate) struct Desk {
+    /// Taken when it is dropped.
+    runtime: Option<Runtime>,
+    clerk: Arc<Clerk>,
+    places: Arc<Semaphore>,
+}
+
+#[derive(Debug)]
+struct Clerk {
+    leader: Leader,
+    shards: Arc<[mpsc::Sender<Vec<ToShard>>]>,
+    within: Duration,
+    guesses: Guesses,
+    /// By the id of a step that fails; 0 for those who are slowed down.
+    notices: Mutex<HashMap<u64, Notice>>,
+}
+
+impl Desk {
+    /// `within`: a CONNECT waits no longer. Answers what the hub is to ask the leader.
+    pub(crate) fn open(
+        logins: &Arc<Logins>,
+        shards: Vec<mpsc::Sender<Vec<ToShard>>>,
+        within: Duration,
+    ) -> io::Result<mpsc::Receiver<Question>> {
+        let runtime = runtime::Builder::new_multi_thread()
+            .worker_threads(1)
+            .thread_name("edge-login")
+            .enable_all()
+            .build()?;
+        let (questions, asked) = mpsc::channel(JOBS_MAX);
+        let (leader, shards) = (Leader(questions), Arc::from(shards));
+        let told = logins.voided.subscribe();
+        runtime.spawn(voided::follow(Arc::downgrade(logins), told, leader.clone(), Arc::clone(&shards)));
+        let clerk = Arc::new(Clerk {
+            leader,
+            shards,
+            within,
+            guesses: Guesses::default(),
+            notices: Mutex::default(),
+        });
+        logins.set_desk(Self { runtime: Some(runtime), clerk, places: Arc::new(Semaphore::new(JOBS_MAX)) });
+        Ok(asked)
+    }
+
+    pub(super) fn begin(&self, logins: &Logins, job: Job) -> Result<(), Box<Job>> {
+        let (Some(runtime), Ok(place)) = (&self.runtime, Arc::clone(&self.places).try_acquire_owned()) else {
+            return Err(Box::new(job));
+        };
+        // In this order: a change in between has it decided again.
+        let generation = logins.generation.load(Ordering::SeqCst);
+        let (policy, clerk) = (logins.policy.load_full(), Arc::clone(&self.clerk));
+        runtime.spawn(async move {
+            let result = timeout(clerk.within, clerk.decide(&policy, &job)).await;
+            let result = result.unwrap_or(Err(AuthRefusal::Unavailable));
+            let shard = &clerk.shards[usize::from(job.conn.shard)];
+            // One that has ended waits for nothing.
+            let _ = shard.send(vec![ToShard::Decided(Box::new(Decided { job, generation, result }))]).await;
+            drop(place);
+        });
+        Ok(())
+    }
+}
+
+impl Drop for Desk {
+    fn drop(&mut self) {
+        // It may be dropped within another runtime, where nothing may block.
+        if let Some(runtime) = self.runtime.take() {
+            runtime.shutdown_background();
+        }
+    }
+}
+
+impl Clerk {
+    async fn decide(&self, policy: &Policy, job: &Job) -> Result<Grant, AuthRefusal> {
+        if let Some(attempt) = &job.attempt
+            && let Some(identity) = self.identify(policy, attempt).await?
+        {
+            return self.grant(policy, *identity).await;
+        }
+        let mut grant = job.otherwise.clone()?;
+        let mut labels = Labels::default();
+        if policy.needs_labels(&grant) {
+            let terminal = NewTerminal { id: grant.terminal.clone(), tags: None, alias: None };
+            (_, labels) = self.admit(grant.app, terminal, Some(grant.credential_issued_at), false).await?;
+        }
+        policy.apply_rules(&mut grant, &labels);
+        Ok(grant)
+    }
+
+    /// `None`: no step knows it.
+    async fn identify(
+        &self,
+        policy: &Policy,
+        attempt: &Attempt,
+    ) -> Result<Option<Box<Identity>>, AuthRefusal> {
+        self.unless_slowed(attempt)?;
+        let mut was_wrong = false;
+        let tell = |step: &LoginStep, said: Result<&Verdict, &str>| {
+            if let Ok(verdict) = said {
+                was_wrong |= matches!(verdict, Verdict::Wrong(_));
+                self.tell(step, attempt, verdict);
+            }
+        };
+        let verdict = policy.chain.decide(attempt, &self.leader, clock::wall_s(), tell).await;
+        self.unless_slowed(attempt)?;
+        match &verdict {
+            Verdict::Allow(_) => self.guesses.admitted(attempt),
+            // Also where the step of another app has failed.
+            _ if was_wrong => self.guesses.refused(attempt, clock::now_ms().0),
+            Verdict::Pass(_) => self.guesses.refused(attempt, clock::now_ms().0),
+            _ => {}
+        }
+        match verdict {
+            Verdict::Allow(identity) => Ok(Some(identity)),
+            Verdict::Pass(_) => Ok(None),
+            Verdict::Wrong(_) => Err(AuthRefusal::BadCredential),
+            Verdict::Deny(_) => Err(AuthRefusal::NotAuthorized),
+            Verdict::Failed(_) => Err(AuthRefusal::Unavailable),
+            Verdict::Busy(_) => Err(AuthRefusal::Busy),
+        }
+    }
+
+    async fn grant(&self, policy: &Policy, identity: Identity) -> Result<Grant, AuthRefusal> {
+        let Identity { app, terminal, register, issued_at, expires_at, login } = identity;
+        let left_ms = |at_s: u64| at_s.saturating_sub(clock::wall_s()).saturating_mul(1_000);
+        let mut grant = Grant::of_login(app, terminal.id.clone(), login);
+        grant.expires_at_ms = expires_at.map(|at_s| clock::now_ms().saturating_add(left_ms(at_s)));
+        let (issued_at, labels) = self.admit(app, terminal, issued_at, register).await?;
+        grant.credential_issued_at = issued_at;
+        policy.apply_rules(&mut grant, &labels);
+        Ok(grant)
+    }
+
+    async fn admit(
+        &self,
+        app: AppId,
+        terminal: NewTerminal,
+        issued_at: Option<u64>,
+        register: bool,
+    ) -> Result<(u64, Labels), AuthRefusal> {
+        match self.leader.ask(LoginAsk::Admit { app, terminal, issued_at, register }).await {
+            Ok(LoginAnswer::Admitted { issued_at, labels }) => Ok((issued_at, labels)),
+            Err(RefuseReason::NotAuthorized) => Err(AuthRefusal::NotAuthorized),
+            Err(RefuseReason::Quota) => Err(AuthRefusal::Quota),
+            _ => Err(AuthRefusal::Unavailable),
+        }
+    }
+
+    fn unless_slowed(&self, attempt: &Attempt) -> Result<(), AuthRefusal> {
+        if !self.guesses.is_slowed(attempt, clock::now_ms().0) {
+            return Ok(());
+        }
+        counter!(names::LIMITED, "limit" => "login-guesses").increment(1);
+        if let Some(silent) = self.notice(0) {
+            let Attempt { peer, client_id, .. } = attempt;
+            tracing::warn!(%peer, client_id, silent, "too many wrong passwords: a login has to wait");
+        }
+        Err(AuthRefusal::Busy)
+    }
+
+    fn tell(&self, step: &LoginStep, attempt: &Attempt, verdict: &Verdict) {
+        let (name, outcome, why) = (step.name.as_str(), verdict.name(), verdict.why());
+        counter!(names::LOGINS, "step" => name.to_owned(), "outcome" => outcome).increment(1);
+        tracing::debug!(step = name, client_id = attempt.client_id, outcome, why, "login");
+        if matches!(verdict, Verdict::Failed(_) | Verdict::Busy(_))
+            && let Some(silent) = self.notice(step.id)
+        {
+            tracing::warn!(step = name, why, silent, "a login step cannot decide: who is connected stays");
+        }
+    }
+
+    fn notice(&self, about: u64) -> Option<u64> {
+        self.notices
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .entry(about)
+            .or_default()
+            .take(clock::now_ms())
+    }
+}

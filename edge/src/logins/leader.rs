@@ -1,0 +1,52 @@
+//! Asks the leader, through the hub.
+
+use std::time::Duration;
+
+use cluster_proto::{
+    AppId,
+    link::RefuseReason,
+    login::{LoginAnswer, LoginAsk, UserRow},
+};
+use tokio::{
+    sync::{mpsc, oneshot},
+    time::sleep,
+};
+
+/// While there is no leader.
+const ASK_AGAIN_AFTER: Duration = Duration::from_millis(100);
+
+/// Dropped without an answer where there is no link, or it is lost.
+#[derive(Debug)]
+pub(crate) struct Question {
+    pub(crate) ask: LoginAsk,
+    pub(crate) answer: oneshot::Sender<Result<LoginAnswer, RefuseReason>>,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Leader(pub(super) mpsc::Sender<Question>);
+
+impl Leader {
+    /// Until a leader answers: the caller bounds the time.
+    pub(super) async fn ask(&self, ask: LoginAsk) -> Result<LoginAnswer, RefuseReason> {
+        loop {
+            let (answer, answered) = oneshot::channel();
+            self.0
+                .send(Question { ask: ask.clone(), answer })
+                .await
+                .map_err(|_| RefuseReason::Unavailable)?;
+            match answered.await {
+                Ok(answer) => return answer,
+                Err(_) => sleep(ASK_AGAIN_AFTER).await,
+            }
+        }
+    }
+}
+
+impl login::Users for Leader {
+    async fn user(&self, app: AppId, name: &str) -> Result<Option<UserRow>, String> {
+        match self.ask(LoginAsk::User(app, name.to_owned())).await {
+            Ok(LoginAnswer::User(user)) => Ok(user),
+            _ => Err("the leader does not tell the user".to_owned()),
+        }
+    }
+}

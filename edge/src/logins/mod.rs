@@ -1,0 +1,144 @@
+//! Logins with what an existing fleet has, and the rules of apps.
+//!
+//! ```text
+//!  shard ── Job ──► desk (a thread of its own) ──► hook, issuer; threads for slow hashes
+//!    ▲               │   └── hub ──► leader: users, revocations, labels
+//!    └── Decided ────┘
+//! ```
+//! Nothing here is kept beyond the [`Policy`], which the leader tells. A decision counts only if neither that nor any
+//! user has changed since it began; who is in already is looked at again with every change.
+
+mod desk;
+mod leader;
+mod voided;
+
+use std::{
+    collections::{HashMap, HashSet},
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicU64, Ordering},
+    },
+};
+
+use arc_swap::{ArcSwap, Guard};
+use cluster_proto::{
+    AppId,
+    login::{Logins as Told, RevocationList, TopicRule},
+    rows::Labels,
+};
+use fabric_core::mqtt::{AuthRefusal, Grant, rules};
+use login::{Attempt, Chain};
+use net::tls::Shown;
+use tokio::sync::watch;
+
+pub(crate) use self::{desk::Desk, leader::Question};
+use crate::messages::ConnId;
+
+/// What shards, hub and desk share.
+#[derive(Debug, Default)]
+pub(crate) struct Logins {
+    policy: ArcSwap<Policy>,
+    /// Counts changes of the policy and of users. Raised before shards are told of one.
+    generation: AtomicU64,
+    /// [`cluster_proto::login::LoginCounts::voided`], once a leader has told it.
+    voided: watch::Sender<Option<u64>>,
+    desk: OnceLock<Desk>,
+}
+
+/// As the leader told.
+#[derive(Debug, Default)]
+pub(crate) struct Policy {
+    pub(crate) chain: Chain,
+    rules: HashMap<AppId, Vec<TopicRule>>,
+    revoked: Vec<RevocationList>,
+}
+
+/// What a shard cannot decide at once.
+#[derive(Debug)]
+pub(crate) struct Job {
+    pub(crate) conn: ConnId,
+    pub(crate) purpose: Purpose,
+    /// For the steps, if any is to be asked.
+    pub(crate) attempt: Option<Attempt>,
+    /// What holds if no step knows it.
+    pub(crate) otherwise: Result<Grant, AuthRefusal>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    Connect,
+    /// AUTH.
+    Renew,
+    /// Those of its app have changed.
+    Rules,
+}
+
+#[derive(Debug)]
+pub(crate) struct Decided {
+    pub(crate) job: Job,
+    /// When it began.
+    pub(crate) generation: u64,
+    pub(crate) result: Result<Grant, AuthRefusal>,
+}
+
+impl Logins {
+    pub(crate) fn policy(&self) -> Guard<Arc<Policy>> {
+        self.policy.load()
+    }
+
+    pub(crate) fn generation(&self) -> u64 {
+        self.generation.load(Ordering::SeqCst)
+    }
+
+    pub(crate) fn set_desk(&self, desk: Desk) {
+        // There is one start.
+        let _ = self.desk.set(desk);
+    }
+
+    /// Has it decided; gives it back if too many are.
+    pub(crate) fn begin(self: &Arc<Self>, job: Job) -> Result<(), Box<Job>> {
+        match self.desk.get() {
+            Some(desk) => desk.begin(self, job),
+            None => Err(Box::new(job)),
+        }
+    }
+
+    /// Answers the apps whose rules are others now, unless no connection is concerned.
+    pub(crate) fn follow(&self, told: Told, apps: Vec<(AppId, String)>) -> Option<HashSet<AppId>> {
+        let old = self.policy.load_full();
+        let ids: Vec<_> = told.steps.iter().map(|step| step.id).collect();
+        let chain = old.chain.with(told.steps, apps);
+        let new = Arc::new(Policy { chain, rules: told.rules.into_iter().collect(), revoked: told.revoked });
+        let apps = old.rules.keys().chain(new.rules.keys()).copied();
+        let changed: HashSet<_> = apps.filter(|app| old.rules.get(app) != new.rules.get(app)).collect();
+        let concerns =
+            !changed.is_empty() || old.revoked != new.revoked || old.chain.ids().any(|id| !ids.contains(&id));
+        self.policy.store(new);
+        self.generation.fetch_add(1, Ordering::SeqCst);
+        concerns.then_some(changed)
+    }
+
+    pub(crate) fn follow_voided(&self, count: u64) {
+        self.voided.send_replace(Some(count));
+    }
+}
+
+impl Policy {
+    pub(crate) fn is_revoked(&self, shown: Option<&Shown>) -> bool {
+        shown.is_some_and(|shown| login::certificate::is_revoked(&self.revoked, &shown.marks))
+    }
+
+    /// Whether [`Self::apply_rules`] needs the terminal's own.
+    pub(crate) fn needs_labels(&self, grant: &Grant) -> bool {
+        grant.permissions.follows_rules()
+            && grant.rules(self.of(grant.app)).into_iter().any(rules::need_labels)
+    }
+
+    pub(crate) fn apply_rules(&self, grant: &mut Grant, labels: &Labels) {
+        grant.apply_rules(self.of(grant.app), labels);
+    }
+
+    fn of(&self, app: AppId) -> &[TopicRule] {
+        self.rules.get(&app).map_or(&[], Vec::as_slice)
+    }
+}

@@ -1,0 +1,202 @@
+//! Who is let in, and with which permissions: decided at once where that can be, else at the [desk](crate::logins).
+
+use std::collections::{BTreeSet, HashSet};
+
+use bytes::Bytes;
+use cluster_proto::{AppId, link::UnbindReason, rows::Labels};
+use fabric_core::mqtt::{AuthRefusal, CloseCause, Credentials, Grant};
+use login::Attempt;
+use net::tls::Shown;
+
+use super::Shard;
+use crate::{
+    clock,
+    logins::{Decided, Job, Purpose},
+    messages::ToHub,
+};
+
+/// Connections whose labels are asked for at once, after a change of rules.
+const RULED_TOGETHER_MAX: usize = 128;
+
+/// The connections for which changed rules do not hold yet.
+#[derive(Debug, Default)]
+pub(super) struct Unruled {
+    slots: BTreeSet<u32>,
+    under_way: usize,
+}
+
+impl Shard {
+    pub(super) fn authenticate(&mut self, slot: u32, credentials: Credentials) {
+        if self.shared.is_draining() {
+            return self.send_away(slot);
+        }
+        let shown =
+            self.connections.get(slot as usize).and_then(|connection| connection.socket.certificate());
+        let certified = shown.filter(|_| self.shared.limits.certificates_let_in);
+        let (now_ms, wall_s) = (self.now_ms, clock::wall_s());
+        let own = self.authenticator.authenticate(&self.shared, &credentials, certified, now_ms, wall_s);
+        let Credentials { client_id, assigned_id, user_name, password } = credentials;
+        let attempt = self.attempt(
+            slot,
+            &own,
+            client_id.as_ref().unwrap_or(&assigned_id).as_str(),
+            user_name,
+            password,
+        );
+        self.decide(slot, Purpose::Connect, attempt, own);
+    }
+
+    pub(super) fn reauthenticate(&mut self, slot: u32, token: Bytes) {
+        let own = self.authenticator.reauthenticate(&self.shared, &token, self.now_ms, clock::wall_s());
+        let Some(grant) = self.grant_of(slot) else { return };
+        let user = grant.login.as_ref().and_then(|login| login.user.as_deref()).map(str::to_owned);
+        let attempt = self.attempt(slot, &own, grant.terminal.as_str(), user, Some(token));
+        self.decide(slot, Purpose::Renew, attempt, own);
+    }
+
+    /// What steps are to be asked about, unless the password is a credential of this cluster.
+    fn attempt(
+        &self,
+        slot: u32,
+        own: &Result<Grant, AuthRefusal>,
+        client_id: &str,
+        user: Option<String>,
+        password: Option<Bytes>,
+    ) -> Option<Attempt> {
+        let socket = &self.connections.get(slot as usize)?.socket;
+        let is_open = password.is_none() || *own == Err(AuthRefusal::BadCredential);
+        (is_open && self.shared.logins.policy().chain.asks(socket.kind(), client_id)).then(|| Attempt {
+            listener: socket.kind(),
+            peer: socket.peer(),
+            client_id: client_id.to_owned(),
+            user,
+            // Not a part of the buffer that all connections are read into.
+            password: password.map(|password| Bytes::copy_from_slice(&password)),
+            certificates: socket.certificates().to_vec(),
+        })
+    }
+
+    fn decide(
+        &mut self,
+        slot: u32,
+        purpose: Purpose,
+        attempt: Option<Attempt>,
+        mut own: Result<Grant, AuthRefusal>,
+    ) {
+        let policy = self.shared.logins.policy();
+        if policy.is_revoked(self.shown(slot)) {
+            return self.conclude(slot, purpose, Err(AuthRefusal::NotAuthorized));
+        }
+        if attempt.is_none() && !own.as_ref().is_ok_and(|grant| policy.needs_labels(grant)) {
+            own.iter_mut().for_each(|grant| policy.apply_rules(grant, &Labels::default()));
+            return self.conclude(slot, purpose, own);
+        }
+        let Some(conn) = self.conn_id(slot) else { return };
+        match self.shared.logins.begin(Job { conn, purpose, attempt, otherwise: own }) {
+            Ok(()) => self.unruled.under_way += usize::from(purpose == Purpose::Rules),
+            Err(_) => self.conclude(slot, purpose, Err(AuthRefusal::Busy)),
+        }
+    }
+
+    pub(super) fn decided(&mut self, Decided { job, generation, result }: Decided) {
+        let Job { conn, purpose, attempt, otherwise } = job;
+        self.unruled.under_way -= usize::from(purpose == Purpose::Rules);
+        if self.connection(conn.slot, conn.serial).is_some_and(|connection| !connection.session.is_closed()) {
+            let is_current = generation == self.shared.logins.generation();
+            match purpose {
+                Purpose::Rules if !is_current || otherwise.as_ref().ok() != self.grant_of(conn.slot) => {
+                    self.unruled.slots.insert(conn.slot);
+                }
+                _ if !is_current => self.decide(conn.slot, purpose, attempt, otherwise),
+                _ => {
+                    let result = result.and_then(|grant| self.authenticator.still(&self.shared, grant));
+                    self.conclude(conn.slot, purpose, result);
+                }
+            }
+        }
+        self.rule_some();
+    }
+
+    fn conclude(&mut self, slot: u32, purpose: Purpose, result: Result<Grant, AuthRefusal>) {
+        match (purpose, result.map(|grant| self.within_certificate(slot, grant))) {
+            // Where the other edges are is told only to those who may use them.
+            (Purpose::Connect, Ok(_)) if self.shared.is_refusing() => self.send_away(slot),
+            (Purpose::Connect, result) => {
+                self.with_session(slot, |session, at, out| session.handle_authenticated(at, result, out));
+            }
+            (Purpose::Renew, result) => self.renewed(slot, result),
+            (Purpose::Rules, Ok(grant)) => {
+                self.with_session(slot, |session, _, out| session.set_permissions(grant.permissions, out));
+            }
+            (Purpose::Rules, Err(AuthRefusal::NotAuthorized)) => self.shut_out(slot),
+            (Purpose::Rules, Err(_)) => drop(self.unruled.slots.insert(slot)),
+        }
+    }
+
+    fn renewed(&mut self, slot: u32, result: Result<Grant, AuthRefusal>) {
+        self.with_session(slot, |session, at, out| session.handle_reauthenticated(at, result, out));
+        // The session refuses a credential of another terminal, and is closed then.
+        let live = self.connections.get(slot as usize).filter(|connection| connection.session.is_live());
+        let Some(issued_at) = live.and_then(|c| c.session.grant()).map(|grant| grant.credential_issued_at)
+        else {
+            return;
+        };
+        self.ask(slot, |conn, app, terminal| ToHub::Reauthenticated { conn, app, terminal, issued_at });
+    }
+
+    /// No connection outlives the certificate it has shown.
+    fn within_certificate(&self, slot: u32, grant: Grant) -> Grant {
+        let left_s = self.shown(slot).map(|shown| (shown.until_s + 1).saturating_sub(clock::wall_s()));
+        let ends_ms = left_s.map(|left_s| self.now_ms.saturating_add(left_s.saturating_mul(1_000)));
+        Grant { expires_at_ms: grant.expires_at_ms.into_iter().chain(ends_ms).min(), ..grant }
+    }
+
+    fn shown(&self, slot: u32) -> Option<&Shown> {
+        self.connections.get(slot as usize)?.socket.certificate()
+    }
+
+    // ------------------------------------------------------------ who is in already
+
+    pub(super) fn logins_changed(&mut self, ruled_anew: &HashSet<AppId>) {
+        let policy = self.shared.logins.policy();
+        for slot in self.slots() {
+            let Some(grant) = self.grant_of(slot) else { continue };
+            let has_lost_step =
+                grant.login.as_ref().is_some_and(|login| policy.chain.ids().all(|id| id != login.step));
+            if has_lost_step || policy.is_revoked(self.shown(slot)) {
+                self.shut_out(slot);
+            } else if ruled_anew.contains(&grant.app) && grant.permissions.follows_rules() {
+                self.unruled.slots.insert(slot);
+            }
+        }
+        self.rule_some();
+    }
+
+    /// `None`: it may be any of them.
+    pub(super) fn users_voided(&mut self, serials: Option<&HashSet<u64>>) {
+        for slot in self.slots() {
+            let serial = self.grant_of(slot).and_then(|grant| grant.login.as_ref()?.serial);
+            if serial.is_some_and(|serial| serials.is_none_or(|serials| serials.contains(&serial))) {
+                self.shut_out(slot);
+            }
+        }
+    }
+
+    /// Goes on with those for which changed rules do not hold yet; with every tick too, as the desk may have been full.
+    pub(super) fn rule_some(&mut self) {
+        while self.unruled.under_way < RULED_TOGETHER_MAX
+            && let Some(slot) = self.unruled.slots.pop_first()
+        {
+            let Some(grant) = self.grant_of(slot).cloned() else { continue };
+            self.decide(slot, Purpose::Rules, None, Ok(grant));
+            if self.unruled.slots.contains(&slot) {
+                return;
+            }
+        }
+    }
+
+    pub(super) fn shut_out(&mut self, slot: u32) {
+        let cause = CloseCause::Unbound(UnbindReason::Revoked);
+        self.with_session(slot, |session, _, out| session.close(cause, out));
+    }
+}

@@ -1,0 +1,150 @@
+//! The steps of a cluster, asked in their order.
+
+use std::{collections::HashMap, sync::Arc};
+
+use cluster_proto::{
+    AppId,
+    link::ListenerKind,
+    login::{LoginApp, LoginMethod, LoginStep},
+};
+
+use crate::{
+    Attempt, Users, Verdict,
+    certificate::Certificate,
+    claims::{self, Proof},
+    hook::Hook,
+    jwt::Jwt,
+    passwd::{self, Hasher},
+};
+
+/// See the module. The default has no steps.
+#[derive(Debug, Default)]
+pub struct Chain {
+    steps: Vec<Arc<Ready>>,
+    apps: HashMap<String, AppId>,
+    hasher: Arc<Hasher>,
+}
+
+/// A step, with what it has fetched and remembers.
+#[derive(Debug)]
+struct Ready {
+    step: LoginStep,
+    method: Result<Method, String>,
+}
+
+#[derive(Debug)]
+enum Method {
+    Passwd(AppId, bool),
+    Jwt(Jwt),
+    Hook(Box<Hook>),
+    Certificate(Certificate),
+}
+
+/// Why a step could never let anybody in.
+pub fn check(step: &LoginStep) -> Result<(), String> {
+    method(step).map(drop)
+}
+
+fn method(step: &LoginStep) -> Result<Method, String> {
+    Ok(match (&step.method, &step.app) {
+        (LoginMethod::Passwd { by_client_id }, LoginApp::Fixed(app)) => Method::Passwd(*app, *by_client_id),
+        (LoginMethod::Passwd { .. }, _) => return Err("users are of one app, and have no claims".to_owned()),
+        (LoginMethod::Jwt { keys, issuer, audiences }, _) => {
+            Method::Jwt(Jwt::new(keys, issuer, audiences, &step.trust)?)
+        }
+        (LoginMethod::Hook(hook), _) => Method::Hook(Box::new(Hook::new(hook, &step.trust)?)),
+        (LoginMethod::Certificate, _) => Method::Certificate(Certificate::new(&step.trust)?),
+    })
+}
+
+impl Chain {
+    /// The chain of these steps. Those that this one has too keep what they remember.
+    pub fn with(&self, steps: Vec<LoginStep>, apps: Vec<(AppId, String)>) -> Self {
+        let ready = |step| match self.steps.iter().find(|ready| ready.step == step) {
+            Some(ready) => Arc::clone(ready),
+            None => Arc::new(Ready { method: method(&step), step }),
+        };
+        Self {
+            steps: steps.into_iter().map(ready).collect(),
+            apps: apps.into_iter().map(|(app, name)| (name, app)).collect(),
+            hasher: Arc::clone(&self.hasher),
+        }
+    }
+
+    /// Whether any step would be asked.
+    pub fn asks(&self, listener: ListenerKind, client_id: &str) -> bool {
+        self.steps.iter().any(|ready| is_not_for(&ready.step, listener, client_id).is_none())
+    }
+
+    /// Of its steps.
+    pub fn ids(&self) -> impl Iterator<Item = u64> {
+        self.steps.iter().map(|ready| ready.step.id)
+    }
+
+    /// The first yes; else the weightiest no. `tell` hears what each step says, or why it is not asked.
+    ///
+    /// A no ends the steps of its app only: no app can keep out the terminals of another.
+    pub async fn decide(
+        &self,
+        attempt: &Attempt,
+        users: &impl Users,
+        now_s: u64,
+        mut tell: impl FnMut(&LoginStep, Result<&Verdict, &str>) + Send,
+    ) -> Verdict {
+        const ENDED: &str = "an earlier step has ended the login for its app";
+        let (mut ended, mut all) = (Vec::new(), Verdict::Pass("no step knows it".to_owned()));
+        for Ready { step, method } in self.steps.iter().map(Arc::as_ref) {
+            let skipped = is_not_for(step, attempt.listener, &attempt.client_id);
+            if let Some(why) = skipped.or(ended.contains(&step.app).then_some(ENDED)) {
+                tell(step, Err(why));
+                continue;
+            }
+            let verdict = self.ask(method, attempt, users, now_s).await.and_then(|proof| {
+                if let Some(at_s) = proof.expires_at.filter(|at_s| *at_s <= now_s) {
+                    return Verdict::Deny(format!("it expired {} s ago", now_s - at_s));
+                }
+                match claims::identity(step, attempt, &self.apps, proof) {
+                    Ok(who) if ended.contains(&LoginApp::Fixed(who.app)) => Verdict::Deny(ENDED.to_owned()),
+                    Ok(who) => Verdict::Allow(Box::new(who)),
+                    Err(why) => Verdict::Deny(why),
+                }
+            });
+            tell(step, Ok(&verdict));
+            match verdict {
+                Verdict::Allow(_) => return verdict,
+                Verdict::Pass(_) => continue,
+                _ => ended.push(step.app.clone()),
+            }
+            // Whoever might have been let in is to try again.
+            if !matches!(all, Verdict::Failed(_) | Verdict::Busy(_)) {
+                all = verdict;
+            }
+        }
+        all
+    }
+
+    async fn ask(
+        &self,
+        method: &Result<Method, String>,
+        attempt: &Attempt,
+        users: &impl Users,
+        now_s: u64,
+    ) -> Verdict<Proof> {
+        match method {
+            Ok(Method::Passwd(app, by_client_id)) => {
+                passwd::check(&self.hasher, users, (*app, *by_client_id), attempt).await
+            }
+            Ok(Method::Jwt(jwt)) => jwt.check(attempt, now_s).await,
+            Ok(Method::Hook(hook)) => hook.check(attempt, now_s).await,
+            Ok(Method::Certificate(certificate)) => certificate.check(attempt, now_s),
+            Err(why) => Verdict::Failed(why.clone()),
+        }
+    }
+}
+
+fn is_not_for(step: &LoginStep, listener: ListenerKind, client_id: &str) -> Option<&'static str> {
+    if !step.listeners.is_empty() && !step.listeners.contains(&listener) {
+        return Some("it is for other listeners");
+    }
+    (!client_id.starts_with(&step.client_id_prefix)).then_some("it is for other client ids")
+}

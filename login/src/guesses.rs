@@ -1,0 +1,148 @@
+//! Slows down whoever tries many passwords: by address, by client id and by user name.
+//!
+//! Two things keep that from hurting a fleet. A password that was refused a moment ago is no new guess, so a device that
+//! repeats a stale one costs its neighbours nothing. And a terminal that has logged in from an address has an allowance of
+//! its own there, so nobody else can lock it out.
+
+use std::net::{IpAddr, Ipv6Addr};
+
+use crate::{
+    Attempt,
+    recent::{Digest, Recent},
+};
+
+/// Entries of each table.
+const REMEMBERED_MAX: usize = 256 * 1024;
+const KNOWN_MAX: usize = 2 * 1024 * 1024;
+
+/// So many guesses at once, and then one each time.
+#[derive(Clone, Copy, Debug)]
+struct Allowance {
+    burst: u64,
+    every_ms: u64,
+}
+
+const OF_NAME: Allowance = Allowance { burst: 10, every_ms: 6_000 };
+const OF_ADDRESS: Allowance = Allowance { burst: 100, every_ms: 200 };
+
+/// See the module. Times are milliseconds of the caller's clock.
+#[derive(Debug)]
+pub struct Guesses {
+    /// When each allowance is whole again.
+    used_until_ms: Recent<u64>,
+    refused: Recent<()>,
+    known: Recent<()>,
+}
+
+impl Default for Guesses {
+    fn default() -> Self {
+        Self {
+            used_until_ms: Recent::new(REMEMBERED_MAX),
+            refused: Recent::new(REMEMBERED_MAX),
+            known: Recent::new(KNOWN_MAX),
+        }
+    }
+}
+
+impl Guesses {
+    /// Whether it has to wait. Ask again before it learns the answer, or many at once would all be answered.
+    pub fn is_slowed(&self, attempt: &Attempt, now_ms: u64) -> bool {
+        self.allowances(attempt).into_iter().any(|(key, Allowance { burst, every_ms })| {
+            self.used_until_ms.get(key).is_some_and(|until_ms| until_ms > now_ms + (burst - 1) * every_ms)
+        })
+    }
+
+    /// Its password was wrong, or nobody's.
+    pub fn refused(&self, attempt: &Attempt, now_ms: u64) {
+        let Some(password) = &attempt.password else { return };
+        let name = attempt.user.as_ref().unwrap_or(&attempt.client_id);
+        let guess = Digest::of(&[name.as_bytes(), password]);
+        if self.refused.get(guess).is_some() {
+            return;
+        }
+        self.refused.put(guess, ());
+        for (key, allowance) in self.allowances(attempt) {
+            self.used_until_ms
+                .update(key, |until_ms| Some(until_ms.unwrap_or(0).max(now_ms) + allowance.every_ms));
+        }
+    }
+
+    /// It was let in.
+    pub fn admitted(&self, attempt: &Attempt) {
+        self.known.put(whole(attempt), ());
+    }
+
+    fn allowances(&self, attempt: &Attempt) -> Vec<(Digest, Allowance)> {
+        let own = whole(attempt);
+        if attempt.password.is_none() || self.known.get(own).is_some() {
+            return vec![(own, OF_NAME)];
+        }
+        let mut all = vec![(Digest::of(&[b"client", attempt.client_id.as_bytes()]), OF_NAME)];
+        all.extend(attempt.user.iter().map(|user| (Digest::of(&[b"user", user.as_bytes()]), OF_NAME)));
+        // This machine's own address is that of a proxy.
+        if !attempt.peer.ip().to_canonical().is_loopback() {
+            all.push((Digest::of(&[b"address", &network(attempt)]), OF_ADDRESS));
+        }
+        all
+    }
+}
+
+fn whole(attempt: &Attempt) -> Digest {
+    let user = attempt.user.as_deref().unwrap_or_default();
+    Digest::of(&[&network(attempt), attempt.client_id.as_bytes(), user.as_bytes()])
+}
+
+/// What one owner of addresses has: an IPv4 address, an IPv6 /64.
+fn network(attempt: &Attempt) -> [u8; 16] {
+    match attempt.peer.ip().to_canonical() {
+        IpAddr::V4(address) => address.to_ipv6_mapped().octets(),
+        IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).octets(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tests::attempt;
+
+    fn from(address: &str, client_id: &str, user: &str, password: usize) -> Attempt {
+        let peer = (address.parse::<IpAddr>().unwrap(), 1).into();
+        Attempt { peer, ..attempt(client_id, user, &password.to_string()) }
+    }
+
+    /// How many of 200 attempts are answered.
+    fn answered(guesses: &Guesses, now_ms: u64, attempt: impl Fn(usize) -> Attempt) -> usize {
+        let answered = (0..200).map(attempt).filter(|attempt| !guesses.is_slowed(attempt, now_ms));
+        answered.map(|attempt| guesses.refused(&attempt, now_ms)).count()
+    }
+
+    #[test]
+    fn a_terminal_a_user_and_an_address_each_have_so_many_guesses() {
+        let guesses = Guesses::default();
+        assert_eq!(answered(&guesses, 0, |n| from(&format!("10.0.0.{n}"), "tv", &format!("a{n}"), n)), 10);
+        assert_eq!(answered(&guesses, 0, |n| from(&format!("10.0.1.{n}"), &format!("b{n}"), "ada", n)), 10);
+        assert_eq!(
+            answered(&guesses, 0, |n| from(&format!("fd00::{n}"), &format!("c{n}"), &format!("c{n}"), n)),
+            100
+        );
+        assert_eq!(answered(&guesses, 60_000, |n| from("10.0.2.1", "tv", "tv", n)), 10);
+        assert_eq!(answered(&guesses, 66_000, |n| from("10.0.2.1", "tv", "tv", 1_000 + n)), 1);
+    }
+
+    #[test]
+    fn devices_that_repeat_one_stale_password_slow_nobody() {
+        assert_eq!(
+            answered(&Guesses::default(), 0, |n| from("10.0.0.1", &format!("tv-{n}"), "fleet", 7)),
+            200
+        );
+    }
+
+    #[test]
+    fn a_terminal_is_not_locked_out_from_where_it_came_before() {
+        let (guesses, own) = (Guesses::default(), from("10.0.0.1", "tv", "ada", 0));
+        guesses.admitted(&own);
+        answered(&guesses, 0, |n| from("10.0.0.2", "tv", "ada", n));
+        assert!(!guesses.is_slowed(&own, 0) && guesses.is_slowed(&from("10.0.0.3", "tv", "ada", 0), 0));
+        assert_eq!(answered(&guesses, 0, |n| from("10.0.0.1", "tv", "ada", 1_000 + n)), 10);
+    }
+}

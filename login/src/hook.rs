@@ -1,0 +1,135 @@
+//! The step that asks a server of the operator, as the HTTP authentication of EMQX does.
+
+use std::{sync::Arc, time::Duration};
+
+use cluster_proto::login::LoginHook;
+use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
+use serde_json::{Value, json};
+use tokio::{
+    sync::Semaphore,
+    time::{Instant, timeout_at},
+};
+
+use crate::{
+    Attempt, Verdict, acl, certificate,
+    claims::{Proof, time},
+    recent::{Digest, Recent},
+    remote::Remote,
+};
+
+/// Answers that are remembered.
+const ANSWERS_MAX: usize = 256 * 1024;
+/// Of an answer that is remembered.
+const ANSWER_LEN_MAX: usize = 2 * 1024;
+/// A no holds for no longer, so that a device which was just enrolled gets in.
+const REFUSAL_HOLDS: Duration = Duration::from_secs(5);
+
+#[derive(Debug)]
+pub(crate) struct Hook {
+    remote: Remote,
+    headers: HeaderMap,
+    timeout: Duration,
+    holds: Duration,
+    calls: Semaphore,
+    /// Each until a time.
+    answers: Recent<(Instant, StatusCode, Arc<[u8]>)>,
+}
+
+impl Hook {
+    pub(crate) fn new(hook: &LoginHook, trust: &str) -> Result<Self, String> {
+        let mut headers = HeaderMap::new();
+        for (name, value) in &hook.headers {
+            let header = HeaderName::try_from(name).ok().zip(HeaderValue::from_bytes(&value.0).ok());
+            let (name, mut value) = header.ok_or("a header has a character that none may have")?;
+            value.set_sensitive(true);
+            headers.append(name, value);
+        }
+        let millis = |ms: u32| Duration::from_millis(ms.into());
+        Ok(Self {
+            remote: Remote::new(&hook.url, trust, hook.calls_max as usize)?,
+            headers,
+            timeout: millis(hook.timeout_ms),
+            holds: millis(hook.cache_ms),
+            calls: Semaphore::new(hook.calls_max as usize),
+            answers: Recent::new(ANSWERS_MAX),
+        })
+    }
+
+    pub(crate) async fn check(&self, attempt: &Attempt, now_s: u64) -> Verdict<Proof> {
+        let Some(mut question) = question(attempt) else {
+            return Verdict::Pass("the password is no text, and cannot be sent".to_owned());
+        };
+        let (key, asked) = (Digest::of(&[question.to_string().as_bytes()]), Instant::now());
+        if let Some((.., status, body)) = self.answers.get(key).filter(|(until, ..)| asked < *until) {
+            return verdict(status, &body);
+        }
+        question["peerport"] = attempt.peer.port().to_string().into();
+        let deadline = asked + self.timeout;
+        let Ok(Ok(_turn)) = timeout_at(deadline, self.calls.acquire()).await else {
+            return Verdict::Busy("as many calls of the hook are under way as may be".to_owned());
+        };
+        let call = self.remote.call(&self.headers, Some(question.to_string().into()));
+        let (status, body) = match timeout_at(deadline, call).await {
+            Ok(Ok(answer)) => answer,
+            Ok(Err(why)) => return Verdict::Failed(format!("the hook cannot be reached: {why}")),
+            Err(_) => return Verdict::Failed(format!("the hook gave no answer within {:?}", self.timeout)),
+        };
+        let verdict = verdict(status, &body);
+        if body.len() <= ANSWER_LEN_MAX {
+            self.answers.put(key, (asked + self.holds_for(&verdict, now_s), status, body[..].into()));
+        }
+        verdict
+    }
+
+    fn holds_for(&self, verdict: &Verdict<Proof>, now_s: u64) -> Duration {
+        self.holds.min(match verdict {
+            Verdict::Allow(Proof { expires_at: Some(at_s), .. }) => {
+                Duration::from_secs(at_s.saturating_sub(now_s + 1))
+            }
+            Verdict::Allow(_) => Duration::MAX,
+            Verdict::Pass(_) | Verdict::Wrong(_) | Verdict::Deny(_) => REFUSAL_HOLDS,
+            Verdict::Failed(_) | Verdict::Busy(_) => Duration::ZERO,
+        })
+    }
+}
+
+/// All that is sent but the port, which is another for each connection. What is missing is empty, as with EMQX.
+fn question(attempt: &Attempt) -> Option<Value> {
+    let certificate = attempt.certificates.first().and_then(certificate::proof).unwrap_or_default().claims;
+    Some(json!({
+        "clientid": attempt.client_id,
+        "username": attempt.user.as_deref().unwrap_or_default(),
+        "password": std::str::from_utf8(attempt.password.as_deref().unwrap_or_default()).ok()?,
+        "peerhost": attempt.peer.ip().to_canonical().to_string(),
+        "listener": attempt.listener.name(),
+        "cert_common_name": certificate["cn"].as_str().unwrap_or_default(),
+        "cert_subject": certificate["subject"].as_str().unwrap_or_default(),
+    }))
+}
+
+/// A fault of the hook is no wrong password: devices that are told so may never try again.
+fn verdict(status: StatusCode, body: &[u8]) -> Verdict<Proof> {
+    let answer: Value = serde_json::from_slice(body).unwrap_or_default();
+    match (status.as_u16(), answer["result"].as_str()) {
+        (204, _) | (200, Some("allow")) => proof(answer).map_or_else(Verdict::Deny, Verdict::Allow),
+        (200, Some("deny")) => Verdict::Wrong("the hook says deny".to_owned()),
+        (200, Some("ignore")) => Verdict::Pass("the hook says ignore".to_owned()),
+        (200, _) => {
+            Verdict::Failed("the hook's answer is no JSON with a result of allow, deny or ignore".to_owned())
+        }
+        (429, _) => Verdict::Busy(format!("the hook's answer was {status}")),
+        (400..500, _) => Verdict::Pass(format!("the hook's answer was {status}")),
+        _ => Verdict::Failed(format!("the hook's answer was {status}")),
+    }
+}
+
+fn proof(answer: Value) -> Result<Proof, String> {
+    Ok(Proof {
+        claims: answer["client_attrs"].clone(),
+        has_user: true,
+        is_superuser: answer["is_superuser"] == true || answer["is_superuser"] == "true",
+        rules: acl::read(&answer["acl"])?,
+        expires_at: time(&answer, "expire_at")?,
+        ..Proof::default()
+    })
+}

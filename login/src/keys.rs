@@ -1,0 +1,187 @@
+//! Keys that verify tokens of other issuers. The kind of a key decides which algorithms it is for, never the token.
+//!
+//! These are ring's, which TLS brings anyway; jsonwebtoken's own would bring a second RSA and a second set of curves.
+
+use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
+use ring::{
+    hmac,
+    signature::{self, RsaParameters, RsaPublicKeyComponents, UnparsedPublicKey, VerificationAlgorithm},
+};
+use rustls::pki_types::{CertificateDer, SubjectPublicKeyInfoDer, pem::PemObject as _};
+use serde::Deserialize;
+use x509_parser::{
+    oid_registry::{OID_EC_P256, OID_NIST_EC_P384, OID_SIG_ED25519},
+    prelude::{FromDer as _, SubjectPublicKeyInfo, X509Certificate},
+    public_key::PublicKey,
+};
+
+/// Keys of one step: a token that names none is tried with each.
+const KEYS_MAX: usize = 64;
+const KINDS: &str = "RSA with 2048 bits or more, P-256, P-384 or Ed25519";
+
+#[derive(Debug)]
+pub(crate) struct Key {
+    id: Option<String>,
+    /// The only one that it is for.
+    algorithm: Option<String>,
+    material: Material,
+}
+
+enum Material {
+    Rsa { n: Vec<u8>, e: Vec<u8> },
+    P256(Vec<u8>),
+    P384(Vec<u8>),
+    Ed25519(Vec<u8>),
+    Shared(Vec<u8>),
+}
+
+impl std::fmt::Debug for Material {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("..")
+    }
+}
+
+/// RFC 7517.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Jwk {
+    kty: String,
+    kid: Option<String>,
+    alg: Option<String>,
+    r#use: Option<String>,
+    crv: String,
+    n: String,
+    e: String,
+    x: String,
+    y: String,
+}
+
+impl Key {
+    pub(crate) fn shared(secret: &[u8]) -> Self {
+        Self::of(Material::Shared(secret.to_vec()))
+    }
+
+    fn of(material: Material) -> Self {
+        Self { id: None, algorithm: None, material }
+    }
+
+    /// Whether a token that names this id, or none, may mean it.
+    pub(crate) fn may_be(&self, id: Option<&str>) -> bool {
+        self.id.as_deref().zip(id).is_none_or(|(own, id)| own == id)
+    }
+
+    pub(crate) fn verifies(&self, algorithm: &str, message: &[u8], signed: &[u8]) -> bool {
+        let by = |method: &'static dyn VerificationAlgorithm, key: &[u8]| {
+            UnparsedPublicKey::new(method, key).verify(message, signed).is_ok()
+        };
+        let mac = |method, key: &[u8]| hmac::verify(&hmac::Key::new(method, key), message, signed).is_ok();
+        match (&self.material, algorithm) {
+            _ if self.algorithm.as_ref().is_some_and(|own| own != algorithm) => false,
+            (Material::Rsa { n, e }, _) => padding(algorithm).is_some_and(|padding| {
+                RsaPublicKeyComponents { n, e }.verify(padding, message, signed).is_ok()
+            }),
+            (Material::P256(key), "ES256") => by(&signature::ECDSA_P256_SHA256_FIXED, key),
+            (Material::P384(key), "ES384") => by(&signature::ECDSA_P384_SHA384_FIXED, key),
+            (Material::Ed25519(key), "EdDSA" | "Ed25519") => by(&signature::ED25519, key),
+            (Material::Shared(key), "HS256") => mac(hmac::HMAC_SHA256, key),
+            (Material::Shared(key), "HS384") => mac(hmac::HMAC_SHA384, key),
+            (Material::Shared(key), "HS512") => mac(hmac::HMAC_SHA512, key),
+            _ => false,
+        }
+    }
+}
+
+fn padding(algorithm: &str) -> Option<&'static RsaParameters> {
+    Some(match algorithm {
+        "RS256" => &signature::RSA_PKCS1_2048_8192_SHA256,
+        "RS384" => &signature::RSA_PKCS1_2048_8192_SHA384,
+        "RS512" => &signature::RSA_PKCS1_2048_8192_SHA512,
+        "PS256" => &signature::RSA_PSS_2048_8192_SHA256,
+        "PS384" => &signature::RSA_PSS_2048_8192_SHA384,
+        "PS512" => &signature::RSA_PSS_2048_8192_SHA512,
+        _ => return None,
+    })
+}
+
+/// Public keys as an operator gives them: a key set, one key of such a set, or PEM of keys and certificates.
+pub(crate) fn read(text: &str) -> Result<Vec<Key>, String> {
+    if text.trim_start().starts_with('{') {
+        return of_set(text.as_bytes());
+    }
+    if text.contains("PRIVATE KEY-----") {
+        return Err("it has a private key: give the public one (openssl pkey -pubout)".to_owned());
+    }
+    let plain = SubjectPublicKeyInfoDer::pem_slice_iter(text.as_bytes())
+        .map(|der| of_info(&SubjectPublicKeyInfo::from_der(&der.ok()?).ok()?.1));
+    let certified = CertificateDer::pem_slice_iter(text.as_bytes())
+        .map(|der| of_info(X509Certificate::from_der(&der.ok()?).ok()?.1.public_key()));
+    let all: Option<Vec<_>> = plain.chain(certified).map(|material| material.map(Key::of)).collect();
+    match all.ok_or_else(|| format!("a key is damaged, or none of {KINDS}"))? {
+        all if all.is_empty() => {
+            Err("it is no key set, and has no PUBLIC KEY or CERTIFICATE in PEM".to_owned())
+        }
+        all => bounded(all),
+    }
+}
+
+/// Keys of other kinds or for other uses are left out: issuers keep them side by side.
+pub(crate) fn of_set(json: &[u8]) -> Result<Vec<Key>, String> {
+    let set: serde_json::Value =
+        serde_json::from_slice(json).map_err(|error| format!("it is no JSON: {error}"))?;
+    let all = set["keys"].as_array().map_or(std::slice::from_ref(&set), Vec::as_slice);
+    match all.iter().filter_map(|jwk| of_jwk(Jwk::deserialize(jwk).ok()?)).collect::<Vec<_>>() {
+        _ if set.get("jwks_uri").is_some() => {
+            Err("it describes the issuer: the key set is at its jwks_uri".to_owned())
+        }
+        all if all.is_empty() => Err(format!("it has no key for signatures of {KINDS}")),
+        all => bounded(all),
+    }
+}
+
+fn bounded(all: Vec<Key>) -> Result<Vec<Key>, String> {
+    if all.len() > KEYS_MAX {
+        Err(format!("it has {} keys, the most is {KEYS_MAX}", all.len()))
+    } else {
+        Ok(all)
+    }
+}
+
+fn of_jwk(jwk: Jwk) -> Option<Key> {
+    let point = |len| {
+        // Some issuers leave out the zeros that a coordinate begins with.
+        let padded = |text| {
+            base64url(text).map(|bytes| [vec![0; usize::saturating_sub(len, bytes.len())], bytes].concat())
+        };
+        Some([vec![4], padded(&jwk.x)?, padded(&jwk.y)?].concat())
+    };
+    let material = match (&*jwk.kty, &*jwk.crv) {
+        _ if jwk.r#use.as_ref().is_some_and(|used_for| used_for != "sig") => return None,
+        ("RSA", _) => rsa(&base64url(&jwk.n)?, &base64url(&jwk.e)?)?,
+        ("EC", "P-256") => Material::P256(point(32)?),
+        ("EC", "P-384") => Material::P384(point(48)?),
+        ("OKP", "Ed25519") => Material::Ed25519(base64url(&jwk.x)?),
+        _ => return None,
+    };
+    Some(Key { id: jwk.kid, algorithm: jwk.alg, material })
+}
+
+fn of_info(info: &SubjectPublicKeyInfo<'_>) -> Option<Material> {
+    let bits = info.subject_public_key.data.to_vec();
+    let curve = info.algorithm.parameters.as_ref().and_then(|parameters| parameters.as_oid().ok());
+    match info.parsed().ok()? {
+        PublicKey::RSA(key) => rsa(key.modulus, key.exponent),
+        _ if curve == Some(OID_EC_P256) => Some(Material::P256(bits)),
+        _ if curve == Some(OID_NIST_EC_P384) => Some(Material::P384(bits)),
+        _ => (info.algorithm.algorithm == OID_SIG_ED25519).then_some(Material::Ed25519(bits)),
+    }
+}
+
+fn rsa(n: &[u8], e: &[u8]) -> Option<Material> {
+    let [n, e] =
+        [n, e].map(|number| number.iter().copied().skip_while(|byte| *byte == 0).collect::<Vec<_>>());
+    (n.len() >= 256).then_some(Material::Rsa { n, e })
+}
+
+pub(crate) fn base64url(text: &str) -> Option<Vec<u8>> {
+    URL_SAFE_NO_PAD.decode(text.trim_end_matches('=')).ok()
+}

@@ -1,0 +1,37 @@
+//! Checks what terminals of an existing fleet show. Edges do that for CONNECT, and the API for `carillon login test`.
+//!
+//! ```text
+//!                       ┌─ passwd ── Users (the leader's tables), hash
+//!  Attempt ──► Chain ───┼─ jwt ───── keys, key_set ──► the issuer      ──► claims ──► Identity
+//!                       ├─ hook ───────────────────► the operator's server
+//!                       └─ certificate
+//! ```
+//! - `chain`: the steps in their order; `verdict`: what each is asked, and what it may say.
+//! - `claims`: from what a step has proven to app, terminal and labels; `acl`: rules in the form of EMQX.
+//! - `remote`: calls to other servers; `recent`: what is remembered of answers.
+//! - [`Guesses`] slows down whoever tries many passwords.
+
+mod acl;
+pub mod certificate;
+mod chain;
+mod claims;
+mod guesses;
+pub mod hash;
+mod hook;
+mod jwt;
+mod key_set;
+mod keys;
+mod passwd;
+mod recent;
+mod remote;
+mod verdict;
+
+#[cfg(test)]
+mod tests;
+
+pub use self::{
+    chain::{Chain, check},
+    guesses::Guesses,
+    passwd::Users,
+    verdict::{Attempt, Identity, Verdict},
+};

@@ -1,0 +1,70 @@
+//! Calls to the servers that steps name. Only administrators of the whole cluster name them; no redirect is followed.
+
+use std::{sync::OnceLock, time::Duration};
+
+use bytes::Bytes;
+use http::{HeaderMap, HeaderValue, Method, Request, StatusCode, Uri, header};
+use http_body_util::{BodyExt as _, Full, Limited};
+use net::https;
+use rustls::RootCertStore;
+
+use crate::certificate::authorities;
+
+const ANSWER_LEN_MAX: usize = 256 * 1024;
+const CONNECT_WITHIN: Duration = Duration::from_secs(3);
+
+#[derive(Debug)]
+pub(crate) struct Remote {
+    url: Uri,
+    trusted: RootCertStore,
+    /// Connections that are kept open.
+    kept_max: usize,
+    /// Made at the first call: that reads the authorities of the system.
+    client: OnceLock<Result<https::Client, String>>,
+}
+
+impl Remote {
+    pub(crate) fn new(url: &str, trust: &str, kept_max: usize) -> Result<Self, String> {
+        let url = url.parse().map_err(|error| format!("its URL is none: {error}"))?;
+        Ok(Self { url, trusted: authorities(trust)?, kept_max, client: OnceLock::new() })
+    }
+
+    /// Posts `json`, or gets where there is none. The caller bounds the time.
+    pub(crate) async fn call(
+        &self,
+        headers: &HeaderMap,
+        json: Option<Bytes>,
+    ) -> Result<(StatusCode, Bytes), String> {
+        let make =
+            || https::client(self.trusted.clone(), CONNECT_WITHIN, self.kept_max).map_err(|e| e.to_string());
+        let client = self.client.get_or_init(make).as_ref()?;
+        let send = || client.request(self.request(headers, json.clone()));
+        let answer = match send().await {
+            // The server may have closed a connection that was kept, just as it was used again.
+            Err(error) if !error.is_connect() => send().await,
+            answer => answer,
+        };
+        let (head, body) = answer.map_err(|error| causes(&error))?.into_parts();
+        let body = Limited::new(body, ANSWER_LEN_MAX).collect().await.map_err(|error| causes(&*error))?;
+        Ok((head.status, body.to_bytes()))
+    }
+
+    fn request(&self, headers: &HeaderMap, json: Option<Bytes>) -> Request<Full<Bytes>> {
+        const JSON: HeaderValue = HeaderValue::from_static("application/json");
+        let mut request = Request::new(Full::new(json.clone().unwrap_or_default()));
+        request.uri_mut().clone_from(&self.url);
+        let agent = HeaderValue::from_static(concat!("carillon/", env!("CARGO_PKG_VERSION")));
+        request.headers_mut().extend([(header::USER_AGENT, agent), (header::ACCEPT, JSON)]);
+        if json.is_some() {
+            *request.method_mut() = Method::POST;
+            request.headers_mut().insert(header::CONTENT_TYPE, JSON);
+        }
+        request.headers_mut().extend(headers.clone());
+        request
+    }
+}
+
+fn causes(error: &(dyn std::error::Error + 'static)) -> String {
+    let all = std::iter::successors(Some(error), |error| error.source());
+    all.map(ToString::to_string).collect::<Vec<_>>().join(": ")
+}

@@ -1,0 +1,73 @@
+use cluster_proto::login::LoginHook;
+use serde_json::json;
+
+use super::*;
+
+fn hook(server: &Server, cache_ms: u32, timeout_ms: u32) -> LoginStep {
+    let headers = vec![("authorization".to_owned(), Secret("Bearer x".into()))];
+    step(LoginMethod::Hook(LoginHook {
+        url: server.url.clone(),
+        headers,
+        timeout_ms,
+        calls_max: 1,
+        cache_ms,
+    }))
+}
+
+#[tokio::test]
+async fn a_hook_is_sent_the_fields_of_emqx_and_its_answer_says_what_holds() {
+    let acl = json!([{ "permission": "allow", "action": "all", "topic": "a" }]);
+    let answer = json!({ "result": "allow", "is_superuser": true, "client_attrs": { "sn": "x7" }, "expire_at": NOW_S + 9, "acl": acl });
+    let server = Server::start(200, answer).await;
+    let chain = chain([LoginStep { terminal: "sn".to_owned(), ..hook(&server, 0, 60_000) }]);
+    let who = admitted(&chain, &attempt("tv-1", "a\"b", "pw")).await;
+    assert_eq!((who.terminal.id.as_str(), who.expires_at), ("x7", Some(NOW_S + 9)));
+    assert_eq!((who.login.is_superuser, who.login.rules.len()), (true, 1));
+    let (headers, body) = server.calls.lock().unwrap().remove(0);
+    assert_eq!((&*headers["authorization"], &*headers["content-type"]), ("Bearer x", "application/json"));
+    let sent = json!({
+        "clientid": "tv-1", "username": "a\"b", "password": "pw", "peerhost": "10.0.0.1", "peerport": "4711",
+        "listener": "tcp", "cert_common_name": "", "cert_subject": "",
+    });
+    assert_eq!(body, sent);
+}
+
+#[tokio::test]
+async fn a_fault_of_the_hook_is_neither_a_yes_nor_a_wrong_password() {
+    let server = Server::start(0, "").await;
+    let chain = chain([hook(&server, 0, 60_000), passwd(AppId::DEFAULT)]);
+    for (status, body, expected) in [
+        (204, "", &["allow"][..]),
+        (200, r#"{"result": "deny"}"#, &["deny", "skipped"]),
+        (200, r#"{"result": "ignore"}"#, &["pass", "allow"]),
+        (404, r#"{"result": "allow"}"#, &["pass", "allow"]),
+        (200, "<html>", &["failed", "skipped"]),
+        (302, "", &["failed", "skipped"]),
+        (500, r#"{"result": "allow"}"#, &["failed", "skipped"]),
+        (429, "", &["busy", "skipped"]),
+    ] {
+        server.answers(status, body);
+        assert_eq!(told(&chain, &attempt("tv-1", "ada", "one")).await, expected, "{status} {body}");
+    }
+}
+
+#[tokio::test]
+async fn a_yes_is_remembered_for_the_same_question_only_and_through_changes_of_other_steps() {
+    let server = Server::start(204, "").await;
+    let step = hook(&server, 3_600_000, 60_000);
+    let before = chain([step.clone()]);
+    admitted(&before, &attempt("tv-1", "ada", "pw")).await;
+    server.answers(500, "");
+    let chain = before.with(vec![step, passwd(SHOP)], Vec::new());
+    admitted(&chain, &Attempt { peer: ([10, 0, 0, 1], 9).into(), ..attempt("tv-1", "ada", "pw") }).await;
+    for other in [attempt("tv-2", "ada", "pw"), attempt("tv-1", "bob", "pw"), attempt("tv-1", "ada", "px")] {
+        assert_eq!(decide(&chain, &other).await.name(), "failed");
+    }
+}
+
+#[tokio::test]
+async fn a_hook_that_never_answers_is_waited_for_only_so_long() {
+    let server = Server::start(0, "").await;
+    let verdict = decide(&chain([hook(&server, 0, 50)]), &attempt("tv-1", "ada", "pw")).await;
+    assert!(verdict.why().contains("no answer within 50ms"), "{verdict:?}");
+}

@@ -1,0 +1,100 @@
+//! What a step is asked, and what it may say.
+
+use std::net::SocketAddr;
+
+use bytes::Bytes;
+use cluster_proto::{AppId, command::NewTerminal, link::ListenerKind};
+use fabric_core::mqtt::LoggedIn;
+use rustls::pki_types::CertificateDer;
+
+/// What a terminal shows.
+#[derive(Clone)]
+pub struct Attempt {
+    /// Where it came in.
+    pub listener: ListenerKind,
+    /// From where.
+    pub peer: SocketAddr,
+    /// As sent, or as the edge gave it.
+    pub client_id: String,
+    /// As sent.
+    pub user: Option<String>,
+    /// Or the data of enhanced authentication.
+    pub password: Option<Bytes>,
+    /// Its own first. The handshake has verified them.
+    pub certificates: Vec<CertificateDer<'static>>,
+}
+
+impl std::fmt::Debug for Attempt {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Attempt")
+            .field("peer", &self.peer)
+            .field("client_id", &self.client_id)
+            .finish_non_exhaustive()
+    }
+}
+
+/// What a step says, or all together. The texts are for operators, and hold no secret.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Verdict<T = Box<Identity>> {
+    /// It may come.
+    Allow(T),
+    /// It is nobody that this step knows: the next is asked.
+    Pass(String),
+    /// The password is not the right one. As after all that follow, no later step of the app is asked.
+    Wrong(String),
+    /// What it shows is genuine, and does not let it in.
+    Deny(String),
+    /// The step cannot tell.
+    Failed(String),
+    /// The step has too much to do.
+    Busy(String),
+}
+
+/// Who a terminal is.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Identity {
+    /// Its app.
+    pub app: AppId,
+    /// Its id, and the labels that its claims give it.
+    pub terminal: NewTerminal,
+    /// Unless it is registered, it is to be.
+    pub register: bool,
+    /// Seconds since the epoch, if what it showed has a date.
+    pub issued_at: Option<u64>,
+    /// When its connection has to end, seconds since the epoch.
+    pub expires_at: Option<u64>,
+    /// What its connection keeps of the login.
+    pub login: LoggedIn,
+}
+
+impl<T> Verdict<T> {
+    /// As in metrics and answers.
+    pub fn name(&self) -> &'static str {
+        match self {
+            Self::Allow(_) => "allow",
+            Self::Pass(_) => "pass",
+            Self::Wrong(_) | Self::Deny(_) => "deny",
+            Self::Failed(_) => "failed",
+            Self::Busy(_) => "busy",
+        }
+    }
+
+    /// Why it is no yes.
+    pub fn why(&self) -> &str {
+        match self {
+            Self::Allow(_) => "",
+            Self::Pass(why) | Self::Wrong(why) | Self::Deny(why) | Self::Failed(why) | Self::Busy(why) => why,
+        }
+    }
+
+    pub(crate) fn and_then<U>(self, next: impl FnOnce(T) -> Verdict<U>) -> Verdict<U> {
+        match self {
+            Self::Allow(yes) => next(yes),
+            Self::Pass(why) => Verdict::Pass(why),
+            Self::Wrong(why) => Verdict::Wrong(why),
+            Self::Deny(why) => Verdict::Deny(why),
+            Self::Failed(why) => Verdict::Failed(why),
+            Self::Busy(why) => Verdict::Busy(why),
+        }
+    }
+}

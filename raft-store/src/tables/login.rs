@@ -1,0 +1,199 @@
+//! Logins: steps, rules, revocation lists and users.
+
+use cluster_proto::{
+    AppId, TerminalId,
+    login::{
+        LOGINS_LEN_MAX, LoginApp, LoginChange, LoginCounts, LoginStep, Logins, STEPS_MAX, User, UserRow,
+        VOIDED_KEPT, VoidedUsers,
+    },
+};
+
+use super::{
+    Standing, Tables, app,
+    storage::{
+        db::{Read as _, read},
+        error::StoreError,
+        keys,
+        txn::Txn,
+        value::Stored as _,
+    },
+};
+use crate::{Applied, Effect, Refusal};
+
+/// When a credential without a date counts as issued, unless its terminal was readmitted: before any revocation.
+const UNDATED_S: u64 = 1;
+
+impl Tables {
+    /// Steps, rules and revocation lists, without those of apps that are deleted.
+    pub fn logins(&self) -> Logins {
+        let mut logins: Logins = self.ask(|view| read(view, &keys::logins())).unwrap_or_default();
+        keep_apps(&mut logins, |app| self.has_app(app));
+        logins
+    }
+
+    /// Cheap to ask for.
+    pub fn login_counts(&self) -> LoginCounts {
+        self.ask(|view| read(view, &keys::login_counts())).unwrap_or_default()
+    }
+
+    /// One user.
+    pub fn user(&self, app: AppId, name: &str) -> Option<UserRow> {
+        self.ask(|view| read(view, &keys::user(app, name)))
+    }
+
+    /// The users of an app whose names come after `after`, in that order.
+    pub fn users(&self, app: AppId, after: &str, limit: usize) -> Vec<(String, User)> {
+        self.ask(|view| {
+            let (from, end) = (keys::after(keys::user(app, after)), keys::prefix_end(&keys::user(app, "")));
+            let mut users = Vec::new();
+            view.scan(&from, end, &mut |key, bytes| {
+                let name = keys::text_of(key).ok_or_else(|| StoreError::damaged("user key", key))?;
+                users.push((name.to_owned(), UserRow::decode(key, bytes)?.user));
+                Ok(users.len() < limit)
+            })?;
+            Ok(users)
+        })
+    }
+
+    /// Whom this one of [`LoginCounts::voided`] concerned, unless that is forgotten.
+    pub fn voided_users(&self, ordinal: u64) -> Option<VoidedUsers> {
+        self.ask(|view| read(view, &keys::voided_users(ordinal)))
+    }
+
+    /// When a credential counts as issued, unless it is void. `issued_at` is absent if it has no date.
+    pub fn admitted_since(&self, app: AppId, id: &TerminalId, issued_at: Option<u64>) -> Option<u64> {
+        let readmitted = || self.ask(|view| read(view, &keys::readmitted(app, id)));
+        let issued_at = issued_at.or_else(readmitted).unwrap_or(UNDATED_S);
+        (self.standing(app, id, issued_at) == Standing::Admitted).then_some(issued_at)
+    }
+}
+
+pub(super) fn change(txn: &mut Txn<'_>, change: LoginChange) -> Result<Applied, StoreError> {
+    if let Some(app) = app_of(&change)
+        && !app::exists(txn, app)?
+    {
+        return Ok(Applied::Refused(Refusal::UnknownApp));
+    }
+    match change {
+        LoginChange::SetStep { step, before } => {
+            edit(txn, |logins, id| set_step(&mut logins.steps, LoginStep { id, ..*step }, before))
+        }
+        LoginChange::RemoveStep(name) => edit(txn, |logins, _| {
+            logins.steps.remove(place(&logins.steps, &name)?);
+            Ok(())
+        }),
+        LoginChange::SetRules(app, rules) => edit(txn, |logins, _| {
+            logins.rules.retain(|(other, _)| *other != app);
+            logins.rules.extend((!rules.is_empty()).then_some((app, rules)));
+            logins.rules.sort_by_key(|(app, _)| *app);
+            Ok(())
+        }),
+        LoginChange::SetRevocationList(list) => edit(txn, |logins, _| {
+            logins.revoked.retain(|other| other.issuer != list.issuer);
+            logins.revoked.push(list);
+            Ok(())
+        }),
+        LoginChange::SetUsers(app, users) => set_users(txn, app, users),
+        LoginChange::Readmit(app, id) => {
+            if let Some(until) = txn.read::<u64>(&keys::revoked(app, &id))? {
+                txn.put(keys::readmitted(app, &id), &until.saturating_add(1));
+            }
+            Ok(Applied::Done)
+        }
+    }
+}
+
+/// Of an app that is being removed. Its users and readmissions go by their keys.
+pub(super) fn forget_app(txn: &mut Txn<'_>, app: AppId) -> Result<(), StoreError> {
+    if let Some(mut logins) = txn.read::<Logins>(&keys::logins())? {
+        keep_apps(&mut logins, |other| other != app);
+        txn.put(keys::logins(), &logins);
+    }
+    Ok(())
+}
+
+fn keep_apps(logins: &mut Logins, stays: impl Fn(AppId) -> bool) {
+    logins.steps.retain(|step| !matches!(step.app, LoginApp::Fixed(app) if !stays(app)));
+    logins.rules.retain(|(app, _)| stays(*app));
+}
+
+fn app_of(change: &LoginChange) -> Option<AppId> {
+    match change {
+        LoginChange::SetStep { step, .. } if let LoginApp::Fixed(app) = step.app => Some(app),
+        LoginChange::SetRules(app, _) | LoginChange::SetUsers(app, _) | LoginChange::Readmit(app, _) => {
+            Some(*app)
+        }
+        _ => None,
+    }
+}
+
+/// `change` is given a number that no other change has.
+fn edit(
+    txn: &mut Txn<'_>,
+    change: impl FnOnce(&mut Logins, u64) -> Result<(), Refusal>,
+) -> Result<Applied, StoreError> {
+    let mut logins = txn.read::<Logins>(&keys::logins())?.unwrap_or_default();
+    let mut counts = txn.read::<LoginCounts>(&keys::login_counts())?.unwrap_or_default();
+    counts.changes += 1;
+    if let Err(refusal) = change(&mut logins, counts.changes) {
+        return Ok(Applied::Refused(refusal));
+    }
+    if logins.steps.len() > STEPS_MAX || logins.encode().len() > LOGINS_LEN_MAX {
+        return Ok(Applied::Refused(Refusal::LoginsFull));
+    }
+    txn.put(keys::logins(), &logins);
+    txn.put(keys::login_counts(), &counts);
+    txn.effects.push(Effect::LoginsChanged);
+    Ok(Applied::Done)
+}
+
+fn set_step(steps: &mut Vec<LoginStep>, mut step: LoginStep, before: Option<String>) -> Result<(), Refusal> {
+    let mut at = steps.len();
+    if let Ok(own) = place(steps, &step.name) {
+        (step.id, at) = (steps.remove(own).id, own);
+    }
+    if let Some(before) = before.filter(|before| *before != step.name) {
+        at = place(steps, &before)?;
+    }
+    steps.insert(at, step);
+    Ok(())
+}
+
+fn place(steps: &[LoginStep], name: &str) -> Result<usize, Refusal> {
+    steps.iter().position(|step| step.name == name).ok_or_else(|| Refusal::UnknownLogin(name.to_owned()))
+}
+
+fn set_users(
+    txn: &mut Txn<'_>,
+    app: AppId,
+    users: Vec<(String, Option<User>)>,
+) -> Result<Applied, StoreError> {
+    let mut counts = txn.read::<LoginCounts>(&keys::login_counts())?.unwrap_or_default();
+    let (mut changed, mut voided) = (0, Vec::new());
+    for (name, user) in users {
+        let key = keys::user(app, &name);
+        let old = txn.read::<UserRow>(&key)?;
+        if old.as_ref().map(|old| &old.user) == user.as_ref() {
+            continue;
+        }
+        changed += 1;
+        voided.extend(old.map(|old| old.serial));
+        match user {
+            Some(user) => {
+                counts.users += 1;
+                txn.put(key, &UserRow { serial: counts.users, user });
+            }
+            None => txn.delete(key),
+        }
+    }
+    if !voided.is_empty() {
+        counts.voided += 1;
+        txn.put(keys::voided_users(counts.voided), &VoidedUsers(voided));
+        if counts.voided > VOIDED_KEPT {
+            txn.delete(keys::voided_users(counts.voided - VOIDED_KEPT));
+        }
+        txn.effects.push(Effect::LoginsChanged);
+    }
+    txn.put(keys::login_counts(), &counts);
+    Ok(Applied::Changed { changed, full: 0, next: None })
+}
