@@ -3,13 +3,15 @@
 //!
 //! No status is made but here: `clippy.toml` forbids the constructors that know no reason.
 
-use std::collections::HashMap;
+use std::{collections::HashMap, time::Duration};
 
 use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, ErrorInfo, StatusExt as _};
 
 /// Whose reasons they are.
 const DOMAIN: &str = "carillon";
+/// The fact that says how long to wait.
+pub(crate) const WAIT_MS: &str = "waitMs";
 /// A message travels twice, escaped, among headers, of which some clients take no more than 8 KiB.
 const MESSAGE_LEN_MAX: usize = 1_500;
 
@@ -107,6 +109,8 @@ reasons! {
         TokenNotFound = "TOKEN_NOT_FOUND",
         /// No login step of this name.
         LoginNotFound = "LOGIN_NOT_FOUND",
+        /// Nothing is saved under this name.
+        AudienceNotFound = "AUDIENCE_NOT_FOUND",
         /// No signing key of this id.
         KeyNotFound = "KEY_NOT_FOUND",
         /// Not a member of the control group.
@@ -137,6 +141,8 @@ reasons! {
         TokenInUse = "TOKEN_IN_USE",
         /// The key that signs cannot be retired.
         KeyInUse = "KEY_IN_USE",
+        /// The terminal is another user's by now.
+        AliasChanged = "ALIAS_CHANGED",
         /// Some control node does not know it.
         UpgradeUnfinished = "UPGRADE_UNFINISHED",
     }
@@ -197,8 +203,26 @@ impl Reason {
         message: impl Into<String>,
     ) -> Status {
         let facts: HashMap<_, _> = facts.into_iter().map(|(name, fact)| (name.to_owned(), fact)).collect();
-        let details = ErrorDetails::with_error_info(self.name(), DOMAIN, facts);
+        let told = facts.get(WAIT_MS).and_then(|ms| ms.parse().ok()).map(Duration::from_millis);
+        let mut details = ErrorDetails::with_error_info(self.name(), DOMAIN, facts);
+        if let Some(wait) = told.or_else(|| self.wait()) {
+            details.set_retry_info(Some(wait));
+        }
         Status::with_error_details(self.code(), clipped(message.into()), details)
+    }
+
+    /// When the same call is worth another try; absent: it will be refused again.
+    fn wait(self) -> Option<Duration> {
+        match (self, self.code()) {
+            (Self::RequestTooLarge, _) => None,
+            (Self::TooManyCalls | Self::RateExceeded, _) | (_, Code::Unavailable) => {
+                Some(Duration::from_secs(1))
+            }
+            (Self::TooManyTraces, _) => Some(Duration::from_secs(10)),
+            // Somebody has to make room.
+            (_, Code::ResourceExhausted) => Some(Duration::from_secs(60)),
+            _ => None,
+        }
     }
 }
 
@@ -212,6 +236,11 @@ pub fn reworded(status: &Status, message: String) -> Status {
 pub fn info(status: &Status) -> ErrorInfo {
     let none = || ErrorInfo { reason: String::new(), domain: String::new(), metadata: HashMap::new() };
     status.get_details_error_info().unwrap_or_else(none)
+}
+
+/// What its `google.rpc.RetryInfo` says.
+pub(crate) fn wait(status: &Status) -> Option<Duration> {
+    status.get_details_retry_info()?.retry_delay
 }
 
 /// What is wrong comes first in a message, and what to do last; between them may be what the caller sent.
@@ -282,5 +311,15 @@ mod tests {
         let headers = status.into_http::<()>().into_parts().0.headers;
         let len = headers.iter().map(|(name, value)| name.as_str().len() + value.len() + 32).sum::<usize>();
         assert!(len < 8_192, "{len}");
+    }
+
+    #[test]
+    fn what_may_pass_says_when_to_try_again() {
+        assert_eq!(wait(&crate::status::too_fast(250)), Some(Duration::from_millis(250)));
+        for reason in Reason::ALL {
+            let may_pass = matches!(reason.code(), Code::ResourceExhausted | Code::Unavailable);
+            let expected = may_pass && *reason != Reason::RequestTooLarge;
+            assert_eq!(wait(&reworded(&reason.status(""), String::new())).is_some(), expected, "{reason:?}");
+        }
     }
 }

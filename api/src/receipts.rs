@@ -3,7 +3,7 @@
 
 use std::collections::VecDeque;
 
-use cluster_proto::TerminalNo;
+use cluster_proto::{State, TerminalNo};
 use raft_store::{
     Tables,
     receipts::{PageLimits, ReceiptCursor, ReceiptDelta, ReceiptKind, ReceiptPage, ReceiptRow},
@@ -186,7 +186,12 @@ impl Reader {
 
 /// Whether a delta is among the kinds to tell; none: all are. That something is missing is told whatever is asked for.
 fn is_wanted(kinds: &[u8], delta: &ReceiptDelta) -> bool {
-    kinds.is_empty() || delta.kind == ReceiptKind::Purged || kinds.contains(&delta.kind.code())
+    // Who asked for `dropped` means the reasons of later releases too.
+    let is_drop = |kind| matches!(kind, ReceiptKind::State(State::Dropped(_)));
+    let is_meant = |code: &u8| {
+        *code == delta.kind.code() || (is_drop(delta.kind) && is_drop(ReceiptKind::from_code(*code)))
+    };
+    kinds.is_empty() || delta.kind == ReceiptKind::Purged || kinds.iter().any(is_meant)
 }
 
 fn told(delta: &ReceiptDelta, terminals: u64) -> ToldDelta {

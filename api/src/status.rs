@@ -1,6 +1,6 @@
 //! Our errors as gRPC statuses, each with its [`Reason`]: the only place. The tables for callers are in `docs/api.md`.
 
-use cluster_proto::{Level, PushId, TerminalId};
+use cluster_proto::{Level, PushId, TerminalId, limits::SAVED_AUDIENCES_MAX};
 use net::tokens::{AuthError, IssueError};
 use raft_store::{Applied, MembershipError, ProposeError, Refusal};
 use tonic::{Code, Status};
@@ -115,7 +115,7 @@ pub(crate) fn disk_full() -> Status {
 /// An app that pushes faster than it may.
 pub(crate) fn too_fast(wait_ms: u64) -> Status {
     Reason::RateExceeded.status_with(
-        [("waitMs", wait_ms.to_string())],
+        [(reason::WAIT_MS, wait_ms.to_string())],
         format!(
             "the app pushes faster than it may; nothing was done, try again in {wait_ms} ms, or raise its quota \
              (carillon app update --pushes-per-s)"
@@ -157,6 +157,12 @@ pub(crate) fn refusal(refusal: &Refusal) -> Status {
         Refusal::NoRelease(_) => Reason::ReleaseNotFound,
         Refusal::NoWebhook => Reason::WebhookNotFound,
         Refusal::UnknownLogin(_) => Reason::LoginNotFound,
+        Refusal::UnknownAudience(_) => Reason::AudienceNotFound,
+        Refusal::AudiencesFull => return over_quota("audiences", SAVED_AUDIENCES_MAX as u64, refusal),
+        Refusal::AudienceTooLarge(_) | Refusal::TooManyValues(_) => {
+            return Reason::AudienceInvalid
+                .status_with([("field", "audience".to_owned())], refusal.to_string());
+        }
         Refusal::LoginsFull => Reason::LoginsFull,
         Refusal::KeyReused => Reason::IdempotencyKeyReused,
         Refusal::TerminalQuota(max) => return over_quota("terminals", *max, refusal),

@@ -164,7 +164,7 @@ impl Api {
     pub async fn register(&self, terminals: &[Terminal]) -> Result<()> {
         let new = |terminal: &Terminal| {
             let tags = [(GROUP.to_owned(), group(*terminal).to_string())].into();
-            NewTerminal { id: terminal.to_string(), tags, alias: None }
+            NewTerminal { id: terminal.to_string(), tags, alias: None, ..Default::default() }
         };
         let request = RegisterRequest { app: String::new(), terminals: terminals.iter().map(new).collect() };
         self.repeat("register", |channel| {

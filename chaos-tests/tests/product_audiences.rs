@@ -123,6 +123,7 @@ impl World {
             id: id.clone(),
             tags: [("os".to_owned(), labels.system.to_owned())].into(),
             alias: labels.user.map(str::to_owned),
+            ..Default::default()
         };
         let terminals = self.labels.iter().map(new).collect();
         let answer = register(&self.back_end, vec![RegisterRequest { app: String::new(), terminals }]).await;
@@ -328,7 +329,7 @@ impl World {
             Of::And(and) => sets(&and.members).into_iter().reduce(|all, one| &all & &one).unwrap(),
             Of::Or(or) => sets(&or.members).into_iter().flatten().collect(),
             Of::Not(one) => universe - &self.set(one, universe),
-            Of::Expression(text) => panic!("the model does not read {text}"),
+            other => panic!("the model does not know {other:?}"),
         }
     }
 
@@ -382,7 +383,7 @@ impl World {
         let new = NewTerminal {
             id: "new".to_owned(),
             tags: [("os".to_owned(), "tv".to_owned())].into(),
-            alias: None,
+            ..Default::default()
         };
         register(&self.back_end, vec![RegisterRequest { app: String::new(), terminals: vec![new] }]).await;
         assert_eq!(self.dry_run("tag:os=tv").await, Ids::from(["new".to_owned()]));
@@ -442,6 +443,7 @@ fn text(audience: &Audience) -> String {
         Of::Or(or) => joined(&or.members, " or "),
         Of::Not(one) => format!("not ({})", text(one)),
         Of::Expression(text) => text.clone(),
+        other => panic!("the model does not know {other:?}"),
     }
 }
 

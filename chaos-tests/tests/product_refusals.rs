@@ -235,7 +235,10 @@ async fn the_good_ones_of_a_batch_are_accepted(world: &World) {
         let [wrong, good] = pair else { panic!("{pair:?}") };
         check(mistake, Code::from(wrong.code as i32), &wrong.reason, &wrong.message);
         assert!(wrong.response.is_none());
-        assert!(good.response.is_some_and(|answer| answer.push > 0) && good.reason.is_empty(), "{good:?}");
+        assert!(
+            good.response.as_ref().is_some_and(|answer| answer.push > 0) && good.reason.is_empty(),
+            "{good:?}"
+        );
     }
 }
 

@@ -56,9 +56,9 @@ async fn every_push_of_a_stream_is_answered_by_its_place_through_any_node_and_ke
         for result in &results {
             let expected = if result.index % 10 == 9 { Code::InvalidArgument } else { Code::Ok };
             assert_eq!(Code::from(result.code as i32), expected, "{result:?}");
-            assert!(result.response.is_none_or(|response| response.repeated == repeated));
+            assert!(result.response.as_ref().is_none_or(|response| response.repeated == repeated));
         }
-        let ids: Vec<u64> = results.iter().filter_map(|r| r.response).map(|r| r.push).collect();
+        let ids: Vec<u64> = results.iter().filter_map(|r| r.response.as_ref()).map(|r| r.push).collect();
         assert!(ids.len() == 450 && ids.is_sorted(), "accepted in their order");
         if repeated {
             assert_eq!(ids, first);

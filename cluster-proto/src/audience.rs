@@ -6,7 +6,8 @@
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    PushId, PushKind, TerminalId, TerminalNo,
+    AppReceipt, Level, PushId, PushKind, TerminalId, TerminalNo,
+    compare::Comparison,
     limits::{
         ALIAS_LEN_MAX, AUDIENCE_DEPTH_MAX, AUDIENCE_NODES_MAX, AUDIENCE_SCANS_MAX, TAG_KEY_LEN_MAX,
         TAG_VALUE_LEN_MAX, TERMINALS_PER_CALL_MAX,
@@ -50,6 +51,23 @@ pub enum Audience {
     /// Who was connected within so many days, 1 to [`crate::limits::SEEN_DAYS_MAX`], or registered: counted by days of UTC, the day
     /// it is now and as many before it.
     Seen(u8),
+    /// Those of these terminals that are registered.
+    Known(Vec<TerminalId>),
+    /// Whose application reported this of that push of the same app.
+    Reported(PushId, AppReceipt),
+    /// The terminals with a value of a tag for which this holds.
+    Compared(Comparison),
+    /// What the app has saved under this name.
+    Saved(String),
+}
+
+/// Who does not want to be pushed to.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum OptOut {
+    /// Whether it is registered or not.
+    Terminal(TerminalId),
+    /// Every terminal that has it, now or later.
+    Alias(String),
 }
 
 /// A range of the [`Sample::BUCKETS`] buckets that terminals fall into by their numbers. Ranges that do not overlap
@@ -71,8 +89,8 @@ pub enum AudienceTooLarge {
     Depth(usize),
     /// Over [`AUDIENCE_SCANS_MAX`].
     #[error(
-        "the expression has {0} of sample, delivered, pending and seen (which counts {SEEN_SCANS}), the most is \
-         {AUDIENCE_SCANS_MAX}"
+        "the expression has {0} of sample, delivered, pending and seen, displayed, opened and comparisons (seen and a \
+         comparison count {SEEN_SCANS}), the most is {AUDIENCE_SCANS_MAX}"
     )]
     Scans(usize),
     /// Over [`TERMINALS_PER_CALL_MAX`].
@@ -80,7 +98,8 @@ pub enum AudienceTooLarge {
     Names(usize),
 }
 
-/// What a `seen` counts among what is scanned: for each block of terminals it reads a set for each of its days.
+/// What a `seen` counts among what is scanned: for each block of terminals it reads a set for each of its days, as
+/// a comparison does for each value.
 const SEEN_SCANS: usize = 4;
 
 /// Why a text is not an alias, or not a part of a tag.
@@ -144,6 +163,56 @@ impl Audience {
         }
     }
 
+    /// Whether it, or any part of it, is such.
+    pub fn mentions(&self, is_such: &impl Fn(&Self) -> bool) -> bool {
+        is_such(self) || self.members().iter().any(|member| member.mentions(is_such))
+    }
+
+    /// The leaves that bring terminals in: all but those below a `not`.
+    pub fn included(&self) -> Vec<&Self> {
+        match self {
+            Self::And(members) | Self::Or(members) => members.iter().flat_map(Self::included).collect(),
+            Self::Not(_) => Vec::new(),
+            leaf => vec![leaf],
+        }
+    }
+
+    /// Changes each leaf, which is told whether it is below a `not`.
+    pub fn change_leaves(&mut self, change: &mut impl FnMut(&mut Self, bool)) {
+        self.change_below(false, change);
+    }
+
+    fn change_below(&mut self, is_negated: bool, change: &mut impl FnMut(&mut Self, bool)) {
+        match self {
+            Self::And(members) | Self::Or(members) => {
+                members.iter_mut().for_each(|member| member.change_below(is_negated, change));
+            }
+            Self::Not(member) => member.change_below(true, change),
+            leaf => change(leaf, is_negated),
+        }
+    }
+
+    /// The level that knows all of it.
+    pub fn since(&self) -> Level {
+        match self {
+            Self::Terminals(_)
+            | Self::All
+            | Self::Topic
+            | Self::Aliases(_)
+            | Self::Tag { .. }
+            | Self::Online
+            | Self::Offline
+            | Self::Delivered(_)
+            | Self::Pending(_)
+            | Self::Sample(_)
+            | Self::Seen(_) => Level::FIRST,
+            Self::Known(_) | Self::Reported(..) | Self::Compared(_) | Self::Saved(_) => Level::SETTINGS,
+            Self::And(_) | Self::Or(_) | Self::Not(_) => {
+                self.members().iter().map(Self::since).fold(Level::FIRST, Level::max)
+            }
+        }
+    }
+
     /// What an operator combines.
     fn members(&self) -> &[Self] {
         match self {
@@ -163,15 +232,15 @@ impl Audience {
 
     fn scans(&self) -> usize {
         match self {
-            Self::Sample(_) | Self::Delivered(_) | Self::Pending(_) => 1,
-            Self::Seen(_) => SEEN_SCANS,
+            Self::Sample(_) | Self::Delivered(_) | Self::Pending(_) | Self::Reported(..) => 1,
+            Self::Seen(_) | Self::Compared(_) => SEEN_SCANS,
             _ => self.members().iter().map(Self::scans).sum(),
         }
     }
 
     fn names(&self) -> usize {
         match self {
-            Self::Terminals(ids) => ids.len(),
+            Self::Terminals(ids) | Self::Known(ids) => ids.len(),
             Self::Aliases(names) => names.len(),
             _ => self.members().iter().map(Self::names).sum(),
         }

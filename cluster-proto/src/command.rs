@@ -13,6 +13,7 @@ use crate::{
     AppId, Audience, Incarnation, LeaderMs, Level, Message, NodeId, PushHead, PushId, TerminalId, TerminalNo,
     TerminalSet, Will,
     access::AccessChange,
+    audience::OptOut,
     audit::Act,
     credential::SigningKey,
     link::{AppReceipts, ExchangeStep, Inbound, Origin, Receipt, Subscription, Unacknowledged, WillFate},
@@ -360,6 +361,45 @@ pub enum CommandBody {
     Access(AccessChange),
     /// Changes how terminals log in.
     Login(LoginChange),
+    /// As [`Self::AcceptPush`], on other terms than the usual.
+    AcceptPushOn(AcceptPush, Terms),
+    /// As [`Self::UpdateTerminals`], then with single values of tags added and removed.
+    UpdateTagValues {
+        /// The app.
+        app: AppId,
+        /// Which.
+        terminals: TerminalSet,
+        /// What comes first.
+        change: LabelChange,
+        /// What comes then.
+        values: ValueChange,
+    },
+    /// Saves an audience under a name, or removes it.
+    SaveAudience {
+        /// The app.
+        app: AppId,
+        /// What `saved:` calls it.
+        name: String,
+        /// Without `topic`, `online`, `offline` and other saved ones.
+        audience: Option<Audience>,
+    },
+    /// Changes the opt-out list of an app. Answers `Applied::Changed`.
+    SetOptOuts {
+        /// The app.
+        app: AppId,
+        /// Who.
+        names: Vec<OptOut>,
+        /// On the list, or off it.
+        is_out: bool,
+    },
+    /// Takes pushes from a terminal whose user has left: dropped, or sent where it may have them. Answers
+    /// `Applied::Changed`, with how many were pending.
+    LogOut {
+        /// Which.
+        no: TerminalNo,
+        /// Each with whether it is in flight to the terminal.
+        pushes: Vec<(PushId, bool)>,
+    },
 }
 
 impl CommandBody {
@@ -373,7 +413,7 @@ impl CommandBody {
 
     /// Whether it brings a new push.
     pub fn is_push(&self) -> bool {
-        matches!(self, Self::AcceptPush(_) | Self::AcceptPushNow(_))
+        matches!(self, Self::AcceptPush(_) | Self::AcceptPushNow(_) | Self::AcceptPushOn(..))
     }
 
     /// The level a group must have before this may enter its log: every member knows it then. Without a wildcard, so that
@@ -383,7 +423,6 @@ impl CommandBody {
         match self {
             Self::CreateApp { .. }
             | Self::InstallKey(_)
-            | Self::RegisterTerminals { .. }
             | Self::Revoke { .. }
             | Self::EdgeStarted { .. }
             | Self::EdgeEnded { .. }
@@ -418,10 +457,15 @@ impl CommandBody {
             | Self::RecordAppReceipts(_) => Level::FIRST,
             Self::AcceptPush(push) => match push.options.release.as_ref().map(|plan| &plan.pace) {
                 None | Some(Pace::AtOnce | Pace::PerSecond(_) | Pace::Over(_) | Pace::Stages { .. }) => {
-                    Level::FIRST
+                    push.audience.since()
                 }
                 Some(Pace::StagesOfReached { .. }) => Level::SETTINGS,
             },
+            Self::RegisterTerminals { terminals, .. } => {
+                let mut tags = terminals.iter().filter_map(|terminal| terminal.tags.as_ref());
+                let has_each_key_once = tags.all(|tags| tags.windows(2).all(|two| two[0].0 != two[1].0));
+                if has_each_key_once { Level::FIRST } else { Level::SETTINGS }
+            }
             // Whoever does not know the new level must not take part in it.
             Self::Raise { level, .. } => *level,
             Self::Audited { body, .. } => body.since().max(Level::SETTINGS),
@@ -433,6 +477,11 @@ impl CommandBody {
             | Self::Rebalanced { .. }
             | Self::Access(_)
             | Self::Login(_)
+            | Self::AcceptPushOn(..)
+            | Self::UpdateTagValues { .. }
+            | Self::SaveAudience { .. }
+            | Self::SetOptOuts { .. }
+            | Self::LogOut { .. }
             | Self::SetTime { .. }
             | Self::SetSubscriptionQuota { .. }
             | Self::AcceptPushNow(_)
@@ -531,12 +580,21 @@ pub struct LabelChange {
     pub alias: Option<String>,
 }
 
+/// Values to give to tags beside those they have, and to take from them: `(key, value)`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ValueChange {
+    /// Added.
+    pub add: Vec<(String, String)>,
+    /// Removed.
+    pub remove: Vec<(String, String)>,
+}
+
 /// A terminal to register.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewTerminal {
     /// Its id.
     pub id: TerminalId,
-    /// Replaces its tags, `(key, value)` sorted, each key once; absent: leaves them.
+    /// Replaces its tags, `(key, value)` sorted, each pair once; absent: leaves them.
     pub tags: Option<Vec<(String, String)>>,
     /// Replaces its alias, by an empty one with none; absent: leaves it.
     pub alias: Option<String>,
@@ -597,6 +655,17 @@ pub struct AcceptPush {
     /// Chosen by the caller: repeating the call answers the first result. With a digest of the request, so that
     /// reuse for another request is refused.
     pub idempotency: Option<IdempotencyKey>,
+}
+
+/// Who of its audience a push reaches. The default: whom it means now, whenever they connect, unless they have opted out.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Terms {
+    /// As in [`CommandBody::AcceptPushNow`].
+    pub is_now_or_never: bool,
+    /// Those on the opt-out list get it too.
+    pub ignores_opt_out: bool,
+    /// The audience is whom it means when the release begins, and later waves drop whom it means no more.
+    pub is_late: bool,
 }
 
 /// How a push is handed out. The default: at once, to everyone, in its turn.

@@ -33,6 +33,7 @@ pub mod audience;
 pub mod audit;
 pub mod codec;
 pub mod command;
+pub mod compare;
 pub mod credential;
 pub mod drain;
 pub mod head;

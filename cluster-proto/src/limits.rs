@@ -85,3 +85,12 @@ pub const RETAINED_PAGE_LEN_MAX: usize = 64 * 1024;
 pub const fn subscriptions_per_session_max(level: Level) -> usize {
     if level.number() < Level::SETTINGS.number() { 1_000 } else { 100_000 }
 }
+
+/// Rows of the index that one comparison goes through: a row is one value of the tag among 65,536 terminals.
+pub const COMPARED_ROWS_MAX: usize = 100_000;
+
+/// Saved audiences of one app.
+pub const SAVED_AUDIENCES_MAX: usize = 1_000;
+
+/// Bytes of the text of one of them.
+pub const SAVED_AUDIENCE_LEN_MAX: usize = 64 * 1024;

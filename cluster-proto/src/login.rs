@@ -39,7 +39,7 @@ pub struct Logins {
     pub steps: Vec<LoginStep>,
     /// Of the apps that have any, by number.
     pub rules: Vec<(AppId, Vec<TopicRule>)>,
-    /// One for each authority.
+    /// One for each authority and scope.
     pub revoked: Vec<RevocationList>,
 }
 
@@ -167,10 +167,19 @@ pub enum TopicAction {
 pub struct RevocationList {
     /// Its name, as text.
     pub issuer: String,
+    /// Which of its keys, and which part of its certificates: those extensions as they are.
+    pub scope: Vec<u8>,
     /// When it made the list, seconds since the epoch.
     pub issued_s: u64,
     /// Of each, the first eight bytes of SHA-256 over that name and the serial number; ascending.
     pub marks: Vec<u64>,
+}
+
+impl RevocationList {
+    /// Whether the later of the two replaces the other.
+    pub fn is_same_as(&self, other: &Self) -> bool {
+        (&self.issuer, &self.scope) == (&other.issuer, &other.scope)
+    }
 }
 
 /// Somebody with a password.
@@ -222,12 +231,14 @@ pub enum LoginChange {
     RemoveStep(String),
     /// Replaces the rules of an app.
     SetRules(AppId, Vec<TopicRule>),
-    /// Replaces the list of its issuer.
+    /// Replaces the list of its issuer and scope.
     SetRevocationList(RevocationList),
     /// Adds or replaces users by name, and removes those that are given as nothing. Answers `Applied::Changed`.
     SetUsers(AppId, Vec<(String, Option<User>)>),
     /// What a terminal shows without a date counts as issued after its last revocation.
     Readmit(AppId, TerminalId),
+    /// Registers a terminal, unless it is. Answers `Applied::Registered`.
+    Register(AppId, NewTerminal),
 }
 
 /// What an edge asks the leader for a login.

@@ -47,17 +47,26 @@ pub enum DropReason {
     OverQuota,
     /// The terminal was deleted.
     TerminalDeleted,
+    /// The user that it was for logged out.
+    LoggedOut,
+    /// The terminal, or its alias, is on the opt-out list.
+    OptedOut,
+    /// When its turn came, the audience did not mean it any more.
+    LeftAudience,
 }
 
 impl DropReason {
     /// All reasons, in stored order.
-    pub const ALL: [Self; 6] = [
+    pub const ALL: [Self; 9] = [
         Self::SessionGone,
         Self::Offline,
         Self::Refused,
         Self::TooLarge,
         Self::OverQuota,
         Self::TerminalDeleted,
+        Self::LoggedOut,
+        Self::OptedOut,
+        Self::LeftAudience,
     ];
 
     /// The name used in the CLI, metrics and docs.
@@ -69,13 +78,16 @@ impl DropReason {
             Self::TooLarge => "too-large",
             Self::OverQuota => "over-quota",
             Self::TerminalDeleted => "terminal-deleted",
+            Self::LoggedOut => "logged-out",
+            Self::OptedOut => "opted-out",
+            Self::LeftAudience => "left-audience",
         }
     }
 }
 
 impl State {
     /// All states, in stored order; `Dropped` once per reason.
-    pub const ALL: [Self; 12] = [
+    pub const ALL: [Self; 15] = [
         Self::Pending,
         Self::Delivered,
         Self::Sent,
@@ -88,6 +100,9 @@ impl State {
         Self::Dropped(DropReason::TooLarge),
         Self::Dropped(DropReason::OverQuota),
         Self::Dropped(DropReason::TerminalDeleted),
+        Self::Dropped(DropReason::LoggedOut),
+        Self::Dropped(DropReason::OptedOut),
+        Self::Dropped(DropReason::LeftAudience),
     ];
 
     /// The byte under which tables keep this state. Never changes meaning.
@@ -105,6 +120,9 @@ impl State {
             Self::Dropped(DropReason::TooLarge) => 19,
             Self::Dropped(DropReason::OverQuota) => 20,
             Self::Dropped(DropReason::TerminalDeleted) => 21,
+            Self::Dropped(DropReason::LoggedOut) => 22,
+            Self::Dropped(DropReason::OptedOut) => 23,
+            Self::Dropped(DropReason::LeftAudience) => 24,
         }
     }
 

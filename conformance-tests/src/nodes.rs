@@ -186,7 +186,7 @@ impl Alone<'_> {
         self.cluster.node(id).pause().expect("pause");
     }
 
-    /// Starts or continues whatever does not run, and waits until every node is ready and lets terminals in.
+    /// Starts or continues whatever does not run, and waits until every node is ready and decides about terminals.
     pub fn heal(&mut self) {
         // Starting a process needs a runtime around it.
         let inside = self.nodes.runtime.enter();
@@ -195,8 +195,8 @@ impl Alone<'_> {
         self.nodes.runtime.block_on(self.cluster.wait_ready()).expect("ready");
         let deadline = Instant::now() + SETTLE_LIMIT;
         for (address, _) in &self.nodes.addresses {
-            while Client::ask(*address, &Connect::new(V311, &unique("settled"))).1.reason != 0 {
-                assert!(Instant::now() < deadline, "no CONNECT is accepted at {address}");
+            while Client::ask(*address, &Connect::new(V311, &unique("settled"))).1.reason == 3 {
+                assert!(Instant::now() < deadline, "the server stays unavailable at {address}");
             }
         }
     }

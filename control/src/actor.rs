@@ -15,6 +15,7 @@ use cluster_proto::{
     Level, NodeId,
     limits::PROPOSAL_BATCH_LEN_MAX,
     link::{EdgeControl, Hello},
+    login::LoginChange,
 };
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use net::{taps::Taps, tokens::Keyring};
@@ -316,7 +317,7 @@ impl Actor {
     fn ask(&mut self, question: Question) {
         match question {
             // Certainly not done; a question that is dropped later may be.
-            Question::Cancel(.., reply) if self.leading.is_none() => {
+            Question::Cancel(.., reply) | Question::LogOut(.., reply) if self.leading.is_none() => {
                 // A caller that left needs no answer.
                 let _ = reply.send(Err(ProposeError::NotLeader { leader: None }));
             }
@@ -475,10 +476,16 @@ fn size(body: &CommandBody) -> usize {
             let sets: usize = items.iter().map(|item| item.terminals.serialized_size()).sum();
             sets + steps.len() * 32
         }
-        CommandBody::RegisterTerminals { terminals, .. } => {
-            let tags = terminals.iter().flat_map(|terminal| terminal.tags.iter().flatten());
-            1_024 + tags.map(|(key, value)| 4 + key.len() + value.len()).sum::<usize>()
+        CommandBody::Login(LoginChange::Register(_, terminal)) => {
+            1_024
+                + terminal
+                    .tags
+                    .iter()
+                    .flatten()
+                    .map(|(key, value)| 4 + key.len() + value.len())
+                    .sum::<usize>()
         }
+        CommandBody::LogOut { pushes, .. } => 16 + pushes.len() * 12,
         CommandBody::RecordSeen { terminals, .. } => terminals.serialized_size(),
         CommandBody::CancelPush { in_flight, .. } => 256 + in_flight.serialized_size(),
         CommandBody::Collapse { pushes, .. } => {

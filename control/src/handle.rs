@@ -1,6 +1,8 @@
 //! What the API asks of the control role on this node.
 
-use cluster_proto::{AppId, NodeId, PushId, TerminalId, TerminalSet, audit::Act, link::UnbindReason};
+use cluster_proto::{
+    AppId, NodeId, PushId, TerminalId, TerminalNo, TerminalSet, audit::Act, link::UnbindReason,
+};
 use net::{taps::Taps, tokens::Keyring};
 use raft_store::{Applied, ControlGroup, Effect, Leadership, ProposeError};
 use tokio::sync::{mpsc, oneshot, watch};
@@ -80,8 +82,20 @@ impl ControlHandle {
         push: PushId,
         act: Option<Act>,
     ) -> Result<Applied, ProposeError> {
+        self.take_back(|reply| Question::Cancel(app, push, act.map(Box::new), reply)).await
+    }
+
+    /// Takes pushes from one terminal; its edge stops those that it has not written yet.
+    pub async fn log_out(&self, no: TerminalNo, pushes: Vec<PushId>) -> Result<Applied, ProposeError> {
+        self.take_back(|reply| Question::LogOut(no, pushes, reply)).await
+    }
+
+    async fn take_back(
+        &self,
+        question: impl FnOnce(oneshot::Sender<Result<Applied, ProposeError>>) -> Question,
+    ) -> Result<Applied, ProposeError> {
         let (reply, answer) = oneshot::channel();
-        if self.actor.questions.send(Question::Cancel(app, push, act.map(Box::new), reply)).await.is_err() {
+        if self.actor.questions.send(question(reply)).await.is_err() {
             return Err(ProposeError::Stopped);
         }
         // Leadership was lost with it: it may have been proposed.

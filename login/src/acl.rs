@@ -3,7 +3,10 @@
 //! What our rules cannot say is an error: leaving it out might let the terminal do more than it could before.
 
 use cluster_proto::login::{RULES_MAX, TopicAction, TopicRule};
-use fabric_core::{mqtt::rules, subscriptions::filter::is_wildcard};
+use fabric_core::{
+    mqtt::rules,
+    subscriptions::filter::{is_sys_topic, is_wildcard},
+};
 use serde_json::Value;
 
 pub(crate) fn read(acl: &Value) -> Result<Vec<TopicRule>, String> {
@@ -55,7 +58,7 @@ fn of_lists(acl: &Value) -> Result<Vec<TopicRule>, String> {
 fn rule(allows: bool, action: TopicAction, topic: &Value) -> Result<Option<TopicRule>, String> {
     let topic = topic.as_str().ok_or("a topic is no text")?;
     let (filter, action) = match topic.strip_prefix("eq ") {
-        None => (topic.replace("${clientid}", "{terminal}").replace("${username}", "{user}"), action),
+        None => (with_placeholders(topic), action),
         Some(filter) if !is_wildcard(filter) => (filter.to_owned(), action),
         Some(_) if action == TopicAction::Publish => return Ok(None),
         Some(filter) if allows => (filter.to_owned(), TopicAction::Subscribe),
@@ -63,7 +66,21 @@ fn rule(allows: bool, action: TopicAction, topic: &Value) -> Result<Option<Topic
             return Err(format!("{topic:?}: a filter cannot be denied without the topics that it matches"));
         }
     };
+    if allows && is_sys_topic(&filter) {
+        return Err(format!("{topic:?}: $SYS tells of all apps, so only an administrator can allow it"));
+    }
     rules::new(allows, action, &filter).map(Some).map_err(|why| format!("{topic:?}: {why}"))
+}
+
+/// Those of EMQX, and of its older releases and mosquitto, as ours.
+pub fn with_placeholders(topic: &str) -> String {
+    let level = |level| match level {
+        "%c" => "{terminal}",
+        "%u" => "{user}",
+        other => other,
+    };
+    let levels: Vec<_> = topic.split('/').map(level).collect();
+    levels.join("/").replace("${clientid}", "{terminal}").replace("${username}", "{user}")
 }
 
 #[cfg(test)]

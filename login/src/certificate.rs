@@ -11,8 +11,14 @@ use rustls::{
 };
 use serde_json::json;
 use x509_parser::{
-    oid_registry::OID_X509_EXT_DELTA_CRL_INDICATOR,
-    prelude::{AttributeTypeAndValue, CertificateRevocationList, FromDer as _, GeneralName, X509Certificate},
+    oid_registry::{
+        OID_X509_EXT_AUTHORITY_KEY_IDENTIFIER, OID_X509_EXT_DELTA_CRL_INDICATOR,
+        OID_X509_EXT_ISSUER_DISTRIBUTION_POINT,
+    },
+    prelude::{
+        AttributeTypeAndValue, CertificateRevocationList, FromDer as _, GeneralName, X509Certificate,
+        X509Version,
+    },
 };
 
 use crate::{Attempt, Verdict, claims::Proof};
@@ -73,6 +79,19 @@ pub(crate) fn proof(certificate: &CertificateDer<'_>) -> Option<Proof> {
     Some(Proof { claims, issued_at: Some(from_s), expires_at: Some(until_s + 1), ..Proof::default() })
 }
 
+/// Why no handshake takes it as a terminal's own, whoever has signed it.
+pub fn flaw(certificate: &CertificateDer<'_>) -> Option<&'static str> {
+    let (_, certificate) = X509Certificate::from_der(certificate).ok()?;
+    if certificate.version() != X509Version::V3 {
+        return Some(
+            "no handshake takes its certificate, which is not of X.509 version 3: issue one with an extension",
+        );
+    }
+    certificate
+        .is_ca()
+        .then_some("no handshake takes its certificate, which is an authority's: issue one with CA:FALSE")
+}
+
 /// The certificates of a PEM text: at least one, unless it is empty.
 pub fn read(pem: &str) -> Result<Vec<CertificateDer<'static>>, String> {
     match CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<Vec<_>, _>>() {
@@ -103,7 +122,10 @@ pub fn revocation_list(der: &[u8]) -> Result<RevocationList, String> {
         .collect();
     marks.sort_unstable();
     marks.dedup();
-    Ok(RevocationList { issuer, issued_s: list.last_update().timestamp().max(0) as u64, marks })
+    let of_scope = [OID_X509_EXT_AUTHORITY_KEY_IDENTIFIER, OID_X509_EXT_ISSUER_DISTRIBUTION_POINT];
+    let scope = list.extensions().iter().filter(|extension| of_scope.contains(&extension.oid));
+    let scope = scope.flat_map(|extension| extension.value).copied().collect();
+    Ok(RevocationList { issuer, scope, issued_s: list.last_update().timestamp().max(0) as u64, marks })
 }
 
 /// Whether any of these lists has one of the certificates with these marks.

@@ -83,7 +83,8 @@ impl Chain {
 
     /// The first yes; else the weightiest no. `tell` hears what each step says, or why it is not asked.
     ///
-    /// A no ends the steps of its app only: no app can keep out the terminals of another.
+    /// A no ends the steps of its app only: no app can keep out the terminals of another. A step that takes the app from
+    /// a claim is one of every app.
     pub async fn decide(
         &self,
         attempt: &Attempt,
@@ -95,7 +96,7 @@ impl Chain {
         let (mut ended, mut all) = (Vec::new(), Verdict::Pass("no step knows it".to_owned()));
         for Ready { step, method } in self.steps.iter().map(Arc::as_ref) {
             let skipped = is_not_for(step, attempt.listener, &attempt.client_id);
-            if let Some(why) = skipped.or(ended.contains(&step.app).then_some(ENDED)) {
+            if let Some(why) = skipped.or(has_ended(&ended, &step.app).then_some(ENDED)) {
                 tell(step, Err(why));
                 continue;
             }
@@ -140,6 +141,10 @@ impl Chain {
             Err(why) => Verdict::Failed(why.clone()),
         }
     }
+}
+
+fn has_ended(ended: &[LoginApp], app: &LoginApp) -> bool {
+    ended.iter().any(|ended| ended == app || matches!(ended, LoginApp::Claim(_)))
 }
 
 fn is_not_for(step: &LoginStep, listener: ListenerKind, client_id: &str) -> Option<&'static str> {

@@ -6,6 +6,7 @@ use cluster_proto::{
     AppId, TerminalId,
     audience::{check_alias, check_tag_value},
     command::NewTerminal,
+    limits::TAGS_MAX,
     login::{CLIENT_ID, LabelClaims, LoginApp, LoginStep, TopicRule, USER_NAME},
 };
 use fabric_core::mqtt::LoggedIn;
@@ -53,8 +54,12 @@ pub(crate) fn identity(
     };
     let Proof { has_user, serial, is_superuser, rules, issued_at, expires_at, .. } = proof;
     let user = attempt.user.as_deref().filter(|_| has_user).map(Into::into);
-    let login = LoggedIn { step: step.id, user, serial, is_superuser, rules: rules.into() };
-    Ok(Identity { app, terminal, register: step.register.is_some(), issued_at, expires_at, login })
+    let said = (attempt.client_id.as_str().into(), attempt.user.as_deref().map(Into::into));
+    // An id that the edge made up never comes again.
+    let register =
+        step.register.is_some() && !(attempt.is_id_assigned && terminal.id.as_str() == attempt.client_id);
+    let login = LoggedIn { step: step.id, user, said, serial, is_superuser, rules: rules.into() };
+    Ok(Identity { app, terminal, register, issued_at, expires_at, login })
 }
 
 /// A time in seconds since the epoch, if the object has one of this name.
@@ -63,27 +68,42 @@ pub(crate) fn time(object: &Value, name: &str) -> Result<Option<u64>, String> {
         Value::Null => Ok(None),
         value => value
             .as_f64()
+            .or_else(|| value.as_str()?.parse::<u64>().ok().map(|s| s as f64))
             .map(|s| Some(s as u64))
             .ok_or_else(|| format!("its {name} is no number of seconds")),
     }
 }
 
+fn text(name: &str, value: Option<&Value>) -> Result<Option<String>, String> {
+    match value {
+        None | Some(Value::Null) => Ok(None),
+        Some(Value::String(text)) => Ok(Some(text.clone())),
+        Some(value @ (Value::Number(_) | Value::Bool(_))) => Ok(Some(value.to_string())),
+        Some(_) => Err(format!("the claim {name} is a list or an object, not one value")),
+    }
+}
+
 impl Claims<'_> {
     /// Names may have dots in them; where none has, a dot goes into an object.
+    fn value(&self, name: &str) -> Option<&Value> {
+        self.0.get(name).or_else(|| name.split('.').try_fold(self.0, |inside, part| inside.get(part)))
+    }
+
+    /// Of one value, or of a list of them.
+    fn texts(&self, name: &str) -> Result<Vec<String>, String> {
+        match self.value(name) {
+            Some(Value::Array(values)) => {
+                values.iter().filter_map(|one| text(name, Some(one)).transpose()).collect()
+            }
+            _ => Ok(self.text(name)?.into_iter().collect()),
+        }
+    }
+
     fn text(&self, name: &str) -> Result<Option<String>, String> {
-        let Self(claims, attempt) = self;
-        let value = match name {
-            CLIENT_ID => return Ok(Some(attempt.client_id.clone())),
-            USER_NAME => return Ok(attempt.user.clone()),
-            _ => claims
-                .get(name)
-                .or_else(|| name.split('.').try_fold(*claims, |inside, part| inside.get(part))),
-        };
-        match value {
-            None | Some(Value::Null) => Ok(None),
-            Some(Value::String(text)) => Ok(Some(text.clone())),
-            Some(value @ (Value::Number(_) | Value::Bool(_))) => Ok(Some(value.to_string())),
-            Some(_) => Err(format!("the claim {name} is a list or an object, not one value")),
+        match name {
+            CLIENT_ID => Ok(Some(self.1.client_id.clone())),
+            USER_NAME => Ok(self.1.user.clone()),
+            _ => text(name, self.value(name)),
         }
     }
 
@@ -95,9 +115,15 @@ impl Claims<'_> {
     fn labelled(&self, id: TerminalId, from: &LabelClaims) -> Result<NewTerminal, String> {
         let mut tags = Vec::new();
         for (key, claim) in &from.tags {
-            let Some(value) = self.text(claim)? else { continue };
-            check_tag_value(&value).map_err(|error| format!("the claim {claim}: {error}"))?;
-            tags.push((key.clone(), value));
+            for value in self.texts(claim)? {
+                check_tag_value(&value).map_err(|error| format!("the claim {claim}: {error}"))?;
+                tags.push((key.clone(), value));
+            }
+        }
+        tags.sort();
+        tags.dedup();
+        if tags.len() > TAGS_MAX {
+            return Err(format!("its claims make {} tags, the most is {TAGS_MAX}", tags.len()));
         }
         let alias = from.alias.as_ref().map(|claim| self.text(claim)).transpose()?.flatten();
         let alias = alias.filter(|alias| !alias.is_empty());

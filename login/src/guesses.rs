@@ -2,12 +2,12 @@
 //!
 //! Two things keep that from hurting a fleet. A password that was refused a moment ago is no new guess, so a device that
 //! repeats a stale one costs its neighbours nothing. And a terminal that has logged in from an address has an allowance of
-//! its own there, so nobody else can lock it out.
+//! its own there, so nobody else can lock it out. A token is no guess at a password, and the two are counted apart.
 
 use std::net::{IpAddr, Ipv6Addr};
 
 use crate::{
-    Attempt,
+    Attempt, jwt,
     recent::{Digest, Recent},
 };
 
@@ -47,38 +47,41 @@ impl Default for Guesses {
 impl Guesses {
     /// Whether it has to wait. Ask again before it learns the answer, or many at once would all be answered.
     pub fn is_slowed(&self, attempt: &Attempt, now_ms: u64) -> bool {
-        self.allowances(attempt).into_iter().any(|(key, Allowance { burst, every_ms })| {
+        self.allowances(attempt, true).into_iter().any(|(key, Allowance { burst, every_ms })| {
             self.used_until_ms.get(key).is_some_and(|until_ms| until_ms > now_ms + (burst - 1) * every_ms)
         })
     }
 
-    /// Its password was wrong, or nobody's.
-    pub fn refused(&self, attempt: &Attempt, now_ms: u64) {
+    /// Its password was wrong, or nobody's. `by_client_id`: a step has looked its user up by that.
+    pub fn refused(&self, attempt: &Attempt, by_client_id: bool, now_ms: u64) {
         let Some(password) = &attempt.password else { return };
-        let name = attempt.user.as_ref().unwrap_or(&attempt.client_id);
+        let name = attempt.user.as_ref().filter(|_| !by_client_id).unwrap_or(&attempt.client_id);
         let guess = Digest::of(&[name.as_bytes(), password]);
         if self.refused.get(guess).is_some() {
             return;
         }
         self.refused.put(guess, ());
-        for (key, allowance) in self.allowances(attempt) {
+        for (key, allowance) in self.allowances(attempt, !by_client_id) {
             self.used_until_ms
                 .update(key, |until_ms| Some(until_ms.unwrap_or(0).max(now_ms) + allowance.every_ms));
         }
     }
 
-    /// It was let in.
-    pub fn admitted(&self, attempt: &Attempt) {
-        self.known.put(whole(attempt), ());
+    /// It was let in, `by_password` or by something else, which earns it no guesses at one.
+    pub fn admitted(&self, attempt: &Attempt, by_password: bool) {
+        if by_password || has_token(attempt) {
+            self.known.put(whole(attempt), ());
+        }
     }
 
-    fn allowances(&self, attempt: &Attempt) -> Vec<(Digest, Allowance)> {
+    fn allowances(&self, attempt: &Attempt, of_user: bool) -> Vec<(Digest, Allowance)> {
         let own = whole(attempt);
         if attempt.password.is_none() || self.known.get(own).is_some() {
             return vec![(own, OF_NAME)];
         }
         let mut all = vec![(Digest::of(&[b"client", attempt.client_id.as_bytes()]), OF_NAME)];
-        all.extend(attempt.user.iter().map(|user| (Digest::of(&[b"user", user.as_bytes()]), OF_NAME)));
+        let user = attempt.user.as_ref().filter(|_| of_user && !has_token(attempt));
+        all.extend(user.map(|user| (Digest::of(&[b"user", user.as_bytes()]), OF_NAME)));
         // This machine's own address is that of a proxy.
         if !attempt.peer.ip().to_canonical().is_loopback() {
             all.push((Digest::of(&[b"address", &network(attempt)]), OF_ADDRESS));
@@ -89,7 +92,16 @@ impl Guesses {
 
 fn whole(attempt: &Attempt) -> Digest {
     let user = attempt.user.as_deref().unwrap_or_default();
-    Digest::of(&[&network(attempt), attempt.client_id.as_bytes(), user.as_bytes()])
+    Digest::of(&[
+        &network(attempt),
+        attempt.client_id.as_bytes(),
+        user.as_bytes(),
+        &[u8::from(has_token(attempt))],
+    ])
+}
+
+fn has_token(attempt: &Attempt) -> bool {
+    attempt.password.as_deref().is_some_and(jwt::is_token)
 }
 
 /// What one owner of addresses has: an IPv4 address, an IPv6 /64.
@@ -113,7 +125,7 @@ mod tests {
     /// How many of 200 attempts are answered.
     fn answered(guesses: &Guesses, now_ms: u64, attempt: impl Fn(usize) -> Attempt) -> usize {
         let answered = (0..200).map(attempt).filter(|attempt| !guesses.is_slowed(attempt, now_ms));
-        answered.map(|attempt| guesses.refused(&attempt, now_ms)).count()
+        answered.map(|attempt| guesses.refused(&attempt, false, now_ms)).count()
     }
 
     #[test]
@@ -129,6 +141,29 @@ mod tests {
         assert_eq!(answered(&guesses, 66_000, |n| from("10.0.2.1", "tv", "tv", 1_000 + n)), 1);
     }
 
+    fn with_token(client_id: &str, n: usize) -> Attempt {
+        Attempt { password: Some(format!("e30.e30.{n:04}").into()), ..from("10.0.0.1", client_id, "ada", 0) }
+    }
+
+    #[test]
+    fn tokens_neither_use_up_the_guesses_of_a_user_nor_earn_any() {
+        let guesses = Guesses::default();
+        assert_eq!(answered(&guesses, 0, |n| with_token(&format!("old-{n}"), n % 50)), 200);
+        for n in 0..200 {
+            guesses.admitted(&with_token(&format!("tv-{n}"), 0), false);
+            guesses.admitted(&from("10.0.0.1", &format!("tv-{n}"), "ada", 0), false);
+        }
+        assert_eq!(answered(&guesses, 0, |n| from("10.0.0.1", &format!("tv-{n}"), "ada", n)), 10);
+    }
+
+    #[test]
+    fn one_password_for_many_client_ids_is_many_guesses_where_those_name_the_users() {
+        let guesses = Guesses::default();
+        let all = (0..200).map(|n| from("10.0.0.1", &format!("tv-{n}"), "fleet", 7));
+        let answered = all.filter(|attempt| !guesses.is_slowed(attempt, 0));
+        assert_eq!(answered.map(|attempt| guesses.refused(&attempt, true, 0)).count(), 100);
+    }
+
     #[test]
     fn devices_that_repeat_one_stale_password_slow_nobody() {
         assert_eq!(
@@ -140,7 +175,7 @@ mod tests {
     #[test]
     fn a_terminal_is_not_locked_out_from_where_it_came_before() {
         let (guesses, own) = (Guesses::default(), from("10.0.0.1", "tv", "ada", 0));
-        guesses.admitted(&own);
+        guesses.admitted(&own, true);
         answered(&guesses, 0, |n| from("10.0.0.2", "tv", "ada", n));
         assert!(!guesses.is_slowed(&own, 0) && guesses.is_slowed(&from("10.0.0.3", "tv", "ada", 0), 0));
         assert_eq!(answered(&guesses, 0, |n| from("10.0.0.1", "tv", "ada", 1_000 + n)), 10);

@@ -19,6 +19,8 @@ use crate::{
 
 /// Answers that are remembered.
 const ANSWERS_MAX: usize = 256 * 1024;
+/// Apart from those: anybody can cause refusals.
+const REFUSALS_MAX: usize = 16 * 1024;
 /// Of an answer that is remembered.
 const ANSWER_LEN_MAX: usize = 2 * 1024;
 /// A no holds for no longer, so that a device which was just enrolled gets in.
@@ -33,6 +35,7 @@ pub(crate) struct Hook {
     calls: Semaphore,
     /// Each until a time.
     answers: Recent<(Instant, StatusCode, Arc<[u8]>)>,
+    refusals: Recent<(Instant, Verdict<Proof>)>,
 }
 
 impl Hook {
@@ -52,6 +55,7 @@ impl Hook {
             holds: millis(hook.cache_ms),
             calls: Semaphore::new(hook.calls_max as usize),
             answers: Recent::new(ANSWERS_MAX),
+            refusals: Recent::new(REFUSALS_MAX),
         })
     }
 
@@ -62,6 +66,9 @@ impl Hook {
         let (key, asked) = (Digest::of(&[question.to_string().as_bytes()]), Instant::now());
         if let Some((.., status, body)) = self.answers.get(key).filter(|(until, ..)| asked < *until) {
             return verdict(status, &body);
+        }
+        if let Some((_, refusal)) = self.refusals.get(key).filter(|(until, _)| asked < *until) {
+            return refusal;
         }
         question["peerport"] = attempt.peer.port().to_string().into();
         let deadline = asked + self.timeout;
@@ -75,8 +82,11 @@ impl Hook {
             Err(_) => return Verdict::Failed(format!("the hook gave no answer within {:?}", self.timeout)),
         };
         let verdict = verdict(status, &body);
-        if body.len() <= ANSWER_LEN_MAX {
-            self.answers.put(key, (asked + self.holds_for(&verdict, now_s), status, body[..].into()));
+        let until = asked + self.holds_for(&verdict, now_s);
+        match verdict {
+            _ if until == asked || body.len() > ANSWER_LEN_MAX => {}
+            Verdict::Allow(_) => self.answers.put(key, (until, status, body[..].into())),
+            _ => self.refusals.put(key, (until, verdict.clone())),
         }
         verdict
     }

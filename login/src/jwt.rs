@@ -92,6 +92,10 @@ impl Jwt {
     }
 }
 
+pub(crate) fn is_token(password: &[u8]) -> bool {
+    read(password).is_some()
+}
+
 fn read(password: &[u8]) -> Option<Token<'_>> {
     let (message, signature) = std::str::from_utf8(password).ok()?.rsplit_once('.')?;
     let (header, claims) = message.split_once('.')?;
@@ -108,11 +112,14 @@ fn proof(claims: Value, now_s: u64) -> Result<Proof, String> {
     let (issued_at, not_before) = (time(&claims, "iat")?, time(&claims, "nbf")?);
     // One that is dated ahead would outlive a revocation.
     if let Some(from_s) = issued_at.max(not_before).filter(|from_s| *from_s > now_s + AHEAD_MAX_S) {
-        return Err(format!("it is valid only in {} s: is a clock wrong?", from_s - now_s));
+        return Err(format!(
+            "by its iat or nbf, in seconds, it is valid only in {} s: is a clock wrong?",
+            from_s - now_s
+        ));
     }
     let (expires_at, rules) = (time(&claims, "exp")?, acl::read(&claims["acl"])?);
-    // 0 would say that there is no credential.
-    let issued_at = issued_at.map(|issued_at| issued_at.max(1));
+    // 0 would say that there is no credential; and a revocation is to end its connection, whatever the issuer's clock says.
+    let issued_at = issued_at.map(|issued_at| issued_at.clamp(1, now_s + 1));
     Ok(Proof { claims, rules, issued_at, expires_at, ..Proof::default() })
 }
 

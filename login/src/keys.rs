@@ -117,6 +117,10 @@ pub(crate) fn read(text: &str) -> Result<Vec<Key>, String> {
         .map(|der| of_info(X509Certificate::from_der(&der.ok()?).ok()?.1.public_key()));
     let all: Option<Vec<_>> = plain.chain(certified).map(|material| material.map(Key::of)).collect();
     match all.ok_or_else(|| format!("a key is damaged, or none of {KINDS}"))? {
+        all if all.is_empty() && text.contains("RSA PUBLIC KEY-----") => {
+            Err("it has an RSA PUBLIC KEY: `openssl rsa -RSAPublicKey_in -pubout` makes the PUBLIC KEY of it"
+                .to_owned())
+        }
         all if all.is_empty() => {
             Err("it is no key set, and has no PUBLIC KEY or CERTIFICATE in PEM".to_owned())
         }

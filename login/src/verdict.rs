@@ -16,6 +16,8 @@ pub struct Attempt {
     pub peer: SocketAddr,
     /// As sent, or as the edge gave it.
     pub client_id: String,
+    /// The edge gave it.
+    pub is_id_assigned: bool,
     /// As sent.
     pub user: Option<String>,
     /// Or the data of enhanced authentication.

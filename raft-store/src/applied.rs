@@ -2,6 +2,8 @@
 
 use cluster_proto::{
     AppId, NodeId, PushId, SessionId, TerminalId, TerminalNo,
+    audience::AudienceTooLarge,
+    limits::{COMPARED_ROWS_MAX, SAVED_AUDIENCES_MAX},
     link::{Outbound, Subscription},
     login::{LOGINS_LEN_MAX, STEPS_MAX},
 };
@@ -138,4 +140,19 @@ pub enum Refusal {
          remove some"
     )]
     LoginsFull,
+    /// Nothing is saved under this name.
+    #[error("no audience is saved as {0:?}: `carillon audience list` names those that are")]
+    UnknownAudience(String),
+    /// The app has saved as many as it may.
+    #[error("an app has at most {SAVED_AUDIENCES_MAX} saved audiences: remove some")]
+    AudiencesFull,
+    /// Too large once the saved audiences stand in it.
+    #[error("with its saved audiences {0}")]
+    AudienceTooLarge(AudienceTooLarge),
+    /// A comparison of this tag would hold the log up.
+    #[error(
+        "the tag {0:?} has too many values to compare, over {COMPARED_ROWS_MAX} counted in each 65,536 terminals: keep a \
+         rounded value in another tag"
+    )]
+    TooManyValues(String),
 }

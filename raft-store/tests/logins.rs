@@ -46,6 +46,7 @@ fn what_no_edge_could_be_sent_is_refused() {
     let mut store = upgraded();
     let list = RevocationList {
         issuer: "a".to_owned(),
+        scope: Vec::new(),
         issued_s: 1,
         marks: vec![u64::MAX; LOGINS_LEN_MAX / 10 + 1],
     };

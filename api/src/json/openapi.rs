@@ -12,7 +12,8 @@ use crate::{reason::Reason, status};
 const ERROR: &str = "Error";
 const DESCRIPTION: &str = "The administration API of Carillon over HTTP/JSON. Messages follow the JSON mapping of \
     protobuf: names in lowerCamelCase, 64-bit integers as strings, bytes as base64. Unknown fields are errors. Answers \
-    of application/x-ndjson have one JSON object a line; an error that ends such a stream is its last line.";
+    of application/x-ndjson have one JSON object a line; an error that ends such a stream is its last line. \
+    Generated clients call the operation of the same name with Page at its end, and Pushes_Status for Pushes_Watch.";
 
 /// The document.
 pub(super) fn document(routes: &Routes) -> Value {
@@ -51,6 +52,12 @@ fn operation(route: &Route, schemas: &mut Schemas) -> Value {
             parameters.push(parameter(&field, field.name(), "path"));
         } else if !route.takes_body && field.kind().as_message().is_none() {
             parameters.push(parameter(&field, field.json_name(), "query"));
+        } else if let Some(text) = as_text(&field).filter(|_| !route.takes_body) {
+            parameters.push(parameter(
+                &text,
+                &format!("{}.{}", field.json_name(), text.json_name()),
+                "query",
+            ));
         }
     }
     let content_type = if rpc.is_server_streaming() { "application/x-ndjson" } else { "application/json" };
@@ -64,6 +71,10 @@ fn operation(route: &Route, schemas: &mut Schemas) -> Value {
             },
             "default": {
                 "description": "The call failed.",
+                "headers": { "Retry-After": {
+                    "description": "Seconds after which the same call is worth another try.",
+                    "schema": { "type": "integer" },
+                }},
                 "content": { "application/json": { "schema": reference(ERROR) } },
             },
         },
@@ -79,6 +90,11 @@ fn operation(route: &Route, schemas: &mut Schemas) -> Value {
         operation["requestBody"] = json!({ "content": { "application/json": { "schema": schema } } });
     }
     operation
+}
+
+/// The field that says all of a message as text, so that it fits into a query.
+fn as_text(field: &FieldDescriptor) -> Option<FieldDescriptor> {
+    field.kind().as_message()?.get_field_by_name("expression")
 }
 
 fn parameter(field: &FieldDescriptor, name: &str, place: &str) -> Value {

@@ -26,10 +26,19 @@ use crate::{
 const NESTED_MAX: usize = 64;
 /// What precedes a message on the wire: not compressed, and its length.
 const PREFIX_LEN: usize = 5;
+/// Of the path of a field in a refusal.
+const FIELD_LEN_MAX: usize = 256;
 
 /// A refusal of what is not the message of a method.
 pub(super) fn malformed(why: impl Into<String>) -> Status {
     Reason::RequestMalformed.status(why)
+}
+
+/// The same, of one field.
+fn malformed_at(field: &str, why: String) -> Status {
+    // It may be whatever the caller sent.
+    let field = &field[..field.floor_char_boundary(FIELD_LEN_MAX)];
+    Reason::RequestMalformed.status_with([("field", field.to_owned())], why)
 }
 
 /// A whole body, at most as large as a gRPC request may be.
@@ -62,20 +71,24 @@ pub(super) fn text<'a>(route: &Route, body: &'a [u8]) -> Result<Cow<'a, str>, St
 /// A message of the API, by its full name, from JSON.
 pub fn from_json<T: prost::Message + Default>(name: &str, text: &str) -> Result<T, String> {
     let descriptor = older::own_api().and_then(|api| api.get_message_by_name(name));
-    let message = parse(descriptor.ok_or_else(|| format!("there is no message {name}"))?, text)?;
+    let message = parse(descriptor.ok_or_else(|| format!("there is no message {name}"))?, text)
+        .map_err(|(_, why)| why)?;
     message.transcode_to().map_err(|error| error.to_string())
 }
 
-/// The error names the field.
-fn parse(descriptor: MessageDescriptor, text: &str) -> Result<DynamicMessage, String> {
+/// An error is the path of the field, if it is of one, and a text that names it.
+fn parse(descriptor: MessageDescriptor, text: &str) -> Result<DynamicMessage, (Option<String>, String)> {
     let (mut json, mut track) = (serde_json::Deserializer::from_str(text), serde_path_to_error::Track::new());
     let message = DynamicMessage::deserialize(
         descriptor,
         serde_path_to_error::Deserializer::new(&mut json, &mut track),
     );
-    let message =
-        message.map_err(|error| serde_path_to_error::Error::new(track.path(), error).to_string())?;
-    json.end().map_err(|error| format!("{error}: it is one JSON value, not one a line"))?;
+    let message = message.map_err(|error| {
+        let path = track.path();
+        let field = (path.iter().len() > 0).then(|| path.to_string());
+        (field, serde_path_to_error::Error::new(path, error).to_string())
+    })?;
+    json.end().map_err(|error| (None, format!("{error}: it is one JSON value, not one a line")))?;
     Ok(message)
 }
 
@@ -88,13 +101,13 @@ pub(super) fn message(
 ) -> Result<Bytes, Status> {
     let mut message = from_body(route, body)?;
     for (field, value) in bound {
-        set(&mut message, field, value)?;
+        set(&mut message, field, value).map_err(|why| malformed_at(field, why))?;
     }
     for (name, value) in form_urlencoded::parse(query.as_bytes()) {
         if name.split('.').count() > NESTED_MAX {
             return Err(malformed(format!("a parameter leads more than {NESTED_MAX} deep")));
         }
-        set(&mut message, &name, &value)?;
+        set(&mut message, &name, &value).map_err(|why| malformed_at(&name, why))?;
     }
     let len = message.encoded_len();
     let framed_len = u32::try_from(len).map_err(|_| status::too_large(REQUEST_LEN_MAX))?;
@@ -119,7 +132,10 @@ fn from_body(route: &Route, body: &str) -> Result<DynamicMessage, Status> {
     if nests_too_deep(body.as_bytes()) {
         return Err(malformed(format!("the body has objects nested more than {NESTED_MAX} deep")));
     }
-    parse(descriptor, body).map_err(|why| malformed(format!("the body: {why}")))
+    parse(descriptor, body).map_err(|error| match error {
+        (Some(field), why) => malformed_at(&field, format!("the body: {why}")),
+        (None, why) => malformed(format!("the body: {why}")),
+    })
 }
 
 /// Looks at brackets only; that it is JSON is seen later.
@@ -143,22 +159,22 @@ fn nests_too_deep(json: &[u8]) -> bool {
 
 /// Sets what a path or query says; `name` may lead into messages: `properties.content_type`. The caller has seen to it
 /// that it does not lead deep: what is built here is read by recursion.
-fn set(message: &mut DynamicMessage, name: &str, text: &str) -> Result<(), Status> {
+fn set(message: &mut DynamicMessage, name: &str, text: &str) -> Result<(), String> {
     let Some((outer, rest)) = name.split_once('.') else { return set_scalar(message, name, text) };
     let field = field(&message.descriptor(), outer)?;
     match message.get_field_mut(&field) {
         Value::Message(inner) => set(inner, rest, text),
-        _ => Err(malformed(format!("{outer} has no fields"))),
+        _ => Err(format!("{outer} has no fields")),
     }
 }
 
-fn set_scalar(message: &mut DynamicMessage, name: &str, text: &str) -> Result<(), Status> {
+fn set_scalar(message: &mut DynamicMessage, name: &str, text: &str) -> Result<(), String> {
     let field = field(&message.descriptor(), name)?;
     if is_given(message, &field) {
-        return Err(malformed(format!("{name} is given twice")));
+        return Err(format!("{name} is given twice"));
     }
-    let value = value(&field, text)
-        .ok_or_else(|| malformed(format!("{name} is {text:?}: {} is expected", expected(&field))))?;
+    let value =
+        value(&field, text).ok_or_else(|| format!("{name} is {text:?}: {} is expected", expected(&field)))?;
     if field.is_list() {
         if let Value::List(list) = message.get_field_mut(&field) {
             list.push(value);
@@ -170,11 +186,11 @@ fn set_scalar(message: &mut DynamicMessage, name: &str, text: &str) -> Result<()
 }
 
 /// A field by its name in JSON or in the definitions, as in a body.
-fn field(message: &MessageDescriptor, name: &str) -> Result<FieldDescriptor, Status> {
+fn field(message: &MessageDescriptor, name: &str) -> Result<FieldDescriptor, String> {
     message
         .get_field_by_json_name(name)
         .or_else(|| message.get_field_by_name(name))
-        .ok_or_else(|| malformed(format!("there is no parameter {name:?}")))
+        .ok_or_else(|| format!("there is no parameter {name:?}"))
 }
 
 /// A text as the value of a field, or one of its values.

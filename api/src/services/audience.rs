@@ -1,9 +1,10 @@
 //! The audience of a request as the expression it stands for. What is wrong is named by its path.
 
 use cluster_proto::{
-    Audience, PushId, Sample,
+    AppReceipt, Audience, PushId, Sample,
     admin::{self, audience::Of},
     audience::{AudienceTooLarge, check_alias, check_tag_key, check_tag_value},
+    compare::{Comparison, Relation},
     limits::{AUDIENCE_NODES_MAX, SEEN_DAYS_MAX},
 };
 use fabric_core::audience::{ParseError, parse};
@@ -49,6 +50,13 @@ impl Reader {
             Of::Offline(_) => Ok(Audience::Offline),
             Of::Delivered(of) => Ok(Audience::Delivered(PushId(of.push))),
             Of::Pending(of) => Ok(Audience::Pending(PushId(of.push))),
+            Of::Displayed(of) => Ok(Audience::Reported(PushId(of.push), AppReceipt::Displayed)),
+            Of::Opened(of) => Ok(Audience::Reported(PushId(of.push), AppReceipt::Opened)),
+            Of::Compared(comparison) => compared_at(&format!("{path}.compared"), comparison),
+            Of::Saved(name) => {
+                validate::name(&format!("{path}.saved"), "the name of an audience", &name)?;
+                Ok(Audience::Saved(name))
+            }
             Of::Seen(seen) => seen_at(&format!("{path}.seen"), seen.days),
             Of::Sample(sample) => sample_at(&format!("{path}.sample"), sample),
             Of::And(and) => self.several(&format!("{path}.and"), and.members, Audience::And),
@@ -93,6 +101,40 @@ fn tag_at(path: &str, admin::Tag { key, value }: admin::Tag) -> Result<Audience,
     check_tag_key(&key).map_err(|error| wrong("key", error))?;
     check_tag_value(&value).map_err(|error| wrong("value", error))?;
     Ok(Audience::Tag { key, value })
+}
+
+fn compared_at(path: &str, asked: admin::TagComparison) -> Result<Audience, Status> {
+    let admin::TagComparison { key, relation, bound } = asked;
+    check_tag_key(&key)
+        .map_err(|error| validate::wrong(Reason::LabelInvalid, &format!("{path}.key"), error))?;
+    let Some(relation) = Relation::ALL.into_iter().find(|known| known.sign() == relation) else {
+        return Err(wrong(&format!("{path}.relation"), "it is one of <, <=, >= and >"));
+    };
+    if !Comparison::is_bound(&bound) {
+        let why = "it is a version such as 2.3.1, or a number with its sign such as +2.5";
+        return Err(wrong(&format!("{path}.bound"), why));
+    }
+    Ok(Audience::Compared(Comparison { key, relation, bound }))
+}
+
+/// Lists of several terminals pass over those that are not registered. Not below a `not`, where a mistyped id would let the
+/// push reach whom it was to spare.
+pub(super) fn allow_unknown(audience: &mut Audience) {
+    pass_over(audience, |ids, is_negated| ids > 1 && !is_negated);
+}
+
+/// All lists do: for an audience that is kept, and so outlives terminals.
+pub(super) fn allow_deleted(audience: &mut Audience) {
+    pass_over(audience, |_, _| true);
+}
+
+fn pass_over(audience: &mut Audience, is_meant: fn(usize, bool) -> bool) {
+    audience.change_leaves(&mut |leaf, is_negated| match leaf {
+        Audience::Terminals(ids) if is_meant(ids.len(), is_negated) => {
+            *leaf = Audience::Known(std::mem::take(ids))
+        }
+        _ => {}
+    });
 }
 
 fn seen_at(path: &str, days: u32) -> Result<Audience, Status> {

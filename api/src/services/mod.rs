@@ -7,10 +7,12 @@
 mod access;
 pub(crate) mod apps;
 mod audience;
+mod audiences;
 mod audit;
 pub(crate) mod cluster;
 pub mod diagnosis;
 mod logins;
+mod page;
 pub(crate) mod pushes;
 mod terminals;
 pub(crate) mod validate;
@@ -23,7 +25,13 @@ use raft_store::{Applied, Command, CommandBody, ControlGroup, Tables, receipts::
 use tokio::sync::{Semaphore, watch};
 use tonic::Status;
 
-use crate::{auth::Gate, forward::inquiry, reason::Reason, status, webhook::Webhooks};
+use crate::{
+    auth::{Caller, Gate},
+    forward::inquiry,
+    reason::Reason,
+    status,
+    webhook::Webhooks,
+};
 
 /// The services over the control group. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -123,6 +131,13 @@ impl Services {
         }
         self.linearize().await?;
         self.tables.app_by_name(name).ok_or_else(|| status::no_app(name))
+    }
+
+    /// The same, of the app that a request names, if its caller may act in it.
+    async fn app_for<'a>(&self, caller: &Caller, asked: &'a str) -> Result<(AppId, &'a str), Status> {
+        let name = validate::app_name(asked);
+        caller.in_app(name)?;
+        Ok((self.app(name).await?, name))
     }
 
     /// Who is connected, where an audience depends on it.

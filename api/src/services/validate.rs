@@ -1,11 +1,11 @@
 //! What requests must be, before anything is proposed. Messages say where and what to do.
 
-use std::{fmt::Display, time::Duration};
+use std::{collections::HashMap, fmt::Display, time::Duration};
 
 use cluster_proto::{
     TerminalId, admin,
     audience::{check_alias, check_tag_key, check_tag_value},
-    command::{LabelChange, NewTerminal},
+    command::{LabelChange, NewTerminal, ValueChange},
     limits::{TAGS_MAX, TERMINALS_PER_CALL_MAX},
 };
 use fabric_core::subscriptions::{Filter, filter::validate_filter};
@@ -73,7 +73,9 @@ pub(crate) fn terminals(asked: Vec<admin::NewTerminal>) -> Result<Vec<NewTermina
 }
 
 /// The change of labels an update asks for.
-pub(crate) fn label_change(request: &mut admin::UpdateTerminalsRequest) -> Result<LabelChange, Status> {
+pub(crate) fn label_change(
+    request: &mut admin::UpdateTerminalsRequest,
+) -> Result<(LabelChange, ValueChange), Status> {
     let mut set: Vec<_> = std::mem::take(&mut request.set_tags).into_iter().collect();
     set.sort();
     check_tags("set_tags", &set)?;
@@ -89,11 +91,34 @@ pub(crate) fn label_change(request: &mut admin::UpdateTerminalsRequest) -> Resul
     if let Some(alias) = alias.as_ref().filter(|alias| !alias.is_empty()) {
         check_alias(alias).map_err(|error| wrong(Reason::LabelInvalid, "alias", error))?;
     }
-    if set.is_empty() && remove.is_empty() && alias.is_none() {
-        let why = "nothing to change: give set_tags, remove_tags or alias";
+    let values = ValueChange {
+        add: pairs("add_values", std::mem::take(&mut request.add_values))?,
+        remove: pairs("remove_values", std::mem::take(&mut request.remove_values))?,
+    };
+    if set.is_empty() && remove.is_empty() && alias.is_none() && values == ValueChange::default() {
+        let why = "nothing to change: give set_tags, remove_tags, add_values, remove_values or alias";
         return Err(invalid(Reason::FieldMissing, "set_tags", why));
     }
-    Ok(LabelChange { set, remove, alias })
+    Ok((LabelChange { set, remove, alias }, values))
+}
+
+/// Each value with its key, sorted.
+fn pairs(
+    field: impl Display,
+    lists: HashMap<String, admin::TagValues>,
+) -> Result<Vec<(String, String)>, Status> {
+    // Before keys are copied.
+    let count = lists.values().map(|list| list.values.len()).sum();
+    if count > TAGS_MAX {
+        return Err(too_much(&field.to_string(), count, TAGS_MAX, "values"));
+    }
+    let of_key = |(key, list): (String, admin::TagValues)| {
+        list.values.into_iter().map(move |value| (key.clone(), value))
+    };
+    let mut pairs: Vec<_> = lists.into_iter().flat_map(of_key).collect();
+    pairs.sort();
+    check_tags(field, &pairs)?;
+    Ok(pairs)
 }
 
 /// One terminal to register; `at` is its place, for messages.
@@ -101,8 +126,10 @@ pub(crate) fn new_terminal(at: usize, asked: admin::NewTerminal) -> Result<NewTe
     let wrong =
         |reason, field, error: &dyn Display| wrong(reason, &format!("terminals[{at}].{field}"), error);
     let id = TerminalId::new(asked.id).map_err(|error| wrong(Reason::TerminalIdInvalid, "id", &error))?;
-    let mut tags: Vec<_> = asked.tags.into_iter().collect();
+    let mut tags = pairs(format_args!("terminals[{at}].tag_lists"), asked.tag_lists)?;
+    tags.extend(asked.tags);
     tags.sort();
+    tags.dedup();
     check_tags(format_args!("terminals[{at}].tags"), &tags)?;
     if let Some(alias) = asked.alias.as_ref().filter(|alias| !alias.is_empty()) {
         check_alias(alias).map_err(|error| wrong(Reason::LabelInvalid, "alias", &error))?;
@@ -216,6 +243,7 @@ mod tests {
     fn labels_of_terminals_are_checked() {
         let register = |tag: (&str, &str), alias: &str| {
             let new = admin::NewTerminal {
+                tag_lists: HashMap::new(),
                 id: "tv-1".to_owned(),
                 tags: [(tag.0.to_owned(), tag.1.to_owned())].into(),
                 alias: Some(alias.to_owned()),
@@ -233,7 +261,7 @@ mod tests {
             assert!(said.message().starts_with(place), "{}", said.message());
         }
         let tags = (0..=TAGS_MAX).map(|n| (n.to_string(), String::new())).collect();
-        let new = admin::NewTerminal { id: "tv-1".to_owned(), tags, alias: None };
+        let new = admin::NewTerminal { id: "tv-1".to_owned(), tags, alias: None, ..Default::default() };
         let refused = reason::info(&terminals(vec![new]).expect_err("refused"));
         assert_eq!(refused.reason, "FIELD_TOO_LARGE");
         assert_eq!((&*refused.metadata["field"], &*refused.metadata["max"]), ("terminals[0].tags", "64"));

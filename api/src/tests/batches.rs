@@ -50,7 +50,8 @@ async fn each_push_of_a_batch_is_answered_in_its_place() {
         ["", "TOPIC_INVALID", "", "", "IDEMPOTENCY_KEY_REUSED", "FIELD_INVALID", "APP_NOT_FOUND", ""];
     assert_eq!(reasons, expected);
     assert_eq!(results[1].metadata["field"], "topic");
-    let pushes: Vec<_> = results.iter().filter_map(|result| result.response).map(|r| r.push).collect();
+    let pushes: Vec<_> =
+        results.iter().filter_map(|result| result.response.as_ref()).map(|r| r.push).collect();
     assert_eq!(pushes, [1, 2, 2, 3], "in their order; a key is answered once more");
     assert!(results.iter().all(|r| r.response.is_some() == r.message.is_empty()));
     assert_eq!(results.iter().map(|r| r.index).collect::<Vec<_>>(), (0..8).collect::<Vec<_>>());
@@ -63,7 +64,7 @@ async fn a_large_batch_and_a_stream_are_accepted_in_their_order() {
     let requests = vec![push("a"); 1_000];
     let request = with_admin(&node.member, admin::PushBatchRequest { requests: requests.clone() });
     let results = client.push_batch(request).await.expect("answered").into_inner().results;
-    let pushes = results.iter().filter_map(|result| result.response).map(|r| r.push);
+    let pushes = results.iter().filter_map(|result| result.response.as_ref()).map(|r| r.push);
     assert!(pushes.eq(1..=1_000));
     let request = with_admin(&node.member, stream::iter(requests));
     let mut answers = client.push_stream(request).await.expect("open").into_inner();

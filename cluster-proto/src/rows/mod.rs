@@ -19,7 +19,7 @@ pub use self::{
     cluster::{EdgeRow, Head, LANES, RefusedRow, TimeRow},
     push::{
         AudienceRow, CollapseRow, IdempotencyRow, KIND_AUDIENCE, KIND_QOS0, OwedValue, PushRow, ReleasePhase,
-        ReleaseRow, Slice, SmallTarget, WaveRow, Withdrawn,
+        ReleaseRow, Slice, SmallTarget, TermsRow, WaveRow, Withdrawn,
     },
     receipts::{OldSecrets, ReceiptCount, WebhookRow},
     retained::{RetainedCount, RetainedRow, RetainedTopic},

@@ -188,3 +188,13 @@ pub const KIND_AUDIENCE: u8 = 0;
 
 /// Those granted QoS 0 only. What applications report is keyed by [`crate::AppReceipt::code`].
 pub const KIND_QOS0: u8 = 0xff;
+
+/// What the waves of a push go by, where that is not the usual.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TermsRow {
+    pub ignores_opt_out: bool,
+    /// Looked at again for each wave.
+    pub late: Option<crate::Audience>,
+    /// The push has no audience yet: its first wave makes it.
+    pub awaits_audience: bool,
+}

@@ -109,6 +109,8 @@ pub(crate) enum Question {
     Kick(AppId, TerminalId, UnbindReason, oneshot::Sender<bool>),
     /// Recall this push.
     Cancel(AppId, PushId, Option<Box<Act>>, oneshot::Sender<Answer>),
+    /// Take these pushes from this terminal.
+    LogOut(TerminalNo, Vec<PushId>, oneshot::Sender<Answer>),
     /// Where is this terminal, and may it hold this push?
     Holding(AppId, TerminalId, PushId, oneshot::Sender<Holding>),
     /// Charge a push to an app; else, for how many milliseconds it must wait.

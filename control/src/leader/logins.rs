@@ -3,7 +3,7 @@
 use cluster_proto::{
     AppId, Level, TerminalId,
     link::{LeaderControl, RefuseReason, SessionReplyBody},
-    login::{LoginAnswer, LoginAsk, LoginCounts},
+    login::{LoginAnswer, LoginAsk, LoginChange, LoginCounts},
     rows::Labels,
 };
 use raft_store::{Applied, Command, CommandBody, Refusal, Tables};
@@ -73,7 +73,7 @@ pub(super) fn ask(cx: &mut Context, link: LinkId, request: u64, ask: LoginAsk) {
                 None if register => {
                     let admission =
                         Admission { link, request, app, terminal: terminal.id.clone(), issued_at };
-                    let body = CommandBody::RegisterTerminals { app, terminals: vec![terminal] };
+                    let body = CommandBody::Login(LoginChange::Register(app, terminal));
                     return cx.out.propose(Command::own(body), Waiting::Registered(admission));
                 }
                 labels => LoginAnswer::Admitted { issued_at, labels: labels.unwrap_or_default() },

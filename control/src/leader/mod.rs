@@ -30,6 +30,7 @@ mod edges;
 mod event;
 mod flight;
 mod lanes;
+mod log_out;
 mod logins;
 mod output;
 mod pull;
@@ -301,6 +302,9 @@ impl Leader {
                 let _ = reply.send(result);
             }
             Waiting::Recalled(push) => self.recalled(push, &result),
+            Waiting::LoggedOut(out) => {
+                self.recaller().logged_out(out, result).into_iter().for_each(|push| self.decided(push));
+            }
             Waiting::Collapsed(by) => self.collapsed(by, &result),
             Waiting::Offline(push) if result.is_err() => self.settling.settle_offline_again(push),
             Waiting::Seen(day, terminals) => match self.roster.seen.recorded(day, terminals, &result) {
@@ -340,6 +344,7 @@ impl Leader {
             Question::Cancel(app, push, act, reply) => {
                 self.recaller().cancel(app, push, act.map(|act| *act), reply)
             }
+            Question::LogOut(no, pushes, reply) => self.recaller().log_out(no, pushes, reply),
             Question::Holding(app, terminal, push, reply) => {
                 let _ = reply.send(flight.holding(&cx.tables, app, &terminal, push));
             }

@@ -31,6 +31,7 @@ pub(super) enum Waiting {
     Cancelled(PushId, oneshot::Sender<Answer>),
     /// A recall for which nobody waits.
     Recalled(PushId),
+    LoggedOut(super::log_out::LoggingOut),
     /// A part of what this push replaces.
     Collapsed(PushId),
     /// Who was seen on this day.

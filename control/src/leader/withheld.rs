@@ -1,9 +1,9 @@
-//! What is handed to nobody while a recall or a collapse is being committed.
+//! What is handed to nobody while a recall, a collapse or a logout is being committed.
 //!
 //! Such a command says who has the push in flight. That stays true only if nobody else gets it from the moment the command
 //! is made until its outcome is known.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_proto::{PushId, TerminalNo, TerminalSet};
 
@@ -24,19 +24,22 @@ pub(super) struct Withheld {
     recalls: BTreeMap<PushId, u32>,
     /// By the push that replaces.
     collapses: BTreeMap<PushId, Replaced>,
+    log_outs: BTreeMap<TerminalNo, BTreeSet<PushId>>,
 }
 
 impl Withheld {
     /// Whether `push` is taken back from `no` by what is being committed.
     pub(super) fn is_from(&self, push: PushId, no: TerminalNo) -> bool {
         let of = |(old, nos): &(PushId, TerminalSet)| *old == push && nos.contains(no);
-        self.is_recalling(push) || self.collapses.values().flatten().any(of)
+        let logs_out = self.log_outs.get(&no).is_some_and(|pushes| pushes.contains(&push));
+        logs_out || self.is_recalling(push) || self.collapses.values().flatten().any(of)
     }
 
     /// Whether `push` is taken back from any of `nos` by what is being committed.
     pub(super) fn is_from_any(&self, push: PushId, nos: &TerminalSet) -> bool {
         let of = |(old, from): &(PushId, TerminalSet)| *old == push && from.intersection_len(nos) > 0;
-        self.is_recalling(push) || self.collapses.values().flatten().any(of)
+        let logs_out = self.log_outs.iter().any(|(no, pushes)| nos.contains(*no) && pushes.contains(&push));
+        logs_out || self.is_recalling(push) || self.collapses.values().flatten().any(of)
     }
 
     pub(super) fn is_recalling(&self, push: PushId) -> bool {
@@ -55,6 +58,17 @@ impl Withheld {
         }
         self.recalls.remove(&push);
         true
+    }
+
+    /// Not while another of this terminal is under way.
+    pub(super) fn begin_log_out(&mut self, no: TerminalNo, pushes: BTreeSet<PushId>) -> bool {
+        let is_first = !self.log_outs.contains_key(&no);
+        self.log_outs.entry(no).or_insert(pushes);
+        is_first
+    }
+
+    pub(super) fn end_log_out(&mut self, no: TerminalNo) {
+        self.log_outs.remove(&no);
     }
 
     pub(super) fn is_collapsing(&self, by: PushId) -> bool {

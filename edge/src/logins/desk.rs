@@ -11,7 +11,7 @@ use cluster_proto::{
     AppId,
     command::NewTerminal,
     link::RefuseReason,
-    login::{LoginAnswer, LoginAsk, LoginStep},
+    login::{LoginAnswer, LoginAsk, LoginMethod, LoginStep},
     rows::Labels,
 };
 use fabric_core::mqtt::{AuthRefusal, Grant};
@@ -81,8 +81,17 @@ impl Desk {
         // In this order: a change in between has it decided again.
         let generation = logins.generation.load(Ordering::SeqCst);
         let (policy, clerk) = (logins.policy.load_full(), Arc::clone(&self.clerk));
+        let mut is_told = logins.is_told.subscribe();
         runtime.spawn(async move {
-            let result = timeout(clerk.within, clerk.decide(&policy, &job)).await;
+            let decision = async {
+                if generation > 0 {
+                    return clerk.decide(&policy, &job).await;
+                }
+                // The first policy has it decided again. Without one, the edge is ending.
+                let _ = is_told.wait_for(|is_told| *is_told).await;
+                Err(AuthRefusal::Unavailable)
+            };
+            let result = timeout(clerk.within, decision).await;
             let result = result.unwrap_or(Err(AuthRefusal::Unavailable));
             let shard = &clerk.shards[usize::from(job.conn.shard)];
             // One that has ended waits for nothing.
@@ -126,20 +135,23 @@ impl Clerk {
         attempt: &Attempt,
     ) -> Result<Option<Box<Identity>>, AuthRefusal> {
         self.unless_slowed(attempt)?;
-        let mut was_wrong = false;
+        let (mut was_wrong, mut by_client_id) = (false, false);
         let tell = |step: &LoginStep, said: Result<&Verdict, &str>| {
             if let Ok(verdict) = said {
                 was_wrong |= matches!(verdict, Verdict::Wrong(_));
+                by_client_id |= step.method == LoginMethod::Passwd { by_client_id: true };
                 self.tell(step, attempt, verdict);
             }
         };
         let verdict = policy.chain.decide(attempt, &self.leader, clock::wall_s(), tell).await;
         self.unless_slowed(attempt)?;
         match &verdict {
-            Verdict::Allow(_) => self.guesses.admitted(attempt),
-            // Also where the step of another app has failed.
-            _ if was_wrong => self.guesses.refused(attempt, clock::now_ms().0),
-            Verdict::Pass(_) => self.guesses.refused(attempt, clock::now_ms().0),
+            // Also where the step of another app has failed, or lets it in.
+            _ if was_wrong => self.guesses.refused(attempt, by_client_id, clock::now_ms().0),
+            Verdict::Pass(_) => self.guesses.refused(attempt, by_client_id, clock::now_ms().0),
+            Verdict::Allow(who) => {
+                self.guesses.admitted(attempt, who.login.user.is_some() || who.login.serial.is_some())
+            }
             _ => {}
         }
         match verdict {

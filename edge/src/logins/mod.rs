@@ -42,6 +42,8 @@ pub(crate) struct Logins {
     generation: AtomicU64,
     /// [`cluster_proto::login::LoginCounts::voided`], once a leader has told it.
     voided: watch::Sender<Option<u64>>,
+    /// Whether a leader has told the policy. Until then nobody is let in.
+    is_told: watch::Sender<bool>,
     desk: OnceLock<Desk>,
 }
 
@@ -90,6 +92,10 @@ impl Logins {
         self.generation.load(Ordering::SeqCst)
     }
 
+    pub(crate) fn is_told(&self) -> bool {
+        self.generation() > 0
+    }
+
     pub(crate) fn set_desk(&self, desk: Desk) {
         // There is one start.
         let _ = self.desk.set(desk);
@@ -115,6 +121,7 @@ impl Logins {
             !changed.is_empty() || old.revoked != new.revoked || old.chain.ids().any(|id| !ids.contains(&id));
         self.policy.store(new);
         self.generation.fetch_add(1, Ordering::SeqCst);
+        self.is_told.send_replace(true);
         concerns.then_some(changed)
     }
 

@@ -36,21 +36,20 @@ impl Shard {
         let (now_ms, wall_s) = (self.now_ms, clock::wall_s());
         let own = self.authenticator.authenticate(&self.shared, &credentials, certified, now_ms, wall_s);
         let Credentials { client_id, assigned_id, user_name, password } = credentials;
-        let attempt = self.attempt(
-            slot,
-            &own,
-            client_id.as_ref().unwrap_or(&assigned_id).as_str(),
-            user_name,
-            password,
-        );
+        let id = client_id.as_ref().unwrap_or(&assigned_id).as_str();
+        let attempt = self.attempt(slot, &own, id, user_name, password);
+        let attempt = attempt.map(|attempt| Attempt { is_id_assigned: client_id.is_none(), ..attempt });
         self.decide(slot, Purpose::Connect, attempt, own);
     }
 
     pub(super) fn reauthenticate(&mut self, slot: u32, token: Bytes) {
         let own = self.authenticator.reauthenticate(&self.shared, &token, self.now_ms, clock::wall_s());
         let Some(grant) = self.grant_of(slot) else { return };
-        let user = grant.login.as_ref().and_then(|login| login.user.as_deref()).map(str::to_owned);
-        let attempt = self.attempt(slot, &own, grant.terminal.as_str(), user, Some(token));
+        let (client_id, user) = match grant.login.as_ref().map(|login| &login.said) {
+            Some((client_id, user)) => (&**client_id, user.as_deref().map(str::to_owned)),
+            None => (grant.terminal.as_str(), None),
+        };
+        let attempt = self.attempt(slot, &own, client_id, user, Some(token));
         self.decide(slot, Purpose::Renew, attempt, own);
     }
 
@@ -65,14 +64,18 @@ impl Shard {
     ) -> Option<Attempt> {
         let socket = &self.connections.get(slot as usize)?.socket;
         let is_open = password.is_none() || *own == Err(AuthRefusal::BadCredential);
-        (is_open && self.shared.logins.policy().chain.asks(socket.kind(), client_id)).then(|| Attempt {
-            listener: socket.kind(),
-            peer: socket.peer(),
-            client_id: client_id.to_owned(),
-            user,
-            // Not a part of the buffer that all connections are read into.
-            password: password.map(|password| Bytes::copy_from_slice(&password)),
-            certificates: socket.certificates().to_vec(),
+        let logins = &self.shared.logins;
+        (is_open && (!logins.is_told() || logins.policy().chain.asks(socket.kind(), client_id))).then(|| {
+            Attempt {
+                is_id_assigned: false,
+                listener: socket.kind(),
+                peer: socket.peer(),
+                client_id: client_id.to_owned(),
+                user,
+                // Not a part of the buffer that all connections are read into.
+                password: password.map(|password| Bytes::copy_from_slice(&password)),
+                certificates: socket.certificates().to_vec(),
+            }
         })
     }
 
@@ -83,11 +86,16 @@ impl Shard {
         attempt: Option<Attempt>,
         mut own: Result<Grant, AuthRefusal>,
     ) {
-        let policy = self.shared.logins.policy();
+        let (is_told, policy) = (self.shared.logins.is_told(), self.shared.logins.policy());
         if policy.is_revoked(self.shown(slot)) {
             return self.conclude(slot, purpose, Err(AuthRefusal::NotAuthorized));
         }
-        if attempt.is_none() && !own.as_ref().is_ok_and(|grant| policy.needs_labels(grant)) {
+        if own == Err(AuthRefusal::Unavailable) && !is_told {
+            return self.conclude(slot, purpose, own);
+        }
+        let attempt =
+            attempt.filter(|attempt| !is_told || policy.chain.asks(attempt.listener, &attempt.client_id));
+        if is_told && attempt.is_none() && !own.as_ref().is_ok_and(|grant| policy.needs_labels(grant)) {
             own.iter_mut().for_each(|grant| policy.apply_rules(grant, &Labels::default()));
             return self.conclude(slot, purpose, own);
         }

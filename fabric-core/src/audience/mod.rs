@@ -7,6 +7,7 @@
 //! leaf    = "terminal:" value { "," value } | "alias:" value { "," value } | "tag:" value "=" value
 //!         | "topic" | "all" | "online" | "offline"
 //!         | "delivered:" push | "pending:" push | "sample:" percent "-" percent "%" | "seen:" days "d"
+//!         | "displayed:" push | "opened:" push | "saved:" value | "tag:" value ( "<" | "<=" | ">=" | ">" ) bound
 //! value   = characters without spaces, parentheses and commas | '"' any characters, \" and \\ '"'
 //! percent = digits [ "." digit [ digit ] ]
 //! ```

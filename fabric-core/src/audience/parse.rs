@@ -3,8 +3,9 @@
 use std::fmt;
 
 use cluster_proto::{
-    Audience, PushId, Sample, TerminalId,
+    AppReceipt, Audience, PushId, Sample, TerminalId,
     audience::{LabelError, check_alias, check_tag_key, check_tag_value},
+    compare::{Comparison, Relation},
     limits::{AUDIENCE_DEPTH_MAX, AUDIENCE_NODES_MAX, SEEN_DAYS_MAX, TERMINALS_PER_CALL_MAX},
 };
 
@@ -26,7 +27,7 @@ pub struct ParseError {
 
 /// Characters shown on each side of the place.
 const SHOWN_MAX: usize = 60;
-const LEAVES: [&str; 11] = [
+const LEAVES: [&str; 14] = [
     "terminal:",
     "alias:",
     "tag:",
@@ -38,6 +39,9 @@ const LEAVES: [&str; 11] = [
     "pending:",
     "sample:",
     "seen:",
+    "displayed:",
+    "opened:",
+    "saved:",
 ];
 
 /// Reads an audience expression.
@@ -156,6 +160,12 @@ impl<'a> Parser<'a> {
             "delivered" => self.push().map(Audience::Delivered),
             "pending" => self.push().map(Audience::Pending),
             "sample" => self.sample().map(Audience::Sample),
+            "displayed" => self.push().map(|push| Audience::Reported(push, AppReceipt::Displayed)),
+            "opened" => self.push().map(|push| Audience::Reported(push, AppReceipt::Opened)),
+            "saved" => match self.value(&[])? {
+                (name, _) if name.is_empty() => Err(self.error("expected the name of a saved audience")),
+                (name, _) => Ok(Audience::Saved(name)),
+            },
             "seen" => self.seen().map(Audience::Seen),
             _ => Err(self.unknown(start, word)),
         }
@@ -190,10 +200,16 @@ impl<'a> Parser<'a> {
 
     fn tag(&mut self) -> Result<Audience, ParseError> {
         let at = self.at;
+        match self.comparison() {
+            Some(Ok(comparison)) => return Ok(Audience::Compared(comparison)),
+            // A key may have `<` and `>`: where an `=` follows, it is such a one.
+            Some(Err(error)) if !self.text[at..self.at].contains('=') => return Err(error),
+            _ => self.at = at,
+        }
         let (key, _) = self.value(&['='])?;
         check_tag_key(&key).map_err(|error| self.error_at(at, error))?;
         if !self.takes("=") {
-            return Err(self.error("expected `=` and the value of the tag"));
+            return Err(self.error("expected `=` and the value of the tag, or <, <=, >= or > and a bound"));
         }
         let at = self.at;
         let (value, quoted) = self.value(&[])?;
@@ -202,6 +218,23 @@ impl<'a> Parser<'a> {
         }
         check_tag_value(&value).map_err(|error| self.error_at(at, error))?;
         Ok(Audience::Tag { key, value })
+    }
+
+    /// `None`: no relation follows the key.
+    fn comparison(&mut self) -> Option<Result<Comparison, ParseError>> {
+        let at = self.at;
+        let (key, _) = self.value(&['=', '<', '>']).ok()?;
+        let relation = Relation::ALL.into_iter().find(|relation| self.takes(relation.sign()))?;
+        let bound = self.rest().split(ends_value).next().unwrap_or_default();
+        let wrong = match check_tag_key(&key) {
+            Err(error) => Some(self.error_at(at, error)),
+            Ok(()) if Comparison::is_bound(bound) => None,
+            Ok(()) => {
+                Some(self.error("expected a version such as 2.3.1, or a number with its sign such as +2.5"))
+            }
+        };
+        self.at += bound.len();
+        Some(wrong.map_or_else(|| Ok(Comparison { key, relation, bound: bound.to_owned() }), Err))
     }
 
     fn push(&mut self) -> Result<PushId, ParseError> {
@@ -412,10 +445,28 @@ mod tests {
         reads("alias:user-7,user-8", Audience::Aliases(vec!["user-7".into(), "user-8".into()]));
         reads("tag:os=android", tag("os", "android"));
         reads("tag:expr=a=b", tag("expr", "a=b"));
+        reads("opened:7", Audience::Reported(PushId(7), AppReceipt::Opened));
+        reads("saved:beta", Audience::Saved("beta".to_owned()));
         reads("delivered:7", Audience::Delivered(PushId(7)));
         reads("pending:18446744073709551615", Audience::Pending(PushId(u64::MAX)));
         reads("sample:0-100%", sample(0, 10_000));
         reads("sample:12.5-33.33%", sample(1_250, 3_333));
+    }
+
+    #[test]
+    fn a_comparison_is_read_and_a_key_with_its_signs_stays_a_key() {
+        let compared = |key: &str, relation, bound: &str| {
+            Audience::Compared(Comparison { key: key.to_owned(), relation, bound: bound.to_owned() })
+        };
+        reads("tag:fw<2.3", compared("fw", Relation::Below, "2.3"));
+        reads("(tag:fw>=v2.3-rc.1)", compared("fw", Relation::AtLeast, "v2.3-rc.1"));
+        reads("tag:\"in °C\"<=-4.5", compared("in °C", Relation::AtMost, "-4.5"));
+        reads("tag:a<b=c", tag("a<b", "c"));
+        reads("tag:<k>=v", tag("<k>", "v"));
+        reads("tag:a>=b", tag("a>", "b"));
+        reads("tag:\"fw<\"=2.3", tag("fw<", "2.3"));
+        assert!(wrong("tag:fw<new").starts_with("expected a version such as 2.3.1, or a number"));
+        assert!(wrong("tag:<3").starts_with("tag key is empty"));
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use std::fmt::{self, Write as _};
 
-use cluster_proto::{Audience, TerminalId};
+use cluster_proto::{Audience, TerminalId, compare::Comparison};
 
 use super::ends_value;
 
@@ -13,16 +13,23 @@ pub struct Text<'a>(pub &'a Audience);
 impl fmt::Display for Text<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0 {
-            Audience::Terminals(ids) => list(f, "terminal:", ids.iter().map(TerminalId::as_str)),
+            Audience::Terminals(ids) | Audience::Known(ids) => {
+                list(f, "terminal:", ids.iter().map(TerminalId::as_str))
+            }
             Audience::All => f.write_str("all"),
             Audience::Topic => f.write_str("topic"),
             Audience::Aliases(names) => list(f, "alias:", names.iter().map(String::as_str)),
             Audience::Tag { key, value: of } => {
-                f.write_str("tag:")?;
-                value(f, key)?;
+                tag_key(f, key)?;
                 f.write_char('=')?;
                 value(f, of)
             }
+            Audience::Compared(Comparison { key, relation, bound }) => {
+                tag_key(f, key)?;
+                write!(f, "{relation}{bound}")
+            }
+            Audience::Reported(push, what) => write!(f, "{}:{push}", what.name()),
+            Audience::Saved(name) => list(f, "saved:", [name.as_str()].into_iter()),
             Audience::Online => f.write_str("online"),
             Audience::Offline => f.write_str("offline"),
             Audience::Delivered(push) => write!(f, "delivered:{push}"),
@@ -79,10 +86,19 @@ fn list<'a>(f: &mut fmt::Formatter<'_>, what: &str, values: impl Iterator<Item =
     Ok(())
 }
 
+fn tag_key(f: &mut fmt::Formatter<'_>, key: &str) -> fmt::Result {
+    f.write_str("tag:")?;
+    if key.contains(['<', '>']) { quoted(f, key) } else { value(f, key) }
+}
+
 fn value(f: &mut fmt::Formatter<'_>, value: &str) -> fmt::Result {
     if !value.is_empty() && !value.starts_with('"') && !value.contains(ends_value) {
         return f.write_str(value);
     }
+    quoted(f, value)
+}
+
+fn quoted(f: &mut fmt::Formatter<'_>, value: &str) -> fmt::Result {
     f.write_char('"')?;
     for c in value.chars() {
         if matches!(c, '"' | '\\') {

@@ -227,6 +227,8 @@ pub struct LoggedIn {
     pub step: u64,
     /// The user name, if the step has proven it.
     pub user: Option<Box<str>>,
+    /// Client id and user name of CONNECT, with which a renewal is checked.
+    pub said: (Box<str>, Option<Box<str>>),
     /// [`cluster_proto::login::UserRow::serial`], if it is one of those users.
     pub serial: Option<u64>,
     /// No rules hold for it.

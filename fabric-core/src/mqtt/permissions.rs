@@ -53,8 +53,10 @@ impl Permissions {
     /// These rules hold in place of those before. The first that matches decides; where none does, it is refused.
     pub fn set_rules<'a>(&mut self, all: impl IntoIterator<Item = &'a TopicRule>, subject: &Subject<'_>) {
         let mut all = all.into_iter().peekable();
-        let expand = |rule: &TopicRule| Some(TopicRule { filter: rules::expand(rule, subject)?, ..*rule });
-        self.rules = (all.peek().is_some() && self.follows_rules()).then(|| all.filter_map(expand).collect());
+        let expand = |rule: &'a TopicRule| {
+            rules::expand(rule, subject).into_iter().map(move |filter| TopicRule { filter, ..*rule })
+        };
+        self.rules = (all.peek().is_some() && self.follows_rules()).then(|| all.flat_map(expand).collect());
     }
 
     /// The rules as they hold for this terminal, if there are any.

@@ -52,6 +52,9 @@ pub fn action(name: &str) -> Option<TopicAction> {
 pub fn new(allows: bool, action: TopicAction, filter: &str) -> Result<TopicRule, String> {
     let mut sample = String::new();
     for level in filter.split('/') {
+        if matches!(level, "%c" | "%u") {
+            return Err(format!("{level} is no placeholder here: {PLACEHOLDERS}"));
+        }
         for piece in pieces(level) {
             sample += if let Piece::Text(text) = piece? { text } else { "x" };
         }
@@ -74,21 +77,59 @@ pub fn need_labels(rules: &[TopicRule]) -> bool {
     rules.iter().any(|rule| rule.filter.contains("{alias}") || rule.filter.contains("{tag:"))
 }
 
-/// The filter of a rule for one terminal. A value that is missing, or would mean something in a filter, never widens what
-/// the terminal may do: a rule that allows is left out, and one that denies holds for any value.
-pub(super) fn expand(rule: &TopicRule, subject: &Subject<'_>) -> Option<String> {
+/// The filters of a rule for one terminal: one for each value of the first tag in it that has several. A value that is
+/// missing, or would mean something in a filter, never widens what the terminal may do: a rule that allows is left out, and
+/// one that denies holds for any value. So it is with further tags that have several.
+pub(super) fn expand(rule: &TopicRule, subject: &Subject<'_>) -> Vec<String> {
+    let mut tags = rule.filter.split('/').flat_map(pieces).filter_map(|piece| match piece {
+        Ok(Piece::Tag(key)) => Some(key),
+        _ => None,
+    });
+    match tags.find(|key| subject.values(key).count() > 1) {
+        Some(key) => {
+            subject.values(key).filter_map(|value| expand_with(rule, subject, Some((key, value)))).collect()
+        }
+        None => expand_with(rule, subject, None).into_iter().collect(),
+    }
+}
+
+impl<'a> Subject<'a> {
+    fn values(&self, key: &str) -> impl Iterator<Item = &'a str> {
+        self.labels.tags.iter().filter(move |(other, _)| other == key).map(|(_, value)| value.as_str())
+    }
+}
+
+/// A tag with several values, and the one that is meant.
+type Chosen<'a> = Option<(&'a str, &'a str)>;
+
+fn expand_with(rule: &TopicRule, subject: &Subject<'_>, chosen: Chosen<'_>) -> Option<String> {
     let mut levels = Vec::new();
     for level in rule.filter.split('/') {
-        match expand_level(level, subject, levels.is_empty()) {
+        match expand_level(level, subject, chosen, levels.is_empty()) {
             Some(level) => levels.push(level),
             None if rule.allows => return None,
+            // It may take up several levels.
+            None if has_slash(level, subject) => {
+                levels.push("#".to_owned());
+                break;
+            }
             None => levels.push("+".to_owned()),
         }
     }
     Some(levels.join("/"))
 }
 
-fn expand_level(level: &str, subject: &Subject<'_>, is_first: bool) -> Option<String> {
+fn has_slash(level: &str, subject: &Subject<'_>) -> bool {
+    pieces(level).flatten().any(|piece| match piece {
+        Piece::Text(_) => false,
+        Piece::Terminal => subject.terminal.contains('/'),
+        Piece::User => subject.user.is_some_and(|user| user.contains('/')),
+        Piece::Alias => subject.labels.alias.iter().any(|alias| alias.contains('/')),
+        Piece::Tag(key) => subject.values(key).any(|value| value.contains('/')),
+    })
+}
+
+fn expand_level(level: &str, subject: &Subject<'_>, chosen: Chosen<'_>, is_first: bool) -> Option<String> {
     let mut expanded = String::new();
     for piece in pieces(level) {
         let value = match piece.ok()? {
@@ -99,7 +140,10 @@ fn expand_level(level: &str, subject: &Subject<'_>, is_first: bool) -> Option<St
             Piece::Terminal => subject.terminal,
             Piece::User => subject.user?,
             Piece::Alias => subject.labels.alias.as_deref()?,
-            Piece::Tag(key) => &subject.labels.tags.iter().find(|(other, _)| other == key)?.1,
+            Piece::Tag(key) => match chosen {
+                Some((of, value)) if of == key => value,
+                _ => subject.values(key).next().filter(|_| subject.values(key).count() == 1)?,
+            },
         };
         let is_reserved = is_first && expanded.is_empty() && value.starts_with('$');
         if value.is_empty() || value.contains(['+', '#', '/']) || is_reserved {
@@ -146,7 +190,23 @@ mod tests {
 
     fn expanded(rule: &str, terminal: &str) -> Option<String> {
         let labels = Labels { tags: vec![("site".into(), "{alias}".into())], alias: Some("ada".into()) };
-        expand(&parse(rule).unwrap(), &Subject { terminal, user: None, labels: &labels })
+        expand(&parse(rule).unwrap(), &Subject { terminal, user: None, labels: &labels }).pop()
+    }
+
+    #[test]
+    fn a_denial_holds_for_an_id_of_several_levels() {
+        assert_eq!(expanded("deny all x/{terminal}/k", "a/b").as_deref(), Some("x/#"));
+    }
+
+    #[test]
+    fn a_rule_holds_for_each_value_of_a_tag() {
+        let tags = [("room", "1"), ("room", "2"), ("site", "a"), ("site", "b")];
+        let labels = Labels { tags: tags.map(|(key, value)| (key.into(), value.into())).into(), alias: None };
+        let all =
+            |rule| expand(&parse(rule).unwrap(), &Subject { terminal: "t", user: None, labels: &labels });
+        assert_eq!(all("allow all {tag:site}/to-{tag:site}"), ["a/to-a", "b/to-b"]);
+        assert_eq!(all("deny all {tag:site}/{tag:room}"), ["a/+", "b/+"]);
+        assert!(all("allow all {tag:site}/{tag:room}").is_empty());
     }
 
     #[test]
@@ -168,6 +228,7 @@ mod tests {
             ("allow all a/#/b", "'#'"),
             ("allow all {terminal}+", "'+'"),
             ("allow all {clientid}", "{clientid} is no placeholder"),
+            ("deny all d/%c/keys", "%c is no placeholder"),
             ("allow all {tag:a/b}", "not closed"),
             ("allow all {tag:}", "empty"),
             ("allow all $share/g/a", "without $share"),

@@ -67,6 +67,8 @@ fn a_list_revokes_its_serials_of_its_authority_only() {
     let has =
         |of, serial| is_revoked(&lists, &Shown::of_chain(&showing(of, serial).certificates).unwrap().marks);
     assert!(has(&own, 200) && !has(&own, 201) && !has(&other, 200));
+    let renewed = revocation_list(list.signed_by(&authority("a")).unwrap().der()).unwrap();
+    assert!(!renewed.is_same_as(&lists[0]), "the list of a new key does not replace that of the old one");
     // Marks are stored: the first eight bytes of `printf 'CN=a\0\0\310' | sha256sum`.
     assert_eq!(lists[0].marks, [0x8370_ea28_b04a_1f16]);
 }

@@ -27,6 +27,7 @@ const SHOP: AppId = AppId(2);
 
 pub(crate) fn attempt(client_id: &str, user: &str, password: &str) -> Attempt {
     Attempt {
+        is_id_assigned: false,
         listener: ListenerKind::Tcp,
         peer: ([10, 0, 0, 1], 4711).into(),
         client_id: client_id.to_owned(),

@@ -10,6 +10,7 @@ use fabric_core::audience;
 use net::Roles;
 
 use super::{
+    audiences::AudienceCommand,
     audit::AuditArgs,
     backup::BackupArgs,
     describe::Describe,
@@ -18,6 +19,7 @@ use super::{
     health::HealthArgs,
     keys::KeyCommand,
     login::LoginCommand,
+    opt_outs::OptOutCommand,
     refound::{RecoverArgs, RestoreArgs},
     release::ReleaseArgs,
     shared::{ConfigArgs, Shared},
@@ -104,6 +106,20 @@ pub(super) enum Command {
     Resume(HoldArgs),
     /// What became of every terminal of every push, from any kept position on
     Receipts(ReceiptsArgs),
+    /// Saves audiences by name, lists and removes them
+    Audience {
+        #[command(flatten)]
+        shared: Shared,
+        #[command(subcommand)]
+        command: AudienceCommand,
+    },
+    /// Keeps the list of the terminals and aliases that do not want pushes
+    OptOut {
+        #[command(flatten)]
+        shared: Shared,
+        #[command(subcommand)]
+        command: OptOutCommand,
+    },
     /// Asks every node, and says what is wrong and what to do
     Doctor {
         #[command(flatten)]
@@ -332,6 +348,9 @@ pub(super) enum TerminalCommand {
         /// A tag; may be repeated
         #[arg(long = "tag", value_name = "KEY=VALUE", value_parser = key_value, conflicts_with = "from_file")]
         tags: Vec<(String, String)>,
+        /// One of several values of a tag; may be repeated
+        #[arg(long = "add-tag", value_name = "KEY=VALUE", value_parser = key_value, conflicts_with = "from_file")]
+        add_tags: Vec<(String, String)>,
         /// What all terminals of one user share; empty: none any more
         #[arg(long, value_name = "NAME", conflicts_with = "from_file")]
         alias: Option<String>,
@@ -351,6 +370,12 @@ pub(super) enum TerminalCommand {
         /// The key of a tag to remove; may be repeated
         #[arg(long = "remove-tag", value_name = "KEY")]
         remove_tags: Vec<String>,
+        /// A value for a tag, beside those it has; may be repeated
+        #[arg(long = "add-tag", value_name = "KEY=VALUE", value_parser = key_value)]
+        add_tags: Vec<(String, String)>,
+        /// One value to take from a tag; may be repeated
+        #[arg(long = "drop-tag", value_name = "KEY=VALUE", value_parser = key_value)]
+        drop_tags: Vec<(String, String)>,
         /// The alias they get; empty: none
         #[arg(long, value_name = "NAME")]
         alias: Option<String>,
@@ -394,6 +419,17 @@ pub(super) enum TerminalCommand {
         /// Terminal id
         id: String,
     },
+    /// The user of a terminal leaves: it loses its alias, and what was pushed to an alias and is pending for it
+    Logout {
+        /// Terminal id
+        id: String,
+        /// Only if the terminal has no other alias than this
+        #[arg(long, value_name = "NAME", default_value = "", hide_default_value = true)]
+        alias: String,
+        /// All that is pending for it, however it was addressed
+        #[arg(long)]
+        everything: bool,
+    },
     /// Issues a credential; registers the terminal if it is not
     Credential {
         /// Terminal id
@@ -424,7 +460,7 @@ pub(super) enum TerminalCommand {
 }
 
 /// What says something of one push.
-const PUSH_ARGS: [&str; 19] = [
+const PUSH_ARGS: [&str; 22] = [
     "to",
     "dry_run",
     "topic",
@@ -444,12 +480,16 @@ const PUSH_ARGS: [&str; 19] = [
     "halt",
     "count_offline",
     "idempotency_key",
+    "refuse_unknown",
+    "ignore_opt_out",
+    "late_audience",
 ];
 
 #[derive(Debug, Args)]
 pub(super) struct PushArgs {
-    /// For whom: terminal:ID[,ID...], alias:NAME[,NAME...], tag:KEY=VALUE, topic (its subscribers), all, online,
-    /// offline, delivered:PUSH, pending:PUSH, sample:A-B%, seen:DAYSd; combined with not, and, or, ( )
+    /// For whom: terminal:ID[,ID...], alias:NAME[,NAME...], tag:KEY=VALUE, tag:KEY<2.3 (or <=, >=, >), topic (its
+    /// subscribers), all, online, offline, delivered:PUSH, pending:PUSH, displayed:PUSH, opened:PUSH, sample:A-B%, seen:DAYSd,
+    /// saved:NAME; combined with not, and, or, ( )
     #[arg(long, value_name = "AUDIENCE", value_parser = audience::parse, required_unless_present = "batch")]
     pub to: Option<Audience>,
     /// Push nothing: tell how many the audience is now, and some of them
@@ -491,6 +531,15 @@ pub(super) struct PushArgs {
     pub collapse_key: Option<String>,
     #[command(flatten)]
     pub release: ReleaseArgs,
+    /// With a schedule, a pace or stages: the audience is whom it means when the push goes out
+    #[arg(long)]
+    pub late_audience: bool,
+    /// Refuse the push if one terminal of a list is not registered
+    #[arg(long)]
+    pub refuse_unknown: bool,
+    /// Also for those on the opt-out list
+    #[arg(long)]
+    pub ignore_opt_out: bool,
     /// Repeating the command with the same key and content answers the first result; random if not given
     #[arg(long, value_name = "KEY")]
     pub idempotency_key: Option<String>,

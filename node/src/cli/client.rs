@@ -432,6 +432,7 @@ type Diagnosis = cluster_proto::admin::diagnosis_client::DiagnosisClient<Channel
 type ThisNode = cluster_proto::admin::this_node_client::ThisNodeClient<Channel>;
 type Apps = cluster_proto::admin::apps_client::AppsClient<Channel>;
 type Access = cluster_proto::admin::access_client::AccessClient<Channel>;
+type Audiences = cluster_proto::admin::audiences_client::AudiencesClient<Channel>;
 type Logins = cluster_proto::admin::logins_client::LoginsClient<Channel>;
 type Cluster = cluster_proto::admin::cluster_client::ClusterClient<Channel>;
 
@@ -443,6 +444,7 @@ clients! {
     apps: Apps;
     access: Access;
     logins: Logins;
+    audiences: Audiences;
     cluster: Cluster;
 }
 

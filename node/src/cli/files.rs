@@ -26,7 +26,7 @@ pub(super) fn read_pem(path: &Path) -> io::Result<String> {
     };
     match text.lines().filter(is_public).collect::<Vec<_>>().join("\n") {
         public if public.trim().is_empty() => {
-            let why = "it has no certificate or public key; of a private key, `openssl pkey -pubout` makes the public one";
+            let why = "it is empty, or has a private key alone, which is never sent; `openssl pkey -pubout` makes the public one";
             Err(named(path, &io::Error::other(why)))
         }
         public => Ok(public + "\n"),

@@ -6,7 +6,7 @@ use std::{collections::HashMap, io::Read};
 use carillon_text::{Lines, Record, Records};
 use cluster_proto::{
     TerminalId,
-    admin::NewTerminal,
+    admin::{NewTerminal, TagValues},
     audience::{check_alias, check_tag_key, check_tag_value},
     limits::TAGS_MAX,
 };
@@ -51,8 +51,35 @@ pub(super) struct List<'a> {
 struct Written {
     id: String,
     #[serde(default)]
-    tags: HashMap<String, String>,
+    tags: HashMap<String, Values>,
     alias: Option<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(untagged, expecting = "the value of a tag is a string, or a list of strings")]
+enum Values {
+    One(String),
+    Several(Vec<String>),
+}
+
+impl From<Written> for NewTerminal {
+    fn from(Written { id, tags, alias }: Written) -> Self {
+        let mut terminal = Self { id, alias, ..Self::default() };
+        for (key, values) in tags {
+            match values {
+                Values::One(value) => drop(terminal.tags.insert(key, value)),
+                Values::Several(values) => drop(terminal.tag_lists.insert(key, TagValues { values })),
+            }
+        }
+        terminal
+    }
+}
+
+/// Values by their keys.
+pub(super) fn tag_lists(tags: Vec<(String, String)>) -> HashMap<String, TagValues> {
+    let mut lists = HashMap::<_, TagValues>::new();
+    tags.into_iter().for_each(|(key, value)| lists.entry(key).or_default().values.push(value));
+    lists
 }
 
 impl<'a> List<'a> {
@@ -71,8 +98,7 @@ impl<'a> List<'a> {
         let line = match record {
             Record::Object(json) => {
                 self.is_at_its_begin = false;
-                let Written { id, tags, alias } = files::json(&json)?;
-                return Ok(Some(NewTerminal { id, tags, alias }));
+                return Ok(Some(files::json::<Written>(&json)?.into()));
             }
             Record::Line(line) => line,
         };
@@ -141,7 +167,7 @@ fn words(line: &str) -> Result<NewTerminal, String> {
             begin_of(word)
         )),
     };
-    Ok(NewTerminal { id, tags: words.map(tag).collect::<Result<_, _>>()?, alias: None })
+    Ok(NewTerminal { id, tags: words.map(tag).collect::<Result<_, _>>()?, ..Default::default() })
 }
 
 /// `Device ID`, `serial_number`, `clientIds`.
@@ -189,10 +215,13 @@ fn is_decoration(id: &str) -> bool {
 /// As the cluster will: nothing is registered of a list that it would refuse half way.
 fn checked(terminal: NewTerminal) -> Result<NewTerminal, String> {
     TerminalId::new(&terminal.id).map_err(|error| error.to_string())?;
-    if terminal.tags.len() > TAGS_MAX {
-        return Err(format!("there are {} tags, the most is {TAGS_MAX}", terminal.tags.len()));
+    let listed =
+        terminal.tag_lists.iter().flat_map(|(key, list)| list.values.iter().map(move |value| (key, value)));
+    let tags: Vec<_> = terminal.tags.iter().chain(listed).collect();
+    if tags.len() > TAGS_MAX {
+        return Err(format!("there are {} tags, the most is {TAGS_MAX}", tags.len()));
     }
-    for (key, value) in &terminal.tags {
+    for (key, value) in tags {
         let checked = check_tag_key(key).and_then(|()| check_tag_value(value));
         checked.map_err(|error| format!("{:?}: {error}", begin_of(key)))?;
     }

@@ -10,6 +10,7 @@
 
 mod apps;
 mod args;
+mod audiences;
 mod audit;
 mod backup;
 mod certs;
@@ -28,6 +29,7 @@ mod list;
 mod log_level;
 mod login;
 mod nodes;
+mod opt_outs;
 mod output;
 mod pushes;
 mod receipts;
@@ -151,6 +153,8 @@ fn run(cli: Cli) -> Result<(), Failure> {
         Command::Backup { args, shared } => call(&shared, args, backup::take),
         Command::Cluster { shared, command } => call(&shared, command, cluster::run),
         Command::Terminal { shared, command } => call(&shared, command, terminals::run),
+        Command::Audience { shared, command } => call(&shared, command, audiences::run),
+        Command::OptOut { shared, command } => call(&shared, command, opt_outs::run),
         Command::App { shared, command } => call(&shared, command, apps::run),
         Command::Webhook { shared, command } => call(&shared, command, webhooks::run),
         Command::Token { args, shared } => call(&shared, args, tokens::run),

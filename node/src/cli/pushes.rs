@@ -5,16 +5,16 @@ mod batch;
 use std::{io::Read as _, time::Duration};
 
 use cluster_proto::{
-    Audience, admin,
+    admin,
     limits::{PAYLOAD_LEN_MAX, PUSH_TTL_NOW},
 };
-use fabric_core::audience::Text;
 use serde::Serialize;
 use serde_json::json;
 
 use super::{
     Failure,
     args::{CancelArgs, ExplainArgs, HoldArgs, PushArgs, StatusArgs, TargetState},
+    audiences::written,
     client::{self, Client, Repeat, refused},
     files,
     output::{Out, table, time},
@@ -35,7 +35,7 @@ pub(super) async fn push(args: PushArgs, client: &mut Client, out: &mut Out) -> 
         app: client.app.clone(),
         payload: payload(&args)?,
         properties: Some(properties(&args)),
-        audience: args.to.as_ref().map(audience),
+        audience: args.to.as_ref().map(written),
         priority: priority(args.urgent),
         collapse_key: args.collapse_key.unwrap_or_default(),
         topic: args.topic.unwrap_or_default(),
@@ -45,6 +45,9 @@ pub(super) async fn push(args: PushArgs, client: &mut Client, out: &mut Out) -> 
         release: release::asked(args.release),
         idempotency_key: args.idempotency_key.unwrap_or_else(random_key),
         text: String::new(),
+        refuse_unknown: args.refuse_unknown,
+        ignore_opt_out: args.ignore_opt_out,
+        late_audience: args.late_audience,
     };
     let key = request.idempotency_key.clone();
     let answer = client.call(Repeat::Same, request, |channel, request| async move {
@@ -61,29 +64,50 @@ pub(super) async fn push(args: PushArgs, client: &mut Client, out: &mut Out) -> 
         audience: answer.audience,
         repeated: answer.repeated,
         online_only: answer.online_only,
+        unknown: &answer.unknown,
     };
     out.result(&json, || {
         let known = if answer.repeated { " (it was accepted before)" } else { "" };
         let (s, push) = (if answer.audience == 1 { "" } else { "s" }, answer.push);
         let only = if answer.online_only { "; whoever is not connected will not get it" } else { "" };
-        format!("push {push} is accepted for {} terminal{s}{known}{only}", answer.audience)
+        format!(
+            "push {push} is accepted for {} terminal{s}{known}{only}{}",
+            answer.audience,
+            left_out(&answer.unknown)
+        )
     })
 }
 
 async fn dry_run(args: PushArgs, client: &mut Client, out: &mut Out) -> Result<(), Failure> {
-    let audience = args.to.as_ref().map(audience);
+    let audience = args.to.as_ref().map(written);
     let topic = args.topic.unwrap_or_default();
     let request = admin::DryRunRequest { app: client.app.clone(), audience, topic, sample: SAMPLE };
     let answer = client.call(Repeat::Read, request, |channel, request| async move {
         client::pushes(channel).dry_run(request).await
     });
-    let admin::DryRunResponse { audience, sample } = answer.await?;
-    out.result(&json!({ "audience": audience, "sample": sample }), || {
-        let s = if audience == 1 { "" } else { "s" };
-        let named: String = sample.iter().map(|id| format!("\n  {id}")).collect();
-        let more = if audience > sample.len() as u64 { "\n  …" } else { "" };
-        format!("nothing is pushed; it would be for {audience} terminal{s}{named}{more}")
-    })
+    let admin::DryRunResponse { audience, sample, unknown, opted_out } = answer.await?;
+    out.result(
+        &json!({ "audience": audience, "sample": sample, "unknown": unknown, "opted_out": opted_out }),
+        || {
+            let s = if audience == 1 { "" } else { "s" };
+            let named: String = sample.iter().map(|id| format!("\n  {id}")).collect();
+            let more = if audience > sample.len() as u64 { "\n  …" } else { "" };
+            let out = if opted_out > 0 { format!("\nopted out: {opted_out} of them") } else { String::new() };
+            format!(
+                "nothing is pushed; it would be for {audience} terminal{s}{named}{more}{out}{}",
+                left_out(&unknown)
+            )
+        },
+    )
+}
+
+/// A further line, if any terminal is unknown.
+fn left_out(unknown: &[String]) -> String {
+    if unknown.is_empty() {
+        String::new()
+    } else {
+        format!("\nnot registered, and left out: {}", unknown.join(", "))
+    }
 }
 
 /// Of now or never it is said, though it is the default: a node of the first version would keep the push for a day.
@@ -97,16 +121,13 @@ fn priority(urgent: bool) -> i32 {
     priority as i32
 }
 
-fn audience(to: &Audience) -> admin::Audience {
-    admin::Audience { of: Some(admin::audience::Of::Expression(Text(to).to_string())) }
-}
-
 #[derive(Serialize)]
-struct Pushed {
+struct Pushed<'a> {
     push: u64,
     audience: u64,
     repeated: bool,
     online_only: bool,
+    unknown: &'a [String],
 }
 
 fn payload(args: &PushArgs) -> Result<Vec<u8>, Failure> {

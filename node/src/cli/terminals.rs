@@ -1,17 +1,17 @@
 //! `carillon terminal`.
 
-use std::{io::Write as _, path::Path, time::Duration};
+use std::{collections::BTreeMap, io::Write as _, path::Path, time::Duration};
 
 use cluster_proto::{Audience, admin};
-use fabric_core::audience::Text;
 use serde::Serialize;
 use serde_json::json;
 
 use super::{
     Failure,
     args::{Permissions, TerminalCommand},
+    audiences::written,
     client::{self, Client, Repeat, refused},
-    list::List,
+    list::{List, tag_lists},
     output::{Out, Table, note, table, time},
     registration,
 };
@@ -25,16 +25,19 @@ pub(super) async fn run(command: TerminalCommand, client: &mut Client, out: &mut
         TerminalCommand::Register { from_file: Some(file), .. } => {
             registration::register_all(&file, client, out).await
         }
-        TerminalCommand::Register { id, tags, alias, .. } => {
+        TerminalCommand::Register { id, tags, add_tags, alias, .. } => {
             let (id, tags) = (id.unwrap_or_default(), tags.into_iter().collect());
-            register(admin::NewTerminal { id, tags, alias }, client, out).await
+            register(admin::NewTerminal { id, tags, alias, tag_lists: tag_lists(add_tags) }, client, out)
+                .await
         }
-        TerminalCommand::Update { meant, tags, remove_tags, alias } => {
+        TerminalCommand::Update { meant, tags, remove_tags, add_tags, drop_tags, alias } => {
             let request = admin::UpdateTerminalsRequest {
                 app: client.app.clone(),
                 audience: Some(written(&meant)),
                 set_tags: tags.into_iter().collect(),
                 remove_tags,
+                add_values: tag_lists(add_tags),
+                remove_values: tag_lists(drop_tags),
                 alias,
             };
             update(request, client, out).await
@@ -51,6 +54,10 @@ pub(super) async fn run(command: TerminalCommand, client: &mut Client, out: &mut
         }
         TerminalCommand::Subscriptions { id } => subscriptions(id, client, out).await,
         TerminalCommand::Kick { id } => kick(id, client, out).await,
+        TerminalCommand::Logout { id, alias, everything } => {
+            log_out(admin::LogOutRequest { app: client.app.clone(), id, alias, everything }, client, out)
+                .await
+        }
         TerminalCommand::Revoke { id } => revoke(id, client, out).await,
         TerminalCommand::Readmit { id } => readmit(id, client, out).await,
         TerminalCommand::Credential { id: Some(id), ttl, may, out: None, .. } => {
@@ -105,6 +112,7 @@ async fn get(id: String, client: &mut Client, out: &mut Out) -> Result<(), Failu
             vec!["tags".to_owned(), terminal.tags()],
             vec!["online".to_owned(), terminal.place()],
             vec!["session".to_owned(), if terminal.session { "yes" } else { "no" }.to_owned()],
+            vec!["opted out".to_owned(), if terminal.opted_out { "yes" } else { "no" }.to_owned()],
             vec!["owed".to_owned(), terminal.owed.to_string()],
             vec!["registered".to_owned(), time(terminal.registered_at_ms)],
             vec!["last seen".to_owned(), terminal.last_seen.clone().unwrap_or_else(|| "long ago".to_owned())],
@@ -153,14 +161,10 @@ async fn how_many(meant: &Audience, client: &mut Client, out: &mut Out) -> Resul
     let answer = client.call(Repeat::Read, request, |channel, request| async move {
         client::pushes(channel).dry_run(request).await
     });
-    let admin::DryRunResponse { audience, sample } = answer.await?;
+    let admin::DryRunResponse { audience, sample, .. } = answer.await?;
     out.result(&json!({ "deleted": 0, "meant": audience, "sample": sample }), || {
         format!("{audience} terminals would be deleted, such as {}: add --yes", sample.join(", "))
     })
-}
-
-fn written(audience: &Audience) -> admin::Audience {
-    admin::Audience { of: Some(admin::audience::Of::Expression(Text(audience).to_string())) }
 }
 
 async fn list(
@@ -228,6 +232,17 @@ async fn kick(id: String, client: &mut Client, out: &mut Out) -> Result<(), Fail
     let was_online = answer.await?.was_online;
     out.result(&json!({ "terminal": id, "was_online": was_online }), || {
         format!("terminal {id} {}", if was_online { "is disconnected" } else { "was not connected" })
+    })
+}
+
+async fn log_out(request: admin::LogOutRequest, client: &mut Client, out: &mut Out) -> Result<(), Failure> {
+    let id = request.id.clone();
+    let answer = client.call(Repeat::Same, request, |channel, request| async move {
+        client::terminals(channel).log_out(request).await
+    });
+    let taken = answer.await?.taken;
+    out.result(&json!({ "terminal": id, "taken": taken }), || {
+        format!("terminal {id} has no alias any more; pushes taken from it: {taken}")
     })
 }
 
@@ -349,7 +364,9 @@ struct Known {
     app: String,
     no: u32,
     alias: Option<String>,
-    tags: std::collections::BTreeMap<String, String>,
+    tags: BTreeMap<String, String>,
+    tag_lists: BTreeMap<String, Vec<String>>,
+    opted_out: bool,
     online: bool,
     edge: Option<u64>,
     session: bool,
@@ -367,6 +384,8 @@ impl From<admin::Terminal> for Known {
             no: terminal.no,
             alias: Some(terminal.alias).filter(|alias| !alias.is_empty()),
             tags: terminal.tags.into_iter().collect(),
+            tag_lists: terminal.tag_lists.into_iter().map(|(key, list)| (key, list.values)).collect(),
+            opted_out: terminal.opted_out,
             online: terminal.online,
             edge: Some(terminal.edge).filter(|_| terminal.online),
             session: terminal.session,
@@ -380,7 +399,14 @@ impl From<admin::Terminal> for Known {
 
 impl Known {
     fn tags(&self) -> String {
-        self.tags.iter().map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>().join(" ")
+        let listed =
+            self.tag_lists.iter().flat_map(|(key, values)| values.iter().map(move |value| (key, value)));
+        self.tags
+            .iter()
+            .chain(listed)
+            .map(|(key, value)| format!("{key}={value}"))
+            .collect::<Vec<_>>()
+            .join(" ")
     }
 
     fn place(&self) -> String {

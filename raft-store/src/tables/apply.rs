@@ -3,19 +3,23 @@
 //! A refused command changes nothing, except that it uses up the sequence its edge gave it, and that this is remembered
 //! as refused: the answer may be lost.
 
-use cluster_proto::{audit::Act, link::Origin};
+use cluster_proto::{
+    audit::Act,
+    command::{Terms, ValueChange},
+    link::Origin,
+};
 
 use super::{
     app::{self, quotas},
     cluster::{self, access, audit, drains, edges, refusals, signing},
     login,
-    push::{collapse, release, withdraw},
+    push::{collapse, log_out, release, withdraw},
     receipts::{deltas, reported, webhooks, witnessed},
-    retained,
+    retained, saved,
     session::{connect, ending, exchanges, subscribe, wills},
     spanning::{accept_push, edge_lives, purge, remove_app, terminals, time},
     storage::{error::StoreError, position::EntryPosition, txn::Txn},
-    terminal::{registry, seen},
+    terminal::{opt_out, registry, seen},
 };
 use crate::{Applied, Command, CommandBatch, CommandBody};
 
@@ -81,7 +85,12 @@ fn body(txn: &mut Txn<'_>, origin: Option<&Origin>, body: CommandBody) -> Result
         SetSubscriptionQuota { app, most } => quotas::set_subscriptions(txn, app, most),
         Retain { message, ttl_ms } => retained::retain(txn, &message, ttl_ms),
         ExpireRetained { limit } => retained::expire(txn, limit),
-        UpdateTerminals { app, terminals, change } => registry::change_labels(txn, app, &terminals, &change),
+        UpdateTerminals { app, terminals, change } => {
+            registry::change_labels(txn, app, &terminals, &change, &ValueChange::default())
+        }
+        UpdateTagValues { app, terminals, change, values } => {
+            registry::change_labels(txn, app, &terminals, &change, &values)
+        }
         RecordSeen { day, terminals } => seen::record(txn, day, &terminals),
         ReleasePushes { limit } => release::advance_due(txn, limit),
         ReleaseReached(reached) => release::advance_reached(txn, &reached),
@@ -108,7 +117,13 @@ fn body(txn: &mut Txn<'_>, origin: Option<&Origin>, body: CommandBody) -> Result
             webhooks::advance(txn, app, generation, place, is_gone)
         }
         AcceptPush(push) => accept_push::accept(txn, origin, push),
-        AcceptPushNow(push) => accept_push::accept_now(txn, push),
+        AcceptPushNow(push) => {
+            accept_push::accept_on(txn, push, Terms { is_now_or_never: true, ..Terms::default() })
+        }
+        AcceptPushOn(push, terms) => accept_push::accept_on(txn, push, terms),
+        LogOut { no, pushes } => log_out::take(txn, no, &pushes),
+        SaveAudience { app, name, audience } => saved::save(txn, app, name, audience.as_ref()),
+        SetOptOuts { app, names, is_out } => opt_out::set(txn, app, &names, is_out),
         PurgePushes { settled_before_ms, limit } => purge::pushes(txn, settled_before_ms, limit),
         RegisterTerminals { app, terminals } => terminals::register(txn, app, &terminals),
         Revoke { app, terminal, issued_until } => terminals::revoke(txn, app, terminal, issued_until),

@@ -13,7 +13,10 @@ use std::{
 };
 
 use cluster_proto::{
-    AppId, Audience, Message, PushId, PushKind, Sample, State, TerminalId, TerminalNo, TerminalSet,
+    AppId, AppReceipt, Audience, Message, PushId, PushKind, Sample, State, TerminalId, TerminalNo,
+    TerminalSet,
+    compare::{Comparison, Relation},
+    limits::COMPARED_ROWS_MAX,
     rows::AudienceRow,
 };
 use roaring::RoaringBitmap;
@@ -21,6 +24,7 @@ use roaring::RoaringBitmap;
 use super::{
     Tables,
     push::{broad, resolved::Resolved, sets::PushSets},
+    saved,
     storage::{
         blocks::by_block,
         cache::memory::Subscribers,
@@ -122,7 +126,15 @@ pub(super) fn resolve(
         Audience::Terminals(ids) if about.kind == PushKind::Identity => {
             named(source, about.app, ids).map(Resolved::of)
         }
-        _ => planned(source, audience, about),
+        Audience::Known(ids) => match registered(source, about.app, ids)? {
+            // That is a mistake rather than a list with gaps.
+            (set, unknown) if set.is_empty() => Err(Stop::Refused(Refusal::UnknownTerminals(unknown))),
+            (set, _) => Ok(Resolved::of(set)),
+        },
+        _ => match saved::expanded(source, about.app, audience)? {
+            Ok(audience) => planned(source, &audience, about),
+            Err(refusal) => Err(Stop::Refused(refusal)),
+        },
     };
     match resolved {
         Ok(resolved) => Ok(Ok(resolved)),
@@ -137,13 +149,34 @@ fn planned(source: &mut impl Source, audience: &Audience, about: &About<'_>) -> 
     let online = about.online.map(blocks_of).unwrap_or_default();
     let given =
         Given { app: about.app, subscribers: blocks_of(&mentioned.any), online, now_ms: about.now_ms };
-    Ok(match about.kind {
+    let resolved = match about.kind {
         PushKind::Topic => {
             let any = plan.among_subscribers(source, &given)?.into();
-            Resolved { qos0: &mentioned.qos0 & &any, any, shown: false }
+            Resolved { qos0: &mentioned.qos0 & &any, any, ..Resolved::default() }
         }
         PushKind::Identity => Resolved::of(plan.among_registered(source, &given)?.into()),
-    })
+    };
+    let personal = by_alias(source, about.app, audience, &resolved.any)?;
+    Ok(Resolved { personal, ..resolved })
+}
+
+/// Those that an audience means, and names by their alias.
+fn by_alias(
+    tables: &impl Read,
+    app: AppId,
+    audience: &Audience,
+    meant: &TerminalSet,
+) -> Result<TerminalSet, StoreError> {
+    if matches!(audience, Audience::Aliases(_)) {
+        return Ok(meant.clone());
+    }
+    let mut named = RoaringBitmap::new();
+    for leaf in audience.included() {
+        if let Audience::Aliases(aliases) = leaf {
+            aliased(tables, app, aliases)?.into_values().for_each(|part| named |= part);
+        }
+    }
+    Ok(&TerminalSet::from(named) & meant)
 }
 
 /// Everyone who subscribes to the topic.
@@ -159,7 +192,7 @@ pub(super) fn subscribers(source: &mut impl Source, about: &About<'_>) -> Result
         any |= &these;
         granted |= &(these - &qos0);
     }
-    Ok(Resolved { qos0: any.clone() - &granted, any, shown: true })
+    Ok(Resolved { qos0: any.clone() - &granted, any, shown: true, ..Resolved::default() })
 }
 
 /// What was read once for the whole expression.
@@ -195,6 +228,8 @@ enum Plan {
     Rows(Key),
     /// Who of a broad push is in a state.
     Push(PushId, State),
+    /// Who of a broad push reported this.
+    Reported(PushId, AppReceipt),
     Registered,
     Subscribers,
     Online,
@@ -225,12 +260,48 @@ impl Plan {
             Audience::Or(members) => Self::Or(members.iter().map(one).collect::<Result<_, _>>()?),
             Audience::Not(member) => Self::Not(Box::new(one(member)?)),
             Audience::Seen(days) => Self::Seen(*days),
+            Audience::Known(ids) => Self::Set(blocks_of(&registered(tables, app, ids)?.0)),
+            Audience::Reported(push, what) => {
+                let sets = push_of(tables, app, *push)?;
+                match sets.row.audience {
+                    AudienceRow::Small(_) => {
+                        Self::Set(not_deleted(tables, app, &sets.reported(tables, *what)?)?)
+                    }
+                    AudienceRow::Broad(_) => Self::Reported(sets.id, *what),
+                }
+            }
+            Audience::Compared(comparison) => Self::compared(tables, app, comparison)?,
+            Audience::Saved(name) => return Err(Stop::Refused(Refusal::UnknownAudience(name.clone()))),
         })
     }
 
+    fn compared(tables: &impl Read, app: AppId, comparison: &Comparison) -> Result<Self, Stop> {
+        let Comparison { key, relation, bound } = comparison;
+        // `tag:a<=1` is also how the tag with the key `a<` is written, in an app that has one.
+        if matches!(relation, Relation::AtMost | Relation::AtLeast) {
+            let key = format!("{key}{}", relation.sign().trim_end_matches('='));
+            if !tables.keys(&keys::tag_values(app, &key), 1)?.is_empty() {
+                return Ok(Self::Rows(keys::tagged_blocks(app, &key, bound)));
+            }
+        }
+        let (values, mut sets, mut rows) =
+            (keys::tag_values(app, key), BTreeMap::<_, RoaringBitmap>::new(), 0);
+        tables.scan_prefix(&values, &mut |key, bytes| {
+            let value = keys::tag_value_of(&values, key).ok_or_else(|| StoreError::damaged("tag", key))?;
+            if comparison.holds_for(value) {
+                *sets.entry(block_of(key)?).or_default() |= value::decode_set(key, bytes)?;
+            }
+            rows += 1;
+            Ok(rows <= COMPARED_ROWS_MAX)
+        })?;
+        if rows > COMPARED_ROWS_MAX {
+            return Err(Stop::Refused(Refusal::TooManyValues(key.clone())));
+        }
+        Ok(Self::Set(sets))
+    }
+
     fn of_push(tables: &impl Read, app: AppId, push: PushId, state: State) -> Result<Self, Stop> {
-        let sets = PushSets::open(tables, push)?.filter(|sets| sets.row.app == app);
-        let sets = sets.ok_or(Stop::Refused(Refusal::UnknownPush(push)))?;
+        let sets = push_of(tables, app, push)?;
         Ok(match sets.row.audience {
             AudienceRow::Small(_) => Self::Set(not_deleted(tables, app, &sets.whole(tables, state)?)?),
             AudienceRow::Broad(_) => Self::Push(sets.id, state),
@@ -266,7 +337,9 @@ impl Plan {
         Ok(match self {
             Self::Set(set) => Some(set.keys().copied().collect()),
             Self::Rows(prefix) => Some(row_blocks(tables, prefix)?),
-            Self::Push(push, _) => Some(broad::blocks(tables, *push)?.into_iter().collect()),
+            Self::Push(push, _) | Self::Reported(push, _) => {
+                Some(broad::blocks(tables, *push)?.into_iter().collect())
+            }
             Self::Subscribers => Some(given.subscribers.keys().copied().collect()),
             Self::Online => Some(given.online.keys().copied().collect()),
             Self::Registered | Self::Sample(_) | Self::Not(_) | Self::Seen(_) => None,
@@ -310,6 +383,7 @@ impl Plan {
             Self::Online => of(&given.online),
             Self::Rows(prefix) => part & row(tables, prefix, block)?,
             Self::Push(push, state) => part & tables.block(*push, block)?.in_state(*state),
+            Self::Reported(push, what) => part & tables.block(*push, block)?.reported(*what),
             // A block is registered or lent as a whole, and the part has nobody who was deleted: neither among those who
             // are registered nor among subscribers.
             Self::Registered if TerminalNo(u32::from(block) << 16).is_registered() => part.clone(),
@@ -337,6 +411,11 @@ impl Plan {
     }
 }
 
+fn push_of(tables: &impl Read, app: AppId, push: PushId) -> Result<PushSets, Stop> {
+    let sets = PushSets::open(tables, push)?.filter(|sets| sets.row.app == app);
+    sets.ok_or(Stop::Refused(Refusal::UnknownPush(push)))
+}
+
 /// Who of a push's audience is still there, by block.
 fn not_deleted(
     tables: &impl Read,
@@ -360,6 +439,16 @@ fn registered_of(sets: &BTreeMap<u16, RoaringBitmap>) -> RoaringBitmap {
 }
 
 fn named(tables: &impl Read, app: AppId, ids: &[TerminalId]) -> Result<TerminalSet, Stop> {
+    let (set, unknown) = registered(tables, app, ids)?;
+    if unknown.is_empty() { Ok(set) } else { Err(Stop::Refused(Refusal::UnknownTerminals(unknown))) }
+}
+
+/// Those that are, and the first few that are not.
+fn registered(
+    tables: &impl Read,
+    app: AppId,
+    ids: &[TerminalId],
+) -> Result<(TerminalSet, Vec<TerminalId>), StoreError> {
     let (mut set, mut unknown) = (TerminalSet::new(), Vec::new());
     for id in ids {
         let no = read::<TerminalNo>(tables, &keys::terminal_id(app, id))?;
@@ -369,10 +458,10 @@ fn named(tables: &impl Read, app: AppId, ids: &[TerminalId]) -> Result<TerminalS
             None => {}
         }
     }
-    if unknown.is_empty() { Ok(set) } else { Err(Stop::Refused(Refusal::UnknownTerminals(unknown))) }
+    Ok((set, unknown))
 }
 
-fn aliased(
+pub(super) fn aliased(
     tables: &impl Read,
     app: AppId,
     aliases: &[String],

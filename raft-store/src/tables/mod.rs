@@ -42,6 +42,7 @@ mod machine;
 mod push;
 mod receipts;
 mod retained;
+mod saved;
 mod session;
 mod spanning;
 mod storage;

@@ -41,9 +41,12 @@ pub(super) fn change(turn: u64) -> CommandBody {
         0 => LoginChange::SetStep { step: step(app, &name), before: None },
         1 => LoginChange::RemoveStep(name),
         2 => LoginChange::SetRules(app, vec![rule(&name)]),
-        3 => {
-            LoginChange::SetRevocationList(RevocationList { issuer: name, issued_s: turn, marks: vec![turn] })
-        }
+        3 => LoginChange::SetRevocationList(RevocationList {
+            issuer: name,
+            scope: Vec::new(),
+            issued_s: turn,
+            marks: vec![turn],
+        }),
         4 => LoginChange::Readmit(app, TerminalId::new(format!("t{name}")).unwrap()),
         _ => LoginChange::SetUsers(
             app,

@@ -6,6 +6,7 @@ pub mod audience;
 pub(crate) mod logins;
 mod mqtt;
 mod operations;
+mod reach;
 pub mod store;
 
 use std::collections::BTreeMap;

@@ -33,8 +33,13 @@ impl Generator {
             if self.tables.level() >= Level::SETTINGS && self.index.is_multiple_of(8) {
                 let turn = self.index / 8;
                 batch.commands.extend(
-                    [self.order(turn), access(turn, batch.at_ms / 1_000), super::logins::change(turn)]
-                        .map(Command::own),
+                    [
+                        self.order(turn),
+                        access(turn, batch.at_ms / 1_000),
+                        super::logins::change(turn),
+                        super::reach::change(turn, batch.at_ms),
+                    ]
+                    .map(Command::own),
                 );
             }
         }

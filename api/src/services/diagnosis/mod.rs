@@ -22,7 +22,7 @@ use cluster_proto::{
     admin::{self, diagnosis_server, this_node_server::ThisNodeServer},
     credential::Scope,
 };
-use futures_util::{future::join_all, stream::BoxStream};
+use futures_util::{StreamExt as _, future::join_all, stream::BoxStream};
 use net::taps::Taps;
 use raft_store::ClusterSettings;
 use tokio::task::JoinSet;
@@ -35,8 +35,11 @@ pub use self::{
     log_level::FOR_MAX_MS as LOG_LEVEL_FOR_MAX_MS,
     nodes::examine,
 };
-use super::Services;
+use super::{Services, page};
 use crate::forward::channels::Channels;
+
+/// How long one page of a trace is gathered.
+const TRACE_PAGE_FOR: Duration = Duration::from_secs(10);
 
 /// What only the program around the API knows of its node, or can do.
 pub trait Machine: Debug + Send + Sync {
@@ -122,5 +125,20 @@ impl diagnosis_server::Diagnosis for Diagnosis {
         let scope = if request.get_ref().terminal.is_empty() { Scope::Push } else { Scope::Terminals };
         let (caller, request) = self.services.gate.allow_stream(request, scope)?;
         self.begin_trace(caller, request).await.map(Response::new)
+    }
+
+    async fn trace_page(
+        &self,
+        request: Request<admin::TraceRequest>,
+    ) -> Result<Response<admin::TraceResponse>, Status> {
+        let mut stream =
+            self.trace(request).await?.into_inner().take_until(Box::pin(tokio::time::sleep(TRACE_PAGE_FOR)));
+        let mut events = Vec::new();
+        while events.len() < page::ITEMS_MAX
+            && let Some(message) = stream.next().await
+        {
+            events.extend(message?.events);
+        }
+        Ok(Response::new(admin::TraceResponse { events }))
     }
 }

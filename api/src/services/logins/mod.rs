@@ -69,7 +69,7 @@ impl Logins for Services {
         let wrong = |why: &str| wrong(Reason::FieldInvalid, "list", why);
         let list = login::certificate::revocation_list(&request.get_ref().list).map_err(|why| wrong(&why))?;
         let kept = self.tables.logins().revoked;
-        if kept.iter().any(|kept| kept.issuer == list.issuer && kept.issued_s > list.issued_s) {
+        if kept.iter().any(|kept| kept.is_same_as(&list) && kept.issued_s > list.issued_s) {
             return Err(wrong("the cluster has a newer one of this authority: have it make a new list"));
         }
         let act =

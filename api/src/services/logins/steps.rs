@@ -107,7 +107,11 @@ fn step(asked: &admin::Login, app: LoginApp) -> Result<LoginStep, Status> {
         Some(Method::Hook(asked)) => (LoginMethod::Hook(hook(asked)?), CLIENT_ID),
         Some(Method::Certificate(_)) => (LoginMethod::Certificate, "cn"),
         None => {
-            return Err(wrong(Reason::FieldMissing, "login", "give one of passwd, jwt, hook and certificate"));
+            return Err(wrong(
+                Reason::FieldMissing,
+                "login",
+                "give one of passwd, jwt, hook and certificate",
+            ));
         }
     };
     let step = LoginStep {

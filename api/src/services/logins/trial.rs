@@ -1,5 +1,7 @@
 //! `Logins/Test`: a login as an edge decides it, told step by step.
 
+use std::collections::HashMap;
+
 use std::net::{IpAddr, Ipv4Addr};
 
 use cluster_proto::{
@@ -42,6 +44,9 @@ impl Services {
         let shown = Shown::of_chain(&attempt.certificates);
         if shown.is_some_and(|shown| certificate::is_revoked(&logins.revoked, &shown.marks)) {
             return Ok(said("deny", "its certificate is on a revocation list"));
+        }
+        if let Some(why) = attempt.certificates.first().and_then(certificate::flaw) {
+            return Ok(said("deny", why));
         }
         if let Some(answer) = self.as_own_credential(&attempt, now_s) {
             return Ok(answer);
@@ -110,7 +115,7 @@ impl Services {
             terminal: id.to_string(),
             registers,
             alias: labels.alias.unwrap_or_default(),
-            tags: labels.tags.into_iter().collect(),
+            tags: joined(&labels.tags),
             has_rules: grant.permissions.rules().is_some(),
             rules: texts(grant.permissions.rules().unwrap_or_default()),
             ..said("allow", "")
@@ -140,8 +145,21 @@ fn attempt(request: admin::TestLoginRequest) -> Result<Attempt, Status> {
         listener,
         peer: (address, 0).into(),
         client_id: validate::id("client_id", request.client_id)?.into(),
+        is_id_assigned: false,
         user: request.user,
         password: request.password.map(Into::into),
         certificates,
     })
+}
+
+/// Several values of a tag have commas between them.
+fn joined(tags: &[(String, String)]) -> HashMap<String, String> {
+    let mut joined = HashMap::<_, String>::new();
+    for (key, value) in tags {
+        joined
+            .entry(key.clone())
+            .and_modify(|all| *all = format!("{all}, {value}"))
+            .or_insert_with(|| value.clone());
+    }
+    joined
 }

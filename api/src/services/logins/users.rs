@@ -40,8 +40,13 @@ impl Services {
         }
         let names: Vec<_> = request.users.iter().map(|user| user.name.as_str()).collect();
         check_names("users", &names)?;
-        let read =
-            |(at, asked): (usize, &admin::User)| Ok((asked.name.clone(), Some(user(caller, at, asked)?)));
+        let read = |(at, asked): (usize, &admin::User)| {
+            let mut user = user(caller, at, asked)?;
+            if request.keep_rules && user.rules.is_empty() {
+                user.rules = self.tables.user(app, &asked.name).map(|row| row.user.rules).unwrap_or_default();
+            }
+            Ok((asked.name.clone(), Some(user)))
+        };
         let users = request.users.iter().enumerate().map(read).collect::<Result<_, Status>>()?;
         self.change_users(caller.routine("user.set", name, names.join(", ")), app, users).await
     }

@@ -8,9 +8,9 @@ use std::{
 };
 
 use cluster_proto::{
-    AppId, Audience, Qos, TerminalSet,
+    AppId, Audience, Level, PushId, Qos, TerminalSet,
     admin::{self, PushResult},
-    command::AcceptPush,
+    command::{AcceptPush, Terms},
     credential::Scope,
 };
 use futures_util::{
@@ -30,13 +30,14 @@ use super::{
     release,
     request::{self, PushLimits},
     traced::{CallTrace, PushTrace},
+    unknown::Named,
     unsaid,
     window::Window,
 };
 use crate::{
     auth::{Caller, LastingCaller},
     reason::{self, Reason},
-    services::{Services, validate},
+    services::{Services, audience, validate},
     status,
 };
 
@@ -50,7 +51,7 @@ pub(super) struct Online(Option<TerminalSet>);
 /// A push that may be proposed.
 struct Checked {
     accept: AcceptPush,
-    now_or_never: bool,
+    terms: Terms,
     trace: PushTrace,
 }
 
@@ -60,6 +61,7 @@ struct Accepting {
     app: AppId,
     qos: Qos,
     now_or_never: bool,
+    named: Named,
     trace: PushTrace,
     commit: Option<Box<Span>>,
 }
@@ -86,11 +88,11 @@ impl Services {
         request: admin::PushRequest,
         qos_default: Qos,
     ) -> Result<Checked, Status> {
-        let (mut trace, now_or_never) = (trace.push(&request), request.now_or_never);
+        let (mut trace, terms) = (trace.push(&request), request::terms(&request));
         match self.command(caller, request, qos_default).await {
             Ok(mut accept) => {
                 trace.pass_on(&mut accept.message.properties);
-                Ok(Checked { accept, now_or_never, trace })
+                Ok(Checked { accept, terms, trace })
             }
             Err(status) => {
                 trace.answered(Err(&status));
@@ -109,9 +111,20 @@ impl Services {
         let name = validate::app_name(&request.app).to_owned();
         caller.in_app(&name)?;
         let app = self.app(&name).await?;
+        let (refuses_unknown, is_late) = (request.refuse_unknown, request::terms(&request).is_late);
         let mut accept = request::push(request, app, self.push_limits(qos_default), self.gate.now_ms())?;
         if let Some(plan) = &mut accept.options.release {
             release::for_level(plan, self.tables.level());
+        }
+        if !refuses_unknown && self.tables.level() >= Level::SETTINGS {
+            audience::allow_unknown(&mut accept.audience);
+        }
+        if is_late {
+            // Apply will not refuse them any more, so it is done here.
+            if accept.audience.mentions(&|part| matches!(part, Audience::Terminals(_))) {
+                self.meant(app, accept.audience.clone(), accept.message.topic.clone()).await?;
+            }
+            audience::allow_deleted(&mut accept.audience);
         }
         if self.group().disk_full() {
             return Err(status::disk_full());
@@ -131,14 +144,14 @@ impl Services {
         checked: Result<Checked, Status>,
         online: &mut Online,
     ) -> Result<Checked, Status> {
-        let Checked { mut accept, now_or_never, trace } = checked?;
-        if now_or_never || accept.audience.mentions_online() {
+        let Checked { mut accept, terms, trace } = checked?;
+        if terms.is_now_or_never || accept.audience.mentions_online() {
             if online.0.is_none() {
                 online.0 = self.online_for(&Audience::Online).await?;
             }
             accept.online = online.0.as_ref().map(|online| self.those_that_matter(&accept, online));
         }
-        Ok(Checked { accept, now_or_never, trace })
+        Ok(Checked { accept, terms, trace })
     }
 
     /// Who is online goes into the log: for a push to a few, not a million others.
@@ -154,16 +167,20 @@ impl Services {
 
     /// Behind all that were proposed before.
     fn propose_push(&self, checked: Checked) -> Accepting {
-        let Checked { accept, now_or_never, trace } = checked;
+        let Checked { accept, terms, trace } = checked;
         let (app, qos, commit) = (accept.message.app, accept.message.qos, trace.commit());
-        let command =
-            if now_or_never { CommandBody::AcceptPushNow(accept) } else { CommandBody::AcceptPush(accept) };
+        let (named, now_or_never) = (Named::by(&accept.audience), terms.is_now_or_never);
+        let command = match terms {
+            _ if terms.ignores_opt_out || terms.is_late => CommandBody::AcceptPushOn(accept, terms),
+            _ if now_or_never => CommandBody::AcceptPushNow(accept),
+            _ => CommandBody::AcceptPush(accept),
+        };
         let proposed = self.group().propose_all(&[Command::own(command)]);
-        Accepting { proposed, app, qos, now_or_never, trace, commit }
+        Accepting { proposed, app, qos, now_or_never, named, trace, commit }
     }
 
     async fn accepted(&self, caller: &Caller, push: Accepting) -> Result<admin::PushResponse, Status> {
-        let Accepting { proposed, app, qos, now_or_never, trace, commit } = push;
+        let Accepting { proposed, app, qos, now_or_never, named, trace, commit } = push;
         let answer = proposed.one().await.map_err(status::propose).and_then(|applied| {
             let Applied::Accepted { push, audience, repeated } = applied else {
                 return Err(status::unexpected(&applied));
@@ -173,11 +190,17 @@ impl Services {
             let qos =
                 repeated.then(|| self.tables.push(push)).flatten().map_or(qos, |first| first.message.qos);
             let online_only = now_or_never || qos == Qos::AtMostOnce;
-            Ok(admin::PushResponse { push: push.0, audience, repeated, online_only })
+            Ok(admin::PushResponse { push: push.0, audience, repeated, online_only, unknown: Vec::new() })
         });
         commit.into_iter().for_each(|span| span.finish());
         trace.answered(answer.as_ref());
-        answer
+        let mut answer = answer?;
+        if !named.are_all_in(answer.audience) {
+            let push = Some(PushId(answer.push));
+            let unknown = self.read_long(move |tables| named.unknown(tables, app, push));
+            answer.unknown = unknown.await.map_err(status::done_but)?;
+        }
+        Ok(answer)
     }
 
     /// All are checked first, and then proposed in their order, a window at a time: the proposer gathers them into entries.
@@ -200,8 +223,9 @@ impl Services {
                 && let Some(push) = checked.next()
             {
                 // One that names its terminals is as large as its work, and the call is bounded.
-                let is_open =
-                    push.as_ref().is_ok_and(|push| !matches!(push.accept.audience, Audience::Terminals(_)));
+                let is_open = push.as_ref().is_ok_and(|push| {
+                    !matches!(push.accept.audience, Audience::Terminals(_) | Audience::Known(_))
+                });
                 room -= usize::from(is_open);
                 begun.push(self.with_online(push, &mut online).await.map(|push| self.propose_push(push)));
             }

@@ -144,9 +144,10 @@ fn dropped(reason: DropReason) -> (Explanation, &'static str) {
         DropReason::Offline => {
             (Explanation::WasOffline, "it was not connected, and a QoS 0 push is for those who are")
         }
-        DropReason::Refused => {
-            (Explanation::RefusedByTerminal, "the terminal answered with a reason code that refuses it")
-        }
+        DropReason::Refused => (
+            Explanation::RefusedByTerminal,
+            "the terminal answered with a reason code that refuses it, or its rules do",
+        ),
         DropReason::TooLarge => {
             (Explanation::TooLargeForTerminal, "it is larger than the Maximum Packet Size of the terminal")
         }
@@ -154,6 +155,11 @@ fn dropped(reason: DropReason) -> (Explanation, &'static str) {
             (Explanation::OwedTooMuch, "the terminal was owed as many pushes as it may be")
         }
         DropReason::TerminalDeleted => (Explanation::TerminalWasDeleted, "the terminal was deleted"),
+        DropReason::LoggedOut => (Explanation::UserLoggedOut, "its user logged out before it was handed out"),
+        DropReason::OptedOut => (Explanation::OptedOut, "the terminal, or its alias, is on the opt-out list"),
+        DropReason::LeftAudience => {
+            (Explanation::LeftAudience, "the audience did not mean it any more when its part was released")
+        }
     }
 }
 

@@ -6,12 +6,13 @@ mod receipts;
 mod release;
 pub(crate) mod request;
 mod traced;
+mod unknown;
 pub(crate) mod unsaid;
 mod watch;
 mod window;
 
 use cluster_proto::{
-    AppId, AppReceipt, DropReason, PushId, State, TerminalId, TerminalNo, TerminalSet,
+    AppId, AppReceipt, DropReason, Level, PushId, PushKind, State, TerminalId, TerminalNo, TerminalSet,
     admin::{self, TargetState, pushes_server::Pushes},
     audit::Act,
     credential::Scope,
@@ -23,8 +24,8 @@ use raft_store::{
 };
 use tonic::{Request, Response, Status, Streaming};
 
-use self::{traced::CallTrace, watch::Watch};
-use super::{Services, validate};
+use self::{traced::CallTrace, unknown::Named, watch::Watch};
+use super::{Services, audience, page, validate};
 use crate::{auth::Caller, reason::Reason, status};
 
 /// Ids in one message of a list.
@@ -70,11 +71,17 @@ impl Pushes for Services {
         let name = validate::app_name(&request.app);
         caller.in_app(name)?;
         let app = self.app(name).await?;
-        let trial = request::trial(request)?;
+        let mut trial = request::trial(request)?;
+        if self.tables.level() >= Level::SETTINGS {
+            audience::allow_unknown(&mut trial.audience);
+        }
+        let (named, kind) = (Named::by(&trial.audience), trial.audience.kind());
         let meant = self.meant(app, trial.audience, trial.topic).await?;
         let answer = self.read_long(move |tables| admin::DryRunResponse {
             audience: meant.len(),
             sample: shown(tables, &spread(&meant, trial.sample).collect::<Vec<_>>()),
+            unknown: named.unknown(tables, app, None),
+            opted_out: if kind == PushKind::Identity { tables.opted_out(app, &meant).len() } else { 0 },
         });
         answer.await.map(Response::new)
     }
@@ -186,6 +193,29 @@ impl Pushes for Services {
         }
         let limit = if request.limit == 0 { usize::MAX } else { request.limit as usize };
         Ok(Response::new(pages(self.tables.clone(), targets, limit).boxed()))
+    }
+
+    async fn list_targets_page(
+        &self,
+        mut request: Request<admin::ListTargetsRequest>,
+    ) -> Result<Response<admin::TargetsPage>, Status> {
+        let limit = page::ask_one_more(&mut request.get_mut().limit)?;
+        let stream = self.list_targets(request).await?.into_inner();
+        let (ids, has_more) = page::of(stream, limit, |message| message.ids).await?;
+        let next = ids.last().filter(|_| has_more).cloned().unwrap_or_default();
+        Ok(Response::new(admin::TargetsPage { ids, next }))
+    }
+
+    async fn receipts_page(
+        &self,
+        mut request: Request<admin::ReceiptsRequest>,
+    ) -> Result<Response<admin::ReceiptsPageResponse>, Status> {
+        request.get_mut().until_now = true;
+        let stream = self.receipts(request).await?.into_inner();
+        let (mut messages, more) = page::of(stream, page::ITEMS_MAX, |message| vec![message]).await?;
+        let cursor = messages.last().map(|last| last.cursor.clone()).unwrap_or_default();
+        messages.retain(|message| !message.deltas.is_empty());
+        Ok(Response::new(admin::ReceiptsPageResponse { messages, cursor, more }))
     }
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use cluster_proto::{
     AppId, Audience, Message, MessageProperties, Qos, admin,
-    command::{AcceptPush, IdempotencyKey, PushOptions},
+    command::{AcceptPush, IdempotencyKey, PushOptions, Terms},
     limits::{IDEMPOTENCY_KEY_LEN_MAX, PAYLOAD_LEN_MAX, PROPERTIES_LEN_MAX, PUSH_TTL_NOW},
 };
 use fabric_core::subscriptions::filter::{is_sys_topic, validate_topic};
@@ -62,6 +62,10 @@ pub(crate) fn push(
         let why = "a push that is now or never has no schedule, pace or stages: leave one of the two out";
         return Err(invalid(Reason::FieldsConflict, "now_or_never", why));
     }
+    if request.late_audience && !request.collapse_key.is_empty() {
+        let why = "a newer push cannot replace one that has no audience yet: leave out late_audience or collapse_key";
+        return Err(invalid(Reason::FieldsConflict, "late_audience", why));
+    }
     let ttl_default =
         if request.now_or_never { PUSH_TTL_NOW.min(limits.ttl_max) } else { limits.ttl_default };
     let ttl_ms = ttl(request.ttl_ms, PushLimits { ttl_default, ..limits })?;
@@ -69,6 +73,10 @@ pub(crate) fn push(
     let idempotency = idempotency(&mut request)?;
     let options = options(&mut request)?;
     let audience = audience::read(request.audience)?;
+    if request.late_audience && audience.mentions_online() {
+        let why = "who is online is known only when a push is accepted: leave out late_audience, or online and offline";
+        return Err(invalid(Reason::FieldsConflict, "late_audience", why));
+    }
     check_topic("topic", &request.topic)?;
     if is_sys_topic(&request.topic) {
         return Err(wrong(
@@ -101,6 +109,15 @@ pub(crate) fn push(
         idempotency,
         exchange: None,
     })
+}
+
+/// Whom of its audience a request reaches.
+pub(super) fn terms(request: &admin::PushRequest) -> Terms {
+    Terms {
+        is_now_or_never: request.now_or_never,
+        ignores_opt_out: request.ignore_opt_out,
+        is_late: request.late_audience && request.release.is_some(),
+    }
 }
 
 /// Before the digest is made: both spellings of a payload are one request.

@@ -29,6 +29,12 @@ enum Next {
     End,
 }
 
+/// Nobody is pending for a push whose audience is still to be made.
+fn is_to_come(status: &admin::StatusResponse) -> bool {
+    use admin::ReleasePhase::{Held, WaitingForTime};
+    status.release.is_some_and(|release| matches!(release.phase(), WaitingForTime | Held))
+}
+
 impl Watch {
     pub(super) fn new(
         services: Services,
@@ -48,7 +54,7 @@ impl Watch {
             Next::Changes => self.change().await,
             Next::End => return None,
         };
-        let more = matches!(&answer, Ok(status) if status.pending > 0);
+        let more = matches!(&answer, Ok(status) if status.pending > 0 || is_to_come(status));
         self.next = if more { Next::Changes } else { Next::End };
         Some((answer, self))
     }

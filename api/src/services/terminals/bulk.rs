@@ -1,7 +1,11 @@
 //! Terminals by expression: changed or deleted. What an expression means is resolved once, into a set of numbers;
 //! then the set is gone through in bounded steps, each of which passes over whoever is deleted meanwhile.
 
-use cluster_proto::{AppId, Audience, TerminalNo, TerminalSet, admin, audit::Act, command::LabelChange};
+use cluster_proto::{
+    AppId, Audience, TerminalNo, TerminalSet, admin,
+    audit::Act,
+    command::{LabelChange, ValueChange},
+};
 use fabric_core::audience::Text;
 use raft_store::{Applied, CommandBody};
 use tonic::Status;
@@ -25,17 +29,20 @@ impl Services {
         (app, name): (AppId, &str),
         mut request: admin::UpdateTerminalsRequest,
     ) -> Result<admin::UpdateTerminalsResponse, Status> {
-        let change = validate::label_change(&mut request)?;
+        let (change, values) = validate::label_change(&mut request)?;
         let audience = audience::of_terminals(request.audience)?;
         let act = caller.routine(
             "terminal.update",
             name,
-            format_args!("{} of {}", labels(&change), Text(&audience)),
+            format_args!("{} of {}", labels(&change, &values), Text(&audience)),
         );
         let meant = self.meant(app, audience, String::new()).await?;
         let body = |terminals| {
             let change = LabelChange::clone(&change);
-            CommandBody::UpdateTerminals { app, terminals, change }
+            match values == ValueChange::default() {
+                true => CommandBody::UpdateTerminals { app, terminals, change },
+                false => CommandBody::UpdateTagValues { app, terminals, change, values: values.clone() },
+            }
         };
         let (changed, left) = self.in_steps(act, &meant, UPDATED_AT_ONCE, "changed", body).await?;
         Ok(admin::UpdateTerminalsResponse { changed, left })
@@ -107,7 +114,8 @@ impl Services {
 }
 
 /// Which labels change; not to what, which may tell of people.
-fn labels(change: &LabelChange) -> String {
-    let keys = change.set.iter().map(|(key, _)| key).chain(&change.remove).map(|key| format!("tag {key}"));
+fn labels(change: &LabelChange, values: &ValueChange) -> String {
+    let tags = change.set.iter().chain(&values.add).chain(&values.remove);
+    let keys = tags.map(|(key, _)| key).chain(&change.remove).map(|key| format!("tag {key}"));
     keys.chain(change.alias.iter().map(|_| "alias".to_owned())).collect::<Vec<_>>().join(", ")
 }

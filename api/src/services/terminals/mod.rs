@@ -3,9 +3,10 @@
 mod bulk;
 mod credentials;
 mod list;
+mod log_out;
 mod register;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 
 use cluster_proto::{
     AppId, TerminalId, TerminalNo, TerminalSet,
@@ -19,7 +20,7 @@ use futures_util::stream::BoxStream;
 use raft_store::{CommandBody, tables::TerminalRecord};
 use tonic::{Request, Response, Status, Streaming};
 
-use super::{Services, validate};
+use super::{Services, page, validate};
 use crate::{auth::Caller, status};
 
 const DAY_MS: u64 = 24 * 3_600 * 1_000;
@@ -108,6 +109,17 @@ impl Terminals for Services {
         self.list_terminals(name, app, request).await.map(Response::new)
     }
 
+    async fn list_page(
+        &self,
+        mut request: Request<admin::ListTerminalsRequest>,
+    ) -> Result<Response<admin::TerminalsPage>, Status> {
+        let limit = page::ask_one_more(&mut request.get_mut().limit)?;
+        let stream = Terminals::list(self, request).await?.into_inner();
+        let (terminals, has_more) = page::of(stream, limit, |message| message.terminals).await?;
+        let next = terminals.last().filter(|_| has_more).map(|last| last.id.clone()).unwrap_or_default();
+        Ok(Response::new(admin::TerminalsPage { terminals, next }))
+    }
+
     async fn subscriptions(
         &self,
         request: Request<admin::GetTerminalRequest>,
@@ -152,6 +164,32 @@ impl Terminals for Services {
         let name = validate::app_name(&request.app).to_owned();
         caller.in_app(&name)?;
         self.issue(&caller, name, request).await.map(Response::new)
+    }
+
+    async fn issue_credentials_page(
+        &self,
+        request: Request<admin::IssueCredentialsRequest>,
+    ) -> Result<Response<admin::IssueCredentialsResponse>, Status> {
+        let asked = request.get_ref().ids.len();
+        let too_many = |most| validate::too_much("ids", asked, most, "in one answer; split the call");
+        self.gate.allow(&request, Scope::Terminals)?;
+        if asked > page::ITEMS_MAX {
+            return Err(too_many(page::ITEMS_MAX));
+        }
+        let stream = self.issue_credentials(request).await?.into_inner();
+        match page::of(stream, asked, |message| message.credentials).await? {
+            (credentials, false) => Ok(Response::new(admin::IssueCredentialsResponse { credentials })),
+            (those_that_fit, true) => Err(too_many(those_that_fit.len())),
+        }
+    }
+
+    async fn log_out(
+        &self,
+        request: Request<admin::LogOutRequest>,
+    ) -> Result<Response<admin::LogOutResponse>, Status> {
+        let caller = self.gate.allow(&request, Scope::Terminals)?;
+        let taken = self.log_user_out(&caller, request.into_inner()).await?;
+        Ok(Response::new(admin::LogOutResponse { taken }))
     }
 
     async fn revoke(
@@ -208,10 +246,13 @@ impl Services {
         owed: &BTreeMap<TerminalNo, usize>,
     ) -> admin::Terminal {
         let edge = self.control.where_is(app, &record.id).await;
+        let (tags, tag_lists) = by_key(&record.tags);
         admin::Terminal {
             app: name.to_owned(),
             no: record.no.0,
-            tags: record.tags.into_iter().collect(),
+            tags,
+            tag_lists,
+            opted_out: !self.tables.opted_out(app, &TerminalSet::one(record.no)).is_empty(),
             online: edge.is_some(),
             edge: edge.map_or(0, |edge| edge.0),
             registered_at_ms: self.tables.true_ms(record.registered_at_ms),
@@ -226,4 +267,17 @@ impl Services {
             id: record.id.into(),
         }
     }
+}
+
+/// Sorted tags as those with one value, and those with several.
+fn by_key(tags: &[(String, String)]) -> (HashMap<String, String>, HashMap<String, admin::TagValues>) {
+    let (mut single, mut lists) = (HashMap::new(), HashMap::new());
+    for same in tags.chunk_by(|(one, _), (other, _)| one == other) {
+        let values = same.iter().map(|(_, value)| value.clone());
+        match same {
+            [tag] => single.extend([tag.clone()]),
+            _ => lists.extend([(same[0].0.clone(), admin::TagValues { values: values.collect() })]),
+        }
+    }
+    (single, lists)
 }

@@ -3,6 +3,7 @@
 mod access;
 mod apps;
 mod cluster;
+mod pages;
 mod pushes;
 mod terminals;
 
@@ -46,7 +47,7 @@ fn to_all(key: &str) -> admin::PushRequest {
 }
 
 async fn register(node: &Node, ids: &[&str]) {
-    let new = |id: &&str| admin::NewTerminal { id: (*id).to_owned(), tags: Default::default(), alias: None };
+    let new = |id: &&str| admin::NewTerminal { id: (*id).to_owned(), ..Default::default() };
     let request = admin::RegisterRequest { app: String::new(), terminals: ids.iter().map(new).collect() };
     let mut client = TerminalsClient::new(node.channel().await);
     client.register(admin(&node.member, request)).await.expect("register");

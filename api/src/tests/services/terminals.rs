@@ -46,7 +46,8 @@ async fn no_message_of_a_stream_is_too_large_for_an_ordinary_client() {
     let mut client = TerminalsClient::new(node.channel().await);
     let ids: Vec<_> = (0..250).map(|n| format!("tv-{n}")).collect();
     let tags = || (0..64).map(|n| (format!("{n:064}"), "v".repeat(256))).collect();
-    let new = |id: &String| admin::NewTerminal { id: id.clone(), tags: tags(), alias: None };
+    let new =
+        |id: &String| admin::NewTerminal { id: id.clone(), tags: tags(), alias: None, ..Default::default() };
     let request = admin::RegisterRequest { app: String::new(), terminals: ids.iter().map(new).collect() };
     client.register(admin(&node.member, request)).await.expect("register");
     let request = admin::ListTerminalsRequest::default();
@@ -99,7 +100,12 @@ async fn a_terminal_s_alias_and_tags_are_replaced_only_where_they_are_given() {
         (&[], Some(""), (1, "")),
     ] {
         let tags = tags.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
-        let new = admin::NewTerminal { id: "tv-1".to_owned(), tags, alias: alias.map(str::to_owned) };
+        let new = admin::NewTerminal {
+            id: "tv-1".to_owned(),
+            tags,
+            alias: alias.map(str::to_owned),
+            ..Default::default()
+        };
         let request = admin::RegisterRequest { app: String::new(), terminals: vec![new] };
         client.register(admin(&node.member, request)).await.expect("register");
         let known = client.get(admin(&node.member, get())).await.expect("get").into_inner();

@@ -2,7 +2,7 @@
 
 use std::borrow::Borrow;
 
-use cluster_proto::{DropReason, EdgeMs, Message, Outcome, PushId, Qos, link::Step};
+use cluster_proto::{DropReason, EdgeMs, Message, Outcome, PushId, PushKind, Qos, link::Step};
 
 use super::{Context, Live, exchange::push_receipt, order::awaits_suback};
 use crate::mqtt::{
@@ -133,6 +133,7 @@ impl<M: MessageHandle> Live<M> {
         };
         let share = shared.map(|shared| shared.share);
         let tracked = Some(push).filter(|push| !push.is_retained());
+        let is_refused = is_ruled_out(cx, message.message());
         let outgoing = Outgoing { push: tracked, message, qos, dup, expires_at_ms, view };
         let (deliveries, recorded) = (&mut self.deliveries, packet_id.is_some());
         let given = match (qos, packet_id) {
@@ -140,7 +141,11 @@ impl<M: MessageHandle> Live<M> {
             (_, Some(packet_id)) => packet_id,
             (_, None) => deliveries.window.claim(push, share, qos, Phase::Sent),
         };
-        match self.delivery(cx, at, outgoing, given) {
+        let delivery = match is_refused {
+            true => Err(DropReason::Refused),
+            false => self.delivery(cx, at, outgoing, given).map_err(|TooLarge| DropReason::TooLarge),
+        };
+        match delivery {
             Ok((delivery, len)) => {
                 out.push(Action::Deliver(delivery));
                 if given == 0 {
@@ -150,14 +155,14 @@ impl<M: MessageHandle> Live<M> {
                 }
                 len
             }
-            Err(TooLarge) => {
+            Err(reason) => {
                 if recorded {
                     self.end_exchange(given, out);
                 } else if given != 0 {
                     self.deliveries.window.remove(given);
                 }
                 // [MQTT-3.1.2-25]: treated as if it were sent.
-                push_receipt(push, share, Outcome::Dropped(DropReason::TooLarge), out);
+                push_receipt(push, share, Outcome::Dropped(reason), out);
                 0
             }
         }
@@ -206,6 +211,12 @@ impl<M: MessageHandle> Live<M> {
         let Some(message) = &queued.message else { return Qos::AtMostOnce };
         self.subscriptions.effective_qos(message.message(), self.no, queued.qos0, queued.shared)
     }
+}
+
+/// It may be owed by a subscription from before the rules.
+fn is_ruled_out(cx: &Context, message: &Message) -> bool {
+    let permissions = cx.grant.as_ref().map(|grant| &grant.permissions).filter(|it| it.rules().is_some());
+    message.kind == PushKind::Topic && permissions.is_some_and(|it| !it.may_subscribe(&message.topic))
 }
 
 /// The first [`PUSH_PROPERTY`] is always Carillon's own: where a sender has put one into what is no push, it says 0.

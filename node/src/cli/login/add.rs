@@ -200,11 +200,17 @@ impl HookArgs {
             let line = header
                 .strip_prefix('@')
                 .map_or_else(|| Ok(header.clone()), |path| read_line(path.as_ref()))?;
-            let (name, value) =
-                line.split_once(':').ok_or(Failure::Usage("a header is NAME: VALUE".to_owned()))?;
+            let (name, value) = line
+                .split_once(':')
+                .ok_or(Failure::Usage("--header, or the line in its file, is NAME: VALUE".to_owned()))?;
             if headers.insert(name.trim().to_lowercase(), value.trim().to_owned()).is_some() {
                 return Err(Failure::Usage(format!("--header {name} is given twice")));
             }
+        }
+        if self.url.contains("${") {
+            return Err(Failure::Usage(
+                "the URL has no placeholders: the hook finds all in the body".to_owned(),
+            ));
         }
         let ms = |time: Duration| u32::try_from(time.as_millis()).unwrap_or(u32::MAX);
         Ok(admin::HookLogin {

@@ -185,10 +185,8 @@ fn row(login: &admin::Login) -> Vec<String> {
 
 /// The text of a file that holds a secret, without the end of its line; spaces may belong to it.
 fn read_line(path: &Path) -> Result<String, Failure> {
-    match files::read_text(path)?.trim_end_matches('\n') {
-        line if line.is_empty() || line.contains('\n') => {
-            Err(Failure::Refused(format!("{}: it must have one line, which is not empty", path.display())))
-        }
-        line => Ok(line.to_owned()),
+    match files::read_text(path)?.lines().filter(|line| !line.trim().is_empty()).collect::<Vec<_>>()[..] {
+        [line] => Ok(line.to_owned()),
+        _ => Err(Failure::Refused(format!("{}: it must have one line, which is not empty", path.display()))),
     }
 }

@@ -55,22 +55,34 @@ pub(super) async fn run(command: PasswdCommand, client: &mut Client, out: &mut O
         PasswdCommand::Import { file, hashes } => {
             let source = File::open(&file).map_err(|error| named(&file, &error))?;
             let users = user_file::read(source, &hashes);
-            set(users.map_err(|why| Failure::Refused(format!("{}: {why}", file.display())))?, client, out)
-                .await
+            set(
+                users.map_err(|why| Failure::Refused(format!("{}: {why}", file.display())))?,
+                true,
+                client,
+                out,
+            )
+            .await
         }
         PasswdCommand::Set { name, password_file, superuser, rule } => {
             let hash = login::hash::of_password(read_line(&password_file)?.as_bytes());
-            set(vec![admin::User { name, hash, is_superuser: superuser, rules: rule }], client, out).await
+            set(vec![admin::User { name, hash, is_superuser: superuser, rules: rule }], false, client, out)
+                .await
         }
         PasswdCommand::Remove { names } => remove(&names, client, out).await,
         PasswdCommand::List => list(client, out).await,
     }
 }
 
-async fn set(users: Vec<admin::User>, client: &mut Client, out: &mut Out) -> Result<(), Failure> {
+/// `keep_rules`: no file has any, and a user who lost them would be free.
+pub(in crate::cli) async fn set(
+    users: Vec<admin::User>,
+    keep_rules: bool,
+    client: &mut Client,
+    out: &mut Out,
+) -> Result<(), Failure> {
     let (mut changed, mut has_step) = (0, true);
     for (done, users) in (0..).step_by(USERS_PER_CHANGE_MAX).zip(users.chunks(USERS_PER_CHANGE_MAX)) {
-        let request = admin::SetUsersRequest { app: client.app.clone(), users: users.to_vec() };
+        let request = admin::SetUsersRequest { app: client.app.clone(), users: users.to_vec(), keep_rules };
         let answer = client.call(Repeat::Same, request, |channel, request| async move {
             client::logins(channel).set_users(request).await
         });

@@ -41,6 +41,7 @@ pub(in crate::cli) struct TestArgs {
 
 pub(super) async fn run(args: TestArgs, client: &mut Client, out: &mut Out) -> Result<(), Failure> {
     let password = args.password.or(args.password_file.as_deref().map(read_line).transpose()?);
+    let has_password = password.is_some();
     let request = admin::TestLoginRequest {
         client_id: args.client_id,
         user: args.user,
@@ -76,6 +77,8 @@ pub(super) async fn run(args: TestArgs, client: &mut Client, out: &mut Out) -> R
     }
     Err(Failure::Refused(match outcome.as_str() {
         "allow" => return Ok(()),
+        "pass" if steps.is_empty() => "there are no login steps: `carillon login add` adds one".to_owned(),
+        "pass" if has_password => why.clone(),
         "pass" => format!(
             "{why}; without a password, mqtt.anonymous or mqtt.tls_client_identity may still let it in"
         ),
@@ -93,7 +96,10 @@ fn text(answer: &admin::TestLoginResponse) -> String {
         return lines.concat();
     }
     let registers = if answer.registers { ", and registered" } else { "" };
-    lines.push(format!("it is let in as terminal {:?} of app {}{registers}", answer.terminal, answer.app));
+    lines.push(format!(
+        "it would be let in as terminal {:?} of app {}{registers}",
+        answer.terminal, answer.app
+    ));
     lines.extend((!answer.alias.is_empty()).then(|| format!("alias {:?}", answer.alias)));
     let tags: BTreeMap<_, _> = answer.tags.iter().collect();
     lines.extend(tags.into_iter().map(|(key, value)| format!("tag {key}={value:?}")));

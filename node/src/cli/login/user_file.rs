@@ -14,9 +14,10 @@ use crate::cli::csv::cells;
 /// An array of some hundred thousand users may stand in one line.
 const LINE_LEN_MAX: usize = 256 * 1024 * 1024;
 const NAME: &str = "user_id";
-const METHODS: [&str; 9] = [
+const METHODS: [&str; 10] = [
     "plain",
     "md5",
+    "sha",
     "sha1",
     "sha256",
     "sha512",
@@ -33,7 +34,7 @@ pub(in crate::cli) struct HashArgs {
     #[arg(long, value_name = "METHOD", value_parser = METHODS)]
     hash: Option<String>,
     /// With md5 and sha: where the salt stood beside the password
-    #[arg(long, value_name = "PLACE", value_parser = ["prefix", "suffix"], requires = "hash")]
+    #[arg(long, value_name = "PLACE", value_parser = ["prefix", "suffix", "disable"], requires = "hash")]
     salt: Option<String>,
     /// With pbkdf2: its iterations
     #[arg(long, value_name = "N", requires = "hash")]
@@ -82,8 +83,9 @@ fn fields(record: Record, header: &mut Option<Header>) -> Result<Option<Map<Stri
         },
         None if line.trim_start().starts_with('#') => return Ok(None),
         None => {
-            let (name, hash) =
-                line.split_once(':').ok_or("it is not USER:HASH, and no header before it has a user_id")?;
+            let (name, hash) = line.split_once(':').ok_or(
+                "it is not USER:HASH, nor a header with user_id: remove what stands before the users",
+            )?;
             vec![
                 (NAME.to_owned(), name.trim().to_owned()),
                 ("password_hash".to_owned(), hash.trim().to_owned()),
@@ -116,7 +118,9 @@ fn user(fields: &Map<String, Value>, how: &HashArgs) -> Result<User, String> {
     }
     let hash = match (text("password_hash")?, text("password")?) {
         ("", "") => {
-            return Err("it has no password_hash or password; EMQX's list of users leaves them out".to_owned());
+            return Err(
+                "it has no password_hash or password; EMQX's list of users leaves them out".to_owned()
+            );
         }
         ("", password) => hash::of_password(password.as_bytes()),
         (hash, _) => how.whole(hash, text("salt")?)?,
@@ -134,7 +138,9 @@ fn user(fields: &Map<String, Value>, how: &HashArgs) -> Result<User, String> {
 impl HashArgs {
     /// As a text that names its method.
     fn whole(&self, hash: &str, salt: &str) -> Result<String, String> {
-        let method = match (self.hash.as_deref(), &self.salt, self.rounds) {
+        let method = self.hash.as_deref().map(|method| if method == "sha" { "sha1" } else { method });
+        let salt = if self.salt.as_deref() == Some("disable") { "" } else { salt };
+        let method = match (method, self.salt.as_ref().filter(|place| *place != "disable"), self.rounds) {
             (Some("plain"), ..) if hash.parse::<Hash>().is_err() => {
                 return Ok(hash::of_password(hash.as_bytes()));
             }

@@ -9,13 +9,15 @@ use std::{
 use api::{reason::Reason, status::code_name};
 use carillon_text::{Lines, Record, Records};
 use cluster_proto::{Audience, admin};
-use fabric_core::audience::{self, Text};
+use fabric_core::audience;
 use prost::Message as _;
 use serde::{Deserialize, de::IgnoredAny};
 use serde_json::json;
 use tonic::Code;
 
-use super::{Client, Failure, Out, Repeat, client, files, priority, random_key, release, ttl_ms};
+use super::{
+    Client, Failure, Out, Repeat, client, files, left_out, priority, random_key, release, ttl_ms, written,
+};
 use crate::{cli::release::ReleaseArgs, config::parse_duration};
 
 /// Of one call; the server takes as many.
@@ -61,6 +63,12 @@ struct Line {
     halt: bool,
     #[serde(default, alias = "count_offline", alias = "countOffline")]
     count_offline: bool,
+    #[serde(default, alias = "late_audience", alias = "lateAudience")]
+    late_audience: bool,
+    #[serde(default, alias = "refuse_unknown", alias = "refuseUnknown")]
+    refuse_unknown: bool,
+    #[serde(default, alias = "ignore_opt_out", alias = "ignoreOptOut")]
+    ignore_opt_out: bool,
 }
 
 impl Line {
@@ -199,13 +207,14 @@ impl Tally {
         out: &mut Out,
     ) -> Result<(), Failure> {
         let line = asked.line;
-        if let Some(answer) = result.response.filter(|_| code == Code::Ok) {
+        if let Some(answer) = result.response.as_ref().filter(|_| code == Code::Ok) {
             self.accepted += 1;
-            let admin::PushResponse { push, audience, repeated, online_only } = answer;
-            let json = json!({ "line": line, "push": push, "audience": audience, "repeated": repeated, "online_only": online_only });
-            let only = if online_only { ", if online" } else { "" };
-            return out
-                .result(&json, || format!("line {line}: push {push} is accepted for {audience}{only}"));
+            let admin::PushResponse { push, audience, repeated, online_only, unknown } = answer;
+            let json = json!({ "line": line, "push": push, "audience": audience, "repeated": repeated, "online_only": online_only, "unknown": unknown });
+            let only = if *online_only { ", if online" } else { "" };
+            return out.result(&json, || {
+                format!("line {line}: push {push} is accepted for {audience}{only}{}", left_out(unknown))
+            });
         }
         let (counter, word) = match code {
             Code::Unknown => (&mut self.unknown, "unknown"),
@@ -278,7 +287,10 @@ fn of_line(line: Line, app: &str) -> Result<admin::PushRequest, String> {
     });
     Ok(admin::PushRequest {
         app: app.to_owned(),
-        audience: Some(admin::Audience { of: Some(admin::audience::Of::Expression(Text(&to).to_string())) }),
+        audience: Some(written(&to)),
+        late_audience: line.late_audience,
+        refuse_unknown: line.refuse_unknown,
+        ignore_opt_out: line.ignore_opt_out,
         topic: line.topic,
         payload: line.payload.into_bytes(),
         qos: line.qos,

@@ -8,7 +8,7 @@ use roaring::RoaringBitmap;
 use super::sets::PushSets;
 use crate::tables::storage::{
     blocks::by_block,
-    db::Read as _,
+    db::Read,
     error::StoreError,
     keys::{self, Key},
     txn::Txn,
@@ -17,7 +17,7 @@ use crate::tables::storage::{
 
 /// Settles everything that terminals are owed, in flight or not.
 pub(crate) fn all(txn: &mut Txn<'_>, terminals: &RoaringBitmap, state: State) -> Result<(), StoreError> {
-    settle(txn, terminals, all_pushes, state)
+    settle(txn, terminals, |txn, prefix| all_pushes(txn, prefix), state)
 }
 
 /// Settles the topic pushes among that.
@@ -49,9 +49,9 @@ fn settle(txn: &mut Txn<'_>, terminals: &RoaringBitmap, find: Find, state: State
     Ok(())
 }
 
-fn all_pushes(txn: &Txn<'_>, prefix: &Key) -> Result<Vec<PushId>, StoreError> {
+pub(super) fn all_pushes(tables: &impl Read, prefix: &Key) -> Result<Vec<PushId>, StoreError> {
     let mut pushes = Vec::new();
-    txn.scan_prefix(prefix, &mut |key, bytes| {
+    tables.scan_prefix(prefix, &mut |key, bytes| {
         pushes.push(whole_of(key, &OwedValue::decode(key, bytes)?)?);
         Ok(true)
     })?;

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use cluster_proto::{
-    LeaderMs, Message, PushId, PushKind, TerminalSet,
+    LeaderMs, Level, Message, PushId, PushKind, TerminalSet,
     command::{IdempotencyKey, PushOptions},
     limits::SMALL_AUDIENCE_MAX,
-    rows::{AudienceRow, IdempotencyRow, OwedValue, PushRow, Slice},
+    rows::{AudienceRow, IdempotencyRow, OwedValue, PushRow, Slice, TermsRow},
 };
 
 use super::{
@@ -16,6 +16,7 @@ use super::{
     resolved::Resolved,
     sets::PushSets,
     small::{self, OVER_QUOTA, Of},
+    terms,
     waves::Waves,
 };
 use crate::{
@@ -33,6 +34,14 @@ pub(crate) fn is_kept(message: &Message, audience: u64, by_back_end: bool) -> bo
     audience > 0 || message.kind == PushKind::Identity || by_back_end
 }
 
+/// What only a back-end says of a push.
+#[derive(Debug, Default)]
+pub(crate) struct Call<'a> {
+    pub(crate) idempotency: Option<&'a IdempotencyKey>,
+    pub(crate) by_back_end: bool,
+    pub(crate) terms: TermsRow,
+}
+
 /// Accepts a push for everyone in `audience`; answers its id.
 pub(crate) fn push(
     txn: &mut Txn<'_>,
@@ -40,8 +49,7 @@ pub(crate) fn push(
     audience: Resolved,
     ttl_ms: u64,
     options: PushOptions,
-    idempotency: Option<&IdempotencyKey>,
-    by_back_end: bool,
+    Call { idempotency, by_back_end, terms }: Call<'_>,
 ) -> Result<PushId, StoreError> {
     let push = txn.take_push_id();
     let release = options.release.as_ref().and_then(|plan| release::begin(txn, plan));
@@ -72,7 +80,7 @@ pub(crate) fn push(
             remember(txn, key, push, &row);
         }
         txn.insert(keys::payload(push), &message);
-        store(txn, PushSets { id: push, row, part: Slice::All }, audience)?
+        begin(txn, PushSets { id: push, row, part: Slice::All }, audience, terms)?
     } else {
         (not_kept(txn), false)
     };
@@ -107,23 +115,50 @@ fn not_kept(txn: &mut Txn<'_>) -> TerminalSet {
     TerminalSet::new()
 }
 
-/// Writes the audience; answers who is pending, and whether older pushes are to be replaced.
-fn store(
+/// Puts a push that is kept into its queues; answers as [`store`].
+fn begin(
     txn: &mut Txn<'_>,
     mut sets: PushSets,
+    audience: Resolved,
+    mut terms: TermsRow,
+) -> Result<(TerminalSet, bool), StoreError> {
+    txn.insert(keys::expiry(sets.row.expires_at_ms, sets.id), &());
+    if let Some(release) = sets.row.release {
+        txn.insert(keys::release_due(release.due_ms, sets.id), &());
+        terms.awaits_audience = terms.late.is_some() && release.due_ms > txn.now_ms();
+        if terms != TermsRow::default() {
+            txn.insert(keys::terms(sets.id), &terms);
+        }
+    }
+    let (mut pending, collapses) = if terms.awaits_audience {
+        sets.row.audience_len = 0;
+        (TerminalSet::new(), false)
+    } else {
+        store(txn, &mut sets, audience)?
+    };
+    if sets.row.kind == PushKind::Identity && sets.row.release.is_none() && !terms.ignores_opt_out {
+        terms::drop_opted_out(txn, &mut sets, &mut pending)?;
+    }
+    sets.close(txn)?;
+    Ok((pending, collapses))
+}
+
+/// Writes the audience; answers who is pending, and whether older pushes are to be replaced.
+pub(super) fn store(
+    txn: &mut Txn<'_>,
+    sets: &mut PushSets,
     audience: Resolved,
 ) -> Result<(TerminalSet, bool), StoreError> {
     let all = &audience.any;
     txn.note_accepted(sets.row.app, sets.id, sets.row.audience_len);
     let value = sets.owed_value();
-    if let Some(release) = sets.row.release {
-        txn.insert(keys::release_due(release.due_ms, sets.id), &());
+    if !audience.personal.is_empty() && txn.level() >= Level::SETTINGS {
+        txn.insert(keys::personal(sets.id), &audience.personal);
     }
     let key = sets.row.options.collapse_key.clone();
     let keyed = key.as_deref().map(|key| Keyed { app: sets.row.app, key });
     let none = Waves::default();
     let of = Of { push: sets.id, urgent: sets.row.options.urgent, keyed, waves: &none };
-    txn.insert(keys::expiry(sets.row.expires_at_ms, sets.id), &());
     let is_small = all.len() <= SMALL_AUDIENCE_MAX as u64;
     let mut collapses = false;
     if let Some(keyed) = keyed.filter(|_| !all.is_empty() && sets.row.release.is_none()) {
@@ -143,6 +178,5 @@ fn store(
         sets.row.audience = AudienceRow::Broad(broad::accept(txn, sets.index(), &audience, value)?);
         audience.any
     };
-    sets.close(txn)?;
     Ok((pending, collapses))
 }

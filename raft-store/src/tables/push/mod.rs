@@ -1,9 +1,9 @@
 //! Pushes: who must get each, and what became of it for them.
 //!
 //! [`sets::PushSets`] is one push, and the only way to change its states. Below it are the two forms of an audience
-//! ([`small`], [`broad`]) and the indexes they keep. Above it is the life of a push ([`accept`], [`release`], [`collapse`],
-//! [`withdraw`], [`abandon`]) and what is asked about it: by callers ([`status`]), by the leader ([`dispatch`]), for a
-//! terminal ([`owed`]), and for metrics ([`census`]).
+//! ([`small`], [`broad`]) and the indexes they keep. Above it is the life of a push ([`accept`], [`release`], [`terms`],
+//! [`collapse`], [`withdraw`], [`log_out`], [`abandon`]) and what is asked about it: by callers ([`status`]), by the leader
+//! ([`dispatch`]), for a terminal ([`owed`]), and for metrics ([`census`]).
 
 pub(super) mod abandon;
 pub(super) mod accept;
@@ -14,6 +14,7 @@ pub(super) mod collapse;
 mod collapse_keys;
 mod dispatch;
 pub(super) mod handed_out;
+pub(super) mod log_out;
 pub(super) mod owed;
 pub(super) mod release;
 pub(super) mod resolved;
@@ -21,5 +22,6 @@ mod search;
 pub(super) mod sets;
 mod small;
 pub(super) mod status;
+pub(super) mod terms;
 mod waves;
 pub(super) mod withdraw;

@@ -15,7 +15,7 @@ use cluster_proto::{
 };
 use roaring::RoaringBitmap;
 
-use super::{broad, collapse_keys, sets::PushSets};
+use super::{broad, collapse_keys, sets::PushSets, terms::Sieve};
 use crate::{
     Applied, Effect, Refusal,
     effect::AcceptedPush,
@@ -240,18 +240,19 @@ pub(crate) fn remove_waves(txn: &mut Txn<'_>, sets: &PushSets) -> Result<(), Sto
 /// The next wave, and when the one after it is due. `of`: what those who have it are a fraction of; absent: without a look at them.
 fn advance(txn: &mut Txn<'_>, sets: &mut PushSets, of: Option<u64>) -> Result<(), StoreError> {
     let Some((plan, release)) = sets.row.options.release.clone().zip(sets.row.release) else { return Ok(()) };
+    let sieve = Sieve::new(txn, sets)?;
     match plan.pace {
         Pace::AtOnce => {
-            release_wave(txn, sets, Slice::All)?;
+            release_wave(txn, sets, &sieve, Slice::All)?;
             sets.set_phase(txn, ReleasePhase::Done);
         }
         Pace::PerSecond(per_second) => {
             let size = u64::from(per_second).max(sets.row.audience_len.div_ceil(WAVES_MAX)).max(1);
-            advance_by(txn, sets, size, size * STEP_MS / u64::from(per_second.max(1)))?;
+            advance_by(txn, sets, &sieve, size, size * STEP_MS / u64::from(per_second.max(1)))?;
         }
         Pace::Over(period_ms) => {
             let waves = (period_ms / STEP_MS).clamp(1, WAVES_MAX);
-            advance_by(txn, sets, sets.row.audience_len.div_ceil(waves).max(1), period_ms / waves)?;
+            advance_by(txn, sets, &sieve, sets.row.audience_len.div_ceil(waves).max(1), period_ms / waves)?;
         }
         Pace::Stages { stages, on_low } | Pace::StagesOfReached { stages, on_low } => {
             let at = release.next as usize;
@@ -273,6 +274,7 @@ fn advance(txn: &mut Txn<'_>, sets: &mut PushSets, of: Option<u64>) -> Result<()
             release_wave(
                 txn,
                 sets,
+                &sieve,
                 Slice::Buckets { from: before.map_or(0, |stage| stage.upto), to: stage.upto },
             )?;
             set_next(sets, release.next + 1);
@@ -294,11 +296,17 @@ fn too_low(sets: &PushSets, stage: &Stage, of: u64) -> Option<u16> {
 
 /// The next `size` terminals by number. Without a leader for a while the pace goes on as it was: what was missed is not
 /// made up for.
-fn advance_by(txn: &mut Txn<'_>, sets: &mut PushSets, size: u64, interval_ms: u64) -> Result<(), StoreError> {
+fn advance_by(
+    txn: &mut Txn<'_>,
+    sets: &mut PushSets,
+    sieve: &Sieve,
+    size: u64,
+    interval_ms: u64,
+) -> Result<(), StoreError> {
     let Some(release) = sets.row.release else { return Ok(()) };
     let (last, is_last) = next_by_number(txn, sets, release.next, size)?;
     if let Some(last) = last {
-        release_wave(txn, sets, Slice::Numbers { first: release.next, last })?;
+        release_wave(txn, sets, sieve, Slice::Numbers { first: release.next, last })?;
     }
     match last.and_then(|last| last.checked_add(1)).filter(|_| !is_last) {
         Some(next) => {
@@ -349,11 +357,17 @@ fn nth(set: &RoaringBitmap, from: u32, size: u64) -> (Option<u32>, bool) {
 }
 
 /// Releases a slice: whoever is pending in it is owed the push from now on, under the id of the wave.
-fn release_wave(txn: &mut Txn<'_>, sets: &mut PushSets, slice: Slice) -> Result<(), StoreError> {
+fn release_wave(
+    txn: &mut Txn<'_>,
+    sets: &mut PushSets,
+    sieve: &Sieve,
+    slice: Slice,
+) -> Result<(), StoreError> {
     let pending = match &sets.row.audience {
         AudienceRow::Small(_) => slice.of(&sets.in_state(txn, State::Pending)?),
         AudienceRow::Broad(_) => broad::pending_in_slice(txn, sets.id, slice)?,
     };
+    let pending = sieve.pass(txn, sets, pending)?;
     let Some(release) = &mut sets.row.release else { return Ok(()) };
     let is_first = release.released == 0;
     release.released += pending.len();

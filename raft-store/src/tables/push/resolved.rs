@@ -11,6 +11,8 @@ pub(crate) struct Resolved {
     pub(crate) qos0: TerminalSet,
     /// It is all subscribers of the topic, as the expression `topic` says.
     pub(crate) shown: bool,
+    /// Those who are named by their alias.
+    pub(crate) personal: TerminalSet,
 }
 
 impl Resolved {

@@ -12,6 +12,7 @@ use super::{
     collapse_keys::{self, Keyed},
     handed_out,
     small::{self, Of},
+    terms,
     waves::{self, Waves},
 };
 use crate::tables::{
@@ -243,7 +244,7 @@ impl PushSets {
     }
 
     /// Targets that a connection handed it to, under any of its ids, and whose session goes on with it.
-    fn handed_out(&self, txn: &Txn<'_>, waves: &Waves) -> Result<RoaringBitmap, StoreError> {
+    pub(super) fn handed_out(&self, txn: &Txn<'_>, waves: &Waves) -> Result<RoaringBitmap, StoreError> {
         let mut handed_out = handed_out::targets(txn, self.id)?;
         for (wave, _) in waves.iter() {
             handed_out |= handed_out::targets(txn, *wave)?;
@@ -325,7 +326,10 @@ impl PushSets {
                 *txn.set_mut(keys::collapsing(self.id))? = still;
             }
         }
-        if self.row.settled_at_ms.is_none() && self.count(State::Pending) == 0 {
+        if self.row.settled_at_ms.is_none()
+            && self.count(State::Pending) == 0
+            && !terms::awaits_audience(txn, &self)?
+        {
             self.stop_release(txn);
             self.row.settled_at_ms = Some(txn.now_ms());
             if self.row.withdrawn.is_some() {

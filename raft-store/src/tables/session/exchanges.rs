@@ -13,7 +13,7 @@
 //! session has as [`OutboundStage::Sent`] is newer than any step that may still come.
 
 use cluster_proto::{
-    LeaderMs, PushId, TerminalNo,
+    LeaderMs, PushId, State, TerminalNo,
     link::{ExchangeStep, Inbound, Origin, Outbound, OutboundStage, Step, Unacknowledged},
     rows::{InboundRow, OutboundRow, Withdrawn},
 };
@@ -149,8 +149,11 @@ pub(super) fn outbound(tables: &impl Read, no: TerminalNo) -> Result<Vec<Outboun
         let expires_at_ms = Some(LeaderMs(push.as_ref().map_or(0, |push| push.row.expires_at_ms)));
         let OutboundRow { push: id, target, stage, .. } = row;
         // Recalled: its exchange ends without it, as if PUBREC had come.
-        let recalled = push.as_ref().is_some_and(|push| push.row.withdrawn == Some(Withdrawn::Cancelled));
-        let stage = if stage == OutboundStage::Begun && recalled { OutboundStage::Received } else { stage };
+        let recalled = match &push {
+            Some(push) if stage == OutboundStage::Begun => is_recalled(tables, push, target)?,
+            _ => false,
+        };
+        let stage = if recalled { OutboundStage::Received } else { stage };
         let delivery = Outbound { packet_id, push: id, target, stage, expires_at_ms };
         match stage {
             OutboundStage::Received => received.push(delivery),
@@ -167,6 +170,14 @@ pub(super) fn outbound(tables: &impl Read, no: TerminalNo) -> Result<Vec<Outboun
     }
     received.extend(merge(sent, begun));
     Ok(received)
+}
+
+/// From everyone, or from this target by a logout: only that settles one as sent while the push goes on for others.
+fn is_recalled(tables: &impl Read, push: &PushSets, target: TerminalNo) -> Result<bool, StoreError> {
+    Ok(match push.row.withdrawn {
+        Some(withdrawn) => withdrawn == Withdrawn::Cancelled,
+        None => push.row.replaced_by.is_none() && push.state_of(tables, target)? == Some(State::Sent),
+    })
 }
 
 /// Each keeps its order. Between them push ids decide, which is the order of dispatch.

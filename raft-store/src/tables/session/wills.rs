@@ -153,7 +153,7 @@ pub(super) fn publish(txn: &mut Txn<'_>, wills: impl IntoIterator<Item = Will>) 
             tracing::warn!(app = %message.app, topic = message.topic, %refusal, "a will is not retained");
         }
         let ttl_ms = ttl_ms.unwrap_or(txn.settings().ttl_default_ms).min(PUSH_TTL_MAX.as_millis() as u64);
-        accept::push(txn, message, audience, ttl_ms, PushOptions::default(), None, false)?;
+        accept::push(txn, message, audience, ttl_ms, PushOptions::default(), accept::Call::default())?;
     }
     Ok(())
 }

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use cluster_proto::{
     AppId, DropReason, State, TerminalNo,
-    command::{AcceptPush, IdempotencyKey},
+    command::{AcceptPush, IdempotencyKey, Terms},
     link::{Inbound, Origin},
-    rows::{IdempotencyRow, InboundRow},
+    rows::{IdempotencyRow, InboundRow, TermsRow},
 };
 
 use crate::{
@@ -14,7 +14,10 @@ use crate::{
     tables::{
         app::{self, quotas},
         audience::{self, About},
-        push::{accept, sets::PushSets},
+        push::{
+            accept::{self, Call},
+            sets::PushSets,
+        },
         retained::{self, Live},
         session::{self, exchanges},
         storage::{db::Read as _, error::StoreError, keys, txn::Txn},
@@ -25,6 +28,22 @@ pub(crate) fn accept(
     txn: &mut Txn<'_>,
     origin: Option<&Origin>,
     accept: AcceptPush,
+) -> Result<Applied, StoreError> {
+    accept_as(txn, origin, accept, TermsRow::default())
+}
+
+pub(crate) fn accept_on(txn: &mut Txn<'_>, push: AcceptPush, terms: Terms) -> Result<Applied, StoreError> {
+    let Terms { is_now_or_never, ignores_opt_out, is_late } = terms;
+    let terms =
+        TermsRow { ignores_opt_out, late: is_late.then(|| push.audience.clone()), awaits_audience: false };
+    if is_now_or_never { accept_now(txn, push, terms) } else { accept_as(txn, None, push, terms) }
+}
+
+fn accept_as(
+    txn: &mut Txn<'_>,
+    origin: Option<&Origin>,
+    accept: AcceptPush,
+    terms: TermsRow,
 ) -> Result<Applied, StoreError> {
     let AcceptPush { mut message, audience, online, ttl_ms, options, retained_ttl_ms, exchange, idempotency } =
         accept;
@@ -59,7 +78,8 @@ pub(crate) fn accept(
     {
         return Ok(Applied::Refused(refusal));
     }
-    let push = accept::push(txn, message, audience, ttl_ms, options, idempotency.as_ref(), by_back_end)?;
+    let call = Call { idempotency: idempotency.as_ref(), by_back_end, terms };
+    let push = accept::push(txn, message, audience, ttl_ms, options, call)?;
     if let Some(exchange) = &exchange {
         exchanges::accept(txn, exchange, &InboundRow { push, audience: len });
     }
@@ -67,9 +87,9 @@ pub(crate) fn accept(
 }
 
 /// Now or never. A share has the push's time to live to find a member.
-pub(crate) fn accept_now(txn: &mut Txn<'_>, push: AcceptPush) -> Result<Applied, StoreError> {
+fn accept_now(txn: &mut Txn<'_>, push: AcceptPush, terms: TermsRow) -> Result<Applied, StoreError> {
     let online = push.online.clone().unwrap_or_default();
-    let answer = accept(txn, None, push)?;
+    let answer = accept_as(txn, None, push, terms)?;
     let Applied::Accepted { push, repeated: false, .. } = answer else { return Ok(answer) };
     let Some(mut sets) = PushSets::open(txn, push)?.filter(|sets| sets.row.settled_at_ms.is_none()) else {
         return Ok(answer);

@@ -7,7 +7,7 @@ use crate::{
     tables::{
         Tables,
         app::quotas,
-        push::{release, sets::PushSets},
+        push::{release, sets::PushSets, terms},
         receipts::deltas,
         storage::{
             db::Read as _,
@@ -48,6 +48,7 @@ pub(crate) fn pushes(txn: &mut Txn<'_>, settled_before_ms: u64, limit: u32) -> R
 pub(super) fn remove(txn: &mut Txn<'_>, id: PushId) -> Result<(), StoreError> {
     let Some(push) = PushSets::open(txn, id)? else { return Ok(()) };
     release::remove_waves(txn, &push)?;
+    terms::forget(txn, &push)?;
     if let AudienceRow::Broad(_) = push.row.audience {
         for key in txn.keys(&keys::set_blocks(id), usize::MAX)? {
             txn.delete(key);

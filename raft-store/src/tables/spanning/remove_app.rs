@@ -17,7 +17,7 @@ use crate::{
     Applied, Effect,
     tables::{
         login,
-        push::sets::PushSets,
+        push::{sets::PushSets, terms},
         receipts::webhooks,
         retained,
         session::ending,
@@ -99,6 +99,8 @@ fn settle_pushes(txn: &mut Txn<'_>, app: AppId, after: PushId, limit: usize) -> 
     let (found, last) = next_pushes(txn, app, after, limit)?;
     for (push, _) in found.into_iter().filter(|(_, settled_at_ms)| settled_at_ms.is_none()) {
         let Some(mut sets) = PushSets::open(txn, push)? else { continue };
+        // It may be waiting for its audience.
+        terms::forget(txn, &sets)?;
         let pending = sets.in_state(txn, State::Pending)?;
         sets.settle(txn, &pending, State::Dropped(DropReason::TerminalDeleted))?;
         sets.close(txn)?;
@@ -151,8 +153,10 @@ fn return_numbers(
 /// Whether nothing is left.
 fn remove_rest(txn: &mut Txn<'_>, app: AppId, limit: usize) -> Result<bool, StoreError> {
     let mut left = limit;
-    let (users, readmissions) = (keys::user(app, ""), keys::readmissions(app));
-    for all in [keys::revocations(app), keys::former_nos(app), keys::receipts_of(app), users, readmissions] {
+    let of_terminals = [keys::revocations(app), keys::former_nos(app), keys::receipts_of(app)];
+    let by_name =
+        [keys::user(app, ""), keys::readmissions(app), keys::saved_audience(app, ""), keys::opt_outs(app)];
+    for all in of_terminals.into_iter().chain(by_name) {
         let some = txn.keys(&all, left)?;
         left -= some.len();
         some.into_iter().for_each(|key| txn.delete(key));
@@ -163,6 +167,7 @@ fn remove_rest(txn: &mut Txn<'_>, app: AppId, limit: usize) -> Result<bool, Stor
 fn finish(txn: &mut Txn<'_>, app: AppId, name: &str) -> Result<Applied, StoreError> {
     if txn.level() >= Level::SETTINGS {
         txn.delete(keys::subscription_quota(app));
+        txn.delete(keys::opt_out_count(app));
         login::forget_app(txn, app)?;
     }
     txn.delete(keys::app_count(app));

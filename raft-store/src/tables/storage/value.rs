@@ -114,6 +114,9 @@ stored! {
     LoginCounts => "counts of logins",
     UserRow => "user",
     VoidedUsers => "voided users",
+    cluster_proto::Audience => "saved audience",
+    cluster_proto::TerminalSet => "terminals named by alias",
+    cluster_proto::rows::TermsRow => "terms of a push",
 }
 
 /// A stored set.

@@ -3,6 +3,7 @@
 
 mod labels;
 pub(super) mod numbers;
-pub(super) mod registry;
+pub(crate) mod opt_out;
+pub(crate) mod registry;
 pub(super) mod revocations;
 pub(super) mod seen;

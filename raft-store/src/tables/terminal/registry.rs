@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_proto::{
     AppId, TerminalId, TerminalNo, TerminalSet,
-    command::{LabelChange, NewTerminal},
+    command::{LabelChange, NewTerminal, ValueChange},
     limits::TAGS_MAX,
     rows::{AppRow, Labels, TerminalRow},
 };
 use roaring::RoaringBitmap;
 
-use super::{labels, numbers, seen};
+use super::{labels, numbers, opt_out, seen};
 use crate::{
     Applied, Refusal,
     tables::{
@@ -118,6 +118,7 @@ pub(crate) fn add(txn: &mut Txn<'_>, app: AppId, terminal: &NewTerminal) -> Resu
     let labels = given(terminal, &Labels::default());
     let no = numbers::register(txn, app, &terminal.id, labels.clone());
     labels::follow(txn, app, no, &Labels::default(), &labels)?;
+    opt_out::follow(txn, app, no, Some((&terminal.id, labels.alias.as_ref())))?;
     Ok(no)
 }
 
@@ -144,11 +145,19 @@ pub(crate) fn update(
     if let Some(row) = txn.read::<TerminalRow>(&keys::terminal(no))? {
         let labels = given(terminal, &row.labels);
         if labels != row.labels {
-            labels::follow(txn, row.app, no, &row.labels, &labels)?;
-            txn.put(keys::terminal(no), &TerminalRow { labels, ..row });
+            relabel(txn, no, row, labels)?;
         }
     }
     Ok(no)
+}
+
+fn relabel(txn: &mut Txn<'_>, no: TerminalNo, row: TerminalRow, labels: Labels) -> Result<(), StoreError> {
+    labels::follow(txn, row.app, no, &row.labels, &labels)?;
+    if labels.alias != row.labels.alias {
+        opt_out::follow(txn, row.app, no, Some((&row.id, labels.alias.as_ref())))?;
+    }
+    txn.put(keys::terminal(no), &TerminalRow { labels, ..row });
+    Ok(())
 }
 
 /// The labels a command gives; what it does not mention stays.
@@ -166,6 +175,7 @@ pub(crate) fn change_labels(
     app: AppId,
     terminals: &TerminalSet,
     change: &LabelChange,
+    values: &ValueChange,
 ) -> Result<Applied, StoreError> {
     if !app::exists(txn, app)? {
         return Ok(Applied::Refused(Refusal::UnknownApp));
@@ -173,12 +183,11 @@ pub(crate) fn change_labels(
     let (mut changed, mut full) = (0, 0);
     for no in registered_of(txn, app, terminals)? {
         let Some(row) = txn.read::<TerminalRow>(&keys::terminal(no))? else { continue };
-        let labels = changed_by(change, &row.labels);
+        let labels = changed_by(change, values, &row.labels);
         if labels.tags.len() > TAGS_MAX && labels.tags.len() > row.labels.tags.len() {
             full += 1;
         } else if labels != row.labels {
-            labels::follow(txn, app, no, &row.labels, &labels)?;
-            txn.put(keys::terminal(no), &TerminalRow { labels, ..row });
+            relabel(txn, no, row, labels)?;
             changed += 1;
         }
     }
@@ -186,10 +195,11 @@ pub(crate) fn change_labels(
 }
 
 /// What a change makes of labels.
-fn changed_by(change: &LabelChange, before: &Labels) -> Labels {
-    let mut tags: BTreeMap<String, String> = before.tags.iter().cloned().collect();
-    change.remove.iter().for_each(|key| drop(tags.remove(key)));
-    tags.extend(change.set.iter().cloned());
+fn changed_by(change: &LabelChange, values: &ValueChange, before: &Labels) -> Labels {
+    let goes = |key: &String| change.remove.contains(key) || change.set.iter().any(|(set, _)| set == key);
+    let kept = before.tags.iter().filter(|(key, _)| !goes(key));
+    let all = kept.chain(&change.set).filter(|tag| !values.remove.contains(tag)).chain(&values.add);
+    let tags: BTreeSet<_> = all.cloned().collect();
     let alias = match &change.alias {
         Some(alias) => Some(alias.clone()).filter(|alias| !alias.is_empty()),
         None => before.alias.clone(),
@@ -207,6 +217,7 @@ pub(crate) fn remove(
     for no in nos {
         let Some(row) = txn.read::<TerminalRow>(&keys::terminal(*no))? else { continue };
         labels::follow(txn, app, *no, &row.labels, &Labels::default())?;
+        opt_out::follow(txn, app, *no, None)?;
         txn.delete(keys::terminal_id(app, &row.id));
         txn.delete(keys::terminal(*no));
         removed.push((*no, row.id));

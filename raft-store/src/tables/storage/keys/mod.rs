@@ -7,6 +7,7 @@
 
 mod access;
 mod app;
+mod audience;
 mod cluster;
 mod login;
 mod owed;
@@ -20,8 +21,8 @@ mod terminal;
 use cluster_proto::{AppId, PushId, TerminalNo};
 
 pub(crate) use self::{
-    access::*, app::*, cluster::*, login::*, owed::*, push::*, receipts::*, retained::*, session::*,
-    subscription::*, terminal::*,
+    access::*, app::*, audience::*, cluster::*, login::*, owed::*, push::*, receipts::*, retained::*,
+    session::*, subscription::*, terminal::*,
 };
 use super::error::StoreError;
 pub(crate) use super::key::Key;
@@ -148,6 +149,8 @@ mod tag {
     pub(super) const WAVE: u8 = 0x39;
     pub(super) const WAVE_OF: u8 = 0x3a;
     pub(super) const HALTED: u8 = 0x3b;
+    pub(super) const PERSONAL: u8 = 0x3c;
+    pub(super) const TERMS: u8 = 0x3d;
 
     pub(super) const PAYLOAD: u8 = 0x40;
     pub(super) const RETAINED_MESSAGE: u8 = 0x41;
@@ -173,6 +176,10 @@ mod tag {
     pub(super) const LOGINS: u8 = 0x87;
     pub(super) const LOGIN_COUNTS: u8 = 0x88;
     pub(super) const VOIDED_USERS: u8 = 0x89;
+    pub(super) const SAVED_AUDIENCE: u8 = 0x8a;
+    pub(super) const OPT_OUT: u8 = 0x8b;
+    pub(super) const OPT_OUT_COUNT: u8 = 0x8c;
+    pub(super) const OPTED_OUT: u8 = 0x8d;
 }
 
 struct Builder(Key);
@@ -242,6 +249,7 @@ pub(crate) fn queue_of(key: &[u8]) -> Option<&[u8]> {
         | tag::FORMER_NO
         | tag::USER
         | tag::READMITTED
+        | tag::OPT_OUT
         | tag::RETAINED
         | tag::RECEIPTS
         | tag::BLOCK_OWED => key.get(..5),
@@ -252,7 +260,10 @@ pub(crate) fn queue_of(key: &[u8]) -> Option<&[u8]> {
 /// Whether apply may well ask for this very row, after it wrote or read it. The others are searched, or left alone.
 pub(crate) fn is_read_again(key: &[u8]) -> bool {
     !matches!(Family::of(key), Family::Payloads | Family::Owed | Family::Sets)
-        && !matches!(key.first(), Some(&(tag::EXPIRY | tag::RETENTION | tag::IDEMPOTENCY | tag::RECEIPTS)))
+        && !matches!(
+            key.first(),
+            Some(&(tag::EXPIRY | tag::RETENTION | tag::IDEMPOTENCY | tag::RECEIPTS | tag::PERSONAL))
+        )
 }
 
 /// One block of what has a key for each.

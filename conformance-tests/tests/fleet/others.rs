@@ -14,7 +14,6 @@ use conformance_tests::{
     property::{self, id},
 };
 use rcgen::{KeyPair, SigningKey as _};
-use serde_json::json;
 
 use super::*;
 

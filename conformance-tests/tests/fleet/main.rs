@@ -1,7 +1,9 @@
-//! Devices of an existing fleet log in, at a control node and an edge of their own.
+//! An existing fleet moves in, with its devices and back-ends: at a control node and an edge of their own.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod audiences;
 mod certificates;
+mod leaving;
 mod others;
 mod passwords;
 mod rules;
@@ -12,7 +14,7 @@ use chaos_tests::cluster::{Cluster, Doors, Setup, find_binary};
 use conformance_tests::{
     V5, V311, build::Connect, client::Client, eventually, nodes::Nodes, server::scratch, unique,
 };
-use serde_json::Value;
+use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 
 const CONTROL: u64 = 1;
@@ -86,6 +88,26 @@ impl Site {
             opened.is_some()
         });
         opened.unwrap().0
+    }
+
+    /// With a credential of the cluster.
+    fn terminal(&self, id: &str) -> Connect {
+        device(id, "default", self.json(&format!("terminal credential {id}"))["token"].as_str().unwrap())
+    }
+
+    /// Pushes this text.
+    fn push(&self, to: &str, payload: &str, more: &[&str]) -> u64 {
+        self.nodes.push(to, &[&["--topic", "news", "--payload", payload], more].concat())
+    }
+
+    /// Whom an audience means, sorted.
+    fn meant(&self, audience: &str) -> String {
+        let listed = self.nodes.command(&["terminal", "list", "--json", "--where", audience]);
+        let listed: Value = serde_json::from_str(&listed).unwrap();
+        let mut ids: Vec<_> =
+            listed["terminals"].as_array().unwrap().iter().map(|it| it["id"].as_str().unwrap()).collect();
+        ids.sort_unstable();
+        ids.join(" ")
     }
 
     /// What CONNACK says at the edge.

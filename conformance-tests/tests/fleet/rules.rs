@@ -61,3 +61,19 @@ fn changed_rules_reach_who_is_connected() {
     site.text("login rules clear");
     eventually("it may publish again", || client.publish("a", "", 1) != NOT_AUTHORIZED);
 }
+
+#[test]
+fn what_was_owed_through_a_subscription_that_the_rules_refuse_now_is_dropped() {
+    let site = Site::new();
+    let connect = site.terminal("tv-1").lasting();
+    let mut client = site.open(EDGE, &connect);
+    assert_eq!(["secret/#", "news"].map(|filter| client.subscribe(filter, 1)), [1, 1]);
+    client.bye();
+    set(&site, &["allow subscribe news"]);
+    let mut other = site.open(EDGE, &site.terminal("tv-2"));
+    eventually("the edge has the rules", || other.publish("a", "", 1) == NOT_AUTHORIZED);
+    let secret = site.nodes.push("topic", &["--topic", "secret/a", "--payload", "secret"]);
+    site.push("topic", "end", &[]);
+    assert_eq!(site.open(EDGE, &connect).texts_until("end"), [""; 0]);
+    eventually("it is settled", || site.nodes.count(secret, "dropped") == 1);
+}

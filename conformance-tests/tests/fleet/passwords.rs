@@ -130,3 +130,22 @@ fn the_administrator_of_an_app_manages_its_users_and_no_steps() {
         site.nodes.refused(&[&line[..], &["--app", "shop", "--token", &token]].concat()).contains("$SYS")
     );
 }
+
+#[test]
+fn an_id_that_the_edge_made_up_is_not_registered() {
+    let site = Site::new();
+    site.set_user("ada", "pw", &[]);
+    site.text("login add passwd --register");
+    for id in ["", "tv-1"] {
+        site.open(EDGE, &device(id, "ada", "pw")).bye();
+    }
+    assert_eq!(site.meant("all"), "tv-1");
+}
+
+#[test]
+fn an_import_leaves_users_their_rules() {
+    let site = Site::new();
+    site.set_user("ada", "old", &["--rule", "allow all ada/#"]);
+    site.text(&format!("login passwd import {} --hash plain", site.file("users", "ada:new")));
+    assert_eq!(site.json("login passwd list")["rules"], json!(["allow all ada/#"]));
+}

@@ -1,0 +1,174 @@
+//! The service of what an app keeps about whom it pushes to: saved audiences, and the opt-out list.
+
+use cluster_proto::{
+    Audience,
+    admin::{self, audiences_server::Audiences},
+    audience::{OptOut, check_alias},
+    credential::Scope,
+    limits::SAVED_AUDIENCE_LEN_MAX,
+};
+use fabric_core::audience::Text;
+use raft_store::{Applied, CommandBody};
+use tonic::{Request, Response, Status};
+
+use super::{Services, audience, page, validate};
+use crate::{reason::Reason, status};
+
+/// Of saved audiences, each of which may be large.
+const SAVED_PER_PAGE: usize = 50;
+
+#[tonic::async_trait]
+impl Audiences for Services {
+    async fn save(
+        &self,
+        request: Request<admin::SaveAudienceRequest>,
+    ) -> Result<Response<admin::SavedAudience>, Status> {
+        let (caller, asked) = (self.gate.allow(&request, Scope::Terminals)?, request.into_inner());
+        let (app, app_name) = self.app_for(&caller, &asked.app).await?;
+        validate::name("name", "the name of an audience", &asked.name)?;
+        let mut audience = audience::read(asked.audience)?;
+        let is_of_a_push = |part: &Audience| {
+            matches!(part, Audience::Topic | Audience::Online | Audience::Offline | Audience::Saved(_))
+        };
+        if audience.mentions(&is_of_a_push) {
+            let why = "a saved one has no topic, online, offline or saved: add them in the push, as `saved:NAME and online`";
+            return Err(validate::wrong(Reason::AudienceInvalid, "audience", why));
+        }
+        let expression = Text(&audience).to_string();
+        if expression.len() > SAVED_AUDIENCE_LEN_MAX {
+            let unit = "bytes as text; give its terminals a tag";
+            return Err(validate::too_much("audience", expression.len(), SAVED_AUDIENCE_LEN_MAX, unit));
+        }
+        // What a push to it would be refused for is told now.
+        self.meant(app, audience.clone(), String::new()).await?;
+        audience::allow_deleted(&mut audience);
+        let act = caller.routine("audience.save", app_name, format_args!("{} as {expression}", asked.name));
+        let body = CommandBody::SaveAudience { app, name: asked.name.clone(), audience: Some(audience) };
+        self.commit_as(act, body).await?;
+        Ok(Response::new(admin::SavedAudience { name: asked.name, expression }))
+    }
+
+    async fn remove(
+        &self,
+        request: Request<admin::RemoveAudienceRequest>,
+    ) -> Result<Response<admin::RemoveAudienceResponse>, Status> {
+        let (caller, asked) = (self.gate.allow(&request, Scope::Terminals)?, request.into_inner());
+        let (app, app_name) = self.app_for(&caller, &asked.app).await?;
+        validate::name("name", "the name of an audience", &asked.name)?;
+        let act = caller.routine("audience.remove", app_name, &asked.name);
+        self.commit_as(act, CommandBody::SaveAudience { app, name: asked.name, audience: None }).await?;
+        Ok(Response::new(admin::RemoveAudienceResponse {}))
+    }
+
+    async fn list(
+        &self,
+        request: Request<admin::ListAudiencesRequest>,
+    ) -> Result<Response<admin::ListAudiencesResponse>, Status> {
+        let (caller, asked) = (self.gate.allow(&request, Scope::Read)?, request.into_inner());
+        let (app, _) = self.app_for(&caller, &asked.app).await?;
+        self.linearize().await?;
+        let mut saved = self.tables.saved_audiences(app, &asked.after, SAVED_PER_PAGE + 1);
+        let next =
+            last_before_more(&mut saved, SAVED_PER_PAGE).map(|(name, _)| name.clone()).unwrap_or_default();
+        let told = |(name, audience)| admin::SavedAudience { name, expression: Text(&audience).to_string() };
+        Ok(Response::new(admin::ListAudiencesResponse {
+            audiences: saved.into_iter().map(told).collect(),
+            next,
+        }))
+    }
+
+    async fn opt_out(
+        &self,
+        request: Request<admin::OptOutRequest>,
+    ) -> Result<Response<admin::OptOutResponse>, Status> {
+        self.set_opt_outs(request, true).await.map(Response::new)
+    }
+
+    async fn opt_in(
+        &self,
+        request: Request<admin::OptOutRequest>,
+    ) -> Result<Response<admin::OptOutResponse>, Status> {
+        self.set_opt_outs(request, false).await.map(Response::new)
+    }
+
+    async fn list_opt_outs(
+        &self,
+        request: Request<admin::ListOptOutsRequest>,
+    ) -> Result<Response<admin::ListOptOutsResponse>, Status> {
+        let (caller, asked) = (self.gate.allow(&request, Scope::Read)?, request.into_inner());
+        let (app, _) = self.app_for(&caller, &asked.app).await?;
+        let after = match asked.after.split_once(':') {
+            None if asked.after.is_empty() => None,
+            Some(("terminal", id)) => Some(OptOut::Terminal(validate::id("after", id.to_owned())?)),
+            Some(("alias", alias)) => Some(OptOut::Alias(alias.to_owned())),
+            _ => {
+                return Err(validate::wrong(Reason::FieldInvalid, "after", "give `next` of the page before"));
+            }
+        };
+        self.linearize().await?;
+        let mut names = self.tables.opt_outs(app, after.as_ref(), page::ITEMS_MAX + 1);
+        let next = last_before_more(&mut names, page::ITEMS_MAX).map(written).unwrap_or_default();
+        let mut answer = admin::ListOptOutsResponse { next, ..Default::default() };
+        for name in names {
+            match name {
+                OptOut::Terminal(id) => answer.ids.push(id.into()),
+                OptOut::Alias(alias) => answer.aliases.push(alias),
+            }
+        }
+        Ok(Response::new(answer))
+    }
+}
+
+impl Services {
+    async fn set_opt_outs(
+        &self,
+        request: Request<admin::OptOutRequest>,
+        is_out: bool,
+    ) -> Result<admin::OptOutResponse, Status> {
+        let (caller, asked) = (self.gate.allow(&request, Scope::Terminals)?, request.into_inner());
+        let (app, app_name) = self.app_for(&caller, &asked.app).await?;
+        let names = names(asked.ids, asked.aliases)?;
+        let what = names.iter().map(written).collect::<Vec<_>>().join(", ");
+        let act = caller.routine(if is_out { "opt-out.add" } else { "opt-out.remove" }, app_name, what);
+        match self.propose_as(act, CommandBody::SetOptOuts { app, names, is_out }).await? {
+            Applied::Changed { changed, .. } => Ok(admin::OptOutResponse { changed }),
+            other => Err(status::unexpected(&other)),
+        }
+    }
+}
+
+fn names(ids: Vec<String>, aliases: Vec<String>) -> Result<Vec<OptOut>, Status> {
+    match ids.len() + aliases.len() {
+        0 => {
+            return Err(validate::invalid(
+                Reason::FieldMissing,
+                "ids",
+                "ids and aliases are empty: name at least one",
+            ));
+        }
+        len if len > page::ITEMS_MAX => {
+            return Err(validate::too_much("ids", len, page::ITEMS_MAX, "with the aliases; split the call"));
+        }
+        _ => {}
+    }
+    let id = |(at, id)| validate::id(&format!("ids[{at}]"), id).map(OptOut::Terminal);
+    let alias = |(at, alias): (_, String)| match check_alias(&alias) {
+        Ok(()) => Ok(OptOut::Alias(alias)),
+        Err(error) => Err(validate::wrong(Reason::LabelInvalid, &format!("aliases[{at}]"), error)),
+    };
+    ids.into_iter().enumerate().map(id).chain(aliases.into_iter().enumerate().map(alias)).collect()
+}
+
+fn written(name: &OptOut) -> String {
+    match name {
+        OptOut::Terminal(id) => format!("terminal:{id}"),
+        OptOut::Alias(alias) => format!("alias:{alias}"),
+    }
+}
+
+/// Cuts a list to a page; answers its last item if anything was cut off.
+fn last_before_more<T>(items: &mut Vec<T>, limit: usize) -> Option<&T> {
+    let has_more = items.len() > limit;
+    items.truncate(limit);
+    items.last().filter(|_| has_more)
+}

@@ -1,0 +1,48 @@
+//! The terminals that an audience names and passes over, because they are not registered.
+
+use std::collections::BTreeSet;
+
+use cluster_proto::{AppId, Audience, PushId, TerminalId};
+use raft_store::{Tables, tables::TerminalRecord};
+
+/// The ids that may be passed over, each once.
+#[derive(Debug, Default)]
+pub(super) struct Named {
+    ids: BTreeSet<TerminalId>,
+    /// The audience is nothing else.
+    is_all: bool,
+}
+
+impl Named {
+    pub(super) fn by(audience: &Audience) -> Self {
+        let mut named = Self { is_all: matches!(audience, Audience::Known(_)), ..Self::default() };
+        if audience.mentions(&|part| matches!(part, Audience::Known(_))) {
+            audience.clone().change_leaves(&mut |leaf, _| {
+                if let Audience::Known(ids) = leaf {
+                    named.ids.extend(ids.drain(..));
+                }
+            });
+        }
+        named
+    }
+
+    /// Whether nothing needs to be looked up of an audience of this size.
+    pub(super) fn are_all_in(&self, audience: u64) -> bool {
+        self.ids.is_empty() || (self.is_all && self.ids.len() as u64 == audience)
+    }
+
+    /// Those that were unknown when `push` was accepted; without one, now.
+    pub(super) fn unknown(self, tables: &Tables, app: AppId, push: Option<PushId>) -> Vec<String> {
+        let accepted = push.and_then(|push| Some((push, tables.push(push)?.accepted_at_ms)));
+        let was_known = |record: TerminalRecord| {
+            let was_there =
+                |(push, at_ms)| record.registered_at_ms < at_ms || tables.state_of(push, record.no).is_some();
+            record.no.is_registered() && accepted.is_none_or(was_there)
+        };
+        self.ids
+            .into_iter()
+            .filter(|id| !tables.terminal_by_id(app, id).is_some_and(was_known))
+            .map(Into::into)
+            .collect()
+    }
+}

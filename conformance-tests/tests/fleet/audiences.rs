@@ -1,0 +1,86 @@
+//! What back-ends of other push services expect of audiences.
+
+use super::*;
+
+#[test]
+fn unknown_ids_of_a_list_are_told_and_refuse_it_only_when_asked_to() {
+    let site = Site::new();
+    let ids: Vec<_> = (0..3_000).map(|n| format!("tv-{n}")).collect();
+    site.text(&format!("terminal register --from-file {}", site.file("ids", &ids[20..].join("\n"))));
+    let push = format!("push --topic news --idempotency-key k --to terminal:{}", ids.join(","));
+    let (first, mut unknown) = (site.json(&push), ids[..20].to_vec());
+    unknown.sort();
+    assert_eq!((&first["audience"], &first["unknown"]), (&json!(2_980), &json!(unknown)));
+    assert_eq!(site.json(&format!("{push} --dry-run"))["unknown"], first["unknown"]);
+    site.text("terminal register tv-0");
+    assert_eq!(site.json(&push)["unknown"], first["unknown"], "a repetition answers what the first call did");
+    for refused in [
+        &["terminal:tv-1,tv-20", "--refuse-unknown"][..],
+        &["terminal:tv-1,tv-2"],
+        &["terminal:tv-1"],
+        &["all and not terminal:tv-1,tv-20"],
+    ] {
+        let said = site.nodes.refused(&[&["push", "--topic", "news", "--to"], refused].concat());
+        assert!(said.contains("not registered: tv-1"), "{refused:?}: {said}");
+    }
+}
+
+#[test]
+fn tags_are_compared_and_have_several_values() {
+    let site = Site::new();
+    for (id, tags) in [
+        ("a", "fw=2.2.9 --tag t=-4"),
+        ("b", "fw=2.3 --tag t=0.25"),
+        ("c", "fw=2.10 --tag t=0.5"),
+        ("d", "fw=new"),
+    ] {
+        site.text(&format!("terminal register {id} --tag {tags} --add-tag likes=news --add-tag likes={id}"));
+    }
+    let compared = ["tag:fw<2.3", "tag:fw<=2.3", "tag:fw>2.9", "tag:t<+0.3", "not tag:fw>=0"];
+    assert_eq!(compared.map(|it| site.meant(it)), ["a", "a b", "c", "a b", "d"]);
+    site.text("terminal update --where terminal:a,b --add-tag likes=c --drop-tag likes=news");
+    site.text("terminal update --where terminal:d --tag likes=tea --add-tag fw=1.0");
+    let valued = ["tag:likes=news", "tag:likes=c", "tag:likes=d", "tag:fw<2"];
+    assert_eq!(valued.map(|it| site.meant(it)), ["c", "a b c", "", "d"]);
+    let known = site.json("terminal get d");
+    assert_eq!(
+        (&known["tags"], &known["tag_lists"]),
+        (&json!({ "likes": "tea" }), &json!({ "fw": ["1.0", "new"] }))
+    );
+    site.text("terminal register e --tag fw<=2.3");
+    assert_eq!(site.meant("tag:fw<=2.3"), "e", "a key that ends with < is written as ever");
+}
+
+#[test]
+fn a_saved_audience_is_evaluated_by_each_push_and_outlives_its_terminals() {
+    let site = Site::new();
+    ["a --tag beta=1", "b", "c"].iter().for_each(|new| drop(site.text(&format!("terminal register {new}"))));
+    site.nodes.command(&["audience", "save", "beta", "tag:beta=1 or terminal:b"]);
+    assert_eq!(site.meant("saved:beta"), "a b");
+    site.text("terminal delete b");
+    site.text("terminal register c --tag beta=1");
+    let push = site.push("saved:beta and not terminal:a", "", &[]);
+    assert_eq!(site.nodes.listed(push, "pending"), ["c".to_owned()].into());
+    assert_eq!(site.json("audience list")["audiences"][0]["expression"], "tag:beta=1 or terminal:b");
+    assert!(site.refused("audience save deep saved:beta").contains("AUDIENCE_INVALID"));
+    site.text("audience remove beta");
+    assert!(site.refused("push --topic news --to saved:beta").contains("AUDIENCE_NOT_FOUND"));
+}
+
+#[test]
+fn who_has_displayed_or_opened_a_push_is_an_audience() {
+    let site = Site::new();
+    let mut clients = ["a", "b", "c"].map(|id| site.open(EDGE, &site.terminal(id)));
+    let small = site.push("all", "", &[]);
+    let more: Vec<_> = (0..100).map(|n| format!("tv-{n}")).collect();
+    site.text(&format!("terminal register --from-file {}", site.file("ids", &more.join("\n"))));
+    let broad = site.push("all", "end", &[]);
+    clients.iter_mut().for_each(|client| drop(client.until("end")));
+    for push in [small, broad] {
+        for (client, what) in [(0, "displayed"), (1, "displayed"), (1, "opened")] {
+            assert_eq!(clients[client].publish(&format!("$carillon/{what}"), &push.to_string(), 1), 0);
+        }
+        assert_eq!(site.meant(&format!("opened:{push}")), "b");
+        assert_eq!(site.meant(&format!("displayed:{push} and not opened:{push}")), "a");
+    }
+}

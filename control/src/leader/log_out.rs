@@ -1,0 +1,65 @@
+//! Taking pushes from one terminal, as a recall takes one push from all.
+
+use cluster_proto::{PushId, TerminalNo, TerminalSet, link::Deliver};
+use raft_store::{Command, CommandBody, ProposeError};
+use tokio::sync::oneshot;
+
+use super::{event::Answer, output::Waiting, recall::Recaller};
+
+/// What is being committed.
+#[derive(Debug)]
+pub(super) struct LoggingOut {
+    no: TerminalNo,
+    /// Each with the id under which it is in flight, if it is.
+    pushes: Vec<(PushId, Option<PushId>)>,
+    reply: oneshot::Sender<Answer>,
+}
+
+impl Recaller<'_> {
+    /// What the terminal has is decided here: until the outcome is known it is handed none of the others.
+    pub(super) fn log_out(&mut self, no: TerminalNo, pushes: Vec<PushId>, reply: oneshot::Sender<Answer>) {
+        let refusal = match self.flight.is_known() {
+            false => ProposeError::NotLeader { leader: None },
+            true if !self.withheld.begin_log_out(no, pushes.iter().copied().collect()) => ProposeError::Full,
+            true => {
+                let is_held =
+                    |id: &PushId| self.flight.roster.is_bound(no) && self.flight.handed.holds(*id, no);
+                let held_as = |push| (push, self.cx.tables.dispatched_as(push).into_iter().find(is_held));
+                let pushes = pushes.into_iter().map(held_as).collect();
+                return self.propose_log_out(LoggingOut { no, pushes, reply });
+            }
+        };
+        // A caller that left needs no answer.
+        let _ = reply.send(Err(refusal));
+    }
+
+    fn propose_log_out(&mut self, out: LoggingOut) {
+        let pushes = out.pushes.iter().map(|(push, held_as)| (*push, held_as.is_some())).collect();
+        self.cx
+            .out
+            .propose(Command::own(CommandBody::LogOut { no: out.no, pushes }), Waiting::LoggedOut(out));
+    }
+
+    /// Answers the pushes of which it is known now whether they are taken.
+    pub(super) fn logged_out(&mut self, out: LoggingOut, result: Answer) -> Vec<PushId> {
+        if result == Err(ProposeError::Unknown) {
+            // It may still be committed: asked again until that is certain.
+            self.propose_log_out(out);
+            return Vec::new();
+        }
+        let LoggingOut { no, pushes, reply } = out;
+        self.withheld.end_log_out(no);
+        let roster = self.flight.roster;
+        if let Some(link) =
+            roster.edge_of(no).and_then(|edge| roster.edges.link(edge)).filter(|_| result.is_ok())
+        {
+            // The edge may not have written them yet.
+            for push in pushes.iter().filter_map(|(_, held_as)| *held_as) {
+                self.cx.out.deliver(link, Deliver::Withdraw { push, targets: TerminalSet::one(no) });
+            }
+        }
+        // A caller that left needs no answer.
+        let _ = reply.send(result);
+        pushes.into_iter().map(|(push, _)| push).collect()
+    }
+}

@@ -1,0 +1,60 @@
+//! Taking from a terminal what was meant for the user who has left it.
+
+use std::collections::BTreeSet;
+
+use cluster_proto::{DropReason, PushId, State, TerminalNo, TerminalSet};
+use roaring::RoaringBitmap;
+
+use super::{abandon, sets::PushSets};
+use crate::{
+    Applied,
+    tables::{
+        Tables,
+        storage::{db::read, error::StoreError, keys, txn::Txn},
+    },
+};
+
+impl Tables {
+    /// What is pending for a terminal, released or not: all of it, or what names it by an alias.
+    pub fn pending_for(&self, no: TerminalNo, everything: bool) -> Vec<PushId> {
+        self.ask(|view| {
+            let mut owed = BTreeSet::from_iter(abandon::all_pushes(view, &keys::owed_all(no))?);
+            owed.extend(abandon::all_pushes(view, &keys::block_owed_all(no.block()))?);
+            let mut pending = Vec::new();
+            for push in owed {
+                let is_meant = everything
+                    || read::<TerminalSet>(view, &keys::personal(push))?.is_some_and(|set| set.contains(no));
+                if is_meant
+                    && let Some(sets) = PushSets::open(view, push)?
+                    && sets.is_pending(view, no)?
+                {
+                    pending.push(push);
+                }
+            }
+            Ok(pending)
+        })
+    }
+}
+
+pub(crate) fn take(
+    txn: &mut Txn<'_>,
+    no: TerminalNo,
+    pushes: &[(PushId, bool)],
+) -> Result<Applied, StoreError> {
+    let (terminal, mut changed) = (RoaringBitmap::from([no.0]), 0);
+    for (push, is_in_flight) in pushes {
+        let Some(mut sets) = PushSets::open(txn, *push)? else { continue };
+        if !sets.is_pending(txn, no)? {
+            continue;
+        }
+        let may_have_it = *is_in_flight || sets.handed_out(txn, &sets.waves(txn)?)?.contains(no.0);
+        sets.settle(
+            txn,
+            &terminal,
+            if may_have_it { State::Sent } else { State::Dropped(DropReason::LoggedOut) },
+        )?;
+        sets.close(txn)?;
+        changed += 1;
+    }
+    Ok(Applied::Changed { changed, full: 0, next: None })
+}

@@ -1,0 +1,94 @@
+//! Who of an audience is left when a push goes out: not who has opted out, nor whom a late audience means no more.
+
+use cluster_proto::{Audience, DropReason, Message, PushId, PushKind, State, TerminalSet, rows::TermsRow};
+use roaring::RoaringBitmap;
+
+use super::{accept, resolved::Resolved, sets::PushSets};
+use crate::tables::{
+    audience::{self, About},
+    storage::{db::Read as _, error::StoreError, keys, txn::Txn},
+    terminal::opt_out,
+};
+
+/// What the next wave of a push goes by.
+pub(super) struct Sieve {
+    ignores_opt_out: bool,
+    /// Whom a late audience means now.
+    meant: Option<TerminalSet>,
+}
+
+impl Sieve {
+    /// A push that awaits its audience gets it here.
+    pub(super) fn new(txn: &mut Txn<'_>, sets: &mut PushSets) -> Result<Self, StoreError> {
+        let terms = txn.read::<TermsRow>(&keys::terms(sets.id))?.unwrap_or_default();
+        let ignores_opt_out = terms.ignores_opt_out || sets.row.kind == PushKind::Topic;
+        let Some(late) = &terms.late else { return Ok(Self { ignores_opt_out, meant: None }) };
+        let meant = resolve(txn, sets.id, late)?;
+        if !terms.awaits_audience {
+            return Ok(Self { ignores_opt_out, meant: Some(meant.any) });
+        }
+        txn.put(keys::terms(sets.id), &TermsRow { awaits_audience: false, ..terms });
+        (sets.row.audience_len, sets.row.shown) = (meant.len(), meant.shown);
+        accept::store(txn, sets, meant)?;
+        Ok(Self { ignores_opt_out, meant: None })
+    }
+
+    /// Drops those of a wave who are not to get it; answers the others.
+    pub(super) fn pass(
+        &self,
+        txn: &mut Txn<'_>,
+        sets: &mut PushSets,
+        pending: RoaringBitmap,
+    ) -> Result<RoaringBitmap, StoreError> {
+        let mut pending = TerminalSet::from(pending);
+        if let Some(left) =
+            self.meant.as_ref().map(|meant| pending.clone() - meant).filter(|left| !left.is_empty())
+        {
+            sets.settle(txn, &left.bitmap(), State::Dropped(DropReason::LeftAudience))?;
+            pending -= &left;
+        }
+        if !self.ignores_opt_out {
+            drop_opted_out(txn, sets, &mut pending)?;
+        }
+        Ok(pending.into_bitmap())
+    }
+}
+
+pub(super) fn drop_opted_out(
+    txn: &mut Txn<'_>,
+    sets: &mut PushSets,
+    pending: &mut TerminalSet,
+) -> Result<(), StoreError> {
+    let out = opt_out::among(txn, sets.row.app, pending)?;
+    if !out.is_empty() {
+        sets.settle(txn, &out, State::Dropped(DropReason::OptedOut))?;
+        *pending -= &out.into();
+    }
+    Ok(())
+}
+
+/// Nobody, once a push or a saved audience that it names is gone: below a `not`, an empty set would mean everyone.
+fn resolve(txn: &mut Txn<'_>, push: PushId, late: &Audience) -> Result<Resolved, StoreError> {
+    let Some(message) = txn.read::<Message>(&keys::payload(push))? else { return Ok(Resolved::default()) };
+    let about = About::message(&message, txn.true_ms());
+    Ok(audience::resolve(txn, late, &about)?.unwrap_or_default())
+}
+
+/// Whether nobody is pending only because its audience is still to be made.
+pub(super) fn awaits_audience(txn: &Txn<'_>, sets: &PushSets) -> Result<bool, StoreError> {
+    if sets.row.release.is_none() || sets.row.audience_len > 0 || sets.row.withdrawn.is_some() {
+        return Ok(false);
+    }
+    Ok(txn.read::<TermsRow>(&keys::terms(sets.id))?.is_some_and(|terms| terms.awaits_audience))
+}
+
+/// Removes what is kept here, and who was named by alias.
+pub(crate) fn forget(txn: &mut Txn<'_>, sets: &PushSets) -> Result<(), StoreError> {
+    let terms = sets.row.release.map(|_| keys::terms(sets.id));
+    for key in terms.into_iter().chain([keys::personal(sets.id)]) {
+        if txn.get(&key)?.is_some() {
+            txn.delete(key);
+        }
+    }
+    Ok(())
+}

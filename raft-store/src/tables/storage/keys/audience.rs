@@ -1,0 +1,67 @@
+//! Keys of what decides whom pushes reach.
+
+use cluster_proto::{AppId, PushId, TerminalId, audience::OptOut};
+
+use super::{Builder, Key, tag};
+
+const TERMINAL: u8 = 0;
+const ALIAS: u8 = 1;
+
+/// (app, name) → audience.
+pub(crate) fn saved_audience(app: AppId, name: &str) -> Key {
+    Builder::new(tag::SAVED_AUDIENCE).u32(app.0).tail(name)
+}
+
+/// (app, terminal id or alias): it is on the list.
+pub(crate) fn opt_out(app: AppId, name: &OptOut) -> Key {
+    match name {
+        OptOut::Terminal(id) => Builder(opt_outs(app)).u8(TERMINAL).tail(id.as_str()),
+        OptOut::Alias(alias) => Builder(opt_outs(app)).u8(ALIAS).tail(alias),
+    }
+}
+
+/// All of an app.
+pub(crate) fn opt_outs(app: AppId) -> Key {
+    Builder::new(tag::OPT_OUT).u32(app.0).done()
+}
+
+/// Whom a key of [`opt_out`] names.
+pub(crate) fn opt_out_of(key: &[u8]) -> Option<OptOut> {
+    let (kind, name) = key.get(5..)?.split_first()?;
+    let name = str::from_utf8(name).ok()?;
+    if *kind == ALIAS {
+        Some(OptOut::Alias(name.to_owned()))
+    } else {
+        TerminalId::new(name).ok().map(OptOut::Terminal)
+    }
+}
+
+/// app → how many names its list has, unless none.
+pub(crate) fn opt_out_count(app: AppId) -> Key {
+    Builder::new(tag::OPT_OUT_COUNT).u32(app.0).done()
+}
+
+/// (app, block) → the registered terminals that the list means.
+pub(crate) fn opted_out(app: AppId, block: u16) -> Key {
+    Builder::new(tag::OPTED_OUT).u32(app.0).u16(block).done()
+}
+
+/// (app, key of a tag): all its values and their blocks.
+pub(crate) fn tag_values(app: AppId, key: &str) -> Key {
+    Builder::new(tag::TAGGED).u32(app.0).text(key).done()
+}
+
+/// The value in a key that begins with `values`.
+pub(crate) fn tag_value_of<'a>(values: &Key, key: &'a [u8]) -> Option<&'a str> {
+    str::from_utf8(key.get(values.len() + 4..key.len().checked_sub(2)?)?).ok()
+}
+
+/// push → those of its audience that it names by their alias.
+pub(crate) fn personal(push: PushId) -> Key {
+    Builder::new(tag::PERSONAL).u64(push.0).done()
+}
+
+/// push → what its waves go by.
+pub(crate) fn terms(push: PushId) -> Key {
+    Builder::new(tag::TERMS).u64(push.0).done()
+}
