@@ -48,10 +48,11 @@ ours carillon-commit
 ours carillon-text
 ours net         cluster-proto carillon-text
 ours login       net fabric-core cluster-proto
+ours import      carillon-text
 ours edge        login net fabric-core cluster-proto
 ours control     net raft-store fabric-core cluster-proto
 ours api         control login net raft-store fabric-core cluster-proto carillon-text
-ours carillon    api control edge login net raft-store fabric-core cluster-proto carillon-commit carillon-text
+ours carillon    api control edge import login net raft-store fabric-core cluster-proto carillon-commit carillon-text
 ours chaos-sys
 ours chaos-tests cluster-proto chaos-sys
 ours conformance-tests chaos-tests

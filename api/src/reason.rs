@@ -111,6 +111,8 @@ reasons! {
         LoginNotFound = "LOGIN_NOT_FOUND",
         /// Nothing is saved under this name.
         AudienceNotFound = "AUDIENCE_NOT_FOUND",
+        /// No bridge of this name.
+        BridgeNotFound = "BRIDGE_NOT_FOUND",
         /// No signing key of this id.
         KeyNotFound = "KEY_NOT_FOUND",
         /// Not a member of the control group.
@@ -123,6 +125,8 @@ reasons! {
         IdempotencyKeyReused = "IDEMPOTENCY_KEY_REUSED",
         /// A login step of this name.
         LoginExists = "LOGIN_EXISTS",
+        /// A bridge of this name, or one that passes some of its topics.
+        BridgeExists = "BRIDGE_EXISTS",
         /// Once is enough.
         ClusterInitialised = "CLUSTER_INITIALISED",
     }

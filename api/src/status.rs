@@ -1,6 +1,6 @@
 //! Our errors as gRPC statuses, each with its [`Reason`]: the only place. The tables for callers are in `docs/api.md`.
 
-use cluster_proto::{Level, PushId, TerminalId, limits::SAVED_AUDIENCES_MAX};
+use cluster_proto::{Level, PushId, TerminalId, bridge::BRIDGES_MAX, limits::SAVED_AUDIENCES_MAX};
 use net::tokens::{AuthError, IssueError};
 use raft_store::{Applied, MembershipError, ProposeError, Refusal};
 use tonic::{Code, Status};
@@ -163,6 +163,10 @@ pub(crate) fn refusal(refusal: &Refusal) -> Status {
             return Reason::AudienceInvalid
                 .status_with([("field", "audience".to_owned())], refusal.to_string());
         }
+        Refusal::AliasChanged => Reason::AliasChanged,
+        Refusal::UnknownBridge(_) => Reason::BridgeNotFound,
+        Refusal::BridgeExists(_) | Refusal::BridgesOverlap(_) => Reason::BridgeExists,
+        Refusal::BridgesFull => return over_quota("bridges", BRIDGES_MAX as u64, refusal),
         Refusal::LoginsFull => Reason::LoginsFull,
         Refusal::KeyReused => Reason::IdempotencyKeyReused,
         Refusal::TerminalQuota(max) => return over_quota("terminals", *max, refusal),

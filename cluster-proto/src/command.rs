@@ -9,13 +9,14 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+pub use crate::labels::{LabelChange, NewTerminal, ValueChange};
 use crate::{
     AppId, Audience, Incarnation, LeaderMs, Level, Message, NodeId, PushHead, PushId, TerminalId, TerminalNo,
     TerminalSet, Will,
     access::AccessChange,
-    audience::OptOut,
     audit::Act,
     credential::SigningKey,
+    fleet::FleetChange,
     link::{AppReceipts, ExchangeStep, Inbound, Origin, Receipt, Subscription, Unacknowledged, WillFate},
     login::LoginChange,
     receipts::ReceiptCursor,
@@ -363,43 +364,8 @@ pub enum CommandBody {
     Login(LoginChange),
     /// As [`Self::AcceptPush`], on other terms than the usual.
     AcceptPushOn(AcceptPush, Terms),
-    /// As [`Self::UpdateTerminals`], then with single values of tags added and removed.
-    UpdateTagValues {
-        /// The app.
-        app: AppId,
-        /// Which.
-        terminals: TerminalSet,
-        /// What comes first.
-        change: LabelChange,
-        /// What comes then.
-        values: ValueChange,
-    },
-    /// Saves an audience under a name, or removes it.
-    SaveAudience {
-        /// The app.
-        app: AppId,
-        /// What `saved:` calls it.
-        name: String,
-        /// Without `topic`, `online`, `offline` and other saved ones.
-        audience: Option<Audience>,
-    },
-    /// Changes the opt-out list of an app. Answers `Applied::Changed`.
-    SetOptOuts {
-        /// The app.
-        app: AppId,
-        /// Who.
-        names: Vec<OptOut>,
-        /// On the list, or off it.
-        is_out: bool,
-    },
-    /// Takes pushes from a terminal whose user has left: dropped, or sent where it may have them. Answers
-    /// `Applied::Changed`, with how many were pending.
-    LogOut {
-        /// Which.
-        no: TerminalNo,
-        /// Each with whether it is in flight to the terminal.
-        pushes: Vec<(PushId, bool)>,
-    },
+    /// Changes what is kept for a fleet that exists.
+    Fleet(FleetChange),
 }
 
 impl CommandBody {
@@ -455,17 +421,8 @@ impl CommandBody {
             | Self::DeleteTerminals { .. }
             | Self::RecordSeen { .. }
             | Self::RecordAppReceipts(_) => Level::FIRST,
-            Self::AcceptPush(push) => match push.options.release.as_ref().map(|plan| &plan.pace) {
-                None | Some(Pace::AtOnce | Pace::PerSecond(_) | Pace::Over(_) | Pace::Stages { .. }) => {
-                    push.audience.since()
-                }
-                Some(Pace::StagesOfReached { .. }) => Level::SETTINGS,
-            },
-            Self::RegisterTerminals { terminals, .. } => {
-                let mut tags = terminals.iter().filter_map(|terminal| terminal.tags.as_ref());
-                let has_each_key_once = tags.all(|tags| tags.windows(2).all(|two| two[0].0 != two[1].0));
-                if has_each_key_once { Level::FIRST } else { Level::SETTINGS }
-            }
+            Self::AcceptPush(push) => push.since(),
+            Self::RegisterTerminals { terminals, .. } => level_of_tags(terminals),
             // Whoever does not know the new level must not take part in it.
             Self::Raise { level, .. } => *level,
             Self::Audited { body, .. } => body.since().max(Level::SETTINGS),
@@ -478,16 +435,19 @@ impl CommandBody {
             | Self::Access(_)
             | Self::Login(_)
             | Self::AcceptPushOn(..)
-            | Self::UpdateTagValues { .. }
-            | Self::SaveAudience { .. }
-            | Self::SetOptOuts { .. }
-            | Self::LogOut { .. }
+            | Self::Fleet(_)
             | Self::SetTime { .. }
             | Self::SetSubscriptionQuota { .. }
             | Self::AcceptPushNow(_)
             | Self::ReleaseReached(_) => Level::SETTINGS,
         }
     }
+}
+
+/// The first version has one value for each key.
+fn level_of_tags(terminals: &[NewTerminal]) -> Level {
+    let mut pairs = terminals.iter().flat_map(|terminal| &terminal.tags).flat_map(|tags| tags.windows(2));
+    if pairs.any(|two| two[0].0 == two[1].0) { Level::SETTINGS } else { Level::FIRST }
 }
 
 /// Where the receipts of an app are posted to.
@@ -569,37 +529,6 @@ impl Quotas {
     }
 }
 
-/// A change of tags and alias.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct LabelChange {
-    /// Tags to add, or to give another value: `(key, value)`, each key once.
-    pub set: Vec<(String, String)>,
-    /// Keys of tags to remove.
-    pub remove: Vec<String>,
-    /// Replaces the alias, by an empty one with none; absent: leaves it.
-    pub alias: Option<String>,
-}
-
-/// Values to give to tags beside those they have, and to take from them: `(key, value)`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ValueChange {
-    /// Added.
-    pub add: Vec<(String, String)>,
-    /// Removed.
-    pub remove: Vec<(String, String)>,
-}
-
-/// A terminal to register.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct NewTerminal {
-    /// Its id.
-    pub id: TerminalId,
-    /// Replaces its tags, `(key, value)` sorted, each pair once; absent: leaves them.
-    pub tags: Option<Vec<(String, String)>>,
-    /// Replaces its alias, by an empty one with none; absent: leaves it.
-    pub alias: Option<String>,
-}
-
 /// CONNECT with session expiry, or a clean start over an existing session.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OpenSession {
@@ -657,6 +586,17 @@ pub struct AcceptPush {
     pub idempotency: Option<IdempotencyKey>,
 }
 
+impl AcceptPush {
+    fn since(&self) -> Level {
+        match self.options.release.as_ref().map(|plan| &plan.pace) {
+            None | Some(Pace::AtOnce | Pace::PerSecond(_) | Pace::Over(_) | Pace::Stages { .. }) => {
+                self.audience.since()
+            }
+            Some(Pace::StagesOfReached { .. }) => Level::SETTINGS,
+        }
+    }
+}
+
 /// Who of its audience a push reaches. The default: whom it means now, whenever they connect, unless they have opted out.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Terms {
@@ -666,6 +606,11 @@ pub struct Terms {
     pub ignores_opt_out: bool,
     /// The audience is whom it means when the release begins, and later waves drop whom it means no more.
     pub is_late: bool,
+}
+
+impl Terms {
+    /// Those of [`CommandBody::AcceptPushNow`].
+    pub const NOW_OR_NEVER: Self = Self { is_now_or_never: true, ignores_opt_out: false, is_late: false };
 }
 
 /// How a push is handed out. The default: at once, to everyone, in its turn.

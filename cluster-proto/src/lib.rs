@@ -31,13 +31,16 @@
 pub mod access;
 pub mod audience;
 pub mod audit;
+pub mod bridge;
 pub mod codec;
 pub mod command;
 pub mod compare;
 pub mod credential;
 pub mod drain;
+pub mod fleet;
 pub mod head;
 pub mod ids;
+mod labels;
 pub mod level;
 pub mod limits;
 pub mod link;

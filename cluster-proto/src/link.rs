@@ -36,6 +36,7 @@ use crate::{
     AppId, AppReceipt, Epoch, Incarnation, LeaderMs, Level, Message, NodeId, Outcome, PushHead, PushId, Qos,
     SessionId, TerminalId, TerminalNo, TerminalSet, Will,
     access::Revocation,
+    bridge::{BridgeState, Placed},
     credential::PublicKey,
     drain::{Intake, SendAway},
     login::{LoginAnswer, LoginAsk, Logins},
@@ -145,6 +146,8 @@ pub enum EdgeControl {
     Listeners(Vec<(ListenerKind, String)>),
     /// Whether it takes terminals; after Welcome, and after every change. From [`Level::SETTINGS`] on.
     Intake(Intake),
+    /// The bridges that it runs, if any; after Welcome, and every second. From [`Level::SETTINGS`] on.
+    Bridges(Vec<BridgeState>),
 }
 
 /// Who is calling.
@@ -275,6 +278,9 @@ pub enum LeaderControl {
     Logins(Box<Logins>, Vec<(AppId, String)>),
     /// [`crate::login::LoginCounts::voided`]; told as [`Self::Logins`] is.
     UsersVoided(u64),
+    /// All bridges, once their places are known and after every change, unless there never was one. From
+    /// [`Level::SETTINGS`] on.
+    Bridges(Vec<Placed>),
 }
 
 /// Counters of an edge since it started, or of all linked edges together; what `$SYS` shows.

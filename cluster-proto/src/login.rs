@@ -2,7 +2,11 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{AppId, TerminalId, command::NewTerminal, link::ListenerKind, rows::Labels};
+use crate::{
+    AppId, TerminalId,
+    labels::{Labels, NewTerminal},
+    listener::ListenerKind,
+};
 
 /// Steps of a cluster.
 pub const STEPS_MAX: usize = 256;
@@ -237,8 +241,6 @@ pub enum LoginChange {
     SetUsers(AppId, Vec<(String, Option<User>)>),
     /// What a terminal shows without a date counts as issued after its last revocation.
     Readmit(AppId, TerminalId),
-    /// Registers a terminal, unless it is. Answers `Applied::Registered`.
-    Register(AppId, NewTerminal),
 }
 
 /// What an edge asks the leader for a login.

@@ -213,7 +213,7 @@ mod tests {
             assert_eq!(kind.code(), state.code());
             assert!(ReceiptKind::named(&kind.names().0).contains(&kind));
         }
-        assert_eq!(ReceiptKind::named("dropped").len(), 6);
+        assert_eq!(ReceiptKind::named("dropped").len(), crate::DropReason::ALL.len());
         assert!(ReceiptKind::named("pending").is_empty() && ReceiptKind::named("").is_empty());
     }
 

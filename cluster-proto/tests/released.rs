@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 use cluster_proto::{
     AppReceipt, DropReason, Message, Outcome, PushKind, Qos, TerminalNo, TerminalSet, access::Revocation,
-    link, raft_rpc,
+    link, login, raft_rpc,
 };
 use layout::Layouts;
 
@@ -29,6 +29,12 @@ fn link() -> String {
         .with::<Revocation>()
         .with::<link::Lane>()
         .with::<link::ListenerKind>()
+        .with::<login::TopicAction>()
+        .with::<login::LoginApp>()
+        .with::<login::JwtKeys>()
+        .with::<login::LoginMethod>()
+        .with::<login::LoginAsk>()
+        .with::<login::LoginAnswer>()
         .with::<link::FilterUse>()
         .with::<link::UnbindReason>()
         .with::<link::RefuseReason>()

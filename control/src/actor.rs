@@ -13,9 +13,9 @@ use std::{
 
 use cluster_proto::{
     Level, NodeId,
+    fleet::FleetChange,
     limits::PROPOSAL_BATCH_LEN_MAX,
     link::{EdgeControl, Hello},
-    login::LoginChange,
 };
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use net::{taps::Taps, tokens::Keyring};
@@ -476,7 +476,7 @@ fn size(body: &CommandBody) -> usize {
             let sets: usize = items.iter().map(|item| item.terminals.serialized_size()).sum();
             sets + steps.len() * 32
         }
-        CommandBody::Login(LoginChange::Register(_, terminal)) => {
+        CommandBody::Fleet(FleetChange::RegisterNew(_, terminal)) => {
             1_024
                 + terminal
                     .tags
@@ -485,7 +485,7 @@ fn size(body: &CommandBody) -> usize {
                     .map(|(key, value)| 4 + key.len() + value.len())
                     .sum::<usize>()
         }
-        CommandBody::LogOut { pushes, .. } => 16 + pushes.len() * 12,
+        CommandBody::Fleet(FleetChange::LogOut { pushes, .. }) => 16 + pushes.len() * 12,
         CommandBody::RecordSeen { terminals, .. } => terminals.serialized_size(),
         CommandBody::CancelPush { in_flight, .. } => 256 + in_flight.serialized_size(),
         CommandBody::Collapse { pushes, .. } => {

@@ -1,7 +1,8 @@
 //! What the API asks of the control role on this node.
 
 use cluster_proto::{
-    AppId, NodeId, PushId, TerminalId, TerminalNo, TerminalSet, audit::Act, link::UnbindReason,
+    AppId, NodeId, PushId, TerminalId, TerminalNo, TerminalSet, audit::Act, bridge::BridgeState,
+    link::UnbindReason,
 };
 use net::{taps::Taps, tokens::Keyring};
 use raft_store::{Applied, ControlGroup, Effect, Leadership, ProposeError};
@@ -100,6 +101,11 @@ impl ControlHandle {
         }
         // Leadership was lost with it: it may have been proposed.
         answer.await.unwrap_or(Err(ProposeError::Unknown))
+    }
+
+    /// The bridges that have an edge, by their terminals, with what that has told of them.
+    pub async fn bridges(&self) -> Vec<(TerminalId, NodeId, Option<BridgeState>)> {
+        self.ask(Question::Bridges).await.unwrap_or_default()
     }
 
     /// Charges a push to its app; else, for how many milliseconds it must wait. Elsewhere than on the leader nothing is

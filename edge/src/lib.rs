@@ -18,6 +18,7 @@
 //! Decisions live in `fabric_core`: `mqtt::Session` for a terminal, `link::EdgeLink` for the link.
 
 mod auth;
+mod bridges;
 mod clock;
 pub mod codec;
 mod gate;

@@ -12,9 +12,10 @@ use cluster_proto::{
         RetainedAsk, SharedInFlight, Subscription, Unacknowledged, WillFate,
     },
 };
-use fabric_core::mqtt::{Changed, CloseCause, Kept, Queued, RequestNo};
+use fabric_core::mqtt::{AuthRefusal, Changed, CloseCause, Grant, Kept, Queued, RequestNo};
+use login::Attempt;
 
-use crate::{codec::Outgoing, logins::Decided};
+use crate::codec::Outgoing;
 
 /// Names a connection for as long as the edge lives: its shard, its place there, and a serial number that is never
 /// given twice. The leader knows it by the number of its Bind ([`BoundPart::bind_no`]).
@@ -59,6 +60,8 @@ pub(crate) enum ToShard {
     Revoked(AppId, Option<TerminalId>, u64),
     /// A key has left the keyring: what it signed is void.
     KeyRetired,
+    /// The connection of a bridge of this edge, and who it is.
+    Bridge(std::net::TcpStream, Box<Grant>),
     /// Of the desk.
     Decided(Box<Decided>),
     /// A login step is gone, certificates are revoked, or these apps have other rules.
@@ -256,4 +259,32 @@ pub(crate) struct FeedReport {
     pub(crate) after: PushId,
     /// It is sent what it lacks; otherwise it will pull.
     pub(crate) live: bool,
+}
+
+/// A login that a shard cannot decide at once.
+#[derive(Debug)]
+pub(crate) struct Job {
+    pub(crate) conn: ConnId,
+    pub(crate) purpose: Purpose,
+    /// For the steps, if any is to be asked.
+    pub(crate) attempt: Option<Attempt>,
+    /// What holds if no step knows it.
+    pub(crate) otherwise: Result<Grant, AuthRefusal>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    Connect,
+    /// AUTH.
+    Renew,
+    /// Those of its app have changed.
+    Rules,
+}
+
+#[derive(Debug)]
+pub(crate) struct Decided {
+    pub(crate) job: Job,
+    /// When it began.
+    pub(crate) generation: u64,
+    pub(crate) result: Result<Grant, AuthRefusal>,
 }

@@ -17,6 +17,10 @@ pub(crate) const TURNED_AWAY: &str = "carillon_edge_turned_away_total";
 pub(crate) const REFUSED: &str = "carillon_edge_connects_refused_total";
 /// What login steps said, by `step` and `outcome`.
 pub(crate) const LOGINS: &str = "carillon_edge_logins_total";
+/// Messages that bridges have handled, by `bridge` and `outcome`.
+pub(crate) const BRIDGED: &str = "carillon_edge_bridge_messages_total";
+/// 1 while a bridge is subscribed on both sides, by `bridge`.
+pub(crate) const BRIDGE_CONNECTED: &str = "carillon_edge_bridge_connected";
 /// Connections ended, by `reason`.
 pub(crate) const CLOSED: &str = "carillon_edge_closed_total";
 /// PUBLISH packets written to terminals, by `qos`.
@@ -59,6 +63,8 @@ pub(crate) fn describe() {
     describe_counter!(TURNED_AWAY, "connections closed before CONNECT, by listener and reason");
     describe_counter!(REFUSED, "CONNECTs refused, by reason");
     describe_counter!(LOGINS, "what login steps said, by step and outcome");
+    describe_counter!(BRIDGED, "messages that bridges have handled, by bridge and outcome");
+    describe_gauge!(BRIDGE_CONNECTED, "1 while this edge runs a bridge that is subscribed on both sides");
     describe_counter!(CLOSED, "MQTT connections ended, by reason");
     describe_counter!(DELIVERIES, "PUBLISH packets written to terminals, by QoS");
     describe_counter!(PUBLISHES, "PUBLISH packets received from terminals, by QoS");

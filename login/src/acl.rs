@@ -73,7 +73,7 @@ fn rule(allows: bool, action: TopicAction, topic: &Value) -> Result<Option<Topic
 }
 
 /// Those of EMQX, and of its older releases and mosquitto, as ours.
-pub fn with_placeholders(topic: &str) -> String {
+fn with_placeholders(topic: &str) -> String {
     let level = |level| match level {
         "%c" => "{terminal}",
         "%u" => "{user}",

@@ -11,7 +11,7 @@
 //! - `remote`: calls to other servers; `recent`: what is remembered of answers.
 //! - [`Guesses`] slows down whoever tries many passwords.
 
-pub mod acl;
+mod acl;
 pub mod certificate;
 mod chain;
 mod claims;

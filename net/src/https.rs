@@ -1,4 +1,5 @@
-//! The client with which a node calls others: receivers of webhooks, a collector of traces, the servers of login steps.
+//! The client with which a node calls others: receivers of webhooks, a collector of traces, the servers of login steps; and
+//! the TLS of bridges.
 
 use std::{path::Path, time::Duration};
 
@@ -9,7 +10,10 @@ use hyper_util::{
     client::legacy::{self, connect::HttpConnector},
     rt::{TokioExecutor, TokioTimer},
 };
-use rustls::{ClientConfig, RootCertStore};
+use rustls::{
+    ClientConfig, RootCertStore,
+    pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _},
+};
 
 use crate::{pem::Authorities, provider};
 
@@ -46,4 +50,25 @@ pub fn client(
         .pool_idle_timeout(IDLE_MAX)
         .pool_max_idle_per_host(kept_max)
         .build(connector.wrap_connector(http)))
+}
+
+/// Trusts the authorities of `trust`, or else those of the system; shows `identity`, certificates and their key, if given.
+pub fn config_from_pem(trust: &str, identity: &[u8]) -> Result<ClientConfig, String> {
+    let certificates =
+        |pem| CertificateDer::pem_slice_iter(pem).collect::<Result<Vec<_>, _>>().unwrap_or_default();
+    let mut roots = RootCertStore::empty();
+    if trust.is_empty() {
+        roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+    } else if roots.add_parsable_certificates(certificates(trust.as_bytes())).0 == 0 {
+        return Err("what it trusts has no CERTIFICATE in PEM".to_owned());
+    }
+    let builder = ClientConfig::builder_with_provider(provider()).with_safe_default_protocol_versions();
+    let builder = builder.map_err(|error| error.to_string())?.with_root_certificates(roots);
+    if identity.is_empty() {
+        return Ok(builder.with_no_client_auth());
+    }
+    let key = PrivateKeyDer::from_pem_slice(identity)
+        .map_err(|_| "it has no PRIVATE KEY in PEM that is not encrypted")?;
+    let config = builder.with_client_auth_cert(certificates(identity), key);
+    config.map_err(|error| format!("it needs a certificate of X.509 version 3, and the key of that: {error}"))
 }

@@ -3,6 +3,7 @@
 use cluster_proto::{
     AppId, NodeId, PushId, SessionId, TerminalId, TerminalNo,
     audience::AudienceTooLarge,
+    bridge::BRIDGES_MAX,
     limits::{COMPARED_ROWS_MAX, SAVED_AUDIENCES_MAX},
     link::{Outbound, Subscription},
     login::{LOGINS_LEN_MAX, STEPS_MAX},
@@ -70,6 +71,8 @@ pub enum Applied {
         /// One entry had no room for all: from this terminal on nothing was done.
         next: Option<TerminalNo>,
     },
+    /// The last push that was accepted before the command.
+    LastPush(PushId),
     /// Reports of an application.
     Reported {
         /// How many of the pushes named are there, and for this terminal.
@@ -155,4 +158,21 @@ pub enum Refusal {
          rounded value in another tag"
     )]
     TooManyValues(String),
+    /// The terminal has another alias than the command names.
+    #[error("the terminal has another alias by now, so that user has left it already: nothing was done")]
+    AliasChanged,
+    /// No bridge of this name.
+    #[error("there is no bridge {0:?}: `carillon bridge list` names those there are")]
+    UnknownBridge(String),
+    /// A bridge of this name.
+    #[error("there is a bridge {0:?}: choose another name, or remove that one")]
+    BridgeExists(String),
+    /// With the bridge of this name.
+    #[error(
+        "the bridge {0:?} to the same broker has its client id, or some of its topics: each topic has one bridge"
+    )]
+    BridgesOverlap(String),
+    /// The cluster has as many as it may.
+    #[error("a cluster has at most {BRIDGES_MAX} bridges: remove one")]
+    BridgesFull,
 }

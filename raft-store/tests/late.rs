@@ -6,6 +6,7 @@ mod world;
 use cluster_proto::{
     AppId, Audience, DropReason, Level, PushId, PushKind, State, TerminalNo, TerminalSet,
     command::{AcceptPush, LabelChange, Pace, PushOptions, ReleasePlan, Terms},
+    fleet::FleetChange,
 };
 use raft_store::{Applied, ClusterSettings, CommandBody};
 use world::{
@@ -105,7 +106,9 @@ fn a_push_that_awaits_its_audience_is_kept_until_it_is_recalled_or_released_to_n
 #[test]
 fn nobody_gets_it_once_what_it_was_to_leave_out_is_gone() {
     let mut store = upgraded();
-    let save = |audience| CommandBody::SaveAudience { app: APP, name: "spared".to_owned(), audience };
+    let save = |audience| {
+        CommandBody::Fleet(FleetChange::SaveAudience { app: APP, name: "spared".to_owned(), audience })
+    };
     store.apply(save(Some(ada())));
     let push = late(&mut store, Audience::Not(Box::new(Audience::Saved("spared".to_owned()))), Pace::AtOnce);
     store.apply(save(None));

@@ -352,7 +352,7 @@ mod tests {
                 }
                 for (status, response) in operation["responses"].as_object().expect("responses") {
                     assert!(status == "default" || status.parse::<u16>().is_ok());
-                    check(response, &["description"], &["content"]);
+                    check(response, &["description"], &["content", "headers"]);
                     check_content(&response["content"]);
                 }
                 if let Some(body) = operation.get("requestBody") {

@@ -5,6 +5,7 @@ use cluster_proto::{
     admin::{self, audiences_server::Audiences},
     audience::{OptOut, check_alias},
     credential::Scope,
+    fleet::FleetChange,
     limits::SAVED_AUDIENCE_LEN_MAX,
 };
 use fabric_core::audience::Text;
@@ -43,7 +44,11 @@ impl Audiences for Services {
         self.meant(app, audience.clone(), String::new()).await?;
         audience::allow_deleted(&mut audience);
         let act = caller.routine("audience.save", app_name, format_args!("{} as {expression}", asked.name));
-        let body = CommandBody::SaveAudience { app, name: asked.name.clone(), audience: Some(audience) };
+        let body = CommandBody::Fleet(FleetChange::SaveAudience {
+            app,
+            name: asked.name.clone(),
+            audience: Some(audience),
+        });
         self.commit_as(act, body).await?;
         Ok(Response::new(admin::SavedAudience { name: asked.name, expression }))
     }
@@ -56,7 +61,11 @@ impl Audiences for Services {
         let (app, app_name) = self.app_for(&caller, &asked.app).await?;
         validate::name("name", "the name of an audience", &asked.name)?;
         let act = caller.routine("audience.remove", app_name, &asked.name);
-        self.commit_as(act, CommandBody::SaveAudience { app, name: asked.name, audience: None }).await?;
+        self.commit_as(
+            act,
+            CommandBody::Fleet(FleetChange::SaveAudience { app, name: asked.name, audience: None }),
+        )
+        .await?;
         Ok(Response::new(admin::RemoveAudienceResponse {}))
     }
 
@@ -130,7 +139,8 @@ impl Services {
         let names = names(asked.ids, asked.aliases)?;
         let what = names.iter().map(written).collect::<Vec<_>>().join(", ");
         let act = caller.routine(if is_out { "opt-out.add" } else { "opt-out.remove" }, app_name, what);
-        match self.propose_as(act, CommandBody::SetOptOuts { app, names, is_out }).await? {
+        match self.propose_as(act, CommandBody::Fleet(FleetChange::SetOptOuts { app, names, is_out })).await?
+        {
             Applied::Changed { changed, .. } => Ok(admin::OptOutResponse { changed }),
             other => Err(status::unexpected(&other)),
         }

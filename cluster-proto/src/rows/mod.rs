@@ -26,5 +26,6 @@ pub use self::{
     session::{InboundRow, OutboundRow, SessionRow, WillState},
     set::{encode_set, parse_set, set_body},
     subscription::{FilterChunk, ShareRow, SubscriptionRow},
-    terminal::{Labels, TerminalRow},
+    terminal::TerminalRow,
 };
+pub use crate::labels::Labels;

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{AppId, PushId, TerminalId};
+use crate::{AppId, PushId, TerminalId, labels::Labels};
 
 /// Who holds a number: a terminal, a client that is lent one, or a share.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -14,12 +14,4 @@ pub struct TerminalRow {
     pub registered_at_ms: u64,
     /// Lent numbers: waits in the queue of numbers to return, under this push.
     pub waits_for: Option<PushId>,
-}
-
-/// What terminals are found by in audiences, besides their ids. Only registered ones have any.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Labels {
-    /// `(key, value)` sorted.
-    pub tags: Vec<(String, String)>,
-    pub alias: Option<String>,
 }

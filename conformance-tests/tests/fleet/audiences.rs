@@ -34,7 +34,9 @@ fn tags_are_compared_and_have_several_values() {
         ("c", "fw=2.10 --tag t=0.5"),
         ("d", "fw=new"),
     ] {
-        site.text(&format!("terminal register {id} --tag {tags} --add-tag likes=news --add-tag likes={id}"));
+        site.text(&format!(
+            "terminal register {id} --tag {tags} --list-tag likes=news --list-tag likes={id}"
+        ));
     }
     let compared = ["tag:fw<2.3", "tag:fw<=2.3", "tag:fw>2.9", "tag:t<+0.3", "not tag:fw>=0"];
     assert_eq!(compared.map(|it| site.meant(it)), ["a", "a b", "c", "a b", "d"]);

@@ -39,7 +39,7 @@ fn after_a_logout_nothing_comes_that_waited_at_the_edge_or_was_not_acknowledged(
     let site = Site::new();
     for qos in ["1", "2"] {
         site.text("terminal register tv --alias ada");
-        let connect = site.terminal("tv").lasting().with(property::two(id::RECEIVE_MAXIMUM, 1));
+        let connect = site.terminal("tv").resume().with(property::two(id::RECEIVE_MAXIMUM, 1));
         let mut tv = site.open(EDGE, &connect);
         site.push("alias:ada", "seen", &["--qos", qos]);
         tv.message();

@@ -2,8 +2,11 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod audiences;
+mod bridges;
 mod certificates;
 mod leaving;
+mod mosquitto;
+mod moving;
 mod others;
 mod passwords;
 mod rules;
@@ -34,11 +37,15 @@ struct Site {
 
 impl Site {
     fn new() -> Self {
+        Self::with_edges(1)
+    }
+
+    fn with_edges(edges: u64) -> Self {
         let (runtime, dir) = (Runtime::new().unwrap(), scratch(&unique("login")));
         let setup = Setup {
             binary: find_binary().unwrap(),
             control: 1,
-            edges: 1,
+            edges,
             doors: Doors::default(),
             settings: "",
         };
@@ -102,7 +109,7 @@ impl Site {
 
     /// Whom an audience means, sorted.
     fn meant(&self, audience: &str) -> String {
-        let listed = self.nodes.command(&["terminal", "list", "--json", "--where", audience]);
+        let listed = self.nodes.command(&["terminal", "list", "--json", "--limit", "0", "--where", audience]);
         let listed: Value = serde_json::from_str(&listed).unwrap();
         let mut ids: Vec<_> =
             listed["terminals"].as_array().unwrap().iter().map(|it| it["id"].as_str().unwrap()).collect();

@@ -65,7 +65,7 @@ fn changed_rules_reach_who_is_connected() {
 #[test]
 fn what_was_owed_through_a_subscription_that_the_rules_refuse_now_is_dropped() {
     let site = Site::new();
-    let connect = site.terminal("tv-1").lasting();
+    let connect = site.terminal("tv-1").resume();
     let mut client = site.open(EDGE, &connect);
     assert_eq!(["secret/#", "news"].map(|filter| client.subscribe(filter, 1)), [1, 1]);
     client.bye();

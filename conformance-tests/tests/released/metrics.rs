@@ -19,9 +19,17 @@ fn every_released_metric_is_documented_and_shown_with_its_type_and_labels() {
     eventually("the leader's metrics", || of_leader.iter().all(|series| page().contains(series)));
     let (page, documented) = (page(), documented());
     let mut code = String::new();
-    ["../node/src", "../api/src", "../net/src", "../edge/src", "../control/src", "../raft-store/src"]
-        .iter()
-        .for_each(|dir| read_all(Path::new(dir), &mut code));
+    [
+        "../node/src",
+        "../api/src",
+        "../net/src",
+        "../login/src",
+        "../edge/src",
+        "../control/src",
+        "../raft-store/src",
+    ]
+    .iter()
+    .for_each(|dir| read_all(Path::new(dir), &mut code));
     let texts = |facts: Vec<&Fact>| facts.iter().map(|fact| fact.text.clone()).collect::<Facts>();
     let (hold, made_up) = documented.iter().partition(|fact| fact.holds(&page, &code));
     assert_eq!(texts(made_up), Facts::new(), "docs/monitoring.md has these, and nobody else");

@@ -5,6 +5,7 @@ use std::{net::SocketAddr, sync::Arc};
 use cluster_proto::{
     AppId, Level, NodeId, PushId, TerminalId, TerminalNo, TerminalSet,
     audit::Act,
+    bridge::BridgeState,
     link::{
         Committed, Deliver, EdgeControl, Hello, LeaderControl, Publish, Published, Receipts, SessionReply,
         SessionRequest, Transient, UnbindReason,
@@ -121,6 +122,8 @@ pub(crate) enum Question {
     Load(oneshot::Sender<Load>),
     /// All linked edges.
     Edges(oneshot::Sender<Vec<EdgeInfo>>),
+    /// Which edge is to run which bridge, and what has it told of it?
+    Bridges(oneshot::Sender<Vec<(TerminalId, NodeId, Option<BridgeState>)>>),
     /// How far are the drains and the rebalance?
     Moves(oneshot::Sender<Moves>),
 }

@@ -1,19 +1,14 @@
 //! Taking pushes from one terminal, as a recall takes one push from all.
 
-use cluster_proto::{PushId, TerminalNo, TerminalSet, link::Deliver};
+use cluster_proto::{PushId, TerminalNo, TerminalSet, fleet::FleetChange, link::Deliver};
 use raft_store::{Command, CommandBody, ProposeError};
 use tokio::sync::oneshot;
 
-use super::{event::Answer, output::Waiting, recall::Recaller};
-
-/// What is being committed.
-#[derive(Debug)]
-pub(super) struct LoggingOut {
-    no: TerminalNo,
-    /// Each with the id under which it is in flight, if it is.
-    pushes: Vec<(PushId, Option<PushId>)>,
-    reply: oneshot::Sender<Answer>,
-}
+use super::{
+    event::Answer,
+    output::{LoggingOut, Waiting},
+    recall::Recaller,
+};
 
 impl Recaller<'_> {
     /// What the terminal has is decided here: until the outcome is known it is handed none of the others.
@@ -35,9 +30,10 @@ impl Recaller<'_> {
 
     fn propose_log_out(&mut self, out: LoggingOut) {
         let pushes = out.pushes.iter().map(|(push, held_as)| (*push, held_as.is_some())).collect();
-        self.cx
-            .out
-            .propose(Command::own(CommandBody::LogOut { no: out.no, pushes }), Waiting::LoggedOut(out));
+        self.cx.out.propose(
+            Command::own(CommandBody::Fleet(FleetChange::LogOut { no: out.no, pushes })),
+            Waiting::LoggedOut(out),
+        );
     }
 
     /// Answers the pushes of which it is known now whether they are taken.

@@ -2,8 +2,9 @@
 
 use cluster_proto::{
     AppId, Level, TerminalId,
+    fleet::FleetChange,
     link::{LeaderControl, RefuseReason, SessionReplyBody},
-    login::{LoginAnswer, LoginAsk, LoginChange, LoginCounts},
+    login::{LoginAnswer, LoginAsk, LoginCounts},
     rows::Labels,
 };
 use raft_store::{Applied, Command, CommandBody, Refusal, Tables};
@@ -73,7 +74,7 @@ pub(super) fn ask(cx: &mut Context, link: LinkId, request: u64, ask: LoginAsk) {
                 None if register => {
                     let admission =
                         Admission { link, request, app, terminal: terminal.id.clone(), issued_at };
-                    let body = CommandBody::Login(LoginChange::Register(app, terminal));
+                    let body = CommandBody::Fleet(FleetChange::RegisterNew(app, terminal));
                     return cx.out.propose(Command::own(body), Waiting::Registered(admission));
                 }
                 labels => LoginAnswer::Admitted { issued_at, labels: labels.unwrap_or_default() },

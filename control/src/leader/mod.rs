@@ -19,6 +19,7 @@
 
 mod bind;
 mod bind_queue;
+mod bridges;
 mod chores;
 mod cluster;
 mod collapse;
@@ -92,6 +93,7 @@ pub(crate) struct Leader {
     roster: Roster,
     cluster: Cluster,
     logins: logins::Told,
+    bridges: bridges::Bridges,
     drains: Drains,
     restoring: Option<Restoring>,
     binds: BindQueue,
@@ -118,6 +120,7 @@ impl Leader {
             roster: Roster::new(&cx),
             cluster: Cluster::new(&cx.tables),
             logins: logins::Told::new(&cx.tables),
+            bridges: bridges::Bridges::default(),
             drains: Drains::default(),
             restoring: None,
             binds: BindQueue::default(),
@@ -238,6 +241,7 @@ impl Leader {
                 self.drains.follow(cx, edges);
                 self.cluster.tell_peers(&mut cx.out, edges);
             }
+            EdgeControl::Bridges(states) => self.bridges.reported(node, states),
             EdgeControl::Filters(delta) => self.relay.update(cx, edges, node, delta),
             EdgeControl::ResumeDone => {
                 let Some(resume) = edges.resume_done(node) else { return cx.out.close(link) };
@@ -366,6 +370,9 @@ impl Leader {
             Question::Edges(reply) => {
                 let _ = reply.send(roster.edge_infos());
             }
+            Question::Bridges(reply) => {
+                let _ = reply.send(self.bridges.states());
+            }
             Question::Moves(reply) => {
                 let _ = reply.send(self.drains.moves(cx, roster));
             }
@@ -390,6 +397,7 @@ impl Leader {
         roster.follow_day(cx);
         cx.timings.tick(now.wall_ms);
         self.drains.tick(cx, roster);
+        self.bridges.tick(cx, &roster.edges);
         for chore in Chore::ALL {
             if self.chores.begin(now, chore) {
                 self.do_chore(chore);

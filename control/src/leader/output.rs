@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use cluster_proto::{
-    AppId, Incarnation, NodeId, PushId, TerminalId, TerminalSet,
+    AppId, Incarnation, NodeId, PushId, TerminalId, TerminalNo, TerminalSet,
     link::{Deliver, LeaderControl, Receipt, Receipts, RefuseReason, SessionReply, SessionReplyBody},
 };
 use raft_store::{Command, CommandBody};
@@ -31,7 +31,7 @@ pub(super) enum Waiting {
     Cancelled(PushId, oneshot::Sender<Answer>),
     /// A recall for which nobody waits.
     Recalled(PushId),
-    LoggedOut(super::log_out::LoggingOut),
+    LoggedOut(LoggingOut),
     /// A part of what this push replaces.
     Collapsed(PushId),
     /// Who was seen on this day.
@@ -49,6 +49,15 @@ pub(super) struct Admission {
     pub(super) app: AppId,
     pub(super) terminal: TerminalId,
     pub(super) issued_at: u64,
+}
+
+/// Pushes that are being taken from a terminal.
+#[derive(Debug)]
+pub(super) struct LoggingOut {
+    pub(super) no: TerminalNo,
+    /// Each with the id under which it is in flight, if it is.
+    pub(super) pushes: Vec<(PushId, Option<PushId>)>,
+    pub(super) reply: oneshot::Sender<Answer>,
 }
 
 /// A change of subscriptions under way.

@@ -49,9 +49,11 @@ impl Hub {
     pub(super) fn handle_leader_control(&mut self, frame: LeaderControl) {
         match frame {
             LeaderControl::Logins(logins, apps) => self.logins_told(*logins, apps),
+            LeaderControl::Bridges(all) => self.bridges.follow(all),
             LeaderControl::UsersVoided(count) => self.shared.logins.follow_voided(count),
             LeaderControl::Keys(keys) => {
                 self.keys_told();
+                self.tell_bridges();
                 if self.shared.keyring.replace(keys) {
                     self.ports.push_all(|| ToShard::KeyRetired);
                 }

@@ -39,7 +39,7 @@ use cluster_proto::{
     link::{BindingReport, Deliver, EdgeControl, FilterDelta, NodeAddresses, SharedInFlight},
 };
 use fabric_core::{
-    link::{EdgeLink, EdgeLinkOptions, EdgeOutput, departure::Departure},
+    link::{EdgeLink, EdgeLinkOptions, EdgeOutput, EdgeState, departure::Departure},
     mqtt::{CloseCause, RequestNo},
 };
 use metrics::{counter, gauge};
@@ -65,7 +65,9 @@ use self::{
     terminals::{Ends, PendingBind, PendingChange},
 };
 use super::{
-    Readiness, clock,
+    Readiness,
+    bridges::Bridges,
+    clock,
     listener::Kind,
     logins::Question,
     messages::{ConnId, FeedReport, LinkNo, ShardReport, ToHub, ToShard},
@@ -148,6 +150,7 @@ pub(crate) struct Hub {
     retains: Retains,
     retained: RetainedAsks,
     logins: LoginAsks,
+    bridges: Bridges,
     /// Steps that sessions wait for, by the sequence that covers them. Bounded by their windows.
     recording: VecDeque<(u64, ConnId, RequestNo)>,
     sys: Option<Sys>,
@@ -232,6 +235,7 @@ impl Hub {
         Self {
             bindings: Bindings::new(parts.inboxes.len()),
             cache: MessageCache::new(parts.shared.limits.payload_cache_bytes),
+            bridges: Bridges::new(Arc::clone(&parts.shared), parts.inboxes[0].clone()),
             shared: parts.shared,
             dialler: parts.dialler,
             ports: Ports::new(parts.inboxes),
@@ -308,6 +312,7 @@ impl Hub {
             if gauges_at.elapsed() >= GAUGES_EVERY {
                 gauges_at = tokio::time::Instant::now();
                 self.set_gauges();
+                self.tell_bridges();
             }
         }
         self.ports.push_all(|| ToShard::Stop);
@@ -608,11 +613,13 @@ impl Hub {
 
     fn end_life(&mut self, reason: &str) {
         tracing::warn!(reason, "this life of the edge was declared ended: closing all terminals");
+        self.bridges.stop();
         self.close_all(None, || ToShard::CloseAll(CloseCause::ServerUnavailable));
     }
 
     fn drain(&mut self, done: oneshot::Sender<()>) {
         self.shared.set_draining();
+        self.bridges.stop();
         self.link.drain();
         self.close_all(Some(done), || ToShard::Drain);
     }
@@ -659,6 +666,14 @@ impl Hub {
             let _ = done.send(());
         }
         true
+    }
+
+    /// Only a cluster whose leaders all have a word for it has any.
+    fn tell_bridges(&self) {
+        let states = self.bridges.states();
+        if !states.is_empty() && matches!(self.link.state(), EdgeState::Resuming | EdgeState::Live) {
+            self.say(EdgeControl::Bridges(states));
+        }
     }
 
     fn set_gauges(&self) {

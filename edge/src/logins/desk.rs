@@ -23,8 +23,13 @@ use tokio::{
     time::timeout,
 };
 
-use super::{Decided, Job, Logins, Policy, Question, leader::Leader, voided};
-use crate::{clock, messages::ToShard, metrics as names, notices::Notice};
+use super::{Logins, Policy, Question, leader::Leader, voided};
+use crate::{
+    clock,
+    messages::{Decided, Job, ToShard},
+    metrics as names,
+    notices::Notice,
+};
 
 /// Logins under way, each with at most one question to the leader: fewer than its queue of answers holds.
 const JOBS_MAX: usize = 8 * 1024;

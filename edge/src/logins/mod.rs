@@ -26,13 +26,13 @@ use cluster_proto::{
     login::{Logins as Told, RevocationList, TopicRule},
     rows::Labels,
 };
-use fabric_core::mqtt::{AuthRefusal, Grant, rules};
-use login::{Attempt, Chain};
+use fabric_core::mqtt::{Grant, rules};
+use login::Chain;
 use net::tls::Shown;
 use tokio::sync::watch;
 
 pub(crate) use self::{desk::Desk, leader::Question};
-use crate::messages::ConnId;
+use crate::messages::Job;
 
 /// What shards, hub and desk share.
 #[derive(Debug, Default)]
@@ -53,34 +53,6 @@ pub(crate) struct Policy {
     pub(crate) chain: Chain,
     rules: HashMap<AppId, Vec<TopicRule>>,
     revoked: Vec<RevocationList>,
-}
-
-/// What a shard cannot decide at once.
-#[derive(Debug)]
-pub(crate) struct Job {
-    pub(crate) conn: ConnId,
-    pub(crate) purpose: Purpose,
-    /// For the steps, if any is to be asked.
-    pub(crate) attempt: Option<Attempt>,
-    /// What holds if no step knows it.
-    pub(crate) otherwise: Result<Grant, AuthRefusal>,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Purpose {
-    Connect,
-    /// AUTH.
-    Renew,
-    /// Those of its app have changed.
-    Rules,
-}
-
-#[derive(Debug)]
-pub(crate) struct Decided {
-    pub(crate) job: Job,
-    /// When it began.
-    pub(crate) generation: u64,
-    pub(crate) result: Result<Grant, AuthRefusal>,
 }
 
 impl Logins {

@@ -7,12 +7,16 @@ use cluster_proto::{AppId, link::UnbindReason, rows::Labels};
 use fabric_core::mqtt::{AuthRefusal, CloseCause, Credentials, Grant};
 use login::Attempt;
 use net::tls::Shown;
+use tokio::net::TcpStream;
 
-use super::Shard;
+use super::{
+    Shard,
+    socket::{Link, Socket},
+};
 use crate::{
     clock,
-    logins::{Decided, Job, Purpose},
-    messages::ToHub,
+    gate::Place,
+    messages::{Decided, Job, Purpose, ToHub},
 };
 
 /// Connections whose labels are asked for at once, after a change of rules.
@@ -30,6 +34,11 @@ impl Shard {
         if self.shared.is_draining() {
             return self.send_away(slot);
         }
+        let conn = self.conn_id(slot);
+        if let Some(at) = self.bridges.iter().position(|(bridge, _)| Some(*bridge) == conn) {
+            let (_, grant) = self.bridges.swap_remove(at);
+            return self.conclude(slot, Purpose::Connect, Ok(grant));
+        }
         let shown =
             self.connections.get(slot as usize).and_then(|connection| connection.socket.certificate());
         let certified = shown.filter(|_| self.shared.limits.certificates_let_in);
@@ -40,6 +49,14 @@ impl Shard {
         let attempt = self.attempt(slot, &own, id, user_name, password);
         let attempt = attempt.map(|attempt| Attempt { is_id_assigned: client_id.is_none(), ..attempt });
         self.decide(slot, Purpose::Connect, attempt, own);
+    }
+
+    /// A bridge finds out by the end of its connection if there is no seat for it.
+    pub(super) fn seat_bridge(&mut self, tcp: std::net::TcpStream, grant: Grant) {
+        let (Ok(peer), Ok(tcp)) = (tcp.peer_addr(), TcpStream::from_std(tcp)) else { return };
+        let slot = self.insert(Socket::new(Link::plain(tcp), Place::uncounted(peer), None), self.now_ms);
+        self.bridges.retain(|(_, other)| other.terminal != grant.terminal);
+        self.bridges.extend(slot.and_then(|slot| self.conn_id(slot)).map(|conn| (conn, grant)));
     }
 
     pub(super) fn reauthenticate(&mut self, slot: u32, token: Bytes) {

@@ -46,6 +46,7 @@ impl Shard {
                 }
             }
             ToShard::CloseAll(cause) => self.close_all(cause),
+            ToShard::Bridge(tcp, grant) => self.seat_bridge(tcp, *grant),
             ToShard::Decided(decided) => self.decided(*decided),
             ToShard::LoginsChanged(ruled_anew) => self.logins_changed(&ruled_anew),
             ToShard::UsersVoided(serials) => self.users_voided(serials.as_deref()),

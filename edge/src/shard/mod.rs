@@ -42,7 +42,7 @@ use std::{collections::HashMap, rc::Rc, sync::Arc};
 
 use bytes::BytesMut;
 use cluster_proto::{EdgeMs, PushId, TerminalNo, limits::MQTT_PACKET_LEN_MAX, link::Stats};
-use fabric_core::mqtt::{Action, Moment, Session};
+use fabric_core::mqtt::{Action, Grant, Moment, Session};
 use slab::Slab;
 use tokio::sync::{Notify, mpsc};
 
@@ -101,6 +101,8 @@ pub(crate) struct Shard {
     subscriptions: Index,
     authenticator: Authenticator,
     unruled: admit::Unruled,
+    /// Who connections of bridges are, until their CONNECT.
+    bridges: Vec<(ConnId, Grant)>,
     wheel: Wheel<u32>,
     /// Deliveries that wait for a payload.
     waiting: HashMap<PushId, Waiting>,
@@ -173,6 +175,7 @@ impl Shard {
             by_no: HashMap::default(),
             authenticator: Authenticator::new(),
             unruled: admit::Unruled::default(),
+            bridges: Vec::new(),
             wheel: Wheel::new(TICK_MS, now_ms),
             waiting: HashMap::new(),
             link: LinkNo::default(),

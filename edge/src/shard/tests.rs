@@ -27,6 +27,7 @@ const EPOCH: Epoch = Epoch { term: 1, counter: 1 };
 
 fn shard(limits: Limits) -> Shard {
     let shared = EdgeShared::new(NodeId(1), true, Arc::default(), limits, 1);
+    shared.logins.follow(Default::default(), Vec::new());
     Shard::new(0, Arc::new(shared), Vec::new(), Rc::default())
 }
 
@@ -233,4 +234,16 @@ async fn who_gave_up_waiting_for_its_connack_is_not_bound_by_the_next_leader() {
     settle().await;
     shard.handle(ToShard::Report(Default::default()));
     assert!(matches!(shard.to_hub[..], [ToHub::Closed(_), ToHub::Report(..)]), "{:?}", shard.to_hub);
+}
+
+#[tokio::test]
+async fn nobody_is_bound_before_a_leader_has_told_how_terminals_log_in() {
+    let shared = EdgeShared::new(NodeId(1), true, Arc::default(), Limits::default(), 1);
+    let mut shard = Shard::new(0, Arc::new(shared), Vec::new(), Rc::default());
+    let (mut client, socket) = open(None).await;
+    let slot = shard.insert(socket, clock::now_ms()).expect("room");
+    client.write_all(CONNECT).expect("write");
+    settle().await;
+    shard.serve(&[slot]);
+    assert!(!shard.to_hub.iter().any(|told| matches!(told, ToHub::Bind(_))), "{:?}", shard.to_hub);
 }

@@ -246,7 +246,10 @@ mod tests {
     fn a_value_that_is_missing_or_special_never_widens_anything() {
         for terminal in ["+", "#", "a/b", "$SYS"] {
             assert_eq!(expanded("allow all {terminal}/#", terminal), None);
-            assert_eq!(expanded("deny all {terminal}/x", terminal).unwrap(), "+/x");
+            assert_eq!(
+                expanded("deny all {terminal}/x", terminal).unwrap(),
+                if terminal == "a/b" { "#" } else { "+/x" }
+            );
         }
         assert_eq!(expanded("allow all a/{user}", "tv"), None);
         assert_eq!(expanded("deny all a/b-{tag:none}/c", "tv").unwrap(), "a/+/c");

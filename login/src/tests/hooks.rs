@@ -71,3 +71,20 @@ async fn a_hook_that_never_answers_is_waited_for_only_so_long() {
     let verdict = decide(&chain([hook(&server, 0, 50)]), &attempt("tv-1", "ada", "pw")).await;
     assert!(verdict.why().contains("no answer within 50ms"), "{verdict:?}");
 }
+
+#[tokio::test]
+async fn the_no_of_a_step_that_takes_the_app_from_a_claim_ends_the_login_for_every_app() {
+    let server = Server::start(200, json!({ "result": "deny" })).await;
+    let of_all = LoginStep { app: LoginApp::Claim("app".to_owned()), ..hook(&server, 0, 60_000) };
+    let chain = chain([of_all, passwd(AppId::DEFAULT)]);
+    assert_eq!(told(&chain, &attempt("tv-1", "ada", "one")).await, ["deny", "skipped"]);
+}
+
+#[tokio::test]
+async fn an_acl_has_the_placeholders_of_older_brokers_and_never_grants_sys() {
+    let server = Server::start(200, json!({ "result": "allow", "acl": { "all": ["up/%c/%u"] } })).await;
+    let (chain, attempt) = (chain([hook(&server, 0, 60_000)]), attempt("tv-1", "ada", "pw"));
+    assert_eq!(admitted(&chain, &attempt).await.login.rules[0].filter, "up/{terminal}/{user}");
+    server.answers(200, json!({ "result": "allow", "acl": { "sub": ["$SYS/#"] } }));
+    assert_eq!(decide(&chain, &attempt).await.name(), "deny");
+}

@@ -13,10 +13,12 @@ use super::{
     audiences::AudienceCommand,
     audit::AuditArgs,
     backup::BackupArgs,
+    bridges::BridgeCommand,
     describe::Describe,
     diagnosis_args::{DoctorArgs, LogLevelArgs, TraceArgs},
     drain::{DrainArgs, RebalanceArgs},
     health::HealthArgs,
+    import::ImportArgs,
     keys::KeyCommand,
     login::LoginCommand,
     opt_outs::OptOutCommand,
@@ -161,6 +163,20 @@ pub(super) enum Command {
         shared: Shared,
         #[command(subcommand)]
         command: LoginCommand,
+    },
+    /// Takes over what mosquitto or EMQX has stored: users, rules, retained messages, and sessions with what they are owed
+    Import {
+        #[command(flatten)]
+        args: ImportArgs,
+        #[command(flatten)]
+        shared: Shared,
+    },
+    /// Passes messages to and from another broker
+    Bridge {
+        #[command(flatten)]
+        shared: Shared,
+        #[command(subcommand)]
+        command: BridgeCommand,
     },
     /// Issues an API token with chosen scopes; lists and revokes tokens
     Token {
@@ -348,8 +364,8 @@ pub(super) enum TerminalCommand {
         /// A tag; may be repeated
         #[arg(long = "tag", value_name = "KEY=VALUE", value_parser = key_value, conflicts_with = "from_file")]
         tags: Vec<(String, String)>,
-        /// One of several values of a tag; may be repeated
-        #[arg(long = "add-tag", value_name = "KEY=VALUE", value_parser = key_value, conflicts_with = "from_file")]
+        /// As --tag, but all values of a key are kept and not the last
+        #[arg(long = "list-tag", value_name = "KEY=VALUE", value_parser = key_value, conflicts_with = "from_file")]
         add_tags: Vec<(String, String)>,
         /// What all terminals of one user share; empty: none any more
         #[arg(long, value_name = "NAME", conflicts_with = "from_file")]

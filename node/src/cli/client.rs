@@ -433,6 +433,7 @@ type ThisNode = cluster_proto::admin::this_node_client::ThisNodeClient<Channel>;
 type Apps = cluster_proto::admin::apps_client::AppsClient<Channel>;
 type Access = cluster_proto::admin::access_client::AccessClient<Channel>;
 type Audiences = cluster_proto::admin::audiences_client::AudiencesClient<Channel>;
+type Bridges = cluster_proto::admin::bridges_client::BridgesClient<Channel>;
 type Logins = cluster_proto::admin::logins_client::LoginsClient<Channel>;
 type Cluster = cluster_proto::admin::cluster_client::ClusterClient<Channel>;
 
@@ -444,6 +445,7 @@ clients! {
     apps: Apps;
     access: Access;
     logins: Logins;
+    bridges: Bridges;
     audiences: Audiences;
     cluster: Cluster;
 }

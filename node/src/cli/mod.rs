@@ -13,6 +13,7 @@ mod args;
 mod audiences;
 mod audit;
 mod backup;
+mod bridges;
 mod certs;
 mod client;
 mod cluster;
@@ -24,6 +25,7 @@ mod doctor;
 mod drain;
 mod files;
 mod health;
+mod import;
 mod keys;
 mod list;
 mod log_level;
@@ -155,6 +157,8 @@ fn run(cli: Cli) -> Result<(), Failure> {
         Command::Terminal { shared, command } => call(&shared, command, terminals::run),
         Command::Audience { shared, command } => call(&shared, command, audiences::run),
         Command::OptOut { shared, command } => call(&shared, command, opt_outs::run),
+        Command::Bridge { shared, command } => call(&shared, command, bridges::run),
+        Command::Import { args, shared } => call(&shared, args, import::run),
         Command::App { shared, command } => call(&shared, command, apps::run),
         Command::Webhook { shared, command } => call(&shared, command, webhooks::run),
         Command::Token { args, shared } => call(&shared, args, tokens::run),

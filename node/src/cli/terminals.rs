@@ -64,14 +64,8 @@ pub(super) async fn run(command: TerminalCommand, client: &mut Client, out: &mut
             credential(id, &Asked { ttl, may }, client, out).await
         }
         TerminalCommand::Credential { id: Some(id), ttl, may, out: Some(file), .. } => {
-            credentials(
-                &[without_spaces(id).map_err(Failure::Usage)?],
-                &file,
-                &Asked { ttl, may },
-                client,
-                out,
-            )
-            .await
+            let ids = [without_spaces(id).map_err(Failure::Usage)?];
+            credentials(&ids, &file, &Asked { ttl, may }, client, out).await
         }
         TerminalCommand::Credential { ttl, may, from_file: Some(list), out: Some(file), .. } => {
             let ids = registration::open(&list).and_then(ids);

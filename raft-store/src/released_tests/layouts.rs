@@ -3,10 +3,14 @@
 use cluster_proto::{
     AppReceipt, Audience, DropReason, Outcome, PushKind, Qos, TerminalNo, TerminalSet,
     access::{AccessChange, Revocation},
+    audience::OptOut,
     audit::Shelf,
     command::{OnLow, Pace},
+    compare::Relation,
     credential::Scope,
-    link::{Lane, NodeAddresses, OutboundStage, PushName, Step, WillFate},
+    fleet::FleetChange,
+    link::{Lane, ListenerKind, NodeAddresses, OutboundStage, PushName, Step, WillFate},
+    login::{JwtKeys, LoginApp, LoginChange, LoginMethod, TopicAction},
     raft_rpc::Part,
     receipts::At,
     rows::{AudienceRow, ReleasePhase, Removal, Slice, WillState, Withdrawn},
@@ -35,17 +39,28 @@ pub(super) fn texts() -> [(&'static str, String); 3] {
     [("commands.txt", commands()), ("tables.txt", tables()), ("raft.txt", raft())]
 }
 
-/// What entries carry.
-fn commands() -> String {
+/// What is both logged and stored.
+fn common() -> Layouts {
     Layouts::new()
         .with_value(&TerminalSet::one(TerminalNo(1)))
         .with_value(&(0..99).map(TerminalNo).collect::<TerminalSet>())
+        .with::<AppReceipt>()
+        .with::<Relation>()
+        .with::<Audience>()
+        .with::<ListenerKind>()
+        .with::<TopicAction>()
+        .with::<LoginApp>()
+        .with::<JwtKeys>()
+        .with::<LoginMethod>()
+}
+
+/// What entries carry.
+fn commands() -> String {
+    common()
         .with::<Qos>()
         .with::<PushKind>()
         .with::<DropReason>()
         .with::<Outcome>()
-        .with::<AppReceipt>()
-        .with::<Audience>()
         .with::<Lane>()
         .with::<WillFate>()
         .with::<Step>()
@@ -57,6 +72,9 @@ fn commands() -> String {
         .with::<Scope>()
         .with::<Revocation>()
         .with::<AccessChange>()
+        .with::<OptOut>()
+        .with::<LoginChange>()
+        .with::<FleetChange>()
         .with::<CommandBody>()
         .with::<CommandBatch>()
         .text()
@@ -64,7 +82,7 @@ fn commands() -> String {
 
 /// Every value of the tables; their keys are in the digests of the kept logs.
 fn tables() -> String {
-    let enums = Layouts::new()
+    let enums = common()
         .with::<Scope>()
         .with::<Revocation>()
         .with::<Shelf>()

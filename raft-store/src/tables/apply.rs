@@ -3,21 +3,22 @@
 //! A refused command changes nothing, except that it uses up the sequence its edge gave it, and that this is remembered
 //! as refused: the answer may be lost.
 
-use cluster_proto::{
-    audit::Act,
-    command::{Terms, ValueChange},
-    link::Origin,
-};
+use cluster_proto::{audit::Act, command::Terms, fleet::FleetChange, link::Origin};
 
 use super::{
     app::{self, quotas},
+    audience,
     cluster::{self, access, audit, drains, edges, refusals, signing},
     login,
     push::{collapse, log_out, release, withdraw},
-    receipts::{deltas, reported, webhooks, witnessed},
+    receipts::{
+        deltas, reported,
+        webhooks::{self, advance},
+        witnessed,
+    },
     retained, saved,
     session::{connect, ending, exchanges, subscribe, wills},
-    spanning::{accept_push, edge_lives, purge, remove_app, terminals, time},
+    spanning::{accept_push, bridges, edge_lives, import, purge, remove_app, terminals, time},
     storage::{error::StoreError, position::EntryPosition, txn::Txn},
     terminal::{opt_out, registry, seen},
 };
@@ -79,23 +80,19 @@ fn body(txn: &mut Txn<'_>, origin: Option<&Origin>, body: CommandBody) -> Result
         InstallKey(key) => signing::install_key(txn, &key),
         Access(change) => access::change(txn, change),
         Login(change) => login::change(txn, change),
+        Fleet(change) => fleet(txn, change),
         CreateApp { name, quotas } => app::create(txn, name, quotas),
         DeleteApp { app } => app::delete(txn, app),
         SetQuotas { app, change } => quotas::set(txn, app, &change),
         SetSubscriptionQuota { app, most } => quotas::set_subscriptions(txn, app, most),
         Retain { message, ttl_ms } => retained::retain(txn, &message, ttl_ms),
         ExpireRetained { limit } => retained::expire(txn, limit),
-        UpdateTerminals { app, terminals, change } => {
-            registry::change_labels(txn, app, &terminals, &change, &ValueChange::default())
-        }
-        UpdateTagValues { app, terminals, change, values } => {
-            registry::change_labels(txn, app, &terminals, &change, &values)
-        }
+        UpdateTerminals { app, terminals, change } => registry::change_labels(txn, app, &terminals, &change),
         RecordSeen { day, terminals } => seen::record(txn, day, &terminals),
-        ReleasePushes { limit } => release::advance_due(txn, limit),
-        ReleaseReached(reached) => release::advance_reached(txn, &reached),
+        ReleasePushes { limit } => release::advance_due(txn, limit, audience::late),
+        ReleaseReached(reached) => release::advance_reached(txn, &reached, audience::late),
         HoldPush { app, push } => release::hold(txn, app, push),
-        ResumePush { app, push } => release::resume(txn, app, push),
+        ResumePush { app, push } => release::resume(txn, app, push, audience::late),
         Collapse { by, pushes, released, next } => collapse::replace(txn, by, &pushes, released, next),
         ExpirePushes { pushes } => withdraw::expire(txn, &pushes),
         CancelPush { app, push, in_flight } => withdraw::cancel(txn, app, push, &in_flight),
@@ -113,17 +110,10 @@ fn body(txn: &mut Txn<'_>, origin: Option<&Origin>, body: CommandBody) -> Result
         PurgeReceipts { before_ms, bytes_max, limit } => deltas::purge(txn, before_ms, bytes_max, limit),
         SetWebhook { app, webhook, from } => webhooks::set(txn, app, webhook, from),
         RemoveWebhook { app } => webhooks::remove(txn, app),
-        AdvanceWebhook { app, generation, place, is_gone } => {
-            webhooks::advance(txn, app, generation, place, is_gone)
-        }
+        AdvanceWebhook { app, generation, place, is_gone } => advance(txn, app, generation, place, is_gone),
         AcceptPush(push) => accept_push::accept(txn, origin, push),
-        AcceptPushNow(push) => {
-            accept_push::accept_on(txn, push, Terms { is_now_or_never: true, ..Terms::default() })
-        }
+        AcceptPushNow(push) => accept_push::accept_on(txn, push, Terms::NOW_OR_NEVER),
         AcceptPushOn(push, terms) => accept_push::accept_on(txn, push, terms),
-        LogOut { no, pushes } => log_out::take(txn, no, &pushes),
-        SaveAudience { app, name, audience } => saved::save(txn, app, name, audience.as_ref()),
-        SetOptOuts { app, names, is_out } => opt_out::set(txn, app, &names, is_out),
         PurgePushes { settled_before_ms, limit } => purge::pushes(txn, settled_before_ms, limit),
         RegisterTerminals { app, terminals } => terminals::register(txn, app, &terminals),
         Revoke { app, terminal, issued_until } => terminals::revoke(txn, app, terminal, issued_until),
@@ -132,6 +122,26 @@ fn body(txn: &mut Txn<'_>, origin: Option<&Origin>, body: CommandBody) -> Result
         EdgeStarted { edge, incarnation } => edge_lives::started(txn, edge, incarnation),
         EdgeEnded { edge, incarnation } => edge_lives::ended(txn, edge, incarnation),
         SetTime { ahead_ms, limit } => time::set(txn, ahead_ms, limit),
+    }
+}
+
+fn fleet(txn: &mut Txn<'_>, change: FleetChange) -> Result<Applied, StoreError> {
+    use FleetChange::*;
+    match change {
+        UpdateTagValues { app, terminals, change, values } => {
+            registry::change_values(txn, app, &terminals, &change, &values)
+        }
+        SaveAudience { app, name, audience } => saved::save(txn, app, name, audience.as_ref()),
+        SetOptOuts { app, names, is_out } => opt_out::set(txn, app, &names, is_out),
+        RegisterNew(app, terminal) => terminals::register_new(txn, app, terminal),
+        ClearAlias { app, no, only } => registry::clear_alias(txn, app, no, only.as_ref()),
+        LogOut { no, pushes } => {
+            let taken = log_out::take(txn, no, &pushes)?;
+            exchanges::end_taken(txn, no, &pushes).map(|()| taken)
+        }
+        AddBridge(bridge) => bridges::add(txn, *bridge),
+        RemoveBridge(name) => bridges::remove(txn, name),
+        Import { app, terminals, retained } => import::import(txn, app, terminals, &retained),
     }
 }
 

@@ -35,7 +35,7 @@ use super::{
         value,
     },
     subscription::filters,
-    terminal::seen,
+    terminal::{labels::aliased, seen},
 };
 use crate::Refusal;
 
@@ -141,6 +141,14 @@ pub(super) fn resolve(
         Err(Stop::Refused(refusal)) => Ok(Err(refusal)),
         Err(Stop::Failed(error)) => Err(error),
     }
+}
+
+/// Whom the late audience of a push means now. Nobody where a new push to it would be refused: below a `not`, an empty set
+/// would mean everyone.
+pub(super) fn late(txn: &mut Txn<'_>, push: PushId, audience: &Audience) -> Result<Resolved, StoreError> {
+    let Some(message) = txn.read::<Message>(&keys::payload(push))? else { return Ok(Resolved::default()) };
+    let about = About::message(&message, txn.true_ms());
+    Ok(resolve(txn, audience, &about)?.unwrap_or_default())
 }
 
 fn planned(source: &mut impl Source, audience: &Audience, about: &About<'_>) -> Result<Resolved, Stop> {
@@ -459,22 +467,6 @@ fn registered(
         }
     }
     Ok((set, unknown))
-}
-
-pub(super) fn aliased(
-    tables: &impl Read,
-    app: AppId,
-    aliases: &[String],
-) -> Result<BTreeMap<u16, RoaringBitmap>, StoreError> {
-    let mut sets = BTreeMap::<u16, RoaringBitmap>::new();
-    // Whoever names one twice means it once: reading it again would hold apply up for nothing.
-    for alias in aliases.iter().collect::<BTreeSet<_>>() {
-        tables.scan_prefix(&keys::aliased_blocks(app, alias), &mut |key, bytes| {
-            *sets.entry(block_of(key)?).or_default() |= value::decode_set(key, bytes)?;
-            Ok(true)
-        })?;
-    }
-    Ok(sets)
 }
 
 fn row(tables: &impl Read, prefix: &Key, block: u16) -> Result<RoaringBitmap, StoreError> {

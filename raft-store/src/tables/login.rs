@@ -10,7 +10,6 @@ use cluster_proto::{
 
 use super::{
     Standing, Tables, app,
-    spanning::terminals,
     storage::{
         db::{Read as _, read},
         error::StoreError,
@@ -18,7 +17,6 @@ use super::{
         txn::Txn,
         value::Stored as _,
     },
-    terminal::numbers,
 };
 use crate::{Applied, Effect, Refusal};
 
@@ -96,10 +94,6 @@ pub(super) fn change(txn: &mut Txn<'_>, change: LoginChange) -> Result<Applied, 
             Ok(())
         }),
         LoginChange::SetUsers(app, users) => set_users(txn, app, users),
-        LoginChange::Register(app, terminal) => match numbers::find(txn, app, &terminal.id)? {
-            Some(no) if no.is_registered() => Ok(Applied::Registered { nos: vec![no], new: 0 }),
-            _ => terminals::register(txn, app, &[terminal]),
-        },
         LoginChange::Readmit(app, id) => {
             if let Some(until) = txn.read::<u64>(&keys::revoked(app, &id))? {
                 txn.put(keys::readmitted(app, &id), &until.saturating_add(1));

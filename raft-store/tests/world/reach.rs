@@ -1,10 +1,15 @@
-//! Commands about whom pushes reach.
+//! Commands about whom pushes reach, here and at other brokers.
 
 use cluster_proto::{
-    AppId, Audience, PushId, PushKind, TerminalNo,
+    AppId, Audience, Message, PushId, PushKind, Qos, TerminalId, TerminalNo,
     audience::OptOut,
+    bridge::{Bridge, Remote},
     command::{AcceptPush, LabelChange, Pace, PushOptions, ReleasePlan, Terms, ValueChange},
     compare::{Comparison, Relation},
+    fleet::FleetChange,
+    fleet::ImportedSession,
+    link::Subscription,
+    login::Secret,
 };
 use raft_store::CommandBody;
 
@@ -15,16 +20,16 @@ use super::{
 
 /// Their kinds take turns.
 pub(super) fn change(turn: u64, at_ms: u64) -> CommandBody {
-    let (app, round) = (AppId::DEFAULT, turn / 5);
+    let (app, round) = (AppId::DEFAULT, turn / 7);
     let some = 1 + (round % 7) as u32;
-    match turn % 5 {
+    match turn % 7 {
         0 => {
             let comparison =
                 Comparison { key: "fw".to_owned(), relation: Relation::Above, bound: "2".to_owned() };
             let audience = Some(Audience::Compared(comparison)).filter(|_| round % 4 < 3);
-            CommandBody::SaveAudience { app, name: "new".to_owned(), audience }
+            CommandBody::Fleet(FleetChange::SaveAudience { app, name: "new".to_owned(), audience })
         }
-        1 => CommandBody::UpdateTagValues {
+        1 => CommandBody::Fleet(FleetChange::UpdateTagValues {
             app,
             terminals: set(some..some + 9),
             change: LabelChange { alias: Some(format!("user-{}", round % 3)), ..LabelChange::default() },
@@ -32,21 +37,50 @@ pub(super) fn change(turn: u64, at_ms: u64) -> CommandBody {
                 add: vec![("fw".to_owned(), some.to_string())],
                 remove: vec![("fw".to_owned(), "4".to_owned())],
             },
-        },
-        2 => CommandBody::SetOptOuts {
+        }),
+        2 => CommandBody::Fleet(FleetChange::SetOptOuts {
             app,
             names: vec![OptOut::Alias("user-0".to_owned())],
             is_out: round % 2 == 0,
-        },
+        }),
         3 => {
             let release = Some(ReleasePlan { not_before_ms: at_ms + 1_000, pace: Pace::PerSecond(4) });
             let push = accept(message(PushKind::Identity, "a", None), Audience::Saved("new".to_owned()));
             let push = AcceptPush { options: PushOptions { release, ..PushOptions::default() }, ..push };
             CommandBody::AcceptPushOn(push, Terms { is_late: true, ..Terms::default() })
         }
-        _ => CommandBody::LogOut {
+        4 if round % 2 == 0 => CommandBody::Fleet(FleetChange::AddBridge(Box::new(bridge(round)))),
+        4 => CommandBody::Fleet(FleetChange::RemoveBridge("old".to_owned())),
+        5 => {
+            let subscription =
+                Subscription { filter: "a".to_owned(), qos: Qos::AtLeastOnce, options: Default::default() };
+            let session = ImportedSession { expiry_s: 60, subscriptions: vec![subscription] };
+            let retained = Message { retain: true, ..message(PushKind::Topic, "imported", None) };
+            CommandBody::Fleet(FleetChange::Import {
+                app,
+                terminals: vec![(TerminalId::new(format!("imported-{some}")).unwrap(), Some(session))],
+                retained: vec![(retained, Some(5_000))],
+            })
+        }
+        _ if round % 2 == 0 => {
+            CommandBody::Fleet(FleetChange::ClearAlias { app, no: TerminalNo(some), only: None })
+        }
+        _ => CommandBody::Fleet(FleetChange::LogOut {
             no: TerminalNo(some),
             pushes: (1..40).map(|n| (PushId(n), n % 3 == 0)).collect(),
-        },
+        }),
+    }
+}
+
+fn bridge(round: u64) -> Bridge {
+    let (host, client_id, password) = ("old".to_owned(), "new".to_owned(), Secret(Vec::new()));
+    Bridge {
+        name: "old".to_owned(),
+        app: AppId::DEFAULT,
+        terminal: TerminalId::new(format!("bridge-{round}")).unwrap(),
+        mark: String::new(),
+        remote: Remote { host, port: 1883, tls: None, client_id, user: String::new(), password },
+        inward: Vec::new(),
+        outward: vec!["#".to_owned()],
     }
 }

@@ -154,6 +154,14 @@ impl Apps for Services {
         Ok(Response::new(admin::RemoveWebhookResponse { was_set }))
     }
 
+    async fn import(
+        &self,
+        request: Request<admin::ImportRequest>,
+    ) -> Result<Response<admin::ImportResponse>, Status> {
+        let caller = self.gate.allow(&request, Scope::Admin)?;
+        self.take_over(&caller, request.into_inner()).await.map(Response::new)
+    }
+
     async fn issue_token(
         &self,
         request: Request<admin::IssueTokenRequest>,

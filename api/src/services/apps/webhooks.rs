@@ -1,6 +1,6 @@
 //! `Apps/SetWebhook`, `GetWebhook`, `RemoveWebhook`.
 
-use cluster_proto::{AppId, admin, audit::Act, command::Webhook};
+use cluster_proto::{AppId, DropReason, State, admin, audit::Act, command::Webhook};
 use raft_store::{
     CommandBody,
     receipts::{PageLimits, ReceiptKind},
@@ -119,6 +119,8 @@ fn kinds(states: &[String]) -> Result<Vec<u8>, Status> {
         }
         kinds.extend(named.into_iter().map(ReceiptKind::code));
     }
+    // A node of the first release has no name for later reasons, which `dropped` means anyway.
+    kinds.retain(|code| !matches!(State::from_code(*code), Some(State::Dropped(reason)) if reason > DropReason::TerminalDeleted));
     kinds.sort_unstable();
     kinds.dedup();
     Ok(kinds)

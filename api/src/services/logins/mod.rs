@@ -129,7 +129,7 @@ impl Logins for Services {
 }
 
 impl Services {
-    async fn of_cluster<T: Sync>(&self, request: &Request<T>) -> Result<Caller, Status> {
+    pub(super) async fn of_cluster<T: Sync>(&self, request: &Request<T>) -> Result<Caller, Status> {
         let caller = self.gate.allow(request, Scope::Admin)?;
         caller.everywhere()?;
         self.upgraded().await?;

@@ -121,7 +121,9 @@ impl Services {
         }
         if is_late {
             // Apply will not refuse them any more, so it is done here.
-            if accept.audience.mentions(&|part| matches!(part, Audience::Terminals(_))) {
+            let is_repeated =
+                accept.idempotency.as_ref().is_some_and(|call| self.tables.knows_key(app, &call.key));
+            if !is_repeated && accept.audience.mentions(&|part| matches!(part, Audience::Terminals(_))) {
                 self.meant(app, accept.audience.clone(), accept.message.topic.clone()).await?;
             }
             audience::allow_deleted(&mut accept.audience);

@@ -327,7 +327,11 @@ fn listed(asked: TargetState) -> Result<Listed, Status> {
         TargetState::Displayed => return Ok(Listed::Reported(AppReceipt::Displayed)),
         TargetState::Opened => return Ok(Listed::Reported(AppReceipt::Opened)),
         TargetState::Unspecified => {
-            return Err(validate::invalid(Reason::FieldMissing, "state", "state is missing: name one"));
+            return Err(validate::invalid(
+                Reason::FieldMissing,
+                "state",
+                "state is missing: name one, such as PENDING or DELIVERED",
+            ));
         }
         TargetState::Pending => vec![State::Pending],
         TargetState::Delivered => vec![State::Delivered],

@@ -135,7 +135,7 @@ fn text_as_payload(request: &mut admin::PushRequest) -> Result<(), Status> {
 }
 
 /// A message has one topic.
-fn check_topic(field: &str, topic: &str) -> Result<(), Status> {
+pub(crate) fn check_topic(field: &str, topic: &str) -> Result<(), Status> {
     validate_topic(topic).map_err(|error| {
         wrong(
             Reason::TopicInvalid,
@@ -145,7 +145,7 @@ fn check_topic(field: &str, topic: &str) -> Result<(), Status> {
     })
 }
 
-fn check_payload(payload: &[u8]) -> Result<(), Status> {
+pub(crate) fn check_payload(payload: &[u8]) -> Result<(), Status> {
     if payload.len() <= PAYLOAD_LEN_MAX {
         return Ok(());
     }
@@ -225,7 +225,7 @@ pub(crate) fn trial(request: admin::DryRunRequest) -> Result<Trial, Status> {
     Ok(Trial { audience, topic, sample })
 }
 
-fn qos(asked: u32) -> Result<Qos, Status> {
+pub(crate) fn qos(asked: u32) -> Result<Qos, Status> {
     match asked {
         0 => Ok(Qos::AtMostOnce),
         1 => Ok(Qos::AtLeastOnce),
@@ -234,7 +234,7 @@ fn qos(asked: u32) -> Result<Qos, Status> {
     }
 }
 
-fn properties(asked: admin::Properties) -> Result<MessageProperties, Status> {
+pub(crate) fn properties(asked: admin::Properties) -> Result<MessageProperties, Status> {
     let properties = MessageProperties {
         payload_is_utf8: asked.payload_is_utf8,
         content_type: asked.content_type,

@@ -5,6 +5,7 @@ use cluster_proto::{
     AppId, Audience, TerminalNo, TerminalSet, admin,
     audit::Act,
     command::{LabelChange, ValueChange},
+    fleet::FleetChange,
 };
 use fabric_core::audience::Text;
 use raft_store::{Applied, CommandBody};
@@ -41,7 +42,12 @@ impl Services {
             let change = LabelChange::clone(&change);
             match values == ValueChange::default() {
                 true => CommandBody::UpdateTerminals { app, terminals, change },
-                false => CommandBody::UpdateTagValues { app, terminals, change, values: values.clone() },
+                false => CommandBody::Fleet(FleetChange::UpdateTagValues {
+                    app,
+                    terminals,
+                    change,
+                    values: values.clone(),
+                }),
             }
         };
         let (changed, left) = self.in_steps(act, &meant, UPDATED_AT_ONCE, "changed", body).await?;

@@ -18,7 +18,7 @@ use crate::{
 };
 
 /// Together they have every field that a push can have.
-const REQUESTS: [&str; 10] = [
+const REQUESTS: [&str; 11] = [
     r#"{"audience":{"all":{}},"topic":"news","payload":"aGk="}"#,
     r#"{"audience":{"all":{}},"topic":"news","text":"hi"}"#,
     r#"{"app":"shop","audience":{"topic":{}},"topic":"news","qos":2,"ttlMs":"60000","priority":"URGENT","collapseKey":"score"}"#,
@@ -29,6 +29,7 @@ const REQUESTS: [&str; 10] = [
     r#"{"audience":{"all":{}},"topic":"news","qos":1,"release":{"stages":{"stages":[{"upto":500,"waitMs":"60000","deliveredMin":9000},{"upto":10000}],"onLow":"HALT"}}}"#,
     r#"{"audience":{"all":{}},"topic":"news","nowOrNever":true}"#,
     r#"{"audience":{"all":{}},"topic":"news","release":{"stages":{"stages":[{"upto":10000}],"countOffline":true}}}"#,
+    r#"{"audience":{"or":{"members":[{"displayed":{"push":"1"}},{"opened":{"push":"1"}},{"saved":"beta"},{"compared":{"key":"fw","relation":"<","bound":"2"}}]}},"topic":"news","refuseUnknown":true,"ignoreOptOut":true,"lateAudience":true}"#,
 ];
 
 #[test]

@@ -1,10 +1,10 @@
 //! `carillon login`.
 
 mod add;
-mod passwd;
+pub(super) mod passwd;
 mod rules;
 mod trial;
-mod user_file;
+pub(super) mod user_file;
 
 use std::path::{Path, PathBuf};
 
@@ -184,7 +184,7 @@ fn row(login: &admin::Login) -> Vec<String> {
 }
 
 /// The text of a file that holds a secret, without the end of its line; spaces may belong to it.
-fn read_line(path: &Path) -> Result<String, Failure> {
+pub(super) fn read_line(path: &Path) -> Result<String, Failure> {
     match files::read_text(path)?.lines().filter(|line| !line.trim().is_empty()).collect::<Vec<_>>()[..] {
         [line] => Ok(line.to_owned()),
         _ => Err(Failure::Refused(format!("{}: it must have one line, which is not empty", path.display()))),

@@ -73,13 +73,24 @@ pub(super) async fn run(command: PasswdCommand, client: &mut Client, out: &mut O
     }
 }
 
-/// `keep_rules`: no file has any, and a user who lost them would be free.
-pub(in crate::cli) async fn set(
+async fn set(
     users: Vec<admin::User>,
     keep_rules: bool,
     client: &mut Client,
     out: &mut Out,
 ) -> Result<(), Failure> {
+    let (count, changed) = (users.len(), put(&users, keep_rules, client).await?);
+    out.result(&json!({ "users": count, "changed": changed }), || {
+        format!("users: {count}, new or changed: {changed}")
+    })
+}
+
+/// Answers how many are new or changed. `keep_rules`: for files that have none, since a user who lost them would be free.
+pub(in crate::cli) async fn put(
+    users: &[admin::User],
+    keep_rules: bool,
+    client: &mut Client,
+) -> Result<u64, Failure> {
     let (mut changed, mut has_step) = (0, true);
     for (done, users) in (0..).step_by(USERS_PER_CHANGE_MAX).zip(users.chunks(USERS_PER_CHANGE_MAX)) {
         let request = admin::SetUsersRequest { app: client.app.clone(), users: users.to_vec(), keep_rules };
@@ -93,14 +104,10 @@ pub(in crate::cli) async fn set(
         })?;
         (changed, has_step) = (changed + answer.changed, answer.has_step);
     }
-    let count = users.len();
-    out.result(&json!({ "users": count, "changed": changed }), || {
-        format!("users: {count}, new or changed: {changed}")
-    })?;
     if !has_step {
         note("no step checks the users of this app yet: `carillon login add passwd` adds one");
     }
-    Ok(())
+    Ok(changed)
 }
 
 async fn remove(names: &[String], client: &mut Client, out: &mut Out) -> Result<(), Failure> {

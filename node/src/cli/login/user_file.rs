@@ -47,7 +47,7 @@ struct Header {
     names: Vec<String>,
 }
 
-pub(super) fn read(source: impl Read + Send, how: &HashArgs) -> Result<Vec<User>, String> {
+pub(in crate::cli) fn read(source: impl Read + Send, how: &HashArgs) -> Result<Vec<User>, String> {
     let lines = Lines::new(source, LINE_LEN_MAX).map_err(|error| error.to_string())?;
     let (mut header, mut users, mut lines_of) = (None, Vec::new(), HashMap::new());
     for record in Records::new(lines) {

@@ -13,6 +13,7 @@ pub(super) mod census;
 pub(super) mod collapse;
 mod collapse_keys;
 mod dispatch;
+mod frozen;
 pub(super) mod handed_out;
 pub(super) mod log_out;
 pub(super) mod owed;

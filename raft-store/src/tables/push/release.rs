@@ -15,7 +15,11 @@ use cluster_proto::{
 };
 use roaring::RoaringBitmap;
 
-use super::{broad, collapse_keys, sets::PushSets, terms::Sieve};
+use super::{
+    broad, collapse_keys,
+    sets::PushSets,
+    terms::{Resolve, Sieve},
+};
 use crate::{
     Applied, Effect, Refusal,
     effect::AcceptedPush,
@@ -66,9 +70,13 @@ impl Tables {
     }
 }
 
-pub(crate) fn advance_reached(txn: &mut Txn<'_>, reached: &[(PushId, u64)]) -> Result<Applied, StoreError> {
+pub(crate) fn advance_reached(
+    txn: &mut Txn<'_>,
+    reached: &[(PushId, u64)],
+    resolve: Resolve,
+) -> Result<Applied, StoreError> {
     for (push, reached) in reached {
-        advance_if_due(txn, *push, Some(*reached))?;
+        advance_if_due(txn, *push, Some(*reached), resolve)?;
     }
     Ok(Applied::Done)
 }
@@ -83,12 +91,17 @@ pub(crate) fn hold(txn: &mut Txn<'_>, app: AppId, push: PushId) -> Result<Applie
     Ok(Applied::Done)
 }
 
-pub(crate) fn resume(txn: &mut Txn<'_>, app: AppId, push: PushId) -> Result<Applied, StoreError> {
+pub(crate) fn resume(
+    txn: &mut Txn<'_>,
+    app: AppId,
+    push: PushId,
+    resolve: Resolve,
+) -> Result<Applied, StoreError> {
     let mut sets = match with_plan(txn, app, push)? {
         Ok(sets) => sets,
         Err(refusal) => return Ok(Applied::Refused(refusal)),
     };
-    go_on(txn, &mut sets)?;
+    go_on(txn, &mut sets, resolve)?;
     sets.close(txn)?;
     Ok(Applied::Done)
 }
@@ -174,24 +187,29 @@ fn due(tables: &impl Read, now_ms: u64, limit: usize) -> Result<Vec<PushId>, Sto
 }
 
 /// Goes on with the releases that are due at the time of the entry.
-pub(crate) fn advance_due(txn: &mut Txn<'_>, limit: u32) -> Result<Applied, StoreError> {
+pub(crate) fn advance_due(txn: &mut Txn<'_>, limit: u32, resolve: Resolve) -> Result<Applied, StoreError> {
     for push in due(txn, txn.now_ms(), limit as usize)? {
-        advance_if_due(txn, push, None)?;
+        advance_if_due(txn, push, None, resolve)?;
     }
     Ok(Applied::Done)
 }
 
 /// `reached`: how many could have got it so far. Where that is asked and not said, it stays due.
-fn advance_if_due(txn: &mut Txn<'_>, push: PushId, reached: Option<u64>) -> Result<(), StoreError> {
+fn advance_if_due(
+    txn: &mut Txn<'_>,
+    push: PushId,
+    reached: Option<u64>,
+    resolve: Resolve,
+) -> Result<(), StoreError> {
     let Some(mut sets) = PushSets::open(txn, push)? else { return Ok(()) };
     let is_due =
         |release: &ReleaseRow| release.phase == ReleasePhase::Waiting && release.due_ms <= txn.now_ms();
     let Some(release) = sets.row.release.filter(is_due) else { return Ok(()) };
     match reached {
-        _ if !asks_who_could(&sets) => advance(txn, &mut sets, Some(release.released))?,
+        _ if !asks_who_could(&sets) => advance(txn, &mut sets, Some(release.released), resolve)?,
         // Nothing is known of how it goes until one of them connects.
         Some(0) => wait_until(txn, &mut sets, txn.now_ms() + NOBODY_REACHED_MS),
-        Some(reached) => advance(txn, &mut sets, Some(reached))?,
+        Some(reached) => advance(txn, &mut sets, Some(reached), resolve)?,
         None => return Ok(()),
     }
     sets.close(txn)
@@ -215,14 +233,14 @@ fn hold_back(txn: &mut Txn<'_>, sets: &mut PushSets) {
 }
 
 /// Goes on, whatever the fraction of those who have it.
-fn go_on(txn: &mut Txn<'_>, sets: &mut PushSets) -> Result<(), StoreError> {
+fn go_on(txn: &mut Txn<'_>, sets: &mut PushSets, resolve: Resolve) -> Result<(), StoreError> {
     match sets.row.release.map(|release| release.phase) {
         Some(ReleasePhase::Held | ReleasePhase::HeldLow(_)) => {
             let begins_ms = sets.row.options.release.as_ref().map_or(0, |plan| begins_ms(txn, plan));
             if txn.now_ms() < begins_ms && !has_begun(sets) {
                 return schedule(txn, sets, begins_ms);
             }
-            advance(txn, sets, None)
+            advance(txn, sets, None, resolve)
         }
         _ => Ok(()),
     }
@@ -238,9 +256,14 @@ pub(crate) fn remove_waves(txn: &mut Txn<'_>, sets: &PushSets) -> Result<(), Sto
 }
 
 /// The next wave, and when the one after it is due. `of`: what those who have it are a fraction of; absent: without a look at them.
-fn advance(txn: &mut Txn<'_>, sets: &mut PushSets, of: Option<u64>) -> Result<(), StoreError> {
+fn advance(
+    txn: &mut Txn<'_>,
+    sets: &mut PushSets,
+    of: Option<u64>,
+    resolve: Resolve,
+) -> Result<(), StoreError> {
     let Some((plan, release)) = sets.row.options.release.clone().zip(sets.row.release) else { return Ok(()) };
-    let sieve = Sieve::new(txn, sets)?;
+    let sieve = Sieve::new(txn, sets, resolve)?;
     match plan.pace {
         Pace::AtOnce => {
             release_wave(txn, sets, &sieve, Slice::All)?;

@@ -2,7 +2,7 @@
 
 use cluster_proto::{
     AppReceipt, PushId, PushKind, State, TerminalNo, TerminalSet,
-    rows::{AudienceRow, OwedValue, PushRow, ReleasePhase, Slice, WaveRow, Withdrawn},
+    rows::{AudienceRow, OwedValue, PushRow, ReleasePhase, Slice, TermsRow, WaveRow, Withdrawn},
 };
 use roaring::RoaringBitmap;
 
@@ -12,7 +12,6 @@ use super::{
     collapse_keys::{self, Keyed},
     handed_out,
     small::{self, Of},
-    terms,
     waves::{self, Waves},
 };
 use crate::tables::{
@@ -328,7 +327,7 @@ impl PushSets {
         }
         if self.row.settled_at_ms.is_none()
             && self.count(State::Pending) == 0
-            && !terms::awaits_audience(txn, &self)?
+            && !self.awaits_audience(txn)?
         {
             self.stop_release(txn);
             self.row.settled_at_ms = Some(txn.now_ms());
@@ -344,6 +343,14 @@ impl PushSets {
         }
         txn.put(keys::push(self.id), &self.row);
         Ok(())
+    }
+
+    /// Whether nobody is pending only because its audience is still to be made.
+    fn awaits_audience(&self, txn: &Txn<'_>) -> Result<bool, StoreError> {
+        if self.row.release.is_none() || self.row.audience_len > 0 || self.row.withdrawn.is_some() {
+            return Ok(false);
+        }
+        Ok(txn.read::<TermsRow>(&keys::terms(self.id))?.is_some_and(|terms| terms.awaits_audience))
     }
 
     /// What it is found by, if it has a collapse key.

@@ -1,14 +1,16 @@
 //! Who of an audience is left when a push goes out: not who has opted out, nor whom a late audience means no more.
 
-use cluster_proto::{Audience, DropReason, Message, PushId, PushKind, State, TerminalSet, rows::TermsRow};
+use cluster_proto::{Audience, DropReason, PushId, PushKind, State, TerminalSet, rows::TermsRow};
 use roaring::RoaringBitmap;
 
-use super::{accept, resolved::Resolved, sets::PushSets};
+use super::{frozen, resolved::Resolved, sets::PushSets};
 use crate::tables::{
-    audience::{self, About},
     storage::{db::Read as _, error::StoreError, keys, txn::Txn},
     terminal::opt_out,
 };
+
+/// Whom the late audience of a push means now. It is given from above: audiences ask about pushes.
+pub(crate) type Resolve = fn(&mut Txn<'_>, PushId, &Audience) -> Result<Resolved, StoreError>;
 
 /// What the next wave of a push goes by.
 pub(super) struct Sieve {
@@ -19,7 +21,7 @@ pub(super) struct Sieve {
 
 impl Sieve {
     /// A push that awaits its audience gets it here.
-    pub(super) fn new(txn: &mut Txn<'_>, sets: &mut PushSets) -> Result<Self, StoreError> {
+    pub(super) fn new(txn: &mut Txn<'_>, sets: &mut PushSets, resolve: Resolve) -> Result<Self, StoreError> {
         let terms = txn.read::<TermsRow>(&keys::terms(sets.id))?.unwrap_or_default();
         let ignores_opt_out = terms.ignores_opt_out || sets.row.kind == PushKind::Topic;
         let Some(late) = &terms.late else { return Ok(Self { ignores_opt_out, meant: None }) };
@@ -29,7 +31,7 @@ impl Sieve {
         }
         txn.put(keys::terms(sets.id), &TermsRow { awaits_audience: false, ..terms });
         (sets.row.audience_len, sets.row.shown) = (meant.len(), meant.shown);
-        accept::store(txn, sets, meant)?;
+        frozen::store(txn, sets, meant)?;
         Ok(Self { ignores_opt_out, meant: None })
     }
 
@@ -65,21 +67,6 @@ pub(super) fn drop_opted_out(
         *pending -= &out.into();
     }
     Ok(())
-}
-
-/// Nobody, once a push or a saved audience that it names is gone: below a `not`, an empty set would mean everyone.
-fn resolve(txn: &mut Txn<'_>, push: PushId, late: &Audience) -> Result<Resolved, StoreError> {
-    let Some(message) = txn.read::<Message>(&keys::payload(push))? else { return Ok(Resolved::default()) };
-    let about = About::message(&message, txn.true_ms());
-    Ok(audience::resolve(txn, late, &about)?.unwrap_or_default())
-}
-
-/// Whether nobody is pending only because its audience is still to be made.
-pub(super) fn awaits_audience(txn: &Txn<'_>, sets: &PushSets) -> Result<bool, StoreError> {
-    if sets.row.release.is_none() || sets.row.audience_len > 0 || sets.row.withdrawn.is_some() {
-        return Ok(false);
-    }
-    Ok(txn.read::<TermsRow>(&keys::terms(sets.id))?.is_some_and(|terms| terms.awaits_audience))
 }
 
 /// Removes what is kept here, and who was named by alias.

@@ -91,6 +91,21 @@ pub(super) fn hand_on(
     Ok(())
 }
 
+/// Exchanges of pushes that were taken from the terminal end without them, as if PUBREC had come.
+pub(crate) fn end_taken(
+    txn: &mut Txn<'_>,
+    no: TerminalNo,
+    taken: &[(PushId, bool)],
+) -> Result<(), StoreError> {
+    for Outbound { packet_id, push, target, stage, .. } in outbound(txn, no)? {
+        let is_taken = |sets: PushSets| taken.iter().any(|(push, _)| *push == sets.id);
+        if stage == OutboundStage::Begun && target == no && PushSets::open(txn, push)?.is_some_and(is_taken) {
+            put(txn, no, packet_id, push, target, OutboundStage::Received)?;
+        }
+    }
+    Ok(())
+}
+
 fn row(txn: &Txn<'_>, no: TerminalNo, packet_id: u16) -> Result<Option<OutboundRow>, StoreError> {
     txn.read(&keys::outbound(no, packet_id))
 }
@@ -173,6 +188,7 @@ pub(super) fn outbound(tables: &impl Read, no: TerminalNo) -> Result<Vec<Outboun
 }
 
 /// From everyone, or from this target by a logout: only that settles one as sent while the push goes on for others.
+/// Its exchange may have been recorded after the logout.
 fn is_recalled(tables: &impl Read, push: &PushSets, target: TerminalNo) -> Result<bool, StoreError> {
     Ok(match push.row.withdrawn {
         Some(withdrawn) => withdrawn == Withdrawn::Cancelled,

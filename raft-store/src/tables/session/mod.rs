@@ -1,10 +1,11 @@
-//! Sessions: which connection holds each. They begin with [`connect`] or [`subscribe`], carry [`wills`] and [`exchanges`],
+//! Sessions: which connection holds each. They begin with [`connect`] or [`subscribe`], or are [`imported`]; carry [`wills`] and [`exchanges`],
 //! and give up all of it in [`ending`].
 
 mod answers;
 pub(super) mod connect;
 pub(super) mod ending;
 pub(super) mod exchanges;
+pub(super) mod imported;
 pub(super) mod subscribe;
 pub(super) mod wills;
 

@@ -12,6 +12,7 @@ use cluster_proto::{
 use crate::{
     Applied, Effect, Refusal,
     tables::{
+        Tables,
         app::{self, quotas},
         audience::{self, About},
         push::{
@@ -23,6 +24,13 @@ use crate::{
         storage::{db::Read as _, error::StoreError, keys, txn::Txn},
     },
 };
+
+impl Tables {
+    /// Whether a push that is kept has this idempotency key.
+    pub fn knows_key(&self, app: AppId, key: &str) -> bool {
+        self.ask(|view| Ok(view.get(&keys::idempotency(app, key))?.is_some()))
+    }
+}
 
 pub(crate) fn accept(
     txn: &mut Txn<'_>,

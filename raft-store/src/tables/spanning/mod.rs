@@ -1,7 +1,9 @@
 //! Commands that belong to no one domain, because they change several.
 
 pub(super) mod accept_push;
+pub(super) mod bridges;
 pub(super) mod edge_lives;
+pub(super) mod import;
 pub(super) mod purge;
 pub(super) mod refound;
 pub(super) mod remove_app;

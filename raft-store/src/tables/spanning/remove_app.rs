@@ -12,7 +12,7 @@ use cluster_proto::{
     rows::{AppRow, PushRow, Removal, TerminalRow},
 };
 
-use super::{purge, terminals};
+use super::{bridges, purge, terminals};
 use crate::{
     Applied, Effect,
     tables::{
@@ -169,6 +169,7 @@ fn finish(txn: &mut Txn<'_>, app: AppId, name: &str) -> Result<Applied, StoreErr
         txn.delete(keys::subscription_quota(app));
         txn.delete(keys::opt_out_count(app));
         login::forget_app(txn, app)?;
+        bridges::forget_app(txn, app)?;
     }
     txn.delete(keys::app_count(app));
     txn.delete(keys::retained_count(app));

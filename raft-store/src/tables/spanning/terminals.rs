@@ -45,6 +45,18 @@ pub(crate) fn register(
     Ok(Applied::Registered { nos, new: registry::admit(txn, app, new)? })
 }
 
+/// The labels of one that is registered stay, whatever is given.
+pub(crate) fn register_new(
+    txn: &mut Txn<'_>,
+    app: AppId,
+    terminal: NewTerminal,
+) -> Result<Applied, StoreError> {
+    match numbers::find(txn, app, &terminal.id)? {
+        Some(no) if no.is_registered() => Ok(Applied::Registered { nos: vec![no], new: 0 }),
+        _ => register(txn, app, &[terminal]),
+    }
+}
+
 /// Deletes terminals with all that is theirs. What remains is until when their credentials are void: an old one must
 /// not let anybody in who registers the id again. Those that one entry has no room for stay as they are.
 pub(crate) fn delete(txn: &mut Txn<'_>, app: AppId, terminals: &TerminalSet) -> Result<Applied, StoreError> {

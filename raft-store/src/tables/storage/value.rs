@@ -114,6 +114,7 @@ stored! {
     LoginCounts => "counts of logins",
     UserRow => "user",
     VoidedUsers => "voided users",
+    cluster_proto::bridge::Bridges => "bridges",
     cluster_proto::Audience => "saved audience",
     cluster_proto::TerminalSet => "terminals named by alias",
     cluster_proto::rows::TermsRow => "terms of a push",

@@ -1,11 +1,16 @@
 //! The indexes from tags and aliases to the terminals that have them.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use cluster_proto::{AppId, TerminalNo, rows::Labels};
+use roaring::RoaringBitmap;
 
 use crate::tables::storage::{
+    db::Read,
     error::StoreError,
     keys::{self, Key},
     txn::Txn,
+    value,
 };
 
 /// The labels of a registered terminal changed.
@@ -31,4 +36,22 @@ fn rows(app: AppId, no: TerminalNo, labels: &Labels) -> Vec<Key> {
     let tagged = labels.tags.iter().map(|(key, value)| keys::tagged_blocks(app, key, value));
     let aliased = labels.alias.iter().map(|alias| keys::aliased_blocks(app, alias));
     tagged.chain(aliased).map(|blocks| keys::in_block(blocks, no.block())).collect()
+}
+
+/// The terminals of these aliases, by block.
+pub(crate) fn aliased(
+    tables: &impl Read,
+    app: AppId,
+    aliases: &[String],
+) -> Result<BTreeMap<u16, RoaringBitmap>, StoreError> {
+    let mut sets = BTreeMap::<u16, RoaringBitmap>::new();
+    // Whoever names one twice means it once: reading it again would hold apply up for nothing.
+    for alias in aliases.iter().collect::<BTreeSet<_>>() {
+        tables.scan_prefix(&keys::aliased_blocks(app, alias), &mut |key, bytes| {
+            let block = keys::block_of(key).ok_or_else(|| StoreError::damaged("set", key))?;
+            *sets.entry(block).or_default() |= value::decode_set(key, bytes)?;
+            Ok(true)
+        })?;
+    }
+    Ok(sets)
 }

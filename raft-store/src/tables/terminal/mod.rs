@@ -1,7 +1,7 @@
 //! Terminals: their [`numbers`], the [`registry`] of those that keep theirs, what audiences find them by ([`labels`],
 //! [`seen`]), and whose credentials are void ([`revocations`]).
 
-mod labels;
+pub(super) mod labels;
 pub(super) mod numbers;
 pub(crate) mod opt_out;
 pub(crate) mod registry;

@@ -3,11 +3,11 @@
 use cluster_proto::{AppId, TerminalId, TerminalNo, TerminalSet, audience::OptOut, rows::TerminalRow};
 use roaring::RoaringBitmap;
 
-use super::numbers;
+use super::{labels, numbers};
 use crate::{
     Applied, Refusal,
     tables::{
-        Tables, app, audience,
+        Tables, app,
         storage::{
             blocks::by_block,
             db::{Read, read},
@@ -84,11 +84,17 @@ pub(crate) fn set(
                 concerned.extend(numbers::find(txn, app, id)?.filter(|no| no.is_registered()).map(|no| no.0));
             }
             OptOut::Alias(alias) => {
-                let parts = audience::aliased(txn, app, std::slice::from_ref(alias))?;
+                let parts = labels::aliased(txn, app, std::slice::from_ref(alias))?;
                 parts.into_values().for_each(|part| concerned |= part);
             }
         }
     }
+    if is_out {
+        for (block, part) in by_block(&std::mem::take(&mut concerned)) {
+            *txn.set_mut(keys::opted_out(app, block))? |= part;
+        }
+    }
+    // Each may be on the list by its other name too.
     for no in concerned.iter().map(TerminalNo) {
         if let Some(row) = txn.read::<TerminalRow>(&keys::terminal(no))? {
             index(txn, app, no, Some((&row.id, row.labels.alias.as_ref())))?;

@@ -169,8 +169,37 @@ fn given(terminal: &NewTerminal, before: &Labels) -> Labels {
     }
 }
 
+pub(crate) fn clear_alias(
+    txn: &mut Txn<'_>,
+    app: AppId,
+    no: TerminalNo,
+    only: Option<&String>,
+) -> Result<Applied, StoreError> {
+    if let Some(row) = txn
+        .read::<TerminalRow>(&keys::terminal(no))?
+        .filter(|row| row.app == app && row.labels.alias.is_some())
+    {
+        if only.is_some() && row.labels.alias.as_ref() != only {
+            return Ok(Applied::Refused(Refusal::AliasChanged));
+        }
+        let labels = Labels { tags: row.labels.tags.clone(), alias: None };
+        relabel(txn, no, row, labels)?;
+    }
+    Ok(Applied::LastPush(txn.push_id(txn.head.last_push)))
+}
+
 /// Changes tags and alias.
 pub(crate) fn change_labels(
+    txn: &mut Txn<'_>,
+    app: AppId,
+    terminals: &TerminalSet,
+    change: &LabelChange,
+) -> Result<Applied, StoreError> {
+    change_values(txn, app, terminals, change, &ValueChange::default())
+}
+
+/// The same, and then single values.
+pub(crate) fn change_values(
     txn: &mut Txn<'_>,
     app: AppId,
     terminals: &TerminalSet,

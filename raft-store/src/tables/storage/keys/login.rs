@@ -1,4 +1,4 @@
-//! Keys of logins.
+//! Keys of logins and bridges.
 
 use cluster_proto::{AppId, TerminalId};
 
@@ -32,4 +32,9 @@ pub(crate) fn readmitted(app: AppId, id: &TerminalId) -> Key {
 /// All of an app.
 pub(crate) fn readmissions(app: AppId) -> Key {
     Builder::new(tag::READMITTED).u32(app.0).done()
+}
+
+/// All bridges.
+pub(crate) fn bridges() -> Key {
+    Builder::new(tag::BRIDGES).done()
 }

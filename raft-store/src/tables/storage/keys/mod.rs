@@ -180,6 +180,7 @@ mod tag {
     pub(super) const OPT_OUT: u8 = 0x8b;
     pub(super) const OPT_OUT_COUNT: u8 = 0x8c;
     pub(super) const OPTED_OUT: u8 = 0x8d;
+    pub(super) const BRIDGES: u8 = 0x8e;
 }
 
 struct Builder(Key);

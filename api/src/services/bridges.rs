@@ -1,0 +1,240 @@
+//! The service of bridges.
+
+use std::net::IpAddr;
+
+use cluster_proto::{
+    TerminalId,
+    admin::{self, bridges_server::Bridges},
+    bridge::{Bridge, BridgeState, FILTERS_MAX, Remote, RemoteTls},
+    fleet::FleetChange,
+    limits::OWED_PER_TERMINAL_MAX,
+    login::Secret,
+};
+use fabric_core::subscriptions::{
+    Filter,
+    filter::{is_own_topic, is_sys_topic, overlaps, validate_filter},
+};
+use http::Uri;
+use raft_store::CommandBody;
+use tonic::{Request, Response, Status};
+
+use super::{
+    Services,
+    validate::{self, too_much, wrong},
+};
+use crate::{reason::Reason, status};
+
+/// Of one bridge, with its certificates: edges are sent all of them in one frame.
+const BRIDGE_LEN_MAX: usize = 48 * 1024;
+
+#[tonic::async_trait]
+impl Bridges for Services {
+    async fn add(&self, request: Request<admin::Bridge>) -> Result<Response<admin::BridgesResponse>, Status> {
+        let (caller, asked) = (self.of_cluster(&request).await?, request.into_inner());
+        let len = prost::Message::encoded_len(&asked);
+        if len > BRIDGE_LEN_MAX {
+            return Err(too_much("trust", len, BRIDGE_LEN_MAX, "bytes with the rest of the bridge"));
+        }
+        validate::name("name", "the name of a bridge", &asked.name)?;
+        let (app, app_name) = self.app_for(&caller, &asked.app).await?;
+        if asked.inward.is_empty() && asked.outward.is_empty() {
+            return Err(wrong(Reason::FieldMissing, "inward", "name a filter, here or in outward"));
+        }
+        let terminal = TerminalId::new(format!("bridge-{}-{:032x}", asked.name, rand::random::<u128>()));
+        let others = self.tables.bridges().unwrap_or_default();
+        let mark = others.into_iter().find(|other| other.app == app).map(|other| other.mark);
+        let bridge = Bridge {
+            name: asked.name.clone(),
+            app,
+            terminal: terminal.map_err(|error| wrong(Reason::FieldInvalid, "name", error))?,
+            mark: mark.unwrap_or_else(|| format!("{:016x}", rand::random::<u64>())),
+            remote: remote(&asked)?,
+            inward: filters("inward", &asked.inward)?,
+            outward: filters("outward", &asked.outward)?,
+        };
+        let what = format!(
+            "{} to {}, in {:?}, out {:?}",
+            bridge.name,
+            url(&bridge.remote),
+            bridge.inward,
+            bridge.outward
+        );
+        self.commit_as(
+            caller.act("bridge.add", app_name, what),
+            CommandBody::Fleet(FleetChange::AddBridge(Box::new(bridge))),
+        )
+        .await?;
+        self.all_bridges().await.map_err(status::done_but)
+    }
+
+    async fn list(
+        &self,
+        request: Request<admin::ListBridgesRequest>,
+    ) -> Result<Response<admin::BridgesResponse>, Status> {
+        self.of_cluster(&request).await?;
+        self.all_bridges().await
+    }
+
+    async fn remove(
+        &self,
+        request: Request<admin::RemoveBridgeRequest>,
+    ) -> Result<Response<admin::BridgesResponse>, Status> {
+        let (caller, name) = (self.of_cluster(&request).await?, request.into_inner().name);
+        validate::name("name", "the name of a bridge", &name)?;
+        self.commit_as(
+            caller.act("bridge.remove", "", &name),
+            CommandBody::Fleet(FleetChange::RemoveBridge(name)),
+        )
+        .await?;
+        self.all_bridges().await.map_err(status::done_but)
+    }
+}
+
+impl Services {
+    async fn all_bridges(&self) -> Result<Response<admin::BridgesResponse>, Status> {
+        let placed = self.control.bridges().await;
+        let bridges = self.read_long(move |tables| {
+            let apps = tables.apps();
+            let status = |bridge: Bridge| {
+                let place = placed.iter().find(|(terminal, ..)| *terminal == bridge.terminal);
+                let record = tables.terminal_by_id(bridge.app, &bridge.terminal);
+                let app = apps.iter().find(|(app, _)| *app == bridge.app).map(|(_, name)| name.clone());
+                admin::BridgeStatus {
+                    edge: place.map_or(0, |(_, edge, _)| edge.0),
+                    waiting: record
+                        .map_or(0, |record| tables.owed_len(record.no, OWED_PER_TERMINAL_MAX) as u64),
+                    bridge: Some(shown(bridge, app.unwrap_or_default())),
+                    ..standing(place.and_then(|(.., state)| state.clone()))
+                }
+            };
+            tables.bridges().unwrap_or_default().into_iter().map(status).collect()
+        });
+        Ok(Response::new(admin::BridgesResponse { bridges: bridges.await? }))
+    }
+}
+
+fn standing(state: Option<BridgeState>) -> admin::BridgeStatus {
+    let Some(BridgeState { trouble, inward, outward, refused, .. }) = state else {
+        return admin::BridgeStatus {
+            trouble: "no edge has told of it yet".to_owned(),
+            ..Default::default()
+        };
+    };
+    admin::BridgeStatus {
+        connected: trouble.is_none(),
+        trouble: trouble.unwrap_or_default(),
+        passed_inward: inward,
+        passed_outward: outward,
+        refused,
+        ..Default::default()
+    }
+}
+
+fn shown(Bridge { name, remote, inward, outward, .. }: Bridge, app: String) -> admin::Bridge {
+    let url = url(&remote);
+    let Remote { tls, client_id, user, .. } = remote;
+    let trust = tls.map(|tls| tls.trust).unwrap_or_default();
+    admin::Bridge { name, app, url, inward, outward, client_id, user, trust, ..Default::default() }
+}
+
+fn url(Remote { host, port, tls, .. }: &Remote) -> String {
+    let scheme = if tls.is_some() { "mqtts" } else { "mqtt" };
+    if host.contains(':') {
+        format!("{scheme}://[{host}]:{port}")
+    } else {
+        format!("{scheme}://{host}:{port}")
+    }
+}
+
+fn remote(asked: &admin::Bridge) -> Result<Remote, Status> {
+    let invalid = |field, why: &str| wrong(Reason::FieldInvalid, field, why);
+    let (is_tls, host, port) = address(&asked.url)
+        .ok_or_else(|| invalid("url", "it is mqtts://HOST[:PORT] or mqtt://HOST[:PORT], and no more"))?;
+    let is_local = host == "localhost" || host.parse().is_ok_and(|address: IpAddr| address.is_loopback());
+    if !is_tls && !is_local && !asked.allow_clear {
+        return Err(invalid(
+            "url",
+            "messages and password would travel in clear: use mqtts, or say allow_clear (--allow-clear)",
+        ));
+    }
+    let tls = RemoteTls { trust: asked.trust.clone(), identity: Secret(asked.identity.clone().into()) };
+    if is_tls {
+        net::https::config_from_pem(&tls.trust, &[]).map_err(|why| invalid("trust", &why))?;
+        net::https::config_from_pem(&tls.trust, &tls.identity.0).map_err(|why| invalid("identity", &why))?;
+    } else if !tls.trust.is_empty() || !tls.identity.0.is_empty() {
+        return Err(invalid("url", "certificates are for mqtts"));
+    }
+    let client_id = match asked.client_id.as_str() {
+        "" => format!("carillon-{}-{:08x}", asked.name, rand::random::<u32>()),
+        given => validate::id("client_id", given.to_owned())?.into(),
+    };
+    let (user, password) = (asked.user.clone(), Secret(asked.password.clone().into()));
+    Ok(Remote { host, port, tls: is_tls.then_some(tls), client_id, user, password })
+}
+
+/// Whether it is with TLS, its host and its port.
+fn address(url: &str) -> Option<(bool, String, u16)> {
+    let url: Uri = url.parse().ok()?;
+    let (is_tls, usual) = match url.scheme_str()? {
+        "mqtts" => (true, 8883),
+        "mqtt" => (false, 1883),
+        _ => return None,
+    };
+    let authority = url
+        .authority()
+        .filter(|it| !it.as_str().contains('@') && url.path_and_query().is_none_or(|it| it == "/"))?;
+    let port = if authority.as_str() == authority.host() { usual } else { authority.port_u16()? };
+    let host = authority.host().trim_matches(['[', ']']).to_lowercase();
+    (port > 0 && !host.is_empty()).then_some((is_tls, host, port))
+}
+
+/// A broker may send a message once for each filter that matches it.
+fn filters(field: &str, asked: &[String]) -> Result<Vec<String>, Status> {
+    if asked.len() > FILTERS_MAX {
+        return Err(too_much(field, asked.len(), FILTERS_MAX, "filters"));
+    }
+    for (at, filter) in asked.iter().enumerate() {
+        let why = match validate_filter(filter) {
+            Err(error) => error.to_string(),
+            Ok(Filter::Shared { .. }) => "name the filter without $share/NAME/".to_owned(),
+            Ok(_) if is_sys_topic(filter) || is_own_topic(filter) => {
+                "these topics are each broker's own".to_owned()
+            }
+            Ok(_) => match asked[..at].iter().find(|other| overlaps(filter, other)) {
+                Some(other) => {
+                    format!("some of its topics are those of {other:?} too, and would be passed twice")
+                }
+                None => continue,
+            },
+        };
+        return Err(wrong(Reason::FieldInvalid, &format!("{field}[{at}]"), format!("{filter:?}: {why}")));
+    }
+    Ok(asked.to_vec())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_address_is_a_scheme_a_host_and_perhaps_a_port() {
+        assert_eq!(address("mqtts://Old.example"), Some((true, "old.example".to_owned(), 8883)));
+        assert_eq!(address("mqtt://[::1]:7/"), Some((false, "::1".to_owned(), 7)));
+        for wrong in
+            ["old:1883", "ws://old", "mqtt://ada:pw@old", "mqtt://old/a", "mqtt://old:70000", "mqtt://old:0"]
+        {
+            assert_eq!(address(wrong), None, "{wrong}");
+        }
+    }
+
+    #[test]
+    fn no_topic_is_in_two_filters_or_a_brokers_own() {
+        let is_taken = |asked: &[&str]| {
+            filters("inward", &asked.iter().map(|it| (*it).to_owned()).collect::<Vec<_>>()).is_ok()
+        };
+        assert!(is_taken(&["a/+/c", "a/+/d", "b/#"]));
+        assert!(
+            ![&["a/+/c", "a/b/+"][..], &["$SYS/#"], &["$share/g/a"], &["a/#/b"]].into_iter().any(is_taken)
+        );
+    }
+}

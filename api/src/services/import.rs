@@ -1,0 +1,153 @@
+//! `Apps/Import`: what another broker has stored.
+
+use cluster_proto::{
+    AppId, Message, PushKind, TerminalId, admin,
+    fleet::FleetChange,
+    fleet::ImportedSession,
+    limits::{SESSION_EXPIRY_MAX, subscriptions_per_session_max},
+    link::{Subscription, SubscriptionOptions},
+};
+use fabric_core::subscriptions::filter::{is_own_topic, is_sys_topic, validate_filter};
+use raft_store::{Applied, CommandBody};
+use tonic::Status;
+
+use super::{
+    Services, page,
+    pushes::request,
+    validate::{self, too_much, wrong},
+};
+use crate::{auth::Caller, reason::Reason, status};
+
+/// Of one call, which is one entry of the log.
+const LEN_MAX: usize = 2 * 1024 * 1024;
+/// The largest Subscription Identifier of MQTT.
+const IDENTIFIER_MAX: u32 = (1 << 28) - 1;
+
+impl Services {
+    pub(super) async fn take_over(
+        &self,
+        caller: &Caller,
+        asked: admin::ImportRequest,
+    ) -> Result<admin::ImportResponse, Status> {
+        let (app, name) = self.app_for(caller, &asked.app).await?;
+        check_size(&asked)?;
+        self.upgraded().await?;
+        let (mut answer, mut terminals, mut retained) =
+            (admin::ImportResponse::default(), Vec::new(), Vec::new());
+        for (at, asked) in asked.terminals.into_iter().enumerate() {
+            let (id, session) = self.terminal(&format!("terminals[{at}]"), asked)?;
+            let no = self.tables.terminal_by_id(app, &id).map(|record| record.no);
+            let here = no.and_then(|no| self.tables.session(no));
+            let is_new = no.is_none_or(|no| !no.is_registered());
+            if here.is_some_and(|here| !here.is_imported()) || self.control.where_is(app, &id).await.is_some()
+            {
+                answer.moved.push(id.into());
+            } else if is_new || session.is_some() {
+                answer.registered += u64::from(is_new);
+                answer.sessions += u64::from(session.is_some() && here.is_none());
+                terminals.push((id, session));
+            }
+        }
+        for (at, asked) in asked.retained.into_iter().enumerate() {
+            let (message, ttl_ms) = message(&format!("retained[{at}]"), app, asked)?;
+            if !message.payload.is_empty() && !self.tables.retains(app, &message.topic) {
+                retained.push((message, ttl_ms));
+            }
+        }
+        answer.retained = retained.len() as u64;
+        if asked.dry_run || (terminals.is_empty() && retained.is_empty()) {
+            return Ok(answer);
+        }
+        let what = format!(
+            "{} terminals, {} sessions, {} retained",
+            answer.registered, answer.sessions, answer.retained
+        );
+        let body = CommandBody::Fleet(FleetChange::Import { app, terminals, retained });
+        match self.propose_as(caller.routine("app.import", name, what), body).await? {
+            Applied::Changed { full: 0, .. } => Ok(answer),
+            Applied::Changed { full, .. } => Err(Reason::QuotaExceeded.status_with(
+                [("quota", "retained".to_owned())],
+                format!(
+                    "{full} retained messages found no room, and the rest is done: raise the app's quota or `carillon cluster \
+                     settings --retained-max` or --retained-bytes-max, and import again"
+                ),
+            )),
+            other => Err(status::unexpected(&other)),
+        }
+    }
+
+    fn terminal(
+        &self,
+        path: &str,
+        asked: admin::ImportedTerminal,
+    ) -> Result<(TerminalId, Option<ImportedSession>), Status> {
+        let (path_of_all, most) =
+            (format!("{path}.subscriptions"), subscriptions_per_session_max(self.tables.level()));
+        if asked.subscriptions.len() > most {
+            return Err(too_much(&path_of_all, asked.subscriptions.len(), most, "subscriptions"));
+        }
+        let read = |(at, asked)| subscription(&format!("{path_of_all}[{at}]"), asked);
+        let subscriptions =
+            asked.subscriptions.into_iter().enumerate().map(read).collect::<Result<_, _>>()?;
+        let expiry_s = asked.session_expiry_s.min(SESSION_EXPIRY_MAX.as_secs() as u32);
+        let session = (expiry_s > 0).then_some(ImportedSession { expiry_s, subscriptions });
+        Ok((validate::id(&format!("{path}.id"), asked.id)?, session))
+    }
+}
+
+fn check_size(asked: &admin::ImportRequest) -> Result<(), Status> {
+    let count = asked.terminals.len() + asked.retained.len();
+    if count > page::ITEMS_MAX {
+        return Err(too_much(
+            "terminals",
+            count,
+            page::ITEMS_MAX,
+            "with the retained messages; split the call",
+        ));
+    }
+    if prost::Message::encoded_len(asked) > LEN_MAX { Err(status::too_large(LEN_MAX)) } else { Ok(()) }
+}
+
+fn subscription(path: &str, asked: admin::ImportedSubscription) -> Result<Subscription, Status> {
+    let admin::ImportedSubscription {
+        filter,
+        qos,
+        no_local,
+        retain_as_published,
+        retain_handling,
+        identifier,
+    } = asked;
+    validate_filter(&filter)
+        .map_err(|error| wrong(Reason::FieldInvalid, &format!("{path}.filter"), error))?;
+    if is_sys_topic(&filter) || retain_handling > 2 || identifier > IDENTIFIER_MAX {
+        return Err(wrong(
+            Reason::FieldInvalid,
+            path,
+            "it is to $SYS, or has an option that MQTT does not know",
+        ));
+    }
+    let (retain_handling, identifier) = (retain_handling as u8, Some(identifier).filter(|it| *it > 0));
+    let options = SubscriptionOptions { no_local, retain_as_published, retain_handling, identifier };
+    Ok(Subscription { filter, qos: request::qos(qos)?, options })
+}
+
+fn message(path: &str, app: AppId, asked: admin::ImportedMessage) -> Result<(Message, Option<u64>), Status> {
+    let path_of_topic = format!("{path}.topic");
+    request::check_topic(&path_of_topic, &asked.topic)?;
+    if is_sys_topic(&asked.topic) || is_own_topic(&asked.topic) {
+        return Err(wrong(Reason::TopicInvalid, &path_of_topic, "it is Carillon's own"));
+    }
+    request::check_payload(&asked.payload)?;
+    let message = Message {
+        app,
+        kind: PushKind::Topic,
+        topic: asked.topic,
+        qos: request::qos(asked.qos)?,
+        payload: asked.payload.into(),
+        properties: request::properties(asked.properties.unwrap_or_default())?,
+        publisher: None,
+        retain: true,
+        tells_expiry: asked.ttl_ms > 0,
+    };
+    Ok((message, Some(asked.ttl_ms).filter(|ttl_ms| *ttl_ms > 0)))
+}

@@ -1,0 +1,104 @@
+//! The bridges that the leader has placed here, each on a thread of its own.
+//!
+//! ```text
+//!  other broker ◄── MQTT 5 ──► relay ◄── MQTT 5, loopback ──► a shard of this edge
+//! ```
+//! A bridge is a client with a lasting session on both sides, and keeps nothing: it acknowledges a message when the other
+//! side has. So whichever edge runs it next is sent again what was under way.
+//! [`relay`] decides without I/O, [`wire`] is one connection, and [`run`] the life of a bridge.
+
+mod relay;
+mod run;
+mod wire;
+
+use std::{
+    collections::HashMap,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    thread,
+};
+
+use cluster_proto::{
+    TerminalId,
+    bridge::{Bridge, BridgeState, Placed},
+};
+use tokio::{
+    runtime,
+    sync::{mpsc, oneshot},
+};
+
+use crate::{messages::ToShard, shared::EdgeShared};
+
+#[derive(Debug)]
+pub(crate) struct Bridges {
+    home: Home,
+    running: HashMap<TerminalId, (State, oneshot::Sender<Removed>)>,
+}
+
+/// The edge, as a bridge reaches it.
+#[derive(Clone, Debug)]
+struct Home {
+    shared: Arc<EdgeShared>,
+    shard: mpsc::Sender<Vec<ToShard>>,
+}
+
+/// Its sessions are to end. A bridge whose sender is only dropped leaves them to the next edge.
+#[derive(Debug)]
+struct Removed;
+
+#[derive(Clone, Debug)]
+struct State(Arc<Mutex<BridgeState>>);
+
+impl State {
+    fn get(&self) -> MutexGuard<'_, BridgeState> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Bridges {
+    pub(crate) fn new(shared: Arc<EdgeShared>, shard: mpsc::Sender<Vec<ToShard>>) -> Self {
+        Self { home: Home { shared, shard }, running: HashMap::new() }
+    }
+
+    pub(crate) fn follow(&mut self, all: Vec<Placed>) {
+        let here = Some(self.home.shared.node);
+        let place =
+            |terminal: &TerminalId| all.iter().find(|(it, _)| it.terminal == *terminal).map(|(_, at)| *at);
+        for (terminal, (_, stop)) in self.running.extract_if(|terminal, _| place(terminal) != Some(here)) {
+            if place(&terminal).is_none() {
+                // One whose thread has ended has no sessions to end.
+                let _ = stop.send(Removed);
+            }
+        }
+        for (bridge, at) in all {
+            if at == here && !self.running.contains_key(&bridge.terminal) {
+                self.start(bridge);
+            }
+        }
+    }
+
+    /// Another edge may run them by now.
+    pub(crate) fn stop(&mut self) {
+        self.running.clear();
+    }
+
+    pub(crate) fn states(&self) -> Vec<BridgeState> {
+        self.running.values().map(|(state, _)| state.get().clone()).collect()
+    }
+
+    fn start(&mut self, bridge: Bridge) {
+        let (terminal, trouble) = (bridge.terminal.clone(), Some("it is connecting".to_owned()));
+        let state = BridgeState { terminal: terminal.clone(), trouble, inward: 0, outward: 0, refused: 0 };
+        let (state, (stop, stopped)) = (State(Arc::new(Mutex::new(state))), oneshot::channel());
+        let life = run::run(bridge, self.home.clone(), state.clone(), stopped);
+        let started = thread::Builder::new().name("edge-bridge".to_owned()).spawn(move || {
+            match runtime::Builder::new_current_thread().enable_all().build() {
+                Ok(runtime) => runtime.block_on(life),
+                Err(error) => tracing::error!("start a bridge: {error}"),
+            }
+        });
+        if let Err(error) = started {
+            state.get().trouble = Some(format!("it has no thread: {error}"));
+        }
+        self.running.insert(terminal, (state, stop));
+    }
+}

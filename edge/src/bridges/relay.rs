@@ -1,0 +1,292 @@
+//! What a bridge does with each packet. A message keeps its packet id: in each direction only one side gives them out.
+
+use std::collections::VecDeque;
+
+use bytes::{Bytes, BytesMut};
+use cluster_proto::limits::{PAYLOAD_LEN_MAX, PROPERTIES_LEN_MAX};
+use fabric_core::subscriptions::filter::validate_topic;
+use rumqttc::v5::mqttbytes::{
+    QoS,
+    v5::{ConnAckProperties, Packet, PubAck, PubAckReason, Publish, SubscribeReasonCode},
+};
+
+/// The user property that says where a message has been.
+const MARK: &str = "carillon-bridge";
+/// Bytes for one side beyond which the other is not read.
+const BACKLOG_LEN_MAX: usize = 32 * 1024 * 1024;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Side {
+    Here,
+    There,
+}
+
+/// What came of a packet.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Event {
+    Nothing,
+    /// This side has a message.
+    Passed(Side),
+    /// A message is dropped, for this reason.
+    Refused(String),
+    Subscribed,
+}
+
+#[derive(Debug)]
+pub(super) struct Relay {
+    mark: String,
+    /// What each side is sent.
+    pub(super) to: [Outlet; 2],
+}
+
+#[derive(Debug)]
+pub(super) struct Outlet {
+    pub(super) bytes: BytesMut,
+    /// For a place in the window, and how many bytes they have.
+    waiting: (VecDeque<Publish>, usize),
+    /// Places left.
+    window: u16,
+    /// Packet ids and topics of those that take the others.
+    unanswered: VecDeque<(u16, Bytes)>,
+    packet_len_max: usize,
+    can_retain: bool,
+}
+
+impl Side {
+    pub(super) fn other(self) -> Self {
+        if self == Self::Here { Self::There } else { Self::Here }
+    }
+
+    pub(super) fn name(self) -> &'static str {
+        if self == Self::Here { "this cluster" } else { "the other broker" }
+    }
+}
+
+impl Outlet {
+    pub(super) fn new(told: Option<&ConnAckProperties>) -> Self {
+        Self {
+            bytes: BytesMut::new(),
+            waiting: Default::default(),
+            unanswered: VecDeque::new(),
+            window: told.and_then(|told| told.receive_max).unwrap_or(u16::MAX),
+            packet_len_max: told.and_then(|told| told.max_packet_size).map_or(usize::MAX, |len| len as usize),
+            can_retain: told.and_then(|told| told.retain_available) != Some(0),
+        }
+    }
+
+    pub(super) fn send(&mut self, packet: &Packet) -> Result<(), String> {
+        packet
+            .write(&mut self.bytes, None)
+            .map(drop)
+            .map_err(|error| format!("a packet cannot be written: {error}"))
+    }
+
+    /// That of the oldest message which it has not answered.
+    pub(super) fn topic_unanswered(&self) -> Option<String> {
+        self.unanswered.front().map(|(_, topic)| String::from_utf8_lossy(topic).chars().take(200).collect())
+    }
+
+    pub(super) fn has_room(&self) -> bool {
+        self.bytes.len() + self.waiting.1 < BACKLOG_LEN_MAX
+    }
+
+    fn go_on(&mut self) -> Result<(), String> {
+        while let Some(next) =
+            self.waiting.0.pop_front_if(|next| self.window > 0 || next.qos == QoS::AtMostOnce)
+        {
+            if next.qos != QoS::AtMostOnce {
+                self.window -= 1;
+                self.unanswered.push_back((next.pkid, next.topic.clone()));
+            }
+            self.waiting.1 -= next.size();
+            self.send(&Packet::Publish(next))?;
+        }
+        Ok(())
+    }
+}
+
+impl Relay {
+    pub(super) fn new(mark: String, to: [Outlet; 2]) -> Self {
+        Self { mark, to }
+    }
+
+    /// After an error both connections end, and what is not acknowledged comes again.
+    pub(super) fn handle(&mut self, from: Side, packet: Packet) -> Result<Event, String> {
+        match packet {
+            Packet::Publish(message) => self.pass(from, message),
+            Packet::PubAck(answer) => self.answered(from, &answer),
+            Packet::SubAck(answer) => {
+                let is_refusal =
+                    |code: &SubscribeReasonCode| *code != SubscribeReasonCode::Success(QoS::AtLeastOnce);
+                match answer.return_codes.iter().position(is_refusal) {
+                    Some(at) => Err(format!(
+                        "{} answers filter {} with {:?}",
+                        from.name(),
+                        at + 1,
+                        answer.return_codes[at]
+                    )),
+                    None => Ok(Event::Subscribed),
+                }
+            }
+            Packet::PingResp(_) => Ok(Event::Nothing),
+            Packet::Disconnect(why) => Err(format!("{} disconnects it: {:?}", from.name(), why.reason_code)),
+            _ => Err(format!("{} sends a packet that it was not asked for", from.name())),
+        }
+    }
+
+    fn pass(&mut self, from: Side, mut message: Publish) -> Result<Event, String> {
+        if message.qos == QoS::ExactlyOnce {
+            return Err(format!("{} sends QoS 2, and was asked for 1", from.name()));
+        }
+        let properties = message.properties.get_or_insert_default();
+        let has_been_here =
+            properties.user_properties.iter().any(|(name, mark)| name == MARK && *mark == self.mark);
+        if from == Side::Here {
+            properties.user_properties.push((MARK.to_owned(), self.mark.clone()));
+        }
+        properties.subscription_identifiers.clear();
+        let to = &mut self.to[from.other() as usize];
+        (message.dup, message.retain) = (false, message.retain && to.can_retain);
+        let event = match flaw(&message, from, to) {
+            _ if has_been_here => Event::Nothing,
+            Some(why) => Event::Refused(format!("{} takes no message {why}", from.other().name())),
+            None => {
+                let is_unanswered = message.qos == QoS::AtMostOnce;
+                to.waiting.1 += message.size();
+                to.waiting.0.push_back(message);
+                to.go_on()?;
+                return Ok(if is_unanswered { Event::Passed(from.other()) } else { Event::Nothing });
+            }
+        };
+        if message.qos != QoS::AtMostOnce {
+            self.to[from as usize].send(&Packet::PubAck(PubAck::new(message.pkid, None)))?;
+        }
+        Ok(event)
+    }
+
+    fn answered(&mut self, by: Side, answer: &PubAck) -> Result<Event, String> {
+        let said = || format!("{} answers a message with {:?}", by.name(), answer.reason);
+        let event = match answer.reason {
+            PubAckReason::Success | PubAckReason::NoMatchingSubscribers => Event::Passed(by),
+            // That may pass.
+            PubAckReason::QuotaExceeded | PubAckReason::UnspecifiedError => return Err(said()),
+            _ => Event::Refused(said()),
+        };
+        self.to[by.other() as usize].send(&Packet::PubAck(PubAck::new(answer.pkid, None)))?;
+        let outlet = &mut self.to[by as usize];
+        if let Some(at) = outlet.unanswered.iter().position(|(pkid, _)| *pkid == answer.pkid) {
+            outlet.unanswered.remove(at);
+            outlet.window += 1;
+        }
+        outlet.go_on().map(|()| event)
+    }
+}
+
+/// What would end the connection each time that it is sent, and so hold up all behind it.
+fn flaw(message: &Publish, from: Side, to: &Outlet) -> Option<&'static str> {
+    let properties_len = message.size() - message.payload.len() - message.topic.len();
+    let is_over_ours = message.payload.len() > PAYLOAD_LEN_MAX || properties_len > PROPERTIES_LEN_MAX;
+    if message.size() > to.packet_len_max || (from == Side::There && is_over_ours) {
+        return Some("so large");
+    }
+    let Ok(topic) = str::from_utf8(&message.topic) else { return Some("with such a topic") };
+    let properties = message.properties.as_ref();
+    let mut topics = properties.and_then(|it| it.response_topic.as_deref()).into_iter().chain([topic]);
+    if topics.clone().any(|topic| validate_topic(topic).is_err()) {
+        return Some("with such a topic or response topic");
+    }
+    let pairs = properties.iter().flat_map(|it| &it.user_properties).flat_map(|(name, value)| [name, value]);
+    let mut texts = pairs.chain(properties.and_then(|it| it.content_type.as_ref()));
+    let has_odd = topics.any(is_odd) || texts.any(|text| is_odd(text));
+    (from == Side::Here && has_odd).then_some("with a control character in its topic or properties")
+}
+
+/// What MQTT lets a broker take for a malformed packet (section 1.5.4), as mosquitto does.
+fn is_odd(text: &str) -> bool {
+    text.chars()
+        .any(|c| c.is_control() || matches!(c, '\u{fdd0}'..='\u{fdef}') || u32::from(c) & 0xfffe == 0xfffe)
+}
+
+#[cfg(test)]
+mod tests {
+    use rumqttc::v5::mqttbytes::v5::PublishProperties;
+
+    use super::{Side::*, *};
+
+    fn relay(window: u16) -> Relay {
+        Relay::new(
+            "ours".to_owned(),
+            [(); 2].map(|()| Outlet { window, packet_len_max: 200, ..Outlet::new(None) }),
+        )
+    }
+
+    fn message(pkid: u16, payload: &str) -> Packet {
+        Packet::Publish(Publish { pkid, ..Publish::new("a", QoS::AtLeastOnce, payload.to_owned(), None) })
+    }
+
+    fn answer(pkid: u16, reason: PubAckReason) -> Packet {
+        Packet::PubAck(PubAck { pkid, reason, properties: None })
+    }
+
+    fn sent(relay: &mut Relay, to: Side) -> Vec<Packet> {
+        std::iter::from_fn(|| Packet::read(&mut relay.to[to as usize].bytes, None).ok()).collect()
+    }
+
+    #[test]
+    fn a_message_is_acknowledged_when_the_other_side_has_it_and_waits_for_its_window() {
+        let mut relay = relay(1);
+        for pkid in [7, 8] {
+            assert_eq!(relay.handle(There, message(pkid, "x")), Ok(Event::Nothing));
+        }
+        assert_eq!((sent(&mut relay, Here), sent(&mut relay, There)), (vec![message(7, "x")], vec![]));
+        assert_eq!(
+            relay.handle(Here, answer(7, PubAckReason::NoMatchingSubscribers)),
+            Ok(Event::Passed(Here))
+        );
+        assert_eq!(sent(&mut relay, There), [answer(7, PubAckReason::Success)]);
+        assert_eq!(sent(&mut relay, Here), [message(8, "x")]);
+    }
+
+    #[test]
+    fn what_has_left_this_cluster_is_not_passed_again_in_either_direction() {
+        let mut relay = relay(9);
+        relay.handle(Here, message(1, "x")).unwrap();
+        let marked = sent(&mut relay, There).remove(0);
+        for from in [There, Here] {
+            assert_eq!(relay.handle(from, marked.clone()), Ok(Event::Nothing));
+            assert_eq!(sent(&mut relay, from), [answer(1, PubAckReason::Success)]);
+            assert_eq!(sent(&mut relay, from.other()), []);
+        }
+    }
+
+    #[test]
+    fn what_would_end_the_connection_each_time_is_not_sent() {
+        let with = |topic: &str, properties| Publish {
+            pkid: 1,
+            ..Publish::new(topic, QoS::AtLeastOnce, "", Some(properties))
+        };
+        let user_properties = vec![("a".to_owned(), "two\nlines".to_owned())];
+        for (from, message) in [
+            (Here, with("a\r", PublishProperties::default())),
+            (Here, with("a\u{ffff}", PublishProperties::default())),
+            (Here, with("a", PublishProperties { user_properties, ..Default::default() })),
+            (
+                There,
+                with("a", PublishProperties { response_topic: Some("r/#".to_owned()), ..Default::default() }),
+            ),
+        ] {
+            let mut relay = relay(9);
+            assert!(matches!(relay.handle(from, Packet::Publish(message)), Ok(Event::Refused(_))));
+            assert_eq!(sent(&mut relay, from.other()), []);
+        }
+    }
+
+    #[test]
+    fn what_will_never_be_taken_holds_nothing_up_and_what_may_be_is_not_acknowledged() {
+        let mut relay = relay(9);
+        assert!(matches!(relay.handle(Here, message(1, &"x".repeat(200))), Ok(Event::Refused(_))));
+        assert!(matches!(relay.handle(There, answer(2, PubAckReason::NotAuthorized)), Ok(Event::Refused(_))));
+        assert!(relay.handle(There, answer(3, PubAckReason::QuotaExceeded)).is_err());
+        assert_eq!(sent(&mut relay, Here), [1, 2].map(|pkid| answer(pkid, PubAckReason::Success)));
+    }
+}

@@ -1,0 +1,216 @@
+//! The life of one bridge on this edge: it connects, passes messages, and connects again.
+
+use std::{io, time::Duration};
+
+use bytes::BytesMut;
+use cluster_proto::bridge::Bridge;
+use metrics::{counter, gauge};
+use rumqttc::v5::mqttbytes::{
+    QoS,
+    v5::{Filter, Login, Packet, PingReq, RetainForwardRule, Subscribe},
+};
+use tokio::{
+    sync::oneshot,
+    time::{Instant, interval, sleep, timeout},
+};
+
+use super::{
+    Home, Removed, State,
+    relay::{Event, Outlet, Relay, Side},
+    wire::{KEEP_ALIVE_S, Wire},
+};
+use crate::{clock, metrics as names, notices::Notice};
+
+const CONNECT_WITHIN: Duration = Duration::from_secs(15);
+const PAUSE_MIN: Duration = Duration::from_millis(100);
+const PAUSE_MAX: Duration = Duration::from_secs(5);
+/// Below any keep alive that a broker will set.
+const PING_EVERY: Duration = Duration::from_secs(3);
+const SILENT_MAX: Duration = Duration::from_secs(KEEP_ALIVE_S as u64);
+/// Messages that each side may send ahead of the other's answers.
+const WINDOW: u16 = 256;
+const END_WITHIN: Duration = Duration::from_secs(1);
+const DISCONNECT: [u8; 2] = [0xe0, 0];
+/// DISCONNECT with a Session Expiry Interval of 0.
+const END_OF_SESSION: [u8; 9] = [0xe0, 7, 0, 5, 0x11, 0, 0, 0, 0];
+
+struct Run {
+    bridge: Bridge,
+    home: Home,
+    state: State,
+    troubles: Notice,
+    refusals: Notice,
+}
+
+pub(super) async fn run(bridge: Bridge, home: Home, state: State, stopped: oneshot::Receiver<Removed>) {
+    let mut run = Run { bridge, home, state, troubles: Notice::default(), refusals: Notice::default() };
+    let stop = tokio::select! {
+        stop = stopped => stop,
+        () = run.go_on() => return,
+    };
+    run.set_trouble(Some(String::new()));
+    if stop.is_ok() && !matches!(timeout(CONNECT_WITHIN, run.end_sessions()).await, Ok(Ok(()))) {
+        tracing::warn!(bridge = run.bridge.name, "a session of a removed bridge stays until it expires");
+    }
+}
+
+impl Run {
+    async fn go_on(&mut self) {
+        let mut pause = PAUSE_MIN;
+        loop {
+            let (began, refused) = (Instant::now(), self.state.get().refused);
+            let why = match timeout(CONNECT_WITHIN, self.connect()).await {
+                Ok(Ok((relay, wires))) => self.serve(relay, wires).await,
+                Ok(Err(why)) => why,
+                Err(_) => format!("it is not connected within {CONNECT_WITHIN:?}"),
+            };
+            if let Some(silent) = self.troubles.take(clock::now_ms()) {
+                tracing::warn!(
+                    bridge = self.bridge.name,
+                    why,
+                    silent,
+                    "a bridge passes nothing, and tries again"
+                );
+            }
+            self.set_trouble(Some(why));
+            // mosquitto ends the connection after each message that it refuses.
+            let has_come_on = began.elapsed() > CONNECT_WITHIN || self.state.get().refused > refused;
+            pause = if has_come_on { PAUSE_MIN } else { (pause * 2).min(PAUSE_MAX) };
+            sleep(pause).await;
+        }
+    }
+
+    /// Here first: an edge that is cut off gets no further, and so never throws out the one that has taken its place.
+    async fn connect(&self) -> Result<(Relay, [Wire; 2]), String> {
+        let (here, to_here) = self.open(Side::Here).await.map_err(|error| at(Side::Here, &error))?;
+        let (there, to_there) = self.open(Side::There).await.map_err(|error| at(Side::There, &error))?;
+        Ok((Relay::new(self.bridge.mark.clone(), [to_here, to_there]), [here, there]))
+    }
+
+    async fn open(&self, side: Side) -> io::Result<(Wire, Outlet)> {
+        let Bridge { terminal, remote, .. } = &self.bridge;
+        let (mut wire, client_id, login) = match side {
+            Side::Here => (Wire::here(&self.home, &self.bridge).await?, terminal.as_str(), None),
+            Side::There => {
+                let login = Login::new(&remote.user, String::from_utf8_lossy(&remote.password.0));
+                (Wire::there(remote).await?, remote.client_id.as_str(), Some(login))
+            }
+        };
+        let answer = wire.log_in(client_id, login, WINDOW).await?;
+        Ok((wire, Outlet::new(answer.properties.as_ref())))
+    }
+
+    /// Answers what has ended it. Each side is still told what the other has acknowledged, or that would come again.
+    async fn serve(&mut self, mut relay: Relay, mut wires: [Wire; 2]) -> String {
+        let why = self.pass(&mut relay, &mut wires).await.err().unwrap_or_default();
+        let topic = relay.to.iter().find_map(Outlet::topic_unanswered);
+        for (wire, outlet) in wires.iter_mut().zip(&mut relay.to) {
+            outlet.bytes.extend_from_slice(&DISCONNECT);
+            // One of them is gone, as a rule.
+            let _ = timeout(END_WITHIN, wire.end(&mut outlet.bytes)).await;
+        }
+        topic.map_or_else(|| why.clone(), |topic| format!("{why}; a message on {topic:?} was not answered"))
+    }
+
+    /// Until something is wrong.
+    async fn pass(&mut self, relay: &mut Relay, [here, there]: &mut [Wire; 2]) -> Result<(), String> {
+        let mut unsubscribed = 0;
+        for (side, filters) in [(Side::Here, &self.bridge.outward), (Side::There, &self.bridge.inward)] {
+            if !filters.is_empty() {
+                relay.to[side as usize].send(&subscribe(filters))?;
+                unsubscribed += 1;
+            }
+        }
+        let (mut pings, mut heard) = (interval(PING_EVERY), [Instant::now(); 2]);
+        loop {
+            let [to_here, to_there] = &mut relay.to;
+            let (reads_here, reads_there) = (to_there.has_room(), to_here.has_room());
+            let writes_here = !to_here.bytes.is_empty() || !here.writer.is_flushed;
+            let writes_there = !to_there.bytes.is_empty() || !there.writer.is_flushed;
+            let (side, packet) = tokio::select! {
+                packet = here.reader.next(), if reads_here => (Side::Here, packet.map(Some)),
+                packet = there.reader.next(), if reads_there => (Side::There, packet.map(Some)),
+                done = here.writer.write(&mut to_here.bytes), if writes_here => (Side::Here, done.map(|()| None)),
+                done = there.writer.write(&mut to_there.bytes), if writes_there => (Side::There, done.map(|()| None)),
+                _ = pings.tick() => {
+                    ping(relay, heard)?;
+                    continue;
+                }
+            };
+            let Some(packet) = packet.map_err(|error| at(side, &error))? else { continue };
+            heard[side as usize] = Instant::now();
+            match relay.handle(side, packet)? {
+                Event::Subscribed if unsubscribed > 1 => unsubscribed -= 1,
+                event => self.note(event),
+            }
+        }
+    }
+
+    fn note(&mut self, event: Event) {
+        let mut state = self.state.get();
+        let (count, outcome) = match &event {
+            Event::Nothing => return,
+            Event::Subscribed => {
+                drop(state);
+                tracing::info!(bridge = self.bridge.name, "a bridge is connected");
+                return self.set_trouble(None);
+            }
+            Event::Passed(Side::Here) => (&mut state.inward, "inward"),
+            Event::Passed(Side::There) => (&mut state.outward, "outward"),
+            Event::Refused(_) => (&mut state.refused, "refused"),
+        };
+        *count += 1;
+        counter!(names::BRIDGED, "bridge" => self.bridge.name.clone(), "outcome" => outcome).increment(1);
+        if let Event::Refused(why) = event
+            && let Some(silent) = self.refusals.take(clock::now_ms())
+        {
+            tracing::warn!(bridge = self.bridge.name, why, silent, "a bridge drops a message");
+        }
+    }
+
+    fn set_trouble(&self, trouble: Option<String>) {
+        gauge!(names::BRIDGE_CONNECTED, "bridge" => self.bridge.name.clone())
+            .set(f64::from(trouble.is_none()));
+        self.state.get().trouble = trouble;
+    }
+
+    /// Here too: it may have connected again after the removal ended its session.
+    async fn end_sessions(&self) -> io::Result<()> {
+        for side in [Side::Here, Side::There] {
+            let (mut wire, _) = self.open(side).await?;
+            wire.end(&mut BytesMut::from(&END_OF_SESSION[..])).await?;
+        }
+        Ok(())
+    }
+}
+
+/// Retained messages are not asked for: they would reach the subscribers of the other side as if they were new.
+fn subscribe(filters: &[String]) -> Packet {
+    let filter = |path: &String| Filter {
+        path: path.clone(),
+        qos: QoS::AtLeastOnce,
+        nolocal: true,
+        preserve_retain: true,
+        retain_forward_rule: RetainForwardRule::Never,
+    };
+    // The id that a broker gives a message last.
+    Packet::Subscribe(Subscribe {
+        pkid: u16::MAX,
+        filters: filters.iter().map(filter).collect(),
+        properties: None,
+    })
+}
+
+fn ping(relay: &mut Relay, heard: [Instant; 2]) -> Result<(), String> {
+    for side in [Side::Here, Side::There] {
+        if heard[side as usize].elapsed() > SILENT_MAX {
+            return Err(format!("{} has been silent for {SILENT_MAX:?}", side.name()));
+        }
+        relay.to[side as usize].send(&Packet::PingReq(PingReq))?;
+    }
+    Ok(())
+}
+
+fn at(side: Side, error: &io::Error) -> String {
+    format!("{}: {error}", side.name())
+}

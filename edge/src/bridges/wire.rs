@@ -1,0 +1,191 @@
+//! One connection of a bridge, from the dial to packets.
+
+use std::{io, net::Ipv4Addr, sync::Arc};
+
+use bytes::BytesMut;
+use cluster_proto::bridge::{Bridge, Remote, SESSION_EXPIRY_S};
+use fabric_core::mqtt::{Grant, Permissions};
+use rumqttc::v5::mqttbytes::{
+    Error,
+    v5::{ConnAck, Connect, ConnectProperties, ConnectReturnCode, Login, Packet},
+};
+use tokio::{
+    io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _},
+    net::{TcpListener, TcpStream},
+};
+use tokio_rustls::TlsConnector;
+
+use super::Home;
+use crate::messages::ToShard;
+
+pub(super) const KEEP_ALIVE_S: u16 = 30;
+/// A broker drops what is larger, by MQTT's rules. Above what this cluster takes, so that a little too much is counted.
+const PACKET_LEN_MAX: u32 = 16 * 1024 * 1024;
+const READ_LEN: usize = 64 * 1024;
+
+pub(super) struct Reader {
+    stream: Box<dyn AsyncRead + Send + Unpin>,
+    bytes: BytesMut,
+}
+
+pub(super) struct Writer {
+    stream: Box<dyn AsyncWrite + Send + Unpin>,
+    /// TLS may hold some of what was written.
+    pub(super) is_flushed: bool,
+}
+
+pub(super) struct Wire {
+    pub(super) reader: Reader,
+    pub(super) writer: Writer,
+}
+
+/// Only what a server sends to a client that asks for QoS 1.
+fn read(bytes: &mut BytesMut) -> Result<Packet, Error> {
+    // mosquitto says "packet too large" in a PUBACK, which has no such reason: it is one more that refuses for good.
+    if let [0x40, 3..0x80, _, _, reason @ 0x95, ..] = &mut bytes[..] {
+        *reason = 0x83;
+    }
+    match bytes.first().map(|first| first >> 4) {
+        None | Some(2..=4 | 9 | 13 | 14) => Packet::read(bytes, Some(PACKET_LEN_MAX)),
+        Some(kind) => Err(Error::InvalidPacketType(kind)),
+    }
+}
+
+impl Reader {
+    /// May be cancelled.
+    pub(super) async fn next(&mut self) -> io::Result<Packet> {
+        loop {
+            let before = self.bytes.len();
+            match read(&mut self.bytes) {
+                Err(Error::InsufficientBytes(more)) if self.bytes.len() == before => {
+                    self.bytes.reserve(more.max(READ_LEN))
+                }
+                Err(Error::InsufficientBytes(_) | Error::PayloadRequired) => {
+                    return Err(io::Error::other("it ends the connection"));
+                }
+                Err(error) => return Err(io::Error::other(format!("it does not speak MQTT 5: {error}"))),
+                Ok(packet) => return Ok(packet),
+            }
+            if self.stream.read_buf(&mut self.bytes).await? == 0 {
+                return Err(io::Error::other("it has closed the connection"));
+            }
+        }
+    }
+}
+
+impl Writer {
+    /// May be cancelled.
+    pub(super) async fn write(&mut self, bytes: &mut BytesMut) -> io::Result<()> {
+        self.is_flushed = false;
+        self.stream.write_all_buf(bytes).await?;
+        self.stream.flush().await?;
+        self.is_flushed = true;
+        Ok(())
+    }
+}
+
+impl Wire {
+    fn over(stream: impl AsyncRead + AsyncWrite + Send + 'static) -> Self {
+        let (reader, writer) = tokio::io::split(stream);
+        Self {
+            reader: Reader { stream: Box::new(reader), bytes: BytesMut::new() },
+            writer: Writer { stream: Box::new(writer), is_flushed: true },
+        }
+    }
+
+    pub(super) async fn there(remote: &Remote) -> io::Result<Self> {
+        let tcp = TcpStream::connect((remote.host.as_str(), remote.port)).await?;
+        tcp.set_nodelay(true)?;
+        let Some(tls) = &remote.tls else { return Ok(Self::over(tcp)) };
+        let config = net::https::config_from_pem(&tls.trust, &tls.identity.0).map_err(io::Error::other)?;
+        let name = remote.host.clone().try_into().map_err(io::Error::other)?;
+        TlsConnector::from(Arc::new(config)).connect(name, tcp).await.map(Self::over)
+    }
+
+    /// Past the listeners, which may ask for what a bridge does not have.
+    pub(super) async fn here(home: &Home, bridge: &Bridge) -> io::Result<Self> {
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
+        let ours = TcpStream::connect(listener.local_addr()?).await?;
+        let (theirs, peer) = listener.accept().await?;
+        if peer != ours.local_addr()? {
+            return Err(io::Error::other("another program has come between"));
+        }
+        ours.set_nodelay(true)?;
+        theirs.set_nodelay(true)?;
+        let grant = Grant {
+            app: bridge.app,
+            terminal: bridge.terminal.clone(),
+            no: None,
+            credential_issued_at: 0,
+            signed_by: None,
+            expires_at_ms: None,
+            permissions: Permissions::new(&bridge.terminal, Some(&bridge.inward), Some(&bridge.outward)),
+            login: None,
+        };
+        let message = ToShard::Bridge(theirs.into_std()?, Box::new(grant));
+        home.shard.send(vec![message]).await.map_err(|_| io::Error::other("the edge is ending"))?;
+        Ok(Self::over(ours))
+    }
+
+    /// Ends the connection after `last`, and waits until the other end has: closed with something unread, it would be
+    /// reset, perhaps before `last` is read.
+    pub(super) async fn end(&mut self, last: &mut BytesMut) -> io::Result<()> {
+        self.writer.write(last).await?;
+        while self.reader.next().await.is_ok() {}
+        Ok(())
+    }
+
+    /// `window`: how many messages it may send before one is acknowledged.
+    pub(super) async fn log_in(
+        &mut self,
+        client_id: &str,
+        login: Option<Login>,
+        window: u16,
+    ) -> io::Result<ConnAck> {
+        let properties = ConnectProperties {
+            session_expiry_interval: Some(SESSION_EXPIRY_S),
+            receive_maximum: Some(window),
+            max_packet_size: Some(PACKET_LEN_MAX),
+            ..ConnectProperties::new()
+        };
+        let (client_id, properties) = (client_id.to_owned(), Some(properties));
+        let connect = Connect { keep_alive: KEEP_ALIVE_S, client_id, clean_start: false, properties };
+        let mut bytes = BytesMut::new();
+        Packet::Connect(connect, None, login).write(&mut bytes, None).map_err(io::Error::other)?;
+        self.writer.write(&mut bytes).await?;
+        match self.reader.next().await? {
+            Packet::ConnAck(answer)
+                if answer.properties.as_ref().is_some_and(|told| told.max_qos == Some(0)) =>
+            {
+                Err(io::Error::other("it allows QoS 0 only, and a bridge needs 1"))
+            }
+            Packet::ConnAck(answer) if answer.code == ConnectReturnCode::Success => Ok(answer),
+            Packet::ConnAck(answer) => {
+                Err(io::Error::other(format!("it refuses the bridge: {:?}", answer.code)))
+            }
+            _ => Err(io::Error::other("it does not answer CONNECT")),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(20_000))]
+
+        /// Small numbers are lengths and the ids of properties.
+        #[test]
+        fn nothing_that_a_broker_sends_makes_it_panic(
+            first in prop::sample::select(vec![0x20_u8, 0x30, 0x32, 0x40, 0x90, 0xd0, 0xe0]),
+            body in prop::collection::vec(prop_oneof![3 => 0..3_u8, 3 => 0..43_u8, 1 => any::<u8>()], 0..24),
+        ) {
+            let mut bytes = BytesMut::from(&[&[first, body.len() as u8], &body[..]].concat()[..]);
+            let _ = read(&mut bytes);
+            prop_assert!(bytes.is_empty());
+        }
+    }
+}

@@ -1,0 +1,95 @@
+//! EMQX's JSON: an export of 4, or REST answers of 5, of which several may follow each other in a file.
+
+use serde_json::{Deserializer, Value};
+
+use super::{
+    export,
+    rule::{self, CLIENT, CONDITIONAL, Rule, Rules, Who},
+    state::State,
+};
+use crate::Found;
+
+const UNKNOWN: &str = "it is no export of EMQX 4, nor an answer of EMQX 5 with rules, clients, subscriptions \
+                       or retained messages: see whether the request failed";
+
+pub(crate) fn read(text: &str, found: &mut Found) -> Result<(), String> {
+    let (mut state, mut rules) = (State::new(found), None);
+
+    let mut number = 0;
+    for answer in Deserializer::from_str(text).into_iter::<Value>() {
+        let answer = answer.map_err(|error| format!("it is no valid JSON ({error}): save it again"))?;
+        if export::is_one(&answer) {
+            export::read(&answer, found)?;
+            continue;
+        }
+        if answer["meta"]["hasnext"] == true {
+            found.tell(
+                "An answer of EMQX says that more pages follow: give them all, or denies may be missing.",
+            );
+        }
+        let list = answer.get("data").unwrap_or(&answer);
+        for entry in list.as_array().map_or(std::slice::from_ref(list), Vec::as_slice) {
+            number += 1;
+            let place = format!("entry {number}");
+            if entry.get("rules").is_some() {
+                if rules.is_none() {
+                    rule::check_order(found)?;
+                }
+                add_rules(entry, &place, rules.get_or_insert_default(), found)?;
+            } else {
+                add_state(entry, &mut state, found).map_err(|why| format!("{place}: {why}"))?;
+            }
+        }
+    }
+    rules.map_or(Ok(()), |rules| rules.finish(found))
+}
+
+fn add_state(entry: &Value, state: &mut State, found: &mut Found) -> Result<(), &'static str> {
+    let has = |name| entry.get(name).is_some();
+    let added = if has("msgid") {
+        State::add_retained(entry, found)
+    } else if has("clientid") && has("topic") {
+        state.add_subscription(entry, found)
+    } else if has("clientid") && has("expiry_interval") {
+        state.add_client(entry, found)
+    } else if has("user_id") {
+        return Err(
+            "EMQX's list of users has no password hashes: give the file that they were imported from",
+        );
+    } else {
+        return Err(UNKNOWN);
+    };
+    added.ok_or("a field is missing or not as EMQX 5 writes it: save the answer again, unchanged")
+}
+
+/// `{"username": "ada", "rules": […]}`, the same with `clientid`, or with neither for all.
+fn add_rules(entry: &Value, place: &str, rules: &mut Rules, found: &mut Found) -> Result<(), String> {
+    let malformed =
+        || format!("{place}: its rules are not as EMQX 5 writes them: save the answer again, unchanged");
+    let who = match (entry.get("username"), entry.get("clientid")) {
+        (_, Some(_)) => CLIENT,
+        (Some(user), None) => Who::User(user.as_str().ok_or_else(malformed)?),
+        (None, None) => Who::All,
+    };
+    for (index, object) in entry["rules"].as_array().ok_or_else(malformed)?.iter().enumerate() {
+        let rule = of_object(object, who).ok_or_else(malformed)?;
+        rules.add(rule, &format!("rule {} of {place}", index + 1), found)?;
+    }
+    Ok(())
+}
+
+fn of_object<'a>(object: &'a Value, who: Who<'a>) -> Option<Rule<'a>> {
+    // A field that is not known may be a condition of a later release.
+    let is_plain = object.as_object()?.iter().all(|(name, value)| match name.as_str() {
+        "permission" | "action" | "topic" => true,
+        "qos" => value.as_array().is_some_and(|levels| (0..3).all(|qos| levels.contains(&qos.into()))),
+        "retain" => value == "all",
+        _ => value.is_null(),
+    });
+    Some(Rule {
+        allows: rule::allows(object["permission"].as_str()?)?,
+        who: if is_plain { who } else { CONDITIONAL },
+        action: rule::action(object["action"].as_str()?)?,
+        topic: object["topic"].as_str()?,
+    })
+}

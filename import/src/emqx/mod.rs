@@ -1,0 +1,17 @@
+//! The files and REST answers of EMQX.
+
+pub(crate) mod acl;
+mod export;
+pub(crate) mod json;
+mod rule;
+mod state;
+mod term;
+
+pub(crate) const BACKUP: &str = "If it is a backup of EMQX 5, its tables are in Erlang's own format: save the \
+    answers to GET /api/v5/authorization/sources/built_in_database/rules/users, …/rules/clients and …/rules/all, \
+    /api/v5/clients, /api/v5/subscriptions and /api/v5/mqtt/retainer/message/TOPIC, and give those instead";
+
+/// Whether it is gzip or tar.
+pub(crate) fn is_archive(bytes: &[u8]) -> bool {
+    bytes.starts_with(&[0x1f, 0x8b]) || bytes.get(257..262) == Some(b"ustar")
+}

@@ -1,0 +1,96 @@
+//! Clients, subscriptions and retained messages as EMQX 5 lists them. `None`: an entry is malformed.
+
+use std::collections::HashMap;
+
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use serde_json::Value;
+
+use crate::{Found, Message, Session, Subscription, found::is_sys};
+
+/// EMQX's default.
+const EXPIRY_S: u32 = 2 * 60 * 60;
+
+/// Where in `Found` the session of each client is.
+#[derive(Debug)]
+pub(super) struct State(HashMap<String, usize>);
+
+impl State {
+    pub(super) fn new(found: &Found) -> Self {
+        Self(found.sessions.iter().enumerate().map(|(at, session)| (session.client_id.clone(), at)).collect())
+    }
+
+    pub(super) fn add_client(&mut self, entry: &Value, found: &mut Found) -> Option<()> {
+        let (client_id, expiry_s) = (entry["clientid"].as_str()?, entry["expiry_interval"].as_u64()?);
+        if expiry_s > 0 {
+            self.session(client_id, found)?.expiry_s =
+                u32::try_from(expiry_s).ok().filter(|it| *it != u32::MAX);
+        }
+        Some(())
+    }
+
+    pub(super) fn add_subscription(&mut self, entry: &Value, found: &mut Found) -> Option<()> {
+        let client_id = entry["clientid"].as_str();
+        let Some(client_id) = client_id.filter(|id| self.0.contains_key(*id) || entry["durable"] == true)
+        else {
+            found.count(
+                "Left out are subscriptions whose session is not known to last \
+                 (the answer of /clients tells, if it is given before them)",
+                1,
+            );
+            return Some(());
+        };
+        if !self.0.contains_key(client_id) {
+            found
+                .count("Durable sessions that were given two hours, as no answer of /clients came before", 1);
+        }
+        let topic = entry["topic"].as_str()?;
+        let subscription = Subscription {
+            filter: if topic.starts_with("$queue/") { format!("$share/{topic}") } else { topic.to_owned() },
+            qos: up_to_2(&entry["qos"])?,
+            no_local: up_to_2(&entry["nl"])? > 0,
+            retain_as_published: up_to_2(&entry["rap"])? > 0,
+            retain_handling: up_to_2(&entry["rh"])?,
+            identifier: None,
+        };
+        self.session(client_id, found)?.subscriptions.push(subscription);
+        Some(())
+    }
+
+    pub(super) fn add_retained(entry: &Value, found: &mut Found) -> Option<()> {
+        let topic = entry["topic"].as_str()?;
+        if is_sys(topic) {
+            return Some(());
+        }
+        let Some(payload) = entry.get("payload") else {
+            found.count(
+                "Left out are entries of retained messages without a payload \
+                 (only /mqtt/retainer/message/TOPIC has it, and not for large ones)",
+                1,
+            );
+            return Some(());
+        };
+        let (payload, qos) = (STANDARD.decode(payload.as_str()?).ok()?, up_to_2(&entry["qos"])?);
+        found.retained.push(Message { topic: topic.to_owned(), payload, qos, ..Message::default() });
+        found.tell("EMQX's answers have neither the expiry nor the MQTT 5 properties of retained messages.");
+        Some(())
+    }
+
+    fn session<'a>(&mut self, client_id: &str, found: &'a mut Found) -> Option<&'a mut Session> {
+        let at = *self.0.entry(client_id.to_owned()).or_insert_with(|| {
+            found
+                .tell("Queued messages, wills and subscription identifiers of EMQX's sessions are left out.");
+            let client_id = client_id.to_owned();
+            found.sessions.push(Session { client_id, expiry_s: Some(EXPIRY_S), ..Session::default() });
+            found.sessions.len() - 1
+        });
+        found.sessions.get_mut(at)
+    }
+}
+
+fn up_to_2(value: &Value) -> Option<u8> {
+    match value {
+        Value::Null => Some(0),
+        Value::Bool(is_set) => Some(u8::from(*is_set)),
+        _ => u8::try_from(value.as_u64()?).ok().filter(|value| *value <= 2),
+    }
+}

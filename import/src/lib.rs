@@ -1,0 +1,38 @@
+//! Reads what other brokers have stored: bytes in, plain data out. No error repeats a password or its hash.
+//!
+//! Rules never allow more than their source did. An allow that ours cannot say is left out; such a deny is an error.
+
+mod emqx;
+mod found;
+mod kind;
+mod mosquitto;
+mod rules;
+
+pub use found::{Found, Message, Session, Subscription, User};
+pub use kind::Kind;
+
+/// How many times its size a packed text may have, beyond the first MiB.
+const UNPACKED_TIMES_MAX: usize = 100;
+
+/// Tells the kind of a file by its content, and adds what it holds to `found`.
+///
+/// EMQX's files are read in the order in which it asks them. After an error, `found` may hold a part of the file.
+pub fn read(bytes: &[u8], found: &mut Found) -> Result<Kind, String> {
+    if bytes.starts_with(mosquitto::db::MAGIC) {
+        return mosquitto::db::read(bytes, found).map(|()| Kind::MosquittoDb);
+    }
+    let len_max = bytes.len().saturating_mul(UNPACKED_TIMES_MAX).saturating_add(1 << 20);
+    let text = carillon_text::decode(bytes, len_max)
+        .map_err(|error| format!("it is no mosquitto.db, and cannot be read as text: {error}"));
+    let (kind, text) = match text.and_then(|text| Ok((Kind::of(&text)?, text))) {
+        Err(why) if emqx::is_archive(bytes) => return Err(format!("{why}. {}", emqx::BACKUP)),
+        other => other?,
+    };
+    match kind {
+        Kind::MosquittoAcl => mosquitto::acl::read(&text, found)?,
+        Kind::EmqxAcl => emqx::acl::read(&text, found)?,
+        Kind::EmqxJson => emqx::json::read(&text, found)?,
+        Kind::MosquittoDb | Kind::Users => {}
+    }
+    Ok(kind)
+}

@@ -1,0 +1,103 @@
+//! `mosquitto.db`: a header, and then chunks that name only messages and clients that came before them.
+
+use std::{
+    collections::{BTreeMap, HashMap, HashSet},
+    sync::Arc,
+};
+
+use super::{
+    chunk::{self, Chunk, MessageId},
+    cursor::Cursor,
+};
+use crate::{Found, Message, Session, found::is_sys};
+
+pub(crate) const MAGIC: &[u8] = b"\x00\xb5\x00mosquitto db";
+const COPY_AGAIN: &str = "stop mosquitto, and copy the file again";
+const ORPHANS: &str = "Left out are entries whose message or lasting session is not in mosquitto.db";
+
+#[derive(Default)]
+struct Db<'a> {
+    messages: HashMap<MessageId, Message>,
+    /// One copy for each QoS, however many queues have it.
+    deliveries: HashMap<(MessageId, u8), Arc<Message>>,
+    retained: HashSet<MessageId>,
+    sessions: BTreeMap<&'a str, Session>,
+}
+
+pub(crate) fn read(bytes: &[u8], found: &mut Found) -> Result<(), String> {
+    let mut rest = Cursor(bytes);
+    let format = format(&mut rest)?;
+    let mut db = Db::default();
+    while !rest.0.is_empty() {
+        let at = bytes.len() - rest.0.len();
+        let (kind, body) = next_chunk(&mut rest)
+            .ok_or_else(|| format!("byte {at}: the file ends within this entry: {COPY_AGAIN}"))?;
+        let chunk = chunk::read(kind, body, format)
+            .ok_or_else(|| format!("byte {at}: this entry is damaged: {COPY_AGAIN}"))?;
+        if db.add(chunk, found).is_none() {
+            found.count(ORPHANS, 1);
+        }
+    }
+    if !db.sessions.is_empty() {
+        found.tell("mosquitto does not store wills, so a session has none until its client connects again.");
+    }
+    found.sessions.extend(db.sessions.into_values());
+    Ok(())
+}
+
+fn format(rest: &mut Cursor<'_>) -> Result<u32, String> {
+    // Four bytes are kept for a checksum, which mosquitto does not fill in.
+    match rest.bytes(MAGIC.len() + 4).and_then(|_| rest.u32()) {
+        None => Err(format!("byte {}: the file ends within its header: {COPY_AGAIN}", MAGIC.len())),
+        Some(format @ (5 | 6)) => Ok(format),
+        Some(format @ ..5) => Err(format!(
+            "it has format {format}, of mosquitto 1.5 or older: start and stop mosquitto 2.0 on a copy, \
+             which rewrites it"
+        )),
+        Some(format) => Err(format!(
+            "it has format {format}, and only 5 and 6 are known: see if a newer Carillon reads it"
+        )),
+    }
+}
+
+fn next_chunk<'a>(rest: &mut Cursor<'a>) -> Option<(u32, Cursor<'a>)> {
+    let (kind, len) = (rest.u32()?, rest.len32()?);
+    Some((kind, Cursor(rest.bytes(len)?)))
+}
+
+impl<'a> Db<'a> {
+    /// `None`: it names what is not there.
+    fn add(&mut self, chunk: Chunk<'a>, found: &mut Found) -> Option<()> {
+        match chunk {
+            Chunk::Config | Chunk::Queued { is_received: true, .. } => {}
+            Chunk::Unknown => found.count("Left out are entries of mosquitto.db of an unknown kind", 1),
+            Chunk::Message(id, message) => _ = self.messages.insert(id, message),
+            Chunk::Client { expiry_s: 0, .. } => {
+                found.count("Left out are sessions that end with their connection", 1);
+            }
+            Chunk::Client { client_id, expiry_s } => {
+                let expiry_s = Some(expiry_s).filter(|seconds| *seconds != u32::MAX);
+                let session = Session { client_id: client_id.to_owned(), expiry_s, ..Session::default() };
+                self.sessions.entry(client_id).or_insert(session);
+            }
+            Chunk::Subscription(client_id, new) => self.sessions.get_mut(client_id)?.subscriptions.push(new),
+            Chunk::Queued { is_outbound: false, .. } => {
+                found.count("Left out are QoS 2 messages whose publisher had not yet released them", 1);
+            }
+            Chunk::Queued { client_id, id, qos, .. } => {
+                let (session, message) = (self.sessions.get_mut(client_id)?, self.messages.get(&id)?);
+                if !is_sys(&message.topic) {
+                    let copy = || Arc::new(Message { qos, ..message.clone() });
+                    session.queued.push(Arc::clone(self.deliveries.entry((id, qos)).or_insert_with(copy)));
+                }
+            }
+            Chunk::Retained(id) => {
+                let message = self.messages.get(&id)?;
+                if !is_sys(&message.topic) && self.retained.insert(id) {
+                    found.retained.push(message.clone());
+                }
+            }
+        }
+        Some(())
+    }
+}

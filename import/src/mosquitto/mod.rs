@@ -1,0 +1,6 @@
+//! The files of mosquitto.
+
+pub(crate) mod acl;
+mod chunk;
+mod cursor;
+pub(crate) mod db;

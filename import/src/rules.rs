@@ -1,0 +1,95 @@
+//! Rules of other brokers in our words, and what becomes of those that we cannot say.
+
+use std::collections::BTreeMap;
+
+use crate::found::{Found, is_sys};
+
+/// Of an app, or of one user.
+const RULES_MAX: usize = 256;
+const PLACES_SHOWN_MAX: usize = 10;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Action {
+    Publish,
+    Subscribe,
+    All,
+}
+
+/// Theirs and ours.
+pub(crate) type Placeholders = &'static [(&'static str, &'static str)];
+
+/// Our rule, or what kind of rule we cannot say.
+pub(crate) fn text(
+    allows: bool,
+    action: Action,
+    topic: &str,
+    placeholders: Placeholders,
+) -> Result<String, &'static str> {
+    let sample = placeholders.iter().fold(topic.to_owned(), |topic, (theirs, _)| topic.replace(theirs, "x"));
+    if sample.contains(['{', '}']) || sample.split('/').any(|level| matches!(level, "%c" | "%u")) {
+        return Err("with braces or an unknown placeholder");
+    }
+    if !is_filter(&sample) {
+        return Err("without a plain topic filter");
+    }
+    if allows && is_sys(topic) {
+        return Err("for $SYS, which tells of all apps");
+    }
+    let filter =
+        placeholders.iter().fold(topic.to_owned(), |topic, (theirs, ours)| topic.replace(theirs, ours));
+    let action = match action {
+        Action::Publish => "publish",
+        Action::Subscribe => "subscribe",
+        Action::All => "all",
+    };
+    Ok(format!("{} {action} {filter}", if allows { "allow" } else { "deny" }))
+}
+
+fn is_filter(filter: &str) -> bool {
+    let before_hash = if filter == "#" { "" } else { filter.strip_suffix("/#").unwrap_or(filter) };
+    !filter.is_empty()
+        && filter.trim() == filter
+        && !filter.contains(char::is_control)
+        && !filter.starts_with("$share/")
+        && !filter.starts_with("$queue/")
+        && before_hash.split('/').all(|level| level == "+" || !level.contains(['+', '#']))
+}
+
+/// The rules of one file that we cannot say: where they stand, by their kind.
+#[derive(Debug, Default)]
+pub(crate) struct Unsaid(BTreeMap<&'static str, Vec<String>>);
+
+impl Unsaid {
+    /// Notes an allow, and fails for a deny.
+    pub(crate) fn add(&mut self, allows: bool, kind: &'static str, place: &str) -> Result<(), String> {
+        if !allows {
+            return Err(format!(
+                "{place}: Carillon has no rules {kind}, and leaving out a deny would allow more than before: \
+                 rewrite it, or remove it if you can do without"
+            ));
+        }
+        let places = self.0.entry(kind).or_default();
+        if places.last().is_none_or(|last| last != place) {
+            places.push(place.to_owned());
+        }
+        Ok(())
+    }
+
+    /// Ends a file.
+    pub(crate) fn finish(self, found: &mut Found) -> Result<(), String> {
+        for (kind, mut places) in self.0 {
+            let more = places.len().saturating_sub(PLACES_SHOWN_MAX);
+            places.truncate(PLACES_SHOWN_MAX);
+            let more = if more > 0 { format!(" and {more} more") } else { String::new() };
+            found.tell(&format!("Left out are allow rules {kind}: {}{more}.", places.join(", ")));
+        }
+        let too_many = |whose: &str| {
+            format!("{whose} would have more than {RULES_MAX} rules: join some by wildcards or placeholders")
+        };
+        match found.user_rules.iter().find(|(_, rules)| rules.len() > RULES_MAX) {
+            Some((user, _)) => Err(too_many(&format!("the user {user:?}"))),
+            None if found.app_rules.len() > RULES_MAX => Err(too_many("the app")),
+            None => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,116 @@
+//! `carillon import`: all files are read into a [`plan`] before anything is [`sent`].
+
+mod plan;
+mod sent;
+
+use std::{fs, path::PathBuf, time::UNIX_EPOCH};
+
+use clap::{Args, ValueEnum};
+use cluster_proto::Audience;
+use fabric_core::audience;
+use serde::Serialize;
+
+use self::plan::Plan;
+use super::{
+    Failure,
+    client::Client,
+    files::named,
+    login::user_file::{self, HashArgs},
+    output::{Out, table},
+};
+
+#[derive(Debug, Args)]
+pub(super) struct ImportArgs {
+    /// mosquitto's password file, ACL file and mosquitto.db; EMQX's acl.conf, exports and saved answers of its API
+    #[arg(value_name = "FILE", required = true)]
+    files: Vec<PathBuf>,
+    /// Change nothing: tell what would be taken over, and what cannot be
+    #[arg(long)]
+    dry_run: bool,
+    /// Only these parts; terminals are the client ids of the sessions, registered without their sessions
+    #[arg(long, value_name = "PARTS", value_delimiter = ',')]
+    only: Vec<Part>,
+    /// Only the sessions of the registered terminals that this means, as 'sample:0-5%'
+    #[arg(long = "where", value_name = "AUDIENCE", value_parser = audience::parse)]
+    meant: Option<Audience>,
+    #[command(flatten)]
+    hashes: HashArgs,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Part {
+    Users,
+    Rules,
+    Retained,
+    Terminals,
+    Sessions,
+}
+
+/// How many of something the files have, and how many of them are new here.
+#[derive(Clone, Copy, Debug, Default, Serialize)]
+struct Count {
+    found: u64,
+    /// Absent: a dry run cannot tell.
+    taken: Option<u64>,
+}
+
+#[derive(Debug, Default, Serialize)]
+struct Told {
+    dry_run: bool,
+    users: Count,
+    rules: Count,
+    retained: Count,
+    terminals: Count,
+    sessions: Count,
+    queued: Count,
+    left_out: Vec<String>,
+}
+
+pub(super) async fn run(args: ImportArgs, client: &mut Client, out: &mut Out) -> Result<(), Failure> {
+    let (mut found, mut users) = (import::Found::default(), Vec::new());
+    for file in &args.files {
+        let wrong = |why| Failure::Refused(format!("{}: {why}", file.display()));
+        let bytes = fs::read(file).map_err(|error| named(file, &error))?;
+        if import::read(&bytes, &mut found).map_err(wrong)? == import::Kind::Users {
+            users.extend(user_file::read(&bytes[..], &args.hashes).map_err(wrong)?);
+        }
+    }
+    if let Some(meant) = &args.meant {
+        let (ids, all) = (sent::ids(meant, client).await?, sent::ids(&Audience::All, client).await?);
+        let unknown = found.sessions.iter().filter(|session| !all.contains(&session.client_id)).count();
+        let sentence = format!(
+            "Sessions of terminals that are not registered are in no slice: {unknown}. Import with --only terminals."
+        );
+        found.left_out.extend((unknown > 0).then_some(sentence));
+        found.sessions.retain(|session| ids.contains(&session.client_id));
+    }
+    let is_wanted = |part| args.only.is_empty() || args.only.contains(&part);
+    let now_s = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
+    let plan = Plan::new(found, users, is_wanted, now_s).map_err(Failure::Refused)?;
+    let told = sent::send(plan, args.dry_run, client).await?;
+    out.result(&told, || told.text())
+}
+
+impl Told {
+    fn text(&self) -> String {
+        let parts = [
+            ("users", self.users),
+            ("rules of the app", self.rules),
+            ("retained messages", self.retained),
+            ("terminals", self.terminals),
+            ("sessions", self.sessions),
+            ("queued messages", self.queued),
+        ];
+        let row = |(name, Count { found, taken }): (&str, Count)| {
+            vec![
+                name.to_owned(),
+                found.to_string(),
+                taken.map_or_else(|| format!("up to {found}"), |it| it.to_string()),
+            ]
+        };
+        let taken = if self.dry_run { "WOULD BE TAKEN" } else { "TAKEN" };
+        let mut lines = vec![table(&["", "FOUND", taken], &parts.map(row)).trim_end().to_owned()];
+        lines.extend(self.left_out.iter().map(|sentence| format!("- {sentence}")));
+        lines.join("\n")
+    }
+}

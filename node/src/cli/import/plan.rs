@@ -1,0 +1,184 @@
+//! From what files hold to requests, without what the cluster would refuse.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use cluster_proto::{
+    TerminalId, admin,
+    limits::{PAYLOAD_LEN_MAX, PROPERTIES_LEN_MAX},
+};
+use fabric_core::{
+    mqtt::rules,
+    subscriptions::filter::{is_own_topic, is_sys_topic, validate_filter, validate_topic},
+};
+use import::{Found, Message, Session, Subscription};
+use prost::Message as _;
+
+use super::Part;
+
+#[derive(Debug, Default)]
+pub(super) struct Plan {
+    pub(super) users: Vec<admin::User>,
+    pub(super) rules: Vec<String>,
+    pub(super) retained: Vec<admin::ImportedMessage>,
+    pub(super) terminals: Vec<admin::ImportedTerminal>,
+    /// By terminal, oldest first.
+    pub(super) queued: Vec<(String, Vec<Arc<Message>>)>,
+    pub(super) left_out: Vec<String>,
+    pub(super) now_s: u64,
+    /// By what they are: how many, and the first.
+    unfit: BTreeMap<&'static str, (usize, String)>,
+}
+
+impl Plan {
+    pub(super) fn new(
+        found: Found,
+        users: Vec<admin::User>,
+        is_wanted: impl Fn(Part) -> bool,
+        now_s: u64,
+    ) -> Result<Self, String> {
+        let Found { retained, sessions, users: exported, app_rules, mut user_rules, left_out } = found;
+        let mut plan = Self { left_out, now_s, ..Self::default() };
+        for rule in app_rules.iter().chain(user_rules.values().flatten()) {
+            rules::parse(rule).map_err(|why| format!("the rule {rule:?} cannot be used: {why}"))?;
+        }
+        if is_wanted(Part::Users) {
+            let user = |import::User { name, hash, is_superuser }| admin::User {
+                name,
+                hash,
+                is_superuser,
+                rules: Vec::new(),
+            };
+            // Of two with one name, the later holds.
+            let all = exported.into_iter().map(user).chain(users).map(|user| (user.name.clone(), user));
+            plan.users = all.collect::<BTreeMap<_, _>>().into_values().collect();
+        }
+        if is_wanted(Part::Rules) {
+            plan.rules = app_rules;
+            plan.users
+                .iter_mut()
+                .for_each(|user| user.rules = user_rules.remove(&user.name).unwrap_or_default());
+            user_rules
+                .keys()
+                .for_each(|name| plan.leave_out("Rules of users who are not imported with them", name));
+        }
+        if is_wanted(Part::Retained) {
+            let last: BTreeMap<_, _> = retained.iter().map(|message| (&message.topic, message)).collect();
+            let fit: Vec<_> = last.into_values().filter(|message| plan.is_fit(message)).collect();
+            plan.retained = fit.into_iter().map(|message| as_request(message, now_s)).collect();
+        }
+        if is_wanted(Part::Terminals) || is_wanted(Part::Sessions) {
+            sessions.into_iter().for_each(|session| plan.add_session(session, is_wanted(Part::Sessions)));
+        }
+        for (what, (count, first)) in std::mem::take(&mut plan.unfit) {
+            plan.left_out.push(format!("{what} are left out: {count}, such as {first:?}."));
+        }
+        Ok(plan)
+    }
+
+    fn add_session(&mut self, session: Session, is_whole: bool) {
+        let Session { client_id: id, expiry_s, mut subscriptions, mut queued } = session;
+        if TerminalId::new(id.as_str()).is_err() {
+            return self.leave_out("Sessions whose client id can be no terminal's", &id);
+        }
+        if !is_whole {
+            return self.terminals.push(admin::ImportedTerminal { id, ..Default::default() });
+        }
+        for unfit in subscriptions
+            .extract_if(.., |it| validate_filter(&it.filter).is_err() || is_sys_topic(&it.filter))
+        {
+            self.leave_out("Subscriptions to $SYS, or with a filter beyond the limits,", &unfit.filter);
+        }
+        queued.retain(|message| self.is_fit(message));
+        self.queued.push((id.clone(), queued));
+        let subscriptions = subscriptions.into_iter().map(subscription).collect();
+        self.terminals.push(admin::ImportedTerminal {
+            id,
+            session_expiry_s: expiry_s.unwrap_or(u32::MAX),
+            subscriptions,
+        });
+    }
+
+    fn is_fit(&mut self, message: &Message) -> bool {
+        let is_topic =
+            |topic: &String| validate_topic(topic).is_ok() && !is_sys_topic(topic) && !is_own_topic(topic);
+        let unfit = if message.expires_at_s.is_some_and(|at_s| at_s <= self.now_s) {
+            "Messages that have expired"
+        } else if message.payload.len() > PAYLOAD_LEN_MAX
+            || properties(message).encoded_len() > PROPERTIES_LEN_MAX
+        {
+            "Messages that are too large"
+        } else if !is_topic(&message.topic) || !message.response_topic.iter().all(is_topic) {
+            "Messages whose topic or response topic cannot be one here"
+        } else {
+            return true;
+        };
+        self.leave_out(unfit, &message.topic);
+        false
+    }
+
+    fn leave_out(&mut self, what: &'static str, name: &str) {
+        self.unfit.entry(what).or_insert_with(|| (0, name.chars().take(80).collect())).0 += 1;
+    }
+}
+
+fn subscription(found: Subscription) -> admin::ImportedSubscription {
+    admin::ImportedSubscription {
+        filter: found.filter,
+        qos: found.qos.into(),
+        no_local: found.no_local,
+        retain_as_published: found.retain_as_published,
+        retain_handling: found.retain_handling.into(),
+        identifier: found.identifier.unwrap_or(0),
+    }
+}
+
+pub(super) fn as_request(message: &Message, now_s: u64) -> admin::ImportedMessage {
+    admin::ImportedMessage {
+        topic: message.topic.clone(),
+        payload: message.payload.clone(),
+        qos: message.qos.into(),
+        ttl_ms: message.expires_at_s.map_or(0, |at_s| at_s.saturating_sub(now_s).saturating_mul(1_000)),
+        properties: Some(properties(message)),
+    }
+}
+
+fn properties(message: &Message) -> admin::Properties {
+    let user =
+        |(name, value): &(String, String)| admin::UserProperty { name: name.clone(), value: value.clone() };
+    admin::Properties {
+        payload_is_utf8: message.payload_is_utf8,
+        content_type: message.content_type.clone(),
+        response_topic: message.response_topic.clone(),
+        correlation_data: message.correlation_data.clone(),
+        user_properties: message.user_properties.iter().map(user).collect(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_the_cluster_would_refuse_is_left_out_and_counted() {
+        let message = |topic: &str, expires_at_s| Message {
+            topic: topic.to_owned(),
+            expires_at_s,
+            ..Message::default()
+        };
+        let session = |id: &str| Session { client_id: id.to_owned(), ..Session::default() };
+        let found = Found {
+            retained: vec![message("a", Some(9)), message("b", Some(12)), message("$carillon/a", None)],
+            sessions: vec![session("tv"), session("a\n"), session("b\n")],
+            user_rules: [("ada".to_owned(), vec!["allow all #".to_owned()])].into(),
+            ..Found::default()
+        };
+        let plan = Plan::new(found, Vec::new(), |_| true, 10).expect("a plan");
+        assert_eq!((plan.retained.len(), plan.retained[0].ttl_ms, plan.terminals.len()), (1, 2_000, 1));
+        assert_eq!(plan.left_out.len(), 4, "{:?}", plan.left_out);
+        assert!(
+            plan.left_out[3].ends_with("terminal's are left out: 2, such as \"a\\n\"."),
+            "{:?}",
+            plan.left_out
+        );
+    }
+}

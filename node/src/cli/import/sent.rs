@@ -1,0 +1,187 @@
+//! A plan as calls. Each may be repeated, so the same command goes on where one has failed.
+
+use std::collections::{HashMap, HashSet};
+
+use api::reason::Reason;
+use cluster_proto::{Audience, admin, limits::OWED_PER_TERMINAL_MAX};
+use prost::Message;
+use sha2::{Digest as _, Sha256};
+
+use super::{
+    Count, Told,
+    plan::{Plan, as_request},
+};
+use crate::cli::{
+    Failure,
+    audiences::written,
+    client::{self, Client, Repeat, refused},
+    login::passwd,
+};
+
+/// Of one call, as the cluster takes them.
+const ITEMS_MAX: usize = 1_000;
+/// An item that is larger has a call of its own.
+const LEN: usize = 512 * 1024;
+
+/// The terminals that an audience means.
+pub(super) async fn ids(meant: &Audience, client: &mut Client) -> Result<HashSet<String>, Failure> {
+    let request = admin::ListTerminalsRequest {
+        app: client.app.clone(),
+        audience: Some(written(meant)),
+        ..Default::default()
+    };
+    let list = |channel, request| async move { client::terminals(channel).list(request).await };
+    let (mut stream, mut ids) = (client.call(Repeat::Read, request, list).await?, HashSet::new());
+    while let Some(page) = stream.message().await.map_err(|status| refused(&status))? {
+        ids.extend(page.terminals.into_iter().map(|terminal| terminal.id));
+    }
+    Ok(ids)
+}
+
+/// Rules come first: nobody is let in without them.
+pub(super) async fn send(plan: Plan, dry_run: bool, client: &mut Client) -> Result<Told, Failure> {
+    let Plan { users, rules, retained, terminals, mut queued, left_out, now_s, .. } = plan;
+    let mut told = Told { dry_run, left_out, ..Told::default() };
+    check_queues(&queued, client).await?;
+    told.rules = send_rules(rules, &mut told, client).await?;
+    told.users = count(users.len(), 0);
+    if !users.is_empty() {
+        told.users.taken = if dry_run { None } else { Some(passwd::put(&users, true, client).await?) };
+    }
+    let sessions = terminals.iter().filter(|terminal| terminal.session_expiry_s > 0).count();
+    let found = [terminals.len(), sessions, retained.len()];
+    let asked = admin::ImportRequest { app: client.app.clone(), dry_run, ..Default::default() };
+    let requests = calls(terminals).map(|terminals| admin::ImportRequest { terminals, ..asked.clone() });
+    let (mut taken, mut moved) = ([0; 3], HashSet::new());
+    for request in
+        requests.chain(calls(retained).map(|retained| admin::ImportRequest { retained, ..asked.clone() }))
+    {
+        let import = |channel, request| async move { client::apps(channel).import(request).await };
+        let answer = client.call(Repeat::Same, request, import).await?;
+        taken = [taken[0] + answer.registered, taken[1] + answer.sessions, taken[2] + answer.retained];
+        moved.extend(answer.moved);
+    }
+    [told.terminals, told.sessions, told.retained] = [0, 1, 2].map(|part| count(found[part], taken[part]));
+    if !moved.is_empty() {
+        told.left_out
+            .push(format!("Terminals that have come here already are left as they are: {}.", moved.len()));
+    }
+    queued.retain(|(id, _)| !moved.contains(id));
+    told.queued = count(queued.iter().map(|(_, messages)| messages.len()).sum(), 0);
+    if told.queued.found > 0 {
+        let app = client.app.clone();
+        let pushes = queued.iter().flat_map(|(id, messages)| pushes(&app, id, messages, now_s));
+        told.queued.taken = if dry_run { None } else { Some(push_all(pushes, client).await?) };
+    }
+    Ok(told)
+}
+
+/// What a terminal is owed beyond the cluster's limit would be dropped.
+async fn check_queues<T>(queued: &[(String, Vec<T>)], client: &mut Client) -> Result<(), Failure> {
+    let Some((id, longest)) = queued.iter().max_by_key(|(_, messages)| messages.len()) else { return Ok(()) };
+    let get = |channel, request| async move { client::cluster(channel).get_settings(request).await };
+    // The administrator of one app is not told.
+    let told = client.call(Repeat::Read, admin::GetSettingsRequest {}, get).await.ok();
+    let most =
+        told.and_then(|settings| settings.owed_per_terminal_max).unwrap_or(OWED_PER_TERMINAL_MAX as u64);
+    if longest.len() as u64 > most {
+        return Err(Failure::Refused(format!(
+            "{} messages are queued for {id:?}, and a terminal may be owed {most}: raise `carillon cluster settings \
+             --owed-per-terminal-max`, or leave it out with --where",
+            longest.len()
+        )));
+    }
+    Ok(())
+}
+
+fn count(found: usize, taken: u64) -> Count {
+    Count { found: found as u64, taken: Some(taken) }
+}
+
+async fn send_rules(rules: Vec<String>, told: &mut Told, client: &mut Client) -> Result<Count, Failure> {
+    let (app, found) = (client.app.clone(), rules.len());
+    if found == 0 {
+        return Ok(count(0, 0));
+    }
+    let get = |channel, request| async move { client::logins(channel).get_rules(request).await };
+    let there = client.call(Repeat::Read, admin::GetRulesRequest { app: app.clone() }, get).await?.rules;
+    if !there.is_empty() {
+        let sentence = "The app has other rules, which stay: `carillon login rules clear` makes room for those of the files.";
+        told.left_out.extend((there != rules).then(|| sentence.to_owned()));
+        return Ok(count(found, 0));
+    }
+    if !told.dry_run {
+        let set = |channel, request| async move { client::logins(channel).set_rules(request).await };
+        client.call(Repeat::Same, admin::TopicRules { app, rules }, set).await?;
+    }
+    Ok(count(found, found as u64))
+}
+
+/// The key of each is made of what it says and how often that was said before it, so it is the same in a later file.
+fn pushes(
+    app: &str,
+    id: &str,
+    messages: &[std::sync::Arc<import::Message>],
+    now_s: u64,
+) -> Vec<admin::PushRequest> {
+    let mut said = HashMap::<_, u32>::new();
+    let push = |message: &std::sync::Arc<import::Message>| {
+        let admin::ImportedMessage { topic, payload, qos, ttl_ms, properties } = as_request(message, now_s);
+        let of = Some(admin::audience::Of::Terminals(admin::TerminalList { ids: vec![id.to_owned()] }));
+        let audience = Some(admin::Audience { of });
+        let push = admin::PushRequest {
+            audience,
+            topic,
+            payload,
+            qos: qos.max(1),
+            properties,
+            ..Default::default()
+        };
+        let digest = format!("{:x}", Sha256::digest(push.encode_to_vec()));
+        let times = said.entry(digest.clone()).and_modify(|times| *times += 1).or_default();
+        let idempotency_key = format!("import-{digest}-{times}");
+        admin::PushRequest { app: app.to_owned(), ttl_ms, idempotency_key, ignore_opt_out: true, ..push }
+    };
+    messages.iter().map(push).collect()
+}
+
+/// Answers how many are new.
+async fn push_all(
+    pushes: impl Iterator<Item = admin::PushRequest>,
+    client: &mut Client,
+) -> Result<u64, Failure> {
+    let mut new = 0;
+    for requests in calls(pushes) {
+        let push = |channel, request| async move { client::pushes(channel).push_batch(request).await };
+        for result in client.call(Repeat::Same, admin::PushBatchRequest { requests }, push).await?.results {
+            match result.response {
+                Some(answer) => new += u64::from(!answer.repeated),
+                // It had more time to live then.
+                None if result.reason == Reason::IdempotencyKeyReused.name() => {}
+                None => {
+                    let why = format!(
+                        "a queued message is refused: {}; the same command goes on from there",
+                        result.message
+                    );
+                    return Err(Failure::Refused(why));
+                }
+            }
+        }
+    }
+    Ok(new)
+}
+
+/// As many as one call takes, each time.
+fn calls<T: Message>(items: impl IntoIterator<Item = T>) -> impl Iterator<Item = Vec<T>> {
+    let mut items = items.into_iter().peekable();
+    std::iter::from_fn(move || {
+        let mut call = vec![items.next()?];
+        let mut len = call[0].encoded_len();
+        while let Some(item) = items.next_if(|item| call.len() < ITEMS_MAX && len + item.encoded_len() <= LEN)
+        {
+            len += item.encoded_len();
+            call.push(item);
+        }
+        Some(call)
+    })
+}

@@ -1,0 +1,55 @@
+//! Sessions that begin without a connection.
+
+use cluster_proto::{
+    AppId, Incarnation, NodeId, TerminalId, TerminalNo, command::Holder, fleet::ImportedSession,
+    limits::subscriptions_per_session_max,
+};
+
+use crate::tables::{
+    session::{self, Found},
+    storage::{db::Read as _, error::StoreError, keys, txn::Txn},
+    subscription,
+    terminal::numbers,
+};
+
+/// The number of a terminal, if it has a session.
+pub(crate) fn holder(
+    txn: &Txn<'_>,
+    app: AppId,
+    terminal: &TerminalId,
+) -> Result<Option<TerminalNo>, StoreError> {
+    let Some(no) = numbers::find(txn, app, terminal)? else { return Ok(None) };
+    Ok(txn.get(&keys::session(no))?.map(|_| no))
+}
+
+/// The edge of a session that no connection has held. No node has this id.
+const NOWHERE: NodeId = NodeId(0);
+
+impl session::SessionRecord {
+    /// Whether no connection has held it yet.
+    pub fn is_imported(&self) -> bool {
+        self.edge == NOWHERE
+    }
+}
+
+/// As if a connection had subscribed, and ended just now. A session that a real one has held stays as it is.
+pub(crate) fn put(
+    txn: &mut Txn<'_>,
+    app: AppId,
+    terminal: TerminalId,
+    imported: &ImportedSession,
+) -> Result<(), StoreError> {
+    let nobody = Holder { app, terminal, edge: NOWHERE, incarnation: Incarnation(0), bind_no: 0 };
+    let (no, mut row) = match session::find(txn, &nobody)? {
+        Ok(Found { no: Some(no), row: Some(row), is_own: true }) => (no, row),
+        Ok(Found { row: None, .. }) => session::create(txn, &nobody, imported.expiry_s)?,
+        _ => return Ok(()),
+    };
+    for wanted in imported.subscriptions.iter().filter(|wanted| subscription::is_valid(&wanted.filter)) {
+        if (row.subscriptions as usize) < subscriptions_per_session_max(txn.level()) {
+            row.subscriptions += u32::from(subscription::insert(txn, app, no, wanted)?);
+        }
+    }
+    session::detach(txn, no, &mut row, imported.expiry_s);
+    Ok(())
+}

@@ -1,0 +1,83 @@
+//! Bridges, each with the session that gathers what it is to take out.
+
+use cluster_proto::{
+    AppId, Qos,
+    bridge::{BRIDGES_MAX, Bridge, Bridges, SESSION_EXPIRY_S},
+    fleet::ImportedSession,
+    link::{Subscription, SubscriptionOptions},
+};
+use fabric_core::subscriptions::filter::overlaps;
+
+use crate::{
+    Applied, Refusal,
+    tables::{
+        Tables, app,
+        session::{ending, imported},
+        storage::{db::read, error::StoreError, keys, txn::Txn},
+    },
+};
+
+impl Tables {
+    /// Without those of apps that are deleted; absent: there never was one.
+    pub fn bridges(&self) -> Option<Vec<Bridge>> {
+        let Bridges(all) = self.ask(|view| read(view, &keys::bridges()))?;
+        Some(all.into_iter().filter(|bridge| self.has_app(bridge.app)).collect())
+    }
+}
+
+pub(crate) fn add(txn: &mut Txn<'_>, bridge: Bridge) -> Result<Applied, StoreError> {
+    let Bridges(mut all) = txn.read(&keys::bridges())?.unwrap_or_default();
+    let refusal = match all.iter().find(|other| other.name == bridge.name || is_rival(other, &bridge)) {
+        _ if !app::exists(txn, bridge.app)? => Some(Refusal::UnknownApp),
+        Some(other) if other.name == bridge.name => Some(Refusal::BridgeExists(other.name.clone())),
+        Some(other) => Some(Refusal::BridgesOverlap(other.name.clone())),
+        None => (all.len() >= BRIDGES_MAX).then_some(Refusal::BridgesFull),
+    };
+    if let Some(refusal) = refusal {
+        return Ok(Applied::Refused(refusal));
+    }
+    let options = SubscriptionOptions {
+        no_local: true,
+        retain_as_published: true,
+        retain_handling: 2,
+        identifier: None,
+    };
+    let subscription =
+        |filter: &String| Subscription { filter: filter.clone(), qos: Qos::AtLeastOnce, options };
+    let subscriptions = bridge.outward.iter().map(subscription).collect();
+    let session = ImportedSession { expiry_s: SESSION_EXPIRY_S, subscriptions };
+    imported::put(txn, bridge.app, bridge.terminal.clone(), &session)?;
+    all.insert(all.partition_point(|other| other.name < bridge.name), bridge);
+    txn.put(keys::bridges(), &Bridges(all));
+    Ok(Applied::Done)
+}
+
+/// Whether they would throw each other out there, or a message would cross twice.
+fn is_rival(one: &Bridge, other: &Bridge) -> bool {
+    let filters = |bridge: &Bridge| [bridge.inward.clone(), bridge.outward.clone()].concat();
+    let theirs = filters(other);
+    let has_common = filters(one).iter().any(|ours| theirs.iter().any(|theirs| overlaps(ours, theirs)));
+    (&one.remote.host, one.remote.port) == (&other.remote.host, other.remote.port)
+        && (one.remote.client_id == other.remote.client_id || (one.app == other.app && has_common))
+}
+
+pub(crate) fn remove(txn: &mut Txn<'_>, name: String) -> Result<Applied, StoreError> {
+    let Bridges(mut all) = txn.read(&keys::bridges())?.unwrap_or_default();
+    let Some(bridge) = all.extract_if(.., |bridge| bridge.name == name).next() else {
+        return Ok(Applied::Refused(Refusal::UnknownBridge(name)));
+    };
+    if let Some(no) = imported::holder(txn, bridge.app, &bridge.terminal)? {
+        ending::end_in_silence(txn, &[no])?;
+    }
+    txn.put(keys::bridges(), &Bridges(all));
+    Ok(Applied::Done)
+}
+
+/// Of an app that is being removed. Their sessions have gone with all others.
+pub(super) fn forget_app(txn: &mut Txn<'_>, app: AppId) -> Result<(), StoreError> {
+    if let Some(Bridges(mut all)) = txn.read(&keys::bridges())? {
+        all.retain(|bridge| bridge.app != app);
+        txn.put(keys::bridges(), &Bridges(all));
+    }
+    Ok(())
+}
