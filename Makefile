@@ -55,7 +55,7 @@ test: ## all tests, a short chaos run included
 	@$(SETUP)
 	@$(CARGO) test --workspace
 
-interop: ## paho-mqtt, gmqtt and MQTT.js against a cluster (installed by scripts/setup.sh --interop)
+interop: ## paho-mqtt, gmqtt, MQTT.js and clients generated from OpenAPI (installed by scripts/setup.sh --interop)
 	@scripts/setup.sh --interop
 	@$(CARGO) build --workspace --bin carillon
 	@$(CARGO) test --workspace --test interop -- --ignored --test-threads 1

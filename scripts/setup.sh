@@ -4,7 +4,7 @@
 #
 #   scripts/setup.sh [--quiet] [--interop] [--bench] [--guard] [--wire] [--package] [--deploy]
 #
-# --quiet: no word when there is nothing to do. --interop: also MQTT clients of other vendors, for interoperability tests.
+# --quiet: no word when there is nothing to do. --interop: also MQTT clients of other vendors and OpenAPI generators, for tests.
 # --guard: also valgrind, which counts instructions. --bench: that, and the brokers that Carillon is compared with.
 # --wire: also nginx with nchan, and prosody, whose bytes on the wire it is compared with.
 # --package: also what makes the package and the image. --deploy: that, and what tries them, the manifests and the boards.
@@ -132,8 +132,8 @@ ensure_rocksdb() {
 # ---- clients of other vendors ------------------------------------------------------------------------------------
 
 # One line each, and exactly these: what a run shows must not depend on the day of the installation.
-python_clients=(paho-mqtt==2.1.0 gmqtt==0.7.0)
-node_clients=(mqtt@5.14.1)
+python_clients=(paho-mqtt==2.1.0 gmqtt==0.7.0 openapi-python-client==0.29.1)
+node_clients=(mqtt@5.14.1 openapi-fetch@0.17.0 openapi-typescript@7.13.0 typescript@5.9.3)
 
 # have_stamp FILE WANTED: whether FILE says that exactly WANTED was installed; the stamp is written last.
 have_stamp() { [ -f "$1" ] && [ "$(cat "$1")" = "$2" ]; }

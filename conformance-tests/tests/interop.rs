@@ -4,10 +4,23 @@ use chaos_tests::cluster::Doors;
 use conformance_tests::{
     nodes::Nodes,
     programs::{installed, passes, script},
+    server::server,
 };
 
 const PLAIN: [&str; 4] = ["qos_both_ways", "retained", "will", "session"];
 const V5: [&str; 6] = ["qos_both_ways", "retained", "will", "session", "shared", "properties"];
+const GENERATED: [&str; 10] = [
+    "generated",
+    "register",
+    "unknown",
+    "terminals",
+    "terminals_by_expression",
+    "targets",
+    "receipts",
+    "credentials",
+    "error_field",
+    "retry_after",
+];
 
 /// Three nodes that take terminals over TCP and WebSocket.
 fn cluster() -> Nodes {
@@ -56,4 +69,25 @@ fn mqtt_js_works() {
             passes(env, &all, checks);
         }
     }
+}
+
+/// A script, and where and with what token it calls the API.
+fn api_arguments(script_name: &str) -> Vec<String> {
+    vec![script(script_name).display().to_string(), server().api.to_string(), server().token()]
+}
+
+#[test]
+#[ignore = "needs scripts/setup.sh --interop: make interop"]
+fn openapi_python_client_works() {
+    passes(&installed().join("venv/bin/python"), &api_arguments("openapi_python_checks.py"), &GENERATED);
+}
+
+#[test]
+#[ignore = "needs scripts/setup.sh --interop: make interop"]
+fn openapi_fetch_works() {
+    let packages = installed().join("node/node_modules");
+    assert!(packages.join("openapi-fetch").is_dir(), "no openapi-fetch: run scripts/setup.sh --interop");
+    let mut all = vec![format!("NODE_PATH={}", packages.display()), "node".to_owned()];
+    all.extend(api_arguments("openapi_fetch_checks.js"));
+    passes(std::path::Path::new("/usr/bin/env"), &all, &GENERATED);
 }
