@@ -5,12 +5,13 @@
 //!  caller ──► server ──► json ──► forward ──► services ──► the control group and its tables
 //!                                    │                              │
 //!                                    ▼                              ▼
-//!                          the node that leads                  receipts ──► webhook ──► back-end
+//!                          the node that leads          receipts, events ──► webhook ──► back-end
 //! ```
 //! `auth` says who calls, and what they may; `origin`, from where; `uses`, when last.
 //! Every refusal has a [`reason`]; our errors become refusals in [`status`].
 
 mod auth;
+mod events;
 mod forward;
 mod json;
 mod origin;
@@ -28,6 +29,7 @@ mod webhook;
 mod tests;
 
 pub use self::{
+    events::event_as_json,
     forward::{CONTROL_API, LOCAL_HEADER, answering::first_to_answer},
     json::from_json,
     server::{Options, Role, Server},

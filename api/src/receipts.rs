@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use cluster_proto::{State, TerminalNo};
 use raft_store::{
     Tables,
-    receipts::{PageLimits, ReceiptCursor, ReceiptDelta, ReceiptKind, ReceiptPage, ReceiptRow},
+    receipts::{PageLimits, ReceiptDelta, ReceiptKind, ReceiptPage, ReceiptRow, StreamCursor},
 };
 use roaring::RoaringBitmap;
 
@@ -19,7 +19,7 @@ const PAGE: PageLimits = PageLimits { rows: 256, bytes: 512 * 1024 };
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Told {
     /// After it.
-    pub(crate) next: ReceiptCursor,
+    pub(crate) next: StreamCursor,
     pub(crate) index: u64,
     pub(crate) at_ms: u64,
     pub(crate) is_coalesced: bool,
@@ -51,10 +51,10 @@ pub(crate) struct Reader {
     /// Codes of the kinds to tell; none: all.
     kinds: Vec<u8>,
     /// After everything that was told or left out.
-    place: ReceiptCursor,
+    place: StreamCursor,
     rows: VecDeque<ReceiptRow>,
     /// After the rows.
-    upto: ReceiptCursor,
+    upto: StreamCursor,
     began_at: u64,
     naming: Option<Naming>,
 }
@@ -69,12 +69,12 @@ struct Naming {
 }
 
 impl Reader {
-    pub(crate) fn new(tables: Tables, place: ReceiptCursor, expand: bool, kinds: Vec<u8>) -> Self {
+    pub(crate) fn new(tables: Tables, place: StreamCursor, expand: bool, kinds: Vec<u8>) -> Self {
         let rows = VecDeque::new();
         Self { tables, expand, kinds, place, rows, upto: place, began_at: 0, naming: None }
     }
 
-    pub(crate) fn place(&self) -> ReceiptCursor {
+    pub(crate) fn place(&self) -> StreamCursor {
         self.place
     }
 
@@ -201,7 +201,7 @@ fn told(delta: &ReceiptDelta, terminals: u64) -> ToldDelta {
 }
 
 /// A page of a stream, with true times. Takes time with its limits.
-pub(crate) fn page(tables: &Tables, from: ReceiptCursor, limits: PageLimits) -> ReceiptPage {
+pub(crate) fn page(tables: &Tables, from: StreamCursor, limits: PageLimits) -> ReceiptPage {
     let mut page = tables.receipts(from, limits);
     page.rows.iter_mut().for_each(|row| row.at_ms = tables.true_ms(row.at_ms));
     page

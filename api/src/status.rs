@@ -1,6 +1,8 @@
 //! Our errors as gRPC statuses, each with its [`Reason`]: the only place. The tables for callers are in `docs/api.md`.
 
-use cluster_proto::{Level, PushId, TerminalId, bridge::BRIDGES_MAX, limits::SAVED_AUDIENCES_MAX};
+use cluster_proto::{
+    Level, PushId, TerminalId, bridge::BRIDGES_MAX, event::CHOICES_LEN_MAX, limits::SAVED_AUDIENCES_MAX,
+};
 use net::tokens::{AuthError, IssueError};
 use raft_store::{Applied, MembershipError, ProposeError, Refusal};
 use tonic::{Code, Status};
@@ -167,6 +169,7 @@ pub(crate) fn refusal(refusal: &Refusal) -> Status {
         Refusal::UnknownBridge(_) => Reason::BridgeNotFound,
         Refusal::BridgeExists(_) | Refusal::BridgesOverlap(_) => Reason::BridgeExists,
         Refusal::BridgesFull => return over_quota("bridges", BRIDGES_MAX as u64, refusal),
+        Refusal::ChoicesFull => return over_quota("event_filters", CHOICES_LEN_MAX as u64, refusal),
         Refusal::LoginsFull => Reason::LoginsFull,
         Refusal::KeyReused => Reason::IdempotencyKeyReused,
         Refusal::TerminalQuota(max) => return over_quota("terminals", *max, refusal),

@@ -16,10 +16,11 @@ use crate::{
     access::AccessChange,
     audit::Act,
     credential::SigningKey,
+    event::EventChange,
     fleet::FleetChange,
     link::{AppReceipts, ExchangeStep, Inbound, Origin, Receipt, Subscription, Unacknowledged, WillFate},
     login::LoginChange,
-    receipts::ReceiptCursor,
+    receipts::{Feed, StreamCursor},
     settings::{ClusterSettings, SettingsChange},
 };
 
@@ -226,7 +227,7 @@ pub enum CommandBody {
         /// Replaces the one there is; without a secret, that one's stays.
         webhook: Webhook,
         /// Where it begins; absent: where the one before was, or with what happens from now on.
-        from: Option<ReceiptCursor>,
+        from: Option<StreamCursor>,
     },
     /// Removes the webhook of an app. Nothing happens if there is none.
     RemoveWebhook {
@@ -240,7 +241,7 @@ pub enum CommandBody {
         /// Void if it was set anew meanwhile.
         generation: u64,
         /// Where it goes on.
-        place: ReceiptCursor,
+        place: StreamCursor,
         /// It answered that it is gone for good: nothing more is sent until it is set again.
         is_gone: bool,
     },
@@ -366,6 +367,8 @@ pub enum CommandBody {
     AcceptPushOn(AcceptPush, Terms),
     /// Changes what is kept for a fleet that exists.
     Fleet(FleetChange),
+    /// Changes the streams of events.
+    Events(EventChange),
 }
 
 impl CommandBody {
@@ -379,7 +382,13 @@ impl CommandBody {
 
     /// Whether it brings a new push.
     pub fn is_push(&self) -> bool {
-        matches!(self, Self::AcceptPush(_) | Self::AcceptPushNow(_) | Self::AcceptPushOn(..))
+        matches!(
+            self,
+            Self::AcceptPush(_)
+                | Self::AcceptPushNow(_)
+                | Self::AcceptPushOn(..)
+                | Self::Events(EventChange::Publish(..))
+        )
     }
 
     /// The level a group must have before this may enter its log: every member knows it then. Without a wildcard, so that
@@ -413,7 +422,6 @@ impl CommandBody {
             | Self::PurgeReceipts { .. }
             | Self::SetWebhook { .. }
             | Self::RemoveWebhook { .. }
-            | Self::AdvanceWebhook { .. }
             | Self::SetQuotas { .. }
             | Self::DeleteApp { .. }
             | Self::RemoveApp { .. }
@@ -421,6 +429,10 @@ impl CommandBody {
             | Self::DeleteTerminals { .. }
             | Self::RecordSeen { .. }
             | Self::RecordAppReceipts(_) => Level::FIRST,
+            Self::AdvanceWebhook { place, .. } => match place.feed() {
+                Feed::Receipts => Level::FIRST,
+                Feed::Events => Level::SETTINGS,
+            },
             Self::AcceptPush(push) => push.since(),
             Self::RegisterTerminals { terminals, .. } => level_of_tags(terminals),
             // Whoever does not know the new level must not take part in it.
@@ -436,6 +448,7 @@ impl CommandBody {
             | Self::Login(_)
             | Self::AcceptPushOn(..)
             | Self::Fleet(_)
+            | Self::Events(_)
             | Self::SetTime { .. }
             | Self::SetSubscriptionQuota { .. }
             | Self::AcceptPushNow(_)
@@ -450,7 +463,7 @@ fn level_of_tags(terminals: &[NewTerminal]) -> Level {
     if pairs.any(|two| two[0].0 == two[1].0) { Level::SETTINGS } else { Level::FIRST }
 }
 
-/// Where the receipts of an app are posted to.
+/// Where a stream of an app is posted to.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Webhook {
     /// `http` or `https`.

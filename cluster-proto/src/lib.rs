@@ -37,6 +37,7 @@ pub mod command;
 pub mod compare;
 pub mod credential;
 pub mod drain;
+pub mod event;
 pub mod fleet;
 pub mod head;
 pub mod ids;

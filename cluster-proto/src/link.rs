@@ -39,6 +39,7 @@ use crate::{
     bridge::{BridgeState, Placed},
     credential::PublicKey,
     drain::{Intake, SendAway},
+    event::{Choices, Witnessed},
     login::{LoginAnswer, LoginAsk, Logins},
     trace::TraceContext,
 };
@@ -281,6 +282,8 @@ pub enum LeaderControl {
     /// All bridges, once their places are known and after every change, unless there never was one. From
     /// [`Level::SETTINGS`] on.
     Bridges(Vec<Placed>),
+    /// Which events apps want; after Welcome, unless none ever did, and after every change. From [`Level::SETTINGS`] on.
+    Events(Choices),
 }
 
 /// Counters of an edge since it started, or of all linked edges together; what `$SYS` shows.
@@ -944,6 +947,8 @@ pub enum PublishBody {
     PubRel(Inbound),
     /// What the application on a terminal reports of pushes it got.
     AppReceipts(AppReceipts),
+    /// Only once [`LeaderControl::Events`] has asked for it.
+    Event(Witnessed),
 }
 
 /// What the application on a terminal reports.

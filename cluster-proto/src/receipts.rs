@@ -73,9 +73,28 @@ impl ReceiptKind {
     }
 }
 
-/// A place in the receipt stream of an app. Its text is opaque to callers, and checked when it comes back.
+/// The streams that each app has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Feed {
+    /// What became of pushes.
+    Receipts,
+    /// What terminals did: [`crate::event`].
+    Events,
+}
+
+impl fmt::Display for Feed {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Receipts => "receipts",
+            Self::Events => "events",
+        })
+    }
+}
+
+/// A place in a stream of an app. Its text is opaque to callers, and checked when it comes back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ReceiptCursor {
+#[serde(rename = "ReceiptCursor")]
+pub struct StreamCursor {
     app: AppId,
     /// Where in the stream.
     pub at: At,
@@ -90,16 +109,18 @@ pub enum At {
     /// The deltas asked for were removed: every push up to `upto` is told as it stands, this one next, from this block;
     /// then go on with the deltas of `then`.
     Coalescing { then: u64, upto: PushId, push: PushId, block: u32 },
+    /// In the stream of events, after the one with this id.
+    Events { after: u64 },
 }
 
 /// Text that is no cursor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("this is no cursor of a receipt stream")]
+#[error("this is no cursor of a stream")]
 pub struct NoCursor;
 
 const TEXT_VERSION: u8 = 1;
 
-impl ReceiptCursor {
+impl StreamCursor {
     /// Before a delta.
     pub fn deltas(app: AppId, index: u64, part: u32) -> Self {
         Self { app, at: At::Deltas { index, part }, skip: 0 }
@@ -108,6 +129,19 @@ impl ReceiptCursor {
     /// See [`At::Coalescing`].
     pub fn coalescing(app: AppId, then: u64, upto: PushId, push: PushId, block: u32) -> Self {
         Self { app, at: At::Coalescing { then, upto, push, block }, skip: 0 }
+    }
+
+    /// After an event; 0: before all.
+    pub fn events(app: AppId, after: u64) -> Self {
+        Self { app, at: At::Events { after }, skip: 0 }
+    }
+
+    /// Which stream.
+    pub fn feed(&self) -> Feed {
+        match self.at {
+            At::Deltas { .. } | At::Coalescing { .. } => Feed::Receipts,
+            At::Events { .. } => Feed::Events,
+        }
     }
 
     /// Whose stream.
@@ -126,16 +160,17 @@ impl ReceiptCursor {
         Self { skip, ..self }
     }
 
-    /// The log index from which deltas follow.
+    /// The log index from which deltas follow, or the id after which events do.
     pub fn index(&self) -> u64 {
         match self.at {
             At::Deltas { index, .. } => index,
             At::Coalescing { then, .. } => then,
+            At::Events { after } => after,
         }
     }
 }
 
-impl fmt::Display for ReceiptCursor {
+impl fmt::Display for StreamCursor {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let body = postcard::to_extend(self, vec![TEXT_VERSION]).map_err(|_| fmt::Error)?;
         let check = xxh3_64(&body).to_be_bytes();
@@ -143,7 +178,7 @@ impl fmt::Display for ReceiptCursor {
     }
 }
 
-impl FromStr for ReceiptCursor {
+impl FromStr for StreamCursor {
     type Err = NoCursor;
 
     fn from_str(text: &str) -> Result<Self, NoCursor> {
@@ -171,10 +206,10 @@ mod tests {
     #[test]
     fn a_cursor_comes_back_from_its_text() {
         let app = AppId(u32::MAX);
-        let deltas = ReceiptCursor::deltas(app, u64::MAX, u32::MAX).skipping(u64::MAX);
+        let deltas = StreamCursor::deltas(app, u64::MAX, u32::MAX).skipping(u64::MAX);
         let push = PushId(u64::MAX);
-        let coalescing = ReceiptCursor::coalescing(app, u64::MAX, push, push, u32::MAX).skipping(u64::MAX);
-        for cursor in [deltas, coalescing, ReceiptCursor::deltas(AppId(1), 0, 0)] {
+        let coalescing = StreamCursor::coalescing(app, u64::MAX, push, push, u32::MAX).skipping(u64::MAX);
+        for cursor in [deltas, coalescing, StreamCursor::deltas(AppId(1), 0, 0)] {
             assert_eq!(cursor.to_string().parse(), Ok(cursor), "{cursor}");
         }
     }
@@ -182,8 +217,8 @@ mod tests {
     /// Callers keep them.
     #[test]
     fn cursors_of_the_first_version_lead_where_they_led() {
-        let deltas = ReceiptCursor::deltas(AppId(1), 300, 2).skipping(500);
-        let coalescing = ReceiptCursor::coalescing(AppId(7), 300, PushId(9), PushId(8), 3);
+        let deltas = StreamCursor::deltas(AppId(1), 300, 2).skipping(500);
+        let coalescing = StreamCursor::coalescing(AppId(7), 300, PushId(9), PushId(8), 3);
         for (text, place) in
             [("010100ac0202f40327a25e6d", deltas), ("010701ac02090803006dba8ba5", coalescing)]
         {
@@ -194,15 +229,15 @@ mod tests {
 
     #[test]
     fn text_that_was_changed_is_no_cursor() {
-        let text = ReceiptCursor::deltas(AppId(1), 4711, 0).to_string();
+        let text = StreamCursor::deltas(AppId(1), 4711, 0).to_string();
         for at in 0..text.len() {
             let mut changed = text.clone().into_bytes();
             changed[at] = if changed[at] == b'0' { b'1' } else { b'0' };
             let changed = String::from_utf8(changed).expect("ascii");
-            assert_eq!(changed.parse::<ReceiptCursor>(), Err(NoCursor), "{changed}");
+            assert_eq!(changed.parse::<StreamCursor>(), Err(NoCursor), "{changed}");
         }
         for garbage in ["", "x", "zz", "00", "ä1", &text[2..], &format!("{text}00")] {
-            assert_eq!(garbage.parse::<ReceiptCursor>(), Err(NoCursor), "{garbage}");
+            assert_eq!(garbage.parse::<StreamCursor>(), Err(NoCursor), "{garbage}");
         }
     }
 
@@ -220,7 +255,7 @@ mod tests {
     proptest! {
         #[test]
         fn any_text_is_a_cursor_or_an_error(text in ".{0,200}") {
-            let _ = text.parse::<ReceiptCursor>();
+            let _ = text.parse::<StreamCursor>();
         }
     }
 }

@@ -2,6 +2,7 @@
 
 use std::{
     collections::{BTreeMap, HashSet},
+    net::SocketAddr,
     sync::Arc,
 };
 
@@ -191,6 +192,8 @@ pub(crate) enum ToHub {
     PubRel { conn: ConnId, request: RequestNo, terminal: TerminalId, exchange: Inbound },
     /// A QoS 0 PUBLISH, for other edges, and when it expires.
     Transient(Outgoing, Option<EdgeMs>),
+    /// A QoS 0 PUBLISH that its app wants as an event.
+    Event { conn: ConnId, terminal: TerminalId, message: Outgoing },
     /// A retained QoS 0 PUBLISH, to be kept, and when it expires. Nobody waits for an answer.
     Retain { conn: ConnId, terminal: TerminalId, message: Outgoing, expires_at_ms: Option<EdgeMs> },
     /// Retained messages are asked for.
@@ -226,6 +229,8 @@ pub(crate) struct BindAsk {
     pub(crate) clean_start: bool,
     pub(crate) session_expiry_s: u32,
     pub(crate) will: Option<Box<Will>>,
+    /// For its event: from where it came, and with which protocol level.
+    pub(crate) came: (SocketAddr, u8),
 }
 
 /// The end of a connection, as the hub needs it.
@@ -234,8 +239,7 @@ pub(crate) struct ClosedPart {
     pub(crate) conn: ConnId,
     pub(crate) app: AppId,
     pub(crate) terminal: TerminalId,
-    /// The leader had it closed.
-    pub(crate) ended_by_leader: bool,
+    pub(crate) cause: CloseCause,
     pub(crate) session_expiry_s: u32,
     pub(crate) will: WillFate,
     /// As in [`cluster_proto::link::Unbind::unacknowledged`].

@@ -21,6 +21,8 @@ pub(crate) const LOGINS: &str = "carillon_edge_logins_total";
 pub(crate) const BRIDGED: &str = "carillon_edge_bridge_messages_total";
 /// 1 while a bridge is subscribed on both sides, by `bridge`.
 pub(crate) const BRIDGE_CONNECTED: &str = "carillon_edge_bridge_connected";
+/// Messages with QoS 0 that did not become the events they were to be.
+pub(crate) const EVENTS_DROPPED: &str = "carillon_edge_events_dropped_total";
 /// Connections ended, by `reason`.
 pub(crate) const CLOSED: &str = "carillon_edge_closed_total";
 /// PUBLISH packets written to terminals, by `qos`.
@@ -63,6 +65,10 @@ pub(crate) fn describe() {
     describe_counter!(TURNED_AWAY, "connections closed before CONNECT, by listener and reason");
     describe_counter!(REFUSED, "CONNECTs refused, by reason");
     describe_counter!(LOGINS, "what login steps said, by step and outcome");
+    describe_counter!(
+        EVENTS_DROPPED,
+        "messages with QoS 0 that did not become events, for want of room or quota"
+    );
     describe_counter!(BRIDGED, "messages that bridges have handled, by bridge and outcome");
     describe_gauge!(BRIDGE_CONNECTED, "1 while this edge runs a bridge that is subscribed on both sides");
     describe_counter!(CLOSED, "MQTT connections ended, by reason");

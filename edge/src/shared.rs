@@ -10,9 +10,10 @@ use std::{
 
 use arc_swap::ArcSwap;
 use cluster_proto::{
-    AppId, EdgeMs, Level, NodeId, drain::Destination, limits::subscriptions_per_session_max, link::Stats,
+    AppId, EdgeMs, Level, Message, NodeId, drain::Destination, event::Choices,
+    limits::subscriptions_per_session_max, link::Stats,
 };
-use fabric_core::mqtt::SessionConfig;
+use fabric_core::{mqtt::SessionConfig, subscriptions::filter};
 use net::{taps::Taps, tokens::Keyring};
 
 use crate::{Limits, gate::Gate, interest::Interest, listener::Kind, logins::Logins, peers::Peers};
@@ -37,6 +38,9 @@ pub(crate) struct EdgeShared {
     /// Subscriptions that a session may have, of the apps that say; and the most that the cluster keeps.
     subscription_quotas: ArcSwap<HashMap<AppId, u32>>,
     subscriptions_kept: AtomicUsize,
+    /// Which events apps want; and whether any has filters, which is cheaper to ask.
+    choices: ArcSwap<Choices>,
+    has_filters: AtomicBool,
     /// By shard, each written by its shard alone.
     interests: Vec<Arc<Interest>>,
     /// By shard, each written by its shard alone.
@@ -114,6 +118,8 @@ impl EdgeShared {
             refusing: AtomicBool::new(false),
             apps: ArcSwap::default(),
             subscription_quotas: ArcSwap::default(),
+            choices: ArcSwap::default(),
+            has_filters: AtomicBool::new(false),
             subscriptions_kept: AtomicUsize::new(subscriptions_per_session_max(Level::FIRST)),
             interests: (0..shards).map(|_| Arc::default()).collect(),
             stats: (0..shards).map(|_| ShardStats::default()).collect(),
@@ -173,6 +179,27 @@ impl EdgeShared {
 
     pub(crate) fn set_subscription_quotas(&self, quotas: Vec<(AppId, u32)>) {
         self.subscription_quotas.store(Arc::new(quotas.into_iter().collect()));
+    }
+
+    pub(crate) fn set_choices(&self, choices: Choices) {
+        let has_filters = choices.by_app.iter().any(|(_, choice)| !choice.filters.is_empty());
+        self.choices.store(Arc::new(choices));
+        self.has_filters.store(has_filters, Ordering::Relaxed);
+    }
+
+    /// Whether its app wants this message as an event.
+    #[inline]
+    pub(crate) fn is_event(&self, message: &Message) -> bool {
+        self.has_filters.load(Ordering::Relaxed)
+            && self
+                .choices
+                .load()
+                .of(message.app)
+                .is_some_and(|it| filter::matches_any(&message.topic, &it.filters))
+    }
+
+    pub(crate) fn wants_connections(&self, app: AppId) -> bool {
+        self.choices.load().of(app).is_some_and(|choice| choice.connections)
     }
 
     pub(crate) fn set_level(&self, level: Level) {

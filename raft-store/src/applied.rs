@@ -4,6 +4,7 @@ use cluster_proto::{
     AppId, NodeId, PushId, SessionId, TerminalId, TerminalNo,
     audience::AudienceTooLarge,
     bridge::BRIDGES_MAX,
+    event::CHOICES_LEN_MAX,
     limits::{COMPARED_ROWS_MAX, SAVED_AUDIENCES_MAX},
     link::{Outbound, Subscription},
     login::{LOGINS_LEN_MAX, STEPS_MAX},
@@ -175,4 +176,9 @@ pub enum Refusal {
     /// The cluster has as many as it may.
     #[error("a cluster has at most {BRIDGES_MAX} bridges: remove one")]
     BridgesFull,
+    /// Edges would be sent too much.
+    #[error(
+        "all apps together have at most {CHOICES_LEN_MAX} bytes of filters for events: choose fewer or shorter ones"
+    )]
+    ChoicesFull,
 }

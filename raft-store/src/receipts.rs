@@ -2,10 +2,10 @@
 //!
 //! A *delta* says: in this entry these terminals went to this state. Deltas are sets, so a consumer unites them, and
 //! seeing one twice changes nothing; who was sent a push and acknowledged late is in both sets, and delivered wins.
-//! A *cursor* is a place in the stream; see [`ReceiptCursor`].
+//! A *cursor* is a place in the stream; see [`StreamCursor`].
 
 use cluster_proto::PushId;
-pub use cluster_proto::receipts::{NoCursor, ReceiptCursor, ReceiptKind};
+pub use cluster_proto::receipts::{Feed, NoCursor, ReceiptKind, StreamCursor};
 
 /// One delta.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,9 +30,9 @@ pub struct ReceiptRow {
     /// Not what happened in one entry, but how the push stood then.
     pub is_coalesced: bool,
     /// Before it.
-    pub place: ReceiptCursor,
+    pub place: StreamCursor,
     /// After it.
-    pub next: ReceiptCursor,
+    pub next: StreamCursor,
     /// By push and kind.
     pub deltas: Vec<ReceiptDelta>,
 }
@@ -43,7 +43,7 @@ pub struct ReceiptPage {
     /// In order.
     pub rows: Vec<ReceiptRow>,
     /// Goes on after them.
-    pub next: ReceiptCursor,
+    pub next: StreamCursor,
     /// Everything before this log index has been removed; 0: nothing was.
     pub began_at: u64,
     /// There is nothing after it now.
@@ -52,7 +52,7 @@ pub struct ReceiptPage {
 
 impl ReceiptPage {
     /// Nothing, going on at `next`.
-    pub fn empty(next: ReceiptCursor) -> Self {
+    pub fn empty(next: StreamCursor) -> Self {
         Self { rows: Vec::new(), next, began_at: 0, is_end: true }
     }
 }

@@ -10,10 +10,11 @@ use cluster_proto::{
     AppId, Audience, Level, Outcome, PushId, PushKind, State, TerminalNo, TerminalSet,
     command::{Quotas, Webhook},
     link::Receipt,
+    receipts::Feed,
 };
 use raft_store::{
     Applied, ClusterSettings, Command, CommandBatch, CommandBody, Refusal,
-    receipts::{PageLimits, ReceiptCursor, ReceiptDelta, ReceiptKind, ReceiptRow},
+    receipts::{PageLimits, ReceiptDelta, ReceiptKind, ReceiptRow, StreamCursor},
     tables::{self, EntryPosition, Tables, TablesOptions, WebhookRecord},
 };
 use rand::Rng as _;
@@ -97,7 +98,7 @@ impl Consumer {
     }
 
     /// Everything from a place, in pages; answers where to go on.
-    fn read(&mut self, tables: &Tables, mut from: ReceiptCursor, limits: PageLimits) -> ReceiptCursor {
+    fn read(&mut self, tables: &Tables, mut from: StreamCursor, limits: PageLimits) -> StreamCursor {
         loop {
             let page = tables.receipts(from, limits);
             for row in &page.rows {
@@ -329,7 +330,7 @@ fn a_secret_that_was_replaced_signs_for_a_day_more() {
         CommandBody::SetWebhook { app: APP, webhook, from: None }
     };
     let old = |store: &Store| -> Vec<_> {
-        let old = store.tables.webhook(APP).unwrap().old_secrets.into_iter();
+        let old = store.tables.webhook(APP, Feed::Receipts).unwrap().old_secrets.into_iter();
         old.map(|old| (String::from_utf8(old.secret.to_vec()).unwrap(), old.until_ms - store.at_ms)).collect()
     };
     store.apply(set("a"));
@@ -339,7 +340,7 @@ fn a_secret_that_was_replaced_signs_for_a_day_more() {
     store.apply(set("c"));
     store.apply(set(""));
     assert_eq!(old(&store), [("b".to_owned(), DAY_MS)]);
-    let shown = format!("{:?}", store.tables.webhook(APP).unwrap().old_secrets);
+    let shown = format!("{:?}", store.tables.webhook(APP, Feed::Receipts).unwrap().old_secrets);
     assert!(shown.starts_with("[OldSecret { until_ms: ") && shown.ends_with(", .. }]"), "{shown}");
     store.at_ms += DAY_MS / 2;
     store.apply(set("d"));
@@ -352,7 +353,7 @@ fn a_secret_that_was_replaced_signs_for_a_day_more() {
     }
     assert_eq!(old(&store).len(), 3, "the oldest made room");
 
-    let WebhookRecord { generation, place, .. } = store.tables.webhook(APP).unwrap();
+    let WebhookRecord { generation, place, .. } = store.tables.webhook(APP, Feed::Receipts).unwrap();
     let advance = || CommandBody::AdvanceWebhook { app: APP, generation, place, is_gone: false };
     store.at_ms += DAY_MS - 1;
     store.apply(advance());
@@ -378,21 +379,24 @@ fn a_webhook_keeps_its_secret_and_its_place_until_it_is_told_otherwise() {
     let set = |webhook, from| CommandBody::SetWebhook { app: APP, webhook, from };
     assert_eq!(store.apply(set(hook("a", b""), None)), Applied::Refused(Refusal::NoWebhook));
     assert_eq!(store.apply(set(hook("a", b"s"), None)), Applied::Done);
-    let first = store.tables.webhook(APP).unwrap();
+    let first = store.tables.webhook(APP, Feed::Receipts).unwrap();
     assert_eq!(first.place, store.tables.receipts_end(APP), "it begins with what comes");
     let (generation, place) = (first.generation, store.tables.receipts_begin(APP));
     let advance = |generation, is_gone| CommandBody::AdvanceWebhook { app: APP, generation, place, is_gone };
     store.apply(advance(generation + 1, true));
-    assert_eq!(store.tables.webhook(APP).unwrap(), first, "of another setting");
+    assert_eq!(store.tables.webhook(APP, Feed::Receipts).unwrap(), first, "of another setting");
     store.apply(advance(generation, true));
-    assert_eq!(store.tables.webhook(APP).unwrap().place, place);
-    assert!(store.tables.webhooks().is_empty(), "it is gone");
+    assert_eq!(store.tables.webhook(APP, Feed::Receipts).unwrap().place, place);
+    assert!(store.tables.webhooks(Feed::Receipts).is_empty(), "it is gone");
     store.apply(set(hook("b", b""), None));
-    let second = store.tables.webhook(APP).unwrap();
+    let second = store.tables.webhook(APP, Feed::Receipts).unwrap();
     assert_eq!((second.webhook.url.as_str(), &second.webhook.secret[..]), ("b", &b"s"[..]));
     assert_eq!(second.place, place);
-    assert_eq!(store.tables.webhooks(), [(APP, second.generation)]);
+    assert_eq!(store.tables.webhooks(Feed::Receipts), [(APP, second.generation)]);
     assert!(!format!("{:?}", hook("a", b"tell-nobody")).contains("tell"));
     store.apply(CommandBody::RemoveWebhook { app: APP });
-    assert!(store.tables.webhook(APP).is_none() && store.tables.webhooks().is_empty());
+    assert!(
+        store.tables.webhook(APP, Feed::Receipts).is_none()
+            && store.tables.webhooks(Feed::Receipts).is_empty()
+    );
 }

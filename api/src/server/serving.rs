@@ -4,8 +4,8 @@ use std::{future::Future, sync::Arc, time::Duration};
 
 use cluster_proto::admin::{
     DESCRIPTORS, access_server::AccessServer, apps_server::AppsServer, audiences_server::AudiencesServer,
-    bridges_server::BridgesServer, cluster_server::ClusterServer, logins_server::LoginsServer,
-    pushes_server::PushesServer, terminals_server::TerminalsServer,
+    bridges_server::BridgesServer, cluster_server::ClusterServer, events_server::EventsServer,
+    logins_server::LoginsServer, pushes_server::PushesServer, terminals_server::TerminalsServer,
 };
 use net::tls::TlsSlot;
 use tonic::{service::Routes, transport};
@@ -75,6 +75,7 @@ impl Bound {
                 .add_service(LoginsServer::new(services.clone()).max_decoding_message_size(REQUEST_LEN_MAX))
                 .add_service(AudiencesServer::new(services.clone()))
                 .add_service(BridgesServer::new(services.clone()))
+                .add_service(EventsServer::new(services.clone()))
                 .add_service(AppsServer::new(services.clone()))
                 .add_service(ClusterServer::new(services));
         }

@@ -12,18 +12,24 @@ mod audit;
 mod bridges;
 pub(crate) mod cluster;
 pub mod diagnosis;
+mod events;
+mod following;
 mod import;
 mod logins;
 mod page;
 pub(crate) mod pushes;
 mod terminals;
 pub(crate) mod validate;
+mod webhooks;
 
 use std::{sync::Arc, time::Duration};
 
 use cluster_proto::{AppId, Audience, TerminalSet, audit::Act};
 use control::{ControlHandle, EdgeInfo};
-use raft_store::{Applied, Command, CommandBody, ControlGroup, Tables, receipts::ReceiptCursor};
+use raft_store::{
+    Applied, Command, CommandBody, ControlGroup, Tables,
+    receipts::{Feed, StreamCursor},
+};
 use tokio::sync::{Semaphore, watch};
 use tonic::Status;
 
@@ -152,20 +158,27 @@ impl Services {
     }
 
     /// A cursor that a caller brings back.
-    fn cursor(&self, app: AppId, text: &str) -> Result<ReceiptCursor, Status> {
+    fn cursor(&self, app: AppId, feed: Feed, text: &str) -> Result<StreamCursor, Status> {
         let wrong = |why: String| {
             let advice =
                 "give one as a message of this stream had it, or an empty one to begin with what is kept";
             validate::wrong(Reason::CursorInvalid, "cursor", format!("{why}; {advice}"))
         };
-        let cursor: ReceiptCursor = text.parse().map_err(|error| wrong(format!("{error}")))?;
+        let cursor: StreamCursor = text.parse().map_err(|error| wrong(format!("{error}")))?;
         if cursor.app() != app {
             return Err(wrong("it is of the stream of another app".to_owned()));
         }
-        if cursor.index() > self.tables.receipts_end(app).index() {
+        if cursor.feed() != feed {
+            return Err(wrong(format!("it is of the stream of {}", cursor.feed())));
+        }
+        let (what, reached) = match feed {
+            Feed::Receipts => ("log index", self.tables.receipts_end(app).index()),
+            // Not the last event: a cluster that is restored lacks some, and numbers on beyond them.
+            Feed::Events => ("event", self.tables.events_end(app).index().max(self.tables.command_index())),
+        };
+        if cursor.index() > reached {
             return Err(wrong(format!(
-                "it is of log index {}, which this cluster has not reached: was its data lost, or is it another \
-                 cluster?",
+                "it is of {what} {}, which this cluster has not reached: was its data lost, or is it another cluster?",
                 cursor.index()
             )));
         }

@@ -1,13 +1,18 @@
-//! What is posted: receipts of one app, in order, up to a bound.
+//! What is posted: receipts or events of one app, in order, up to a bound.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use bytes::Bytes;
+use cluster_proto::admin;
 use jiff::Timestamp;
-use raft_store::receipts::ReceiptCursor;
+use raft_store::receipts::StreamCursor;
 use serde::Serialize;
+use serde_json::json;
 use xxhash_rust::xxh3::xxh3_128;
 
-use crate::receipts::{Told, ToldDelta};
+use crate::{
+    event_as_json,
+    receipts::{Told, ToldDelta},
+};
 
 /// Messages in one post.
 const MESSAGES_MAX: usize = 100;
@@ -29,7 +34,7 @@ pub(super) struct Post {
     pub(super) id: String,
     pub(super) body: Bytes,
     /// After what it tells.
-    pub(super) next: ReceiptCursor,
+    pub(super) next: StreamCursor,
 }
 
 #[derive(Serialize)]
@@ -75,7 +80,7 @@ impl Batch {
     }
 
     /// `None` for nothing.
-    pub(super) fn post(self, app: &str, generation: u64, from: ReceiptCursor) -> Option<Post> {
+    pub(super) fn post(self, app: &str, generation: u64, from: StreamCursor) -> Option<Post> {
         let last = self.messages.last()?;
         let (next, began_at, at_ms) = (last.next, last.began_at, last.at_ms);
         let receipts = self.messages.iter().flat_map(|told| {
@@ -95,9 +100,26 @@ impl Batch {
         let body = Body { r#type: "carillon.receipts", timestamp: time(at_ms), data };
         // Strings and numbers only: this cannot fail.
         let body = serde_json::to_vec(&body).ok()?;
-        let id = format!("rcpt_{:032x}", xxh3_128(format!("{app} {generation} {from} {next}").as_bytes()));
-        Some(Post { id, body: body.into(), next })
+        Some(Post { id: id("rcpt", app, generation, (from, next)), body: body.into(), next })
     }
+}
+
+/// `None` for no events.
+pub(super) fn of_events(
+    app: &str,
+    generation: u64,
+    (from, next): (StreamCursor, StreamCursor),
+    page: &admin::EventsResponse,
+) -> Option<Post> {
+    let timestamp = time(page.events.last()?.at_ms);
+    let events: Vec<_> = page.events.iter().map(event_as_json).collect();
+    let data = json!({ "app": app, "cursor": page.cursor, "missed": page.missed, "events": events });
+    let body = json!({ "type": "carillon.events", "timestamp": timestamp, "data": data }).to_string();
+    Some(Post { id: id("evts", app, generation, (from, next)), body: body.into(), next })
+}
+
+fn id(prefix: &str, app: &str, generation: u64, (from, next): (StreamCursor, StreamCursor)) -> String {
+    format!("{prefix}_{:032x}", xxh3_128(format!("{app} {generation} {from} {next}").as_bytes()))
 }
 
 /// ISO 8601.
@@ -127,13 +149,13 @@ mod tests {
             set: Vec::new(),
             ids,
         };
-        let next = ReceiptCursor::deltas(AppId(1), index, 1);
+        let next = StreamCursor::deltas(AppId(1), index, 1);
         Told { next, index, at_ms: 1_795_442_709_042, is_coalesced: false, began_at: 2, deltas: vec![delta] }
     }
 
     #[test]
     fn a_post_tells_what_happened_and_where_to_go_on() {
-        let from = ReceiptCursor::deltas(AppId(1), 3, 0);
+        let from = StreamCursor::deltas(AppId(1), 3, 0);
         let mut batch = Batch::default();
         batch.add(told(4, &["tv-1", "tv-2"]));
         let post = batch.post("shop", 5, from).expect("a post");

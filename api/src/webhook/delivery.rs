@@ -2,19 +2,14 @@
 
 use std::{sync::Arc, time::Duration};
 
-use cluster_proto::AppId;
 use control::ControlHandle;
 use http::Uri;
-use raft_store::{Command, CommandBody, MachineClock as _, Positions, SystemClock, receipts::ReceiptCursor};
+use raft_store::{Command, CommandBody, MachineClock as _, Positions, SystemClock, receipts::StreamCursor};
 use tokio::{sync::watch, time::Instant};
 
 use super::{
-    WebhookState, Webhooks,
-    batch::{Batch, Post},
-    client::Answer,
-    sign::Signer,
+    Hook, WebhookState, Webhooks, batch::Post, client::Answer, metric, sign::Signer, source::Source,
 };
-use crate::receipts::{GoingDown, Reader};
 
 /// Once something happened, what follows is gathered for so long.
 const GATHER: Duration = Duration::from_millis(100);
@@ -24,14 +19,14 @@ const COMMIT_EVERY: Duration = Duration::from_secs(1);
 pub(super) struct Delivery {
     control: ControlHandle,
     webhooks: Arc<Webhooks>,
-    app: AppId,
+    hook: Hook,
     app_name: String,
     url: Result<Uri, String>,
     signer: Signer,
-    reader: Reader,
+    source: Source,
     positions: watch::Receiver<Positions>,
     state: WebhookState,
-    committed: ReceiptCursor,
+    committed: StreamCursor,
     committed_at: Instant,
 }
 
@@ -43,11 +38,12 @@ impl Delivery {
     pub(super) fn new(
         control: &ControlHandle,
         webhooks: &Arc<Webhooks>,
-        app: AppId,
+        hook: Hook,
         generation: u64,
     ) -> Option<Self> {
         let tables = control.group().tables();
-        let record = tables.webhook(app).filter(|record| record.generation == generation)?;
+        let (app, feed) = hook;
+        let record = tables.webhook(app, feed).filter(|record| record.generation == generation)?;
         let (_, app_name) = tables.apps().into_iter().find(|(of, _)| *of == app)?;
         let state = WebhookState {
             generation,
@@ -57,24 +53,23 @@ impl Delivery {
             next_attempt_ms: 0,
         };
         let signer = Signer::of(&record);
-        let webhook = record.webhook;
         Some(Self {
-            url: webhooks.check_url(&webhook.url),
+            url: webhooks.check_url(&record.webhook.url),
             signer,
-            reader: Reader::new(tables, record.place, webhook.expand, webhook.kinds),
             positions: control.group().positions(),
             committed: record.place,
             committed_at: Instant::now(),
             control: control.clone(),
             webhooks: Arc::clone(webhooks),
-            app,
+            hook,
+            source: Source::new(tables, record),
             app_name,
             state,
         })
     }
 
     pub(super) async fn run(mut self) {
-        tracing::info!(app = self.app_name, "posting receipts to the webhook");
+        tracing::info!(app = self.app_name, "posting {} to the webhook", self.hook.1);
         self.tell();
         // Why it is over has been said where it happened.
         while self.step().await.is_ok() {}
@@ -84,20 +79,11 @@ impl Delivery {
     async fn step(&mut self) -> Result<(), Over> {
         // Marked before the tables are read, so that nothing in between is slept through.
         self.positions.borrow_and_update();
-        let from = self.reader.place();
-        let mut batch = Batch::default();
-        while !batch.is_full() {
-            match self.reader.next().await {
-                Ok(Some(told)) => batch.add(told),
-                Ok(None) => break,
-                Err(GoingDown) => return Err(Over),
-            }
-        }
-        match batch.post(&self.app_name, self.state.generation, from) {
+        match self.source.next(&self.app_name, self.state.generation).await.map_err(|_| Over)? {
             Some(post) => self.deliver(post).await?,
             None => {
                 // What it does not want counts as taken.
-                self.state.place = self.reader.place();
+                self.state.place = self.source.place();
                 self.wait().await?;
             }
         }
@@ -141,7 +127,7 @@ impl Delivery {
                 Answer::Gone => "gone",
                 Answer::Later(..) | Answer::Failed(_) => "failed",
             };
-            metrics::counter!("carillon_webhook_posts_total", "app" => self.app.to_string(), "outcome" => outcome)
+            metrics::counter!(metric(self.hook.1, "posts_total"), "app" => self.hook.0.to_string(), "outcome" => outcome)
                 .increment(1);
             match answer {
                 Answer::Taken => {
@@ -198,9 +184,9 @@ impl Delivery {
         longest.mul_f64(rand::random_range(0.5..=1.0))
     }
 
-    /// A failure costs nothing: the place is committed the next time, or receipts are told twice.
+    /// A failure costs nothing: the place is committed the next time, or something is told twice.
     async fn commit(&mut self, is_gone: bool) {
-        let (app, generation, place) = (self.app, self.state.generation, self.state.place);
+        let (app, generation, place) = (self.hook.0, self.state.generation, self.state.place);
         let body = CommandBody::AdvanceWebhook { app, generation, place, is_gone };
         self.committed_at = Instant::now();
         match self.control.group().propose(Command::own(body)).await {
@@ -213,12 +199,12 @@ impl Delivery {
 
     /// What `GetWebhook` and the metrics tell.
     fn tell(&self) {
-        self.webhooks.set(self.app, self.state.clone());
+        self.webhooks.set(self.hook, self.state.clone());
         self.failures().set(self.state.failures as f64);
     }
 
     fn failures(&self) -> metrics::Gauge {
-        metrics::gauge!("carillon_webhook_failures", "app" => self.app.to_string())
+        metrics::gauge!(metric(self.hook.1, "failures"), "app" => self.hook.0.to_string())
     }
 }
 
@@ -226,7 +212,7 @@ impl Drop for Delivery {
     /// Another node delivers now, or nobody: what was told last is not true any more. Here, because a task that is
     /// aborted may tell once more before it ends.
     fn drop(&mut self) {
-        self.webhooks.forget(self.app, self.state.generation);
+        self.webhooks.forget(self.hook, self.state.generation);
         self.failures().set(0.0);
     }
 }

@@ -1,4 +1,4 @@
-//! Webhooks: the receipt stream of an app, posted to its URL. The leader delivers, one task per webhook; how far it is
+//! Webhooks: the receipts or the events of an app, posted to a URL. The leader delivers, one task per webhook; how far it is
 //! stands in the log, at most about a second behind, so that a new leader goes on: at least once, in order.
 //!
 //! ```text
@@ -7,7 +7,7 @@
 //!                          └── back-off, jitter ◄── anything else; 410: nothing more until it is set again
 //! ```
 //! - `sign`: secrets and signatures, as Standard Webhooks says.
-//! - `batch`: what is posted.
+//! - `source`, `batch`: what is posted.
 //! - `client`: one POST.
 //! - `delivery`: the task of one webhook.
 
@@ -15,6 +15,7 @@ mod batch;
 mod client;
 mod delivery;
 mod sign;
+mod source;
 
 use std::{
     collections::BTreeMap,
@@ -26,14 +27,17 @@ use std::{
 use cluster_proto::AppId;
 use control::ControlHandle;
 use http::Uri;
-use raft_store::receipts::{PageLimits, ReceiptCursor};
+use raft_store::receipts::{Feed, StreamCursor};
 use tokio::{task::JoinHandle, time::MissedTickBehavior};
 
 use self::{client::Client, delivery::Delivery};
-pub(crate) use self::{client::check_url, sign::Secret};
+pub(crate) use self::{client::check_url, sign::Secret, source::oldest_ms};
 
 /// The tables are looked at this often for webhooks that were set or removed.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
+
+/// Names a webhook: an app has one for each of its streams.
+type Hook = (AppId, Feed);
 
 /// How webhooks are posted to.
 #[derive(Clone, Debug)]
@@ -56,7 +60,7 @@ pub(crate) struct WebhookState {
     /// Of which setting.
     pub generation: u64,
     /// Everything before was taken.
-    pub place: ReceiptCursor,
+    pub place: StreamCursor,
     /// Of the last try, if it failed.
     pub last_error: String,
     /// Tries that failed since the last that did not.
@@ -71,7 +75,7 @@ pub(crate) struct Webhooks {
     options: WebhookOptions,
     client: Client,
     /// Filled while this node leads.
-    states: Mutex<BTreeMap<AppId, WebhookState>>,
+    states: Mutex<BTreeMap<Hook, WebhookState>>,
 }
 
 impl Webhooks {
@@ -104,23 +108,23 @@ impl Webhooks {
         check_url(text, self.options.allow_http)
     }
 
-    pub(crate) fn state_of(&self, app: AppId) -> Option<WebhookState> {
-        self.lock().get(&app).cloned()
+    pub(crate) fn state_of(&self, hook: Hook) -> Option<WebhookState> {
+        self.lock().get(&hook).cloned()
     }
 
-    fn set(&self, app: AppId, state: WebhookState) {
-        self.lock().insert(app, state);
+    fn set(&self, hook: Hook, state: WebhookState) {
+        self.lock().insert(hook, state);
     }
 
     /// That of this setting: a later one may have told already.
-    fn forget(&self, app: AppId, generation: u64) {
+    fn forget(&self, hook: Hook, generation: u64) {
         let mut states = self.lock();
-        if states.get(&app).is_some_and(|state| state.generation == generation) {
-            states.remove(&app);
+        if states.get(&hook).is_some_and(|state| state.generation == generation) {
+            states.remove(&hook);
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<AppId, WebhookState>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<Hook, WebhookState>> {
         self.states.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -130,7 +134,7 @@ struct Deliveries {
     control: ControlHandle,
     webhooks: Arc<Webhooks>,
     /// With the generation each delivers for.
-    running: BTreeMap<AppId, (u64, JoinHandle<()>)>,
+    running: BTreeMap<Hook, (u64, JoinHandle<()>)>,
 }
 
 impl Deliveries {
@@ -140,45 +144,56 @@ impl Deliveries {
         let (rows, bytes) = tables.receipts_kept();
         metrics::gauge!("carillon_receipts_rows").set(rows as f64);
         metrics::gauge!("carillon_receipts_bytes").set(bytes as f64);
-        let wanted: BTreeMap<_, _> = if leads { tables.webhooks() } else { Vec::new() }.into_iter().collect();
-        self.running.retain(|app, (generation, task)| {
-            let stays = wanted.get(app) == Some(generation) && !task.is_finished();
+        metrics::gauge!("carillon_events_bytes").set(tables.events_kept() as f64);
+        let mut wanted = BTreeMap::new();
+        for feed in [Feed::Receipts, Feed::Events].into_iter().filter(|_| leads) {
+            wanted
+                .extend(tables.webhooks(feed).into_iter().map(|(app, generation)| ((app, feed), generation)));
+        }
+        self.running.retain(|hook, (generation, task)| {
+            let stays = wanted.get(hook) == Some(generation) && !task.is_finished();
             if !stays {
-                stop(*app, task);
+                stop(*hook, task);
             }
             stays
         });
-        for app in self.running.keys() {
-            let Some(state) = self.webhooks.state_of(*app) else { continue };
-            let waits =
-                tables.receipts(state.place, PageLimits { rows: 1, bytes: 1 }).rows.into_iter().next();
-            let lag_ms = waits.map_or(0, |row| self.control.group().now_ms().saturating_sub(row.at_ms));
-            lag(*app).set(lag_ms as f64);
+        for hook in self.running.keys() {
+            let Some(state) = self.webhooks.state_of(*hook) else { continue };
+            let waits = oldest_ms(&tables, state.place);
+            let lag_ms = waits.map_or(0, |at_ms| self.control.group().now_ms().saturating_sub(at_ms));
+            lag(*hook).set(lag_ms as f64);
         }
-        for (app, generation) in wanted {
-            if self.running.contains_key(&app) {
+        for (hook, generation) in wanted {
+            if self.running.contains_key(&hook) {
                 continue;
             }
-            let Some(delivery) = Delivery::new(&self.control, &self.webhooks, app, generation) else {
+            let Some(delivery) = Delivery::new(&self.control, &self.webhooks, hook, generation) else {
                 continue;
             };
-            self.running.insert(app, (generation, tokio::spawn(delivery.run())));
+            self.running.insert(hook, (generation, tokio::spawn(delivery.run())));
         }
     }
 }
 
 impl Drop for Deliveries {
     fn drop(&mut self) {
-        self.running.iter().for_each(|(app, (_, task))| stop(*app, task));
+        self.running.iter().for_each(|(hook, (_, task))| stop(*hook, task));
     }
 }
 
 /// It forgets what it told itself; its lag is told here.
-fn stop(app: AppId, task: &JoinHandle<()>) {
+fn stop(hook: Hook, task: &JoinHandle<()>) {
     task.abort();
-    lag(app).set(0.0);
+    lag(hook).set(0.0);
 }
 
-fn lag(app: AppId) -> metrics::Gauge {
-    metrics::gauge!("carillon_webhook_lag_ms", "app" => app.to_string())
+fn lag((app, feed): Hook) -> metrics::Gauge {
+    metrics::gauge!(metric(feed, "lag_ms"), "app" => app.to_string())
+}
+
+fn metric(feed: Feed, what: &str) -> String {
+    match feed {
+        Feed::Receipts => format!("carillon_webhook_{what}"),
+        Feed::Events => format!("carillon_events_webhook_{what}"),
+    }
 }

@@ -4,6 +4,7 @@
 mod audiences;
 mod bridges;
 mod certificates;
+mod events;
 mod leaving;
 mod mosquitto;
 mod moving;

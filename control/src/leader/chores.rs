@@ -28,11 +28,13 @@ pub(super) enum Chore {
     PurgeReceipts,
     RecordSeen,
     RemoveApps,
+    PurgeEvents,
+    EndLostConnections,
 }
 
 impl Chore {
     /// In the order in which a tick begins them.
-    pub(super) const ALL: [Self; 15] = [
+    pub(super) const ALL: [Self; 17] = [
         Self::ExpirePushes,
         Self::ExpireSessions,
         Self::ReleasePushes,
@@ -48,7 +50,14 @@ impl Chore {
         Self::PurgeReceipts,
         Self::RecordSeen,
         Self::RemoveApps,
+        Self::PurgeEvents,
+        Self::EndLostConnections,
     ];
+
+    /// A step for each tick would not keep up.
+    pub(super) fn goes_on_at_once(self) -> bool {
+        matches!(self, Self::RemoveApps | Self::PurgeEvents | Self::EndLostConnections)
+    }
 
     /// 0: with every tick.
     fn every_ms(self) -> u64 {
@@ -65,6 +74,8 @@ impl Chore {
             | Self::ForgetHanded
             | Self::CountTotals
             | Self::PurgeReceipts
+            | Self::PurgeEvents
+            | Self::EndLostConnections
             | Self::RemoveApps => 1_000,
             Self::SettleLost => 2_000,
             Self::RecordSeen => 60_000,

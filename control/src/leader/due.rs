@@ -1,6 +1,6 @@
 //! What time has made due in the tables. Each function answers the command of one chore, if there is anything to do.
 
-use cluster_proto::{DropReason, PushId, State, TerminalSet};
+use cluster_proto::{DropReason, PushId, State, TerminalSet, event::EventChange};
 use raft_store::CommandBody;
 
 use super::{chores::PUSHES_PER_CHORE, context::Context, flight::Flight, output::Waiting};
@@ -13,6 +13,10 @@ const RELEASES_PER_CHORE: u32 = 16;
 const MESSAGES_PER_CHORE: u32 = 256;
 /// Most rows of receipt streams removed by one command; it ends after 8 MiB of them.
 const RECEIPTS_PER_CHORE: u32 = 4_096;
+/// Most ends of connections told by one command.
+const CONNECTIONS_PER_CHORE: u32 = 1_024;
+/// Events go in steps of so many milliseconds and bytes, not each by a command of its own when it is due.
+const EVENTS_STEP: (u64, u64) = (1_000, 64 * 1024);
 
 pub(super) fn expire_pushes(cx: &Context, flight: &Flight<'_>) -> Option<(CommandBody, Waiting)> {
     let due = cx.tables.due(cx.now.wall_ms, PUSHES_PER_CHORE);
@@ -50,6 +54,19 @@ pub(super) fn purge_receipts(cx: &Context) -> Option<CommandBody> {
     let bytes_max = cx.term.settings.receipts_bytes_max;
     let body = CommandBody::PurgeReceipts { before_ms, bytes_max, limit: RECEIPTS_PER_CHORE };
     cx.tables.receipts_due(before_ms, bytes_max).then_some(body)
+}
+
+pub(super) fn purge_events(cx: &Context) -> Option<CommandBody> {
+    let before_ms = cx.now.wall_ms.saturating_sub(cx.term.settings.receipts_retention_ms);
+    let bytes_max = cx.term.settings.receipts_bytes_max;
+    let body = CommandBody::Events(EventChange::Purge { before_ms, bytes_max, limit: RECEIPTS_PER_CHORE });
+    let (ms, bytes) = EVENTS_STEP;
+    cx.tables.events_due(before_ms.saturating_sub(ms), bytes_max.saturating_add(bytes)).then_some(body)
+}
+
+pub(super) fn end_lost_connections(cx: &Context) -> Option<CommandBody> {
+    let body = CommandBody::Events(EventChange::EndLost { limit: CONNECTIONS_PER_CHORE });
+    cx.tables.lost_connections_due().then_some(body)
 }
 
 pub(super) fn release_pushes(cx: &Context, flight: &Flight<'_>) -> Option<CommandBody> {

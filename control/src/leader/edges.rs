@@ -293,6 +293,7 @@ impl Edges {
         };
         cx.out.control(link, LeaderControl::Welcome(welcome));
         logins::welcome(cx, link, edge.caller.level);
+        super::events::welcome(cx, link, edge.caller.level);
         tell_keys(cx, edge, link);
         Some(receipts)
     }

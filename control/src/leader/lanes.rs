@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use cluster_proto::{
     AppId, Audience, Epoch, NodeId, SessionId, TerminalId, TerminalNo,
     command::{AcceptPush, Holder, PushOptions},
+    event::{EventChange, Witnessed},
     link::{
         Committed, Lane, Origin, Publish, PublishBody, PublishOutcome, Published, Receipts, RefuseReason,
         Subscribe, Unsubscribe,
@@ -16,6 +17,7 @@ use super::{
     context::Context,
     edges::Edges,
     event::{Action, Answer, LinkId, Now},
+    events::Chosen,
     flight::Flight,
     output::{Change, Publishing, Waiting},
     quotas::AppQuotas,
@@ -39,6 +41,7 @@ pub(super) struct Lanes {
     changing: BTreeMap<(AppId, TerminalId), u32>,
     /// New pushes are refused before the log blocks.
     disk_full: bool,
+    pub(super) chosen: Chosen,
 }
 
 impl Lanes {
@@ -148,7 +151,7 @@ impl Lanes {
         link: LinkId,
         publish: Publish,
     ) {
-        let Publish { seq, body, .. } = publish;
+        let Publish { seq, terminal, body } = publish;
         let Some(origin) = origin(edges, link, Lane::Publish, seq) else { return };
         let refused = self.refuses(cx.now, quotas, &body);
         let topic = match &body {
@@ -158,19 +161,26 @@ impl Lanes {
         let body = match body {
             // Its number is used up, so that the lane has no gap.
             _ if refused.is_some() => CommandBody::Nothing,
-            PublishBody::Push { message, ttl_ms, exchange } => CommandBody::AcceptPush(AcceptPush {
-                message,
-                audience: Audience::Topic,
-                online: None,
-                ttl_ms: ttl_ms.unwrap_or(agreed.ttl_default_ms).min(cx.term.settings.ttl_max_ms),
-                options: PushOptions::default(),
-                retained_ttl_ms: ttl_ms,
-                exchange,
-                idempotency: None,
-            }),
+            PublishBody::Push { message, ttl_ms, exchange } => {
+                let push = AcceptPush {
+                    message,
+                    audience: Audience::Topic,
+                    online: None,
+                    ttl_ms: ttl_ms.unwrap_or(agreed.ttl_default_ms).min(cx.term.settings.ttl_max_ms),
+                    options: PushOptions::default(),
+                    retained_ttl_ms: ttl_ms,
+                    exchange,
+                    idempotency: None,
+                };
+                match self.chosen.has(&push.message) {
+                    true => CommandBody::Events(EventChange::Publish(terminal, Box::new(push))),
+                    false => CommandBody::AcceptPush(push),
+                }
+            }
             PublishBody::Retain { message, ttl_ms } => CommandBody::Retain { message, ttl_ms },
             PublishBody::PubRel(exchange) => CommandBody::PubRel(exchange),
             PublishBody::AppReceipts(receipts) => CommandBody::RecordAppReceipts(receipts),
+            PublishBody::Event(seen) => CommandBody::Events(EventChange::Record(terminal, seen)),
         };
         cx.out.propose(
             Command { origin: Some(origin), body },
@@ -182,10 +192,13 @@ impl Lanes {
     /// something is always taken.
     fn refuses(&self, now: Now, quotas: &mut AppQuotas, body: &PublishBody) -> Option<RefuseReason> {
         let message = match body {
-            PublishBody::Push { message, .. } => message,
+            PublishBody::Push { message, .. } | PublishBody::Event(Witnessed::Published(message)) => message,
             PublishBody::Retain { message, .. } if !message.payload.is_empty() => message,
             // App receipts as those of edges are: they are small, and the push is there already.
-            PublishBody::Retain { .. } | PublishBody::PubRel(_) | PublishBody::AppReceipts(_) => {
+            PublishBody::Retain { .. }
+            | PublishBody::PubRel(_)
+            | PublishBody::AppReceipts(_)
+            | PublishBody::Event(_) => {
                 return None;
             }
         };

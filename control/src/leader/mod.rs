@@ -29,6 +29,7 @@ mod drains;
 mod due;
 mod edges;
 mod event;
+mod events;
 mod flight;
 mod lanes;
 mod log_out;
@@ -147,6 +148,7 @@ impl Leader {
             Event::Control(link, frame) => self.control(link, frame),
             Event::Session(link, request) => self.session(link, request),
             Event::Publish(link, publish) => {
+                self.lanes.chosen.follow(cx, edges.welcome_links());
                 self.lanes.publish(cx, edges, &mut self.quotas, self.cluster.settings(), link, publish);
             }
             Event::Receipts(link, receipts) => lanes::receipts(cx, edges, link, receipts),
@@ -163,6 +165,7 @@ impl Leader {
             Event::KeysChanged => edges.tell_keys(cx),
             Event::AppsChanged => {
                 self.quotas.follow(cx, edges);
+                self.lanes.chosen.follow(cx, edges.welcome_links());
                 self.logins.follow(cx, edges.welcome_links());
             }
             Event::LoginsChanged => self.logins.follow(cx, edges.welcome_links()),
@@ -317,7 +320,7 @@ impl Leader {
             },
             Waiting::Chore(chore) => {
                 self.chores.go_on(chore);
-                if chore == Chore::RemoveApps && result.is_ok() {
+                if chore.goes_on_at_once() && result.is_ok() {
                     self.do_chore(chore);
                 }
             }
@@ -393,6 +396,7 @@ impl Leader {
         // A hint may have been lost, and a snapshot brings none.
         self.cluster.follow_agreement(cx, &roster.edges, &mut self.quotas);
         self.logins.follow(cx, roster.edges.welcome_links());
+        self.lanes.chosen.follow(cx, roster.edges.welcome_links());
         self.relay.tell_who_forwards(cx, &roster.edges);
         roster.follow_day(cx);
         cx.timings.tick(now.wall_ms);
@@ -418,6 +422,8 @@ impl Leader {
             Chore::PublishWills => due::publish_wills(cx).map(awaited),
             Chore::PurgePushes => due::purge_pushes(cx).map(awaited),
             Chore::PurgeReceipts => due::purge_receipts(cx).map(awaited),
+            Chore::PurgeEvents => due::purge_events(cx).map(awaited),
+            Chore::EndLostConnections => due::end_lost_connections(cx).map(awaited),
             Chore::RemoveApps => self.unbinder().remove_app().map(awaited),
             Chore::RecordSeen => self.roster.seen.record(cx),
             // The others do not wait for what they propose.

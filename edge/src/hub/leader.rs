@@ -50,6 +50,7 @@ impl Hub {
         match frame {
             LeaderControl::Logins(logins, apps) => self.logins_told(*logins, apps),
             LeaderControl::Bridges(all) => self.bridges.follow(all),
+            LeaderControl::Events(choices) => self.shared.set_choices(choices),
             LeaderControl::UsersVoided(count) => self.shared.logins.follow_voided(count),
             LeaderControl::Keys(keys) => {
                 self.keys_told();

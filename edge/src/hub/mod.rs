@@ -5,6 +5,7 @@
 //!
 //! - [`bindings`]: terminal → connection, and the split of Delivers by shard.
 //! - [`cache`]: payloads by push id.
+//! - [`events`]: connects and disconnects, for apps that want them.
 //! - [`filters`]: which filters have subscribers here.
 //! - [`leader`]: what comes from the leader.
 //! - [`leaving`]: terminals leave at a pace.
@@ -16,6 +17,7 @@
 
 pub(super) mod bindings;
 pub(super) mod cache;
+mod events;
 pub(super) mod filters;
 mod leader;
 mod leaving;
@@ -56,6 +58,7 @@ use tokio::{
 use self::{
     bindings::{Binding, Bindings},
     cache::MessageCache,
+    events::Witness,
     filters::FilterCounts,
     logins::LoginAsks,
     ports::Ports,
@@ -148,6 +151,7 @@ pub(crate) struct Hub {
     /// QoS 0 messages dropped here.
     publishes_dropped: u64,
     retains: Retains,
+    witness: Witness,
     retained: RetainedAsks,
     logins: LoginAsks,
     bridges: Bridges,
@@ -258,6 +262,7 @@ impl Hub {
             publishes_len: 0,
             publishes_dropped: 0,
             retains: Retains::default(),
+            witness: Witness::default(),
             retained: RetainedAsks::default(),
             logins: LoginAsks::new(parts.questions),
             recording: VecDeque::new(),
@@ -652,6 +657,7 @@ impl Hub {
         self.recording.clear();
         self.unbinding.clear();
         self.ends = Ends::default();
+        self.witness = Witness::default();
         self.link.start_new_life(self.now_ms, incarnation);
     }
 

@@ -4,12 +4,13 @@ use std::collections::HashMap;
 
 use cluster_proto::{
     EdgeMs, Message, TerminalId,
+    event::Witnessed,
     link::{AppReceipts, Inbound, Publish, PublishBody, PublishOutcome, RefuseReason, Transient},
 };
 use fabric_core::mqtt::{MessageHandle as _, RequestNo};
 use metrics::counter;
 
-use super::Hub;
+use super::{Hub, PUBLISHES_MAX};
 use crate::{
     codec::Outgoing,
     messages::{ConnId, ToHub, ToShard},
@@ -37,6 +38,8 @@ enum What {
     Retain,
     /// A report of an application, and the request of one that waits.
     AppReceipts(Option<RequestNo>),
+    /// A message with QoS 0 that is an event: nobody waits.
+    Event,
 }
 
 /// Connections whose retained QoS 0 messages wait for their commit, and what they sent behind them.
@@ -141,12 +144,28 @@ impl Hub {
         }
     }
 
+    /// These leave half of the room to what terminals wait for.
+    pub(super) fn publish_event(&mut self, conn: ConnId, terminal: TerminalId, message: &Outgoing) {
+        let has_room = self.publishes.len() < PUBLISHES_MAX / 2 && self.publishes_len < PUBLISHES_LEN_MAX / 2;
+        let pending = PendingPublish { conn, what: What::Event, size: message.message().size() };
+        let body = || PublishBody::Event(Witnessed::Published(message.message().clone()));
+        if !(has_room && self.push_publish(pending, terminal, body())) {
+            counter!(names::EVENTS_DROPPED).increment(1);
+        }
+    }
+
     /// Says whether there is room.
     fn push_publish(&mut self, pending: PendingPublish, terminal: TerminalId, body: PublishBody) -> bool {
         if self.publishes_len + pending.size > PUBLISHES_LEN_MAX {
             return false;
         }
-        let Some(seq) = self.link.publish(|seq| Publish { seq, terminal, body }) else { return false };
+        let publish = |seq| Publish { seq, terminal, body };
+        // When many terminals leave at once, their events take no room from those that stay.
+        let seq = match self.witness.len() > 0 && self.publishes.len() < PUBLISHES_MAX {
+            true => Some(self.link.publish_anyway(publish)),
+            false => self.link.publish(publish),
+        };
+        let Some(seq) = seq else { return false };
         self.publishes_len += pending.size;
         self.publishes.insert(seq, pending);
         true
@@ -165,7 +184,9 @@ impl Hub {
     }
 
     pub(super) fn answer_publish(&mut self, seq: u64, result: Option<Result<PublishOutcome, RefuseReason>>) {
-        let Some(PendingPublish { conn, what, size }) = self.publishes.remove(&seq) else { return };
+        let Some(PendingPublish { conn, what, size }) = self.publishes.remove(&seq) else {
+            return self.witnessed(seq);
+        };
         self.publishes_len -= size;
         // Committed before the leader changed: whether anybody subscribes is not known any more.
         let result = result.unwrap_or(Ok(PublishOutcome::Accepted));
@@ -176,6 +197,12 @@ impl Hub {
                 counter!(names::APP_RECEIPTS, "result" => if counted { "counted" } else { "ignored" })
                     .increment(1);
                 request
+            }
+            What::Event => {
+                if result.is_err() {
+                    counter!(names::EVENTS_DROPPED).increment(1);
+                }
+                None
             }
             What::Retain => {
                 if result.is_err() {

@@ -1,12 +1,13 @@
 //! What comes from the shards about terminals and their sessions, and the answers to it.
 
-use std::collections::HashMap;
+use std::{collections::HashMap, net::SocketAddr};
 
 use cluster_proto::{
     AppId, EdgeMs, Epoch, PushHead, Qos, TerminalId,
+    event::Arrival,
     link::{
         Bind, Bound, Outbound, OutboundStage, RefuseReason, SessionReplyBody, SessionRequestBody, Subscribe,
-        Subscription, Unbind, UnbindReason, Unsubscribe, WillFate,
+        Subscription, Unacknowledged, Unbind, UnbindReason, Unsubscribe, WillFate,
     },
 };
 use fabric_core::{
@@ -14,7 +15,7 @@ use fabric_core::{
     mqtt::{Changed, CloseCause, Queued, RequestNo, Shared},
 };
 
-use super::Hub;
+use super::{Hub, bindings::Binding};
 use crate::{
     codec::Outgoing,
     messages::{BindAsk, BoundPart, ClosedPart, ConnId, ToHub, ToShard},
@@ -29,6 +30,7 @@ pub(super) struct PendingBind {
     app: AppId,
     terminal: TerminalId,
     credential_issued_at: u64,
+    came: (SocketAddr, u8),
     /// The connection is gone: a binding that still comes is given back.
     pub(super) is_over: bool,
     /// The leader has ended bindings up to this already: its Unbind overtook its Bound, on a stream of its own.
@@ -42,6 +44,17 @@ pub(super) struct PendingChange {
     request: RequestNo,
     app: AppId,
     terminal: TerminalId,
+}
+
+/// What the leader is to be told of a connection that is gone.
+#[derive(Debug)]
+pub(super) struct Parting {
+    /// At once, where the leader has had it closed and waits for that.
+    unbound: Option<(Epoch, Option<Vec<Unacknowledged>>)>,
+    /// Absent: taken over by another connection of this edge, or never bound.
+    pub(super) unbind: Option<Unbind>,
+    /// The leader waits for Unbound, but it has ended by itself.
+    asked: Option<Epoch>,
 }
 
 /// Bindings whose Unbind waits for its answer. As many as the Unbinds that are kept.
@@ -58,7 +71,12 @@ pub(super) struct Ends {
 impl Ends {
     fn begin(&mut self, request: u64, epoch: Epoch) {
         self.requests.insert(request, epoch);
-        self.asked.insert(epoch, false);
+        self.announce(epoch);
+    }
+
+    /// Its Unbind will come.
+    pub(super) fn announce(&mut self, epoch: Epoch) {
+        self.asked.entry(epoch).or_insert(false);
     }
 
     /// The leader wants Unbound; `false`: nothing has to come before it.
@@ -100,6 +118,7 @@ impl Hub {
             ToHub::Retain { conn, terminal, message, expires_at_ms } => {
                 self.retain(conn, terminal, &message, expires_at_ms);
             }
+            ToHub::Event { conn, terminal, message } => self.publish_event(conn, terminal, &message),
             ToHub::Transient(message, expires_at_ms) => self.forward(&message, expires_at_ms),
             ToHub::Receipt(push, outcome, no) => self.link.receipt(push, outcome, no),
             ToHub::ShareReceipt(push, outcome, share) => self.link.share_receipt(push, outcome, share),
@@ -146,10 +165,22 @@ impl Hub {
     // ------------------------------------------------------------ CONNECT and its end
 
     fn bind(&mut self, ask: BindAsk) {
-        let BindAsk { conn, app, terminal, no, credential_issued_at, clean_start, session_expiry_s, will } =
-            ask;
+        let BindAsk {
+            conn,
+            app,
+            terminal,
+            no,
+            credential_issued_at,
+            clean_start,
+            session_expiry_s,
+            will,
+            came,
+        } = ask;
         if !self.has_place(app, &terminal) {
             return self.ports.push(conn.shard, ToShard::Bound(conn, Err(RefuseReason::Quota)));
+        }
+        if !self.can_witness(app) {
+            return self.ports.push(conn.shard, ToShard::Bound(conn, Err(RefuseReason::Unavailable)));
         }
         self.last_bind_no += 1;
         let bind_no = self.last_bind_no;
@@ -176,6 +207,7 @@ impl Hub {
                 app,
                 terminal,
                 credential_issued_at,
+                came,
                 is_over: false,
                 ended_upto: None,
             },
@@ -200,7 +232,8 @@ impl Hub {
     }
 
     fn bound(&mut self, bind: PendingBind, result: Result<Bound, RefuseReason>) {
-        let PendingBind { conn, bind_no, app, terminal, credential_issued_at, is_over, ended_upto } = bind;
+        let PendingBind { conn, bind_no, app, terminal, credential_issued_at, came, is_over, ended_upto } =
+            bind;
         self.bind_of.remove(&conn);
         let result = match result {
             Ok(bound) if is_over => return self.give_back(app, terminal, bind_no, &bound),
@@ -215,6 +248,12 @@ impl Hub {
                 Err(RefuseReason::Quota)
             }
             Ok(bound) => {
+                let arrival = Arrival {
+                    address: came.0,
+                    protocol_level: came.1,
+                    session_present: bound.session_present,
+                };
+                self.witness_beginning(conn, (app, &terminal), bound.epoch, arrival);
                 // The leader has had an older connection here closed (Unbind), and waited for it in vain.
                 if let Some(old) =
                     self.bindings.bind(app, terminal, (conn, bind_no), credential_issued_at, &bound)
@@ -264,14 +303,15 @@ impl Hub {
 
     fn end_binding(&mut self, unbind: Unbind) {
         let epoch = unbind.epoch;
-        if let Some(request) = self.link.request(SessionRequestBody::Unbind(unbind)) {
-            self.ends.begin(request, epoch);
+        match self.link.request(SessionRequestBody::Unbind(unbind)) {
+            Some(request) => self.ends.begin(request, epoch),
+            None => drop(self.ends.asked.remove(&epoch)),
         }
     }
 
     fn closed(&mut self, part: ClosedPart) {
-        let ClosedPart { conn, app, terminal, ended_by_leader, session_expiry_s, will, unacknowledged } =
-            part;
+        let ClosedPart { conn, app, terminal, cause, session_expiry_s, will, unacknowledged } = part;
+        let ended_by_leader = matches!(cause, CloseCause::Unbound(_));
         self.retains.forget(conn);
         if let Some(request) = self.bind_of.remove(&conn) {
             let answer_comes = self.link.give_up_bind(request);
@@ -282,23 +322,34 @@ impl Hub {
         }
         let binding = self.bindings.unbind(app, &terminal, conn);
         let asked = self.unbinding.remove(&conn);
-        if let Some(epoch) = asked.filter(|_| ended_by_leader || binding.is_none()) {
-            self.link.unbound(epoch, unacknowledged.clone());
-        }
-        // None: taken over by another connection of this edge, or never bound.
-        if let Some(binding) = binding {
-            self.end_binding(Unbind {
+        let is_answered = ended_by_leader || binding.is_none();
+        let parting = Parting {
+            unbound: asked.filter(|_| is_answered).map(|epoch| (epoch, unacknowledged.clone())),
+            unbind: binding.map(|Binding { epoch, bind_no, .. }| Unbind {
                 app,
                 terminal,
-                epoch: binding.epoch,
-                bind_no: binding.bind_no,
+                epoch,
+                bind_no,
                 session_expiry_s,
                 will,
                 unacknowledged,
-            });
-            if let Some(epoch) = asked.filter(|_| !ended_by_leader) {
-                self.ends.ask(epoch);
-            }
+            }),
+            asked: asked.filter(|_| !is_answered),
+        };
+        if let Some(parting) = self.witness_end(conn, cause, parting) {
+            self.part(parting);
+        }
+    }
+
+    pub(super) fn part(&mut self, Parting { unbound, unbind, asked }: Parting) {
+        if let Some((epoch, unacknowledged)) = unbound {
+            self.link.unbound(epoch, unacknowledged);
+        }
+        if let Some(unbind) = unbind {
+            self.end_binding(unbind);
+        }
+        if let Some(epoch) = asked {
+            self.ends.ask(epoch);
         }
     }
 

@@ -130,7 +130,8 @@ impl Shard {
 
     fn bind(&mut self, slot: u32, clean_start: bool, session_expiry_s: u32, will: Option<Box<Will>>) {
         let Some(conn) = self.conn_id(slot) else { return };
-        let Some(grant) = self.grant_of(slot) else { return };
+        let Some(connection) = self.connections.get(slot as usize) else { return };
+        let Some(grant) = connection.session.grant() else { return };
         let ask = BindAsk {
             conn,
             app: grant.app,
@@ -140,6 +141,7 @@ impl Shard {
             clean_start,
             session_expiry_s,
             will,
+            came: (connection.socket.peer(), connection.session.version().level()),
         };
         self.tell_hub(ToHub::Bind(Box::new(ask)));
     }
@@ -229,7 +231,13 @@ impl Shard {
             self.counters.dropped_hub_full.increment(lost);
             self.stats.publishes_dropped += lost;
             self.counters.retain_refused.increment(u64::from(message.message().retain));
+            if self.shared.is_event(message.message()) {
+                metrics::counter!(crate::metrics::EVENTS_DROPPED).increment(1);
+            }
             return;
+        }
+        if self.shared.is_event(message.message()) {
+            self.ask(slot, |conn, _, terminal| ToHub::Event { conn, terminal, message: message.clone() });
         }
         if message.message().retain {
             let message = message.clone();
@@ -267,7 +275,7 @@ impl Shard {
                 conn,
                 app,
                 terminal,
-                ended_by_leader: matches!(cause, CloseCause::Unbound(_)),
+                cause,
                 session_expiry_s,
                 will,
                 unacknowledged,

@@ -17,6 +17,15 @@ pub enum ProtocolVersion {
 }
 
 impl ProtocolVersion {
+    /// The protocol level of its CONNECT.
+    pub fn level(self) -> u8 {
+        match self {
+            Self::V31 => 3,
+            Self::V311 => 4,
+            Self::V5 => 5,
+        }
+    }
+
     /// Whether packets have properties and reason codes.
     pub fn is_v5(self) -> bool {
         self == Self::V5

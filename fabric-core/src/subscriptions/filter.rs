@@ -192,6 +192,11 @@ pub fn matches(topic: &str, filter: &str) -> bool {
     topic.next().is_none()
 }
 
+/// Whether one of these filters [matches](matches()) a topic.
+pub fn matches_any(topic: &str, filters: &[String]) -> bool {
+    filters.iter().any(|filter| matches(topic, filter))
+}
+
 /// Whether every topic that matches `inner` matches `outer` too, so that a permission for `outer` permits
 /// subscribing to `inner`. Both valid and plain. Errs on the side of "no" for filters that are equal in
 /// meaning only (`#` and `+/#`).

@@ -17,6 +17,7 @@ use super::{
     describe::Describe,
     diagnosis_args::{DoctorArgs, LogLevelArgs, TraceArgs},
     drain::{DrainArgs, RebalanceArgs},
+    events::EventsArgs,
     health::HealthArgs,
     import::ImportArgs,
     keys::KeyCommand,
@@ -108,6 +109,13 @@ pub(super) enum Command {
     Resume(HoldArgs),
     /// What became of every terminal of every push, from any kept position on
     Receipts(ReceiptsArgs),
+    /// What terminals publish to chosen topics, and their connects and disconnects, from any kept position on
+    Events {
+        #[command(flatten)]
+        args: EventsArgs,
+        #[command(flatten)]
+        shared: Shared,
+    },
     /// Saves audiences by name, lists and removes them
     Audience {
         #[command(flatten)]
@@ -143,8 +151,11 @@ pub(super) enum Command {
         #[command(flatten)]
         shared: Shared,
     },
-    /// Where the receipts of an app are posted to
+    /// Where the receipts or the events of an app are posted to
     Webhook {
+        /// The webhook of events, not that of receipts
+        #[arg(long, global = true)]
+        events: bool,
         #[command(flatten)]
         shared: Shared,
         #[command(subcommand)]
@@ -649,7 +660,7 @@ pub(super) enum WebhookCommand {
         /// Only this state; may be repeated
         #[arg(long = "state", value_name = "STATE")]
         states: Vec<String>,
-        /// Begin at a cursor of `carillon receipts`
+        /// Begin at a cursor of `carillon receipts` or `carillon events`
         #[arg(long, value_name = "CURSOR")]
         from: Option<String>,
     },

@@ -434,6 +434,7 @@ type Apps = cluster_proto::admin::apps_client::AppsClient<Channel>;
 type Access = cluster_proto::admin::access_client::AccessClient<Channel>;
 type Audiences = cluster_proto::admin::audiences_client::AudiencesClient<Channel>;
 type Bridges = cluster_proto::admin::bridges_client::BridgesClient<Channel>;
+type Events = cluster_proto::admin::events_client::EventsClient<Channel>;
 type Logins = cluster_proto::admin::logins_client::LoginsClient<Channel>;
 type Cluster = cluster_proto::admin::cluster_client::ClusterClient<Channel>;
 
@@ -446,6 +447,7 @@ clients! {
     access: Access;
     logins: Logins;
     bridges: Bridges;
+    events: Events;
     audiences: Audiences;
     cluster: Cluster;
 }

@@ -23,6 +23,7 @@ mod describe;
 mod diagnosis_args;
 mod doctor;
 mod drain;
+mod events;
 mod files;
 mod health;
 mod import;
@@ -160,7 +161,8 @@ fn run(cli: Cli) -> Result<(), Failure> {
         Command::Bridge { shared, command } => call(&shared, command, bridges::run),
         Command::Import { args, shared } => call(&shared, args, import::run),
         Command::App { shared, command } => call(&shared, command, apps::run),
-        Command::Webhook { shared, command } => call(&shared, command, webhooks::run),
+        Command::Events { args, shared } => call(&shared, args, events::run),
+        Command::Webhook { shared, events, command } => call(&shared, (command, events), webhooks::run),
         Command::Token { args, shared } => call(&shared, args, tokens::run),
         Command::Key { shared, command } => call(&shared, command, keys::run),
         Command::Login { shared, command } => call(&shared, command, login::run),

@@ -54,7 +54,7 @@ pub(super) async fn run(args: ReceiptsArgs, client: &mut Client, out: &mut Out) 
 }
 
 /// The connection, not the request.
-fn is_broken(code: Code) -> bool {
+pub(super) fn is_broken(code: Code) -> bool {
     matches!(code, Code::Unavailable | Code::Unknown | Code::Cancelled | Code::Internal)
 }
 

@@ -11,7 +11,11 @@ use super::{
     output::{Out, note, time},
 };
 
-pub(super) async fn run(command: WebhookCommand, client: &mut Client, out: &mut Out) -> Result<(), Failure> {
+pub(super) async fn run(
+    (command, of_events): (WebhookCommand, bool),
+    client: &mut Client,
+    out: &mut Out,
+) -> Result<(), Failure> {
     let app = client.app.clone();
     match command {
         WebhookCommand::Set { url, secret, new_secret, expand, states, from } => {
@@ -21,7 +25,10 @@ pub(super) async fn run(command: WebhookCommand, client: &mut Client, out: &mut 
             let request = admin::SetWebhookRequest { app, url, secret, expand, states, cursor, new_secret };
             // Made twice, the second answer would not show the secret that the first one made.
             let answer = client.call(Repeat::Never, request, |channel, request| async move {
-                client::apps(channel).set_webhook(request).await
+                match of_events {
+                    true => client::events(channel).set_webhook(request).await,
+                    false => client::apps(channel).set_webhook(request).await,
+                }
             });
             let admin::SetWebhookResponse { secret, old_secret_until_ms } = answer.await?;
             let shown = Some(&secret).filter(|secret| !secret.is_empty());
@@ -41,15 +48,21 @@ pub(super) async fn run(command: WebhookCommand, client: &mut Client, out: &mut 
         WebhookCommand::Show => {
             let request = admin::WebhookRequest { app };
             let answer = client.call(Repeat::Read, request, |channel, request| async move {
-                client::apps(channel).get_webhook(request).await
+                match of_events {
+                    true => client::events(channel).get_webhook(request).await,
+                    false => client::apps(channel).get_webhook(request).await,
+                }
             });
             let webhook = answer.await?;
-            out.result(&as_json(&webhook), || text(&webhook))
+            out.result(&as_json(&webhook), || text(&webhook, of_events))
         }
         WebhookCommand::Remove => {
             let request = admin::WebhookRequest { app };
             let answer = client.call(Repeat::Same, request, |channel, request| async move {
-                client::apps(channel).remove_webhook(request).await
+                match of_events {
+                    true => client::events(channel).remove_webhook(request).await,
+                    false => client::apps(channel).remove_webhook(request).await,
+                }
             });
             let was_set = answer.await?.was_set;
             out.result(&json!({ "was_set": was_set }), || {
@@ -76,10 +89,11 @@ fn as_json(webhook: &admin::Webhook) -> serde_json::Value {
     })
 }
 
-fn text(webhook: &admin::Webhook) -> String {
+fn text(webhook: &admin::Webhook, of_events: bool) -> String {
     let what = if webhook.expand { "ids of terminals" } else { "sets of terminal numbers" };
     let states = if webhook.states.is_empty() { "every state".to_owned() } else { webhook.states.join(", ") };
-    let mut text = format!("{}\n{what}, {states}; set {}", webhook.url, time(webhook.set_at_ms));
+    let what = if of_events { "events".to_owned() } else { format!("{what}, {states}") };
+    let mut text = format!("{}\n{what}; set {}", webhook.url, time(webhook.set_at_ms));
     text += &match (webhook.gone, webhook.lag_ms) {
         (true, _) => "\nit answered 410: nothing is posted until it is set again".to_owned(),
         (false, 0) => "\nit has everything".to_owned(),

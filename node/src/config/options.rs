@@ -114,8 +114,8 @@ settings! {
     push.owed_per_terminal_max: "Most pushes kept for one terminal; more are settled as dropped(over-quota). As ttl_default, a setting of the cluster.";
     push.retention: "How long the status of a settled push is kept.";
 
-    receipts.retention: "How long the deltas of receipt streams are kept.";
-    receipts.bytes_max: "Most bytes of these for one app; beyond, the oldest are removed.";
+    receipts.retention: "How long the deltas of receipt streams are kept, and events.";
+    receipts.bytes_max: "Most bytes of each for one app; beyond, the oldest are removed.";
 
     webhook.ca: "Authorities (PEM) of receivers, beside those of the system. Empty: none.";
     webhook.allow_http: "Let webhooks be posted to without TLS, to other machines too.";

@@ -3,12 +3,15 @@
 //! A refused command changes nothing, except that it uses up the sequence its edge gave it, and that this is remembered
 //! as refused: the answer may be lost.
 
-use cluster_proto::{audit::Act, command::Terms, fleet::FleetChange, link::Origin};
+use cluster_proto::{
+    audit::Act, command::Terms, event::EventChange, fleet::FleetChange, link::Origin, receipts::Feed,
+};
 
 use super::{
     app::{self, quotas},
     audience,
     cluster::{self, access, audit, drains, edges, refusals, signing},
+    events::{choices, connections, stream},
     login,
     push::{collapse, log_out, release, withdraw},
     receipts::{
@@ -22,7 +25,7 @@ use super::{
     storage::{error::StoreError, position::EntryPosition, txn::Txn},
     terminal::{opt_out, registry, seen},
 };
-use crate::{Applied, Command, CommandBatch, CommandBody};
+use crate::{Applied, Command, CommandBatch, CommandBody, Refusal};
 
 /// Applies one entry.
 pub(super) fn entry(
@@ -81,6 +84,7 @@ fn body(txn: &mut Txn<'_>, origin: Option<&Origin>, body: CommandBody) -> Result
         Access(change) => access::change(txn, change),
         Login(change) => login::change(txn, change),
         Fleet(change) => fleet(txn, change),
+        Events(change) => events(txn, origin, change),
         CreateApp { name, quotas } => app::create(txn, name, quotas),
         DeleteApp { app } => app::delete(txn, app),
         SetQuotas { app, change } => quotas::set(txn, app, &change),
@@ -108,8 +112,8 @@ fn body(txn: &mut Txn<'_>, origin: Option<&Origin>, body: CommandBody) -> Result
         RecordReceipts { items, steps } => witnessed::record(txn, origin, &items, &steps),
         RecordAppReceipts(receipts) => reported::record(txn, &receipts),
         PurgeReceipts { before_ms, bytes_max, limit } => deltas::purge(txn, before_ms, bytes_max, limit),
-        SetWebhook { app, webhook, from } => webhooks::set(txn, app, webhook, from),
-        RemoveWebhook { app } => webhooks::remove(txn, app),
+        SetWebhook { app, webhook, from } => webhooks::set(txn, (app, Feed::Receipts), webhook, from),
+        RemoveWebhook { app } => webhooks::remove(txn, app, Feed::Receipts),
         AdvanceWebhook { app, generation, place, is_gone } => advance(txn, app, generation, place, is_gone),
         AcceptPush(push) => accept_push::accept(txn, origin, push),
         AcceptPushNow(push) => accept_push::accept_on(txn, push, Terms::NOW_OR_NEVER),
@@ -142,6 +146,21 @@ fn fleet(txn: &mut Txn<'_>, change: FleetChange) -> Result<Applied, StoreError> 
         AddBridge(bridge) => bridges::add(txn, *bridge),
         RemoveBridge(name) => bridges::remove(txn, name),
         Import { app, terminals, retained } => import::import(txn, app, terminals, &retained),
+    }
+}
+
+fn events(txn: &mut Txn<'_>, origin: Option<&Origin>, change: EventChange) -> Result<Applied, StoreError> {
+    use EventChange::*;
+    match (change, origin) {
+        (Choose(app, choice), _) => choices::choose(txn, app, choice),
+        (Record(terminal, seen), Some(origin)) => connections::record(txn, origin, terminal, seen),
+        (Publish(terminal, push), Some(origin)) => accept_push::accept_as_event(txn, origin, terminal, *push),
+        // No edge has seen it.
+        (Record(..) | Publish(..), None) => Ok(Applied::Refused(Refusal::Stale)),
+        (EndLost { limit }, _) => connections::end_lost(txn, limit),
+        (Purge { before_ms, bytes_max, limit }, _) => stream::purge(txn, before_ms, bytes_max, limit),
+        (SetWebhook(app, webhook, from), _) => webhooks::set(txn, (app, Feed::Events), webhook, from),
+        (RemoveWebhook(app), _) => webhooks::remove(txn, app, Feed::Events),
     }
 }
 

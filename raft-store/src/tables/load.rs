@@ -57,6 +57,7 @@ pub(super) fn view(db: Db, options: &TablesOptions) -> Result<View, OpenError> {
             time: TimeRow::default(),
             id: None,
             origin: None,
+            choices_changed: 0,
         },
         digests: RecentDigests::new(0, 0),
         cache: Mutex::new(BlockCache::new(options.cache_bytes)),
@@ -72,6 +73,7 @@ pub(super) fn view(db: Db, options: &TablesOptions) -> Result<View, OpenError> {
     }
     view.agreed.id = read(&view, &keys::cluster_id())?;
     view.agreed.origin = read(&view, &keys::origin())?;
+    view.agreed.choices_changed = super::events::choices::all(&view)?.changes;
     view.agreed.time = read(&view, &keys::time())?.unwrap_or_default();
     match read(&view, &keys::head())? {
         Some(head) => view.head = head,

@@ -25,9 +25,10 @@
 //! 7. `push`: who must get a push, and what became of it.
 //! 8. `audience`: from an expression to terminals, by their labels, subscriptions and earlier pushes.
 //! 9. `session`: who holds it, its will and its exchanges. Its end settles pushes, and its will is one.
-//! 10. `receipts`: what edges and applications report, and the streams that tell of it.
-//! 11. `login`: steps, rules and users.
-//! 12. `spanning`: commands that change several domains, such as accepting a push or removing an app.
+//! 10. `events`: what terminals did, as streams.
+//! 11. `receipts`: what edges and applications report, the streams that tell of it, and the webhooks of all streams.
+//! 12. `login`: steps, rules and users.
+//! 13. `spanning`: commands that change several domains, such as accepting a push or removing an app.
 //!
 //! `apply` leads each command to its place. The layouts of rows are [`cluster_proto::rows`].
 
@@ -35,6 +36,7 @@ mod app;
 mod apply;
 mod audience;
 mod cluster;
+mod events;
 mod export;
 mod load;
 mod login;
@@ -56,6 +58,7 @@ pub(crate) use self::storage::value::with_stored;
 pub use self::{
     app::quotas::AppRecord,
     cluster::signing::KeyRecord,
+    events::stream::EventPage,
     load::TablesOptions,
     machine::{Contents, Flusher, StateMachine, open},
     push::{

@@ -3,6 +3,7 @@
 #![allow(unreachable_pub, reason = "a module of tests")]
 
 pub mod audience;
+mod events;
 pub(crate) mod logins;
 mod mqtt;
 mod operations;

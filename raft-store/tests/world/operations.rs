@@ -9,9 +9,10 @@ use cluster_proto::{
     },
     credential::SigningKey,
     link::{AppReceipts, Lane, PushName, Subscription, SubscriptionOptions},
+    receipts::Feed,
 };
 use raft_store::{
-    ClusterSettings, Command, CommandBody, SettingsChange, receipts::ReceiptCursor, tables::ReleasePhase,
+    ClusterSettings, Command, CommandBody, SettingsChange, receipts::StreamCursor, tables::ReleasePhase,
 };
 use rand::{Rng as _, seq::IndexedRandom as _};
 
@@ -41,6 +42,10 @@ impl Generator {
                     ]
                     .map(Command::own),
                 );
+                let edge = 1 + turn / 3 % 2;
+                let life = self.incarnations.get(&edge).copied().unwrap_or_default();
+                let origin = Some(self.number(edge, life, Lane::Publish));
+                batch.commands.push(Command { origin, body: super::events::change(turn, batch.at_ms) });
             }
         }
         (position, batch)
@@ -170,8 +175,8 @@ impl Generator {
 
     /// Set, moved on or removed; now and then by somebody who knows the one before.
     fn webhook(&mut self, app: AppId) -> CommandBody {
-        let place = ReceiptCursor::deltas(app, self.rng.random_range(0..=self.index), 0);
-        let known = self.tables.webhook(app).filter(|_| self.rng.random_ratio(3, 4));
+        let place = StreamCursor::deltas(app, self.rng.random_range(0..=self.index), 0);
+        let known = self.tables.webhook(app, Feed::Receipts).filter(|_| self.rng.random_ratio(3, 4));
         match (known, self.rng.random_range(0..8)) {
             (_, 0) => CommandBody::RemoveWebhook { app },
             (Some(known), 1..6) => {

@@ -149,17 +149,7 @@ impl Pushes for Services {
         &self,
         request: Request<admin::ReceiptsRequest>,
     ) -> Result<Response<Self::ReceiptsStream>, Status> {
-        let caller = self.gate.allow(&request, Scope::Read)?;
-        let (metadata, extensions, request) = request.into_parts();
-        let name = validate::app_name(&request.app).to_owned();
-        caller.in_app(&name)?;
-        let app = self.app(&name).await?;
-        let (gate, tables) = (self.gate.clone(), self.tables.clone());
-        let still = move || {
-            gate.allow_still(metadata.as_ref(), &extensions, Scope::Read)?;
-            if tables.app_by_name(&name) == Some(app) { Ok(()) } else { Err(status::no_app(&name)) }
-        };
-        self.stream_receipts(app, request, Box::new(still)).await.map(Response::new)
+        self.stream_receipts(request).await.map(Response::new)
     }
 
     async fn list_targets(

@@ -6,7 +6,7 @@ use cluster_proto::{AppId, PushId, admin};
 use tokio::time::{Instant, Interval, MissedTickBehavior};
 use tonic::Status;
 
-use super::receipts::SILENT_MAX;
+use super::super::following::SILENT_MAX;
 use crate::{auth::LastingCaller, services::Services, status};
 
 /// A watcher is told at most this often.

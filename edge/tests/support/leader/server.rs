@@ -256,6 +256,6 @@ fn take(log: &mut Log, terminal: TerminalId, body: PublishBody) {
         }
         PublishBody::Retain { message, .. } => log.retain(&message),
         PublishBody::PubRel(inbound) => log.pubrel(inbound),
-        PublishBody::AppReceipts(_) => {}
+        PublishBody::AppReceipts(_) | PublishBody::Event(_) => {}
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use cluster_proto::{
     AppId, AppReceipt, PushId, State,
-    receipts::{At, ReceiptCursor, ReceiptKind},
+    receipts::{At, ReceiptKind, StreamCursor},
     rows::{AudienceRow, PushRow, ReceiptCount, Slice, set_body},
 };
 use roaring::RoaringBitmap;
@@ -24,31 +24,31 @@ const PUSHES_PER_PAGE: usize = 1_024;
 
 impl Tables {
     /// Where the receipt stream of an app begins now.
-    pub fn receipts_begin(&self, app: AppId) -> ReceiptCursor {
-        self.ask(|view| begin(view, app).map(Some)).unwrap_or_else(|| ReceiptCursor::deltas(app, 0, 0))
+    pub fn receipts_begin(&self, app: AppId) -> StreamCursor {
+        self.ask(|view| begin(view, app).map(Some)).unwrap_or_else(|| StreamCursor::deltas(app, 0, 0))
     }
 
     /// After everything that has happened.
-    pub fn receipts_end(&self, app: AppId) -> ReceiptCursor {
-        ReceiptCursor::deltas(app, self.applied().index + 1, 0)
+    pub fn receipts_end(&self, app: AppId) -> StreamCursor {
+        StreamCursor::deltas(app, self.applied().index + 1, 0)
     }
 
     /// A page of the receipt stream of an app. From a place whose deltas were removed, every push is told as it stands
     /// first.
-    pub fn receipts(&self, from: ReceiptCursor, limits: PageLimits) -> ReceiptPage {
+    pub fn receipts(&self, from: StreamCursor, limits: PageLimits) -> ReceiptPage {
         let page = self.ask(|view| page(view, from, limits).map(Some));
         page.unwrap_or_else(|| ReceiptPage::empty(from))
     }
 }
 
 /// Where the stream of an app begins now.
-fn begin(tables: &impl Read, app: AppId) -> Result<ReceiptCursor, StoreError> {
+fn begin(tables: &impl Read, app: AppId) -> Result<StreamCursor, StoreError> {
     let (index, part) = deltas::count(tables, app)?.begin;
-    Ok(ReceiptCursor::deltas(app, index, part))
+    Ok(StreamCursor::deltas(app, index, part))
 }
 
 /// A page from a place. Where what is asked for was removed, every push is told as it stands first.
-fn page(view: &View, from: ReceiptCursor, limits: PageLimits) -> Result<ReceiptPage, StoreError> {
+fn page(view: &View, from: StreamCursor, limits: PageLimits) -> Result<ReceiptPage, StoreError> {
     let ReceiptCount { begin, .. } = deltas::count(view, from.app())?;
     let began_at = if begin == (0, 0) { 0 } else { begin.0 + 1 };
     let page = match from.at {
@@ -56,15 +56,16 @@ fn page(view: &View, from: ReceiptCursor, limits: PageLimits) -> Result<ReceiptP
         At::Deltas { .. } => {
             let upto = view.applied().last_push;
             let oldest = PushId::new(upto.partition(), view.head.oldest_push);
-            let from = ReceiptCursor::coalescing(from.app(), view.head.index + 1, upto, oldest, 0);
+            let from = StreamCursor::coalescing(from.app(), view.head.index + 1, upto, oldest, 0);
             coalesced(view, from, limits)?
         }
         At::Coalescing { .. } => coalesced(view, from, limits)?,
+        At::Events { .. } => ReceiptPage::empty(from),
     };
     Ok(ReceiptPage { began_at, ..page })
 }
 
-fn of_deltas(view: &View, from: ReceiptCursor, limits: PageLimits) -> Result<ReceiptPage, StoreError> {
+fn of_deltas(view: &View, from: StreamCursor, limits: PageLimits) -> Result<ReceiptPage, StoreError> {
     let (app, mut page, mut len) = (from.app(), ReceiptPage::empty(from), 0);
     let At::Deltas { index, part } = from.at else { return Ok(page) };
     let end = keys::prefix_end(&keys::receipts_of(app));
@@ -77,10 +78,10 @@ fn of_deltas(view: &View, from: ReceiptCursor, limits: PageLimits) -> Result<Rec
         let damaged = || StoreError::damaged("receipts key", key);
         let (index, part) = keys::receipts_place_of(key).ok_or_else(damaged)?;
         let (at_ms, deltas) = deltas::decode(key, bytes)?;
-        let place = ReceiptCursor::deltas(app, index, part);
+        let place = StreamCursor::deltas(app, index, part);
         // Only the row that was asked for may have been told in part.
         let place = if page.rows.is_empty() && place.at == from.at { from } else { place };
-        let next = ReceiptCursor::deltas(app, index, part + 1);
+        let next = StreamCursor::deltas(app, index, part + 1);
         page.rows.push(ReceiptRow { index, at_ms, is_coalesced: false, place, next, deltas });
         page.next = next;
         Ok(true)
@@ -88,13 +89,13 @@ fn of_deltas(view: &View, from: ReceiptCursor, limits: PageLimits) -> Result<Rec
     Ok(page)
 }
 
-fn coalesced(view: &View, from: ReceiptCursor, limits: PageLimits) -> Result<ReceiptPage, StoreError> {
+fn coalesced(view: &View, from: StreamCursor, limits: PageLimits) -> Result<ReceiptPage, StoreError> {
     let app = from.app();
     let mut page = ReceiptPage { is_end: false, ..ReceiptPage::empty(from) };
     let At::Coalescing { then, upto, push, mut block } = from.at else { return Ok(page) };
     let (pushes, next) = next_pushes(view, app, push, upto)?;
-    let at = |push: PushId, block| ReceiptCursor::coalescing(app, then, upto, push, block);
-    let row = |place: ReceiptCursor, next, deltas| {
+    let at = |push: PushId, block| StreamCursor::coalescing(app, then, upto, push, block);
+    let row = |place: StreamCursor, next, deltas| {
         // Only the row that was asked for may have been told in part.
         let place = if place.at == from.at { from } else { place };
         let (index, at_ms) = (view.head.index, view.head.at_ms);
@@ -127,7 +128,7 @@ fn coalesced(view: &View, from: ReceiptCursor, limits: PageLimits) -> Result<Rec
     }
     // Told last, so that it covers what was purged while the others were told.
     let purged = deltas::count(view, app)?.purged.min(upto);
-    let deltas = ReceiptCursor::deltas(app, then, 0);
+    let deltas = StreamCursor::deltas(app, then, 0);
     if purged > PushId(0) {
         let delta = ReceiptDelta { push: purged, kind: ReceiptKind::Purged, len: 0, set: Vec::new() };
         page.rows.push(row(page.next, deltas, vec![delta]));

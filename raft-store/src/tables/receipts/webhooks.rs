@@ -1,17 +1,17 @@
-//! Webhooks: where receipts are posted to, and how far that is.
+//! Webhooks: where receipts and events are posted to, and how far that is.
 
 use bytes::Bytes;
 use cluster_proto::{
     AppId, Level,
     command::{OldSecret, Webhook},
-    receipts::ReceiptCursor,
+    receipts::{Feed, StreamCursor},
     rows::{OldSecrets, WebhookRow},
 };
 
 use crate::{
     Applied, Refusal,
     tables::{
-        Tables, app,
+        Tables, app, events,
         storage::{
             db::{Read as _, read},
             error::StoreError,
@@ -28,7 +28,7 @@ const OLD_SECRET_MS: u64 = 24 * 3_600 * 1_000;
 /// Each makes the signature of every post longer; of more, the oldest end at once.
 const OLD_SECRETS_MAX: usize = 3;
 
-/// Where the receipts of an app are posted to.
+/// Where a stream of an app is posted to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WebhookRecord {
     /// As it was set.
@@ -40,18 +40,18 @@ pub struct WebhookRecord {
     /// It answered that it is gone for good.
     pub is_gone: bool,
     /// What is before was taken.
-    pub place: ReceiptCursor,
+    pub place: StreamCursor,
     /// Secrets it had before, which sign as well; the newest first. Some may be over.
     pub old_secrets: Vec<OldSecret>,
 }
 
 impl Tables {
     /// The webhook of an app.
-    pub fn webhook(&self, app: AppId) -> Option<WebhookRecord> {
+    pub fn webhook(&self, app: AppId, feed: Feed) -> Option<WebhookRecord> {
         self.ask(|view| {
-            let row = read::<WebhookRow>(view, &keys::webhook(app))?;
-            let place = read::<ReceiptCursor>(view, &keys::webhook_place(app))?;
-            let old = read::<OldSecrets>(view, &keys::webhook_old_secrets(app))?.unwrap_or_default();
+            let row = read::<WebhookRow>(view, &keys::webhook(app, feed))?;
+            let place = read::<StreamCursor>(view, &keys::webhook_place(app, feed))?;
+            let old = read::<OldSecrets>(view, &keys::webhook_old_secrets(app, feed))?.unwrap_or_default();
             Ok(row.zip(place).map(|(row, place)| WebhookRecord {
                 webhook: row.webhook,
                 generation: row.generation,
@@ -64,10 +64,10 @@ impl Tables {
     }
 
     /// The apps with a webhook that is not gone, each with the generation of it.
-    pub fn webhooks(&self) -> Vec<(AppId, u64)> {
+    pub fn webhooks(&self, feed: Feed) -> Vec<(AppId, u64)> {
         self.ask(|view| {
             let mut webhooks = Vec::new();
-            view.scan_prefix(&keys::webhooks(), &mut |key, bytes| {
+            view.scan_prefix(&keys::webhooks(feed), &mut |key, bytes| {
                 let row = WebhookRow::decode(key, bytes)?;
                 let app = keys::app_of(key).filter(|_| !row.is_gone);
                 webhooks.extend(app.map(|app| (app, row.generation)));
@@ -80,64 +80,77 @@ impl Tables {
 
 pub(crate) fn set(
     txn: &mut Txn<'_>,
-    app: AppId,
+    (app, feed): (AppId, Feed),
     mut webhook: Webhook,
-    from: Option<ReceiptCursor>,
+    from: Option<StreamCursor>,
 ) -> Result<Applied, StoreError> {
     if !app::exists(txn, app)? {
         return Ok(Applied::Refused(Refusal::UnknownApp));
     }
-    let before = txn.read::<WebhookRow>(&keys::webhook(app))?;
+    let before = txn.read::<WebhookRow>(&keys::webhook(app, feed))?;
     if webhook.secret.is_empty() {
         let Some(before) = &before else { return Ok(Applied::Refused(Refusal::NoWebhook)) };
         webhook.secret = before.webhook.secret.clone();
     }
     // What this entry does itself is not of interest to a new one; `head.index` is still that of the entry before.
-    let now = ReceiptCursor::deltas(app, txn.head.index + 2, 0);
+    let now = match feed {
+        Feed::Receipts => StreamCursor::deltas(app, txn.head.index + 2, 0),
+        Feed::Events => StreamCursor::events(app, events::stream::count(txn, app)?.last),
+    };
     let place = match (from, &before) {
         (Some(from), _) => Some(from),
         (None, Some(_)) => None,
         (None, None) => Some(now),
     };
     if let Some(before) = before {
-        replace_secret(txn, app, before.webhook.secret, &webhook.secret)?;
+        replace_secret(txn, (app, feed), before.webhook.secret, &webhook.secret)?;
     }
     let (generation, set_at_ms) = (txn.head.commands, txn.now_ms());
-    txn.put(keys::webhook(app), &WebhookRow { webhook, generation, set_at_ms, is_gone: false });
+    txn.put(keys::webhook(app, feed), &WebhookRow { webhook, generation, set_at_ms, is_gone: false });
     if let Some(place) = place {
-        txn.put(keys::webhook_place(app), &place);
+        txn.put(keys::webhook_place(app, feed), &place);
     }
     Ok(Applied::Done)
 }
 
-pub(crate) fn remove(txn: &mut Txn<'_>, app: AppId) -> Result<Applied, StoreError> {
-    if txn.read::<WebhookRow>(&keys::webhook(app))?.is_some() {
-        txn.delete(keys::webhook(app));
-        txn.delete(keys::webhook_place(app));
-        forget_old_secrets(txn, app, u64::MAX)?;
+pub(crate) fn remove(txn: &mut Txn<'_>, app: AppId, feed: Feed) -> Result<Applied, StoreError> {
+    if txn.read::<WebhookRow>(&keys::webhook(app, feed))?.is_some() {
+        txn.delete(keys::webhook(app, feed));
+        txn.delete(keys::webhook_place(app, feed));
+        forget_old_secrets(txn, app, feed, u64::MAX)?;
     }
     Ok(Applied::Done)
 }
 
 /// Before [`Level::SETTINGS`] the old one is void at once.
-fn replace_secret(txn: &mut Txn<'_>, app: AppId, old: Bytes, new: &Bytes) -> Result<(), StoreError> {
+fn replace_secret(
+    txn: &mut Txn<'_>,
+    (app, feed): (AppId, Feed),
+    old: Bytes,
+    new: &Bytes,
+) -> Result<(), StoreError> {
     if txn.level() < Level::SETTINGS || old == *new {
         return Ok(());
     }
     let now_ms = txn.now_ms();
     let mut secrets = vec![OldSecret { secret: old, until_ms: now_ms + OLD_SECRET_MS }];
-    let older = txn.read::<OldSecrets>(&keys::webhook_old_secrets(app))?.unwrap_or_default().secrets;
+    let older = txn.read::<OldSecrets>(&keys::webhook_old_secrets(app, feed))?.unwrap_or_default().secrets;
     // One that is set again is not old any more.
     secrets.extend(older.into_iter().filter(|older| older.until_ms > now_ms && older.secret != *new));
     secrets.truncate(OLD_SECRETS_MAX);
-    txn.put(keys::webhook_old_secrets(app), &OldSecrets { secrets });
+    txn.put(keys::webhook_old_secrets(app, feed), &OldSecrets { secrets });
     Ok(())
 }
 
 /// Once all of them are over at this time. A row that is not there is not deleted: that would be a change, and below
 /// [`Level::SETTINGS`] there was none.
-pub(crate) fn forget_old_secrets(txn: &mut Txn<'_>, app: AppId, at_ms: u64) -> Result<(), StoreError> {
-    let key = keys::webhook_old_secrets(app);
+pub(crate) fn forget_old_secrets(
+    txn: &mut Txn<'_>,
+    app: AppId,
+    feed: Feed,
+    at_ms: u64,
+) -> Result<(), StoreError> {
+    let key = keys::webhook_old_secrets(app, feed);
     let old = txn.read::<OldSecrets>(&key)?;
     if old.is_some_and(|old| old.secrets.iter().all(|old| old.until_ms <= at_ms)) {
         txn.delete(key);
@@ -149,16 +162,17 @@ pub(crate) fn advance(
     txn: &mut Txn<'_>,
     app: AppId,
     generation: u64,
-    place: ReceiptCursor,
+    place: StreamCursor,
     is_gone: bool,
 ) -> Result<Applied, StoreError> {
-    let row = txn.read::<WebhookRow>(&keys::webhook(app))?;
+    let feed = place.feed();
+    let row = txn.read::<WebhookRow>(&keys::webhook(app, feed))?;
     let Some(row) = row.filter(|row| row.generation == generation) else { return Ok(Applied::Done) };
-    txn.put(keys::webhook_place(app), &place);
+    txn.put(keys::webhook_place(app, feed), &place);
     let now_ms = txn.now_ms();
-    forget_old_secrets(txn, app, now_ms)?;
+    forget_old_secrets(txn, app, feed, now_ms)?;
     if is_gone && !row.is_gone {
-        txn.put(keys::webhook(app), &WebhookRow { is_gone, ..row });
+        txn.put(keys::webhook(app, feed), &WebhookRow { is_gone, ..row });
     }
     Ok(Applied::Done)
 }

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use cluster_proto::{
-    AppId, DropReason, State, TerminalNo,
+    AppId, DropReason, State, TerminalId, TerminalNo,
     command::{AcceptPush, IdempotencyKey, Terms},
+    event::What,
     link::{Inbound, Origin},
     rows::{IdempotencyRow, InboundRow, TermsRow},
 };
@@ -15,6 +16,7 @@ use crate::{
         Tables,
         app::{self, quotas},
         audience::{self, About},
+        events::stream,
         push::{
             accept::{self, Call},
             sets::PushSets,
@@ -38,6 +40,21 @@ pub(crate) fn accept(
     accept: AcceptPush,
 ) -> Result<Applied, StoreError> {
     accept_as(txn, origin, accept, TermsRow::default())
+}
+
+/// A PUBLISH is an event as often as it is accepted: not when it is refused, nor when QoS 2 brings it again.
+pub(crate) fn accept_as_event(
+    txn: &mut Txn<'_>,
+    origin: &Origin,
+    terminal: TerminalId,
+    push: AcceptPush,
+) -> Result<Applied, StoreError> {
+    let message = push.message.clone();
+    let answer = accept(txn, Some(origin), push)?;
+    if matches!(answer, Applied::Accepted { repeated: false, .. }) {
+        stream::append(txn, message.app, terminal, origin.edge, What::Published(message))?;
+    }
+    Ok(answer)
 }
 
 pub(crate) fn accept_on(txn: &mut Txn<'_>, push: AcceptPush, terms: Terms) -> Result<Applied, StoreError> {

@@ -6,6 +6,7 @@ use crate::{
     Applied,
     tables::{
         cluster::refusals,
+        events::connections,
         session::ending,
         storage::{error::StoreError, keys, txn::Txn},
     },
@@ -24,6 +25,7 @@ pub(crate) fn started(
             txn.put(keys::edge(edge), &EdgeRow { incarnation, ended: true, seqs: [0; 3] });
             return Ok(Applied::IncarnationOver);
         }
+        Some(row) if !row.ended => connections::lose(txn, edge, row.incarnation)?,
         _ => {}
     }
     let earlier = Incarnation(incarnation.0.saturating_sub(1));
@@ -42,6 +44,9 @@ pub(crate) fn ended(
     if row.as_ref().is_some_and(|row| row.incarnation > incarnation) {
         // A newer life has started, and ended what was before it.
         return Ok(Applied::Done);
+    }
+    if let Some(row) = row.as_ref().filter(|row| !row.ended) {
+        connections::lose(txn, edge, row.incarnation)?;
     }
     ending::end_of_edge(txn, edge, incarnation)?;
     refusals::forget(txn, edge)?;

@@ -2,11 +2,16 @@
 //! number to must not be taken for something that the new one numbers.
 
 use cluster_proto::{
-    Incarnation, Level, TerminalNo, audit::Act, raft_rpc::ClusterId, rows::Head, settings::ClusterSettings,
+    Incarnation, Level, TerminalNo,
+    audit::Act,
+    raft_rpc::ClusterId,
+    rows::{EdgeRow, Head},
+    settings::ClusterSettings,
 };
 
 use crate::tables::{
     cluster::{self, audit, refusals},
+    events::connections,
     receipts::deltas,
     session::ending,
     storage::{db::Read as _, error::StoreError, keys, position::EntryPosition, txn::Txn},
@@ -68,6 +73,9 @@ fn become_heir(txn: &mut Txn<'_>, new: &Refounding) -> Result<(), StoreError> {
 fn end_edges(txn: &mut Txn<'_>) -> Result<(), StoreError> {
     for key in txn.keys(&keys::edges(), usize::MAX)? {
         let edge = keys::edge_of(&key).ok_or_else(|| StoreError::damaged("edge key", &key))?;
+        if let Some(row) = txn.read::<EdgeRow>(&key)?.filter(|row| !row.ended) {
+            connections::lose(txn, edge, row.incarnation)?;
+        }
         ending::end_of_edge(txn, edge, Incarnation(u64::MAX))?;
         refusals::forget(txn, edge)?;
         txn.delete(key);

@@ -9,6 +9,7 @@
 
 use cluster_proto::{
     AppId, DropReason, Level, PushId, State, TerminalNo,
+    receipts::Feed,
     rows::{AppRow, PushRow, Removal, TerminalRow},
 };
 
@@ -16,7 +17,7 @@ use super::{bridges, purge, terminals};
 use crate::{
     Applied, Effect,
     tables::{
-        login,
+        events, login,
         push::{sets::PushSets, terms},
         receipts::webhooks,
         retained,
@@ -153,7 +154,8 @@ fn return_numbers(
 /// Whether nothing is left.
 fn remove_rest(txn: &mut Txn<'_>, app: AppId, limit: usize) -> Result<bool, StoreError> {
     let mut left = limit;
-    let of_terminals = [keys::revocations(app), keys::former_nos(app), keys::receipts_of(app)];
+    let of_terminals =
+        [keys::revocations(app), keys::former_nos(app), keys::receipts_of(app), keys::events_of(app)];
     let by_name =
         [keys::user(app, ""), keys::readmissions(app), keys::saved_audience(app, ""), keys::opt_outs(app)];
     for all in of_terminals.into_iter().chain(by_name) {
@@ -170,13 +172,16 @@ fn finish(txn: &mut Txn<'_>, app: AppId, name: &str) -> Result<Applied, StoreErr
         txn.delete(keys::opt_out_count(app));
         login::forget_app(txn, app)?;
         bridges::forget_app(txn, app)?;
+        events::choices::forget_app(txn, app)?;
+        txn.delete(keys::event_count(app));
+        webhooks::remove(txn, app, Feed::Events)?;
     }
     txn.delete(keys::app_count(app));
     txn.delete(keys::retained_count(app));
     txn.delete(keys::receipt_count(app));
-    txn.delete(keys::webhook(app));
-    txn.delete(keys::webhook_place(app));
-    webhooks::forget_old_secrets(txn, app, u64::MAX)?;
+    txn.delete(keys::webhook(app, Feed::Receipts));
+    txn.delete(keys::webhook_place(app, Feed::Receipts));
+    webhooks::forget_old_secrets(txn, app, Feed::Receipts, u64::MAX)?;
     txn.delete(keys::app_name(name));
     txn.delete(keys::app(app));
     txn.effects.push(Effect::AppsChanged);

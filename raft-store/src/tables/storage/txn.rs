@@ -509,4 +509,6 @@ pub(crate) struct Agreed {
     pub(crate) id: Option<ClusterId>,
     /// Only if the cluster is an heir.
     pub(crate) origin: Option<ClusterId>,
+    /// [`cluster_proto::event::Choices::changes`].
+    pub(crate) choices_changed: u64,
 }

@@ -9,7 +9,7 @@ use cluster_proto::{
     drain::Orders,
     login::{LoginCounts, Logins, UserRow, VoidedUsers},
     raft_rpc::ClusterId,
-    receipts::ReceiptCursor,
+    receipts::StreamCursor,
     rows::{
         AppCount, AppRow, CollapseRow, EdgeRow, FilterChunk, Head, IdempotencyRow, InboundRow, OldSecrets,
         OutboundRow, OwedValue, PushRow, ReceiptCount, RefusedRow, RetainedCount, RetainedRow, RetainedTopic,
@@ -99,7 +99,7 @@ stored! {
     RetainedTopic => "topic of a retained message",
     ReceiptCount => "count of receipt deltas",
     WebhookRow => "webhook",
-    ReceiptCursor => "place of a webhook",
+    StreamCursor => "place of a webhook",
     OldSecrets => "old secrets of a webhook",
     AppCount => "count of an app",
     ClusterSettings => "settings of the cluster",
@@ -118,6 +118,11 @@ stored! {
     cluster_proto::Audience => "saved audience",
     cluster_proto::TerminalSet => "terminals named by alias",
     cluster_proto::rows::TermsRow => "terms of a push",
+    cluster_proto::event::Choices => "choices of events",
+    cluster_proto::event::Event => "event",
+    cluster_proto::event::EventCount => "count of events",
+    cluster_proto::event::OpenConnection => "open connection",
+    cluster_proto::event::LostUpto => "lost edge",
 }
 
 /// A stored set.
@@ -197,7 +202,7 @@ mod tests {
         let webhook = Webhook { url: "u".into(), secret: vec![7].into(), expand: true, kinds: vec![1, 240] };
         let webhook = WebhookRow { webhook, generation: 300, set_at_ms: 2, is_gone: false };
         golden(&webhook, "0101750107010201f0ac020200");
-        golden(&ReceiptCursor::deltas(AppId(1), 300, 2), "010100ac020200");
+        golden(&StreamCursor::deltas(AppId(1), 300, 2), "010100ac020200");
         let old = OldSecret { secret: vec![7].into(), until_ms: 300 };
         golden(&OldSecrets { secrets: vec![old] }, "01010107ac02");
         let quotas =

@@ -9,6 +9,7 @@ mod access;
 mod app;
 mod audience;
 mod cluster;
+mod event;
 mod login;
 mod owed;
 mod push;
@@ -21,8 +22,8 @@ mod terminal;
 use cluster_proto::{AppId, PushId, TerminalNo};
 
 pub(crate) use self::{
-    access::*, app::*, audience::*, cluster::*, login::*, owed::*, push::*, receipts::*, retained::*,
-    session::*, subscription::*, terminal::*,
+    access::*, app::*, audience::*, cluster::*, event::*, login::*, owed::*, push::*, receipts::*,
+    retained::*, session::*, subscription::*, terminal::*,
 };
 use super::error::StoreError;
 pub(crate) use super::key::Key;
@@ -46,7 +47,7 @@ pub(crate) enum Family {
     Sets,
     /// Which topics have a retained message, without the messages.
     Retained,
-    /// Deltas of the receipt streams, webhooks, the audit log, and logins.
+    /// Streams of receipts and events, webhooks, the audit log, and logins: all tags from 0x80 on.
     Receipts,
 }
 
@@ -181,6 +182,16 @@ mod tag {
     pub(super) const OPT_OUT_COUNT: u8 = 0x8c;
     pub(super) const OPTED_OUT: u8 = 0x8d;
     pub(super) const BRIDGES: u8 = 0x8e;
+
+    pub(super) const EVENT_CHOICES: u8 = 0x90;
+    pub(super) const EVENT: u8 = 0x91;
+    pub(super) const EVENT_COUNT: u8 = 0x92;
+    pub(super) const OPEN_CONNECTION: u8 = 0x93;
+    pub(super) const OPEN_AT_EDGE: u8 = 0x94;
+    pub(super) const LOST_LIFE: u8 = 0x95;
+    pub(super) const EVENT_WEBHOOK: u8 = 0x96;
+    pub(super) const EVENT_WEBHOOK_PLACE: u8 = 0x97;
+    pub(super) const EVENT_WEBHOOK_OLD_SECRETS: u8 = 0x98;
 }
 
 struct Builder(Key);
@@ -253,6 +264,7 @@ pub(crate) fn queue_of(key: &[u8]) -> Option<&[u8]> {
         | tag::OPT_OUT
         | tag::RETAINED
         | tag::RECEIPTS
+        | tag::EVENT
         | tag::BLOCK_OWED => key.get(..5),
         _ => None,
     }
@@ -263,7 +275,15 @@ pub(crate) fn is_read_again(key: &[u8]) -> bool {
     !matches!(Family::of(key), Family::Payloads | Family::Owed | Family::Sets)
         && !matches!(
             key.first(),
-            Some(&(tag::EXPIRY | tag::RETENTION | tag::IDEMPOTENCY | tag::RECEIPTS | tag::PERSONAL))
+            Some(
+                &(tag::EXPIRY
+                    | tag::RETENTION
+                    | tag::IDEMPOTENCY
+                    | tag::RECEIPTS
+                    | tag::PERSONAL
+                    | tag::EVENT
+                    | tag::OPEN_AT_EDGE)
+            )
         )
 }
 

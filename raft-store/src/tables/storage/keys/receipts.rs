@@ -1,6 +1,6 @@
 //! Keys of receipt streams and webhooks.
 
-use cluster_proto::AppId;
+use cluster_proto::{AppId, receipts::Feed};
 
 use super::{Builder, Key, tag};
 
@@ -31,21 +31,28 @@ pub(crate) fn receipt_counts() -> Key {
 }
 
 /// app → its webhook.
-pub(crate) fn webhook(app: AppId) -> Key {
-    Builder::new(tag::WEBHOOK).u32(app.0).done()
+pub(crate) fn webhook(app: AppId, feed: Feed) -> Key {
+    Builder(webhooks(feed)).u32(app.0).done()
 }
 
 /// All webhooks.
-pub(crate) fn webhooks() -> Key {
-    Builder::new(tag::WEBHOOK).done()
+pub(crate) fn webhooks(feed: Feed) -> Key {
+    tagged(feed, tag::WEBHOOK, tag::EVENT_WEBHOOK).done()
 }
 
 /// app → how far its webhook is.
-pub(crate) fn webhook_place(app: AppId) -> Key {
-    Builder::new(tag::WEBHOOK_PLACE).u32(app.0).done()
+pub(crate) fn webhook_place(app: AppId, feed: Feed) -> Key {
+    tagged(feed, tag::WEBHOOK_PLACE, tag::EVENT_WEBHOOK_PLACE).u32(app.0).done()
 }
 
 /// app → what its webhook signs with besides.
-pub(crate) fn webhook_old_secrets(app: AppId) -> Key {
-    Builder::new(tag::WEBHOOK_OLD_SECRETS).u32(app.0).done()
+pub(crate) fn webhook_old_secrets(app: AppId, feed: Feed) -> Key {
+    tagged(feed, tag::WEBHOOK_OLD_SECRETS, tag::EVENT_WEBHOOK_OLD_SECRETS).u32(app.0).done()
+}
+
+fn tagged(feed: Feed, of_receipts: u8, of_events: u8) -> Builder {
+    Builder::new(match feed {
+        Feed::Receipts => of_receipts,
+        Feed::Events => of_events,
+    })
 }

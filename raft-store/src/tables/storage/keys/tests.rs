@@ -2,6 +2,8 @@
 
 use cluster_proto::TerminalId;
 
+use cluster_proto::receipts::Feed;
+
 use super::*;
 
 fn id(text: &str) -> TerminalId {
@@ -89,7 +91,7 @@ fn tags_lie_in_the_order_of_their_families() {
         owed_by(false, TerminalNo(0)),
         set_blocks(PushId(1)),
         retained_count(AppId(1)),
-        webhooks(),
+        webhooks(Feed::Receipts),
     ];
     let families: Vec<_> = keys.iter().map(|key| Family::of(key)).collect();
     assert_eq!(families, Family::ALL);
@@ -164,9 +166,11 @@ fn stored_keys_stay_as_they_are() {
         (retained_id(PushId::retained(5)), "73ff00000000000005"),
         (receipts(AppId(1), 258, 3), "8000000001000000000000010200000003"),
         (receipt_count(AppId(1)), "8100000001"),
-        (webhook(AppId(1)), "8200000001"),
-        (webhook_place(AppId(1)), "8300000001"),
-        (webhook_old_secrets(AppId(1)), "8400000001"),
+        (webhook(AppId(1), Feed::Receipts), "8200000001"),
+        (webhook_place(AppId(1), Feed::Receipts), "8300000001"),
+        (webhook_old_secrets(AppId(1), Feed::Receipts), "8400000001"),
+        (event(AppId(1), 2), "91000000010000000000000002"),
+        (webhook(AppId(1), Feed::Events), "9600000001"),
     ];
     for (key, hex) in golden {
         assert_eq!(key.iter().map(|byte| format!("{byte:02x}")).collect::<String>(), hex);

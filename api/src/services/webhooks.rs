@@ -1,19 +1,17 @@
-//! `Apps/SetWebhook`, `GetWebhook`, `RemoveWebhook`.
+//! `SetWebhook`, `GetWebhook` and `RemoveWebhook`, of receipts and of events.
 
-use cluster_proto::{AppId, DropReason, State, admin, audit::Act, command::Webhook};
+use cluster_proto::{DropReason, State, admin, command::Webhook, credential::Scope, event::EventChange};
 use raft_store::{
     CommandBody,
-    receipts::{PageLimits, ReceiptKind},
+    receipts::{Feed, ReceiptKind},
     tables::WebhookRecord,
 };
-use tonic::Status;
+use tonic::{Request, Status};
 
 use crate::{
-    auth::Caller,
     reason::Reason,
-    receipts,
     services::{Services, validate::wrong},
-    webhook::Secret,
+    webhook::{Secret, oldest_ms},
 };
 
 const STATES: &str = "accepted, delivered, sent, expired, cancelled, collapsed, dropped, displayed, opened";
@@ -21,18 +19,23 @@ const STATES: &str = "accepted, delivered, sent, expired, cancelled, collapsed, 
 impl Services {
     pub(super) async fn put_webhook(
         &self,
-        caller: &Caller,
-        (app, name): (AppId, &str),
-        request: admin::SetWebhookRequest,
+        request: Request<admin::SetWebhookRequest>,
+        feed: Feed,
     ) -> Result<admin::SetWebhookResponse, Status> {
+        let (caller, request) = (self.gate.allow(&request, Scope::Admin)?, request.into_inner());
+        let (app, name) = self.app_for(&caller, &request.app).await?;
+        if feed == Feed::Events && (request.expand || !request.states.is_empty()) {
+            let field = if request.expand { "expand" } else { "states" };
+            return Err(wrong(Reason::FieldInvalid, field, "this is for receipts: leave it out"));
+        }
         self.webhooks.check_url(&request.url).map_err(|why| wrong(Reason::FieldInvalid, "url", why))?;
         let kinds = kinds(&request.states)?;
         self.linearize().await?;
         let from = match request.cursor.as_str() {
             "" => None,
-            text => Some(self.cursor(app, text)?),
+            text => Some(self.cursor(app, feed, text)?),
         };
-        let stays = self.tables.webhook(app).is_some() && !request.new_secret;
+        let stays = self.tables.webhook(app, feed).is_some() && !request.new_secret;
         let (secret, shown) = match request.secret.as_str() {
             "" if stays => (Vec::new(), String::new()),
             "" => {
@@ -46,23 +49,36 @@ impl Services {
             }
         };
         let kept = if secret.is_empty() { "same" } else { "new" };
-        let act = caller.act("webhook.set", name, format_args!("{}, {kept} secret", site(&request.url)));
+        let act = caller.act(
+            "webhook.set",
+            name,
+            format_args!("{}, {kept} secret{}", site(&request.url), of(feed)),
+        );
         let webhook = Webhook { url: request.url, secret: secret.into(), expand: request.expand, kinds };
-        let body = CommandBody::SetWebhook { app, webhook, from };
+        let body = match feed {
+            Feed::Receipts => CommandBody::SetWebhook { app, webhook, from },
+            Feed::Events => CommandBody::Events(EventChange::SetWebhook(app, webhook, from)),
+        };
         self.commit_as(act, body).await?;
+        tracing::info!(app = name, caller = caller.name, %feed, "set webhook");
         let old_secret_until_ms =
-            self.tables.webhook(app).map_or(0, |record| self.old_secret_until_ms(&record));
+            self.tables.webhook(app, feed).map_or(0, |record| self.old_secret_until_ms(&record));
         Ok(admin::SetWebhookResponse { secret: shown, old_secret_until_ms })
     }
 
-    pub(super) async fn show_webhook(&self, app: AppId, name: &str) -> Result<admin::Webhook, Status> {
+    pub(super) async fn show_webhook(
+        &self,
+        request: Request<admin::WebhookRequest>,
+        feed: Feed,
+    ) -> Result<admin::Webhook, Status> {
+        let caller = self.gate.allow(&request, Scope::Admin)?;
+        let (app, name) = self.app_for(&caller, &request.get_ref().app).await?;
         self.linearize().await?;
-        let record = self.tables.webhook(app).ok_or_else(|| no_webhook(name))?;
-        let state = self.webhooks.state_of(app).filter(|state| state.generation == record.generation);
+        let record = self.tables.webhook(app, feed).ok_or_else(|| no_webhook(name, feed))?;
+        let state = self.webhooks.state_of((app, feed)).filter(|state| state.generation == record.generation);
         // What was taken may not be committed yet.
         let place = state.as_ref().map_or(record.place, |state| state.place);
-        let first =
-            receipts::page(&self.tables, place, PageLimits { rows: 1, bytes: 1 }).rows.into_iter().next();
+        let first_ms = oldest_ms(&self.tables, place).map(|at_ms| self.tables.true_ms(at_ms));
         let now_ms = self.gate.now_ms();
         let mut states: Vec<_> =
             record.webhook.kinds.iter().map(|code| ReceiptKind::from_code(*code).names().0).collect();
@@ -74,7 +90,7 @@ impl Services {
             expand: record.webhook.expand,
             states,
             cursor: record.place.to_string(),
-            lag_ms: first.map_or(0, |row| now_ms.saturating_sub(row.at_ms).max(1)),
+            lag_ms: first_ms.map_or(0, |at_ms| now_ms.saturating_sub(at_ms).max(1)),
             last_error: state.as_ref().map(|state| state.last_error.clone()).unwrap_or_default(),
             failures: state.as_ref().map_or(0, |state| state.failures),
             next_attempt_ms: state.as_ref().map_or(0, |state| state.next_attempt_ms),
@@ -88,13 +104,28 @@ impl Services {
         if until_ms > self.gate.now_ms() { until_ms } else { 0 }
     }
 
-    /// Says whether there was one.
-    pub(super) async fn drop_webhook(&self, act: Act, app: AppId) -> Result<bool, Status> {
+    pub(super) async fn drop_webhook(
+        &self,
+        request: Request<admin::WebhookRequest>,
+        feed: Feed,
+    ) -> Result<admin::RemoveWebhookResponse, Status> {
+        let caller = self.gate.allow(&request, Scope::Admin)?;
+        let (app, name) = self.app_for(&caller, &request.get_ref().app).await?;
         self.linearize().await?;
-        let was_set = self.tables.webhook(app).is_some();
-        self.commit_as(act, CommandBody::RemoveWebhook { app }).await?;
-        Ok(was_set)
+        let was_set = self.tables.webhook(app, feed).is_some();
+        let body = match feed {
+            Feed::Receipts => CommandBody::RemoveWebhook { app },
+            Feed::Events => CommandBody::Events(EventChange::RemoveWebhook(app)),
+        };
+        self.commit_as(caller.act("webhook.remove", name, of(feed).trim_start()), body).await?;
+        tracing::info!(app = name, caller = caller.name, %feed, "removed webhook");
+        Ok(admin::RemoveWebhookResponse { was_set })
     }
+}
+
+/// What tells the two webhooks of an app apart in a sentence.
+fn of(feed: Feed) -> &'static str {
+    if feed == Feed::Events { " for events" } else { "" }
 }
 
 /// Scheme, host and port: any other part of a URL may be a secret.
@@ -104,8 +135,10 @@ fn site(url: &str) -> String {
     format!("{}://{}{port}", url.scheme_str().unwrap_or_default(), url.host().unwrap_or_default())
 }
 
-fn no_webhook(app: &str) -> Status {
-    Reason::WebhookNotFound.status(format!("app {app:?} has no webhook: `carillon webhook set URL` sets one"))
+fn no_webhook(app: &str, feed: Feed) -> Status {
+    let (what, flag) = (of(feed), if feed == Feed::Events { " --events" } else { "" });
+    Reason::WebhookNotFound
+        .status(format!("app {app:?} has no webhook{what}: `carillon webhook set{flag} URL` sets one"))
 }
 
 /// The codes of the states named.

@@ -1,13 +1,12 @@
 //! The service of apps.
 
-mod webhooks;
-
 use cluster_proto::{
     AppId, Level,
     admin::{self, apps_server::Apps},
     command::{QuotaChange, Quotas},
     credential::{AUDIENCE_API, ApiClaims, Scope},
     limits::subscriptions_per_session_max,
+    receipts::Feed,
 };
 use raft_store::{Applied, CommandBody, tables::AppRecord};
 use tonic::{Request, Response, Status};
@@ -118,40 +117,21 @@ impl Apps for Services {
         &self,
         request: Request<admin::SetWebhookRequest>,
     ) -> Result<Response<admin::SetWebhookResponse>, Status> {
-        let caller = self.gate.allow(&request, Scope::Admin)?;
-        let request = request.into_inner();
-        let name = validate::app_name(&request.app).to_owned();
-        caller.in_app(&name)?;
-        let app = self.app(&name).await?;
-        let answer = self.put_webhook(&caller, (app, &name), request).await?;
-        tracing::info!(app = name, caller = caller.name, "set webhook");
-        Ok(Response::new(answer))
+        self.put_webhook(request, Feed::Receipts).await.map(Response::new)
     }
 
     async fn get_webhook(
         &self,
         request: Request<admin::WebhookRequest>,
     ) -> Result<Response<admin::Webhook>, Status> {
-        let caller = self.gate.allow(&request, Scope::Admin)?;
-        let request = request.into_inner();
-        let name = validate::app_name(&request.app);
-        caller.in_app(name)?;
-        let app = self.app(name).await?;
-        self.show_webhook(app, name).await.map(Response::new)
+        self.show_webhook(request, Feed::Receipts).await.map(Response::new)
     }
 
     async fn remove_webhook(
         &self,
         request: Request<admin::WebhookRequest>,
     ) -> Result<Response<admin::RemoveWebhookResponse>, Status> {
-        let caller = self.gate.allow(&request, Scope::Admin)?;
-        let request = request.into_inner();
-        let name = validate::app_name(&request.app).to_owned();
-        caller.in_app(&name)?;
-        let app = self.app(&name).await?;
-        let was_set = self.drop_webhook(caller.act("webhook.remove", &name, ""), app).await?;
-        tracing::info!(app = name, caller = caller.name, "removed webhook");
-        Ok(Response::new(admin::RemoveWebhookResponse { was_set }))
+        self.drop_webhook(request, Feed::Receipts).await.map(Response::new)
     }
 
     async fn import(

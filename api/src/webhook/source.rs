@@ -1,0 +1,73 @@
+//! Where the posts of a webhook come from: the stream of receipts, or that of events.
+
+use raft_store::{
+    Tables,
+    receipts::{Feed, PageLimits, StreamCursor},
+    tables::WebhookRecord,
+};
+
+use super::batch::{self, Batch, Post};
+use crate::{
+    events,
+    receipts::{GoingDown, Reader},
+};
+
+/// Of one post. A receiver that is a round trip away takes some ten posts a second.
+const EVENTS: PageLimits = PageLimits { rows: 1_000, bytes: 256 * 1024 };
+
+pub(super) enum Source {
+    Receipts(Box<Reader>),
+    Events(Tables, StreamCursor),
+}
+
+impl Source {
+    pub(super) fn new(tables: Tables, record: WebhookRecord) -> Self {
+        let WebhookRecord { place, webhook, .. } = record;
+        match place.feed() {
+            Feed::Receipts => {
+                Self::Receipts(Box::new(Reader::new(tables, place, webhook.expand, webhook.kinds)))
+            }
+            Feed::Events => Self::Events(tables, place),
+        }
+    }
+
+    /// After everything that was read.
+    pub(super) fn place(&self) -> StreamCursor {
+        match self {
+            Self::Receipts(reader) => reader.place(),
+            Self::Events(_, place) => *place,
+        }
+    }
+
+    /// `None` where there is nothing now.
+    pub(super) async fn next(&mut self, app: &str, generation: u64) -> Result<Option<Post>, GoingDown> {
+        let from = self.place();
+        match self {
+            Self::Receipts(reader) => {
+                let mut batch = Batch::default();
+                while !batch.is_full()
+                    && let Some(told) = reader.next().await?
+                {
+                    batch.add(told);
+                }
+                Ok(batch.post(app, generation, from))
+            }
+            Self::Events(tables, place) => {
+                let (page, next) = events::page(tables, from, EVENTS).await?;
+                let post = batch::of_events(app, generation, (from, next), &page);
+                // That some were missed is told with the next one there is.
+                *place = post.as_ref().map_or(from, |post| post.next);
+                Ok(post)
+            }
+        }
+    }
+}
+
+/// When the first thing after a place happened, by the time of the log.
+pub(crate) fn oldest_ms(tables: &Tables, place: StreamCursor) -> Option<u64> {
+    let one = PageLimits { rows: 1, bytes: 1 };
+    match place.feed() {
+        Feed::Receipts => tables.receipts(place, one).rows.first().map(|row| row.at_ms),
+        Feed::Events => tables.events(place, one).events.first().map(|(_, event)| event.at_ms),
+    }
+}

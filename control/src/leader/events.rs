@@ -1,0 +1,38 @@
+//! Which events apps want: edges are told, and pick all but the PUBLISH packets that come to the leader anyway.
+
+use cluster_proto::{Level, Message, event::Choices, link::LeaderControl};
+use fabric_core::subscriptions::filter;
+
+use super::{context::Context, event::LinkId};
+
+/// As the edges know them.
+#[derive(Debug, Default)]
+pub(super) struct Chosen(Choices);
+
+impl Chosen {
+    /// Tells these links, if anything has changed. Cheap if not.
+    pub(super) fn follow(&mut self, cx: &mut Context, links: impl Iterator<Item = (LinkId, Level)>) {
+        if cx.tables.event_choices_changed() != self.0.changes {
+            self.0 = cx.tables.event_choices();
+            links.for_each(|(link, level)| tell(cx, link, level, &self.0));
+        }
+    }
+
+    pub(super) fn has(&self, message: &Message) -> bool {
+        self.0.of(message.app).is_some_and(|choice| filter::matches_any(&message.topic, &choice.filters))
+    }
+}
+
+/// On a new link, before any terminal is bound over it.
+pub(super) fn welcome(cx: &mut Context, link: LinkId, level: Level) {
+    if cx.tables.event_choices_changed() > 0 {
+        let choices = cx.tables.event_choices();
+        tell(cx, link, level, &choices);
+    }
+}
+
+fn tell(cx: &mut Context, link: LinkId, level: Level, choices: &Choices) {
+    if level >= Level::SETTINGS {
+        cx.out.control(link, LeaderControl::Events(choices.clone()));
+    }
+}

@@ -1,0 +1,68 @@
+//! Which events apps want. Edges and the leader pick them; apply records what it is given.
+
+use cluster_proto::{
+    AppId,
+    event::{CHOICES_LEN_MAX, Choice, Choices},
+};
+
+use crate::{
+    Applied, Effect, Refusal,
+    tables::{
+        Tables, app,
+        storage::{
+            db::{Read, read},
+            error::StoreError,
+            keys,
+            txn::Txn,
+        },
+    },
+};
+
+impl Tables {
+    /// Which events apps want.
+    pub fn event_choices(&self) -> Choices {
+        self.ask(all)
+    }
+
+    /// [`Choices::changes`], without reading them.
+    pub fn event_choices_changed(&self) -> u64 {
+        self.view().agreed.choices_changed
+    }
+}
+
+pub(crate) fn all(tables: &impl Read) -> Result<Choices, StoreError> {
+    Ok(read(tables, &keys::event_choices())?.unwrap_or_default())
+}
+
+pub(crate) fn choose(txn: &mut Txn<'_>, app: AppId, choice: Choice) -> Result<Applied, StoreError> {
+    if !app::exists(txn, app)? {
+        return Ok(Applied::Refused(Refusal::UnknownApp));
+    }
+    let mut choices = all(txn)?;
+    choices.by_app.retain(|(of, _)| *of != app);
+    if choice != Choice::default() {
+        let at = choices.by_app.partition_point(|(of, _)| *of < app);
+        choices.by_app.insert(at, (app, choice));
+    }
+    if choices.size() > CHOICES_LEN_MAX {
+        return Ok(Applied::Refused(Refusal::ChoicesFull));
+    }
+    store(txn, choices);
+    Ok(Applied::Done)
+}
+
+pub(crate) fn forget_app(txn: &mut Txn<'_>, app: AppId) -> Result<(), StoreError> {
+    let mut choices = all(txn)?;
+    if choices.of(app).is_some() {
+        choices.by_app.retain(|(of, _)| *of != app);
+        store(txn, choices);
+    }
+    Ok(())
+}
+
+fn store(txn: &mut Txn<'_>, mut choices: Choices) {
+    choices.changes += 1;
+    txn.agreed.choices_changed = choices.changes;
+    txn.put(keys::event_choices(), &choices);
+    txn.effects.push(Effect::AppsChanged);
+}

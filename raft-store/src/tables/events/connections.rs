@@ -1,0 +1,112 @@
+//! Connects and disconnects. For each terminal they take turns in the stream, whichever edges tell of them, and however
+//! late: so a connection whose beginning is told is remembered until its end is.
+
+use cluster_proto::{
+    AppId, Incarnation, NodeId, TerminalId,
+    event::{End, LostUpto, OpenConnection, What, Witnessed},
+    link::Origin,
+};
+
+use super::stream;
+use crate::{
+    Applied,
+    tables::{
+        Tables,
+        cluster::edges,
+        storage::{db::Read as _, error::StoreError, keys, txn::Txn},
+    },
+};
+
+impl Tables {
+    /// Whether a lost edge had connections whose ends are not told yet.
+    pub fn lost_connections_due(&self) -> bool {
+        self.ask(|view| view.any(&keys::lost_lives(), keys::prefix_end(&keys::lost_lives())))
+    }
+}
+
+pub(crate) fn record(
+    txn: &mut Txn<'_>,
+    origin: &Origin,
+    terminal: TerminalId,
+    seen: Witnessed,
+) -> Result<Applied, StoreError> {
+    let Origin { edge, incarnation, .. } = *origin;
+    match seen {
+        Witnessed::Published(message) => {
+            stream::append(txn, message.app, terminal, edge, What::Published(message))?;
+        }
+        Witnessed::Connected { app, epoch, arrival } => {
+            match txn.read::<OpenConnection>(&keys::open_connection(app, &terminal))? {
+                // Its edge was silent, and the terminal has moved on.
+                Some(open) if open.epoch >= epoch => return Ok(Applied::Done),
+                Some(open) => {
+                    let is_lost = edges::is_over(txn, open.edge, open.incarnation)?;
+                    close(txn, app, terminal.clone(), open, unwitnessed(is_lost))?;
+                }
+                None => {}
+            }
+            txn.put(keys::open_connection(app, &terminal), &OpenConnection { epoch, edge, incarnation });
+            txn.put(keys::open_at(edge, incarnation, app, &terminal), &());
+            stream::append(txn, app, terminal, edge, What::Connected(arrival))?;
+        }
+        Witnessed::Disconnected { app, epoch, end } => {
+            match (txn.read::<OpenConnection>(&keys::open_connection(app, &terminal))?, epoch) {
+                (Some(open), Some(epoch)) if open.epoch == epoch => close(txn, app, terminal, open, end)?,
+                (None, None) => stream::append(txn, app, terminal, edge, What::Disconnected(end))?,
+                // A later connection has come before this word.
+                _ => {}
+            }
+        }
+    }
+    Ok(Applied::Done)
+}
+
+/// An end that its edge has not told.
+fn unwitnessed(is_lost: bool) -> End {
+    End { reason: if is_lost { "edge-lost" } else { "taken-over" }.to_owned(), code: 0 }
+}
+
+fn close(
+    txn: &mut Txn<'_>,
+    app: AppId,
+    terminal: TerminalId,
+    open: OpenConnection,
+    end: End,
+) -> Result<(), StoreError> {
+    txn.delete(keys::open_connection(app, &terminal));
+    txn.delete(keys::open_at(open.edge, open.incarnation, app, &terminal));
+    stream::append(txn, app, terminal, open.edge, What::Disconnected(end))
+}
+
+/// A life of an edge is over. It may have had a million connections: [`end_lost`] tells of them.
+pub(crate) fn lose(txn: &mut Txn<'_>, edge: NodeId, life: Incarnation) -> Result<(), StoreError> {
+    if !txn.keys(&keys::all_open_at(edge, life), 1)?.is_empty() {
+        txn.put(keys::lost_life(edge, life), &LostUpto::default());
+    }
+    Ok(())
+}
+
+/// Tells the ends of at most `limit` connections of one lost edge.
+pub(crate) fn end_lost(txn: &mut Txn<'_>, limit: u32) -> Result<Applied, StoreError> {
+    let Some(key) = txn.keys(&keys::lost_lives(), 1)?.pop() else { return Ok(Applied::Done) };
+    let (edge, life) = keys::life_of(&key).ok_or_else(|| StoreError::damaged("lost edge", &key))?;
+    let all = keys::all_open_at(edge, life);
+    // Not from the beginning, where the marks of all that was deleted lie.
+    let LostUpto(upto) = txn.read(&key)?.unwrap_or_default();
+    let from = upto.map_or_else(|| all.clone(), |(app, id)| keys::open_at(edge, life, app, &id));
+    let mut lost = Vec::new();
+    txn.scan(&from, keys::prefix_end(&all), &mut |key, _| {
+        lost.push(keys::terminal_open_at(key).ok_or_else(|| StoreError::damaged("open connection", key))?);
+        Ok(lost.len() < limit as usize)
+    })?;
+    match lost.last().filter(|_| lost.len() >= limit as usize) {
+        Some(last) => txn.put(key, &LostUpto(Some(last.clone()))),
+        None => txn.delete(key),
+    }
+    for (app, terminal) in lost {
+        let key = keys::open_connection(app, &terminal);
+        let open = txn.read(&key)?.ok_or_else(|| StoreError::damaged("open connection", &key))?;
+        close(txn, app, terminal, open, unwitnessed(true))?;
+    }
+    Ok(Applied::Done)
+}
