@@ -1,0 +1,41 @@
+import { OPERATORS, pair, quote, TERMS, type Context, type Suggestion } from '../lib/audience';
+import { answer, api } from './client';
+import { terminalsByPrefix } from './terminals';
+
+export async function suggest(app: string, context: Context, signal: AbortSignal): Promise<Suggestion[]> {
+  const { prefix } = context;
+  const fitting = (all: Suggestion[]) => all.filter(({ insert }) => insert.startsWith(prefix));
+  const tags = async (key?: string) =>
+    (await answer(api.GET('/v1/tags', { params: { query: { app, key, prefix } }, signal }))).names;
+
+  switch (context.kind) {
+    case 'term':
+      return fitting(TERMS);
+    case 'operator':
+      return fitting(OPERATORS);
+    case 'tagKey':
+      return (await tags()).map((key) => ({ insert: `${quote(key)}=` }));
+    case 'tagValue':
+      return (await tags(context.key)).map((value) => ({ insert: `${quote(value)} ` }));
+    case 'terminal': {
+      const { terminals } = await terminalsByPrefix(prefix, { app, limit: 20 }, signal);
+      return terminals.map(({ id, alias }) => ({ insert: `${quote(id)} `, hint: alias }));
+    }
+    case 'saved': {
+      const { audiences } = await answer(api.GET('/v1/audiences', { params: { query: { app } }, signal }));
+      return fitting(audiences.map(({ name, expression }) => ({ insert: `${name} `, hint: expression })));
+    }
+    case 'push': {
+      const { pushes } = await answer(api.GET('/v1/pushes:page', { params: { query: { app, limit: 20 } }, signal }));
+      const labels = new Set(
+        pushes.flatMap(({ status }) => Object.entries(status.labels).map((label) => pair(...label))),
+      );
+      return fitting([
+        ...[...labels].map((label) => ({ insert: `${label} `, hint: 'campaign' })),
+        ...pushes.map(({ status }) => ({ insert: `${status.push} `, hint: status.topic })),
+      ]);
+    }
+    case 'nothing':
+      return [];
+  }
+}

@@ -1,0 +1,43 @@
+import type { components } from './schema';
+
+type Schemas = components['schemas'];
+
+type MayBeAbsent =
+  | 'acknowledgedP50Ms'
+  | 'acknowledgedP99Ms'
+  | 'contentType'
+  | 'disk'
+  | 'drains'
+  | 'leader'
+  | 'properties'
+  | 'rebalance'
+  | 'release'
+  | 'report';
+
+/** The schema calls every field optional, as it is in requests. Answers have all but these few. */
+export type Answer<T> = T extends (infer Item)[]
+  ? Answer<Item>[]
+  : T extends object
+    ? { [K in keyof T as Exclude<K, MayBeAbsent>]-?: Answer<Exclude<T[K], undefined>> } & {
+        [K in keyof T as Extract<K, MayBeAbsent>]?: Answer<T[K]>;
+      }
+    : T;
+
+export type App = Answer<Schemas['App']>;
+export type Caller = Answer<Schemas['CallerResponse']>;
+export type ClusterStatus = Answer<Schemas['ClusterStatusResponse']>;
+export type Finding = Answer<Schemas['Finding']>;
+export type History = Answer<Schemas['HistoryResponse']>;
+export type HistoryPoint = Answer<Schemas['HistoryPoint']>;
+export type ListedPush = Answer<Schemas['ListedPush']>;
+export type NodeReport = Answer<Schemas['NodeReport']>;
+export type NodeStatus = Answer<Schemas['NodeStatus']>;
+export type Status = Answer<Schemas['StatusResponse']>;
+export type Terminal = Answer<Schemas['Terminal']>;
+export type TimelinePoint = Answer<Schemas['TimelinePoint']>;
+export type Webhook = Answer<Schemas['Webhook']>;
+
+export type DryRunRequest = Schemas['DryRunRequest'];
+export type PushRequest = Schemas['PushRequest'];
+export type Quotas = Schemas['Quotas'];
+export type Refusal = Schemas['Error'];

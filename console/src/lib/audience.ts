@@ -1,0 +1,88 @@
+/** A name or value as the audience language takes it. */
+export const quote = (value: string) =>
+  /^[^\s(),"\\=<>]+$/.test(value) ? value : `"${value.replace(/["\\]/g, '\\$&')}"`;
+
+export const pair = (key: string, value: string) => `${quote(key)}=${quote(value)}`;
+
+/** Who has a push, or one of a campaign, and has not opened it. */
+export const unopened = (pushOrLabel: string) => `delivered:${pushOrLabel} and not opened:${pushOrLabel}`;
+
+export type Wanted =
+  | { kind: 'term' | 'operator' | 'tagKey' | 'saved' | 'terminal' | 'push' | 'nothing' }
+  | { kind: 'tagValue'; key: string };
+
+/** What may be written at the caret. A completion replaces `from` up to `to`, and begins with `prefix`. */
+export type Context = Wanted & { prefix: string; from: number; to: number };
+
+const TOKEN = /[()]|(?:"(?:\\.?|[^"\\])*"?|[^\s()"])+/g;
+const NAME = String.raw`(?:"(?:\\.|[^"\\])*"|[^",=<>])+`;
+const TAG_KEY = new RegExp(`^tag:(${NAME})(?:[<>]=?|=)`);
+const EARLIER_IDS = /^terminal:(?:(?:"(?:\\.|[^"\\])*"|[^",])+,)*/;
+
+const unquote = (text: string) => (text.startsWith('"') ? text.slice(1).replace(/\\(.)|"/g, '$1') : text);
+
+export function contextAt(text: string, caret: number): Context {
+  const tokens = [...text.matchAll(TOKEN)].map((match) => ({
+    word: match[0],
+    from: match.index,
+    to: match.index + match[0].length,
+  }));
+  const current = tokens.find(({ word, from, to }) => from < caret && caret <= to && word !== '(' && word !== ')');
+  const start = current?.from ?? caret;
+  const typed = text.slice(start, caret);
+  const after = (head: string, wanted: Wanted): Context => ({
+    ...wanted,
+    prefix: unquote(typed.slice(head.length)),
+    from: start + head.length,
+    to: current?.to ?? caret,
+  });
+
+  const tag = TAG_KEY.exec(typed);
+  if (tag) return after(tag[0], { kind: 'tagValue', key: unquote(tag[1]!) });
+  const ids = EARLIER_IDS.exec(typed);
+  if (ids) return after(ids[0], { kind: 'terminal' });
+  const head = /^[a-z]+:/.exec(typed)?.[0];
+  if (head === 'tag:') return after(head, { kind: 'tagKey' });
+  if (head === 'saved:') return after(head, { kind: 'saved' });
+  if (head) return after(head, { kind: /^(delivered|pending|displayed|opened):/.test(head) ? 'push' : 'nothing' });
+
+  const previous = tokens.findLast(({ to }) => to <= start)?.word;
+  return after('', { kind: !previous || ['(', 'and', 'or', 'not'].includes(previous) ? 'term' : 'operator' });
+}
+
+export interface Suggestion {
+  /** Ends with a space where nothing more belongs to it. */
+  insert: string;
+  hint?: string;
+}
+
+export const TERMS: Suggestion[] = [
+  { insert: 'all ', hint: 'every registered terminal' },
+  { insert: 'tag:', hint: 'with a tag: fw=2.3, fw<2.3' },
+  { insert: 'terminal:', hint: 'by id, or several with commas' },
+  { insert: 'alias:', hint: 'the terminals of a user' },
+  { insert: 'online ', hint: 'connected now' },
+  { insert: 'offline ', hint: 'not connected now' },
+  { insert: 'topic ', hint: 'subscribers of the topic' },
+  { insert: 'saved:', hint: 'a saved audience' },
+  { insert: 'seen:', hint: 'connected lately: 30d' },
+  { insert: 'sample:', hint: 'a fixed slice: 0-5%' },
+  { insert: 'delivered:', hint: 'has a push, or a campaign' },
+  { insert: 'pending:', hint: 'is still owed it' },
+  { insert: 'displayed:', hint: 'has displayed it' },
+  { insert: 'opened:', hint: 'has opened it' },
+  { insert: 'not ', hint: 'everyone but' },
+];
+
+export const OPERATORS: Suggestion[] = [
+  { insert: 'and ', hint: 'in both' },
+  { insert: 'and not ', hint: 'except' },
+  { insert: 'or ', hint: 'in either' },
+];
+
+export function complete(text: string, context: Context, { insert }: Suggestion): { text: string; caret: number } {
+  const before = text.slice(0, context.from);
+  const head = before + (context.kind === 'operator' && before.endsWith(')') ? ' ' : '') + insert;
+  const rest = text.slice(context.to);
+  return { text: head + (insert.endsWith(' ') ? rest.trimStart() : rest), caret: head.length };
+}

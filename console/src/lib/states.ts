@@ -1,0 +1,41 @@
+import type { Status } from '../api/types';
+
+/** In the order of the bar. They add up to the audience. */
+export const STATES = ['delivered', 'sent', 'pending', 'expired', 'cancelled', 'collapsed', 'dropped'] as const;
+/** What applications report, beside the states. */
+export const REPORTS = ['displayed', 'opened'] as const;
+export const OUTCOMES = [...STATES, ...REPORTS];
+
+export type State = (typeof STATES)[number];
+export type Outcome = (typeof OUTCOMES)[number];
+export type Counts = Partial<Record<Outcome, string>>;
+
+export const MEANING: Record<Outcome, string> = {
+  delivered: 'Acknowledged by the terminal.',
+  sent: 'Written to its connection, with no acknowledgement expected.',
+  pending: 'Owed, and possibly in flight.',
+  expired: 'Its time to live ended first.',
+  cancelled: 'Recalled first.',
+  collapsed: 'Replaced by a newer push first.',
+  dropped: 'Given up.',
+  displayed: 'The application reported it as displayed.',
+  opened: 'The application reported it as opened.',
+};
+
+export const amount = (counts: Counts, outcome: Outcome) => Number(counts[outcome] ?? 0);
+
+export type Tone = 'good' | 'busy' | 'warn' | 'bad' | 'plain';
+
+/** Where a push stands, in a word. */
+export function phaseOf(status: Status): { word: string; tone: Tone } {
+  const { release } = status;
+  if (release?.phase === 'HALTED') return { word: 'Halted', tone: 'bad' };
+  if (status.recalled) return { word: 'Recalled', tone: 'plain' };
+  if (release?.phase === 'HELD' || release?.phase === 'HELD_LOW') return { word: 'Held', tone: 'warn' };
+  if (release?.phase === 'WAITING_FOR_TIME')
+    return { word: release.released === '0' ? 'Scheduled' : 'Releasing', tone: 'busy' };
+  if (status.pending !== '0') return { word: 'Under way', tone: 'busy' };
+  const all =
+    status.audience !== '0' && amount(status, 'delivered') + amount(status, 'sent') === Number(status.audience);
+  return all ? { word: 'Complete', tone: 'good' } : { word: 'Settled', tone: 'plain' };
+}

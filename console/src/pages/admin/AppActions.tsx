@@ -1,0 +1,90 @@
+import { answer, api } from '../../api/client';
+import type { App, Quotas } from '../../api/types';
+import type { Values } from '../../lib/form';
+import { count } from '../../lib/format';
+import { go } from '../../lib/router';
+import { useSession } from '../../lib/session';
+import { Action } from '../../ui/Action';
+import { Field } from '../../ui/Field';
+
+const QUOTAS = [
+  ['terminals', 'Registered terminals'],
+  ['connections', 'Connections'],
+  ['pushesPerS', 'Pushes per second'],
+  ['pushesBurst', 'Pushes at once'],
+  ['storedBytes', 'Stored bytes'],
+  ['subscriptions', 'Subscriptions per session'],
+] as const;
+
+const QuotaFields = ({ quotas }: { quotas?: Quotas }) => (
+  <div class="fields">
+    {QUOTAS.map(([name, label]) => (
+      <Field
+        key={name}
+        label={label}
+        name={name}
+        type="number"
+        min={0}
+        placeholder={name === 'pushesBurst' || name === 'subscriptions' ? 'Default' : 'No bound'}
+        defaultValue={Number(quotas?.[name]) ? String(quotas?.[name]) : ''}
+      />
+    ))}
+  </div>
+);
+
+const quotasOf = (values: Values): Quotas =>
+  Object.fromEntries(QUOTAS.map(([name]) => [name, values.text(name) || '0']));
+
+export function CreateApp() {
+  async function run(values: Values) {
+    const { name } = await answer(
+      api.POST('/v1/apps', { body: { name: values.text('name'), quotas: quotasOf(values) } }),
+    );
+    return `The app ${name} is there.`;
+  }
+  return (
+    <Action label="New app" look="primary" title="New app" confirm="Create" run={run}>
+      <Field label="Name" name="name" required />
+      <QuotaFields />
+    </Action>
+  );
+}
+
+export function EditQuotas({ app: { name, quotas } }: { app: App }) {
+  const run = (values: Values) =>
+    api
+      .PATCH('/v1/apps/{name}', { params: { path: { name } }, body: { quotas: quotasOf(values) } })
+      .then(() => `The quotas of ${name} are saved.`);
+  return (
+    <Action label="Quotas" name={`Quotas of ${name}`} look="small" title={`Quotas of ${name}`} confirm="Save" run={run}>
+      <p class="muted">What the app has beyond them stays.</p>
+      <QuotaFields quotas={quotas} />
+    </Action>
+  );
+}
+
+export function DeleteApp({ app: { name, terminals } }: { app: App }) {
+  const chosen = useSession().app;
+  async function run(values: Values) {
+    await api.DELETE('/v1/apps/{name}', { params: { path: { name }, query: { confirm: values.text('confirm') } } });
+    if (name === chosen) go(['apps'], { app: '' });
+    return `The app ${name} is deleted.`;
+  }
+  return (
+    <Action
+      label="Delete"
+      name={`Delete ${name}`}
+      look="small"
+      title={`Delete ${name}?`}
+      confirm="Delete"
+      danger
+      run={run}
+    >
+      <p>
+        Its terminals ({count(terminals)}) are disconnected, its tokens and credentials become void, and all its data is
+        removed for good.
+      </p>
+      <Field label="The name again" name="confirm" required />
+    </Action>
+  );
+}

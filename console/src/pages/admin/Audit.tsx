@@ -1,0 +1,86 @@
+import { answer, api } from '../../api/client';
+import { firstPage, unlessZero } from '../../api/pages';
+import { dateTime } from '../../lib/format';
+import { usePoll } from '../../lib/poll';
+import { setQuery, useRoute } from '../../lib/router';
+import { useSession } from '../../lib/session';
+import { Segments } from '../../ui/Field';
+import { Loaded } from '../../ui/Notice';
+import { Page } from '../../ui/Page';
+import { Pager, usePages } from '../../ui/Pager';
+import { Table } from '../../ui/Table';
+
+const PAGE = 25;
+
+export function Audit() {
+  const { app, may } = useSession();
+  const { only = '' } = useRoute().query;
+  const pages = usePages([only]);
+  const list = usePoll(
+    async (signal) => {
+      // The limit counts the records of other apps too.
+      const limit = only || !may.seeCluster ? 1000 : PAGE;
+      const { records, next } = await answer(
+        api.GET('/v1/audit', {
+          params: { query: { app: only && app, newestFirst: true, after: pages.cursor, limit } },
+          signal,
+        }),
+      );
+      return firstPage(records, unlessZero(next), PAGE, ({ no }) => no);
+    },
+    [only, pages.cursor],
+    5000,
+  );
+
+  return (
+    <Page
+      title="Audit log"
+      lead="Who changed what, when and from where. Newest first."
+      actions={
+        may.seeCluster && (
+          <Segments
+            label="Records of"
+            value={only}
+            options={[
+              ['', 'Everything'],
+              ['app', `Only ${app}`],
+            ]}
+            onValue={(only) => setQuery({ only })}
+          />
+        )
+      }
+    >
+      <div class="card">
+        <Loaded from={list}>
+          {({ rows }) => (
+            <Table
+              label="Audit log"
+              rows={rows}
+              rowKey={({ no }) => no}
+              empty="No record is on this page."
+              columns={[
+                { head: 'When', class: 'muted when', cell: ({ atMs }) => dateTime(atMs) },
+                {
+                  head: 'Who',
+                  class: 'tight',
+                  cell: ({ actor, tokenId, certificate }) => <strong title={tokenId || certificate}>{actor}</strong>,
+                },
+                {
+                  head: 'What',
+                  cell: ({ action, what }) => (
+                    <>
+                      <code>{action}</code> {what}
+                    </>
+                  ),
+                },
+                { head: 'App', class: 'tight wide', cell: ({ app }) => app || <span class="muted">Cluster</span> },
+                { head: 'From', class: 'tight wide muted', cell: ({ from }) => <span class="mono">{from}</span> },
+              ]}
+            />
+          )}
+        </Loaded>
+        <Pager pages={pages} next={list.data?.next} />
+      </div>
+    </Page>
+  );
+}

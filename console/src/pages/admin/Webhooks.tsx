@@ -1,0 +1,135 @@
+import { answer, api, nullIf } from '../../api/client';
+import type { Webhook } from '../../api/types';
+import type { Values } from '../../lib/form';
+import { dateTime, duration, MINUTE, plural } from '../../lib/format';
+import { usePoll } from '../../lib/poll';
+import { useSession } from '../../lib/session';
+import { Action } from '../../ui/Action';
+import { Card } from '../../ui/Card';
+import { Facts } from '../../ui/Facts';
+import { Check, Field } from '../../ui/Field';
+import { Badge, Time } from '../../ui/marks';
+import { Empty, Loaded, Words } from '../../ui/Notice';
+import { Page } from '../../ui/Page';
+import { Secret } from '../../ui/Secret';
+
+const KINDS = [
+  { title: 'Receipts', path: '/v1/webhook', about: 'What becomes of each push.' },
+  {
+    title: 'Events',
+    path: '/v1/events/webhook',
+    about: 'What terminals publish to chosen topics, and their connects and disconnects.',
+  },
+] as const;
+
+type Kind = (typeof KINDS)[number];
+
+export function Webhooks() {
+  const { app } = useSession();
+  return (
+    <Page title="Webhooks" lead={`Where the receipts and events of ${app} are posted.`}>
+      <div class="columns">
+        {KINDS.map((kind) => (
+          <Hook key={kind.path} kind={kind} />
+        ))}
+      </div>
+    </Page>
+  );
+}
+
+function Health({ hook }: { hook: Webhook }) {
+  if (hook.gone) return <Badge tone="bad">Stopped by a 410</Badge>;
+  if (hook.failures !== '0') return <Badge tone="bad">Failing</Badge>;
+  return Number(hook.lagMs) > MINUTE ? <Badge tone="warn">Behind</Badge> : <Badge tone="good">Keeping up</Badge>;
+}
+
+function Hook({ kind }: { kind: Kind }) {
+  const { app } = useSession();
+  const params = { query: { app } };
+  const polled = usePoll(
+    (signal) => answer(api.GET(kind.path, { params, signal })).catch(nullIf('WEBHOOK_NOT_FOUND')),
+    [],
+    5000,
+  );
+  const name = `the webhook for ${kind.title.toLowerCase()}`;
+
+  return (
+    <Card title={kind.title} aside={polled.data && <Health hook={polled.data} />}>
+      <p class="muted">{kind.about}</p>
+      <Loaded from={polled}>
+        {(hook) => (
+          <>
+            {hook ? (
+              <Facts
+                of={{
+                  URL: <span class="mono">{hook.url}</span>,
+                  Lag: hook.lagMs === '0' ? 'None' : duration(Number(hook.lagMs)),
+                  States: kind.title === 'Receipts' && (hook.states.join(', ') || 'All'),
+                  Failed: hook.failures !== '0' && `${plural(hook.failures, 'time')} in a row`,
+                  'Last error': hook.lastError && <Words text={hook.lastError} />,
+                  'Next try': hook.nextAttemptMs !== '0' && <Time ms={hook.nextAttemptMs} />,
+                  Set: dateTime(hook.setAtMs),
+                  'Old secret': hook.oldSecretUntilMs !== '0' && `Also signs until ${dateTime(hook.oldSecretUntilMs)}`,
+                }}
+              />
+            ) : (
+              <Empty>No webhook is set.</Empty>
+            )}
+            <div class="row end foot">
+              {hook && (
+                <Action
+                  key="remove"
+                  label="Remove"
+                  title={`Remove ${name}?`}
+                  confirm="Remove"
+                  danger
+                  run={() => api.DELETE(kind.path, { params }).then(() => 'The webhook is removed.')}
+                >
+                  <p>Nothing more is posted. Its secret and its place in the stream are forgotten.</p>
+                </Action>
+              )}
+              <SetHook key="set" kind={kind} name={name} hook={hook} />
+            </div>
+          </>
+        )}
+      </Loaded>
+    </Card>
+  );
+}
+
+function SetHook({ kind, name, hook }: { kind: Kind; name: string; hook: Webhook | null }) {
+  const { app } = useSession();
+  async function run(values: Values) {
+    const body = {
+      app,
+      url: values.text('url'),
+      states: hook?.states,
+      expand: !!values.text('expand'),
+      newSecret: !!values.text('newSecret'),
+    };
+    const { secret } = await answer(api.PUT(kind.path, { body }));
+    return secret ? <Secret label="Signing secret" value={secret} /> : 'The webhook is saved.';
+  }
+  return (
+    <Action label={hook ? 'Change' : 'Set'} title={`Set ${name}`} confirm="Save" run={run}>
+      <Field
+        label="URL"
+        name="url"
+        type="url"
+        defaultValue={hook?.url}
+        placeholder="https://"
+        required
+        hint="The leader calls it from inside your network."
+      />
+      {kind.title === 'Receipts' && (
+        <Check
+          label="Name terminals by id"
+          hint="Otherwise as sets of their numbers."
+          name="expand"
+          defaultChecked={hook?.expand}
+        />
+      )}
+      {hook && <Check label="Make a new secret" hint="The old one also signs for 24 hours." name="newSecret" />}
+    </Action>
+  );
+}

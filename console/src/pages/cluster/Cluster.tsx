@@ -1,0 +1,100 @@
+import { answer, api } from '../../api/client';
+import type { Finding } from '../../api/types';
+import { capitalised, count, plural } from '../../lib/format';
+import { usePoll } from '../../lib/poll';
+import { useSession } from '../../lib/session';
+import { Card } from '../../ui/Card';
+import { Badge } from '../../ui/marks';
+import { Loaded, Notice, Words } from '../../ui/Notice';
+import { Page } from '../../ui/Page';
+import { Table } from '../../ui/Table';
+import { Progress, Rebalance } from './drains';
+import { NodeCard } from './NodeCard';
+import { useCluster } from './nodes';
+
+export function Cluster() {
+  const { may } = useSession();
+  const cluster = useCluster();
+  const diagnosis = usePoll((signal) => answer(api.GET('/v1/diagnosis', { signal })), [], 15_000);
+  const { data } = cluster;
+
+  return (
+    <Page
+      title="Cluster"
+      actions={may.changeCluster && data?.drains && <Rebalance drains={data.drains} />}
+      lead={
+        data &&
+        `${plural(data.nodes.length, 'node')} at level ${data.level}. ${data.leader ? `Node ${data.leader} leads in term ${count(data.term)}.` : ''}`
+      }
+    >
+      <Loaded from={cluster}>
+        {(cluster) => (
+          <>
+            {!cluster.leader && (
+              <Notice tone="bad">No node leads. This is what the node that you asked knows by itself.</Notice>
+            )}
+            {cluster.upgrade && (
+              <Notice tone="warn">
+                <Words text={cluster.upgrade} />
+              </Notice>
+            )}
+            {cluster.drains?.rebalance && (
+              <Card title="Rebalancing">
+                <Progress label="Rebalance" {...cluster.drains.rebalance} />
+              </Card>
+            )}
+            <div class="nodes">
+              {cluster.nodes.map((node) => (
+                <NodeCard
+                  key={node.node.id}
+                  node={node}
+                  cluster={cluster}
+                  report={diagnosis.data?.nodes.find(({ id }) => id === node.node.id)?.report}
+                />
+              ))}
+            </div>
+          </>
+        )}
+      </Loaded>
+      <Card title="Findings">
+        <Loaded from={diagnosis}>{({ findings }) => <Findings findings={findings} />}</Loaded>
+      </Card>
+    </Page>
+  );
+}
+
+function Findings({ findings }: { findings: Finding[] }) {
+  return (
+    <Table
+      label="Findings"
+      rows={findings}
+      rowKey={({ code, nodes, what }) => `${code} ${nodes} ${what}`}
+      empty="Every node was asked, and nothing is wrong."
+      columns={[
+        {
+          head: 'Severity',
+          class: 'tight',
+          cell: ({ severity }) => (
+            <Badge tone={severity === 'problem' ? 'bad' : severity === 'warning' ? 'warn' : 'plain'}>
+              {capitalised(severity)}
+            </Badge>
+          ),
+        },
+        {
+          head: 'What, and what to do',
+          cell: ({ nodes, what, advice }) => (
+            <>
+              <p>
+                {nodes.length > 0 && <strong>Node {nodes.join(', ')}: </strong>}
+                <Words text={what} />
+              </p>
+              <p class="muted">
+                <Words text={advice} />
+              </p>
+            </>
+          ),
+        },
+      ]}
+    />
+  );
+}

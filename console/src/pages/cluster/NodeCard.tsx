@@ -1,0 +1,92 @@
+import type { ClusterStatus, NodeReport, NodeStatus } from '../../api/types';
+import { bytes, count, day, DAY, SECOND } from '../../lib/format';
+import { useSession } from '../../lib/session';
+import { Card } from '../../ui/Card';
+import { Facts } from '../../ui/Facts';
+import { Badge, Meter, Time } from '../../ui/marks';
+import { Words } from '../../ui/Notice';
+import { DrainNode, Progress, UndrainNode } from './drains';
+import { drainOf, NodeState, rolesOf } from './nodes';
+
+export function NodeCard({ node, cluster, report }: { node: NodeStatus; cluster: ClusterStatus; report?: NodeReport }) {
+  const { may } = useSession();
+  const { id, api, mqtt } = node.node;
+  const drain = drainOf(cluster, node);
+  const leads = id === cluster.leader;
+
+  return (
+    <Card
+      title={`Node ${id}`}
+      aside={
+        <>
+          {leads && <Badge tone="busy">Leader</Badge>}
+          <NodeState node={node} cluster={cluster} />
+        </>
+      }
+    >
+      <div class="card-head">
+        <p>
+          <strong class="figure">{count(node.terminals)}</strong> <span class="muted">online</span>
+        </p>
+        {may.changeCluster &&
+          (drain && !drain.stopping ? (
+            <UndrainNode id={id} />
+          ) : (
+            <DrainNode id={id} terminals={node.terminals} leads={leads} />
+          ))}
+      </div>
+      <Facts
+        of={{
+          Roles: rolesOf(node),
+          Release: node.release,
+          API: api && <span class="mono">{api}</span>,
+          MQTT: mqtt && <span class="mono">{mqtt}</span>,
+          'Log position': node.member !== 'none' && count(node.matched),
+          Certificate: firstEnd(report, false),
+          Authority: firstEnd(report, true),
+          Disk: report?.disk && <Disk id={id} disk={report.disk} />,
+        }}
+      />
+      {drain && (
+        <div class="explanation">
+          <Progress label={`Drain of node ${id}`} {...drain} />
+          {drain.detail && (
+            <p class="muted">
+              <Words text={drain.detail} />
+            </p>
+          )}
+        </div>
+      )}
+    </Card>
+  );
+}
+
+function firstEnd(report: NodeReport | undefined, ofAuthority: boolean) {
+  const ends = report?.certificates
+    .filter(({ isAuthority }) => isAuthority === ofAuthority)
+    .map(({ untilS }) => Number(untilS) * SECOND);
+  if (!ends?.length) return null;
+  const end = Math.min(...ends);
+  if (end - Date.now() > 30 * DAY) return `Until ${day(end)}`;
+  return (
+    <Badge tone="bad">
+      {end < Date.now() ? 'Ended' : 'Ends'} <Time ms={end} />
+    </Badge>
+  );
+}
+
+function Disk({ id, disk }: { id: string; disk: NonNullable<NodeReport['disk']> }) {
+  if (disk.error) return <Words text={disk.error} />;
+  const [free, total] = [Number(disk.freeBytes), Number(disk.totalBytes)];
+  return (
+    <>
+      {bytes(free)} free <span class="muted">of {bytes(total)}</span>
+      <Meter
+        label={`Disk of node ${id} in use`}
+        value={total - free}
+        max={total}
+        tone={free < total / 10 ? 'warn' : 'busy'}
+      />
+    </>
+  );
+}

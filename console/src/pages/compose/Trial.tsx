@@ -1,0 +1,41 @@
+import { useState } from 'preact/hooks';
+import { createSender } from '../../api/pushes';
+import { submitted } from '../../lib/form';
+import { useTask } from '../../lib/hooks';
+import { useSession } from '../../lib/session';
+import { Card } from '../../ui/Card';
+import { Labelled } from '../../ui/Field';
+import { Failure } from '../../ui/Notice';
+import { Explanation } from '../pushes/Explanation';
+import { messageOf, type Draft } from './draft';
+
+const send = createSender();
+
+export function Trial({ draft }: { draft: Draft }) {
+  const { app } = useSession();
+  const task = useTask();
+  const [sent, setSent] = useState<{ push: string; terminal: string }>();
+
+  async function test(terminal: string) {
+    setSent(undefined);
+    const { push } = await send({ ...messageOf(draft), app, audience: { terminals: { ids: [terminal] } } });
+    setSent({ push, terminal });
+  }
+
+  return (
+    <Card title="Test it first">
+      <form onSubmit={submitted((values) => task.run(() => test(values.text('terminal'))))}>
+        <Labelled label="Test terminal" hint="Goes to it at once, without labels or collapse key.">
+          {(control) => (
+            <div class="joined">
+              <input {...control} name="terminal" placeholder="Its id" autocomplete="off" spellcheck={false} required />
+              <button aria-disabled={task.busy}>Send test</button>
+            </div>
+          )}
+        </Labelled>
+      </form>
+      <Failure error={task.error} />
+      {sent && <Explanation {...sent} />}
+    </Card>
+  );
+}

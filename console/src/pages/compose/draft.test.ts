@@ -1,0 +1,28 @@
+import { expect, test } from 'vitest';
+import { EMPTY, messageOf, requestOf, type Draft } from './draft';
+
+const draft = (changes: Partial<Draft>) => ({ ...EMPTY, audience: 'all', topic: 't', ...changes });
+
+test('stages end with everyone', () => {
+  const stages = [{ upto: '0.29', wait: '10m', deliveredMin: '90' }];
+  expect(requestOf(draft({ pace: 'stages', stages, halt: true })).release).toEqual({
+    stages: { stages: [{ upto: 29, waitMs: '600000', deliveredMin: 9000 }, { upto: 10_000 }], onLow: 'HALT' },
+  });
+});
+
+test('a time to live of 0 is now or never, and none is the default', () => {
+  expect(requestOf(draft({ ttl: '0s' })).nowOrNever).toBe(true);
+  expect(requestOf(draft({ ttl: '2h' })).ttlMs).toBe('7200000');
+  expect(requestOf(draft({}))).not.toHaveProperty('ttlMs');
+});
+
+test('a test neither joins the campaign, nor waits, nor replaces anything', () => {
+  const message = messageOf(draft({ labels: 'a=b', collapseKey: 'k', pace: 'rate', at: '2030-01-01T00:00' }));
+  expect(Object.keys(message)).toEqual(['topic', 'text', 'qos', 'priority']);
+});
+
+test('mistakes are named', () => {
+  expect(() => requestOf(draft({ format: 'json', text: '{' }))).toThrow(/not JSON/);
+  expect(() => requestOf(draft({ format: 'file' }))).toThrow(/file/);
+  expect(() => requestOf(draft({ labels: 'a=b, c' }))).toThrow(/"c"/);
+});

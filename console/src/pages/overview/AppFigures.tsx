@@ -1,0 +1,33 @@
+import { answer, api } from '../../api/client';
+import { bytes, count } from '../../lib/format';
+import { usePoll } from '../../lib/poll';
+import { useSession } from '../../lib/session';
+import { Card } from '../../ui/Card';
+import { Loaded } from '../../ui/Notice';
+
+/** For a token of one app, which may not see the traffic of all. */
+export function AppFigures() {
+  const { app } = useSession();
+  const usage = usePoll(
+    (signal) => answer(api.GET('/v1/apps/{name}', { params: { path: { name: app } }, signal })),
+    [],
+    3000,
+  );
+  return (
+    <Loaded from={usage}>
+      {({ connections, terminals, storedBytes }) => (
+        <div class="tiles">
+          <Card title="Terminals online">
+            <strong class="figure">{count(connections)}</strong>
+          </Card>
+          <Card title="Registered">
+            <strong class="figure">{count(terminals)}</strong>
+          </Card>
+          <Card title="Stored">
+            <strong class="figure">{bytes(storedBytes)}</strong>
+          </Card>
+        </div>
+      )}
+    </Loaded>
+  );
+}

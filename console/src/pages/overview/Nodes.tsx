@@ -1,0 +1,39 @@
+import { count } from '../../lib/format';
+import { href } from '../../lib/router';
+import { Card } from '../../ui/Card';
+import { Badge } from '../../ui/marks';
+import { Loaded } from '../../ui/Notice';
+import { Table } from '../../ui/Table';
+import { NodeState, rolesOf, useCluster } from '../cluster/nodes';
+
+export function Nodes() {
+  return (
+    <Card title="Nodes" aside={<a href={href(['cluster'])}>Details</a>}>
+      <Loaded from={useCluster()}>
+        {(cluster) => (
+          <Table
+            label="Nodes"
+            rows={cluster.nodes}
+            rowKey={({ node }) => node.id}
+            empty="No node is known."
+            columns={[
+              {
+                head: 'Node',
+                class: 'tight',
+                cell: ({ node }) => (
+                  <span class="row">
+                    <strong>Node {node.id}</strong>
+                    {node.id === cluster.leader && <Badge tone="busy">Leader</Badge>}
+                  </span>
+                ),
+              },
+              { head: 'Roles', class: 'wide', cell: rolesOf },
+              { head: 'State', cell: (node) => <NodeState node={node} cluster={cluster} /> },
+              { head: 'Terminals', class: 'number', cell: ({ terminals }) => count(terminals) },
+            ]}
+          />
+        )}
+      </Loaded>
+    </Card>
+  );
+}

@@ -1,0 +1,88 @@
+import { answer, api } from '../../api/client';
+import { pair, unopened } from '../../lib/audience';
+import { capitalised, count, plural } from '../../lib/format';
+import { usePoll } from '../../lib/poll';
+import { href, setQuery, useRoute } from '../../lib/router';
+import { useSession } from '../../lib/session';
+import { OUTCOMES } from '../../lib/states';
+import { Action } from '../../ui/Action';
+import { Card } from '../../ui/Card';
+import { Badge } from '../../ui/marks';
+import { Loaded } from '../../ui/Notice';
+import { Page } from '../../ui/Page';
+import { StateBar, StateCounts } from '../../ui/StateBar';
+import { RecallEffect } from './parts';
+import { PushList } from './PushList';
+
+export function Campaign({ label }: { label: string }) {
+  const { app, may } = useSession();
+  const { query } = useRoute();
+  const state = OUTCOMES.find((outcome) => outcome === query.state);
+  const campaign = usePoll(
+    (signal) => answer(api.GET('/v1/campaign', { params: { query: { app, label } }, signal })),
+    [],
+    3000,
+  );
+  const { data } = campaign;
+  const [key = '', ...value] = label.split('=');
+
+  const actions = may.push && data && (
+    <>
+      {data.status.delivered !== '0' && (
+        <a
+          class="button"
+          title="Compose a push to those who have one of these and have opened none"
+          href={href(['compose'], { to: unopened(pair(key, value.join('='))) })}
+        >
+          Remind
+        </a>
+      )}
+      {data.unsettled !== '0' && (
+        <Action
+          label="Recall all"
+          title={`Recall ${label}?`}
+          confirm="Recall all"
+          danger
+          run={() =>
+            api.POST('/v1/campaign:cancel', { body: { app, label } }).then(() => `The campaign ${label} is recalled.`)
+          }
+        >
+          <p>
+            <strong>{plural(data.unsettled, 'push', 'pushes')}</strong> will be taken back from everyone who does not
+            have them yet: {plural(data.status.pending, 'delivery', 'deliveries')} now.
+          </p>
+          <RecallEffect delivered={data.status.delivered} />
+        </Action>
+      )}
+    </>
+  );
+
+  return (
+    <Page
+      title={label}
+      parent={['Pushes', 'pushes']}
+      badge={<Badge tone="plain">Campaign</Badge>}
+      actions={actions}
+      lead="All pushes with this label. A terminal counts once for each push that is for it."
+    >
+      <Loaded from={campaign}>
+        {({ pushes, unsettled, status }) => (
+          <Card
+            title={`${plural(pushes, 'push', 'pushes')} to an audience of ${count(status.audience)}`}
+            aside={<span class="muted">{count(unsettled)} under way</span>}
+          >
+            <StateBar counts={status} large />
+            <StateCounts
+              counts={status}
+              chosen={state}
+              onChoose={(next) => setQuery({ state: next === state ? '' : next })}
+            />
+          </Card>
+        )}
+      </Loaded>
+      <Card title={state ? `${capitalised(state)} for some` : 'Its pushes'}>
+        <PushList filter={{ labels: [label], state }} size={15} empty="No such push is kept." />
+      </Card>
+    </Page>
+  );
+}

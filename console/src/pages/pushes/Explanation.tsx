@@ -1,0 +1,41 @@
+import { answer, api, inPath } from '../../api/client';
+import { usePoll } from '../../lib/poll';
+import { useSession } from '../../lib/session';
+import { Badge, TerminalLink } from '../../ui/marks';
+import { Loaded, Words } from '../../ui/Notice';
+import { StateName } from '../../ui/StateBar';
+
+/** Why one terminal has or lacks a push. */
+export function Explanation({ push, terminal }: { push: string; terminal: string }) {
+  const { app } = useSession();
+  const explanation = usePoll(
+    (signal) =>
+      answer(
+        api.GET('/v1/pushes/{push}/terminals/{terminal}', {
+          params: { path: { push, terminal: inPath(terminal) }, query: { app } },
+          signal,
+        }),
+      ),
+    [push, terminal],
+    2000,
+  );
+  return (
+    <Loaded from={explanation}>
+      {({ state, words, displayed, opened }) => (
+        <div class="explanation" role="group" aria-label="Explanation">
+          <div class="row">
+            {/^#\d+$/.test(terminal) ? <span class="id">{terminal}</span> : <TerminalLink id={terminal} />}
+            <span aria-live="polite">
+              {state === 'TARGET_STATE_UNSPECIFIED' ? 'Not in the audience' : <StateName state={state.toLowerCase()} />}
+            </span>
+            {displayed && <Badge tone="plain">Displayed</Badge>}
+            {opened && <Badge tone="plain">Opened</Badge>}
+          </div>
+          <p>
+            <Words text={words} />
+          </p>
+        </div>
+      )}
+    </Loaded>
+  );
+}

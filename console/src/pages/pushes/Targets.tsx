@@ -1,0 +1,70 @@
+import { answer, api } from '../../api/client';
+import type { Status } from '../../api/types';
+import { submitted } from '../../lib/form';
+import { capitalised, count } from '../../lib/format';
+import { usePoll } from '../../lib/poll';
+import { setQuery, useRoute } from '../../lib/router';
+import { useSession } from '../../lib/session';
+import { MEANING, type Outcome } from '../../lib/states';
+import { Card } from '../../ui/Card';
+import { Empty, Loaded } from '../../ui/Notice';
+import { Pager, usePages } from '../../ui/Pager';
+import { Explanation } from './Explanation';
+
+export function Targets({ status, state }: { status: Status; state: Outcome }) {
+  const { app } = useSession();
+  const { terminal } = useRoute().query;
+  const { push } = status;
+  const pages = usePages([state]);
+  const query = { app, state: state.toUpperCase() as Uppercase<Outcome>, after: pages.cursor, limit: 24 };
+  const list = usePoll(
+    (signal) => answer(api.GET('/v1/pushes/{push}/targets:page', { params: { path: { push }, query }, signal })),
+    [query],
+    3000,
+  );
+  const reasons = state === 'dropped' ? Object.entries(status.droppedByReason).sort() : [];
+
+  return (
+    <Card
+      title={`${capitalised(state)} terminals`}
+      aside={
+        <form class="joined" onSubmit={submitted((values) => setQuery({ terminal: values.text('terminal') }))}>
+          <input
+            name="terminal"
+            class="small"
+            aria-label="Any terminal's id"
+            placeholder="Any terminal's id"
+            autocomplete="off"
+            required
+          />
+          <button class="small">Explain</button>
+        </form>
+      }
+    >
+      <p class="muted">
+        {MEANING[state]}{' '}
+        {reasons.length > 0 && `${capitalised(reasons.map(([reason, n]) => `${reason}: ${count(n)}`).join(', '))}. `}
+        Choose one to learn why.
+      </p>
+      <Loaded from={list}>
+        {({ ids }) =>
+          ids.length ? (
+            <ul class="targets">
+              {ids.map((id) => (
+                <li key={id}>
+                  <button title={id} aria-pressed={id === terminal} onClick={() => setQuery({ terminal: id })}>
+                    {id}
+                  </button>
+                </li>
+              ))}
+            </ul>
+          ) : (
+            <Empty>Nobody is in this state.</Empty>
+          )
+        }
+      </Loaded>
+      {terminal && <Explanation push={push} terminal={terminal} />}
+      <Pager pages={pages} next={list.data?.next} />
+    </Card>
+  );
+}

@@ -1,0 +1,104 @@
+import { answer, api, inPath } from '../../api/client';
+import { quote } from '../../lib/audience';
+import { dateTime, DAY, plural } from '../../lib/format';
+import { usePoll } from '../../lib/poll';
+import { href, setQuery, useRoute } from '../../lib/router';
+import { useSession } from '../../lib/session';
+import { Card } from '../../ui/Card';
+import { Facts } from '../../ui/Facts';
+import { Segments } from '../../ui/Field';
+import { Icon } from '../../ui/Icon';
+import { Loaded } from '../../ui/Notice';
+import { Page } from '../../ui/Page';
+import { PushList } from '../pushes/PushList';
+import { lastSeen, Presence, Tags } from './parts';
+import { Subscriptions } from './Subscriptions';
+import { Disconnect, IssueCredential, RevokeCredentials } from './TerminalActions';
+
+const VIEWS = [
+  ['', 'Last 7 days'],
+  ['pending', 'Owed'],
+  ['delivered', 'Delivered'],
+] as const;
+
+export function Terminal({ id }: { id: string }) {
+  const { app, may } = useSession();
+  const { state = '' } = useRoute().query;
+  const terminal = usePoll(
+    (signal) => answer(api.GET('/v1/terminals/{id}', { params: { path: { id: inPath(id) }, query: { app } }, signal })),
+    [],
+    2000,
+  );
+  const { data } = terminal;
+
+  const actions = data && (
+    <>
+      {may.changeTerminals && (
+        <>
+          {data.online && <Disconnect id={id} />}
+          <IssueCredential id={id} />
+          <RevokeCredentials id={id} />
+        </>
+      )}
+      {may.push && (
+        <a class="button primary" href={href(['compose'], { to: `terminal:${quote(id)}` })}>
+          <Icon name="send" />
+          Push to it
+        </a>
+      )}
+    </>
+  );
+
+  return (
+    <Page
+      title={id}
+      parent={['Terminals', 'terminals']}
+      badge={data && <Presence online={data.online} />}
+      actions={actions}
+    >
+      <Loaded from={terminal}>
+        {(terminal) => (
+          <>
+            <div class="columns">
+              <Card title="Terminal">
+                <Facts
+                  of={{
+                    Connection: terminal.online ? `To node ${terminal.edge}` : 'None',
+                    'Last seen': lastSeen(terminal),
+                    Session: terminal.session ? 'Outlives its connection' : 'None is kept',
+                    Owed: plural(terminal.owed, 'push', 'pushes'),
+                    Alias: terminal.alias && (
+                      <a href={href(['terminals'], { alias: terminal.alias })}>{terminal.alias}</a>
+                    ),
+                    Tags: <Tags terminal={terminal} />,
+                    Registered: `${dateTime(terminal.registeredAtMs)}, as number ${terminal.no}`,
+                    'Opt-out': terminal.optedOut && 'On the list: pushes to it are dropped',
+                  }}
+                />
+              </Card>
+              <Subscriptions id={id} />
+            </div>
+            <Card
+              title="Pushes for it"
+              aside={
+                <Segments<string>
+                  label="Which pushes"
+                  options={VIEWS}
+                  value={state}
+                  onValue={(state) => setQuery({ state })}
+                />
+              }
+            >
+              <PushList
+                filter={{ terminal: id, state: state || undefined }}
+                withinMs={state === 'pending' ? undefined : 7 * DAY}
+                size={15}
+                empty={state === 'pending' ? 'It is owed nothing.' : 'None in the last 7 days.'}
+              />
+            </Card>
+          </>
+        )}
+      </Loaded>
+    </Page>
+  );
+}

@@ -1,0 +1,62 @@
+import type { ComponentType } from 'preact';
+import { useSession, type Session } from '../lib/session';
+import { Apps } from '../pages/admin/Apps';
+import { Audit } from '../pages/admin/Audit';
+import { Tokens } from '../pages/admin/Tokens';
+import { Webhooks } from '../pages/admin/Webhooks';
+import { Cluster } from '../pages/cluster/Cluster';
+import { Compose } from '../pages/compose/Compose';
+import { Overview } from '../pages/overview/Overview';
+import { Campaign } from '../pages/pushes/Campaign';
+import { Push } from '../pages/pushes/Push';
+import { Pushes } from '../pages/pushes/Pushes';
+import { Terminal } from '../pages/terminals/Terminal';
+import { Terminals } from '../pages/terminals/Terminals';
+import type { IconName } from '../ui/Icon';
+import { Empty } from '../ui/Notice';
+import { Page } from '../ui/Page';
+
+export interface Section {
+  path: string;
+  title: string;
+  icon: IconName;
+  needs?: keyof Session['may'];
+  page: ComponentType;
+}
+
+export const WORK: Section[] = [
+  { path: '', title: 'Overview', icon: 'pulse', page: Overview },
+  { path: 'pushes', title: 'Pushes', icon: 'bars', page: Pushes },
+  { path: 'compose', title: 'Compose', icon: 'send', needs: 'push', page: Compose },
+  { path: 'terminals', title: 'Terminals', icon: 'device', page: Terminals },
+];
+
+export const OPERATION: Section[] = [
+  { path: 'cluster', title: 'Cluster', icon: 'servers', needs: 'seeCluster', page: Cluster },
+  { path: 'apps', title: 'Apps', icon: 'grid', page: Apps },
+  { path: 'tokens', title: 'Tokens', icon: 'key', needs: 'administer', page: Tokens },
+  { path: 'webhooks', title: 'Webhooks', icon: 'outward', needs: 'administer', page: Webhooks },
+  { path: 'audit', title: 'Audit log', icon: 'clock', needs: 'administer', page: Audit },
+];
+
+export function CurrentPage({ path: [first = '', id] }: { path: string[] }) {
+  const { may } = useSession();
+  if (id && first === 'pushes') return <Push id={id} />;
+  if (id && first === 'campaigns') return <Campaign label={id} />;
+  if (id && first === 'terminals') return <Terminal id={id} />;
+
+  const section = [...WORK, ...OPERATION].find(({ path }) => path === first);
+  if (!section)
+    return (
+      <Page title="Not found">
+        <Empty>The console has no such page.</Empty>
+      </Page>
+    );
+  if (section.needs && !may[section.needs])
+    return (
+      <Page title={section.title}>
+        <Empty>Your token does not allow this page.</Empty>
+      </Page>
+    );
+  return <section.page />;
+}

@@ -1,0 +1,111 @@
+import type { ComponentChildren, Ref } from 'preact';
+import { useId } from 'preact/hooks';
+
+interface Common {
+  label: string;
+  hint?: ComponentChildren;
+  name?: string;
+  value?: string;
+  onValue?: (value: string) => void;
+}
+
+type Control = (attributes: { id: string; 'aria-describedby'?: string }) => ComponentChildren;
+
+export function Labelled({ label, hint, children }: Pick<Common, 'label' | 'hint'> & { children: Control }) {
+  const id = useId();
+  return (
+    <div class="field">
+      <label for={id}>{label}</label>
+      {children({ id, 'aria-describedby': hint ? `${id}-hint` : undefined })}
+      {hint && <small id={`${id}-hint`}>{hint}</small>}
+    </div>
+  );
+}
+
+interface FieldProps extends Common {
+  ref?: Ref<HTMLInputElement>;
+  type?: 'text' | 'password' | 'number' | 'url' | 'datetime-local';
+  defaultValue?: string;
+  placeholder?: string;
+  required?: boolean;
+  min?: number;
+}
+
+export function Field({ label, hint, onValue, type = 'text', ...input }: FieldProps) {
+  return (
+    <Labelled label={label} hint={hint}>
+      {(control) => (
+        <input
+          {...control}
+          {...input}
+          type={type as 'text'}
+          autocomplete="off"
+          autocapitalize="off"
+          spellcheck={false}
+          onInput={(event) => onValue?.(event.currentTarget.value)}
+        />
+      )}
+    </Labelled>
+  );
+}
+
+export type Options<T extends string = string> = readonly (readonly [value: T, text: string])[];
+
+interface SelectProps extends Common {
+  options: Options;
+  disabled?: boolean;
+}
+
+export function Select({ label, hint, onValue, options, ...select }: SelectProps) {
+  return (
+    <Labelled label={label} hint={hint}>
+      {(control) => (
+        <select {...control} {...select} onChange={(event) => onValue?.(event.currentTarget.value)}>
+          {options.map(([value, text]) => (
+            <option key={value} value={value}>
+              {text}
+            </option>
+          ))}
+        </select>
+      )}
+    </Labelled>
+  );
+}
+
+interface CheckProps extends Omit<Common, 'onValue'> {
+  checked?: boolean;
+  defaultChecked?: boolean;
+  onValue?: (checked: boolean) => void;
+}
+
+export function Check({ label, hint, onValue, ...input }: CheckProps) {
+  return (
+    <label class="check">
+      <input type="checkbox" {...input} onChange={(event) => onValue?.(event.currentTarget.checked)} />
+      <span>
+        {label}&ensp;{hint && <small>{hint}</small>}
+      </span>
+    </label>
+  );
+}
+
+interface SegmentsProps<T extends string> {
+  label: string;
+  options: Options<T>;
+  value: T;
+  onValue: (value: T) => void;
+}
+
+export function Segments<T extends string>({ label, options, value: chosen, onValue }: SegmentsProps<T>) {
+  const name = useId();
+  return (
+    <div class="segments" role="radiogroup" aria-label={label}>
+      {options.map(([value, text]) => (
+        <label key={value}>
+          <input type="radio" name={name} checked={value === chosen} onChange={() => onValue(value)} />
+          {text}
+        </label>
+      ))}
+    </div>
+  );
+}

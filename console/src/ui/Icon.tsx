@@ -1,0 +1,32 @@
+const PATHS = {
+  pulse: 'M1.5 8h3l2-5 3 10 2-5h3',
+  bars: 'M2 3.5h12M2 8h8M2 12.5h10',
+  send: 'M14 2 2 6.5 7 9l2.5 5zM14 2 7 9',
+  device: 'M2 3h12v8H2zM5.5 14h5M8 11v3',
+  servers: 'M2 2.5h12V7H2zM2 9h12v4.5H2zM4.5 4.8h.1M4.5 11.3h.1',
+  grid: 'M2.5 2.5h4v4h-4zM9.5 2.5h4v4h-4zM2.5 9.5h4v4h-4zM9.5 9.5h4v4h-4z',
+  key: 'M8 11a3 3 0 1 1-6 0 3 3 0 0 1 6 0zM7.2 8.8 13.5 2.5M11.5 4.5l2 2',
+  outward: 'M6.5 3H3v10h10V9.5M9.5 2.5h4v4M13.5 2.5 8 8',
+  clock: 'M14 8A6 6 0 1 1 2 8a6 6 0 0 1 12 0zM8 4.8V8l2 1.5',
+  sun: 'M10.5 8a2.5 2.5 0 1 1-5 0 2.5 2.5 0 0 1 5 0zM8 1.5v1M8 13.5v1M1.5 8h1M13.5 8h1M3.4 3.4l.7.7M11.9 11.9l.7.7M3.4 12.6l.7-.7M11.9 4.1l.7-.7',
+  moon: 'M13.5 9.5a5.8 5.8 0 1 1-7-7 5.5 5.5 0 0 0 7 7z',
+  pause: 'M5.5 3v10M10.5 3v10',
+  play: 'M4.5 2.5v11l9-5.5z',
+  leave: 'M6 2.5H3v11h3M10.5 5l3 3-3 3M13.5 8h-7',
+  menu: 'M2.5 4h11M2.5 8h11M2.5 12h11',
+  close: 'M4 4l8 8M12 4l-8 8',
+};
+
+export type IconName = keyof typeof PATHS;
+
+export const Icon = ({ name }: { name: IconName }) => (
+  <svg class="icon" viewBox="0 0 16 16" aria-hidden="true">
+    <path d={PATHS[name]} />
+  </svg>
+);
+
+export const IconButton = ({ icon, label, onClick }: { icon: IconName; label: string; onClick: () => void }) => (
+  <button type="button" class="quiet square" aria-label={label} title={label} onClick={onClick}>
+    <Icon name={icon} />
+  </button>
+);

@@ -1,0 +1,94 @@
+import { MARKUP, origin } from './cluster';
+import { bar, button, expect, expectAccessible, field, link, logIn, test, title, visit } from './fixtures';
+import { pagesOf } from './pages';
+
+for (const width of [390, 1440]) {
+  test(`every page meets WCAG 2.2 AA at ${width} px, in light and dark`, async ({ page, fleet }) => {
+    const push = await fleet.push('all', `seen/${MARKUP}`, { labels: { for: 'all' } });
+    await page.setViewportSize({ width, height: 900 });
+    await page.goto(origin);
+    await expect(field(page, 'API token')).toBeVisible();
+    await expectAccessible(page);
+    await logIn(page);
+
+    for (const [path, heading] of Object.values(pagesOf(push)).flat()) {
+      await visit(page, path, heading);
+      await expectAccessible(page);
+    }
+
+    await visit(page, 'compose?to=all&topic=t', 'Compose');
+    await field(page, 'In stages').check();
+    await expectAccessible(page);
+    await button(page, 'Review and send').click();
+    await expect(page.getByRole('dialog')).toBeVisible();
+    await expectAccessible(page);
+    await button(page, 'Cancel').click();
+    await field(page, 'Audience').fill('tag:');
+    await expect(page.getByRole('listbox')).toBeVisible();
+    await expectAccessible(page);
+  });
+}
+
+test('every page fits 320 px, and the menu leads to it', async ({ page, fleet }) => {
+  const push = await fleet.push('all', 'narrow', { labels: { for: 'all' } });
+  await page.setViewportSize({ width: 320, height: 640 });
+  await logIn(page);
+  for (const [path, heading] of [...Object.values(pagesOf(push)).flat(), ['compose', 'Compose']]) {
+    await visit(page, path, heading);
+    expect(await page.evaluate(() => document.documentElement.scrollWidth), heading).toBeLessThanOrEqual(320);
+  }
+
+  await button(page, 'Menu').click();
+  await button(page, 'Dark theme').click();
+  await expect(page.locator('html')).toHaveCSS('color-scheme', 'dark');
+  await link(page, 'Pushes').click();
+  await expect(title(page)).toHaveText('Pushes');
+  await expect(page.getByRole('navigation')).toBeHidden();
+});
+
+test('the keyboard alone is enough', async ({ page, fleet }) => {
+  const { keyboard } = page;
+  async function tabTo(target: ReturnType<typeof field>) {
+    await expect(target).toBeVisible();
+    for (
+      let presses = 0;
+      presses < 80 && !(await target.evaluate((element) => element === document.activeElement));
+      presses++
+    )
+      await keyboard.press('Tab');
+    await expect(target).toBeFocused();
+  }
+  async function use(target: ReturnType<typeof field>) {
+    await tabTo(target);
+    await keyboard.press('Enter');
+  }
+
+  await page.goto(origin);
+  await expect(field(page, 'API token')).toBeFocused();
+  await keyboard.insertText((await fleet.token('typist', 'push')).token);
+  await keyboard.press('Enter');
+  await use(link(page, 'Compose'));
+  await expect(page.getByRole('heading', { name: 'Compose' })).toBeFocused();
+
+  await tabTo(field(page, 'Audience'));
+  await keyboard.type('tag:fw=1');
+  await expect(page.getByRole('listbox').getByRole('option')).toHaveText(['1.2']);
+  await keyboard.press('ArrowDown');
+  await keyboard.press('Enter');
+  await tabTo(field(page, 'Topic'));
+  await keyboard.type('typed');
+  await keyboard.press('Enter');
+  await use(button(page, 'Send'));
+
+  await use(button(page, 'Recall'));
+  await expect(button(page, 'Cancel')).toBeFocused();
+  await keyboard.press('Escape');
+  await expect(page.locator('dialog')).toHaveCount(0);
+  await expect(button(page, 'Recall')).toBeFocused();
+  await keyboard.press('Enter');
+  await use(page.getByRole('dialog').getByRole('button', { name: 'Recall' }));
+  await expect(bar(page, '30 cancelled')).toBeVisible();
+  await expect(title(page)).toBeFocused();
+  await use(button(page, 'old-10'));
+  await expect(field(page, 'Explanation')).toContainText('Cancelled');
+});

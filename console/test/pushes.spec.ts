@@ -1,0 +1,126 @@
+import { DAY } from '../src/lib/format';
+import { MARKUP, ODD_ID, ONLINE, origin } from './cluster';
+import { bar, button, card, confirm, expect, field, link, logIn, test, title } from './fixtures';
+
+test('a push is composed, delivered, explained and recalled', async ({ page, fleet }) => {
+  const payload = `</pre><script>alert(1)</script>${MARKUP}`;
+  await logIn(page);
+  await link(page, 'Compose').click();
+
+  await field(page, 'Audience').fill('tag:ci');
+  await page.getByRole('option', { name: 'city=' }).click();
+  await page.getByRole('option', { name: '"San José"' }).click();
+  await expect(field(page, 'Audience')).toHaveValue('tag:city="San José" ');
+  await expect(card(page, 'Who gets it')).toContainText('60 terminals');
+  await field(page, 'Topic').fill('news/<b>today');
+  await field(page, 'Payload').fill(payload);
+
+  await field(page, 'Test terminal').fill('tv-10');
+  await button(page, 'Send test').click();
+  await expect(field(page, 'Explanation')).toContainText('Delivered');
+  expect(fleet.got('news/<b>today').map(({ id }) => id)).toEqual(['tv-10']);
+
+  await button(page, 'Review and send').click();
+  await expect(page.getByRole('dialog')).toContainText('Push to 60 terminals?');
+  await confirm(page, 'Send');
+
+  await expect(bar(page, '30 delivered, 30 pending')).toBeVisible();
+  expect(fleet.got('news/<b>today').map(({ payload }) => String(payload))).toEqual(Array(31).fill(payload));
+  await expect(field(page, 'Payload')).toHaveText(payload);
+  await expect(card(page, 'Receipts over time').first()).toContainText('Delivered 30');
+  await expect(card(page, 'Who lacks it').getByRole('row', { name: 'fw=1.2' })).toContainText(/Stands out.*30 of 30/);
+
+  await button(page, ODD_ID).click();
+  await expect(field(page, 'Explanation')).toContainText(/Pending.*(offline|not connected)/i);
+  await button(page, 'Next').click();
+  await expect(button(page, 'old-38')).toBeVisible();
+
+  await button(page, 'Recall').click();
+  await expect(page.getByRole('dialog')).toContainText('30 terminals');
+  await confirm(page, 'Recall');
+  await expect(bar(page, '30 delivered, 30 cancelled')).toBeVisible();
+  await expect(field(page, 'Explanation')).toContainText('Cancelled');
+
+  await link(page, ODD_ID).click();
+  await expect(title(page)).toHaveText(ODD_ID);
+  await expect(page.getByRole('row', { name: 'news/<b>today' })).toContainText('Cancelled');
+  await expect(page.locator('main img, main script')).toHaveCount(0);
+});
+
+test('a push whose answer was lost goes out once', async ({ page, fleet, refusals }) => {
+  refusals.push(/^net::ERR_FAILED \/v1\/pushes$/);
+  const file = Buffer.from([0, 255, 128, 10]);
+  await logIn(page, 'compose?to=terminal:tv-11&topic=files');
+  await field(page, 'File').check();
+  await field(page, 'Payload').setInputFiles({ name: 'x.bin', mimeType: 'application/octet-stream', buffer: file });
+  await expect(page.getByText('x.bin, 4 B')).toBeVisible();
+
+  let first = '';
+  await page.route(
+    `${origin}/v1/pushes`,
+    async (route) => {
+      first = (await (await route.fetch()).json()).push;
+      await route.abort();
+    },
+    { times: 1 },
+  );
+  await button(page, 'Review and send').click();
+  await confirm(page, 'Send');
+  await expect(page.getByRole('alert')).toContainText('not known whether');
+  await confirm(page, 'Send');
+
+  await expect(title(page)).toHaveText(`Push ${first}`);
+  await expect(bar(page, '1 delivered')).toBeVisible();
+  await expect(field(page, 'Payload')).toHaveText('00 ff 80 0a');
+  expect(fleet.got('files').map(({ payload }) => payload)).toEqual([file]);
+});
+
+test('a push in stages is held and resumed', async ({ page }) => {
+  await logIn(page, 'compose?to=all&topic=staged');
+  await field(page, 'In stages').check();
+  await field(page, 'Up to %').fill('50');
+  await button(page, 'Review and send').click();
+  await confirm(page, 'Send');
+
+  await button(page, 'Hold').click();
+  await confirm(page, 'Hold');
+  await expect(page.getByText('Held by hand.')).toBeVisible();
+  await button(page, 'Resume').click();
+  await confirm(page, 'Resume');
+  await expect(page.getByText('Held by hand.')).toBeHidden();
+});
+
+test('JSON is checked, and a push waits for its time', async ({ page }) => {
+  await logIn(page, 'compose?to=terminal:tv-12&topic=later');
+  await field(page, 'JSON').check();
+  await field(page, 'Payload').fill('{"a":');
+  await button(page, 'Review and send').click();
+  await expect(page.getByRole('alert')).toContainText('not JSON');
+
+  await field(page, 'Payload').fill('{"a":1}');
+  await field(page, 'Not before').fill(new Date(Date.now() + 3 * DAY).toISOString().slice(0, 16));
+  await field(page, 'Time to live').fill('2h');
+  await field(page, 'By rate').check();
+  await button(page, 'Review and send').click();
+  await confirm(page, 'Schedule');
+  await expect(page.getByText('Scheduled', { exact: true })).toBeVisible();
+  await expect(card(page, 'Message')).toContainText('application/json');
+});
+
+test('a campaign is found by its label, recalled and reminded', async ({ page, fleet }) => {
+  for (const id of [ONLINE[5], ONLINE[6], 'old-10'])
+    await fleet.push(`terminal:${id}`, `offers/${id}`, { labels: { sale: 'new year' } });
+  await logIn(page, 'pushes');
+  await field(page, 'Topic').fill('offers/#');
+  await field(page, 'State').selectOption('pending');
+  await expect(page.getByRole('row')).toHaveText([/Topic/, /offers\/old-10/]);
+
+  await link(page, 'sale=new year').click();
+  await expect(title(page)).toHaveText('sale=new year');
+  await expect(bar(page, '2 delivered, 1 pending')).toBeVisible();
+  await button(page, 'Recall all').click();
+  await confirm(page, 'Recall all');
+  await expect(bar(page, '2 delivered, 1 cancelled')).toBeVisible();
+  await link(page, 'Remind').click();
+  await expect(card(page, 'Who gets it')).toContainText('2 terminals');
+});
