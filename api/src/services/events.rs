@@ -153,6 +153,9 @@ fn check_filters(asked: &[String]) -> Result<(), Status> {
                 "terminals publish no messages there; for connects and disconnects, choose connections"
                     .to_owned()
             }
+            Ok(_) if filter.split('/').any(|level| level == "{terminal}") => {
+                "{terminal} stands for an id in credentials and rules only: write + here".to_owned()
+            }
             Ok(_) => continue,
         };
         return Err(validate::wrong(

@@ -1,6 +1,11 @@
 //! `SetWebhook`, `GetWebhook` and `RemoveWebhook`, of receipts and of events.
 
-use cluster_proto::{DropReason, State, admin, command::Webhook, credential::Scope, event::EventChange};
+use cluster_proto::{
+    DropReason, State, admin,
+    command::Webhook,
+    credential::Scope,
+    event::EventChange,
+};
 use raft_store::{
     CommandBody,
     receipts::{Feed, ReceiptKind},
@@ -90,7 +95,10 @@ impl Services {
             expand: record.webhook.expand,
             states,
             cursor: record.place.to_string(),
-            lag_ms: first_ms.map_or(0, |at_ms| now_ms.saturating_sub(at_ms).max(1)),
+            // What it fails to take may be purged meanwhile.
+            lag_ms: first_ms.map_or(state.as_ref().map_or(0, |state| state.failures.min(1)), |at_ms| {
+                now_ms.saturating_sub(at_ms).max(1)
+            }),
             last_error: state.as_ref().map(|state| state.last_error.clone()).unwrap_or_default(),
             failures: state.as_ref().map_or(0, |state| state.failures),
             next_attempt_ms: state.as_ref().map_or(0, |state| state.next_attempt_ms),

@@ -4,7 +4,7 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use bytes::Bytes;
 use cluster_proto::admin;
 use jiff::Timestamp;
-use raft_store::receipts::StreamCursor;
+use raft_store::{MachineClock as _, SystemClock, receipts::StreamCursor};
 use serde::Serialize;
 use serde_json::json;
 use xxhash_rust::xxh3::xxh3_128;
@@ -104,14 +104,15 @@ impl Batch {
     }
 }
 
-/// `None` for no events.
+/// `None` for nothing. That events were missed is told at once, also without others.
 pub(super) fn of_events(
     app: &str,
     generation: u64,
     (from, next): (StreamCursor, StreamCursor),
     page: &admin::EventsResponse,
 ) -> Option<Post> {
-    let timestamp = time(page.events.last()?.at_ms);
+    let missed_at_ms = || page.missed.then(|| SystemClock.read().wall_ms);
+    let timestamp = time(page.events.last().map(|last| last.at_ms).or_else(missed_at_ms)?);
     let events: Vec<_> = page.events.iter().map(event_as_json).collect();
     let data = json!({ "app": app, "cursor": page.cursor, "missed": page.missed, "events": events });
     let body = json!({ "type": "carillon.events", "timestamp": timestamp, "data": data }).to_string();

@@ -59,6 +59,8 @@ pub(super) enum Answer {
     Gone,
     /// 429 or 503 with the time after which it wants to be asked again: why, and how long that is.
     Later(String, Duration),
+    /// 413, in words: less may be taken.
+    TooLarge(String),
     /// Anything else, or nothing: why.
     Failed(String),
 }
@@ -68,6 +70,9 @@ impl Answer {
         match (status, retry_after) {
             (status, _) if status.is_success() => Self::Taken,
             (StatusCode::GONE, _) => Self::Gone,
+            (StatusCode::PAYLOAD_TOO_LARGE, _) => {
+                Self::TooLarge(format!("it answered {status}: let it take larger posts"))
+            }
             (StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE, Some(pause)) => Self::Later(
                 format!("the answer was {status}, and to try again in {} s", pause.as_secs()),
                 pause,

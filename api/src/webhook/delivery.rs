@@ -4,12 +4,13 @@ use std::{sync::Arc, time::Duration};
 
 use control::ControlHandle;
 use http::Uri;
-use raft_store::{Command, CommandBody, MachineClock as _, Positions, SystemClock, receipts::StreamCursor};
+use raft_store::{
+    Command, CommandBody, MachineClock as _, Positions, SystemClock,
+    receipts::{Feed, StreamCursor},
+};
 use tokio::{sync::watch, time::Instant};
 
-use super::{
-    Hook, WebhookState, Webhooks, batch::Post, client::Answer, metric, sign::Signer, source::Source,
-};
+use super::{Hook, WebhookState, Webhooks, batch::Post, client::Answer, sign::Signer, source::Source};
 
 /// Once something happened, what follows is gathered for so long.
 const GATHER: Duration = Duration::from_millis(100);
@@ -125,10 +126,13 @@ impl Delivery {
             let outcome = match &answer {
                 Answer::Taken => "taken",
                 Answer::Gone => "gone",
-                Answer::Later(..) | Answer::Failed(_) => "failed",
+                Answer::Later(..) | Answer::TooLarge(_) | Answer::Failed(_) => "failed",
             };
-            metrics::counter!(metric(self.hook.1, "posts_total"), "app" => self.hook.0.to_string(), "outcome" => outcome)
-                .increment(1);
+            let name = match self.hook.1 {
+                Feed::Receipts => "carillon_webhook_posts_total",
+                Feed::Events => "carillon_events_webhook_posts_total",
+            };
+            metrics::counter!(name, "app" => self.hook.0.to_string(), "outcome" => outcome).increment(1);
             match answer {
                 Answer::Taken => {
                     let WebhookState { generation, .. } = self.state;
@@ -155,7 +159,8 @@ impl Delivery {
                     let pause = pause.max(self.webhooks.options.retry_min).max(self.pause());
                     self.back_off(why, pause).await;
                 }
-                Answer::Failed(why) => self.back_off(why, self.pause()).await,
+                Answer::TooLarge(_) if self.source.take_back(self.state.place) => return Ok(()),
+                Answer::TooLarge(why) | Answer::Failed(why) => self.back_off(why, self.pause()).await,
             }
         }
     }
@@ -204,7 +209,11 @@ impl Delivery {
     }
 
     fn failures(&self) -> metrics::Gauge {
-        metrics::gauge!(metric(self.hook.1, "failures"), "app" => self.hook.0.to_string())
+        let name = match self.hook.1 {
+            Feed::Receipts => "carillon_webhook_failures",
+            Feed::Events => "carillon_events_webhook_failures",
+        };
+        metrics::gauge!(name, "app" => self.hook.0.to_string())
     }
 }
 

@@ -188,12 +188,9 @@ fn stop(hook: Hook, task: &JoinHandle<()>) {
 }
 
 fn lag((app, feed): Hook) -> metrics::Gauge {
-    metrics::gauge!(metric(feed, "lag_ms"), "app" => app.to_string())
-}
-
-fn metric(feed: Feed, what: &str) -> String {
-    match feed {
-        Feed::Receipts => format!("carillon_webhook_{what}"),
-        Feed::Events => format!("carillon_events_webhook_{what}"),
-    }
+    let name = match feed {
+        Feed::Receipts => "carillon_webhook_lag_ms",
+        Feed::Events => "carillon_events_webhook_lag_ms",
+    };
+    metrics::gauge!(name, "app" => app.to_string())
 }

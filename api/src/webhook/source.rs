@@ -17,7 +17,13 @@ const EVENTS: PageLimits = PageLimits { rows: 1_000, bytes: 256 * 1024 };
 
 pub(super) enum Source {
     Receipts(Box<Reader>),
-    Events(Tables, StreamCursor),
+    Events {
+        tables: Tables,
+        place: StreamCursor,
+        limits: PageLimits,
+        /// How many events were read last.
+        last_len: usize,
+    },
 }
 
 impl Source {
@@ -27,7 +33,7 @@ impl Source {
             Feed::Receipts => {
                 Self::Receipts(Box::new(Reader::new(tables, place, webhook.expand, webhook.kinds)))
             }
-            Feed::Events => Self::Events(tables, place),
+            Feed::Events => Self::Events { tables, place, limits: EVENTS, last_len: 0 },
         }
     }
 
@@ -35,7 +41,7 @@ impl Source {
     pub(super) fn place(&self) -> StreamCursor {
         match self {
             Self::Receipts(reader) => reader.place(),
-            Self::Events(_, place) => *place,
+            Self::Events { place, .. } => *place,
         }
     }
 
@@ -52,14 +58,20 @@ impl Source {
                 }
                 Ok(batch.post(app, generation, from))
             }
-            Self::Events(tables, place) => {
-                let (page, next) = events::page(tables, from, EVENTS).await?;
-                let post = batch::of_events(app, generation, (from, next), &page);
-                // That some were missed is told with the next one there is.
-                *place = post.as_ref().map_or(from, |post| post.next);
-                Ok(post)
+            Self::Events { tables, place, limits, last_len } => {
+                let (page, next) = events::page(tables, from, *limits).await?;
+                (*place, *last_len) = (next, page.events.len());
+                Ok(batch::of_events(app, generation, (from, next), &page))
             }
         }
+    }
+
+    /// The last post, which began at `from`, was too large: it is read again, and all that follow have half as many
+    /// events at most. `false`: it cannot be less.
+    pub(super) fn take_back(&mut self, from: StreamCursor) -> bool {
+        let Self::Events { place, limits, last_len: last_len @ 2.., .. } = self else { return false };
+        (*place, limits.rows) = (from, *last_len / 2);
+        true
     }
 }
 

@@ -145,6 +145,45 @@ fn every_publish_that_was_acknowledged_is_told_once_and_in_order_while_each_cont
     assert_eq!(told_of(&nodes, "sensor"), (1..=sent).map(|n| format!("published {n}")).collect::<Vec<_>>());
 }
 
+#[test]
+fn a_terminal_that_leaves_and_comes_back_while_nobody_leads_keeps_its_order_and_has_no_will_published() {
+    let site = Site::with_edges(2);
+    choose(&site, "--topic a", &[EDGE, OTHER_EDGE]);
+    let mut watcher = site.open(EDGE, &site.terminal("watcher"));
+    watcher.subscribe("wills", 1);
+    let ways = [("stays", EDGE, EDGE), ("goes", EDGE, OTHER_EDGE), ("comes", OTHER_EDGE, EDGE)];
+    let open = |(id, from, to)| {
+        let connect = site.terminal(id);
+        let mut old = site.open(from, &connect.clone().will(build::Will::new("wills", id)));
+        old.publish("a", "first", 1);
+        (old, connect, to)
+    };
+    let terminals = ways.map(open);
+    let mut alone = site.nodes.alone();
+    alone.kill(CONTROL);
+    let returning = terminals.map(|(mut old, connect, to)| {
+        old.publish("a", "old", 0);
+        old.bye();
+        let mut new = Client::dial(site.nodes.mqtt(to), V5);
+        new.send(&connect.bytes());
+        (new, connect, to)
+    });
+    drop(alone);
+    for (mut new, connect, to) in returning {
+        if !matches!(new.receive(), Packet::Connack(answer) if answer.reason == 0) {
+            new = site.open(to, &connect);
+        }
+        new.publish("a", "new", 1);
+    }
+    for (id, _, to) in ways {
+        let expected =
+            ["published old", "disconnected disconnect", &format!("connected {to}"), "published new"];
+        assert_eq!(told_of(&site.nodes, id)[2..6], expected, "{id}");
+    }
+    site.nodes.push("terminal:watcher", &["--topic", "wills", "--payload", "end"]);
+    assert!(!watcher.texts_until("end").contains(&"stays".to_owned()));
+}
+
 /// Answers posts with these statuses in turn; their ids and bodies.
 fn receive(listener: &TcpListener, statuses: &[u16]) -> Vec<(String, Value)> {
     let answer = |status| {
@@ -175,4 +214,20 @@ fn a_webhook_is_posted_the_events_until_it_takes_them_and_is_not_that_of_receipt
     assert_eq!(posts[1].1["data"]["events"], json!(read(&site.nodes, &[]).0));
     let cursor = &posts[1].1["data"]["cursor"];
     eventually("its place is committed", || site.json("webhook show --events")["cursor"] == *cursor);
+}
+
+#[test]
+fn a_post_that_is_too_large_for_its_receiver_comes_again_in_halves() {
+    let (site, listener) = (Site::new(), TcpListener::bind("127.0.0.1:0").unwrap());
+    site.text("events choose --topic #");
+    let (cursor, mut terminal) = (read(&site.nodes, &[]).1, site.open(EDGE, &site.terminal("tv")));
+    for payload in ["1", "2", "3", "4"] {
+        terminal.publish("a", payload, 1);
+    }
+    site.text(&format!("webhook set --events --from {cursor} http://{}/", listener.local_addr().unwrap()));
+    let told =
+        |(_, post): (_, Value)| post["data"]["events"].as_array().unwrap().iter().map(in_words).collect();
+    let posts: Vec<Vec<_>> = receive(&listener, &[413, 204, 204]).into_iter().map(told).collect();
+    assert_eq!((posts[0].len(), posts[1].len()), (4, 2));
+    assert_eq!(posts[0], posts[1..].concat());
 }

@@ -8,7 +8,7 @@
 //! ```
 
 use cluster_proto::{
-    AppId, Incarnation, Level, SessionId, TerminalId, TerminalNo,
+    AppId, Incarnation, Level, NodeId, SessionId, TerminalId, TerminalNo,
     command::{Holder, OpenSession},
     limits::{FRAME_LEN_MAX, SUBSCRIPTIONS_PER_PART_MAX},
     link::{
@@ -55,7 +55,10 @@ impl Binder<'_> {
         if let Some(reason) = self.shuts_out(&asked.bind, old.is_some()) {
             return self.cx.out.refuse(asked.link, asked.request, reason);
         }
-        let awaited = old.filter(|old| self.take_over(key.0, &key.1, *old));
+        let awaited = match old {
+            Some(old) => self.take_over(key.0, &key.1, old).then_some(old),
+            None => self.take_over_unreported(key, asked.edge),
+        };
         match self.queue.begin(self.cx.now, key, asked, awaited) {
             true => self.open(key, no),
             false => self.advance(key),
@@ -76,6 +79,22 @@ impl Binder<'_> {
     /// the session goes on with what the old one had not got acknowledged.
     fn take_over(&mut self, app: AppId, terminal: &TerminalId, old: Binding) -> bool {
         self.roster.ask_to_unbind(&mut self.cx.out, app, terminal, old, UnbindReason::TakenOver)
+    }
+
+    /// After a change of leader only the stream of events knows of a connection whose edge has not resumed, or has not
+    /// got its end committed. What it said is to come before the new one.
+    fn take_over_unreported(&mut self, (app, terminal): &Key, by: NodeId) -> Option<Binding> {
+        let open = self.cx.tables.open_connection(*app, terminal).filter(|open| open.edge != by)?;
+        let edge = self.roster.edges.get(open.edge).filter(|edge| edge.incarnation == open.incarnation)?;
+        let old = Binding { app: *app, edge: open.edge, epoch: open.epoch, live: false };
+        (!edge.told || self.take_over(*app, terminal, old)).then_some(old)
+    }
+
+    /// Asks an edge that has resumed for what was awaited of it before.
+    pub(super) fn edge_resumed(&mut self, edge: NodeId) {
+        for ((app, terminal), epoch) in self.queue.taking_over_from(edge) {
+            self.take_over(app, &terminal, Binding { app, edge, epoch, live: false });
+        }
     }
 
     /// The Bind goes on, if it has nothing more to wait for.

@@ -121,6 +121,14 @@ impl BindQueue {
         is_admitted
     }
 
+    /// Who waits for this edge to let go of which binding.
+    pub(super) fn taking_over_from(&self, from: NodeId) -> Vec<(Key, Epoch)> {
+        let waits = |(epoch, key): &(&Epoch, &Key)| {
+            self.jobs.get(key).is_some_and(|job| job.stage == Stage::TakingOver { from, epoch: **epoch })
+        };
+        self.taking_over.iter().filter(waits).map(|(epoch, key)| (key.clone(), *epoch)).collect()
+    }
+
     /// An edge closed the connection of a binding that was taken over, kicked or revoked. Answers who waited for that.
     pub(super) fn unbound(
         &mut self,

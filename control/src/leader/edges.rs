@@ -62,7 +62,7 @@ pub(super) struct Edge {
     heard_ms: u64,
     phase: Phase,
     /// It has told this leader whom it holds, or began anew since.
-    told: bool,
+    pub(super) told: bool,
     rival: Rival,
 }
 

@@ -192,7 +192,11 @@ impl Lanes {
     /// something is always taken.
     fn refuses(&self, now: Now, quotas: &mut AppQuotas, body: &PublishBody) -> Option<RefuseReason> {
         let message = match body {
-            PublishBody::Push { message, .. } | PublishBody::Event(Witnessed::Published(message)) => message,
+            PublishBody::Push { message, .. } => message,
+            PublishBody::Event(Witnessed::Published(message)) => {
+                let is_refused = self.disk_full || quotas.admit_event(message.app, now.mono_ms).is_err();
+                return is_refused.then_some(RefuseReason::Quota);
+            }
             PublishBody::Retain { message, .. } if !message.payload.is_empty() => message,
             // App receipts as those of edges are: they are small, and the push is there already.
             PublishBody::Retain { .. }

@@ -191,7 +191,9 @@ impl Leader {
         let offer = self.dispatch.offer(&self.withheld);
         let Self { cx, roster, handed, shares, .. } = self;
         if edge.step(cx, roster, handed, shares, offer) {
+            let node = edge.node;
             edge.finish(cx, roster, handed, shares);
+            self.binder().edge_resumed(node);
             self.edges_changed();
             self.serve_shares();
         } else {

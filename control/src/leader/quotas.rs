@@ -10,11 +10,17 @@ use fabric_core::{
 
 use super::{context::Context, edges::Edges};
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Charge {
+    Push,
+    Event,
+}
+
 /// Of the apps that have any.
 #[derive(Debug, Default)]
 pub(super) struct AppQuotas {
     quotas: BTreeMap<AppId, Quotas>,
-    rates: BTreeMap<AppId, TokenBucket>,
+    rates: BTreeMap<(AppId, Charge), TokenBucket>,
     /// As edges were told last.
     subscriptions: Vec<(AppId, u32)>,
 }
@@ -26,10 +32,19 @@ impl AppQuotas {
 
     /// Charges a push to its app, or says for how many milliseconds it must wait. A new leader begins with full buckets.
     pub(super) fn admit(&mut self, app: AppId, now_ms: u64) -> Result<(), u64> {
+        self.charge(app, Charge::Push, now_ms)
+    }
+
+    /// The same of a message with QoS 0 that is an event. At the same rate, but apart: telemetry must not starve pushes.
+    pub(super) fn admit_event(&mut self, app: AppId, now_ms: u64) -> Result<(), u64> {
+        self.charge(app, Charge::Event, now_ms)
+    }
+
+    fn charge(&mut self, app: AppId, what: Charge, now_ms: u64) -> Result<(), u64> {
         let Some(quotas) = self.quotas.get(&app) else { return Ok(()) };
         let burst = if quotas.pushes_burst == 0 { quotas.pushes_per_s } else { quotas.pushes_burst };
         let Some(rate) = Rate::new(quotas.pushes_per_s, burst) else { return Ok(()) };
-        let bucket = self.rates.entry(app).or_insert_with(|| TokenBucket::full(rate, now_ms));
+        let bucket = self.rates.entry((app, what)).or_insert_with(|| TokenBucket::full(rate, now_ms));
         match bucket.wait_ms(rate, now_ms) {
             0 => {
                 bucket.take(rate, now_ms, 1);
@@ -49,7 +64,7 @@ impl AppQuotas {
     /// Quotas may have changed.
     pub(super) fn follow(&mut self, cx: &mut Context, edges: &Edges) {
         self.quotas = cx.tables.quotas();
-        self.rates.retain(|app, _| self.quotas.get(app).is_some_and(|quotas| quotas.pushes_per_s > 0));
+        self.rates.retain(|(app, _), _| self.quotas.get(app).is_some_and(|quotas| quotas.pushes_per_s > 0));
         self.follow_subscriptions(cx, edges);
     }
 

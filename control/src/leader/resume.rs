@@ -33,7 +33,7 @@ const SENT_AGAIN_MAX: usize = 1_024;
 /// An edge whose terminals are being taken in.
 #[derive(Debug)]
 pub(super) struct Restoring {
-    node: NodeId,
+    pub(super) node: NodeId,
     link: LinkId,
     since_ms: u64,
     bindings: std::vec::IntoIter<BindingReport>,

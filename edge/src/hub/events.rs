@@ -3,7 +3,7 @@
 //! The leader learns of the end of such a connection only when its event is committed. So the terminal's next connection,
 //! wherever it is, comes behind everything that this one said.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 
 use cluster_proto::{
     AppId, Epoch, TerminalId,
@@ -21,9 +21,11 @@ const WAITING_MAX: usize = 64 * 1024;
 #[derive(Debug, Default)]
 pub(super) struct Witness {
     /// Connections whose beginning is an event: so is their end, whatever their app wants by then.
-    begun: HashSet<ConnId>,
-    /// By sequence, with what follows the commit.
-    waiting: HashMap<u64, Option<Parting>>,
+    begun: HashMap<ConnId, Epoch>,
+    /// By sequence; an end, with whose it is.
+    waiting: HashMap<u64, Option<(AppId, TerminalId)>>,
+    /// What follows the commit of an end, and the sequence of that.
+    partings: HashMap<(AppId, TerminalId), (u64, Parting)>,
 }
 
 impl Witness {
@@ -46,8 +48,9 @@ impl Hub {
         arrival: Arrival,
     ) {
         if self.shared.wants_connections(app) {
-            self.witness.begun.insert(conn);
-            self.tell_event(terminal.clone(), Witnessed::Connected { app, epoch, arrival }, None);
+            self.witness.begun.insert(conn, epoch);
+            let seq = self.tell_event(terminal.clone(), Witnessed::Connected { app, epoch, arrival });
+            self.witness.waiting.insert(seq, None);
         }
     }
 
@@ -55,34 +58,41 @@ impl Hub {
     pub(super) fn witness_end(
         &mut self,
         conn: ConnId,
+        (app, terminal): (AppId, &TerminalId),
         cause: CloseCause,
         parting: Parting,
     ) -> Option<Parting> {
-        let has_begun = !self.witness.begun.is_empty() && self.witness.begun.remove(&conn);
-        let Some(unbind) =
-            parting.unbind.as_ref().filter(|it| has_begun || self.shared.wants_connections(it.app))
-        else {
+        let epoch = if self.witness.begun.is_empty() { None } else { self.witness.begun.remove(&conn) };
+        if epoch.is_none() && (parting.unbind.is_none() || !self.shared.wants_connections(app)) {
             return Some(parting);
-        };
-        let seen = Witnessed::Disconnected {
-            app: unbind.app,
-            epoch: has_begun.then_some(unbind.epoch),
-            end: end(cause),
-        };
+        }
+        let seq = self.tell_event(terminal.clone(), Witnessed::Disconnected { app, epoch, end: end(cause) });
+        self.witness.waiting.insert(seq, Some((app, terminal.clone())));
+        let Some(unbind) = &parting.unbind else { return Some(parting) };
         self.ends.announce(unbind.epoch);
-        self.tell_event(unbind.terminal.clone(), seen, Some(parting));
-        None
+        self.witness.partings.insert((app, terminal.clone()), (seq, parting)).map(|(_, earlier)| earlier)
     }
 
-    fn tell_event(&mut self, terminal: TerminalId, seen: Witnessed, then: Option<Parting>) {
-        let seq = self.link.publish_anyway(|seq| Publish { seq, terminal, body: PublishBody::Event(seen) });
-        self.witness.waiting.insert(seq, then);
+    /// The terminal is back at this edge, whose lane keeps its events in order. Its Bind must not overtake its Unbind: the
+    /// will that it had discarded would be published.
+    pub(super) fn part_now(&mut self, app: AppId, terminal: &TerminalId) {
+        if !self.witness.partings.is_empty()
+            && let Some((_, parting)) = self.witness.partings.remove(&(app, terminal.clone()))
+        {
+            self.part(parting);
+        }
+    }
+
+    fn tell_event(&mut self, terminal: TerminalId, seen: Witnessed) -> u64 {
+        self.link.publish_anyway(|seq| Publish { seq, terminal, body: PublishBody::Event(seen) })
     }
 
     /// Something of the lane is committed.
     pub(super) fn witnessed(&mut self, seq: u64) {
-        if let Some(Some(parting)) = self.witness.waiting.remove(&seq) {
-            self.part(parting);
+        if let Some(Some(whose)) = self.witness.waiting.remove(&seq)
+            && self.witness.partings.get(&whose).is_some_and(|(awaited, _)| *awaited == seq)
+        {
+            self.part_now(whose.0, &whose.1);
         }
     }
 }

@@ -658,6 +658,8 @@ impl Hub {
         self.unbinding.clear();
         self.ends = Ends::default();
         self.witness = Witness::default();
+        // The next leader may be that of a restored cluster, which never had any.
+        self.shared.set_choices(Default::default());
         self.link.start_new_life(self.now_ms, incarnation);
     }
 

@@ -182,6 +182,7 @@ impl Hub {
         if !self.can_witness(app) {
             return self.ports.push(conn.shard, ToShard::Bound(conn, Err(RefuseReason::Unavailable)));
         }
+        self.part_now(app, &terminal);
         self.last_bind_no += 1;
         let bind_no = self.last_bind_no;
         let request = self.link.request(SessionRequestBody::Bind(Bind {
@@ -327,7 +328,7 @@ impl Hub {
             unbound: asked.filter(|_| is_answered).map(|epoch| (epoch, unacknowledged.clone())),
             unbind: binding.map(|Binding { epoch, bind_no, .. }| Unbind {
                 app,
-                terminal,
+                terminal: terminal.clone(),
                 epoch,
                 bind_no,
                 session_expiry_s,
@@ -336,7 +337,7 @@ impl Hub {
             }),
             asked: asked.filter(|_| !is_answered),
         };
-        if let Some(parting) = self.witness_end(conn, cause, parting) {
+        if let Some(parting) = self.witness_end(conn, (app, &terminal), cause, parting) {
             self.part(parting);
         }
     }

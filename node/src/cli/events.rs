@@ -20,7 +20,7 @@ pub(super) struct EventsArgs {
     /// Go on after the message that had this cursor; without it, from the beginning of what is kept
     #[arg(long, value_name = "CURSOR")]
     from: Option<String>,
-    /// Only what happens from now on
+    /// With --follow: only what happens from now on
     #[arg(long, conflicts_with = "from", requires = "follow")]
     from_now: bool,
     /// Wait for more, and go on when the leader changes
@@ -104,6 +104,15 @@ async fn follow(args: EventsArgs, client: &mut Client, out: &mut Out) -> Result<
         from_now: args.from_now,
         until_now: !args.follow,
     };
+    let read = read(&mut request, client, out).await;
+    if !out.is_json() && !request.cursor.is_empty() {
+        note(&format!("go on with --from {}", request.cursor));
+    }
+    read
+}
+
+/// Leaves the last cursor in the request.
+async fn read(request: &mut admin::EventsRequest, client: &mut Client, out: &mut Out) -> Result<(), Failure> {
     let mut is_first = true;
     loop {
         let stream = client.call(Repeat::Read, request.clone(), |channel, request| async move {
@@ -118,12 +127,7 @@ async fn follow(args: EventsArgs, client: &mut Client, out: &mut Out) -> Result<
                     show(&message, out)?;
                     (request.cursor, request.from_now, is_first) = (message.cursor, false, false);
                 }
-                Ok(None) if !args.follow => {
-                    if !out.is_json() {
-                        note(&format!("go on with --from {}", request.cursor));
-                    }
-                    return Ok(());
-                }
+                Ok(None) if request.until_now => return Ok(()),
                 Ok(None) => break,
                 Err(status) if is_broken(status.code()) => break,
                 Err(status) => return Err(refused(&status)),

@@ -59,7 +59,7 @@ fn an_edge_that_tells_again_of_a_terminal_that_went_elsewhere_is_asked_again_to_
     w.bind_request(b, "tv-1", 0);
     assert_eq!(unbinds(&w.take(a)), 1, "lost with the link");
     let again = w.relink(1, vec![old.report(PushId(0), true)], Vec::new());
-    assert_eq!(unbinds(&w.take(again)), 0);
+    assert_eq!(unbinds(&w.take(again)), 1, "as soon as it has resumed");
     w.pass(2_500);
     assert!(w.bound(b).is_some());
     assert_eq!(unbinds(&w.take(again)), 1);

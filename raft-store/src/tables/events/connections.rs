@@ -12,12 +12,24 @@ use crate::{
     Applied,
     tables::{
         Tables,
-        cluster::edges,
-        storage::{db::Read as _, error::StoreError, keys, txn::Txn},
+        storage::{
+            db::{Read as _, read},
+            error::StoreError,
+            keys,
+            txn::Txn,
+        },
     },
 };
 
 impl Tables {
+    /// The connection of a terminal whose end is not told yet.
+    pub fn open_connection(&self, app: AppId, terminal: &TerminalId) -> Option<OpenConnection> {
+        self.ask(|view| match view.agreed.choices_changed {
+            0 => Ok(None),
+            _ => read(view, &keys::open_connection(app, terminal)),
+        })
+    }
+
     /// Whether a lost edge had connections whose ends are not told yet.
     pub fn lost_connections_due(&self) -> bool {
         self.ask(|view| view.any(&keys::lost_lives(), keys::prefix_end(&keys::lost_lives())))
@@ -40,7 +52,7 @@ pub(crate) fn record(
                 // Its edge was silent, and the terminal has moved on.
                 Some(open) if open.epoch >= epoch => return Ok(Applied::Done),
                 Some(open) => {
-                    let is_lost = edges::is_over(txn, open.edge, open.incarnation)?;
+                    let is_lost = txn.get(&keys::lost_life(open.edge, open.incarnation))?.is_some();
                     close(txn, app, terminal.clone(), open, unwitnessed(is_lost))?;
                 }
                 None => {}
