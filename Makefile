@@ -14,7 +14,7 @@ DIR    ?= .cluster
 MINUTES ?= 5
 FUZZ_TARGETS := decode_v3 decode_v5 session
 
-.PHONY: help setup build package image demo test interop load-test bench bench-wire bench-status bench-growth bench-guard million released cluster cluster-down chaos test-upgrade fuzz fuzz-smoke ci fix fmt-check clippy layers links check-guide check-deploy doc
+.PHONY: help setup build package image demo test interop load-test bench bench-wire bench-status bench-growth bench-guard million released cluster cluster-down chaos test-upgrade fuzz fuzz-smoke ci fix fmt-check clippy layers links check-guide console check-console check-deploy doc
 
 help: ## this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -140,11 +140,20 @@ check-deploy: ## package, image, manifests, board, alerts and the commands of do
 	@. scripts/env.sh && export CARILLON=$${CARILLON:-$$CARGO_TARGET_DIR/debug/carillon} PATH=$$PATH:/usr/sbin \
 	  && deploy/check-monitoring.sh && deploy/check-image.sh && deploy/check-operations.sh
 
+console: ## builds the web console into console/dist, which is committed: docs/console.md
+	@$(SETUP) --console
+	@cd console && npm ci --silent && npm run --silent build
+
+check-console: ## the console's types, tests and build, and a walk through it in Chromium against three nodes
+	@$(SETUP) --console
+	@$(CARGO) build --workspace --bin carillon
+	@. scripts/env.sh && CARILLON=$${CARILLON:-$$CARGO_TARGET_DIR/debug/carillon} scripts/check-console.sh
+
 doc:
 	@$(SETUP)
 	@. scripts/env.sh && RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps
 
-ci: fmt-check links layers clippy doc test check-guide check-deploy fuzz-smoke ## the gate: formatting, links, layers, clippy, docs, tests, the guide, what is deployed, some seconds of fuzzing; changes nothing
+ci: fmt-check links layers clippy doc test check-guide check-console check-deploy fuzz-smoke ## the gate: formatting, links, layers, clippy, docs, tests, the guide, the console, what is deployed, some seconds of fuzzing; changes nothing
 
 fix: ## rewrite what can be: formatting, clippy's suggestions
 	@$(SETUP)

@@ -19,7 +19,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     // No message of ours has a field of what is imported, so no code is needed of it.
     let mut ours = compiler.file_descriptor_set();
     ours.file.retain(|file| file.name() == API);
-    tonic_prost_build::configure().compile_fds(ours)?;
+    // In order: the digest of a repeated push is made of its encoding.
+    tonic_prost_build::configure().btree_map(".carillon.v1.PushRequest.labels").compile_fds(ours)?;
     Ok(())
 }
 

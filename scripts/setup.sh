@@ -2,17 +2,18 @@
 # Prepares a machine to build and try Carillon: system packages, and RocksDB compiled once for all later builds.
 # Safe to run again: when nothing is missing it says so and ends in well under a second.
 #
-#   scripts/setup.sh [--quiet] [--interop] [--bench] [--guard] [--wire] [--package] [--deploy]
+#   scripts/setup.sh [--quiet] [--interop] [--bench] [--guard] [--wire] [--package] [--deploy] [--console]
 #
 # --quiet: no word when there is nothing to do. --interop: also MQTT clients of other vendors and OpenAPI generators, for tests.
 # --guard: also valgrind, which counts instructions. --bench: that, and the brokers that Carillon is compared with.
 # --wire: also nginx with nchan, and prosody, whose bytes on the wire it is compared with.
 # --package: also what makes the package and the image. --deploy: that, and what tries them, the manifests and the boards.
+# --console: also Node.js, which builds the console, and Chromium, which tries it.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
 cache=${CARILLON_CACHE:-$HOME/.cache/carillon}
-quiet=false interop=false bench=false guard=false wire=false package=false deploy=false
+quiet=false interop=false bench=false guard=false wire=false package=false deploy=false console=false
 for argument in "$@"; do
   case $argument in
     --quiet) quiet=true ;;
@@ -22,7 +23,8 @@ for argument in "$@"; do
     --wire) wire=true ;;
     --package) package=true ;;
     --deploy) package=true deploy=true ;;
-    *) printf 'setup: unknown option %s (there are --quiet, --interop, --bench, --guard, --wire, --package and --deploy)\n' "$argument" >&2; exit 2 ;;
+    --console) console=true ;;
+    *) printf 'setup: unknown option %s (there are --quiet, --interop, --bench, --guard, --wire, --package, --deploy and --console)\n' "$argument" >&2; exit 2 ;;
   esac
 done
 
@@ -60,6 +62,10 @@ missing_packages() {
     PATH=$PATH:/usr/sbin command -v nginx >/dev/null || echo nginx
     [ -f /usr/lib/nginx/modules/ngx_nchan_module.so ] || echo libnginx-mod-nchan
     command -v prosody >/dev/null || echo prosody
+  fi
+  if $console; then
+    command -v chromium >/dev/null || echo chromium
+    command -v npm      >/dev/null || echo npm
   fi
   if $package; then
     command -v dh >/dev/null || echo debhelper
@@ -207,6 +213,10 @@ mapfile -t wanted < <(missing_packages)
 [ "${#wanted[@]}" -eq 0 ] || fail "still missing after the installation: ${wanted[*]}"
 ensure_rocksdb
 if $interop; then ensure_interop; fi
+if $console; then
+  node -e 'const [major, minor] = process.versions.node.split(".").map(Number); process.exit(major * 100 + minor < 2019 ? 1 : 0)' \
+    || fail "the console is built with Node.js 20.19 or newer, and this is $(node -v): see https://nodejs.org"
+fi
 if $bench; then ensure_bench; fi
 # It brings the published schemas of Kubernetes.
 if $deploy; then install_python "$cache/deploy" kubernetes-validate==1.37.0; fi

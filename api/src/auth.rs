@@ -6,7 +6,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use cluster_proto::{access::TokenRow, audit::Actor, credential::Scope};
+use cluster_proto::{access::TokenRow, admin, audit::Actor, credential::Scope};
 use futures_util::stream::{Stream, StreamExt as _};
 use http::{Extensions, HeaderMap, header::AUTHORIZATION};
 use net::{
@@ -260,6 +260,19 @@ impl Caller {
             is_operator: self.token_id.is_none(),
             from: address.map(|address| address.to_string()).unwrap_or_default(),
             via,
+        }
+    }
+
+    /// As it is told of itself.
+    pub(crate) fn told(self) -> admin::CallerResponse {
+        let scopes =
+            [Scope::Admin, Scope::Push, Scope::Terminals, Scope::Read].into_iter().filter(|it| self.may(*it));
+        let scopes = scopes.map(|scope| scope.name().to_owned()).collect();
+        admin::CallerResponse {
+            name: self.name,
+            token_id: self.token_id.unwrap_or_default(),
+            app: self.app.unwrap_or_default(),
+            scopes,
         }
     }
 

@@ -64,7 +64,7 @@ fn told(id: u64, at_ms: u64, Event { terminal, edge, what, .. }: Event) -> admin
     }
 }
 
-fn told_properties(properties: MessageProperties) -> admin::Properties {
+pub(crate) fn told_properties(properties: MessageProperties) -> admin::Properties {
     let user =
         properties.user_properties.into_iter().map(|(name, value)| admin::UserProperty { name, value });
     admin::Properties {

@@ -8,9 +8,11 @@
 //!                          the node that leads          receipts, events ──► webhook ──► back-end
 //! ```
 //! `auth` says who calls, and what they may; `origin`, from where; `uses`, when last.
+//! `console` has the files of the console, which calls the same HTTP/JSON as anybody.
 //! Every refusal has a [`reason`]; our errors become refusals in [`status`].
 
 mod auth;
+mod console;
 mod events;
 mod forward;
 mod json;
@@ -32,7 +34,7 @@ pub use self::{
     events::event_as_json,
     forward::{CONTROL_API, LOCAL_HEADER, answering::first_to_answer},
     json::from_json,
-    server::{Options, Role, Server},
+    server::{Console, Options, Role, Server},
     services::{cluster::founding::found_alone, diagnosis},
     tls::{CertificateFiles, NODE_NAME},
     webhook::WebhookOptions,

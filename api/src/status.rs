@@ -159,9 +159,10 @@ pub(crate) fn refusal(refusal: &Refusal) -> Status {
         Refusal::NoRelease(_) => Reason::ReleaseNotFound,
         Refusal::NoWebhook => Reason::WebhookNotFound,
         Refusal::UnknownLogin(_) => Reason::LoginNotFound,
+        Refusal::UnknownLabel(_) => Reason::PushNotFound,
         Refusal::UnknownAudience(_) => Reason::AudienceNotFound,
         Refusal::AudiencesFull => return over_quota("audiences", SAVED_AUDIENCES_MAX as u64, refusal),
-        Refusal::AudienceTooLarge(_) | Refusal::TooManyValues(_) => {
+        Refusal::AudienceTooLarge(_) | Refusal::TooManyValues(_) | Refusal::CampaignTooLarge(_) => {
             return Reason::AudienceInvalid
                 .status_with([("field", "audience".to_owned())], refusal.to_string());
         }

@@ -5,13 +5,12 @@
 
 use serde::{Deserialize, Serialize};
 
+pub use crate::spelling::{LabelError, check_alias, check_tag_key, check_tag_value};
 use crate::{
     AppReceipt, Level, PushId, PushKind, TerminalId, TerminalNo,
+    campaign::{PushLabel, Who},
     compare::Comparison,
-    limits::{
-        ALIAS_LEN_MAX, AUDIENCE_DEPTH_MAX, AUDIENCE_NODES_MAX, AUDIENCE_SCANS_MAX, TAG_KEY_LEN_MAX,
-        TAG_VALUE_LEN_MAX, TERMINALS_PER_CALL_MAX,
-    },
+    limits::{AUDIENCE_DEPTH_MAX, AUDIENCE_NODES_MAX, AUDIENCE_SCANS_MAX, TERMINALS_PER_CALL_MAX},
 };
 
 /// An audience expression.
@@ -59,6 +58,8 @@ pub enum Audience {
     Compared(Comparison),
     /// What the app has saved under this name.
     Saved(String),
+    /// These, of the pushes of the same app with a label.
+    Campaign(Box<PushLabel>, Who),
 }
 
 /// Who does not want to be pushed to.
@@ -90,7 +91,7 @@ pub enum AudienceTooLarge {
     /// Over [`AUDIENCE_SCANS_MAX`].
     #[error(
         "the expression has {0} of sample, delivered, pending and seen, displayed, opened and comparisons (seen and a \
-         comparison count {SEEN_SCANS}), the most is {AUDIENCE_SCANS_MAX}"
+         comparison count {SEEN_SCANS}, a label {CAMPAIGN_SCANS}), the most is {AUDIENCE_SCANS_MAX}"
     )]
     Scans(usize),
     /// Over [`TERMINALS_PER_CALL_MAX`].
@@ -101,30 +102,8 @@ pub enum AudienceTooLarge {
 /// What a `seen` counts among what is scanned: for each block of terminals it reads a set for each of its days, as
 /// a comparison does for each value.
 const SEEN_SCANS: usize = 4;
-
-/// Why a text is not an alias, or not a part of a tag.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum LabelError {
-    /// No characters at all.
-    #[error("{0} is empty")]
-    Empty(&'static str),
-    /// Longer than it may be.
-    #[error("{what} has {len} bytes, the most is {max}")]
-    TooLong {
-        /// What the text was to be.
-        what: &'static str,
-        /// Bytes.
-        len: usize,
-        /// The most.
-        max: usize,
-    },
-    /// A control character, which would break logs and lists.
-    #[error("{0} has a control character at byte {1}")]
-    Control(&'static str, usize),
-    /// Would be read as the end of the key.
-    #[error("tag key has a `=` at byte {0}")]
-    Equals(usize),
-}
+/// The same of a campaign, each of whose pushes is read: two fit, with something else.
+const CAMPAIGN_SCANS: usize = 6;
 
 impl Audience {
     /// A push to an audience that nobody is in without subscribing to the topic is owed to sessions, at the QoS of
@@ -206,7 +185,9 @@ impl Audience {
             | Self::Pending(_)
             | Self::Sample(_)
             | Self::Seen(_) => Level::FIRST,
-            Self::Known(_) | Self::Reported(..) | Self::Compared(_) | Self::Saved(_) => Level::SETTINGS,
+            Self::Known(_) | Self::Reported(..) | Self::Compared(_) | Self::Saved(_) | Self::Campaign(..) => {
+                Level::SETTINGS
+            }
             Self::And(_) | Self::Or(_) | Self::Not(_) => {
                 self.members().iter().map(Self::since).fold(Level::FIRST, Level::max)
             }
@@ -234,6 +215,7 @@ impl Audience {
         match self {
             Self::Sample(_) | Self::Delivered(_) | Self::Pending(_) | Self::Reported(..) => 1,
             Self::Seen(_) | Self::Compared(_) => SEEN_SCANS,
+            Self::Campaign(..) => CAMPAIGN_SCANS,
             _ => self.members().iter().map(Self::scans).sum(),
         }
     }
@@ -286,35 +268,6 @@ impl Sample {
         hash = hash.wrapping_mul(0xc2b2_ae35);
         hash ^= hash >> 16;
         ((u64::from(hash) * u64::from(Self::BUCKETS)) >> 32) as u16
-    }
-}
-
-/// Refuses what is no alias.
-pub fn check_alias(alias: &str) -> Result<(), LabelError> {
-    check_label("alias", alias, ALIAS_LEN_MAX)
-}
-
-/// Refuses what is no key of a tag.
-pub fn check_tag_key(key: &str) -> Result<(), LabelError> {
-    check_label("tag key", key, TAG_KEY_LEN_MAX)?;
-    key.find('=').map_or(Ok(()), |at| Err(LabelError::Equals(at)))
-}
-
-/// Refuses what is no value of a tag. It may be empty.
-pub fn check_tag_value(value: &str) -> Result<(), LabelError> {
-    if value.is_empty() { Ok(()) } else { check_label("tag value", value, TAG_VALUE_LEN_MAX) }
-}
-
-fn check_label(what: &'static str, text: &str, max: usize) -> Result<(), LabelError> {
-    if text.is_empty() {
-        return Err(LabelError::Empty(what));
-    }
-    if text.len() > max {
-        return Err(LabelError::TooLong { what, len: text.len(), max });
-    }
-    match text.char_indices().find(|(_, c)| c.is_control()) {
-        Some((at, _)) => Err(LabelError::Control(what, at)),
-        None => Ok(()),
     }
 }
 
@@ -396,18 +349,5 @@ mod tests {
     fn buckets_stay_as_they_are() {
         let buckets = [1, 2, 3, 65_536, 1 << 31].map(|no| Sample::bucket(TerminalNo(no)));
         assert_eq!(buckets, [3_175, 1_912, 5_232, 571, 4_267]);
-    }
-
-    #[test]
-    fn labels_have_a_length_and_no_control_characters() {
-        assert_eq!(check_alias(""), Err(LabelError::Empty("alias")));
-        assert_eq!(check_alias("user\n"), Err(LabelError::Control("alias", 4)));
-        assert_eq!(check_alias(&"a".repeat(ALIAS_LEN_MAX)), Ok(()));
-        assert!(check_alias(&"a".repeat(ALIAS_LEN_MAX + 1)).is_err());
-        assert_eq!(check_tag_key("a=b"), Err(LabelError::Equals(1)));
-        assert_eq!(
-            (check_tag_key("os"), check_tag_value(""), check_tag_value("a=b")),
-            (Ok(()), Ok(()), Ok(()))
-        );
     }
 }

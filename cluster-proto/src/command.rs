@@ -15,8 +15,9 @@ use crate::{
     TerminalSet, Will,
     access::AccessChange,
     audit::Act,
+    campaign::PushLabels,
     credential::SigningKey,
-    event::EventChange,
+    event::{Choice, Witnessed},
     fleet::FleetChange,
     link::{AppReceipts, ExchangeStep, Inbound, Origin, Receipt, Subscription, Unacknowledged, WillFate},
     login::LoginChange,
@@ -369,6 +370,8 @@ pub enum CommandBody {
     Fleet(FleetChange),
     /// Changes the streams of events.
     Events(EventChange),
+    /// As [`Self::AcceptPushOn`], of a push with labels.
+    AcceptLabelled(Box<AcceptPush>, Terms, PushLabels),
 }
 
 impl CommandBody {
@@ -387,6 +390,7 @@ impl CommandBody {
             Self::AcceptPush(_)
                 | Self::AcceptPushNow(_)
                 | Self::AcceptPushOn(..)
+                | Self::AcceptLabelled(..)
                 | Self::Events(EventChange::Publish(..))
         )
     }
@@ -438,23 +442,43 @@ impl CommandBody {
             // Whoever does not know the new level must not take part in it.
             Self::Raise { level, .. } => *level,
             Self::Audited { body, .. } => body.since().max(Level::SETTINGS),
-            Self::ChangeSettings(_)
-            | Self::Drain { .. }
-            | Self::Undrain { .. }
-            | Self::Rebalance { .. }
-            | Self::AbortRebalance
-            | Self::Rebalanced { .. }
-            | Self::Access(_)
-            | Self::Login(_)
-            | Self::AcceptPushOn(..)
-            | Self::Fleet(_)
-            | Self::Events(_)
-            | Self::SetTime { .. }
-            | Self::SetSubscriptionQuota { .. }
-            | Self::AcceptPushNow(_)
-            | Self::ReleaseReached(_) => Level::SETTINGS,
+            Self::ChangeSettings(_) | Self::SetSubscriptionQuota { .. } => Level::SETTINGS,
+            Self::Drain { .. } | Self::Undrain { .. } => Level::SETTINGS,
+            Self::Rebalance { .. } | Self::AbortRebalance | Self::Rebalanced { .. } => Level::SETTINGS,
+            Self::Access(_) | Self::Login(_) | Self::Fleet(_) | Self::Events(_) => Level::SETTINGS,
+            Self::AcceptPushNow(_) | Self::AcceptPushOn(..) | Self::AcceptLabelled(..) => Level::SETTINGS,
+            Self::SetTime { .. } | Self::ReleaseReached(_) => Level::SETTINGS,
         }
     }
+}
+
+/// The commands about [events](crate::event).
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum EventChange {
+    /// Replaces what an app wants.
+    Choose(AppId, Choice),
+    /// Records what the edge that is its origin has seen.
+    Record(TerminalId, Witnessed),
+    /// Accepts the PUBLISH of a terminal as [`CommandBody::AcceptPush`] does, and records it if it is new.
+    Publish(TerminalId, Box<AcceptPush>),
+    /// Records the ends of connections whose edge is lost.
+    EndLost {
+        /// Bounds the work of one entry.
+        limit: u32,
+    },
+    /// As [`CommandBody::PurgeReceipts`], of events.
+    Purge {
+        /// Events before this, milliseconds since the epoch, go.
+        before_ms: u64,
+        /// An app keeps so many bytes of them.
+        bytes_max: u64,
+        /// Bounds the work of one entry.
+        limit: u32,
+    },
+    /// As [`CommandBody::SetWebhook`], of events.
+    SetWebhook(AppId, Webhook, Option<StreamCursor>),
+    /// As [`CommandBody::RemoveWebhook`], of events.
+    RemoveWebhook(AppId),
 }
 
 /// The first version has one value for each key.

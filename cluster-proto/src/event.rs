@@ -7,11 +7,7 @@ use std::net::SocketAddr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    AppId, Epoch, Incarnation, Message, NodeId, TerminalId,
-    command::{AcceptPush, Webhook},
-    receipts::StreamCursor,
-};
+use crate::{AppId, Epoch, Incarnation, Message, NodeId, TerminalId};
 
 /// Most filters of one app: each PUBLISH is compared with them.
 pub const FILTERS_MAX: usize = 64;
@@ -147,32 +143,3 @@ pub struct OpenConnection {
 /// How far the ends of the connections of a lost edge are told: up to this terminal.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LostUpto(pub Option<(AppId, TerminalId)>);
-
-/// The commands.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub enum EventChange {
-    /// Replaces what an app wants.
-    Choose(AppId, Choice),
-    /// Records what the edge that is its origin has seen.
-    Record(TerminalId, Witnessed),
-    /// Accepts the PUBLISH of a terminal as [`crate::command::CommandBody::AcceptPush`] does, and records it if it is new.
-    Publish(TerminalId, Box<AcceptPush>),
-    /// Records the ends of connections whose edge is lost.
-    EndLost {
-        /// Bounds the work of one entry.
-        limit: u32,
-    },
-    /// As [`crate::command::CommandBody::PurgeReceipts`], of events.
-    Purge {
-        /// Events before this, milliseconds since the epoch, go.
-        before_ms: u64,
-        /// An app keeps so many bytes of them.
-        bytes_max: u64,
-        /// Bounds the work of one entry.
-        limit: u32,
-    },
-    /// As [`crate::command::CommandBody::SetWebhook`], of events.
-    SetWebhook(AppId, Webhook, Option<StreamCursor>),
-    /// As [`crate::command::CommandBody::RemoveWebhook`], of events.
-    RemoveWebhook(AppId),
-}

@@ -44,6 +44,8 @@ fn link() -> String {
         .with::<link::PushName>()
         .with::<link::PublishOutcome>()
         .with::<Result<link::PublishOutcome, link::RefuseReason>>()
+        .with::<std::net::SocketAddr>()
+        .with::<cluster_proto::event::Witnessed>()
         .with::<link::PublishBody>()
         .with::<link::SessionRequestBody>()
         .with::<link::SessionReplyBody>()

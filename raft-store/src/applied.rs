@@ -4,6 +4,7 @@ use cluster_proto::{
     AppId, NodeId, PushId, SessionId, TerminalId, TerminalNo,
     audience::AudienceTooLarge,
     bridge::BRIDGES_MAX,
+    campaign::PUSHES_IN_AUDIENCE_MAX,
     event::CHOICES_LEN_MAX,
     limits::{COMPARED_ROWS_MAX, SAVED_AUDIENCES_MAX},
     link::{Outbound, Subscription},
@@ -181,4 +182,12 @@ pub enum Refusal {
         "all apps together have at most {CHOICES_LEN_MAX} bytes of filters for events: choose fewer or shorter ones"
     )]
     ChoicesFull,
+    /// No push that is kept has this label.
+    #[error("no push of this app has the label {0:?}: none ever had, or their retention is over")]
+    UnknownLabel(String),
+    /// Reading them would hold the log up.
+    #[error(
+        "over {PUSHES_IN_AUDIENCE_MAX} pushes have the label {0:?}, more than an audience may name: use a label of a part of them"
+    )]
+    CampaignTooLarge(String),
 }

@@ -64,6 +64,11 @@ fn records_of_both_shelves_are_read_in_order_from_a_time_or_a_number() {
     }
     assert_eq!(told(&store, 0, 0, 3), ["0", "1", "2"]);
     assert_eq!(told(&store, 0, store.tables.audit(0, 0, 3)[2].no, 2), ["3", "4"]);
+    let all = store.tables.audit(0, 0, 100);
+    for (since_ms, before, limit) in [(0, u64::MAX, 3), (0, all[3].no, 2), (all[2].at_ms, all[4].no, 100)] {
+        let wanted = all.iter().rev().filter(|row| row.at_ms >= since_ms && row.no < before).take(limit);
+        assert!(store.tables.audit_back(since_ms, before, limit).iter().eq(wanted), "{since_ms} {before}");
+    }
     assert_eq!(told(&store, store.at_ms - 1_000, 0, 10), ["4", "5"]);
 }
 

@@ -5,8 +5,8 @@ mod world;
 
 use cluster_proto::{
     AppId, Audience, Epoch, Level, PushKind,
-    command::Holder,
-    event::{Arrival, End, EventChange, What, Witnessed},
+    command::{EventChange, Holder},
+    event::{Arrival, End, What, Witnessed},
     link::Lane,
     receipts::StreamCursor,
 };

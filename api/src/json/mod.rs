@@ -33,7 +33,7 @@ use cluster_proto::{
 };
 use http::{
     HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Version,
-    header::{AUTHORIZATION, CONTENT_ENCODING, CONTENT_TYPE, TE},
+    header::{AUTHORIZATION, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_TYPE, TE, X_CONTENT_TYPE_OPTIONS},
     request::Parts,
 };
 use http_body_util::Full;
@@ -46,7 +46,9 @@ use self::{
     answer::Refusal,
     routes::{Found, Route, Routes},
 };
-use crate::{forward::LOCAL_HEADER, forward::inquiry::Inquiry, reason::Reason, services::pushes::unsaid};
+use crate::{
+    console, forward::LOCAL_HEADER, forward::inquiry::Inquiry, reason::Reason, services::pushes::unsaid,
+};
 
 /// Where the OpenAPI document is.
 const DOCUMENT: &str = "/openapi.json";
@@ -57,6 +59,14 @@ const GRPC: &str = "application/grpc";
 pub(crate) struct Json {
     api: Arc<Api>,
     inquiry: Inquiry,
+    serves: Serves,
+}
+
+/// What a port serves beside HTTP/JSON.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Serves {
+    pub(crate) grpc: bool,
+    pub(crate) console: bool,
 }
 
 #[derive(Debug)]
@@ -68,11 +78,16 @@ struct Api {
 
 impl Json {
     /// From the descriptors in this binary; an error says what is wrong with them.
-    pub(crate) fn new(inquiry: Inquiry) -> Result<Self, String> {
+    pub(crate) fn new(inquiry: Inquiry, serves: Serves) -> Result<Self, String> {
         let pool = DescriptorPool::decode(DESCRIPTORS).map_err(|error| error.to_string())?;
         let routes = Routes::of(&pool)?;
         let document = openapi::document(&routes).to_string().into();
-        Ok(Self { api: Arc::new(Api { routes, document }), inquiry })
+        Ok(Self { api: Arc::new(Api { routes, document }), inquiry, serves })
+    }
+
+    /// The same for another port.
+    pub(crate) fn serving(&self, serves: Serves) -> Self {
+        Self { serves, ..self.clone() }
     }
 }
 
@@ -107,10 +122,19 @@ where
     fn call(&mut self, request: Request<Body>) -> Self::Future {
         let Self { json, inner } = self.clone();
         Box::pin(async move {
+            if is_grpc(request.headers()) && !json.serves.grpc {
+                let why = "this is the address of the console: gRPC is served at api.address";
+                return Ok(Reason::PathNotFound.status(why).into_http());
+            }
             if is_grpc(request.headers()) && request.version() == Version::HTTP_2 {
                 return inner.oneshot(request).await;
             }
-            Ok(json.answer(request, inner).await.unwrap_or_else(Refusal::into_http))
+            let mut response = json.answer(request, inner).await.unwrap_or_else(Refusal::into_http);
+            // Answers hold credentials, and what users wrote: a browser neither keeps them nor takes them for a page.
+            for (name, value) in [(CACHE_CONTROL, "no-store"), (X_CONTENT_TYPE_OPTIONS, "nosniff")] {
+                response.headers_mut().entry(name).or_insert(HeaderValue::from_static(value));
+            }
+            Ok(response)
         })
     }
 }
@@ -126,6 +150,9 @@ impl Json {
         }
         if parts.method == Method::GET && parts.uri.path() == DOCUMENT {
             return Ok(answer::json(StatusCode::OK, self.api.document.clone()));
+        }
+        if let Some(file) = self.serves.console.then(|| console::answer(&parts)).flatten() {
+            return Ok(file);
         }
         let (route, bound) = match self.api.routes.find(&parts.method, parts.uri.path())? {
             Found::Route(route, bound) => (route, bound),

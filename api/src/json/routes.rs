@@ -276,9 +276,9 @@ mod tests {
         assert!(routes().find(&Method::GET, "/v1/terminals/%ff").is_err(), "not UTF-8");
         let other = routes();
         let Found::OtherMethods(methods) = other.find(&Method::DELETE, "/v1/pushes").expect("decodes") else {
-            panic!("only POST");
+            panic!("not DELETE");
         };
-        assert_eq!(methods, [Method::POST]);
+        assert_eq!(methods, [Method::POST, Method::GET]);
     }
 
     #[test]

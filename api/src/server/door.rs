@@ -44,6 +44,11 @@ impl Door {
         Self { listener, places, alarm: Alarm::default(), turned_away_at: Instant::now() }
     }
 
+    /// Another one to the same places.
+    pub(crate) fn beside(&self, listener: TcpListener) -> Self {
+        Self { places: Arc::clone(&self.places), ..Self::new(listener, 0) }
+    }
+
     /// Who finds no place is closed at once, and can try another node.
     pub(crate) async fn accept(&mut self) -> Admitted {
         loop {

@@ -31,7 +31,7 @@ use crate::{
         target::{Remote, Target, follow},
     },
     services::{Services, diagnosis},
-    telemetry::Health,
+    telemetry::{Health, History},
     tls::CertificateFiles,
     webhook::{WebhookOptions, Webhooks},
 };
@@ -49,10 +49,25 @@ pub struct Options {
     pub keyring: Keyring,
     /// What `grpc.health.v1` tells.
     pub health: Health,
+    /// The last hours of the node.
+    pub history: History,
+    /// Where the console is.
+    pub console: Console,
     /// What the node tells of itself.
     pub machine: Arc<dyn diagnosis::Machine>,
     /// Who answers calls.
     pub role: Role,
+}
+
+/// Where a node serves the console.
+#[derive(Debug)]
+pub enum Console {
+    /// Nowhere.
+    Off,
+    /// At the address of the API.
+    WithApi,
+    /// Only here, with the HTTP/JSON that it calls, and with the certificates of the API.
+    Apart(TcpListener),
 }
 
 /// What the node is to the API.
@@ -114,10 +129,12 @@ impl Server {
         if let Some(services) = &services {
             tasks.spawn(services.clone().keep_tokens());
         }
-        let this_node = diagnosis::ThisNode::new(options.machine, gate.clone(), options.health.clone());
+        let this_node =
+            diagnosis::ThisNode::new(options.machine, gate.clone(), options.health.clone(), options.history);
         let bound = Bound {
             diagnosis: diagnosis::routes(this_node, services.clone(), channels.clone(), &mut tasks),
             door: Door::new(listener, options.connections_max),
+            console: options.console,
             tls: tls.as_ref().map(|tls| Arc::clone(&tls.slot)),
             forward: Forward::new(watched, channels, gate, older, peers),
             health: options.health,

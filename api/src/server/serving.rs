@@ -3,18 +3,20 @@
 use std::{future::Future, sync::Arc, time::Duration};
 
 use cluster_proto::admin::{
-    DESCRIPTORS, access_server::AccessServer, apps_server::AppsServer, audiences_server::AudiencesServer,
-    bridges_server::BridgesServer, cluster_server::ClusterServer, events_server::EventsServer,
-    logins_server::LoginsServer, pushes_server::PushesServer, terminals_server::TerminalsServer,
+    DESCRIPTORS, access_server::AccessServer, apps_server::AppsServer, archive_server::ArchiveServer,
+    audiences_server::AudiencesServer, bridges_server::BridgesServer, cluster_server::ClusterServer,
+    events_server::EventsServer, logins_server::LoginsServer, pushes_server::PushesServer,
+    terminals_server::TerminalsServer,
 };
+use futures_util::{FutureExt as _, future::try_join_all};
 use net::tls::TlsSlot;
 use tonic::{service::Routes, transport};
 use tonic_health::{ServingStatus, server::HealthReporter};
 
-use super::{door::Door, listener};
+use super::{Console, door::Door, listener};
 use crate::{
     forward::{Forward, REQUEST_LEN_MAX},
-    json::Json,
+    json::{Json, Serves},
     services::Services,
     telemetry::Health,
 };
@@ -42,6 +44,7 @@ pub(crate) enum ServeError {
 /// A server about to serve.
 pub(crate) struct Bound {
     pub(crate) door: Door,
+    pub(crate) console: Console,
     /// Absent: in clear.
     pub(crate) tls: Option<Arc<TlsSlot>>,
     pub(crate) forward: Forward,
@@ -76,28 +79,38 @@ impl Bound {
                 .add_service(AudiencesServer::new(services.clone()))
                 .add_service(BridgesServer::new(services.clone()))
                 .add_service(EventsServer::new(services.clone()))
+                .add_service(ArchiveServer::new(services.clone()))
                 .add_service(AppsServer::new(services.clone()))
                 .add_service(ClusterServer::new(services));
         }
-        let json = Json::new(self.forward.inquiry()).map_err(ServeError::Json)?;
-        // HTTP/1.1 is for JSON; the time a request's head may take is hyper's default, 30 seconds.
-        let router = transport::Server::builder()
-            .accept_http1(true)
-            .max_concurrent_streams(STREAMS_MAX)
-            .http2_keepalive_interval(Some(KEEP_ALIVE_EVERY))
-            .http2_keepalive_timeout(Some(KEEP_ALIVE_TIMEOUT))
-            .layer(json)
-            .layer(self.forward)
-            .add_routes(routes);
-        let serve = async {
-            match self.tls {
-                Some(tls) => router.serve_with_incoming_shutdown(listener::tls(self.door, tls), stop).await?,
-                None => router.serve_with_incoming_shutdown(listener::plain(self.door), stop).await?,
+        let serves = Serves { grpc: true, console: matches!(self.console, Console::WithApi) };
+        let json = Json::new(self.forward.inquiry(), serves).map_err(ServeError::Json)?;
+        let mut doors = Vec::new();
+        if let Console::Apart(listener) = self.console {
+            doors.push((self.door.beside(listener), json.serving(Serves { grpc: false, console: true })));
+        }
+        doors.push((self.door, json));
+        let stop = stop.shared();
+        let serve = try_join_all(doors.into_iter().map(|(door, json)| {
+            // HTTP/1.1 is for JSON; the time a request's head may take is hyper's default, 30 seconds.
+            let router = transport::Server::builder()
+                .accept_http1(true)
+                .max_concurrent_streams(STREAMS_MAX)
+                .http2_keepalive_interval(Some(KEEP_ALIVE_EVERY))
+                .http2_keepalive_timeout(Some(KEEP_ALIVE_TIMEOUT))
+                .layer(json)
+                .layer(self.forward.clone())
+                .add_routes(routes.clone());
+            let (tls, stop) = (self.tls.clone(), stop.clone());
+            async move {
+                match tls {
+                    Some(tls) => router.serve_with_incoming_shutdown(listener::tls(door, tls), stop).await,
+                    None => router.serve_with_incoming_shutdown(listener::plain(door), stop).await,
+                }
             }
-            Ok(())
-        };
+        }));
         tokio::select! {
-            served = serve => served,
+            served = serve => Ok(served.map(drop)?),
             never = report(reporter, self.health) => match never {},
         }
     }

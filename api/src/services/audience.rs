@@ -4,6 +4,7 @@ use cluster_proto::{
     AppReceipt, Audience, PushId, Sample,
     admin::{self, audience::Of},
     audience::{AudienceTooLarge, check_alias, check_tag_key, check_tag_value},
+    campaign::Who,
     compare::{Comparison, Relation},
     limits::{AUDIENCE_NODES_MAX, SEEN_DAYS_MAX},
 };
@@ -53,6 +54,7 @@ impl Reader {
             Of::Displayed(of) => Ok(Audience::Reported(PushId(of.push), AppReceipt::Displayed)),
             Of::Opened(of) => Ok(Audience::Reported(PushId(of.push), AppReceipt::Opened)),
             Of::Compared(comparison) => compared_at(&format!("{path}.compared"), comparison),
+            Of::Campaign(of) => campaign_at(&format!("{path}.campaign"), &of),
             Of::Saved(name) => {
                 validate::name(&format!("{path}.saved"), "the name of an audience", &name)?;
                 Ok(Audience::Saved(name))
@@ -101,6 +103,17 @@ fn tag_at(path: &str, admin::Tag { key, value }: admin::Tag) -> Result<Audience,
     check_tag_key(&key).map_err(|error| wrong("key", error))?;
     check_tag_value(&value).map_err(|error| wrong("value", error))?;
     Ok(Audience::Tag { key, value })
+}
+
+fn campaign_at(path: &str, asked: &admin::OfCampaign) -> Result<Audience, Status> {
+    let who = match asked.state() {
+        admin::TargetState::Pending => Who::Pending,
+        admin::TargetState::Delivered => Who::Delivered,
+        admin::TargetState::Displayed => Who::Reported(AppReceipt::Displayed),
+        admin::TargetState::Opened => Who::Reported(AppReceipt::Opened),
+        _ => return Err(wrong(&format!("{path}.state"), "it is PENDING, DELIVERED, DISPLAYED or OPENED")),
+    };
+    Ok(Audience::Campaign(Box::new(validate::push_label(&format!("{path}.label"), &asked.label)?), who))
 }
 
 fn compared_at(path: &str, asked: admin::TagComparison) -> Result<Audience, Status> {

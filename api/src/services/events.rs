@@ -4,8 +4,9 @@ use std::time::Instant;
 
 use cluster_proto::{
     admin::{self, events_server::Events},
+    command::EventChange,
     credential::Scope,
-    event::{Choice, EventChange, FILTERS_MAX},
+    event::{Choice, FILTERS_MAX},
 };
 use fabric_core::subscriptions::filter::{Filter, is_own_topic, is_sys_topic, validate_filter};
 use futures_util::stream::{BoxStream, StreamExt as _, try_unfold};

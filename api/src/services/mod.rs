@@ -6,6 +6,7 @@
 
 mod access;
 pub(crate) mod apps;
+mod archive;
 mod audience;
 mod audiences;
 mod audit;

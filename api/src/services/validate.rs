@@ -5,6 +5,7 @@ use std::{collections::HashMap, fmt::Display, time::Duration};
 use cluster_proto::{
     TerminalId, admin,
     audience::{check_alias, check_tag_key, check_tag_value},
+    campaign::PushLabel,
     command::{LabelChange, NewTerminal, ValueChange},
     limits::{TAGS_MAX, TERMINALS_PER_CALL_MAX},
 };
@@ -169,6 +170,11 @@ pub(crate) fn name(field: &str, what: &str, name: &str) -> Result<(), Status> {
         ));
     }
     Ok(())
+}
+
+/// `KEY=VALUE`.
+pub(crate) fn push_label(field: &str, asked: &str) -> Result<PushLabel, Status> {
+    asked.parse().map_err(|error| wrong(Reason::LabelInvalid, field, error))
 }
 
 /// Seconds a credential is valid.

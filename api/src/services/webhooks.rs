@@ -2,9 +2,8 @@
 
 use cluster_proto::{
     DropReason, State, admin,
-    command::Webhook,
+    command::{EventChange, Webhook},
     credential::Scope,
-    event::EventChange,
 };
 use raft_store::{
     CommandBody,

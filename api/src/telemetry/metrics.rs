@@ -7,7 +7,7 @@ use metrics_exporter_prometheus::{BuildError, Matcher, PrometheusBuilder, Promet
 use net::version;
 use tokio::sync::watch;
 
-use super::{page::Page, process::Process, stages::Stages};
+use super::{History, page::Page, process::Process, recorder::Before, stages::Stages};
 
 /// Calls answered. Labels: `method` (one of the API's), `code` (a gRPC status code's name).
 pub const API_CALLS_TOTAL: &str = "carillon_api_calls_total";
@@ -33,6 +33,7 @@ const TOLD_FOR: Duration = Duration::from_secs(10);
 pub struct Metrics {
     recorded: PrometheusHandle,
     stages: Stages,
+    history: History,
     process: Process,
     of_cluster: watch::Sender<Option<(Instant, String)>>,
 }
@@ -43,7 +44,8 @@ pub fn install() -> Result<Metrics, BuildError> {
         .set_buckets_for_metric(Matcher::Suffix("_seconds".to_owned()), &SECONDS_BUCKETS)?
         .build_recorder();
     let all = Metrics::new(recorder.handle());
-    if metrics::set_global_recorder(all.stages.before(recorder)).is_err() {
+    let recorder = Before { stages: all.stages.clone(), history: all.history(), rest: recorder };
+    if metrics::set_global_recorder(recorder).is_err() {
         tracing::warn!("a metrics recorder was installed before; /metrics shows nothing new");
     }
     describe();
@@ -55,9 +57,15 @@ impl Metrics {
         Self {
             recorded,
             stages: Stages::default(),
+            history: History::default(),
             process: Process::new(),
             of_cluster: watch::Sender::default(),
         }
+    }
+
+    /// Their last hours.
+    pub fn history(&self) -> History {
+        self.history.clone()
     }
 
     /// Waits for nobody, and takes no longer with more terminals.
@@ -84,7 +92,7 @@ impl Metrics {
                 self.recorded.run_upkeep();
             }
         };
-        tokio::join!(self.process.keep_counting(), drain);
+        tokio::join!(self.process.keep_counting(), self.history.keep_counting(&self.stages), drain);
     }
 }
 

@@ -7,16 +7,19 @@ mod access;
 mod apps;
 mod cluster;
 mod health;
+pub(crate) mod history;
 pub mod http;
 pub mod metrics;
 pub mod otlp;
 mod page;
 mod process;
-mod stages;
+mod recorder;
+pub(crate) mod stages;
 
 pub use self::{
     access::Access,
     cluster::watch_cluster,
     health::{Condition, Health},
+    history::History,
     metrics::Metrics,
 };

@@ -6,7 +6,7 @@ use std::sync::{
     atomic::{AtomicU64, Ordering},
 };
 
-use metrics::{Counter, Gauge, Histogram, HistogramFn, Key, KeyName, Metadata, Recorder, SharedString, Unit};
+use metrics::{Histogram, HistogramFn};
 
 use super::page::Page;
 
@@ -45,6 +45,20 @@ impl HistogramFn for Buckets {
 }
 
 impl Stages {
+    /// How many pushes were.
+    pub(super) fn applied(&self) -> u64 {
+        self.counts(1).sum()
+    }
+
+    /// How many terminals have, by bucket.
+    pub(super) fn acknowledged(&self) -> Vec<u64> {
+        self.counts(3).collect()
+    }
+
+    fn counts(&self, stage: usize) -> impl Iterator<Item = u64> {
+        self.0[stage].counts.iter().map(|count| count.load(Ordering::Relaxed))
+    }
+
     pub(super) fn show(&self, page: &mut Page) {
         for ((name, help), buckets) in STAGES.iter().zip(&self.0) {
             let (mut family, mut count) = (page.histogram(name, help), 0);
@@ -58,44 +72,23 @@ impl Stages {
         }
     }
 
-    /// A recorder that keeps the stages here, and leaves everything else to `rest`.
-    pub(super) fn before<R: Recorder>(&self, rest: R) -> impl Recorder + use<R> {
-        Before { stages: self.clone(), rest }
+    /// The histogram of this name, if it is a stage.
+    pub(super) fn histogram(&self, name: &str) -> Option<Histogram> {
+        let stage = STAGES.iter().position(|(of_stage, _)| *of_stage == name)?;
+        Some(Histogram::from_arc(Arc::clone(&self.0[stage])))
     }
 }
 
-struct Before<R> {
-    stages: Stages,
-    rest: R,
-}
-
-impl<R: Recorder> Recorder for Before<R> {
-    fn describe_counter(&self, key: KeyName, unit: Option<Unit>, help: SharedString) {
-        self.rest.describe_counter(key, unit, help);
-    }
-
-    fn describe_gauge(&self, key: KeyName, unit: Option<Unit>, help: SharedString) {
-        self.rest.describe_gauge(key, unit, help);
-    }
-
-    fn describe_histogram(&self, key: KeyName, unit: Option<Unit>, help: SharedString) {
-        self.rest.describe_histogram(key, unit, help);
-    }
-
-    fn register_counter(&self, key: &Key, metadata: &Metadata<'_>) -> Counter {
-        self.rest.register_counter(key, metadata)
-    }
-
-    fn register_gauge(&self, key: &Key, metadata: &Metadata<'_>) -> Gauge {
-        self.rest.register_gauge(key, metadata)
-    }
-
-    fn register_histogram(&self, key: &Key, metadata: &Metadata<'_>) -> Histogram {
-        match STAGES.iter().position(|(name, _)| *name == key.name()) {
-            Some(stage) => Histogram::from_arc(Arc::clone(&self.stages.0[stage])),
-            None => self.rest.register_histogram(key, metadata),
+/// The seconds within which this share of a histogram lies, as if each bucket were filled evenly; `None` of an empty one.
+pub(crate) fn quantile(counts: &[u64], share: f64) -> Option<f64> {
+    let (mut left, mut lower) = (counts.iter().map(|count| *count as f64).sum::<f64>() * share, 0.0);
+    for (count, upper) in counts.iter().map(|count| *count as f64).zip(BOUNDS) {
+        if count > 0.0 && left <= count {
+            return Some(lower + (upper - lower) * left / count);
         }
+        (left, lower) = (left - count, upper);
     }
+    (left > 0.0).then_some(lower)
 }
 
 #[cfg(test)]
@@ -103,13 +96,18 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_quantile_lies_within_its_bucket_and_at_the_last_bound_at_most() {
+        assert_eq!(quantile(&[0, 0, 10], 0.5), Some(0.001_5));
+        assert_eq!(quantile(&[[0; 17].as_slice(), &[4]].concat(), 0.5), Some(120.0));
+        assert_eq!(quantile(&[0, 0], 0.5), None);
+    }
+
+    #[test]
     fn an_observation_counts_for_all_its_terminals_in_every_bucket_that_holds_it() {
         let stages = Stages::default();
-        metrics::with_local_recorder(&stages.before(metrics::NoopRecorder), || {
-            let written = metrics::histogram!("carillon_push_written_seconds");
-            written.record_many(0.25, 1_000_000);
-            written.record(500.0);
-        });
+        let written = stages.histogram("carillon_push_written_seconds").unwrap();
+        written.record_many(0.25, 1_000_000);
+        written.record(500.0);
         let mut page = Page::default();
         stages.show(&mut page);
         let text = page.into_text();

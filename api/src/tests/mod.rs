@@ -131,6 +131,7 @@ impl Node {
             let (health, older) = (Health::new(&[]), Older::Told(ToldLevel::default()));
             let forward = Forward::new(watched, channels, gate, older, Peers::Listed(Vec::new()));
             let bound = Bound {
+                console: crate::Console::WithApi,
                 door: Door::new(listener, usize::MAX),
                 tls: tls.map(slot),
                 forward,

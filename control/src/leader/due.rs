@@ -1,6 +1,6 @@
 //! What time has made due in the tables. Each function answers the command of one chore, if there is anything to do.
 
-use cluster_proto::{DropReason, PushId, State, TerminalSet, event::EventChange};
+use cluster_proto::{DropReason, PushId, State, TerminalSet, command::EventChange};
 use raft_store::CommandBody;
 
 use super::{chores::PUSHES_PER_CHORE, context::Context, flight::Flight, output::Waiting};

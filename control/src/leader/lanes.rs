@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use cluster_proto::{
     AppId, Audience, Epoch, NodeId, SessionId, TerminalId, TerminalNo,
-    command::{AcceptPush, Holder, PushOptions},
-    event::{EventChange, Witnessed},
+    command::{AcceptPush, EventChange, Holder, PushOptions},
+    event::Witnessed,
     link::{
         Committed, Lane, Origin, Publish, PublishBody, PublishOutcome, Published, Receipts, RefuseReason,
         Subscribe, Unsubscribe,

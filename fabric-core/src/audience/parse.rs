@@ -5,6 +5,7 @@ use std::fmt;
 use cluster_proto::{
     AppReceipt, Audience, PushId, Sample, TerminalId,
     audience::{LabelError, check_alias, check_tag_key, check_tag_value},
+    campaign::{PushLabel, Who},
     compare::{Comparison, Relation},
     limits::{AUDIENCE_DEPTH_MAX, AUDIENCE_NODES_MAX, SEEN_DAYS_MAX, TERMINALS_PER_CALL_MAX},
 };
@@ -157,11 +158,11 @@ impl<'a> Parser<'a> {
                 self.list::<_, LabelError>(alias).map(Audience::Aliases)
             }
             "tag" => self.tag(),
-            "delivered" => self.push().map(Audience::Delivered),
-            "pending" => self.push().map(Audience::Pending),
+            "delivered" => self.of_pushes(Who::Delivered),
+            "pending" => self.of_pushes(Who::Pending),
             "sample" => self.sample().map(Audience::Sample),
-            "displayed" => self.push().map(|push| Audience::Reported(push, AppReceipt::Displayed)),
-            "opened" => self.push().map(|push| Audience::Reported(push, AppReceipt::Opened)),
+            "displayed" => self.of_pushes(Who::Reported(AppReceipt::Displayed)),
+            "opened" => self.of_pushes(Who::Reported(AppReceipt::Opened)),
             "saved" => match self.value(&[])? {
                 (name, _) if name.is_empty() => Err(self.error("expected the name of a saved audience")),
                 (name, _) => Ok(Audience::Saved(name)),
@@ -206,6 +207,11 @@ impl<'a> Parser<'a> {
             Some(Err(error)) if !self.text[at..self.at].contains('=') => return Err(error),
             _ => self.at = at,
         }
+        self.key_and_value().map(|(key, value)| Audience::Tag { key, value })
+    }
+
+    fn key_and_value(&mut self) -> Result<(String, String), ParseError> {
+        let at = self.at;
         let (key, _) = self.value(&['='])?;
         check_tag_key(&key).map_err(|error| self.error_at(at, error))?;
         if !self.takes("=") {
@@ -217,7 +223,7 @@ impl<'a> Parser<'a> {
             return Err(self.error_at(at, "the value is missing; an empty one is written \"\""));
         }
         check_tag_value(&value).map_err(|error| self.error_at(at, error))?;
-        Ok(Audience::Tag { key, value })
+        Ok((key, value))
     }
 
     /// `None`: no relation follows the key.
@@ -237,11 +243,23 @@ impl<'a> Parser<'a> {
         Some(wrong.map_or_else(|| Ok(Comparison { key, relation, bound: bound.to_owned() }), Err))
     }
 
-    fn push(&mut self) -> Result<PushId, ParseError> {
+    /// Of one push, or of those with a label.
+    fn of_pushes(&mut self, who: Who) -> Result<Audience, ParseError> {
         let at = self.at;
-        let digits = self.digits();
-        let push = digits.parse().map_err(|_| self.error_at(at, "expected the id of a push"))?;
-        Ok(PushId(push))
+        let is_label = self.value(&['=']).is_ok() && self.takes("=");
+        self.at = at;
+        if is_label {
+            let (key, value) = self.key_and_value()?;
+            return Ok(Audience::Campaign(Box::new(PushLabel { key, value }), who));
+        }
+        let push = self.digits().parse().map(PushId);
+        let push =
+            push.map_err(|_| self.error_at(at, "expected the id of a push, or a label as KEY=VALUE"))?;
+        Ok(match who {
+            Who::Pending => Audience::Pending(push),
+            Who::Delivered => Audience::Delivered(push),
+            Who::Reported(what) => Audience::Reported(push, what),
+        })
     }
 
     fn sample(&mut self) -> Result<Sample, ParseError> {
@@ -447,6 +465,8 @@ mod tests {
         reads("tag:expr=a=b", tag("expr", "a=b"));
         reads("opened:7", Audience::Reported(PushId(7), AppReceipt::Opened));
         reads("saved:beta", Audience::Saved("beta".to_owned()));
+        let label = PushLabel { key: "7".to_owned(), value: "black friday".to_owned() };
+        reads("pending:7=\"black friday\"", Audience::Campaign(Box::new(label), Who::Pending));
         reads("delivered:7", Audience::Delivered(PushId(7)));
         reads("pending:18446744073709551615", Audience::Pending(PushId(u64::MAX)));
         reads("sample:0-100%", sample(0, 10_000));

@@ -29,6 +29,12 @@ impl fmt::Display for Text<'_> {
                 write!(f, "{relation}{bound}")
             }
             Audience::Reported(push, what) => write!(f, "{}:{push}", what.name()),
+            Audience::Campaign(label, who) => {
+                write!(f, "{}:", who.name())?;
+                value(f, &label.key)?;
+                f.write_char('=')?;
+                value(f, &label.value)
+            }
             Audience::Saved(name) => list(f, "saved:", [name.as_str()].into_iter()),
             Audience::Online => f.write_str("online"),
             Audience::Offline => f.write_str("offline"),

@@ -6,10 +6,12 @@ use clap::{
     Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand, ValueEnum, parser::ValueSource,
 };
 use cluster_proto::Audience;
+use cluster_proto::campaign::PushLabel;
 use fabric_core::audience;
 use net::Roles;
 
 use super::{
+    archive::PushesArgs,
     audiences::AudienceCommand,
     audit::AuditArgs,
     backup::BackupArgs,
@@ -97,6 +99,8 @@ pub(super) enum Command {
     },
     /// Pushes a message; answers when it is fsynced on a majority
     Push(Box<PushArgs>),
+    /// What was pushed, newest first
+    Pushes(PushesArgs),
     /// Who has a push and who does not
     Status(StatusArgs),
     /// Why one terminal has or has not got a push
@@ -487,7 +491,8 @@ pub(super) enum TerminalCommand {
 }
 
 /// What says something of one push.
-const PUSH_ARGS: [&str; 22] = [
+const PUSH_ARGS: [&str; 23] = [
+    "labels",
     "to",
     "dry_run",
     "topic",
@@ -516,7 +521,7 @@ const PUSH_ARGS: [&str; 22] = [
 pub(super) struct PushArgs {
     /// For whom: terminal:ID[,ID...], alias:NAME[,NAME...], tag:KEY=VALUE, tag:KEY<2.3 (or <=, >=, >), topic (its
     /// subscribers), all, online, offline, delivered:PUSH, pending:PUSH, displayed:PUSH, opened:PUSH, sample:A-B%, seen:DAYSd,
-    /// saved:NAME; combined with not, and, or, ( )
+    /// saved:NAME; a label KEY=VALUE in place of PUSH; combined with not, and, or, ( )
     #[arg(long, value_name = "AUDIENCE", value_parser = audience::parse, required_unless_present = "batch")]
     pub to: Option<Audience>,
     /// Push nothing: tell how many the audience is now, and some of them
@@ -550,6 +555,9 @@ pub(super) struct PushArgs {
     /// User property (MQTT 5); may be repeated
     #[arg(long = "user-property", value_name = "NAME=VALUE", value_parser = key_value)]
     pub user_properties: Vec<(String, String)>,
+    /// What it is found, counted and recalled by; terminals do not see it; may be repeated
+    #[arg(long = "label", value_name = "KEY=VALUE")]
+    pub labels: Vec<PushLabel>,
     /// Overtakes ordinary pushes that wait for the same terminal
     #[arg(long)]
     pub urgent: bool,
@@ -585,7 +593,11 @@ pub(super) struct HoldArgs {
 #[derive(Debug, Args)]
 pub(super) struct StatusArgs {
     /// Push id
-    pub push: u64,
+    #[arg(required_unless_present = "label")]
+    pub push: Option<u64>,
+    /// All pushes with this label, as one
+    #[arg(long, value_name = "KEY=VALUE", conflicts_with_all = ["push", "watch", "terminals"])]
+    pub label: Option<PushLabel>,
     /// Show every change until every terminal is settled
     #[arg(long, conflicts_with = "terminals")]
     pub watch: bool,
@@ -606,8 +618,8 @@ pub(super) struct StatusArgs {
 pub(super) struct ExplainArgs {
     /// Push id
     pub push: u64,
-    /// Terminal id; of a deleted one #NUMBER, as lists name it
-    pub terminal: String,
+    /// Terminal id; of a deleted one #NUMBER, as lists name it. Without it: which tags stand out among all who lack the push
+    pub terminal: Option<String>,
     #[command(flatten)]
     pub shared: Shared,
 }
@@ -615,7 +627,11 @@ pub(super) struct ExplainArgs {
 #[derive(Debug, Args)]
 pub(super) struct CancelArgs {
     /// Push id
-    pub push: u64,
+    #[arg(required_unless_present = "label")]
+    pub push: Option<u64>,
+    /// All pushes with this label, as one
+    #[arg(long, value_name = "KEY=VALUE", conflicts_with_all = ["push", "wait"])]
+    pub label: Option<PushLabel>,
     /// Show every change until nobody is pending: then all sets are final. A terminal that has it in flight is pending until
     /// it acknowledges or its connection ends
     #[arg(long)]

@@ -35,7 +35,8 @@ pub(super) struct AuditArgs {
 pub(super) async fn run(args: AuditArgs, client: &mut Client, out: &mut Out) -> Result<(), Failure> {
     let back_ms = args.since.map_or(u64::MAX, |since| since.as_millis().try_into().unwrap_or(u64::MAX));
     let since_ms = SystemClock.read().wall_ms.saturating_sub(back_ms);
-    let mut request = admin::AuditRequest { since_ms, after: args.after, limit: 0, app: args.only_app };
+    let mut request =
+        admin::AuditRequest { since_ms, after: args.after, app: args.only_app, ..Default::default() };
     let mut table = Table::new(&["NO", "WHEN", "WHO", "FROM", "ACTION", "APP", "WHAT"]);
     loop {
         let page = client.call(Repeat::Read, request.clone(), |channel, request| async move {

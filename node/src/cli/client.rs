@@ -319,6 +319,11 @@ pub(super) fn refused(status: &Status) -> Failure {
     Failure::Refused(in_words(status))
 }
 
+/// Whether a stream has ended by its connection, not by its request.
+pub(super) fn is_broken(code: Code) -> bool {
+    matches!(code, Code::Unavailable | Code::Unknown | Code::Cancelled | Code::Internal)
+}
+
 fn in_words(status: &Status) -> String {
     // All that a gRPC library says of a method it does not know.
     if status.code() == Code::Unimplemented && status.message().is_empty() {
@@ -435,6 +440,7 @@ type Access = cluster_proto::admin::access_client::AccessClient<Channel>;
 type Audiences = cluster_proto::admin::audiences_client::AudiencesClient<Channel>;
 type Bridges = cluster_proto::admin::bridges_client::BridgesClient<Channel>;
 type Events = cluster_proto::admin::events_client::EventsClient<Channel>;
+type Archive = cluster_proto::admin::archive_client::ArchiveClient<Channel>;
 type Logins = cluster_proto::admin::logins_client::LoginsClient<Channel>;
 type Cluster = cluster_proto::admin::cluster_client::ClusterClient<Channel>;
 
@@ -448,6 +454,7 @@ clients! {
     logins: Logins;
     bridges: Bridges;
     events: Events;
+    archive: Archive;
     audiences: Audiences;
     cluster: Cluster;
 }

@@ -6,9 +6,8 @@ use serde_json::json;
 
 use super::{
     Failure,
-    client::{self, Client, Repeat, refused},
+    client::{self, Client, Repeat, is_broken, refused},
     output::{Out, note, time},
-    receipts::is_broken,
 };
 
 /// Of a payload, on a line for people.

@@ -9,6 +9,7 @@
 //!   `list` and `csv`: lists of terminals.
 
 mod apps;
+mod archive;
 mod args;
 mod audiences;
 mod audit;
@@ -18,6 +19,7 @@ mod certs;
 mod client;
 mod cluster;
 mod config;
+mod counted;
 mod csv;
 mod describe;
 mod diagnosis_args;
@@ -171,6 +173,7 @@ fn run(cli: Cli) -> Result<(), Failure> {
         Command::Trace { args, shared } => call(&shared, args, trace::run),
         Command::Audit(args) => call(&args.shared.clone(), args, audit::run),
         Command::Push(args) => call(&args.shared.clone(), *args, pushes::push),
+        Command::Pushes(args) => call(&args.shared.clone(), args, archive::list),
         Command::Status(args) => call(&args.shared.clone(), args, pushes::status),
         Command::Explain(args) => call(&args.shared.clone(), args, pushes::explain),
         Command::Cancel(args) => call(&args.shared.clone(), args, pushes::cancel),

@@ -2,23 +2,25 @@
 
 mod batch;
 
-use std::{io::Read as _, time::Duration};
+use std::{collections::BTreeMap, io::Read as _, time::Duration};
 
 use cluster_proto::{
     admin,
+    campaign::PushLabel,
     limits::{PAYLOAD_LEN_MAX, PUSH_TTL_NOW},
 };
 use serde::Serialize;
 use serde_json::json;
 
 use super::{
-    Failure,
+    Failure, archive,
     args::{CancelArgs, ExplainArgs, HoldArgs, PushArgs, StatusArgs, TargetState},
     audiences::written,
     client::{self, Client, Repeat, refused},
+    counted::Counted,
     files,
-    output::{Out, table, time},
-    release::{self, Released},
+    output::{Out, time},
+    release,
 };
 
 /// How many terminals a dry run names.
@@ -48,6 +50,7 @@ pub(super) async fn push(args: PushArgs, client: &mut Client, out: &mut Out) -> 
         refuse_unknown: args.refuse_unknown,
         ignore_opt_out: args.ignore_opt_out,
         late_audience: args.late_audience,
+        labels: labels(args.labels).map_err(Failure::Usage)?,
     };
     let key = request.idempotency_key.clone();
     let answer = client.call(Repeat::Same, request, |channel, request| async move {
@@ -99,6 +102,16 @@ async fn dry_run(args: PushArgs, client: &mut Client, out: &mut Out) -> Result<(
             )
         },
     )
+}
+
+fn labels(given: Vec<PushLabel>) -> Result<BTreeMap<String, String>, String> {
+    let mut labels = BTreeMap::new();
+    for PushLabel { key, value } in given {
+        if labels.insert(key.clone(), value).is_some() {
+            return Err(format!("the label {key:?} is given twice: a push has one value for each key"));
+        }
+    }
+    Ok(labels)
 }
 
 /// A further line, if any terminal is unknown.
@@ -161,10 +174,13 @@ fn random_key() -> String {
 }
 
 pub(super) async fn status(args: StatusArgs, client: &mut Client, out: &mut Out) -> Result<(), Failure> {
-    let app = client.app.clone();
+    if let Some(label) = args.label {
+        return archive::campaign(&label, false, client, out).await;
+    }
+    let (app, push) = (client.app.clone(), args.push.unwrap_or_default());
     if let Some(state) = args.terminals {
         let request = admin::ListTargetsRequest {
-            push: args.push,
+            push,
             app,
             state: to_proto(state) as i32,
             after: args.after.unwrap_or_default(),
@@ -172,7 +188,7 @@ pub(super) async fn status(args: StatusArgs, client: &mut Client, out: &mut Out)
         };
         return terminals(request, client, out).await;
     }
-    let request = admin::StatusRequest { push: args.push, app };
+    let request = admin::StatusRequest { push, app };
     if args.watch {
         return watch(request, client, out).await;
     }
@@ -183,7 +199,8 @@ pub(super) async fn status(args: StatusArgs, client: &mut Client, out: &mut Out)
 }
 
 pub(super) async fn explain(args: ExplainArgs, client: &mut Client, out: &mut Out) -> Result<(), Failure> {
-    let request = admin::ExplainRequest { push: args.push, app: client.app.clone(), terminal: args.terminal };
+    let Some(terminal) = args.terminal else { return archive::breakdown(args.push, client, out).await };
+    let request = admin::ExplainRequest { push: args.push, app: client.app.clone(), terminal };
     let answer = client.call(Repeat::Read, request, |channel, request| async move {
         client::pushes(channel).explain(request).await
     });
@@ -240,13 +257,17 @@ impl Explained {
 }
 
 pub(super) async fn cancel(args: CancelArgs, client: &mut Client, out: &mut Out) -> Result<(), Failure> {
-    let request = admin::CancelRequest { push: args.push, app: client.app.clone() };
+    if let Some(label) = args.label {
+        return archive::campaign(&label, true, client, out).await;
+    }
+    let push = args.push.unwrap_or_default();
+    let request = admin::CancelRequest { push, app: client.app.clone() };
     let answer = client.call(Repeat::Same, request, |channel, request| async move {
         client::pushes(channel).cancel(request).await
     });
     let answer = answer.await?;
     if args.wait {
-        return watch(admin::StatusRequest { push: args.push, app: client.app.clone() }, client, out).await;
+        return watch(admin::StatusRequest { push, app: client.app.clone() }, client, out).await;
     }
     show(answer, out)
 }
@@ -337,91 +358,4 @@ fn show(answer: admin::StatusResponse, out: &mut Out) -> Result<(), Failure> {
     let status = Counted::from(answer);
     let text = status.table();
     out.result(&status, || text)
-}
-
-/// One number per state of the conservation law.
-#[derive(Debug, PartialEq, Eq, Serialize)]
-struct Counted {
-    push: u64,
-    topic: String,
-    audience: u64,
-    pending: u64,
-    delivered: u64,
-    sent: u64,
-    expired: u64,
-    cancelled: u64,
-    collapsed: u64,
-    dropped: u64,
-    dropped_by_reason: std::collections::BTreeMap<String, u64>,
-    /// What applications reported, beside the states.
-    displayed: u64,
-    opened: u64,
-    accepted_at_ms: u64,
-    expires_at_ms: u64,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    release: Option<Released>,
-}
-
-impl From<admin::StatusResponse> for Counted {
-    fn from(answer: admin::StatusResponse) -> Self {
-        Self {
-            push: answer.push,
-            topic: answer.topic,
-            audience: answer.audience,
-            pending: answer.pending,
-            delivered: answer.delivered,
-            sent: answer.sent,
-            expired: answer.expired,
-            cancelled: answer.cancelled,
-            collapsed: answer.collapsed,
-            dropped: answer.dropped,
-            dropped_by_reason: answer.dropped_by_reason.into_iter().collect(),
-            displayed: answer.displayed,
-            opened: answer.opened,
-            accepted_at_ms: answer.accepted_at_ms,
-            expires_at_ms: answer.expires_at_ms,
-            release: answer.release.map(Released::from),
-        }
-    }
-}
-
-impl Counted {
-    fn states(&self) -> [(&'static str, u64); 7] {
-        [
-            ("pending", self.pending),
-            ("delivered", self.delivered),
-            ("sent", self.sent),
-            ("expired", self.expired),
-            ("cancelled", self.cancelled),
-            ("collapsed", self.collapsed),
-            ("dropped", self.dropped),
-        ]
-    }
-
-    /// The law as an equation; states with nobody are left out.
-    fn line(&self) -> String {
-        let states = self.states().into_iter().filter(|(_, n)| *n > 0);
-        let states: Vec<_> = states.map(|(name, n)| format!("{name} {n}")).collect();
-        let sum = if states.is_empty() { "nobody".to_owned() } else { states.join(" + ") };
-        format!("audience {} = {sum}", self.audience)
-    }
-
-    fn table(&self) -> String {
-        let head = format!(
-            "push {} to {:?}, accepted {}, deliverable until {}\n",
-            self.push,
-            self.topic,
-            time(self.accepted_at_ms),
-            time(self.expires_at_ms)
-        );
-        let mut rows = vec![vec!["audience".to_owned(), self.audience.to_string()]];
-        rows.extend(self.states().into_iter().map(|(name, n)| vec![format!("  {name}"), n.to_string()]));
-        rows.extend(self.dropped_by_reason.iter().map(|(why, n)| vec![format!("    {why}"), n.to_string()]));
-        let reported = [("displayed", self.displayed), ("opened", self.opened)];
-        rows.extend(
-            reported.into_iter().filter(|(_, n)| *n > 0).map(|(name, n)| vec![name.into(), n.to_string()]),
-        );
-        let release = self.release.as_ref().map_or_else(String::new, |release| release.text() + "\n");
-        head + &release + &table(&["STATE", "TERMINALS"], &rows)
-    }
 }

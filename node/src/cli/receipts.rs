@@ -3,12 +3,11 @@
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use cluster_proto::admin;
 use serde::Serialize;
-use tonic::Code;
 
 use super::{
     Failure,
     args::ReceiptsArgs,
-    client::{self, Client, Repeat, refused},
+    client::{self, Client, Repeat, is_broken, refused},
     output::{Out, note, time},
 };
 
@@ -51,11 +50,6 @@ pub(super) async fn run(args: ReceiptsArgs, client: &mut Client, out: &mut Out) 
         }
         client.broken();
     }
-}
-
-/// The connection, not the request.
-pub(super) fn is_broken(code: Code) -> bool {
-    matches!(code, Code::Unavailable | Code::Unknown | Code::Cancelled | Code::Internal)
 }
 
 #[derive(Serialize)]

@@ -30,20 +30,7 @@ pub(super) async fn run(
                     false => client::apps(channel).set_webhook(request).await,
                 }
             });
-            let admin::SetWebhookResponse { secret, old_secret_until_ms } = answer.await?;
-            let shown = Some(&secret).filter(|secret| !secret.is_empty());
-            let json = json!({ "secret": shown, "old_secret_until_ms": old_secret_until_ms });
-            out.result(&json, || match shown {
-                Some(secret) => secret.clone(),
-                None => "the webhook is set".to_owned(),
-            })?;
-            if shown.is_some() && !out.is_json() {
-                note("the webhook is set; above is its secret, which is not shown again");
-            }
-            if old_secret_until_ms > 0 && !out.is_json() {
-                note(&signed_twice(old_secret_until_ms));
-            }
-            Ok(())
+            show_set(answer.await?, out)
         }
         WebhookCommand::Show => {
             let request = admin::WebhookRequest { app };
@@ -70,6 +57,23 @@ pub(super) async fn run(
             })
         }
     }
+}
+
+fn show_set(answer: admin::SetWebhookResponse, out: &mut Out) -> Result<(), Failure> {
+    let admin::SetWebhookResponse { secret, old_secret_until_ms } = answer;
+    let shown = Some(&secret).filter(|secret| !secret.is_empty());
+    let json = json!({ "secret": shown, "old_secret_until_ms": old_secret_until_ms });
+    out.result(&json, || match shown {
+        Some(secret) => secret.clone(),
+        None => "the webhook is set".to_owned(),
+    })?;
+    if shown.is_some() && !out.is_json() {
+        note("the webhook is set; above is its secret, which is not shown again");
+    }
+    if old_secret_until_ms > 0 && !out.is_json() {
+        note(&signed_twice(old_secret_until_ms));
+    }
+    Ok(())
 }
 
 fn as_json(webhook: &admin::Webhook) -> serde_json::Value {

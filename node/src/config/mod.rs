@@ -59,6 +59,7 @@ pub struct Config {
     pub cluster: Cluster,
     pub link: Link,
     pub api: Api,
+    pub console: Console,
     pub mqtt: Mqtt,
     pub drain: Drain,
     pub http: Http,
@@ -127,6 +128,14 @@ pub struct Api {
     pub address: SocketAddr,
     pub tls_cert: Option<PathBuf>,
     pub tls_key: Option<PathBuf>,
+}
+
+/// `[console]`.
+#[derive(Clone, Debug, PartialEq)]
+#[allow(missing_docs)]
+pub struct Console {
+    pub enabled: bool,
+    pub address: Option<SocketAddr>,
 }
 
 /// `[drain]`.
@@ -290,6 +299,12 @@ impl Default for Link {
 impl Default for Api {
     fn default() -> Self {
         Self { address: everywhere(API_PORT), tls_cert: None, tls_key: None }
+    }
+}
+
+impl Default for Console {
+    fn default() -> Self {
+        Self { enabled: true, address: None }
     }
 }
 

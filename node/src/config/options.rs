@@ -51,6 +51,9 @@ settings! {
     api.tls_cert: "Certificate chain (PEM) that clients see. Empty: the node's own, tls.cert.";
     api.tls_key: "Its key (PEM).";
 
+    console.enabled: "Serves the console, for browsers. It asks for a token, and can do what that may.";
+    console.address: "An address of its own for the console, with HTTP/JSON and the certificates of the API, without gRPC. Empty: api.address.";
+
     mqtt.address: "MQTT 3.1, 3.1.1 and 5.0 over TCP. Credentials travel in clear: for trusted networks. Empty: off.";
     mqtt.tls_address: "MQTT over TLS, usually :8883. Empty: off.";
     mqtt.ws_address: "MQTT over WebSocket, path /mqtt, usually :8083; in clear, as over TCP. Empty: off.";

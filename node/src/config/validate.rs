@@ -157,7 +157,9 @@ impl Check {
     fn listeners(&mut self, config: &Config) {
         let edge = config.node.roles.edge;
         let own = [("api.address", config.api.address), ("http.address", config.http.address)];
-        let all = own.into_iter().chain(config.mqtt.listeners().filter(|_| edge));
+        let console =
+            config.console.address.filter(|_| config.console.enabled).map(|at| ("console.address", at));
+        let all = own.into_iter().chain(console).chain(config.mqtt.listeners().filter(|_| edge));
         let mut seen: Vec<(&str, SocketAddr)> = Vec::new();
         for (name, address) in all.filter(|(_, address)| address.port() != 0) {
             let same = |other: &SocketAddr| {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use api::{CertificateFiles, Options, Role, Server, WebhookOptions, diagnosis::Machine};
+use api::{CertificateFiles, Console, Options, Role, Server, WebhookOptions, diagnosis::Machine};
 use control::ControlHandle;
 use net::{level::ToldLevel, tokens::Keyring};
 
@@ -20,6 +20,11 @@ pub(super) async fn start(
 ) -> anyhow::Result<Server> {
     let config = &base.config;
     let listener = listen_tcp(config.api.address, "api.address").await?;
+    let console = match (config.console.enabled, config.console.address) {
+        (false, _) => Console::Off,
+        (true, None) => Console::WithApi,
+        (true, Some(address)) => Console::Apart(listen_tcp(address, "console.address").await?),
+    };
     let public = config.api.tls_cert.clone().zip(config.api.tls_key.clone());
     let certificates = match mode {
         Mode::Cluster => Some(CertificateFiles { node: certificates::paths(config)?, public }),
@@ -32,8 +37,9 @@ pub(super) async fn start(
         None => Role::Edge { control_api: config.cluster.control_api.clone(), level },
     };
     let (connections_max, health) = (open_files::callers_max(config), base.health.clone());
-    let server =
-        Server::start(listener, Options { certificates, connections_max, keyring, health, machine, role })?;
+    let history = base.metrics.history();
+    let options = Options { certificates, connections_max, keyring, health, history, console, machine, role };
+    let server = Server::start(listener, options)?;
     base.tls.extend(server.tls());
     Ok(server)
 }

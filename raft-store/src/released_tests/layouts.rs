@@ -1,13 +1,17 @@
 //! What is logged, stored and sent is laid out as it was released: our types, and openraft's.
 
+use std::net::SocketAddr;
+
 use cluster_proto::{
     AppReceipt, Audience, DropReason, Outcome, PushKind, Qos, TerminalNo, TerminalSet,
     access::{AccessChange, Revocation},
     audience::OptOut,
     audit::Shelf,
-    command::{OnLow, Pace},
+    campaign::Who,
+    command::{EventChange, OnLow, Pace},
     compare::Relation,
     credential::Scope,
+    event::{What, Witnessed},
     fleet::FleetChange,
     link::{Lane, ListenerKind, NodeAddresses, OutboundStage, PushName, Step, WillFate},
     login::{JwtKeys, LoginApp, LoginChange, LoginMethod, TopicAction},
@@ -46,6 +50,8 @@ fn common() -> Layouts {
         .with_value(&(0..99).map(TerminalNo).collect::<TerminalSet>())
         .with::<AppReceipt>()
         .with::<Relation>()
+        .with::<Who>()
+        .with::<SocketAddr>()
         .with::<Audience>()
         .with::<ListenerKind>()
         .with::<TopicAction>()
@@ -75,6 +81,8 @@ fn commands() -> String {
         .with::<OptOut>()
         .with::<LoginChange>()
         .with::<FleetChange>()
+        .with::<Witnessed>()
+        .with::<EventChange>()
         .with::<CommandBody>()
         .with::<CommandBatch>()
         .text()
@@ -91,6 +99,7 @@ fn tables() -> String {
         .with::<OnLow>()
         .with::<Pace>()
         .with::<At>()
+        .with::<What>()
         .with::<Removal>()
         .with::<WillState>()
         .with::<Withdrawn>()

@@ -4,7 +4,11 @@
 //! as refused: the answer may be lost.
 
 use cluster_proto::{
-    audit::Act, command::Terms, event::EventChange, fleet::FleetChange, link::Origin, receipts::Feed,
+    audit::Act,
+    command::{EventChange, Terms},
+    fleet::FleetChange,
+    link::Origin,
+    receipts::Feed,
 };
 
 use super::{
@@ -20,7 +24,10 @@ use super::{
         witnessed,
     },
     retained, saved,
-    session::{connect, ending, exchanges, subscribe, wills},
+    session::{
+        connect::{self, detach},
+        ending, exchanges, subscribe, wills,
+    },
     spanning::{accept_push, bridges, edge_lives, import, purge, remove_app, terminals, time},
     storage::{error::StoreError, position::EntryPosition, txn::Txn},
     terminal::{opt_out, registry, seen},
@@ -101,9 +108,7 @@ fn body(txn: &mut Txn<'_>, origin: Option<&Origin>, body: CommandBody) -> Result
         ExpirePushes { pushes } => withdraw::expire(txn, &pushes),
         CancelPush { app, push, in_flight } => withdraw::cancel(txn, app, push, &in_flight),
         OpenSession(open) => connect::open(txn, &open),
-        DetachSession { holder, expiry_s, will, unacknowledged } => {
-            connect::detach(txn, &holder, expiry_s, will, unacknowledged.as_deref())
-        }
+        DetachSession { holder, expiry_s: s, will, unacknowledged: u } => detach(txn, &holder, s, will, u),
         Subscribe { holder, subscriptions } => subscribe::add(txn, &holder, &subscriptions),
         Unsubscribe { holder, filters } => subscribe::remove(txn, &holder, &filters),
         PubRel(exchange) => exchanges::pubrel(txn, origin, &exchange),
@@ -118,6 +123,7 @@ fn body(txn: &mut Txn<'_>, origin: Option<&Origin>, body: CommandBody) -> Result
         AcceptPush(push) => accept_push::accept(txn, origin, push),
         AcceptPushNow(push) => accept_push::accept_on(txn, push, Terms::NOW_OR_NEVER),
         AcceptPushOn(push, terms) => accept_push::accept_on(txn, push, terms),
+        AcceptLabelled(push, terms, labels) => accept_push::accept_labelled(txn, *push, terms, &labels),
         PurgePushes { settled_before_ms, limit } => purge::pushes(txn, settled_before_ms, limit),
         RegisterTerminals { app, terminals } => terminals::register(txn, app, &terminals),
         Revoke { app, terminal, issued_until } => terminals::revoke(txn, app, terminal, issued_until),

@@ -15,6 +15,7 @@ use std::{
 use cluster_proto::{
     AppId, AppReceipt, Audience, Message, PushId, PushKind, Sample, State, TerminalId, TerminalNo,
     TerminalSet,
+    campaign::PUSHES_IN_AUDIENCE_MAX,
     compare::{Comparison, Relation},
     limits::COMPARED_ROWS_MAX,
     rows::AudienceRow,
@@ -23,7 +24,7 @@ use roaring::RoaringBitmap;
 
 use super::{
     Tables,
-    push::{broad, resolved::Resolved, sets::PushSets},
+    push::{broad, labels, resolved::Resolved, sets::PushSets},
     saved,
     storage::{
         blocks::by_block,
@@ -279,6 +280,18 @@ impl Plan {
                 }
             }
             Audience::Compared(comparison) => Self::compared(tables, app, comparison)?,
+            Audience::Campaign(label, who) => {
+                match labels::campaign(tables, app, label, PushId(0), PUSHES_IN_AUDIENCE_MAX + 1)? {
+                    // Below a `not`, a mistyped label would mean everyone.
+                    none if none.is_empty() => {
+                        return Err(Stop::Refused(Refusal::UnknownLabel(label.to_string())));
+                    }
+                    all if all.len() > PUSHES_IN_AUDIENCE_MAX => {
+                        return Err(Stop::Refused(Refusal::CampaignTooLarge(label.to_string())));
+                    }
+                    pushes => Self::Set(not_deleted(tables, app, &labels::who_of(tables, &pushes, *who)?)?),
+                }
+            }
             Audience::Saved(name) => return Err(Stop::Refused(Refusal::UnknownAudience(name.clone()))),
         })
     }

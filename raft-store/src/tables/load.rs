@@ -58,6 +58,7 @@ pub(super) fn view(db: Db, options: &TablesOptions) -> Result<View, OpenError> {
             id: None,
             origin: None,
             choices_changed: 0,
+            has_labels: false,
         },
         digests: RecentDigests::new(0, 0),
         cache: Mutex::new(BlockCache::new(options.cache_bytes)),
@@ -74,6 +75,7 @@ pub(super) fn view(db: Db, options: &TablesOptions) -> Result<View, OpenError> {
     view.agreed.id = read(&view, &keys::cluster_id())?;
     view.agreed.origin = read(&view, &keys::origin())?;
     view.agreed.choices_changed = super::events::choices::all(&view)?.changes;
+    view.agreed.has_labels = read::<()>(&view, &keys::has_labels())?.is_some();
     view.agreed.time = read(&view, &keys::time())?.unwrap_or_default();
     match read(&view, &keys::head())? {
         Some(head) => view.head = head,

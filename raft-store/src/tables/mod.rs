@@ -64,11 +64,13 @@ pub use self::{
     push::{
         census::{Census, OwedCount},
         collapse::ToCollapse,
+        labels::CampaignPush,
+        listing::{FoundPush, FoundPushes, PushQuery},
         owed::OwedRow,
         sets::Counts,
         status::{PushRecord, ReleaseRecord},
     },
-    receipts::webhooks::WebhookRecord,
+    receipts::{timeline::Timeline, webhooks::WebhookRecord},
     retained::pages::RetainedPage,
     session::SessionRecord,
     storage::{

@@ -136,7 +136,11 @@ fn set(audience: &Audience, facts: &impl Facts, universe: &HashSet<u32>) -> Resu
         }
         Audience::Not(member) => universe - &set(member, facts, universe)?,
         Audience::Seen(days) => facts.seen(*days),
-        Audience::Known(_) | Audience::Reported(..) | Audience::Compared(_) | Audience::Saved(_) => {
+        Audience::Known(_)
+        | Audience::Reported(..)
+        | Audience::Compared(_)
+        | Audience::Saved(_)
+        | Audience::Campaign(..) => {
             unreachable!("the audiences of this world are those of the first release")
         }
     })

@@ -2,7 +2,8 @@
 
 use cluster_proto::{
     AppId, Audience, Epoch, PushKind,
-    event::{Arrival, Choice, End, EventChange, Witnessed},
+    command::EventChange,
+    event::{Arrival, Choice, End, Witnessed},
 };
 use raft_store::CommandBody;
 

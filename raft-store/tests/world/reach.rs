@@ -4,6 +4,7 @@ use cluster_proto::{
     AppId, Audience, Message, PushId, PushKind, Qos, TerminalId, TerminalNo,
     audience::OptOut,
     bridge::{Bridge, Remote},
+    campaign::{PushLabel, PushLabels, Who},
     command::{AcceptPush, LabelChange, Pace, PushOptions, ReleasePlan, Terms, ValueChange},
     compare::{Comparison, Relation},
     fleet::FleetChange,
@@ -43,12 +44,7 @@ pub(super) fn change(turn: u64, at_ms: u64) -> CommandBody {
             names: vec![OptOut::Alias("user-0".to_owned())],
             is_out: round % 2 == 0,
         }),
-        3 => {
-            let release = Some(ReleasePlan { not_before_ms: at_ms + 1_000, pace: Pace::PerSecond(4) });
-            let push = accept(message(PushKind::Identity, "a", None), Audience::Saved("new".to_owned()));
-            let push = AcceptPush { options: PushOptions { release, ..PushOptions::default() }, ..push };
-            CommandBody::AcceptPushOn(push, Terms { is_late: true, ..Terms::default() })
-        }
+        3 => late_push(round, at_ms),
         4 if round % 2 == 0 => CommandBody::Fleet(FleetChange::AddBridge(Box::new(bridge(round)))),
         4 => CommandBody::Fleet(FleetChange::RemoveBridge("old".to_owned())),
         5 => {
@@ -69,6 +65,26 @@ pub(super) fn change(turn: u64, at_ms: u64) -> CommandBody {
             no: TerminalNo(some),
             pushes: (1..40).map(|n| (PushId(n), n % 3 == 0)).collect(),
         }),
+    }
+}
+
+fn late_push(round: u64, at_ms: u64) -> CommandBody {
+    let release = Some(ReleasePlan { not_before_ms: at_ms + 1_000, pace: Pace::PerSecond(4) });
+    let push = accept(message(PushKind::Identity, "a", None), Audience::Saved("new".to_owned()));
+    let push = AcceptPush { options: PushOptions { release, ..PushOptions::default() }, ..push };
+    let terms = Terms { is_late: true, ..Terms::default() };
+    let label = PushLabel { key: "campaign".to_owned(), value: "a".to_owned() };
+    match round % 3 {
+        0 => CommandBody::AcceptPushOn(push, terms),
+        1 => CommandBody::AcceptLabelled(
+            Box::new(AcceptPush { audience: Audience::All, ..push }),
+            terms,
+            PushLabels(vec![label]),
+        ),
+        _ => CommandBody::AcceptPushOn(
+            AcceptPush { audience: Audience::Campaign(Box::new(label), Who::Pending), ..push },
+            terms,
+        ),
     }
 }
 

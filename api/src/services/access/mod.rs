@@ -27,6 +27,13 @@ const PAGE_LEN_MAX: usize = 1_000;
 
 #[tonic::async_trait]
 impl Access for Services {
+    async fn caller(
+        &self,
+        request: Request<admin::CallerRequest>,
+    ) -> Result<Response<admin::CallerResponse>, Status> {
+        Ok(Response::new(self.gate.allow(&request, Scope::Read)?.told()))
+    }
+
     async fn list_tokens(
         &self,
         request: Request<admin::ListTokensRequest>,

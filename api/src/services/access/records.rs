@@ -17,7 +17,12 @@ impl Services {
     ) -> Result<admin::AuditResponse, Status> {
         let (app, len) = (caller.narrowed(&asked.app)?, page_len(asked.limit));
         // Records of other apps count too, so that the work of a page is bounded.
-        let rows = self.read_long(move |tables| tables.audit(asked.since_ms, asked.after, len)).await?;
+        let rows = self.read_long(move |tables| match (asked.newest_first, asked.after) {
+            (false, after) => tables.audit(asked.since_ms, after, len),
+            (true, 0) => tables.audit_back(asked.since_ms, u64::MAX, len),
+            (true, before) => tables.audit_back(asked.since_ms, before, len),
+        });
+        let rows = rows.await?;
         let next = rows.last().filter(|_| rows.len() == len).map_or(0, |last| last.no);
         let shown = rows.into_iter().filter(|row| app.as_ref().is_none_or(|app| *app == row.act.app));
         Ok(admin::AuditResponse { records: shown.map(told).collect(), next })

@@ -1,4 +1,4 @@
-//! What is wrong, what is logged, and what happens to one terminal or push: questions to all nodes.
+//! What is wrong, how it went, what is logged, and what happens to one terminal or push: questions to all nodes.
 //!
 //! ```text
 //!  caller ── token ──► any control node ── its own certificate ──► every node, at once
@@ -10,6 +10,7 @@
 mod audit;
 mod elections;
 mod findings;
+mod history;
 mod log_level;
 mod nodes;
 mod this_node;
@@ -98,6 +99,16 @@ impl diagnosis_server::Diagnosis for Diagnosis {
         let nodes = join_all(known.iter().map(|node| self.nodes.examine(node))).await;
         let at_ms = self.services.gate.now_ms();
         Ok(Response::new(admin::ExamineResponse { findings: findings(&nodes), nodes, at_ms }))
+    }
+
+    async fn history(
+        &self,
+        request: Request<admin::HistoryRequest>,
+    ) -> Result<Response<admin::HistoryResponse>, Status> {
+        self.services.gate.allow(&request, Scope::Read)?.everywhere()?;
+        Ok(Response::new(
+            history::of_all(&self.nodes, request.into_inner(), self.services.gate.now_ms()).await,
+        ))
     }
 
     async fn get_log_level(

@@ -102,6 +102,18 @@ impl Nodes {
         self.call(node, |mut node| async move { node.log(request).await }).await
     }
 
+    pub(super) async fn counted(
+        &self,
+        node: &Known,
+        request: admin::CountedRequest,
+    ) -> Result<admin::CountedResponse, Status> {
+        let request = admin::CountedRequest { node: node.id, ..request };
+        if self.is_here(node) {
+            return self.here.own_counts(request);
+        }
+        self.call(node, |mut node| async move { node.counted(request).await }).await
+    }
+
     /// The node's tap is open when this answers.
     pub(super) async fn follow(&self, node: &Known, request: admin::FollowRequest) -> Result<Events, Status> {
         let request = admin::FollowRequest { node: node.id, ..request };

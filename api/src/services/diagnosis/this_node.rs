@@ -22,7 +22,7 @@ use crate::{
     reason::Reason,
     services::{Services, validate},
     status,
-    telemetry::Health,
+    telemetry::{Health, History},
 };
 
 /// Events in one message.
@@ -38,11 +38,12 @@ pub(crate) struct ThisNode {
     pub(super) control: Option<(Services, Elections)>,
     gate: Gate,
     health: Health,
+    history: History,
 }
 
 impl ThisNode {
-    pub(crate) fn new(machine: Arc<dyn Machine>, gate: Gate, health: Health) -> Self {
-        Self { machine, control: None, gate, health }
+    pub(crate) fn new(machine: Arc<dyn Machine>, gate: Gate, health: Health, history: History) -> Self {
+        Self { machine, control: None, gate, health, history }
     }
 
     pub(super) async fn own_report(&self) -> Result<admin::NodeReport, Status> {
@@ -84,6 +85,13 @@ impl ThisNode {
                 .map_err(|why| validate::wrong(Reason::FieldInvalid, "filter", why))?;
         }
         Ok(self.machine.log())
+    }
+
+    pub(super) fn own_counts(&self, asked: admin::CountedRequest) -> Result<admin::CountedResponse, Status> {
+        self.is_meant(asked.node)?;
+        Ok(admin::CountedResponse {
+            steps: self.history.between(asked.since_ms, asked.until_ms, asked.step_ms),
+        })
     }
 
     pub(super) fn own_events(&self, request: admin::FollowRequest) -> Result<Events, Status> {
@@ -197,6 +205,13 @@ impl this_node_server::ThisNode for ThisNode {
         request: Request<admin::LogRequest>,
     ) -> Result<Response<admin::NodeLogLevel>, Status> {
         self.own_log(&self.control_node(request)?).map(Response::new)
+    }
+
+    async fn counted(
+        &self,
+        request: Request<admin::CountedRequest>,
+    ) -> Result<Response<admin::CountedResponse>, Status> {
+        self.own_counts(self.control_node(request)?).map(Response::new)
     }
 
     async fn record(

@@ -10,6 +10,7 @@ use std::{
 use cluster_proto::{
     AppId, Audience, Level, PushId, Qos, TerminalSet,
     admin::{self, PushResult},
+    campaign::PushLabels,
     command::{AcceptPush, Terms},
     credential::Scope,
 };
@@ -52,6 +53,7 @@ pub(super) struct Online(Option<TerminalSet>);
 struct Checked {
     accept: AcceptPush,
     terms: Terms,
+    labels: PushLabels,
     trace: PushTrace,
 }
 
@@ -90,9 +92,9 @@ impl Services {
     ) -> Result<Checked, Status> {
         let (mut trace, terms) = (trace.push(&request), request::terms(&request));
         match self.command(caller, request, qos_default).await {
-            Ok(mut accept) => {
+            Ok((mut accept, labels)) => {
                 trace.pass_on(&mut accept.message.properties);
-                Ok(Checked { accept, terms, trace })
+                Ok(Checked { accept, terms, labels, trace })
             }
             Err(status) => {
                 trace.answered(Err(&status));
@@ -107,11 +109,12 @@ impl Services {
         caller: &Caller,
         request: admin::PushRequest,
         qos_default: Qos,
-    ) -> Result<AcceptPush, Status> {
+    ) -> Result<(AcceptPush, PushLabels), Status> {
         let name = validate::app_name(&request.app).to_owned();
         caller.in_app(&name)?;
         let app = self.app(&name).await?;
         let (refuses_unknown, is_late) = (request.refuse_unknown, request::terms(&request).is_late);
+        let labels = request::labels(&request)?;
         let mut accept = request::push(request, app, self.push_limits(qos_default), self.gate.now_ms())?;
         if let Some(plan) = &mut accept.options.release {
             release::for_level(plan, self.tables.level());
@@ -132,7 +135,7 @@ impl Services {
             return Err(status::disk_full());
         }
         self.control.admit_push(app).await.map_err(status::too_fast)?;
-        Ok(accept)
+        Ok((accept, labels))
     }
 
     fn push_limits(&self, qos_default: Qos) -> PushLimits {
@@ -146,14 +149,14 @@ impl Services {
         checked: Result<Checked, Status>,
         online: &mut Online,
     ) -> Result<Checked, Status> {
-        let Checked { mut accept, terms, trace } = checked?;
+        let Checked { mut accept, terms, labels, trace } = checked?;
         if terms.is_now_or_never || accept.audience.mentions_online() {
             if online.0.is_none() {
                 online.0 = self.online_for(&Audience::Online).await?;
             }
             accept.online = online.0.as_ref().map(|online| self.those_that_matter(&accept, online));
         }
-        Ok(Checked { accept, terms, trace })
+        Ok(Checked { accept, terms, labels, trace })
     }
 
     /// Who is online goes into the log: for a push to a few, not a million others.
@@ -169,10 +172,11 @@ impl Services {
 
     /// Behind all that were proposed before.
     fn propose_push(&self, checked: Checked) -> Accepting {
-        let Checked { accept, terms, trace } = checked;
+        let Checked { accept, terms, labels, trace } = checked;
         let (app, qos, commit) = (accept.message.app, accept.message.qos, trace.commit());
         let (named, now_or_never) = (Named::by(&accept.audience), terms.is_now_or_never);
         let command = match terms {
+            _ if !labels.0.is_empty() => CommandBody::AcceptLabelled(Box::new(accept), terms, labels),
             _ if terms.ignores_opt_out || terms.is_late => CommandBody::AcceptPushOn(accept, terms),
             _ if now_or_never => CommandBody::AcceptPushNow(accept),
             _ => CommandBody::AcceptPush(accept),

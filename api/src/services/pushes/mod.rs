@@ -20,7 +20,7 @@ use cluster_proto::{
 use futures_util::stream::{BoxStream, StreamExt as _, unfold};
 use raft_store::{
     Applied, CommandBody, Tables,
-    tables::{Counts, PushRecord},
+    tables::{Counts, PushRecord, Withdrawn},
 };
 use tonic::{Request, Response, Status, Streaming};
 
@@ -235,13 +235,18 @@ impl Services {
     }
 
     /// A push of an app in which this caller may act.
-    async fn push_for(&self, caller: &Caller, app: &str, push: u64) -> Result<(AppId, PushId), Status> {
+    pub(super) async fn push_for(
+        &self,
+        caller: &Caller,
+        app: &str,
+        push: u64,
+    ) -> Result<(AppId, PushId), Status> {
         let name = validate::app_name(app);
         caller.in_app(name)?;
         Ok((self.app(name).await?, PushId(push)))
     }
 
-    fn push_of(&self, app: AppId, push: PushId) -> Result<PushRecord, Status> {
+    pub(super) fn push_of(&self, app: AppId, push: PushId) -> Result<PushRecord, Status> {
         let record = self.tables.push(push).filter(|record| record.message.app == app);
         record.ok_or_else(|| status::no_push(push))
     }
@@ -270,7 +275,7 @@ impl Services {
     }
 }
 
-fn response(
+pub(super) fn response(
     tables: &Tables,
     push: PushId,
     record: &PushRecord,
@@ -279,16 +284,25 @@ fn response(
 ) -> admin::StatusResponse {
     let mut answer = admin::StatusResponse {
         push: push.0,
-        audience: counts.audience,
         topic: record.message.topic.clone(),
         accepted_at_ms: tables.true_ms(record.accepted_at_ms),
         expires_at_ms: tables.true_ms(record.expires_at_ms),
         log_index,
-        displayed: counts.reported[AppReceipt::Displayed as usize],
-        opened: counts.reported[AppReceipt::Opened as usize],
+        labels: record.labels.0.iter().map(|label| (label.key.clone(), label.value.clone())).collect(),
+        idempotency_key: record.idempotency_key.clone().unwrap_or_default(),
+        recalled: record.withdrawn == Some(Withdrawn::Cancelled),
         release: record.release.as_ref().map(|release| release::status(tables, release)),
         ..Default::default()
     };
+    count(&mut answer, counts);
+    answer
+}
+
+/// Adds to what a status has.
+pub(super) fn count(answer: &mut admin::StatusResponse, counts: &Counts) {
+    answer.audience += counts.audience;
+    answer.displayed += counts.reported[AppReceipt::Displayed as usize];
+    answer.opened += counts.reported[AppReceipt::Opened as usize];
     for (state, n) in counts.by_state.iter().filter(|(_, n)| *n > 0) {
         match state {
             State::Pending => answer.pending += n,
@@ -303,7 +317,6 @@ fn response(
             }
         }
     }
-    answer
 }
 
 /// What terminals are listed by.
@@ -334,7 +347,7 @@ fn listed(asked: TargetState) -> Result<Listed, Status> {
 }
 
 /// Some of a set, at most `count`, at equal distances.
-fn spread(set: &TerminalSet, count: usize) -> impl Iterator<Item = TerminalNo> + '_ {
+pub(super) fn spread(set: &TerminalSet, count: usize) -> impl Iterator<Item = TerminalNo> + '_ {
     let (len, count) = (set.len(), (count as u64).min(set.len()));
     (0..count).filter_map(move |n| set.bitmap().select((n * len / count) as u32).map(TerminalNo))
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use cluster_proto::{
     AppId, Audience, Message, MessageProperties, Qos, admin,
+    campaign::{LABELS_MAX, PushLabel, PushLabels},
     command::{AcceptPush, IdempotencyKey, PushOptions, Terms},
     limits::{IDEMPOTENCY_KEY_LEN_MAX, PAYLOAD_LEN_MAX, PROPERTIES_LEN_MAX, PUSH_TTL_NOW},
 };
@@ -118,6 +119,17 @@ pub(super) fn terms(request: &admin::PushRequest) -> Terms {
         ignores_opt_out: request.ignore_opt_out,
         is_late: request.late_audience && request.release.is_some(),
     }
+}
+
+pub(super) fn labels(request: &admin::PushRequest) -> Result<PushLabels, Status> {
+    if request.labels.len() > LABELS_MAX {
+        return Err(too_much("labels", request.labels.len(), LABELS_MAX, "labels"));
+    }
+    let label = |(key, value): (&String, &String)| {
+        PushLabel::new(key.clone(), value.clone())
+            .map_err(|error| wrong(Reason::LabelInvalid, "labels", error))
+    };
+    request.labels.iter().map(label).collect::<Result<_, _>>().map(PushLabels)
 }
 
 /// Before the digest is made: both spellings of a payload are one request.

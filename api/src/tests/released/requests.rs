@@ -18,7 +18,7 @@ use crate::{
 };
 
 /// Together they have every field that a push can have.
-const REQUESTS: [&str; 11] = [
+const REQUESTS: [&str; 12] = [
     r#"{"audience":{"all":{}},"topic":"news","payload":"aGk="}"#,
     r#"{"audience":{"all":{}},"topic":"news","text":"hi"}"#,
     r#"{"app":"shop","audience":{"topic":{}},"topic":"news","qos":2,"ttlMs":"60000","priority":"URGENT","collapseKey":"score"}"#,
@@ -30,6 +30,7 @@ const REQUESTS: [&str; 11] = [
     r#"{"audience":{"all":{}},"topic":"news","nowOrNever":true}"#,
     r#"{"audience":{"all":{}},"topic":"news","release":{"stages":{"stages":[{"upto":10000}],"countOffline":true}}}"#,
     r#"{"audience":{"or":{"members":[{"displayed":{"push":"1"}},{"opened":{"push":"1"}},{"saved":"beta"},{"compared":{"key":"fw","relation":"<","bound":"2"}}]}},"topic":"news","refuseUnknown":true,"ignoreOptOut":true,"lateAudience":true}"#,
+    r#"{"audience":{"campaign":{"label":"campaign=sale","state":"PENDING"}},"topic":"news","labels":{"b":"2","a":"1"}}"#,
 ];
 
 #[test]
@@ -112,7 +113,8 @@ fn message(json: &str) -> DynamicMessage {
 /// Those of a message, and of the messages in it.
 fn fields(of: &MessageDescriptor, into: &mut Facts) {
     for field in of.fields() {
-        if let (true, Some(inner)) = (into.insert(field.full_name().to_owned()), field.kind().as_message()) {
+        let is_new = into.insert(field.full_name().to_owned());
+        if let Some(inner) = field.kind().as_message().filter(|inner| is_new && !inner.is_map_entry()) {
             fields(inner, into);
         }
     }

@@ -1,6 +1,7 @@
 //! `carillon push --batch`: a JSON object for each push, a line of output for each answer.
 
 use std::{
+    collections::BTreeMap,
     io::Read,
     path::Path,
     time::{Duration, Instant},
@@ -29,6 +30,30 @@ const LINE_LEN_MAX: usize = 32 * 1024 * 1024;
 /// Before what was not done is pushed again.
 const PAUSE: Duration = Duration::from_millis(100);
 
+/// As the HTTP API has them, or as --label.
+#[derive(Debug, Default, Deserialize)]
+#[serde(untagged, expecting = "labels: an object of texts, or a list of KEY=VALUE")]
+enum Labels {
+    #[default]
+    None,
+    One(String),
+    List(Vec<String>),
+    Map(BTreeMap<String, String>),
+}
+
+impl Labels {
+    fn read(self) -> Result<BTreeMap<String, String>, String> {
+        let texts = match self {
+            Self::None => Vec::new(),
+            Self::One(text) => vec![text],
+            Self::List(texts) => texts,
+            Self::Map(labels) => return Ok(labels),
+        };
+        let given: Result<_, _> = texts.iter().map(|text| text.parse()).collect();
+        super::labels(given.map_err(|error| format!("labels: {error}"))?)
+    }
+}
+
 /// One line, with the names of the options of `carillon push`, spelt as there or as in the HTTP API.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
@@ -47,6 +72,8 @@ struct Line {
     /// NAME=VALUE, as --user-property.
     #[serde(default, alias = "user_properties", alias = "userProperties", alias = "user-property")]
     user_properties: Vec<String>,
+    #[serde(default, alias = "label")]
+    labels: Labels,
     #[serde(default)]
     urgent: bool,
     #[serde(default, alias = "collapse_key", alias = "collapseKey")]
@@ -289,6 +316,7 @@ fn of_line(line: Line, app: &str) -> Result<admin::PushRequest, String> {
         app: app.to_owned(),
         audience: Some(written(&to)),
         late_audience: line.late_audience,
+        labels: line.labels.read()?,
         refuse_unknown: line.refuse_unknown,
         ignore_opt_out: line.ignore_opt_out,
         topic: line.topic,

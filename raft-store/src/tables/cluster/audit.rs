@@ -7,7 +7,7 @@ use cluster_proto::audit::{Act, AuditRow, RECORDS_MAX, Shelf};
 use crate::tables::{
     Tables,
     storage::{
-        db::{Read, read},
+        db::{Read, Snapshot, read},
         error::StoreError,
         keys,
         txn::Txn,
@@ -19,11 +19,33 @@ impl Tables {
     /// The first records whose number is above `after` and whose time is not before `since_ms`, oldest first.
     pub fn audit(&self, since_ms: u64, after: u64, limit: usize) -> Vec<AuditRow> {
         let is_wanted = |row: &AuditRow| row.no > after && row.at_ms >= since_ms;
+        let mut rows = self.audit_rows(|tables, shelf| {
+            let Range { start, end } = wanted(tables, shelf, is_wanted)?;
+            Ok(start..end.min(start.saturating_add(limit as u64)))
+        });
+        rows.truncate(limit);
+        rows
+    }
+
+    /// The last records whose number is below `before` and whose time is not before `since_ms`, newest first.
+    pub fn audit_back(&self, since_ms: u64, before: u64, limit: usize) -> Vec<AuditRow> {
+        let rows = self.audit_rows(|tables, shelf| {
+            let start = wanted(tables, shelf, |row| row.at_ms >= since_ms)?.start;
+            let end = wanted(tables, shelf, |row| row.no >= before)?.start;
+            Ok(start.max(end.saturating_sub(limit as u64))..end)
+        });
+        rows.into_iter().rev().take(limit).collect()
+    }
+
+    /// Those with these ordinals on each shelf, oldest first.
+    fn audit_rows(
+        &self,
+        ordinals: impl Fn(&Snapshot<'_>, Shelf) -> Result<Range<u64>, StoreError>,
+    ) -> Vec<AuditRow> {
         self.answered(self.scan_all(|tables| {
             let mut rows = Vec::new();
             for shelf in Shelf::ALL {
-                let Range { start, end } = wanted(tables, shelf, is_wanted)?;
-                let end = end.min(start.saturating_add(limit as u64));
+                let Range { start, end } = ordinals(tables, shelf)?;
                 if start < end {
                     tables.scan(&keys::audit(shelf, start), keys::audit(shelf, end), &mut |key, bytes| {
                         rows.push(AuditRow::decode(key, bytes)?);
@@ -32,7 +54,6 @@ impl Tables {
                 }
             }
             rows.sort_by_key(|row| row.no);
-            rows.truncate(limit);
             Ok(rows)
         }))
     }

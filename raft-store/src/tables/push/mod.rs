@@ -15,6 +15,8 @@ mod collapse_keys;
 mod dispatch;
 mod frozen;
 pub(super) mod handed_out;
+pub(super) mod labels;
+pub(super) mod listing;
 pub(super) mod log_out;
 pub(super) mod owed;
 pub(super) mod release;

@@ -4,11 +4,15 @@ use std::sync::Arc;
 
 use cluster_proto::{
     AppId, AppReceipt, Message, PushId, State, TerminalNo, TerminalSet,
+    campaign::PushLabels,
     command::PushOptions,
-    rows::{ReleasePhase, Withdrawn},
+    rows::{PushRow, ReleasePhase, Withdrawn},
 };
 
-use super::sets::{Counts, PushSets};
+use super::{
+    labels,
+    sets::{Counts, PushSets},
+};
 use crate::tables::{
     Tables,
     storage::{db::read, keys},
@@ -35,6 +39,10 @@ pub struct PushRecord {
     pub settled_at_ms: Option<u64>,
     /// How far it is released; absent: it was released as it was accepted.
     pub release: Option<ReleaseRecord>,
+    /// As its caller gave them.
+    pub labels: PushLabels,
+    /// As its caller gave it.
+    pub idempotency_key: Option<String>,
 }
 
 /// How far a push is released.
@@ -54,21 +62,8 @@ impl Tables {
         self.ask(|view| {
             let Some(PushSets { id, row, .. }) = PushSets::open(view, push)? else { return Ok(None) };
             let message = read::<Message>(view, &keys::payload(id))?;
-            Ok(message.map(|message| PushRecord {
-                message: Arc::new(message),
-                accepted_at_ms: row.accepted_at_ms,
-                expires_at_ms: row.expires_at_ms,
-                options: row.options,
-                replaced_by: row.replaced_by,
-                audience_len: row.audience_len,
-                withdrawn: row.withdrawn,
-                settled_at_ms: row.settled_at_ms,
-                release: row.release.map(|release| ReleaseRecord {
-                    phase: release.phase,
-                    due_ms: release.due_ms,
-                    released: release.released,
-                }),
-            }))
+            let labels = if view.agreed.has_labels { labels::of(view, id)? } else { PushLabels::default() };
+            Ok(message.map(|message| record(row, message, labels)))
         })
     }
 
@@ -115,5 +110,25 @@ impl Tables {
     /// Whether the terminal must still get the push.
     pub fn is_pending(&self, push: PushId, no: TerminalNo) -> bool {
         self.ask_push(push, |view, push| push.is_pending(view, no)).unwrap_or_default()
+    }
+}
+
+pub(super) fn record(row: PushRow, message: Message, labels: PushLabels) -> PushRecord {
+    PushRecord {
+        labels,
+        idempotency_key: row.idempotency,
+        message: Arc::new(message),
+        accepted_at_ms: row.accepted_at_ms,
+        expires_at_ms: row.expires_at_ms,
+        options: row.options,
+        replaced_by: row.replaced_by,
+        audience_len: row.audience_len,
+        withdrawn: row.withdrawn,
+        settled_at_ms: row.settled_at_ms,
+        release: row.release.map(|release| ReleaseRecord {
+            phase: release.phase,
+            due_ms: release.due_ms,
+            released: release.released,
+        }),
     }
 }

@@ -164,18 +164,27 @@ fn split(set: &RoaringBitmap) -> impl Iterator<Item = RoaringBitmap> + '_ {
 }
 
 /// The time of a row.
-fn time_of(key: &[u8], bytes: &[u8]) -> Result<u64, StoreError> {
+pub(super) fn time_of(key: &[u8], bytes: &[u8]) -> Result<u64, StoreError> {
     let time = bytes.strip_prefix(&[ROW_VERSION]).and_then(|rest| rest.first_chunk());
     time.map(|bytes| u64::from_be_bytes(*bytes)).ok_or_else(|| StoreError::damaged("receipts", key))
 }
 
 pub(super) fn decode(key: &[u8], bytes: &[u8]) -> Result<(u64, Vec<ReceiptDelta>), StoreError> {
+    decode_of(key, bytes, None)
+}
+
+/// Of one push, or of all.
+pub(super) fn decode_of(
+    key: &[u8],
+    bytes: &[u8],
+    only: Option<PushId>,
+) -> Result<(u64, Vec<ReceiptDelta>), StoreError> {
     let at_ms = time_of(key, bytes)?;
-    let deltas = decode_deltas(&bytes[9..]).ok_or_else(|| StoreError::damaged("receipts", key))?;
+    let deltas = decode_deltas(&bytes[9..], only).ok_or_else(|| StoreError::damaged("receipts", key))?;
     Ok((at_ms, deltas))
 }
 
-fn decode_deltas(mut rest: &[u8]) -> Option<Vec<ReceiptDelta>> {
+fn decode_deltas(mut rest: &[u8], only: Option<PushId>) -> Option<Vec<ReceiptDelta>> {
     let mut deltas = Vec::new();
     while !rest.is_empty() {
         let (push, tail) = rest.split_first_chunk()?;
@@ -183,12 +192,16 @@ fn decode_deltas(mut rest: &[u8]) -> Option<Vec<ReceiptDelta>> {
         let (len, tail) = tail.split_first_chunk()?;
         let (body, tail) = tail.split_at_checked(u32::from_be_bytes(*len) as usize)?;
         rest = tail;
+        let push = PushId(u64::from_be_bytes(*push));
+        if only.is_some_and(|only| only != push) {
+            continue;
+        }
         let kind = ReceiptKind::from_code(*kind);
         let (len, set) = match kind {
             ReceiptKind::Accepted => (u64::from_be_bytes(body.try_into().ok()?), Vec::new()),
             _ => (RoaringBitmap::deserialize_from(body).ok()?.len(), body.to_vec()),
         };
-        deltas.push(ReceiptDelta { push: PushId(u64::from_be_bytes(*push)), kind, len, set });
+        deltas.push(ReceiptDelta { push, kind, len, set });
     }
     Some(deltas)
 }

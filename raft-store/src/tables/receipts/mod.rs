@@ -4,5 +4,6 @@
 pub(super) mod deltas;
 pub(super) mod reported;
 mod stream;
+pub(super) mod timeline;
 pub(super) mod webhooks;
 pub(super) mod witnessed;

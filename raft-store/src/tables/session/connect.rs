@@ -66,7 +66,7 @@ pub(crate) fn detach(
     holder: &Holder,
     expiry_s: u32,
     will: WillFate,
-    unacknowledged: Option<&[Unacknowledged]>,
+    unacknowledged: Option<Vec<Unacknowledged>>,
 ) -> Result<Applied, StoreError> {
     // A newer connection may hold the session by now: what the older one says of it is void.
     let Ok(Found { no: Some(no), row: Some(mut row), is_own: true }) = session::find(txn, holder)? else {
@@ -81,7 +81,7 @@ pub(crate) fn detach(
     } else if row.detached_at_ms.is_none() {
         let will = wills::lost(txn, no, &mut row, expiry_s, true)?;
         if let Some(unacknowledged) = unacknowledged {
-            exchanges::hand_on(txn, no, unacknowledged, false)?;
+            exchanges::hand_on(txn, no, &unacknowledged, false)?;
         }
         session::detach(txn, no, &mut row, expiry_s);
         wills::publish(txn, will)?;

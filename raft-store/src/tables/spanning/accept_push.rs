@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use cluster_proto::{
     AppId, DropReason, State, TerminalId, TerminalNo,
+    campaign::PushLabels,
     command::{AcceptPush, IdempotencyKey, Terms},
     event::What,
     link::{Inbound, Origin},
@@ -19,6 +20,7 @@ use crate::{
         events::stream,
         push::{
             accept::{self, Call},
+            labels,
             sets::PushSets,
         },
         retained::{self, Live},
@@ -62,6 +64,19 @@ pub(crate) fn accept_on(txn: &mut Txn<'_>, push: AcceptPush, terms: Terms) -> Re
     let terms =
         TermsRow { ignores_opt_out, late: is_late.then(|| push.audience.clone()), awaits_audience: false };
     if is_now_or_never { accept_now(txn, push, terms) } else { accept_as(txn, None, push, terms) }
+}
+
+pub(crate) fn accept_labelled(
+    txn: &mut Txn<'_>,
+    push: AcceptPush,
+    terms: Terms,
+    labels: &PushLabels,
+) -> Result<Applied, StoreError> {
+    let (app, answer) = (push.message.app, accept_on(txn, push, terms)?);
+    if let Applied::Accepted { push, repeated: false, .. } = answer {
+        labels::attach(txn, app, push, labels);
+    }
+    Ok(answer)
 }
 
 fn accept_as(

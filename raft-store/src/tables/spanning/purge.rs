@@ -7,7 +7,7 @@ use crate::{
     tables::{
         Tables,
         app::quotas,
-        push::{release, sets::PushSets, terms},
+        push::{labels, release, sets::PushSets, terms},
         receipts::deltas,
         storage::{
             db::Read as _,
@@ -49,6 +49,7 @@ pub(super) fn remove(txn: &mut Txn<'_>, id: PushId) -> Result<(), StoreError> {
     let Some(push) = PushSets::open(txn, id)? else { return Ok(()) };
     release::remove_waves(txn, &push)?;
     terms::forget(txn, &push)?;
+    labels::forget(txn, push.row.app, id)?;
     if let AudienceRow::Broad(_) = push.row.audience {
         for key in txn.keys(&keys::set_blocks(id), usize::MAX)? {
             txn.delete(key);

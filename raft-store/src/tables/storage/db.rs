@@ -284,6 +284,22 @@ impl Snapshot<'_> {
         Ok(iterator)
     }
 
+    /// As [`Read::scan`], from the end.
+    pub(crate) fn scan_back(&self, from: &[u8], end: Key, visit: Visit<'_>) -> Result<(), StoreError> {
+        let mut options = ReadOptions::default();
+        options.set_total_order_seek(true);
+        options.set_iterate_range(from.to_vec()..end.into_vec());
+        let mut rows = self.rocks.raw_iterator_cf_opt(self.db.family(Family::of(from))?, options);
+        rows.seek_to_last();
+        while let Some((key, value)) = rows.item() {
+            if !visit(key, value)? {
+                return Ok(());
+            }
+            rows.prev();
+        }
+        Ok(rows.status()?)
+    }
+
     /// Every key and value in order, one family after the other.
     pub(crate) fn for_each(&self, mut visit: impl FnMut(&[u8], &[u8])) -> Result<(), StoreError> {
         for family in Family::ALL {
@@ -550,6 +566,24 @@ pub(crate) trait Read {
         }
         Ok(found)
     }
+}
+
+/// Among rows whose keys ascend with a number in `low..high`: the number before which all are early, found by halving.
+pub(crate) fn first_not_early(
+    tables: &impl Read,
+    (mut low, mut high): (u64, u64),
+    key_of: impl Fn(u64) -> Key,
+    is_early: impl Fn(&[u8], &[u8]) -> Result<bool, StoreError>,
+) -> Result<u64, StoreError> {
+    while low < high {
+        let (middle, mut early) = (low.midpoint(high), false);
+        tables.scan(&key_of(middle), key_of(high), &mut |key, bytes| {
+            early = is_early(key, bytes)?;
+            Ok(false)
+        })?;
+        (low, high) = if early { (middle + 1, high) } else { (low, middle) };
+    }
+    Ok(high)
 }
 
 /// Visits what is left of an iterator, as [`Read::scan`].

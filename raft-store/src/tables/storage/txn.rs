@@ -511,4 +511,6 @@ pub(crate) struct Agreed {
     pub(crate) origin: Option<ClusterId>,
     /// [`cluster_proto::event::Choices::changes`].
     pub(crate) choices_changed: u64,
+    /// Some push ever had labels: until then none are looked for.
+    pub(crate) has_labels: bool,
 }

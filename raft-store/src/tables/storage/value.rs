@@ -123,6 +123,7 @@ stored! {
     cluster_proto::event::EventCount => "count of events",
     cluster_proto::event::OpenConnection => "open connection",
     cluster_proto::event::LostUpto => "lost edge",
+    cluster_proto::campaign::PushLabels => "labels of a push",
 }
 
 /// A stored set.

@@ -5,13 +5,44 @@ use std::collections::{BTreeMap, BTreeSet};
 use cluster_proto::{AppId, TerminalNo, rows::Labels};
 use roaring::RoaringBitmap;
 
-use crate::tables::storage::{
-    db::Read,
-    error::StoreError,
-    keys::{self, Key},
-    txn::Txn,
-    value,
+use crate::tables::{
+    Tables,
+    storage::{
+        db::Read,
+        error::StoreError,
+        keys::{self, Key},
+        txn::Txn,
+        value,
+    },
 };
+
+impl Tables {
+    /// The keys of the tags of an app, or the values of one, that begin so: at most `limit`, the shortest first.
+    pub fn tag_names(&self, app: AppId, key: Option<&str>, beginning: &str, limit: usize) -> Vec<String> {
+        let all = key.map_or_else(|| keys::tags_of(app), |key| keys::tag_values(app, key));
+        self.answered(self.scan_all(|tables| names(tables, &all, beginning, limit)))
+    }
+}
+
+/// One search for each name, and two for each length at most: texts lie by their length first.
+fn names(tables: &impl Read, all: &Key, beginning: &str, limit: usize) -> Result<Vec<String>, StoreError> {
+    let (mut names, mut from) = (Vec::new(), keys::texts_from(all, beginning.len(), beginning));
+    while names.len() < limit {
+        let mut next = None;
+        tables.scan(&from, keys::prefix_end(all), &mut |key, _| {
+            next = keys::text_after(all, key).map(str::to_owned);
+            Ok(false)
+        })?;
+        let Some(name) = next else { break };
+        if name.starts_with(beginning) {
+            from = keys::prefix_end(&keys::texts_from(all, name.len(), &name));
+            names.push(name);
+        } else {
+            from = keys::texts_from(all, name.len() + usize::from(*name > *beginning), beginning);
+        }
+    }
+    Ok(names)
+}
 
 /// The labels of a registered terminal changed.
 pub(super) fn follow(

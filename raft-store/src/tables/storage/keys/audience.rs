@@ -1,6 +1,6 @@
 //! Keys of what decides whom pushes reach.
 
-use cluster_proto::{AppId, PushId, TerminalId, audience::OptOut};
+use cluster_proto::{AppId, PushId, TerminalId, audience::OptOut, campaign::PushLabel};
 
 use super::{Builder, Key, tag};
 
@@ -46,6 +46,22 @@ pub(crate) fn opted_out(app: AppId, block: u16) -> Key {
     Builder::new(tag::OPTED_OUT).u32(app.0).u16(block).done()
 }
 
+/// app: all its tags.
+pub(crate) fn tags_of(app: AppId) -> Key {
+    Builder::new(tag::TAGGED).u32(app.0).done()
+}
+
+/// Where the texts of this length that begin so lie, in keys that go on with a text after `before`.
+pub(crate) fn texts_from(before: &Key, len: usize, beginning: &str) -> Key {
+    Builder(before.clone()).u32(len as u32).tail(beginning)
+}
+
+/// The text after `before`.
+pub(crate) fn text_after<'a>(before: &Key, key: &'a [u8]) -> Option<&'a str> {
+    let (len, rest) = key.get(before.len()..)?.split_first_chunk()?;
+    str::from_utf8(rest.get(..u32::from_be_bytes(*len) as usize)?).ok()
+}
+
 /// (app, key of a tag): all its values and their blocks.
 pub(crate) fn tag_values(app: AppId, key: &str) -> Key {
     Builder::new(tag::TAGGED).u32(app.0).text(key).done()
@@ -64,4 +80,19 @@ pub(crate) fn personal(push: PushId) -> Key {
 /// push → what its waves go by.
 pub(crate) fn terms(push: PushId) -> Key {
     Builder::new(tag::TERMS).u64(push.0).done()
+}
+
+/// push → its labels.
+pub(crate) fn push_labels(push: PushId) -> Key {
+    Builder(has_labels()).u64(push.0).done()
+}
+
+/// There once was a push with labels.
+pub(crate) fn has_labels() -> Key {
+    Builder::new(tag::PUSH_LABELS).done()
+}
+
+/// (app, label, push).
+pub(crate) fn labelled(app: AppId, label: &PushLabel, push: PushId) -> Key {
+    Builder::new(tag::LABELLED).u32(app.0).text(&label.key).text(&label.value).u64(push.0).done()
 }

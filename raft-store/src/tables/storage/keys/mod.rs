@@ -152,6 +152,8 @@ mod tag {
     pub(super) const HALTED: u8 = 0x3b;
     pub(super) const PERSONAL: u8 = 0x3c;
     pub(super) const TERMS: u8 = 0x3d;
+    pub(super) const PUSH_LABELS: u8 = 0x3e;
+    pub(super) const LABELLED: u8 = 0x3f;
 
     pub(super) const PAYLOAD: u8 = 0x40;
     pub(super) const RETAINED_MESSAGE: u8 = 0x41;
@@ -281,6 +283,8 @@ pub(crate) fn is_read_again(key: &[u8]) -> bool {
                     | tag::IDEMPOTENCY
                     | tag::RECEIPTS
                     | tag::PERSONAL
+                    | tag::PUSH_LABELS
+                    | tag::LABELLED
                     | tag::EVENT
                     | tag::OPEN_AT_EDGE)
             )

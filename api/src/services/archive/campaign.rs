@@ -1,0 +1,77 @@
+//! All pushes with a label as one: their sums, and their recall.
+
+use cluster_proto::{AppId, PushId, State, admin, campaign::PushLabel};
+use futures_util::future::join_all;
+use raft_store::{Applied, Refusal};
+use tonic::Status;
+
+use crate::{
+    services::{Services, pushes},
+    status,
+};
+
+/// Pushes read in one turn.
+const READ_MAX: usize = 10_000;
+/// Recalls under way: others have their turn in between.
+const RECALLS_MAX: usize = 256;
+
+impl Services {
+    pub(super) async fn campaign_status(
+        &self,
+        app: AppId,
+        label: PushLabel,
+    ) -> Result<admin::CampaignStatus, Status> {
+        self.linearize().await?;
+        let log_index = self.tables.applied().index;
+        let (mut answer, mut sums) =
+            (admin::CampaignStatus::default(), admin::StatusResponse { log_index, ..Default::default() });
+        let mut after = PushId(0);
+        loop {
+            let label = label.clone();
+            let turn = self.read_long(move |tables| tables.campaign(app, &label, after, READ_MAX)).await?;
+            let Some(last) = turn.last() else { break };
+            (after, sums.push, sums.accepted_at_ms) =
+                (last.id, last.id.0, self.tables.true_ms(last.accepted_at_ms));
+            for push in &turn {
+                pushes::count(&mut sums, &push.counts);
+                sums.expires_at_ms = sums.expires_at_ms.max(self.tables.true_ms(push.expires_at_ms));
+                answer.pushes += 1;
+                answer.unsettled += u64::from(push.counts.of(State::Pending) > 0);
+            }
+        }
+        match answer.pushes {
+            0 => Err(status::refusal(&Refusal::UnknownLabel(label.to_string()))),
+            _ => Ok(admin::CampaignStatus { status: Some(sums), ..answer }),
+        }
+    }
+
+    /// Of those that are there now: a back-end that goes on pushing must not keep it from ending.
+    pub(super) async fn recall_campaign(&self, app: AppId, label: &PushLabel) -> Result<(), Status> {
+        self.linearize().await?;
+        let (upto, mut after) = (self.tables.applied().last_push, PushId(0));
+        while after < upto {
+            let of = label.clone();
+            let turn = self.read_long(move |tables| tables.campaign(app, &of, after, READ_MAX)).await?;
+            if turn.is_empty() && after == PushId(0) {
+                return Err(status::refusal(&Refusal::UnknownLabel(label.to_string())));
+            }
+            after = turn.last().map_or(upto, |last| last.id);
+            let open: Vec<_> =
+                turn.iter().filter(|push| !push.is_settled && push.id <= upto).map(|push| push.id).collect();
+            for some in open.chunks(RECALLS_MAX) {
+                for answer in
+                    join_all(some.iter().map(|push| self.control.cancel_push(app, *push, None))).await
+                {
+                    match answer {
+                        Ok(Applied::Done | Applied::Refused(Refusal::UnknownPush(_))) => {}
+                        Ok(other) => return Err(status::unexpected(&other)),
+                        Err(error) => {
+                            return Err(status::unknown(&format!("only a part may be recalled: {error}")));
+                        }
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,109 @@
+//! The pushes that a request asks for, a turn at a time.
+
+use cluster_proto::{PushId, State, admin, campaign::LABELS_MAX};
+use fabric_core::subscriptions::filter::{Filter, validate_filter};
+use raft_store::tables::{FoundPush, PushQuery};
+use tonic::Status;
+
+use super::condition::Condition;
+use crate::{
+    auth::Caller,
+    reason::Reason,
+    services::{Services, page, pushes, validate},
+    status,
+};
+
+pub(super) struct Listing {
+    services: Services,
+    /// Absent: it is over.
+    query: Option<PushQuery>,
+    condition: Option<Condition>,
+    left: usize,
+}
+
+impl Services {
+    pub(super) async fn listing(
+        &self,
+        caller: &Caller,
+        asked: admin::ListPushesRequest,
+    ) -> Result<Listing, Status> {
+        let (app, _) = self.app_for(caller, &asked.app).await?;
+        let given = |text: String| Some(text).filter(|text| !text.is_empty());
+        let condition = given(asked.state).map(|text| text.parse::<Condition>()).transpose();
+        let condition = condition.map_err(|why| validate::wrong(Reason::FieldInvalid, "state", why))?;
+        if asked.labels.len() > LABELS_MAX {
+            return Err(validate::too_much("labels", asked.labels.len(), LABELS_MAX, "labels"));
+        }
+        let label = |(at, text): (_, &String)| validate::push_label(&format!("labels[{at}]"), text);
+        let mut query = PushQuery {
+            app,
+            since_ms: if asked.since_ms == 0 { 0 } else { self.tables.log_ms(asked.since_ms) },
+            until_ms: (asked.until_ms > 0).then(|| self.tables.log_ms(asked.until_ms)),
+            before: (asked.before > 0).then_some(PushId(asked.before)),
+            topic: given(asked.topic).map(topic_filter).transpose()?,
+            labels: asked.labels.iter().enumerate().map(label).collect::<Result<_, _>>()?,
+            ..PushQuery::default()
+        };
+        self.linearize().await?;
+        if let Some(id) = given(asked.terminal).map(|id| validate::id("terminal", id)).transpose()? {
+            let no = self.tables.terminal_no(app, &id).ok_or_else(|| status::no_terminal(&id))?;
+            query.terminal = Some(no);
+            if condition.is_some_and(|it| it.is_a_state() && it.name == State::Pending.name()) {
+                let mut owed = self.read_long(move |tables| tables.pending_for(no, true)).await?;
+                owed.sort_unstable();
+                query.among = Some(owed);
+            }
+        }
+        if let Some(key) = given(asked.idempotency_key) {
+            query.among = Some(self.tables.push_by_key(app, &key).into_iter().collect());
+        }
+        let left = if asked.limit == 0 { usize::MAX } else { asked.limit as usize };
+        Ok(Listing { services: self.clone(), query: Some(query), condition, left })
+    }
+}
+
+fn topic_filter(text: String) -> Result<String, Status> {
+    match validate_filter(&text) {
+        Ok(Filter::Shared { .. }) => {
+            Err(validate::wrong(Reason::TopicInvalid, "topic", "name it without $share/NAME/"))
+        }
+        Ok(_) => Ok(text),
+        Err(error) => Err(validate::wrong(Reason::TopicInvalid, "topic", error)),
+    }
+}
+
+impl Listing {
+    pub(super) async fn next(&mut self) -> Result<Option<admin::PushesPage>, Status> {
+        let Some(query) = self.query.take() else { return Ok(None) };
+        let (limit, condition) = (self.left.min(page::ITEMS_MAX), self.condition);
+        let turn = self.services.read_long(move |tables| {
+            let log_index = tables.applied().index;
+            let found = tables.find_pushes(&query, limit, |counts, state| {
+                condition.is_none_or(|it| it.holds(counts, state))
+            });
+            let listed = |FoundPush { id, record, counts, state }| admin::ListedPush {
+                status: Some(pushes::response(tables, id, &record, &counts, log_index)),
+                state: state.map(target_state).unwrap_or_default().into(),
+            };
+            let (next, looked_until_ms) =
+                found.next.map_or((0, 0), |(push, at_ms)| (push.0, tables.true_ms(at_ms)));
+            (
+                admin::PushesPage {
+                    pushes: found.pushes.into_iter().map(listed).collect(),
+                    next,
+                    looked_until_ms,
+                },
+                query,
+            )
+        });
+        let (page, query) = turn.await?;
+        self.left -= page.pushes.len();
+        self.query = (page.next > 0 && self.left > 0)
+            .then_some(PushQuery { before: Some(PushId(page.next)), ..query });
+        Ok(Some(page))
+    }
+}
+
+fn target_state(state: State) -> admin::TargetState {
+    admin::TargetState::from_str_name(&state.name().to_ascii_uppercase()).unwrap_or_default()
+}

@@ -1,0 +1,147 @@
+//! The service of what was pushed: a [`list`] by [`condition`]s, [`campaign`]s, and of one push its [`breakdown`] and
+//! [`timeline`]. All of it reads on threads that may block, and holds up no commit.
+
+mod breakdown;
+mod campaign;
+mod condition;
+mod list;
+mod timeline;
+
+use cluster_proto::{
+    PushId,
+    admin::{self, archive_server::Archive},
+    credential::Scope,
+};
+use futures_util::stream::{BoxStream, StreamExt as _, try_unfold};
+use raft_store::{receipts::Feed, tables::PushRecord};
+use tonic::{Request, Response, Status};
+
+use super::{Services, page, validate};
+use crate::{events::told_properties, status};
+
+/// Names of tags in one answer.
+const TAGS_MAX: usize = 100;
+
+#[tonic::async_trait]
+impl Archive for Services {
+    type ListStream = BoxStream<'static, Result<admin::PushesPage, Status>>;
+
+    async fn list(
+        &self,
+        request: Request<admin::ListPushesRequest>,
+    ) -> Result<Response<Self::ListStream>, Status> {
+        let (caller, asked) = self.gate.allow_stream(request, Scope::Read)?;
+        let listing = self.listing(caller.known(), asked).await?;
+        let pages = try_unfold((listing, caller), async |(mut listing, mut caller)| {
+            caller.now()?;
+            Ok(listing.next().await?.map(|page| (page, (listing, caller))))
+        });
+        Ok(Response::new(pages.boxed()))
+    }
+
+    async fn list_page(
+        &self,
+        request: Request<admin::ListPushesRequest>,
+    ) -> Result<Response<admin::PushesPage>, Status> {
+        let (caller, asked) = (self.gate.allow(&request, Scope::Read)?, request.into_inner());
+        if asked.limit as usize > page::ITEMS_MAX {
+            return Err(validate::too_much("limit", asked.limit as usize, page::ITEMS_MAX, "in a page"));
+        }
+        Ok(Response::new(self.listing(&caller, asked).await?.next().await?.unwrap_or_default()))
+    }
+
+    async fn content(
+        &self,
+        request: Request<admin::StatusRequest>,
+    ) -> Result<Response<admin::PushContent>, Status> {
+        let asked = request.get_ref();
+        let (_, PushRecord { message, .. }) =
+            self.kept_push(&request, Scope::Push, &asked.app, asked.push).await?;
+        Ok(Response::new(admin::PushContent {
+            topic: message.topic.clone(),
+            payload: message.payload.to_vec(),
+            qos: message.qos as u32,
+            properties: Some(told_properties(message.properties.clone())),
+        }))
+    }
+
+    async fn breakdown(
+        &self,
+        request: Request<admin::StatusRequest>,
+    ) -> Result<Response<admin::BreakdownResponse>, Status> {
+        let asked = request.get_ref();
+        let (push, record) = self.kept_push(&request, Scope::Read, &asked.app, asked.push).await?;
+        self.read_long(move |tables| breakdown::of(tables, record.message.app, push)).await.map(Response::new)
+    }
+
+    async fn timeline(
+        &self,
+        request: Request<admin::TimelineRequest>,
+    ) -> Result<Response<admin::TimelineResponse>, Status> {
+        let asked = request.get_ref();
+        let (push, record) = self.kept_push(&request, Scope::Read, &asked.app, asked.push).await?;
+        let from = Some(&asked.cursor).filter(|text| !text.is_empty());
+        let from = from.map(|text| self.cursor(record.message.app, Feed::Receipts, text)).transpose()?;
+        let answer = self.read_long(move |tables| timeline::of(tables, push, record.accepted_at_ms, from));
+        answer.await?.map(Response::new).ok_or_else(|| status::no_push(push))
+    }
+
+    async fn campaign(
+        &self,
+        request: Request<admin::CampaignRequest>,
+    ) -> Result<Response<admin::CampaignStatus>, Status> {
+        let (caller, asked) = (self.gate.allow(&request, Scope::Read)?, request.into_inner());
+        let (app, _) = self.app_for(&caller, &asked.app).await?;
+        self.campaign_status(app, validate::push_label("label", &asked.label)?).await.map(Response::new)
+    }
+
+    async fn cancel_campaign(
+        &self,
+        request: Request<admin::CampaignRequest>,
+    ) -> Result<Response<admin::CampaignStatus>, Status> {
+        let (caller, asked) = (self.gate.allow(&request, Scope::Push)?, request.into_inner());
+        let (app, name) = self.app_for(&caller, &asked.app).await?;
+        let label = validate::push_label("label", &asked.label)?;
+        self.recorded(caller.routine("campaign.cancel", name, &label), self.recall_campaign(app, &label))
+            .await?;
+        self.campaign_status(app, label).await.map(Response::new).map_err(status::done_but)
+    }
+
+    async fn tags(
+        &self,
+        request: Request<admin::TagsRequest>,
+    ) -> Result<Response<admin::TagsResponse>, Status> {
+        let (caller, asked) = (self.gate.allow(&request, Scope::Read)?, request.into_inner());
+        let (app, _) = self.app_for(&caller, &asked.app).await?;
+        self.linearize().await?;
+        let names = self.read_long(move |tables| {
+            tables.tag_names(
+                app,
+                Some(asked.key.as_str()).filter(|key| !key.is_empty()),
+                &asked.prefix,
+                TAGS_MAX + 1,
+            )
+        });
+        let mut names = names.await?;
+        let more = names.len() > TAGS_MAX;
+        names.truncate(TAGS_MAX);
+        names.sort_unstable();
+        Ok(Response::new(admin::TagsResponse { names, more }))
+    }
+}
+
+impl Services {
+    /// By its own id, also if it is asked for by that of a wave.
+    async fn kept_push<T: Sync>(
+        &self,
+        request: &Request<T>,
+        scope: Scope,
+        app: &str,
+        push: u64,
+    ) -> Result<(PushId, PushRecord), Status> {
+        let (app, push) = self.push_for(&self.gate.allow(request, scope)?, app, push).await?;
+        self.linearize().await?;
+        let record = self.push_of(app, push)?;
+        Ok((self.tables.whole_push(push).map_or(push, |(_, whole)| whole), record))
+    }
+}

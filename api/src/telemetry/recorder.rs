@@ -1,0 +1,38 @@
+//! What stands between the metrics and their exporter.
+
+use metrics::{Counter, Gauge, Histogram, Key, KeyName, Metadata, Recorder, SharedString, Unit};
+
+use super::{History, stages::Stages};
+
+/// Keeps the stages, and leaves everything else to `rest`, of which `history` sees some.
+pub(super) struct Before<R> {
+    pub(super) stages: Stages,
+    pub(super) history: History,
+    pub(super) rest: R,
+}
+
+impl<R: Recorder> Recorder for Before<R> {
+    fn describe_counter(&self, key: KeyName, unit: Option<Unit>, help: SharedString) {
+        self.rest.describe_counter(key, unit, help);
+    }
+
+    fn describe_gauge(&self, key: KeyName, unit: Option<Unit>, help: SharedString) {
+        self.rest.describe_gauge(key, unit, help);
+    }
+
+    fn describe_histogram(&self, key: KeyName, unit: Option<Unit>, help: SharedString) {
+        self.rest.describe_histogram(key, unit, help);
+    }
+
+    fn register_counter(&self, key: &Key, metadata: &Metadata<'_>) -> Counter {
+        self.history.tee_counter(key, self.rest.register_counter(key, metadata))
+    }
+
+    fn register_gauge(&self, key: &Key, metadata: &Metadata<'_>) -> Gauge {
+        self.history.tee_gauge(key, self.rest.register_gauge(key, metadata))
+    }
+
+    fn register_histogram(&self, key: &Key, metadata: &Metadata<'_>) -> Histogram {
+        self.stages.histogram(key.name()).unwrap_or_else(|| self.rest.register_histogram(key, metadata))
+    }
+}

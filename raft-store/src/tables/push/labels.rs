@@ -1,0 +1,105 @@
+//! Labels of pushes, and the index from a label to its campaign.
+
+use cluster_proto::{
+    AppId, PushId, State,
+    campaign::{PushLabel, PushLabels, Who},
+};
+use roaring::RoaringBitmap;
+
+use super::sets::{Counts, PushSets};
+use crate::tables::{
+    Tables,
+    storage::{
+        db::{Read, read},
+        error::StoreError,
+        keys,
+        txn::Txn,
+    },
+};
+
+/// How one push of a campaign stands.
+#[derive(Clone, Debug)]
+pub struct CampaignPush {
+    /// Which.
+    pub id: PushId,
+    /// By the time of the log.
+    pub accepted_at_ms: u64,
+    /// The same.
+    pub expires_at_ms: u64,
+    /// Nobody must still get it, and nobody will.
+    pub is_settled: bool,
+    /// How many are in which state.
+    pub counts: Counts,
+}
+
+impl Tables {
+    /// The next pushes of a campaign, oldest first. Holds up no commit.
+    pub fn campaign(&self, app: AppId, label: &PushLabel, after: PushId, limit: usize) -> Vec<CampaignPush> {
+        self.answered(self.scan_all(|tables| {
+            let mut pushes = Vec::new();
+            for id in campaign(tables, app, label, after, limit)? {
+                pushes.extend(PushSets::open(tables, id)?.map(|sets| CampaignPush {
+                    id,
+                    accepted_at_ms: sets.row.accepted_at_ms,
+                    expires_at_ms: sets.row.expires_at_ms,
+                    is_settled: sets.row.settled_at_ms.is_some(),
+                    counts: sets.counts(),
+                }));
+            }
+            Ok(pushes)
+        }))
+    }
+}
+
+pub(crate) fn attach(txn: &mut Txn<'_>, app: AppId, push: PushId, labels: &PushLabels) {
+    if !std::mem::replace(&mut txn.agreed.has_labels, true) {
+        txn.put(keys::has_labels(), &());
+    }
+    labels.0.iter().for_each(|label| txn.put(keys::labelled(app, label, push), &()));
+    txn.insert(keys::push_labels(push), labels);
+}
+
+/// The push is purged.
+pub(crate) fn forget(txn: &mut Txn<'_>, app: AppId, push: PushId) -> Result<(), StoreError> {
+    if txn.agreed.has_labels
+        && let Some(PushLabels(labels)) = txn.read(&keys::push_labels(push))?
+    {
+        labels.iter().for_each(|label| txn.delete(keys::labelled(app, label, push)));
+        txn.delete(keys::push_labels(push));
+    }
+    Ok(())
+}
+
+pub(super) fn of(tables: &impl Read, push: PushId) -> Result<PushLabels, StoreError> {
+    Ok(read(tables, &keys::push_labels(push))?.unwrap_or_default())
+}
+
+/// The next pushes of a campaign, oldest first.
+pub(crate) fn campaign(
+    tables: &impl Read,
+    app: AppId,
+    label: &PushLabel,
+    after: PushId,
+    limit: usize,
+) -> Result<Vec<PushId>, StoreError> {
+    let mut pushes = Vec::new();
+    let [first, end] = [after.0 + 1, u64::MAX].map(|id| keys::labelled(app, label, PushId(id)));
+    tables.scan(&first, end, &mut |key, _| {
+        pushes.push(keys::push_in(key)?);
+        Ok(pushes.len() < limit)
+    })?;
+    Ok(pushes)
+}
+
+pub(crate) fn who_of(tables: &impl Read, pushes: &[PushId], who: Who) -> Result<RoaringBitmap, StoreError> {
+    let mut all = RoaringBitmap::new();
+    for push in pushes {
+        let Some(sets) = PushSets::open(tables, *push)? else { continue };
+        all |= match who {
+            Who::Pending => sets.whole(tables, State::Pending)?,
+            Who::Delivered => sets.whole(tables, State::Delivered)?,
+            Who::Reported(what) => sets.reported(tables, what)?,
+        };
+    }
+    Ok(all)
+}

@@ -1,0 +1,199 @@
+//! What was pushed, newest first. Apply keeps nothing for this but the labels: rows are looked at, so many in one turn.
+
+use cluster_proto::{
+    AppId, Message, PushId, State, TerminalNo,
+    campaign::PushLabel,
+    rows::{AudienceRow, IdempotencyRow, PushRow, Slice},
+};
+use fabric_core::subscriptions::filter;
+
+use super::{
+    labels,
+    sets::{Counts, PushSets},
+    status::{PushRecord, record},
+};
+use crate::tables::{
+    Tables,
+    storage::{
+        db::{Snapshot, first_not_early, read},
+        error::StoreError,
+        keys,
+        value::Stored as _,
+    },
+};
+
+/// Of one turn, in rows of pushes or what takes as long.
+const WORK_MAX: u64 = 100_000;
+/// A row that is looked up, not passed.
+const WORK_OF_A_READ: u64 = 4;
+/// The sets of a block of a broad push.
+const WORK_OF_A_BLOCK: u64 = 200;
+const PAYLOAD_BYTES_PER_WORK: u64 = 1_024;
+
+/// Which pushes; all of it must hold. Times are the log's.
+#[derive(Clone, Debug, Default)]
+pub struct PushQuery {
+    /// Of this app.
+    pub app: AppId,
+    /// Accepted then or later.
+    pub since_ms: u64,
+    /// Accepted before that.
+    pub until_ms: Option<u64>,
+    /// Only lower ids.
+    pub before: Option<PushId>,
+    /// A valid filter.
+    pub topic: Option<String>,
+    /// It has them all.
+    pub labels: Vec<PushLabel>,
+    /// It is in the audience.
+    pub terminal: Option<TerminalNo>,
+    /// One of these, ascending.
+    pub among: Option<Vec<PushId>>,
+}
+
+/// A push that was asked for.
+#[derive(Clone, Debug)]
+pub struct FoundPush {
+    /// Which.
+    pub id: PushId,
+    /// Its message has no payload.
+    pub record: PushRecord,
+    /// How it stands.
+    pub counts: Counts,
+    /// That of [`PushQuery::terminal`].
+    pub state: Option<State>,
+}
+
+/// One turn.
+#[derive(Clone, Debug, Default)]
+pub struct FoundPushes {
+    /// Newest first.
+    pub pushes: Vec<FoundPush>,
+    /// Unless all were looked at: the last that was, and when it was accepted.
+    pub next: Option<(PushId, u64)>,
+}
+
+impl Tables {
+    /// At most `limit` pushes. `is_wanted` is asked about their counts, and the state of the terminal. Holds up no commit.
+    pub fn find_pushes(
+        &self,
+        query: &PushQuery,
+        limit: usize,
+        is_wanted: impl Fn(&Counts, Option<State>) -> bool,
+    ) -> FoundPushes {
+        let (oldest, end) = {
+            let view = self.view();
+            let last = view.applied().last_push;
+            (PushId::new(last.partition(), view.head.oldest_push), PushId(last.0 + 1))
+        };
+        self.answered(self.scan_all(|tables| {
+            let mut end = query.before.map_or(end, |before| before.min(end));
+            if let Some(until_ms) = query.until_ms {
+                let is_early =
+                    |key: &[u8], bytes: &[u8]| Ok(PushRow::decode(key, bytes)?.accepted_at_ms < until_ms);
+                end = PushId(first_not_early(
+                    tables,
+                    (oldest.0, end.0),
+                    |id| keys::push(PushId(id)),
+                    is_early,
+                )?);
+            }
+            let mut search = Search {
+                tables,
+                query,
+                limit,
+                is_wanted,
+                found: FoundPushes::default(),
+                work: 0,
+                last: None,
+            };
+            search.run(oldest, end).map(|()| search.found)
+        }))
+    }
+
+    /// The push that has this idempotency key.
+    pub fn push_by_key(&self, app: AppId, key: &str) -> Option<PushId> {
+        let row = self.ask(|view| read::<IdempotencyRow>(view, &keys::idempotency(app, key)));
+        row.map(|row| row.push)
+    }
+}
+
+struct Search<'a, F> {
+    tables: &'a Snapshot<'a>,
+    query: &'a PushQuery,
+    limit: usize,
+    is_wanted: F,
+    found: FoundPushes,
+    work: u64,
+    last: Option<(PushId, u64)>,
+}
+
+impl<F: Fn(&Counts, Option<State>) -> bool> Search<'_, F> {
+    fn run(&mut self, oldest: PushId, end: PushId) -> Result<(), StoreError> {
+        let (tables, query) = (self.tables, self.query);
+        match (&query.among, query.labels.first()) {
+            _ if end <= oldest => Ok(()),
+            (Some(among), _) => {
+                for id in among.iter().rev().filter(|id| **id < end) {
+                    if !self.look_up(*id)? {
+                        break;
+                    }
+                }
+                Ok(())
+            }
+            (None, Some(label)) => {
+                let [from, end] = [oldest, end].map(|id| keys::labelled(query.app, label, id));
+                tables.scan_back(&from, end, &mut |key, _| self.look_up(keys::push_in(key)?))
+            }
+            (None, None) => tables.scan_back(&keys::push(oldest), keys::push(end), &mut |key, bytes| {
+                self.look_at(keys::push_in(key)?, PushRow::decode(key, bytes)?)
+            }),
+        }
+    }
+
+    fn look_up(&mut self, id: PushId) -> Result<bool, StoreError> {
+        self.work += WORK_OF_A_READ;
+        read(self.tables, &keys::push(id))?.map_or(Ok(true), |row| self.look_at(id, row))
+    }
+
+    /// Whether to go on.
+    fn look_at(&mut self, id: PushId, row: PushRow) -> Result<bool, StoreError> {
+        if row.accepted_at_ms < self.query.since_ms {
+            return Ok(false);
+        }
+        if self.last.is_some() && (self.found.pushes.len() >= self.limit || self.work >= WORK_MAX) {
+            self.found.next = self.last;
+            return Ok(false);
+        }
+        (self.last, self.work) = (Some((id, row.accepted_at_ms)), self.work + 1);
+        if row.app == self.query.app {
+            let found = self.examine(PushSets { id, row, part: Slice::All })?;
+            self.found.pushes.extend(found);
+        }
+        Ok(true)
+    }
+
+    /// The cheapest question first.
+    fn examine(&mut self, sets: PushSets) -> Result<Option<FoundPush>, StoreError> {
+        let (id, counts, mut state) = (sets.id, sets.counts(), None);
+        if let Some(no) = self.query.terminal {
+            self.work += if matches!(sets.row.audience, AudienceRow::Broad(_)) { WORK_OF_A_BLOCK } else { 0 };
+            state = sets.state_of(self.tables, no)?;
+        }
+        if state.is_some() != self.query.terminal.is_some() || !(self.is_wanted)(&counts, state) {
+            return Ok(None);
+        }
+        self.work += 2 * WORK_OF_A_READ + sets.row.size / PAYLOAD_BYTES_PER_WORK;
+        let labels = labels::of(self.tables, id)?;
+        if !self.query.labels.iter().all(|label| labels.0.contains(label)) {
+            return Ok(None);
+        }
+        let message = read::<Message>(self.tables, &keys::payload(id))?;
+        let message =
+            message.filter(|it| self.query.topic.as_ref().is_none_or(|of| filter::matches(&it.topic, of)));
+        Ok(message.map(|message| {
+            let record = record(sets.row, Message { payload: Default::default(), ..message }, labels);
+            FoundPush { id, record, counts, state }
+        }))
+    }
+}

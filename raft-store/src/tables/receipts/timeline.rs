@@ -1,0 +1,102 @@
+//! The receipts of one push over time, picked from the stream of its app.
+
+use cluster_proto::{
+    PushId, State,
+    receipts::{At, ReceiptKind, StreamCursor},
+};
+
+use super::deltas;
+use crate::tables::{
+    Tables,
+    push::sets::PushSets,
+    storage::{
+        db::{Read, first_not_early},
+        error::StoreError,
+        keys,
+    },
+};
+
+/// Of the stream, read in one turn; a row counts as some more bytes than it has.
+const READ_LEN_MAX: usize = 16 * 1024 * 1024;
+const ROW_LEN_MORE: usize = 128;
+
+/// One turn.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Timeline {
+    /// When, by the time of the log, how many went to what; oldest first.
+    pub gained: Vec<(u64, ReceiptKind, u64)>,
+    /// Where to go on. Its `skip` is how many were told so far.
+    pub next: StreamCursor,
+    /// There is more already.
+    pub has_more: bool,
+    /// The first receipts are removed.
+    pub has_missed: bool,
+}
+
+impl Tables {
+    /// From a place, or from the acceptance of the push. Holds up no commit.
+    pub fn timeline(&self, push: PushId, from: Option<StreamCursor>) -> Option<Timeline> {
+        // Taken first: the rows are of this position or a later one, which is read next time.
+        let end = self.applied().index + 1;
+        self.answered(self.scan_all(|tables| {
+            PushSets::open(tables, push)?.map(|sets| turn(tables, &sets, from, end)).transpose()
+        }))
+    }
+}
+
+fn turn(
+    tables: &impl Read,
+    sets: &PushSets,
+    from: Option<StreamCursor>,
+    end: u64,
+) -> Result<Timeline, StoreError> {
+    let (app, counts, kept) = (sets.row.app, sets.counts(), deltas::count(tables, sets.row.app)?);
+    let has_missed = kept.begin != (0, 0) && (kept.rows == 0 || kept.first_at_ms > sets.row.accepted_at_ms);
+    let ((index, part), mut told) = match from {
+        Some(from @ StreamCursor { at: At::Deltas { index, part }, .. }) => {
+            ((index, part).max(kept.begin), from.skip())
+        }
+        _ => {
+            let is_early =
+                |key: &[u8], bytes: &[u8]| Ok(deltas::time_of(key, bytes)? < sets.row.accepted_at_ms);
+            (
+                (
+                    first_not_early(
+                        tables,
+                        (kept.begin.0, end),
+                        |index| keys::receipts(app, index, 0),
+                        is_early,
+                    )?,
+                    0,
+                ),
+                0,
+            )
+        }
+    };
+    // The rest of the stream is not read once all are told. Who acknowledges a push that was taken back may count twice.
+    let all = counts.audience - counts.of(State::Pending) + counts.reported.iter().sum::<u64>();
+    let is_taken_back = sets.row.withdrawn.is_some() || sets.row.replaced_by.is_some();
+    let is_over = |told, at_ms| {
+        let is_past = sets.row.settled_at_ms.is_some_and(|settled_ms| at_ms > settled_ms);
+        if has_missed { is_past } else { told >= all && (is_past || !is_taken_back) }
+    };
+    let (mut gained, mut len, mut stopped_at) = (Vec::new(), 0, None);
+    if index < end {
+        tables.scan(&keys::receipts(app, index, part), keys::receipts(app, end, 0), &mut |key, bytes| {
+            if len >= READ_LEN_MAX {
+                stopped_at = keys::receipts_place_of(key);
+                return Ok(false);
+            }
+            len += bytes.len() + ROW_LEN_MORE;
+            let (at_ms, deltas) = deltas::decode_of(key, bytes, Some(sets.id))?;
+            for delta in deltas.into_iter().filter(|delta| delta.kind.has_set()) {
+                told += delta.len;
+                gained.push((at_ms, delta.kind, delta.len));
+            }
+            Ok(!is_over(told, at_ms))
+        })?;
+    }
+    let (index, part) = stopped_at.unwrap_or((end, 0));
+    let next = StreamCursor::deltas(app, index, part).skipping(told);
+    Ok(Timeline { gained, next, has_more: stopped_at.is_some(), has_missed })
+}

@@ -1,0 +1,130 @@
+//! Pushes are found again: by what apply keeps anyway, and by their labels.
+#![allow(clippy::unwrap_used, clippy::print_stdout, reason = "a test fails by panicking and prints its seed")]
+
+mod world;
+
+use cluster_proto::{
+    AppId, Audience, Level, PushId, PushKind, State, TerminalNo,
+    campaign::{PushLabel, PushLabels, Who},
+    command::{LabelChange, Terms},
+    receipts::ReceiptKind,
+};
+use raft_store::{Applied, ClusterSettings, CommandBody, Refusal, tables::PushQuery};
+use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
+use world::{
+    id, message,
+    store::{Store, accept, set},
+};
+
+const APP: AppId = AppId::DEFAULT;
+
+fn with_terminals(count: u32) -> Store {
+    let mut store = Store::new();
+    store.apply(CommandBody::Raise { level: Level::SETTINGS, settings: ClusterSettings::default() });
+    store.register(count);
+    store
+}
+
+fn no(store: &Store, n: u32) -> TerminalNo {
+    store.tables.terminal_no(APP, &id(n)).unwrap()
+}
+
+fn label(n: u32) -> PushLabel {
+    format!("campaign={}", "x".repeat(n as usize)).parse().unwrap()
+}
+
+fn push(store: &mut Store, topic: &str, audience: Audience, labelled: u32) -> PushId {
+    let push = Box::new(accept(message(PushKind::Identity, topic, None), audience));
+    match store.apply(CommandBody::AcceptLabelled(push, Terms::default(), PushLabels(vec![label(labelled)])))
+    {
+        Applied::Accepted { push, .. } => push,
+        other => panic!("{other:?}"),
+    }
+}
+
+#[test]
+fn any_query_read_in_pages_of_any_size_finds_what_a_plain_filter_finds() {
+    let (mut store, mut rng, mut all) = (with_terminals(4), StdRng::seed_from_u64(24), Vec::new());
+    for _ in 0..60 {
+        store.at_ms += rng.random_range(0..3);
+        let (topic, to, labelled) =
+            (["a/b", "a/c", "b"][rng.random_range(0..3)], rng.random_range(0..4), rng.random_range(0..3));
+        let push = push(&mut store, topic, Audience::Terminals(vec![id(to)]), labelled);
+        all.insert(0, (push, store.tables.push(push).unwrap().accepted_at_ms, topic, to, labelled));
+    }
+    for _ in 0..200 {
+        let mut maybe = |most: u32| Some(rng.random_range(0..2 * most)).filter(|n| *n < most);
+        let (since, until, in_a, to, labelled) = (maybe(60), maybe(60), maybe(1), maybe(4), maybe(3));
+        let mut query = PushQuery {
+            app: APP,
+            since_ms: since.map_or(0, |at| all[at as usize].1),
+            until_ms: until.map(|at| all[at as usize].1),
+            topic: in_a.map(|_| "a/+".to_owned()),
+            labels: labelled.map(label).into_iter().collect(),
+            terminal: to.map(|n| no(&store, n)),
+            ..PushQuery::default()
+        };
+        let expected = all.iter().filter(|it| {
+            (query.since_ms..query.until_ms.unwrap_or(u64::MAX)).contains(&it.1)
+                && (in_a.is_none() || it.2 != "b")
+                && to.is_none_or(|to| to == it.3)
+                && labelled.is_none_or(|labelled| labelled == it.4)
+        });
+        let (expected, mut found) = (expected.map(|it| it.0).collect::<Vec<_>>(), Vec::new());
+        loop {
+            let page = store.tables.find_pushes(&query, rng.random_range(1..9), |_, _| true);
+            found.extend(page.pushes.iter().map(|push| push.id));
+            let Some((next, _)) = page.next else { break };
+            query.before = Some(next);
+        }
+        assert_eq!(found, expected, "{query:?}");
+    }
+}
+
+#[test]
+fn a_label_names_an_audience_until_its_pushes_are_purged_also_after_a_restart() {
+    let mut store = with_terminals(3);
+    let pushes = [0, 1].map(|n| push(&mut store, "a", Audience::Terminals(vec![id(n)]), 1));
+    push(&mut store, "a", Audience::All, 2);
+    let meant = |store: &Store, who| {
+        store.tables.resolve(&Audience::Campaign(Box::new(label(1)), who), APP, "", None, 0)
+    };
+    store.deliver(pushes[0], no(&store, 0));
+    assert_eq!(meant(&store, Who::Pending), Ok(set([no(&store, 1).0])));
+    assert_eq!(meant(&store, Who::Delivered), Ok(set([no(&store, 0).0])));
+    store.deliver(pushes[1], no(&store, 1));
+    let mut store = store.reopened();
+    store.purge();
+    assert_eq!(meant(&store, Who::Pending), Err(Refusal::UnknownLabel("campaign=x".to_owned())));
+    assert_eq!(store.tables.campaign(APP, &label(2), PushId(0), 9).len(), 1);
+}
+
+#[test]
+fn a_timeline_has_the_receipts_of_its_push_alone_and_goes_on_where_it_stopped() {
+    let mut store = with_terminals(3);
+    let [other, asked] = [1, 2].map(|n| push(&mut store, "a", Audience::All, n));
+    let (mut from, delivered) = (None, ReceiptKind::State(State::Delivered));
+    for n in 0..3 {
+        store.at_ms += 100;
+        store.deliver(other, no(&store, n));
+        store.deliver(asked, no(&store, n));
+        let timeline = store.tables.timeline(asked, from).unwrap();
+        assert_eq!(timeline.gained.iter().map(|it| (it.1, it.2)).collect::<Vec<_>>(), [(delivered, 1)]);
+        from = Some(timeline.next);
+    }
+    let whole = store.tables.timeline(asked, None).unwrap();
+    assert!(whole.gained.len() == 3 && whole.gained.is_sorted_by(|one, next| one.0 < next.0));
+}
+
+#[test]
+fn tags_are_completed_whatever_their_lengths() {
+    let mut store = with_terminals(6);
+    for (n, value) in (0..).zip(["1", "1.2", "1.10", "2.1", "0.9.1", "10"]) {
+        let change = LabelChange { set: vec![("fw".to_owned(), value.to_owned())], ..LabelChange::default() };
+        store.apply(CommandBody::UpdateTerminals { app: APP, terminals: set([no(&store, n).0]), change });
+    }
+    assert_eq!(store.tables.tag_names(APP, Some("fw"), "1", 9), ["1", "10", "1.2", "1.10"]);
+    assert_eq!(store.tables.tag_names(APP, Some("fw"), "", 2), ["1", "10"]);
+    assert_eq!(store.tables.tag_names(APP, None, "f", 9), ["fw"]);
+    assert!(store.tables.tag_names(APP, None, "x", 9).is_empty());
+}
