@@ -14,7 +14,7 @@ export const MARKUP = '<img src=x onerror=alert(1)>';
 export const ODD_ID = `a/b:c#d%2F?${MARKUP}`;
 
 export const ONLINE = Array.from({ length: 30 }, (_, index) => `tv-${index + 10}`);
-export const OFFLINE = [ODD_ID, ...Array.from({ length: 29 }, (_, index) => `old-${index + 10}`)];
+const OFFLINE = [ODD_ID, ...Array.from({ length: 29 }, (_, index) => `old-${index + 10}`)];
 
 /** The terminals of the app `default`: those with fw=2.4 are connected over MQTT, those with fw=1.2 are not. */
 export class Fleet {
