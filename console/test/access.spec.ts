@@ -9,14 +9,20 @@ test('a wrong token is refused, and a revoked one leads back to the login', asyn
   await button(page, 'Log in').click();
   await expect(page.getByRole('alert')).toBeVisible();
 
-  const { token, id } = await fleet.token('leaver', 'read');
-  await logIn(page, 'pushes', token);
+  const { token, id } = await fleet.token('leaver', 'push');
+  await logIn(page, 'compose', token);
   await page.reload();
   await expect(button(page, 'Log out')).toBeVisible();
+  await field(page, 'Topic').fill('unfinished');
   await fleet.post('/v1/tokens:revoke', { id });
+  // A tab that is looked at again asks at once.
+  await page.evaluate(() => document.dispatchEvent(new Event('visibilitychange')));
   await expect(field(page, 'API token')).toBeVisible();
   await expect(page.getByRole('alert')).toContainText(/revoked/i);
   expect(await page.evaluate(() => sessionStorage.length + localStorage.length)).toBe(0);
+
+  await logIn(page, 'compose?to=all');
+  await expect(field(page, 'Topic')).toHaveValue('unfinished');
 });
 
 const LOOKING = ['Overview', 'Pushes', 'Terminals'];

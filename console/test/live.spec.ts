@@ -49,3 +49,23 @@ test('what is shown stays while the node does not answer', async ({ page, refusa
   await page.unroute('**/v1/terminals/*');
   await expect(page.getByRole('alert')).toBeHidden();
 });
+
+test('behind a proxy that rewrites paths, no terminal is taken for another', async ({ page }) => {
+  await page.route(/%2Ftv-10/, (route) => route.continue({ url: route.request().url().replace('%2F', '') }));
+  await logIn(page, 'terminals/%2Ftv-10');
+  await expect(page.getByRole('alert')).toContainText('a proxy rewrites paths');
+  await expect(page.getByRole('main').getByRole('button')).toHaveCount(0);
+});
+
+test('the overview hides no outage', async ({ page }) => {
+  const point = { atMs: '5000', online: '0', pushesPerS: 0, deliveriesPerS: 0, partial: true };
+  await page.route('**/v1/history?*', (route) =>
+    route.fulfill({ json: { stepMs: '5000', points: [point], silentNodes: ['1', '3'] } }),
+  );
+  const node = { node: { id: '2' }, member: 'voter', terminals: '0', silentMs: '0' };
+  await page.route('**/v1/cluster', (route) => route.fulfill({ json: { nodes: [node] } }));
+  await logIn(page);
+  await expect(page.getByRole('alert')).toContainText('No node leads');
+  await expect(page.getByRole('main')).toContainText(/nodes 1 and 3, which do not answer.*may be too low/);
+  await expect(card(page, 'Nodes').getByRole('cell').last()).toHaveText('–');
+});

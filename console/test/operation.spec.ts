@@ -3,7 +3,13 @@ import { button, card, confirm, expect, field, link, logIn, test, title } from '
 
 test('a terminal is found, given a credential, disconnected and revoked', async ({ page, fleet }) => {
   await logIn(page, 'terminals');
-  await field(page, 'Alias').fill('owner-tv-12');
+  await button(page, 'Next').click();
+  await link(page, 'tv-12').click();
+  await expect(title(page)).toHaveText('tv-12');
+  await page.goBack();
+  await expect(page.getByText('Page 2')).toBeVisible();
+
+  await field(page, 'Alias').fill(' owner-tv-12 ');
   await field(page, 'Presence').selectOption('online');
   await expect(page.getByRole('row')).toHaveText([/Id/, /^tv-12/]);
   await button(page, 'Clear').click();
@@ -15,9 +21,11 @@ test('a terminal is found, given a credential, disconnected and revoked', async 
 
   async function connect() {
     await button(page, 'Issue credential').click();
+    await field(page, 'May subscribe to').fill('down/# \n news/#');
     await confirm(page, 'Issue');
     const client = await fleet.connect(ODD_ID, await field(page, 'Password').inputValue());
     client.options.reconnectPeriod = 0;
+    await expect(client.subscribeAsync('other/#')).rejects.toThrow();
     await confirm(page, 'Done');
     await expect(card(page, 'Terminal')).toContainText('To node 1');
     return client;
@@ -57,7 +65,7 @@ test('apps, webhooks and tokens are administered', async ({ page }) => {
   await logIn(page, 'apps');
   await button(page, 'New app').click();
   await field(page, 'Name').fill('shop');
-  await field(page, 'Registered terminals').fill('100');
+  await field(page, 'Registered terminals').fill('1e2');
   await confirm(page, 'Create');
   await button(page, 'Quotas of shop').click();
   await field(page, 'Pushes per second').fill('50');

@@ -1,6 +1,6 @@
 import { DAY } from '../src/lib/format';
 import { MARKUP, ODD_ID, ONLINE, origin } from './cluster';
-import { bar, button, card, confirm, expect, field, link, logIn, test, title } from './fixtures';
+import { bar, button, card, confirm, expect, field, link, logIn, test, title, visit } from './fixtures';
 
 test('a push is composed, delivered, explained and recalled', async ({ page, fleet }) => {
   const payload = `</pre><script>alert(1)</script>${MARKUP}`;
@@ -47,27 +47,35 @@ test('a push is composed, delivered, explained and recalled', async ({ page, fle
   await expect(page.locator('main img, main script')).toHaveCount(0);
 });
 
-test('a push whose answer was lost goes out once', async ({ page, fleet, refusals }) => {
-  refusals.push(/^net::ERR_FAILED \/v1\/pushes$/);
+test('a push whose answer was lost goes out once, also after a reload', async ({ page, fleet, refusals }) => {
+  refusals.push(/^504 \/v1\/pushes$/);
   const file = Buffer.from([0, 255, 128, 10]);
-  await logIn(page, 'compose?to=terminal:tv-11&topic=files');
-  await field(page, 'File').check();
-  await field(page, 'Payload').setInputFiles({ name: 'x.bin', mimeType: 'application/octet-stream', buffer: file });
-  await expect(page.getByText('x.bin, 4 B')).toBeVisible();
+  async function send() {
+    await field(page, 'Audience').fill('terminal:tv-11');
+    await field(page, 'Topic').fill(' files ');
+    await field(page, 'File').check();
+    await field(page, 'Payload').setInputFiles({ name: 'x.bin', mimeType: 'application/octet-stream', buffer: file });
+    await expect(page.getByText('x.bin, 4 B')).toBeVisible();
+    await button(page, 'Review and send').click();
+    await confirm(page, 'Send');
+  }
+  await logIn(page, 'compose');
 
   let first = '';
   await page.route(
     `${origin}/v1/pushes`,
     async (route) => {
       first = (await (await route.fetch()).json()).push;
-      await route.abort();
+      // The dialog is busy, and must stay.
+      for (let presses = 0; presses < 3; presses++) await page.keyboard.press('Escape');
+      await route.fulfill({ status: 504, body: 'Gateway Time-out' });
     },
     { times: 1 },
   );
-  await button(page, 'Review and send').click();
-  await confirm(page, 'Send');
+  await send();
   await expect(page.getByRole('alert')).toContainText('not known whether');
-  await confirm(page, 'Send');
+  await page.reload();
+  await send();
 
   await expect(title(page)).toHaveText(`Push ${first}`);
   await expect(bar(page, '1 delivered')).toBeVisible();
@@ -90,7 +98,8 @@ test('a push in stages is held and resumed', async ({ page }) => {
   await expect(page.getByText('Held by hand.')).toBeHidden();
 });
 
-test('JSON is checked, and a push waits for its time', async ({ page }) => {
+test('JSON is checked, and a push waits for its time by the clock of the cluster', async ({ page }) => {
+  await page.clock.setSystemTime(Date.now() + 5 * DAY);
   await logIn(page, 'compose?to=terminal:tv-12&topic=later');
   await field(page, 'JSON').check();
   await field(page, 'Payload').fill('{"a":');
@@ -105,6 +114,8 @@ test('JSON is checked, and a push waits for its time', async ({ page }) => {
   await confirm(page, 'Schedule');
   await expect(page.getByText('Scheduled', { exact: true })).toBeVisible();
   await expect(card(page, 'Message')).toContainText('application/json');
+  await visit(page, `pushes?topic=later&within=${DAY}`, 'Pushes');
+  await expect(link(page, 'later')).toBeVisible();
 });
 
 test('a campaign is found by its label, recalled and reminded', async ({ page, fleet }) => {
@@ -123,4 +134,5 @@ test('a campaign is found by its label, recalled and reminded', async ({ page, f
   await expect(bar(page, '2 delivered, 1 cancelled')).toBeVisible();
   await link(page, 'Remind').click();
   await expect(card(page, 'Who gets it')).toContainText('2 terminals');
+  await expect(field(page, 'Labels')).toHaveValue('sale="new year"');
 });

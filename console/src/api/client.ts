@@ -1,32 +1,26 @@
 import createClient from 'openapi-fetch';
+import { noteDate } from '../lib/now';
+import { ApiError, refusalOf } from './refusal';
 import type { paths } from './schema';
 import { login, logOut } from './token';
-import type { Answer, Refusal } from './types';
+import type { Answer } from './types';
 
 const TIME_LIMIT_MS = 30_000;
-
-export class ApiError extends Error {
-  constructor(
-    message: string,
-    readonly reason: string,
-  ) {
-    super(message);
-  }
-}
 
 async function send(request: Request): Promise<Response> {
   const { token } = login.get();
   if (token) request.headers.set('authorization', `Bearer ${token}`);
   const signal = AbortSignal.any([request.signal, AbortSignal.timeout(TIME_LIMIT_MS)]);
+  const askedAtMs = Date.now();
   const response = await fetch(request, { signal }).catch(() => {
     throw new ApiError('The node does not answer.', 'NO_ANSWER');
   });
+  noteDate(response.headers.get('date'), askedAtMs);
   if (response.ok) return response;
 
-  const body: Partial<Refusal> | null = await response.json().catch(() => null);
-  const message = body?.error?.message ?? `The answer has the HTTP status ${response.status}.`;
-  if (response.status === 401 && token && token === login.get().token) logOut(message);
-  throw new ApiError(message, body?.error?.reason ?? '');
+  const error = refusalOf(response.status, await response.json().catch(() => null));
+  if (error.status === 401 && error.reason && token && token === login.get().token) logOut(error.message);
+  throw error;
 }
 
 export const api = createClient<paths>({ baseUrl: new URL('.', location.href).href, fetch: send });
@@ -42,8 +36,16 @@ export const nullIf = (reason: string) => (error: unknown) => {
   throw error;
 };
 
-/** A terminal's id as the end of a path, where browsers would resolve dots however they are escaped. */
-export function inPath(id: string): string {
+/**
+ * What a call answers that has a terminal's id in its path, if `field` of the answer is that id.
+ * Browsers resolve dots there however they are escaped, and a proxy may make `tv` of `/tv`.
+ */
+export async function answerOf<T>(id: string, field: keyof Answer<T>, call: () => Promise<{ data?: T }>) {
   if (id === '.' || id === '..') throw new Error(`A browser cannot ask for the id "${id}". Use the command line.`);
-  return id;
+  const data = await answer(call()).catch(nullIf('PATH_NOT_FOUND'));
+  if (!data || data[field] !== id)
+    throw new Error(
+      `The answer is not of the terminal "${id}": a proxy rewrites paths. It must pass them on unchanged.`,
+    );
+  return data;
 }

@@ -1,22 +1,21 @@
 import { answer, api } from './client';
 import { keyed } from './keyed';
 import { unlessZero } from './pages';
+import { ApiError } from './refusal';
 import type { paths } from './schema';
-import type { DryRunRequest, ListedPush } from './types';
+import type { DryRunRequest, ListedPush, PushRequest } from './types';
 
 export type PushFilter = NonNullable<paths['/v1/pushes:page']['get']['parameters']['query']>;
 
-const CALLS_MAX = 5;
-
 /** One call looks at a bounded number of pushes, so a rare match takes a few to fill a page. */
-export async function findPushes(filter: PushFilter, limit: number, signal: AbortSignal) {
+export async function findPushes(filter: PushFilter, limit: number, callsMax: number, signal: AbortSignal) {
   const pushes: ListedPush[] = [];
   let before = filter.before;
   for (let calls = 1; ; calls++) {
     const query = { ...filter, before, limit: limit - pushes.length };
     const page = await answer(api.GET('/v1/pushes:page', { params: { query }, signal }));
     pushes.push(...page.pushes);
-    if (page.next === '0' || pushes.length >= limit || calls === CALLS_MAX)
+    if (page.next === '0' || pushes.length >= limit || calls === callsMax)
       return { ...page, pushes, next: unlessZero(page.next) };
     before = page.next;
   }
@@ -26,5 +25,13 @@ export async function findPushes(filter: PushFilter, limit: number, signal: Abor
 export const dryRun = (body: DryRunRequest, signal?: AbortSignal) =>
   answer(api.POST('/v1/pushes:dryRun', { body, signal }));
 
-/** Each sender remembers the key of its last request, until that is answered. */
-export const createSender = () => keyed((body) => answer(api.POST('/v1/pushes', { body })));
+function reassure(error: unknown): never {
+  if (error instanceof ApiError && error.reason !== 'OUTCOME_UNKNOWN' && ![0, 502, 504].includes(error.status))
+    throw error;
+  throw new Error(
+    'It is not known whether the push was accepted. Send it again unchanged from this tab: it goes out only once.',
+  );
+}
+
+export const sendPush = (request: PushRequest) =>
+  keyed(request, (body) => answer(api.POST('/v1/pushes', { body })).catch(reassure));

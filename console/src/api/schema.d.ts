@@ -1483,7 +1483,7 @@ export interface components {
             status?: components["schemas"]["StatusResponse"];
             /**
              * Format: uint64
-             * @description pushes that somebody must still get
+             * @description pushes that somebody must still get, or whose audience is still to be chosen
              */
             unsettled?: string;
         };
@@ -1810,6 +1810,8 @@ export interface components {
              * @description terminals connected then
              */
             online?: string;
+            /** @description some node has no record of that time: it is silent, or was started later */
+            partial?: boolean;
             /** @description accepted */
             pushesPerS?: number;
         };

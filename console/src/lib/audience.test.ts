@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { complete, contextAt, quote } from './audience';
+import { complete, contextAt, quote, withBareTags } from './audience';
 
 /** The caret is at the bar. */
 const at = (marked: string) => contextAt(marked.replace('|', ''), marked.indexOf('|'));
@@ -34,3 +34,8 @@ test.each([
 test('only what needs quotes gets them', () => {
   expect(['a/b:c', '', 'a b', 'a"\\', 'a<'].map(quote)).toEqual(['a/b:c', '""', '"a b"', '"a\\"\\\\"', '"a<"']);
 });
+
+test('a bare tag gets its prefix, and nothing else does', () =>
+  expect(withBareTags('model=phone and (fw<2 or tag:a="b c=d") and not opened:x=y')).toBe(
+    'tag:model=phone and (tag:fw<2 or tag:a="b c=d") and not opened:x=y',
+  ));

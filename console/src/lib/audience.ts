@@ -19,7 +19,11 @@ const NAME = String.raw`(?:"(?:\\.|[^"\\])*"|[^",=<>])+`;
 const TAG_KEY = new RegExp(`^tag:(${NAME})(?:[<>]=?|=)`);
 const EARLIER_IDS = /^terminal:(?:(?:"(?:\\.|[^"\\])*"|[^",])+,)*/;
 
-const unquote = (text: string) => (text.startsWith('"') ? text.slice(1).replace(/\\(.)|"/g, '$1') : text);
+export const unquote = (text: string) => (text.startsWith('"') ? text.slice(1).replace(/\\(.)|"/g, '$1') : text);
+
+/** A bare `model=phone` is taken as `tag:model=phone`. */
+export const withBareTags = (text: string) =>
+  text.replace(TOKEN, (word) => (!/^[a-z]+:/.test(word) && TAG_KEY.test(`tag:${word}`) ? `tag:${word}` : word));
 
 export function contextAt(text: string, caret: number): Context {
   const tokens = [...text.matchAll(TOKEN)].map((match) => ({

@@ -1,14 +1,18 @@
+import { now } from './now';
+
 /** The API writes 64-bit integers as strings. */
 export type Numeric = number | string;
 
 const grouped = new Intl.NumberFormat('en');
 const short = new Intl.NumberFormat('en', { notation: 'compact', maximumSignificantDigits: 3 });
+const listed = new Intl.ListFormat('en-GB');
 
 export const count = (n: Numeric) => grouped.format(typeof n === 'string' ? BigInt(n) : n);
 export const compact = (n: number) => short.format(n);
 export const rate = (n: number) => count(n < 100 ? Math.round(n * 10) / 10 : Math.round(n));
 export const plural = (n: Numeric, one: string, many = `${one}s`) => `${count(n)} ${Number(n) === 1 ? one : many}`;
 export const capitalised = (text: string) => text.charAt(0).toUpperCase() + text.slice(1);
+export const nodesInWords = (ids: string[]) => `${ids.length === 1 ? 'node' : 'nodes'} ${listed.format(ids)}`;
 
 /** Never rounds to none or to all: one terminal of a million still shows. */
 export function percent(part: Numeric, whole: Numeric): string {
@@ -45,7 +49,7 @@ export function duration(ms: number): string {
   return `${count(Number(value.toFixed(value < 10 ? 1 : 0)))} ${unit}`;
 }
 
-export function relative(atMs: number, nowMs = Date.now()): string {
+export function relative(atMs: number, nowMs = now()): string {
   const distance = Math.abs(atMs - nowMs);
   if (distance < 2 * SECOND) return 'now';
   const unit = [distance >= 2 * DAY ? DAY : HOUR, MINUTE].find((size) => distance >= size) ?? SECOND;

@@ -8,6 +8,12 @@ export interface Polled<T> {
 }
 
 const RETRY_MS = 3000;
+const RETRY_MS_MAX = 30_000;
+
+/** What is costly is asked for less often, so that a page keeps the cluster busy for a tenth of the time at most. */
+export function pauseAfter(tookMs: number, everyMs: number, failed: boolean): number {
+  return Math.max(everyMs, failed ? Math.min(Math.max(10 * tookMs, RETRY_MS), RETRY_MS_MAX) : 10 * tookMs);
+}
 
 const changes = createStore(0);
 
@@ -19,8 +25,9 @@ export const isPaused = createStore(false);
 isPaused.subscribe((paused) => paused || refreshAll());
 
 /**
- * Calls `load`, and again `everyMs` after each answer: never twice at a time, and not while the page is hidden.
- * With `everyMs` 0 it is repeated only by `refreshAll`. It begins anew, without data, when `inputs` change.
+ * Calls `load`, and again at least `everyMs` after each answer: never twice at a time, and not while the page is hidden.
+ * With `everyMs` 0 it is repeated only after a failure and by `refreshAll`.
+ * It begins anew, without data, when `inputs` change.
  */
 export function usePoll<T>(
   load: (signal: AbortSignal, last: T | undefined) => Promise<T>,
@@ -34,6 +41,7 @@ export function usePoll<T>(
     /** One for each call: a signal holds on to the requests that were made with it. */
     let running: AbortController | undefined;
     let again = false;
+    let repeats = false;
     let timer: number | undefined;
     let data = state.key === key ? state.data : undefined;
 
@@ -42,6 +50,7 @@ export function usePoll<T>(
       again = !!running;
       if (running) return;
       const { signal } = (running = new AbortController());
+      const began = performance.now();
       let error: Error | undefined;
       try {
         data = await load(signal, data);
@@ -51,12 +60,13 @@ export function usePoll<T>(
       running = undefined;
       if (signal.aborted) return;
       setState({ key, data, error });
+      repeats = everyMs > 0 || !!error;
       if (again) void run();
-      else if (everyMs) timer = window.setTimeout(repeat, error ? Math.max(everyMs, RETRY_MS) : everyMs);
+      else if (repeats) timer = window.setTimeout(repeat, pauseAfter(performance.now() - began, everyMs, !!error));
     }
 
     function repeat() {
-      if (everyMs && !document.hidden && !isPaused.get()) void run();
+      if (repeats && !document.hidden && !isPaused.get()) void run();
     }
 
     void run();

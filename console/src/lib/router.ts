@@ -18,6 +18,6 @@ export function go(path: string[], query?: Query) {
 /** Changes what the page shows, without a new entry in the history. */
 export function setQuery(changes: Query) {
   const { path, query } = route.get();
-  history.replaceState(null, '', formatHash({ path, query: { ...query, ...changes } }));
+  history.replaceState(history.state, '', formatHash({ path, query: { ...query, ...changes } }));
   readHash();
 }

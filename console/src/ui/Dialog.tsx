@@ -22,7 +22,9 @@ export function Dialog({ title, confirm, danger, children, run, onClose }: Quest
   const dialog = useRef<HTMLDialogElement>(null);
   const task = useTask();
   const [result, setResult] = useState<ComponentChildren>(null);
-  const close = () => dialog.current?.close();
+  const close = () => dialog.current?.close('meant');
+  // Escape must hide neither the outcome nor a secret. Browsers let only the first be prevented.
+  const stays = task.busy || !!result;
 
   useLayoutEffect(() => dialog.current?.showModal(), []);
   useLayoutEffect(() => {
@@ -41,8 +43,8 @@ export function Dialog({ title, confirm, danger, children, run, onClose }: Quest
     <dialog
       ref={dialog}
       aria-labelledby={id}
-      onClose={onClose}
-      onCancel={(event) => task.busy && event.preventDefault()}
+      onClose={({ currentTarget }) => (stays && !currentTarget.returnValue ? currentTarget.showModal() : onClose())}
+      onCancel={(event) => stays && event.preventDefault()}
     >
       <form class="stack" onSubmit={submitted((values) => result || task.run(() => act(values)))}>
         <h2 id={id}>{title}</h2>

@@ -29,6 +29,7 @@ interface FieldProps extends Common {
   placeholder?: string;
   required?: boolean;
   min?: number;
+  max?: number;
 }
 
 export function Field({ label, hint, onValue, type = 'text', ...input }: FieldProps) {

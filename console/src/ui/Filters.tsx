@@ -17,12 +17,13 @@ export function Filters<Name extends string>({ names, children }: Props<Name>) {
   const [edits, setEdits] = useState<Record<string, string>>({});
   useLayoutEffect(() => setEdits({}), [query]);
   const value = (name: Name) => edits[name] ?? query[name] ?? '';
+  const trimmed = Object.fromEntries(Object.entries(edits).map(([name, text]) => [name, text.trim()]));
 
   return (
-    <form class="filters" role="search" onSubmit={submitted(() => setQuery(edits))}>
+    <form class="filters" role="search" onSubmit={submitted(() => setQuery(trimmed))}>
       {children({
         typed: (name) => ({ value: value(name), onValue: (text) => setEdits((edits) => ({ ...edits, [name]: text })) }),
-        chosen: (name) => ({ value: value(name), onValue: (text) => setQuery({ ...edits, [name]: text }) }),
+        chosen: (name) => ({ value: value(name), onValue: (text) => setQuery({ ...trimmed, [name]: text }) }),
       })}
       <div class="row">
         <button>Search</button>

@@ -9,14 +9,16 @@ export const Notice = ({ tone, children }: { tone: Tone; children: ComponentChil
 
 export const Empty = ({ children }: { children: ComponentChildren }) => <p class="empty">{children}</p>;
 
-/** Words of the server, which sets commands in backticks. */
-export const Words = ({ text }: { text: string }) => (
-  <>
-    {capitalised(text)
-      .split('`')
-      .map((part, index) => (index % 2 ? <code>{part}</code> : part))}
-  </>
-);
+/** Words of the server, which may quote what users wrote. Further lines point to a mistake in it. */
+export function Words({ text }: { text: string }) {
+  const [first = '', ...further] = text.split('\n');
+  return (
+    <>
+      {/^[a-z]+[ ,:;]/.test(first) ? capitalised(first) : first}
+      {further.length > 0 && <pre tabIndex={0}>{further.join('\n')}</pre>}
+    </>
+  );
+}
 
 export function Failure({ error, stale }: { error?: Error; stale?: boolean }) {
   if (!error) return null;

@@ -1,16 +1,20 @@
 import { useState } from 'preact/hooks';
 
-/** The way through a list with cursors. It begins anew when `inputs` change. */
+/** The way through a list with cursors. It begins anew when `inputs` change; the history keeps it for Back. */
 export function usePages(inputs: unknown[]) {
   const key = JSON.stringify(inputs);
-  const [state, setState] = useState({ key, cursors: [] as string[] });
-  if (state.key !== key) setState({ key, cursors: [] });
+  const [state, setState] = useState<{ key: string; cursors: string[] }>({ key, cursors: history.state?.[key] ?? [] });
+  function move(cursors: string[]) {
+    history.replaceState({ ...history.state, [key]: cursors }, '');
+    setState({ key, cursors });
+  }
+  if (state.key !== key) move([]);
   const cursors = state.key === key ? state.cursors : [];
   return {
     cursor: cursors.at(-1),
     number: cursors.length + 1,
-    forward: (cursor: string) => setState({ key, cursors: [...cursors, cursor] }),
-    back: () => setState({ key, cursors: cursors.slice(0, -1) }),
+    forward: (cursor: string) => move([...cursors, cursor]),
+    back: () => move(cursors.slice(0, -1)),
   };
 }
 

@@ -24,7 +24,7 @@ function resolve(element: HTMLElement, colour: string): string {
 function timeTick(ms: number, stepMs: number): string {
   if (stepMs >= DAY) return dateTime(ms).split(' ', 2).join(' ');
   if (stepMs >= MINUTE) return clock(ms).slice(0, 5);
-  return stepMs >= SECOND ? clock(ms) : `${clock(ms).slice(3)}.${String(ms % SECOND).padStart(3, '0')}`;
+  return stepMs >= SECOND ? clock(ms) : clock(ms) + String((ms % SECOND) / SECOND).slice(1);
 }
 
 export function chartOptions(
@@ -41,7 +41,7 @@ export function chartOptions(
     width: element.clientWidth,
     height: element.clientHeight,
     ms: 1,
-    padding: [8, 20, 0, 0],
+    padding: [8, 32, 0, 0],
     legend: { show: false },
     cursor: { y: false, drag: { x: false, y: false }, points: { size: 7 } },
     scales: { y: { range: (_, __, max) => uPlot.rangeNum(0, max || 1, 0.1, true) } },
@@ -49,7 +49,7 @@ export function chartOptions(
       {
         ...axis,
         size: 24,
-        space: 64,
+        space: 80,
         grid: { show: false },
         values: (_, ticks, __, ___, step) => ticks.map((ms) => timeTick(ms, step)),
       },

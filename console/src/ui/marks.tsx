@@ -19,7 +19,7 @@ export const TerminalLink = ({ id }: { id: string }) => (
   </a>
 );
 
-export const Chip = ({ to, name, value }: { to: string; name: string; value: string }) => (
+export const Chip = ({ to, name, value }: { to?: string; name: string; value: string }) => (
   <a class="chip" href={to}>
     <span>{name}=</span>
     {value}

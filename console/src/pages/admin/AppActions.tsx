@@ -25,6 +25,7 @@ const QuotaFields = ({ quotas }: { quotas?: Quotas }) => (
         name={name}
         type="number"
         min={0}
+        max={name === 'subscriptions' ? 100_000 : Number.MAX_SAFE_INTEGER}
         placeholder={name === 'pushesBurst' || name === 'subscriptions' ? 'Default' : 'No bound'}
         defaultValue={Number(quotas?.[name]) ? String(quotas?.[name]) : ''}
       />
@@ -33,7 +34,7 @@ const QuotaFields = ({ quotas }: { quotas?: Quotas }) => (
 );
 
 const quotasOf = (values: Values): Quotas =>
-  Object.fromEntries(QUOTAS.map(([name]) => [name, values.text(name) || '0']));
+  Object.fromEntries(QUOTAS.map(([name]) => [name, String(Number(values.text(name)))]));
 
 export function CreateApp() {
   async function run(values: Values) {

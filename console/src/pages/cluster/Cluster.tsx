@@ -1,6 +1,6 @@
 import { answer, api } from '../../api/client';
 import type { Finding } from '../../api/types';
-import { capitalised, count, plural } from '../../lib/format';
+import { capitalised, count, nodesInWords, plural } from '../../lib/format';
 import { usePoll } from '../../lib/poll';
 import { useSession } from '../../lib/session';
 import { Card } from '../../ui/Card';
@@ -85,7 +85,7 @@ function Findings({ findings }: { findings: Finding[] }) {
           cell: ({ nodes, what, advice }) => (
             <>
               <p>
-                {nodes.length > 0 && <strong>Node {nodes.join(', ')}: </strong>}
+                {nodes.length > 0 && <strong>{capitalised(nodesInWords(nodes))}: </strong>}
                 <Words text={what} />
               </p>
               <p class="muted">

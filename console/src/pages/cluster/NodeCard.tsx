@@ -1,12 +1,13 @@
 import type { ClusterStatus, NodeReport, NodeStatus } from '../../api/types';
 import { bytes, count, day, DAY, SECOND } from '../../lib/format';
+import { now } from '../../lib/now';
 import { useSession } from '../../lib/session';
 import { Card } from '../../ui/Card';
 import { Facts } from '../../ui/Facts';
 import { Badge, Meter, Time } from '../../ui/marks';
 import { Words } from '../../ui/Notice';
 import { DrainNode, Progress, UndrainNode } from './drains';
-import { drainOf, NodeState, rolesOf } from './nodes';
+import { drainOf, KNOWN, NodeState, rolesOf, terminalsAt } from './nodes';
 
 export function NodeCard({ node, cluster, report }: { node: NodeStatus; cluster: ClusterStatus; report?: NodeReport }) {
   const { may } = useSession();
@@ -26,7 +27,10 @@ export function NodeCard({ node, cluster, report }: { node: NodeStatus; cluster:
     >
       <div class="card-head">
         <p>
-          <strong class="figure">{count(node.terminals)}</strong> <span class="muted">online</span>
+          <strong class="figure">{terminalsAt(cluster, node)}</strong>{' '}
+          <span class="muted" title={KNOWN}>
+            known terminals
+          </span>
         </p>
         {may.changeCluster &&
           (drain && !drain.stopping ? (
@@ -67,10 +71,10 @@ function firstEnd(report: NodeReport | undefined, ofAuthority: boolean) {
     .map(({ untilS }) => Number(untilS) * SECOND);
   if (!ends?.length) return null;
   const end = Math.min(...ends);
-  if (end - Date.now() > 30 * DAY) return `Until ${day(end)}`;
+  if (end - now() > 30 * DAY) return `Until ${day(end)}`;
   return (
     <Badge tone="bad">
-      {end < Date.now() ? 'Ended' : 'Ends'} <Time ms={end} />
+      {end < now() ? 'Ended' : 'Ends'} <Time ms={end} />
     </Badge>
   );
 }

@@ -1,6 +1,6 @@
 import { answer, api } from '../../api/client';
 import type { ClusterStatus, NodeStatus } from '../../api/types';
-import { duration } from '../../lib/format';
+import { count, duration } from '../../lib/format';
 import { usePoll } from '../../lib/poll';
 import { Badge } from '../../ui/marks';
 
@@ -13,6 +13,12 @@ export const drainOf = (cluster: ClusterStatus, { node }: NodeStatus) =>
 
 export const rolesOf = ({ member, node }: NodeStatus) =>
   [member !== 'none' && (member === 'voter' ? 'control' : member), node.mqtt && 'edge'].filter(Boolean).join(', ');
+
+/** Only the leader knows them, and only of an edge that it hears. */
+export const terminalsAt = (cluster: ClusterStatus, { node, edgeLinked, silentMs, terminals }: NodeStatus) =>
+  cluster.leader && (edgeLinked || !node.mqtt) && Number(silentMs) < SILENT_MS ? count(terminals) : '–';
+
+export const KNOWN = 'Known terminals are registered or have a replicated session.';
 
 export function NodeState({ node, cluster }: { node: NodeStatus; cluster: ClusterStatus }) {
   const drain = drainOf(cluster, node);

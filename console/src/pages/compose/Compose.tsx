@@ -18,21 +18,26 @@ import { Reach, useReach } from './Reach';
 import { Review, type Reviewed } from './Review';
 import { Trial } from './Trial';
 
-/** By app. A draft outlives a look at another page, but not the login. */
+/** By app. A draft outlives a look at another page and the end of a token, but not logging out. */
 const drafts = new Map<string, Draft>();
-login.subscribe(() => drafts.clear());
+login.subscribe(({ token, ended }) => token || ended || drafts.clear());
 
 export function Compose() {
   const { app } = useSession();
-  const { to, topic = '' } = useRoute().query;
-  const [draft, setDraft] = useState(to ? { ...EMPTY, audience: to, topic } : (drafts.get(app) ?? EMPTY));
+  const { to, topic, labels } = useRoute().query;
+  const [draft, setDraft] = useState<Draft>({
+    ...(drafts.get(app) ?? EMPTY),
+    ...(to && { audience: to }),
+    ...(topic && { topic }),
+    ...(labels && { labels }),
+  });
   const [reviewed, setReviewed] = useState<Reviewed>();
   const reach = useReach(draft);
   const task = useTask();
   const edit = (changes: Partial<Draft>) => setDraft((draft) => ({ ...draft, ...changes }));
 
   useEffect(() => void drafts.set(app, draft), [draft]);
-  useEffect(() => setQuery({ to: '', topic: '' }), []);
+  useEffect(() => setQuery({ to: '', topic: '', labels: '' }), []);
 
   async function review() {
     const request = { ...requestOf(draft), app };

@@ -13,7 +13,7 @@ const NAMED = 8;
 export function useReach(draft: Draft) {
   const { app } = useSession();
   const expression = useSettled(draft.audience.trim());
-  const topic = useSettled(/\btopic\b/.test(expression) ? draft.topic : '');
+  const topic = useSettled(/\btopic\b/.test(expression) ? draft.topic.trim() : '');
   return usePoll(
     async (signal) => (expression ? dryRun({ app, audience: { expression }, topic, sample: NAMED }, signal) : null),
     [expression, topic],

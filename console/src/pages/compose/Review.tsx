@@ -1,9 +1,10 @@
-import { ApiError } from '../../api/client';
-import { createSender } from '../../api/pushes';
+import { sendPush } from '../../api/pushes';
 import type { PushRequest } from '../../api/types';
 import { bytes, count, dateTime, plural } from '../../lib/format';
+import { now } from '../../lib/now';
 import { Dialog } from '../../ui/Dialog';
 import { Facts } from '../../ui/Facts';
+import { Chip } from '../../ui/marks';
 import { Notice } from '../../ui/Notice';
 import type { Draft } from './draft';
 
@@ -13,8 +14,6 @@ export interface Reviewed {
   /** How many terminals it means. */
   audience: string;
 }
-
-const send = createSender();
 
 function paceInWords({ pace, perSecond, over, stages, halt }: Draft): string {
   switch (pace) {
@@ -29,13 +28,6 @@ function paceInWords({ pace, perSecond, over, stages, halt }: Draft): string {
   }
 }
 
-function reassure(error: unknown): never {
-  if (error instanceof ApiError && ['NO_ANSWER', 'OUTCOME_UNKNOWN'].includes(error.reason)) {
-    throw new Error('It is not known whether the push was accepted. Send it again unchanged: it goes out only once.');
-  }
-  throw error;
-}
-
 interface Props extends Reviewed {
   onSent: (push: string) => void;
   onClose: () => void;
@@ -43,13 +35,15 @@ interface Props extends Reviewed {
 
 export function Review({ draft, request, audience, onSent, onClose }: Props) {
   async function run() {
-    const { push, audience } = await send(request).catch(reassure);
+    const { push, audience, repeated } = await sendPush(request);
     onSent(push);
-    return `Push ${push} is accepted for ${plural(audience, 'terminal')}.`;
+    return `Push ${push} ${repeated ? 'was already' : 'is'} accepted for ${plural(audience, 'terminal')}.`;
   }
 
   const size = draft.format === 'file' ? draft.file!.size : new TextEncoder().encode(draft.text).length;
-  const isLater = new Date(draft.at).getTime() > Date.now();
+  const atMs = new Date(draft.at).getTime();
+  const isLater = atMs > now();
+  const labels = Object.entries(request.labels ?? {});
   return (
     <Dialog
       title={`Push to ${plural(audience, 'terminal')}?`}
@@ -61,15 +55,26 @@ export function Review({ draft, request, audience, onSent, onClose }: Props) {
         of={{
           App: request.app,
           Audience: <span class="mono">{draft.audience}</span>,
-          Topic: <span class="mono">{draft.topic}</span>,
+          Topic: <span class="mono">{request.topic}</span>,
           Payload: [bytes(size), `QoS ${draft.qos}`, draft.urgent && 'urgent'].filter(Boolean).join(' · '),
-          Labels: draft.labels,
-          Begins: isLater ? dateTime(new Date(draft.at).getTime()) : 'Now',
+          Labels: labels.length > 0 && (
+            <span class="chips">
+              {labels.map(([name, value]) => (
+                <Chip key={name} name={name} value={value} />
+              ))}
+            </span>
+          ),
+          Begins: isLater ? dateTime(atMs) : 'Now',
           Pace: paceInWords(draft),
           'Time to live': draft.ttl || 'The default of the cluster',
-          'Collapse key': draft.collapseKey,
+          'Collapse key': request.collapseKey,
         }}
       />
+      {draft.at && !isLater && (
+        <Notice tone="warn">
+          “Not before” is in the past, so it goes out at once. By the clock of the cluster it is {dateTime(now())}.
+        </Notice>
+      )}
       {(request.qos === 0 || request.nowOrNever) && (
         <Notice tone="warn">Terminals that are not connected will not get it.</Notice>
       )}

@@ -1,5 +1,5 @@
 import { useState } from 'preact/hooks';
-import { createSender } from '../../api/pushes';
+import { sendPush } from '../../api/pushes';
 import { submitted } from '../../lib/form';
 import { useTask } from '../../lib/hooks';
 import { useSession } from '../../lib/session';
@@ -9,8 +9,6 @@ import { Failure } from '../../ui/Notice';
 import { Explanation } from '../pushes/Explanation';
 import { messageOf, type Draft } from './draft';
 
-const send = createSender();
-
 export function Trial({ draft }: { draft: Draft }) {
   const { app } = useSession();
   const task = useTask();
@@ -18,7 +16,7 @@ export function Trial({ draft }: { draft: Draft }) {
 
   async function test(terminal: string) {
     setSent(undefined);
-    const { push } = await send({ ...messageOf(draft), app, audience: { terminals: { ids: [terminal] } } });
+    const { push } = await sendPush({ ...messageOf(draft), app, audience: { terminals: { ids: [terminal] } } });
     setSent({ push, terminal });
   }
 

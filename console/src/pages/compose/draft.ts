@@ -1,5 +1,6 @@
 import type { PushRequest } from '../../api/types';
 import { parseDuration } from '../../lib/format';
+import { parseLabels } from '../../lib/labels';
 
 export interface StageDraft {
   upto: string;
@@ -67,19 +68,6 @@ function payloadOf({ format, text, file }: Draft): PushRequest {
   return { payload: file.base64, properties: file.type ? { contentType: file.type } : undefined };
 }
 
-function labelsOf(text: string): Record<string, string> {
-  const labels = text
-    .split(',')
-    .map((label) => label.trim())
-    .filter(Boolean)
-    .map((label) => {
-      const at = label.indexOf('=');
-      if (at < 1) throw new Error(`Labels: write "${label}" as key=value.`);
-      return [label.slice(0, at), label.slice(at + 1)] as const;
-    });
-  return Object.fromEntries(labels);
-}
-
 function hundredths(percent: string): number {
   if (!/^\d+(\.\d{1,2})?$/.test(percent.trim()) || Number(percent) > 100)
     throw new Error('Stages: a share is a number from 0 to 100.');
@@ -109,7 +97,7 @@ function paceOf(draft: Draft): PushRequest['release'] {
 export function messageOf(draft: Draft): PushRequest {
   const ttlMs = draft.ttl.trim() ? parseDuration(draft.ttl, 'Time to live') : undefined;
   return {
-    topic: draft.topic,
+    topic: draft.topic.trim(),
     ...payloadOf(draft),
     qos: Number(draft.qos),
     priority: draft.urgent ? 'URGENT' : 'NORMAL',
@@ -121,9 +109,9 @@ export function requestOf(draft: Draft): PushRequest {
   const pace = paceOf(draft);
   return {
     ...messageOf(draft),
-    audience: { expression: draft.audience },
-    labels: labelsOf(draft.labels),
-    collapseKey: draft.collapseKey,
+    audience: { expression: draft.audience.trim() },
+    labels: parseLabels(draft.labels),
+    collapseKey: draft.collapseKey.trim(),
     release: draft.at ? { ...pace, at: new Date(draft.at).toISOString() } : pace,
   };
 }

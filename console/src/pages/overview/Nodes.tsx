@@ -1,15 +1,16 @@
-import { count } from '../../lib/format';
+import type { ClusterStatus } from '../../api/types';
+import type { Polled } from '../../lib/poll';
 import { href } from '../../lib/router';
 import { Card } from '../../ui/Card';
 import { Badge } from '../../ui/marks';
 import { Loaded } from '../../ui/Notice';
 import { Table } from '../../ui/Table';
-import { NodeState, rolesOf, useCluster } from '../cluster/nodes';
+import { KNOWN, NodeState, rolesOf, terminalsAt } from '../cluster/nodes';
 
-export function Nodes() {
+export function Nodes({ from }: { from: Polled<ClusterStatus> }) {
   return (
     <Card title="Nodes" aside={<a href={href(['cluster'])}>Details</a>}>
-      <Loaded from={useCluster()}>
+      <Loaded from={from}>
         {(cluster) => (
           <Table
             label="Nodes"
@@ -29,11 +30,12 @@ export function Nodes() {
               },
               { head: 'Roles', class: 'wide', cell: rolesOf },
               { head: 'State', cell: (node) => <NodeState node={node} cluster={cluster} /> },
-              { head: 'Terminals', class: 'number', cell: ({ terminals }) => count(terminals) },
+              { head: 'Known terminals', class: 'number', cell: (node) => terminalsAt(cluster, node) },
             ]}
           />
         )}
       </Loaded>
+      <small>{KNOWN} “Terminals online” counts every connection.</small>
     </Card>
   );
 }

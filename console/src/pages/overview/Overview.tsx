@@ -1,9 +1,12 @@
+import type { ComponentChildren } from 'preact';
 import { HOUR, MINUTE } from '../../lib/format';
 import { href, setQuery, useRoute } from '../../lib/router';
 import { useSession } from '../../lib/session';
 import { Card } from '../../ui/Card';
 import { Segments } from '../../ui/Field';
+import { Failure } from '../../ui/Notice';
 import { Page } from '../../ui/Page';
+import { useCluster } from '../cluster/nodes';
 import { PushList } from '../pushes/PushList';
 import { AppFigures } from './AppFigures';
 import { Nodes } from './Nodes';
@@ -17,9 +20,6 @@ const SPANS = new Map([
 
 export function Overview() {
   const { app, may } = useSession();
-  const { query } = useRoute();
-  const span = query.span && SPANS.has(query.span) ? query.span : '15m';
-
   const latest = (
     <Card title={`Latest pushes of ${app}`} aside={<a href={href(['pushes'])}>All pushes</a>}>
       <PushList filter={{}} size={may.seeCluster ? 4 : 10} brief empty="Nothing has been pushed yet." />
@@ -33,6 +33,17 @@ export function Overview() {
         {latest}
       </Page>
     );
+  return <OfCluster latest={latest} />;
+}
+
+const NO_LEADER = new Error(
+  'No node leads, as far as the node that you asked knows. Without a leader no push is accepted.',
+);
+
+function OfCluster({ latest }: { latest: ComponentChildren }) {
+  const { query } = useRoute();
+  const span = query.span && SPANS.has(query.span) ? query.span : '15m';
+  const cluster = useCluster();
   return (
     <Page
       title="Overview"
@@ -46,10 +57,11 @@ export function Overview() {
         />
       }
     >
+      {cluster.data && !cluster.data.leader && <Failure error={NO_LEADER} />}
       <Traffic spanMs={SPANS.get(span)!} />
       <div class="columns">
         {latest}
-        <Nodes />
+        <Nodes from={cluster} />
       </div>
     </Page>
   );

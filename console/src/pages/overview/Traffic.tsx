@@ -1,6 +1,6 @@
 import { answer, api } from '../../api/client';
-import type { History } from '../../api/types';
-import { compact, count, duration, rate } from '../../lib/format';
+import { clock, compact, count, duration, nodesInWords, rate } from '../../lib/format';
+import { now } from '../../lib/now';
 import { usePoll } from '../../lib/poll';
 import { Card } from '../../ui/Card';
 import { Chart } from '../../ui/Chart';
@@ -10,14 +10,11 @@ import { columnsOf } from './history';
 const POINTS = 360;
 const STEP_MS = 5000;
 
-/** `aheadMs` is how far the clock of the cluster is ahead of the browser's. */
 function useHistory(spanMs: number) {
-  return usePoll<History & { aheadMs: number }>(
-    async (signal, last) => {
-      const sinceMs = String(Date.now() + (last?.aheadMs ?? 0) - spanMs);
-      const stepMs = String(Math.ceil(spanMs / POINTS));
-      const history = await answer(api.GET('/v1/history', { params: { query: { sinceMs, stepMs } }, signal }));
-      return { ...history, aheadMs: Number(history.nowMs) - Date.now() };
+  return usePoll(
+    (signal) => {
+      const query = { sinceMs: String(now() - spanMs), stepMs: String(Math.ceil(spanMs / POINTS)) };
+      return answer(api.GET('/v1/history', { params: { query }, signal }));
     },
     [spanMs],
     STEP_MS,
@@ -30,30 +27,38 @@ const Figure = ({ of, as }: { of: number | string | undefined; as: (value: numbe
 
 export function Traffic({ spanMs }: { spanMs: number }) {
   const history = useHistory(spanMs);
-  const now = useHistory(4 * STEP_MS).data?.points.at(-1);
+  const present = useHistory(4 * STEP_MS).data?.points.at(-1);
 
   return (
     <Loaded from={history}>
       {({ points, stepMs, silentNodes }) => {
         const { times, column } = columnsOf(points, Number(stepMs));
+        const partial = points.filter((point) => point.partial);
         return (
           <>
             {silentNodes.length > 0 && (
               <Notice tone="warn">
-                The figures lack the part of node {silentNodes.join(', ')}, which does not answer.
+                The figures lack the part of {nodesInWords(silentNodes)}, which{' '}
+                {silentNodes.length === 1 ? 'does' : 'do'} not answer.
+              </Notice>
+            )}
+            {partial.length > 0 && (
+              <Notice tone="warn">
+                Between {clock(Number(partial[0]!.atMs) - Number(stepMs))} and {clock(partial.at(-1)!.atMs)} the charts
+                may be too low: some node has no record of that time, as after a restart.
               </Notice>
             )}
             <div class="columns">
-              <Card title="Terminals online" aside={<Figure of={now?.online} as={count} />}>
+              <Card title="Terminals online" aside={<Figure of={present?.online} as={count} />}>
                 <Chart
                   label="Terminals online over time"
                   times={times}
                   format={count}
                   tick={compact}
-                  series={[{ name: 'Online', colour: 'accent', values: column('online') }]}
+                  series={[{ name: 'All connections', colour: 'accent', values: column('online') }]}
                 />
               </Card>
-              <Card title="Accepted to acknowledged" aside={<Figure of={now?.acknowledgedP50Ms} as={duration} />}>
+              <Card title="Accepted to acknowledged" aside={<Figure of={present?.acknowledgedP50Ms} as={duration} />}>
                 <Chart
                   label="Time from accepted to acknowledged"
                   times={times}
@@ -65,7 +70,7 @@ export function Traffic({ spanMs }: { spanMs: number }) {
                   ]}
                 />
               </Card>
-              <Card title="Pushes per second" aside={<Figure of={now?.pushesPerS} as={rate} />}>
+              <Card title="Pushes per second" aside={<Figure of={present?.pushesPerS} as={rate} />}>
                 <Chart
                   label="Pushes per second over time"
                   times={times}
@@ -74,7 +79,7 @@ export function Traffic({ spanMs }: { spanMs: number }) {
                   series={[{ name: 'Accepted', colour: 'expired', values: column('pushesPerS') }]}
                 />
               </Card>
-              <Card title="Deliveries per second" aside={<Figure of={now?.deliveriesPerS} as={rate} />}>
+              <Card title="Deliveries per second" aside={<Figure of={present?.deliveriesPerS} as={rate} />}>
                 <Chart
                   label="Deliveries per second over time"
                   times={times}

@@ -25,6 +25,7 @@ export function Campaign({ label }: { label: string }) {
   );
   const { data } = campaign;
   const [key = '', ...value] = label.split('=');
+  const quoted = pair(key, value.join('='));
 
   const actions = may.push && data && (
     <>
@@ -32,7 +33,7 @@ export function Campaign({ label }: { label: string }) {
         <a
           class="button"
           title="Compose a push to those who have one of these and have opened none"
-          href={href(['compose'], { to: unopened(pair(key, value.join('='))) })}
+          href={href(['compose'], { to: unopened(quoted), labels: quoted })}
         >
           Remind
         </a>
@@ -48,8 +49,8 @@ export function Campaign({ label }: { label: string }) {
           }
         >
           <p>
-            <strong>{plural(data.unsettled, 'push', 'pushes')}</strong> will be taken back from everyone who does not
-            have them yet: {plural(data.status.pending, 'delivery', 'deliveries')} now.
+            <strong>{plural(data.unsettled, 'push', 'pushes')}</strong> not finished will be taken back from everyone
+            who does not have them yet: {plural(data.status.pending, 'delivery', 'deliveries')} now.
           </p>
           <RecallEffect delivered={data.status.delivered} />
         </Action>
@@ -69,7 +70,7 @@ export function Campaign({ label }: { label: string }) {
         {({ pushes, unsettled, status }) => (
           <Card
             title={`${plural(pushes, 'push', 'pushes')} to an audience of ${count(status.audience)}`}
-            aside={<span class="muted">{count(unsettled)} under way</span>}
+            aside={<span class="muted">{count(unsettled)} not finished</span>}
           >
             <StateBar counts={status} large />
             <StateCounts

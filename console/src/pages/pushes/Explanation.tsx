@@ -1,4 +1,4 @@
-import { answer, api, inPath } from '../../api/client';
+import { answerOf, api } from '../../api/client';
 import { usePoll } from '../../lib/poll';
 import { useSession } from '../../lib/session';
 import { Badge, TerminalLink } from '../../ui/marks';
@@ -10,9 +10,9 @@ export function Explanation({ push, terminal }: { push: string; terminal: string
   const { app } = useSession();
   const explanation = usePoll(
     (signal) =>
-      answer(
+      answerOf(terminal, 'terminal', () =>
         api.GET('/v1/pushes/{push}/terminals/{terminal}', {
-          params: { path: { push, terminal: inPath(terminal) }, query: { app } },
+          params: { path: { push, terminal }, query: { app } },
           signal,
         }),
       ),

@@ -1,9 +1,9 @@
-import { useRef } from 'preact/hooks';
+import { useEffect, useRef } from 'preact/hooks';
 import { answer, api } from '../../api/client';
 import type { Status } from '../../api/types';
 import { dateTime, plural } from '../../lib/format';
 import { usePoll } from '../../lib/poll';
-import { setQuery, useRoute } from '../../lib/router';
+import { href, setQuery, useRoute } from '../../lib/router';
 import { useSession } from '../../lib/session';
 import { amount, OUTCOMES, type Outcome } from '../../lib/states';
 import { Card } from '../../ui/Card';
@@ -25,12 +25,19 @@ const BY_INTEREST: Outcome[] = ['pending', 'dropped', 'expired', 'cancelled', 'c
 
 export function Push({ id }: { id: string }) {
   const { app } = useSession();
+  const { query } = useRoute();
   const status = usePoll(
     (signal) => answer(api.GET('/v1/pushes/{push}', { params: { path: { push: id }, query: { app } }, signal })),
     [],
     1000,
   );
-  const { data } = status;
+  // The id of a wave is answered with that of its push.
+  const own = status.data?.push ?? id;
+  const data = own === id ? status.data : undefined;
+  useEffect(() => {
+    if (own !== id) location.replace(href(['pushes', own], query));
+  }, [own]);
+
   return (
     <Page
       title={`Push ${id}`}
@@ -45,7 +52,7 @@ export function Push({ id }: { id: string }) {
       }
       actions={data && <PushActions status={data} />}
     >
-      <Loaded from={status}>{(status) => <Details status={status} />}</Loaded>
+      <Loaded from={{ ...status, data }}>{(status) => <Details status={status} />}</Loaded>
     </Page>
   );
 }

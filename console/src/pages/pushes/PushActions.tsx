@@ -2,6 +2,7 @@ import { answer, api } from '../../api/client';
 import type { Status } from '../../api/types';
 import { unopened } from '../../lib/audience';
 import { plural } from '../../lib/format';
+import { formatLabels } from '../../lib/labels';
 import { href } from '../../lib/router';
 import { useSession } from '../../lib/session';
 import { Action } from '../../ui/Action';
@@ -23,7 +24,7 @@ export function PushActions({ status }: { status: Status }) {
         <a
           class="button"
           title="Compose a push to those who have this one and have not opened it"
-          href={href(['compose'], { to: unopened(push), topic: status.topic })}
+          href={href(['compose'], { to: unopened(push), topic: status.topic, labels: formatLabels(status.labels) })}
         >
           Remind
         </a>

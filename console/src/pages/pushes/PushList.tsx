@@ -1,5 +1,6 @@
 import { findPushes, type PushFilter } from '../../api/pushes';
 import { count, dateTime, percent } from '../../lib/format';
+import { now } from '../../lib/now';
 import { usePoll } from '../../lib/poll';
 import { href } from '../../lib/router';
 import { useSession } from '../../lib/session';
@@ -11,12 +12,14 @@ import { StateBar, StateName } from '../../ui/StateBar';
 import { Table } from '../../ui/Table';
 import { Labels, Phase } from './parts';
 
+const CALLS_MAX = 5;
+
 interface Props {
   filter: PushFilter;
   /** Only pushes that are not older. */
   withinMs?: number;
   size?: number;
-  /** Fewer columns, and only the first page. */
+  /** Fewer columns, and only what one call finds. */
   brief?: boolean;
   empty: string;
 }
@@ -26,8 +29,8 @@ export function PushList({ filter, withinMs, size = 25, brief, empty }: Props) {
   const pages = usePages([filter, withinMs]);
   const list = usePoll(
     (signal) => {
-      const sinceMs = withinMs ? String(Date.now() - withinMs) : undefined;
-      return findPushes({ sinceMs, ...filter, app, before: pages.cursor }, size, signal);
+      const sinceMs = withinMs ? String(now() - withinMs) : undefined;
+      return findPushes({ sinceMs, ...filter, app, before: pages.cursor }, size, brief ? 1 : CALLS_MAX, signal);
     },
     [filter, withinMs, pages.cursor],
     // A search may look at many pushes.
@@ -43,7 +46,11 @@ export function PushList({ filter, withinMs, size = 25, brief, empty }: Props) {
             label="Pushes"
             rows={pushes}
             rowKey={({ status }) => status.push}
-            empty={next ? `None back to ${dateTime(lookedUntilMs)}. The next page looks further.` : empty}
+            empty={
+              next
+                ? `None back to ${dateTime(lookedUntilMs)}. ${brief ? '“All pushes”' : 'The next page'} looks further.`
+                : empty
+            }
             columns={[
               !brief && { head: 'Id', class: 'tight muted wide', cell: ({ status }) => status.push },
               {
@@ -54,9 +61,14 @@ export function PushList({ filter, withinMs, size = 25, brief, empty }: Props) {
                       {status.topic}
                     </a>
                     {!brief && (
-                      <span class="chips wide">
-                        <Labels labels={status.labels} />
-                      </span>
+                      <>
+                        <span class="chips wide">
+                          <Labels labels={status.labels} />
+                        </span>
+                        <small class="narrow">
+                          Push {status.push} · <Time ms={status.acceptedAtMs} />
+                        </small>
+                      </>
                     )}
                   </span>
                 ),

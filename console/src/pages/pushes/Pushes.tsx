@@ -32,7 +32,7 @@ export function Pushes() {
   const { may } = useSession();
   const { query } = useRoute();
   const { topic, key, state = '' } = query;
-  const label = query.label?.trim();
+  const label = query.label?.trim().replace(/\s*=\s*/, '=');
   const states: Options = IN_STATE.some(([value]) => value === state) ? IN_STATE : [...IN_STATE, [state, state]];
 
   return (

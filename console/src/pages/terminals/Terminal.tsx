@@ -1,4 +1,4 @@
-import { answer, api, inPath } from '../../api/client';
+import { answerOf, api } from '../../api/client';
 import { quote } from '../../lib/audience';
 import { dateTime, DAY, plural } from '../../lib/format';
 import { usePoll } from '../../lib/poll';
@@ -25,7 +25,8 @@ export function Terminal({ id }: { id: string }) {
   const { app, may } = useSession();
   const { state = '' } = useRoute().query;
   const terminal = usePoll(
-    (signal) => answer(api.GET('/v1/terminals/{id}', { params: { path: { id: inPath(id) }, query: { app } }, signal })),
+    (signal) =>
+      answerOf(id, 'id', () => api.GET('/v1/terminals/{id}', { params: { path: { id }, query: { app } }, signal })),
     [],
     2000,
   );
@@ -64,7 +65,7 @@ export function Terminal({ id }: { id: string }) {
                 <Facts
                   of={{
                     Connection: terminal.online ? `To node ${terminal.edge}` : 'None',
-                    'Last seen': lastSeen(terminal),
+                    'Last seen or registered': lastSeen(terminal),
                     Session: terminal.session ? 'Outlives its connection' : 'None is kept',
                     Owed: plural(terminal.owed, 'push', 'pushes'),
                     Alias: terminal.alias && (

@@ -4,7 +4,7 @@ import { dateTime, parseLifetime, SECOND } from '../../lib/format';
 import { useSession } from '../../lib/session';
 import { Action } from '../../ui/Action';
 import { Facts } from '../../ui/Facts';
-import { Field } from '../../ui/Field';
+import { Field, Labelled } from '../../ui/Field';
 import { Secret } from '../../ui/Secret';
 
 export function Disconnect({ id }: { id: string }) {
@@ -22,10 +22,24 @@ export function Disconnect({ id }: { id: string }) {
   );
 }
 
+const EVERYTHING = 'Every topic of the app but $SYS';
+
+const Topics = ({ label, name, example }: Record<'label' | 'name' | 'example', string>) => (
+  <Labelled label={label} hint={`One filter a line, such as ${example}. Empty: every topic of the app but $SYS.`}>
+    {(control) => (
+      <textarea {...control} name={name} class="mono" rows={2} spellcheck={false} placeholder={EVERYTHING} />
+    )}
+  </Labelled>
+);
+
+/** To the API no list means everything, and an empty one nothing. */
+const filtersOf = (text: string) => (text ? { filters: text.split(/\s*\n\s*/) } : undefined);
+
 export function IssueCredential({ id }: { id: string }) {
   const { app } = useSession();
   async function run(values: Values) {
-    const body = { app, ids: [id], ttlS: parseLifetime(values.text('ttl'), 'Valid for') };
+    const [subscribe, publish] = ['subscribe', 'publish'].map((name) => filtersOf(values.text(name)));
+    const body = { app, ids: [id], subscribe, publish, ttlS: parseLifetime(values.text('ttl'), 'Valid for') };
     const { credentials } = await answer(api.POST('/v1/terminals:issueCredentialsPage', { body }));
     const { terminal, username, token, expires, edges } = credentials[0]!;
     return (
@@ -35,6 +49,8 @@ export function IssueCredential({ id }: { id: string }) {
             'Client id': terminal,
             'User name': username,
             Edges: edges.join(', '),
+            'May subscribe to': subscribe?.filters.join(', ') ?? EVERYTHING,
+            'May publish to': publish?.filters.join(', ') ?? EVERYTHING,
             Expires: dateTime(Number(expires) * SECOND),
           }}
         />
@@ -45,6 +61,12 @@ export function IssueCredential({ id }: { id: string }) {
   return (
     <Action label="Issue credential" title={`A credential for ${id}`} confirm="Issue" run={run}>
       <p>The terminal logs in with it as its MQTT password. Earlier credentials stay valid.</p>
+      <p class="muted">
+        Name the topics that it needs: whoever has the credential can otherwise read and forge the messages of all
+        others.
+      </p>
+      <Topics label="May subscribe to" name="subscribe" example="news/#" />
+      <Topics label="May publish to" name="publish" example="up/{terminal}" />
       <Field label="Valid for" name="ttl" defaultValue="24h" required />
     </Action>
   );

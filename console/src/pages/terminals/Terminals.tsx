@@ -1,6 +1,6 @@
 import { dryRun } from '../../api/pushes';
 import { terminalsByPrefix, terminalsOf } from '../../api/terminals';
-import { quote } from '../../lib/audience';
+import { quote, withBareTags } from '../../lib/audience';
 import { count, plural } from '../../lib/format';
 import type { Query } from '../../lib/hash';
 import { usePoll } from '../../lib/poll';
@@ -27,7 +27,7 @@ const PAGE = 25;
 
 /** Empty where the search is by the beginning of the id alone, which no audience can say. */
 function expressionOf({ id, alias, audience, presence }: Query): string {
-  const text = audience?.trim();
+  const text = withBareTags(audience?.trim() ?? '');
   if (!alias && !text && !presence) return '';
   const others = [id && `terminal:${quote(id)}`, alias && `alias:${quote(alias)}`, presence].filter(Boolean);
   return text && others.length ? [`(${text})`, ...others].join(' and ') : text || others.join(' and ');
@@ -97,7 +97,7 @@ export function Terminals() {
                 { head: 'Alias', class: 'wide', cell: ({ alias }) => alias },
                 { head: 'Tags', class: 'wide', cell: (terminal) => <Tags terminal={terminal} most={4} /> },
                 { head: 'Owed', class: 'number', cell: ({ owed }) => count(owed) },
-                { head: 'Last seen', class: 'number muted wide', cell: lastSeen },
+                { head: 'Last seen or registered', class: 'number muted wide', cell: lastSeen },
               ]}
             />
           )}
