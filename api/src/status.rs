@@ -162,7 +162,11 @@ pub(crate) fn refusal(refusal: &Refusal) -> Status {
         Refusal::UnknownLabel(_) => Reason::PushNotFound,
         Refusal::UnknownAudience(_) => Reason::AudienceNotFound,
         Refusal::AudiencesFull => return over_quota("audiences", SAVED_AUDIENCES_MAX as u64, refusal),
-        Refusal::AudienceTooLarge(_) | Refusal::TooManyValues(_) | Refusal::CampaignTooLarge(_) => {
+        Refusal::AudienceTooLarge(_)
+        | Refusal::TooManyValues(_)
+        | Refusal::CampaignTooLarge(_)
+        | Refusal::CampaignNarrowsNames
+        | Refusal::CampaignInWaves => {
             return Reason::AudienceInvalid
                 .status_with([("field", "audience".to_owned())], refusal.to_string());
         }

@@ -19,7 +19,7 @@ pub const PUSHES_IN_AUDIENCE_MAX: usize = 250_000;
 pub struct PushLabel {
     /// Without `=`.
     pub key: String,
-    /// May be empty.
+    /// Not empty.
     pub value: String,
 }
 
@@ -29,6 +29,9 @@ pub enum NoLabel {
     /// No `=`.
     #[error("a label is written KEY=VALUE")]
     Form,
+    /// Such as from an unset variable; or one that would look like another.
+    #[error("the key and the value of a label are not empty, and have no space at either end")]
+    Blank,
     /// One of its parts.
     #[error("a label is spelt as a tag is, and this {0}")]
     Part(#[from] LabelError),
@@ -39,6 +42,9 @@ impl PushLabel {
     pub fn new(key: String, value: String) -> Result<Self, NoLabel> {
         check_tag_key(&key)?;
         check_tag_value(&value)?;
+        if [&key, &value].into_iter().any(|part| part.is_empty() || part.trim() != part) {
+            return Err(NoLabel::Blank);
+        }
         Ok(Self { key, value })
     }
 }
@@ -81,5 +87,18 @@ impl Who {
             Self::Delivered => "delivered",
             Self::Reported(what) => what.name(),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_label_that_is_blank_or_would_look_like_another_is_refused() {
+        for text in ["campaign=", "campaign=a ", "campaign =a", "campaign=a\u{a0}"] {
+            assert_eq!(text.parse::<PushLabel>(), Err(NoLabel::Blank), "{text}");
+        }
+        assert_eq!("a b=c=d".parse::<PushLabel>().map(|label| label.value), Ok("c=d".to_owned()));
     }
 }

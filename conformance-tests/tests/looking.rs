@@ -130,6 +130,7 @@ fn every_node_tells_the_history_of_all() {
                 serde_json::from_str(&get(&cluster, node.ports.api, "/v1/history").1).unwrap();
             let any = |is_so: fn(&Value) -> bool| history["points"].as_array().unwrap().iter().any(is_so);
             any(|point| point["online"] != "0")
+                && any(|point| point["partial"] == false)
                 && any(|point| point["pushesPerS"] != 0.0)
                 && any(|point| point["deliveriesPerS"] != 0.0)
                 && any(|point| point["acknowledgedP50Ms"].is_number())

@@ -187,7 +187,15 @@ pub enum Refusal {
     UnknownLabel(String),
     /// Reading them would hold the log up.
     #[error(
-        "over {PUSHES_IN_AUDIENCE_MAX} pushes have the label {0:?}, more than an audience may name: use a label of a part of them"
+        "the pushes with the label {0:?} are more than an audience may name ({PUSHES_IN_AUDIENCE_MAX}, or fewer broad ones): use a label of a part of them"
     )]
     CampaignTooLarge(String),
+    /// One such push for each customer would read the whole campaign each time.
+    #[error(
+        "a label cannot narrow named terminals or aliases: send one push for all, or list whom the label means and name those"
+    )]
+    CampaignNarrowsNames,
+    /// Every wave would read the whole campaign.
+    #[error("a late audience that names a label cannot have a pace or stages: leave out one of them")]
+    CampaignInWaves,
 }

@@ -12,6 +12,7 @@ use openraft::{
 use tokio::sync::watch;
 
 use crate::{
+    Applied,
     clock::Clock,
     leadership::Leadership,
     proposer::{Log, Outcome, Refused},
@@ -58,7 +59,11 @@ impl Log for RaftLog {
                 () = tokio::time::sleep(APPLY_MAX) => Err(Refused::Unknown),
             }
         };
-        outcome.inspect_ok(move |_| telemetry::pushes_applied(pushes, began.elapsed())).boxed()
+        let is_new = |answer: &&Applied| matches!(answer, Applied::Accepted { repeated: false, .. });
+        let count = move |answers: &Vec<Applied>| {
+            telemetry::pushes_applied(answers.iter().filter(is_new).count(), began.elapsed());
+        };
+        outcome.inspect_ok(count).boxed()
     }
 
     async fn now_ms(&self) -> u64 {

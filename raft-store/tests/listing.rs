@@ -4,9 +4,10 @@
 mod world;
 
 use cluster_proto::{
-    AppId, Audience, Level, PushId, PushKind, State, TerminalNo,
+    AppId, AppReceipt, Audience, Level, PushId, PushKind, State, TerminalNo,
     campaign::{PushLabel, PushLabels, Who},
-    command::{LabelChange, Terms},
+    command::{LabelChange, Pace, ReleasePlan, Terms},
+    link::{AppReceipts, PushName},
     receipts::ReceiptKind,
 };
 use raft_store::{Applied, ClusterSettings, CommandBody, Refusal, tables::PushQuery};
@@ -48,13 +49,14 @@ fn any_query_read_in_pages_of_any_size_finds_what_a_plain_filter_finds() {
     for _ in 0..60 {
         store.at_ms += rng.random_range(0..3);
         let (topic, to, labelled) =
-            (["a/b", "a/c", "b"][rng.random_range(0..3)], rng.random_range(0..4), rng.random_range(0..3));
+            (["a/b", "a/c", "b"][rng.random_range(0..3)], rng.random_range(0..4), rng.random_range(1..4));
         let push = push(&mut store, topic, Audience::Terminals(vec![id(to)]), labelled);
         all.insert(0, (push, store.tables.push(push).unwrap().accepted_at_ms, topic, to, labelled));
     }
     for _ in 0..200 {
         let mut maybe = |most: u32| Some(rng.random_range(0..2 * most)).filter(|n| *n < most);
-        let (since, until, in_a, to, labelled) = (maybe(60), maybe(60), maybe(1), maybe(4), maybe(3));
+        let (since, until, in_a, to, labelled) =
+            (maybe(60), maybe(60), maybe(1), maybe(4), maybe(3).map(|n| n + 1));
         let mut query = PushQuery {
             app: APP,
             since_ms: since.map_or(0, |at| all[at as usize].1),
@@ -82,6 +84,24 @@ fn any_query_read_in_pages_of_any_size_finds_what_a_plain_filter_finds() {
 }
 
 #[test]
+fn a_terminal_has_opened_only_what_it_has_reported_itself() {
+    let mut store = with_terminals(2);
+    let (push, what) = (push(&mut store, "a", Audience::All, 1), AppReceipt::Opened);
+    let report = AppReceipts { app: APP, no: no(&store, 0), what, pushes: vec![PushName::Id(push)] };
+    store.apply(CommandBody::RecordAppReceipts(report));
+    let opened_by = |n| {
+        let query = PushQuery {
+            app: APP,
+            terminal: Some(no(&store, n)),
+            reported: Some(what),
+            ..PushQuery::default()
+        };
+        store.tables.find_pushes(&query, 9, |_, _| true).pushes.len()
+    };
+    assert_eq!([0, 1].map(opened_by), [1, 0]);
+}
+
+#[test]
 fn a_label_names_an_audience_until_its_pushes_are_purged_also_after_a_restart() {
     let mut store = with_terminals(3);
     let pushes = [0, 1].map(|n| push(&mut store, "a", Audience::Terminals(vec![id(n)]), 1));
@@ -97,6 +117,43 @@ fn a_label_names_an_audience_until_its_pushes_are_purged_also_after_a_restart() 
     store.purge();
     assert_eq!(meant(&store, Who::Pending), Err(Refusal::UnknownLabel("campaign=x".to_owned())));
     assert_eq!(store.tables.campaign(APP, &label(2), PushId(0), 9).len(), 1);
+}
+
+#[test]
+fn a_label_is_refused_where_its_campaign_would_be_read_again_and_again() {
+    let mut store = with_terminals(3);
+    push(&mut store, "a", Audience::All, 1);
+    let pending = Audience::Campaign(Box::new(label(1)), Who::Pending);
+    let named = Audience::Terminals(vec![id(0)]);
+    let mut refusal = |audience, pace, is_late| {
+        let mut push = accept(message(PushKind::Identity, "a", None), audience);
+        push.options.release = Some(ReleasePlan { not_before_ms: 0, pace });
+        match store.apply(CommandBody::AcceptPushOn(push, Terms { is_late, ..Terms::default() })) {
+            Applied::Refused(refusal) => Some(refusal),
+            _ => None,
+        }
+    };
+    let personal = Audience::And(vec![named.clone(), Audience::Not(Box::new(pending.clone()))]);
+    assert_eq!(refusal(personal, Pace::AtOnce, false), Some(Refusal::CampaignNarrowsNames));
+    assert_eq!(refusal(Audience::Or(vec![named, pending.clone()]), Pace::PerSecond(1), false), None);
+    assert_eq!(refusal(pending.clone(), Pace::PerSecond(1), true), Some(Refusal::CampaignInWaves));
+    assert_eq!(refusal(pending, Pace::AtOnce, true), None);
+}
+
+#[test]
+fn a_late_push_is_no_part_of_the_campaign_that_it_names() {
+    let mut store = with_terminals(3);
+    push(&mut store, "a", Audience::Terminals(vec![id(0)]), 1);
+    let rest = Audience::Not(Box::new(Audience::Campaign(Box::new(label(1)), Who::Pending)));
+    let mut late = accept(message(PushKind::Identity, "a", None), rest);
+    late.options.release = Some(ReleasePlan { not_before_ms: store.at_ms + 1_000, pace: Pace::AtOnce });
+    let terms = Terms { is_late: true, ..Terms::default() };
+    store.apply(CommandBody::AcceptLabelled(Box::new(late), terms, PushLabels(vec![label(1)])));
+    let newest = |store: &Store| store.tables.campaign(APP, &label(1), PushId(0), 9).remove(1);
+    assert!(!newest(&store).is_settled, "although it has no audience yet");
+    store.at_ms += 1_000;
+    store.apply(CommandBody::ReleasePushes { limit: 9 });
+    assert_eq!(newest(&store).counts.of(State::Pending), 2);
 }
 
 #[test]

@@ -135,6 +135,7 @@ impl Delivery {
             metrics::counter!(name, "app" => self.hook.0.to_string(), "outcome" => outcome).increment(1);
             match answer {
                 Answer::Taken => {
+                    self.source.taken();
                     let WebhookState { generation, .. } = self.state;
                     let last_error = String::new();
                     self.state = WebhookState {

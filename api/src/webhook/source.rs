@@ -66,12 +66,19 @@ impl Source {
         }
     }
 
-    /// The last post, which began at `from`, was too large: it is read again, and all that follow have half as many
-    /// events at most. `false`: it cannot be less.
+    /// The last post, which began at `from`, was too large: it is read again, with half as many events
+    /// at most. `false`: it cannot be less.
     pub(super) fn take_back(&mut self, from: StreamCursor) -> bool {
         let Self::Events { place, limits, last_len: last_len @ 2.., .. } = self else { return false };
         (*place, limits.rows) = (from, *last_len / 2);
         true
+    }
+
+    /// The last post was taken. One large event must not keep posts small for ever.
+    pub(super) fn taken(&mut self) {
+        if let Self::Events { limits, .. } = self {
+            limits.rows = EVENTS.rows.min(limits.rows + limits.rows.div_ceil(8));
+        }
     }
 }
 

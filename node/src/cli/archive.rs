@@ -86,7 +86,7 @@ pub(super) async fn list(args: PushesArgs, client: &mut Client, out: &mut Out) -
         }
     }
     match (listed, request.before) {
-        (0, _) if !out.is_json() => note("no push that is kept is such"),
+        (0, _) if !out.is_json() => note("no push was found"),
         (_, 0) => {}
         (_, next) => {
             note(&format!("there may be more: go on with --before {next}, or list all with --limit 0"))
@@ -140,14 +140,17 @@ pub(super) async fn campaign(
     );
     let admin::CampaignStatus { pushes, unsettled, status } = answer.await?;
     let sums = Counted::from(status.unwrap_or_default());
+    let mut status = json!(sums);
+    if let Some(status) = status.as_object_mut() {
+        // These are of single pushes.
+        status.retain(|name, _| !["push", "topic", "recalled"].contains(&name.as_str()));
+    }
     let json =
-        json!({ "label": label.to_string(), "pushes": pushes, "unsettled": unsettled, "status": sums });
+        json!({ "label": label.to_string(), "pushes": pushes, "unsettled": unsettled, "status": status });
     out.result(&json, || {
         let es = if pushes == 1 { "" } else { "es" };
-        format!(
-            "{label}: {pushes} push{es}, {unsettled} of them pending for somebody\n{}",
-            sums.states_table()
-        )
+        let done = if cancels { " is recalled" } else { "" };
+        format!("{label}{done}: {pushes} push{es}, {unsettled} of them not finished\n{}", sums.states_table())
     })
 }
 

@@ -15,7 +15,6 @@ use std::{
 use cluster_proto::{
     AppId, AppReceipt, Audience, Message, PushId, PushKind, Sample, State, TerminalId, TerminalNo,
     TerminalSet,
-    campaign::PUSHES_IN_AUDIENCE_MAX,
     compare::{Comparison, Relation},
     limits::COMPARED_ROWS_MAX,
     rows::AudienceRow,
@@ -54,7 +53,7 @@ impl Tables {
         now_ms: u64,
     ) -> Result<TerminalSet, Refusal> {
         let now_ms = self.true_ms(now_ms);
-        let about = About { app, kind: audience.kind(), topic, publisher: None, online, now_ms };
+        let about = About { app, kind: audience.kind(), topic, publisher: None, online, now_ms, own: None };
         let resolved = self.scan_all(|snapshot| {
             let resolved = resolve(snapshot, audience, &about)?;
             Ok(Some(resolved.map(|resolved| resolved.any)))
@@ -76,12 +75,14 @@ pub(crate) struct About<'a> {
     pub(crate) online: Option<&'a TerminalSet>,
     /// The true time, for who was seen since.
     pub(crate) now_ms: u64,
+    /// The push whose late audience it is. It is no part of a campaign that it names.
+    pub(crate) own: Option<PushId>,
 }
 
 impl<'a> About<'a> {
     pub(crate) fn message(message: &'a Message, now_ms: u64) -> Self {
         let Message { app, kind, ref topic, publisher, .. } = *message;
-        Self { app, kind, topic, publisher, online: None, now_ms }
+        Self { app, kind, topic, publisher, online: None, now_ms, own: None }
     }
 }
 
@@ -148,8 +149,29 @@ pub(super) fn resolve(
 /// would mean everyone.
 pub(super) fn late(txn: &mut Txn<'_>, push: PushId, audience: &Audience) -> Result<Resolved, StoreError> {
     let Some(message) = txn.read::<Message>(&keys::payload(push))? else { return Ok(Resolved::default()) };
-    let about = About::message(&message, txn.true_ms());
+    let about = About { own: Some(push), ..About::message(&message, txn.true_ms()) };
     Ok(resolve(txn, audience, &about)?.unwrap_or_default())
+}
+
+/// Refuses the uses of a label in which its campaign would be read again and again.
+pub(super) fn check_campaigns(
+    txn: &mut Txn<'_>,
+    app: AppId,
+    audience: &Audience,
+    is_resolved_in_waves: bool,
+) -> Result<Result<(), Refusal>, StoreError> {
+    if !txn.agreed.has_labels {
+        return Ok(Ok(()));
+    }
+    let has_label = |part: &Audience| part.mentions(&|leaf| matches!(leaf, Audience::Campaign(..)));
+    let is_names =
+        |part: &Audience| matches!(part, Audience::Terminals(_) | Audience::Known(_) | Audience::Aliases(_));
+    let narrows_names = |part: &Audience| matches!(part, Audience::And(members) if members.iter().any(is_names) && has_label(part));
+    Ok(match saved::expanded(txn, app, audience)? {
+        Ok(audience) if is_resolved_in_waves && has_label(&audience) => Err(Refusal::CampaignInWaves),
+        Ok(audience) if audience.mentions(&narrows_names) => Err(Refusal::CampaignNarrowsNames),
+        other => other.map(drop),
+    })
 }
 
 fn planned(source: &mut impl Source, audience: &Audience, about: &About<'_>) -> Result<Resolved, Stop> {
@@ -281,16 +303,8 @@ impl Plan {
             }
             Audience::Compared(comparison) => Self::compared(tables, app, comparison)?,
             Audience::Campaign(label, who) => {
-                match labels::campaign(tables, app, label, PushId(0), PUSHES_IN_AUDIENCE_MAX + 1)? {
-                    // Below a `not`, a mistyped label would mean everyone.
-                    none if none.is_empty() => {
-                        return Err(Stop::Refused(Refusal::UnknownLabel(label.to_string())));
-                    }
-                    all if all.len() > PUSHES_IN_AUDIENCE_MAX => {
-                        return Err(Stop::Refused(Refusal::CampaignTooLarge(label.to_string())));
-                    }
-                    pushes => Self::Set(not_deleted(tables, app, &labels::who_of(tables, &pushes, *who)?)?),
-                }
+                let meant = labels::meant(tables, app, label, *who, about.own)?.map_err(Stop::Refused)?;
+                Self::Set(not_deleted(tables, app, &meant)?)
             }
             Audience::Saved(name) => return Err(Stop::Refused(Refusal::UnknownAudience(name.clone()))),
         })

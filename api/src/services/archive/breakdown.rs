@@ -42,7 +42,12 @@ impl Split {
     }
 }
 
-pub(super) fn of(tables: &Tables, app: AppId, push: PushId) -> admin::BreakdownResponse {
+pub(super) fn of(
+    tables: &Tables,
+    app: AppId,
+    push: PushId,
+    release: Option<admin::ReleaseStatus>,
+) -> admin::BreakdownResponse {
     let by_state = states(tables, push);
     let (mut lacking, mut others) = (TerminalSet::new(), TerminalSet::new());
     for (state, set) in &by_state {
@@ -71,7 +76,7 @@ pub(super) fn of(tables: &Tables, app: AppId, push: PushId) -> admin::BreakdownR
     admin::BreakdownResponse {
         audience: whole.all(),
         lacking: whole.lacking,
-        words: words(whole, &tags),
+        words: words(whole, &tags, release),
         tags,
     }
 }
@@ -117,7 +122,21 @@ fn candidates(tables: &Tables, lacking: &TerminalSet, others: &TerminalSet) -> V
     seen.into_iter().take(TAGS_MAX).map(|(tag, _)| tag).collect()
 }
 
-fn words(whole: Split, tags: &[admin::TagStates]) -> String {
+fn words(whole: Split, tags: &[admin::TagStates], release: Option<admin::ReleaseStatus>) -> String {
+    use admin::ReleasePhase::{Halted, Released};
+    match release
+        .filter(|release| ![Halted, Released].contains(&release.phase()))
+        .map(|release| release.released)
+    {
+        None => difference(whole, tags),
+        Some(0) => "it has not gone out yet".to_owned(),
+        Some(released) => {
+            format!("{}; it has gone out to only {} so far", difference(whole, tags), grouped(released))
+        }
+    }
+}
+
+fn difference(whole: Split, tags: &[admin::TagStates]) -> String {
     let lack = format!("{} lack{} it", grouped(whole.lacking), if whole.lacking == 1 { "s" } else { "" });
     // Never 100 % of not quite all.
     let percent = |part: u64, of: u64| if part == of { 100 } else { ((part * 100 + of / 2) / of).min(99) };
@@ -170,9 +189,21 @@ mod tests {
             ..Default::default()
         };
         assert_eq!(
-            words(split(31_412, 1_000_000), &[tag]),
+            words(split(31_412, 1_000_000), &[tag], None),
             "31,412 lack it; 91 % of them have fw=1.2, and 1 % of the others"
         );
-        assert_eq!(words(split(1, 1_002), &[]), "1 lacks it; no tag stands out");
+        assert_eq!(words(split(1, 1_002), &[], None), "1 lacks it; no tag stands out");
+        let held = |released| {
+            Some(admin::ReleaseStatus {
+                phase: admin::ReleasePhase::Held.into(),
+                released,
+                ..Default::default()
+            })
+        };
+        assert_eq!(words(split(0, 0), &[], held(0)), "it has not gone out yet");
+        assert_eq!(
+            words(split(8, 2), &[], held(5)),
+            "8 lack it; no tag stands out; it has gone out to only 5 so far"
+        );
     }
 }

@@ -1,6 +1,6 @@
 //! All pushes with a label as one: their sums, and their recall.
 
-use cluster_proto::{AppId, PushId, State, admin, campaign::PushLabel};
+use cluster_proto::{AppId, PushId, admin, campaign::PushLabel};
 use futures_util::future::join_all;
 use raft_store::{Applied, Refusal};
 use tonic::Status;
@@ -36,7 +36,7 @@ impl Services {
                 pushes::count(&mut sums, &push.counts);
                 sums.expires_at_ms = sums.expires_at_ms.max(self.tables.true_ms(push.expires_at_ms));
                 answer.pushes += 1;
-                answer.unsettled += u64::from(push.counts.of(State::Pending) > 0);
+                answer.unsettled += u64::from(!push.is_settled);
             }
         }
         match answer.pushes {

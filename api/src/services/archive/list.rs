@@ -1,6 +1,6 @@
 //! The pushes that a request asks for, a turn at a time.
 
-use cluster_proto::{PushId, State, admin, campaign::LABELS_MAX};
+use cluster_proto::{AppReceipt, PushId, State, admin, campaign::LABELS_MAX};
 use fabric_core::subscriptions::filter::{Filter, validate_filter};
 use raft_store::tables::{FoundPush, PushQuery};
 use tonic::Status;
@@ -48,6 +48,9 @@ impl Services {
         if let Some(id) = given(asked.terminal).map(|id| validate::id("terminal", id)).transpose()? {
             let no = self.tables.terminal_no(app, &id).ok_or_else(|| status::no_terminal(&id))?;
             query.terminal = Some(no);
+            let is_asked =
+                |what: &AppReceipt| condition == Some(Condition { name: what.name(), bound: None });
+            query.reported = AppReceipt::ALL.into_iter().find(is_asked);
             if condition.is_some_and(|it| it.is_a_state() && it.name == State::Pending.name()) {
                 let mut owed = self.read_long(move |tables| tables.pending_for(no, true)).await?;
                 owed.sort_unstable();

@@ -1,5 +1,5 @@
 //! The service of what was pushed: a [`list`] by [`condition`]s, [`campaign`]s, and of one push its [`breakdown`] and
-//! [`timeline`]. All of it reads on threads that may block, and holds up no commit.
+//! [`timeline`]. All of it reads on threads that may block, and what reads many pushes holds up no commit.
 
 mod breakdown;
 mod campaign;
@@ -16,7 +16,7 @@ use futures_util::stream::{BoxStream, StreamExt as _, try_unfold};
 use raft_store::{receipts::Feed, tables::PushRecord};
 use tonic::{Request, Response, Status};
 
-use super::{Services, page, validate};
+use super::{Services, page, pushes::release, validate};
 use crate::{events::told_properties, status};
 
 /// Names of tags in one answer.
@@ -71,7 +71,9 @@ impl Archive for Services {
     ) -> Result<Response<admin::BreakdownResponse>, Status> {
         let asked = request.get_ref();
         let (push, record) = self.kept_push(&request, Scope::Read, &asked.app, asked.push).await?;
-        self.read_long(move |tables| breakdown::of(tables, record.message.app, push)).await.map(Response::new)
+        let release = record.release.as_ref().map(|release| release::status(&self.tables, release));
+        let answer = self.read_long(move |tables| breakdown::of(tables, record.message.app, push, release));
+        answer.await.map(Response::new)
     }
 
     async fn timeline(

@@ -3,7 +3,7 @@
 mod batches;
 mod explain;
 mod receipts;
-mod release;
+pub(super) mod release;
 pub(crate) mod request;
 mod traced;
 mod unknown;
@@ -282,8 +282,10 @@ pub(super) fn response(
     counts: &Counts,
     log_index: u64,
 ) -> admin::StatusResponse {
+    let whole = record.release.as_ref().and_then(|_| tables.whole_push(push));
     let mut answer = admin::StatusResponse {
         push: push.0,
+        wave_of: whole.filter(|(_, own)| *own != push).map_or(0, |(_, own)| own.0),
         topic: record.message.topic.clone(),
         accepted_at_ms: tables.true_ms(record.accepted_at_ms),
         expires_at_ms: tables.true_ms(record.expires_at_ms),

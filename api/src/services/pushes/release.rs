@@ -123,7 +123,7 @@ fn stages(asked: admin::Stages, qos: Qos, wait_max_ms: u64) -> Result<Pace, Stat
 }
 
 /// How far a push is released.
-pub(super) fn status(tables: &Tables, release: &ReleaseRecord) -> admin::ReleaseStatus {
+pub(crate) fn status(tables: &Tables, release: &ReleaseRecord) -> admin::ReleaseStatus {
     use admin::ReleasePhase as Phase;
     let (phase, fraction) = match release.phase {
         ReleasePhase::Waiting => (Phase::WaitingForTime, 0),

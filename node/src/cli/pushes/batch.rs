@@ -32,7 +32,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 
 /// As the HTTP API has them, or as --label.
 #[derive(Debug, Default, Deserialize)]
-#[serde(untagged, expecting = "labels: an object of texts, or a list of KEY=VALUE")]
+#[serde(untagged, expecting = "an object whose values are in quotes, or a list of KEY=VALUE")]
 enum Labels {
     #[default]
     None,

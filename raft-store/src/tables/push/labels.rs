@@ -2,11 +2,16 @@
 
 use cluster_proto::{
     AppId, PushId, State,
-    campaign::{PushLabel, PushLabels, Who},
+    campaign::{PUSHES_IN_AUDIENCE_MAX, PushLabel, PushLabels, Who},
+    rows::AudienceRow,
 };
 use roaring::RoaringBitmap;
 
-use super::sets::{Counts, PushSets};
+use super::{
+    broad,
+    sets::{Counts, PushSets},
+};
+use crate::Refusal;
 use crate::tables::{
     Tables,
     storage::{
@@ -16,6 +21,9 @@ use crate::tables::{
         txn::Txn,
     },
 };
+
+/// Reading a block of a broad push takes as long as reading so many small ones.
+const PUSHES_LIKE_A_BLOCK: usize = 50;
 
 /// How one push of a campaign stands.
 #[derive(Clone, Debug)]
@@ -75,7 +83,7 @@ pub(super) fn of(tables: &impl Read, push: PushId) -> Result<PushLabels, StoreEr
 }
 
 /// The next pushes of a campaign, oldest first.
-pub(crate) fn campaign(
+fn campaign(
     tables: &impl Read,
     app: AppId,
     label: &PushLabel,
@@ -91,15 +99,34 @@ pub(crate) fn campaign(
     Ok(pushes)
 }
 
-pub(crate) fn who_of(tables: &impl Read, pushes: &[PushId], who: Who) -> Result<RoaringBitmap, StoreError> {
-    let mut all = RoaringBitmap::new();
+/// Who is so for any push of a campaign but `own`.
+pub(crate) fn meant(
+    tables: &impl Read,
+    app: AppId,
+    label: &PushLabel,
+    who: Who,
+    own: Option<PushId>,
+) -> Result<Result<RoaringBitmap, Refusal>, StoreError> {
+    let mut pushes = campaign(tables, app, label, PushId(0), PUSHES_IN_AUDIENCE_MAX + 2)?;
+    pushes.retain(|push| Some(*push) != own);
+    // Below a `not`, a mistyped label would mean everyone.
+    if pushes.is_empty() {
+        return Ok(Err(Refusal::UnknownLabel(label.to_string())));
+    }
+    let (mut all, mut work) = (RoaringBitmap::new(), pushes.len());
     for push in pushes {
-        let Some(sets) = PushSets::open(tables, *push)? else { continue };
+        let Some(sets) = PushSets::open(tables, push)? else { continue };
+        if matches!(sets.row.audience, AudienceRow::Broad(_)) {
+            work += PUSHES_LIKE_A_BLOCK * broad::blocks(tables, push)?.len();
+        }
+        if work > PUSHES_IN_AUDIENCE_MAX {
+            return Ok(Err(Refusal::CampaignTooLarge(label.to_string())));
+        }
         all |= match who {
             Who::Pending => sets.whole(tables, State::Pending)?,
             Who::Delivered => sets.whole(tables, State::Delivered)?,
             Who::Reported(what) => sets.reported(tables, what)?,
         };
     }
-    Ok(all)
+    Ok(Ok(all))
 }

@@ -1,7 +1,7 @@
 //! What was pushed, newest first. Apply keeps nothing for this but the labels: rows are looked at, so many in one turn.
 
 use cluster_proto::{
-    AppId, Message, PushId, State, TerminalNo,
+    AppId, AppReceipt, Message, PushId, State, TerminalNo,
     campaign::PushLabel,
     rows::{AudienceRow, IdempotencyRow, PushRow, Slice},
 };
@@ -47,6 +47,8 @@ pub struct PushQuery {
     pub labels: Vec<PushLabel>,
     /// It is in the audience.
     pub terminal: Option<TerminalNo>,
+    /// That terminal has reported this.
+    pub reported: Option<AppReceipt>,
     /// One of these, ascending.
     pub among: Option<Vec<PushId>>,
 }
@@ -179,6 +181,11 @@ impl<F: Fn(&Counts, Option<State>) -> bool> Search<'_, F> {
         if let Some(no) = self.query.terminal {
             self.work += if matches!(sets.row.audience, AudienceRow::Broad(_)) { WORK_OF_A_BLOCK } else { 0 };
             state = sets.state_of(self.tables, no)?;
+            if let Some(what) = self.query.reported
+                && !sets.reported_by(self.tables, no)?.contains(&what)
+            {
+                return Ok(None);
+            }
         }
         if state.is_some() != self.query.terminal.is_some() || !(self.is_wanted)(&counts, state) {
             return Ok(None);

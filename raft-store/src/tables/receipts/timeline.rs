@@ -59,18 +59,8 @@ fn turn(
         _ => {
             let is_early =
                 |key: &[u8], bytes: &[u8]| Ok(deltas::time_of(key, bytes)? < sets.row.accepted_at_ms);
-            (
-                (
-                    first_not_early(
-                        tables,
-                        (kept.begin.0, end),
-                        |index| keys::receipts(app, index, 0),
-                        is_early,
-                    )?,
-                    0,
-                ),
-                0,
-            )
+            let first_of = |index| keys::receipts(app, index, 0);
+            ((first_not_early(tables, (kept.begin.0, end), first_of, is_early)?, 0), 0)
         }
     };
     // The rest of the stream is not read once all are told. Who acknowledges a push that was taken back may count twice.
@@ -78,7 +68,11 @@ fn turn(
     let is_taken_back = sets.row.withdrawn.is_some() || sets.row.replaced_by.is_some();
     let is_over = |told, at_ms| {
         let is_past = sets.row.settled_at_ms.is_some_and(|settled_ms| at_ms > settled_ms);
-        if has_missed { is_past } else { told >= all && (is_past || !is_taken_back) }
+        if has_missed {
+            is_past && counts.reported == [0; 2]
+        } else {
+            told >= all && (is_past || !is_taken_back)
+        }
     };
     let (mut gained, mut len, mut stopped_at) = (Vec::new(), 0, None);
     if index < end {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use cluster_proto::{
     AppId, DropReason, State, TerminalId, TerminalNo,
     campaign::PushLabels,
-    command::{AcceptPush, IdempotencyKey, Terms},
+    command::{AcceptPush, IdempotencyKey, Pace, Terms},
     event::What,
     link::{Inbound, Origin},
     rows::{IdempotencyRow, InboundRow, TermsRow},
@@ -97,6 +97,12 @@ fn accept_as(
         && let Some(answer) = taken_before(txn, origin, exchange)?
     {
         return Ok(answer);
+    }
+    let has_waves = options.release.as_ref().is_some_and(|plan| plan.pace != Pace::AtOnce);
+    if let Err(refusal) =
+        audience::check_campaigns(txn, message.app, &audience, has_waves && terms.late.is_some())?
+    {
+        return Ok(Applied::Refused(refusal));
     }
     // Whom a push is owed to follows from its audience, whoever wrote the message.
     message.kind = audience.kind();
