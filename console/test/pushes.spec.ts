@@ -98,6 +98,14 @@ test('a push in stages is held and resumed', async ({ page }) => {
   await expect(page.getByText('Held by hand.')).toBeHidden();
 });
 
+test('the id of a wave leads to its push', async ({ page, fleet }) => {
+  const push = await fleet.push('terminal:tv-20 or terminal:tv-21', 'paced', { release: { perSecond: 1 } });
+  await logIn(page, `pushes/${push}`);
+  await expect(bar(page, '2 delivered')).toBeVisible();
+  await visit(page, 'pushes', 'Pushes');
+  await visit(page, `pushes/${BigInt(push) + 1n}`, `Push ${push}`);
+});
+
 test('JSON is checked, and a push waits for its time by the clock of the cluster', async ({ page }) => {
   await page.clock.setSystemTime(Date.now() + 5 * DAY);
   await logIn(page, 'compose?to=terminal:tv-12&topic=later');

@@ -2776,6 +2776,11 @@ export interface components {
             /** Format: uint64 */
             sent?: string;
             topic?: string;
+            /**
+             * Format: uint64
+             * @description asked for by the id of a later wave: the push's own
+             */
+            waveOf?: string;
         };
         Subscribers: Record<string, never>;
         Subscription: {

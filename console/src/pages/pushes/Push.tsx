@@ -31,8 +31,8 @@ export function Push({ id }: { id: string }) {
     [],
     1000,
   );
-  // The id of a wave is answered with that of its push.
-  const own = status.data?.push ?? id;
+  const waveOf = status.data?.waveOf ?? '0';
+  const own = waveOf === '0' ? id : waveOf;
   const data = own === id ? status.data : undefined;
   useEffect(() => {
     if (own !== id) location.replace(href(['pushes', own], query));
