@@ -80,7 +80,7 @@ const METHODS: &[(&str, Kind)] = &[
     ("/carillon.v1.Events/Choose", Kind::Write),
     ("/carillon.v1.Events/GetChoice", Kind::Read),
     ("/carillon.v1.Events/Follow", Kind::Read),
-    ("/carillon.v1.Events/Page", Kind::Read),
+    ("/carillon.v1.Events/FollowPage", Kind::Read),
     ("/carillon.v1.Events/SetWebhook", Kind::Write),
     ("/carillon.v1.Events/GetWebhook", Kind::Read),
     ("/carillon.v1.Events/RemoveWebhook", Kind::Write),

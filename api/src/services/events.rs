@@ -64,7 +64,7 @@ impl Events for Services {
         Ok(Response::new(try_unfold(self.stream_events(request).await?, next).boxed()))
     }
 
-    async fn page(
+    async fn follow_page(
         &self,
         request: Request<admin::EventsRequest>,
     ) -> Result<Response<admin::EventsResponse>, Status> {

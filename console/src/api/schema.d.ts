@@ -351,7 +351,7 @@ export interface paths {
             cookie?: never;
         };
         /** @description The next message of that stream, without waiting for any event. */
-        get: operations["Events_Page"];
+        get: operations["Events_FollowPage"];
         put?: never;
         post?: never;
         delete?: never;
@@ -4094,7 +4094,7 @@ export interface operations {
             };
         };
     };
-    Events_Page: {
+    Events_FollowPage: {
         parameters: {
             query?: {
                 /** @description empty: default */
