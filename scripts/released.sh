@@ -12,11 +12,14 @@ fail() { printf 'released: %s\n' "$*" >&2; exit 1; }
 [ -z "$(git status --porcelain)" ] || fail "commit what is changed first: a release is named after its commit"
 RELEASE=$(git rev-parse --short=7 HEAD)
 export RELEASE
-program=$CARGO_TARGET_DIR/release/carillon
-folder=chaos-tests/tests/released/$RELEASE
 
 # Checkouts share a target directory, and what another one built from newer files would pass for this commit.
 git ls-files -z '*.rs' '*.proto' '*.binpb' | xargs -0 touch
+
+# Some of the tests start the program, and `cargo test` does not build it for them.
+cargo build --workspace --bin carillon
+program=${CARILLON:-$CARGO_TARGET_DIR/debug/carillon}
+"$program" --version | grep -q "($RELEASE" || fail "$program was not built from commit $RELEASE"
 
 # What programs in use rely on, and what is stored, logged and sent. One test at a time, because some write what others read.
 released() {
@@ -29,12 +32,8 @@ CARILLON_RECORD=1 released
 # Layouts, the API of this level, and logs with the digests that they leave.
 cargo test --workspace --lib --test released keep_what_this_release_writes -- --ignored
 
-# The program, for clusters of two releases, and the data of a node of it that was killed.
-cargo build --release --workspace --bin carillon
-mkdir -p "$folder"
-strip -o "$folder/carillon" "$program"
-xz -9 --force "$folder/carillon"
-CARILLON=$program cargo test --workspace --test kept -- --ignored
+# The data directory of a node that was killed, and a backup of it.
+cargo test --workspace --test kept -- --ignored
 
 # A fact that was seen once by chance is no promise: all that was written holds once more.
 released

@@ -1,12 +1,11 @@
 //! A backup that an earlier release took is restored whole by this one.
 //!
-//! Each file in `backups/` was taken from the kept directory of the first release, so the same facts hold for it. The ignored
-//! test adds one, for a release with a new format or level; none is ever changed or removed.
+//! `backups/COMMIT.backup` was taken by that release from its own kept data directory, so the same facts hold for both.
+//! The first release took no backups: `level-*.backup` were taken from its directory. No file is ever changed or removed.
 
 use std::{fs, path::Path, process::Command};
 
 use chaos_tests::cluster::{Node, find_binary};
-use conformance_tests::{answer::number, eventually};
 
 use crate::{directory, is_whole};
 
@@ -19,11 +18,12 @@ const LATER_S: i64 = 30;
 fn every_kept_backup_is_restored_whole() {
     let files = fs::read_dir(FOLDER).expect("backups").map(|entry| entry.expect("a file").path());
     let kept: Vec<_> = files.filter(|file| file.extension().is_some_and(|it| it == "backup")).collect();
-    assert!(!kept.is_empty(), "no backup is kept");
+    assert!(kept.len() >= directory::all().len(), "a release has no backup: {kept:?}");
     for backup in kept {
         println!("{}", backup.display());
-        let (node, facts) =
-            directory::open_after(&directory::of(FIRST_RELEASE), LATER_S, |node| restore(&backup, node));
+        let name = backup.file_stem().and_then(|name| name.to_str()).expect("a name");
+        let source = directory::of(if name.starts_with("level-") { FIRST_RELEASE } else { name });
+        let (node, facts) = directory::open_after(&source, LATER_S, |node| restore(&backup, node));
         is_whole(&node, &facts);
     }
 }
@@ -38,19 +38,10 @@ fn restore(backup: &Path, node: &Node) {
     assert!(output.status.success(), "{output:?}");
 }
 
-#[test]
-#[ignore = "adds files to the repository"]
-fn keep_a_backup_of_this_release() {
-    let (node, _) = directory::open(&directory::of(FIRST_RELEASE));
+/// Takes a backup of the kept data directory of `release`.
+pub(crate) fn keep(release: &str) {
+    let (node, _) = directory::open(&directory::of(release));
     let identity = fs::read_to_string(format!("{FOLDER}/identity.txt")).expect("the key");
     let recipient = identity.lines().find_map(|line| line.strip_prefix("# public key: ")).expect("its half");
-    let taken = format!("{FOLDER}/new");
-    // One for each level that the cluster passes and that has none yet.
-    eventually("the cluster has left the first level", || {
-        let told = node.command(&["backup", "--json", "--recipient", recipient, "--out", &taken]);
-        let kept = format!("{FOLDER}/level-{}.backup", number(&told, "level"));
-        if Path::new(&kept).exists() { fs::remove_file(&taken) } else { fs::rename(&taken, kept) }
-            .expect("keep");
-        number(&told, "level") > 6
-    });
+    node.command(&["backup", "--recipient", recipient, "--out", &format!("{FOLDER}/{release}.backup")]);
 }

@@ -1,11 +1,11 @@
 //! What a node of an earlier release stored until it was killed is whole in this one.
 //!
-//! `RELEASE=8449918 CARILLON=path/to/its/carillon cargo test --workspace --test kept -- --ignored` makes such a
-//! directory, with the very program of that release.
+//! `make released` runs the ignored test, which writes such a directory and a backup with the program of that release.
 
 mod answers;
 mod backups;
 mod directory;
+mod later_features;
 mod scene;
 
 use std::{env, fs};
@@ -99,6 +99,7 @@ fn keep() {
     let node_dir = cluster.node(1).data_dir().parent().expect("a directory").to_owned();
     let node = Nodes::of(runtime, cluster, dir);
     scene::pushes(&node, "tv");
+    later_features::store(&node);
     // It writes its tables when it stops. What follows is in the log alone.
     node.alone().stop(1);
     scene::pushes(&node, "radio");
@@ -120,6 +121,7 @@ fn keep() {
     let position = format!("{} {}\n", number(&status, "applied"), text(&status, "digest"));
     fs::write(node_dir.join("position"), position).expect("write");
     directory::pack(&node_dir, &directory::of(&release));
+    backups::keep(&release);
 }
 
 fn credential(node: &Nodes) -> Value {
@@ -146,6 +148,7 @@ fn answers(node: &Nodes) -> Vec<Value> {
         ask(&["app", "list"]),
         ask(&["webhook", "show"]),
     ];
+    answers.extend(later_features::QUERIES.map(|line| ask(&line.split(' ').collect::<Vec<_>>())));
     for push in accepted(&answers[2]) {
         answers.push(ask(&["status", &push]));
         answers.push(ask(&["explain", &push, "tv-1"]));

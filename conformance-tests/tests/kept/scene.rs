@@ -77,11 +77,12 @@ fn releases(node: &Nodes, push: impl Fn(&[&str]) -> u64) {
     for held in [push(&["--at", &in_an_hour]), push(&["--over", "10h"])] {
         node.command(&["hold", &held.to_string()]);
     }
-    let stages = ["--stages", "50%/1s/90%,100%"];
+    let stages = ["--stages", "50%/1s/90%,100%", "--count-offline"];
     let low = push(&stages);
     let halted = push(&[&stages[..], &["--halt"]].concat());
     let phase = |push: u64| text(&node.command(&["status", "--json", &push.to_string()]), "phase");
     eventually("too few have it", || phase(low) == "held-low" && phase(halted) == "halted");
+    eventually("the halted push is recalled", || node.count(halted, "pending") == 0);
 }
 
 /// The packet identifiers of a session that was left in the middle of everything.

@@ -12,10 +12,7 @@ use super::kept::{self, Facts};
 fn every_released_setting_has_its_default() {
     let mut defaults = Config::default();
     defaults.node.id = 1;
-    // A limit that has risen refuses nothing that it took.
-    let mut released = defaults.clone();
-    released.mqtt.subscriptions_per_session = released.mqtt.subscriptions_per_session.min(1_000);
-    compare("config.toml", &released);
+    compare("config.toml", &defaults);
     kept::record("config.toml", &print(&defaults));
 
     let [dev, defaults] =
