@@ -19,11 +19,13 @@ pub struct Level(u32);
 impl Level {
     /// Version 0.1.0 (commit 8449918), which did not know levels: the format number that it gave to its tables.
     pub const FIRST: Self = Self(6);
-    /// The log raises levels and holds the settings of the cluster; control nodes compare their tables.
+    /// Version 0.2.0 (commit 1e2e079). The log raises levels and holds the settings of the cluster; control nodes compare their tables.
     pub const SETTINGS: Self = Self(7);
+    /// Version 0.3.0. A restored cluster can pause delivery and outbound traffic.
+    pub const RECOVERY: Self = Self(8);
 
     /// The highest this program knows.
-    pub const NEWEST: Self = Self::SETTINGS;
+    pub const NEWEST: Self = Self::RECOVERY;
 
     /// The level with this number, if this program knows it.
     pub fn known(number: u32) -> Option<Self> {
@@ -39,7 +41,8 @@ impl Level {
     pub const fn version(self) -> &'static str {
         match self.0 {
             ..=6 => "0.1.0",
-            _ => "0.2.0",
+            7 => "0.2.0",
+            _ => "0.3.0",
         }
     }
 
