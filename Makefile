@@ -65,10 +65,11 @@ chaos: ## faults against a release build: MINUTES=5 SEED=random ONLY=processes,n
 	@$(RELEASE) --bin carillon --bin carillon-chaos
 	@. scripts/env.sh && "$$CARGO_TARGET_DIR/release/carillon-chaos" run --minutes $(MINUTES) $(if $(SEED),--seed $(SEED)) $(if $(ONLY),--only $(ONLY))
 
-test-upgrade: ## clusters of the first release upgraded under load, in every order, release build: MINUTES=5 SEED=random
+test-upgrade: ## clusters of every release upgraded under load, in every order, release build: MINUTES=5 SEED=random
 	@$(SETUP)
 	@$(RELEASE) --bin carillon --bin carillon-chaos
-	@. scripts/env.sh && "$$CARGO_TARGET_DIR/release/carillon-chaos" upgrade --minutes $(MINUTES) $(if $(SEED),--seed $(SEED))
+	@. scripts/env.sh && programs=$$(scripts/released-programs.sh) \
+	  && CARILLON_RELEASED=$$programs "$$CARGO_TARGET_DIR/release/carillon-chaos" upgrade --minutes $(MINUTES) $(if $(SEED),--seed $(SEED))
 
 released: ## what a release freezes, on the commit that is released: docs/testing.md
 	@$(SETUP)

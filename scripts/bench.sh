@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
-# `carillon-load bench` with the released Carillon and with every other broker that is installed. Compiles nothing.
+# `carillon-load bench` with the released Carillon and with every other broker that is installed.
 #
 #   scripts/bench.sh [--only ROW,ROW] [--with released,mosquitto] [--rounds N] [--seconds S] ...
 #
-# The programs are $CARILLON and $CARILLON_LOAD, or else those that `make bench` builds; and $CARILLON_RELEASED, or else
-# the one that the upgrade tests keep. Other brokers are looked for on the PATH, then where scripts/setup.sh --bench puts them.
+# The programs are $CARILLON and $CARILLON_LOAD, or else those that `make bench` builds; the released one comes from
+# scripts/released-programs.sh. Other brokers are looked for on the PATH, then where scripts/setup.sh --bench puts them.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . scripts/env.sh
@@ -26,15 +26,13 @@ keep() {
 
 contestants=(--carillon "${CARILLON:-$CARGO_TARGET_DIR/dist/carillon}")
 
-released=${CARILLON_RELEASED:-$kept/carillon-$release}
-[ -n "${CARILLON_RELEASED:-}" ] || keep "$released" xz --decompress --stdout "chaos-tests/tests/released/$release/carillon.xz"
 # Its clusters are started by the script of its day: today's uses options that it does not have.
 if ! keep "$kept/cluster-$release.sh" git show "$release:scripts/cluster.sh"; then
   say "without the released Carillon: this checkout lacks commit $release (git fetch --unshallow)"
-elif [ -z "${CARILLON_RELEASED:-}" ] && ! "$released" --version >/dev/null; then
-  say "without the released Carillon, which does not run here: build commit $release and set CARILLON_RELEASED"
+elif ! programs=$(scripts/released-programs.sh $release); then
+  say "without the released Carillon, which could not be built"
 else
-  contestants+=(--released "$released" --released-cluster "$kept/cluster-$release.sh")
+  contestants+=(--released "$programs/$release/carillon" --released-cluster "$kept/cluster-$release.sh")
 fi
 
 for peer in mosquitto flashmq rumqttd nats-server; do

@@ -235,6 +235,9 @@ fn conclude(report: &Report, seed: u64) -> Result<()> {
 
 async fn upgrades(seed: Option<u64>, minutes: u64, terminals: u32, dir: Option<PathBuf>) -> Result<()> {
     let (old, new) = (released::all()?, find_binary()?);
+    if old.is_empty() {
+        bail!("CARILLON_RELEASED is not set: run `make test-upgrade`, which builds the released programs");
+    }
     let pairs: Vec<_> = old.iter().flat_map(|old| Order::ALL.map(|order| (old, order))).collect();
     let first_seed = seed.unwrap_or_else(scenario::random_seed);
     let (root, temporary) = directory(dir);

@@ -1,36 +1,58 @@
-//! Carillon as it was released: the binaries that are kept, packed, beside the tests.
+//! The programs of earlier releases, for tests that run two releases side by side.
+//!
+//! The repository holds no executable. `CARILLON_RELEASED` names a directory with `COMMIT/carillon` or `COMMIT/carillon.xz`
+//! for each release; `scripts/released-programs.sh` builds one from git history.
 
 use std::{
     env, fs,
+    io::{self, Write as _},
+    os::unix::fs::PermissionsExt as _,
     path::{Path, PathBuf},
     process::{Command, Stdio},
 };
 
 use anyhow::{Context, Result, bail, ensure};
 
-/// Where each release has a folder of its own, named after its commit.
+/// Where each release keeps its test data, in a folder named after its commit.
 pub const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/released");
 
-/// The programs of all releases, the oldest first: `CARILLON_RELEASED`, or those that are kept, each unpacked once below the
-/// target directory.
+/// The programs of all releases, the oldest first. Without `CARILLON_RELEASED` there are none, and a notice is printed; with
+/// it, a missing release is an error.
 pub fn all() -> Result<Vec<PathBuf>> {
-    if let Some(program) = env::var_os("CARILLON_RELEASED") {
-        let program = PathBuf::from(program);
-        version(&program, "of CARILLON_RELEASED")?;
-        return Ok(vec![program]);
-    }
+    let Some(programs) = env::var_os("CARILLON_RELEASED").filter(|path| !path.is_empty()) else {
+        // Written past the test harness, which hides what a passing test prints.
+        let notice =
+            "skipped: what needs a released program (CARILLON_RELEASED is not set; see docs/testing.md)";
+        writeln!(io::stderr(), "{notice}")?;
+        return Ok(Vec::new());
+    };
     let mut all = Vec::new();
     for folder in fs::read_dir(FOLDER)? {
         let release = folder?.file_name().to_string_lossy().into_owned();
-        let program = unpacked(&release)?;
-        all.push((version(&program, &release)?, program));
+        let program = find(&Path::new(&programs).join(&release), &release)?;
+        all.push((version(&program)?, program));
     }
     all.sort();
     Ok(all.into_iter().map(|(_, program)| program).collect())
 }
 
-fn unpacked(release: &str) -> Result<PathBuf> {
-    let packed = Path::new(FOLDER).join(release).join("carillon.xz");
+/// The program of 0.1.0, if [`all`] has any.
+pub fn first() -> Result<Option<PathBuf>> {
+    Ok(all()?.into_iter().next())
+}
+
+/// A packed program is unpacked once, below the target directory.
+fn find(folder: &Path, release: &str) -> Result<PathBuf> {
+    let (plain, packed) = (folder.join("carillon"), folder.join("carillon.xz"));
+    if plain.is_file() {
+        return Ok(plain);
+    }
+    ensure!(
+        packed.is_file(),
+        "CARILLON_RELEASED lacks release {release}: neither {} nor {} exists; scripts/released-programs.sh builds it",
+        plain.display(),
+        packed.display()
+    );
     let dir = target_directory()?.join("released");
     let program = dir.join(format!("carillon-{release}"));
     if !program.exists() {
@@ -42,7 +64,7 @@ fn unpacked(release: &str) -> Result<PathBuf> {
 
 /// Under another name first: tests that start at once never run half a program.
 fn unpack(packed: &Path, program: &Path) -> Result<()> {
-    let partial = program.with_extension(std::process::id().to_string());
+    let partial = program.with_extension(format!("{}-{:?}", std::process::id(), std::thread::current().id()));
     let status = Command::new("xz")
         .args(["--decompress", "--stdout"])
         .arg(packed)
@@ -50,18 +72,13 @@ fn unpack(packed: &Path, program: &Path) -> Result<()> {
         .status()
         .context("xz does not run: scripts/setup.sh installs it")?;
     ensure!(status.success(), "xz ended with {status}");
-    make_executable(&partial)?;
+    fs::set_permissions(&partial, fs::Permissions::from_mode(0o755))?;
     fs::rename(partial, program)?;
     Ok(())
 }
 
-fn make_executable(path: &Path) -> Result<()> {
-    use std::os::unix::fs::PermissionsExt as _;
-    Ok(fs::set_permissions(path, fs::Permissions::from_mode(0o755))?)
-}
-
 /// What `carillon --version` says: `carillon 0.1.0`, as numbers.
-fn version(program: &Path, release: &str) -> Result<Vec<u32>> {
+fn version(program: &Path) -> Result<Vec<u32>> {
     let output = Command::new(program).arg("--version").output();
     let why = match output {
         Ok(output) if output.status.success() => {
@@ -74,8 +91,7 @@ fn version(program: &Path, release: &str) -> Result<Vec<u32>> {
         Err(error) => error.to_string(),
     };
     bail!(
-        "the released carillon does not run here ({}: {why}). It is built for x86-64, glibc 2.34 and libstdc++, as in \
-         Debian 12; on another machine build commit {release} and set CARILLON_RELEASED to the program",
+        "{} does not run on this machine ({why}): scripts/released-programs.sh builds the released programs here",
         program.display()
     )
 }

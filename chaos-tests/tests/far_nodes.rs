@@ -28,7 +28,8 @@ fn a_follower_catches_up_over_a_slow_line() {
 /// So the line is slow enough to show something.
 #[test]
 fn a_follower_of_the_first_release_does_not() {
-    says("slow-line-released", &released::all().unwrap()[0], &["slow-line"], &["did not catch up"]);
+    let Some(first) = released::first().unwrap() else { return };
+    says("slow-line-released", &first, &["slow-line"], &["did not catch up"]);
 }
 
 #[test]

@@ -19,7 +19,8 @@ const OTHER_LIMIT: &str = "[push]\nowed_per_terminal_max = 1";
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn tables_that_differ_since_the_first_release_are_equal_after_the_upgrade() {
     let dir = env::temp_dir().join(format!("carillon-replicas-{}", std::process::id()));
-    let (old, new) = (released::all().unwrap().remove(0), find_binary().unwrap());
+    let Some(old) = released::first().unwrap() else { return };
+    let new = find_binary().unwrap();
     let setup = Setup { binary: old, control: 3, edges: 0, doors: Doors::default(), settings: "" };
     let mut cluster = Cluster::start_from(&dir, &setup).await.unwrap();
     let (api, back_end) = (Api::new(&cluster).unwrap(), BackEnd::new(&cluster).unwrap());

@@ -1,6 +1,6 @@
-//! The last release and this one in one cluster, in the gate: `make test-upgrade` has every order, and more load.
+//! Each earlier release and this one in one cluster, in the gate: `make test-upgrade` has every order, and more load.
 
-use std::{env, fs};
+use std::{env, fs, path::PathBuf};
 
 use chaos_tests::{
     cluster::find_binary,
@@ -10,18 +10,25 @@ use chaos_tests::{
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_cluster_of_the_last_release_is_upgraded_node_by_node_while_it_works() {
+async fn a_cluster_of_each_release_is_upgraded_node_by_node_while_it_works() {
+    for old in released::all().unwrap() {
+        upgrade_from(old).await;
+    }
+}
+
+#[cfg(test)]
+async fn upgrade_from(old: PathBuf) {
     let dir = env::temp_dir().join(format!("carillon-upgrade-{}", std::process::id()));
     println!("nodes keep everything in {}", dir.display());
     // Another order each time; `make test-upgrade` has them all.
     let seed = env::var("SEED").map_or_else(|_| random_seed(), |seed| seed.parse().unwrap());
     let order = Order::ALL[seed as usize % Order::ALL.len()];
-    println!("SEED={seed}: {order:?}");
+    println!("SEED={seed}: from {}, {order:?}", old.display());
     let options = Options {
         seed,
         terminals: 48,
         dir: dir.clone(),
-        old: released::all().unwrap().pop().unwrap(),
+        old,
         new: find_binary().unwrap(),
         order,
         detours: Detours { back: true, newcomer: Some(Newcomer::WithLog) },

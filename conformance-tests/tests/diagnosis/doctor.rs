@@ -108,7 +108,8 @@ fn add_authority_that_ends_tomorrow(site: &Site) {
 /// In the first release apply went by each node's config. Of two nodes neither is a majority, so nobody repairs them.
 #[test]
 fn it_finds_tables_that_differ() {
-    let (mut site, first) = (Site::prepare(2, 0), released::all().expect("released binaries").remove(0));
+    let Some(first) = released::first().expect("released programs") else { return };
+    let mut site = Site::prepare(2, 0);
     site.node(2).add_config("[push]\nowed_per_terminal_max = 1").expect("config");
     site.cluster.nodes.iter_mut().for_each(|node| node.set_binary(&first));
     site.begin();
@@ -145,8 +146,9 @@ fn an_operator_is_told_that_the_cluster_is_not_founded() {
 
 #[test]
 fn a_node_of_the_first_release_is_named_and_holds_up_nothing() {
+    let Some(first) = released::first().expect("released programs") else { return };
     let mut site = Site::prepare(1, 1);
-    site.cluster.node(2).set_binary(&released::all().expect("released binaries")[0]);
+    site.cluster.node(2).set_binary(&first);
     site.begin();
     finds(&site, 1, &["release [2]"]);
     let changed = site.run(1, "log-level debug");
