@@ -60,7 +60,7 @@ interop: ## paho-mqtt, gmqtt, MQTT.js and clients generated from OpenAPI (instal
 	@$(CARGO) build --workspace --bin carillon
 	@$(CARGO) test --workspace --test interop -- --ignored --test-threads 1
 
-chaos: ## faults against a release build: MINUTES=5 SEED=random ONLY=processes,networks,power,disks,clocks
+chaos: ## faults against a release build: MINUTES=5 SEED=random ONLY=processes,networks,power,disks,clocks,operations
 	@$(SETUP)
 	@$(RELEASE) --bin carillon --bin carillon-chaos
 	@. scripts/env.sh && "$$CARGO_TARGET_DIR/release/carillon-chaos" run --minutes $(MINUTES) $(if $(SEED),--seed $(SEED)) $(if $(ONLY),--only $(ONLY))

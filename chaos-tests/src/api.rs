@@ -4,7 +4,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     error::Error as _,
     sync::{
-        Mutex, MutexGuard, PoisonError,
+        Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicUsize, Ordering},
     },
     time::{Duration, Instant},
@@ -18,7 +18,7 @@ use cluster_proto::admin::{
 };
 use tokio::time::{sleep, timeout};
 use tonic::{
-    Code, Request, Status,
+    Code, Request, Response, Status,
     metadata::{Ascii, MetadataValue},
     transport::{Certificate, Channel, ClientTlsConfig, Endpoint},
 };
@@ -67,11 +67,29 @@ pub struct Experience {
     pub failures: Vec<Failure>,
 }
 
-/// A client of all nodes.
+/// How a client reaches the nodes, and who it is there.
 #[derive(Debug)]
-pub struct Api {
+struct Access {
     nodes: Vec<(u64, Channel)>,
     token: MetadataValue<Ascii>,
+}
+
+impl Access {
+    fn new(cluster: &Cluster, attempt_limit: Duration, is_wanted: impl Fn(u64) -> bool) -> Result<Arc<Self>> {
+        let channel = |node: &Node| {
+            let endpoint = endpoint(cluster, node)?.timeout(attempt_limit);
+            Ok((node.id, endpoint.connect_lazy()))
+        };
+        let nodes =
+            cluster.machines().filter(|node| is_wanted(node.id)).map(channel).collect::<Result<_>>()?;
+        Ok(Arc::new(Self { nodes, token: bearer(cluster)? }))
+    }
+}
+
+/// A client of all nodes, spares included.
+#[derive(Debug)]
+pub struct Api {
+    access: Mutex<Arc<Access>>,
     turn: AtomicUsize,
     attempt_limit: Duration,
     experience: Mutex<Experience>,
@@ -85,21 +103,26 @@ impl Api {
 
     /// The same, but gives a node this long to answer.
     pub fn patient(cluster: &Cluster, attempt_limit: Duration) -> Result<Self> {
-        let channel = |node: &Node| {
-            let endpoint = endpoint(cluster, node)?.timeout(attempt_limit);
-            Ok((node.id, endpoint.connect_lazy()))
-        };
-        let nodes = cluster.nodes.iter().map(channel).collect::<Result<_>>()?;
-        let (turn, experience) = (AtomicUsize::new(0), Mutex::default());
-        Ok(Self { nodes, token: bearer(cluster)?, turn, attempt_limit, experience })
+        let access = Mutex::new(Access::new(cluster, attempt_limit, |_| true)?);
+        Ok(Self { access, turn: AtomicUsize::new(0), attempt_limit, experience: Mutex::default() })
+    }
+
+    /// Goes on with the token and the authorities that the cluster has now.
+    pub(crate) fn refresh(&self, cluster: &Cluster) -> Result<()> {
+        let access = Access::new(cluster, self.attempt_limit, |_| true)?;
+        *self.access.lock().unwrap_or_else(PoisonError::into_inner) = access;
+        Ok(())
+    }
+
+    fn access(&self) -> Arc<Access> {
+        self.access.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// A client of the node that leads now, for very many calls: no other has to pass them on.
     pub(crate) async fn of_leader(cluster: &Cluster) -> Result<Self> {
-        let mut api = Self::new(cluster)?;
+        let api = Self::new(cluster)?;
         let leader = api.leader().await?;
-        api.nodes.retain(|(id, _)| *id == leader);
-        Ok(api)
+        Ok(Self { access: Mutex::new(Access::new(cluster, ATTEMPT_LIMIT, |id| id == leader)?), ..api })
     }
 
     /// What callers saw until now.
@@ -107,9 +130,15 @@ impl Api {
         self.experience.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// The place of the node with this id.
+    pub(crate) fn place_of(&self, id: u64) -> Option<usize> {
+        self.access().nodes.iter().position(|(node, _)| *node == id)
+    }
+
     /// One attempt of a push at one node (by place, not id).
     pub async fn push_at(&self, place: usize, request: PushRequest) -> Result<PushResponse, Status> {
-        let channel = self.nodes[place % self.nodes.len()].1.clone();
+        let access = self.access();
+        let channel = access.nodes[place % access.nodes.len()].1.clone();
         Ok(PushesClient::new(channel).push(self.request(request)).await?.into_inner())
     }
 
@@ -124,40 +153,52 @@ impl Api {
 
     /// The counts of a push.
     pub async fn status(&self, push: u64) -> Result<Counts> {
-        let request = StatusRequest { push, app: String::new() };
-        let answer = self.repeat("status", |channel| {
-            let request = self.request(request.clone());
-            async move { Ok(PushesClient::new(channel).status(request).await?.into_inner()) }
-        });
-        Ok(counts(&answer.await?))
+        self.find(push).await?.with_context(|| format!("push {push} is not found"))
     }
 
-    /// The terminals of a push in one state.
-    pub async fn targets(&self, push: u64, state: State) -> Result<BTreeSet<Terminal>> {
+    /// The counts of a push; none if it is not found.
+    pub async fn find(&self, push: u64) -> Result<Option<Counts>> {
+        Ok(self.status_response(push).await?.as_ref().map(counts))
+    }
+
+    /// All that `Status` says of a push; none if it is not found.
+    pub(crate) async fn status_response(&self, push: u64) -> Result<Option<StatusResponse>> {
+        let request = StatusRequest { push, app: String::new() };
+        self.repeat("status", |channel| {
+            let request = self.request(request.clone());
+            async move { found(PushesClient::new(channel).status(request).await) }
+        })
+        .await
+    }
+
+    /// The terminals of a push in one state; none if it is not found.
+    pub async fn targets(&self, push: u64, state: State) -> Result<Option<BTreeSet<Terminal>>> {
         let request = ListTargetsRequest { push, state: wire(state).into(), ..Default::default() };
         let ids = self.repeat("list targets", |channel| {
             let request = self.request(request.clone());
             async move {
-                let mut stream = PushesClient::new(channel).list_targets(request).await?.into_inner();
+                let Some(mut stream) = found(PushesClient::new(channel).list_targets(request).await)? else {
+                    return Ok(None);
+                };
                 let mut ids = Vec::new();
                 while let Some(page) = stream.message().await? {
                     ids.extend(page.ids);
                 }
-                Ok(ids)
+                Ok(Some(ids))
             }
         });
         let known = |id: String| Terminal::from_id(&id).with_context(|| format!("push {push} lists {id:?}"));
-        ids.await?.into_iter().map(known).collect()
+        ids.await?.map(|ids| ids.into_iter().map(known).collect()).transpose()
     }
 
-    /// Counts and lists of a push nothing happens to any more.
-    pub async fn final_status(&self, push: u64) -> Result<FinalStatus> {
-        let counts = self.status(push).await?;
+    /// Counts and lists of a push nothing happens to any more; none if it is not found.
+    pub async fn final_status(&self, push: u64) -> Result<Option<FinalStatus>> {
+        let Some(counts) = self.find(push).await? else { return Ok(None) };
         let mut terminals = BTreeMap::new();
         for state in counts.by_state.iter().filter(|(_, count)| **count > 0).map(|(state, _)| *state) {
-            terminals.insert(state, self.targets(push, state).await?);
+            terminals.insert(state, self.targets(push, state).await?.unwrap_or_default());
         }
-        Ok(FinalStatus { counts, terminals })
+        Ok(Some(FinalStatus { counts, terminals }))
     }
 
     /// Registers terminals with their tags.
@@ -233,7 +274,7 @@ impl Api {
     /// Position and digest of every node that tells its own.
     pub async fn digests(&self) -> Vec<Digest> {
         let mut digests = Vec::new();
-        for (id, channel) in &self.nodes {
+        for (id, channel) in &self.access().nodes {
             let Ok(status) = cluster_status(channel.clone(), self.local()).await else {
                 continue;
             };
@@ -247,7 +288,7 @@ impl Api {
 
     fn request<T>(&self, message: T) -> Request<T> {
         let mut request = Request::new(message);
-        request.metadata_mut().insert("authorization", self.token.clone());
+        request.metadata_mut().insert("authorization", self.access().token.clone());
         request
     }
 
@@ -266,8 +307,8 @@ impl Api {
     {
         let started = Instant::now();
         loop {
-            let place = self.turn.fetch_add(1, Ordering::Relaxed) % self.nodes.len();
-            let (id, channel) = &self.nodes[place];
+            let access = self.access();
+            let (id, channel) = &access.nodes[self.turn.fetch_add(1, Ordering::Relaxed) % access.nodes.len()];
             let failure = match timeout(self.attempt_limit, call(channel.clone())).await {
                 Ok(Ok(answer)) => {
                     self.answered(started.elapsed());
@@ -276,7 +317,8 @@ impl Api {
                 Ok(Err(status)) => status,
                 Err(_) => Status::deadline_exceeded("no answer in time"),
             };
-            if is_refusal(failure.code()) {
+            // A token may be replaced and voided during an attempt.
+            if is_refusal(failure.code()) && access.token == self.access().token {
                 bail!("{what} refused by node {id}: {failure}");
             }
             if started.elapsed() > CALL_LIMIT {
@@ -323,6 +365,13 @@ pub(crate) fn is_refusal(code: Code) -> bool {
             | Code::AlreadyExists
             | Code::Unimplemented
     )
+}
+
+fn found<T>(answer: Result<Response<T>, Status>) -> Result<Option<T>, Status> {
+    match answer {
+        Err(status) if status.code() == Code::NotFound => Ok(None),
+        answer => Ok(Some(answer?.into_inner())),
+    }
 }
 
 async fn cluster_status(

@@ -6,6 +6,8 @@ use std::{
     time::{SystemTime, UNIX_EPOCH},
 };
 
+use crate::rollback::Rollback;
+
 /// A terminal of the run, by number; its terminal id is its [`fmt::Display`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Terminal(pub u32);
@@ -98,10 +100,14 @@ pub enum Origin {
 pub struct Push {
     /// Who made it.
     pub origin: Origin,
-    /// Every push id answered for it: one, or the cluster accepted it twice.
+    /// Every push id answered for it: one, unless a rollback lost it or the cluster accepted it twice.
     pub ids: BTreeSet<u64>,
     /// Whether it was answered as accepted (PUBACK, for a PUBLISH).
     pub accepted: bool,
+    /// When it was first proposed, ms since the epoch.
+    pub proposed_at_ms: u64,
+    /// When the cluster first confirmed that it is durable; for a will, that is the CONNACK.
+    pub confirmed_at_ms: u64,
     /// Terminals that must be in its audience.
     pub promised: BTreeSet<Terminal>,
     /// Nobody may receive it for the first time after this moment, ms since the epoch.
@@ -115,8 +121,17 @@ pub struct Push {
 impl Push {
     /// One that is about to be made, with nothing special.
     pub fn new(origin: Origin, promised: BTreeSet<Terminal>) -> Self {
-        let (ids, accepted, expires_at_ms) = (BTreeSet::new(), false, None);
-        Self { origin, ids, accepted, promised, expires_at_ms, collapse_key: None, released_from_ms: None }
+        Self {
+            origin,
+            ids: BTreeSet::new(),
+            accepted: false,
+            proposed_at_ms: now_ms(),
+            confirmed_at_ms: 0,
+            promised,
+            expires_at_ms: None,
+            collapse_key: None,
+            released_from_ms: None,
+        }
     }
 }
 
@@ -165,6 +180,10 @@ pub struct Observation {
     pub delivered: BTreeSet<Terminal>,
     /// How much of [`Evidence::receptions`] there was.
     pub receptions: usize,
+    /// When the list was asked for, ms since the epoch.
+    pub asked_at_ms: u64,
+    /// When it arrived.
+    pub answered_at_ms: u64,
 }
 
 /// A push made while every node was ready, to terminals that had their CONNACK.
@@ -217,13 +236,30 @@ pub struct Evidence {
     pub looks: Vec<Look>,
     /// Persistent sessions that were gone at a CONNECT: (terminal, when).
     pub lost_sessions: Vec<(Terminal, u64)>,
+    /// Restores and recoveries, the earliest first.
+    pub rollbacks: Vec<Rollback>,
+    /// Ids of accepted pushes that the cluster reported as not found.
+    pub not_found: BTreeSet<u64>,
+    /// Ids of lost pushes that it still has at the end.
+    pub found_again: BTreeSet<u64>,
 }
 
 impl Evidence {
-    /// The last message that each terminal retained, of those that were acknowledged.
+    /// The last message that each terminal retained, of those that were acknowledged and cannot be lost.
     pub fn retained(&self) -> BTreeMap<Terminal, Key> {
-        let accepted = self.pushes.iter().filter(|(_, push)| push.accepted);
+        let accepted = self.pushes.iter().filter(|(_, push)| self.is_kept(push));
         accepted.filter_map(|(key, _)| Some((self.retained_by(*key)?, *key))).collect()
+    }
+
+    /// The pushes that the cluster must have, with their ids, the oldest first.
+    pub fn kept_ids(&self) -> impl DoubleEndedIterator<Item = (Key, u64)> {
+        let kept = |push: &Push| push.ids.iter().copied().find(|id| !self.is_lost(*id));
+        self.pushes.iter().filter_map(move |(key, push)| Some((*key, kept(push)?)))
+    }
+
+    /// The ids of the pushes that rollbacks lost.
+    pub fn lost_ids(&self) -> impl Iterator<Item = u64> {
+        self.pushes.values().flat_map(|push| &push.ids).copied().filter(|id| self.is_lost(*id))
     }
 
     /// Who retained this message.

@@ -4,7 +4,7 @@ use std::{fmt, str::FromStr, time::Duration};
 
 use rand::{Rng, SeedableRng, rngs::StdRng, seq::SliceRandom};
 
-/// Something that goes wrong.
+/// Something that goes wrong, or that an operator does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Fault {
     /// SIGKILL of the leader.
@@ -69,11 +69,40 @@ pub enum Fault {
     DifferentClocks,
     /// The leader's machine sleeps: one of its clocks stands still.
     Sleep,
+
+    /// A spare machine is added as a learner.
+    AddNode,
+    /// A learner becomes a voter.
+    PromoteNode,
+    /// A control node is drained or lost, and removed.
+    RemoveNode,
+    /// The node that founded the cluster starts with an empty data directory.
+    EmptyFounder,
+    /// Any control node does.
+    EmptyDisk,
+    /// The free space on the leader's disk falls below its reserve.
+    FillDisk,
+    /// All control nodes are lost, and a backup is restored.
+    Restore,
+    /// All but one are lost, and the cluster is recovered from it.
+    Recover,
+    /// A backup is restored beside the cluster.
+    Rehearse,
+    /// A node is drained, restarted and filled again.
+    Drain,
+    /// All nodes are restarted in turn; the cluster may have begun with a released program.
+    Upgrade,
+    /// The signing key is rotated, and the old one retired.
+    RotateKey,
+    /// All nodes get new certificates.
+    RenewCertificates,
+    /// All nodes and callers change to another certificate authority.
+    ReplaceAuthority,
 }
 
 impl Fault {
     /// All of them.
-    pub const ALL: [Self; 29] = [
+    pub const ALL: [Self; 43] = [
         Self::KillLeader,
         Self::KillFollower,
         Self::KillEdge,
@@ -103,6 +132,34 @@ impl Fault {
         Self::JumpClock,
         Self::DifferentClocks,
         Self::Sleep,
+        Self::AddNode,
+        Self::PromoteNode,
+        Self::RemoveNode,
+        Self::EmptyFounder,
+        Self::EmptyDisk,
+        Self::FillDisk,
+        Self::Restore,
+        Self::Recover,
+        Self::Rehearse,
+        Self::Drain,
+        Self::Upgrade,
+        Self::RotateKey,
+        Self::RenewCertificates,
+        Self::ReplaceAuthority,
+    ];
+
+    /// Whoever asks for operations gets these between them: of each other kind, what a cluster feels most.
+    const BETWEEN_OPERATIONS: [Self; 10] = [
+        Self::KillLeader,
+        Self::KillEdge,
+        Self::PauseLeader,
+        Self::KillAll,
+        Self::CutLeader,
+        Self::Lose20Percent,
+        Self::LoseAllPower,
+        Self::LosePowerOfLeader,
+        Self::FailingSyncs,
+        Self::JumpClock,
     ];
 
     /// What goes wrong.
@@ -134,6 +191,20 @@ impl Fault {
             | Self::FailingWrites
             | Self::FailingSyncs => Kind::Disks,
             Self::JumpClock | Self::DifferentClocks | Self::Sleep => Kind::Clocks,
+            Self::AddNode
+            | Self::PromoteNode
+            | Self::RemoveNode
+            | Self::EmptyFounder
+            | Self::EmptyDisk
+            | Self::FillDisk
+            | Self::Restore
+            | Self::Recover
+            | Self::Rehearse
+            | Self::Drain
+            | Self::Upgrade
+            | Self::RotateKey
+            | Self::RenewCertificates
+            | Self::ReplaceAuthority => Kind::Operations,
         }
     }
 
@@ -156,11 +227,14 @@ pub enum Kind {
     Disks,
     /// Wrong.
     Clocks,
+    /// What the manual tells an operator to do.
+    Operations,
 }
 
 impl Kind {
     /// All of them.
-    pub const ALL: [Self; 5] = [Self::Processes, Self::Networks, Self::Power, Self::Disks, Self::Clocks];
+    pub const ALL: [Self; 6] =
+        [Self::Processes, Self::Networks, Self::Power, Self::Disks, Self::Clocks, Self::Operations];
 }
 
 /// Faults as somebody asks for them: a kind, or a single one.
@@ -172,7 +246,10 @@ impl FromStr for Selection {
 
     fn from_str(name: &str) -> Result<Self, Self::Err> {
         let is = |named: &dyn fmt::Debug| format!("{named:?}").eq_ignore_ascii_case(name);
-        let of_kind = Kind::ALL.into_iter().find(|kind| is(kind)).map(Fault::of);
+        let of_kind = Kind::ALL.into_iter().find(|kind| is(kind)).map(|kind| match kind {
+            Kind::Operations => [Fault::of(kind), Fault::BETWEEN_OPERATIONS.to_vec()].concat(),
+            _ => Fault::of(kind),
+        });
         let found = of_kind.or_else(|| Some(vec![Fault::ALL.into_iter().find(|fault| is(fault))?]));
         found
             .map(Self)
@@ -255,5 +332,12 @@ mod tests {
         assert!("splat".parse::<Selection>().unwrap_err().contains("Split"));
         let of_kinds: usize = Kind::ALL.into_iter().map(|kind| Fault::of(kind).len()).sum();
         assert_eq!(of_kinds, Fault::ALL.len());
+    }
+
+    #[test]
+    fn operations_are_mixed_with_faults_of_every_other_kind() {
+        let Selection(faults) = "operations".parse().unwrap();
+        assert!(Fault::of(Kind::Operations).iter().all(|operation| faults.contains(operation)));
+        assert!(Kind::ALL.iter().all(|kind| faults.iter().any(|fault| fault.kind() == *kind)));
     }
 }

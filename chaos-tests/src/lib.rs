@@ -8,6 +8,7 @@
 //! - [`checks`]: one invariant a file, pure functions from evidence to violations.
 //! - [`load`]: who keeps pushing; [`run`]: a cluster at work, probed after each disturbance, judged at the end.
 //! - [`faults`]: the seeded schedule; `disturb`: how each fault is done; [`scenario`]: a run with faults.
+//! - `operations`: what operators do to a cluster; [`rollback`]: what their restores and recoveries may lose.
 //! - [`machine`]: disks, clocks and power of nodes; [`network`]: what is between them.
 //! - [`released`]: earlier releases, as programs; [`upgrade`]: a run that goes from one of them to this one.
 //! - [`failover`]: how long pushes wait after the leader is killed.
@@ -29,7 +30,9 @@ pub mod load;
 mod long_log;
 pub mod machine;
 pub mod network;
+mod operations;
 pub mod released;
+pub mod rollback;
 pub mod run;
 pub mod scenario;
 pub mod slow_line;

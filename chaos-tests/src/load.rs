@@ -164,7 +164,8 @@ async fn keep_pushing(
         made.push(push(&api, &world, plan).await?);
         if rng.random_ratio(1, REPEAT_ONE_IN) {
             let (key, request) = &made[rng.random_range(0..made.len())];
-            world.answered_again(*key, api.push(request.clone()).await?.push);
+            let id = api.push(request.clone()).await?.push;
+            world.answered_again(*key, id, expiry(request));
         }
         sleep(BETWEEN_PUSHES).await;
     }
@@ -175,10 +176,13 @@ async fn push(api: &Api, world: &World, plan: Plan) -> Result<(Key, PushRequest)
     let key = world.propose(plan.push.clone());
     let request = plan.request(key);
     let answer = api.push(request.clone()).await?;
-    // It was accepted before now, so it expires before this.
-    let expires_at_ms = (plan.ttl_ms > 0).then(|| now_ms() + plan.ttl_ms);
-    world.accepted(key, Some(answer.push), expires_at_ms);
+    world.accepted(key, Some(answer.push), expiry(&request));
     Ok((key, request))
+}
+
+/// The push was accepted before now, so it expires before this.
+fn expiry(request: &PushRequest) -> Option<u64> {
+    (request.ttl_ms > 0).then(|| now_ms() + request.ttl_ms)
 }
 
 /// One push to exactly these terminals, which are connected.
@@ -199,20 +203,27 @@ async fn keep_observing(
 ) -> Result<()> {
     while !*stopped.borrow() {
         if let Some((key, id)) = pick(&world, &mut rng) {
-            let delivered = api.targets(id, State::Delivered).await?;
-            // Taken after the answer: whatever it lists had been written down by then.
-            let receptions = world.evidence().receptions.len();
-            let counts = api.status(id).await?;
-            world.evidence().observations.push(Observation { key, counts, delivered, receptions });
+            match observe(&api, &world, key, id).await? {
+                Some(observation) => world.evidence().observations.push(observation),
+                None => drop(world.evidence().not_found.insert(id)),
+            }
         }
         sleep(BETWEEN_OBSERVATIONS).await;
     }
     Ok(())
 }
 
+/// None if the push is not found.
+async fn observe(api: &Api, world: &World, key: Key, id: u64) -> Result<Option<Observation>> {
+    let asked_at_ms = now_ms();
+    let Some(delivered) = api.targets(id, State::Delivered).await? else { return Ok(None) };
+    // Taken after the answer: whatever it lists had been written down by then.
+    let (receptions, answered_at_ms) = (world.evidence().receptions.len(), now_ms());
+    let counts = api.find(id).await?;
+    Ok(counts.map(|counts| Observation { key, counts, delivered, receptions, asked_at_ms, answered_at_ms }))
+}
+
 fn pick(world: &World, rng: &mut StdRng) -> Option<(Key, u64)> {
-    let evidence = world.evidence();
-    let known = evidence.pushes.iter().rev().filter_map(|(key, push)| Some((*key, *push.ids.first()?)));
-    let newest: Vec<_> = known.take(OBSERVED_NEWEST).collect();
+    let newest: Vec<_> = world.evidence().kept_ids().rev().take(OBSERVED_NEWEST).collect();
     (!newest.is_empty()).then(|| newest[rng.random_range(0..newest.len())])
 }

@@ -6,7 +6,7 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use cluster_proto::admin::{Audience, PushRequest, TerminalList, audience::Of};
 use tonic::Code;
 
@@ -52,7 +52,7 @@ pub(crate) async fn make(cluster: &Cluster) -> Result<()> {
 
 /// Adds up to so many entries, and says how many: fewer if the leader changes. `api` is of all nodes.
 pub(crate) async fn add(api: &Api, count: usize, payload_len: usize) -> Result<usize> {
-    let place = usize::try_from(api.leader().await? - 1)?;
+    let place = api.place_of(api.leader().await?).context("the leader is no known node")?;
     for made in 0..count {
         match api.push_at(place, to_nobody(payload_len)).await {
             Err(status) if status.code() == Code::NotFound => {}

@@ -47,7 +47,7 @@ enum Command {
         /// Ends after so many faults instead.
         #[arg(long)]
         faults: Option<usize>,
-        /// Only faults of these kinds (processes, networks, power, disks, clocks), or single ones by their names.
+        /// Only faults of these kinds (processes, networks, power, disks, clocks, operations), or single ones by their names.
         #[arg(long, value_delimiter = ',')]
         only: Vec<Selection>,
         /// How many terminals.
@@ -205,7 +205,8 @@ async fn run(
 
 /// All, if nothing is asked for.
 fn wanted(only: &[Selection]) -> Vec<Fault> {
-    if only.is_empty() { Fault::ALL.to_vec() } else { only.iter().flat_map(|some| some.0.clone()).collect() }
+    let is_wanted = |fault: &Fault| only.is_empty() || only.iter().any(|some| some.0.contains(fault));
+    Fault::ALL.into_iter().filter(is_wanted).collect()
 }
 
 /// The command that does the same again.

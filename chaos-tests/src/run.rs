@@ -8,14 +8,14 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Error, Result, anyhow, ensure};
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use tokio::{task::JoinSet, time::sleep};
 
 use crate::{
     api::Api,
     checks,
-    cluster::{Cluster, Doors, Node, Setup},
+    cluster::{Cluster, Doors, Node, Setup, wait_until},
     evidence::{Digest, Evidence, FinalStatus, Key, Look, Probe, State, Terminal, now_ms},
     load::{Load, push_to, push_to_online},
     terminal::{Handle, Profile, retained},
@@ -83,12 +83,13 @@ impl Run {
         let terminals: Vec<Terminal> = (0..terminals).map(Terminal).collect();
         api.register(&terminals).await?;
         let tokens = api.credentials(&terminals).await?;
-        let edges: Vec<_> = cluster.nodes.iter().map(|node| node.at(node.ports.mqtt)).collect();
+        let edges: Vec<_> = cluster.machines().map(|node| node.at(node.ports.mqtt)).collect();
         let start = |(terminal, token)| {
             Handle::start(Profile::of(terminal), token, edges.clone(), world.clone(), seed)
         };
         let handles: Vec<Handle> = terminals.iter().copied().zip(tokens).map(start).collect();
         wait_online(&handles, &world).await?;
+        wait_subscribed(&terminals, &world).await?;
         let load = Load::start(&api, &world, &terminals, seed);
         Ok(Self { cluster, api, rng: StdRng::seed_from_u64(seed), world, handles, load, told: (0, 0) })
     }
@@ -98,6 +99,36 @@ impl Run {
         self.world.set_calm(false);
         for handle in &self.handles {
             handle.set_online(!self.rng.random_ratio(1, OFFLINE_ONE_IN));
+        }
+    }
+
+    /// Gives all terminals new credentials, for their next connections.
+    pub(crate) async fn renew_credentials(&self) -> Result<()> {
+        let terminals: Vec<Terminal> = self.handles.iter().map(|handle| handle.terminal).collect();
+        self.world.hand_out(terminals.iter().copied().zip(self.api.credentials(&terminals).await?));
+        Ok(())
+    }
+
+    /// A position of the log that includes everything answered until now: that of a new push's status.
+    pub(crate) async fn log_position(&self) -> Result<u64> {
+        let key = push_to(&self.api, &self.world, [Terminal(0)].into()).await?;
+        let id = self.world.evidence().pushes[&key].ids.first().copied().context("a push without an id")?;
+        Ok(self.api.status_response(id).await?.with_context(|| format!("push {id} is not found"))?.log_index)
+    }
+
+    /// See [`World::roll_back`].
+    pub(crate) fn roll_back(&self, complete_at_ms: u64, ended_at_ms: u64, last_push: u64) -> usize {
+        self.world.roll_back(complete_at_ms, ended_at_ms, last_push)
+    }
+
+    /// Adds the losses and panics so far to an error that ends the run.
+    pub(crate) fn explain(&self, error: Error) -> Error {
+        let mut found = checks::certain(&self.world.evidence(), VIOLATIONS_EACH);
+        found.extend(self.cluster.panics().unwrap_or_default());
+        if found.is_empty() {
+            error
+        } else {
+            anyhow!("{error:#}\nbroken before that:\n  {}", found.join("\n  "))
         }
     }
 
@@ -184,6 +215,7 @@ impl Run {
         wait_online(&self.handles, &self.world).await?;
         let api = Arc::new(Api::of_leader(&self.cluster).await?);
         let finals = final_statuses(&api, &self.world).await?;
+        look_for_lost(&api, &self.world).await?;
         let digests = equal_positions(&self.cluster).await?;
         wait_complete(&self.world).await;
         drop(self.handles);
@@ -215,18 +247,38 @@ async fn wait_online(handles: &[Handle], world: &World) -> Result<()> {
     }
 }
 
-async fn final_statuses(api: &Arc<Api>, world: &World) -> Result<BTreeMap<Key, FinalStatus>> {
-    let known: Vec<(Key, u64)> = {
-        let evidence = world.evidence();
-        let ids = evidence.pushes.iter().filter_map(|(key, push)| Some((*key, *push.ids.first()?)));
-        ids.collect()
+/// Until every persistent session has its subscriptions, so that no restore can lose them.
+async fn wait_subscribed(terminals: &[Terminal], world: &World) -> Result<()> {
+    let profiles =
+        || terminals.iter().map(|terminal| Profile::of(*terminal)).filter(|profile| profile.persistent);
+    let is_subscribed = |profile: Profile| {
+        profile.filters.iter().all(|filter| world.subscribers(filter).contains(&profile.terminal))
     };
+    wait_until("terminals subscribe", ONLINE_LIMIT, async || Ok(profiles().all(is_subscribed).then_some(())))
+        .await
+}
+
+async fn final_statuses(api: &Arc<Api>, world: &World) -> Result<BTreeMap<Key, FinalStatus>> {
+    let known: Vec<(Key, u64)> = world.evidence().kept_ids().collect();
     let deadline = Instant::now() + QUIET_LIMIT;
     let mut unsettled = read_all(api, &known[known.len().saturating_sub(WAITED_FOR)..], deadline).await?;
     unsettled.retain(|_, status| is_pending(status));
     let mut finals = read_all(api, &known, deadline).await?;
     finals.extend(unsettled);
+    let not_found = known.iter().filter(|(key, _)| !finals.contains_key(key));
+    world.evidence().not_found.extend(not_found.map(|(_, id)| id));
     Ok(finals)
+}
+
+/// Asks for every push that a rollback lost.
+async fn look_for_lost(api: &Api, world: &World) -> Result<()> {
+    let lost: Vec<u64> = world.evidence().lost_ids().collect();
+    for id in lost {
+        if api.find(id).await?.is_some() {
+            world.evidence().found_again.insert(id);
+        }
+    }
+    Ok(())
 }
 
 async fn read_all(
@@ -254,11 +306,11 @@ async fn read_final(
     let mut finals = Vec::with_capacity(pushes.len());
     for (key, id) in pushes {
         let mut status = api.final_status(id).await?;
-        while is_pending(&status) && Instant::now() < deadline {
+        while status.as_ref().is_some_and(is_pending) && Instant::now() < deadline {
             sleep(POLL).await;
             status = api.final_status(id).await?;
         }
-        finals.push((key, status));
+        finals.extend(status.map(|status| (key, status)));
     }
     Ok(finals)
 }

@@ -15,6 +15,7 @@ use crate::{
     disturb::disturb,
     faults::{Fault, Kind, Schedule, Step},
     network::Network,
+    operations::Opening,
     run::{Report, Run, setup},
 };
 
@@ -49,13 +50,22 @@ pub fn random_seed() -> u64 {
 
 /// Runs it. An error is a failure too: something did not happen within its limit.
 pub async fn run(options: &Options, mut tell: impl FnMut(String)) -> Result<Report> {
-    let cluster = start(options).await?;
+    let opening = Opening::choose(options.seed, &options.faults, &find_binary()?)?;
+    let mut faults = options.faults.clone();
+    if opening.lacks_releases {
+        faults.retain(|fault| *fault != Fault::Upgrade);
+        tell("upgrades are left out: CARILLON_RELEASED names no released program".to_owned());
+    }
+    let cluster = start(options, &opening).await?;
     let api = Api::new(&cluster)?;
     let mut run = Run::start(cluster, api, options.terminals, options.seed).await?;
     let (nodes, now) = (run.cluster.nodes.len(), jiff::Timestamp::now());
-    tell(format!("{nodes} nodes and {} terminals are up at {now:.3}", options.terminals));
+    let (program, terminals) = (opening.binary.display(), options.terminals);
+    tell(format!("{nodes} nodes of {program} and {terminals} terminals are up at {now:.3}"));
     let started = Instant::now();
-    let (mut schedule, mut put_off) = (Schedule::new(options.seed, &options.faults), None);
+    let mut tell = |what: String| tell(format!("{:4} s  {what}", started.elapsed().as_secs()));
+    opening.perform(&mut run, &mut tell).await.map_err(|error| run.explain(error))?;
+    let (mut schedule, mut put_off) = (Schedule::new(options.seed, &faults), None);
     for faults in 0.. {
         let over = match options.length {
             Length::Faults(count) => faults >= count,
@@ -64,11 +74,11 @@ pub async fn run(options: &Options, mut tell: impl FnMut(String)) -> Result<Repo
         let is_early = matches!(options.length, Length::Time(time) if started.elapsed() < time / 2);
         let Some(step) = next(&mut schedule, &mut put_off, is_early).filter(|_| !over) else { break };
         run.set_restless();
-        let healed = endure(&mut run, step).await.with_context(|| format!("{step}"))?;
-        tell(format!("{:4} s  {step}: {healed}", started.elapsed().as_secs()));
+        let healed = endure(&mut run, step).await.with_context(|| format!("{step}"));
+        tell(format!("{step}: {}", healed.map_err(|error| run.explain(error))?));
     }
     let report = run.finish().await?;
-    tell(format!("{:4} s  all was quiet", started.elapsed().as_secs()));
+    tell("all was quiet".to_owned());
     Ok(report)
 }
 
@@ -83,15 +93,16 @@ fn next(schedule: &mut Schedule, put_off: &mut Option<Step>, is_early: bool) -> 
 }
 
 /// With what the faults need, and nothing else.
-async fn start(options: &Options) -> Result<Cluster> {
-    let binary = find_binary()?;
+async fn start(options: &Options, opening: &Opening) -> Result<Cluster> {
+    let binary = &opening.binary;
     let needs = |kinds: &[Kind]| options.faults.iter().any(|fault| kinds.contains(&fault.kind()));
     let network = needs(&[Kind::Networks]).then(|| Network::new(options.seed)).transpose()?;
-    let mut cluster = Cluster::prepare_in(&options.dir, &setup(&binary), network).await?;
+    let mut cluster = Cluster::prepare_in(&options.dir, &setup(binary), network).await?;
     if needs(&[Kind::Power, Kind::Disks, Kind::Clocks]) {
         cluster.nodes.iter_mut().try_for_each(|node| node.equip().map(drop))?;
     }
-    cluster.begin(&binary).await?;
+    opening.prepare(&mut cluster).await?;
+    cluster.begin(binary).await?;
     Ok(cluster)
 }
 

@@ -8,7 +8,10 @@ use std::{
     },
 };
 
-use crate::evidence::{Evidence, Key, Push, Reception, Terminal, now_ms};
+use crate::{
+    evidence::{Evidence, Key, Push, Reception, Terminal, now_ms},
+    rollback::Rollback,
+};
 
 /// The book, shared by all tasks of a run. Its locks are held for moments, never across an await.
 #[derive(Debug, Default)]
@@ -17,6 +20,7 @@ pub struct World {
     online: Mutex<BTreeSet<Terminal>>,
     /// Filter to the persistent terminals whose SUBACK arrived.
     subscriptions: Mutex<BTreeMap<String, BTreeSet<Terminal>>>,
+    credentials: Mutex<BTreeMap<Terminal, String>>,
     keys: AtomicU64,
     connections: AtomicU64,
     calm: AtomicBool,
@@ -39,20 +43,48 @@ impl World {
         key
     }
 
-    /// Writes down under which id it was answered when it was made again.
-    pub fn answered_again(&self, key: Key, id: u64) {
-        if let Some(push) = self.evidence().pushes.get_mut(&key) {
-            push.ids.insert(id);
+    /// Writes down under which id it was answered when it was made again. Under a new id it has a new expiry.
+    pub fn answered_again(&self, key: Key, id: u64, expires_at_ms: Option<u64>) {
+        if let Some(push) = self.evidence().pushes.get_mut(&key)
+            && push.ids.insert(id)
+        {
+            push.expires_at_ms = expires_at_ms;
         }
     }
 
     /// Writes down that it was accepted, under which id, and when it expires at the latest.
     pub fn accepted(&self, key: Key, id: Option<u64>, expires_at_ms: Option<u64>) {
         if let Some(push) = self.evidence().pushes.get_mut(&key) {
-            push.accepted = true;
+            (push.accepted, push.confirmed_at_ms) = (true, now_ms());
             push.ids.extend(id);
             push.expires_at_ms = expires_at_ms;
         }
+    }
+
+    /// Writes down that a will is due, and since when the cluster has had it.
+    pub fn will_is_due(&self, key: Key, connected_at_ms: u64) {
+        if let Some(push) = self.evidence().pushes.get_mut(&key) {
+            (push.accepted, push.confirmed_at_ms) = (true, connected_at_ms);
+        }
+    }
+
+    /// Writes down a restore or recovery, before the new cluster starts. Returns how many known pushes it loses.
+    pub fn roll_back(&self, complete_at_ms: u64, ended_at_ms: u64, last_push: u64) -> usize {
+        let first_connection = self.connections.load(Ordering::Relaxed);
+        let mut evidence = self.evidence();
+        let before = evidence.lost_ids().count();
+        evidence.rollbacks.push(Rollback { complete_at_ms, ended_at_ms, last_push, first_connection });
+        evidence.lost_ids().count() - before
+    }
+
+    /// Gives terminals the credentials for their next connections.
+    pub fn hand_out(&self, credentials: impl IntoIterator<Item = (Terminal, String)>) {
+        lock(&self.credentials).extend(credentials);
+    }
+
+    /// The newest credential of a terminal.
+    pub fn credential(&self, terminal: Terminal) -> Option<String> {
+        lock(&self.credentials).get(&terminal).cloned()
     }
 
     /// Writes down a reception.

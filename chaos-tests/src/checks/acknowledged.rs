@@ -67,6 +67,8 @@ mod tests {
             counts,
             delivered: [ONE, TWO].into(),
             receptions,
+            asked_at_ms: 0,
+            answered_at_ms: 0,
         });
         evidence
     }

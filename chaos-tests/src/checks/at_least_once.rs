@@ -24,7 +24,7 @@ pub(super) fn violations(evidence: &Evidence) -> Vec<Violation> {
 }
 
 /// Whether everything accepted has come to everyone it had to come to. What nobody knows the id of cannot be asked for.
-pub fn is_complete(evidence: &Evidence) -> bool {
+pub(super) fn is_complete(evidence: &Evidence) -> bool {
     missing(evidence).next().is_none()
 }
 

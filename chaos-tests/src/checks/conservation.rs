@@ -47,7 +47,14 @@ mod tests {
     fn counts_that_do_not_add_up_are_found() {
         let mut evidence = clean();
         let counts = counts(3, &[(State::Delivered, 1), (State::Pending, 1)]);
-        evidence.observations.push(Observation { key: FIRST, counts, delivered: [].into(), receptions: 0 });
+        evidence.observations.push(Observation {
+            key: FIRST,
+            counts,
+            delivered: [].into(),
+            receptions: 0,
+            asked_at_ms: 0,
+            answered_at_ms: 0,
+        });
         assert_eq!(violations(&evidence).len(), 1);
     }
 

@@ -65,7 +65,14 @@ fn the_evidence_of_a_long_run_is_judged() {
         evidence.pushes.insert(key, push(Origin::Identity, key, &[ONE]));
         evidence.receptions.push(received(ONE, key, key.0));
         let (counts, receptions) = (ended.counts.clone(), evidence.receptions.len());
-        evidence.observations.push(Observation { key, counts, delivered: [ONE].into(), receptions });
+        evidence.observations.push(Observation {
+            key,
+            counts,
+            delivered: [ONE].into(),
+            receptions,
+            asked_at_ms: 0,
+            answered_at_ms: 0,
+        });
         evidence.finals.insert(key, ended);
     }
     assert_eq!(super::violations(&evidence, 10), Vec::<String>::new());

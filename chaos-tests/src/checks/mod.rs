@@ -10,6 +10,7 @@ mod once;
 mod order;
 mod promptness;
 mod retained;
+mod rollbacks;
 mod schedule;
 mod sessions;
 
@@ -17,8 +18,6 @@ mod sessions;
 mod made_up;
 
 use std::collections::BTreeSet;
-
-pub use at_least_once::is_complete;
 
 use crate::evidence::Evidence;
 
@@ -28,13 +27,16 @@ pub type Violation = String;
 /// An invariant: its name, and what looks for violations of it.
 pub type Check = (&'static str, fn(&Evidence) -> Vec<Violation>);
 
-/// All of them.
+const ROLLBACKS: Check = ("only a restore or recovery loses pushes", rollbacks::violations);
+const ONCE: Check = ("a push exists at most once", once::violations);
+
+/// Those that read the evidence without what restores and recoveries lost.
 pub const ALL: [Check; 12] = [
     ("accepted pushes reach everyone", at_least_once::violations),
     ("delivered means acknowledged", acknowledged::violations),
     ("nobody else receives it", audience::violations),
     ("the counts add up", conservation::violations),
-    ("a push exists at most once", once::violations),
+    ONCE,
     ("first deliveries come in push order", order::violations),
     ("nothing expired is delivered", expiry::violations),
     ("nothing is delivered early", schedule::violations),
@@ -46,15 +48,25 @@ pub const ALL: [Check; 12] = [
 
 /// Every violation of every invariant, with the invariant's name; at most `each` of one kind.
 pub fn violations(evidence: &Evidence, each: usize) -> Vec<Violation> {
-    let mut all = Vec::new();
-    for (name, check) in ALL {
-        let found = check(evidence);
-        all.extend(found.iter().take(each).map(|violation| format!("{name}: {violation}")));
-        if found.len() > each {
-            all.push(format!("{name}: and {} more", found.len() - each));
-        }
-    }
-    all
+    let surviving = evidence.surviving();
+    let others = ALL.into_iter().flat_map(|check| named(check, &surviving, each));
+    named(ROLLBACKS, evidence, each).into_iter().chain(others).collect()
+}
+
+/// The violations that are certain although the run did not reach its end.
+pub(crate) fn certain(evidence: &Evidence, each: usize) -> Vec<Violation> {
+    [named(ROLLBACKS, evidence, each), named(ONCE, &evidence.surviving(), each)].concat()
+}
+
+/// Whether everything accepted and not lost has come to everyone it had to come to.
+pub fn is_complete(evidence: &Evidence) -> bool {
+    at_least_once::is_complete(&evidence.surviving())
+}
+
+fn named((name, check): Check, evidence: &Evidence, each: usize) -> Vec<Violation> {
+    let found = check(evidence);
+    let more = (found.len() > each).then(|| format!("and {} more", found.len() - each));
+    found.into_iter().take(each).chain(more).map(|violation| format!("{name}: {violation}")).collect()
 }
 
 /// The first of each kind of what came early or late since there were so many receptions and probes. The verdict has these

@@ -3,7 +3,8 @@
 //!
 //! Boundary: repetitions say nothing about order; nor does a PUBLISH without PUBACK, which may have waited in a paused
 //! edge while the terminal published the next one elsewhere; nor a will; nor a push with a schedule, a pace or stages,
-//! whose order is that of its release.
+//! whose order is that of its release. The order begins again after a restore or recovery, which may bring back a push
+//! that a lost one had replaced.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,14 +21,15 @@ enum Lane {
 pub(super) fn violations(evidence: &Evidence) -> Vec<Violation> {
     let mut found = Vec::new();
     let mut seen = BTreeSet::new();
-    let mut last: BTreeMap<(Terminal, Lane), (u64, Key)> = BTreeMap::new();
+    let mut last: BTreeMap<(Terminal, Lane, usize), (u64, Key)> = BTreeMap::new();
     for reception in &evidence.receptions {
         let (terminal, key) = (reception.terminal, reception.key);
         if !seen.insert((terminal, key)) {
             continue;
         }
         let Some((lane, place)) = place(evidence, key) else { continue };
-        let before = last.entry((terminal, lane)).or_insert((place, key));
+        let rollbacks = evidence.rollbacks_before(reception.connection);
+        let before = last.entry((terminal, lane, rollbacks)).or_insert((place, key));
         if place < before.0 {
             found.push(format!("{terminal} received {key:?} ({place}) after {:?} ({})", before.1, before.0));
         } else {

@@ -2,6 +2,7 @@
 
 mod guard;
 mod node;
+mod operator;
 mod ports;
 
 use std::{
@@ -15,6 +16,7 @@ use tokio::process::{Child, Command};
 
 use crate::network::{Network, Switch};
 pub use node::{Doors, Node};
+pub(crate) use operator::wait_until;
 pub use ports::Ports;
 
 /// A node must answer at all within this.
@@ -40,14 +42,19 @@ pub struct Setup<'a> {
 /// The nodes under test. Dropping it kills them.
 #[derive(Debug)]
 pub struct Cluster {
-    /// By id, from 1: first the control nodes, then the edges, then those that were added.
+    /// Those in service. Ids count from 1: first the control nodes, then the edges, then those that were added.
     pub nodes: Vec<Node>,
+    /// Machines for control nodes that are no members: they do not run, and have no data.
+    pub spares: Vec<Node>,
+    /// The node on which the cluster was founded, or last restored or recovered.
+    pub founder: u64,
     /// Of the API's callers: all scopes.
     pub admin_token: String,
     /// The authority, PEM.
     pub ca: Vec<u8>,
     /// Between the nodes, if they have one of their own.
     pub network: Option<Network>,
+    binary: PathBuf,
     dir: PathBuf,
     _guard: Child,
 }
@@ -87,7 +94,18 @@ impl Cluster {
         let nodes = write_files(&dir, setup, network.as_ref()).await?;
         let ca = fs::read(dir.join("certs/ca.pem"))?;
         let guard = guard::watch(&dir)?;
-        Ok(Self { nodes, admin_token: String::new(), ca, network, dir, _guard: guard })
+        let (spares, binary) = (Vec::new(), setup.binary.clone());
+        Ok(Self {
+            nodes,
+            spares,
+            founder: 1,
+            admin_token: String::new(),
+            ca,
+            network,
+            binary,
+            dir,
+            _guard: guard,
+        })
     }
 
     /// Prepares, starts and founds it, and waits until all nodes are ready.
@@ -114,23 +132,30 @@ impl Cluster {
 
     /// Starts another control node, which is no member yet. Answers its id.
     pub async fn start_control(&mut self, setup: &Setup<'_>) -> Result<u64> {
-        let id = self.nodes.len() as u64 + 1;
+        let mut node = self.prepare_control(setup).await?;
+        let id = node.id;
+        node.start()?;
+        node.wait_live().await?;
+        self.nodes.push(node);
+        Ok(id)
+    }
+
+    /// The files of a control node with the next id. No other node has it among its seeds.
+    async fn prepare_control(&self, setup: &Setup<'_>) -> Result<Node> {
+        let id = self.machines().count() as u64 + 1;
         let mut node = new_node(id, true, &setup.binary, &self.dir, self.network.as_ref())?;
-        equip(&node, &Addresses::of(&self.nodes), &self.dir.join("certs"), setup).await?;
+        node.is_seed = false;
+        equip(&node, &Addresses::of(self.machines()), &self.authority(), setup).await?;
         if self.nodes.iter().any(|node| node.its_machine().is_ok()) {
             node.equip()?;
         }
-        node.start()?;
-        node.wait_for("/livez", LIVE_LIMIT).await?;
-        node.wait_listening(LIVE_LIMIT).await?;
-        self.nodes.push(node);
-        Ok(id)
+        Ok(node)
     }
 
     /// Adds a started control node, and lets it vote once it has caught up.
     pub async fn make_member(&self, binary: &Path, id: u64) -> Result<()> {
         let node = self.nodes.iter().find(|node| node.id == id).context("no such node")?;
-        self.operate(binary, &["add", "--node", &described(node)]).await?;
+        self.operate(binary, &["add", "--node", &node.described()]).await?;
         self.operate(binary, &["promote", &id.to_string()]).await
     }
 
@@ -139,7 +164,7 @@ impl Cluster {
         let mut command = Command::new(binary);
         command.arg("cluster").args(arguments).args(["--api", &api_of(&self.nodes[0])]);
         command.arg("--ca").arg(self.dir.join("certs/ca.pem")).args(["--token", &self.admin_token]);
-        run(command).await
+        run(command).await.map(drop)
     }
 
     /// What carries the packets between the nodes.
@@ -149,8 +174,7 @@ impl Cluster {
 
     /// The node of this id.
     pub fn node(&mut self, id: u64) -> &mut Node {
-        let index = usize::try_from(id - 1).expect("ids are small");
-        &mut self.nodes[index]
+        self.nodes.iter_mut().find(|node| node.id == id).expect("the node is in service")
     }
 
     /// Starts or continues every node that does not run.
@@ -181,10 +205,9 @@ impl Cluster {
     /// Lines of any node's log that no run may leave: panics.
     pub fn panics(&self) -> Result<Vec<String>> {
         let mut found = Vec::new();
-        for node in &self.nodes {
-            let log = fs::read(node.log_path())?;
-            let lines = String::from_utf8_lossy(&log);
-            let panics = lines.lines().filter(|line| line.contains("panicked at"));
+        for node in self.machines().filter(|node| node.log_path().exists()) {
+            let log = node.log()?;
+            let panics = log.lines().filter(|line| line.contains("panicked at"));
             found.extend(panics.map(|line| format!("node {}: {line}", node.id)));
         }
         Ok(found)
@@ -207,7 +230,7 @@ impl Cluster {
         command.arg("--ca").arg(certs.join("ca.pem"));
         command.arg("--cert").arg(certs.join("operator.pem")).arg("--key").arg(certs.join("operator.key"));
         for node in self.nodes.iter().filter(|node| node.control) {
-            command.args(["--node", &described(node)]);
+            command.args(["--node", &node.described()]);
         }
         command.arg("--token-out").arg(&token);
         // Clocks jump by up to 300 days. The first version has no such option, and needs none.
@@ -221,13 +244,6 @@ impl Cluster {
     }
 }
 
-/// As `carillon cluster` wants a node described.
-fn described(node: &Node) -> String {
-    let Ports { link, api, mqtt, .. } = node.ports;
-    let [link, api, mqtt] = [link, api, mqtt].map(|port| node.at(port));
-    format!("id={},link={link},api={api},mqtt={mqtt}", node.id)
-}
-
 fn api_of(node: &Node) -> String {
     node.at(node.ports.api).to_string()
 }
@@ -239,12 +255,16 @@ struct Addresses {
 }
 
 impl Addresses {
-    fn of(nodes: &[Node]) -> Self {
-        let control = || nodes.iter().filter(|node| node.control);
-        Self {
-            seeds: control().map(|node| node.at(node.ports.link).to_string()).collect(),
-            control_api: control().map(api_of).collect(),
-        }
+    fn of<'a>(nodes: impl IntoIterator<Item = &'a Node>) -> Self {
+        let control = nodes.into_iter().filter(|node| node.control);
+        let (seeds, control_api) =
+            control.map(|node| (node.at(node.ports.link).to_string(), api_of(node))).unzip();
+        Self { seeds, control_api }
+    }
+
+    fn configure(&self, node: &Node, certs: &Path, setup: &Setup<'_>) -> Result<()> {
+        node.write_config(certs, &self.seeds, &self.control_api, setup.doors)?;
+        node.add_config(setup.settings)
     }
 }
 
@@ -272,24 +292,28 @@ fn new_node(id: u64, control: bool, binary: &Path, dir: &Path, network: Option<&
 
 /// Gives a node its certificate and its config.
 async fn equip(node: &Node, addresses: &Addresses, certs: &Path, setup: &Setup<'_>) -> Result<()> {
+    certify(&setup.binary, node, certs).await?;
+    addresses.configure(node, certs, setup)
+}
+
+async fn certify(binary: &Path, node: &Node, certs: &Path) -> Result<()> {
     let roles = if node.control { "control,edge" } else { "edge" };
     let id = node.id.to_string();
     let arguments = ["--ca", &certs.to_string_lossy(), "--id", &id, "--roles", roles];
-    certificate(&setup.binary, "node", &arguments, &node.certs()).await?;
-    node.write_config(certs, &addresses.seeds, &addresses.control_api, setup.doors)?;
-    node.add_config(setup.settings)
+    certificate(binary, "node", &arguments, &node.certs()).await
 }
 
 async fn certificate(binary: &Path, kind: &str, arguments: &[&str], out: &Path) -> Result<()> {
     let mut command = Command::new(binary);
     command.args(["certs", kind]).args(arguments).arg("--out").arg(out);
-    run(command).await
+    run(command).await.map(drop)
 }
 
-async fn run(mut command: Command) -> Result<()> {
+/// Returns what the command prints.
+async fn run(mut command: Command) -> Result<String> {
     let output = command.kill_on_drop(true).output().await.with_context(|| format!("{command:?}"))?;
     ensure!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
-    Ok(())
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
 /// `CARILLON`, or the binary that was built beside this program.

@@ -19,7 +19,7 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use super::ports::Ports;
+use super::{LIVE_LIMIT, READY_LIMIT, ports::Ports, run};
 use crate::{
     machine::{Loss, Machine, Trouble},
     network::Place,
@@ -36,6 +36,8 @@ pub struct Node {
     pub id: u64,
     /// Whether it keeps the log (all nodes serve terminals).
     pub control: bool,
+    /// Whether the configs of all nodes name it, so that they find it without a leader's help.
+    pub is_seed: bool,
     /// Where it listens.
     pub ports: Ports,
     binary: PathBuf,
@@ -68,6 +70,7 @@ impl Node {
         Ok(Self {
             id,
             control,
+            is_seed: control,
             ports,
             binary: binary.to_owned(),
             dir,
@@ -107,6 +110,18 @@ impl Node {
     /// Everything it printed, over all its lives.
     pub fn log_path(&self) -> PathBuf {
         self.dir.join("log")
+    }
+
+    /// The text of [`Node::log_path`].
+    pub fn log(&self) -> Result<String> {
+        Ok(String::from_utf8_lossy(&fs::read(self.log_path())?).into_owned())
+    }
+
+    /// As `carillon cluster` wants a node described.
+    pub(crate) fn described(&self) -> String {
+        let Ports { link, api, mqtt, .. } = self.ports;
+        let [link, api, mqtt] = [link, api, mqtt].map(|port| self.at(port));
+        format!("id={},link={link},api={api},mqtt={mqtt}", self.id)
     }
 
     /// What it stores.
@@ -203,6 +218,29 @@ key = "{dir}/certs/node.key"
         machine.lose_power(rng)
     }
 
+    /// Kills it and deletes its data.
+    pub(crate) async fn empty(&mut self) -> Result<()> {
+        self.kill().await?;
+        fs::remove_dir_all(self.data_dir())?;
+        fs::create_dir(self.data_dir())?;
+        self.machine.iter_mut().try_for_each(Machine::sync)
+    }
+
+    /// Runs `carillon ARGUMENTS --config FILE --json` on its machine while it is stopped.
+    pub(crate) async fn command(&mut self, arguments: &[&str]) -> Result<serde_json::Value> {
+        let mut command = self.program();
+        command.args(arguments).arg("--config").arg(self.dir.join("carillon.toml")).arg("--json");
+        let printed = run(command).await?;
+        self.machine.iter_mut().try_for_each(Machine::sync)?;
+        serde_json::from_str(&printed).with_context(|| format!("carillon {arguments:?} printed {printed:?}"))
+    }
+
+    /// Its program, in its network.
+    fn program(&self) -> Command {
+        let here = || std::process::Command::new(&self.binary);
+        self.place.as_ref().map_or_else(here, |place| place.command(&self.binary)).into()
+    }
+
     /// See [`Machine::tidy`].
     pub(crate) fn tidy(&mut self) -> Result<()> {
         self.machine.iter_mut().try_for_each(Machine::tidy)
@@ -230,9 +268,8 @@ key = "{dir}/certs/node.key"
         }
         self.machine.iter_mut().try_for_each(Machine::prepare)?;
         let log = fs::OpenOptions::new().create(true).append(true).open(self.log_path())?;
-        let here = || std::process::Command::new(&self.binary);
-        let command = self.place.as_ref().map_or_else(here, |place| place.command(&self.binary));
-        let child = Command::from(command)
+        let child = self
+            .program()
             .arg("node")
             .arg("--config")
             .arg(self.dir.join("carillon.toml"))
@@ -310,6 +347,13 @@ key = "{dir}/certs/node.key"
         }
     }
 
+    /// Stops it, starts it, and waits until it is ready.
+    pub(crate) async fn restart(&mut self) -> Result<()> {
+        self.stop().await?;
+        self.start()?;
+        self.wait_for("/readyz", READY_LIMIT).await
+    }
+
     /// SIGHUP.
     pub fn hang_up(&self) -> Result<()> {
         self.process.iter().try_for_each(|child| signal(child, Signal::HUP))
@@ -331,6 +375,12 @@ key = "{dir}/certs/node.key"
             self.paused = false;
         }
         Ok(())
+    }
+
+    /// Waits until it is live and its API takes connections.
+    pub(crate) async fn wait_live(&mut self) -> Result<()> {
+        self.wait_for("/livez", LIVE_LIMIT).await?;
+        self.wait_listening(LIVE_LIMIT).await
     }
 
     /// Waits until its API takes connections.

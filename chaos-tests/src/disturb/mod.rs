@@ -16,6 +16,7 @@ use tokio::time::sleep;
 use crate::{
     cluster::Node,
     faults::{Fault, Kind},
+    operations,
     run::Run,
 };
 
@@ -31,6 +32,7 @@ pub(crate) async fn disturb(run: &mut Run, fault: Fault, lasts: Duration) -> Res
         Kind::Power => power::disturb(run, fault, lasts).await,
         Kind::Disks => disks::disturb(run, fault, lasts).await,
         Kind::Clocks => clocks::disturb(run, fault, lasts).await,
+        Kind::Operations => Box::pin(operations::perform(run, fault, lasts)).await,
     }
 }
 
@@ -44,7 +46,7 @@ async fn is_met(is_so: impl Fn() -> Result<bool>) -> Result<bool> {
 }
 
 /// The id of one of the nodes that are so.
-fn pick(run: &mut Run, which: impl Fn(&Node) -> bool) -> Result<u64> {
+pub(crate) fn pick(run: &mut Run, which: impl Fn(&Node) -> bool) -> Result<u64> {
     let ids: Vec<u64> = run.cluster.nodes.iter().filter(|node| which(node)).map(|node| node.id).collect();
     ensure!(!ids.is_empty(), "no such node");
     Ok(ids[run.rng.random_range(0..ids.len())])

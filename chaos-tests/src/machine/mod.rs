@@ -76,9 +76,15 @@ impl Machine {
         self.read_journal()?;
         let left = self.reader.left(rng);
         let loss = power::rebuild(&self.data, &self.removed, &left, rng)?;
+        self.sync()?;
+        Ok(loss)
+    }
+
+    /// While the node does not run: the disk counts as synced, with whatever other programs did to it.
+    pub(crate) fn sync(&mut self) -> Result<()> {
         fs::write(&self.journal, "")?;
         self.reader = Reader::new(&Disk::as_it_is(&self.data)?);
-        Ok(loss)
+        Ok(())
     }
 
     /// Before the node starts: takes in what it did last and could not write down, or not to the end of the line.

@@ -108,9 +108,10 @@ impl Handle {
         seed: u64,
     ) -> Self {
         let terminal = profile.terminal;
+        world.hand_out([(terminal, token)]);
         let (wanted, wants) = watch::channel(true);
         let rng = StdRng::seed_from_u64(seed ^ u64::from(terminal.0).wrapping_mul(0x9e37_79b9_7f4a_7c15));
-        let actor = Actor { profile, token, edges, world, wants, rng, subscribed: false, publishing: None };
+        let actor = Actor { profile, edges, world, wants, rng, subscribed: false, publishing: None };
         Self { terminal, wanted, task: tokio::spawn(actor.live()) }
     }
 
@@ -133,7 +134,6 @@ impl Drop for Handle {
 
 struct Actor {
     profile: Profile,
-    token: String,
     edges: Vec<SocketAddrV4>,
     world: Arc<World>,
     wants: watch::Receiver<bool>,
@@ -164,25 +164,28 @@ impl Actor {
             let promised = self.world.subscribers(WILLS);
             self.world.propose(Push::new(Origin::Will(self.profile.terminal), promised))
         });
-        let mut connection = self.dial(will);
+        let credential = self.world.credential(self.profile.terminal);
+        let mut connection = self.dial(credential.clone(), will);
         let Ok(Ok(Incoming::Connected { session_present })) = timeout(CONNACK_LIMIT, connection.next()).await
         else {
             return;
         };
+        let connected_at_ms = now_ms();
         if self.begin(&connection, session_present) {
             self.stay(&mut connection).await;
         }
-        // It ends without DISCONNECT, whoever ends it.
-        if let Some(key) = will {
-            self.world.accepted(key, None, None);
+        // It ends without DISCONNECT, whoever ends it. But a credential that was replaced may have been voided, which
+        // discards the will.
+        if let Some(key) = will.filter(|_| self.world.credential(self.profile.terminal) == credential) {
+            self.world.will_is_due(key, connected_at_ms);
         }
     }
 
-    fn dial(&mut self, will: Option<Key>) -> Connection {
+    fn dial(&mut self, token: Option<String>, will: Option<Key>) -> Connection {
         let will = will.map(|key| Message { topic: WILLS.into(), payload: key.payload(), retain: false });
         let login = Login {
             id: self.profile.terminal.to_string(),
-            token: Some(self.token.clone()),
+            token,
             address: self.edges[self.rng.random_range(0..self.edges.len())],
             persistent: self.profile.persistent,
             will,

@@ -1,0 +1,75 @@
+//! How a run with operations begins: with one control node or three, and with this program or a released one.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result};
+use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
+
+use super::{maintenance, members};
+use crate::{
+    cluster::Cluster,
+    faults::{Fault, Kind},
+    released,
+    run::Run,
+};
+
+/// The first state of a cluster, and the way from there to three voters that run this program.
+#[derive(Debug)]
+pub(crate) struct Opening {
+    /// The program that founds the cluster.
+    pub(crate) binary: PathBuf,
+    /// Whether node 1 founds it alone.
+    alone: bool,
+    has_operations: bool,
+    is_released: bool,
+    /// Whether a released program was wanted, and there is none.
+    pub(crate) lacks_releases: bool,
+}
+
+impl Opening {
+    /// Without operations among the faults: three voters that run `binary`.
+    pub(crate) fn choose(seed: u64, faults: &[Fault], binary: &Path) -> Result<Self> {
+        let mut rng = StdRng::seed_from_u64(seed);
+        let has_operations = faults.iter().any(|fault| fault.kind() == Kind::Operations);
+        // Only a node that was the only voter passes through such a membership when it catches up.
+        let needs_founder = faults.contains(&Fault::EmptyFounder) && !faults.contains(&Fault::Restore);
+        let alone = has_operations && (rng.random() || needs_founder);
+        let upgrades = faults.contains(&Fault::Upgrade);
+        let mut programs = if upgrades { released::all()? } else { Vec::new() };
+        let lacks_releases = upgrades && programs.is_empty();
+        programs.push(binary.to_owned());
+        let first = programs.choose(&mut rng).context("no program")?.clone();
+        Ok(Self { is_released: first != binary, binary: first, alone, has_operations, lacks_releases })
+    }
+
+    /// Before the cluster is founded: sets aside the machines that operations add later.
+    pub(crate) async fn prepare(&self, cluster: &mut Cluster) -> Result<()> {
+        if self.has_operations {
+            cluster.prepare_spare(&crate::run::setup(&self.binary)).await?;
+        }
+        if self.alone {
+            cluster.set_aside(2).await?;
+            cluster.set_aside(3).await?;
+        }
+        Ok(())
+    }
+
+    /// Grows and upgrades the cluster under load, in either order. No fault comes before that: released programs have
+    /// known bugs.
+    pub(crate) async fn perform(&self, run: &mut Run, mut tell: impl FnMut(String)) -> Result<()> {
+        let upgrades_first = run.rng.random::<bool>();
+        for upgrades in [upgrades_first, !upgrades_first] {
+            let done = if upgrades && self.is_released {
+                run.set_restless();
+                maintenance::upgrade(run).await.context("the first upgrade")?
+            } else if !upgrades && self.alone {
+                run.set_restless();
+                members::grow(run).await.context("grow the cluster")?
+            } else {
+                continue;
+            };
+            tell(format!("{done}; {}", run.recover().await?));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,71 @@
+//! Signing keys and certificates are replaced: `docs/access.md`, and "Certificates" in `docs/configuration.md`.
+
+use std::{fs, path::Path};
+
+use anyhow::{Context, Result};
+
+use crate::{
+    cluster::{Cluster, Node, READY_LIMIT, wait_until},
+    run::Run,
+};
+
+/// What a node logs after SIGHUP.
+const RELOADED: &str = "certificates read again";
+
+/// As after a leak: rotates the key, replaces the token and all credentials, and retires the old key.
+pub(super) async fn rotate_key(run: &mut Run) -> Result<String> {
+    let keys = run.cluster.command(&["key", "list"]).await?;
+    let signing = keys["keys"].as_array().and_then(|keys| keys.iter().find(|key| key["state"] == "signs"));
+    let old = signing.and_then(|key| key["id"].as_str()).context("no key signs")?;
+    run.cluster.command(&["key", "rotate"]).await?;
+    let issue = ["token", "admin", "--scope", "admin", "--all-apps", "--ttl", "366d"];
+    let issued = run.cluster.command(&issue).await?;
+    issued["token"].as_str().context("no token")?.clone_into(&mut run.cluster.admin_token);
+    run.api.refresh(&run.cluster)?;
+    run.renew_credentials().await?;
+    run.cluster.command(&["key", "retire", old, "--confirm"]).await?;
+    Ok(format!("key {old} was replaced and retired"))
+}
+
+pub(super) async fn renew_certificates(run: &mut Run) -> Result<String> {
+    run.cluster.certify_all(&run.cluster.authority()).await?;
+    reload(&run.cluster).await?;
+    Ok("all nodes have new certificates".to_owned())
+}
+
+/// The three rounds of the manual. The leader then restarts, so that new connections use the new certificates.
+pub(super) async fn replace_authority(run: &mut Run) -> Result<String> {
+    let (current, next) = (run.cluster.authority(), run.cluster.dir().join("next-authority"));
+    run.cluster.make_authority(&next).await?;
+    let both = [fs::read(current.join("ca.pem"))?, fs::read(next.join("ca.pem"))?].concat();
+    trust(run, &current, both).await?;
+    run.cluster.certify_all(&next).await?;
+    reload(&run.cluster).await?;
+    for file in fs::read_dir(&next)? {
+        let file = file?;
+        fs::rename(file.path(), current.join(file.file_name()))?;
+    }
+    trust(run, &current, fs::read(current.join("ca.pem"))?).await?;
+    let leader = run.api.leader().await?;
+    run.cluster.node(leader).stop().await?;
+    Ok("the authority was replaced".to_owned())
+}
+
+/// Nodes and back-ends trust these authorities from now on.
+async fn trust(run: &mut Run, dir: &Path, authorities: Vec<u8>) -> Result<()> {
+    fs::write(dir.join("ca.pem"), &authorities)?;
+    run.cluster.ca = authorities;
+    run.api.refresh(&run.cluster)?;
+    reload(&run.cluster).await
+}
+
+async fn reload(cluster: &Cluster) -> Result<()> {
+    let reloads = |node: &Node| anyhow::Ok(node.log()?.matches(RELOADED).count());
+    for node in &cluster.nodes {
+        let before = reloads(node)?;
+        node.hang_up()?;
+        let what = format!("node {} reads its certificates again", node.id);
+        wait_until(&what, READY_LIMIT, async || Ok((reloads(node)? > before).then_some(()))).await?;
+    }
+    Ok(())
+}

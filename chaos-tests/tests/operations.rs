@@ -1,0 +1,17 @@
+//! A short chaos run in the gate with what operators do. `make chaos ONLY=operations` runs all of it for long.
+
+use std::process::Command;
+
+/// The operations that can lose data, and a fault between them.
+const STEPS: [&str; 6] = ["EmptyFounder", "Restore", "Recover", "Rehearse", "RemoveNode", "LoseAllPower"];
+
+#[test]
+fn operations_lose_only_what_a_restore_or_recovery_may() {
+    let (count, only) = (STEPS.len().to_string(), STEPS.join(","));
+    let arguments = ["run", "--terminals", "24", "--faults", &count, "--only", &only];
+    let output = Command::new(env!("CARGO_BIN_EXE_carillon-chaos")).args(arguments).output().unwrap();
+    let said = String::from_utf8_lossy(&output.stdout);
+    println!("{said}");
+    assert!(output.status.success(), "it ended with {}", output.status);
+    STEPS.iter().for_each(|step| assert!(said.contains(&format!("{step} for")), "{step} did not happen"));
+}
