@@ -4,6 +4,8 @@
 //! node that passes on an operator's call says so in a header, which counts only with that node's own certificate:
 //! an edge cannot make itself an operator. A certificate counts until its end, not for as long as its connection lasts.
 
+mod rights;
+
 use std::{sync::Arc, time::Duration};
 
 use cluster_proto::{access::TokenRow, admin, audit::Actor, credential::Scope};
@@ -21,6 +23,7 @@ use tonic::{
     transport::server::{TcpConnectInfo, TlsConnectInfo},
 };
 
+use self::rights::Rights;
 use crate::{
     origin::{Arrival, Origin},
     reason::Reason,
@@ -62,7 +65,7 @@ pub(crate) struct Caller {
     /// App it is limited to.
     app: Option<String>,
     app_id: Option<u32>,
-    scopes: Vec<Scope>,
+    rights: Rights,
 }
 
 /// The caller of a call that lasts.
@@ -170,7 +173,7 @@ impl Gate {
     ) -> Result<Caller, Status> {
         let caller = self.caller(headers, extensions)?;
         self.check_app(&caller)?;
-        if caller.may(scope) { Ok(caller) } else { Err(lacks(&caller, scope)) }
+        if caller.rights.include(scope) { Ok(caller) } else { Err(lacks(&caller, scope)) }
     }
 
     /// A name may be given again when its app is deleted; a number never is.
@@ -218,6 +221,7 @@ impl Gate {
         let now_s = self.now_ms() / 1_000;
         let claims = self.tokens.verify_api(&self.keyring, token, now_s);
         let mut claims = claims.map_err(|error| status::auth(&error))?;
+        let rights = Rights::of_token(&claims);
         let id = tokens::api_id(token, claims.jti.take());
         if self.keyring.revoked().has(&id, &claims.sub, claims.app.as_deref(), claims.iat) {
             let why = format!("the token {id} of {:?} is revoked: ask for a new one", claims.sub);
@@ -234,7 +238,7 @@ impl Gate {
             arrival,
             app: claims.app,
             app_id: claims.app_id,
-            scopes: claims.scopes,
+            rights,
         })
     }
 }
@@ -247,7 +251,7 @@ impl Caller {
             arrival,
             app: None,
             app_id: None,
-            scopes: vec![Scope::Admin],
+            rights: Rights::of_operator(),
         }
     }
 
@@ -265,14 +269,11 @@ impl Caller {
 
     /// As it is told of itself.
     pub(crate) fn told(self) -> admin::CallerResponse {
-        let scopes =
-            [Scope::Admin, Scope::Push, Scope::Terminals, Scope::Read].into_iter().filter(|it| self.may(*it));
-        let scopes = scopes.map(|scope| scope.name().to_owned()).collect();
         admin::CallerResponse {
             name: self.name,
             token_id: self.token_id.unwrap_or_default(),
             app: self.app.unwrap_or_default(),
-            scopes,
+            scopes: self.rights.names(),
         }
     }
 
@@ -284,13 +285,19 @@ impl Caller {
         }
     }
 
-    /// Admin may everything; everybody may read.
-    fn may(&self, scope: Scope) -> bool {
-        let has = |scope| self.scopes.contains(&scope);
-        match scope {
-            Scope::Read => !self.scopes.is_empty(),
-            scope => has(scope) || has(Scope::Admin),
+    /// Checks that the caller may read events, which contain payloads.
+    pub(crate) fn may_read_events(&self) -> Result<(), Status> {
+        if self.rights.include_events() {
+            return Ok(());
         }
+        let (name, advice) = (&self.name, self.rights.payload_advice());
+        Err(scope_missing(
+            Scope::Read,
+            format!(
+                "events contain payloads, which the token of {name:?} may not read; they need a token issued with the \
+                 scope \"read\" or \"push\": {advice}"
+            ),
+        ))
     }
 
     /// Checks that it may act in this app.
@@ -345,9 +352,15 @@ fn other_app(own: &str, why: &str) -> Status {
 }
 
 fn lacks(caller: &Caller, scope: Scope) -> Status {
-    let scope = scope.name();
-    Reason::ScopeMissing.status_with(
-        [("scope", scope.to_owned())],
-        format!("the token of {:?} lacks the scope {scope:?}: use another token", caller.name),
-    )
+    let lacking = format!("the token of {:?} lacks the scope {:?}", caller.name, scope.name());
+    match scope {
+        // Programs know this refusal with the scope `push`, which allows the call too.
+        Scope::Send => scope_missing(Scope::Push, format!("{lacking} or \"push\": use another token")),
+        Scope::Push => scope_missing(scope, format!("{lacking}: {}", caller.rights.payload_advice())),
+        _ => scope_missing(scope, format!("{lacking}: use another token")),
+    }
+}
+
+fn scope_missing(scope: Scope, why: String) -> Status {
+    Reason::ScopeMissing.status_with([("scope", scope.name().to_owned())], why)
 }

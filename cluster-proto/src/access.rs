@@ -2,7 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::credential::{ApiClaims, Scope, SigningKey};
+use crate::{
+    Level,
+    credential::{ApiClaims, Scope, SigningKey},
+};
 
 /// No API token and no terminal credential is valid for longer, in seconds.
 pub const TTL_MAX_S: u64 = 366 * 24 * 3_600;
@@ -32,6 +35,15 @@ pub enum AccessChange {
         /// Bounds the work of one entry.
         limit: u32,
     },
+}
+
+impl AccessChange {
+    /// The level that the cluster needs before this change may enter its log.
+    pub fn since(&self) -> Level {
+        let Self::NoteTokens(tokens) = self else { return Level::SETTINGS };
+        let scopes = tokens.iter().flat_map(|token| &token.scopes);
+        scopes.map(|scope| scope.since()).fold(Level::SETTINGS, Level::max)
+    }
 }
 
 /// What is known of an API token; not enough to make it.

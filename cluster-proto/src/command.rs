@@ -445,7 +445,8 @@ impl CommandBody {
             Self::ChangeSettings(_) | Self::SetSubscriptionQuota { .. } => Level::SETTINGS,
             Self::Drain { .. } | Self::Undrain { .. } => Level::SETTINGS,
             Self::Rebalance { .. } | Self::AbortRebalance | Self::Rebalanced { .. } => Level::SETTINGS,
-            Self::Access(_) | Self::Login(_) | Self::Fleet(_) | Self::Events(_) => Level::SETTINGS,
+            Self::Access(change) => change.since(),
+            Self::Login(_) | Self::Fleet(_) | Self::Events(_) => Level::SETTINGS,
             Self::AcceptPushNow(_) | Self::AcceptPushOn(..) | Self::AcceptLabelled(..) => Level::SETTINGS,
             Self::SetTime { .. } | Self::ReleaseReached(_) => Level::SETTINGS,
         }

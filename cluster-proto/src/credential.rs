@@ -3,6 +3,8 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use crate::Level;
+
 /// Audience claim of a terminal credential.
 pub const AUDIENCE_TERMINAL: &str = "carillon-terminal";
 /// Audience claim of an API token.
@@ -81,12 +83,14 @@ pub struct ApiClaims {
 pub enum Scope {
     /// Everything, the cluster and apps included.
     Admin,
-    /// Push, cancel and read status.
+    /// Push, cancel, and read status and stored payloads.
     Push,
     /// Register terminals and issue their credentials.
     Terminals,
     /// Read only.
     Read,
+    /// Push, cancel and read status, but no payloads.
+    Send,
 }
 
 impl Scope {
@@ -97,6 +101,15 @@ impl Scope {
             Self::Push => "push",
             Self::Terminals => "terminals",
             Self::Read => "read",
+            Self::Send => "send",
+        }
+    }
+
+    /// The level that a cluster needs before it issues or stores a token with this scope.
+    pub fn since(self) -> Level {
+        match self {
+            Self::Admin | Self::Push | Self::Terminals | Self::Read => Level::FIRST,
+            Self::Send => Level::RECOVERY,
         }
     }
 }

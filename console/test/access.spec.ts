@@ -30,12 +30,12 @@ const LOOKING = ['Overview', 'Pushes', 'Terminals'];
 for (const { scope, app, sections, actions } of [
   { scope: 'read', app: '', sections: [...LOOKING, 'Cluster', 'Apps'], actions: [] },
   { scope: 'read', app: 'default', sections: [...LOOKING, 'Apps'], actions: [] },
-  {
-    scope: 'push',
+  ...['push', 'send'].map((scope) => ({
+    scope,
     app: 'default',
     sections: ['Overview', 'Pushes', 'Compose', 'Terminals', 'Apps'],
     actions: ['New push', 'Remind', 'Recall', 'Recall all', 'Push to these', 'Push to it'],
-  },
+  })),
   {
     scope: 'terminals',
     app: '',

@@ -229,7 +229,7 @@ fn claims(request: admin::IssueTokenRequest, app: Option<AppId>, now_s: u64) -> 
         }
     }
     if scopes.is_empty() {
-        let why = "scopes is empty: name admin, push, terminals or read";
+        let why = "scopes is empty: name admin, push, send, terminals or read";
         return Err(invalid(Reason::FieldMissing, "scopes", why));
     }
     validate::token_name(&request.name)?;
@@ -250,10 +250,11 @@ fn scope(name: &str) -> Result<Scope, Status> {
     match name {
         "admin" => Ok(Scope::Admin),
         "push" => Ok(Scope::Push),
+        "send" => Ok(Scope::Send),
         "terminals" => Ok(Scope::Terminals),
         "read" => Ok(Scope::Read),
         other => {
-            let why = format!("there is no scope {other:?}: admin, push, terminals or read");
+            let why = format!("there is no scope {other:?}: admin, push, send, terminals or read");
             Err(invalid(Reason::FieldInvalid, "scopes", why))
         }
     }

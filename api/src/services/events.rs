@@ -95,6 +95,7 @@ impl Events for Services {
 
 impl Services {
     async fn stream_events(&self, request: Request<admin::EventsRequest>) -> Result<Stream, Status> {
+        self.gate.allow(&request, Scope::Read)?.may_read_events()?;
         let (following, request) = self.following(request, |asked| &asked.app).await?;
         let (app, end) = (following.app, self.tables.events_end(following.app));
         let place = match request.cursor.as_str() {

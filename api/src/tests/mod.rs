@@ -201,7 +201,7 @@ fn token(member: &Member, scopes: &[Scope], app: Option<&str>) -> String {
         scopes: scopes.to_vec(),
         iat: now,
         exp: now + TOKEN_TTL.as_secs(),
-        jti: None,
+        jti: Some(format!("{:016x}", rand::random::<u64>())),
     };
     tokens::issue_api(&member.key(), &claims).expect("issue")
 }

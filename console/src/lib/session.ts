@@ -9,7 +9,8 @@ export function sessionOf(caller: Caller, chosenApp: string | undefined) {
     caller,
     app: caller.app || chosenApp || 'default',
     may: {
-      push: has('push'),
+      push: has('push') || has('send'),
+      seePayloads: has('push'),
       changeTerminals: has('terminals'),
       administer: has('admin'),
       seeCluster: allApps,

@@ -31,8 +31,8 @@ struct IssueArgs {
     /// Who holds it, for the list and the audit log
     #[arg(required = true)]
     name: Option<String>,
-    /// What it may do; may be repeated
-    #[arg(long = "scope", value_name = "SCOPE", required = true, value_parser = ["admin", "push", "terminals", "read"])]
+    /// What it may do; may be repeated. send pushes and reads status, push also reads stored payloads
+    #[arg(long = "scope", value_name = "SCOPE", required = true, value_parser = ["admin", "push", "send", "terminals", "read"])]
     scopes: Vec<String>,
     /// Not limited to --app
     #[arg(long)]

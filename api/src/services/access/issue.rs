@@ -44,6 +44,11 @@ impl Services {
         claims: ApiClaims,
     ) -> Result<(String, String), Status> {
         let key = self.tables.signing_key().ok_or_else(status::not_initialised)?;
+        if let Some(needed) = claims.scopes.iter().map(|scope| scope.since()).max()
+            && self.tables.level() < needed
+        {
+            return Err(status::upgrade_unfinished(needed, ""));
+        }
         let ttl_s = claims.exp - claims.iat;
         let (token, row) = sign(&key, &self.gate.keyring().revoked(), claims)?;
         let id = row.id.clone();

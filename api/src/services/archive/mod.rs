@@ -101,7 +101,7 @@ impl Archive for Services {
         &self,
         request: Request<admin::CampaignRequest>,
     ) -> Result<Response<admin::CampaignStatus>, Status> {
-        let (caller, asked) = (self.gate.allow(&request, Scope::Push)?, request.into_inner());
+        let (caller, asked) = (self.gate.allow(&request, Scope::Send)?, request.into_inner());
         let (app, name) = self.app_for(&caller, &asked.app).await?;
         let label = validate::push_label("label", &asked.label)?;
         self.recorded(caller.routine("campaign.cancel", name, &label), self.recall_campaign(app, &label))

@@ -133,7 +133,7 @@ impl diagnosis_server::Diagnosis for Diagnosis {
         &self,
         request: Request<admin::TraceRequest>,
     ) -> Result<Response<Self::TraceStream>, Status> {
-        let scope = if request.get_ref().terminal.is_empty() { Scope::Push } else { Scope::Terminals };
+        let scope = if request.get_ref().terminal.is_empty() { Scope::Send } else { Scope::Terminals };
         let (caller, request) = self.services.gate.allow_stream(request, scope)?;
         self.begin_trace(caller, request).await.map(Response::new)
     }

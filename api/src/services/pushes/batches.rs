@@ -214,7 +214,7 @@ impl Services {
         &self,
         request: Request<admin::PushBatchRequest>,
     ) -> Result<admin::PushBatchResponse, Status> {
-        let caller = self.gate.allow(&request, Scope::Push)?;
+        let caller = self.gate.allow(&request, Scope::Send)?;
         let (metadata, _, request) = request.into_parts();
         let (requests, trace) = (request::batch(request)?, CallTrace::of(&metadata));
         let mut checked = Vec::with_capacity(requests.len());
@@ -267,7 +267,7 @@ impl Services {
         request: Request<Streaming<admin::PushRequest>>,
     ) -> Result<impl futures_util::Stream<Item = Result<PushResult, Status>> + Send + 'static, Status> {
         let trace = CallTrace::of(request.metadata());
-        let (caller, requests) = self.gate.allow_stream(request, Scope::Push)?;
+        let (caller, requests) = self.gate.allow_stream(request, Scope::Send)?;
         let (answers, taken) = mpsc::channel(ANSWERS_MAX);
         let services = self.clone();
         tokio::spawn(async move {

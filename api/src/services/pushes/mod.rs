@@ -42,7 +42,7 @@ impl Pushes for Services {
         &self,
         request: Request<admin::PushRequest>,
     ) -> Result<Response<admin::PushResponse>, Status> {
-        let caller = self.gate.allow(&request, Scope::Push)?;
+        let caller = self.gate.allow(&request, Scope::Send)?;
         let qos_default = unsaid::qos(request.metadata(), 0);
         let trace = CallTrace::of(request.metadata());
         self.push_one(&caller, &trace, request.into_inner(), qos_default).await.map(Response::new)
@@ -228,7 +228,7 @@ impl Services {
         action: &str,
         named: impl FnOnce(T) -> (String, u64),
     ) -> Result<(AppId, PushId, Act), Status> {
-        let caller = self.gate.allow(&request, Scope::Push)?;
+        let caller = self.gate.allow(&request, Scope::Send)?;
         let (name, push) = named(request.into_inner());
         let (app, push) = self.push_for(&caller, &name, push).await?;
         Ok((app, push, caller.routine(action, validate::app_name(&name), format_args!("push {push}"))))

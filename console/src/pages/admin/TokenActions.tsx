@@ -8,7 +8,8 @@ import { Secret } from '../../ui/Secret';
 
 const SCOPES = [
   ['read', 'Looks at pushes and terminals.'],
-  ['push', 'Also sends, holds and recalls.'],
+  ['send', 'Also sends, holds and recalls, but reads no payloads.'],
+  ['push', 'As send, and also reads payloads.'],
   ['terminals', 'Also registers, disconnects and issues credentials.'],
   ['admin', 'Everything.'],
 ] as const;

@@ -104,7 +104,7 @@ function Message({ status }: { status: Status }) {
           'Idempotency key': status.idempotencyKey && <span class="mono">{status.idempotencyKey}</span>,
         }}
       />
-      {may.push && <Content push={status.push} />}
+      {may.seePayloads && <Content push={status.push} />}
     </Card>
   );
 }
