@@ -201,7 +201,7 @@ impl World {
 
     async fn trial(&self, audience: Audience, sample: u32) -> DryRunResponse {
         let request =
-            DryRunRequest { app: String::new(), audience: Some(audience), topic: TOPIC.to_owned(), sample };
+            DryRunRequest { audience: Some(audience), topic: TOPIC.to_owned(), sample, ..Default::default() };
         let answer = self.back_end.call(request, |channel, request| async move {
             PushesClient::new(channel).dry_run(request).await
         });
@@ -463,7 +463,7 @@ async fn terminals_by_the_hundred_thousand_come_in_one_call_and_are_one_audience
     const IN_A_MESSAGE: usize = 10_000;
     let all: usize = env::var("TERMINALS").map_or(100_000, |count| count.parse().unwrap());
     let app = "bulk".to_owned();
-    let create = CreateAppRequest { name: app.clone(), quotas: None };
+    let create = CreateAppRequest { name: app.clone(), ..Default::default() };
     let created = back_end
         .call(create, |channel, request| async move { AppsClient::new(channel).create(request).await });
     created.await.unwrap();

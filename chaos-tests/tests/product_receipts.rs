@@ -146,7 +146,7 @@ async fn a_cursor_too_old_is_told_how_every_push_stands_and_then_what_happens() 
 async fn a_cursor_that_is_none_is_refused_and_says_what_to_do() {
     let world = World::start("bad", 1, "").await;
     world.register(1).await;
-    let create = CreateAppRequest { name: "shop".into(), quotas: None };
+    let create = CreateAppRequest { name: "shop".into(), ..Default::default() };
     let created = world
         .back_end
         .call(create, |channel, request| async move { AppsClient::new(channel).create(request).await });

@@ -243,7 +243,7 @@ async fn the_good_ones_of_a_batch_are_accepted(world: &World) {
 }
 
 async fn cursors_that_are_none_are_refused(world: &World) {
-    let create = CreateAppRequest { name: "shop".to_owned(), quotas: None };
+    let create = CreateAppRequest { name: "shop".to_owned(), ..Default::default() };
     AppsClient::new(world.channel.clone()).create(world.request(create)).await.unwrap();
     for cursor in ["nonsense".to_owned(), world.cursor_of("shop").await] {
         let request = ReceiptsRequest { cursor: cursor.clone(), ..Default::default() };

@@ -22,7 +22,7 @@ use crate::{
     link::{AppReceipts, ExchangeStep, Inbound, Origin, Receipt, Subscription, Unacknowledged, WillFate},
     login::LoginChange,
     receipts::{Feed, StreamCursor},
-    settings::{ClusterSettings, SettingsChange},
+    settings::{ClusterSettings, SettingsChange, UnknownIds},
 };
 
 /// One Raft entry: many commands, applied in order, each answered by one `Applied`.
@@ -372,6 +372,8 @@ pub enum CommandBody {
     Events(EventChange),
     /// As [`Self::AcceptPushOn`], of a push with labels.
     AcceptLabelled(Box<AcceptPush>, Terms, PushLabels),
+    /// Sets what an app's pushes do with ids that are not registered.
+    SetUnknownIds(AppId, UnknownIds),
 }
 
 impl CommandBody {
@@ -449,6 +451,7 @@ impl CommandBody {
             Self::Login(_) | Self::Fleet(_) | Self::Events(_) => Level::SETTINGS,
             Self::AcceptPushNow(_) | Self::AcceptPushOn(..) | Self::AcceptLabelled(..) => Level::SETTINGS,
             Self::SetTime { .. } | Self::ReleaseReached(_) => Level::SETTINGS,
+            Self::SetUnknownIds(..) => Level::RECOVERY,
         }
     }
 }

@@ -52,3 +52,12 @@ impl ClusterSettings {
         }
     }
 }
+
+/// What an app's pushes do with a list of several ids if some are not registered.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum UnknownIds {
+    /// The push goes to the registered terminals.
+    Skip,
+    /// The push is refused.
+    Refuse,
+}

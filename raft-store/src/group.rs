@@ -146,6 +146,11 @@ impl ControlGroup {
         }
     }
 
+    /// Lets this node raise the level without delay: a cluster that is being bootstrapped has no version to go back to.
+    pub fn note_bootstrap(&self) {
+        self.inner.founded.store(true, std::sync::atomic::Ordering::Relaxed);
+    }
+
     fn proposer_for(&self, commands: &[Command]) -> Result<Proposer, ProposeError> {
         if self.disk_full() && commands.iter().all(|command| command.body.is_push()) {
             return Err(ProposeError::DiskFull);

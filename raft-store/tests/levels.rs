@@ -4,7 +4,7 @@
 mod support;
 mod world;
 
-use cluster_proto::{Level, NodeId};
+use cluster_proto::{Level, NodeId, credential::SigningKey, settings::UnknownIds};
 use raft_store::{
     Applied, ClusterSettings, Command, CommandBody, Effect, MembershipError, Options, ProposeError,
     SettingsChange,
@@ -104,4 +104,44 @@ async fn a_node_of_an_older_release_is_not_added_to_a_raised_group() {
     assert_eq!(leader.promote(NodeId(2)).await, Err(refused));
     drop((leader, joining));
     world.stop_all().await;
+}
+
+/// Tables that have an app, and a signing key if they `were_in_use`, before they are raised to each of these levels.
+fn raised_through(levels: &[Level], were_in_use: bool) -> Store {
+    let mut store = Store::with(OWN);
+    store.apply(CommandBody::CreateApp { name: "early".to_owned(), quotas: Default::default() });
+    if were_in_use {
+        let key = SigningKey { kid: "k".to_owned(), pkcs8: Default::default(), ed25519: [0; 32] };
+        store.apply(CommandBody::InstallKey(key));
+    }
+    for level in levels {
+        store.apply(CommandBody::Raise { level: *level, settings: OWN });
+    }
+    store.apply(CommandBody::CreateApp { name: "late".to_owned(), quotas: Default::default() });
+    store.reopened()
+}
+
+fn unknown_ids(store: &Store) -> Vec<UnknownIds> {
+    store.tables.apps().into_iter().map(|(app, _)| store.tables.unknown_ids(app)).collect()
+}
+
+#[test]
+fn only_a_direct_upgrade_from_the_first_version_refuses_unknown_ids() {
+    let (direct, by_steps) = ([Level::RECOVERY], [Level::SETTINGS, Level::RECOVERY]);
+    assert_eq!(unknown_ids(&raised_through(&direct, true)), [UnknownIds::Refuse; 3]);
+    assert_eq!(unknown_ids(&raised_through(&by_steps, true)), [UnknownIds::Skip; 3]);
+    assert_eq!(unknown_ids(&raised_through(&direct, false)), [UnknownIds::Skip; 3], "a new cluster");
+}
+
+#[test]
+fn the_setting_for_unknown_ids_belongs_to_one_app_and_is_removed_with_it() {
+    let mut store = raised_through(&[Level::RECOVERY], true);
+    let app = store.tables.app_by_name("late").unwrap();
+    store.apply(CommandBody::SetUnknownIds(app, UnknownIds::Skip));
+    assert_eq!(unknown_ids(&store), [UnknownIds::Refuse, UnknownIds::Refuse, UnknownIds::Skip]);
+    store.apply(CommandBody::DeleteApp { app });
+    while !store.tables.apps_being_removed().is_empty() {
+        store.apply(CommandBody::RemoveApp { app, limit: 100 });
+    }
+    assert_eq!(store.tables.rows_by_tag().unwrap()[&0x9b], 1, "only the default is left");
 }

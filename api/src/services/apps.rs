@@ -7,6 +7,7 @@ use cluster_proto::{
     credential::{AUDIENCE_API, ApiClaims, Scope},
     limits::subscriptions_per_session_max,
     receipts::Feed,
+    settings::UnknownIds,
 };
 use raft_store::{Applied, CommandBody, tables::AppRecord};
 use tonic::{Request, Response, Status};
@@ -29,15 +30,17 @@ impl Apps for Services {
     ) -> Result<Response<admin::App>, Status> {
         let caller = self.gate.allow(&request, Scope::Admin)?;
         caller.everywhere()?;
-        let admin::CreateAppRequest { name, quotas } = request.into_inner();
+        let admin::CreateAppRequest { name, quotas, unknown_ids } = request.into_inner();
         validate::new_app(&name)?;
+        let unknown_ids = read_unknown_ids(unknown_ids)?;
         let subscriptions = subscriptions(quotas)?.filter(|_| self.tables.app_by_name(&name).is_none());
-        let act = caller.act("app.create", &name, quotas_in_words(quotas));
+        let act = caller.act("app.create", &name, changes_in_words(quotas, unknown_ids));
         let quotas = Quotas::default().changed(&change(quotas));
         let body = CommandBody::CreateApp { name: name.clone(), quotas };
         match self.propose_as(act, body).await? {
             Applied::App(app) => {
                 self.limit_subscriptions(app, subscriptions).await.map_err(status::done_but)?;
+                self.set_unknown_ids(app, unknown_ids).await.map_err(status::done_but)?;
                 self.describe_app(app, name).await.map(Response::new)
             }
             other => Err(status::unexpected(&other)),
@@ -59,13 +62,14 @@ impl Apps for Services {
     ) -> Result<Response<admin::App>, Status> {
         let caller = self.gate.allow(&request, Scope::Admin)?;
         caller.everywhere()?;
-        let admin::UpdateAppRequest { name, quotas } = request.into_inner();
+        let admin::UpdateAppRequest { name, quotas, unknown_ids } = request.into_inner();
         let name = validate::app_name(&name).to_owned();
         let app = self.app(&name).await?;
-        let subscriptions = subscriptions(quotas)?;
+        let (subscriptions, unknown_ids) = (subscriptions(quotas)?, read_unknown_ids(unknown_ids)?);
         let body = CommandBody::SetQuotas { app, change: change(quotas) };
-        self.commit_as(caller.act("app.update", &name, quotas_in_words(quotas)), body).await?;
+        self.commit_as(caller.act("app.update", &name, changes_in_words(quotas, unknown_ids)), body).await?;
         self.limit_subscriptions(app, subscriptions).await.map_err(status::done_but)?;
+        self.set_unknown_ids(app, unknown_ids).await.map_err(status::done_but)?;
         self.describe_app(app, name).await.map(Response::new)
     }
 
@@ -171,6 +175,11 @@ impl Services {
         self.commit(CommandBody::SetSubscriptionQuota { app, most }).await
     }
 
+    async fn set_unknown_ids(&self, app: AppId, setting: Option<UnknownIds>) -> Result<(), Status> {
+        let Some(setting) = setting else { return Ok(()) };
+        self.commit(CommandBody::SetUnknownIds(app, setting)).await
+    }
+
     async fn describe_app(&self, app: AppId, name: String) -> Result<admin::App, Status> {
         let connections = self.control.connected_to(app).await;
         let AppRecord { quotas, subscriptions_max, terminals, stored_bytes } =
@@ -183,7 +192,12 @@ impl Services {
             stored_bytes: Some(quotas.stored_bytes),
             subscriptions: Some(subscriptions_max).filter(|most| *most > 0),
         };
-        Ok(admin::App { id: app.0, name, quotas: Some(quotas), terminals, stored_bytes, connections })
+        let unknown_ids = match self.tables.unknown_ids(app) {
+            UnknownIds::Skip => admin::UnknownIds::Skip,
+            UnknownIds::Refuse => admin::UnknownIds::Refuse,
+        };
+        let (quotas, unknown_ids) = (Some(quotas), unknown_ids.into());
+        Ok(admin::App { id: app.0, name, quotas, terminals, stored_bytes, connections, unknown_ids })
     }
 }
 
@@ -194,6 +208,18 @@ fn subscriptions(quotas: Option<admin::Quotas>) -> Result<Option<u32>, Status> {
             Err(validate::too_much("quotas.subscriptions", asked as usize, most, "subscriptions"))
         }
         asked => Ok(asked),
+    }
+}
+
+fn read_unknown_ids(number: i32) -> Result<Option<UnknownIds>, Status> {
+    match admin::UnknownIds::try_from(number) {
+        Ok(admin::UnknownIds::Unspecified) => Ok(None),
+        Ok(admin::UnknownIds::Skip) => Ok(Some(UnknownIds::Skip)),
+        Ok(admin::UnknownIds::Refuse) => Ok(Some(UnknownIds::Refuse)),
+        Err(_) => {
+            let why = format!("unknown_ids is {number}: it must be 1 (SKIP) or 2 (REFUSE)");
+            Err(invalid(Reason::FieldInvalid, "unknown_ids", why))
+        }
     }
 }
 
@@ -208,16 +234,22 @@ fn change(quotas: Option<admin::Quotas>) -> QuotaChange {
     }
 }
 
-fn quotas_in_words(quotas: Option<admin::Quotas>) -> String {
+fn changes_in_words(quotas: Option<admin::Quotas>, unknown_ids: Option<UnknownIds>) -> String {
     let quotas = quotas.unwrap_or_default();
-    audit::given([
+    let quotas = audit::given([
         ("terminals", quotas.terminals),
         ("connections", quotas.connections),
         ("pushes_per_s", quotas.pushes_per_s),
         ("pushes_burst", quotas.pushes_burst),
         ("stored_bytes", quotas.stored_bytes),
         ("subscriptions", quotas.subscriptions.map(u64::from)),
-    ])
+    ]);
+    let setting = match unknown_ids {
+        None => "",
+        Some(UnknownIds::Skip) => "unknown_ids=skip",
+        Some(UnknownIds::Refuse) => "unknown_ids=refuse",
+    };
+    format!("{quotas} {setting}").trim().to_owned()
 }
 
 fn claims(request: admin::IssueTokenRequest, app: Option<AppId>, now_s: u64) -> Result<ApiClaims, Status> {

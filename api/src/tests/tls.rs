@@ -82,7 +82,7 @@ async fn create(channel: Channel, request: Request<admin::CreateAppRequest>) -> 
 }
 
 fn app(name: &str) -> admin::CreateAppRequest {
-    admin::CreateAppRequest { name: name.to_owned(), quotas: None }
+    admin::CreateAppRequest { name: name.to_owned(), ..Default::default() }
 }
 
 #[tokio::test]

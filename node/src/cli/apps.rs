@@ -5,19 +5,20 @@ use serde_json::json;
 
 use super::{
     Failure,
-    args::{AppCommand, QuotaArgs},
+    args::{AppCommand, QuotaArgs, UnknownIds},
     client::{self, Client, Repeat},
     output::{Out, table},
 };
 
 pub(super) async fn run(command: AppCommand, client: &mut Client, out: &mut Out) -> Result<(), Failure> {
     match command {
-        AppCommand::Create { name, quotas } => {
-            let request = admin::CreateAppRequest { name, quotas: Some(quotas.into()) };
+        AppCommand::Create { name, quotas, unknown_ids } => {
+            let unknown_ids = to_proto(unknown_ids);
+            let request = admin::CreateAppRequest { name, quotas: Some(quotas.into()), unknown_ids };
             let app = client.call(Repeat::Same, request, |channel, request| async move {
                 client::apps(channel).create(request).await
             });
-            let app = app.await?;
+            let app = confirm_setting(app.await?, unknown_ids)?;
             out.result(&json(&app), || format!("app {} is there", app.name))
         }
         AppCommand::Get { name } => {
@@ -27,12 +28,13 @@ pub(super) async fn run(command: AppCommand, client: &mut Client, out: &mut Out)
             });
             show(&app.await?, out)
         }
-        AppCommand::Update { name, quotas } => {
-            let request = admin::UpdateAppRequest { name, quotas: Some(quotas.into()) };
+        AppCommand::Update { name, quotas, unknown_ids } => {
+            let unknown_ids = to_proto(unknown_ids);
+            let request = admin::UpdateAppRequest { name, quotas: Some(quotas.into()), unknown_ids };
             let app = client.call(Repeat::Same, request, |channel, request| async move {
                 client::apps(channel).update(request).await
             });
-            show(&app.await?, out)
+            show(&confirm_setting(app.await?, unknown_ids)?, out)
         }
         AppCommand::Delete { name, confirm } => {
             let request = admin::DeleteAppRequest { name: name.clone(), confirm };
@@ -68,6 +70,34 @@ impl From<QuotaArgs> for admin::Quotas {
     }
 }
 
+fn to_proto(setting: Option<UnknownIds>) -> i32 {
+    let setting = match setting {
+        None => admin::UnknownIds::Unspecified,
+        Some(UnknownIds::Skip) => admin::UnknownIds::Skip,
+        Some(UnknownIds::Refuse) => admin::UnknownIds::Refuse,
+    };
+    setting.into()
+}
+
+/// A node older than 0.3.0 ignores the setting, and returns the app without it.
+fn confirm_setting(app: admin::App, requested: i32) -> Result<admin::App, Failure> {
+    if requested == to_proto(None) || unknown_ids(&app).is_some() {
+        return Ok(app);
+    }
+    Err(Failure::Refused(format!(
+        "--unknown-ids of app {} is not set, because it needs 0.3.0 on every control node; the rest of the command is done",
+        app.name
+    )))
+}
+
+fn unknown_ids(app: &admin::App) -> Option<&'static str> {
+    match app.unknown_ids() {
+        admin::UnknownIds::Unspecified => None,
+        admin::UnknownIds::Skip => Some("skip"),
+        admin::UnknownIds::Refuse => Some("refuse"),
+    }
+}
+
 fn json(app: &admin::App) -> serde_json::Value {
     let quotas = app.quotas.unwrap_or_default();
     json!({
@@ -76,6 +106,7 @@ fn json(app: &admin::App) -> serde_json::Value {
         "terminals": app.terminals,
         "connections": app.connections,
         "stored_bytes": app.stored_bytes,
+        "unknown_ids": unknown_ids(app),
         "quotas": {
             "terminals": quotas.terminals(),
             "connections": quotas.connections(),
@@ -105,6 +136,7 @@ fn show(app: &admin::App, out: &mut Out) -> Result<(), Failure> {
             of("pushes at once", String::new(), quotas.pushes_burst()),
             of("subscriptions a session", String::new(), quotas.subscriptions().into()),
         ];
-        table(&[&app.name.to_uppercase(), "HAS", "MAY HAVE"], &rows)
+        let setting = unknown_ids(app).map(|setting| format!("\nunknown ids: {setting}")).unwrap_or_default();
+        table(&[&app.name.to_uppercase(), "HAS", "MAY HAVE"], &rows) + &setting
     })
 }

@@ -491,7 +491,7 @@ pub(super) enum TerminalCommand {
 }
 
 /// What says something of one push.
-const PUSH_ARGS: [&str; 23] = [
+const PUSH_ARGS: [&str; 24] = [
     "labels",
     "to",
     "dry_run",
@@ -513,6 +513,7 @@ const PUSH_ARGS: [&str; 23] = [
     "count_offline",
     "idempotency_key",
     "refuse_unknown",
+    "skip_unknown",
     "ignore_opt_out",
     "late_audience",
 ];
@@ -569,9 +570,12 @@ pub(super) struct PushArgs {
     /// With a schedule, a pace or stages: the audience is whom it means when the push goes out
     #[arg(long)]
     pub late_audience: bool,
-    /// Refuse the push if one terminal of a list is not registered
+    /// Refuse the push if one terminal of a list is not registered, whatever the app's --unknown-ids says
     #[arg(long)]
     pub refuse_unknown: bool,
+    /// Push to the registered terminals of a list and name the others, whatever the app's --unknown-ids says
+    #[arg(long, conflicts_with = "refuse_unknown")]
+    pub skip_unknown: bool,
     /// Also for those on the opt-out list
     #[arg(long)]
     pub ignore_opt_out: bool,
@@ -724,6 +728,14 @@ pub(super) struct QuotaArgs {
     pub subscriptions: Option<u32>,
 }
 
+#[derive(Clone, Copy, Debug, ValueEnum)]
+pub(super) enum UnknownIds {
+    /// Push to the registered terminals, and name the others
+    Skip,
+    /// Refuse the push
+    Refuse,
+}
+
 #[derive(Debug, Subcommand)]
 pub(super) enum AppCommand {
     /// Adds an app
@@ -732,18 +744,24 @@ pub(super) enum AppCommand {
         name: String,
         #[command(flatten)]
         quotas: QuotaArgs,
+        /// What a push to a list does if some of its ids are not registered
+        #[arg(long, value_name = "skip|refuse")]
+        unknown_ids: Option<UnknownIds>,
     },
     /// What an app has, and how much it may have
     Get {
         /// Its name
         name: String,
     },
-    /// Changes how much an app may have; what is not given stays
+    /// Changes an app's quotas and settings; what is not given stays
     Update {
         /// Its name
         name: String,
         #[command(flatten)]
         quotas: QuotaArgs,
+        /// What a push to a list does if some of its ids are not registered
+        #[arg(long, value_name = "skip|refuse")]
+        unknown_ids: Option<UnknownIds>,
     },
     /// Deletes an app and everything of it
     Delete {

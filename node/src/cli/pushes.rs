@@ -48,6 +48,7 @@ pub(super) async fn push(args: PushArgs, client: &mut Client, out: &mut Out) -> 
         idempotency_key: args.idempotency_key.unwrap_or_else(random_key),
         text: String::new(),
         refuse_unknown: args.refuse_unknown,
+        skip_unknown: args.skip_unknown,
         ignore_opt_out: args.ignore_opt_out,
         late_audience: args.late_audience,
         labels: labels(args.labels).map_err(Failure::Usage)?,
@@ -82,9 +83,14 @@ pub(super) async fn push(args: PushArgs, client: &mut Client, out: &mut Out) -> 
 }
 
 async fn dry_run(args: PushArgs, client: &mut Client, out: &mut Out) -> Result<(), Failure> {
-    let audience = args.to.as_ref().map(written);
-    let topic = args.topic.unwrap_or_default();
-    let request = admin::DryRunRequest { app: client.app.clone(), audience, topic, sample: SAMPLE };
+    let request = admin::DryRunRequest {
+        app: client.app.clone(),
+        audience: args.to.as_ref().map(written),
+        topic: args.topic.unwrap_or_default(),
+        sample: SAMPLE,
+        refuse_unknown: args.refuse_unknown,
+        skip_unknown: args.skip_unknown,
+    };
     let answer = client.call(Repeat::Read, request, |channel, request| async move {
         client::pushes(channel).dry_run(request).await
     });

@@ -149,8 +149,8 @@ async fn how_many(meant: &Audience, client: &mut Client, out: &mut Out) -> Resul
     let request = admin::DryRunRequest {
         app: client.app.clone(),
         audience: Some(written(meant)),
-        topic: String::new(),
         sample: 10,
+        ..Default::default()
     };
     let answer = client.call(Repeat::Read, request, |channel, request| async move {
         client::pushes(channel).dry_run(request).await

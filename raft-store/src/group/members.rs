@@ -44,7 +44,7 @@ impl ControlGroup {
         }
         self.inner.replicas.part_turned();
         membership::initialize(&self.inner.raft, nodes).await?;
-        self.inner.founded.store(true, Ordering::Relaxed);
+        self.note_bootstrap();
         Ok(())
     }
 

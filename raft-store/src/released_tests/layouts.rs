@@ -18,6 +18,7 @@ use cluster_proto::{
     raft_rpc::Part,
     receipts::At,
     rows::{AudienceRow, ReleasePhase, Removal, Slice, WillState, Withdrawn},
+    settings::UnknownIds,
 };
 use openraft::{
     EntryPayload,
@@ -51,6 +52,7 @@ fn common() -> Layouts {
         .with::<AppReceipt>()
         .with::<Relation>()
         .with::<Who>()
+        .with::<UnknownIds>()
         .with::<SocketAddr>()
         .with::<Audience>()
         .with::<ListenerKind>()

@@ -96,6 +96,7 @@ fn body(txn: &mut Txn<'_>, origin: Option<&Origin>, body: CommandBody) -> Result
         DeleteApp { app } => app::delete(txn, app),
         SetQuotas { app, change } => quotas::set(txn, app, &change),
         SetSubscriptionQuota { app, most } => quotas::set_subscriptions(txn, app, most),
+        SetUnknownIds(app, setting) => app::unknown_ids::set(txn, app, setting),
         Retain { message, ttl_ms } => retained::retain(txn, &message, ttl_ms),
         ExpireRetained { limit } => retained::expire(txn, limit),
         UpdateTerminals { app, terminals, change } => registry::change_labels(txn, app, &terminals, &change),

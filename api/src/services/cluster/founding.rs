@@ -13,7 +13,7 @@ use cluster_proto::{
 use control::ControlHandle;
 use futures_util::future::try_join_all;
 use net::tokens::{self, Revoked};
-use raft_store::{Applied, Command, CommandBody, MachineClock as _, SystemClock, Tables};
+use raft_store::{Applied, Command, CommandBody, ControlGroup, MachineClock as _, SystemClock, Tables};
 use tonic::Status;
 
 use super::newcomers::check_api;
@@ -78,10 +78,7 @@ pub(crate) async fn found(
         let body = CommandBody::CreateApp { name: APP_DEFAULT.to_owned(), quotas: Quotas::default() };
         group.propose(Command::own(body)).await.map_err(status::propose)?;
     }
-    // Whoever is told that it is founded may use all of this version at once; unless a founder is of an older one.
-    let mut positions = group.positions();
-    let raised = async { while tables.level() < Level::NEWEST && positions.changed().await.is_ok() {} };
-    let _ = tokio::time::timeout(RAISED_WITHIN, raised).await;
+    wait_for_level(group).await?;
     let key = tokens::generate_key(&mut rand::rng());
     let (token, row) = admin_token(&tables, &key, now_s, founder.token_ttl_s)?;
     let mut commands = vec![Command::own(CommandBody::InstallKey(key))];
@@ -141,6 +138,24 @@ fn admin_token(
         jti: None,
     };
     issue::sign(key, &Revoked::new(tables.revocations()), claims)
+}
+
+/// Waits for the newest level, unless a member runs an older version. The caller can then use every feature at once, and
+/// apply does not mistake the cluster for one that was upgraded from 0.1.0, which has a key at the first level.
+async fn wait_for_level(group: &ControlGroup) -> Result<(), Status> {
+    group.note_bootstrap();
+    let (tables, mut positions) = (group.tables(), group.positions());
+    let raised = async { while tables.level() < Level::NEWEST && positions.changed().await.is_ok() {} };
+    let _ = tokio::time::timeout(RAISED_WITHIN, raised).await;
+    let members = group.members();
+    let has_older = members.iter().filter_map(|member| member.level).any(|level| level < Level::NEWEST);
+    if tables.level() > Level::FIRST || has_older {
+        return Ok(());
+    }
+    Err(status::unavailable(&match members.iter().find(|member| member.level.is_none()) {
+        Some(silent) => format!("node {} does not answer at its link address: is it running?", silent.id),
+        None => "the nodes have not agreed on their version yet".to_owned(),
+    }))
 }
 
 /// Until this node leads, or another one does.

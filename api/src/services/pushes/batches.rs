@@ -8,7 +8,7 @@ use std::{
 };
 
 use cluster_proto::{
-    AppId, Audience, Level, PushId, Qos, TerminalSet,
+    AppId, Audience, PushId, Qos, TerminalSet,
     admin::{self, PushResult},
     campaign::PushLabels,
     command::{AcceptPush, Terms},
@@ -31,7 +31,7 @@ use super::{
     release,
     request::{self, PushLimits},
     traced::{CallTrace, PushTrace},
-    unknown::Named,
+    unknown::{self, Named},
     unsaid,
     window::Window,
 };
@@ -113,15 +113,14 @@ impl Services {
         let name = validate::app_name(&request.app).to_owned();
         caller.in_app(&name)?;
         let app = self.app(&name).await?;
-        let (refuses_unknown, is_late) = (request.refuse_unknown, request::terms(&request).is_late);
+        let unknown_ids = unknown::requested(request.refuse_unknown, request.skip_unknown)?;
+        let is_late = request::terms(&request).is_late;
         let labels = request::labels(&request)?;
         let mut accept = request::push(request, app, self.push_limits(qos_default), self.gate.now_ms())?;
         if let Some(plan) = &mut accept.options.release {
             release::for_level(plan, self.tables.level());
         }
-        if !refuses_unknown && self.tables.level() >= Level::SETTINGS {
-            audience::allow_unknown(&mut accept.audience);
-        }
+        unknown::apply_setting(&self.tables, app, unknown_ids, &mut accept.audience);
         if is_late {
             // Apply will not refuse them any more, so it is done here.
             let is_repeated =

@@ -12,7 +12,7 @@ mod watch;
 mod window;
 
 use cluster_proto::{
-    AppId, AppReceipt, DropReason, Level, PushId, PushKind, State, TerminalId, TerminalNo, TerminalSet,
+    AppId, AppReceipt, DropReason, PushId, PushKind, State, TerminalId, TerminalNo, TerminalSet,
     admin::{self, TargetState, pushes_server::Pushes},
     audit::Act,
     credential::Scope,
@@ -25,7 +25,7 @@ use raft_store::{
 use tonic::{Request, Response, Status, Streaming};
 
 use self::{traced::CallTrace, unknown::Named, watch::Watch};
-use super::{Services, audience, page, validate};
+use super::{Services, page, validate};
 use crate::{auth::Caller, reason::Reason, status};
 
 /// Ids in one message of a list.
@@ -71,10 +71,9 @@ impl Pushes for Services {
         let name = validate::app_name(&request.app);
         caller.in_app(name)?;
         let app = self.app(name).await?;
+        let unknown_ids = unknown::requested(request.refuse_unknown, request.skip_unknown)?;
         let mut trial = request::trial(request)?;
-        if self.tables.level() >= Level::SETTINGS {
-            audience::allow_unknown(&mut trial.audience);
-        }
+        unknown::apply_setting(&self.tables, app, unknown_ids, &mut trial.audience);
         let (named, kind) = (Named::by(&trial.audience), trial.audience.kind());
         let meant = self.meant(app, trial.audience, trial.topic).await?;
         let answer = self.read_long(move |tables| admin::DryRunResponse {

@@ -366,7 +366,7 @@ mod tests {
         let trial_of = |expression: &str, topic: &str, sample| {
             let of = Some(admin::audience::Of::Expression(expression.to_owned()));
             let (audience, topic) = (Some(admin::Audience { of }), topic.to_owned());
-            trial(admin::DryRunRequest { app: String::new(), audience, topic, sample })
+            trial(admin::DryRunRequest { audience, topic, sample, ..Default::default() })
         };
         assert!(trial_of("online", "", 1_000).is_ok());
         assert!(trial_of("online", "a/#", 0).is_err());

@@ -2,8 +2,42 @@
 
 use std::collections::BTreeSet;
 
-use cluster_proto::{AppId, Audience, PushId, TerminalId};
+use cluster_proto::{AppId, Audience, Level, PushId, TerminalId, settings::UnknownIds};
 use raft_store::{Tables, tables::TerminalRecord};
+use tonic::Status;
+
+use crate::{
+    reason::Reason,
+    services::{audience, validate::invalid},
+};
+
+/// What a request says about unknown ids; `None` leaves it to the app's setting.
+pub(super) fn requested(refuse_unknown: bool, skip_unknown: bool) -> Result<Option<UnknownIds>, Status> {
+    match (refuse_unknown, skip_unknown) {
+        (false, false) => Ok(None),
+        (true, false) => Ok(Some(UnknownIds::Refuse)),
+        (false, true) => Ok(Some(UnknownIds::Skip)),
+        (true, true) => {
+            let why = "refuse_unknown and skip_unknown are both set: leave one out";
+            Err(invalid(Reason::FieldsConflict, "skip_unknown", why))
+        }
+    }
+}
+
+/// Makes the lists of an audience skip unknown ids, if the request or else the app's setting says so.
+pub(super) fn apply_setting(
+    tables: &Tables,
+    app: AppId,
+    requested: Option<UnknownIds>,
+    audience: &mut Audience,
+) {
+    if audience.mentions(&|part| matches!(part, Audience::Terminals(ids) if ids.len() > 1))
+        && tables.level() >= Level::SETTINGS
+        && requested.unwrap_or_else(|| tables.unknown_ids(app)) == UnknownIds::Skip
+    {
+        audience::allow_unknown(audience);
+    }
+}
 
 /// The ids that may be passed over, each once.
 #[derive(Debug, Default)]

@@ -88,7 +88,7 @@ async fn quotas_are_given_changed_and_shown_and_only_who_may_act_everywhere_does
     Edge::link(&node.member).await.connect(AppId(2), "tv-1").await;
     let stored = admin::PushRequest { app: "shop".to_owned(), ..to_all("") };
     PushesClient::new(node.channel().await).push(admin(&node.member, stored)).await.expect("push");
-    let update = |quotas| admin::UpdateAppRequest { name: "shop".to_owned(), quotas: Some(quotas) };
+    let update = |quotas| admin::UpdateAppRequest { name: "shop".to_owned(), quotas: Some(quotas), ..Default::default() };
     let first = admin::Quotas { terminals: Some(7), connections: Some(8), ..Default::default() };
     apps.update(admin(&node.member, update(first))).await.expect("update");
     let second = admin::Quotas { terminals: Some(0), ..Default::default() };
@@ -131,9 +131,9 @@ async fn an_app_is_deleted_when_its_name_is_repeated_and_its_tokens_die_with_it(
     apps.delete(admin(&node.member, delete("shop"))).await.expect("delete");
     assert_eq!(code(apps.delete(admin(&node.member, delete("shop"))).await), Code::NotFound);
     assert_eq!(push().await, Code::Unauthenticated);
-    let again = admin::CreateAppRequest { name: "more".to_owned(), quotas: None };
+    let again = admin::CreateAppRequest { name: "more".to_owned(), ..Default::default() };
     apps.create(admin(&node.member, again)).await.expect("create");
-    let again = admin::CreateAppRequest { name: "shop".to_owned(), quotas: None };
+    let again = admin::CreateAppRequest { name: "shop".to_owned(), ..Default::default() };
     // Its name is free when all of it is removed.
     eventually(async || apps.create(admin(&node.member, again.clone())).await.is_ok()).await;
     assert_eq!(push().await, Code::Unauthenticated, "it is another app of that name");

@@ -86,7 +86,7 @@ async fn what_a_token_does_not_allow_is_refused() {
         &node.member,
         &[Scope::Admin],
         Some("shop"),
-        admin::CreateAppRequest { name: "x".to_owned(), quotas: None },
+        admin::CreateAppRequest { name: "x".to_owned(), ..Default::default() },
     );
     assert_eq!(code(apps.create(create).await), Code::PermissionDenied);
 }

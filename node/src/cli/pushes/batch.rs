@@ -94,6 +94,8 @@ struct Line {
     late_audience: bool,
     #[serde(default, alias = "refuse_unknown", alias = "refuseUnknown")]
     refuse_unknown: bool,
+    #[serde(default, alias = "skip_unknown", alias = "skipUnknown")]
+    skip_unknown: bool,
     #[serde(default, alias = "ignore_opt_out", alias = "ignoreOptOut")]
     ignore_opt_out: bool,
 }
@@ -318,6 +320,7 @@ fn of_line(line: Line, app: &str) -> Result<admin::PushRequest, String> {
         late_audience: line.late_audience,
         labels: line.labels.read()?,
         refuse_unknown: line.refuse_unknown,
+        skip_unknown: line.skip_unknown,
         ignore_opt_out: line.ignore_opt_out,
         topic: line.topic,
         payload: line.payload.into_bytes(),

@@ -1,6 +1,7 @@
 //! Apps: created, found and deleted.
 
 pub(super) mod quotas;
+pub(super) mod unknown_ids;
 
 use cluster_proto::{
     AppId, Level, PushId,

@@ -11,7 +11,7 @@ use cluster_proto::{
     Level, Partition,
     raft_rpc::{ClusterId, Lineage},
     rows::TimeRow,
-    settings::{ClusterSettings, SettingsChange},
+    settings::{ClusterSettings, SettingsChange, UnknownIds},
 };
 
 use super::{
@@ -79,6 +79,10 @@ pub(super) fn raise(
             let id = ClusterId(txn.head.at_ms);
             txn.put(keys::cluster_id(), &id);
             txn.agreed.id = Some(id);
+        }
+        // A new cluster starts at the first level too, but gets its first key only after it has left that level.
+        if before == Level::FIRST && level >= Level::RECOVERY && txn.head.signing_keys > 0 {
+            txn.put(keys::unknown_ids_default(), &UnknownIds::Refuse);
         }
     }
     Ok(Applied::Done)

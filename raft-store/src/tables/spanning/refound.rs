@@ -62,7 +62,7 @@ pub(crate) fn apply(txn: &mut Txn<'_>, new: &Refounding) -> Result<(), StoreErro
 fn become_heir(txn: &mut Txn<'_>, new: &Refounding) -> Result<(), StoreError> {
     let before = txn.agreed.id.unwrap_or(ClusterId::UNNAMED);
     let (origin, id) = (txn.agreed.origin.unwrap_or(before), ClusterId(new.wall_ms.max(before.0 + 1)));
-    cluster::raise(txn, Level::SETTINGS, new.settings)?;
+    cluster::raise(txn, Level::RECOVERY, new.settings)?;
     txn.put(keys::origin(), &origin);
     txn.put(keys::cluster_id(), &id);
     (txn.agreed.origin, txn.agreed.id) = (Some(origin), Some(id));

@@ -176,6 +176,9 @@ fn finish(txn: &mut Txn<'_>, app: AppId, name: &str) -> Result<Applied, StoreErr
         txn.delete(keys::event_count(app));
         webhooks::remove(txn, app, Feed::Events)?;
     }
+    if txn.level() >= Level::RECOVERY {
+        txn.delete(keys::unknown_ids(app));
+    }
     txn.delete(keys::app_count(app));
     txn.delete(keys::retained_count(app));
     txn.delete(keys::receipt_count(app));

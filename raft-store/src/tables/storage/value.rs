@@ -103,6 +103,7 @@ stored! {
     OldSecrets => "old secrets of a webhook",
     AppCount => "count of an app",
     ClusterSettings => "settings of the cluster",
+    cluster_proto::settings::UnknownIds => "setting for unknown ids",
     TimeRow => "time",
     TokenRow => "API token",
     RevocationsRow => "revocations of API tokens",

@@ -34,6 +34,16 @@ pub(crate) fn subscription_quotas() -> Key {
     Builder::new(tag::SUBSCRIPTION_QUOTA).done()
 }
 
+/// app → what its pushes do with unknown ids.
+pub(crate) fn unknown_ids(app: AppId) -> Key {
+    Builder::new(tag::UNKNOWN_IDS).u32(app.0).done()
+}
+
+/// The same for apps that have no such row.
+pub(crate) fn unknown_ids_default() -> Key {
+    Builder::new(tag::UNKNOWN_IDS).done()
+}
+
 /// name → app.
 pub(crate) fn app_name(name: &str) -> Key {
     Builder::new(tag::APP_NAME).tail(name)

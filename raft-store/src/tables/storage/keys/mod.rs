@@ -194,6 +194,7 @@ mod tag {
     pub(super) const EVENT_WEBHOOK: u8 = 0x96;
     pub(super) const EVENT_WEBHOOK_PLACE: u8 = 0x97;
     pub(super) const EVENT_WEBHOOK_OLD_SECRETS: u8 = 0x98;
+    pub(super) const UNKNOWN_IDS: u8 = 0x9b;
 }
 
 struct Builder(Key);
