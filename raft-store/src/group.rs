@@ -148,7 +148,7 @@ impl ControlGroup {
 
     /// Lets this node raise the level without delay: a cluster that is being bootstrapped has no version to go back to.
     pub fn note_bootstrap(&self) {
-        self.inner.founded.store(true, std::sync::atomic::Ordering::Relaxed);
+        self.inner.founded.store(true, Ordering::Relaxed);
     }
 
     fn proposer_for(&self, commands: &[Command]) -> Result<Proposer, ProposeError> {

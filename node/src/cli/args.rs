@@ -20,6 +20,7 @@ use super::{
     diagnosis_args::{DoctorArgs, LogLevelArgs, TraceArgs},
     drain::{DrainArgs, RebalanceArgs},
     events::EventsArgs,
+    format::Format,
     health::HealthArgs,
     import::ImportArgs,
     keys::KeyCommand,
@@ -389,6 +390,9 @@ pub(super) enum TerminalCommand {
         /// {"id": "tv-1", "tags": {"os": "tv"}, "alias": "user 7"}; or CSV with a header: id, alias, and the keys of tags
         #[arg(long, value_name = "FILE")]
         from_file: Option<PathBuf>,
+        /// The format of that file; without it, the format is detected and ambiguous lines are refused
+        #[arg(long, value_name = "lines|csv|json", requires = "from_file", conflicts_with = "id")]
+        format: Option<Format>,
     },
     /// Changes tags and alias of all terminals that an expression means
     Update {
@@ -472,6 +476,9 @@ pub(super) enum TerminalCommand {
         /// Terminal ids, one a line, or any list that `terminal register` takes: its ids alone count
         #[arg(long, value_name = "IDS", requires = "out")]
         from_file: Option<PathBuf>,
+        /// The format of that file; without it, the format is detected and ambiguous lines are refused
+        #[arg(long, value_name = "lines|csv|json", requires = "from_file", conflicts_with = "id")]
+        format: Option<Format>,
         /// Where to write "clientid username password" lines (mode 0600)
         #[arg(long, value_name = "FILE")]
         out: Option<PathBuf>,

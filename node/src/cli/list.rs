@@ -1,5 +1,5 @@
 //! Lists of terminals, as people keep them: words, JSON, or CSV with a header. What could mean two things is refused with
-//! the question.
+//! the question, unless `--format` answers it.
 
 use std::{collections::HashMap, io::Read};
 
@@ -12,7 +12,12 @@ use cluster_proto::{
 };
 use serde::Deserialize;
 
-use super::{csv::Columns, files, output::is_hidden};
+use super::{
+    csv::Columns,
+    files,
+    format::{Format, next_record},
+    output::is_hidden,
+};
 
 /// An array of some hundred thousand terminals may stand in one line.
 const LINE_LEN_MAX: usize = 32 * 1024 * 1024;
@@ -33,11 +38,14 @@ const HEADER_WORDS: [&str; 13] = [
     "id",
 ];
 const ASK_FOR_HEADER: &str = "If this is a table, make its first line a header that calls the column of the ids `id` \
-    (`alias` is the alias, other columns are tags). If it is an id, write it as JSON: {\"id\": \"...\"}";
+    (`alias` is the alias, other columns are tags). If each line begins with an id, pass --format lines, or write it as JSON: \
+    {\"id\": \"...\"}";
 
 /// The terminals of a list, each valid.
 pub(super) struct List<'a> {
     records: Records<'a>,
+    /// `None`: it is detected.
+    format: Option<Format>,
     /// Once there was a header.
     columns: Option<Box<Columns>>,
     is_at_its_begin: bool,
@@ -83,9 +91,9 @@ pub(super) fn tag_lists(tags: Vec<(String, String)>) -> HashMap<String, TagValue
 }
 
 impl<'a> List<'a> {
-    pub(super) fn new(source: impl Read + Send + 'a) -> Result<Self, String> {
+    pub(super) fn new(source: impl Read + Send + 'a, format: Option<Format>) -> Result<Self, String> {
         let lines = Lines::new(source, LINE_LEN_MAX).map_err(|error| error.to_string())?;
-        Ok(Self { records: Records::new(lines), columns: None, is_at_its_begin: true, line: 0 })
+        Ok(Self { records: Records::new(lines), format, columns: None, is_at_its_begin: true, line: 0 })
     }
 
     /// Of the last terminal that was read.
@@ -102,8 +110,15 @@ impl<'a> List<'a> {
             }
             Record::Line(line) => line,
         };
+        match self.format {
+            Some(Format::Lines) => return as_written(&line).map(Some),
+            Some(Format::Json) => {
+                return Err(r#"with --format json, each terminal is an object, as {"id": "tv-1"}"#.to_owned());
+            }
+            Some(Format::Csv) | None => {}
+        }
         if let Some(columns) = &mut self.columns {
-            return columns.row(&line)?.map(as_meant).transpose();
+            return columns.row(&line)?.map(|terminal| as_meant(terminal, self.format)).transpose();
         }
         if self.is_at_its_begin {
             // What tells a spreadsheet the separator, or an empty row.
@@ -116,11 +131,18 @@ impl<'a> List<'a> {
             if self.columns.is_some() {
                 return Ok(None);
             }
+            if self.format == Some(Format::Csv) {
+                return Err(format!(
+                    "{:?} has no column `id`: with --format csv, the first line is a header that calls the column of the \
+                     ids `id`",
+                    begin_of(&line)
+                ));
+            }
             if may_be_header(&line) {
                 return Err(format!("is {:?} a terminal, or a header? {ASK_FOR_HEADER}", begin_of(&line)));
             }
         }
-        words(&line).and_then(as_meant).map(Some)
+        as_meant(words(&line)?, None).map(Some)
     }
 }
 
@@ -129,11 +151,8 @@ impl Iterator for List<'_> {
 
     fn next(&mut self) -> Option<Self::Item> {
         loop {
-            let record = match self.columns {
-                Some(_) => self.records.next_line()?.map(|(number, line)| (number, Record::Line(line))),
-                None => self.records.next()?,
-            };
-            let (line, record) = match record {
+            let format = if self.columns.is_some() { Some(Format::Csv) } else { self.format };
+            let (line, record) = match next_record(&mut self.records, format)? {
                 Ok(record) => record,
                 Err(error) => return Some(Err(error.to_string())),
             };
@@ -143,6 +162,27 @@ impl Iterator for List<'_> {
             }
         }
     }
+}
+
+/// A line of `--format lines`: an id and tags with any characters but spaces, or a JSON object, as 0.1.0 read it.
+fn as_written(line: &str) -> Result<NewTerminal, String> {
+    if line.trim_start().strip_prefix('{').is_some_and(|rest| rest.trim_start().starts_with('"')) {
+        return Ok(files::json::<Written>(line)?.into());
+    }
+    let advice = "an id with a space needs --format csv or --format json";
+    let mut words = line.split_whitespace();
+    let id = words.next().unwrap_or_default().to_owned();
+    let tag = |word: &str| match word.split_once('=') {
+        // `CN=a, O=b` and `CN=Ann Lee,O=b` are one name each.
+        Some((key, _)) if id.contains('=') && (id.ends_with(',') || key.contains(',')) => {
+            Err(format!("is {:?} a tag, or a part of the id? Tags can be given in JSON, and {advice}", begin_of(word)))
+        }
+        Some((key, value)) => Ok((key.to_owned(), value.to_owned())),
+        None => Err(format!("{:?} is no tag: after the id come KEY=VALUE, and {advice}", begin_of(word))),
+    };
+    let tags = words.map(tag).collect::<Result<_, _>>()?;
+    check_visible(&id)?;
+    Ok(NewTerminal { id, tags, ..Default::default() })
 }
 
 /// An id and tags.
@@ -157,7 +197,7 @@ fn words(line: &str) -> Result<NewTerminal, String> {
             if value.split([',', ';']).skip(1).any(|next| next.is_empty() || next.contains('=')) =>
         {
             Err(format!(
-                "is {:?} one tag? If so, write the terminal as JSON; tags are separated by spaces alone",
+                "is {:?} one tag? If so, pass --format lines, or write the terminal as JSON; tags are separated by spaces alone",
                 begin_of(word)
             ))
         }
@@ -180,18 +220,17 @@ fn may_be_header(line: &str) -> bool {
 }
 
 /// Refuses ids that are valid, and hardly what was meant. JSON can say them.
-fn as_meant(terminal: NewTerminal) -> Result<NewTerminal, String> {
+fn as_meant(terminal: NewTerminal, format: Option<Format>) -> Result<NewTerminal, String> {
+    check_visible(&terminal.id)?;
     let id = begin_of(&terminal.id);
-    if terminal.id.contains(is_hidden) {
-        return Err(format!("the id {id:?} has a character that cannot be seen: remove it"));
-    }
     if is_decoration(id) {
         return Err(format!(
-            "is {id:?} an id? If so, write the list as JSON: {{\"id\": \"...\"}}; otherwise remove the line"
+            "is {id:?} an id? If so, pass --format lines for a list without a header, or write the list as JSON: \
+             {{\"id\": \"...\"}}; otherwise remove the line"
         ));
     }
-    if id.split_whitespace().skip(1).any(|word| word.contains('=')) {
-        return Err(format!("is {id:?} an id with tags? Below a header each tag has a column of its own"));
+    if format.is_none() && id.split_whitespace().skip(1).any(|word| word.contains('=')) {
+        return Err(format!("is {id:?} an id with tags? Below a header each tag has a column of its own. If all of it is the id, pass --format csv"));
     }
     let is_rounded = |cell: &&String| cell.contains("E+") && cell.replace(',', ".").parse::<f64>().is_ok();
     let rounded =
@@ -203,6 +242,13 @@ fn as_meant(terminal: NewTerminal) -> Result<NewTerminal, String> {
         )),
         None => Ok(terminal),
     }
+}
+
+fn check_visible(id: &str) -> Result<(), String> {
+    if id.contains(is_hidden) {
+        return Err(format!("the id {:?} has a character that cannot be seen: remove it", begin_of(id)));
+    }
+    Ok(())
 }
 
 /// A comment, a fence or a rule; a formula, an error or the sum of a spreadsheet.
@@ -242,10 +288,14 @@ mod tests {
     use super::*;
 
     fn read(text: &str) -> Result<Vec<String>, String> {
+        read_as(text, None)
+    }
+
+    fn read_as(text: &str, format: Option<Format>) -> Result<Vec<String>, String> {
         let told = |terminal: NewTerminal| {
             format!("{} {:?} {:?}", terminal.id, terminal.alias, BTreeMap::from_iter(terminal.tags))
         };
-        List::new(text.as_bytes())?.map(|terminal| terminal.map(told)).collect()
+        List::new(text.as_bytes(), format)?.map(|terminal| terminal.map(told)).collect()
     }
 
     #[test]
@@ -266,6 +316,48 @@ mod tests {
     fn words_and_json_stand_side_by_side() {
         let read = read("\u{feff}tv-1\tos=tv city=x=y,z\n\n{\"id\": \"tv, 2\"}\n  device ").expect("read");
         assert_eq!(read, [r#"tv-1 None {"city": "x=y,z", "os": "tv"}"#, "tv, 2 None {}", "device None {}"]);
+    }
+
+    #[test]
+    fn ambiguous_ids_are_refused_with_the_option_that_reads_them() {
+        for id in ["CN=a,O=b", "device", "id", "a;b", "\"a\"", "#1", "=a", "total"] {
+            let text = format!("\n{id} os=tv\r\n\n{id}\n");
+            if id != "id" {
+                assert!(read(id).expect_err(id).contains("--format lines"), "{id}");
+            }
+            let meant = [format!(r#"{id} None {{"os": "tv"}}"#), format!("{id} None {{}}")];
+            assert_eq!(read_as(&text, Some(Format::Lines)).expect(id), meant);
+        }
+    }
+
+    #[test]
+    fn a_named_format_is_read_as_that_format() {
+        for (format, text, id) in [
+            (Format::Lines, "{6b29fc40-ca47}", "{6b29fc40-ca47}"),
+            (Format::Lines, "[]", "[]"),
+            (Format::Lines, r#"{"id": "a b"}"#, "a b"),
+            (Format::Csv, "sep=,\nid\n\"CN=a, O=b\"", "CN=a, O=b"),
+            (Format::Csv, "{x},id\n,a", "a"),
+            (Format::Json, r#"[{"id": "CN=a,O=b"}]"#, "CN=a,O=b"),
+        ] {
+            assert_eq!(read_as(text, Some(format)).expect(text), [format!("{id} None {{}}")]);
+        }
+    }
+
+    #[test]
+    fn a_file_that_does_not_have_the_named_format_is_refused() {
+        for (format, text, said) in [
+            (Format::Lines, "a\nCN=a, O=b", "line 2: is \"O=b\" a tag, or a part of the id?"),
+            (Format::Lines, "CN=Ann Lee,O=b", "line 1: is \"Lee,O=b\" a tag, or a part of the id?"),
+            (Format::Lines, "a Kitchen", "line 1: \"Kitchen\" is no tag"),
+            (Format::Lines, "a\u{200b}", "line 1: the id"),
+            (Format::Csv, "a\nb", "line 1: \"a\" has no column `id`"),
+            (Format::Csv, "id\nCN=a,O=b", "line 2: column 2 has no name"),
+            (Format::Json, "{\"id\": \"a\"}\nb", "line 2: with --format json"),
+        ] {
+            let why = read_as(text, Some(format)).expect_err(text);
+            assert!(why.starts_with(said), "{why}");
+        }
     }
 
     #[test]

@@ -6,7 +6,7 @@
 //! - `args`: what can be typed.
 //! - `client`: calls to a cluster, over several addresses, repeated where that is safe.
 //! - one file per group of commands; `output`: tables, JSON, times; `files`: what is read;
-//!   `list` and `csv`: lists of terminals.
+//!   `list` and `csv`: lists of terminals; `format`: the option that names a list's format.
 
 mod apps;
 mod archive;
@@ -27,9 +27,11 @@ mod doctor;
 mod drain;
 mod events;
 mod files;
+mod format;
 mod health;
 mod import;
 mod keys;
+mod level;
 mod list;
 mod log_level;
 mod login;

@@ -18,7 +18,7 @@ use super::{
     audiences::written,
     client::{self, Client, Repeat, refused},
     counted::Counted,
-    files,
+    files, level,
     output::{Out, time},
     release,
 };
@@ -53,6 +53,7 @@ pub(super) async fn push(args: PushArgs, client: &mut Client, out: &mut Out) -> 
         late_audience: args.late_audience,
         labels: labels(args.labels).map_err(Failure::Usage)?,
     };
+    level::check_pushes([&request], client).await?;
     let key = request.idempotency_key.clone();
     let answer = client.call(Repeat::Same, request, |channel, request| async move {
         client::pushes(channel).push(request).await

@@ -13,6 +13,7 @@ use tonic::Request;
 use super::{
     Failure,
     client::{self, Client, Repeat},
+    format::Format,
     list::List,
     output::Out,
 };
@@ -21,15 +22,15 @@ use super::{
 const MESSAGE_LEN: usize = 1_000;
 
 #[expect(clippy::disallowed_methods, reason = "no answer of the API")]
-pub(super) async fn register_all(file: &Path, client: &mut Client, out: &mut Out) -> Result<(), Failure> {
+pub(super) async fn register_all(file: &Path, format: Option<Format>, client: &mut Client, out: &mut Out) -> Result<(), Failure> {
     // Wrong lines are told before anything is registered.
-    let total = check(file)
+    let total = check(file, format)
         .map_err(|why| Failure::Refused(format!("{}: {why}\nNothing is registered.", file.display())))?;
     let sent = (file.to_path_buf(), client.app.clone());
     let answer =
         client.call(Repeat::Never, sent, |channel, request: Request<(PathBuf, String)>| async move {
             let (metadata, extensions, (file, app)) = request.into_parts();
-            let terminals = open(&file).map_err(tonic::Status::aborted)?;
+            let terminals = open(&file, format).map_err(tonic::Status::aborted)?;
             let messages = stream::iter(Messages { terminals, app });
             let request = Request::from_parts(metadata, extensions, messages);
             client::terminals(channel).register_stream(request).await
@@ -55,16 +56,16 @@ pub(super) async fn register_all(file: &Path, client: &mut Client, out: &mut Out
     }
 }
 
-pub(super) fn open(path: &Path) -> Result<List<'static>, String> {
-    List::new(File::open(path).map_err(|error| error.to_string())?)
+pub(super) fn open(path: &Path, format: Option<Format>) -> Result<List<'static>, String> {
+    List::new(File::open(path).map_err(|error| error.to_string())?, format)
 }
 
 /// How many terminals a file has.
-fn check(path: &Path) -> Result<usize, String> {
+fn check(path: &Path, format: Option<Format>) -> Result<usize, String> {
     if path.metadata().is_ok_and(|found| !found.is_file()) {
         return Err("it is read twice, to check it and to send it: save it as a file".to_owned());
     }
-    match open(path)?.try_fold(0, |total, terminal| terminal.map(|_| total + 1))? {
+    match open(path, format)?.try_fold(0, |total, terminal| terminal.map(|_| total + 1))? {
         0 => Err("no terminal in it".to_owned()),
         total => Ok(total),
     }
@@ -96,12 +97,12 @@ mod tests {
     fn a_wrong_line_is_told_with_its_place_and_a_long_file_in_messages() {
         let mut file = tempfile::NamedTempFile::new().expect("temp");
         (0..2_500).for_each(|n| writeln!(file, "t{n}").expect("write"));
-        assert_eq!(check(file.path()).expect("valid"), 2_500);
-        let terminals = open(file.path()).expect("open");
+        assert_eq!(check(file.path(), None).expect("valid"), 2_500);
+        let terminals = open(file.path(), None).expect("open");
         let lens: Vec<_> =
             Messages { terminals, app: String::new() }.map(|message| message.terminals.len()).collect();
         assert_eq!(lens, [1_000, 1_000, 500]);
         writeln!(file, "\nt t").expect("write");
-        assert!(check(file.path()).expect_err("refused").starts_with("line 2502"));
+        assert!(check(file.path(), None).expect_err("refused").starts_with("line 2502"));
     }
 }

@@ -11,6 +11,7 @@ use super::{
     args::{Permissions, TerminalCommand},
     audiences::written,
     client::{self, Client, Repeat, refused},
+    level,
     list::{List, tag_lists},
     output::{Out, Table, note, table, time},
     registration,
@@ -22,8 +23,8 @@ const CREDENTIALS_PER_CALL: usize = 2_000;
 
 pub(super) async fn run(command: TerminalCommand, client: &mut Client, out: &mut Out) -> Result<(), Failure> {
     match command {
-        TerminalCommand::Register { from_file: Some(file), .. } => {
-            registration::register_all(&file, client, out).await
+        TerminalCommand::Register { from_file: Some(file), format, .. } => {
+            registration::register_all(&file, format, client, out).await
         }
         TerminalCommand::Register { id, tags, add_tags, alias, .. } => {
             let (id, tags) = (id.unwrap_or_default(), tags.into_iter().collect());
@@ -67,8 +68,8 @@ pub(super) async fn run(command: TerminalCommand, client: &mut Client, out: &mut
             let ids = [without_spaces(id).map_err(Failure::Usage)?];
             credentials(&ids, &file, &Asked { ttl, may }, client, out).await
         }
-        TerminalCommand::Credential { ttl, may, from_file: Some(list), out: Some(file), .. } => {
-            let ids = registration::open(&list).and_then(ids);
+        TerminalCommand::Credential { ttl, may, from_file: Some(list), format, out: Some(file), .. } => {
+            let ids = registration::open(&list, format).and_then(ids);
             let ids = ids.map_err(|why| Failure::Refused(format!("{}: {why}", list.display())))?;
             credentials(&ids, &file, &Asked { ttl, may }, client, out).await
         }
@@ -79,6 +80,9 @@ pub(super) async fn run(command: TerminalCommand, client: &mut Client, out: &mut
 }
 
 async fn register(terminal: admin::NewTerminal, client: &mut Client, out: &mut Out) -> Result<(), Failure> {
+    if !terminal.tag_lists.is_empty() {
+        level::require_second("--list-tag", client).await?;
+    }
     let id = terminal.id.clone();
     let request = admin::RegisterRequest { app: client.app.clone(), terminals: vec![terminal] };
     let answer = client.call(Repeat::Same, request, |channel, request| async move {
@@ -120,6 +124,9 @@ async fn update(
     client: &mut Client,
     out: &mut Out,
 ) -> Result<(), Failure> {
+    if !request.add_values.is_empty() || !request.remove_values.is_empty() {
+        level::require_second("--add-tag or --drop-tag", client).await?;
+    }
     // Of many terminals it takes long.
     let answer = client.call(Repeat::Never, request, |channel, request| async move {
         client::terminals(channel).update(request).await
@@ -419,7 +426,7 @@ mod tests {
 
     #[test]
     fn ids_are_read_one_a_line() {
-        let id_lines = |text: &str| List::new(text.as_bytes()).and_then(ids);
+        let id_lines = |text: &str| List::new(text.as_bytes(), None).and_then(ids);
         assert_eq!(id_lines("tv-1\r\n\n  tv-2\n"), Ok(vec!["tv-1".to_owned(), "tv-2".to_owned()]));
         assert!(id_lines("id\ntv 2").expect_err("space").starts_with("line 2:"));
         assert!(id_lines("\n").is_err());

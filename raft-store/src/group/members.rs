@@ -1,6 +1,6 @@
 //! Founding the group, and changing who belongs to it: whoever is asked to join answers first.
 
-use std::{future::Future, sync::atomic::Ordering, time::Duration};
+use std::{future::Future, time::Duration};
 
 use cluster_proto::{
     Level, NodeId,

@@ -34,6 +34,7 @@ use super::{
     unknown::{self, Named},
     unsaid,
     window::Window,
+    zero_ttl,
 };
 use crate::{
     auth::{Caller, LastingCaller},
@@ -87,9 +88,10 @@ impl Services {
         &self,
         caller: &Caller,
         trace: &CallTrace,
-        request: admin::PushRequest,
+        mut request: admin::PushRequest,
         qos_default: Qos,
     ) -> Result<Checked, Status> {
+        zero_ttl::restore_original(&self.tables, &mut request);
         let (mut trace, terms) = (trace.push(&request), request::terms(&request));
         match self.command(caller, request, qos_default).await {
             Ok((mut accept, labels)) => {

@@ -10,6 +10,7 @@ mod unknown;
 pub(crate) mod unsaid;
 mod watch;
 mod window;
+mod zero_ttl;
 
 use cluster_proto::{
     AppId, AppReceipt, DropReason, PushId, PushKind, State, TerminalId, TerminalNo, TerminalSet,

@@ -72,7 +72,7 @@ pub(super) async fn run(args: ImportArgs, client: &mut Client, out: &mut Out) ->
         let wrong = |why| Failure::Refused(format!("{}: {why}", file.display()));
         let bytes = fs::read(file).map_err(|error| named(file, &error))?;
         if import::read(&bytes, &mut found).map_err(wrong)? == import::Kind::Users {
-            users.extend(user_file::read(&bytes[..], &args.hashes).map_err(wrong)?);
+            users.extend(user_file::read(&bytes[..], None, &args.hashes).map_err(wrong)?);
         }
     }
     if let Some(meant) = &args.meant {

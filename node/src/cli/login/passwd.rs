@@ -14,6 +14,7 @@ use crate::cli::{
     Failure,
     client::{self, Client, Repeat},
     files::named,
+    format::Format,
     output::{Out, Table, note},
 };
 
@@ -23,6 +24,9 @@ pub(in crate::cli) enum PasswdCommand {
     Import {
         /// A password file of mosquitto, or CSV or JSON with user_id, password_hash, salt and is_superuser as EMQX has them
         file: PathBuf,
+        /// The format of the file, where lines are USER:HASH; without it, the format is detected
+        #[arg(long, value_name = "lines|csv|json")]
+        format: Option<Format>,
         #[command(flatten)]
         hashes: HashArgs,
     },
@@ -52,9 +56,9 @@ pub(in crate::cli) enum PasswdCommand {
 
 pub(super) async fn run(command: PasswdCommand, client: &mut Client, out: &mut Out) -> Result<(), Failure> {
     match command {
-        PasswdCommand::Import { file, hashes } => {
+        PasswdCommand::Import { file, format, hashes } => {
             let source = File::open(&file).map_err(|error| named(&file, &error))?;
-            let users = user_file::read(source, &hashes);
+            let users = user_file::read(source, format, &hashes);
             set(
                 users.map_err(|why| Failure::Refused(format!("{}: {why}", file.display())))?,
                 true,

@@ -9,7 +9,10 @@ use csv_core::{Reader, ReaderBuilder};
 use login::hash::{self, Hash};
 use serde_json::{Map, Value};
 
-use crate::cli::csv::cells;
+use crate::cli::{
+    csv::cells,
+    format::{Format, next_record},
+};
 
 /// An array of some hundred thousand users may stand in one line.
 const LINE_LEN_MAX: usize = 256 * 1024 * 1024;
@@ -47,12 +50,13 @@ struct Header {
     names: Vec<String>,
 }
 
-pub(in crate::cli) fn read(source: impl Read + Send, how: &HashArgs) -> Result<Vec<User>, String> {
+pub(in crate::cli) fn read(source: impl Read + Send, format: Option<Format>, how: &HashArgs) -> Result<Vec<User>, String> {
     let lines = Lines::new(source, LINE_LEN_MAX).map_err(|error| error.to_string())?;
     let (mut header, mut users, mut lines_of) = (None, Vec::new(), HashMap::new());
-    for record in Records::new(lines) {
+    let mut records = Records::new(lines);
+    while let Some(record) = next_record(&mut records, format) {
         let (line, record) = record.map_err(|error| error.to_string())?;
-        let user = fields(record, &mut header)
+        let user = fields(record, format, &mut header)
             .and_then(|fields| fields.map(|fields| user(&fields, how)).transpose());
         let Some(user) = user.map_err(|why| format!("line {line}: {why}"))? else { continue };
         if let Some(first) = lines_of.insert(user.name.clone(), line) {
@@ -64,14 +68,19 @@ pub(in crate::cli) fn read(source: impl Read + Send, how: &HashArgs) -> Result<V
 }
 
 /// By the names that EMQX gives them; `None`: the line has no user.
-fn fields(record: Record, header: &mut Option<Header>) -> Result<Option<Map<String, Value>>, String> {
+fn fields(record: Record, format: Option<Format>, header: &mut Option<Header>) -> Result<Option<Map<String, Value>>, String> {
     let line = match record {
         Record::Object(json) => {
-            return serde_json::from_str(&json).map(Some).map_err(|_| "it is no valid JSON".to_owned());
+            return serde_json::from_str(&json).map(Some).map_err(|_| "it is no valid JSON; for USER:HASH lines, pass --format lines".to_owned());
+        }
+        Record::Line(_) if format == Some(Format::Json) => {
+            return Err("with --format json, each user is an object with user_id".to_owned());
         }
         Record::Line(line) => line,
     };
-    if let Some(new) = Header::of(&line) {
+    if format != Some(Format::Lines)
+        && let Some(new) = Header::of(&line)
+    {
         *header = Some(new);
         return Ok(None);
     }
@@ -82,6 +91,9 @@ fn fields(record: Record, header: &mut Option<Header>) -> Result<Option<Map<Stri
             cells => return Err(format!("it has {} columns, and the header {}", cells.len(), names.len())),
         },
         None if line.trim_start().starts_with('#') => return Ok(None),
+        None if format == Some(Format::Csv) => {
+            return Err("with --format csv, the first line is a header with user_id and password_hash".to_owned());
+        }
         None => {
             let (name, hash) = line.split_once(':').ok_or(
                 "it is not USER:HASH, nor a header with user_id: remove what stands before the users",
@@ -202,13 +214,28 @@ mod tests {
             ("user_id,password,is_superuser\nada,secret,false".to_owned(), false),
         ] {
             let users =
-                read(file.as_bytes(), &sha256(Some("prefix"))).unwrap_or_else(|why| panic!("{file}: {why}"));
+                read(file.as_bytes(), None, &sha256(Some("prefix"))).unwrap_or_else(|why| panic!("{file}: {why}"));
             assert_eq!(
                 (users.len(), &*users[0].name, users[0].is_superuser),
                 (1, "ada", is_superuser),
                 "{file}"
             );
             assert!(users[0].hash.parse::<Hash>().unwrap().is_of(b"secret"), "{file}");
+        }
+    }
+
+    #[test]
+    fn a_named_format_is_read_as_that_format_only() {
+        let own = hash::of_password(b"secret");
+        let names = |file: &str, format| {
+            let users = read(file.as_bytes(), Some(format), &HashArgs::default())?;
+            Ok::<Vec<_>, String>(users.into_iter().map(|user| user.name).collect())
+        };
+        let lines = format!("{{6b29}}:{own}\n\nuser_id,password:{own}\n");
+        assert_eq!(names(&lines, Format::Lines).unwrap(), ["{6b29}", "user_id,password"]);
+        assert_eq!(names(&format!("user_id,password_hash\n{{6b29}},{own}"), Format::Csv).unwrap(), ["{6b29}"]);
+        for format in [Format::Csv, Format::Json] {
+            assert!(names(&format!("ada:{own}"), format).unwrap_err().starts_with("line 1: with --format"));
         }
     }
 
@@ -230,7 +257,7 @@ mod tests {
             ),
             ("# none", HashArgs::default(), "it has no users"),
         ] {
-            let why = read(file.as_bytes(), &how).unwrap_err();
+            let why = read(file.as_bytes(), None, &how).unwrap_err();
             assert!(why.starts_with(said) && !why.contains("hunter2"), "{file}: {why}");
         }
     }

@@ -17,7 +17,7 @@ use serde_json::json;
 use tonic::Code;
 
 use super::{
-    Client, Failure, Out, Repeat, client, files, left_out, priority, random_key, release, ttl_ms, written,
+    Client, Failure, Out, Repeat, client, files, left_out, level, priority, random_key, release, ttl_ms, written,
 };
 use crate::{cli::release::ReleaseArgs, config::parse_duration};
 
@@ -184,6 +184,7 @@ async fn call(
     out: &mut Out,
     tally: &mut Tally,
 ) -> Result<(), Failure> {
+    level::check_pushes(asked.iter().map(|asked| &asked.request), client).await?;
     let began = Instant::now();
     while !asked.is_empty() {
         let requests = asked.iter().map(|asked| asked.request.clone()).collect();
