@@ -232,14 +232,7 @@ impl Gate {
             self.uses.note(&id, now_s, row);
         }
         let token_id = Some(id);
-        Ok(Caller {
-            name: claims.sub,
-            token_id,
-            arrival,
-            app: claims.app,
-            app_id: claims.app_id,
-            rights,
-        })
+        Ok(Caller { name: claims.sub, token_id, arrival, app: claims.app, app_id: claims.app_id, rights })
     }
 }
 

@@ -192,6 +192,11 @@ fn now_s() -> u64 {
 }
 
 fn token(member: &Member, scopes: &[Scope], app: Option<&str>) -> String {
+    token_with_id(member, scopes, app, Some(format!("{:016x}", rand::random::<u64>())))
+}
+
+/// Tokens of 0.1.0 have no id.
+fn token_with_id(member: &Member, scopes: &[Scope], app: Option<&str>, jti: Option<String>) -> String {
     let now = now_s();
     let claims = ApiClaims {
         aud: AUDIENCE_API.to_owned(),
@@ -201,7 +206,7 @@ fn token(member: &Member, scopes: &[Scope], app: Option<&str>) -> String {
         scopes: scopes.to_vec(),
         iat: now,
         exp: now + TOKEN_TTL.as_secs(),
-        jti: Some(format!("{:016x}", rand::random::<u64>())),
+        jti,
     };
     tokens::issue_api(&member.key(), &claims).expect("issue")
 }

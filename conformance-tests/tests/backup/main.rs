@@ -4,6 +4,7 @@
 mod files;
 mod first_release;
 mod recover;
+mod released_clients;
 mod restore;
 mod site;
 mod whole;

@@ -26,6 +26,36 @@ fn unknown_ids_of_a_list_are_told_and_refuse_it_only_when_asked_to() {
 }
 
 #[test]
+fn the_app_decides_about_unknown_ids_unless_the_request_does() {
+    let site = Site::new();
+    site.text("terminal register tv-1");
+    assert_eq!(site.json("app get default")["unknown_ids"], "skip");
+    assert_eq!(site.json("app create strict --unknown-ids refuse")["unknown_ids"], "refuse");
+    for (setting, option, is_accepted) in [
+        ("refuse", None, false),
+        ("refuse", Some("skip-unknown"), true),
+        ("skip", None, true),
+        ("skip", Some("refuse-unknown"), false),
+    ] {
+        assert_eq!(site.json(&format!("app update default --unknown-ids {setting}"))["unknown_ids"], setting);
+        let flag = option.map(|option| format!(" --{option}")).unwrap_or_default();
+        let push = format!("push --to terminal:tv-1,nobody --topic news{flag}");
+        let mut line = json!({ "to": "terminal:tv-1,nobody", "topic": "news" });
+        option.into_iter().for_each(|option| line[option] = true.into());
+        let batch = format!("push --batch {}", site.file("batch", &line.to_string()));
+        for command in [format!("{push} --dry-run"), push, batch] {
+            let output = site.nodes.run(&command.split(' ').collect::<Vec<_>>());
+            let said = String::from_utf8_lossy(&[&output.stdout[..], &output.stderr].concat()).into_owned();
+            let expected = if is_accepted { "left out: nobody" } else { "TERMINAL_NOT_FOUND" };
+            assert!(output.status.success() == is_accepted && said.contains(expected), "{command}: {said}");
+        }
+    }
+    let both = r#"{"to": "all", "topic": "news", "skip-unknown": true, "refuse-unknown": true}"#;
+    let output = site.nodes.run(&["push", "--batch", &site.file("batch", both)]);
+    assert!(String::from_utf8_lossy(&output.stdout).contains("FIELDS_CONFLICT"), "{output:?}");
+}
+
+#[test]
 fn tags_are_compared_and_have_several_values() {
     let site = Site::new();
     for (id, tags) in [

@@ -7,7 +7,7 @@ use std::{fs, path::Path, process::Command};
 
 use chaos_tests::cluster::{Node, find_binary};
 
-use crate::{directory, is_whole};
+use crate::{directory, habits, is_whole};
 
 const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/kept/backups");
 const FIRST_RELEASE: &str = "8449918";
@@ -44,4 +44,20 @@ pub(crate) fn keep(release: &str) {
     let identity = fs::read_to_string(format!("{FOLDER}/identity.txt")).expect("the key");
     let recipient = identity.lines().find_map(|line| line.strip_prefix("# public key: ")).expect("its half");
     node.command(&["backup", "--recipient", recipient, "--out", &format!("{FOLDER}/{release}.backup")]);
+}
+
+#[test]
+fn a_restored_backup_of_the_first_level_counts_as_a_direct_upgrade() {
+    let restored = |level: u32| {
+        let backup = format!("{FOLDER}/level-{level}.backup");
+        let prepare = |node: &Node| restore(Path::new(&backup), node);
+        directory::open_after(&directory::of(FIRST_RELEASE), LATER_S, prepare).0
+    };
+    let node = restored(6);
+    habits::unknown_ids_are_refused(&node);
+    habits::a_push_with_a_time_to_live_of_0_is_recognised(&node);
+
+    let node = restored(7);
+    node.command(&["push", "--to", "terminal:tv-2,nobody", "--topic", "news"]);
+    habits::a_push_with_a_time_to_live_of_0_is_recognised(&node);
 }

@@ -5,6 +5,7 @@
 mod answers;
 mod backups;
 mod directory;
+mod habits;
 mod later_features;
 mod scene;
 

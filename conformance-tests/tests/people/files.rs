@@ -27,6 +27,21 @@ fn a_list_registers_the_same_however_it_was_saved() {
 }
 
 #[test]
+fn ids_that_look_like_a_table_are_registered_once_the_format_is_named() {
+    let app = App::new();
+    in_file("device\nCN=a,O=b os=tv\n", |path| {
+        for command in ["register".to_owned(), format!("credential --out {path}.out")] {
+            let line = format!("terminal {command} --from-file {path}");
+            is_refused(app.run(&line), "--format lines");
+            app.json(&format!("{line} --format lines"));
+        }
+        fs::remove_file(format!("{path}.out")).unwrap();
+    });
+    assert_eq!(app.json("terminal get CN=a,O=b")["tags"]["os"], "tv");
+    assert_eq!(app.json("terminal get device")["id"], "device");
+}
+
+#[test]
 fn nothing_of_a_refused_list_is_registered() {
     let (app, good) = (App::new(), (0..6_000).map(|n| format!("t{n}\n")).collect::<String>());
     for (last, why) in [

@@ -24,7 +24,8 @@ pub(super) fn next_record(
     if matches!(format, None | Some(Format::Json)) {
         return records.next();
     }
-    let is_blank = |line: &io::Result<(usize, String)>| line.as_ref().is_ok_and(|(_, text)| text.trim().is_empty());
+    let is_blank =
+        |line: &io::Result<(usize, String)>| line.as_ref().is_ok_and(|(_, text)| text.trim().is_empty());
     let line = std::iter::from_fn(|| records.next_line()).find(|line| !is_blank(line))?;
     Some(line.map(|(number, line)| (number, Record::Line(line))))
 }

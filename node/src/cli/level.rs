@@ -12,7 +12,10 @@ use super::{
 };
 
 /// Checks the cluster's level if one of these pushes depends on it.
-pub(super) async fn check_pushes(pushes: impl IntoIterator<Item = &admin::PushRequest>, client: &mut Client) -> Result<(), Failure> {
+pub(super) async fn check_pushes(
+    pushes: impl IntoIterator<Item = &admin::PushRequest>,
+    client: &mut Client,
+) -> Result<(), Failure> {
     match pushes.into_iter().find_map(newer_option) {
         Some(option) => require_second(option, client).await,
         None => Ok(()),
@@ -25,7 +28,10 @@ fn newer_option(push: &admin::PushRequest) -> Option<&'static str> {
         ("--ttl 0s", push.now_or_never),
         ("--label", !push.labels.is_empty()),
         ("--late-audience", push.late_audience),
-        ("--count-offline", matches!(pace, Some(admin::release::Pace::Stages(stages)) if stages.count_offline)),
+        (
+            "--count-offline",
+            matches!(pace, Some(admin::release::Pace::Stages(stages)) if stages.count_offline),
+        ),
     ];
     options.into_iter().find_map(|(option, is_used)| is_used.then_some(option))
 }

@@ -174,9 +174,10 @@ fn as_written(line: &str) -> Result<NewTerminal, String> {
     let id = words.next().unwrap_or_default().to_owned();
     let tag = |word: &str| match word.split_once('=') {
         // `CN=a, O=b` and `CN=Ann Lee,O=b` are one name each.
-        Some((key, _)) if id.contains('=') && (id.ends_with(',') || key.contains(',')) => {
-            Err(format!("is {:?} a tag, or a part of the id? Tags can be given in JSON, and {advice}", begin_of(word)))
-        }
+        Some((key, _)) if id.contains('=') && (id.ends_with(',') || key.contains(',')) => Err(format!(
+            "is {:?} a tag, or a part of the id? Tags can be given in JSON, and {advice}",
+            begin_of(word)
+        )),
         Some((key, value)) => Ok((key.to_owned(), value.to_owned())),
         None => Err(format!("{:?} is no tag: after the id come KEY=VALUE, and {advice}", begin_of(word))),
     };
@@ -230,7 +231,9 @@ fn as_meant(terminal: NewTerminal, format: Option<Format>) -> Result<NewTerminal
         ));
     }
     if format.is_none() && id.split_whitespace().skip(1).any(|word| word.contains('=')) {
-        return Err(format!("is {id:?} an id with tags? Below a header each tag has a column of its own. If all of it is the id, pass --format csv"));
+        return Err(format!(
+            "is {id:?} an id with tags? Below a header each tag has a column of its own. If all of it is the id, pass --format csv"
+        ));
     }
     let is_rounded = |cell: &&String| cell.contains("E+") && cell.replace(',', ".").parse::<f64>().is_ok();
     let rounded =

@@ -22,7 +22,12 @@ use super::{
 const MESSAGE_LEN: usize = 1_000;
 
 #[expect(clippy::disallowed_methods, reason = "no answer of the API")]
-pub(super) async fn register_all(file: &Path, format: Option<Format>, client: &mut Client, out: &mut Out) -> Result<(), Failure> {
+pub(super) async fn register_all(
+    file: &Path,
+    format: Option<Format>,
+    client: &mut Client,
+    out: &mut Out,
+) -> Result<(), Failure> {
     // Wrong lines are told before anything is registered.
     let total = check(file, format)
         .map_err(|why| Failure::Refused(format!("{}: {why}\nNothing is registered.", file.display())))?;

@@ -18,7 +18,9 @@ pub(super) fn restore_original(tables: &Tables, request: &mut admin::PushRequest
         .app_by_name(validate::app_name(&request.app))
         .and_then(|app| tables.push_by_key(app, &request.idempotency_key))
         .and_then(|push| tables.push(push));
-    if original.is_some_and(|push| !push.message.tells_expiry && push.accepted_at_ms <= first_level_ended_ms(tables)) {
+    if original
+        .is_some_and(|push| !push.message.tells_expiry && push.accepted_at_ms <= first_level_ended_ms(tables))
+    {
         (request.now_or_never, request.ttl_ms) = (false, 0);
     }
 }

@@ -1,6 +1,9 @@
 //! Tokens and the audit log. Several nodes and real connections are in `conformance-tests/tests/access.rs`.
 
-use cluster_proto::{Level, admin::access_client::AccessClient};
+use cluster_proto::{
+    Level,
+    admin::{access_client::AccessClient, archive_client::ArchiveClient, events_client::EventsClient},
+};
 
 use super::*;
 
@@ -35,7 +38,7 @@ fn why<T>(result: Result<T, Status>) -> String {
 async fn a_token_that_was_never_recorded_is_listed_once_used_and_revoked_by_itself() {
     let (node, mut client) = upgraded().await;
     let own = issued(&node, "ops", "").await.token;
-    let old = crate::tests::token(&node.member, &[Scope::Read, Scope::Push], None);
+    let old = crate::tests::token_with_id(&node.member, &[Scope::Read, Scope::Push], None, None);
     let mut is_listed = async || {
         let page = client.list_tokens(by(&own, admin::ListTokensRequest::default())).await.expect("list");
         page.get_ref().tokens.iter().any(|token| token.scopes == ["read", "push"] && token.last_used > 0)
@@ -102,4 +105,32 @@ async fn pages_of_tokens_leave_nobody_out_and_calls_write_nothing() {
     }
     assert_eq!(listed, Vec::from_iter(ids));
     assert_eq!(node.member.group().tables().applied().index, before);
+}
+
+#[tokio::test]
+async fn send_tokens_and_push_tokens_of_the_first_version_push_but_read_no_payloads() {
+    let (node, mut access) = upgraded().await;
+    register(&node, &["tv-1"]).await;
+    let (mut pushes, mut archive, mut events) = (
+        PushesClient::new(node.channel().await),
+        ArchiveClient::new(node.channel().await),
+        EventsClient::new(node.channel().await),
+    );
+    for (scope, id, listed_as, reading) in [
+        (Scope::Push, None, "send", "SCOPE_MISSING"),
+        (Scope::Send, Some("1"), "send", "SCOPE_MISSING"),
+        (Scope::Push, Some("2"), "push", ""),
+    ] {
+        let scopes = [scope, Scope::Terminals];
+        let token = crate::tests::token_with_id(&node.member, &scopes, None, id.map(str::to_owned));
+        let push = pushes.push(by(&token, to_all(""))).await.expect("push").into_inner().push;
+        let status = || by(&token, admin::StatusRequest { push, app: String::new() });
+        pushes.status(status()).await.expect("status");
+        pushes.cancel(by(&token, admin::CancelRequest { push, app: String::new() })).await.expect("cancel");
+        assert_eq!(why(archive.content(status()).await), reading);
+        assert_eq!(why(events.follow(by(&token, admin::EventsRequest::default())).await), reading);
+        assert_eq!(why(events.follow_page(by(&token, admin::EventsRequest::default())).await), reading);
+        let caller = access.caller(by(&token, admin::CallerRequest {})).await.expect("caller");
+        assert_eq!(caller.into_inner().scopes, [listed_as, "terminals", "read"]);
+    }
 }

@@ -88,7 +88,11 @@ async fn quotas_are_given_changed_and_shown_and_only_who_may_act_everywhere_does
     Edge::link(&node.member).await.connect(AppId(2), "tv-1").await;
     let stored = admin::PushRequest { app: "shop".to_owned(), ..to_all("") };
     PushesClient::new(node.channel().await).push(admin(&node.member, stored)).await.expect("push");
-    let update = |quotas| admin::UpdateAppRequest { name: "shop".to_owned(), quotas: Some(quotas), ..Default::default() };
+    let update = |quotas| admin::UpdateAppRequest {
+        name: "shop".to_owned(),
+        quotas: Some(quotas),
+        ..Default::default()
+    };
     let first = admin::Quotas { terminals: Some(7), connections: Some(8), ..Default::default() };
     apps.update(admin(&node.member, update(first))).await.expect("update");
     let second = admin::Quotas { terminals: Some(0), ..Default::default() };

@@ -50,7 +50,11 @@ struct Header {
     names: Vec<String>,
 }
 
-pub(in crate::cli) fn read(source: impl Read + Send, format: Option<Format>, how: &HashArgs) -> Result<Vec<User>, String> {
+pub(in crate::cli) fn read(
+    source: impl Read + Send,
+    format: Option<Format>,
+    how: &HashArgs,
+) -> Result<Vec<User>, String> {
     let lines = Lines::new(source, LINE_LEN_MAX).map_err(|error| error.to_string())?;
     let (mut header, mut users, mut lines_of) = (None, Vec::new(), HashMap::new());
     let mut records = Records::new(lines);
@@ -68,10 +72,16 @@ pub(in crate::cli) fn read(source: impl Read + Send, format: Option<Format>, how
 }
 
 /// By the names that EMQX gives them; `None`: the line has no user.
-fn fields(record: Record, format: Option<Format>, header: &mut Option<Header>) -> Result<Option<Map<String, Value>>, String> {
+fn fields(
+    record: Record,
+    format: Option<Format>,
+    header: &mut Option<Header>,
+) -> Result<Option<Map<String, Value>>, String> {
     let line = match record {
         Record::Object(json) => {
-            return serde_json::from_str(&json).map(Some).map_err(|_| "it is no valid JSON; for USER:HASH lines, pass --format lines".to_owned());
+            return serde_json::from_str(&json)
+                .map(Some)
+                .map_err(|_| "it is no valid JSON; for USER:HASH lines, pass --format lines".to_owned());
         }
         Record::Line(_) if format == Some(Format::Json) => {
             return Err("with --format json, each user is an object with user_id".to_owned());
@@ -92,7 +102,9 @@ fn fields(record: Record, format: Option<Format>, header: &mut Option<Header>) -
         },
         None if line.trim_start().starts_with('#') => return Ok(None),
         None if format == Some(Format::Csv) => {
-            return Err("with --format csv, the first line is a header with user_id and password_hash".to_owned());
+            return Err(
+                "with --format csv, the first line is a header with user_id and password_hash".to_owned()
+            );
         }
         None => {
             let (name, hash) = line.split_once(':').ok_or(
@@ -213,8 +225,8 @@ mod tests {
             ),
             ("user_id,password,is_superuser\nada,secret,false".to_owned(), false),
         ] {
-            let users =
-                read(file.as_bytes(), None, &sha256(Some("prefix"))).unwrap_or_else(|why| panic!("{file}: {why}"));
+            let users = read(file.as_bytes(), None, &sha256(Some("prefix")))
+                .unwrap_or_else(|why| panic!("{file}: {why}"));
             assert_eq!(
                 (users.len(), &*users[0].name, users[0].is_superuser),
                 (1, "ada", is_superuser),
@@ -233,7 +245,10 @@ mod tests {
         };
         let lines = format!("{{6b29}}:{own}\n\nuser_id,password:{own}\n");
         assert_eq!(names(&lines, Format::Lines).unwrap(), ["{6b29}", "user_id,password"]);
-        assert_eq!(names(&format!("user_id,password_hash\n{{6b29}},{own}"), Format::Csv).unwrap(), ["{6b29}"]);
+        assert_eq!(
+            names(&format!("user_id,password_hash\n{{6b29}},{own}"), Format::Csv).unwrap(),
+            ["{6b29}"]
+        );
         for format in [Format::Csv, Format::Json] {
             assert!(names(&format!("ada:{own}"), format).unwrap_err().starts_with("line 1: with --format"));
         }

@@ -17,7 +17,8 @@ use serde_json::json;
 use tonic::Code;
 
 use super::{
-    Client, Failure, Out, Repeat, client, files, left_out, level, priority, random_key, release, ttl_ms, written,
+    Client, Failure, Out, Repeat, client, files, left_out, level, priority, random_key, release, ttl_ms,
+    written,
 };
 use crate::{cli::release::ReleaseArgs, config::parse_duration};
 
