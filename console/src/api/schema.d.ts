@@ -191,7 +191,7 @@ export interface paths {
         };
         get?: never;
         put?: never;
-        /** @description Recalls all pushes with a label. Needs the scope push. Repeating it does no harm. */
+        /** @description Recalls all pushes with a label. Needs the scope send or push. Repeating it does no harm. */
         post: operations["Archive_CancelCampaign"];
         delete?: never;
         options?: never;
@@ -1258,6 +1258,13 @@ export interface components {
              * @description registered
              */
             terminals?: string;
+            /**
+             * @description UNKNOWN_IDS_UNSPECIFIED: in a request: no change
+             *     SKIP: it goes to the registered ones, and returns the others in `unknown`
+             *     REFUSE: it is refused with TERMINAL_NOT_FOUND
+             * @enum {string}
+             */
+            unknownIds?: "UNKNOWN_IDS_UNSPECIFIED" | "SKIP" | "REFUSE";
         };
         /**
          * @description An expression: leaves, and operators over them. It is evaluated when the push is committed, and frozen then. At most
@@ -1349,7 +1356,7 @@ export interface components {
              */
             tag?: components["schemas"]["Tag"];
             /**
-             * @description for unknown ones, see refuse_unknown
+             * @description for unknown ones, see the app's unknown_ids
              *     One of the fields of `of`.
              */
             terminals?: components["schemas"]["TerminalList"];
@@ -1465,7 +1472,7 @@ export interface components {
             /** @description that it is limited to; empty: all apps */
             app?: string;
             name?: string;
-            /** @description all that it has, also by another: admin, push, terminals, read */
+            /** @description all that it has, also by another: admin, push (or else send), terminals, read */
             scopes?: string[];
             /** @description empty for an operator's certificate */
             tokenId?: string;
@@ -1535,6 +1542,14 @@ export interface components {
             name?: string;
             /** @description of an app that is there already they stay as they are */
             quotas?: components["schemas"]["Quotas"];
+            /**
+             * @description if given, it is also set on an app that exists
+             *     UNKNOWN_IDS_UNSPECIFIED: in a request: no change
+             *     SKIP: it goes to the registered ones, and returns the others in `unknown`
+             *     REFUSE: it is refused with TERMINAL_NOT_FOUND
+             * @enum {string}
+             */
+            unknownIds?: "UNKNOWN_IDS_UNSPECIFIED" | "SKIP" | "REFUSE";
         };
         Credential: {
             /** @description MQTT addresses to use */
@@ -1596,11 +1611,15 @@ export interface components {
             /** @description empty: default */
             app?: string;
             audience?: components["schemas"]["Audience"];
+            /** @description as in PushRequest */
+            refuseUnknown?: boolean;
             /**
              * Format: int64
              * @description how many terminals to name, at most 1,000
              */
             sample?: number;
+            /** @description as in PushRequest */
+            skipUnknown?: boolean;
             /** @description needed where the audience mentions it */
             topic?: string;
         };
@@ -1932,7 +1951,7 @@ export interface components {
             app?: string;
             /** @description who holds it, for logs */
             name?: string;
-            /** @description admin, push, terminals, read */
+            /** @description admin, push, send, terminals, read */
             scopes?: string[];
             /**
              * Format: uint64
@@ -2331,10 +2350,12 @@ export interface components {
              *     does not say has 0. Over HTTP/JSON it has 1.
              */
             qos?: number;
-            /** @description One terminal that is not registered refuses the push. Otherwise a list of several goes to those that are. */
+            /** @description One terminal that is not registered refuses the push, whatever the app's unknown_ids says. */
             refuseUnknown?: boolean;
             /** @description absent: at once, to everyone */
             release?: components["schemas"]["Release"];
+            /** @description A list of several goes to those that are registered, whatever the app's unknown_ids says. Not with refuse_unknown. */
+            skipUnknown?: boolean;
             /** @description the payload as UTF-8 text, instead of payload */
             text?: string;
             /** @description what terminals see; no wildcards */
@@ -3269,6 +3290,13 @@ export interface operations {
             content: {
                 "application/json": {
                     quotas?: components["schemas"]["Quotas"];
+                    /**
+                     * @description UNKNOWN_IDS_UNSPECIFIED: in a request: no change
+                     *     SKIP: it goes to the registered ones, and returns the others in `unknown`
+                     *     REFUSE: it is refused with TERMINAL_NOT_FOUND
+                     * @enum {string}
+                     */
+                    unknownIds?: "UNKNOWN_IDS_UNSPECIFIED" | "SKIP" | "REFUSE";
                 };
             };
         };
