@@ -20,7 +20,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     let mut ours = compiler.file_descriptor_set();
     ours.file.retain(|file| file.name() == API);
     // In order: the digest of a repeated push is made of its encoding.
-    tonic_prost_build::configure().btree_map(".carillon.v1.PushRequest.labels").compile_fds(ours)?;
+    let ordered = tonic_prost_build::configure().btree_map(".carillon.v1.PushRequest.labels");
+    ordered.btree_map(".carillon.v1.NodeReport.overdue_ms").compile_fds(ours)?;
     Ok(())
 }
 

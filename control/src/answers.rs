@@ -1,6 +1,6 @@
 //! What the leader knows beyond the tables.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use cluster_proto::{AppId, Level, NodeId, PushId, drain::Order, link::NodeAddresses};
 
@@ -28,6 +28,8 @@ pub struct Load {
     pub bindings: BTreeMap<AppId, u64>,
     /// All that are not declared ended.
     pub edges: Vec<EdgeInfo>,
+    /// For each periodic task, by name: how long its oldest item is overdue.
+    pub overdue: Vec<(&'static str, Duration)>,
 }
 
 /// An edge as the leader sees it.

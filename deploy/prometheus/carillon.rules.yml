@@ -162,6 +162,14 @@ groups:
           summary: "The webhook of app number {{ $labels.app }} is {{ $value | humanizeDuration }} behind"
           description: "Its receiver fails or is slow. Receipts are kept for receipts.retention."
 
+      - alert: CarillonTaskOverdue
+        expr: max by (cluster, task) (carillon_task_overdue_seconds) > 60
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The task {{ $labels.task }} of cluster {{ $labels.cluster }} is {{ $value | humanizeDuration }} behind"
+          description: "Check that all edges are linked, and the leader's CPU and disk. After a retention was lowered, it catches up by itself."
+
   - name: carillon-resources
     rules:
       - alert: CarillonDiskNearlyFull

@@ -149,6 +149,13 @@ tests:
 
   - interval: 1m
     input_series:
+      - {series: 'carillon_task_overdue_seconds{task="purge_pushes"}', values: 0x4 90+30x15}
+    promql_expr_test:
+      - {eval_time: 4m, expr: 'ALERTS{alertname="CarillonTaskOverdue"}', exp_samples: []}
+      - {eval_time: 16m, expr: 'count(ALERTS{alertname="CarillonTaskOverdue", alertstate="firing"})', exp_samples: [{value: 1}]}
+
+  - interval: 1m
+    input_series:
       - {series: 'carillon_disk_free_bytes', values: 9000000000x4 900000000x15}
     promql_expr_test:
       - {eval_time: 4m, expr: 'ALERTS{alertname="CarillonDiskNearlyFull"}', exp_samples: []}

@@ -113,6 +113,9 @@ fn show_load(page: &mut Page, apps: &Apps, tables: &Tables, load: &Load) {
     let mut edges = page.gauge("carillon_edges", "edges that are not declared ended");
     edges.with(&[("state", &"linked")], linked);
     edges.with(&[("state", &"awaited")], load.edges.len() - linked);
+    let help = "how long the oldest item of a periodic task of the leader is overdue";
+    let mut overdue = page.gauge("carillon_task_overdue_seconds", help);
+    load.overdue.iter().for_each(|(task, by)| overdue.with(&[("task", task)], by.as_secs_f64()));
 }
 
 fn show_owed(page: &mut Page, apps: &Apps, (owed, at): &Counted) {

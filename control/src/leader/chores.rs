@@ -3,11 +3,13 @@
 use std::collections::BTreeMap;
 
 use cluster_proto::PushId;
+use raft_store::tables::Position;
 
-use super::event::Now;
+use super::{
+    event::Now,
+    pace::{self, Bounds, Step},
+};
 
-/// Most pushes expired, looked at or purged by one chore.
-pub(super) const PUSHES_PER_CHORE: usize = 256;
 /// A chore whose proposal is not answered is begun again after so long.
 const UNDER_WAY_MS: u64 = 10_000;
 
@@ -30,11 +32,12 @@ pub(super) enum Chore {
     RemoveApps,
     PurgeEvents,
     EndLostConnections,
+    FreeNumbers,
 }
 
 impl Chore {
     /// In the order in which a tick begins them.
-    pub(super) const ALL: [Self; 17] = [
+    pub(super) const ALL: [Self; 18] = [
         Self::ExpirePushes,
         Self::ExpireSessions,
         Self::ReleasePushes,
@@ -52,15 +55,60 @@ impl Chore {
         Self::RemoveApps,
         Self::PurgeEvents,
         Self::EndLostConnections,
+        Self::FreeNumbers,
     ];
 
-    /// A step for each tick would not keep up.
-    pub(super) fn goes_on_at_once(self) -> bool {
-        matches!(self, Self::RemoveApps | Self::PurgeEvents | Self::EndLostConnections)
+    /// Its name in metrics and in `carillon doctor`, if it can have a backlog in the tables.
+    pub(super) fn task(self) -> Option<&'static str> {
+        Some(match self {
+            Self::ExpirePushes => "expire_pushes",
+            Self::ExpireSessions => "expire_sessions",
+            Self::ReleasePushes => "release_pushes",
+            Self::RecallHalted => "recall_halted",
+            Self::PurgePushes => "purge_pushes",
+            Self::SettleLost => "settle_withdrawn",
+            Self::PublishWills => "publish_wills",
+            Self::ExpireRetained => "expire_retained",
+            Self::SettleOffline => "settle_offline",
+            Self::Collapse => "collapse",
+            Self::PurgeReceipts => "purge_receipts",
+            Self::RecordSeen => "record_seen",
+            Self::RemoveApps => "remove_apps",
+            Self::PurgeEvents => "purge_events",
+            Self::EndLostConnections => "end_lost_connections",
+            Self::FreeNumbers => "free_numbers",
+            Self::ForgetHanded | Self::CountTotals => return None,
+        })
     }
 
-    /// 0: with every tick.
-    fn every_ms(self) -> u64 {
+    fn bounds(self) -> Bounds {
+        match self {
+            Self::ExpirePushes
+            | Self::ExpireSessions
+            | Self::PurgePushes
+            | Self::PublishWills
+            | Self::ExpireRetained
+            | Self::FreeNumbers
+            | Self::ForgetHanded
+            | Self::SettleLost => Bounds::from(256),
+            // One wave may write rows for many blocks, but as many pushes may be scheduled as are accepted.
+            Self::ReleasePushes => Bounds { least: 16, doubled: 2_048, most: 16_384 },
+            // These propose a command for each item.
+            Self::SettleOffline => Bounds { least: 256, doubled: 4_096, most: 4_096 },
+            Self::Collapse => Bounds { least: 64, doubled: 256, most: 1_024 },
+            Self::RecallHalted => Bounds::from(1),
+            // The cost of an item differs between the phases of a removal, so a quick step says nothing about the next.
+            Self::RemoveApps => Bounds { least: 1_000, doubled: 1_000, most: 16_000 },
+            Self::EndLostConnections => Bounds { least: 1_024, doubled: 4_096, most: 16_384 },
+            // A step also ends after 8 MiB.
+            Self::PurgeReceipts | Self::PurgeEvents => Bounds { least: 4_096, doubled: 16_384, most: 65_536 },
+            // They take no limit.
+            Self::RecordSeen | Self::CountTotals => Bounds::from(1),
+        }
+    }
+
+    /// The pause after it has found nothing to do. 0: it is begun with every tick.
+    pub(super) fn every_ms(self) -> u64 {
         match self {
             Self::ExpirePushes
             | Self::ExpireSessions
@@ -69,14 +117,15 @@ impl Chore {
             | Self::PublishWills
             | Self::ExpireRetained
             | Self::SettleOffline
+            | Self::PurgePushes
+            | Self::RemoveApps
             | Self::Collapse => 0,
-            Self::PurgePushes
-            | Self::ForgetHanded
+            Self::ForgetHanded
             | Self::CountTotals
             | Self::PurgeReceipts
             | Self::PurgeEvents
             | Self::EndLostConnections
-            | Self::RemoveApps => 1_000,
+            | Self::FreeNumbers => 1_000,
             Self::SettleLost => 2_000,
             Self::RecordSeen => 60_000,
         }
@@ -87,27 +136,59 @@ impl Chore {
 pub(super) struct Chores {
     /// In monotonic time; what is absent is due.
     due_ms: BTreeMap<Chore, u64>,
+    /// The size of the current or next step; what is absent has the least.
+    limits: BTreeMap<Chore, u32>,
+    /// When the last step was proposed, and how far the tables were then.
+    proposed: BTreeMap<Chore, (Now, Position)>,
+    /// The shortest time that any step took.
+    quickest_ms: u64,
 }
 
 impl Chores {
     pub(super) fn new(now: Now) -> Self {
-        let mut chores = Self { due_ms: BTreeMap::new() };
+        let (due_ms, limits, proposed) = Default::default();
+        let mut chores = Self { due_ms, limits, proposed, quickest_ms: u64::MAX };
         // Edges tell whom they hold first.
         chores.rest(now, Chore::RecordSeen);
         chores
     }
 
-    /// Says whether the chore is due; then it counts as begun.
+    /// Says whether the chore is due; then it counts as begun, with its smallest step.
     pub(super) fn begin(&mut self, now: Now, chore: Chore) -> bool {
         let is_due = self.due_ms.get(&chore).is_none_or(|due_ms| *due_ms <= now.mono_ms);
         if is_due {
             self.rest(now, chore);
+            self.limits.remove(&chore);
         }
         is_due
     }
 
+    /// How many items its next step may take.
+    pub(super) fn limit(&self, chore: Chore) -> u32 {
+        self.limits.get(&chore).copied().unwrap_or(chore.bounds().least)
+    }
+
+    /// Its step was answered: sizes the next one, and returns the time of the log at which the step was proposed.
+    pub(super) fn answered(&mut self, now: Now, applied: Position, chore: Chore) -> u64 {
+        let (then, before) = self.proposed.remove(&chore).unwrap_or((now, applied));
+        let took_ms = now.mono_ms.saturating_sub(then.mono_ms);
+        self.quickest_ms = self.quickest_ms.min(took_ms);
+        // Most commands create at most one item. Wills and waves are pushes without a command of their own.
+        let commands = applied.commands.saturating_sub(before.commands).saturating_sub(1);
+        let pushes = match chore {
+            // They would count their own work as traffic.
+            Chore::PublishWills | Chore::ExpireSessions | Chore::ReleasePushes => 0,
+            _ => applied.last_push.0.saturating_sub(before.last_push.0),
+        };
+        let (extra_ms, created) = (took_ms - self.quickest_ms, commands.max(pushes));
+        let step = Step { limit: self.limit(chore), extra_ms, created };
+        self.limits.insert(chore, pace::next_limit(chore.bounds(), step));
+        then.wall_ms
+    }
+
     /// It has proposed something, and waits for the answer.
-    pub(super) fn under_way(&mut self, now: Now, chore: Chore) {
+    pub(super) fn under_way(&mut self, now: Now, applied: Position, chore: Chore) {
+        self.proposed.insert(chore, (now, applied));
         self.due_ms.insert(chore, now.mono_ms + UNDER_WAY_MS);
     }
 
@@ -130,10 +211,19 @@ pub(super) struct Round {
 
 impl Round {
     /// `read`: the pushes after one, at most so many.
-    pub(super) fn next_page(&mut self, read: impl FnOnce(PushId, usize) -> Vec<PushId>) -> Vec<PushId> {
-        let pushes = read(self.after, PUSHES_PER_CHORE);
-        let is_last = pushes.len() < PUSHES_PER_CHORE;
+    pub(super) fn next_page(
+        &mut self,
+        limit: usize,
+        read: impl FnOnce(PushId, usize) -> Vec<PushId>,
+    ) -> Vec<PushId> {
+        let pushes = read(self.after, limit);
+        let is_last = pushes.len() < limit;
         self.after = pushes.last().copied().filter(|_| !is_last).unwrap_or_default();
         pushes
+    }
+
+    /// Whether the last page was not the end of the list.
+    pub(super) fn has_more(&self) -> bool {
+        self.after != PushId::default()
     }
 }

@@ -19,8 +19,6 @@ use super::{
 const ROWS_PER_COLLAPSE: usize = 256;
 /// Bytes of who has older pushes in flight in one command, unless it is one push: fewer rows otherwise.
 const COLLAPSE_LEN_MAX: usize = 512 * 1024;
-/// Marked pushes looked at in one chore.
-const MARKED_PER_CHORE: usize = 64;
 
 /// A push has older ones to replace: proposes a part of that. From here on nobody else is handed those.
 pub(super) fn begin(cx: &mut Context, flight: &Flight<'_>, withheld: &mut Withheld, by: PushId) {
@@ -31,16 +29,19 @@ pub(super) fn begin(cx: &mut Context, flight: &Flight<'_>, withheld: &mut Withhe
 }
 
 /// Marks whose hint was lost, or whose proposal was: also those of an earlier leader. What is not dispatched yet
-/// replaces others when it is.
+/// replaces others when it is. Looks at the oldest `limit` marks, and returns whether the next should follow at once.
 pub(super) fn begin_marked(
     cx: &mut Context,
     flight: &Flight<'_>,
     withheld: &mut Withheld,
     dispatched: PushId,
-) {
-    for by in cx.tables.collapses(MARKED_PER_CHORE).into_iter().filter(|by| *by <= dispatched) {
-        begin(cx, flight, withheld, by);
-    }
+    limit: usize,
+) -> bool {
+    let mut marked = cx.tables.collapses(limit);
+    let is_full = marked.len() == limit;
+    marked.retain(|by| *by <= dispatched && !withheld.is_collapsing(*by));
+    marked.iter().for_each(|by| begin(cx, flight, withheld, *by));
+    is_full && marked.iter().any(|by| withheld.is_collapsing(*by))
 }
 
 /// `before`: from whom an earlier proposal, which may still be committed, takes what back. They were handed it no more.

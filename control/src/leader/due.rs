@@ -1,76 +1,76 @@
 //! What time has made due in the tables. Each function answers the command of one chore, if there is anything to do.
 
 use cluster_proto::{DropReason, PushId, State, TerminalSet, command::EventChange};
-use raft_store::CommandBody;
+use raft_store::{
+    CommandBody,
+    tables::{ROWS_PER_STEP_MAX, rows_of_push},
+};
 
-use super::{chores::PUSHES_PER_CHORE, context::Context, flight::Flight, output::Waiting};
+use super::{context::Context, flight::Flight, output::Waiting};
 
-/// Most sessions ended by one command.
-const SESSIONS_PER_CHORE: u32 = 256;
-/// Most releases that go on by one command: each may write rows for many blocks.
-const RELEASES_PER_CHORE: u32 = 16;
-/// Most wills published, or retained messages removed, by one command.
-const MESSAGES_PER_CHORE: u32 = 256;
-/// Most rows of receipt streams removed by one command; it ends after 8 MiB of them.
-const RECEIPTS_PER_CHORE: u32 = 4_096;
-/// Most ends of connections told by one command.
-const CONNECTIONS_PER_CHORE: u32 = 1_024;
-/// Events go in steps of so many milliseconds and bytes, not each by a command of its own when it is due.
-const EVENTS_STEP: (u64, u64) = (1_000, 64 * 1024);
+/// How far a stream may exceed its age and size.
+pub(super) struct Slack {
+    pub(super) ms: u64,
+    pub(super) bytes: u64,
+}
 
-pub(super) fn expire_pushes(cx: &Context, flight: &Flight<'_>) -> Option<(CommandBody, Waiting)> {
-    let due = cx.tables.due(cx.now.wall_ms, PUSHES_PER_CHORE);
+/// Within it a stream has no backlog, so that rows are not removed each by a command of its own.
+pub(super) const STREAM_SLACK: Slack = Slack { ms: 1_000, bytes: 64 * 1024 };
+
+pub(super) fn expire_pushes(cx: &Context, flight: &Flight<'_>, limit: u32) -> Option<(CommandBody, Waiting)> {
+    let mut due = cx.tables.due(cx.now.wall_ms, limit as usize);
     if due.is_empty() || !flight.is_known() {
         return None;
     }
+    due.truncate(fitting(cx, due.iter().copied()));
     let pushes = due.iter().map(|push| (*push, flight.holders(&cx.tables, *push))).collect();
     Some((CommandBody::ExpirePushes { pushes }, Waiting::Expired(due)))
 }
 
-pub(super) fn expire_sessions(cx: &Context) -> Option<CommandBody> {
-    cx.tables
-        .sessions_due(cx.now.wall_ms)
-        .then_some(CommandBody::ExpireSessions { limit: SESSIONS_PER_CHORE })
+pub(super) fn expire_sessions(cx: &Context, limit: u32) -> Option<CommandBody> {
+    cx.tables.sessions_due(cx.now.wall_ms).then_some(CommandBody::ExpireSessions { limit })
 }
 
-pub(super) fn expire_retained(cx: &Context) -> Option<CommandBody> {
-    cx.tables
-        .retained_due(cx.now.wall_ms)
-        .then_some(CommandBody::ExpireRetained { limit: MESSAGES_PER_CHORE })
+pub(super) fn expire_retained(cx: &Context, limit: u32) -> Option<CommandBody> {
+    cx.tables.retained_due(cx.now.wall_ms).then_some(CommandBody::ExpireRetained { limit })
 }
 
-pub(super) fn publish_wills(cx: &Context) -> Option<CommandBody> {
-    cx.tables.wills_due(cx.now.wall_ms).then_some(CommandBody::PublishWills { limit: MESSAGES_PER_CHORE })
+pub(super) fn publish_wills(cx: &Context, limit: u32) -> Option<CommandBody> {
+    cx.tables.wills_due(cx.now.wall_ms).then_some(CommandBody::PublishWills { limit })
 }
 
-pub(super) fn purge_pushes(cx: &Context) -> Option<CommandBody> {
+pub(super) fn purge_pushes(cx: &Context, limit: u32) -> Option<CommandBody> {
     let settled_before_ms = cx.now.wall_ms.saturating_sub(cx.term.settings.retention_ms);
-    let body = CommandBody::PurgePushes { settled_before_ms, limit: PUSHES_PER_CHORE as u32 };
-    cx.tables.purge_due(settled_before_ms).then_some(body)
+    cx.tables.purge_due(settled_before_ms).then_some(CommandBody::PurgePushes { settled_before_ms, limit })
 }
 
-pub(super) fn purge_receipts(cx: &Context) -> Option<CommandBody> {
+/// A purge frees at most as many lent numbers as it may remove pushes. More may have waited for those pushes.
+pub(super) fn free_numbers(cx: &Context, limit: u32) -> Option<CommandBody> {
+    cx.tables.numbers_due().map(|_| CommandBody::PurgePushes { settled_before_ms: 0, limit })
+}
+
+pub(super) fn purge_receipts(cx: &Context, limit: u32) -> Option<CommandBody> {
     let before_ms = cx.now.wall_ms.saturating_sub(cx.term.settings.receipts_retention_ms);
     let bytes_max = cx.term.settings.receipts_bytes_max;
-    let body = CommandBody::PurgeReceipts { before_ms, bytes_max, limit: RECEIPTS_PER_CHORE };
+    let body = CommandBody::PurgeReceipts { before_ms, bytes_max, limit };
     cx.tables.receipts_due(before_ms, bytes_max).then_some(body)
 }
 
-pub(super) fn purge_events(cx: &Context) -> Option<CommandBody> {
+pub(super) fn purge_events(cx: &Context, limit: u32) -> Option<CommandBody> {
     let before_ms = cx.now.wall_ms.saturating_sub(cx.term.settings.receipts_retention_ms);
     let bytes_max = cx.term.settings.receipts_bytes_max;
-    let body = CommandBody::Events(EventChange::Purge { before_ms, bytes_max, limit: RECEIPTS_PER_CHORE });
-    let (ms, bytes) = EVENTS_STEP;
+    let body = CommandBody::Events(EventChange::Purge { before_ms, bytes_max, limit });
+    let Slack { ms, bytes } = STREAM_SLACK;
     cx.tables.events_due(before_ms.saturating_sub(ms), bytes_max.saturating_add(bytes)).then_some(body)
 }
 
-pub(super) fn end_lost_connections(cx: &Context) -> Option<CommandBody> {
-    let body = CommandBody::Events(EventChange::EndLost { limit: CONNECTIONS_PER_CHORE });
-    cx.tables.lost_connections_due().then_some(body)
+pub(super) fn end_lost_connections(cx: &Context, limit: u32) -> Option<CommandBody> {
+    cx.tables.lost_connections_due().then_some(CommandBody::Events(EventChange::EndLost { limit }))
 }
 
-pub(super) fn release_pushes(cx: &Context, flight: &Flight<'_>) -> Option<CommandBody> {
-    let mut due = cx.tables.releases_due(cx.now.wall_ms, RELEASES_PER_CHORE as usize);
+pub(super) fn release_pushes(cx: &Context, flight: &Flight<'_>, limit: u32) -> Option<CommandBody> {
+    let mut due = cx.tables.releases_due(cx.now.wall_ms, limit as usize);
+    due.truncate(fitting(cx, due.iter().map(|(push, _)| *push)));
     let asks_who_could = due.iter().any(|(_, asks)| *asks);
     due.retain(|(_, asks)| !asks || flight.is_known());
     if due.is_empty() {
@@ -79,8 +79,19 @@ pub(super) fn release_pushes(cx: &Context, flight: &Flight<'_>) -> Option<Comman
     let reached = |(push, asks)| (push, if asks { reached(cx, flight, push) } else { 0 });
     Some(match asks_who_could {
         true => CommandBody::ReleaseReached(due.into_iter().map(reached).collect()),
-        false => CommandBody::ReleasePushes { limit: RELEASES_PER_CHORE },
+        false => CommandBody::ReleasePushes { limit: due.len() as u32 },
     })
+}
+
+/// How many of these pushes, from the first on, one step has room for, judging by their audiences.
+fn fitting(cx: &Context, pushes: impl Iterator<Item = PushId>) -> usize {
+    let mut rows = 0;
+    let has_room = |push: &PushId| {
+        let has_room = rows < ROWS_PER_STEP_MAX;
+        rows += rows_of_push(cx.tables.counts(*push).map_or(0, |counts| counts.audience));
+        has_room
+    };
+    pushes.take_while(has_room).count()
 }
 
 /// How many could have got a push that is released in parts: who answered it, is connected, or was handed it and left.

@@ -17,6 +17,7 @@
 //! is made live at a point where everything up to there was either handed to it or is not owed to it, so
 //! nothing falls between catching up and live.
 
+mod backlog;
 mod bind;
 mod bind_queue;
 mod bridges;
@@ -35,6 +36,7 @@ mod lanes;
 mod log_out;
 mod logins;
 mod output;
+mod pace;
 mod pull;
 mod quotas;
 mod recall;
@@ -49,6 +51,7 @@ mod shares;
 mod tests;
 mod timings;
 mod unbind;
+mod upkeep;
 mod withheld;
 
 use cluster_proto::{
@@ -56,13 +59,14 @@ use cluster_proto::{
     link::{EdgeControl, LeaderControl, SessionReplyBody, SessionRequest, SessionRequestBody},
 };
 use fabric_core::link::Handed;
-use raft_store::{Command, Tables};
+use raft_store::Tables;
 
 pub(crate) use self::event::{Action, Caller, Event, LinkId, Now, Question, TICK_MS, Token};
 use self::{
+    backlog::Backlog,
     bind::Binder,
     bind_queue::BindQueue,
-    chores::{Chore, Chores, PUSHES_PER_CHORE},
+    chores::{Chore, Chores},
     cluster::Cluster,
     context::Context,
     dispatch::{Dispatch, Dispatcher},
@@ -110,6 +114,7 @@ pub(crate) struct Leader {
     withheld: Withheld,
     // What nobody asks for.
     chores: Chores,
+    backlog: Backlog,
     settling: Settling,
 }
 
@@ -134,6 +139,7 @@ impl Leader {
             handed: Handed::default(),
             withheld: Withheld::default(),
             chores: Chores::new(now),
+            backlog: Backlog::default(),
             settling: Settling::new(cx.term.inherited),
             cx,
         }
@@ -320,12 +326,8 @@ impl Leader {
                 true => self.chores.go_on(Chore::RecordSeen),
                 false => self.chores.rest(cx.now, Chore::RecordSeen),
             },
-            Waiting::Chore(chore) => {
-                self.chores.go_on(chore);
-                if chore.goes_on_at_once() && result.is_ok() {
-                    self.do_chore(chore);
-                }
-            }
+            Waiting::Chore(chore) => self.step_answered(chore, &result),
+            Waiting::Page(chore) => self.page_answered(chore, &result),
             Waiting::EdgeEnded(..) | Waiting::Offline(_) | Waiting::Nothing => {}
         }
     }
@@ -370,6 +372,7 @@ impl Leader {
                     deliveries_in_flight: handed.deliveries(),
                     bindings: roster.presence().by_app().clone(),
                     edges: roster.edge_infos(),
+                    overdue: self.backlog.overdue(cx, &self.settling, &roster.seen),
                 });
             }
             Question::Edges(reply) => {
@@ -404,46 +407,8 @@ impl Leader {
         cx.timings.tick(now.wall_ms);
         self.drains.tick(cx, roster);
         self.bridges.tick(cx, &roster.edges);
-        for chore in Chore::ALL {
-            if self.chores.begin(now, chore) {
-                self.do_chore(chore);
-            }
-        }
+        self.begin_chores();
         self.cluster.sum_stats(&self.roster.edges);
-    }
-
-    fn do_chore(&mut self, chore: Chore) {
-        let (cx, dispatched) = (&mut self.cx, self.dispatch.last());
-        let flight = &mut Flight::new(&self.roster, &mut self.handed, &mut self.shares);
-        let awaited = |body| (body, Waiting::Chore(chore));
-        let proposal = match chore {
-            Chore::ExpirePushes => due::expire_pushes(cx, flight),
-            Chore::ExpireSessions => due::expire_sessions(cx).map(awaited),
-            Chore::ExpireRetained => due::expire_retained(cx).map(awaited),
-            Chore::ReleasePushes => due::release_pushes(cx, flight).map(awaited),
-            Chore::PublishWills => due::publish_wills(cx).map(awaited),
-            Chore::PurgePushes => due::purge_pushes(cx).map(awaited),
-            Chore::PurgeReceipts => due::purge_receipts(cx).map(awaited),
-            Chore::PurgeEvents => due::purge_events(cx).map(awaited),
-            Chore::EndLostConnections => due::end_lost_connections(cx).map(awaited),
-            Chore::RemoveApps => self.unbinder().remove_app().map(awaited),
-            Chore::RecordSeen => self.roster.seen.record(cx),
-            // The others do not wait for what they propose.
-            Chore::RecallHalted => return self.recaller().recall_halted(),
-            Chore::Collapse => return collapse::begin_marked(cx, flight, &mut self.withheld, dispatched),
-            Chore::SettleLost => return self.settling.settle_lost(cx, flight),
-            Chore::SettleOffline => return self.settling.settle_offline(cx, flight),
-            Chore::ForgetHanded => return self.settling.forget_handed(&cx.tables, flight.handed, dispatched),
-            Chore::CountTotals => {
-                self.cluster.count_totals(&cx.tables);
-                // The hint that they changed may have been lost.
-                return self.quotas.follow(cx, &self.roster.edges);
-            }
-        };
-        if let Some((body, waiting)) = proposal {
-            self.chores.under_way(self.cx.now, chore);
-            self.cx.out.propose(Command::own(body), waiting);
-        }
     }
 
     // ------------------------------------------------------------ an edge comes or goes
@@ -537,17 +502,6 @@ impl Leader {
 
     fn withdraw(&mut self, push: PushId) {
         Flight::new(&self.roster, &mut self.handed, &mut self.shares).withdraw(&mut self.cx, push);
-    }
-
-    /// An expiry is answered. Where more may be due, the next follows at once: others have had their turn in between.
-    fn expired(&mut self, pushes: &[PushId], result: &Answer) {
-        self.chores.go_on(Chore::ExpirePushes);
-        if result.is_ok() {
-            pushes.iter().for_each(|push| self.withdraw(*push));
-            if pushes.len() == PUSHES_PER_CHORE {
-                self.do_chore(Chore::ExpirePushes);
-            }
-        }
     }
 
     fn recalled(&mut self, push: PushId, result: &Answer) {

@@ -38,6 +38,8 @@ pub(super) enum Waiting {
     Seen(u32, TerminalSet),
     /// Housekeeping of one kind: no second while one is under way.
     Chore(Chore),
+    /// The end of what one page of a chore's search has proposed.
+    Page(Chore),
     Nothing,
 }
 

@@ -35,15 +35,19 @@ impl Recaller<'_> {
         self.recall(app, push, act, Waiting::Cancelled(push, reply));
     }
 
-    /// Roll-outs that went badly. One at a time: there are few.
-    pub(super) fn recall_halted(&mut self) {
+    /// Recalls at most `limit` roll-outs that went badly, and returns whether more should follow at once.
+    pub(super) fn recall_halted(&mut self, limit: usize) -> bool {
         if !self.flight.is_known() {
-            return;
+            return false;
         }
-        let halted = self.cx.tables.halted(1).pop();
-        if let Some((app, push)) = halted.filter(|(_, push)| !self.withheld.is_recalling(*push)) {
+        let mut halted = self.cx.tables.halted(limit + 1);
+        let has_more = halted.len() > limit;
+        halted.truncate(limit);
+        halted.retain(|(_, push)| !self.withheld.is_recalling(*push));
+        for &(app, push) in &halted {
             self.recall(app, push, None, Waiting::Recalled(push));
         }
+        has_more && !halted.is_empty()
     }
 
     /// Who has it is decided here: until the outcome is known it is handed to nobody else.

@@ -56,6 +56,11 @@ impl Seen {
         Some((CommandBody::RecordSeen { day, terminals: terminals.clone() }, Waiting::Seen(day, terminals)))
     }
 
+    /// If terminals wait to be recorded: a number that changes whenever some have been.
+    pub(super) fn unrecorded(&self) -> Option<u64> {
+        (!self.fresh.is_empty()).then(|| self.recorded.len())
+    }
+
     /// Says whether to record more at once.
     pub(super) fn recorded(&mut self, day: u32, terminals: TerminalSet, result: &Answer) -> bool {
         if day == self.day {

@@ -4,14 +4,9 @@ use cluster_proto::{PushId, State};
 use fabric_core::link::Handed;
 use raft_store::{Tables, tables::Counts};
 
-use super::{
-    chores::{PUSHES_PER_CHORE, Round},
-    collapse,
-    context::Context,
-    flight::Flight,
-};
+use super::{chores::Round, collapse, context::Context, flight::Flight};
 
-/// Where each search goes on.
+/// Where each search goes on. A search reads one page of `limit` pushes, and returns whether the next should follow at once.
 #[derive(Debug, Default)]
 pub(super) struct Settling {
     withdrawn: Round,
@@ -28,43 +23,63 @@ impl Settling {
     }
 
     /// Withdrawals whose question or answer was lost: ask again, and settle whom no edge can answer for.
-    pub(super) fn settle_lost(&mut self, cx: &mut Context, flight: &mut Flight<'_>) {
+    pub(super) fn settle_lost(&mut self, cx: &mut Context, flight: &mut Flight<'_>, limit: usize) -> bool {
         if !flight.is_known() {
-            return;
+            return false;
         }
-        for push in self.withdrawn.next_page(|after, max| cx.tables.unsettled_withdrawn(after, max)) {
-            flight.withdraw(cx, push);
+        // The shorter list waits at its end for the longer one.
+        let is_first_page = !self.withdrawn.has_more() && !self.replaced.has_more();
+        if is_first_page || self.withdrawn.has_more() {
+            for push in self.withdrawn.next_page(limit, |after, max| cx.tables.unsettled_withdrawn(after, max)) {
+                flight.withdraw(cx, push);
+            }
         }
-        for push in self.replaced.next_page(|after, max| cx.tables.collapsing_after(after, max)) {
-            collapse::ask_about(cx, flight, push);
+        if is_first_page || self.replaced.has_more() {
+            for push in self.replaced.next_page(limit, |after, max| cx.tables.collapsing_after(after, max)) {
+                collapse::ask_about(cx, flight, push);
+            }
         }
-        flight.shares.check_absent_members(cx);
+        if is_first_page {
+            flight.shares.check_absent_members(cx);
+        }
+        self.withdrawn.has_more() || self.replaced.has_more()
     }
 
     /// What apply settled by itself (a session that ended) had no receipt.
-    pub(super) fn forget_handed(&mut self, tables: &Tables, handed: &mut Handed, dispatched: PushId) {
-        for push in self.handed.next_page(|after, max| handed.after(after, max)) {
+    pub(super) fn forget_handed(
+        &mut self,
+        tables: &Tables,
+        handed: &mut Handed,
+        dispatched: PushId,
+        limit: usize,
+    ) -> bool {
+        let before = handed.len();
+        for push in self.handed.next_page(limit, |after, max| handed.after(after, max)) {
             let is_pending = |counts: Counts| counts.of(State::Pending) > 0;
             // Not dispatched yet, it may not be in the tables of this moment.
             if push <= dispatched && !tables.counts(push).is_some_and(is_pending) {
                 handed.forget(push);
             }
         }
+        handed.len() < before && self.handed.has_more()
     }
 
     /// QoS 0 pushes that an earlier leader accepted, or whose settling failed: for those who are not online, once it is
     /// known who is.
-    pub(super) fn settle_offline(&mut self, cx: &mut Context, flight: &Flight<'_>) {
-        if self.offline_from >= self.offline_upto || !flight.is_known() {
-            return;
-        }
-        let (from, upto) = (self.offline_from, self.offline_upto);
-        let (pushes, next) = cx.tables.pending_qos0(from, upto, PUSHES_PER_CHORE);
+    pub(super) fn settle_offline(&mut self, cx: &mut Context, flight: &Flight<'_>, limit: usize) -> bool {
+        let Some(from) = self.offline_position().filter(|_| flight.is_known()) else { return false };
+        let (pushes, next) = cx.tables.pending_qos0(from, self.offline_upto, limit);
         self.offline_from = next;
         for push in pushes {
             let Some(pending) = cx.tables.targets(push, State::Pending) else { continue };
             flight.settle_offline(cx, push, &pending);
         }
+        self.offline_position().is_some()
+    }
+
+    /// The push after which that search continues, unless it is finished.
+    pub(super) fn offline_position(&self) -> Option<PushId> {
+        (self.offline_from < self.offline_upto).then_some(self.offline_from)
     }
 
     pub(super) fn settle_offline_again(&mut self, push: PushId) {

@@ -17,8 +17,6 @@ use super::{
     shares::Shares,
 };
 
-/// Rows looked at, and terminals removed, by one step of the removal of an app.
-const REMOVED_PER_CHORE: u32 = 1_000;
 /// Terminals of a deleted app told to go at once.
 const UNBOUND_PER_CHORE: usize = 1_000;
 
@@ -72,14 +70,14 @@ impl Unbinder<'_> {
     }
 
     /// Goes on removing a deleted app: first its terminals go, then, by the command answered, what the tables have of it.
-    pub(super) fn remove_app(&mut self) -> Option<CommandBody> {
+    pub(super) fn remove_app(&mut self, limit: u32) -> Option<CommandBody> {
         let app = self.cx.tables.apps_being_removed().first().copied()?;
         if !self.roster.edges.all_live() {
             return None;
         }
         let bound = self.roster.presence().of_app(app, UNBOUND_PER_CHORE);
         if bound.is_empty() {
-            return Some(CommandBody::RemoveApp { app, limit: REMOVED_PER_CHORE });
+            return Some(CommandBody::RemoveApp { app, limit });
         }
         for (who, binding) in bound {
             let id = match &who {

@@ -36,7 +36,7 @@ use crate::{
 };
 
 const EVERY: Duration = Duration::from_secs(1);
-/// A leader that does not know the time of the log writes nothing until it does.
+/// A leader that does not know the time of the log writes nothing until it does. Schedules move at this pace too.
 const WITHOUT_TIME_EVERY: Duration = Duration::from_millis(100);
 /// Schedules that follow the time in one entry.
 const SCHEDULES_MAX: u32 = 4_096;
@@ -65,11 +65,12 @@ impl Watcher {
         let (mut keeper, mut leadership) = (Keeper::default(), self.leadership.clone());
         loop {
             let lacks_time = leadership.borrow_and_update().is_leader && !*self.clock.is_known().borrow();
+            let moves_schedules = leadership.borrow().is_leader && self.mender.tables.schedules_follow();
             tokio::select! {
                 _ = tick.tick() => {}
                 Ok(()) = agreement.changed() => {}
                 Ok(()) = leadership.changed() => {}
-                () = sleep(WITHOUT_TIME_EVERY), if lacks_time => {}
+                () = sleep(WITHOUT_TIME_EVERY), if lacks_time || moves_schedules => {}
             }
             if let Some(cluster) = self.mender.tables.lineage() {
                 self.mender.transport.speak_for(cluster);

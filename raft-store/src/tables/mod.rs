@@ -30,11 +30,13 @@
 //! 12. `login`: steps, rules and users.
 //! 13. `spanning`: commands that change several domains, such as accepting a push or removing an app.
 //!
+//! `backlog` finds the oldest work of all domains that is due, and bounds a step of it.
 //! `apply` leads each command to its place. The layouts of rows are [`cluster_proto::rows`].
 
 mod app;
 mod apply;
 mod audience;
+mod backlog;
 mod cluster;
 mod events;
 mod export;
@@ -57,6 +59,7 @@ pub use cluster_proto::rows::{ReleasePhase, Withdrawn};
 pub(crate) use self::storage::value::with_stored;
 pub use self::{
     app::quotas::AppRecord,
+    backlog::{Queue, ROWS_PER_STEP_MAX, StreamExtremes, rows_of_push},
     cluster::signing::KeyRecord,
     events::stream::EventPage,
     load::TablesOptions,

@@ -28,6 +28,9 @@ use crate::{
 /// Events in one message.
 pub(super) const EVENTS_PER_MESSAGE: usize = 256;
 
+/// A leader that is busier than this reports without its backlog.
+const ASK_LEADER_MAX: Duration = Duration::from_millis(500);
+
 /// The events of one node, or of all.
 pub(super) type Events = BoxStream<'static, Result<admin::TraceResponse, Status>>;
 
@@ -56,6 +59,9 @@ impl ThisNode {
         if let Some((services, elections)) = &self.control {
             report.cluster = Some(services.cluster_status().await);
             report.elections_ago_ms = elections.ago_ms();
+            let load = tokio::time::timeout(ASK_LEADER_MAX, services.control.load()).await.ok().flatten();
+            let overdue = load.into_iter().flat_map(|load| load.overdue);
+            report.overdue_ms = overdue.map(|(task, by)| (task.to_owned(), by.as_millis() as u64)).collect();
         }
         Ok(admin::NodeReport {
             id: self.machine.id().0,

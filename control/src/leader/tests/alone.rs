@@ -6,7 +6,7 @@ use fabric_core::link::{Binding, Who};
 use super::*;
 use crate::leader::{
     bind_queue::Asked,
-    chores::{PUSHES_PER_CHORE, Round},
+    chores::Round,
     collapse,
     edges::{Edges, Resume},
     output::Output,
@@ -267,9 +267,9 @@ fn a_chore_under_way_waits_for_its_answer_but_not_for_ever() {
 
 #[test]
 fn a_round_begins_again_after_its_last_page() {
-    let (mut round, last) = (Round::default(), PUSHES_PER_CHORE as u64 + 1);
+    let (mut round, last) = (Round::default(), 257);
     let read = |after: PushId, max| (after.0 + 1..=last).map(PushId).take(max).collect();
-    assert_eq!([(); 3].map(|()| round.next_page(read)[0].0), [1, last, 1]);
+    assert_eq!([(); 3].map(|()| round.next_page(256, read)[0].0), [1, last, 1]);
 }
 
 #[test]

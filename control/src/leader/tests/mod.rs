@@ -2,6 +2,7 @@
 
 mod alone;
 mod apps;
+mod backlog;
 mod binds;
 mod cluster;
 mod collapse;

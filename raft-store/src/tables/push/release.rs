@@ -246,13 +246,15 @@ fn go_on(txn: &mut Txn<'_>, sets: &mut PushSets, resolve: Resolve) -> Result<(),
     }
 }
 
-/// The rows of its waves, when the push is purged.
-pub(crate) fn remove_waves(txn: &mut Txn<'_>, sets: &PushSets) -> Result<(), StoreError> {
+/// The rows of its waves, when the push is purged. Returns how many waves it had.
+pub(crate) fn remove_waves(txn: &mut Txn<'_>, sets: &PushSets) -> Result<u64, StoreError> {
+    let mut waves = 0;
     for (wave, slice) in sets.waves(txn)?.iter() {
         txn.delete(keys::wave(*wave));
         txn.delete(keys::wave_of(sets.id, slice.last(), *wave));
+        waves += 1;
     }
-    Ok(())
+    Ok(waves)
 }
 
 /// The next wave, and when the one after it is due. `of`: what those who have it are a fraction of; absent: without a look at them.

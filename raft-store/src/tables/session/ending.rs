@@ -77,14 +77,14 @@ pub(crate) fn end_of_edge(txn: &mut Txn<'_>, edge: NodeId, upto: Incarnation) ->
         }
     }
     end(txn, &ending)?;
-    wills::publish(txn, wills)
+    wills::publish(txn, wills).map(drop)
 }
 
 /// Ends sessions, settles the topic pushes they were owed, and publishes their wills, for which the end of the session
 /// is the end of any delay.
 pub(super) fn end(txn: &mut Txn<'_>, nos: &[TerminalNo]) -> Result<(), StoreError> {
     let wills = end_without_wills(txn, nos)?;
-    wills::publish(txn, wills)
+    wills::publish(txn, wills).map(drop)
 }
 
 /// Ends sessions whose terminals are removed: their wills are not published.

@@ -20,6 +20,7 @@ use crate::{
     tables::{
         Tables, app,
         audience::{self, About},
+        backlog::{ROWS_PER_STEP_MAX, rows_of_push},
         push::accept,
         retained::{self, Live},
         storage::{db::Read as _, error::StoreError, keys, txn::Txn},
@@ -128,25 +129,31 @@ pub(crate) fn publish_due(txn: &mut Txn<'_>, limit: u32) -> Result<Applied, Stor
             Ok(due.len() < limit as usize)
         })?;
     }
+    let mut rows = 0;
     for no in due {
         let Some(mut session) = txn.read::<SessionRow>(&keys::session(no))? else {
             return Err(StoreError::damaged("session of a will", &keys::session(no)));
         };
         let will = take(txn, no, &mut session)?;
         txn.put(keys::session(no), &session);
-        publish(txn, will)?;
+        rows += publish(txn, will)?;
+        if rows >= ROWS_PER_STEP_MAX && txn.level() >= Level::RECOVERY {
+            break;
+        }
     }
     Ok(Applied::Done)
 }
 
 /// Publishes wills: pushes to whoever subscribes to their topics. One that cannot be retained, for the app retains the
-/// most it may, is published all the same.
-pub(super) fn publish(txn: &mut Txn<'_>, wills: impl IntoIterator<Item = Will>) -> Result<(), StoreError> {
+/// most it may, is published all the same. Returns roughly how many rows that took.
+pub(super) fn publish(txn: &mut Txn<'_>, wills: impl IntoIterator<Item = Will>) -> Result<u64, StoreError> {
+    let mut rows = 0;
     for Will { message, ttl_ms, .. } in wills {
         if app::find(txn, message.app)?.is_none() {
             continue;
         }
         let audience = audience::subscribers(txn, &About::message(&message, txn.true_ms()))?;
+        rows += rows_of_push(audience.len());
         if message.retain
             && let Err(refusal) = retained::keep(txn, &message, ttl_ms, Live::Audience, 0)?
         {
@@ -155,7 +162,7 @@ pub(super) fn publish(txn: &mut Txn<'_>, wills: impl IntoIterator<Item = Will>) 
         let ttl_ms = ttl_ms.unwrap_or(txn.settings().ttl_default_ms).min(PUSH_TTL_MAX.as_millis() as u64);
         accept::push(txn, message, audience, ttl_ms, PushOptions::default(), accept::Call::default())?;
     }
-    Ok(())
+    Ok(rows)
 }
 
 /// Who is locked out has no last word, also if its connection has ended before.

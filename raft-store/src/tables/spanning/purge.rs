@@ -1,12 +1,13 @@
 //! Removing settled pushes: their apps get the bytes back, receipt streams note the gap, and lent numbers return.
 
-use cluster_proto::{PushId, rows::AudienceRow};
+use cluster_proto::{Level, PushId, rows::AudienceRow};
 
 use crate::{
     Applied,
     tables::{
         Tables,
         app::quotas,
+        backlog::ROWS_PER_STEP_MAX,
         push::{labels, release, sets::PushSets, terms},
         receipts::deltas,
         storage::{
@@ -35,24 +36,29 @@ pub(crate) fn pushes(txn: &mut Txn<'_>, settled_before_ms: u64, limit: u32) -> R
             Ok(old.len() < limit as usize)
         })?;
     }
+    let mut rows = 0;
     for key in old {
-        remove(txn, keys::push_in(&key)?)?;
+        rows += remove(txn, keys::push_in(&key)?)?;
         txn.delete(key);
+        if rows >= ROWS_PER_STEP_MAX && txn.level() >= Level::RECOVERY {
+            break;
+        }
     }
     find_oldest(txn)?;
     numbers::give_back_purged(txn, limit as usize)?;
     Ok(Applied::Done)
 }
 
-/// Removes a settled push, all but its place in the queue of those.
-pub(super) fn remove(txn: &mut Txn<'_>, id: PushId) -> Result<(), StoreError> {
-    let Some(push) = PushSets::open(txn, id)? else { return Ok(()) };
-    release::remove_waves(txn, &push)?;
+/// Removes a settled push, all but its place in the queue of those. Returns how many sets and waves it had.
+pub(super) fn remove(txn: &mut Txn<'_>, id: PushId) -> Result<u64, StoreError> {
+    let Some(push) = PushSets::open(txn, id)? else { return Ok(0) };
+    let mut rows = release::remove_waves(txn, &push)?;
     terms::forget(txn, &push)?;
     labels::forget(txn, push.row.app, id)?;
     if let AudienceRow::Broad(_) = push.row.audience {
         for key in txn.keys(&keys::set_blocks(id), usize::MAX)? {
             txn.delete(key);
+            rows += 1;
         }
     }
     if let Some(key) = &push.row.idempotency {
@@ -66,7 +72,7 @@ pub(super) fn remove(txn: &mut Txn<'_>, id: PushId) -> Result<(), StoreError> {
     }
     txn.delete(keys::payload(id));
     txn.delete(keys::push(id));
-    Ok(())
+    Ok(rows)
 }
 
 /// Moves the counter over what is purged, so that nothing scans over it again.

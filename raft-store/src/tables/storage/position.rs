@@ -18,6 +18,8 @@ pub struct Position {
     pub term: u64,
     /// Its index.
     pub index: u64,
+    /// How many commands were applied.
+    pub commands: u64,
     /// Of all entries up to it: equal position, equal digest (I8).
     pub digest: u128,
     /// The time of the last entry that had one.

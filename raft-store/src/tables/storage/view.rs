@@ -60,8 +60,9 @@ impl Read for View {
 
 impl View {
     pub(crate) fn applied(&self) -> Position {
-        let Head { term, index, digest, at_ms, last_push, .. } = self.head;
-        Position { term, index, digest, at_ms, last_push: PushId::new(self.agreed.partition, last_push) }
+        let Head { term, index, digest, at_ms, last_push, commands, .. } = self.head;
+        let last_push = PushId::new(self.agreed.partition, last_push);
+        Position { term, index, commands, digest, at_ms, last_push }
     }
 
     pub(crate) fn position(&self) -> EntryPosition {

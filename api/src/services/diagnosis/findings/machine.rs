@@ -1,4 +1,4 @@
-//! Each node by itself: certificates, disk, files, settings.
+//! Each node by itself: certificates, disk, files, settings, overdue work.
 
 use cluster_proto::admin::{CertificateInUse, Disk, NodeReport};
 
@@ -14,6 +14,21 @@ pub(super) fn judge(report: &NodeReport, found: &mut Found) {
     report.disk.iter().for_each(|one| disk(report.id, one, found));
     files(report, found);
     settings(report, found);
+    overdue(report, found);
+}
+
+fn overdue(report: &NodeReport, found: &mut Found) {
+    for (task, overdue_ms) in &report.overdue_ms {
+        let severity = match overdue_ms / 1_000 {
+            600.. => PROBLEM,
+            60.. => WARNING,
+            5.. => NOTE,
+            _ => continue,
+        };
+        let what = format!("the oldest item of the task {task} is overdue by {}", span(overdue_ms / 1_000));
+        let advice = "if this keeps growing, check that all edges are linked, and the leader's CPU and disk";
+        found.add(severity, "overdue", &[report.id], what, advice);
+    }
 }
 
 /// By the node's own clock. One that lives for a short time is renewed late, and is warned of later.

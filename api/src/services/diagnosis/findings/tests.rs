@@ -189,6 +189,13 @@ fn a_certificate_is_told_of_in_time_for_its_kind_and_its_life() {
 }
 
 #[test]
+fn overdue_work_is_more_severe_the_longer_it_waits() {
+    let with = |ms| after(|nodes| report(nodes, 1).overdue_ms = [("purge_pushes".to_owned(), ms)].into()).join("");
+    let expected = ["", "note overdue [1]", "warning overdue [1]", "problem overdue [1]"];
+    assert_eq!([4_999, 5_000, 60_000, 600_000].map(with), expected);
+}
+
+#[test]
 fn a_disk_is_warned_of_before_pushes_are_refused() {
     let with = |free_bytes| {
         let disk = Disk { free_bytes, total_bytes: 1_000, reserve_bytes: 10, ..Default::default() };

@@ -1,0 +1,142 @@
+use std::time::Duration;
+
+use cluster_proto::command::{Pace, PushOptions, ReleasePlan};
+use raft_store::tables::Queue;
+
+use super::*;
+
+/// Several times the first step of a chore.
+const MANY: usize = 1_000;
+
+/// The tasks that are overdue, and by how many milliseconds.
+fn overdue(w: &mut World) -> Vec<(&'static str, u128)> {
+    let (reply, mut answer) = oneshot::channel();
+    w.event(Event::Ask(Question::Load(reply)));
+    let all = answer.try_recv().expect("an answer").overdue.into_iter();
+    all.filter(|(_, by)| *by > Duration::ZERO).map(|(task, by)| (task, by.as_millis())).collect()
+}
+
+fn waits(w: &World, queue: Queue) -> bool {
+    w.tables.earliest(queue, u64::MAX).is_some()
+}
+
+/// Settled at once, since nobody subscribes.
+fn push_to_nobody(w: &mut World, count: usize) {
+    for _ in 0..count {
+        w.push_news(Qos::AtLeastOnce);
+    }
+}
+
+#[test]
+fn one_tick_purges_all_pushes_that_are_due() {
+    let mut w = World::new();
+    push_to_nobody(&mut w, MANY);
+    assert!(waits(&w, Queue::Settled));
+    w.pass(SETTINGS.retention_ms + 1);
+    assert!(!waits(&w, Queue::Settled));
+}
+
+#[test]
+fn one_tick_publishes_all_wills_and_ends_all_sessions_that_are_due() {
+    let mut w = World::new();
+    let a = w.link_edge(1);
+    for n in 0..MANY {
+        let will = Will { message: published("wills", Qos::AtLeastOnce), delay_s: 1, ttl_ms: None };
+        let client = w.connect(a, Bind { will: Some(will), ..w.lasting(&format!("tv-{n}")) });
+        w.unbind_with(&client, 2, WillFate::Publish, Vec::new());
+    }
+    w.pass(1_000);
+    assert_eq!((w.tables.applied().last_push.counter(), w.tables.sessions_len()), (MANY as u64, MANY as u64));
+    w.pass(1_000);
+    assert_eq!(w.tables.sessions_len(), 0);
+}
+
+#[test]
+fn one_tick_removes_all_retained_messages_that_are_due() {
+    let mut w = World::new();
+    for n in 0..MANY {
+        let message = Message { retain: true, ..published(&format!("news/{n}"), Qos::AtMostOnce) };
+        w.apply(CommandBody::Retain { message, ttl_ms: Some(1_000) });
+    }
+    assert!(waits(&w, Queue::Retained));
+    w.pass(1_000);
+    assert!(!waits(&w, Queue::Retained));
+}
+
+#[test]
+fn one_tick_releases_all_scheduled_pushes_that_are_due() {
+    let mut w = World::new();
+    w.register(&["tv"]);
+    let release = Some(ReleasePlan { not_before_ms: w.now.wall_ms + 1_000, pace: Pace::AtOnce });
+    for _ in 0..100 {
+        let options = PushOptions { release: release.clone(), ..PushOptions::default() };
+        w.apply(CommandBody::AcceptPush(AcceptPush { options, ..accept(terminals(&["tv"]), Qos::AtLeastOnce) }));
+    }
+    assert!(waits(&w, Queue::Release));
+    w.pass(1_000);
+    assert!(!waits(&w, Queue::Release));
+}
+
+#[test]
+fn lent_numbers_are_freed_though_they_outnumber_the_pushes_that_they_waited_for() {
+    let mut w = World::new();
+    let a = w.link_edge(1);
+    push_to_nobody(&mut w, 1);
+    for n in 0..MANY {
+        let client = w.connect(a, w.lasting(&format!("guest-{n}")));
+        w.unbind(&client, 0);
+    }
+    let waiting = |w: &World| w.tables.rows_by_tag().expect("rows").get(&0x15).copied();
+    assert_eq!(waiting(&w), Some(MANY));
+    w.pass(SETTINGS.retention_ms + 1);
+    w.pass(1_000);
+    assert_eq!(waiting(&w), None);
+}
+
+#[test]
+fn a_new_leader_finds_a_qos_0_push_behind_many_others_with_its_first_tick() {
+    let mut w = World::new();
+    let no = w.register(&["tv"])[0];
+    push_to_nobody(&mut w, MANY);
+    w.commit_unseen(Command::own(CommandBody::AcceptPush(accept(terminals(&["tv"]), Qos::AtMostOnce))));
+    let push = w.tables.applied().last_push;
+    w.change_leader();
+    assert!(w.state_has(push, State::Pending, no));
+    w.pass(1);
+    assert!(!w.state_has(push, State::Pending, no));
+}
+
+#[test]
+fn a_purge_takes_twice_the_pushes_that_were_accepted_during_the_step_before() {
+    let mut w = World::new();
+    push_to_nobody(&mut w, 300);
+    w.commits = false;
+    w.pass(SETTINGS.retention_ms + 1);
+    let limit = |(_, command): &(Token, Command)| match command.body {
+        CommandBody::PurgePushes { limit, .. } => Some(limit),
+        _ => None,
+    };
+    w.held.retain(|held| limit(held).is_some());
+    assert_eq!(w.held.iter().filter_map(limit).collect::<Vec<_>>(), [256]);
+    push_to_nobody(&mut w, 700);
+    w.commit_held();
+    assert_eq!(w.held.iter().filter_map(limit).collect::<Vec<_>>(), [1_400]);
+}
+
+#[test]
+fn the_oldest_overdue_item_of_each_task_is_reported_until_it_is_done() {
+    let mut w = World::new();
+    w.register(&["tv"]);
+    w.push_to(&["tv"]);
+    assert_eq!(overdue(&mut w), []);
+    w.commits = false;
+    w.pass(13_000);
+    assert_eq!(overdue(&mut w), [("expire_pushes", 3_000)]);
+    w.commit_held();
+    assert_eq!(overdue(&mut w), []);
+
+    w.apply(CommandBody::DeleteApp { app: APP });
+    assert_eq!(overdue(&mut w), []);
+    w.pass(5_000);
+    assert_eq!(overdue(&mut w), [("remove_apps", 5_000)]);
+}

@@ -1,0 +1,120 @@
+//! The oldest work that waits in the tables for the leader.
+
+use cluster_proto::{PushId, TerminalNo, event::EventCount, receipts::Feed, rows::ReceiptCount};
+
+use super::{
+    Tables,
+    storage::{
+        db::Read,
+        error::StoreError,
+        keys::{self, Key},
+        value::Stored as _,
+    },
+};
+
+/// Rows that one step of background work may change, roughly. A step always takes at least one item.
+pub const ROWS_PER_STEP_MAX: u64 = 32 * 1024;
+
+/// Rows that are ordered by a time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Queue {
+    /// Pending pushes, by when they expire.
+    Expiry,
+    /// Settled pushes, by when they settled.
+    Settled,
+    /// Pushes with a plan, by when their next wave is due.
+    Release,
+    /// Detached sessions, by when they end.
+    Session,
+    /// Delayed wills, by when they are published.
+    Will,
+    /// Retained messages, by when they expire.
+    Retained,
+    /// API tokens, by when they are forgotten.
+    Token,
+}
+
+/// The extremes among the receipt streams or event streams of all apps.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct StreamExtremes {
+    /// The time of the oldest row.
+    pub oldest_ms: u64,
+    /// The size of the largest stream.
+    pub largest_bytes: u64,
+}
+
+impl Tables {
+    /// The earliest time in a queue, if it is before `before_ms`.
+    pub fn earliest(&self, queue: Queue, before_ms: u64) -> Option<u64> {
+        let all = match queue {
+            Queue::Expiry => keys::expiries(),
+            Queue::Settled => keys::retentions(),
+            Queue::Release => keys::releases_due(),
+            Queue::Session => keys::session_expiries(),
+            Queue::Will => keys::wills_due(),
+            Queue::Retained => keys::retained_expiries(),
+            Queue::Token => Key::from(&keys::token_expiry(0, "")[..1]),
+        };
+        // Without an end, the search would pass over the tombstones of everything that was removed before its time.
+        let mut end = all.clone();
+        end.extend(&before_ms.to_be_bytes());
+        self.ask(|view| first_number(view, &all, end))
+    }
+
+    /// The purged push for which a lent number has waited longest, if such a number has not been freed yet.
+    pub fn numbers_due(&self) -> Option<PushId> {
+        let first = self.ask(|view| {
+            let oldest = PushId::new(view.agreed.partition, view.head.oldest_push);
+            first_number(view, &keys::lent_waiting_all(), keys::lent_waiting(oldest, TerminalNo(0)))
+        });
+        first.map(PushId)
+    }
+
+    /// `None` if all streams of this feed are empty.
+    pub fn stream_extremes(&self, feed: Feed) -> Option<StreamExtremes> {
+        let counts = match feed {
+            Feed::Receipts => keys::receipt_counts(),
+            Feed::Events => keys::event_counts(),
+        };
+        self.ask(|view| {
+            let mut streams = Vec::new();
+            view.scan_prefix(&counts, &mut |key, bytes| {
+                streams.extend(oldest_and_size(feed, key, bytes)?);
+                Ok(true)
+            })?;
+            let oldest_ms = streams.iter().map(|(oldest_ms, _)| *oldest_ms).min();
+            let largest_bytes = streams.iter().map(|(_, bytes)| *bytes).max().unwrap_or(0);
+            Ok(oldest_ms.map(|oldest_ms| StreamExtremes { oldest_ms, largest_bytes }))
+        })
+    }
+}
+
+/// Roughly how many rows change when a push to so many terminals is accepted, released or expired: one for each terminal
+/// of a small or sparse audience, and some sets for each block.
+pub fn rows_of_push(audience_len: u64) -> u64 {
+    audience_len.clamp(1, 1_024) + audience_len / 1_024
+}
+
+/// The number after the tag of the first key in `from..end`.
+fn first_number(tables: &impl Read, from: &[u8], end: Key) -> Result<Option<u64>, StoreError> {
+    let mut first = None;
+    tables.scan(from, end, &mut |key, _| {
+        first = keys::time_of(key);
+        Ok(false)
+    })?;
+    Ok(first)
+}
+
+/// Decodes the count of one stream. `None` if the stream is empty.
+fn oldest_and_size(feed: Feed, key: &[u8], bytes: &[u8]) -> Result<Option<(u64, u64)>, StoreError> {
+    Ok(match feed {
+        Feed::Receipts => {
+            let count = ReceiptCount::decode(key, bytes)?;
+            (count.rows > 0).then_some((count.first_at_ms, count.bytes))
+        }
+        Feed::Events => {
+            let count = EventCount::decode(key, bytes)?;
+            (count.last > count.removed).then_some((count.first_at_ms, count.bytes))
+        }
+    })
+}
