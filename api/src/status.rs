@@ -110,7 +110,7 @@ pub(crate) fn older_node(api: &str) -> Status {
 /// Refused before the log blocks.
 pub(crate) fn disk_full() -> Status {
     Reason::DiskFull.status(
-        "the leader's disk is nearly full (storage.disk_reserve): free space there, or lower push.retention",
+        "the leader's disk is nearly full (storage.disk_reserve), or the disks of most voters are: free space there, or lower push.retention",
     )
 }
 

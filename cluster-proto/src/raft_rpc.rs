@@ -31,6 +31,20 @@ pub enum RaftCall {
     Part,
     /// Any member asks another which process it is, and how far its log goes.
     Look,
+    /// The leader asks a voter for its [`DiskSpace`]; from [`Level::RECOVERY`].
+    Disk,
+}
+
+/// How much is free on a member's disk.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum DiskSpace {
+    /// At least its reserve.
+    #[default]
+    Enough,
+    /// Less than its reserve: it leads only if no other voter can.
+    BelowReserve,
+    /// So little that its writes may soon fail.
+    Exhausted,
 }
 
 /// Tells the data of one cluster from that of another whose nodes have the same ids and authority: the millisecond in which it

@@ -178,7 +178,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} has {{ $value | humanize1024 }}B of disk left"
-          description: "Below storage.disk_reserve (512 MB by default) the leader refuses pushes. Enlarge the disk."
+          description: "Below storage.disk_reserve (512 MB by default) a node is not ready, and refuses pushes if it has to lead. Enlarge the disk."
 
       - alert: CarillonDiskFillsUp
         expr: predict_linear(carillon_disk_free_bytes[6h], 24 * 3600) < 0

@@ -11,6 +11,7 @@ mod cluster_settings;
 mod control_role;
 mod drained;
 mod edge_role;
+mod full_disk;
 mod machine;
 mod membership;
 mod monitoring;

@@ -1,8 +1,44 @@
 //! What the system gives the databases: room on the file system of the data directory, and files.
 
-use std::{io, path::Path};
+use std::{
+    collections::BTreeMap,
+    io,
+    path::Path,
+    sync::{Mutex, atomic::AtomicBool},
+};
 
+use cluster_proto::{NodeId, raft_rpc::DiskSpace};
 use rustix::process::{Resource, getrlimit};
+
+use crate::mutex::lock;
+
+/// What a flush of all memtables may write.
+const FLUSH_LEN_MAX: u64 = 256 * 1024 * 1024;
+
+/// What this member knows of its own disk and, while it leads, of the other voters'.
+#[derive(Debug, Default)]
+pub(crate) struct Disks {
+    pub(crate) own: Mutex<DiskSpace>,
+    pub(crate) others: Mutex<BTreeMap<NodeId, DiskSpace>>,
+    /// So many voters are [`DiskSpace::Exhausted`] that the rest are no majority.
+    pub(crate) lacks_majority: AtomicBool,
+}
+
+impl Disks {
+    pub(crate) fn own(&self) -> DiskSpace {
+        *lock(&self.own)
+    }
+}
+
+pub(crate) fn space(free_bytes: u64, reserve_bytes: u64) -> DiskSpace {
+    if free_bytes >= reserve_bytes {
+        DiskSpace::Enough
+    } else if free_bytes >= (reserve_bytes / 2).min(FLUSH_LEN_MAX) {
+        DiskSpace::BelowReserve
+    } else {
+        DiskSpace::Exhausted
+    }
+}
 
 /// Bytes that this process may still write.
 pub(crate) fn free_bytes(dir: &Path) -> io::Result<u64> {
@@ -14,4 +50,16 @@ pub(crate) fn free_bytes(dir: &Path) -> io::Result<u64> {
 pub(crate) fn open_files_max() -> i32 {
     let limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
     i32::try_from(limit / 4).unwrap_or(i32::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_disk_is_exhausted_below_half_its_reserve_unless_that_still_holds_a_flush() {
+        use DiskSpace::{BelowReserve, Enough, Exhausted};
+        assert_eq!([100, 99, 50, 49].map(|free| space(free, 100)), [Enough, BelowReserve, BelowReserve, Exhausted]);
+        assert_eq!(space(FLUSH_LEN_MAX, u64::MAX), BelowReserve);
+    }
 }

@@ -4,6 +4,7 @@
 //! it (`log-writer`, `apply`).
 
 mod calls;
+mod disks;
 mod drained;
 mod fence;
 #[cfg(test)]
@@ -17,7 +18,7 @@ use std::{
     path::PathBuf,
     sync::{
         Arc, Mutex,
-        atomic::{AtomicBool, Ordering},
+        atomic::AtomicBool,
     },
     time::Duration,
 };
@@ -38,6 +39,7 @@ use self::running::Running;
 use crate::{
     Applied, Command, Effect, Failure, Options,
     clock::Clock,
+    disk::Disks,
     leadership::{self, Leadership, Positions},
     membership::{self, Member, MembershipError},
     mutex::lock,
@@ -82,7 +84,7 @@ struct Inner {
     leadership: watch::Receiver<Leadership>,
     positions: watch::Receiver<Positions>,
     failed: watch::Sender<Option<Failure>>,
-    disk_full: Arc<AtomicBool>,
+    disks: Arc<Disks>,
     /// By this node, since it started.
     founded: Arc<AtomicBool>,
     replicas: Replicas,
@@ -245,6 +247,9 @@ impl ControlGroup {
         if let Some(to) = to.filter(|to| self.inner.clock.wrong().contains(to)) {
             return Err(MembershipError::WrongClock(to));
         }
+        if let Some(to) = to.filter(|to| self.is_known_full(*to) && !self.own_disk_full()) {
+            return Err(MembershipError::DiskFull(to));
+        }
         let unfit = if to.is_some() { self.inner.replicas.unfit() } else { self.passed_over() };
         membership::transfer_leader(&self.inner.raft, to, &unfit).await
     }
@@ -268,11 +273,6 @@ impl ControlGroup {
     /// for want of room.
     pub fn take_credentials_unknown(&self) -> bool {
         self.inner.progress.take_credentials_unknown()
-    }
-
-    /// Whether new pushes are refused for lack of disk.
-    pub fn disk_full(&self) -> bool {
-        self.inner.disk_full.load(Ordering::Relaxed)
     }
 
     /// Hands leadership over if it can, stops Raft, joins the threads, flushes and closes the databases. Calls on

@@ -2,13 +2,11 @@
 
 use std::{
     path::PathBuf,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::{Arc, atomic::Ordering},
     time::Duration,
 };
 
+use cluster_proto::raft_rpc::DiskSpace;
 use openraft::{async_runtime::watch::WatchReceiver, errors::Fatal};
 use tokio::{
     sync::watch,
@@ -18,9 +16,10 @@ use tokio::{
 use crate::{
     Failure, LED_WITHIN,
     clock::Clock,
-    disk,
+    disk::{self, Disks},
     leadership::{self, Leadership, Positions},
     log::store::LogStore,
+    mutex::lock,
     replicas::Replicas,
     state_machine::{ApplyProgress, Raft},
     tables::Tables,
@@ -53,7 +52,7 @@ pub(crate) struct Housekeeping {
     pub(crate) replicas: Replicas,
     pub(crate) data_dir: PathBuf,
     pub(crate) disk_reserve_bytes: u64,
-    pub(crate) disk_full: Arc<AtomicBool>,
+    pub(crate) disks: Arc<Disks>,
     pub(crate) log_keep: u64,
     pub(crate) snapshot_every: u64,
     pub(crate) leadership: watch::Receiver<Leadership>,
@@ -127,22 +126,24 @@ impl Housekeeping {
     }
 
     fn look_at_disk(&self) {
-        let full = match disk::free_bytes(&self.data_dir) {
+        let space = match disk::free_bytes(&self.data_dir) {
             Ok(free) => {
                 telemetry::disk_free(free);
-                free < self.disk_reserve_bytes
+                disk::space(free, self.disk_reserve_bytes)
             }
             // Better to go on than to refuse for a reason that is not known.
-            Err(_) => false,
+            Err(_) => DiskSpace::Enough,
         };
-        if self.disk_full.swap(full, Ordering::Relaxed) != full {
+        let before = std::mem::replace(&mut *lock(&self.disks.own), space);
+        let full = space != DiskSpace::Enough;
+        if full != (before != DiskSpace::Enough) {
             if full {
                 tracing::warn!(
                     reserve = self.disk_reserve_bytes,
-                    "the disk is nearly full: new pushes are refused"
+                    "the disk is nearly full: this node avoids the lead, and refuses new pushes while it leads"
                 );
             } else {
-                tracing::info!("the disk has room again: pushes are accepted");
+                tracing::info!("the disk has room again");
             }
         }
     }

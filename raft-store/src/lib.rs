@@ -41,6 +41,7 @@ mod part;
 mod peers;
 mod private;
 mod raft_log;
+mod reclaim;
 mod rejoin;
 mod replicas;
 mod snapshot;

@@ -103,6 +103,9 @@ pub enum MembershipError {
     /// It must not lead.
     #[error("the clock of node {0} differs from those of most control nodes: it can lead when it is set")]
     WrongClock(NodeId),
+    /// It would refuse every push, and hand the lead back.
+    #[error("node {0} has less free disk space than its storage.disk_reserve: it can lead when it has room")]
+    DiskFull(NodeId),
     /// The group would be left without voters.
     #[error("the control group needs at least one voter")]
     LastVoter,

@@ -110,7 +110,7 @@ impl Peer {
             TransportError::Broken { .. } => RPCError::Network(NetworkError::new(error)),
             TransportError::Timeout { .. } => RPCError::Timeout(Timeout {
                 action: match call {
-                    RaftCall::AppendEntries | RaftCall::Report | RaftCall::Part | RaftCall::Look => {
+                    RaftCall::AppendEntries | RaftCall::Report | RaftCall::Part | RaftCall::Look | RaftCall::Disk => {
                         RPCTypes::AppendEntries
                     }
                     RaftCall::InstallSnapshot => RPCTypes::InstallSnapshot,

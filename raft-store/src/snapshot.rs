@@ -6,6 +6,7 @@
 use std::{
     fs::{self, File},
     io::{self, Write},
+    os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
@@ -102,6 +103,19 @@ impl SnapshotStore {
 
     pub(crate) fn current(&self) -> Option<Stored> {
         self.lock().clone()
+    }
+
+    /// Bytes of the table files and blob files that only the current snapshot still links to.
+    pub(crate) fn unshared_bytes(&self) -> io::Result<u64> {
+        let Some(current) = self.current() else { return Ok(0) };
+        let mut bytes = 0;
+        for file in fs::read_dir(current.dir.db_path())? {
+            let file = file?;
+            let is_data = file.path().extension().is_some_and(|it| it == "sst" || it == "blob");
+            let file = file.metadata()?;
+            bytes += if is_data && file.nlink() == 1 { file.len() } else { 0 };
+        }
+        Ok(bytes)
     }
 
     pub(crate) fn is_current(&self, dir: &SnapshotDir) -> bool {

@@ -22,6 +22,8 @@ pub enum Condition {
     Certificate,
     /// No operator has drained the node.
     Drain,
+    /// The control member's disk has room, or no other member can lead.
+    Disk,
 }
 
 /// Shared by all who know a part of it. Begins with every required condition unmet.

@@ -1,5 +1,6 @@
 //! A cluster of real processes with its own certificates, ports and directories.
 
+mod disk_usage;
 mod guard;
 mod node;
 mod operator;

@@ -4,6 +4,7 @@
 mod clocks;
 mod disks;
 mod silent;
+mod space;
 
 use std::{
     env, fs,

@@ -68,7 +68,7 @@ fn it_asks_all_nodes_through_one_and_goes_on_while_they_freeze_and_die() {
 #[test]
 fn it_finds_what_is_wrong_with_machines_and_configs() {
     let mut site = Site::prepare(2, 1);
-    let config = "[storage]\ndisk_reserve = \"1000000GB\"\n[push]\nttl_max = \"20d\"\n";
+    let config = "[push]\nttl_max = \"20d\"\n";
     site.node(2).add_config(config).expect("config");
     let path = site.node(3).log_path().with_file_name("carillon.toml");
     let more_than_files = "[mqtt]\nconnections_max = 4000000000";
@@ -81,6 +81,7 @@ fn it_finds_what_is_wrong_with_machines_and_configs() {
     site.kill(2);
     let path = site.node(2).log_path().with_file_name("carillon.toml");
     let config = std::fs::read_to_string(&path).expect("config") + "ttl_default = \"2h\"\n";
+    let config = config + "[storage]\ndisk_reserve = \"1000000GB\"\n";
     std::fs::write(path, config).expect("config");
     site.runtime.block_on(async { site.cluster.heal() }).expect("start");
     let expected = [

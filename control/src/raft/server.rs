@@ -126,7 +126,8 @@ impl Admission {
             | RaftCall::InstallSnapshot
             | RaftCall::Report
             | RaftCall::Part
-            | RaftCall::Look => false,
+            | RaftCall::Look
+            | RaftCall::Disk => false,
         };
         let removed = !members.is_empty() && !members.contains(&from) && self.seen.contains(&from);
         if elects && removed { Err(Refusal::Removed(from)) } else { Ok(()) }

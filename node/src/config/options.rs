@@ -126,7 +126,7 @@ settings! {
     webhook.retry_min: "Pause before a failed post is tried again; it doubles with every failure.";
     webhook.retry_max: "The longest pause.";
 
-    storage.disk_reserve: "New pushes are refused when less is free on the disk of node.data_dir.";
+    storage.disk_reserve: "With less free on the disk of node.data_dir, the node gives up the lead, or refuses new pushes.";
     storage.cache: "Memory for the terminal sets of recent broad pushes.";
 
     log.level: "error, warn, info (of openraft only warnings), debug, trace, or a filter like \"info,carillon::edge=debug\".";

@@ -11,7 +11,7 @@ use net::{Endpoint, quic::Alpn, tokens::Keyring};
 use raft_store::{Agreement, ControlGroup, Options};
 use tokio::{sync::watch, task::JoinHandle};
 
-use super::{Base, cluster_settings, drained, membership, millis};
+use super::{Base, cluster_settings, drained, full_disk, membership, millis};
 use crate::config::Config;
 
 /// A running member of the control group.
@@ -42,7 +42,8 @@ impl Control {
             tokio::spawn(membership::watch(handle.clone(), health.clone())),
             tokio::spawn(watch_cluster(handle.clone(), metrics.clone())),
             tokio::spawn(watch_tables(handle.group().agreement(), health.clone())),
-            tokio::spawn(handle.group().clone().yield_while_drained()),
+            tokio::spawn(handle.group().clone().yield_lead()),
+            tokio::spawn(full_disk::watch(handle.group().clone(), health.clone())),
         ]);
         if !config.node.roles.edge {
             let watch = drained::watch_tables(handle.group().tables(), config.node_id(), health.clone());

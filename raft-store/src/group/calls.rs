@@ -31,6 +31,7 @@ impl ControlGroup {
         let answer = match call {
             RaftCall::Report => self.report(from, &body).await,
             RaftCall::Part => self.turn_part(from, &body).await,
+            RaftCall::Disk => peers::answer(&self.inner.disks.own()),
             RaftCall::Look => self.show_log(&body).await,
             _ => self.serve_raft(from, level, call, &body).await,
         };

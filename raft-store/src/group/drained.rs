@@ -1,15 +1,16 @@
-//! A drained member leads only while no other can.
+//! A member that is drained, or whose disk is full, leads only while no other can.
 
 use std::{collections::BTreeSet, time::Duration};
 
-use cluster_proto::NodeId;
+use cluster_proto::{NodeId, raft_rpc::DiskSpace};
 use tokio::time::{Instant, sleep};
 
 use super::ControlGroup;
 use crate::membership::Member;
 
 const LOOK_EVERY: Duration = Duration::from_millis(250);
-/// When the leader falls silent, the others have so long to elect one of themselves. They cannot if the drained member
+const ASK_DISKS_EVERY: Duration = Duration::from_secs(1);
+/// When the leader falls silent, the others have so long to elect one of themselves. They cannot if the yielding member
 /// alone has the end of the log.
 const HEAD_START: Duration = Duration::from_millis(1_500);
 /// After a transfer that failed: during each, nothing is committed.
@@ -18,24 +19,35 @@ const TRY_AGAIN_AFTER: Duration = Duration::from_secs(5);
 const BEHIND_MAX: u64 = 10_000;
 
 impl ControlGroup {
-    /// Whenever this member is drained, hands the lead over, and lets others go first in elections. Never returns.
-    pub async fn yield_while_drained(self) {
-        let mut failed_at: Option<Instant> = None;
+    /// Whenever this member is drained or its disk is full, hands the lead over, and lets others go first in elections. Never
+    /// returns.
+    pub async fn yield_lead(self) {
+        let (mut failed_at, mut asked_at) = (None::<Instant>, None::<Instant>);
         loop {
             sleep(LOOK_EVERY).await;
-            let is_drained = self.inner.tables.is_drained(self.own().0);
             let now = *self.inner.leadership.borrow();
+            let (is_drained, is_full) = (self.inner.tables.is_drained(self.own().0), self.own_disk_full());
+            let yields = is_drained || is_full;
             let heard = now.leader.and_then(|leader| self.heard(leader));
-            self.inner.replicas.set_yielding(is_drained && heard.is_some_and(|ago| ago < HEAD_START));
-            let may_try = failed_at.is_none_or(|at| at.elapsed() >= TRY_AGAIN_AFTER);
-            if is_drained && now.is_leader && may_try && self.has_heir() {
-                tracing::info!("this node is drained: it hands the lead over");
+            self.inner.replicas.set_yielding(yields && heard.is_some_and(|ago| ago < HEAD_START));
+            if !now.is_leader {
+                asked_at = None;
+                self.forget_disks();
+                continue;
+            }
+            if asked_at.is_none_or(|at| at.elapsed() >= ASK_DISKS_EVERY) {
+                self.ask_disks().await;
+                asked_at = Some(Instant::now());
+            }
+            if yields && failed_at.is_none_or(|at| at.elapsed() >= TRY_AGAIN_AFTER) && self.has_heir() {
+                let why = if is_drained { "is drained" } else { "has a full disk" };
+                tracing::info!("this node {why}: it hands the lead over");
                 failed_at = (!self.hand_over().await).then(Instant::now);
             }
         }
     }
 
-    /// Whether a voter that is not drained could take over from this leader now.
+    /// Whether a voter that would keep the lead could take over from this leader now.
     pub fn has_heir(&self) -> bool {
         !self.heirs().is_empty()
     }
@@ -44,7 +56,8 @@ impl ControlGroup {
     pub(super) fn passed_over(&self) -> BTreeSet<NodeId> {
         let mut passed_over = self.inner.replicas.unfit();
         let heirs = self.heirs();
-        if !heirs.is_empty() && !self.inner.tables.orders().drains.is_empty() {
+        let any_full = self.own_disk_full() || self.members().iter().any(|member| self.is_known_full(member.id));
+        if !heirs.is_empty() && (any_full || !self.inner.tables.orders().drains.is_empty()) {
             passed_over
                 .extend(self.members().iter().map(|member| member.id).filter(|id| !heirs.contains(id)));
         }
@@ -55,16 +68,22 @@ impl ControlGroup {
         let (drains, unfit) = (self.inner.tables.orders().drains, self.inner.replicas.unfit());
         let (own, applied) = (self.own().0, self.inner.tables.applied().index);
         let replicas = self.replicas().borrow().clone();
+        let is_full = self.own_disk_full();
+        // Two members with full disks must not pass the lead back and forth.
+        let has_room = |id| self.disk_of(id).map_or(!is_full, |space| space == DiskSpace::Enough);
         let is_heir = |member: &Member| {
             let id = member.id;
             member.voter
                 && id != own
-                && !drains.contains_key(&id)
+                && has_room(id)
                 && !unfit.contains(&id)
                 && member.matched.is_some_and(|matched| matched + BEHIND_MAX >= applied)
                 && self.inner.replicas.part_of(id).is_none_or(|part| part.counts())
                 && !replicas.iter().any(|replica| replica.node == id && replica.silent.is_some())
         };
-        self.members().into_iter().filter(is_heir).map(|member| member.id).collect()
+        let able = self.members().into_iter().filter(is_heir).map(|member| member.id);
+        let (drained, heirs): (BTreeSet<_>, BTreeSet<_>) = able.partition(|id| drains.contains_key(id));
+        // A drained leader accepts pushes, and one with a full disk does not.
+        if heirs.is_empty() && is_full { drained } else { heirs }
     }
 }

@@ -26,6 +26,7 @@ use crate::{
     proposer::Proposer,
     raft_log::RaftLog,
     reads::Reads,
+    reclaim::Reclaimer,
     rejoin::{Inquiry, Returns},
     replicas::{Mark, Mender, Replicas, Watcher},
     state_machine::{Raft, RaftTables},
@@ -80,7 +81,7 @@ impl Inner {
             leadership,
             positions,
             failed: watch::Sender::new(None),
-            disk_full: Arc::default(),
+            disks: Arc::default(),
             founded: Arc::default(),
             replicas,
             part,
@@ -103,6 +104,7 @@ impl Inner {
     ) {
         let Running { runtime, storage, .. } = running;
         runtime.spawn(self.housekeeping(options, storage).run());
+        runtime.spawn(self.reclaimer(options, storage).run());
         runtime.spawn(self.raiser(options, proposer.clone()).run());
         runtime.spawn(self.inquiry(options).run());
         runtime.spawn(self.returns(acknowledged).run());
@@ -129,13 +131,26 @@ impl Inner {
             replicas: self.replicas.clone(),
             data_dir: options.data_dir.clone(),
             disk_reserve_bytes: options.disk_reserve_bytes,
-            disk_full: self.disk_full.clone(),
+            disks: self.disks.clone(),
             log_keep: options.log_keep,
             snapshot_every: options.snapshot_every,
             leadership: self.leadership.clone(),
             positions: self.positions.clone(),
             clock: self.clock.clone(),
             failed: self.failed.clone(),
+        }
+    }
+
+    fn reclaimer(&self, options: &Options, storage: &Storage) -> Reclaimer {
+        Reclaimer {
+            raft: self.raft.clone(),
+            log: storage.log.clone(),
+            tables: self.tables.clone(),
+            snapshots: storage.snapshots.clone(),
+            progress: storage.progress.clone(),
+            replicas: self.replicas.clone(),
+            data_dir: options.data_dir.clone(),
+            disk_reserve_bytes: options.disk_reserve_bytes,
         }
     }
 

@@ -1,6 +1,6 @@
 //! The log's own RocksDB: entries in one column family, vote and pointers in another.
 
-use std::{io, path::Path};
+use std::{fs, io, path::Path};
 
 use cluster_proto::{
     codec::decode_value,
@@ -155,6 +155,23 @@ impl LogDb {
     /// Gives files that hold nothing but purged entries back to the file system at once, without a compaction.
     pub(crate) fn drop_files(&self, upto: u64) -> Result<(), rocksdb::Error> {
         self.db.delete_file_in_range(0u64.to_be_bytes(), upto.to_be_bytes())
+    }
+
+    /// Frees the space of all purged entries. The flushes release the write-ahead files, which both families share.
+    pub(crate) fn compact(&self) -> io::Result<()> {
+        let Some(purged) = self.meta::<LogId>(PURGED)? else { return Ok(()) };
+        self.db.flush().and_then(|()| self.drop_files(purged.index)).map_err(rocks)?;
+        self.db.flush_cf(self.meta_family()?).map_err(rocks)?;
+        self.db.compact_range(None::<&[u8]>, Some(purged.index.to_be_bytes()));
+        Ok(())
+    }
+
+    /// Bytes of its table files and write-ahead files.
+    pub(crate) fn disk_bytes(&self) -> io::Result<u64> {
+        let files = fs::read_dir(self.db.path())?.flatten();
+        let data = files.filter(|file| file.path().extension().is_some_and(|it| it == "sst" || it == "log"));
+        // A file may be removed meanwhile.
+        Ok(data.filter_map(|file| file.metadata().ok()).map(|file| file.len()).sum())
     }
 
     /// The entries alone, without votes and pointers.

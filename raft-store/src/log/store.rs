@@ -126,6 +126,16 @@ impl LogStore {
         self.state().size.bytes()
     }
 
+    /// See [`LogDb::disk_bytes`]. Blocks.
+    pub(crate) fn disk_bytes(&self) -> io::Result<u64> {
+        self.shared.db.disk_bytes()
+    }
+
+    /// See [`LogDb::compact`]. Blocks; appends continue meanwhile.
+    pub(crate) fn compact(&self) -> io::Result<()> {
+        self.shared.db.compact()
+    }
+
     /// What this log counts for.
     pub(crate) fn part(&self) -> Part {
         self.state().part

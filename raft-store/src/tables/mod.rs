@@ -31,6 +31,7 @@
 //! 13. `spanning`: commands that change several domains, such as accepting a push or removing an app.
 //!
 //! `backlog` finds the oldest work of all domains that is due, and bounds a step of it.
+//! `compaction` finds disk space to give back.
 //! `apply` leads each command to its place. The layouts of rows are [`cluster_proto::rows`].
 
 mod app;
@@ -38,6 +39,7 @@ mod apply;
 mod audience;
 mod backlog;
 mod cluster;
+mod compaction;
 mod events;
 mod export;
 mod load;

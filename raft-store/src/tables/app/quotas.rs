@@ -99,7 +99,7 @@ pub(crate) fn set_subscriptions(txn: &mut Txn<'_>, app: AppId, most: u32) -> Res
 }
 
 /// How much it has.
-fn count(tables: &impl Read, app: AppId) -> Result<AppCount, StoreError> {
+pub(crate) fn count(tables: &impl Read, app: AppId) -> Result<AppCount, StoreError> {
     Ok(read(tables, &keys::app_count(app))?.unwrap_or_default())
 }
 

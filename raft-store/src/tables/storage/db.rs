@@ -57,7 +57,7 @@ const OPEN_FILES_MAX: i32 = 4096;
 
 /// One open database directory.
 pub(crate) struct Db {
-    rocks: DB,
+    pub(super) rocks: DB,
     pub(crate) directory: PathBuf,
     /// Searches and commits exclude each other, by the lock of the view.
     pub(super) fronts: Mutex<Fronts>,

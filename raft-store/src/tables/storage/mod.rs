@@ -8,6 +8,7 @@ mod changes;
 pub(super) mod db;
 pub(super) mod error;
 mod fronts;
+pub(super) mod garbage;
 pub(super) mod handle;
 mod inspect;
 mod key;

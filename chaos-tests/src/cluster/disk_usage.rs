@@ -1,0 +1,25 @@
+//! How much disk a node uses.
+
+use std::{collections::BTreeMap, fs, os::unix::fs::MetadataExt as _, path::Path};
+
+use super::Node;
+
+impl Node {
+    /// The length of all files in its data directory, each counted once however many links it has.
+    pub fn disk_bytes(&self) -> u64 {
+        let mut by_inode = BTreeMap::new();
+        add_files(&self.data_dir(), &mut by_inode);
+        by_inode.values().sum()
+    }
+}
+
+/// Skips what the node removes meanwhile.
+fn add_files(dir: &Path, by_inode: &mut BTreeMap<u64, u64>) {
+    for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
+        match entry.metadata() {
+            Ok(found) if found.is_dir() => add_files(&entry.path(), by_inode),
+            Ok(found) => drop(by_inode.insert(found.ino(), found.len())),
+            Err(_) => {}
+        }
+    }
+}

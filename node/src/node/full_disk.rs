@@ -1,0 +1,25 @@
+//! A control node with a full disk is not ready.
+
+use std::time::Duration;
+
+use api::telemetry::{Condition, Health};
+use raft_store::ControlGroup;
+
+const LOOK_EVERY: Duration = Duration::from_millis(250);
+const FULL: &str = "less than storage.disk_reserve is free";
+
+/// A leader that no voter can replace stays ready. Otherwise a load balancer might have no node left, and terminals could not
+/// fetch what was accepted, nor operators delete anything.
+pub(super) async fn watch(group: ControlGroup, health: Health) {
+    loop {
+        if !group.own_disk_full() {
+            health.met(Condition::Disk);
+        } else if group.leadership().borrow().is_leader && !group.has_heir() {
+            let remark = format!("{FULL}, and no voter with room can take the lead: new pushes are refused");
+            health.met_but(Condition::Disk, remark);
+        } else {
+            health.unmet(Condition::Disk, FULL);
+        }
+        tokio::time::sleep(LOOK_EVERY).await;
+    }
+}

@@ -1,0 +1,61 @@
+//! Which voters have disk space: who can take the lead over, and whether a majority can store more pushes.
+
+use std::sync::atomic::Ordering;
+
+use cluster_proto::{
+    Level, NodeId,
+    raft_rpc::{DiskSpace, RaftCall},
+};
+use futures_util::future::join_all;
+
+use super::ControlGroup;
+use crate::{membership::Member, mutex::lock, peers};
+
+impl ControlGroup {
+    /// Whether new pushes are refused for lack of disk space, here or on too many voters.
+    pub fn disk_full(&self) -> bool {
+        self.own_disk_full() || self.inner.disks.lacks_majority.load(Ordering::Relaxed)
+    }
+
+    /// Whether less than the reserve is free on this node.
+    pub fn own_disk_full(&self) -> bool {
+        self.inner.disks.own() != DiskSpace::Enough
+    }
+
+    /// What another voter last told this leader; `None` if it did not answer.
+    pub(super) fn disk_of(&self, voter: NodeId) -> Option<DiskSpace> {
+        lock(&self.inner.disks.others).get(&voter).copied()
+    }
+
+    /// Whether a voter is known to have less than its reserve.
+    pub(super) fn is_known_full(&self, voter: NodeId) -> bool {
+        self.disk_of(voter).is_some_and(|space| space != DiskSpace::Enough)
+    }
+
+    /// On the leader: asks the other voters.
+    pub(super) async fn ask_disks(&self) {
+        let others: Vec<_> = self.members().into_iter().filter(|it| it.voter && it.id != self.own().0).collect();
+        let answers = join_all(others.iter().map(|voter| self.ask_disk(voter))).await;
+        let exhausted = answers.iter().flatten().filter(|(_, space)| *space == DiskSpace::Exhausted).count();
+        let lacks_majority = 2 * exhausted > others.len();
+        *lock(&self.inner.disks.others) = answers.into_iter().flatten().collect();
+        if !self.inner.disks.lacks_majority.swap(lacks_majority, Ordering::Relaxed) && lacks_majority {
+            tracing::warn!(exhausted, "too many voters are running out of disk space: new pushes are refused");
+        }
+    }
+
+    /// On any other member.
+    pub(super) fn forget_disks(&self) {
+        lock(&self.inner.disks.others).clear();
+        self.inner.disks.lacks_majority.store(false, Ordering::Relaxed);
+    }
+
+    async fn ask_disk(&self, voter: &Member) -> Option<(NodeId, DiskSpace)> {
+        // An older version cannot be asked. It does not hand the lead back either.
+        if voter.level? < Level::RECOVERY {
+            return Some((voter.id, DiskSpace::Enough));
+        }
+        let asked = peers::ask(&*self.inner.transport, (voter.id, &voter.addresses), RaftCall::Disk, &());
+        Some((voter.id, asked.await.ok()?))
+    }
+}

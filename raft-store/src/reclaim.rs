@@ -1,0 +1,201 @@
+//! Gives the disk space of deleted data back, also when nothing is written.
+//!
+//! A purged push still lies in three places, each of which is otherwise cleaned only by further writes:
+//!
+//! | place | freed by |
+//! | --- | --- |
+//! | the log and its write-ahead files | a snapshot, a purge up to it, a flush and a compaction |
+//! | table files and blob files | a compaction |
+//! | the snapshot, whose hard links keep replaced files | a new snapshot |
+
+use std::{
+    error::Error,
+    path::PathBuf,
+    sync::atomic::Ordering,
+    time::{Duration, Instant},
+};
+
+use openraft::async_runtime::watch::WatchReceiver as _;
+use tokio::{task::spawn_blocking, time::sleep};
+
+use crate::{
+    disk,
+    log::store::LogStore,
+    network,
+    replicas::Replicas,
+    snapshot::SnapshotStore,
+    state_machine::{ApplyProgress, Raft},
+    tables::Tables,
+};
+
+const EVERY: Duration = Duration::from_secs(3);
+const SNAPSHOT_WAIT_MAX: Duration = Duration::from_secs(10);
+/// While the disk has room, compactions pause this many times as long as they took.
+const REST_FACTOR: u32 = 4;
+const MIB: u64 = 1024 * 1024;
+
+type Failed = Box<dyn Error + Send + Sync>;
+
+/// How much garbage is left alone.
+#[derive(Clone, Copy, Debug)]
+struct Tolerance {
+    /// Less than twice the reserve is free.
+    is_tight: bool,
+    /// Bytes appended to the log during the last [`EVERY`].
+    written: u64,
+}
+
+impl Tolerance {
+    /// Heavy traffic flushes, compacts and purges by itself, and should not be disturbed for less than it writes anyway.
+    fn bytes(self) -> u64 {
+        match self.is_tight {
+            true => (3 * self.written).max(MIB),
+            false => (16 * self.written).max(4 * MIB),
+        }
+    }
+
+    /// Whether to rewrite `all` bytes for the `garbage` among them. The share bounds the cost of a freed byte.
+    fn is_exceeded(self, garbage: u64, all: u64) -> bool {
+        garbage > self.bytes().max(all / if self.is_tight { 32 } else { 4 })
+    }
+
+    /// The log is kept so that a follower that was away needs no snapshot. That saves nothing once the log is the larger.
+    fn log_bytes(self, tables: u64) -> u64 {
+        if self.is_tight { self.bytes() } else { tables + self.bytes().max(16 * MIB) }
+    }
+}
+
+/// See the module.
+pub(crate) struct Reclaimer {
+    pub(crate) raft: Raft,
+    pub(crate) log: LogStore,
+    pub(crate) tables: Tables,
+    pub(crate) snapshots: SnapshotStore,
+    pub(crate) progress: ApplyProgress,
+    pub(crate) replicas: Replicas,
+    pub(crate) data_dir: PathBuf,
+    pub(crate) disk_reserve_bytes: u64,
+}
+
+/// What one round leaves for the next.
+struct Round {
+    appended: u64,
+    applied: Option<u64>,
+    /// A purge of the log was requested, and its files are still there.
+    is_purged: bool,
+    compact_after: Instant,
+}
+
+impl Reclaimer {
+    /// Runs for as long as the member does.
+    pub(crate) async fn run(self) {
+        let mut last = Round { appended: 0, applied: None, is_purged: false, compact_after: Instant::now() };
+        loop {
+            last.appended = self.log.bytes_appended();
+            last.applied = self.raft.metrics().borrow_watched().last_applied.map(|at| at.index);
+            sleep(EVERY).await;
+            // A repair needs the log as it is, and replaces the tables.
+            if !self.replicas.is_mending()
+                && let Err(error) = self.round(&mut last).await
+            {
+                tracing::warn!(%error, "disk space was not reclaimed; this is retried");
+            }
+        }
+    }
+
+    async fn round(&self, last: &mut Round) -> Result<(), Failed> {
+        let tolerance = Tolerance {
+            is_tight: self.free()? < self.disk_reserve_bytes.saturating_mul(2),
+            written: self.log.bytes_appended().saturating_sub(last.appended),
+        };
+        let (log, tables, is_purged) = (self.log.clone(), self.tables.clone(), last.is_purged);
+        let sizes = spawn_blocking(move || {
+            if is_purged {
+                log.compact()?;
+            }
+            Ok::<_, Failed>((log.disk_bytes()?, tables.size()?))
+        });
+        let (log_bytes, table_bytes) = sizes.await??;
+        last.is_purged = log_bytes > tolerance.log_bytes(table_bytes);
+        if let Some(applied) = last.applied.filter(|_| last.is_purged) {
+            self.purge_log(applied).await?;
+        }
+        self.replace_snapshot(tolerance).await?;
+        if tolerance.is_tight || Instant::now() >= last.compact_after {
+            let began = Instant::now();
+            self.compact_tables(tolerance).await?;
+            last.compact_after = Instant::now() + began.elapsed() * REST_FACTOR;
+        }
+        Ok(())
+    }
+
+    /// `upto` was applied a round ago: followers that keep up have it, and the purge cannot overtake what Raft has seen
+    /// applied.
+    async fn purge_log(&self, upto: u64) -> Result<(), Failed> {
+        if upto < self.log.first_index() {
+            return Ok(());
+        }
+        self.raft.trigger().snapshot().await?;
+        let wait = self.raft.wait(Some(SNAPSHOT_WAIT_MAX));
+        wait.metrics(|now| now.snapshot.is_some_and(|at| at.index >= upto), "a snapshot").await?;
+        if !self.replicas.is_mending() {
+            let upto = upto.min(self.progress.durable.load(Ordering::Acquire));
+            tracing::debug!(upto, "purge the log to free disk space");
+            self.raft.trigger().purge_log(upto).await?;
+        }
+        Ok(())
+    }
+
+    async fn compact_tables(&self, tolerance: Tolerance) -> Result<(), Failed> {
+        let (tables, free) = (self.tables.clone(), self.free()?);
+        let plan = move || tables.compactions(free, |garbage, all| tolerance.is_exceeded(garbage, all));
+        for compaction in spawn_blocking(plan).await?? {
+            // A write that fails for lack of space would end the process.
+            if compaction.writes < self.free()? {
+                tracing::debug!(?compaction, "compact the tables to free disk space");
+                let tables = self.tables.clone();
+                spawn_blocking(move || tables.run_compaction(&compaction)).await??;
+                self.replace_snapshot(tolerance).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn replace_snapshot(&self, tolerance: Tolerance) -> Result<(), Failed> {
+        let snapshots = self.snapshots.clone();
+        // A snapshot costs a flush, whatever the size of the tables.
+        if spawn_blocking(move || snapshots.unshared_bytes()).await?? > tolerance.bytes() {
+            network::make_snapshot(&self.raft).await?;
+        }
+        Ok(())
+    }
+
+    fn free(&self) -> std::io::Result<u64> {
+        disk::free_bytes(&self.data_dir)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const IDLE: Tolerance = Tolerance { is_tight: false, written: 0 };
+    const TIGHT: Tolerance = Tolerance { is_tight: true, written: 0 };
+
+    #[test]
+    fn a_small_share_of_garbage_is_compacted_only_when_the_disk_is_tight() {
+        assert_eq!([IDLE, TIGHT].map(|it| it.is_exceeded(100 * MIB, 1_000 * MIB)), [false, true]);
+        assert!(IDLE.is_exceeded(300 * MIB, 1_000 * MIB));
+    }
+
+    #[test]
+    fn heavy_traffic_is_not_disturbed_for_less_than_it_writes() {
+        let busy = Tolerance { written: 20 * MIB, ..IDLE };
+        assert_eq!([IDLE, busy].map(|it| it.is_exceeded(300 * MIB, 300 * MIB)), [true, false]);
+    }
+
+    #[test]
+    fn the_log_may_be_as_large_as_the_tables_unless_the_disk_is_tight() {
+        assert_eq!([IDLE, TIGHT].map(|it| it.log_bytes(500 * MIB) / MIB), [516, 1]);
+    }
+}

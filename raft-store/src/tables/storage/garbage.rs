@@ -1,0 +1,115 @@
+//! How much of a column family's files is deleted data, and the compactions that remove it.
+//!
+//! RocksDB compacts a level when writes have filled it. Without writes, deleted rows stay on disk for ever.
+
+use rocksdb::{BottommostLevelCompaction, CompactOptions, LiveFile};
+
+use super::{db::Db, error::StoreError, keys::Family};
+
+/// A family is compacted in key ranges of about this size, which bounds the extra space and the time of one compaction.
+pub(crate) const RANGE_LEN: u64 = 128 * 1024 * 1024;
+/// The share of blob files, oldest first, whose live blobs an automatic compaction moves: RocksDB's default.
+const BLOB_AGE_CUTOFF: f64 = 0.25;
+
+/// The first and the last key; `None` is the end of the family.
+pub(crate) type KeyRange = (Option<Vec<u8>>, Option<Vec<u8>>);
+
+/// What one column family has on disk.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Usage {
+    /// Of table files, and of the blobs that they refer to.
+    pub(crate) bytes: u64,
+    /// Rows in those files, including those that were deleted or overwritten later.
+    pub(crate) values: u64,
+    /// Tombstones, in files and in memory.
+    pub(crate) deletions: u64,
+    /// Of all blob files.
+    pub(crate) blob_bytes: u64,
+    /// Of blobs that no table file refers to any more.
+    pub(crate) blob_garbage: u64,
+}
+
+impl Usage {
+    /// Estimates what a compaction frees, assuming that deleted rows were of average size.
+    pub(crate) fn deleted_bytes(&self) -> u64 {
+        let deleted = u128::from(self.bytes) * u128::from(self.deletions) / u128::from(self.values.max(1));
+        deleted.min(self.bytes.into()) as u64
+    }
+}
+
+impl Db {
+    pub(crate) fn usage(&self, family: Family) -> Result<Usage, StoreError> {
+        let files = self.files(family)?;
+        let sum = |of: fn(&LiveFile) -> u64| files.iter().map(of).sum::<u64>();
+        let file_bytes = sum(|file| file.size as u64);
+        // RocksDB loads the counts of files lazily. The others are assumed to be like those that have them.
+        let counted_bytes = sum(|file| if file.num_entries > 0 { file.size as u64 } else { 0 });
+        let counted = sum(|file| file.num_entries.saturating_sub(file.num_deletions));
+        let blob_bytes = self.property(family, "rocksdb.live-blob-file-size")?;
+        let blob_garbage = self.property(family, "rocksdb.live-blob-file-garbage-size")?;
+        Ok(Usage {
+            bytes: file_bytes + blob_bytes.saturating_sub(blob_garbage),
+            values: (counted as f64 * file_bytes as f64 / counted_bytes.max(1) as f64) as u64,
+            deletions: sum(|file| file.num_deletions)
+                + self.property(family, "rocksdb.num-deletes-active-mem-table")?,
+            blob_bytes,
+            blob_garbage,
+        })
+    }
+
+    /// Bytes of all files and memtables.
+    pub(crate) fn size(&self) -> Result<u64, StoreError> {
+        let size = |family| Ok(self.disk_usage(family)? + self.property(family, "rocksdb.cur-size-all-mem-tables")?);
+        Family::ALL.into_iter().map(size).sum()
+    }
+
+    /// Ranges of about [`RANGE_LEN`] that together cover a family.
+    pub(crate) fn ranges(&self, family: Family) -> Result<Vec<KeyRange>, StoreError> {
+        let mut files = self.files(family)?;
+        files.sort_by(|one, other| one.start_key.cmp(&other.start_key));
+        let (mut ranges, mut from, mut len) = (Vec::new(), None, 0);
+        for file in files {
+            if len >= RANGE_LEN && file.start_key > from {
+                ranges.push((std::mem::replace(&mut from, file.start_key.clone()), file.start_key));
+                len = 0;
+            }
+            len += file.size as u64;
+        }
+        ranges.push((from, None));
+        Ok(ranges)
+    }
+
+    /// Rewrites a range without its deleted rows. The live blobs in the oldest `blob_share` of blob files move to new files.
+    pub(crate) fn compact_range(
+        &self,
+        family: Family,
+        (from, to): &KeyRange,
+        blob_share: f64,
+    ) -> Result<(), StoreError> {
+        let mut options = CompactOptions::default();
+        options.set_exclusive_manual_compaction(false);
+        // A file that was moved to the last level unchanged still has its tombstones.
+        options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
+        self.set_blob_age_cutoff(family, blob_share)?;
+        self.rocks.compact_range_cf_opt(self.family(family)?, from.as_ref(), to.as_ref(), &options);
+        self.set_blob_age_cutoff(family, BLOB_AGE_CUTOFF)
+    }
+
+    fn set_blob_age_cutoff(&self, family: Family, share: f64) -> Result<(), StoreError> {
+        if family == Family::Payloads {
+            let option = ("blob_garbage_collection_age_cutoff", &*share.to_string());
+            self.rocks.set_options_cf(self.family(family)?, &[option])?;
+        }
+        Ok(())
+    }
+
+    fn files(&self, family: Family) -> Result<Vec<LiveFile>, StoreError> {
+        let mut files = self.rocks.live_files()?;
+        files.retain(|file| file.column_family_name == family.name());
+        Ok(files)
+    }
+
+    fn property(&self, family: Family, name: &str) -> Result<u64, StoreError> {
+        Ok(self.rocks.property_int_value_cf(self.family(family)?, name)?.unwrap_or_default())
+    }
+}
