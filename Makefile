@@ -14,7 +14,7 @@ DIR    ?= .cluster
 MINUTES ?= 5
 FUZZ_TARGETS := decode_v3 decode_v5 session
 
-.PHONY: help setup build package image demo test interop load-test bench bench-wire bench-status bench-growth bench-guard million released cluster cluster-down chaos test-upgrade fuzz fuzz-smoke ci fix fmt-check clippy layers links check-guide console check-console check-deploy doc
+.PHONY: help setup build package image demo test interop load-test bench bench-wire bench-status bench-growth bench-guard million released cluster cluster-down chaos soak test-upgrade fuzz fuzz-smoke ci fix fmt-check clippy layers links check-guide console check-console check-deploy doc
 
 help: ## this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -64,6 +64,12 @@ chaos: ## faults against a release build: MINUTES=5 SEED=random ONLY=processes,n
 	@$(SETUP)
 	@$(RELEASE) --bin carillon --bin carillon-chaos
 	@. scripts/env.sh && "$$CARGO_TARGET_DIR/release/carillon-chaos" run --minutes $(MINUTES) $(if $(SEED),--seed $(SEED)) $(if $(ONLY),--only $(ONLY))
+
+soak: MINUTES = 30
+soak: ## three nodes at half of their highest rate; fails if disk, memory, backlog or latency trend upward: MINUTES=30
+	@$(SETUP)
+	@$(RELEASE) --bin carillon --bin carillon-chaos
+	@. scripts/env.sh && "$$CARGO_TARGET_DIR/release/carillon-chaos" soak --minutes $(MINUTES)
 
 test-upgrade: ## clusters of every release upgraded under load, in every order, release build: MINUTES=5 SEED=random
 	@$(SETUP)

@@ -11,6 +11,7 @@
 //! - `operations`: what operators do to a cluster; [`rollback`]: what their restores and recoveries may lose.
 //! - [`machine`]: disks, clocks and power of nodes; [`network`]: what is between them.
 //! - [`released`]: earlier releases, as programs; [`upgrade`]: a run that goes from one of them to this one.
+//! - [`soak`]: whether anything grows during a long run under load.
 //! - [`failover`]: how long pushes wait after the leader is killed.
 //! - [`distance`]: how pushes fare when nodes are far apart; [`slow_line`]: a follower catches up over one.
 //!
@@ -36,6 +37,7 @@ pub mod rollback;
 pub mod run;
 pub mod scenario;
 pub mod slow_line;
+pub mod soak;
 pub mod terminal;
 pub mod upgrade;
 pub mod world;

@@ -17,7 +17,7 @@ use chaos_tests::{
     growth, network, released,
     run::Report,
     scenario::{self, Length},
-    slow_line,
+    slow_line, soak,
     upgrade::{self, Detours, Newcomer, Order},
 };
 use clap::{Parser, Subcommand};
@@ -99,6 +99,15 @@ enum Command {
         #[arg(long, value_delimiter = ',')]
         only: Vec<growth::Case>,
     },
+    /// Runs three nodes at half of their highest rate, and fails if disk, memory, backlog or latency trend upward.
+    Soak {
+        /// How long, after the highest rate is measured.
+        #[arg(long, default_value_t = 30, value_parser = clap::value_parser!(u64).range(1..=1_440))]
+        minutes: u64,
+        /// Where nodes keep everything; a temporary directory when not given.
+        #[arg(long)]
+        dir: Option<PathBuf>,
+    },
     /// Checks that a follower which is some MiB behind catches up over a slow line.
     SlowLine {
         /// What the line carries.
@@ -152,6 +161,13 @@ async fn work(command: Command) -> ExitCode {
                 let (dir, temporary) = directory(None);
                 let result = growth::run(&dir, &only, |line| println!("{line}")).await;
                 remove(&dir, temporary).and(result)
+            }
+            Command::Soak { minutes, dir } => {
+                let (dir, temporary) = directory(dir);
+                println!("nodes keep everything in {}", dir.display());
+                Box::pin(soak::run(&dir, Duration::from_secs(60 * minutes), |line| println!("{line}")))
+                    .await?;
+                remove(&dir, temporary)
             }
             Command::SlowLine { kib_per_s, dir } => {
                 let (dir, temporary) = directory(dir);

@@ -59,7 +59,10 @@ mod tests {
     #[test]
     fn a_disk_is_exhausted_below_half_its_reserve_unless_that_still_holds_a_flush() {
         use DiskSpace::{BelowReserve, Enough, Exhausted};
-        assert_eq!([100, 99, 50, 49].map(|free| space(free, 100)), [Enough, BelowReserve, BelowReserve, Exhausted]);
+        assert_eq!(
+            [100, 99, 50, 49].map(|free| space(free, 100)),
+            [Enough, BelowReserve, BelowReserve, Exhausted]
+        );
         assert_eq!(space(FLUSH_LEN_MAX, u64::MAX), BelowReserve);
     }
 }

@@ -110,9 +110,11 @@ impl Peer {
             TransportError::Broken { .. } => RPCError::Network(NetworkError::new(error)),
             TransportError::Timeout { .. } => RPCError::Timeout(Timeout {
                 action: match call {
-                    RaftCall::AppendEntries | RaftCall::Report | RaftCall::Part | RaftCall::Look | RaftCall::Disk => {
-                        RPCTypes::AppendEntries
-                    }
+                    RaftCall::AppendEntries
+                    | RaftCall::Report
+                    | RaftCall::Part
+                    | RaftCall::Look
+                    | RaftCall::Disk => RPCTypes::AppendEntries,
                     RaftCall::InstallSnapshot => RPCTypes::InstallSnapshot,
                     RaftCall::TransferLeader => RPCTypes::TransferLeader,
                     RaftCall::Vote | RaftCall::PreVote => RPCTypes::Vote,

@@ -7,6 +7,7 @@ use chaos_tests::{
     cluster::{Cluster, Doors, Node},
 };
 use cluster_proto::admin::{NewTerminal, PushRequest};
+use rand::{RngCore as _, SeedableRng as _, rngs::StdRng};
 use tonic::Code;
 
 use crate::{IS_LEADER, as_operator, directory, end, is_unready, operate};
@@ -31,7 +32,7 @@ async fn register(back_end: &BackEnd, id: &str) {
 /// A payload that does not compress.
 fn large(audience: &str, key: &str, len: usize) -> PushRequest {
     let mut payload = vec![0; len];
-    rand::fill(&mut payload[..]);
+    StdRng::from_os_rng().fill_bytes(&mut payload);
     PushRequest { payload, ..push_to(audience, key) }
 }
 
@@ -78,7 +79,8 @@ async fn the_lead_goes_to_the_voter_with_room_and_a_cluster_without_room_still_d
         cluster.node(id).add_config(FULL).unwrap();
         restart(cluster.node(id)).await;
     }
-    until("one of them leads", async || leads(&cluster.nodes[0]).await || leads(&cluster.nodes[1]).await).await;
+    until("one of them leads", async || leads(&cluster.nodes[0]).await || leads(&cluster.nodes[1]).await)
+        .await;
     cluster.node(3).start().unwrap();
     until("node 3 leads", async || leads(&cluster.nodes[2]).await).await;
     for node in &cluster.nodes[..2] {
@@ -102,7 +104,8 @@ async fn the_lead_goes_to_the_voter_with_room_and_a_cluster_without_room_still_d
     assert_eq!(refused.code(), Code::ResourceExhausted, "{refused}");
     let device = Device::start("away".to_owned(), vec![cluster.node(1).ports.mqtt], None);
     until("the accepted push arrives", async || device.received().contains("accepted")).await;
-    let (code, said) = as_operator(&dir, cluster.node(1), &["app", "delete", "old", "--confirm", "old"]).await;
+    let (code, said) =
+        as_operator(&dir, cluster.node(1), &["app", "delete", "old", "--confirm", "old"]).await;
     assert_eq!(code, 0, "{said}");
     end(cluster, dir).await;
 }

@@ -56,7 +56,8 @@ fn stream(cx: &Context, feed: Feed) -> Option<Oldest> {
     if found.largest_bytes > settings.receipts_bytes_max.saturating_add(STREAM_SLACK.bytes) {
         return Some(Oldest::Undated(0));
     }
-    let due_ms = found.oldest_ms.saturating_add(settings.receipts_retention_ms).saturating_add(STREAM_SLACK.ms);
+    let due_ms =
+        found.oldest_ms.saturating_add(settings.receipts_retention_ms).saturating_add(STREAM_SLACK.ms);
     (due_ms < cx.now.wall_ms).then_some(Oldest::DueAt(due_ms))
 }
 

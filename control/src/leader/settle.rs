@@ -30,7 +30,9 @@ impl Settling {
         // The shorter list waits at its end for the longer one.
         let is_first_page = !self.withdrawn.has_more() && !self.replaced.has_more();
         if is_first_page || self.withdrawn.has_more() {
-            for push in self.withdrawn.next_page(limit, |after, max| cx.tables.unsettled_withdrawn(after, max)) {
+            for push in
+                self.withdrawn.next_page(limit, |after, max| cx.tables.unsettled_withdrawn(after, max))
+            {
                 flight.withdraw(cx, push);
             }
         }

@@ -81,10 +81,14 @@ impl Leader {
             Chore::RemoveApps => self.unbinder().remove_app(limit).map(awaited),
             Chore::RecordSeen => self.roster.seen.record(cx),
             Chore::RecallHalted => paged(self.recaller().recall_halted(page)),
-            Chore::Collapse => paged(collapse::begin_marked(cx, flight, &mut self.withheld, dispatched, page)),
+            Chore::Collapse => {
+                paged(collapse::begin_marked(cx, flight, &mut self.withheld, dispatched, page))
+            }
             Chore::SettleLost => paged(self.settling.settle_lost(cx, flight, page)),
             Chore::SettleOffline => paged(self.settling.settle_offline(cx, flight, page)),
-            Chore::ForgetHanded => paged(self.settling.forget_handed(&cx.tables, flight.handed, dispatched, page)),
+            Chore::ForgetHanded => {
+                paged(self.settling.forget_handed(&cx.tables, flight.handed, dispatched, page))
+            }
             Chore::CountTotals => {
                 self.cluster.count_totals(&cx.tables);
                 // The hint that they changed may have been lost.

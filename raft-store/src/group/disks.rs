@@ -34,13 +34,17 @@ impl ControlGroup {
 
     /// On the leader: asks the other voters.
     pub(super) async fn ask_disks(&self) {
-        let others: Vec<_> = self.members().into_iter().filter(|it| it.voter && it.id != self.own().0).collect();
+        let others: Vec<_> =
+            self.members().into_iter().filter(|it| it.voter && it.id != self.own().0).collect();
         let answers = join_all(others.iter().map(|voter| self.ask_disk(voter))).await;
         let exhausted = answers.iter().flatten().filter(|(_, space)| *space == DiskSpace::Exhausted).count();
         let lacks_majority = 2 * exhausted > others.len();
         *lock(&self.inner.disks.others) = answers.into_iter().flatten().collect();
         if !self.inner.disks.lacks_majority.swap(lacks_majority, Ordering::Relaxed) && lacks_majority {
-            tracing::warn!(exhausted, "too many voters are running out of disk space: new pushes are refused");
+            tracing::warn!(
+                exhausted,
+                "too many voters are running out of disk space: new pushes are refused"
+            );
         }
     }
 

@@ -56,7 +56,8 @@ impl ControlGroup {
     pub(super) fn passed_over(&self) -> BTreeSet<NodeId> {
         let mut passed_over = self.inner.replicas.unfit();
         let heirs = self.heirs();
-        let any_full = self.own_disk_full() || self.members().iter().any(|member| self.is_known_full(member.id));
+        let any_full =
+            self.own_disk_full() || self.members().iter().any(|member| self.is_known_full(member.id));
         if !heirs.is_empty() && (any_full || !self.inner.tables.orders().drains.is_empty()) {
             passed_over
                 .extend(self.members().iter().map(|member| member.id).filter(|id| !heirs.contains(id)));

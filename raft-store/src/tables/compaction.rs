@@ -52,7 +52,8 @@ impl Tables {
                 // A blob file stays for as long as one of its blobs is live.
                 let live = usage.blob_bytes.saturating_sub(usage.blob_garbage).max(1);
                 let moved = live.min(free / 4).min(BLOBS_MOVED_MAX);
-                let (blob_share, writes) = (moved as f64 / live as f64, moved + usage.bytes.saturating_sub(live));
+                let (blob_share, writes) =
+                    (moved as f64 / live as f64, moved + usage.bytes.saturating_sub(live));
                 compactions.push(Compaction { family, range: (None, None), blob_share, writes });
             }
         }

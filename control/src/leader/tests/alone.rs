@@ -246,7 +246,7 @@ fn an_inherited_qos_0_push_is_settled_once_unless_that_fails() {
     let mut settling = Settling::new(push);
     let flight = Flight::new(&b.roster, &mut b.handed, &mut shares);
     let mut proposals = |settling: &mut Settling| {
-        settling.settle_offline(&mut b.cx, &flight);
+        settling.settle_offline(&mut b.cx, &flight, 256);
         b.cx.out.take().len()
     };
     assert_eq!([proposals(&mut settling), proposals(&mut settling)], [1, 0]);
@@ -257,10 +257,10 @@ fn an_inherited_qos_0_push_is_settled_once_unless_that_fails() {
 #[test]
 fn a_chore_under_way_waits_for_its_answer_but_not_for_ever() {
     let (mut chores, chore) = (Chores::new(START), Chore::PurgePushes);
-    chores.under_way(START, chore);
+    chores.under_way(START, Default::default(), chore);
     assert!(!chores.begin(after(9_999), chore));
     assert!(chores.begin(after(10_000), chore));
-    chores.under_way(after(10_000), chore);
+    chores.under_way(after(10_000), Default::default(), chore);
     chores.go_on(chore);
     assert!(chores.begin(after(10_001), chore));
 }

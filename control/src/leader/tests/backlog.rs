@@ -70,7 +70,10 @@ fn one_tick_releases_all_scheduled_pushes_that_are_due() {
     let release = Some(ReleasePlan { not_before_ms: w.now.wall_ms + 1_000, pace: Pace::AtOnce });
     for _ in 0..100 {
         let options = PushOptions { release: release.clone(), ..PushOptions::default() };
-        w.apply(CommandBody::AcceptPush(AcceptPush { options, ..accept(terminals(&["tv"]), Qos::AtLeastOnce) }));
+        w.apply(CommandBody::AcceptPush(AcceptPush {
+            options,
+            ..accept(terminals(&["tv"]), Qos::AtLeastOnce)
+        }));
     }
     assert!(waits(&w, Queue::Release));
     w.pass(1_000);

@@ -59,7 +59,8 @@ impl Db {
 
     /// Bytes of all files and memtables.
     pub(crate) fn size(&self) -> Result<u64, StoreError> {
-        let size = |family| Ok(self.disk_usage(family)? + self.property(family, "rocksdb.cur-size-all-mem-tables")?);
+        let size =
+            |family| Ok(self.disk_usage(family)? + self.property(family, "rocksdb.cur-size-all-mem-tables")?);
         Family::ALL.into_iter().map(size).sum()
     }
 

@@ -74,7 +74,9 @@ fn disk(id: u64, disk: &Disk, found: &mut Found) {
             "check its disk and its mount",
         );
     } else if free_bytes < reserve_bytes {
-        let what = format!("{free}, less than storage.disk_reserve: it leads only if no other voter can, and then refuses pushes");
+        let what = format!(
+            "{free}, less than storage.disk_reserve: it leads only if no other voter can, and then refuses pushes"
+        );
         found.add(PROBLEM, "disk", &[id], what, advice);
     } else if *free_bytes < reserve_bytes.saturating_mul(2).max(total_bytes / 10) {
         found.add(WARNING, "disk", &[id], format!("only {free}"), advice);

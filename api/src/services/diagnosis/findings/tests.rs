@@ -190,7 +190,8 @@ fn a_certificate_is_told_of_in_time_for_its_kind_and_its_life() {
 
 #[test]
 fn overdue_work_is_more_severe_the_longer_it_waits() {
-    let with = |ms| after(|nodes| report(nodes, 1).overdue_ms = [("purge_pushes".to_owned(), ms)].into()).join("");
+    let with =
+        |ms| after(|nodes| report(nodes, 1).overdue_ms = [("purge_pushes".to_owned(), ms)].into()).join("");
     let expected = ["", "note overdue [1]", "warning overdue [1]", "problem overdue [1]"];
     assert_eq!([4_999, 5_000, 60_000, 600_000].map(with), expected);
 }

@@ -1,0 +1,146 @@
+//! Whether a cluster can run for ever: three nodes with a short retention, at half of their highest rate.
+//!
+//! The run measures that rate first, with purging under way. It fails if disk, memory, backlog or latency trend upward in
+//! its second half, or if the rate is not held.
+
+mod flow;
+mod sample;
+mod traffic;
+mod trend;
+
+use std::{path::Path, time::Duration};
+
+use anyhow::{Context as _, Result, bail, ensure};
+use tokio::time::{Instant, sleep, sleep_until};
+
+use self::{
+    flow::Flow,
+    sample::{MEASUREMENTS, Sample},
+    traffic::Traffic,
+    trend::Trend,
+};
+use crate::cluster::{Cluster, Doors};
+
+const SETTINGS: &str = "[push]\nretention = \"5s\"\n[receipts]\nretention = \"5s\"\n";
+/// Longer than the retention, so that every task has begun its work.
+const WARM_UP: Duration = Duration::from_secs(15);
+const MEASURE_RATE_FOR: Duration = Duration::from_secs(30);
+/// If a task is further behind at the end of that time, the rate cannot be sustained.
+const OVERDUE_MAX_S: f64 = 5.0;
+const SAMPLE_EVERY: Duration = Duration::from_secs(5);
+const SAMPLES_PER_LINE: u32 = 6;
+/// The share of the intended rate that a run must reach.
+const RATE_HELD: f64 = 0.9;
+
+/// Pushes, terminals' messages and sessions a second.
+type Rates = [f64; 3];
+
+/// Runs for `length` after the highest rate is measured.
+pub async fn run(dir: &Path, length: Duration, mut tell: impl FnMut(String)) -> Result<()> {
+    let doors = Doors { anonymous: true, websocket: false };
+    let cluster = Cluster::start_tuned(dir, 3, 0, doors, SETTINGS).await?;
+    let (traffic, mut tasks) = Traffic::start(&cluster).await?;
+    let failures = tokio::select! {
+        failures = soak(&cluster, &traffic, length, &mut tell) => failures?,
+        Some(ended) = tasks.join_next() => {
+            ended??;
+            bail!("a part of the load has ended");
+        }
+    };
+    tasks.shutdown().await;
+    let failures = [failures, cluster.panics()?].concat();
+    cluster.stop().await?;
+    ensure!(failures.is_empty(), "{}", failures.join("; "));
+    tell("nothing trends upward".to_owned());
+    Ok(())
+}
+
+/// Returns what failed.
+async fn soak(
+    cluster: &Cluster,
+    traffic: &Traffic,
+    length: Duration,
+    tell: &mut impl FnMut(String),
+) -> Result<Vec<String>> {
+    let intended = highest_rates(cluster, traffic, tell).await?.map(|rate| rate / 2.0);
+    traffic.flows().into_iter().zip(intended).for_each(|(flow, rate)| flow.limit(rate));
+    let (meter, mut samples) = (Meter::start(traffic), Vec::new());
+    for n in 1..=(length.as_secs() / SAMPLE_EVERY.as_secs()) as u32 {
+        sleep_until(meter.began + n * SAMPLE_EVERY).await;
+        let sample = sample::take(cluster, traffic).await?;
+        if n % SAMPLES_PER_LINE == 0 {
+            tell(format!("{:>5} s: {}", meter.began.elapsed().as_secs(), sample::describe(&sample)));
+        }
+        samples.push(sample);
+    }
+    let (held, refused) = (meter.rates(traffic), traffic.flows().map(Flow::failed).iter().sum::<u64>());
+    tell(format!("held for {} s: {}", length.as_secs(), describe(held)));
+    tell(format!(
+        "{} wills of {} sessions arrived; {refused} requests failed",
+        traffic.wills(),
+        traffic.sessions.done()
+    ));
+    let mut failures = upward_trends(&samples, tell)?;
+    if held.iter().zip(intended).any(|(held, intended)| *held < RATE_HELD * intended) {
+        failures.push(format!("the rate was not held: it should be {}", describe(intended)));
+    }
+    if traffic.wills() == 0 {
+        failures.push("no will arrived".to_owned());
+    }
+    Ok(failures)
+}
+
+async fn highest_rates(cluster: &Cluster, traffic: &Traffic, tell: &mut impl FnMut(String)) -> Result<Rates> {
+    sleep(WARM_UP).await;
+    let meter = Meter::start(traffic);
+    sleep(MEASURE_RATE_FOR).await;
+    let (rates, overdue_s) = (meter.rates(traffic), sample::overdue_s(cluster).await?);
+    tell(format!(
+        "highest sustained rate: {}; no task is overdue by more than {overdue_s:.1} s",
+        describe(rates)
+    ));
+    ensure!(rates.iter().all(|rate| *rate > 0.0), "one kind of traffic does not flow");
+    ensure!(overdue_s <= OVERDUE_MAX_S, "a periodic task does not keep up with the highest rate");
+    traffic.take_latency();
+    Ok(rates)
+}
+
+fn upward_trends(samples: &[Sample], tell: &mut impl FnMut(String)) -> Result<Vec<String>> {
+    let mut upward = Vec::new();
+    for (at, (name, unit, tolerance)) in MEASUREMENTS.into_iter().enumerate() {
+        let series: Vec<_> = samples.iter().map(|sample| sample[at]).collect();
+        let trend = Trend::of_second_half(&series).context("the run is too short to show a trend")?;
+        tell(format!(
+            "{name} in the second half: median {:.1} {unit}, trend {:+.1}",
+            trend.median, trend.rise
+        ));
+        if trend.is_upward(tolerance) {
+            upward.push(format!("{name} trends upward"));
+        }
+    }
+    Ok(upward)
+}
+
+fn describe([pushes, messages, sessions]: Rates) -> String {
+    let all = pushes + messages;
+    format!(
+        "{all:.0} messages a second ({pushes:.0} pushes, {messages:.0} from terminals), and {sessions:.0} sessions"
+    )
+}
+
+/// Measures the rates from its start on.
+struct Meter {
+    began: Instant,
+    done: [u64; 3],
+}
+
+impl Meter {
+    fn start(traffic: &Traffic) -> Self {
+        Self { began: Instant::now(), done: traffic.flows().map(Flow::done) }
+    }
+
+    fn rates(&self, traffic: &Traffic) -> Rates {
+        let (done, seconds) = (traffic.flows().map(Flow::done), self.began.elapsed().as_secs_f64());
+        std::array::from_fn(|at| (done[at] - self.done[at]) as f64 / seconds)
+    }
+}

@@ -1,0 +1,54 @@
+//! What a soak run measures, and how much each measurement may rise.
+
+use anyhow::{Context as _, Result};
+
+use super::{traffic::Traffic, trend::Tolerance};
+use crate::cluster::Cluster;
+
+const MIB: f64 = 1024.0 * 1024.0;
+
+/// The name and unit of each measurement, in the order of a [`Sample`].
+pub(super) const MEASUREMENTS: [(&str, &str, Tolerance); 5] = [
+    ("disk", "MiB", Tolerance { share: 0.2, absolute: 64.0 }),
+    ("memory", "MiB", Tolerance { share: 0.1, absolute: 32.0 }),
+    ("overdue", "s", Tolerance { share: 0.2, absolute: 1.0 }),
+    ("undelivered", "messages", Tolerance { share: 0.5, absolute: 500.0 }),
+    ("latency p99", "ms", Tolerance { share: 0.5, absolute: 20.0 }),
+];
+
+/// Disk and memory are sums over all nodes.
+pub(super) type Sample = [f64; MEASUREMENTS.len()];
+
+pub(super) async fn take(cluster: &Cluster, traffic: &Traffic) -> Result<Sample> {
+    let (mut disk, mut memory) = (0.0, 0.0);
+    for node in &cluster.nodes {
+        disk += node.disk_bytes() as f64 / MIB;
+        memory += node.metric("process_resident_memory_bytes").await? / MIB;
+    }
+    let latency = traffic.take_latency().context("nothing has arrived since the last sample")?;
+    Ok([
+        disk,
+        memory,
+        overdue_s(cluster).await?,
+        traffic.undelivered() as f64,
+        latency.as_secs_f64() * 1_000.0,
+    ])
+}
+
+/// The longest that any periodic task of the leader is overdue.
+pub(super) async fn overdue_s(cluster: &Cluster) -> Result<f64> {
+    let mut longest = 0.0_f64;
+    for node in &cluster.nodes {
+        let page = node.page("/metrics").await?;
+        for line in page.lines().filter(|line| line.starts_with("carillon_task_overdue_seconds{")) {
+            longest = longest.max(line.rsplit(' ').next().unwrap_or_default().parse()?);
+        }
+    }
+    Ok(longest)
+}
+
+pub(super) fn describe(sample: &Sample) -> String {
+    let part =
+        |((name, unit, _), value): (&(&str, &str, Tolerance), &f64)| format!("{name} {value:.1} {unit}");
+    MEASUREMENTS.iter().zip(sample).map(part).collect::<Vec<_>>().join(", ")
+}
