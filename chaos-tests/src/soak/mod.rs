@@ -94,13 +94,13 @@ async fn highest_rates(cluster: &Cluster, traffic: &Traffic, tell: &mut impl FnM
     sleep(WARM_UP).await;
     let meter = Meter::start(traffic);
     sleep(MEASURE_RATE_FOR).await;
-    let (rates, overdue_s) = (meter.rates(traffic), sample::overdue_s(cluster).await?);
+    let (rates, (task, overdue_s)) = (meter.rates(traffic), sample::most_overdue(cluster).await?);
     tell(format!(
-        "highest sustained rate: {}; no task is overdue by more than {overdue_s:.1} s",
+        "highest sustained rate: {}; most overdue task: {task}, by {overdue_s:.1} s",
         describe(rates)
     ));
     ensure!(rates.iter().all(|rate| *rate > 0.0), "one kind of traffic does not flow");
-    ensure!(overdue_s <= OVERDUE_MAX_S, "a periodic task does not keep up with the highest rate");
+    ensure!(overdue_s <= OVERDUE_MAX_S, "the task {task} does not keep up with the highest rate");
     traffic.take_latency();
     Ok(rates)
 }

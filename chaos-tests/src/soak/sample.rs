@@ -29,22 +29,27 @@ pub(super) async fn take(cluster: &Cluster, traffic: &Traffic) -> Result<Sample>
     Ok([
         disk,
         memory,
-        overdue_s(cluster).await?,
+        most_overdue(cluster).await?.1,
         traffic.undelivered() as f64,
         latency.as_secs_f64() * 1_000.0,
     ])
 }
 
-/// The longest that any periodic task of the leader is overdue.
-pub(super) async fn overdue_s(cluster: &Cluster) -> Result<f64> {
-    let mut longest = 0.0_f64;
+/// The periodic task of the leader that is most overdue, and by how many seconds.
+pub(super) async fn most_overdue(cluster: &Cluster) -> Result<(String, f64)> {
+    let mut most = ("none".to_owned(), 0.0);
     for node in &cluster.nodes {
         let page = node.page("/metrics").await?;
-        for line in page.lines().filter(|line| line.starts_with("carillon_task_overdue_seconds{")) {
-            longest = longest.max(line.rsplit(' ').next().unwrap_or_default().parse()?);
+        let series =
+            page.lines().filter_map(|line| line.strip_prefix("carillon_task_overdue_seconds{task=\""));
+        for (task, seconds) in series.filter_map(|rest| rest.split_once("\"} ")) {
+            let seconds: f64 = seconds.parse()?;
+            if seconds > most.1 {
+                most = (task.to_owned(), seconds);
+            }
         }
     }
-    Ok(longest)
+    Ok(most)
 }
 
 pub(super) fn describe(sample: &Sample) -> String {

@@ -2205,6 +2205,10 @@ export interface components {
             nowMs?: string;
             /** @description private keys that everybody on the machine may read */
             openKeys?: string[];
+            /** @description of the leader: for each periodic task, how long its oldest item is overdue */
+            overdueMs?: {
+                [key: string]: string;
+            };
             release?: string;
             /** @description those that should be the same on all nodes that tell them */
             settings?: {

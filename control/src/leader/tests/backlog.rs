@@ -138,7 +138,9 @@ fn the_oldest_overdue_item_of_each_task_is_reported_until_it_is_done() {
     w.commit_held();
     assert_eq!(overdue(&mut w), []);
 
-    w.apply(CommandBody::DeleteApp { app: APP });
+    w.apply(CommandBody::CreateApp { name: "shop".to_owned(), quotas: Default::default() });
+    let (app, _) = w.tables.apps().pop().expect("the new app");
+    assert_eq!(w.apply(CommandBody::DeleteApp { app }), Applied::Done);
     assert_eq!(overdue(&mut w), []);
     w.pass(5_000);
     assert_eq!(overdue(&mut w), [("remove_apps", 5_000)]);
