@@ -5,8 +5,6 @@
 
 use std::{error::Error, fs, io, path::Path};
 
-use cluster_proto::raft_rpc::Part;
-
 use crate::{
     identity,
     log::db::{LogDb, LogMeta},
@@ -30,7 +28,8 @@ pub(crate) struct Databases {
 
 impl Databases {
     pub(crate) fn open(dir: &DataDir, options: TablesOptions) -> Result<Self, OpenError> {
-        let (log, LogMeta { purged, last, part, .. }) = open_log(dir)?;
+        let (log, meta) = open_log(dir)?;
+        let LogMeta { purged, last, .. } = meta;
         let path = dir.path("snapshots");
         let snapshots = SnapshotStore::open(path.clone()).map_err(database("the snapshots", &path))?;
         let (tables, mut machine) = open_tables(dir, options, purged, &snapshots)?;
@@ -42,7 +41,7 @@ impl Databases {
         let applied = machine.applied_position().index;
         let is_ahead = applied > last.map_or(0, |last| last.index);
         snapshots.forget_before(if is_ahead { applied } else { purged.map_or(0, |purged| purged.index) });
-        claim(dir.root(), &log, part).map_err(database("the identity", dir.root()))?;
+        claim(dir.root(), &log, &meta).map_err(database("the identity", dir.root()))?;
         dir.complete()?;
         Ok(Self { log, snapshots, tables, machine })
     }
@@ -64,10 +63,10 @@ fn open_log(dir: &DataDir) -> Result<(LogDb, LogMeta), OpenError> {
 }
 
 /// The log of a copy is in doubt before the copy becomes the original.
-fn claim(root: &Path, log: &LogDb, now: Part) -> io::Result<()> {
+fn claim(root: &Path, log: &LogDb, meta: &LogMeta) -> io::Result<()> {
     if identity::is_copy(root)? {
         let mut batch = log.batch();
-        batch.part(part::doubted(now))?;
+        batch.part(part::doubted(meta.part), meta.catch_up)?;
         batch.commit().map_err(io::Error::other)?;
     }
     identity::renew(root)

@@ -256,6 +256,11 @@ impl ControlGroup {
         self.inner.part.watch()
     }
 
+    /// Whether this member was admitted with an empty or old log, and does not yet hold all that was committed by then.
+    pub fn is_catching_up(&self) -> bool {
+        self.inner.part.catch_up().is_behind()
+    }
+
     /// What this member found of the voters when it last had no leader, in words; empty: nothing is wrong with them.
     pub fn obstacles(&self) -> String {
         self.inner.obstacles.borrow().clone()

@@ -26,6 +26,7 @@ pub mod tables;
 pub mod telemetry;
 pub mod transport;
 
+mod catch_up;
 mod clock;
 mod databases;
 mod disk;

@@ -1,5 +1,7 @@
 //! Members whose disks were emptied or set back, and changes of the membership that were cut off.
 
+#[path = "lost_logs/catching_up.rs"]
+mod catching_up;
 mod support;
 
 use std::{fs, path::Path, time::Duration};

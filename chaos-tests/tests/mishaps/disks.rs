@@ -5,13 +5,13 @@ use std::{fs, os::unix::fs::PermissionsExt as _, path::Path};
 use chaos_tests::{
     api::Api,
     back_end::{BackEnd, push_to, until},
-    cluster::{Cluster, find_binary},
+    cluster::{Cluster, Doors, Setup, find_binary},
 };
 
 use cluster_proto::admin::PushRequest;
 use tokio::net::TcpStream;
 
-use crate::{as_operator, copy, directory, end, is_unready, operate};
+use crate::{IS_LEADER, as_operator, copy, directory, end, is_unready, operate};
 
 async fn push(cluster: &Cluster, text: &str) -> u64 {
     BackEnd::new(cluster).unwrap().push(push_to("all", text)).await.unwrap().push
@@ -72,6 +72,36 @@ async fn an_emptied_voter_loses_no_push() {
     let dir = directory("emptied");
     let mut cluster = Cluster::start(&dir, 3, 0).await.unwrap();
     let push = lose_on_node_1(&mut cluster, |data| fs::remove_dir_all(data).unwrap()).await;
+    check_whole(&mut cluster, push).await;
+    end(cluster, dir).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_emptied_founder_of_a_cluster_that_grew_never_leads_alone() {
+    let dir = directory("emptied-founder");
+    let setup =
+        Setup { binary: find_binary().unwrap(), control: 1, edges: 0, doors: Doors::default(), settings: "" };
+    let mut cluster = Cluster::start_from(&dir, &setup).await.unwrap();
+    let back_end = BackEnd::new(&cluster).unwrap();
+    for n in 0..60 {
+        let large = PushRequest { payload: vec![0; 1_000_000], ..push_to("all", &n.to_string()) };
+        back_end.push(large).await.unwrap();
+    }
+    for _ in 0..2 {
+        cluster.add_control(&setup).await.unwrap();
+    }
+    cluster.node(1).stop().await.unwrap();
+    let push = push(&cluster, "while the founder is away").await;
+    fs::remove_dir_all(cluster.node(1).data_dir()).unwrap();
+    cluster.node(1).start().unwrap();
+    let founder = &cluster.nodes[0];
+    until("the founder is ready", async || {
+        let leads = founder.metric(IS_LEADER).await.is_ok_and(|leads| leads > 0.0);
+        let is_ready = founder.page("/readyz").await.is_ok_and(|page| page.starts_with("HTTP/1.1 200"));
+        assert!(is_ready || !leads, "the founder elected itself");
+        is_ready
+    })
+    .await;
     check_whole(&mut cluster, push).await;
     end(cluster, dir).await;
 }

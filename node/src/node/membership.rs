@@ -17,7 +17,10 @@ pub(super) async fn watch(control: ControlHandle, health: Health) {
     let mut parts = control.group().part();
     let (own, _) = control.group().own();
     loop {
-        let part = *parts.borrow_and_update();
+        let part = match *parts.borrow_and_update() {
+            Part::Full if control.group().is_catching_up() => Part::Returning,
+            part => part,
+        };
         // Who replaces one disk after the other goes on when the node is ready: not before it votes again.
         let leader = leadership.borrow_and_update().leader.filter(|_| part == Part::Full);
         match leader {
@@ -57,7 +60,9 @@ fn why_no_leader(own: NodeId, part: Part) -> String {
         Part::Removed => format!(
             "node {own} was removed from the cluster: stop it, or add it again with `carillon cluster add`"
         ),
-        Part::Returning => format!("node {own} is being sent what it lost, and does not vote yet"),
+        Part::Returning => {
+            format!("node {own} is catching up with the log, and cannot lead yet ({LAST_RESORT})")
+        }
         Part::Full => "no leader is known: no majority of the control nodes is reached".to_owned(),
     }
 }

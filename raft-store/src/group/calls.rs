@@ -13,7 +13,10 @@ use openraft::{
 };
 
 use super::ControlGroup;
-use crate::{Failure, membership, network, peers, transport::SnapshotStream, type_config::TypeConfig};
+use crate::{
+    Failure, catch_up::CatchUp, membership, network, peers, transport::SnapshotStream,
+    type_config::TypeConfig,
+};
 
 const HEARD_LATELY: Duration = Duration::from_secs(1);
 const GIVEN_UP: &str = "the data directory holds entries that the cluster has gone on without, as after `carillon cluster \
@@ -41,6 +44,7 @@ impl ControlGroup {
     /// The receiving side of [`crate::transport::Transport::open_snapshot`].
     pub async fn receive_snapshot(&self, stream: SnapshotStream) -> Result<(), String> {
         self.takes_part(false).await?;
+        self.advance_catch_up(CatchUp::before_snapshot).await?;
         let differs = self.inner.replicas.differs();
         network::serve_snapshot(&self.inner.raft, &self.inner.snapshots, differs, stream).await?;
         self.inner.tables.lineage().into_iter().for_each(|cluster| self.inner.transport.speak_for(cluster));
@@ -54,6 +58,7 @@ impl ControlGroup {
         call: RaftCall,
         body: &Bytes,
     ) -> Result<Bytes, String> {
+        self.inner.heard.note_call();
         self.takes_part(level < Level::SETTINGS && leads_or_founds(call, body)).await?;
         let raft = &self.inner.raft;
         match call {
@@ -65,7 +70,7 @@ impl ControlGroup {
             }
             RaftCall::PreVote => peers::reply(raft.pre_vote(self.candidacy(from, body).await?).await),
             RaftCall::TransferLeader if self.inner.replicas.refuses_lead(body) => {
-                Err("its tables differ, or its log is in doubt".to_owned())
+                Err("its tables differ, or its log is incomplete".to_owned())
             }
             RaftCall::TransferLeader => {
                 peers::reply(raft.handle_transfer_leader(peers::request(body)?).await)
@@ -87,7 +92,26 @@ impl ControlGroup {
             return Err(GIVEN_UP.to_owned());
         }
         self.inner.heard.note(from);
-        peers::reply(self.inner.raft.append_entries(append).await)
+        if self.inner.part.catch_up() == CatchUp::Done || is_deposed() {
+            return peers::reply(self.inner.raft.append_entries(append).await);
+        }
+        self.advance_catch_up(|state| state.before_append(append.vote, append.leader_commit)).await?;
+        let response = self.inner.raft.append_entries(append).await;
+        // These entries may have completed the log.
+        self.inner.replicas.part_turned();
+        peers::reply(response)
+    }
+
+    async fn advance_catch_up(&self, next: impl FnOnce(CatchUp) -> CatchUp) -> Result<(), String> {
+        self.inner.part.advance(next).await?;
+        self.inner.replicas.part_turned();
+        Ok(())
+    }
+
+    /// Whether the leader that Raft knows has sent something lately.
+    pub(super) fn hears_leader(&self) -> bool {
+        let leader = self.inner.leadership.borrow().leader;
+        leader.and_then(|leader| self.heard(leader)).is_some_and(|ago| ago < HEARD_LATELY)
     }
 
     /// The request for a vote, unless more speaks against it than Raft knows.
@@ -96,9 +120,8 @@ impl ControlGroup {
         if self.inner.part.floor().is_some_and(|floor| request.last_log_id < floor) {
             return Err("another voter has more, which this one may have promised to keep".to_owned());
         }
-        let had = self.inner.witness.index(self.own().0);
-        if self.inner.part.now() == Part::Returning && request.last_log_id.map(|last| last.index) < had {
-            return Err("it had more than that before it lost its log".to_owned());
+        if !self.inner.part.catch_up().may_vote_for(request.last_log_id) {
+            return Err("this node is catching up, and the candidate may lack committed entries".to_owned());
         }
         self.inner.witness.check(candidate, request.last_log_id).await?;
         Ok(request)
@@ -125,8 +148,8 @@ impl ControlGroup {
         if let PartRequest::Asks { members_at } = peers::request(request)? {
             // Who has no leader itself may have missed that it was added.
             let leads = self.last_led().is_some_and(|(_, ago)| ago < HEARD_LATELY);
-            let leader = self.inner.leadership.borrow().leader;
-            let is_led = leader.and_then(|leader| self.heard(leader)).is_some_and(|ago| ago < HEARD_LATELY);
+            // A member that is catching up knows only an old membership.
+            let is_led = self.hears_leader() && self.inner.part.is_complete();
             let is_listed = membership::index(&self.inner.raft) <= members_at
                 || self.members().iter().any(|member| member.id == from);
             return peers::answer(&if (leads || is_led) && !is_listed { Part::Removed } else { Part::Full });

@@ -103,10 +103,15 @@ impl ControlGroup {
     /// Lets this member vote although it lost its log: for a group that has no majority without it. What only lost members had
     /// is gone.
     pub async fn accept_loss(&self) -> Result<(), MembershipError> {
-        if matches!(self.inner.part.now(), Part::Empty | Part::Lost | Part::Doubted) {
+        let part = &self.inner.part;
+        if part.now().counts() && !part.is_complete() && self.hears_leader() {
+            let reason = "a leader is sending it the log: wait until the node is ready".to_owned();
+            return Err(MembershipError::Declined { node: self.own().0, reason });
+        }
+        if !part.is_complete() && part.now() != Part::Removed {
             self.leave_lost_terms_behind().await?;
         }
-        let accepted = self.inner.part.accept_loss().await;
+        let accepted = part.accept_loss().await;
         self.inner.replicas.part_turned();
         accepted.map_err(|reason| MembershipError::Declined { node: self.own().0, reason })
     }

@@ -46,7 +46,7 @@ impl Inner {
         let differs_since = Mark::new(&options.data_dir).read();
         tables.lineage().into_iter().for_each(|cluster| transport.speak_for(cluster));
         let part = OwnPart::new(storage.log.clone());
-        let may_lead = differs_since.is_none() && part.now().counts();
+        let may_lead = differs_since.is_none() && part.is_complete();
         let config = Config { enable_elect: may_lead, ..config(options)? };
         let network = Network::new(options.node, transport.clone(), storage.log.clone());
         let raft = start_raft(runtime, options.node, config, storage, network.clone()).await?;

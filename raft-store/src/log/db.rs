@@ -13,6 +13,7 @@ use rocksdb::{
 use serde::{Serialize, de::DeserializeOwned};
 
 use crate::{
+    catch_up::CatchUp,
     log::{
         record,
         wal::{self, Cut},
@@ -29,6 +30,8 @@ const PURGED: &[u8] = b"purged";
 const PART: &[u8] = b"part";
 /// How far the log of each member is known to have gone; the same holds for it.
 const HAD: &[u8] = b"had";
+/// A [`CatchUp`]. Versions before level 8 neither write nor read it.
+const CATCH_UP: &[u8] = b"catch-up";
 
 /// Small, so that RocksDB's own log files are recycled early and a restart replays little.
 const WRITE_BUFFER_LEN: usize = 32 * 1024 * 1024;
@@ -57,6 +60,7 @@ pub(crate) struct LogMeta {
     pub(crate) last: Option<LogId>,
     /// What it counts for.
     pub(crate) part: Part,
+    pub(crate) catch_up: CatchUp,
     /// See [`crate::part::Witness`].
     pub(crate) had: Vec<Had>,
 }
@@ -108,13 +112,17 @@ impl LogDb {
         let (vote, last) = (self.meta(VOTE)?, last.max(purged));
         // Whoever voted or stored an entry took part; older versions did not write it down.
         let part = if vote.is_none() && last.is_none() { Part::Empty } else { Part::Full };
+        let part = self.meta(PART)?.unwrap_or(part);
+        // An older version may have been stopped while it was catching up.
+        let catch_up = if part == Part::Returning { CatchUp::Admitted { term: 0 } } else { CatchUp::Done };
         Ok(LogMeta {
             vote,
             committed: self.meta(COMMITTED)?,
             purged,
             first,
             last,
-            part: self.meta(PART)?.unwrap_or(part),
+            part,
+            catch_up: self.meta(CATCH_UP)?.unwrap_or(catch_up),
             had: self.meta(HAD)?.unwrap_or_default(),
         })
     }
@@ -218,8 +226,9 @@ impl LogBatch<'_> {
         self.put_meta(VOTE, vote)
     }
 
-    pub(crate) fn part(&mut self, part: Part) -> io::Result<()> {
+    pub(crate) fn part(&mut self, part: Part, catch_up: CatchUp) -> io::Result<()> {
         self.sync = true;
+        self.put_meta(CATCH_UP, &catch_up)?;
         self.put_meta(PART, &part)
     }
 

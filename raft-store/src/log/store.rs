@@ -26,6 +26,7 @@ use openraft::{
 use tokio::sync::oneshot;
 
 use crate::{
+    catch_up::CatchUp,
     log::{
         db::{Found, LogDb},
         size::LogSize,
@@ -60,6 +61,7 @@ struct Shared {
 struct State {
     vote: Option<Vote>,
     part: Part,
+    catch_up: CatchUp,
     had: Vec<Had>,
     committed: Option<LogId>,
     purged: Option<LogId>,
@@ -85,6 +87,7 @@ impl LogStore {
         let state = Arc::new(Mutex::new(State {
             vote: meta.vote,
             part: meta.part,
+            catch_up: meta.catch_up,
             had: meta.had,
             committed: meta.committed,
             purged: meta.purged,
@@ -141,6 +144,12 @@ impl LogStore {
         self.state().part
     }
 
+    /// Whether this log is still being filled.
+    pub(crate) fn catch_up(&self) -> CatchUp {
+        let state = self.state();
+        state.catch_up.at(state.last)
+    }
+
     /// Its last entry.
     pub(crate) fn last(&self) -> Option<LogId> {
         self.state().last
@@ -172,11 +181,12 @@ impl LogStore {
     }
 
     /// Changes what it counts for; durable when it returns.
-    pub(crate) async fn set_part(&self, part: Part) -> io::Result<()> {
+    pub(crate) async fn set_part(&self, part: Part, catch_up: CatchUp) -> io::Result<()> {
         let (done, written) = oneshot::channel();
-        self.shared.writer.submit(Op::Part { part, done });
+        self.shared.writer.submit(Op::Part { part, catch_up, done });
         written.await.map_err(io::Error::other)??;
-        self.state().part = part;
+        let mut state = self.state();
+        (state.part, state.catch_up) = (part, catch_up);
         Ok(())
     }
 

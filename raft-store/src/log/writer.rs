@@ -15,6 +15,7 @@ use openraft::storage::IOFlushed;
 use tokio::sync::oneshot;
 
 use crate::{
+    catch_up::CatchUp,
     log::db::{LogBatch, LogDb},
     mutex::lock,
     telemetry,
@@ -35,6 +36,7 @@ pub(crate) enum Op {
     },
     Part {
         part: Part,
+        catch_up: CatchUp,
         done: oneshot::Sender<io::Result<()>>,
     },
     /// See [`crate::part::Witness`]; once a second at most.
@@ -184,7 +186,7 @@ fn add(batch: &mut LogBatch<'_>, op: &Op) -> io::Result<()> {
     match op {
         Op::Append { entries, .. } => entries.iter().try_for_each(|entry| batch.put(entry)),
         Op::Vote { vote, .. } => batch.vote(vote),
-        Op::Part { part, .. } => batch.part(*part),
+        Op::Part { part, catch_up, .. } => batch.part(*part, *catch_up),
         Op::Had(had) => batch.had(had),
         Op::Truncate { from } => {
             batch.truncate(*from);

@@ -1,7 +1,10 @@
 //! Which leader spoke to this member last, and when. openraft goes on naming the last one, however long ago that was.
 
 use std::{
-    sync::{Arc, Mutex},
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
@@ -17,15 +20,31 @@ pub(crate) struct Heard {
     last: Arc<Mutex<Option<(NodeId, Instant)>>>,
     /// The leader that was last taken for gone, and when.
     given_up: Arc<Mutex<Option<(NodeId, Instant)>>>,
+    was_called: Arc<AtomicBool>,
 }
 
 impl Heard {
     pub(crate) fn new() -> Self {
-        Self { since: Instant::now(), last: Arc::default(), given_up: Arc::default() }
+        Self {
+            since: Instant::now(),
+            last: Arc::default(),
+            given_up: Arc::default(),
+            was_called: Arc::default(),
+        }
     }
 
     pub(crate) fn note(&self, leader: NodeId) {
         *lock(&self.last) = Some((leader, Instant::now()));
+    }
+
+    /// Another member sent a Raft message, even if it was refused.
+    pub(crate) fn note_call(&self) {
+        self.was_called.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether that has happened since the start.
+    pub(crate) fn was_called(&self) -> bool {
+        self.was_called.load(Ordering::Relaxed)
     }
 
     /// How long ago any spoke; a start is no silence.

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
 use crate::{
+    catch_up::CatchUp,
     log::store::LogStore,
     peers,
     type_config::{LogId, Vote},
@@ -75,13 +76,29 @@ impl OwnPart {
         self.now.subscribe()
     }
 
+    pub(crate) fn catch_up(&self) -> CatchUp {
+        self.log.catch_up()
+    }
+
+    /// Whether the log is fit for this member to campaign and lead.
+    pub(crate) fn is_complete(&self) -> bool {
+        self.now().counts() && !self.catch_up().is_behind()
+    }
+
+    /// Advances the catch-up; durable when it returns.
+    pub(crate) async fn advance(&self, next: impl FnOnce(CatchUp) -> CatchUp) -> Result<(), String> {
+        self.change(|part, catch_up| Ok((part, next(catch_up)))).await
+    }
+
     /// Whether a call of Raft may be answered. `is_old_leader`: of one that leads or founds the group, and whose version lets
     /// nobody in; then this member takes part at once, as it did in that version.
     pub(crate) async fn admits(&self, is_old_leader: bool) -> Result<(), String> {
         match self.now() {
             Part::Returning | Part::Full => Ok(()),
             Part::Doubted if self.floor().is_some() => Ok(()),
-            Part::Empty | Part::Removed | Part::Doubted if is_old_leader => self.turn(Part::Full).await,
+            Part::Empty | Part::Removed | Part::Doubted if is_old_leader => {
+                self.change(|_, _| Ok((Part::Full, CatchUp::VoteNeeded))).await
+            }
             Part::Empty => Err("its data directory is empty, and it was not let in yet".to_owned()),
             Part::Lost => Err("it lost its log, and is being brought back".to_owned()),
             Part::Doubted => Err("its data directory may be an older copy".to_owned()),
@@ -112,7 +129,11 @@ impl OwnPart {
 
     /// Another member knows that this log went so far.
     pub(crate) async fn had(&self, index: Option<u64>) -> Result<(), String> {
-        let is_short = || *self.trust() == Trust::Unchecked && self.log.last().map(|last| last.index) < index;
+        let is_short = || {
+            *self.trust() == Trust::Unchecked
+                && self.log.last().map(|last| last.index) < index
+                && !self.catch_up().explains_missing(index)
+        };
         self.turn_by(|now| Ok(if now == Part::Full && is_short() { Part::Doubted } else { now })).await
     }
 
@@ -122,7 +143,8 @@ impl OwnPart {
     }
 
     pub(crate) fn looked(&self) -> Looked {
-        let is_checked = *self.trust() != Trust::Unchecked;
+        let was_admitted = self.now().counts() && self.catch_up() != CatchUp::Done;
+        let is_checked = was_admitted || *self.trust() != Trust::Unchecked;
         Looked {
             process: self.process,
             part: self.now(),
@@ -141,20 +163,25 @@ impl OwnPart {
     }
 
     async fn told(&self, request: PartRequest, term: u64) -> Result<(), String> {
-        self.turn_by(|now| match request {
-            PartRequest::MayFound if self.log.is_blank() => Ok(now),
-            PartRequest::Founds if self.log.is_blank() => Ok(Part::Full),
+        self.change(|now, catch_up| match request {
+            PartRequest::MayFound if self.log.is_blank() => Ok((now, catch_up)),
+            PartRequest::Founds if self.log.is_blank() => Ok((Part::Full, CatchUp::Done)),
             PartRequest::MayFound | PartRequest::Founds => {
                 Err("it belongs to a control group already".to_owned())
             }
-            PartRequest::LetsIn if now.counts() => Ok(now),
-            PartRequest::LetsIn => Ok(Part::Full),
+            PartRequest::LetsIn if now.counts() => Ok((now, catch_up)),
+            PartRequest::LetsIn => Ok((Part::Full, CatchUp::VoteNeeded)),
             PartRequest::Asks { .. } => Err("this is for others to answer".to_owned()),
             PartRequest::Leads { term: asked, .. } if asked < term => {
                 Err(format!("it knows term {term}, which is later than {asked}"))
             }
-            PartRequest::Leads { part, .. } if may_turn(now, part) => Ok(part),
-            PartRequest::Leads { part, .. } => Err(format!("its log is {now:?}, and cannot become {part:?}")),
+            PartRequest::Leads { part, .. } if !may_turn(now, part) => {
+                Err(format!("its log is {now:?}, and cannot become {part:?}"))
+            }
+            PartRequest::Leads { part, term } if part.counts() && !now.counts() => {
+                Ok((part, CatchUp::Admitted { term }))
+            }
+            PartRequest::Leads { part, .. } => Ok((part, catch_up)),
         })
         .await
     }
@@ -166,32 +193,39 @@ impl OwnPart {
 
     /// An operator says that it counts, whatever it lacks.
     pub(crate) async fn accept_loss(&self) -> Result<(), String> {
-        match self.now() {
-            Part::Full | Part::Returning => Err("it has lost nothing that anybody knows of".to_owned()),
+        self.change(|now, _| match now {
             Part::Removed => Err(REMOVED.to_owned()),
-            Part::Empty | Part::Lost | Part::Doubted => self.turn(Part::Full).await,
-        }
+            _ if self.is_complete() => Err("it has lost nothing that anybody knows of".to_owned()),
+            _ => Ok((Part::Full, CatchUp::LossAccepted)),
+        })
+        .await
     }
 
     /// The others say so.
     pub(crate) async fn removed(&self) -> Result<(), String> {
-        self.turn(Part::Removed).await
-    }
-
-    async fn turn(&self, part: Part) -> Result<(), String> {
-        self.turn_by(|_| Ok(part)).await
+        self.turn_by(|_| Ok(Part::Removed)).await
     }
 
     async fn turn_by(&self, next: impl FnOnce(Part) -> Result<Part, String>) -> Result<(), String> {
+        self.change(|part, catch_up| Ok((next(part)?, catch_up))).await
+    }
+
+    async fn change(
+        &self,
+        next: impl FnOnce(Part, CatchUp) -> Result<(Part, CatchUp), String>,
+    ) -> Result<(), String> {
         let _one = self.turning.lock().await;
-        let part = next(self.now())?;
-        if self.now() == part {
-            return Ok(());
+        let before = (self.now(), self.catch_up());
+        let (part, catch_up) = next(before.0, before.1)?;
+        if (part, catch_up) != before {
+            let written = self.log.set_part(part, catch_up).await;
+            written.map_err(|e| format!("write down what the log counts for: {e}"))?;
         }
-        self.log.set_part(part).await.map_err(|e| format!("write down what the log counts for: {e}"))?;
-        say(part);
-        *self.trust() = if part.counts() { Trust::Vouched } else { Trust::Unchecked };
-        self.now.send_replace(part);
+        if part != before.0 {
+            say(part);
+            *self.trust() = if part.counts() { Trust::Vouched } else { Trust::Unchecked };
+            self.now.send_replace(part);
+        }
         Ok(())
     }
 

@@ -28,6 +28,7 @@ pub use self::{
 use crate::{
     OpenError, Options,
     backup::BackupError,
+    catch_up::CatchUp,
     databases::Databases,
     identity,
     open::{DataDir, failed},
@@ -145,7 +146,7 @@ fn begin_anew(options: &Options, databases: &mut Databases, act: Act) -> Result<
     batch.purge(&begin).map_err(storage)?;
     batch.committed(&begin).map_err(storage)?;
     batch.vote(&Vote::new(new.position.term, node)).map_err(storage)?;
-    batch.part(Part::Full).map_err(storage)?;
+    batch.part(Part::Full, CatchUp::Done).map_err(storage)?;
     batch.had(&[]).map_err(storage)?;
     batch.commit().map_err(storage)?;
     log.drop_files(begin.index).map_err(storage)

@@ -98,7 +98,8 @@ impl Survivor {
             differs: Mark::new(dir.root()).read().is_some(),
             others,
         };
-        let votes = meta.part == Part::Full && left.others.len() < voters;
+        let is_complete = meta.part == Part::Full && !meta.catch_up.at(meta.last).is_behind();
+        let votes = is_complete && left.others.len() < voters;
         Ok(Self { options, databases, left, lineage, votes, voters, dir })
     }
 

@@ -21,6 +21,7 @@ use tokio::{
 use crate::{
     Leadership,
     alarm::{Alarm, Say},
+    catch_up::CatchUp,
     clock::Clock,
     leadership,
     membership::{self, Member},
@@ -36,6 +37,8 @@ const EVERY: Duration = Duration::from_secs(1);
 const IN_DOUBT_EVERY: Duration = Duration::from_millis(100);
 /// Elections are over sooner.
 const ALONE_AFTER: Duration = Duration::from_secs(2);
+/// A copy in which this node is the only voter may be from before the cluster grew. A running leader calls within this time.
+const SOLE_COPY_WAITS: Duration = Duration::from_secs(3);
 
 /// See the module.
 pub(crate) struct Inquiry {
@@ -68,11 +71,18 @@ impl Inquiry {
     }
 
     async fn round(&self) -> Result<(), String> {
+        if self.leadership.borrow().is_leader {
+            // A leader has committed all of its log.
+            self.own.advance(|_| CatchUp::Done).await?;
+        }
         let needs_floor = self.own.now() == Part::Doubted && self.own.floor().is_none();
         self.own.settle().await?;
         let mut voters = membership::members(&self.raft, &*self.transport);
         voters.retain(|member| member.voter);
         if voters.is_empty() || !(needs_floor || self.is_alone()) {
+            return Ok(());
+        }
+        if needs_floor && voters.len() == 1 && self.heard.ago() < SOLE_COPY_WAITS {
             return Ok(());
         }
         let answers = self.look_at(&voters).await?;
@@ -93,6 +103,11 @@ impl Inquiry {
         if matches!(voters, [only] if only.id == own) {
             if here.part == Part::Doubted && self.has_peers {
                 return Err("in this copy the node is the only voter, but `cluster.seeds` names several: start the others".to_owned());
+            }
+            if here.part == Part::Doubted && self.heard.was_called() {
+                return Err(
+                    "in this copy the node is the only voter, but another node leads the cluster".to_owned()
+                );
             }
             return Ok(vec![here]);
         }
@@ -136,7 +151,7 @@ impl Inquiry {
             Part::Removed => Err(format!("node {} was removed", voter.id)),
             // Both of two have all that was accepted, so it may vote with an empty log, and must: without it there is no leader
             // that could bring it back.
-            Part::Empty | Part::Lost if is_the_other && self.own.now().counts() => {
+            Part::Empty | Part::Lost if is_the_other && self.own.is_complete() => {
                 tell(PartRequest::LetsIn).await.map(drop)
             }
             Part::Empty | Part::Lost => Err(format!(

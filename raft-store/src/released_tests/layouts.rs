@@ -34,6 +34,7 @@ use super::{
 };
 use crate::{
     CommandBatch, CommandBody,
+    catch_up::CatchUp,
     part::Looked,
     snapshot_stream, tables,
     type_config::{Entry, LogId, Proposal, SnapshotMeta, StoredMembership, TypeConfig, Vote},
@@ -119,6 +120,7 @@ fn raft() -> String {
         .with::<Part>()
         .with::<LogId>()
         .with::<Looked>()
+        .with::<CatchUp>()
         .with::<EntryPayload<Proposal, u64, NodeAddresses>>()
         .with::<Entry>()
         .with::<StoredMembership>()

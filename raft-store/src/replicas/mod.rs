@@ -141,7 +141,7 @@ impl Replicas {
 
     /// Whether a call to take the lead is for this member, which must not.
     pub(crate) fn refuses_lead(&self, transfer: &Bytes) -> bool {
-        (self.differs() || !self.shared.part.now().counts())
+        (self.differs() || !self.shared.part.is_complete())
             && network::successor(transfer) == Some(self.shared.node)
     }
 
@@ -167,7 +167,7 @@ impl Replicas {
     }
 
     fn may_stand(&self, own: &Own) -> bool {
-        let may = !own.differs() && self.shared.part.now().counts() && !self.shared.clock.is_wrong();
+        let may = !own.differs() && self.shared.part.is_complete() && !self.shared.clock.is_wrong();
         may && !self.shared.is_yielding.load(Ordering::Relaxed)
     }
 

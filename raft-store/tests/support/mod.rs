@@ -29,6 +29,9 @@ use tokio::{sync::watch, time::timeout};
 /// Nothing in these tests takes longer unless it hangs; generous, because machines are shared.
 pub(crate) const LIMIT: Duration = Duration::from_secs(60);
 
+/// Bytes of a large push.
+pub(crate) const LARGE_LEN: usize = 512 * 1024;
+
 /// Who can reach whom.
 #[derive(Debug, Default)]
 pub(crate) struct Wires {
@@ -48,6 +51,9 @@ pub(crate) struct Wires {
     /// Every door seems shut to these.
     shut_out: Mutex<BTreeSet<NodeId>>,
     pre_votes: watch::Sender<usize>,
+    /// Once these have stored the start of the log, no more large AppendEntries reach them.
+    stalled: Mutex<BTreeSet<NodeId>>,
+    appends_dropped: watch::Sender<usize>,
 }
 
 impl Wires {
@@ -82,6 +88,32 @@ impl Wires {
     /// Lets no snapshot through, or again.
     pub(crate) fn refuse_snapshots(&self, refuse: bool) {
         self.refuses_snapshots.store(refuse, Ordering::Relaxed);
+    }
+
+    /// Lets only the start of a log of large pushes reach a member, or all of it again. Heartbeats still arrive.
+    pub(crate) fn stall(&self, node: NodeId, stall: bool) {
+        let mut stalled = self.stalled.lock().expect("stalled");
+        if stall {
+            stalled.insert(node)
+        } else {
+            stalled.remove(&node)
+        };
+    }
+
+    /// Waits until so many more were dropped for that.
+    pub(crate) async fn appends_dropped(&self, more: usize) {
+        let mut dropped = self.appends_dropped.subscribe();
+        let enough = *dropped.borrow() + more;
+        timeout(LIMIT, dropped.wait_for(|now| *now >= enough)).await.expect("in time").expect("appends");
+    }
+
+    fn drops(&self, to: &ControlGroup, call: RaftCall, body: &Bytes) -> bool {
+        let is_dropped = call == RaftCall::AppendEntries
+            && body.len() > LARGE_LEN
+            && self.stalled.lock().expect("stalled").contains(&to.own().0)
+            && to.positions().borrow().last_log > Some(0);
+        self.appends_dropped.send_modify(|dropped| *dropped += usize::from(is_dropped));
+        is_dropped
     }
 
     /// Waits until so many more votes were declined.
@@ -190,6 +222,13 @@ impl Transport for Wire {
                 tokio::time::sleep(way).await;
             }
             let group = self.wires.reach(self.own, target)?;
+            if self.wires.drops(&group, call, &body) {
+                return Err(TransportError::Refused {
+                    target,
+                    reason: "dropped".to_owned(),
+                    superseded: false,
+                });
+            }
             let answer = timeout(
                 limit,
                 group.handle_call(self.own, self.wires.level_between(self.own, target), call, body),
@@ -386,12 +425,16 @@ pub(crate) fn create_app(name: &str) -> Command {
 }
 
 pub(crate) fn accept_push() -> Command {
+    accept_push_of(Bytes::from_static(b"hello"))
+}
+
+pub(crate) fn accept_push_of(payload: Bytes) -> Command {
     let message = Message {
         app: AppId::DEFAULT,
         kind: PushKind::Identity,
         topic: "news".to_owned(),
         qos: Qos::AtLeastOnce,
-        payload: Bytes::from_static(b"hello"),
+        payload,
         properties: MessageProperties::default(),
         publisher: None,
         retain: false,
