@@ -4,11 +4,11 @@ use std::{fs, os::unix::fs::PermissionsExt as _, path::Path};
 
 use chaos_tests::{
     api::Api,
-    back_end::{BackEnd, push_to, until},
+    back_end::{BackEnd, Device, push_to, until},
     cluster::{Cluster, Doors, Setup, find_binary},
 };
 
-use cluster_proto::admin::PushRequest;
+use cluster_proto::admin::{NewTerminal, PushRequest};
 use tokio::net::TcpStream;
 
 use crate::{IS_LEADER, as_operator, copy, directory, end, is_unready, operate};
@@ -180,6 +180,37 @@ async fn a_leader_whose_followers_were_both_emptied_names_the_command_and_goes_o
         records.lines().any(|record| record.contains("node.accept-loss") && record.contains(&whose))
     })
     .await;
+    end(cluster, dir).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_edge_delivers_again_after_the_cluster_has_lost_its_receipts() {
+    let dir = directory("lost-receipts");
+    let doors = Doors { anonymous: true, ..Doors::default() };
+    let mut cluster = Cluster::start_with(&dir, 3, 1, doors).await.unwrap();
+    let back_end = BackEnd::new(&cluster).unwrap();
+    back_end.register(vec![NewTerminal { id: "tv".to_owned(), ..Default::default() }]).await.unwrap();
+    let device = Device::start("tv".to_owned(), vec![cluster.node(4).ports.mqtt], None);
+    let deliver = async |text: &str| {
+        let push = back_end.push(push_to("terminal:tv", text)).await.unwrap().push;
+        until(text, async || back_end.status(push).await.unwrap().pending == 0).await;
+        assert!(device.received().contains(text));
+    };
+    deliver("on all nodes").await;
+    cluster.node(3).stop().await.unwrap();
+    for n in 0..3 {
+        deliver(&format!("lost {n}")).await;
+    }
+    for id in [1, 2] {
+        cluster.node(id).kill().await.unwrap();
+        fs::remove_dir_all(cluster.node(id).data_dir()).unwrap();
+    }
+    cluster.heal().unwrap();
+    is_unready(cluster.node(3), "node 1 lost its data").await;
+    let (code, said) = operate(&dir, cluster.node(1), &["accept-loss"]).await;
+    assert_eq!(code, 0, "{said}");
+    cluster.wait_ready().await.unwrap();
+    deliver("after the loss").await;
     end(cluster, dir).await;
 }
 

@@ -7,8 +7,8 @@ use cluster_proto::{
     command::{AcceptPush, EventChange, Holder, PushOptions},
     event::Witnessed,
     link::{
-        Committed, Lane, Origin, Publish, PublishBody, PublishOutcome, Published, Receipts, RefuseReason,
-        Subscribe, Unsubscribe,
+        Committed, Lane, LeaderControl, Origin, Publish, PublishBody, PublishOutcome, Published, Receipts,
+        RefuseReason, Subscribe, Unsubscribe,
     },
 };
 use raft_store::{Applied, ClusterSettings, Command, CommandBody, Refusal, Tables};
@@ -123,9 +123,8 @@ impl Lanes {
             Ok(Applied::Duplicate) => changed_before(&cx.tables, app, terminal).ok_or(RefuseReason::Stale),
             Ok(Applied::Refused(refusal)) => Err(refuse_reason(&refusal)),
             Ok(Applied::Done) => Err(RefuseReason::Stale),
-            // A gap, an ended life, or an unknown outcome: the edge must resume and send its lanes again.
             Ok(_) | Err(_) => {
-                cx.out.close(link);
+                give_up_link(cx, link, &result);
                 return None;
             }
         };
@@ -235,7 +234,7 @@ pub(super) fn published(
             Ok(PublishOutcome::Accepted)
         }
         (Ok(Applied::Refused(refusal)), _) => Err(refuse_reason(&refusal)),
-        (Ok(_) | Err(_), _) => return cx.out.close(link),
+        (failed, _) => return give_up_link(cx, link, &failed),
     };
     cx.out.push(Action::Published(link, Published { seq, result }));
 }
@@ -257,7 +256,7 @@ pub(super) fn receipts_committed(
     result: &Answer,
 ) -> Option<NodeId> {
     let Ok(Applied::Done | Applied::Duplicate) = result else {
-        cx.out.close(link);
+        give_up_link(cx, link, result);
         return None;
     };
     for item in &receipts.items {
@@ -271,6 +270,18 @@ pub(super) fn receipts_committed(
     }
     cx.out.push(Action::Committed(link, Committed { seq: receipts.seq }));
     Some(node)
+}
+
+/// A numbered command was not applied. Normally the edge resumes on a new link, and sends its lanes again.
+///
+/// That cannot close a gap. A link is closed at its first failure, so a gap on an open link means that the log has lost
+/// commands that the edge saw committed, as after `cluster accept-loss`. The edge must begin a new incarnation.
+fn give_up_link(cx: &mut Context, link: LinkId, result: &Answer) {
+    if matches!(result, Ok(Applied::Gap(_))) {
+        let reason = "the cluster has lost commands that it had confirmed to this edge".to_owned();
+        cx.out.control(link, LeaderControl::Refused { reason, incarnation_over: true });
+    }
+    cx.out.close(link);
 }
 
 /// The change was committed under an earlier leader or link; the session as it is now is the answer. Its index is

@@ -607,6 +607,12 @@ impl EdgeLink {
     // ------------------------------------------------------------ being linked
 
     fn welcome(&mut self, now_ms: EdgeMs, welcome: Welcome) {
+        // Push ids may then be reused, and sessions would skip those as duplicates.
+        let committed = self.outbox.committed_seq();
+        if welcome.applied.iter().any(|(lane, seq)| *lane == LaneName::Receipts && *seq < committed) {
+            let reason = "the cluster has lost receipts that it had confirmed to this edge".to_owned();
+            return self.refused(now_ms, reason, true);
+        }
         self.state = EdgeState::Resuming;
         self.deadline_ms = now_ms + RESUMING_TIMEOUT_MS;
         self.heartbeat_ms = welcome.heartbeat_ms.max(1);

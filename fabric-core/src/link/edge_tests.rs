@@ -381,6 +381,21 @@ fn an_incarnation_declared_over_dials_again_only_as_a_new_life() {
 }
 
 #[test]
+fn an_edge_begins_a_new_incarnation_if_the_log_has_lost_its_committed_receipts() {
+    let mut link = live_link();
+    link.receipt(PushId(1), Outcome::Delivered, TerminalNo(1));
+    link.flush_receipts(EdgeMs(100));
+    link.handle_committed(EdgeMs(101), Committed { seq: 1 });
+    link.handle_disconnected(EdgeMs(102));
+    go_live(&mut link, EdgeMs(3_000), vec![(LaneName::Receipts, 1)]);
+    link.handle_disconnected(EdgeMs(3_001));
+    link.handle_timeout(EdgeMs(6_000));
+    link.handle_connected(EdgeMs(6_000));
+    link.handle_control(EdgeMs(6_000), welcome(vec![(LaneName::Receipts, 0)]));
+    assert!(matches!(drain(&mut link).last(), Some(EdgeOutput::StartNewLife { .. })));
+}
+
+#[test]
 fn a_life_begun_while_the_clock_was_ahead_keeps_no_later_one_out() {
     let mut link = live_link();
     assert_eq!(link.next_life(1_000), Incarnation(1_000));

@@ -219,3 +219,19 @@ fn a_late_subscribe_sent_again_is_still_refused() {
         assert!(matches!(w.reply(a), SessionReplyBody::Refused(_)));
     }
 }
+
+#[test]
+fn an_edge_whose_commands_the_log_has_lost_must_begin_a_new_incarnation() {
+    let mut w = World::new();
+    let nos = w.register(&["tv-1"]);
+    let push = w.push_to(&["tv-1"]);
+    let a = w.link_edge(1);
+    w.take(a);
+    w.receipt(a, 41, push, nos[0], Outcome::Delivered);
+    let sent = w.take(a);
+    let is_ended = matches!(
+        sent[..],
+        [Sent::Control(LeaderControl::Refused { incarnation_over: true, .. }), Sent::Closed, ..]
+    );
+    assert!(is_ended, "{sent:?}");
+}
