@@ -45,8 +45,8 @@ impl Succession {
                     loop {
                         self.outlast(leader).await;
                         self.succeed(leader, now.term).await;
-                        if !self.heard.is_back(Duration::MAX) {
-                            break;
+                        while !self.heard.is_back(Duration::MAX) {
+                            sleep(self.heartbeat).await;
                         }
                     }
                 }

@@ -76,6 +76,25 @@ async fn a_silent_leader_that_only_a_minority_at_a_time_takes_for_gone_is_not_re
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_follower_that_hears_its_leader_again_late_still_helps_a_fast_failover() {
+    let world = World::start(3, patient).await;
+    let (leader, _) = world.leader(&[]).await;
+    world.wires.found_open(leader, 2).await;
+    let follower = world.ids().into_iter().find(|id| *id != leader).expect("a follower");
+    world.wires.shut_out(follower);
+    world.wires.cut(leader, true);
+    // All of its four turns, with two others to ask; the other follower's knocks show that the last is over.
+    world.wires.pre_votes(8).await;
+    world.wires.knocked(2).await;
+    world.wires.cut(leader, false);
+    world.write("back").await;
+    world.same_everywhere().await;
+    world.kill(leader).await;
+    world.write("after").await;
+    world.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_late_word_of_a_former_leader_does_not_set_the_time_back() {
     let world = World::start(3, patient).await;
     world.write("before").await;

@@ -51,6 +51,7 @@ pub(crate) struct Wires {
     /// Every door seems shut to these.
     shut_out: Mutex<BTreeSet<NodeId>>,
     pre_votes: watch::Sender<usize>,
+    knocks: watch::Sender<usize>,
     /// Once these have stored the start of the log, no more large AppendEntries reach them.
     stalled: Mutex<BTreeSet<NodeId>>,
     appends_dropped: watch::Sender<usize>,
@@ -149,7 +150,15 @@ impl Wires {
         timeout(LIMIT, asked.wait_for(|now| *now >= count)).await.expect("in time").expect("votes");
     }
 
+    /// Waits until members have probed a leader's port so many more times.
+    pub(crate) async fn knocked(&self, more: usize) {
+        let mut knocks = self.knocks.subscribe();
+        let enough = *knocks.borrow() + more;
+        timeout(LIMIT, knocks.wait_for(|now| *now >= enough)).await.expect("in time").expect("knocks");
+    }
+
     fn door(&self, from: NodeId, to: NodeId) -> Door {
+        self.knocks.send_modify(|count| *count += 1);
         if self.shut_out.lock().expect("shut out").contains(&from) {
             return Door::Shut;
         }
