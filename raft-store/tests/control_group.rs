@@ -110,6 +110,18 @@ async fn the_late_word_of_a_former_leader_does_not_set_the_time_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_knows_no_leader_takes_the_time_from_nobody() {
+    let world = World::start(1, patient).await;
+    let group = world.start_node(NodeId(2)).await;
+    let time = LeaderTime { log_ms: Some(1_000), ..LeaderTime::default() };
+    let late = postcard::to_stdvec(&ReportRequest { time, ..ReportRequest::default() }).expect("encoded");
+    group.handle_call(NodeId(3), Level::NEWEST, RaftCall::Report, late.into()).await.expect("answered");
+    assert!(!group.knows_time());
+    drop(group);
+    world.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn all_members_restarted_at_once_have_the_same_state_as_before() {
     let world = World::start(3, usual).await;
     for n in 0..50 {

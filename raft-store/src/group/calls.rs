@@ -129,10 +129,13 @@ impl ControlGroup {
 
     async fn report(&self, from: NodeId, question: &Bytes) -> Result<Bytes, String> {
         let (question, witness): (ReportRequest, _) = (peers::request(question)?, &self.inner.witness);
-        // A leader that does not know of its successor knows less than this member.
-        if self.inner.leadership.borrow().leader.is_none_or(|leader| leader == from) {
+        // The caller may be a deposed leader, which knows less than this member: the request has no term to tell by.
+        let leader = self.inner.leadership.borrow().leader;
+        if leader == Some(from) {
             witness.log.set_had(&question.had);
             self.inner.clock.hear(&question.time);
+        } else if leader.is_none() {
+            witness.raise(&question.had);
         }
         self.inner.part.had(witness.index(self.own().0)).await?;
         peers::answer(&self.inner.replicas.report(&question))

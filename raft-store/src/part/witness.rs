@@ -38,6 +38,18 @@ impl Witness {
         self.log.set_had(&had);
     }
 
+    /// Takes what goes beyond the known positions from a node that may not lead any more.
+    pub(crate) fn raise(&self, reported: &[Had]) {
+        let mut all = self.log.had();
+        for new in reported {
+            match all.iter_mut().find(|had| had.node == new.node) {
+                Some(had) => (had.index, had.vote) = (had.index.max(new.index), had.vote || new.vote),
+                None => all.push(*new),
+            }
+        }
+        self.log.set_had(&all);
+    }
+
     /// The leader's part: adds what members have acknowledged to it, and answers what all are to be told.
     pub(crate) fn note_acknowledged(&self, raft: &Raft) -> Vec<Had> {
         let now = raft.metrics().borrow_watched().clone();
