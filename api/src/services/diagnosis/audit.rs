@@ -19,10 +19,11 @@ use super::nodes::{ANSWER_WITHIN, Nodes};
 use crate::reason::Reason;
 
 const AGAIN_AFTER: Duration = Duration::from_millis(250);
+/// The pause doubles after each, so these span about a minute.
+const ATTEMPTS_MAX: u32 = 8;
 
 /// Fails where the act must not be done.
 pub(super) async fn record(nodes: &Nodes, act: Act) -> Result<(), Status> {
-    let (action, app, what, by) = (&act.action, &act.app, &act.what, &act.actor.name);
     match tell_leader(nodes, &act).await {
         Some(Ok(())) => return Ok(()),
         // Where the first release leads, nothing is recorded, and no token is revoked.
@@ -30,19 +31,40 @@ pub(super) async fn record(nodes: &Nodes, act: Act) -> Result<(), Status> {
         _ if act.actor.is_operator => {}
         _ => return Err(token_in_doubt()),
     }
-    tracing::warn!(action, app, what, by, from = act.actor.from, "no leader has put this into the audit log");
+    warn_unrecorded(&act);
     Ok(())
 }
 
 /// Records what was done to get a leader, once there is one.
 pub(super) async fn record_once_led(nodes: Nodes, mut acts: watch::Receiver<Option<Act>>) {
-    let is_over = |told: Result<(), Status>| told.err().is_none_or(|why| why.code() == Code::Unimplemented);
     while acts.changed().await.is_ok() {
         let Some(act) = acts.borrow_and_update().clone() else { continue };
-        while !tell_leader(&nodes, &act).await.is_some_and(is_over) {
-            sleep(AGAIN_AFTER).await;
+        let mut leadership = nodes.services.control.leadership();
+        if leadership.wait_for(|now| now.leader.is_some()).await.is_err() {
+            return;
+        }
+        if !retry(|| tell_leader(&nodes, &act)).await {
+            warn_unrecorded(&act);
         }
     }
+}
+
+/// Returns whether an attempt succeeded.
+async fn retry<F: Future<Output = Option<Result<(), Status>>>>(attempt: impl Fn() -> F) -> bool {
+    for failed in 0..ATTEMPTS_MAX {
+        match attempt().await {
+            Some(Ok(())) => return true,
+            // A leader of the first release has no audit log.
+            Some(Err(status)) if status.code() == Code::Unimplemented => return false,
+            Some(Err(_)) | None => sleep(AGAIN_AFTER * 2u32.pow(failed)).await,
+        }
+    }
+    false
+}
+
+fn warn_unrecorded(act: &Act) {
+    let (action, app, what, by) = (&act.action, &act.app, &act.what, &act.actor.name);
+    tracing::warn!(action, app, what, by, from = act.actor.from, "no leader has put this into the audit log");
 }
 
 /// `None`: no leader answers.
@@ -76,5 +98,24 @@ fn passed_on(act: Act, by: NodeId) -> admin::AuditRecord {
         app,
         what,
         ..Default::default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{cell::Cell, future::ready};
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_record_is_retried_until_it_succeeds_but_not_for_ever() {
+        for (succeeds_at, expected) in [(3, (true, 3)), (u32::MAX, (false, ATTEMPTS_MAX))] {
+            let attempts = Cell::new(0);
+            let attempt = || {
+                attempts.set(attempts.get() + 1);
+                ready(Some(if attempts.get() == succeeds_at { Ok(()) } else { Err(token_in_doubt()) }))
+            };
+            assert_eq!((retry(attempt).await, attempts.get()), expected);
+        }
     }
 }

@@ -29,7 +29,7 @@ pub(super) struct Known {
 #[derive(Clone, Debug)]
 pub(super) struct Nodes {
     pub(super) here: ThisNode,
-    services: Services,
+    pub(super) services: Services,
     channels: Channels,
     /// As the last leader that was asked named them: nobody else knows them.
     edges: Arc<Mutex<Vec<admin::Node>>>,
