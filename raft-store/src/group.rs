@@ -261,6 +261,11 @@ impl ControlGroup {
         self.inner.part.catch_up().is_behind()
     }
 
+    /// The other member on whose address this one was started, and that address.
+    pub fn misplaced(&self) -> Option<(NodeId, String)> {
+        membership::misplaced(&self.inner.raft, &self.inner.addresses)
+    }
+
     /// What this member found of the voters when it last had no leader, in words; empty: nothing is wrong with them.
     pub fn obstacles(&self) -> String {
         self.inner.obstacles.borrow().clone()

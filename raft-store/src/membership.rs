@@ -127,6 +127,17 @@ pub(crate) fn members(raft: &Raft, transport: &dyn Transport) -> Vec<Member> {
     listed(raft).into_iter().map(|member| Member { level: level(member.id), ..member }).collect()
 }
 
+/// The other member whose address this node advertises instead of its own, and that address.
+pub(crate) fn misplaced(raft: &Raft, advertised: &NodeAddresses) -> Option<(NodeId, String)> {
+    let (id, members) = (*raft.node_id(), listed(raft));
+    let own = &members.iter().find(|member| member.id.0 == id)?.addresses;
+    let ports: [fn(&NodeAddresses) -> &String; 2] = [|at| &at.link, |at| &at.api];
+    ports.into_iter().filter(|port| port(own) != port(advertised)).find_map(|port| {
+        let other = members.iter().find(|member| port(&member.addresses) == port(advertised))?;
+        Some((other.id, port(advertised).clone()))
+    })
+}
+
 /// Index of the newest membership here.
 pub(crate) fn index(raft: &Raft) -> Option<u64> {
     raft.metrics().borrow_watched().membership_config.log_id().map(|at| at.index)

@@ -5,7 +5,7 @@ use std::{fs, os::unix::fs::PermissionsExt as _, path::Path};
 use chaos_tests::{
     api::Api,
     back_end::{BackEnd, Device, push_to, until},
-    cluster::{Cluster, Doors, Setup, find_binary},
+    cluster::{Cluster, Doors, Node, Setup, find_binary},
 };
 
 use cluster_proto::admin::{NewTerminal, PushRequest};
@@ -284,5 +284,34 @@ async fn more_terminals_and_callers_than_there_are_files_leave_the_log_its_own()
             .unwrap();
     }
     drop(crowd);
+    end(cluster, dir).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn nodes_started_on_each_others_addresses_are_not_ready_and_say_why() {
+    let dir = directory("swapped");
+    let mut cluster = Cluster::start(&dir, 3, 0).await.unwrap();
+    let push = push(&cluster, "before").await;
+    let configs = [2, 3].map(|id| cluster.node(id).data_dir().with_file_name("carillon.toml"));
+    let before = configs.each_ref().map(|config| fs::read_to_string(config).unwrap());
+    let [two, three] = [2, 3].map(|id| cluster.node(id).ports);
+    kill_all(&mut cluster).await;
+    for ((config, text), (from, to)) in configs.iter().zip(&before).zip([(two, three), (three, two)]) {
+        let moved =
+            [(from.link, to.link), (from.api, to.api)].into_iter().fold(text.clone(), |text, (from, to)| {
+                text.replace(
+                    &format!("address = \"{}\"", Node::address(from)),
+                    &format!("address = \"{}\"", Node::address(to)),
+                )
+            });
+        assert_ne!(&moved, text);
+        fs::write(config, moved).unwrap();
+    }
+    cluster.heal().unwrap();
+    is_unready(cluster.node(2), "where the cluster expects node 3").await;
+    is_unready(cluster.node(3), "where the cluster expects node 2").await;
+    kill_all(&mut cluster).await;
+    configs.iter().zip(before).for_each(|(config, text)| fs::write(config, text).unwrap());
+    check_whole(&mut cluster, push).await;
     end(cluster, dir).await;
 }

@@ -23,9 +23,13 @@ pub(super) async fn watch(control: ControlHandle, health: Health) {
         };
         // Who replaces one disk after the other goes on when the node is ready: not before it votes again.
         let leader = leadership.borrow_and_update().leader.filter(|_| part == Part::Full);
-        match leader {
-            Some(_) => health.met(Condition::Leader),
-            None => {
+        let misplaced = control.group().misplaced();
+        match (leader, &misplaced) {
+            (_, Some((other, address))) => {
+                health.unmet(Condition::Leader, why_misplaced(own, *other, address))
+            }
+            (Some(_), None) => health.met(Condition::Leader),
+            (None, None) => {
                 let why = match control.group().obstacles() {
                     obstacles if obstacles.is_empty() || part == Part::Removed => why_no_leader(own, part),
                     obstacles => format!("{}; {obstacles}", why_no_leader(own, part)),
@@ -38,9 +42,16 @@ pub(super) async fn watch(control: ControlHandle, health: Health) {
                 return;
             },
             Ok(()) = parts.changed() => {}
-            () = sleep(LOOK_EVERY), if leader.is_none() => {}
+            () = sleep(LOOK_EVERY), if leader.is_none() || misplaced.is_some() => {}
         }
     }
+}
+
+fn why_misplaced(own: NodeId, other: NodeId, address: &str) -> String {
+    format!(
+        "node {own} was started on {address}, where the cluster expects node {other}: start it on its own addresses, or \
+         record the new ones with `carillon cluster add`"
+    )
 }
 
 /// `part`: what the log of this node counts for.
