@@ -8,14 +8,18 @@ use std::{
 
 use cluster_proto::{Level, NodeId, link::NodeAddresses};
 use openraft::{
-    ChangeMembers,
+    ChangeMembers, Precondition,
     async_runtime::watch::WatchReceiver,
     errors::{ChangeMembershipError, ClientWriteError, ForwardReason, InitializeError, RaftError},
     raft::ClientWriteResponse,
 };
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::{state_machine::Raft, transport::Transport, type_config::TypeConfig};
+use crate::{
+    state_machine::Raft,
+    transport::Transport,
+    type_config::{LogId, TypeConfig},
+};
 
 /// A learner this close to the end of the log may become a voter without slowing commits down.
 const PROMOTE_LAG_MAX: u64 = 1_000;
@@ -140,7 +144,12 @@ pub(crate) fn misplaced(raft: &Raft, advertised: &NodeAddresses) -> Option<(Node
 
 /// Index of the newest membership here.
 pub(crate) fn index(raft: &Raft) -> Option<u64> {
-    raft.metrics().borrow_watched().membership_config.log_id().map(|at| at.index)
+    newest(raft).map(|at| at.index)
+}
+
+/// The entry that holds it.
+pub(crate) fn newest(raft: &Raft) -> Option<LogId> {
+    *raft.metrics().borrow_watched().membership_config.log_id()
 }
 
 /// Without their levels.
@@ -225,8 +234,13 @@ pub(crate) async fn finish(raft: &Raft) -> Result<(), MembershipError> {
 }
 
 /// Removes a voter or learner. A leader asked to remove itself hands over first, and answers that it does not lead:
-/// the caller asks the new leader.
-pub(crate) async fn remove(raft: &Raft, id: NodeId, unfit: &BTreeSet<NodeId>) -> Result<(), MembershipError> {
+/// the caller asks the new leader. `checked` is the membership that the caller found able to spare the voter.
+pub(crate) async fn remove(
+    raft: &Raft,
+    id: NodeId,
+    checked: Option<LogId>,
+    unfit: &BTreeSet<NodeId>,
+) -> Result<(), MembershipError> {
     let member = find(raft, id)?;
     let ids = BTreeSet::from([id.0]);
     if !member.voter {
@@ -240,7 +254,8 @@ pub(crate) async fn remove(raft: &Raft, id: NodeId, unfit: &BTreeSet<NodeId>) ->
         transfer_leader(raft, None, unfit).await?;
         return Err(MembershipError::NotLeader { leader: None });
     }
-    change(|| raft.change_membership(ChangeMembers::RemoveVoters(ids.clone()), false)).await
+    let unchanged = || [Precondition::LastMembershipLogId { last_membership_log_id: checked }];
+    change(|| raft.change_membership_if(ChangeMembers::RemoveVoters(ids.clone()), false, unchanged())).await
 }
 
 /// Hands leadership to `to`, or to the voter that has most of the log, never to one of `unfit`; waits until somebody else

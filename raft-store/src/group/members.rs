@@ -189,10 +189,10 @@ impl ControlGroup {
     }
 
     async fn try_remove(&self, id: NodeId) -> Result<(), MembershipError> {
-        let members_at = membership::index(&self.inner.raft);
+        let checked = membership::newest(&self.inner.raft);
         let can_spare = self.can_spare(id).await;
         // Then the answer is about other voters.
-        if membership::index(&self.inner.raft) != members_at {
+        if membership::newest(&self.inner.raft) != checked {
             return Err(MembershipError::InProgress);
         }
         if !can_spare {
@@ -201,7 +201,7 @@ impl ControlGroup {
             return Err(MembershipError::Declined { node: id, reason });
         }
         let (raft, unfit) = (self.inner.raft.clone(), self.inner.replicas.unfit());
-        finished(async move { membership::remove(&raft, id, &unfit).await }).await
+        finished(async move { membership::remove(&raft, id, checked, &unfit).await }).await
     }
 }
 
