@@ -374,6 +374,17 @@ pub enum CommandBody {
     AcceptLabelled(Box<AcceptPush>, Terms, PushLabels),
     /// Sets what an app's pushes do with ids that are not registered.
     SetUnknownIds(AppId, UnknownIds),
+    /// Counts an item that a webhook skips because the receiver refuses it as too large. Repeating it changes nothing.
+    SkipWebhookItem {
+        /// Whose webhook.
+        app: AppId,
+        /// As in [`Self::AdvanceWebhook`].
+        generation: u64,
+        /// Where the webhook continues if the leader changes now; not past the item.
+        place: StreamCursor,
+        /// Describes the item.
+        item: String,
+    },
 }
 
 impl CommandBody {
@@ -452,6 +463,7 @@ impl CommandBody {
             Self::AcceptPushNow(_) | Self::AcceptPushOn(..) | Self::AcceptLabelled(..) => Level::SETTINGS,
             Self::SetTime { .. } | Self::ReleaseReached(_) => Level::SETTINGS,
             Self::SetUnknownIds(..) => Level::RECOVERY,
+            Self::SkipWebhookItem { .. } => Level::RECOVERY,
         }
     }
 }

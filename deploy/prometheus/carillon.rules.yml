@@ -161,6 +161,14 @@ groups:
         annotations:
           summary: "The webhook of app number {{ $labels.app }} is {{ $value | humanizeDuration }} behind"
           description: "Its receiver fails or is slow. Receipts are kept for receipts.retention."
+      - alert: CarillonWebhookSkipped
+        expr: >-
+          sum by (cluster, app) (increase(carillon_events_webhook_skipped_total[1h])) > 0
+          or sum by (cluster, app) (increase(carillon_webhook_skipped_total[1h])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "A webhook of app number {{ $labels.app }} has skipped an item"
+          description: "Its receiver refused the item as too large. `carillon webhook show` says which, and where to read it."
 
       - alert: CarillonTaskOverdue
         expr: max by (cluster, task) (carillon_task_overdue_seconds) > 60

@@ -156,6 +156,13 @@ tests:
 
   - interval: 1m
     input_series:
+      - {series: 'carillon_events_webhook_skipped_total{app="1"}', values: 0x4 1x15}
+    promql_expr_test:
+      - {eval_time: 4m, expr: 'ALERTS{alertname="CarillonWebhookSkipped"}', exp_samples: []}
+      - {eval_time: 7m, expr: 'count(ALERTS{alertname="CarillonWebhookSkipped", alertstate="firing"})', exp_samples: [{value: 1}]}
+
+  - interval: 1m
+    input_series:
       - {series: 'carillon_disk_free_bytes', values: 9000000000x4 900000000x15}
     promql_expr_test:
       - {eval_time: 4m, expr: 'ALERTS{alertname="CarillonDiskNearlyFull"}', exp_samples: []}

@@ -103,6 +103,12 @@ impl Services {
             next_attempt_ms: state.as_ref().map_or(0, |state| state.next_attempt_ms),
             gone: record.is_gone,
             set_at_ms: self.tables.true_ms(record.set_at_ms),
+            skipped: record.skipped.count,
+            last_skipped: record.skipped.last,
+            last_skipped_at_ms: match record.skipped.last_at_ms {
+                0 => 0,
+                at_ms => self.tables.true_ms(at_ms),
+            },
         })
     }
 

@@ -156,11 +156,9 @@ impl Client {
 mod tests {
     use std::{convert::Infallible, io::Write as _, sync::Arc};
 
-    use cluster_proto::AppId;
     use http_body_util::Empty;
     use hyper::{server::conn::http1, service::service_fn};
     use hyper_util::rt::TokioIo;
-    use raft_store::receipts::StreamCursor;
     use rustls::pki_types::PrivateKeyDer;
     use tokio::net::TcpListener;
     use tokio_rustls::TlsAcceptor;
@@ -237,8 +235,7 @@ mod tests {
         let mut ca = tempfile::NamedTempFile::new().expect("file");
         ca.write_all(pair.cert.pem().as_bytes()).expect("write");
         let url = check_url(&format!("https://localhost:{}/hook", address.port()), false).expect("url");
-        let next = StreamCursor::deltas(AppId(1), 1, 0);
-        let post = Post { id: "rcpt_1".to_owned(), body: "{}".into(), next };
+        let post = Post { id: "rcpt_1".to_owned(), body: "{}".into() };
         let post = async |ca: Option<&Path>| {
             let client = Client::new(ca, Duration::from_secs(20)).expect("client");
             client.post(&url, &Secret(vec![7; 32]).into(), &post).await
@@ -256,8 +253,7 @@ mod tests {
         let url = format!("http://{}/", listener.local_addr().expect("address"));
         let url = check_url(&url, false).expect("url");
         let client = Client::new(None, Duration::from_millis(50)).expect("client");
-        let next = StreamCursor::deltas(AppId(1), 1, 0);
-        let post = Post { id: "rcpt_1".to_owned(), body: "{}".into(), next };
+        let post = Post { id: "rcpt_1".to_owned(), body: "{}".into() };
         let answer = client.post(&url, &Secret(vec![7; 32]).into(), &post).await;
         assert_eq!(answer, Answer::Failed("no answer within 50 ms".to_owned()));
     }

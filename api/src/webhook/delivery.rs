@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use cluster_proto::Level;
 use control::ControlHandle;
 use http::Uri;
 use raft_store::{
@@ -10,7 +11,7 @@ use raft_store::{
 };
 use tokio::{sync::watch, time::Instant};
 
-use super::{Hook, WebhookState, Webhooks, batch::Post, client::Answer, sign::Signer, source::Source};
+use super::{Hook, WebhookState, Webhooks, batch::{Batch, Oversized, Post}, client::Answer, sign::Signer, source::Source};
 
 /// Once something happened, what follows is gathered for so long.
 const GATHER: Duration = Duration::from_millis(100);
@@ -25,6 +26,7 @@ pub(super) struct Delivery {
     url: Result<Uri, String>,
     signer: Signer,
     source: Source,
+    batch: Batch,
     positions: watch::Receiver<Positions>,
     state: WebhookState,
     committed: StreamCursor,
@@ -46,13 +48,7 @@ impl Delivery {
         let (app, feed) = hook;
         let record = tables.webhook(app, feed).filter(|record| record.generation == generation)?;
         let (_, app_name) = tables.apps().into_iter().find(|(of, _)| *of == app)?;
-        let state = WebhookState {
-            generation,
-            place: record.place,
-            last_error: String::new(),
-            failures: 0,
-            next_attempt_ms: 0,
-        };
+        let state = WebhookState::at(generation, record.place);
         let signer = Signer::of(&record);
         Some(Self {
             url: webhooks.check_url(&record.webhook.url),
@@ -63,6 +59,7 @@ impl Delivery {
             control: control.clone(),
             webhooks: Arc::clone(webhooks),
             hook,
+            batch: Batch::new(app_name.clone(), generation, record.place),
             source: Source::new(tables, record),
             app_name,
             state,
@@ -72,6 +69,8 @@ impl Delivery {
     pub(super) async fn run(mut self) {
         tracing::info!(app = self.app_name, "posting {} to the webhook", self.hook.1);
         self.tell();
+        // The series exists before it grows, or an alert would miss the first item.
+        self.skipped().increment(0);
         // Why it is over has been said where it happened.
         while self.step().await.is_ok() {}
     }
@@ -80,8 +79,12 @@ impl Delivery {
     async fn step(&mut self) -> Result<(), Over> {
         // Marked before the tables are read, so that nothing in between is slept through.
         self.positions.borrow_and_update();
-        match self.source.next(&self.app_name, self.state.generation).await.map_err(|_| Over)? {
-            Some(post) => self.deliver(post).await?,
+        if self.batch.is_empty() {
+            let start = self.source.place();
+            self.batch.fill(start, self.source.read().await.map_err(|_| Over)?);
+        }
+        match self.batch.post() {
+            Some(post) => self.deliver(&post).await?,
             None => {
                 // What it does not want counts as taken.
                 self.state.place = self.source.place();
@@ -116,35 +119,18 @@ impl Delivery {
         Ok(())
     }
 
-    /// Until it is taken; for ever, since the place stays and what is removed meanwhile is told coalesced.
-    async fn deliver(&mut self, post: Post) -> Result<(), Over> {
+    /// Retries until the post is accepted, split or skipped. There is no limit: the place stays, and receipts that are
+    /// removed meanwhile are posted coalesced.
+    async fn deliver(&mut self, post: &Post) -> Result<(), Over> {
         loop {
-            let answer = match &self.url {
-                Ok(url) => self.webhooks.client.post(url, &self.signer, &post).await,
-                Err(why) => Answer::Failed(why.clone()),
+            let answer = match self.send(post).await {
+                Answer::TooLarge(_) if self.batch.shrink() => return Ok(()),
+                Answer::TooLarge(why) => self.skip_if_oversized(post, why).await,
+                answer => answer,
             };
-            let outcome = match &answer {
-                Answer::Taken => "taken",
-                Answer::Gone => "gone",
-                Answer::Later(..) | Answer::TooLarge(_) | Answer::Failed(_) => "failed",
-            };
-            let name = match self.hook.1 {
-                Feed::Receipts => "carillon_webhook_posts_total",
-                Feed::Events => "carillon_events_webhook_posts_total",
-            };
-            metrics::counter!(name, "app" => self.hook.0.to_string(), "outcome" => outcome).increment(1);
             match answer {
                 Answer::Taken => {
-                    self.source.taken();
-                    let WebhookState { generation, .. } = self.state;
-                    let last_error = String::new();
-                    self.state = WebhookState {
-                        generation,
-                        place: post.next,
-                        last_error,
-                        failures: 0,
-                        next_attempt_ms: 0,
-                    };
+                    self.state = WebhookState::at(self.state.generation, self.batch.advance());
                     return Ok(());
                 }
                 Answer::Gone => {
@@ -160,10 +146,64 @@ impl Delivery {
                     let pause = pause.max(self.webhooks.options.retry_min).max(self.pause());
                     self.back_off(why, pause).await;
                 }
-                Answer::TooLarge(_) if self.source.take_back(self.state.place) => return Ok(()),
                 Answer::TooLarge(why) | Answer::Failed(why) => self.back_off(why, self.pause()).await,
             }
         }
+    }
+
+    /// `post` has one item and was refused as too large. The item is skipped only if the receiver refuses it again between
+    /// two small posts that it accepts, so neither an outage nor a receiver that refuses everything costs an item.
+    /// Returns `Taken` if the item was accepted after all, or skipped.
+    async fn skip_if_oversized(&self, post: &Post, why: String) -> Answer {
+        let Some(Oversized { probe, notice, description }) = self.batch.oversized() else {
+            return Answer::TooLarge(why);
+        };
+        if self.control.group().tables().level() < Level::RECOVERY {
+            return Answer::TooLarge(format!("{why}, or finish the upgrade so that it skips {description}"));
+        }
+        match self.send(&probe).await {
+            Answer::Taken => {}
+            answer => return answer,
+        }
+        match self.send(post).await {
+            Answer::TooLarge(_) => {}
+            answer => return answer,
+        }
+        match self.send(&notice).await {
+            Answer::Taken => self.record_skip(description).await,
+            answer => answer,
+        }
+    }
+
+    /// The record is committed before the place moves past the item, so no item is skipped without being counted.
+    async fn record_skip(&self, item: String) -> Answer {
+        let ((app, feed), generation, place) = (self.hook, self.state.generation, self.state.place);
+        let body = CommandBody::SkipWebhookItem { app, generation, place, item: item.clone() };
+        if let Err(error) = self.control.group().propose(Command::own(body)).await {
+            return Answer::Failed(format!("an item that is too large could not be recorded as skipped: {error}"));
+        }
+        tracing::warn!(app = self.app_name, %feed, item, "skipped an item that is too large for the webhook");
+        self.skipped().increment(1);
+        Answer::Taken
+    }
+
+    /// One attempt.
+    async fn send(&self, post: &Post) -> Answer {
+        let answer = match &self.url {
+            Ok(url) => self.webhooks.client.post(url, &self.signer, post).await,
+            Err(why) => Answer::Failed(why.clone()),
+        };
+        let outcome = match &answer {
+            Answer::Taken => "taken",
+            Answer::Gone => "gone",
+            Answer::Later(..) | Answer::TooLarge(_) | Answer::Failed(_) => "failed",
+        };
+        let name = match self.hook.1 {
+            Feed::Receipts => "carillon_webhook_posts_total",
+            Feed::Events => "carillon_events_webhook_posts_total",
+        };
+        metrics::counter!(name, "app" => self.hook.0.to_string(), "outcome" => outcome).increment(1);
+        answer
     }
 
     async fn back_off(&mut self, why: String, pause: Duration) {
@@ -207,6 +247,14 @@ impl Delivery {
     fn tell(&self) {
         self.webhooks.set(self.hook, self.state.clone());
         self.failures().set(self.state.failures as f64);
+    }
+
+    fn skipped(&self) -> metrics::Counter {
+        let name = match self.hook.1 {
+            Feed::Receipts => "carillon_webhook_skipped_total",
+            Feed::Events => "carillon_events_webhook_skipped_total",
+        };
+        metrics::counter!(name, "app" => self.hook.0.to_string())
     }
 
     fn failures(&self) -> metrics::Gauge {

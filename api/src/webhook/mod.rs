@@ -2,18 +2,21 @@
 //! stands in the log, at most about a second behind, so that a new leader goes on: at least once, in order.
 //!
 //! ```text
-//!  tables ──► Reader ──► batch ──► POST, signed ──► 2xx ──► place ──► log, once a second
+//!  tables ──► source ──► batch ──► POST, signed ──► 2xx ──► place ──► log, once a second
 //!                          ▲                         │
-//!                          └── back-off, jitter ◄── anything else; 410: nothing more until it is set again
+//!                          ├── half as much ◄─────── 413; an item that cannot be split is skipped and reported
+//!                          └── back-off, jitter ◄─── anything else; 410: nothing more until it is set again
 //! ```
 //! - `sign`: secrets and signatures, as Standard Webhooks says.
-//! - `source`, `batch`: what is posted.
+//! - `source`, `item`: what is posted. Only these two differ between receipts and events.
+//! - `batch`: cuts items into posts.
 //! - `client`: one POST.
 //! - `delivery`: the task of one webhook.
 
 mod batch;
 mod client;
 mod delivery;
+mod item;
 mod sign;
 mod source;
 
@@ -67,6 +70,13 @@ pub(crate) struct WebhookState {
     pub failures: u64,
     /// When it is tried again, milliseconds since the epoch; 0: it does not wait.
     pub next_attempt_ms: u64,
+}
+
+impl WebhookState {
+    /// Without failures.
+    fn at(generation: u64, place: StreamCursor) -> Self {
+        Self { generation, place, last_error: String::new(), failures: 0, next_attempt_ms: 0 }
+    }
 }
 
 /// The webhooks of all apps.

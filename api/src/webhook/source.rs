@@ -1,29 +1,27 @@
-//! Where the posts of a webhook come from: the stream of receipts, or that of events.
+//! Where the items of a webhook come from: the stream of receipts, or that of events.
 
 use raft_store::{
-    Tables,
+    MachineClock as _, SystemClock, Tables,
     receipts::{Feed, PageLimits, StreamCursor},
     tables::WebhookRecord,
 };
 
-use super::batch::{self, Batch, Post};
+use super::item::{Content, Item};
 use crate::{
     events,
-    receipts::{GoingDown, Reader},
+    receipts::{GoingDown, Reader, Told, ToldDelta},
 };
 
+/// Bytes read for one post, before they are written as JSON. The last message or event may exceed this.
+const LEN_MAX: usize = 256 * 1024;
+/// Messages of the receipt stream in one post.
+const MESSAGES_MAX: usize = 100;
 /// Of one post. A receiver that is a round trip away takes some ten posts a second.
-const EVENTS: PageLimits = PageLimits { rows: 1_000, bytes: 256 * 1024 };
+const EVENTS: PageLimits = PageLimits { rows: 1_000, bytes: LEN_MAX };
 
 pub(super) enum Source {
     Receipts(Box<Reader>),
-    Events {
-        tables: Tables,
-        place: StreamCursor,
-        limits: PageLimits,
-        /// How many events were read last.
-        last_len: usize,
-    },
+    Events { tables: Tables, place: StreamCursor },
 }
 
 impl Source {
@@ -33,7 +31,7 @@ impl Source {
             Feed::Receipts => {
                 Self::Receipts(Box::new(Reader::new(tables, place, webhook.expand, webhook.kinds)))
             }
-            Feed::Events => Self::Events { tables, place, limits: EVENTS, last_len: 0 },
+            Feed::Events => Self::Events { tables, place },
         }
     }
 
@@ -45,41 +43,45 @@ impl Source {
         }
     }
 
-    /// `None` where there is nothing now.
-    pub(super) async fn next(&mut self, app: &str, generation: u64) -> Result<Option<Post>, GoingDown> {
-        let from = self.place();
+    /// As many items as one post may have; none if the stream has nothing new.
+    pub(super) async fn read(&mut self) -> Result<Vec<Item>, GoingDown> {
         match self {
-            Self::Receipts(reader) => {
-                let mut batch = Batch::default();
-                while !batch.is_full()
-                    && let Some(told) = reader.next().await?
-                {
-                    batch.add(told);
-                }
-                Ok(batch.post(app, generation, from))
-            }
-            Self::Events { tables, place, limits, last_len } => {
-                let (page, next) = events::page(tables, from, *limits).await?;
-                (*place, *last_len) = (next, page.events.len());
-                Ok(batch::of_events(app, generation, (from, next), &page))
-            }
+            Self::Receipts(reader) => read_receipts(reader).await,
+            Self::Events { tables, place } => read_events(tables, place).await,
         }
     }
+}
 
-    /// The last post, which began at `from`, was too large: it is read again, with half as many events
-    /// at most. `false`: it cannot be less.
-    pub(super) fn take_back(&mut self, from: StreamCursor) -> bool {
-        let Self::Events { place, limits, last_len: last_len @ 2.., .. } = self else { return false };
-        (*place, limits.rows) = (from, *last_len / 2);
-        true
+async fn read_receipts(reader: &mut Reader) -> Result<Vec<Item>, GoingDown> {
+    let (mut items, mut messages, mut len) = (Vec::new(), 0, 0);
+    while messages < MESSAGES_MAX && len < LEN_MAX {
+        let from = reader.place();
+        let Some(message) = reader.next().await? else { break };
+        (messages, len) = (messages + 1, len + len_of(&message));
+        items.extend(Item::of_receipts(from, message));
     }
+    Ok(items)
+}
 
-    /// The last post was taken. One large event must not keep posts small for ever.
-    pub(super) fn taken(&mut self) {
-        if let Self::Events { limits, .. } = self {
-            limits.rows = EVENTS.rows.min(limits.rows + limits.rows.div_ceil(8));
-        }
-    }
+fn len_of(message: &Told) -> usize {
+    let of_ids = |delta: &ToldDelta| delta.ids.iter().map(|id| id.len() + 3).sum::<usize>();
+    message.deltas.iter().map(|delta| 128 + delta.set.len() + of_ids(delta)).sum()
+}
+
+/// A gap is posted at once, even if no event follows it.
+async fn read_events(tables: &Tables, place: &mut StreamCursor) -> Result<Vec<Item>, GoingDown> {
+    let (page, next) = events::page(tables, *place, EVENTS).await?;
+    *place = next;
+    let after = |id| StreamCursor::events(next.app(), id).into();
+    let gap = page.missed.then(|| {
+        let end = page.events.first().map_or(next.into(), |first| after(first.id.saturating_sub(1)));
+        Item::new(Content::Gap, SystemClock.read().wall_ms, end)
+    });
+    let events = page.events.into_iter().map(|event| {
+        let (at_ms, end) = (event.at_ms, after(event.id));
+        Item::new(Content::Event(Box::new(event)), at_ms, end)
+    });
+    Ok(gap.into_iter().chain(events).collect())
 }
 
 /// When the first thing after a place happened, by the time of the log.

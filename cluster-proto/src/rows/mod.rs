@@ -21,7 +21,7 @@ pub use self::{
         AudienceRow, CollapseRow, IdempotencyRow, KIND_AUDIENCE, KIND_QOS0, OwedValue, PushRow, ReleasePhase,
         ReleaseRow, Slice, SmallTarget, TermsRow, WaveRow, Withdrawn,
     },
-    receipts::{OldSecrets, ReceiptCount, WebhookRow},
+    receipts::{OldSecrets, ReceiptCount, SkippedItems, WebhookRow},
     retained::{RetainedCount, RetainedRow, RetainedTopic},
     session::{InboundRow, OutboundRow, SessionRow, WillState},
     set::{encode_set, parse_set, set_body},

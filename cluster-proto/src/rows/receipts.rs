@@ -37,3 +37,12 @@ pub struct WebhookRow {
 pub struct OldSecrets {
     pub secrets: Vec<OldSecret>,
 }
+
+/// The items that a webhook has skipped because its receiver refused them as too large.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SkippedItems {
+    pub count: u64,
+    pub last_at_ms: u64,
+    /// Describes the last one.
+    pub last: String,
+}

@@ -11,6 +11,7 @@ mod moving;
 mod others;
 mod passwords;
 mod rules;
+mod webhooks;
 
 use std::{fs, path::PathBuf, process::Command};
 

@@ -90,6 +90,9 @@ fn as_json(webhook: &admin::Webhook) -> serde_json::Value {
         "gone": webhook.gone,
         "set_at_ms": webhook.set_at_ms,
         "old_secret_until_ms": webhook.old_secret_until_ms,
+        "skipped": webhook.skipped,
+        "last_skipped": webhook.last_skipped,
+        "last_skipped_at_ms": webhook.last_skipped_at_ms,
     })
 }
 
@@ -106,6 +109,10 @@ fn text(webhook: &admin::Webhook, of_events: bool) -> String {
     if webhook.failures > 0 {
         let (n, why, at) = (webhook.failures, &webhook.last_error, time(webhook.next_attempt_ms));
         text += &format!("\n{n} tries failed, the last: {why}; it is tried again {at}");
+    }
+    if webhook.skipped > 0 {
+        let (n, last, at) = (webhook.skipped, &webhook.last_skipped, time(webhook.last_skipped_at_ms));
+        text += &format!("\nskipped as too large for the receiver: {n}; the last, at {at}, was {last}");
     }
     if webhook.old_secret_until_ms > 0 {
         text += &format!("\n{}", signed_twice(webhook.old_secret_until_ms));

@@ -121,6 +121,7 @@ fn body(txn: &mut Txn<'_>, origin: Option<&Origin>, body: CommandBody) -> Result
         SetWebhook { app, webhook, from } => webhooks::set(txn, (app, Feed::Receipts), webhook, from),
         RemoveWebhook { app } => webhooks::remove(txn, app, Feed::Receipts),
         AdvanceWebhook { app, generation, place, is_gone } => advance(txn, app, generation, place, is_gone),
+        SkipWebhookItem { app, generation, place, item } => webhooks::skip(txn, app, generation, place, item),
         AcceptPush(push) => accept_push::accept(txn, origin, push),
         AcceptPushNow(push) => accept_push::accept_on(txn, push, Terms::NOW_OR_NEVER),
         AcceptPushOn(push, terms) => accept_push::accept_on(txn, push, terms),

@@ -273,6 +273,7 @@ impl Model {
             CommandBody::PurgeReceipts { .. }
             | CommandBody::SetWebhook { .. }
             | CommandBody::RemoveWebhook { .. }
+            | CommandBody::SkipWebhookItem { .. }
             | CommandBody::AdvanceWebhook { .. } => Applied::Done,
             CommandBody::SetQuotas { change, .. } => {
                 self.quotas = self.quotas.changed(change);

@@ -5,7 +5,7 @@ use cluster_proto::{
     AppId, Level,
     command::{OldSecret, Webhook},
     receipts::{Feed, StreamCursor},
-    rows::{OldSecrets, WebhookRow},
+    rows::{OldSecrets, SkippedItems, WebhookRow},
 };
 
 use crate::{
@@ -43,6 +43,8 @@ pub struct WebhookRecord {
     pub place: StreamCursor,
     /// Secrets it had before, which sign as well; the newest first. Some may be over.
     pub old_secrets: Vec<OldSecret>,
+    /// Items that its receiver refused as too large.
+    pub skipped: SkippedItems,
 }
 
 impl Tables {
@@ -52,6 +54,7 @@ impl Tables {
             let row = read::<WebhookRow>(view, &keys::webhook(app, feed))?;
             let place = read::<StreamCursor>(view, &keys::webhook_place(app, feed))?;
             let old = read::<OldSecrets>(view, &keys::webhook_old_secrets(app, feed))?.unwrap_or_default();
+            let skipped = read(view, &keys::webhook_skipped(app, feed))?.unwrap_or_default();
             Ok(row.zip(place).map(|(row, place)| WebhookRecord {
                 webhook: row.webhook,
                 generation: row.generation,
@@ -59,6 +62,7 @@ impl Tables {
                 is_gone: row.is_gone,
                 place,
                 old_secrets: old.secrets,
+                skipped,
             }))
         })
     }
@@ -118,6 +122,7 @@ pub(crate) fn remove(txn: &mut Txn<'_>, app: AppId, feed: Feed) -> Result<Applie
         txn.delete(keys::webhook(app, feed));
         txn.delete(keys::webhook_place(app, feed));
         forget_old_secrets(txn, app, feed, u64::MAX)?;
+        forget_skipped(txn, app, feed)?;
     }
     Ok(Applied::Done)
 }
@@ -175,4 +180,34 @@ pub(crate) fn advance(
         txn.put(keys::webhook(app, feed), &WebhookRow { is_gone, ..row });
     }
     Ok(Applied::Done)
+}
+
+pub(crate) fn skip(
+    txn: &mut Txn<'_>,
+    app: AppId,
+    generation: u64,
+    place: StreamCursor,
+    item: String,
+) -> Result<Applied, StoreError> {
+    let row = txn.read::<WebhookRow>(&keys::webhook(app, place.feed()))?;
+    if row.is_none_or(|row| row.generation != generation) {
+        return Ok(Applied::Done);
+    }
+    let key = keys::webhook_skipped(app, place.feed());
+    let before = txn.read::<SkippedItems>(&key)?.unwrap_or_default();
+    // A new leader meets the last skipped item again. The place moves with the count, past the earlier ones.
+    if before.last != item {
+        let last_at_ms = txn.now_ms();
+        txn.put(key, &SkippedItems { count: before.count + 1, last_at_ms, last: item });
+    }
+    advance(txn, app, generation, place, false)
+}
+
+/// Deletes only a row that exists, so that the digests of earlier levels stay the same.
+pub(crate) fn forget_skipped(txn: &mut Txn<'_>, app: AppId, feed: Feed) -> Result<(), StoreError> {
+    let key = keys::webhook_skipped(app, feed);
+    if txn.get(&key)?.is_some() {
+        txn.delete(key);
+    }
+    Ok(())
 }

@@ -13,7 +13,7 @@ use cluster_proto::{
     rows::{
         AppCount, AppRow, CollapseRow, EdgeRow, FilterChunk, Head, IdempotencyRow, InboundRow, OldSecrets,
         OutboundRow, OwedValue, PushRow, ReceiptCount, RefusedRow, RetainedCount, RetainedRow, RetainedTopic,
-        SessionRow, ShareRow, SubscriptionRow, TerminalRow, TimeRow, WaveRow, WebhookRow, parse_set,
+        SessionRow, ShareRow, SkippedItems, SubscriptionRow, TerminalRow, TimeRow, WaveRow, WebhookRow, parse_set,
     },
     settings::ClusterSettings,
 };
@@ -101,6 +101,7 @@ stored! {
     WebhookRow => "webhook",
     StreamCursor => "place of a webhook",
     OldSecrets => "old secrets of a webhook",
+    SkippedItems => "skipped items of a webhook",
     AppCount => "count of an app",
     ClusterSettings => "settings of the cluster",
     cluster_proto::settings::UnknownIds => "setting for unknown ids",
@@ -205,6 +206,7 @@ mod tests {
         let webhook = WebhookRow { webhook, generation: 300, set_at_ms: 2, is_gone: false };
         golden(&webhook, "0101750107010201f0ac020200");
         golden(&StreamCursor::deltas(AppId(1), 300, 2), "010100ac020200");
+        golden(&SkippedItems { count: 300, last_at_ms: 2, last: "e".into() }, "01ac02020165");
         let old = OldSecret { secret: vec![7].into(), until_ms: 300 };
         golden(&OldSecrets { secrets: vec![old] }, "01010107ac02");
         let quotas =

@@ -195,6 +195,8 @@ mod tag {
     pub(super) const EVENT_WEBHOOK_PLACE: u8 = 0x97;
     pub(super) const EVENT_WEBHOOK_OLD_SECRETS: u8 = 0x98;
     pub(super) const UNKNOWN_IDS: u8 = 0x9b;
+    pub(super) const WEBHOOK_SKIPPED: u8 = 0x9c;
+    pub(super) const EVENT_WEBHOOK_SKIPPED: u8 = 0x9d;
 }
 
 struct Builder(Key);

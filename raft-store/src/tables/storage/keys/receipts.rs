@@ -50,6 +50,11 @@ pub(crate) fn webhook_old_secrets(app: AppId, feed: Feed) -> Key {
     tagged(feed, tag::WEBHOOK_OLD_SECRETS, tag::EVENT_WEBHOOK_OLD_SECRETS).u32(app.0).done()
 }
 
+/// app → the items that its webhook has skipped.
+pub(crate) fn webhook_skipped(app: AppId, feed: Feed) -> Key {
+    tagged(feed, tag::WEBHOOK_SKIPPED, tag::EVENT_WEBHOOK_SKIPPED).u32(app.0).done()
+}
+
 fn tagged(feed: Feed, of_receipts: u8, of_events: u8) -> Builder {
     Builder::new(match feed {
         Feed::Receipts => of_receipts,

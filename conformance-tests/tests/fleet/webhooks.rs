@@ -1,0 +1,110 @@
+//! Webhooks whose receiver limits the size of a request.
+
+use std::{
+    io::{BufRead as _, BufReader, Read as _, Write as _},
+    net::{TcpListener, TcpStream},
+    sync::{Arc, Mutex, MutexGuard},
+    thread,
+};
+
+use conformance_tests::eventually;
+use serde_json::{Value, json};
+
+use crate::{CONTROL, EDGE, Site};
+
+/// The default limit of Express.
+const LIMIT: usize = 100 * 1024;
+
+/// Answers 413 to a body over its limit, and 204 to any other.
+struct Receiver {
+    url: String,
+    state: Arc<Mutex<Received>>,
+}
+
+#[derive(Default)]
+struct Received {
+    limit: usize,
+    refused: usize,
+    /// The `data` of each post.
+    accepted: Vec<Value>,
+}
+
+impl Receiver {
+    fn new(limit: usize) -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let url = format!("http://{}/", listener.local_addr().unwrap());
+        let state = Arc::new(Mutex::new(Received { limit, ..Received::default() }));
+        let shared = Arc::clone(&state);
+        thread::spawn(move || listener.incoming().flatten().filter_map(|tcp| answer(tcp, &shared)).count());
+        Self { url, state }
+    }
+
+    fn state(&self) -> MutexGuard<'_, Received> {
+        self.state.lock().unwrap()
+    }
+
+    /// The entries of this list in all accepted posts.
+    fn entries(&self, list: &str) -> Vec<Value> {
+        self.state().accepted.iter().filter_map(|data| data[list].as_array()).flatten().cloned().collect()
+    }
+}
+
+/// `None` if the connection broke.
+fn answer(tcp: TcpStream, state: &Mutex<Received>) -> Option<()> {
+    let mut tcp = BufReader::new(tcp);
+    let head: Vec<_> = tcp.by_ref().lines().map_while(Result::ok).take_while(|it| !it.is_empty()).collect();
+    let mut body = vec![0; head.iter().find_map(|line| line.strip_prefix("content-length: "))?.parse().ok()?];
+    tcp.read_exact(&mut body).ok()?;
+    let mut state = state.lock().unwrap();
+    let status = if body.len() > state.limit {
+        state.refused += 1;
+        413
+    } else {
+        state.accepted.push(serde_json::from_slice::<Value>(&body).unwrap()["data"].take());
+        204
+    };
+    write!(tcp.get_mut(), "HTTP/1.1 {status} X\r\nconnection: close\r\ncontent-length: 0\r\n\r\n").ok()
+}
+
+#[test]
+fn the_recall_of_5000_terminals_reaches_a_receiver_that_accepts_less_than_one_delta() {
+    let (site, receiver) = (Site::new(), Receiver::new(LIMIT / 5));
+    let ids: Vec<_> = (0..5_000).map(|n| format!("terminal-{n:027}")).collect();
+    site.text(&format!("terminal register --from-file {}", site.file("ids", &ids.join("\n"))));
+    site.text(&format!("webhook set --expand --state cancelled {}", receiver.url));
+    site.text(&format!("cancel {}", site.push("all", "wrong price", &[])));
+    let received = || {
+        let receipts = receiver.entries("receipts");
+        receipts.iter().flat_map(|receipt| receipt["ids"].as_array().unwrap().clone()).collect::<Vec<_>>()
+    };
+    eventually("every id has arrived", || received().len() >= ids.len());
+    assert_eq!(received(), ids);
+    assert!(receiver.state().refused > 0);
+    assert_eq!(site.json("webhook show")["skipped"], 0);
+}
+
+#[test]
+fn an_event_that_is_too_large_is_skipped_and_reported_but_not_while_the_receiver_refuses_everything() {
+    let (site, receiver) = (Site::new(), Receiver::new(0));
+    site.text("events choose --topic #");
+    site.text(&format!("webhook set --events {}", receiver.url));
+    let mut terminal = site.open(EDGE, &site.terminal("tv"));
+    for (topic, len) in [("before", 1), ("large", LIMIT), ("after", 1)] {
+        terminal.publish(topic, &"x".repeat(len), 1);
+    }
+    let status = || site.json("webhook show --events");
+    eventually("it is retried", || status()["failures"].as_u64() >= Some(2));
+    assert_eq!(status()["skipped"].as_u64().unwrap_or_default(), 0);
+
+    receiver.state().limit = LIMIT;
+    let topics = || receiver.entries("events").into_iter().map(|mut event| event["topic"].take()).collect::<Vec<_>>();
+    eventually("the others have arrived", || topics() == [json!("before"), json!("after")]);
+    let [skipped] = &receiver.entries("skipped")[..] else { panic!("not one notice") };
+    let fetched = site.text(&format!("events --json --from {}", skipped["cursor"].as_str().unwrap()));
+    assert!(fetched.contains(r#""large""#) && !fetched.contains(r#""before""#));
+
+    site.nodes.alone().kill(CONTROL);
+    let status = status();
+    assert_eq!(status["skipped"], 1, "the count outlives the leader");
+    assert!(status["last_skipped"].as_str().unwrap().starts_with(&format!("event {} ", skipped["id"])));
+}
