@@ -6,10 +6,10 @@ mod world;
 use std::collections::BTreeSet;
 
 use cluster_proto::{
-    AppId, Audience, DropReason, Outcome, PushId, PushKind, State, TerminalNo,
+    AppId, Audience, DropReason, Level, Outcome, PushId, PushKind, State, TerminalNo,
     command::{AcceptPush, Pace, PushOptions, ReleasePlan},
 };
-use raft_store::{Applied, CommandBody};
+use raft_store::{Applied, ClusterSettings, CommandBody, tables::ReleasePhase};
 use world::{
     message,
     store::{Store, accept, set},
@@ -19,11 +19,16 @@ const ALL: u32 = 1_000;
 /// What few is for them: an eighth.
 const FEW: u64 = 125;
 const FOR_EVER: PushId = PushId(u64::MAX);
+const HOUR_MS: u64 = 3_600_000;
 
 /// A push to everyone, two terminals a second.
 fn slow(store: &mut Store) -> PushId {
-    store.register(ALL);
-    let release = Some(ReleasePlan { not_before_ms: 0, pace: Pace::PerSecond(2) });
+    paced(store, ALL, Pace::PerSecond(2))
+}
+
+fn paced(store: &mut Store, terminals: u32, pace: Pace) -> PushId {
+    store.register(terminals);
+    let release = Some(ReleasePlan { not_before_ms: 0, pace });
     let accept = AcceptPush {
         ttl_ms: 10_000_000,
         options: PushOptions { release, ..PushOptions::default() },
@@ -112,4 +117,45 @@ fn a_terminal_that_is_deleted_is_found_in_a_push_whether_it_was_released_to_it_o
         store.receipt(push, Outcome::Delivered, set(1..=ALL));
         assert_eq!(owed_rows(&store), (0, 0));
     }
+}
+
+fn upgrade(store: &mut Store) {
+    store.apply(CommandBody::Raise { level: Level::RECOVERY, settings: ClusterSettings::default() });
+}
+
+/// Releases the waves that are due before a time, each at its time. Returns how many terminals are released.
+fn released_before(store: &mut Store, push: PushId, end_ms: u64) -> u64 {
+    loop {
+        let release = store.tables.push(push).unwrap().release.unwrap();
+        if release.phase == ReleasePhase::Done || release.due_ms >= end_ms {
+            return release.released;
+        }
+        store.at_ms = release.due_ms;
+        store.apply(CommandBody::ReleasePushes { limit: 1 });
+    }
+}
+
+#[test]
+fn a_release_over_an_hour_reaches_a_fifth_of_any_audience_every_twelve_minutes() {
+    for terminals in [5, 335, 4_004] {
+        let mut store = Store::new();
+        upgrade(&mut store);
+        let (push, began_ms) = (paced(&mut store, terminals, Pace::Over(HOUR_MS)), store.at_ms);
+        for fifths in 1..=5 {
+            let released = released_before(&mut store, push, began_ms + HOUR_MS * fifths / 5);
+            assert_eq!(released, u64::from(terminals) * fifths / 5, "{fifths} fifths of {terminals}");
+        }
+    }
+}
+
+#[test]
+fn a_release_that_began_before_the_upgrade_spreads_its_rest_evenly_and_leaves_nobody_out() {
+    let mut store = Store::new();
+    let (push, began_ms) = (paced(&mut store, 60, Pace::Over(HOUR_MS)), store.at_ms);
+    assert_eq!(released_before(&mut store, push, began_ms + 10_000), 10, "one a second, as every member does");
+    upgrade(&mut store);
+    // Those who leave do not bring the others forward.
+    store.apply(CommandBody::DeleteTerminals { app: AppId::DEFAULT, terminals: set(21..=30) });
+    assert_eq!(released_before(&mut store, push, began_ms + HOUR_MS / 2), 30);
+    assert_eq!(released_before(&mut store, push, u64::MAX), 50);
 }

@@ -24,6 +24,7 @@ pub(super) mod resolved;
 mod search;
 pub(super) mod sets;
 mod small;
+mod spread;
 pub(super) mod status;
 pub(super) mod terms;
 mod waves;

@@ -9,7 +9,7 @@
 use std::sync::Arc;
 
 use cluster_proto::{
-    AppId, Message, PushId, State, TerminalNo, TerminalSet,
+    AppId, Level, Message, PushId, State, TerminalNo, TerminalSet,
     command::{OnLow, Pace, ReleasePlan, Stage},
     rows::{AudienceRow, ReleasePhase, ReleaseRow, Slice, WaveRow},
 };
@@ -18,6 +18,7 @@ use roaring::RoaringBitmap;
 use super::{
     broad, collapse_keys,
     sets::PushSets,
+    spread,
     terms::{Resolve, Sieve},
 };
 use crate::{
@@ -275,6 +276,7 @@ fn advance(
             let size = u64::from(per_second).max(sets.row.audience_len.div_ceil(WAVES_MAX)).max(1);
             advance_by(txn, sets, &sieve, size, size * STEP_MS / u64::from(per_second.max(1)))?;
         }
+        Pace::Over(period_ms) if txn.level() >= Level::RECOVERY => advance_over(txn, sets, &sieve, period_ms)?,
         Pace::Over(period_ms) => {
             let waves = (period_ms / STEP_MS).clamp(1, WAVES_MAX);
             advance_by(txn, sets, &sieve, sets.row.audience_len.div_ceil(waves).max(1), period_ms / waves)?;
@@ -319,8 +321,18 @@ fn too_low(sets: &PushSets, stage: &Stage, of: u64) -> Option<u16> {
     (fraction < stage.delivered_min).then_some(fraction)
 }
 
-/// The next `size` terminals by number. Without a leader for a while the pace goes on as it was: what was missed is not
-/// made up for.
+/// The next of the waves that spread the audience evenly over a period. A terminal's time follows from its place in the
+/// audience alone, so terminals that are settled early do not bring the others forward.
+fn advance_over(txn: &mut Txn<'_>, sets: &mut PushSets, sieve: &Sieve, period_ms: u64) -> Result<(), StoreError> {
+    let Some(release) = sets.row.release else { return Ok(()) };
+    let audience = sets.audience(txn)?;
+    let passed = audience.range_cardinality(..release.next);
+    let wave = spread::next_wave(audience.len(), passed, period_ms, period_ms.div_ceil(STEP_MS).min(WAVES_MAX));
+    let (size, interval_ms) = wave.map_or((0, 0), |wave| (wave.upto - passed, wave.interval_ms));
+    advance_to(txn, sets, sieve, nth(&audience, release.next, size), interval_ms)
+}
+
+/// The next `size` pending terminals by number.
 fn advance_by(
     txn: &mut Txn<'_>,
     sets: &mut PushSets,
@@ -329,7 +341,20 @@ fn advance_by(
     interval_ms: u64,
 ) -> Result<(), StoreError> {
     let Some(release) = sets.row.release else { return Ok(()) };
-    let (last, is_last) = next_by_number(txn, sets, release.next, size)?;
+    let end = next_by_number(txn, sets, release.next, size)?;
+    advance_to(txn, sets, sieve, end, interval_ms)
+}
+
+/// Releases the terminals up to number `last`. Without a leader for a while the pace goes on as it was: what was missed is
+/// not made up for.
+fn advance_to(
+    txn: &mut Txn<'_>,
+    sets: &mut PushSets,
+    sieve: &Sieve,
+    (last, is_last): (Option<u32>, bool),
+    interval_ms: u64,
+) -> Result<(), StoreError> {
+    let Some(release) = sets.row.release else { return Ok(()) };
     if let Some(last) = last {
         release_wave(txn, sets, sieve, Slice::Numbers { first: release.next, last })?;
     }
