@@ -100,7 +100,22 @@ pub(crate) fn label_change(
         let why = "nothing to change: give set_tags, remove_tags, add_values, remove_values or alias";
         return Err(invalid(Reason::FieldMissing, "set_tags", why));
     }
-    Ok((LabelChange { set, remove, alias }, values))
+    let change = LabelChange { set, remove, alias };
+    check_agreement(&change, &values)?;
+    Ok((change, values))
+}
+
+/// No tag is both given and taken. Removing a key and adding values to it is no contradiction: it replaces a list.
+fn check_agreement(change: &LabelChange, values: &ValueChange) -> Result<(), Status> {
+    if let Some((key, _)) = change.set.iter().find(|(key, _)| change.remove.contains(key)) {
+        let why = format!("the tag {key:?} is both set and removed: leave one out");
+        return Err(wrong(Reason::FieldsConflict, "remove_tags", why));
+    }
+    if let Some((key, value)) = change.set.iter().chain(&values.add).find(|tag| values.remove.contains(tag)) {
+        let why = format!("the value {value:?} of the tag {key:?} is both given and removed: leave one out");
+        return Err(wrong(Reason::FieldsConflict, "remove_values", why));
+    }
+    Ok(())
 }
 
 /// Each value with its key, sorted.

@@ -32,6 +32,10 @@ impl Services {
             let field = if request.expand { "expand" } else { "states" };
             return Err(wrong(Reason::FieldInvalid, field, "this is for receipts: leave it out"));
         }
+        if request.new_secret && !request.secret.is_empty() {
+            let why = "it asks for a generated secret, and secret gives one: leave one out";
+            return Err(wrong(Reason::FieldsConflict, "new_secret", why));
+        }
         self.webhooks.check_url(&request.url).map_err(|why| wrong(Reason::FieldInvalid, "url", why))?;
         let kinds = kinds(&request.states)?;
         self.linearize().await?;

@@ -7,7 +7,7 @@ use std::{
 
 use super::*;
 
-fn curl(path: &str) -> Command {
+pub(super) fn curl(path: &str) -> Command {
     let mut curl = Command::new("curl");
     curl.args([
         "-sS",
@@ -23,7 +23,7 @@ fn curl(path: &str) -> Command {
     curl
 }
 
-fn answer(curl: &mut Command) -> Value {
+pub(super) fn answer(curl: &mut Command) -> Value {
     serde_json::from_str(&printed(curl.output().unwrap())).unwrap()
 }
 

@@ -4,6 +4,7 @@
 mod certificates;
 mod command_line;
 mod config;
+mod conflicts;
 mod files;
 mod guards;
 mod http;

@@ -1,6 +1,6 @@
 //! What can be typed.
 
-use std::{ffi::OsString, net::SocketAddr, path::PathBuf, time::Duration};
+use std::{collections::BTreeSet, ffi::OsString, net::SocketAddr, path::PathBuf, time::Duration};
 
 use clap::{
     Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand, ValueEnum, parser::ValueSource,
@@ -843,8 +843,12 @@ pub(super) struct NodeSpec {
 impl NodeSpec {
     pub(super) fn parse(text: &str) -> Result<Self, String> {
         let (mut id, mut link, mut api, mut mqtt) = (None, None, None, String::new());
+        let mut seen = BTreeSet::new();
         for part in text.split(',') {
             let (key, value) = part.split_once('=').ok_or_else(|| format!("{part:?} is not key=value"))?;
+            if !seen.insert(key.trim()) {
+                return Err(format!("{} is given twice: name each node with a --node of its own", key.trim()));
+            }
             match key.trim() {
                 "id" => id = Some(value.parse().map_err(|_| format!("id {value:?} is not a number"))?),
                 "link" => link = Some(value.to_owned()),

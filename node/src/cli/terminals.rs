@@ -1,6 +1,6 @@
 //! `carillon terminal`.
 
-use std::{collections::BTreeMap, io::Write as _, path::Path, time::Duration};
+use std::{collections::{BTreeMap, HashMap}, io::Write as _, path::Path, time::Duration};
 
 use cluster_proto::{Audience, admin};
 use serde::Serialize;
@@ -35,7 +35,7 @@ pub(super) async fn run(command: TerminalCommand, client: &mut Client, out: &mut
             let request = admin::UpdateTerminalsRequest {
                 app: client.app.clone(),
                 audience: Some(written(&meant)),
-                set_tags: tags.into_iter().collect(),
+                set_tags: single_values(tags).map_err(Failure::Usage)?,
                 remove_tags,
                 add_values: tag_lists(add_tags),
                 remove_values: tag_lists(drop_tags),
@@ -77,6 +77,16 @@ pub(super) async fn run(command: TerminalCommand, client: &mut Client, out: &mut
             Err(Failure::Usage("name a terminal, or --from-file and --out".to_owned()))
         }
     }
+}
+
+fn single_values(given: Vec<(String, String)>) -> Result<HashMap<String, String>, String> {
+    let mut tags = HashMap::new();
+    for (key, value) in given {
+        if tags.insert(key.clone(), value.clone()).is_some_and(|other| other != value) {
+            return Err(format!("--tag gives {key:?} two values: give one, and further ones with --add-tag"));
+        }
+    }
+    Ok(tags)
 }
 
 async fn register(terminal: admin::NewTerminal, client: &mut Client, out: &mut Out) -> Result<(), Failure> {

@@ -28,6 +28,10 @@ impl Services {
         asked: admin::ListPushesRequest,
     ) -> Result<Listing, Status> {
         let (app, _) = self.app_for(caller, &asked.app).await?;
+        if asked.until_ms > 0 && asked.until_ms < asked.since_ms {
+            let why = "it is before since_ms: swap them, or leave one out";
+            return Err(validate::wrong(Reason::FieldsConflict, "until_ms", why));
+        }
         let given = |text: String| Some(text).filter(|text| !text.is_empty());
         let condition = given(asked.state).map(|text| text.parse::<Condition>()).transpose();
         let condition = condition.map_err(|why| validate::wrong(Reason::FieldInvalid, "state", why))?;

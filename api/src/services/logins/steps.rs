@@ -130,8 +130,19 @@ fn step(asked: &admin::Login, app: LoginApp) -> Result<LoginStep, Status> {
         register: labels(asked)?,
     };
     check_claims(&step)?;
+    check_listeners(&step)?;
     login::check(&step).map_err(|why| wrong(Reason::FieldInvalid, "login", why))?;
     Ok(step)
+}
+
+fn check_listeners(step: &LoginStep) -> Result<(), Status> {
+    let is_clear = |kind: &ListenerKind| matches!(kind, ListenerKind::Tcp | ListenerKind::Ws);
+    let has_no_tls = !step.listeners.is_empty() && step.listeners.iter().all(is_clear);
+    if matches!(step.method, LoginMethod::Certificate) && has_no_tls {
+        let why = "terminals show certificates only at tls and wss: name one of these";
+        return Err(wrong(Reason::FieldsConflict, "login.listeners", why));
+    }
+    Ok(())
 }
 
 fn labels(asked: &admin::Login) -> Result<Option<LabelClaims>, Status> {
@@ -213,6 +224,10 @@ fn jwt(asked: &admin::JwtLogin) -> Result<LoginMethod, Status> {
         }
     };
     let is_any = asked.audiences.iter().any(|audience| audience == ANY_AUDIENCE);
+    if is_any && asked.audiences.iter().any(|audience| audience != ANY_AUDIENCE) {
+        let why = "* accepts tokens for any audience, and the other entries only some: leave out * or the others";
+        return Err(wrong(Reason::FieldsConflict, "login.jwt.audiences", why));
+    }
     let audiences = if is_any { Vec::new() } else { asked.audiences.clone() };
     Ok(LoginMethod::Jwt { keys, issuer: asked.issuer.clone(), audiences })
 }

@@ -28,6 +28,7 @@ use tonic::{Code, Request, Status, Streaming};
 use tonic_types::ErrorInfo;
 
 use super::{
+    conflicts::Asked,
     release,
     request::{self, PushLimits},
     traced::{CallTrace, PushTrace},
@@ -117,8 +118,9 @@ impl Services {
         let app = self.app(&name).await?;
         let unknown_ids = unknown::requested(request.refuse_unknown, request.skip_unknown)?;
         let is_late = request::terms(&request).is_late;
-        let labels = request::labels(&request)?;
+        let (labels, asked) = (request::labels(&request)?, Asked::of(&request));
         let mut accept = request::push(request, app, self.push_limits(qos_default), self.gate.now_ms())?;
+        self.reconcile(&asked, &mut accept).await?;
         if let Some(plan) = &mut accept.options.release {
             release::for_level(plan, self.tables.level());
         }
@@ -137,6 +139,16 @@ impl Services {
         }
         self.control.admit_push(app).await.map_err(status::too_fast)?;
         Ok((accept, labels))
+    }
+
+    /// Refuses a push whose parts contradict each other, unless apply will answer it by its idempotency key.
+    async fn reconcile(&self, asked: &Asked, accept: &mut AcceptPush) -> Result<(), Status> {
+        let Err(conflict) = asked.reconcile(accept, || self.tables.true_ms(self.group().now_ms())) else {
+            return Ok(());
+        };
+        let Some(call) = &accept.idempotency else { return Err(conflict) };
+        self.linearize().await?;
+        if self.tables.knows_key(accept.message.app, &call.key) { Ok(()) } else { Err(conflict) }
     }
 
     fn push_limits(&self, qos_default: Qos) -> PushLimits {

@@ -1,6 +1,7 @@
 //! The service of pushes: accept, try, recall, status.
 
 mod batches;
+mod conflicts;
 mod explain;
 mod receipts;
 pub(super) mod release;

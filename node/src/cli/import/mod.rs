@@ -67,6 +67,10 @@ struct Told {
 }
 
 pub(super) async fn run(args: ImportArgs, client: &mut Client, out: &mut Out) -> Result<(), Failure> {
+    let is_wanted = |part| args.only.is_empty() || args.only.contains(&part);
+    if args.meant.is_some() && !is_wanted(Part::Sessions) && !is_wanted(Part::Terminals) {
+        return Err(Failure::Usage("--where selects sessions, which --only leaves out: leave out --where".to_owned()));
+    }
     let (mut found, mut users) = (import::Found::default(), Vec::new());
     for file in &args.files {
         let wrong = |why| Failure::Refused(format!("{}: {why}", file.display()));
@@ -84,7 +88,6 @@ pub(super) async fn run(args: ImportArgs, client: &mut Client, out: &mut Out) ->
         found.left_out.extend((unknown > 0).then_some(sentence));
         found.sessions.retain(|session| ids.contains(&session.client_id));
     }
-    let is_wanted = |part| args.only.is_empty() || args.only.contains(&part);
     let now_s = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
     let plan = Plan::new(found, users, is_wanted, now_s).map_err(Failure::Refused)?;
     let told = sent::send(plan, args.dry_run, client).await?;
