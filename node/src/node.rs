@@ -199,7 +199,7 @@ impl Node {
         };
         machine.started(base.tls.clone(), edge.as_ref());
         base.background.extend([
-            tokio::spawn(renewal::follow(base.tls.clone(), hangup, files)),
+            tokio::spawn(renewal::follow(base.config.clone(), base.tls.clone(), hangup, files)),
             tokio::spawn(certificates::watch_refusals(base.endpoint.clone(), base.health.clone())),
         ]);
         Ok(Self { base, control, edge, api })

@@ -75,15 +75,62 @@ fn free_ports<const N: usize>() -> [SocketAddr; N] {
     held.each_ref().map(|listener| listener.local_addr().expect("address"))
 }
 
-/// Whether a client that believes `ca` gets through the handshake.
-fn is_believed(ca: &Path, address: SocketAddr) -> bool {
+/// The certificate that a client that trusts `ca` is shown; `None` if the handshake fails.
+fn certificate_at(ca: &Path, address: SocketAddr) -> Option<CertificateDer<'static>> {
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_file(ca).expect("PEM")).expect("authority");
     let config = ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
     let name = "localhost".try_into().expect("name");
     let mut tcp = TcpStream::connect(address).expect("connect");
     tcp.set_read_timeout(Some(PATIENCE)).expect("timeout");
-    ClientConnection::new(Arc::new(config), name).expect("client").complete_io(&mut tcp).is_ok()
+    let mut client = ClientConnection::new(Arc::new(config), name).expect("client");
+    client.complete_io(&mut tcp).ok()?;
+    client.peer_certificates()?.first().cloned()
+}
+
+fn text(value: &dyn std::fmt::Display) -> String {
+    format!("\"{value}\"")
+}
+
+/// Starts node 1 with MQTT over TLS alone. Returns the addresses of MQTT and the API too.
+fn start(dir: &Path, node: &CertificatePaths, more: &[(&str, String)]) -> (Process, [SocketAddr; 2]) {
+    let [link, api, http, mqtts] = free_ports();
+    let settings = [
+        ("node.id", "1".to_owned()),
+        ("node.data_dir", text(&dir.join("data").display())),
+        ("link.address", text(&link)),
+        ("api.address", text(&api)),
+        ("http.address", text(&http)),
+        ("mqtt.address", text(&"")),
+        ("mqtt.tls_address", text(&mqtts)),
+        ("tls.ca", text(&node.ca.display())),
+        ("tls.cert", text(&node.cert.display())),
+        ("tls.key", text(&node.key.display())),
+    ];
+    let process = Process::start(dir, &[&settings, more].concat());
+    process.until("started");
+    (process, [mqtts, api])
+}
+
+#[test]
+fn after_sighup_no_listener_serves_a_node_certificate_that_a_start_would_refuse() {
+    let dir = tempfile::tempdir().expect("directory");
+    certs::write_authority(dir.path()).expect("authority");
+    let node = certs::write_node(dir.path(), NodeId(1), Roles::BOTH, &[]).expect("node");
+    let (process, addresses) = start(dir.path(), &node, &[]);
+    let in_file = || CertificateDer::from_pem_file(&node.cert).ok();
+    let served_after = |id, roles| {
+        [&node.cert, &node.key].into_iter().try_for_each(std::fs::remove_file).expect("remove");
+        certs::write_node(dir.path(), NodeId(id), roles, &[]).expect("node");
+        process.hangup();
+        // That of MQTT is reloaded last.
+        while !process.until(" certificates ").contains("mqtt") {}
+        addresses.map(|address| certificate_at(&node.ca, address))
+    };
+    let first = [in_file(), in_file()];
+    assert!(served_after(2, Roles::BOTH) == first, "that of another node is served");
+    assert!(served_after(1, Roles::EDGE) == first, "one without the control role is served");
+    assert!(served_after(1, Roles::BOTH) == [in_file(), in_file()], "a renewed one is not served");
 }
 
 #[test]
@@ -91,37 +138,25 @@ fn after_sighup_good_certificates_are_served_and_bad_ones_are_not() {
     let dir = tempfile::tempdir().expect("directory");
     certs::write_authority(dir.path()).expect("authority");
     let node = certs::write_node(dir.path(), NodeId(1), Roles::BOTH, &[]).expect("node");
-    let [link, api, http, mqtts] = free_ports();
     let served = CertificatePaths::in_dir(dir.path(), "served");
     std::fs::copy(&node.cert, &served.cert).expect("copy");
     std::fs::copy(&node.key, &served.key).expect("copy");
-    let text = |value: &dyn std::fmt::Display| format!("\"{value}\"");
-    let process = Process::start(
+    let (process, [mqtts, api]) = start(
         dir.path(),
+        &node,
         &[
-            ("node.id", "1".to_owned()),
-            ("node.data_dir", text(&dir.path().join("data").display())),
-            ("link.address", text(&link)),
-            ("api.address", text(&api)),
-            ("http.address", text(&http)),
-            ("mqtt.address", text(&"")),
-            ("mqtt.tls_address", text(&mqtts)),
             ("mqtt.tls_cert", text(&served.cert.display())),
             ("mqtt.tls_key", text(&served.key.display())),
             ("api.tls_cert", text(&served.cert.display())),
             ("api.tls_key", text(&served.key.display())),
-            ("tls.ca", text(&node.ca.display())),
-            ("tls.cert", text(&node.cert.display())),
-            ("tls.key", text(&node.key.display())),
         ],
     );
-    process.until("started");
     let elsewhere = tempfile::tempdir().expect("directory");
     certs::write_authority(elsewhere.path()).expect("authority");
     let other = certs::write_node(elsewhere.path(), NodeId(7), Roles::EDGE, &[]).expect("node");
     // Of both listeners the same.
     let shown = |ca: &Path| {
-        let [mqtt, api] = [mqtts, api].map(|address| is_believed(ca, address));
+        let [mqtt, api] = [mqtts, api].map(|address| certificate_at(ca, address).is_some());
         assert_eq!(mqtt, api);
         mqtt
     };

@@ -32,13 +32,18 @@ pub(super) fn of_links(
     LinkTls::new(endpoint.clone(), paths, certificates, move |renewed| check_identity(&config, renewed))
 }
 
-/// For `carillon config check`: reads every certificate and key as a start does. What a start only warns of, since it may be
-/// the clock that is wrong, is an error here.
-pub fn check_certificates(config: &Config) -> anyhow::Result<()> {
+/// Reads `tls.cert`, and checks that it is this node's, is valid now, and is signed by an authority of `tls.ca`.
+pub(super) fn check_own(config: &Config) -> anyhow::Result<()> {
     let paths = paths(config)?;
     let certificates = Certificates::load(&paths)?;
     check_identity(config, &certificates)?;
-    LinkTls::check(&paths, &certificates)?;
+    LinkTls::check(&paths, &certificates)
+}
+
+/// For `carillon config check`: reads every certificate and key as a start does. What a start only warns of, since it may be
+/// the clock that is wrong, is an error here.
+pub fn check_certificates(config: &Config) -> anyhow::Result<()> {
+    check_own(config)?;
     for (cert, key) in
         [(&config.api.tls_cert, &config.api.tls_key), (&config.http.tls_cert, &config.http.tls_key)]
     {

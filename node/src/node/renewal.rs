@@ -10,6 +10,7 @@ use std::{
 use net::tls::Reload;
 use tokio::{signal::unix::Signal, time::sleep};
 
+use super::certificates;
 use crate::config::Config;
 
 const LOOK_EVERY: Duration = Duration::from_secs(2);
@@ -19,14 +20,15 @@ type Stamp = Option<(u64, i64, i64)>;
 
 /// Those in use stay where the new ones cannot be used. Without certificates the signal does nothing: it must not end the
 /// node.
-pub(super) async fn follow(slots: Vec<Arc<dyn Reload>>, mut hangup: Signal, mut files: Files) {
+pub(super) async fn follow(config: Config, slots: Vec<Arc<dyn Reload>>, mut hangup: Signal, mut files: Files) {
     loop {
         tokio::select! {
             Some(()) = hangup.recv() => {}
             () = files.changed() => {}
         }
+        certificates::open_keys(&config).iter().for_each(|warning| tracing::warn!("{warning}"));
         for slot in &slots {
-            match slot.reload() {
+            match reload(&config, slot.as_ref()) {
                 Ok(()) => tracing::info!(listener = slot.listener(), "certificates read again"),
                 Err(error) => {
                     tracing::error!(listener = slot.listener(), "the certificates in use stay: {error:#}");
@@ -34,6 +36,14 @@ pub(super) async fn follow(slots: Vec<Arc<dyn Reload>>, mut hangup: Signal, mut 
             }
         }
     }
+}
+
+/// Every listener that serves the node's certificate checks it as the links between nodes do.
+fn reload(config: &Config, slot: &dyn Reload) -> anyhow::Result<()> {
+    if slot.in_use().iter().any(|served| config.tls.cert.as_ref() == Some(&served.file)) {
+        certificates::check_own(config)?;
+    }
+    slot.reload()
 }
 
 /// The files that are watched, each as it was last seen.
