@@ -73,6 +73,8 @@ pub const IDEMPOTENCY_KEY_LEN_MAX: usize = 128;
 pub const PUSH_TTL_DEFAULT: Duration = Duration::from_secs(24 * 3600);
 /// Default time in which those who are connected take a push that is now or never.
 pub const PUSH_TTL_NOW: Duration = Duration::from_secs(10);
+/// Seconds that a written push waits for its acknowledgement once it is recalled, expired or replaced. Then it counts as sent.
+pub const WITHDRAWN_ACK_WAIT_S: u32 = 10;
 /// Longest time a push stays deliverable.
 pub const PUSH_TTL_MAX: Duration = Duration::from_secs(28 * 24 * 3600);
 /// Longest session expiry; a terminal that asks for more (or for ever) gets this, and is told (MQTT 5).

@@ -3,7 +3,7 @@
 //! ```text
 //!                  ┌─► Delivered   the terminal acknowledged
 //!                  │       ▲ a late acknowledgement may still arrive
-//!  Pending ────────┼─► Sent        written to its connection, and no acknowledgement will come
+//!  Pending ────────┼─► Sent        written to its connection, and no acknowledgement is expected
 //!  (owed; may be   ├─► Expired     time to live over before it was handed out
 //!   in flight)     ├─► Cancelled   recalled before it was handed out
 //!                  ├─► Collapsed   a newer push with its collapse key replaced it

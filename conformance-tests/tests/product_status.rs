@@ -71,6 +71,21 @@ fn a_recall_tells_who_has_it_who_never_will_and_who_is_undecided_until_all_is_fi
 }
 
 #[test]
+fn a_recalled_or_expired_push_that_a_connected_terminal_never_acknowledges_ends_as_sent() {
+    let nodes = nodes();
+    let _steady = nodes.steady();
+    let tv = nodes.registered("tv");
+    let mut client = open(&nodes, &tv, EDGE);
+    let held = ["1h", "3s"].map(|ttl| (nodes.push(&format!("terminal:{tv}"), &["--topic", "offers", "--ttl", ttl]), client.message()));
+    nodes.command(&["cancel", &held[0].0.to_string()]);
+    for (push, message) in held {
+        eventually("it is settled", || nodes.count(push, "sent") == 1);
+        client.acknowledge(&message);
+        eventually("a late acknowledgement counts", || nodes.count(push, "delivered") == 1);
+    }
+}
+
+#[test]
 fn what_a_recall_leaves_undecided_on_a_node_that_dies_is_final_soon() {
     let nodes = nodes();
     let mut alone = nodes.alone();

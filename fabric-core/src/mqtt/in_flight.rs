@@ -40,8 +40,8 @@ pub(super) struct InFlight {
     pub(super) phase: Phase,
     /// An earlier connection wrote it (QoS 2: perhaps).
     pub(super) resumed: bool,
-    /// The leader asked for it back: it wants to know, whatever happens.
-    pub(super) withdrawn: bool,
+    /// When the leader first asked for it back, in seconds of the edge's clock. The leader wants to know, whatever happens.
+    pub(super) withdrawn_at_s: Option<u32>,
 }
 
 impl InFlight {
@@ -85,8 +85,8 @@ impl Window {
         debug_assert!(self.room() > 0);
         let packet_id = self.free_packet_id();
         self.last_packet_id = packet_id;
-        let (resumed, withdrawn) = (false, false);
-        self.entries.push_back(InFlight { packet_id, push, share, qos, phase, resumed, withdrawn });
+        let (resumed, withdrawn_at_s) = (false, None);
+        self.entries.push_back(InFlight { packet_id, push, share, qos, phase, resumed, withdrawn_at_s });
         packet_id
     }
 
@@ -191,7 +191,7 @@ mod tests {
                 qos: Qos::ExactlyOnce,
                 phase: Phase::Ready,
                 resumed: true,
-                withdrawn: false,
+                withdrawn_at_s: None,
             });
         }
         assert!(window.may_write(3));

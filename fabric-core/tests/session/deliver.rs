@@ -111,6 +111,18 @@ fn a_withdrawn_push_is_answered_now_if_queued_and_when_known_if_written() {
 }
 
 #[test]
+fn a_withdrawn_push_that_is_not_acknowledged_for_ten_seconds_is_sent_and_may_still_be_delivered() {
+    let mut terminal = Terminal::live(V311);
+    terminal.push(1);
+    let began_ms = terminal.at().ms.0;
+    for (after_ms, answer) in [(0, None), (9_000, None), (10_000, Some(receipt(1, Outcome::Sent)))] {
+        terminal.tick(began_ms + after_ms);
+        assert_eq!(terminal.withdraw(1), Vec::from_iter(answer));
+    }
+    assert_eq!(terminal.puback(1), [receipt(1, Outcome::Delivered)]);
+}
+
+#[test]
 fn what_is_in_flight_when_the_connection_ends_stays_owed() {
     let mut terminal = Terminal::live(V5);
     terminal.push(1);

@@ -644,7 +644,7 @@ pub(super) struct CancelArgs {
     #[arg(long, value_name = "KEY=VALUE", conflicts_with_all = ["push", "wait"])]
     pub label: Option<PushLabel>,
     /// Show every change until nobody is pending: then all sets are final. A terminal that has it in flight is pending until
-    /// it acknowledges or its connection ends
+    /// it acknowledges or its connection ends, for some 10 seconds at most
     #[arg(long)]
     pub wait: bool,
     #[command(flatten)]

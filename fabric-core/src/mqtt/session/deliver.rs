@@ -1,6 +1,6 @@
 //! Pushes and messages to the terminal.
 
-use cluster_proto::{EdgeMs, Outcome, PushId, Qos, TerminalNo};
+use cluster_proto::{EdgeMs, Outcome, PushId, Qos, TerminalNo, limits::WITHDRAWN_ACK_WAIT_S};
 
 use super::{
     Live, Session, Shown,
@@ -60,7 +60,8 @@ impl<M: MessageHandle> Session<M> {
 
     /// The leader wants a push back, of the terminal's own or of a share. Answered by a receipt:
     /// NotWritten at once (also for one that never came here or was not written because it had expired), or what
-    /// became of it, when that is known.
+    /// became of it, when that is known. The leader asks until it has an answer; a push that is still unacknowledged after
+    /// [`WITHDRAWN_ACK_WAIT_S`] is answered with Sent.
     pub fn withdraw(
         &mut self,
         at: Moment,
@@ -72,7 +73,7 @@ impl<M: MessageHandle> Session<M> {
         if push.is_retained() {
             return; // only pushes are asked for
         }
-        live.withdraw(push, share, out);
+        live.withdraw(at.ms, push, share, out);
         // It may have held up what was queued behind it.
         live.flush(cx, at, out);
     }
@@ -152,14 +153,20 @@ impl<M: MessageHandle> Live<M> {
         }
     }
 
-    fn withdraw(&mut self, push: PushId, share: Option<TerminalNo>, out: &mut Vec<Action<M>>) {
+    fn withdraw(&mut self, now_ms: EdgeMs, push: PushId, share: Option<TerminalNo>, out: &mut Vec<Action<M>>) {
         let not_written = |out: &mut Vec<Action<M>>| push_receipt(push, share, Outcome::NotWritten, out);
         let Some(entry) = self.deliveries.window.find(push, share) else {
             self.deliveries.unqueue(push, share);
             return not_written(out);
         };
         match entry.phase {
-            Phase::Sent => entry.withdrawn = true,
+            Phase::Sent => {
+                let now_s = (now_ms.0 / 1_000) as u32;
+                if now_s.wrapping_sub(*entry.withdrawn_at_s.get_or_insert(now_s)) >= WITHDRAWN_ACK_WAIT_S {
+                    // It keeps its packet id, so a late acknowledgement still makes it delivered.
+                    push_receipt(push, share, Outcome::Sent, out);
+                }
+            }
             // Delivered is on its way.
             Phase::Receive(_) | Phase::PubRelSent => {}
             Phase::Begin(_) | Phase::Ready => {

@@ -181,7 +181,7 @@ impl<M: MessageHandle> Live<M> {
     pub(super) fn settle(self, cause: CloseCause, out: &mut Vec<Action<M>>) -> Close {
         let recorded = self.is_recorded();
         for entry in self.deliveries.window.iter() {
-            if entry.withdrawn && entry.phase == Phase::Sent {
+            if entry.withdrawn_at_s.is_some() && entry.phase == Phase::Sent {
                 out.push(Action::Receipt { push: entry.push, outcome: Outcome::Sent, share: entry.share });
             }
         }
@@ -212,7 +212,7 @@ impl<M: MessageHandle> Live<M> {
         let Some(no) = self.no else { return Vec::new() };
         let written = self.deliveries.window.iter().filter(|entry| {
             let written = entry.phase == Phase::Sent || (entry.phase == Phase::Ready && entry.resumed);
-            written && entry.qos == Qos::AtLeastOnce && !entry.withdrawn
+            written && entry.qos == Qos::AtLeastOnce && entry.withdrawn_at_s.is_none()
         });
         written
             .map(|entry| Unacknowledged {

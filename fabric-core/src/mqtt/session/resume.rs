@@ -33,8 +33,8 @@ impl<M: MessageHandle> Live<M> {
         let qos = if stage == OutboundStage::Sent { Qos::AtLeastOnce } else { Qos::ExactlyOnce };
         let phase = if ends { Phase::PubRelSent } else { Phase::Ready };
         let share = (Some(target) != self.no).then_some(target);
-        let (resumed, withdrawn) = (true, false);
-        self.deliveries.window.resume(InFlight { packet_id, push, share, qos, phase, resumed, withdrawn });
+        let (resumed, withdrawn_at_s) = (true, None);
+        self.deliveries.window.resume(InFlight { packet_id, push, share, qos, phase, resumed, withdrawn_at_s });
         if ends {
             out.push(pubrel(packet_id));
             return;
