@@ -12,7 +12,7 @@ use roaring::RoaringBitmap;
 
 /// Names in one message.
 const IDS_MAX: usize = 1_000;
-/// Read from the tables at once: commits wait that long.
+/// Read from the tables at once.
 const PAGE: PageLimits = PageLimits { rows: 256, bytes: 512 * 1024 };
 
 /// One message.

@@ -33,7 +33,7 @@ impl Services {
         };
         let dispatched_as = dispatched(no);
         let owed_before = match (&place, dispatched_as) {
-            (Place::Own(State::Pending), Some(id)) => self.owed_before(no, id),
+            (Place::Own(State::Pending), Some(id)) => self.owed_before(no, id).await?,
             _ => 0,
         };
         let reported = self.tables.reported_by(push, no);
@@ -82,9 +82,9 @@ impl Services {
             .map_or(Place::Nowhere, |share| Place::OfShare(state, share.id.into()))
     }
 
-    fn owed_before(&self, no: TerminalNo, push: PushId) -> usize {
+    async fn owed_before(&self, no: TerminalNo, push: PushId) -> Result<usize, Status> {
         let is_urgent = self.tables.push(push).is_some_and(|record| record.options.urgent);
-        self.tables.owed_before(no, push, is_urgent, OWED_PER_TERMINAL_MAX)
+        self.read_long(move |tables| tables.owed_before(no, push, is_urgent, OWED_PER_TERMINAL_MAX)).await
     }
 }
 

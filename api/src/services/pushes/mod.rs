@@ -166,13 +166,14 @@ impl Pushes for Services {
         let after = validate::after(request.after)?;
         self.linearize().await?;
         self.push_of(app, push)?;
-        let mut targets = match listed {
+        let targets = self.read_long(move |tables| match listed {
             Listed::States(states) => {
-                let targets = states.iter().filter_map(|state| self.tables.targets(push, *state));
+                let targets = states.iter().filter_map(|state| tables.targets(push, *state));
                 targets.fold(TerminalSet::new(), |all, some| all | &some)
             }
-            Listed::Reported(what) => self.tables.reported(push, what).unwrap_or_default(),
-        };
+            Listed::Reported(what) => tables.reported(push, what).unwrap_or_default(),
+        });
+        let mut targets = targets.await?;
         if let Some(after) = after {
             // It may have been deleted since it was listed.
             let former =

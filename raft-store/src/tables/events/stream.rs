@@ -50,7 +50,7 @@ impl Tables {
 
     /// The events after a place.
     pub fn events(&self, from: StreamCursor, limits: PageLimits) -> EventPage {
-        let page = self.ask(|view| page(view, from.app(), from.index(), limits).map(Some));
+        let page = self.ask_snapshot(|tables| page(tables, from.app(), from.index(), limits).map(Some));
         page.unwrap_or_else(|| EventPage { upto: from.index(), ..EventPage::default() })
     }
 

@@ -17,16 +17,16 @@ use crate::{
 impl Tables {
     /// What is pending for a terminal, released or not: all of it, or what names it by an alias.
     pub fn pending_for(&self, no: TerminalNo, everything: bool) -> Vec<PushId> {
-        self.ask(|view| {
-            let mut owed = BTreeSet::from_iter(abandon::all_pushes(view, &keys::owed_all(no))?);
-            owed.extend(abandon::all_pushes(view, &keys::block_owed_all(no.block()))?);
+        self.ask_snapshot(|tables| {
+            let mut owed = BTreeSet::from_iter(abandon::all_pushes(tables, &keys::owed_all(no))?);
+            owed.extend(abandon::all_pushes(tables, &keys::block_owed_all(no.block()))?);
             let mut pending = Vec::new();
             for push in owed {
                 let is_meant = everything
-                    || read::<TerminalSet>(view, &keys::personal(push))?.is_some_and(|set| set.contains(no));
+                    || read::<TerminalSet>(tables, &keys::personal(push))?.is_some_and(|set| set.contains(no));
                 if is_meant
-                    && let Some(sets) = PushSets::open(view, push)?
-                    && sets.is_pending(view, no)?
+                    && let Some(sets) = PushSets::open(tables, push)?
+                    && sets.is_pending(tables, no)?
                 {
                     pending.push(push);
                 }

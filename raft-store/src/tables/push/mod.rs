@@ -18,6 +18,8 @@ pub(super) mod handed_out;
 pub(super) mod labels;
 pub(super) mod listing;
 pub(super) mod log_out;
+#[cfg(test)]
+mod long_read_tests;
 pub(super) mod owed;
 pub(super) mod release;
 pub(super) mod resolved;

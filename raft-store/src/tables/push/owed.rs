@@ -82,14 +82,18 @@ impl Tables {
 
     /// How many of those come before `push`, which is one of them, counted up to `limit`.
     pub fn owed_before(&self, no: TerminalNo, push: PushId, urgent: bool, limit: usize) -> usize {
-        self.ask(|view| before(view, no, push, urgent, limit))
+        self.count_in_turns(|view, patience| before(view, no, push, urgent, limit, patience))
     }
 
     /// How many pushes are pending for a terminal, counted up to `limit`.
     pub fn owed_len(&self, no: TerminalNo, limit: usize) -> usize {
-        // In turns, between which apply goes on.
+        self.count_in_turns(|view, patience| len(view, no, limit, patience))
+    }
+
+    /// Repeats a [`Search`] until its patience is enough. Apply goes on between the turns.
+    fn count_in_turns(&self, count: impl Fn(&View, usize) -> Result<Option<usize>, StoreError>) -> usize {
         let mut turns = (1..).take_while(|_| self.failure().is_none());
-        turns.find_map(|turn| self.ask(|view| len(view, no, limit, search::patience(turn)))).unwrap_or(0)
+        turns.find_map(|turn| self.ask(|view| count(view, search::patience(turn)))).unwrap_or(0)
     }
 }
 
@@ -102,7 +106,7 @@ fn list(
     now_ms: u64,
     limit: usize,
 ) -> Result<Vec<OwedRow>, StoreError> {
-    let mut rows = Rows::new(view, no, now_ms)?;
+    let mut rows = Rows::new(view, no, now_ms, usize::MAX)?;
     let mut owed = rows.of_priority(true, (after, upto), limit)?;
     owed.extend(rows.of_priority(false, (after, upto), limit)?);
     owed.sort_unstable_by_key(|row| row.head.id());
@@ -142,21 +146,22 @@ fn page(
     Ok((!rows.of_block.has_given_up()).then_some(owed))
 }
 
-/// How many come before `push`.
+/// How many come before `push`. `None` as of [`page`].
 fn before(
     view: &View,
     no: TerminalNo,
     push: PushId,
     urgent: bool,
     limit: usize,
-) -> Result<usize, StoreError> {
+    patience: usize,
+) -> Result<Option<usize>, StoreError> {
     let (all, older) = (PushId(u64::MAX), PushId(push.0.saturating_sub(1)));
-    let mut rows = Rows::new(view, no, 0)?;
-    let first = rows.of_priority(true, (PushId(0), if urgent { older } else { all }), limit)?.len();
-    if urgent {
-        return Ok(first);
+    let mut rows = Rows::new(view, no, 0, patience)?;
+    let mut count = rows.of_priority(true, (PushId(0), if urgent { older } else { all }), limit)?.len();
+    if !urgent {
+        count += rows.of_priority(false, (PushId(0), older), limit - count)?.len();
     }
-    Ok(first + rows.of_priority(false, (PushId(0), older), limit - first)?.len())
+    Ok((!rows.of_block.has_given_up()).then_some(count))
 }
 
 /// What says that a terminal is owed something: rows of its own, and those of its block.
@@ -170,10 +175,10 @@ struct Rows<'a> {
 
 impl<'a> Rows<'a> {
     /// From the database: those of a share change all the time, and few at once are asked for.
-    fn new(view: &'a View, no: TerminalNo, now_ms: u64) -> Result<Self, StoreError> {
+    fn new(view: &'a View, no: TerminalNo, now_ms: u64, patience: usize) -> Result<Self, StoreError> {
         let all = keys::owed_all(no);
         let own = OwedRows::Stored(view.db.steps(&all, keys::prefix_end(&all))?);
-        Ok(Self { view, no, now_ms, own, of_block: Search::new(view, no, usize::MAX)? })
+        Ok(Self { view, no, now_ms, own, of_block: Search::new(view, no, patience)? })
     }
 
     /// Urgent ones are asked for first.

@@ -8,6 +8,7 @@ use cluster_proto::{
     command::PushOptions,
     rows::{PushRow, ReleasePhase, Withdrawn},
 };
+use roaring::RoaringBitmap;
 
 use super::{
     labels,
@@ -15,7 +16,7 @@ use super::{
 };
 use crate::tables::{
     Tables,
-    storage::{db::read, keys},
+    storage::{db::{Snapshot, read}, error::StoreError, keys},
 };
 
 /// A push and how it stands.
@@ -79,12 +80,12 @@ impl Tables {
 
     /// Who is in a state.
     pub fn targets(&self, push: PushId, state: State) -> Option<TerminalSet> {
-        self.ask_push(push, |view, push| Ok(TerminalSet::from(push.in_state(view, state)?)))
+        self.set_of(push, |tables, push| push.in_state(tables, state))
     }
 
     /// Who reported this.
     pub fn reported(&self, push: PushId, what: AppReceipt) -> Option<TerminalSet> {
-        self.ask_push(push, |view, push| Ok(TerminalSet::from(push.reported(view, what)?)))
+        self.set_of(push, |tables, push| push.reported(tables, what))
     }
 
     /// What the application on one terminal reported.
@@ -99,7 +100,7 @@ impl Tables {
 
     /// Everyone a push is for.
     pub fn audience(&self, push: PushId) -> Option<TerminalSet> {
-        self.ask_push(push, |view, push| Ok(TerminalSet::from(push.audience(view)?)))
+        self.set_of(push, |tables, push| push.audience(tables))
     }
 
     /// Those of them whose subscription granted QoS 0 only.
@@ -110,6 +111,16 @@ impl Tables {
     /// Whether the terminal must still get the push.
     pub fn is_pending(&self, push: PushId, no: TerminalNo) -> bool {
         self.ask_push(push, |view, push| push.is_pending(view, no)).unwrap_or_default()
+    }
+
+    /// A set that takes every block of a push to read.
+    fn set_of(
+        &self,
+        push: PushId,
+        read: impl FnOnce(&Snapshot<'_>, &PushSets) -> Result<RoaringBitmap, StoreError>,
+    ) -> Option<TerminalSet> {
+        let set = self.ask_snapshot(|tables| PushSets::open(tables, push)?.map(|push| read(tables, &push)).transpose());
+        set.map(TerminalSet::from)
     }
 }
 

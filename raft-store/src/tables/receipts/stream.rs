@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use cluster_proto::{
-    AppId, AppReceipt, PushId, State,
+    AppId, AppReceipt, Partition, PushId, State,
     receipts::{At, ReceiptKind, StreamCursor},
-    rows::{AudienceRow, PushRow, ReceiptCount, Slice, set_body},
+    rows::{AudienceRow, Head, PushRow, ReceiptCount, Slice, set_body},
 };
 use roaring::RoaringBitmap;
 
@@ -15,7 +15,7 @@ use crate::{
     tables::{
         Tables,
         push::{broad, sets::PushSets},
-        storage::{db::Read, error::StoreError, keys, value::Stored as _, view::View},
+        storage::{db::{Read, read}, error::StoreError, keys, value::Stored as _},
     },
 };
 
@@ -25,7 +25,7 @@ const PUSHES_PER_PAGE: usize = 1_024;
 impl Tables {
     /// Where the receipt stream of an app begins now.
     pub fn receipts_begin(&self, app: AppId) -> StreamCursor {
-        self.ask(|view| begin(view, app).map(Some)).unwrap_or_else(|| StreamCursor::deltas(app, 0, 0))
+        self.ask(|tables| begin(tables, app).map(Some)).unwrap_or_else(|| StreamCursor::deltas(app, 0, 0))
     }
 
     /// After everything that has happened.
@@ -36,7 +36,8 @@ impl Tables {
     /// A page of the receipt stream of an app. From a place whose deltas were removed, every push is told as it stands
     /// first.
     pub fn receipts(&self, from: StreamCursor, limits: PageLimits) -> ReceiptPage {
-        let page = self.ask(|view| page(view, from, limits).map(Some));
+        let partition = self.partition();
+        let page = self.ask_snapshot(|tables| page(tables, partition, from, limits).map(Some));
         page.unwrap_or_else(|| ReceiptPage::empty(from))
     }
 }
@@ -48,28 +49,32 @@ fn begin(tables: &impl Read, app: AppId) -> Result<StreamCursor, StoreError> {
 }
 
 /// A page from a place. Where what is asked for was removed, every push is told as it stands first.
-fn page(view: &View, from: StreamCursor, limits: PageLimits) -> Result<ReceiptPage, StoreError> {
-    let ReceiptCount { begin, .. } = deltas::count(view, from.app())?;
+fn page(tables: &impl Read, partition: Partition, from: StreamCursor, limits: PageLimits) -> Result<ReceiptPage, StoreError> {
+    let ReceiptCount { begin, .. } = deltas::count(tables, from.app())?;
     let began_at = if begin == (0, 0) { 0 } else { begin.0 + 1 };
     let page = match from.at {
-        At::Deltas { index, part } if (index, part) >= begin => of_deltas(view, from, limits)?,
+        At::Deltas { index, part } if (index, part) >= begin => of_deltas(tables, from, limits)?,
         At::Deltas { .. } => {
-            let upto = view.applied().last_push;
-            let oldest = PushId::new(upto.partition(), view.head.oldest_push);
-            let from = StreamCursor::coalescing(from.app(), view.head.index + 1, upto, oldest, 0);
-            coalesced(view, from, limits)?
+            let head = head(tables)?;
+            let [oldest, upto] = [head.oldest_push, head.last_push].map(|push| PushId::new(partition, push));
+            let from = StreamCursor::coalescing(from.app(), head.index + 1, upto, oldest, 0);
+            coalesced(tables, from, limits)?
         }
-        At::Coalescing { .. } => coalesced(view, from, limits)?,
+        At::Coalescing { .. } => coalesced(tables, from, limits)?,
         At::Events { .. } => ReceiptPage::empty(from),
     };
     Ok(ReceiptPage { began_at, ..page })
 }
 
-fn of_deltas(view: &View, from: StreamCursor, limits: PageLimits) -> Result<ReceiptPage, StoreError> {
+fn head(tables: &impl Read) -> Result<Head, StoreError> {
+    Ok(read(tables, &keys::head())?.unwrap_or_default())
+}
+
+fn of_deltas(tables: &impl Read, from: StreamCursor, limits: PageLimits) -> Result<ReceiptPage, StoreError> {
     let (app, mut page, mut len) = (from.app(), ReceiptPage::empty(from), 0);
     let At::Deltas { index, part } = from.at else { return Ok(page) };
     let end = keys::prefix_end(&keys::receipts_of(app));
-    view.scan(&keys::receipts(app, index, part), end, &mut |key, bytes| {
+    tables.scan(&keys::receipts(app, index, part), end, &mut |key, bytes| {
         if page.rows.len() >= limits.rows || (len > 0 && len + bytes.len() > limits.bytes) {
             page.is_end = false;
             return Ok(false);
@@ -89,16 +94,16 @@ fn of_deltas(view: &View, from: StreamCursor, limits: PageLimits) -> Result<Rece
     Ok(page)
 }
 
-fn coalesced(view: &View, from: StreamCursor, limits: PageLimits) -> Result<ReceiptPage, StoreError> {
+fn coalesced(tables: &impl Read, from: StreamCursor, limits: PageLimits) -> Result<ReceiptPage, StoreError> {
     let app = from.app();
     let mut page = ReceiptPage { is_end: false, ..ReceiptPage::empty(from) };
     let At::Coalescing { then, upto, push, mut block } = from.at else { return Ok(page) };
-    let (pushes, next) = next_pushes(view, app, push, upto)?;
+    let (pushes, next) = next_pushes(tables, app, push, upto)?;
+    let Head { index, at_ms, .. } = head(tables)?;
     let at = |push: PushId, block| StreamCursor::coalescing(app, then, upto, push, block);
     let row = |place: StreamCursor, next, deltas| {
         // Only the row that was asked for may have been told in part.
         let place = if place.at == from.at { from } else { place };
-        let (index, at_ms) = (view.head.index, view.head.at_ms);
         ReceiptRow { index, at_ms, is_coalesced: true, place, next, deltas }
     };
     let mut len = 0;
@@ -112,7 +117,7 @@ fn coalesced(view: &View, from: StreamCursor, limits: PageLimits) -> Result<Rece
                 page.next = at(sets.id, block);
                 return Ok(page);
             }
-            let (deltas, more) = standing(view, &sets, block)?;
+            let (deltas, more) = standing(tables, &sets, block)?;
             len += deltas.iter().map(|delta| 32 + delta.set.len()).sum::<usize>();
             let next = more.map_or(at(PushId(sets.id.0 + 1), 0), |block| at(sets.id, block));
             page.rows.push(row(at(sets.id, block), next, deltas));
@@ -127,7 +132,7 @@ fn coalesced(view: &View, from: StreamCursor, limits: PageLimits) -> Result<Rece
         return Ok(page);
     }
     // Told last, so that it covers what was purged while the others were told.
-    let purged = deltas::count(view, app)?.purged.min(upto);
+    let purged = deltas::count(tables, app)?.purged.min(upto);
     let deltas = StreamCursor::deltas(app, then, 0);
     if purged > PushId(0) {
         let delta = ReceiptDelta { push: purged, kind: ReceiptKind::Purged, len: 0, set: Vec::new() };
@@ -139,7 +144,7 @@ fn coalesced(view: &View, from: StreamCursor, limits: PageLimits) -> Result<Rece
 
 /// The pushes of an app among the next [`PUSHES_PER_PAGE`] of `first..=upto`, and where to go on.
 fn next_pushes(
-    view: &View,
+    tables: &impl Read,
     app: AppId,
     first: PushId,
     upto: PushId,
@@ -147,7 +152,7 @@ fn next_pushes(
     let mut pushes = Vec::new();
     let mut looked_at = 0;
     let mut next = PushId(upto.0.saturating_add(1));
-    view.scan(&keys::push(first), keys::push(next), &mut |key, bytes| {
+    tables.scan(&keys::push(first), keys::push(next), &mut |key, bytes| {
         let id = keys::push_of(key).ok_or_else(|| StoreError::damaged("push key", key))?;
         let row = PushRow::decode(key, bytes)?;
         if row.app == app {
@@ -165,7 +170,7 @@ fn next_pushes(
 
 /// How a push stands in a range of blocks from `block`, and where the next range begins.
 fn standing(
-    view: &View,
+    tables: &impl Read,
     sets: &PushSets,
     block: u32,
 ) -> Result<(Vec<ReceiptDelta>, Option<u32>), StoreError> {
@@ -175,19 +180,19 @@ fn standing(
     match &sets.row.audience {
         AudienceRow::Small(_) => {
             for state in settled() {
-                by_state.insert(state.code(), sets.in_state(view, state)?);
+                by_state.insert(state.code(), sets.in_state(tables, state)?);
             }
             for what in AppReceipt::ALL {
-                by_state.insert(what.code(), sets.reported(view, what)?);
+                by_state.insert(what.code(), sets.reported(tables, what)?);
             }
         }
         AudienceRow::Broad(_) => {
-            let mut blocks = broad::blocks(view, sets.id)?;
+            let mut blocks = broad::blocks(tables, sets.id)?;
             blocks.retain(|of| u32::from(*of) >= block);
             more = blocks.get(BLOCKS_PER_DELTA as usize).map(|next| u32::from(*next));
             blocks.truncate(BLOCKS_PER_DELTA as usize);
             for block in blocks {
-                let block = view.block(sets.id, block)?;
+                let block = tables.block(sets.id, block)?;
                 for state in settled() {
                     *by_state.entry(state.code()).or_default() |= block.in_state(state);
                 }

@@ -90,6 +90,14 @@ impl Tables {
         self.answered(answer)
     }
 
+    /// As [`Self::ask`], for a read whose cost grows with the data. Commits do not wait for it, and it uses no cache.
+    pub(in crate::tables) fn ask_snapshot<T: Default>(
+        &self,
+        question: impl FnOnce(&Snapshot<'_>) -> Result<T, StoreError>,
+    ) -> T {
+        self.answered(self.scan_all(|snapshot| question(snapshot)))
+    }
+
     /// A long read at one position.
     pub(in crate::tables) fn scan_all<T>(&self, scan: impl FnOnce(&mut Snapshot<'_>) -> T) -> T {
         let view = self.view();

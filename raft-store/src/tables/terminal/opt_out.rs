@@ -36,7 +36,7 @@ impl Tables {
 
     /// Those of a set that the list means.
     pub fn opted_out(&self, app: AppId, terminals: &TerminalSet) -> TerminalSet {
-        self.ask(|view| Ok(among(view, app, terminals)?.into()))
+        self.ask_snapshot(|tables| Ok(among(tables, app, terminals)?.into()))
     }
 }
 

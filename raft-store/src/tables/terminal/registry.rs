@@ -18,12 +18,11 @@ use crate::{
         app::{self, quotas},
         storage::{
             blocks::by_block,
-            db::{Read as _, read},
+            db::{Read, read},
             error::StoreError,
             keys,
             txn::Txn,
             value::{self, Stored as _},
-            view::View,
         },
     },
 };
@@ -68,17 +67,17 @@ impl Tables {
         after: Option<&TerminalId>,
         limit: usize,
     ) -> Vec<TerminalRecord> {
-        self.ask(|view| {
+        self.ask_snapshot(|tables| {
             let prefix = keys::terminal_ids(app);
             let from = after.map_or(prefix.clone(), |id| keys::after(keys::terminal_id(app, id)));
             let mut terminals = Vec::new();
             if limit == 0 {
                 return Ok(terminals);
             }
-            view.scan(&from, keys::prefix_end(&prefix), &mut |key, bytes| {
+            tables.scan(&from, keys::prefix_end(&prefix), &mut |key, bytes| {
                 let no = TerminalNo::decode(key, bytes)?;
                 if no.is_registered() {
-                    terminals.extend(terminal(view, no)?);
+                    terminals.extend(terminal(tables, no)?);
                 }
                 Ok(terminals.len() < limit)
             })?;
@@ -87,9 +86,9 @@ impl Tables {
     }
 }
 
-fn terminal(view: &View, no: TerminalNo) -> Result<Option<TerminalRecord>, StoreError> {
-    let Some(row) = read::<TerminalRow>(view, &keys::terminal(no))? else { return Ok(None) };
-    let revoked_until = read(view, &keys::revoked(row.app, &row.id))?.unwrap_or(0);
+fn terminal(tables: &impl Read, no: TerminalNo) -> Result<Option<TerminalRecord>, StoreError> {
+    let Some(row) = read::<TerminalRow>(tables, &keys::terminal(no))? else { return Ok(None) };
+    let revoked_until = read(tables, &keys::revoked(row.app, &row.id))?.unwrap_or(0);
     let TerminalRow { app, id, labels: Labels { tags, alias }, registered_at_ms, .. } = row;
     Ok(Some(TerminalRecord { no, app, id, tags, alias, registered_at_ms, revoked_until }))
 }

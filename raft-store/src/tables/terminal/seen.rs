@@ -32,7 +32,8 @@ impl Tables {
     /// The last day on which each of these terminals was connected, or registered: days since the epoch, UTC. Those who
     /// were not within [`cluster_proto::limits::SEEN_DAYS_MAX`] days before `now_ms` are left out.
     pub fn last_seen(&self, terminals: &TerminalSet, now_ms: u64) -> BTreeMap<TerminalNo, u32> {
-        self.ask(|view| last(view, view.agreed.time.true_ms(now_ms), &terminals.bitmap()))
+        let now_ms = self.true_ms(now_ms);
+        self.ask_snapshot(|tables| last(tables, now_ms, &terminals.bitmap()))
     }
 
     /// Whether who was connected on some day is too old to be asked for at `now_ms`.
