@@ -27,6 +27,8 @@ pub const APPLY_SECONDS: &str = "carillon_apply_seconds";
 pub const PUSH_ON_DISK_SECONDS: &str = "carillon_push_on_disk_seconds";
 /// From the same moment until the leader has applied it.
 pub const PUSH_APPLIED_SECONDS: &str = "carillon_push_applied_seconds";
+/// New pushes that this node accepted as leader: neither refused nor repeated.
+pub const PUSHES_ACCEPTED_TOTAL: &str = "carillon_pushes_accepted_total";
 /// Hints for the leader's work that found its queue full; a rescan finds what they were about.
 pub const EFFECTS_DROPPED_TOTAL: &str = "carillon_effects_dropped_total";
 /// 1 while the tables of this node are known to differ from those of others.
@@ -47,6 +49,7 @@ pub(crate) fn describe() {
     describe_counter!(COMMANDS_TOTAL, "commands in the entries proposed by this node");
     describe_histogram!(LOG_WRITE_SECONDS, Unit::Seconds, "one write of the log, its fsync included");
     describe_histogram!(APPLY_SECONDS, Unit::Seconds, "one slice of entries applied");
+    describe_counter!(PUSHES_ACCEPTED_TOTAL, "new pushes that this node accepted as leader");
     describe_counter!(EFFECTS_DROPPED_TOTAL, "hints that found the leader's queue full");
     describe_gauge!(REPLICA_DIFFERS, "1 while this node's tables are known to differ from those of others");
     describe_gauge!(
@@ -93,8 +96,12 @@ pub(crate) fn pushes_on_disk(pushes: usize, took: Duration) {
     histogram!(PUSH_ON_DISK_SECONDS).record_many(took, pushes);
 }
 
-pub(crate) fn pushes_applied(pushes: usize, took: Duration) {
-    histogram!(PUSH_APPLIED_SECONDS).record_many(took, pushes);
+/// `pushes` as in [`pushes_on_disk`], so that the two can be compared; `accepted` of them were new.
+pub(crate) fn pushes_applied(pushes: usize, accepted: usize, took: Duration) {
+    if pushes > 0 {
+        histogram!(PUSH_APPLIED_SECONDS).record_many(took, pushes);
+        counter!(PUSHES_ACCEPTED_TOTAL).increment(accepted as u64);
+    }
 }
 
 pub(crate) fn effect_dropped() {

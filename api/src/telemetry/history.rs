@@ -24,19 +24,20 @@ pub struct History(Arc<Shared>);
 
 #[derive(Debug, Default)]
 struct Shared {
-    deliveries: AtomicU64,
-    online: AtomicU64,
+    pushes: Arc<AtomicU64>,
+    deliveries: Arc<AtomicU64>,
+    online: Arc<AtomicU64>,
     /// Oldest first.
     steps: Mutex<VecDeque<CountedStep>>,
 }
 
 /// A metric that is counted here too.
-struct Tee<M>(M, History);
+struct Tee<M>(M, Arc<AtomicU64>);
 
 impl CounterFn for Tee<Counter> {
     fn increment(&self, value: u64) {
         self.0.increment(value);
-        self.1.0.deliveries.fetch_add(value, Ordering::Relaxed);
+        self.1.fetch_add(value, Ordering::Relaxed);
     }
 
     fn absolute(&self, value: u64) {
@@ -55,21 +56,23 @@ impl GaugeFn for Tee<Gauge> {
 
     fn set(&self, value: f64) {
         self.0.set(value);
-        self.1.0.online.store(value as u64, Ordering::Relaxed);
+        self.1.store(value as u64, Ordering::Relaxed);
     }
 }
 
 impl History {
     pub(super) fn tee_counter(&self, key: &Key, counter: Counter) -> Counter {
-        match key.name() {
-            "carillon_edge_deliveries_total" => Counter::from_arc(Arc::new(Tee(counter, self.clone()))),
-            _ => counter,
-        }
+        let copy = match key.name() {
+            "carillon_pushes_accepted_total" => &self.0.pushes,
+            "carillon_edge_deliveries_total" => &self.0.deliveries,
+            _ => return counter,
+        };
+        Counter::from_arc(Arc::new(Tee(counter, Arc::clone(copy))))
     }
 
     pub(super) fn tee_gauge(&self, key: &Key, gauge: Gauge) -> Gauge {
         match key.name() {
-            "carillon_edge_bindings" => Gauge::from_arc(Arc::new(Tee(gauge, self.clone()))),
+            "carillon_edge_bindings" => Gauge::from_arc(Arc::new(Tee(gauge, Arc::clone(&self.0.online)))),
             _ => gauge,
         }
     }
@@ -99,12 +102,12 @@ impl History {
     }
 
     fn totals(&self, stages: &Stages) -> CountedStep {
-        let [online, deliveries] =
-            [&self.0.online, &self.0.deliveries].map(|count| count.load(Ordering::Relaxed));
+        let [online, pushes, deliveries] =
+            [&self.0.online, &self.0.pushes, &self.0.deliveries].map(|count| count.load(Ordering::Relaxed));
         CountedStep {
             at_ms: 0,
             online,
-            pushes: stages.applied(),
+            pushes,
             deliveries,
             acknowledged: stages.acknowledged(),
         }

@@ -45,18 +45,9 @@ impl HistogramFn for Buckets {
 }
 
 impl Stages {
-    /// How many pushes were.
-    pub(super) fn applied(&self) -> u64 {
-        self.counts(1).sum()
-    }
-
     /// How many terminals have, by bucket.
     pub(super) fn acknowledged(&self) -> Vec<u64> {
-        self.counts(3).collect()
-    }
-
-    fn counts(&self, stage: usize) -> impl Iterator<Item = u64> {
-        self.0[stage].counts.iter().map(|count| count.load(Ordering::Relaxed))
+        self.0[3].counts.iter().map(|count| count.load(Ordering::Relaxed)).collect()
     }
 
     pub(super) fn show(&self, page: &mut Page) {

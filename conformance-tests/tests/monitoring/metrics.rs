@@ -42,6 +42,17 @@ fn a_push_is_counted_at_each_stage_for_connected_terminals_and_is_owed_to_the_ot
 }
 
 #[test]
+fn a_repeated_push_is_timed_on_disk_and_when_applied_and_is_accepted_once() {
+    let site = Site::new(1, |_, config| config);
+    for _ in 0..3 {
+        site.nodes.push("all", &["--topic", "news", "--idempotency-key", "same"]);
+    }
+    site.comes_to(1, "carillon_push_on_disk_seconds_count", Some(3.0));
+    site.comes_to(1, "carillon_push_applied_seconds_count", Some(3.0));
+    site.comes_to(1, "carillon_pushes_accepted_total", Some(1.0));
+}
+
+#[test]
 fn what_is_owed_is_counted_over_several_pages_and_without_what_is_not_released() {
     let site = Site::new(1, |_, config| config);
     ["a", "b"].into_iter().for_each(|kind| drop(site.nodes.registered(kind)));
