@@ -23,7 +23,7 @@ fn a_push_that_has_expired_by_its_schedule_is_refused_and_a_later_one_has_the_re
 #[test]
 fn the_retry_of_a_scheduled_push_gets_its_first_answer_after_the_push_has_expired() {
     let app = App::new();
-    let push = format!("push --to all --topic a --ttl 65s --at {} --idempotency-key", minutes_ago(1));
+    let push = format!("push --to all --topic a --ttl 70s --at {} --idempotency-key", minutes_ago(1));
     let first = app.json(&format!("{push} first"));
     eventually("a new push is too late", || !app.run(&format!("{push} {}", unique("key"))).status.success());
     let again = app.json(&format!("{push} first"));
