@@ -76,7 +76,9 @@ fn a_recalled_or_expired_push_that_a_connected_terminal_never_acknowledges_ends_
     let _steady = nodes.steady();
     let tv = nodes.registered("tv");
     let mut client = open(&nodes, &tv, EDGE);
-    let held = ["1h", "3s"].map(|ttl| (nodes.push(&format!("terminal:{tv}"), &["--topic", "offers", "--ttl", ttl]), client.message()));
+    let held = ["1h", "3s"].map(|ttl| {
+        (nodes.push(&format!("terminal:{tv}"), &["--topic", "offers", "--ttl", ttl]), client.message())
+    });
     nodes.command(&["cancel", &held[0].0.to_string()]);
     for (push, message) in held {
         eventually("it is settled", || nodes.count(push, "sent") == 1);

@@ -152,7 +152,11 @@ fn a_release_over_an_hour_reaches_a_fifth_of_any_audience_every_twelve_minutes()
 fn a_release_that_began_before_the_upgrade_spreads_its_rest_evenly_and_leaves_nobody_out() {
     let mut store = Store::new();
     let (push, began_ms) = (paced(&mut store, 60, Pace::Over(HOUR_MS)), store.at_ms);
-    assert_eq!(released_before(&mut store, push, began_ms + 10_000), 10, "one a second, as every member does");
+    assert_eq!(
+        released_before(&mut store, push, began_ms + 10_000),
+        10,
+        "one a second, as every member does"
+    );
     upgrade(&mut store);
     // Those who leave do not bring the others forward.
     store.apply(CommandBody::DeleteTerminals { app: AppId::DEFAULT, terminals: set(21..=30) });

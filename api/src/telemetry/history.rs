@@ -104,13 +104,7 @@ impl History {
     fn totals(&self, stages: &Stages) -> CountedStep {
         let [online, pushes, deliveries] =
             [&self.0.online, &self.0.pushes, &self.0.deliveries].map(|count| count.load(Ordering::Relaxed));
-        CountedStep {
-            at_ms: 0,
-            online,
-            pushes,
-            deliveries,
-            acknowledged: stages.acknowledged(),
-        }
+        CountedStep { at_ms: 0, online, pushes, deliveries, acknowledged: stages.acknowledged() }
     }
 
     fn add(&self, step: CountedStep) {

@@ -115,8 +115,12 @@ impl Batch {
     fn data(&self, last: &Item, end: Position, entries: Vec<Value>, missed: bool) -> Value {
         let mut data = json!({ "app": self.app, "cursor": end.cursor.to_string() });
         match &last.content {
-            Content::Receipt(last) => (data["began_at"], data["receipts"]) = (last.began_at.into(), entries.into()),
-            Content::Event(_) | Content::Gap => (data["missed"], data["events"]) = (missed.into(), entries.into()),
+            Content::Receipt(last) => {
+                (data["began_at"], data["receipts"]) = (last.began_at.into(), entries.into())
+            }
+            Content::Event(_) | Content::Gap => {
+                (data["missed"], data["events"]) = (missed.into(), entries.into())
+            }
         }
         data
     }
@@ -130,7 +134,8 @@ impl Batch {
             Feed::Events => "evts",
         };
         let hash = xxh3_128(format!("{app} {generation} {start} {}{purpose}", last.end).as_bytes());
-        let body = format!(r#"{{"type":"carillon.{feed}","timestamp":"{}","data":{data}}}"#, time(last.at_ms));
+        let body =
+            format!(r#"{{"type":"carillon.{feed}","timestamp":"{}","data":{data}}}"#, time(last.at_ms));
         Post { id: format!("{prefix}_{hash:032x}"), body: body.into() }
     }
 }
@@ -211,8 +216,10 @@ mod tests {
             "log_index": 4, "at_ms": 1_795_442_709_042_u64, "coalesced": false, "push": 7, "state": "dropped",
             "reason": "offline", "terminals": 2, "ids": ["tv-1", "tv-2"],
         });
-        let data = json!({ "app": "shop", "cursor": cursor(5).to_string(), "began_at": 2, "receipts": [receipt] });
-        let expected = json!({ "type": "carillon.receipts", "timestamp": "2026-11-23T14:05:09.042Z", "data": data });
+        let data =
+            json!({ "app": "shop", "cursor": cursor(5).to_string(), "began_at": 2, "receipts": [receipt] });
+        let expected =
+            json!({ "type": "carillon.receipts", "timestamp": "2026-11-23T14:05:09.042Z", "data": data });
         assert_eq!(body(&batch(vec![named(1..3)]).post().expect("a post")), expected);
         assert!(batch(Vec::new()).post().is_none());
     }
@@ -274,10 +281,16 @@ mod tests {
         let Oversized { probe, notice, description } = batch.oversized().expect("an event can be skipped");
         assert_eq!(BTreeSet::from([&post.id, &probe.id, &notice.id]).len(), 3);
         let before = after(8).to_string();
-        assert_eq!(body(&probe)["data"], json!({ "app": "shop", "cursor": before, "missed": false, "events": [] }));
+        assert_eq!(
+            body(&probe)["data"],
+            json!({ "app": "shop", "cursor": before, "missed": false, "events": [] })
+        );
         let skipped = &body(&notice)["data"]["skipped"][0];
         assert_eq!((&skipped["id"], &skipped["cursor"]), (&json!(9), &json!(before)));
-        assert!(notice.body.len() < 400 && description.starts_with("event 9 of terminal tv"), "{description}");
+        assert!(
+            notice.body.len() < 400 && description.starts_with("event 9 of terminal tv"),
+            "{description}"
+        );
     }
 
     #[test]

@@ -11,7 +11,13 @@ use raft_store::{
 };
 use tokio::{sync::watch, time::Instant};
 
-use super::{Hook, WebhookState, Webhooks, batch::{Batch, Oversized, Post}, client::Answer, sign::Signer, source::Source};
+use super::{
+    Hook, WebhookState, Webhooks,
+    batch::{Batch, Oversized, Post},
+    client::Answer,
+    sign::Signer,
+    source::Source,
+};
 
 /// Once something happened, what follows is gathered for so long.
 const GATHER: Duration = Duration::from_millis(100);
@@ -180,7 +186,9 @@ impl Delivery {
         let ((app, feed), generation, place) = (self.hook, self.state.generation, self.state.place);
         let body = CommandBody::SkipWebhookItem { app, generation, place, item: item.clone() };
         if let Err(error) = self.control.group().propose(Command::own(body)).await {
-            return Answer::Failed(format!("an item that is too large could not be recorded as skipped: {error}"));
+            return Answer::Failed(format!(
+                "an item that is too large could not be recorded as skipped: {error}"
+            ));
         }
         tracing::warn!(app = self.app_name, %feed, item, "skipped an item that is too large for the webhook");
         self.skipped().increment(1);

@@ -97,7 +97,8 @@ fn an_event_that_is_too_large_is_skipped_and_reported_but_not_while_the_receiver
     assert_eq!(status()["skipped"].as_u64().unwrap_or_default(), 0);
 
     receiver.state().limit = LIMIT;
-    let topics = || receiver.entries("events").into_iter().map(|mut event| event["topic"].take()).collect::<Vec<_>>();
+    let topics =
+        || receiver.entries("events").into_iter().map(|mut event| event["topic"].take()).collect::<Vec<_>>();
     eventually("the others have arrived", || topics() == [json!("before"), json!("after")]);
     let [skipped] = &receiver.entries("skipped")[..] else { panic!("not one notice") };
     let fetched = site.text(&format!("events --json --from {}", skipped["cursor"].as_str().unwrap()));

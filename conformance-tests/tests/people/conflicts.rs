@@ -47,7 +47,8 @@ fn options_that_contradict_each_other_are_refused() {
         ("import mosquitto.db --only retained --where all", "--only leaves out"),
         ("cluster add --timeout 1s --node id=4,id=0,link=127.0.0.1:1,api=127.0.0.1:1", "id is given twice"),
     ];
-    let is_missed = |(line, why): &(&str, &str)| !String::from_utf8_lossy(&app.run(line).stderr).contains(why);
+    let is_missed =
+        |(line, why): &(&str, &str)| !String::from_utf8_lossy(&app.run(line).stderr).contains(why);
     assert_eq!(conflicts.into_iter().filter(is_missed).collect::<Vec<_>>(), []);
     app.json("terminal update --where all --remove-tag os --add-tag os=tv --add-tag os=phone");
 }
@@ -58,8 +59,11 @@ fn fields_that_contradict_each_other_are_refused() {
     let secret = r#""secret": "whsec_MDEyMzQ1Njc4OTAxMjM0NTY3ODkwMTIz""#;
     let webhook = format!(r#"{{"url": "http://127.0.0.1:1/", "newSecret": true, {secret}}}"#);
     let push = r#"{"audience": {"all": {}}, "topic": "a", "payload": "/w==", "properties": {"payloadIsUtf8": true}}"#;
-    let conflicts =
-        [("PUT", "webhook?", webhook.as_str()), ("POST", "pushes?", push), ("GET", "pushes:page?sinceMs=9&untilMs=5&", "")];
+    let conflicts = [
+        ("PUT", "webhook?", webhook.as_str()),
+        ("POST", "pushes?", push),
+        ("GET", "pushes:page?sinceMs=9&untilMs=5&", ""),
+    ];
     for (method, path, body) in conflicts {
         let mut curl = http::curl(&format!("{path}app={}", app.0));
         let answer = http::answer(curl.args(["-X", method, "--json", body]));

@@ -847,7 +847,10 @@ impl NodeSpec {
         for part in text.split(',') {
             let (key, value) = part.split_once('=').ok_or_else(|| format!("{part:?} is not key=value"))?;
             if !seen.insert(key.trim()) {
-                return Err(format!("{} is given twice: name each node with a --node of its own", key.trim()));
+                return Err(format!(
+                    "{} is given twice: name each node with a --node of its own",
+                    key.trim()
+                ));
             }
             match key.trim() {
                 "id" => id = Some(value.parse().map_err(|_| format!("id {value:?} is not a number"))?),

@@ -1,6 +1,11 @@
 //! `carillon terminal`.
 
-use std::{collections::{BTreeMap, HashMap}, io::Write as _, path::Path, time::Duration};
+use std::{
+    collections::{BTreeMap, HashMap},
+    io::Write as _,
+    path::Path,
+    time::Duration,
+};
 
 use cluster_proto::{Audience, admin};
 use serde::Serialize;

@@ -77,9 +77,9 @@ pub(super) fn issuing() -> clap::Command {
 
 pub(super) async fn run(args: TokenArgs, client: &mut Client, out: &mut Out) -> Result<(), Failure> {
     match args.command {
-        None if args.issue.all_apps && !args.only_app.is_empty() => {
-            Err(Failure::Usage("--app limits the token to one app, and --all-apps to none: leave one out".to_owned()))
-        }
+        None if args.issue.all_apps && !args.only_app.is_empty() => Err(Failure::Usage(
+            "--app limits the token to one app, and --all-apps to none: leave one out".to_owned(),
+        )),
         None => issue(args.issue, client, out).await,
         Some(TokenCommand::List) => list(args.only_app, client, out).await,
         Some(TokenCommand::Revoke(which)) => revoke(which.asked(args.only_app)?, client, out).await,

@@ -20,7 +20,12 @@ type Stamp = Option<(u64, i64, i64)>;
 
 /// Those in use stay where the new ones cannot be used. Without certificates the signal does nothing: it must not end the
 /// node.
-pub(super) async fn follow(config: Config, slots: Vec<Arc<dyn Reload>>, mut hangup: Signal, mut files: Files) {
+pub(super) async fn follow(
+    config: Config,
+    slots: Vec<Arc<dyn Reload>>,
+    mut hangup: Signal,
+    mut files: Files,
+) {
     loop {
         tokio::select! {
             Some(()) = hangup.recv() => {}

@@ -225,7 +225,8 @@ fn jwt(asked: &admin::JwtLogin) -> Result<LoginMethod, Status> {
     };
     let is_any = asked.audiences.iter().any(|audience| audience == ANY_AUDIENCE);
     if is_any && asked.audiences.iter().any(|audience| audience != ANY_AUDIENCE) {
-        let why = "* accepts tokens for any audience, and the other entries only some: leave out * or the others";
+        let why =
+            "* accepts tokens for any audience, and the other entries only some: leave out * or the others";
         return Err(wrong(Reason::FieldsConflict, "login.jwt.audiences", why));
     }
     let audiences = if is_any { Vec::new() } else { asked.audiences.clone() };

@@ -29,7 +29,11 @@ impl Asked {
     }
 
     /// Takes from the time to live what has passed since the scheduled time, and returns the first contradiction.
-    pub(super) fn reconcile(&self, push: &mut AcceptPush, now_ms: impl FnOnce() -> u64) -> Result<(), Status> {
+    pub(super) fn reconcile(
+        &self,
+        push: &mut AcceptPush,
+        now_ms: impl FnOnce() -> u64,
+    ) -> Result<(), Status> {
         let Some(plan) = &push.options.release else { return check_format(push) };
         // Without a time to live of the push's own, a time in the past means now.
         let counts_from_at = self.has_ttl && !self.at.is_empty();
@@ -55,7 +59,8 @@ impl Asked {
 fn check_zone(at: &str) -> Result<(), Status> {
     let has_zone = Pieces::parse(at).is_ok_and(|pieces| matches!(pieces.to_time_zone(), Ok(Some(_))));
     if has_zone && at.parse::<Zoned>().is_err() && at.parse::<Timestamp>().is_ok() {
-        let why = format!("the zone of {at} has another offset at that time: leave out the offset or the zone");
+        let why =
+            format!("the zone of {at} has another offset at that time: leave out the offset or the zone");
         return Err(wrong(Reason::FieldsConflict, "release.at", why));
     }
     Ok(())
@@ -85,7 +90,8 @@ fn check_pace(pace: &Pace, ttl_ms: u64) -> Result<(), Status> {
 
 /// Terminals may refuse such a message, or disconnect (MQTT 5, section 3.3.2.3.2).
 fn check_format(push: &AcceptPush) -> Result<(), Status> {
-    if push.message.properties.payload_is_utf8 == Some(true) && str::from_utf8(&push.message.payload).is_err() {
+    if push.message.properties.payload_is_utf8 == Some(true) && str::from_utf8(&push.message.payload).is_err()
+    {
         let why = "the payload is not UTF-8: encode it so, or leave this out";
         return Err(wrong(Reason::FieldsConflict, "properties.payload_is_utf8", why));
     }
@@ -155,13 +161,21 @@ mod tests {
     fn a_release_must_end_before_the_push_expires() {
         let over = |at, over_ms, ttl_ms| outcome(request(at, Some(AskedPace::OverMs(over_ms)), ttl_ms));
         assert!(over("", HOUR_MS, HOUR_MS).is_ok() && over("2026-12-24T17:59:58Z", HOUR_MS, HOUR_MS).is_ok());
-        for refused in [over("", 2 * HOUR_MS, HOUR_MS), over("", 25 * HOUR_MS, 0), over("2026-12-24T17:30:00Z", HOUR_MS, HOUR_MS)] {
+        for refused in [
+            over("", 2 * HOUR_MS, HOUR_MS),
+            over("", 25 * HOUR_MS, 0),
+            over("2026-12-24T17:30:00Z", HOUR_MS, HOUR_MS),
+        ] {
             assert_eq!(refused, Err("release.over_ms".to_owned()));
         }
         let staged = |waits_ms: [u64; 2]| {
             let stage = |(upto, wait_ms)| admin::Stage { upto, wait_ms, delivered_min: 0 };
             let stages = [500, 10_000].into_iter().zip(waits_ms).map(stage).collect();
-            outcome(request("", Some(AskedPace::Stages(admin::Stages { stages, ..Default::default() })), HOUR_MS))
+            outcome(request(
+                "",
+                Some(AskedPace::Stages(admin::Stages { stages, ..Default::default() })),
+                HOUR_MS,
+            ))
         };
         assert_eq!(staged([HOUR_MS - 1, HOUR_MS]), Ok(HOUR_MS));
         assert_eq!(staged([HOUR_MS, 0]), Err("release.stages".to_owned()));

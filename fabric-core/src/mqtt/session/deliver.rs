@@ -153,7 +153,13 @@ impl<M: MessageHandle> Live<M> {
         }
     }
 
-    fn withdraw(&mut self, now_ms: EdgeMs, push: PushId, share: Option<TerminalNo>, out: &mut Vec<Action<M>>) {
+    fn withdraw(
+        &mut self,
+        now_ms: EdgeMs,
+        push: PushId,
+        share: Option<TerminalNo>,
+        out: &mut Vec<Action<M>>,
+    ) {
         let not_written = |out: &mut Vec<Action<M>>| push_receipt(push, share, Outcome::NotWritten, out);
         let Some(entry) = self.deliveries.window.find(push, share) else {
             self.deliveries.unqueue(push, share);

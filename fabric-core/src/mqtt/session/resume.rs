@@ -34,7 +34,15 @@ impl<M: MessageHandle> Live<M> {
         let phase = if ends { Phase::PubRelSent } else { Phase::Ready };
         let share = (Some(target) != self.no).then_some(target);
         let (resumed, withdrawn_at_s) = (true, None);
-        self.deliveries.window.resume(InFlight { packet_id, push, share, qos, phase, resumed, withdrawn_at_s });
+        self.deliveries.window.resume(InFlight {
+            packet_id,
+            push,
+            share,
+            qos,
+            phase,
+            resumed,
+            withdrawn_at_s,
+        });
         if ends {
             out.push(pubrel(packet_id));
             return;

@@ -69,7 +69,9 @@ struct Told {
 pub(super) async fn run(args: ImportArgs, client: &mut Client, out: &mut Out) -> Result<(), Failure> {
     let is_wanted = |part| args.only.is_empty() || args.only.contains(&part);
     if args.meant.is_some() && !is_wanted(Part::Sessions) && !is_wanted(Part::Terminals) {
-        return Err(Failure::Usage("--where selects sessions, which --only leaves out: leave out --where".to_owned()));
+        return Err(Failure::Usage(
+            "--where selects sessions, which --only leaves out: leave out --where".to_owned(),
+        ));
     }
     let (mut found, mut users) = (import::Found::default(), Vec::new());
     for file in &args.files {

@@ -23,7 +23,8 @@ impl Tables {
             let mut pending = Vec::new();
             for push in owed {
                 let is_meant = everything
-                    || read::<TerminalSet>(tables, &keys::personal(push))?.is_some_and(|set| set.contains(no));
+                    || read::<TerminalSet>(tables, &keys::personal(push))?
+                        .is_some_and(|set| set.contains(no));
                 if is_meant
                     && let Some(sets) = PushSets::open(tables, push)?
                     && sets.is_pending(tables, no)?

@@ -276,7 +276,9 @@ fn advance(
             let size = u64::from(per_second).max(sets.row.audience_len.div_ceil(WAVES_MAX)).max(1);
             advance_by(txn, sets, &sieve, size, size * STEP_MS / u64::from(per_second.max(1)))?;
         }
-        Pace::Over(period_ms) if txn.level() >= Level::RECOVERY => advance_over(txn, sets, &sieve, period_ms)?,
+        Pace::Over(period_ms) if txn.level() >= Level::RECOVERY => {
+            advance_over(txn, sets, &sieve, period_ms)?
+        }
         Pace::Over(period_ms) => {
             let waves = (period_ms / STEP_MS).clamp(1, WAVES_MAX);
             advance_by(txn, sets, &sieve, sets.row.audience_len.div_ceil(waves).max(1), period_ms / waves)?;
@@ -323,11 +325,17 @@ fn too_low(sets: &PushSets, stage: &Stage, of: u64) -> Option<u16> {
 
 /// The next of the waves that spread the audience evenly over a period. A terminal's time follows from its place in the
 /// audience alone, so terminals that are settled early do not bring the others forward.
-fn advance_over(txn: &mut Txn<'_>, sets: &mut PushSets, sieve: &Sieve, period_ms: u64) -> Result<(), StoreError> {
+fn advance_over(
+    txn: &mut Txn<'_>,
+    sets: &mut PushSets,
+    sieve: &Sieve,
+    period_ms: u64,
+) -> Result<(), StoreError> {
     let Some(release) = sets.row.release else { return Ok(()) };
     let audience = sets.audience(txn)?;
     let passed = audience.range_cardinality(..release.next);
-    let wave = spread::next_wave(audience.len(), passed, period_ms, period_ms.div_ceil(STEP_MS).min(WAVES_MAX));
+    let wave =
+        spread::next_wave(audience.len(), passed, period_ms, period_ms.div_ceil(STEP_MS).min(WAVES_MAX));
     let (size, interval_ms) = wave.map_or((0, 0), |wave| (wave.upto - passed, wave.interval_ms));
     advance_to(txn, sets, sieve, nth(&audience, release.next, size), interval_ms)
 }

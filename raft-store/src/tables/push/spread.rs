@@ -18,7 +18,8 @@ pub(super) fn next_wave(len: u64, passed: u64, period_ms: u64, waves_max: u64) -
         return None;
     }
     let waves = waves_max.clamp(1, len);
-    let share = |whole: u64, waves_done: u64| (u128::from(whole) * u128::from(waves_done) / u128::from(waves)) as u64;
+    let share =
+        |whole: u64, waves_done: u64| (u128::from(whole) * u128::from(waves_done) / u128::from(waves)) as u64;
     let ends = ((passed + 1) * waves).div_ceil(len);
     Some(Wave { upto: share(len, ends), interval_ms: share(period_ms, ends) - share(period_ms, ends - 1) })
 }

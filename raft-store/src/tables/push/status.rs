@@ -16,7 +16,11 @@ use super::{
 };
 use crate::tables::{
     Tables,
-    storage::{db::{Snapshot, read}, error::StoreError, keys},
+    storage::{
+        db::{Snapshot, read},
+        error::StoreError,
+        keys,
+    },
 };
 
 /// A push and how it stands.
@@ -119,7 +123,8 @@ impl Tables {
         push: PushId,
         read: impl FnOnce(&Snapshot<'_>, &PushSets) -> Result<RoaringBitmap, StoreError>,
     ) -> Option<TerminalSet> {
-        let set = self.ask_snapshot(|tables| PushSets::open(tables, push)?.map(|push| read(tables, &push)).transpose());
+        let set = self
+            .ask_snapshot(|tables| PushSets::open(tables, push)?.map(|push| read(tables, &push)).transpose());
         set.map(TerminalSet::from)
     }
 }

@@ -15,7 +15,12 @@ use crate::{
     tables::{
         Tables,
         push::{broad, sets::PushSets},
-        storage::{db::{Read, read}, error::StoreError, keys, value::Stored as _},
+        storage::{
+            db::{Read, read},
+            error::StoreError,
+            keys,
+            value::Stored as _,
+        },
     },
 };
 
@@ -49,7 +54,12 @@ fn begin(tables: &impl Read, app: AppId) -> Result<StreamCursor, StoreError> {
 }
 
 /// A page from a place. Where what is asked for was removed, every push is told as it stands first.
-fn page(tables: &impl Read, partition: Partition, from: StreamCursor, limits: PageLimits) -> Result<ReceiptPage, StoreError> {
+fn page(
+    tables: &impl Read,
+    partition: Partition,
+    from: StreamCursor,
+    limits: PageLimits,
+) -> Result<ReceiptPage, StoreError> {
     let ReceiptCount { begin, .. } = deltas::count(tables, from.app())?;
     let began_at = if begin == (0, 0) { 0 } else { begin.0 + 1 };
     let page = match from.at {

@@ -13,7 +13,8 @@ use cluster_proto::{
     rows::{
         AppCount, AppRow, CollapseRow, EdgeRow, FilterChunk, Head, IdempotencyRow, InboundRow, OldSecrets,
         OutboundRow, OwedValue, PushRow, ReceiptCount, RefusedRow, RetainedCount, RetainedRow, RetainedTopic,
-        SessionRow, ShareRow, SkippedItems, SubscriptionRow, TerminalRow, TimeRow, WaveRow, WebhookRow, parse_set,
+        SessionRow, ShareRow, SkippedItems, SubscriptionRow, TerminalRow, TimeRow, WaveRow, WebhookRow,
+        parse_set,
     },
     settings::ClusterSettings,
 };
