@@ -116,12 +116,17 @@ fn start(dir: &Path, node: &CertificatePaths, more: &[(&str, String)]) -> (Proce
 fn after_sighup_no_listener_serves_a_node_certificate_that_a_start_would_refuse() {
     let dir = tempfile::tempdir().expect("directory");
     certs::write_authority(dir.path()).expect("authority");
-    let node = certs::write_node(dir.path(), NodeId(1), Roles::BOTH, &[]).expect("node");
+    let node = CertificatePaths::in_dir(dir.path(), "own");
+    let install = |id, roles| {
+        let new = certs::write_node(dir.path(), NodeId(id), roles, &[]).expect("node");
+        std::fs::rename(new.cert, &node.cert).expect("rename");
+        std::fs::rename(new.key, &node.key).expect("rename");
+    };
+    install(1, Roles::BOTH);
     let (process, addresses) = start(dir.path(), &node, &[]);
     let in_file = || CertificateDer::from_pem_file(&node.cert).ok();
     let served_after = |id, roles| {
-        [&node.cert, &node.key].into_iter().try_for_each(std::fs::remove_file).expect("remove");
-        certs::write_node(dir.path(), NodeId(id), roles, &[]).expect("node");
+        install(id, roles);
         process.hangup();
         // That of MQTT is reloaded last.
         while !process.until(" certificates ").contains("mqtt") {}
