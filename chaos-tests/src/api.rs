@@ -72,6 +72,7 @@ pub struct Experience {
 struct Access {
     nodes: Vec<(u64, Channel)>,
     token: MetadataValue<Ascii>,
+    send_token: MetadataValue<Ascii>,
 }
 
 impl Access {
@@ -82,7 +83,9 @@ impl Access {
         };
         let nodes =
             cluster.machines().filter(|node| is_wanted(node.id)).map(channel).collect::<Result<_>>()?;
-        Ok(Arc::new(Self { nodes, token: bearer(cluster)? }))
+        let send_token =
+            format!("Bearer {}", cluster.send_token.as_ref().unwrap_or(&cluster.admin_token)).parse()?;
+        Ok(Arc::new(Self { nodes, token: bearer(cluster)?, send_token }))
     }
 }
 
@@ -145,7 +148,8 @@ impl Api {
     /// Pushes, repeating under the request's idempotency key until an answer says what became of it.
     pub async fn push(&self, request: PushRequest) -> Result<PushResponse> {
         self.repeat("push", |channel| {
-            let request = self.request(request.clone());
+            let mut request = Request::new(request.clone());
+            request.metadata_mut().insert("authorization", self.access().send_token.clone());
             async move { Ok(PushesClient::new(channel).push(request).await?.into_inner()) }
         })
         .await
@@ -286,7 +290,8 @@ impl Api {
         digests
     }
 
-    fn request<T>(&self, message: T) -> Request<T> {
+    /// The message with the token.
+    pub(crate) fn request<T>(&self, message: T) -> Request<T> {
         let mut request = Request::new(message);
         request.metadata_mut().insert("authorization", self.access().token.clone());
         request
@@ -301,7 +306,7 @@ impl Api {
 
     /// Tries node after node until one answers, or refuses for a reason that another try would not change.
     #[expect(clippy::disallowed_methods, reason = "no answer of the API")]
-    async fn repeat<T, F>(&self, what: &'static str, call: impl Fn(Channel) -> F) -> Result<T>
+    pub(crate) async fn repeat<T, F>(&self, what: &'static str, call: impl Fn(Channel) -> F) -> Result<T>
     where
         F: Future<Output = Result<T, Status>>,
     {

@@ -6,7 +6,7 @@ use std::{
     time::{SystemTime, UNIX_EPOCH},
 };
 
-use crate::rollback::Rollback;
+use crate::{features, rollback::Rollback};
 
 /// A terminal of the run, by number; its terminal id is its [`fmt::Display`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -93,6 +93,8 @@ pub enum Origin {
     Retain(Terminal),
     /// The will of one connection of a terminal: the same again, made by the cluster.
     Will(Terminal),
+    /// A client of the broker behind the bridge; accepted when that broker acknowledges.
+    Bridge,
 }
 
 /// A push that was proposed, and what is known of it.
@@ -116,6 +118,8 @@ pub struct Push {
     pub collapse_key: Option<u32>,
     /// Of a push with a schedule, a pace or stages: nobody may receive it before this moment, ms since the epoch.
     pub released_from_ms: Option<u64>,
+    /// Its label, as `KEY=VALUE`.
+    pub label: Option<String>,
 }
 
 impl Push {
@@ -131,6 +135,7 @@ impl Push {
             expires_at_ms: None,
             collapse_key: None,
             released_from_ms: None,
+            label: None,
         }
     }
 }
@@ -242,6 +247,8 @@ pub struct Evidence {
     pub not_found: BTreeSet<u64>,
     /// Ids of lost pushes that it still has at the end.
     pub found_again: BTreeSet<u64>,
+    /// What the other ends of the features saw.
+    pub features: features::Record,
 }
 
 impl Evidence {
@@ -260,6 +267,13 @@ impl Evidence {
     /// The ids of the pushes that rollbacks lost.
     pub fn lost_ids(&self) -> impl Iterator<Item = u64> {
         self.pushes.values().flat_map(|push| &push.ids).copied().filter(|id| self.is_lost(*id))
+    }
+
+    /// The accepted pushes that were proposed while all features were on.
+    pub fn accepted_with_features(&self) -> impl Iterator<Item = (Key, &Push)> {
+        let counts =
+            |push: &Push| push.accepted && self.features.since_ms.is_some_and(|ms| push.proposed_at_ms > ms);
+        self.pushes.iter().filter(move |(_, push)| counts(push)).map(|(key, push)| (*key, push))
     }
 
     /// Who retained this message.

@@ -88,6 +88,8 @@ pub enum Fault {
     Recover,
     /// A backup is restored beside the cluster.
     Rehearse,
+    /// A backup is restored by mistake on one node of a healthy cluster.
+    RestoreOneDisk,
     /// A node is drained, restarted and filled again.
     Drain,
     /// All nodes are restarted in turn; the cluster may have begun with a released program.
@@ -102,7 +104,7 @@ pub enum Fault {
 
 impl Fault {
     /// All of them.
-    pub const ALL: [Self; 43] = [
+    pub const ALL: [Self; 44] = [
         Self::KillLeader,
         Self::KillFollower,
         Self::KillEdge,
@@ -141,6 +143,7 @@ impl Fault {
         Self::Restore,
         Self::Recover,
         Self::Rehearse,
+        Self::RestoreOneDisk,
         Self::Drain,
         Self::Upgrade,
         Self::RotateKey,
@@ -200,6 +203,7 @@ impl Fault {
             | Self::Restore
             | Self::Recover
             | Self::Rehearse
+            | Self::RestoreOneDisk
             | Self::Drain
             | Self::Upgrade
             | Self::RotateKey

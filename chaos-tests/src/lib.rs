@@ -8,6 +8,7 @@
 //! - [`checks`]: one invariant a file, pure functions from evidence to violations.
 //! - [`load`]: who keeps pushing; [`run`]: a cluster at work, probed after each disturbance, judged at the end.
 //! - [`faults`]: the seeded schedule; `disturb`: how each fault is done; [`scenario`]: a run with faults.
+//! - [`features`]: logins, rules, a shared subscription, a bridge, events, webhooks and labels, on in every run with faults.
 //! - `operations`: what operators do to a cluster; [`rollback`]: what their restores and recoveries may lose.
 //! - [`machine`]: disks, clocks and power of nodes; [`network`]: what is between them.
 //! - [`released`]: earlier releases, as programs; [`upgrade`]: a run that goes from one of them to this one.
@@ -26,6 +27,7 @@ mod disturb;
 pub mod evidence;
 pub mod failover;
 pub mod faults;
+pub mod features;
 pub mod growth;
 pub mod load;
 mod long_log;

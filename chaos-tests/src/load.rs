@@ -174,7 +174,10 @@ async fn keep_pushing(
 
 async fn push(api: &Api, world: &World, plan: Plan) -> Result<(Key, PushRequest)> {
     let key = world.propose(plan.push.clone());
-    let request = plan.request(key);
+    let mut request = plan.request(key);
+    if let Some((name, value)) = world.label(key).as_ref().and_then(|label| label.split_once('=')) {
+        request.labels.insert(name.to_owned(), value.to_owned());
+    }
     let answer = api.push(request.clone()).await?;
     world.accepted(key, Some(answer.push), expiry(&request));
     Ok((key, request))

@@ -243,6 +243,9 @@ fn replay(seed: u64, length: Length, only: &[Selection]) -> String {
 
 fn conclude(report: &Report, seed: u64) -> Result<()> {
     println!("{} pushes accepted, {} messages received", report.accepted, report.receptions);
+    if let Some(features) = &report.features {
+        println!("{features}");
+    }
     if !report.violations.is_empty() {
         bail!("promises broken (seed {seed}):\n  {}", report.violations.join("\n  "));
     }

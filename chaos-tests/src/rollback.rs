@@ -2,8 +2,7 @@
 //!
 //! The rules are those of `docs/backup.md`:
 //!
-//! - A push with an id is lost if, and only if, its id is above the last one in the data and below the new cluster's
-//!   first.
+//! - A push with an id is lost if, and only if, the old cluster issued that id after the last one in the data.
 //! - Anything else may be lost only if it was confirmed after the data was known to be complete, and begun before the
 //!   old cluster ended.
 
@@ -20,8 +19,12 @@ pub struct Rollback {
     pub ended_at_ms: u64,
     /// The last push in the data, as the command reported it.
     pub last_push: u64,
+    /// The highest id that the old cluster is known to have issued.
+    pub last_issued: u64,
     /// The number of the first connection that the new cluster accepted.
     pub first_connection: u64,
+    /// With `--hold`: the new cluster must deliver nothing before this moment.
+    pub held_until_ms: Option<u64>,
 }
 
 impl Rollback {
@@ -30,9 +33,9 @@ impl Rollback {
         self.last_push < id && !self.precedes(id)
     }
 
-    /// Whether this id was issued later: ids continue at the microseconds since the epoch.
+    /// Whether this id was issued after the rollback.
     fn precedes(&self, id: u64) -> bool {
-        id >= 1_000 * self.ended_at_ms
+        id > self.last_issued
     }
 
     /// Whether something that was begun and confirmed at these moments may be lost.

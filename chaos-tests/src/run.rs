@@ -17,6 +17,7 @@ use crate::{
     checks,
     cluster::{Cluster, Doors, Node, Setup, wait_until},
     evidence::{Digest, Evidence, FinalStatus, Key, Look, Probe, State, Terminal, now_ms},
+    features::{self, Features},
     load::{Load, push_to, push_to_online},
     terminal::{Handle, Profile, retained},
     world::World,
@@ -41,8 +42,8 @@ const VIOLATIONS_EACH: usize = 5;
 /// Whoever looks at retained messages is nobody's terminal.
 pub(crate) const DOORS: Doors = Doors { anonymous: true, websocket: false };
 
-/// A snapshot is due early, for nodes that need one.
-const SETTINGS: &str = "[raft]\nsnapshot_every = 1000\n";
+/// A snapshot is due early, for nodes that need one. In a network of their own, nodes post to another address.
+const SETTINGS: &str = "[raft]\nsnapshot_every = 1000\n[webhook]\nallow_http = true\n";
 
 /// The cluster of every run with faults.
 pub(crate) fn setup(binary: &Path) -> Setup<'static> {
@@ -58,6 +59,8 @@ pub struct Report {
     pub accepted: usize,
     /// Messages that terminals received.
     pub receptions: usize,
+    /// How much arrived at the other ends of the features, if they were on.
+    pub features: Option<String>,
 }
 
 /// A cluster at work. Dropping it kills the nodes.
@@ -72,6 +75,7 @@ pub struct Run {
     world: Arc<World>,
     handles: Vec<Handle>,
     load: Load,
+    features: Option<Features>,
     /// How many receptions and probes there were after the last disturbance.
     told: (usize, usize),
 }
@@ -91,7 +95,31 @@ impl Run {
         wait_online(&handles, &world).await?;
         wait_subscribed(&terminals, &world).await?;
         let load = Load::start(&api, &world, &terminals, seed);
-        Ok(Self { cluster, api, rng: StdRng::seed_from_u64(seed), world, handles, load, told: (0, 0) })
+        Ok(Self {
+            cluster,
+            api,
+            rng: StdRng::seed_from_u64(seed),
+            world,
+            handles,
+            load,
+            features: None,
+            told: (0, 0),
+        })
+    }
+
+    /// Turns on all [features], which the first release lacks.
+    pub(crate) async fn start_features(&mut self) -> Result<()> {
+        let terminals: Vec<Terminal> = self.handles.iter().map(|handle| handle.terminal).collect();
+        self.features =
+            Some(Box::pin(Features::start(&self.cluster, &self.api, &self.world, &terminals)).await?);
+        Ok(())
+    }
+
+    /// Returns a moment before which everything that anyone confirmed is in the cluster's log.
+    pub(crate) async fn checkpoint(&self) -> Result<u64> {
+        let at_ms = now_ms();
+        features::wait_passed(&self.world, at_ms).await?;
+        Ok(at_ms)
     }
 
     /// Before a disturbance: terminals publish and hang up, and some stay away until the next.
@@ -102,9 +130,10 @@ impl Run {
         }
     }
 
-    /// Gives all terminals new credentials, for their next connections.
+    /// Gives the terminals without a password new credentials, for their next connections.
     pub(crate) async fn renew_credentials(&self) -> Result<()> {
-        let terminals: Vec<Terminal> = self.handles.iter().map(|handle| handle.terminal).collect();
+        let mut terminals: Vec<Terminal> = self.handles.iter().map(|handle| handle.terminal).collect();
+        terminals.retain(|terminal| self.world.credential(*terminal).as_deref() != Some(features::PASSWORD));
         self.world.hand_out(terminals.iter().copied().zip(self.api.credentials(&terminals).await?));
         Ok(())
     }
@@ -116,9 +145,9 @@ impl Run {
         Ok(self.api.status_response(id).await?.with_context(|| format!("push {id} is not found"))?.log_index)
     }
 
-    /// See [`World::roll_back`].
-    pub(crate) fn roll_back(&self, complete_at_ms: u64, ended_at_ms: u64, last_push: u64) -> usize {
-        self.world.roll_back(complete_at_ms, ended_at_ms, last_push)
+    /// Where the run records what it sees.
+    pub(crate) fn world(&self) -> &World {
+        &self.world
     }
 
     /// Adds the losses and panics so far to an error that ends the run.
@@ -143,6 +172,9 @@ impl Run {
         wait_online(&self.handles, &self.world).await?;
         let probe_ms = self.probe().await?;
         self.look().await?;
+        for node in self.cluster.nodes.iter().filter(|_| self.features.is_some()) {
+            features::check_guards(node, &self.world).await?;
+        }
         let digests = Api::new(&self.cluster)?.digests().await;
         self.world.evidence().digests.extend(digests);
         self.cluster.nodes.iter_mut().try_for_each(Node::tidy)?;
@@ -208,6 +240,9 @@ impl Run {
     /// No more pushes, everybody on: every accepted one must settle. Then the nodes are stopped, and everything is judged.
     pub async fn finish(mut self) -> Result<Report> {
         self.load.finish().await.context("the load")?;
+        if let Some(features) = &mut self.features {
+            features.stop_publishing().await;
+        }
         self.world.set_calm(true);
         self.cluster.heal()?;
         self.cluster.wait_ready().await?;
@@ -215,12 +250,15 @@ impl Run {
         wait_online(&self.handles, &self.world).await?;
         let api = Arc::new(Api::of_leader(&self.cluster).await?);
         let finals = final_statuses(&api, &self.world).await?;
+        self.world.evidence().finals = finals;
         look_for_lost(&api, &self.world).await?;
         let digests = equal_positions(&self.cluster).await?;
         wait_complete(&self.world).await;
+        if let Some(features) = self.features {
+            features.finish(&self.api, &self.world).await?;
+        }
         drop(self.handles);
         let mut evidence = std::mem::take(&mut *self.world.evidence());
-        evidence.finals = finals;
         evidence.digests.extend(digests);
         judge(&evidence, self.cluster).await
     }
@@ -357,6 +395,7 @@ async fn judge(evidence: &Evidence, cluster: Cluster) -> Result<Report> {
         violations,
         accepted: evidence.pushes.values().filter(|push| push.accepted).count(),
         receptions: evidence.receptions.len(),
+        features: evidence.features.summary(),
     })
 }
 

@@ -6,6 +6,7 @@ use std::{
 };
 
 use anyhow::{Context, Result};
+use cluster_proto::Level;
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use tokio::time::sleep;
 
@@ -15,7 +16,7 @@ use crate::{
     disturb::disturb,
     faults::{Fault, Kind, Schedule, Step},
     network::Network,
-    operations::Opening,
+    operations::{Opening, issue_send_token},
     run::{Report, Run, setup},
 };
 
@@ -64,7 +65,7 @@ pub async fn run(options: &Options, mut tell: impl FnMut(String)) -> Result<Repo
     tell(format!("{nodes} nodes of {program} and {terminals} terminals are up at {now:.3}"));
     let started = Instant::now();
     let mut tell = |what: String| tell(format!("{:4} s  {what}", started.elapsed().as_secs()));
-    opening.perform(&mut run, &mut tell).await.map_err(|error| run.explain(error))?;
+    open(&mut run, &opening, &mut tell).await.map_err(|error| run.explain(error))?;
     let (mut schedule, mut put_off) = (Schedule::new(options.seed, &faults), None);
     for faults in 0.. {
         let over = match options.length {
@@ -104,6 +105,18 @@ async fn start(options: &Options, opening: &Opening) -> Result<Cluster> {
     opening.prepare(&mut cluster).await?;
     cluster.begin(binary).await?;
     Ok(cluster)
+}
+
+/// The features are on from the beginning, or else as soon as the cluster is upgraded.
+async fn open(run: &mut Run, opening: &Opening, tell: impl FnMut(String)) -> Result<()> {
+    if run.api.cluster_status().await?.level >= Level::SETTINGS.number() {
+        run.start_features().await?;
+        opening.perform(run, tell).await?;
+    } else {
+        opening.perform(run, tell).await?;
+        run.start_features().await?;
+    }
+    issue_send_token(run).await
 }
 
 /// One fault, healed and probed. Says how it went.

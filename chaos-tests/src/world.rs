@@ -10,6 +10,7 @@ use std::{
 
 use crate::{
     evidence::{Evidence, Key, Push, Reception, Terminal, now_ms},
+    features,
     rollback::Rollback,
 };
 
@@ -72,9 +73,25 @@ impl World {
     pub fn roll_back(&self, complete_at_ms: u64, ended_at_ms: u64, last_push: u64) -> usize {
         let first_connection = self.connections.load(Ordering::Relaxed);
         let mut evidence = self.evidence();
+        let known = evidence.pushes.values().filter_map(|push| push.ids.last().copied());
+        let last_issued = known.fold(last_push, u64::max);
         let before = evidence.lost_ids().count();
-        evidence.rollbacks.push(Rollback { complete_at_ms, ended_at_ms, last_push, first_connection });
+        evidence.rollbacks.push(Rollback {
+            complete_at_ms,
+            ended_at_ms,
+            last_push,
+            last_issued,
+            first_connection,
+            held_until_ms: None,
+        });
         evidence.lost_ids().count() - before
+    }
+
+    /// Writes down that the last rollback was made with `--hold`, and is about to be resumed.
+    pub fn end_hold(&self) {
+        if let Some(rollback) = self.evidence().rollbacks.last_mut() {
+            rollback.held_until_ms = Some(now_ms());
+        }
     }
 
     /// Gives terminals the credentials for their next connections.
@@ -85,6 +102,18 @@ impl World {
     /// The newest credential of a terminal.
     pub fn credential(&self, terminal: Terminal) -> Option<String> {
         lock(&self.credentials).get(&terminal).cloned()
+    }
+
+    /// Whether the [features](crate::features) are on.
+    pub fn has_features(&self) -> bool {
+        self.evidence().features.since_ms.is_some()
+    }
+
+    /// Gives a proposed push its label if the features are on, and returns it.
+    pub fn label(&self, key: Key) -> Option<String> {
+        let label = self.has_features().then(|| features::label(key));
+        self.evidence().pushes.get_mut(&key)?.label.clone_from(&label);
+        label
     }
 
     /// Writes down a reception.

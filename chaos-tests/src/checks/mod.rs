@@ -4,8 +4,11 @@ mod acknowledged;
 mod at_least_once;
 mod audience;
 mod conservation;
+mod consumers;
 mod digests;
 mod expiry;
+mod labels;
+mod logins;
 mod once;
 mod order;
 mod promptness;
@@ -31,7 +34,7 @@ const ROLLBACKS: Check = ("only a restore or recovery loses pushes", rollbacks::
 const ONCE: Check = ("a push exists at most once", once::violations);
 
 /// Those that read the evidence without what restores and recoveries lost.
-pub const ALL: [Check; 12] = [
+pub const ALL: [Check; 15] = [
     ("accepted pushes reach everyone", at_least_once::violations),
     ("delivered means acknowledged", acknowledged::violations),
     ("nobody else receives it", audience::violations),
@@ -44,6 +47,9 @@ pub const ALL: [Check; 12] = [
     ("sessions survive", sessions::violations),
     ("retained messages stay", retained::violations),
     ("replicas agree", digests::violations),
+    ("shares, bridges, events and webhooks miss nothing", consumers::violations),
+    ("labels find their pushes", labels::violations),
+    ("logins and rules hold", logins::violations),
 ];
 
 /// Every violation of every invariant, with the invariant's name; at most `each` of one kind.
@@ -60,7 +66,8 @@ pub(crate) fn certain(evidence: &Evidence, each: usize) -> Vec<Violation> {
 
 /// Whether everything accepted and not lost has come to everyone it had to come to.
 pub fn is_complete(evidence: &Evidence) -> bool {
-    at_least_once::is_complete(&evidence.surviving())
+    let surviving = evidence.surviving();
+    at_least_once::is_complete(&surviving) && consumers::missing(&surviving).is_empty()
 }
 
 fn named((name, check): Check, evidence: &Evidence, each: usize) -> Vec<Violation> {

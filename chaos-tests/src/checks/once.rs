@@ -2,12 +2,12 @@
 //! answers name one push id, different pushes have different ids, and no terminal receives it twice on one connection.
 //!
 //! Boundary: another connection may bring it again (that is what at least once means); a connection never does, since
-//! its edge knows what it handed out.
+//! its edge knows what it handed out. A bridge may bring a message in twice.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Violation;
-use crate::evidence::{Evidence, Key};
+use crate::evidence::{Evidence, Key, Origin};
 
 pub(super) fn violations(evidence: &Evidence) -> Vec<Violation> {
     let mut found = Vec::new();
@@ -23,7 +23,9 @@ pub(super) fn violations(evidence: &Evidence) -> Vec<Violation> {
         }
     }
     let mut seen = BTreeSet::new();
-    let again = evidence.receptions.iter().filter(|r| !seen.insert((r.connection, r.key)));
+    let is_bridged = |key| evidence.pushes.get(&key).is_some_and(|push| push.origin == Origin::Bridge);
+    let again =
+        evidence.receptions.iter().filter(|r| !seen.insert((r.connection, r.key)) && !is_bridged(r.key));
     found.extend(again.map(|r| {
         let ids = evidence.pushes.get(&r.key).map(|push| &push.ids);
         format!("{} received {:?} {ids:?} twice on connection {}", r.terminal, r.key, r.connection)

@@ -2,7 +2,7 @@
 //! and what one terminal publishes, in the order it published.
 //!
 //! Boundary: repetitions say nothing about order; nor does a PUBLISH without PUBACK, which may have waited in a paused
-//! edge while the terminal published the next one elsewhere; nor a will; nor a push with a schedule, a pace or stages,
+//! edge while the terminal published the next one elsewhere; nor a will, or a message from a bridge; nor a push with a schedule, a pace or stages,
 //! whose order is that of its release. The order begins again after a restore or recovery, which may bring back a push
 //! that a lost one had replaced.
 
@@ -43,7 +43,7 @@ fn place(evidence: &Evidence, key: Key) -> Option<(Lane, u64)> {
     let push = evidence.pushes.get(&key)?;
     match push.origin {
         Origin::Publish(by) if push.accepted => Some((Lane::Publisher(by), key.0)),
-        Origin::Publish(_) | Origin::Retain(_) | Origin::Will(_) => None,
+        Origin::Publish(_) | Origin::Retain(_) | Origin::Will(_) | Origin::Bridge => None,
         _ if push.released_from_ms.is_some() => None,
         Origin::Identity | Origin::Online | Origin::Topic => {
             Some((Lane::Log { urgent: key.is_urgent() }, *push.ids.first()?))

@@ -1,6 +1,7 @@
 //! **Invariant.** A restore or a recovery loses exactly the pushes after the last one in its data, and that data has
 //! every push that was answered before the backup began, or before the survivor was last known to be up to date.
-//! No other push is ever reported as not found, and a lost one does not return unless it is repeated.
+//! No other push is ever reported as not found, and a lost one does not return unless it is repeated. With
+//! `--hold`, nothing is delivered until the cluster is resumed.
 //!
 //! Boundary: this check reads all evidence. The others read what is left after the permitted losses, and so find any
 //! further loss, also of messages without an id.
@@ -17,7 +18,14 @@ pub(super) fn violations(evidence: &Evidence) -> Vec<Violation> {
     found.extend(still_there.map(|id| format!("push {id} was reported as lost, and is still there")));
     let returned = evidence.receptions.iter().filter(|reception| has_returned(evidence, reception));
     found.extend(returned.map(|r| format!("{} received {:?} after it was lost", r.terminal, r.key)));
+    let early = evidence.receptions.iter().filter(|reception| is_during_hold(evidence, reception));
+    found.extend(early.map(|r| format!("{} received {:?} while delivery was held", r.terminal, r.key)));
     found
+}
+
+fn is_during_hold(evidence: &Evidence, reception: &Reception) -> bool {
+    let last = evidence.rollbacks[..evidence.rollbacks_before(reception.connection)].last();
+    last.and_then(|rollback| rollback.held_until_ms).is_some_and(|until_ms| reception.at_ms < until_ms)
 }
 
 fn missing_from_data(evidence: &Evidence, key: Key, push: &Push) -> Option<Violation> {
@@ -52,7 +60,7 @@ mod tests {
 
     const COMPLETE_AT_MS: u64 = 1_000;
     const ENDED_AT_MS: u64 = 2_000;
-    const NEW_ID: u64 = 1_000 * ENDED_AT_MS + 500;
+    const NEW_ID: u64 = 5_000;
     const NEW_CONNECTION: u64 = 10;
     const LATER: Key = Key(103);
 
@@ -63,7 +71,9 @@ mod tests {
             complete_at_ms: COMPLETE_AT_MS,
             ended_at_ms: ENDED_AT_MS,
             last_push: SECOND.0,
+            last_issued: LATER.0,
             first_connection: NEW_CONNECTION,
+            held_until_ms: None,
         });
         evidence
             .pushes
@@ -143,6 +153,16 @@ mod tests {
         assert_passes(&evidence);
         later(&mut evidence).ids.insert(NEW_ID + 1);
         assert_fails(&evidence, "was accepted as");
+    }
+
+    #[test]
+    fn a_delivery_before_the_end_of_a_hold_is_found() {
+        let mut evidence = restored();
+        evidence.receptions.push(in_new_cluster(FIRST));
+        evidence.rollbacks[0].held_until_ms = Some(3_000);
+        assert_passes(&evidence);
+        evidence.rollbacks[0].held_until_ms = Some(3_001);
+        assert_fails(&evidence, "while delivery was held");
     }
 
     #[test]

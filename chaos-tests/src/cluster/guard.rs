@@ -9,12 +9,12 @@ use tokio::process::{Child, Command};
 const SCRIPT: &str = r#"
 trap "" INT TERM
 cat >/dev/null
-for file in "$1"/node-*/pid; do
+for file in "$1"/*/pid; do
   pid=$(cat "$file") && grep -qF "$1" "/proc/$pid/cmdline" && kill -KILL "$pid"
 done 2>/dev/null
 "#;
 
-/// While this lives, it knows the nodes below `dir` by the file `pid` of each.
+/// While this lives, it knows the processes below `dir` by the file `pid` of each.
 pub(super) fn watch(dir: &Path) -> Result<Child> {
     let mut command = Command::new("sh");
     command.args(["-c", SCRIPT, "sh"]).arg(dir).stdin(Stdio::piped()).stdout(Stdio::null());

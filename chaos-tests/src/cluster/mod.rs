@@ -51,6 +51,8 @@ pub struct Cluster {
     pub founder: u64,
     /// Of the API's callers: all scopes.
     pub admin_token: String,
+    /// What [`crate::api::Api::push`] uses instead, once there is one.
+    pub send_token: Option<String>,
     /// The authority, PEM.
     pub ca: Vec<u8>,
     /// Between the nodes, if they have one of their own.
@@ -101,6 +103,7 @@ impl Cluster {
             spares,
             founder: 1,
             admin_token: String::new(),
+            send_token: None,
             ca,
             network,
             binary,

@@ -62,6 +62,11 @@ impl Cluster {
         run(command).await
     }
 
+    /// Returns `word` if the help of this command has it. A run can test a released program, which lacks newer options.
+    pub(crate) async fn offered(&self, command: &str, word: &'static str) -> Result<Option<&'static str>> {
+        Ok(self.local_command(&[command, "--help"]).await?.contains(word).then_some(word))
+    }
+
     /// The directory of the certificate authority.
     pub fn authority(&self) -> PathBuf {
         self.dir.join("certs")

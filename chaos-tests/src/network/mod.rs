@@ -111,6 +111,11 @@ impl Drop for Network {
     }
 }
 
+/// Where nodes reach this process.
+pub(crate) fn own_address() -> Ipv4Addr {
+    address(HARNESS)
+}
+
 /// Of a node, or of this process.
 fn address(member: u8) -> Ipv4Addr {
     Ipv4Addr::new(10, 77, 0, member)

@@ -2,6 +2,7 @@
 //!
 //! Each operation can follow any other: it makes its own preconditions true, and leaves at least three voters.
 
+mod backups;
 mod disks;
 mod maintenance;
 mod members;
@@ -13,7 +14,7 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 
-pub(crate) use self::opening::Opening;
+pub(crate) use self::{opening::Opening, secrets::issue_send_token};
 use crate::{faults::Fault, run::Run};
 
 /// Carries out an operation, with pauses of `lasts` between its steps. Returns what was done.
@@ -27,7 +28,8 @@ pub(crate) async fn perform(run: &mut Run, operation: Fault, lasts: Duration) ->
         Fault::FillDisk => disks::fill(run, lasts).await,
         Fault::Restore => restores::restore(run, lasts).await,
         Fault::Recover => restores::recover(run, lasts).await,
-        Fault::Rehearse => restores::rehearse(run, lasts).await,
+        Fault::Rehearse => backups::rehearse(run, lasts).await,
+        Fault::RestoreOneDisk => backups::restore_one_disk(run, lasts).await,
         Fault::Drain => maintenance::drain(run, lasts).await,
         Fault::Upgrade => maintenance::upgrade(run).await,
         Fault::RotateKey => secrets::rotate_key(run).await,

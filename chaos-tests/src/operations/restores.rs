@@ -1,103 +1,66 @@
-//! Restores, recoveries and rehearsals: `docs/backup.md`.
+//! The majority is lost, and a new cluster is started from a backup or a survivor: `docs/backup.md`.
 
-use std::{fs, path::PathBuf, time::Duration};
+use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use rand::{Rng, seq::IndexedRandom};
-use serde_json::Value;
 use tokio::time::sleep;
 
-use super::members::{grow, members};
+use super::{
+    backups::{Backup, last_push, start_to_be_fenced},
+    members::{grow, members},
+};
 use crate::{
-    api::Api,
-    cluster::{Cluster, Node, READY_LIMIT, Setup, wait_until},
+    cluster::{Node, READY_LIMIT, wait_until},
     disturb::pick,
     evidence::now_ms,
     long_log::APPLIED,
-    run::{Run, setup},
+    run::Run,
 };
 
-/// A backup file, the key that opens it, and the last push in it.
-struct Backup {
-    file: PathBuf,
-    key: PathBuf,
-    last_push: u64,
-}
-
-impl Backup {
-    async fn take(cluster: &Cluster) -> Result<Self> {
-        let (file, key) = (cluster.dir().join("carillon.backup"), cluster.dir().join("backup.key"));
-        if key.exists() {
-            fs::remove_file(&key)?;
-        }
-        let recipient = cluster.local_command(&["backup", "key", "--out", &key.to_string_lossy()]).await?;
-        let take = ["backup", "--out", &file.to_string_lossy(), "--recipient", recipient.trim()];
-        let last_push = last_push(&cluster.command(&take).await?)?;
-        Ok(Self { file, key, last_push })
-    }
-
-    /// Fills the empty data directory of a node.
-    async fn restore(&self, cluster: &mut Cluster, id: u64, options: &[&str]) -> Result<()> {
-        let [file, key] = [&self.file, &self.key].map(|path| path.to_string_lossy());
-        let arguments = [&["restore", "--from", &file, "--identity", &key], options].concat();
-        let restored = last_push(&cluster.node(id).command(&arguments).await?)?;
-        ensure!(
-            restored == self.last_push,
-            "the backup ends at push {}, its restore at {restored}",
-            self.last_push
-        );
-        Ok(())
-    }
+/// What is left of the old cluster.
+struct Outage {
+    /// When its last control node had ended.
+    ended_at_ms: u64,
+    /// A voter that kept its data unknown to the operator, and returns later.
+    straggler: Option<Node>,
+    voters: Vec<u64>,
 }
 
 /// A backup is taken, the load goes on, and all control nodes are lost. Any machine gets the backup.
 pub(super) async fn restore(run: &mut Run, lasts: Duration) -> Result<String> {
-    let complete_at_ms = now_ms();
+    let complete_at_ms = run.checkpoint().await?;
     let backup = Backup::take(&run.cluster).await?;
     sleep(lasts).await;
-    let ended_at_ms = lose_control_nodes(run, None).await?;
+    let outage = lose_control_nodes(run, None).await?;
     let seeds: Vec<u64> = run.cluster.spares.iter().filter(|node| node.is_seed).map(|node| node.id).collect();
     let id = *seeds.choose(&mut run.rng).context("no machine that edges know")?;
-    run.cluster.take_spare(id)?;
-    backup.restore(&mut run.cluster, id, &[]).await?;
-    let lost = run.roll_back(complete_at_ms, ended_at_ms, backup.last_push);
-    Ok(format!("node {id} was restored without {lost} pushes; {}", start_new_cluster(run, id, lasts).await?))
+    let hold = choose_hold(run).await?;
+    backup.restore(run.cluster.take_spare(id)?, hold).await?;
+    let lost = run.world().roll_back(complete_at_ms, outage.ended_at_ms, backup.last_push);
+    let started = start_new_cluster(run, id, hold.is_some(), lasts).await?;
+    Ok(format!("node {id} was restored without {lost} pushes; {started}{}", outage.end(run).await?))
 }
 
 /// All control nodes but one voter are lost. If that is a follower, it may have stopped some time before.
 pub(super) async fn recover(run: &mut Run, lasts: Duration) -> Result<String> {
     let voters = members(run, "voter").await?;
-    let id = pick(run, |node| node.is_seed && voters.contains(&node.id))?;
-    let complete_at_ms = now_ms();
+    let (leader, stops_early) = (run.api.leader().await?, run.rng.random_ratio(2, 3));
+    let may_survive = |node: &Node| node.is_seed && voters.contains(&node.id);
+    let id = pick(run, |node| may_survive(node) && !(stops_early && node.id == leader))
+        .or_else(|_| pick(run, may_survive))?;
+    let complete_at_ms = run.checkpoint().await?;
     wait_caught_up(run, id).await?;
-    if run.api.leader().await? != id && run.rng.random() {
+    if stops_early && run.api.leader().await? != id {
         run.cluster.node(id).kill().await?;
     }
     sleep(lasts).await;
-    let ended_at_ms = lose_control_nodes(run, Some(id)).await?;
-    let last_push = last_push(&run.cluster.node(id).command(&["recover"]).await?)?;
-    let lost = run.roll_back(complete_at_ms, ended_at_ms, last_push);
-    Ok(format!("node {id} was recovered without {lost} pushes; {}", start_new_cluster(run, id, lasts).await?))
-}
-
-/// A copy runs beside the cluster under another authority. It has the last push of its backup, and the cluster must
-/// not notice it.
-pub(super) async fn rehearse(run: &mut Run, lasts: Duration) -> Result<String> {
-    let backup = Backup::take(&run.cluster).await?;
-    let (dir, binary) = (run.cluster.dir().join("rehearsal"), run.cluster.binary().to_owned());
-    let mut copy = Cluster::prepare(&dir, &Setup { control: 1, edges: 0, ..setup(&binary) }).await?;
-    let has_option = copy.local_command(&["restore", "--help"]).await?.contains("--rehearsal");
-    backup.restore(&mut copy, 1, has_option.then_some("--rehearsal").as_slice()).await?;
-    copy.admin_token.clone_from(&run.cluster.admin_token);
-    copy.heal()?;
-    copy.wait_ready().await?;
-    Api::new(&copy)?.status(backup.last_push).await.context("the copy")?;
-    sleep(lasts).await;
-    let panics = copy.panics()?;
-    ensure!(panics.is_empty(), "the copy panicked: {panics:?}");
-    copy.stop().await?;
-    fs::remove_dir_all(dir)?;
-    Ok(format!("a copy up to push {} ran beside the cluster", backup.last_push))
+    let outage = lose_control_nodes(run, Some(id)).await?;
+    let hold = choose_hold(run).await?;
+    let summary = run.cluster.node(id).command(&[&["recover"], hold.as_slice()].concat()).await?;
+    let lost = run.world().roll_back(complete_at_ms, outage.ended_at_ms, last_push(&summary)?);
+    let started = start_new_cluster(run, id, hold.is_some(), lasts).await?;
+    Ok(format!("node {id} was recovered without {lost} pushes; {started}{}", outage.end(run).await?))
 }
 
 /// Until this node has applied everything that was answered until now.
@@ -108,22 +71,49 @@ async fn wait_caught_up(run: &mut Run, id: u64) -> Result<()> {
     wait_until("the survivor catches up", READY_LIMIT, has_applied).await
 }
 
-/// Kills all control nodes at once, and empties all but the survivor. Returns when the last of them had ended.
-async fn lose_control_nodes(run: &mut Run, survivor: Option<u64>) -> Result<u64> {
+/// Kills all control nodes at once. All lose their data but the survivor and, half of the time, a straggler.
+async fn lose_control_nodes(run: &mut Run, survivor: Option<u64>) -> Result<Outage> {
+    let voters = members(run, "voter").await?;
+    let straggler = pick(run, |node| voters.contains(&node.id) && Some(node.id) != survivor)?;
+    let has_straggler = run.rng.random::<bool>();
     let ids: Vec<u64> = run.cluster.nodes.iter().filter(|node| node.control).map(|node| node.id).collect();
     run.cluster.nodes.iter_mut().filter(|node| node.control).try_for_each(Node::strike)?;
     for id in &ids {
         run.cluster.node(*id).kill().await?;
     }
     let ended_at_ms = now_ms();
-    for id in ids.into_iter().filter(|id| Some(*id) != survivor) {
-        run.cluster.set_aside(id).await?;
+    let straggler = run.cluster.nodes.extract_if(.., |node| has_straggler && node.id == straggler).next();
+    for id in ids {
+        if Some(id) != survivor && straggler.as_ref().is_none_or(|node| node.id != id) {
+            run.cluster.set_aside(id).await?;
+        }
     }
-    Ok(ended_at_ms)
+    Ok(Outage { ended_at_ms, straggler, voters })
+}
+
+impl Outage {
+    /// The straggler returns and must be fenced, if the new cluster listens at an address that it calls.
+    async fn end(self, run: &mut Run) -> Result<String> {
+        let Some(mut node) = self.straggler else { return Ok(String::new()) };
+        let mut said = String::new();
+        if run.cluster.nodes.iter().any(|new| self.voters.contains(&new.id)) {
+            start_to_be_fenced(&mut node).await.context("an old member returned")?;
+            said = format!("; node {} returned and was fenced", node.id);
+        }
+        node.empty().await?;
+        run.cluster.spares.push(node);
+        Ok(said)
+    }
+}
+
+/// `--hold`, half of the time.
+async fn choose_hold(run: &mut Run) -> Result<Option<&'static str>> {
+    let holds = run.rng.random::<bool>();
+    Ok(run.cluster.offered("restore", "--hold").await?.filter(|_| holds))
 }
 
 /// "Start the new cluster". Half of the time its only node is killed once before others join.
-async fn start_new_cluster(run: &mut Run, id: u64, lasts: Duration) -> Result<String> {
+async fn start_new_cluster(run: &mut Run, id: u64, holds: bool, lasts: Duration) -> Result<String> {
     run.cluster.founder = id;
     run.cluster.heal()?;
     if run.rng.random() {
@@ -133,9 +123,28 @@ async fn start_new_cluster(run: &mut Run, id: u64, lasts: Duration) -> Result<St
         run.cluster.heal()?;
     }
     run.cluster.wait_ready().await?;
-    grow(run).await
+    if holds {
+        sleep(lasts).await;
+        run.world().end_hold();
+    }
+    let resumed = resume(run).await?;
+    Ok(format!("{resumed}{}", grow(run).await?))
 }
 
-fn last_push(summary: &Value) -> Result<u64> {
-    summary["last_push"].as_u64().with_context(|| format!("no last push in {summary}"))
+/// Lets everything go out that the new cluster has paused or held.
+async fn resume(run: &Run) -> Result<String> {
+    let status = run.cluster.command(&["cluster", "status"]).await?;
+    let (restored, mut said) = (&status["restored"], String::new());
+    let held = restored["held_pushes"].as_array().map_or(&[][..], Vec::as_slice);
+    for push in held {
+        run.cluster.command(&["resume", &push.to_string()]).await?;
+    }
+    if !held.is_empty() {
+        said = format!("{} held releases were resumed; ", held.len());
+    }
+    if let Some(why) = restored["outbound_paused"].as_str().filter(|why| !why.is_empty()) {
+        run.cluster.command(&["cluster", "resume"]).await?;
+        said += &format!("the cluster was resumed ({why}); ");
+    }
+    Ok(said)
 }

@@ -12,19 +12,31 @@ use crate::{
 /// What a node logs after SIGHUP.
 const RELOADED: &str = "certificates read again";
 
-/// As after a leak: rotates the key, replaces the token and all credentials, and retires the old key.
+/// As after a leak: rotates the key, replaces the tokens and all credentials, and retires the old key.
 pub(super) async fn rotate_key(run: &mut Run) -> Result<String> {
     let keys = run.cluster.command(&["key", "list"]).await?;
     let signing = keys["keys"].as_array().and_then(|keys| keys.iter().find(|key| key["state"] == "signs"));
     let old = signing.and_then(|key| key["id"].as_str()).context("no key signs")?;
     run.cluster.command(&["key", "rotate"]).await?;
-    let issue = ["token", "admin", "--scope", "admin", "--all-apps", "--ttl", "366d"];
-    let issued = run.cluster.command(&issue).await?;
-    issued["token"].as_str().context("no token")?.clone_into(&mut run.cluster.admin_token);
-    run.api.refresh(&run.cluster)?;
+    run.cluster.admin_token = issue(&run.cluster, "admin").await?;
+    issue_send_token(run).await?;
     run.renew_credentials().await?;
     run.cluster.command(&["key", "retire", old, "--confirm"]).await?;
     Ok(format!("key {old} was replaced and retired"))
+}
+
+/// Back-ends push with a new token of the scope `send`, as the guide recommends.
+pub(crate) async fn issue_send_token(run: &mut Run) -> Result<()> {
+    if let Some(scope) = run.cluster.offered("token", "send").await? {
+        run.cluster.send_token = Some(issue(&run.cluster, scope).await?);
+    }
+    run.api.refresh(&run.cluster)
+}
+
+/// The token lasts longer than any clock jumps.
+async fn issue(cluster: &Cluster, scope: &str) -> Result<String> {
+    let issued = cluster.command(&["token", scope, "--scope", scope, "--all-apps", "--ttl", "366d"]).await?;
+    Ok(issued["token"].as_str().context("no token")?.to_owned())
 }
 
 pub(super) async fn renew_certificates(run: &mut Run) -> Result<String> {

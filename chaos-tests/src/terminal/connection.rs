@@ -5,7 +5,7 @@
 
 use std::{net::SocketAddrV4, time::Duration};
 
-use anyhow::{Result, anyhow};
+use anyhow::{Error, Result, anyhow};
 use rumqttc::{NetworkOptions, Packet, QoS, v5};
 
 const KEEP_ALIVE: Duration = Duration::from_secs(5);
@@ -14,6 +14,7 @@ const CONNECT_LIMIT_S: u64 = 3;
 const REQUESTS: usize = 1_024;
 /// Unless it is told, a client of MQTT 5 makes room for 65,535 messages of its own: 14 MB for each connection.
 const IN_FLIGHT: u16 = 100;
+const SUBSCRIBE_REFUSED: &str = "SUBSCRIBE refused";
 const SESSION_EXPIRY_S: u32 = 24 * 3_600;
 
 /// How to connect.
@@ -145,6 +146,19 @@ impl Connection {
     }
 }
 
+/// Whether a CONNACK denied the credentials; a server that is unavailable or busy does not.
+pub(crate) fn is_denied(error: &Error) -> bool {
+    use rumqttc::{ConnectReturnCode as V4, ConnectionError::ConnectionRefused as RefusedV4};
+    use v5::{ConnectionError::ConnectionRefused as RefusedV5, mqttbytes::v5::ConnectReturnCode as V5};
+    matches!(error.downcast_ref(), Some(RefusedV4(V4::BadUserNamePassword | V4::NotAuthorized)))
+        || matches!(error.downcast_ref(), Some(RefusedV5(V5::BadUserNamePassword | V5::NotAuthorized)))
+}
+
+/// Whether a SUBACK refused a filter.
+pub(crate) fn is_refused_subscription(error: &Error) -> bool {
+    error.to_string().starts_with(SUBSCRIBE_REFUSED)
+}
+
 fn incoming_v4(packet: Packet) -> Result<Incoming> {
     let granted = rumqttc::SubscribeReasonCode::Success(QoS::AtLeastOnce);
     Ok(match packet {
@@ -154,7 +168,7 @@ fn incoming_v4(packet: Packet) -> Result<Incoming> {
         Packet::Publish(publish) => {
             Incoming::Message { payload: publish.payload.to_vec(), receipt: Box::new(Receipt::V4(publish)) }
         }
-        Packet::SubAck(ack) => return Err(anyhow!("SUBSCRIBE refused: {:?}", ack.return_codes)),
+        Packet::SubAck(ack) => return Err(anyhow!("{SUBSCRIBE_REFUSED}: {:?}", ack.return_codes)),
         _ => Incoming::Other,
     })
 }
@@ -165,7 +179,7 @@ fn incoming_v5(packet: v5::mqttbytes::v5::Packet) -> Result<Incoming> {
     Ok(match packet {
         Packet::ConnAck(ack) => Incoming::Connected { session_present: ack.session_present },
         Packet::SubAck(ack) if ack.return_codes.iter().all(|code| *code == granted) => Incoming::Subscribed,
-        Packet::SubAck(ack) => return Err(anyhow!("SUBSCRIBE refused: {:?}", ack.return_codes)),
+        Packet::SubAck(ack) => return Err(anyhow!("{SUBSCRIBE_REFUSED}: {:?}", ack.return_codes)),
         Packet::PubAck(ack)
             if matches!(ack.reason, PubAckReason::Success | PubAckReason::NoMatchingSubscribers) =>
         {

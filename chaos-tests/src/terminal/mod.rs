@@ -16,10 +16,11 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use self::connection::{Connection, Incoming, Login, Message, Receipt};
+use self::connection::{Connection, Incoming, Login, Message, Receipt, is_denied};
 pub use self::newcomer::retained;
 use crate::{
     evidence::{Key, Origin, Push, Reception, Terminal, now_ms},
+    features::PASSWORD,
     world::World,
 };
 
@@ -27,6 +28,8 @@ use crate::{
 pub const NEWS_TOPICS: u32 = 3;
 /// The topic that terminals publish to.
 pub const CHAT: &str = "chat/room";
+/// The topic that comes in over the bridge.
+pub const OUTSIDE: &str = "outside/news";
 /// The topic of wills.
 const WILLS: &str = "wills";
 /// Each terminal that publishes keeps a retained message in a topic below it.
@@ -73,6 +76,9 @@ impl Profile {
         }
         if persistent && n % 9 == 1 {
             filters.push(WILLS.into());
+        }
+        if persistent && n % 7 == 2 {
+            filters.push(OUTSIDE.into());
         }
         let (publishes, has_will) = (n % 8 == 1, n % 6 == 5);
         Self { terminal, persistent, v5: (n / 2).is_multiple_of(2), filters, publishes, has_will }
@@ -166,9 +172,12 @@ impl Actor {
         });
         let credential = self.world.credential(self.profile.terminal);
         let mut connection = self.dial(credential.clone(), will);
-        let Ok(Ok(Incoming::Connected { session_present })) = timeout(CONNACK_LIMIT, connection.next()).await
-        else {
-            return;
+        let session_present = match timeout(CONNACK_LIMIT, connection.next()).await {
+            Ok(Ok(Incoming::Connected { session_present })) => session_present,
+            Ok(Err(error)) if credential.as_deref() == Some(PASSWORD) && is_denied(&error) => {
+                return self.world.evidence().features.denied.push((self.profile.terminal, now_ms()));
+            }
+            _ => return,
         };
         let connected_at_ms = now_ms();
         if self.begin(&connection, session_present) {

@@ -1,0 +1,88 @@
+//! The features that are on beside plain pushes, and the programs at their other ends.
+//!
+//! What terminals publish to [`CHAT`] goes to a shared subscription, over a bridge to mosquitto, into the event stream
+//! and to a webhook. Messages come in over the same bridge, receipts go to a second webhook, some terminals log in by
+//! password, a rule forbids one topic, and pushes have labels.
+
+mod bridge;
+mod events;
+mod labels;
+mod logins;
+mod record;
+mod subscriber;
+mod webhooks;
+
+use std::{net::Ipv4Addr, sync::Arc};
+
+use anyhow::{Context, Result};
+use tokio::task::JoinSet;
+
+pub use self::record::{Posted, Record};
+use self::{bridge::Bridge, events::Reader, subscriber::Subscriber, webhooks::Receiver};
+pub(crate) use self::{
+    bridge::wait_passed,
+    labels::label,
+    logins::{PASSWORD, check_guards},
+};
+use crate::{
+    api::Api,
+    cluster::Cluster,
+    evidence::{Terminal, now_ms},
+    network,
+    terminal::CHAT,
+    world::World,
+};
+
+/// The client ids of the members of the shared subscription.
+const WORKERS: [&str; 3] = ["worker-1", "worker-2", "worker-3"];
+
+/// The running programs. Dropping this ends them.
+#[derive(Debug)]
+pub(crate) struct Features {
+    bridge: Bridge,
+    events: Reader,
+    webhooks: Receiver,
+    _workers: JoinSet<()>,
+}
+
+impl Features {
+    /// Turns them on in a running cluster. The checks cover what is proposed after this returns.
+    pub(crate) async fn start(
+        cluster: &Cluster,
+        api: &Arc<Api>,
+        world: &Arc<World>,
+        terminals: &[Terminal],
+    ) -> Result<Self> {
+        let host = if cluster.network.is_some() { network::own_address() } else { Ipv4Addr::LOCALHOST };
+        logins::configure(cluster, world, terminals).await.context("logins")?;
+        let webhooks = Receiver::start(cluster, world, host).await.context("webhooks")?;
+        let events = Reader::start(cluster, api, world).await.context("events")?;
+        let bridge = Bridge::start(cluster, world, host).await.context("the bridge")?;
+        let mut workers = JoinSet::new();
+        for id in WORKERS {
+            let worker = Subscriber {
+                id,
+                password: Some(PASSWORD),
+                addresses: cluster.machines().map(|node| node.at(node.ports.mqtt)).collect(),
+                filter: format!("$share/workers/{CHAT}"),
+                received: |record| &mut record.shared,
+            };
+            worker.start(world, &mut workers).await?;
+        }
+        world.evidence().features.since_ms = Some(now_ms());
+        Ok(Self { bridge, events, webhooks, _workers: workers })
+    }
+
+    /// No more messages come in over the bridge.
+    pub(crate) async fn stop_publishing(&mut self) {
+        self.bridge.stop_publishing().await;
+    }
+
+    /// When all is quiet: reads what is left to read.
+    pub(crate) async fn finish(self, api: &Api, world: &World) -> Result<()> {
+        // In this order, so that every event that was posted is read too.
+        self.webhooks.stop().await;
+        self.events.finish().await.context("events")?;
+        labels::list(api, world).await.context("labels")
+    }
+}

@@ -1,0 +1,56 @@
+//! What arrived at the other end of each feature, as plain data.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::evidence::{Key, Terminal};
+
+/// An event as the webhook received it first.
+#[derive(Clone, Copy, Debug)]
+pub struct Posted {
+    /// The message, if it tells of one.
+    pub key: Option<Key>,
+    /// When it arrived, ms since the epoch.
+    pub at_ms: u64,
+}
+
+/// Part of the evidence.
+#[derive(Clone, Debug, Default)]
+pub struct Record {
+    /// From when all features are on, ms since the epoch.
+    pub since_ms: Option<u64>,
+    /// Messages that a member of the shared subscription received.
+    pub shared: BTreeSet<Key>,
+    /// Messages that a subscriber of the other broker received.
+    pub bridged: BTreeSet<Key>,
+    /// The events that were read from the stream, by id, with the messages that they tell of.
+    pub streamed: BTreeMap<u64, Option<Key>>,
+    /// The events that were posted, by id.
+    pub posted: BTreeMap<u64, Posted>,
+    /// The terminals that were posted as delivered, by push id.
+    pub receipts: BTreeMap<u64, BTreeSet<Terminal>>,
+    /// The push ids that are listed under each label at the end.
+    pub labelled: BTreeSet<(String, u64)>,
+    /// Terminals whose right password was denied, and when.
+    pub denied: Vec<(Terminal, u64)>,
+    /// Nodes that accepted a wrong password.
+    pub accepted_wrong_password: Vec<u64>,
+    /// Nodes that granted a subscription which the rules forbid.
+    pub granted_forbidden: Vec<u64>,
+}
+
+impl Record {
+    /// The amounts, if the features were on.
+    pub fn summary(&self) -> Option<String> {
+        self.since_ms?;
+        Some(format!(
+            "{} messages shared and {} bridged out, {} events read and {} posted, \
+             receipts of {} pushes posted, {} pushes found by label",
+            self.shared.len(),
+            self.bridged.len(),
+            self.streamed.len(),
+            self.posted.len(),
+            self.receipts.len(),
+            self.labelled.len()
+        ))
+    }
+}

@@ -1,0 +1,70 @@
+//! The receiver of both webhooks: that of events, and that of receipts.
+
+use std::{net::Ipv4Addr, sync::Arc};
+
+use anyhow::Result;
+use base64::{Engine, prelude::BASE64_STANDARD};
+use http_body_util::BodyExt;
+use hyper::{Request, Response, body::Incoming, server::conn::http1, service::service_fn};
+use hyper_util::rt::TokioIo;
+use serde_json::Value;
+use tokio::{net::TcpListener, task::JoinSet};
+
+use super::{Posted, Record};
+use crate::{
+    cluster::Cluster,
+    evidence::{Key, Terminal, now_ms},
+    world::World,
+};
+
+#[derive(Debug)]
+pub(super) struct Receiver(JoinSet<()>);
+
+impl Receiver {
+    pub(super) async fn start(cluster: &Cluster, world: &Arc<World>, host: Ipv4Addr) -> Result<Self> {
+        let listener = TcpListener::bind((host, 0)).await?;
+        let url = format!("http://{}/", listener.local_addr()?);
+        let mut task = JoinSet::new();
+        task.spawn(serve(listener, world.clone()));
+        cluster.command(&["webhook", "set", &url, "--expand", "--state", "delivered"]).await?;
+        cluster.command(&["webhook", "set", &url, "--events"]).await?;
+        Ok(Self(task))
+    }
+
+    pub(super) async fn stop(mut self) {
+        self.0.shutdown().await;
+    }
+}
+
+async fn serve(listener: TcpListener, world: Arc<World>) {
+    let mut connections = JoinSet::new();
+    while let Ok((stream, _)) = listener.accept().await {
+        while connections.try_join_next().is_some() {}
+        let world = world.clone();
+        let service = service_fn(move |request| receive(request, world.clone()));
+        connections.spawn(http1::Builder::new().serve_connection(TokioIo::new(stream), service));
+    }
+}
+
+/// A post is recorded before it is confirmed.
+async fn receive(request: Request<Incoming>, world: Arc<World>) -> Result<Response<String>> {
+    let post: Value = serde_json::from_slice(&request.into_body().collect().await?.to_bytes())?;
+    record(&post["data"], &mut world.evidence().features);
+    Ok(Response::default())
+}
+
+fn record(data: &Value, record: &mut Record) {
+    for event in items(&data["events"]) {
+        let payload = event["payload"].as_str().and_then(|payload| BASE64_STANDARD.decode(payload).ok());
+        let posted = Posted { key: payload.and_then(|payload| Key::from_payload(&payload)), at_ms: now_ms() };
+        record.posted.entry(event["id"].as_u64().unwrap_or_default()).or_insert(posted);
+    }
+    for receipt in items(&data["receipts"]).filter(|receipt| receipt["state"] == "delivered") {
+        let terminals = items(&receipt["ids"]).filter_map(|id| Terminal::from_id(id.as_str()?));
+        record.receipts.entry(receipt["push"].as_u64().unwrap_or_default()).or_default().extend(terminals);
+    }
+}
+
+fn items(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
+}
