@@ -272,7 +272,7 @@ async fn wait_online(handles: &[Handle], world: &World) -> Result<()> {
         let missing: Vec<_> = handles
             .iter()
             .filter(|handle| handle.wants_online() && !online.contains(&handle.terminal))
-            .map(|handle| handle.terminal.to_string())
+            .map(|handle| format!("{}: {}", handle.terminal, world.why_offline(handle.terminal)))
             .collect();
         if missing.is_empty() {
             return Ok(());

@@ -22,6 +22,8 @@ pub struct World {
     /// Filter to the persistent terminals whose SUBACK arrived.
     subscriptions: Mutex<BTreeMap<String, BTreeSet<Terminal>>>,
     credentials: Mutex<BTreeMap<Terminal, String>>,
+    /// Why the last CONNECT of each terminal failed, until one succeeds.
+    failures: Mutex<BTreeMap<Terminal, String>>,
     keys: AtomicU64,
     connections: AtomicU64,
     calm: AtomicBool,
@@ -142,7 +144,18 @@ impl World {
     /// A terminal has its CONNACK; returns the connection's number.
     pub fn went_online(&self, terminal: Terminal) -> u64 {
         lock(&self.online).insert(terminal);
+        lock(&self.failures).remove(&terminal);
         self.connections.fetch_add(1, Ordering::Relaxed)
+    }
+
+    /// A terminal got no CONNACK that accepts it.
+    pub fn failed_to_connect(&self, terminal: Terminal, why: String) {
+        lock(&self.failures).insert(terminal, why);
+    }
+
+    /// Why a terminal is not online, as far as is known.
+    pub fn why_offline(&self, terminal: Terminal) -> String {
+        lock(&self.failures).get(&terminal).cloned().unwrap_or_else(|| "its last connection ended".to_owned())
     }
 
     /// A terminal's connection is over.

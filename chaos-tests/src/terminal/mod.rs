@@ -174,10 +174,13 @@ impl Actor {
         let mut connection = self.dial(credential.clone(), will);
         let session_present = match timeout(CONNACK_LIMIT, connection.next()).await {
             Ok(Ok(Incoming::Connected { session_present })) => session_present,
-            Ok(Err(error)) if credential.as_deref() == Some(PASSWORD) && is_denied(&error) => {
-                return self.world.evidence().features.denied.push((self.profile.terminal, now_ms()));
+            Ok(Err(error)) => {
+                if credential.as_deref() == Some(PASSWORD) && is_denied(&error) {
+                    self.world.evidence().features.denied.push((self.profile.terminal, now_ms()));
+                }
+                return self.world.failed_to_connect(self.profile.terminal, error.to_string());
             }
-            _ => return,
+            _ => return self.world.failed_to_connect(self.profile.terminal, "no CONNACK in time".to_owned()),
         };
         let connected_at_ms = now_ms();
         if self.begin(&connection, session_present) {
