@@ -10,6 +10,7 @@ use cluster_proto::{
     credential::SigningKey,
     link::{AppReceipts, Lane, PushName, Subscription, SubscriptionOptions},
     receipts::Feed,
+    settings::UnknownIds,
 };
 use raft_store::{
     ClusterSettings, Command, CommandBody, SettingsChange, receipts::StreamCursor, tables::ReleasePhase,
@@ -46,6 +47,12 @@ impl Generator {
                 let life = self.incarnations.get(&edge).copied().unwrap_or_default();
                 let origin = Some(self.number(edge, life, Lane::Publish));
                 batch.commands.push(Command { origin, body: super::events::change(turn, batch.at_ms) });
+            }
+            if self.tables.level() >= Level::RECOVERY && self.index.is_multiple_of(16) {
+                let app = self.tables.app_by_name("other").unwrap_or(AppId::DEFAULT);
+                let setting =
+                    if self.index.is_multiple_of(32) { UnknownIds::Skip } else { UnknownIds::Refuse };
+                batch.commands.push(Command::own(CommandBody::SetUnknownIds(app, setting)));
             }
         }
         (position, batch)
