@@ -259,8 +259,8 @@ mod tests {
             fill(&mut batch, vec![named(0..1_000)]);
             deliver(&mut batch, usize::MAX).len()
         };
-        let counts = [(); 6].map(|()| posts());
-        assert!(counts[0] > 5 && counts[5] == 1, "{counts:?}");
+        let counts = [(); 12].map(|()| posts());
+        assert!(counts[0] > 5 && counts[11] == 1, "{counts:?}");
     }
 
     #[test]
