@@ -141,6 +141,8 @@ def all_disks_are_lost_and_a_backup_is_restored():
         eventually(lambda: all(pod.probe("livenessProbe") for pod in control))
 
     restart(lambda: [shutil.rmtree(pod.volume("data")) for pod in control])
+    found()
+    assert founder.log().count("is founded; the admin token") == 1, "the Job bootstrapped the emptied nodes"
     restored = "/var/lib/carillon/restored"
     restore = site.runc("exec", first.id, "carillon", "restore", "--from", "-", "--data-dir", restored)
     subprocess.run(restore, input=backup, check=True, stdout=subprocess.DEVNULL)

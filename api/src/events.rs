@@ -4,6 +4,7 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use cluster_proto::{
     Message, MessageProperties, admin,
     event::{Event, What},
+    restoration::Gap,
 };
 use raft_store::{
     Tables,
@@ -24,10 +25,17 @@ pub(crate) async fn page(
         let page = tables.events(from, limits);
         let next = StreamCursor::events(from.app(), page.upto);
         let events = page.events.into_iter().map(|(id, event)| told(id, tables.true_ms(event.at_ms), event));
-        let (missed, more) = (page.has_missed, page.has_more);
-        (admin::EventsResponse { cursor: next.to_string(), events: events.collect(), missed, more }, next)
+        let (missed, more, lost) = (page.has_missed, page.has_more, page.lost.map(gap));
+        (
+            admin::EventsResponse { cursor: next.to_string(), events: events.collect(), missed, more, lost },
+            next,
+        )
     };
     tokio::task::spawn_blocking(read).await.map_err(|_| GoingDown)
+}
+
+pub(crate) fn gap(Gap { from_ms, until_ms, .. }: Gap) -> admin::Gap {
+    admin::Gap { from_ms, until_ms }
 }
 
 fn told(id: u64, at_ms: u64, Event { terminal, edge, what, .. }: Event) -> admin::Event {

@@ -35,7 +35,10 @@ pub use self::{
     forward::{CONTROL_API, LOCAL_HEADER, answering::first_to_answer},
     json::from_json,
     server::{Console, Options, Role, Server},
-    services::{cluster::founding::found_alone, diagnosis},
+    services::{
+        cluster::{founding::found_alone, restored::restored_status},
+        diagnosis,
+    },
     tls::{CertificateFiles, NODE_NAME},
     webhook::WebhookOptions,
 };

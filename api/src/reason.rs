@@ -149,6 +149,8 @@ reasons! {
         AliasChanged = "ALIAS_CHANGED",
         /// Some control node does not know it.
         UpgradeUnfinished = "UPGRADE_UNFINISHED",
+        /// A cluster that was restored with `--rehearsal` never calls out and never fences.
+        Rehearsal = "REHEARSAL",
     }
     ResourceExhausted {
         /// The call as a whole, or the log entry it makes.

@@ -22,6 +22,7 @@ use crate::{
     link::{AppReceipts, ExchangeStep, Inbound, Origin, Receipt, Subscription, Unacknowledged, WillFate},
     login::LoginChange,
     receipts::{Feed, StreamCursor},
+    restoration::RestorationChange,
     settings::{ClusterSettings, SettingsChange, UnknownIds},
 };
 
@@ -385,6 +386,8 @@ pub enum CommandBody {
         /// Describes the item.
         item: String,
     },
+    /// Pauses or resumes a cluster that was restored or recovered. Has no effect on any other.
+    Restoration(RestorationChange),
 }
 
 impl CommandBody {
@@ -464,6 +467,7 @@ impl CommandBody {
             Self::SetTime { .. } | Self::ReleaseReached(_) => Level::SETTINGS,
             Self::SetUnknownIds(..) => Level::RECOVERY,
             Self::SkipWebhookItem { .. } => Level::RECOVERY,
+            Self::Restoration(_) => Level::RECOVERY,
         }
     }
 }

@@ -17,6 +17,7 @@
 //! - [`link`]: the conversation between a push edge and the leader.
 //! - [`command`]: what may enter the log, with the [`settings`] of the cluster and the places in streams of [`receipts`].
 //! - [`drain`]: moving terminals off an edge.
+//! - [`restoration`]: what a restored or recovered cluster must not do yet.
 //! - [`rows`]: what the replicated tables hold.
 //! - [`raft_rpc`]: the envelope of Raft's own messages; their bodies are opaque here.
 //! - [`codec`]: frames to bytes and back, bounded.
@@ -51,6 +52,7 @@ pub mod login;
 pub mod message;
 pub mod raft_rpc;
 pub mod receipts;
+pub mod restoration;
 pub mod rows;
 pub mod set;
 pub mod settings;

@@ -26,6 +26,9 @@ pub const CLIENT_ID: &str = "mqtt:client-id";
 /// Stands for its user name.
 pub const USER_NAME: &str = "mqtt:user";
 
+/// Replaces the URLs of steps while outbound traffic is paused. It is no URL, so the step fails on an edge of any release.
+pub const PAUSED_URL: &str = "paused until resumed";
+
 /// Bytes that are never logged, and never shown again.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Secret(pub Vec<u8>);
@@ -48,6 +51,19 @@ pub struct Logins {
 }
 
 impl Logins {
+    /// The same, except that steps that would call a server fail. Leaving them out could admit whom they would deny.
+    #[must_use]
+    pub fn without_calls(mut self) -> Self {
+        for step in &mut self.steps {
+            if let LoginMethod::Hook(LoginHook { url, .. })
+            | LoginMethod::Jwt { keys: JwtKeys::Url(url), .. } = &mut step.method
+            {
+                PAUSED_URL.clone_into(url);
+            }
+        }
+        self
+    }
+
     /// Those of one app.
     pub fn rules_of(&self, app: AppId) -> &[TopicRule] {
         self.rules.iter().find(|(other, _)| *other == app).map_or(&[], |(_, rules)| rules)

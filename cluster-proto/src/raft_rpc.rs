@@ -78,6 +78,11 @@ impl Lineage {
         self.origin != self.id
     }
 
+    /// A lineage that every cluster, this one included, takes for a foreign one.
+    pub const fn unrelated(self) -> Self {
+        Self { origin: self.id, id: ClusterId::UNNAMED }
+    }
+
     /// Whether it has taken the place of `other`.
     pub fn supersedes(self, other: Self) -> bool {
         self.origin == other.origin && self.id.0 > other.id.0
@@ -247,8 +252,10 @@ pub enum RaftStream {
     Snapshot,
     /// As [`Self::Calls`], of a member that knows its cluster: a node of another one refuses them all.
     CallsOf(ClusterId),
-    /// As that, of a member of an heir.
+    /// As that, of a member of an heir. A member of an earlier cluster that reads this fences itself.
     CallsOfHeir(Lineage),
+    /// As that, but a member of an earlier cluster only refuses the calls. From [`Level::RECOVERY`] on.
+    CallsWithoutFencing(Lineage),
 }
 
 /// A call, with a number that comes back in its answer. Answers come in any order.
@@ -279,4 +286,6 @@ pub enum RaftResult {
     Err(String),
     /// The caller's cluster has an heir, which the called node belongs to. From [`Level::SETTINGS`] on.
     Superseded,
+    /// The same, but the caller is not fenced. From [`Level::RECOVERY`] on.
+    SupersededWithoutFencing,
 }

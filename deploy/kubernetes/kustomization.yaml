@@ -4,9 +4,9 @@ apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: carillon
 resources:
+  - bootstrap.yaml
   - control.yaml
   - edge.yaml
-  - found.yaml
 images:
   - name: carillon
     newName: carillon

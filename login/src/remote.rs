@@ -3,6 +3,7 @@
 use std::{sync::OnceLock, time::Duration};
 
 use bytes::Bytes;
+use cluster_proto::login::PAUSED_URL;
 use http::{HeaderMap, HeaderValue, Method, Request, StatusCode, Uri, header};
 use http_body_util::{BodyExt as _, Full, Limited};
 use net::https;
@@ -25,6 +26,11 @@ pub(crate) struct Remote {
 
 impl Remote {
     pub(crate) fn new(url: &str, trust: &str, kept_max: usize) -> Result<Self, String> {
+        if url == PAUSED_URL {
+            return Err(
+                "outbound traffic is paused since a restore: see `carillon cluster status`".to_owned()
+            );
+        }
         let url = url.parse().map_err(|error| format!("its URL is none: {error}"))?;
         Ok(Self { url, trusted: authorities(trust)?, kept_max, client: OnceLock::new() })
     }

@@ -13,9 +13,10 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
-use cluster_proto::Level;
+use cluster_proto::{Level, restoration::Authority};
 use quinn::{ConnectionError, TransportErrorCode, crypto::rustls::HandshakeData};
 use rustls::{AlertDescription, RootCertStore, pki_types::CertificateDer};
+use sha2::{Digest as _, Sha256};
 use tokio::{
     net::lookup_host,
     runtime::Handle,
@@ -97,6 +98,7 @@ struct Inner {
 struct Dialling {
     raft: quinn::ClientConfig,
     link: quinn::ClientConfig,
+    authorities: Vec<Authority>,
 }
 
 /// Tells of nodes with which no handshake succeeds before an operator does something, and not with each of their tries.
@@ -224,6 +226,11 @@ impl Endpoint {
         Ok(())
     }
 
+    /// The certificate authorities that it trusts now.
+    pub fn authorities(&self) -> Vec<Authority> {
+        self.0.dialling.load().authorities.clone()
+    }
+
     /// Where it listens.
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
         self.0.quic.local_addr()
@@ -297,6 +304,11 @@ impl Dialling {
         Ok(Self {
             raft: setup::client_config(certificates, roots, Alpn::Raft)?,
             link: setup::client_config(certificates, roots, Alpn::Link)?,
+            authorities: roots
+                .roots
+                .iter()
+                .map(|root| Authority(Sha256::digest(&*root.subject_public_key_info).into()))
+                .collect(),
         })
     }
 }

@@ -3,6 +3,7 @@
 //! ```text
 //! "carillon backup\n", u32 format
 //! gzip of:  u32 length, Summary (postcard)
+//!           from format 2 on: u32 length, the certificate authorities (postcard)
 //!           per row: u32 length of the key, u32 length of the value, key, value
 //!           eight zero bytes, then XXH3-128 of all that is before them and of them
 //! ```
@@ -19,9 +20,15 @@ use std::{
     time::Instant,
 };
 
-use cluster_proto::{Level, NodeId, PushId, codec::decode_value, link::NodeAddresses, raft_rpc::ClusterId};
+use cluster_proto::{
+    Level, NodeId, PushId,
+    codec::decode_value,
+    link::NodeAddresses,
+    raft_rpc::ClusterId,
+    restoration::{Authority, OldCluster},
+};
 use flate2::{Compression, bufread::GzDecoder, write::GzEncoder};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use xxhash_rust::xxh3::Xxh3;
 
 use self::pace::Pace;
@@ -30,7 +37,9 @@ use crate::{Tables, tables::StoreError, type_config::StoredMembership};
 /// How every backup begins.
 pub const MAGIC: &[u8; 16] = b"carillon backup\n";
 /// Raised when [`Summary`] or the framing changes; every earlier one is read for good.
-const FORMAT: u32 = 1;
+const FORMAT: u32 = 2;
+/// Has no authorities. Written below [`Level::RECOVERY`], where the command line that checks it may be older.
+const FIRST_FORMAT: u32 = 1;
 /// Rows are hashed and compressed in pieces of about this size, with rests between them.
 const PIECE_LEN: usize = 32 * 1024;
 
@@ -53,6 +62,16 @@ pub struct Summary {
     pub terminals: u64,
     /// The voters of its cluster, by id.
     pub voters: Vec<(NodeId, NodeAddresses)>,
+    /// The certificate authorities that the leader trusted; empty in the first format.
+    #[serde(skip)]
+    pub authorities: Vec<Authority>,
+}
+
+impl Summary {
+    /// The cluster as it was when the backup was taken.
+    pub fn cluster_then(&self) -> OldCluster {
+        OldCluster { voters: self.voters.clone(), authorities: self.authorities.clone() }
+    }
 }
 
 /// Why a backup is of no use. Each follows the name of the file, and says what to do.
@@ -106,7 +125,13 @@ impl From<StoreError> for io::Error {
 impl Tables {
     /// Writes a backup of the tables as they are now. Blocks for as long as `out` does, and holds up nobody else: while entries
     /// are applied it works in short turns.
-    pub fn back_up(&self, version: &str, wall_ms: u64, out: impl Write) -> io::Result<Summary> {
+    pub fn back_up(
+        &self,
+        version: &str,
+        wall_ms: u64,
+        authorities: Vec<Authority>,
+        out: impl Write,
+    ) -> io::Result<Summary> {
         let partition = self.partition();
         self.export(|tables| {
             let membership = tables.membership.as_deref().map(decode_value::<StoredMembership>);
@@ -119,6 +144,7 @@ impl Tables {
                 last_push: PushId::new(partition, tables.head.last_push),
                 terminals: tables.terminals,
                 voters: voters(&membership.transpose().map_err(io::Error::other)?.unwrap_or_default()),
+                authorities: if tables.level >= Level::RECOVERY.number() { authorities } else { Vec::new() },
             };
             let mut writer = Writer::new(out, &summary)?;
             let mut pace = Pace::new(tables.head.index, Instant::now());
@@ -148,9 +174,12 @@ struct Writer<W: Write> {
 impl<W: Write> Writer<W> {
     fn new(mut out: W, summary: &Summary) -> io::Result<Self> {
         out.write_all(MAGIC)?;
-        out.write_all(&FORMAT.to_be_bytes())?;
-        let summary = postcard::to_stdvec(summary).map_err(io::Error::other)?;
-        let piece = [&length(&summary)?[..], &summary].concat();
+        let format = if summary.authorities.is_empty() { FIRST_FORMAT } else { FORMAT };
+        out.write_all(&format.to_be_bytes())?;
+        let mut piece = with_length(summary)?;
+        if format > FIRST_FORMAT {
+            piece.extend(with_length(&summary.authorities)?);
+        }
         Ok(Self { out: GzEncoder::new(out, Compression::fast()), piece, hash: Xxh3::new() })
     }
 
@@ -174,6 +203,11 @@ impl<W: Write> Writer<W> {
         self.out.write_all(&self.hash.digest128().to_be_bytes())?;
         self.out.finish()?.flush()
     }
+}
+
+fn with_length(value: &impl Serialize) -> io::Result<Vec<u8>> {
+    let bytes = postcard::to_stdvec(value).map_err(io::Error::other)?;
+    Ok([&length(&bytes)?[..], &bytes].concat())
 }
 
 fn length(bytes: &[u8]) -> io::Result<[u8; 4]> {
@@ -200,17 +234,18 @@ impl<R: Read> Backup<R> {
         if !MAGIC.starts_with(&magic) {
             return Err(BackupError::Foreign);
         }
-        match u32::from_be_bytes(array(&mut input)?) {
-            FORMAT => {}
+        let format = u32::from_be_bytes(array(&mut input)?);
+        match format {
+            FIRST_FORMAT..=FORMAT => {}
             0 => return Err(BackupError::Foreign),
             newer => return Err(BackupError::NewerFormat(newer)),
         }
         let input = BufReader::with_capacity(PIECE_LEN, GzDecoder::new(input));
-        let (mut body, mut bytes) = (Body { input, hash: Xxh3::new() }, Vec::new());
-        let len = body.length()?;
-        body.fill(&mut bytes, len)?;
-        let summary: Summary =
-            decode_value(&bytes).map_err(|error| BackupError::Broken(error.to_string()))?;
+        let mut body = Body { input, hash: Xxh3::new() };
+        let mut summary: Summary = body.value()?;
+        if format > FIRST_FORMAT {
+            summary.authorities = body.value()?;
+        }
         if summary.level > Level::NEWEST.number() {
             return Err(BackupError::NewerLevel { level: summary.level, version: summary.version });
         }
@@ -247,6 +282,12 @@ impl<R> fmt::Debug for Backup<R> {
 }
 
 impl<R: Read> Body<R> {
+    fn value<T: DeserializeOwned>(&mut self) -> Result<T, BackupError> {
+        let (len, mut bytes) = (self.length()?, Vec::new());
+        self.fill(&mut bytes, len)?;
+        decode_value(&bytes).map_err(|error| BackupError::Broken(error.to_string()))
+    }
+
     /// Whether there was another.
     fn row(&mut self, key: &mut Vec<u8>, value: &mut Vec<u8>) -> io::Result<bool> {
         let (key_len, value_len) = (self.length()?, self.length()?);
@@ -305,6 +346,7 @@ mod tests {
             last_push: PushId(8),
             terminals: 9,
             voters: Vec::new(),
+            authorities: vec![Authority([3; 32])],
         };
         let mut bytes = Vec::new();
         let mut writer = Writer::new(&mut bytes, &summary).expect("begin");
@@ -356,8 +398,8 @@ mod tests {
         let error = rows(&written(Level::NEWEST.number() + 1)).expect_err("newer level");
         assert!(error.to_string().contains("carillon 9.9.9 took it"), "{error}");
         let mut bytes = written(7);
-        bytes[MAGIC.len() + 3] = 2;
-        assert!(matches!(rows(&bytes), Err(BackupError::NewerFormat(2))));
+        bytes[MAGIC.len() + 3] = 3;
+        assert!(matches!(rows(&bytes), Err(BackupError::NewerFormat(3))));
         assert!(matches!(rows(b"PK\x03\x04"), Err(BackupError::Foreign)));
     }
 }

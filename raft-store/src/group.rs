@@ -10,6 +10,7 @@ mod fence;
 #[cfg(test)]
 mod install_tests;
 mod members;
+mod restored;
 mod running;
 mod start;
 
@@ -43,6 +44,7 @@ use crate::{
     leadership::{self, Leadership, Positions},
     membership::{self, Member, MembershipError},
     mutex::lock,
+    old_cluster::OldCallers,
     open::OpenError,
     part::{Heard, OwnPart, Witness},
     proposer::{ProposeError, Proposed, Proposer},
@@ -92,6 +94,7 @@ struct Inner {
     witness: Witness,
     obstacles: watch::Sender<String>,
     heard: Heard,
+    old_callers: Mutex<OldCallers>,
     clock: Clock,
     running: Mutex<Option<Running>>,
 }

@@ -17,6 +17,7 @@ mod failure;
 pub mod group;
 pub mod leadership;
 pub mod membership;
+mod old_cluster;
 pub mod open;
 pub mod proposer;
 pub mod reads;

@@ -8,6 +8,7 @@
 //! DIFFERS    only while its tables are known to differ from those of the others
 //! FENCED     only once its cluster is known to have been restored or recovered without it
 //! RESTORING, RECOVERING  only until that command is done
+//! UNCHECKED  from that command until a node has started without finding the old cluster in its way
 //! log/       RocksDB: log, vote
 //! tables/    RocksDB: the replicated state
 //! snapshots/ checkpoints of tables/
@@ -37,6 +38,8 @@ pub(crate) const ROCKSDB_FILES: i32 = 7;
 pub(crate) const FENCED: &str = "FENCED";
 pub(crate) const RESTORING: &str = "RESTORING";
 pub(crate) const RECOVERING: &str = "RECOVERING";
+/// No node has served from the restored or recovered data yet.
+pub(crate) const UNCHECKED: &str = "UNCHECKED";
 
 /// Why a data directory cannot be used. Each says what to do.
 #[derive(Debug, thiserror::Error)]
@@ -52,6 +55,20 @@ pub enum OpenError {
          move its contents away, start this node empty, and take it into the new cluster with `carillon cluster add` and `carillon cluster promote`"
     )]
     Fenced(PathBuf),
+    /// Callers and edges of a running cluster would reach a copy of it at a member's address.
+    #[error(
+        "data directory {dir} holds a restored or recovered cluster, but the old cluster runs with a majority (nodes {nodes}), \
+         and this node has the address of one of its voters. Nothing was fenced, and this node does not start. If only this \
+         node's disk was lost, move the directory's contents away and start the node empty: the others repair it. To give up \
+         what the running cluster has accepted since, stop its nodes and start this one again, or restore into an empty \
+         directory with --replace-running-cluster. For a test, restore with --rehearsal at another address"
+    )]
+    OldClusterRuns {
+        /// Which directory.
+        dir: PathBuf,
+        /// The old voters that answered.
+        nodes: String,
+    },
     /// A command that rewrites it was interrupted.
     #[error("`carillon {command}` did not finish in data directory {dir}: run it again")]
     Unfinished {

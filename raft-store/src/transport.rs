@@ -8,6 +8,7 @@ use cluster_proto::{
     Level, NodeId,
     link::NodeAddresses,
     raft_rpc::{Lineage, RaftCall},
+    restoration::Authority,
 };
 use tokio::io::{AsyncRead, AsyncWrite};
 
@@ -18,6 +19,15 @@ pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 pub trait Transport: Send + Sync + fmt::Debug + 'static {
     /// Says it on every connection from now on, so that nodes with the data of another cluster refuse them.
     fn speak_for(&self, cluster: Lineage);
+
+    /// From now on no connection makes a node of an earlier cluster fence itself, whatever its release. Nodes below
+    /// [`Level::RECOVERY`] then refuse all calls, so this is only for a cluster that has no such members.
+    fn spare_older_releases(&self) {}
+
+    /// The certificate authorities that this node trusts.
+    fn authorities(&self) -> Vec<Authority> {
+        Vec::new()
+    }
 
     /// The highest level that both this node and `target` know; absent while they have no connection.
     fn level(&self, target: NodeId) -> Option<Level>;

@@ -132,6 +132,7 @@ const METHODS: &[(&str, Kind)] = &[
     ("/carillon.v1.Cluster/Backup", Kind::Read),
     ("/carillon.v1.Cluster/GetSettings", Kind::Read),
     ("/carillon.v1.Cluster/UpdateSettings", Kind::Write),
+    ("/carillon.v1.Cluster/Resume", Kind::Write),
     ("", Kind::Local),
 ];
 

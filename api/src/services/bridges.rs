@@ -94,7 +94,7 @@ impl Services {
     async fn all_bridges(&self) -> Result<Response<admin::BridgesResponse>, Status> {
         let placed = self.control.bridges().await;
         let bridges = self.read_long(move |tables| {
-            let apps = tables.apps();
+            let (apps, is_paused) = (tables.apps(), tables.is_outbound_paused());
             let status = |bridge: Bridge| {
                 let place = placed.iter().find(|(terminal, ..)| *terminal == bridge.terminal);
                 let record = tables.terminal_by_id(bridge.app, &bridge.terminal);
@@ -104,7 +104,7 @@ impl Services {
                     waiting: record
                         .map_or(0, |record| tables.owed_len(record.no, OWED_PER_TERMINAL_MAX) as u64),
                     bridge: Some(shown(bridge, app.unwrap_or_default())),
-                    ..standing(place.and_then(|(.., state)| state.clone()))
+                    ..standing(place.and_then(|(.., state)| state.clone()), is_paused)
                 }
             };
             tables.bridges().unwrap_or_default().into_iter().map(status).collect()
@@ -113,12 +113,13 @@ impl Services {
     }
 }
 
-fn standing(state: Option<BridgeState>) -> admin::BridgeStatus {
+fn standing(state: Option<BridgeState>, is_paused: bool) -> admin::BridgeStatus {
     let Some(BridgeState { trouble, inward, outward, refused, .. }) = state else {
-        return admin::BridgeStatus {
-            trouble: "no edge has told of it yet".to_owned(),
-            ..Default::default()
+        let trouble = match is_paused {
+            true => "outbound traffic is paused since a restore: see `carillon cluster status`",
+            false => "no edge has told of it yet",
         };
+        return admin::BridgeStatus { trouble: trouble.to_owned(), ..Default::default() };
     };
     admin::BridgeStatus {
         connected: trouble.is_none(),

@@ -52,6 +52,7 @@ async fn keep_telling(control: &ControlHandle, metrics: &Metrics, counted: watch
             show_apps(&mut page, &mut apps, &group.tables(), leads);
             if leads {
                 show_members(&mut page, &group);
+                show_pauses(&mut page, &group.tables());
                 load.inspect(|load| show_load(&mut page, &apps, &group.tables(), load));
                 counted.inspect(|counted| show_owed(&mut page, &apps, counted));
             }
@@ -75,6 +76,12 @@ fn show_apps(page: &mut Page, apps: &mut Apps, tables: &Tables, leads: bool) {
         apps.follow(all);
     }
     apps.show_counted(page);
+}
+
+fn show_pauses(page: &mut Page, tables: &Tables) {
+    let mut paused = page.gauge("carillon_paused", "1 while a restore or recovery has paused this");
+    paused.with(&[("what", &"outbound")], u8::from(tables.is_outbound_paused()));
+    paused.with(&[("what", &"delivery")], u8::from(tables.is_delivery_paused()));
 }
 
 fn show_members(page: &mut Page, group: &ControlGroup) {

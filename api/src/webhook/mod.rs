@@ -156,7 +156,8 @@ impl Deliveries {
         metrics::gauge!("carillon_receipts_bytes").set(bytes as f64);
         metrics::gauge!("carillon_events_bytes").set(tables.events_kept() as f64);
         let mut wanted = BTreeMap::new();
-        for feed in [Feed::Receipts, Feed::Events].into_iter().filter(|_| leads) {
+        let posts = leads && !tables.is_outbound_paused();
+        for feed in [Feed::Receipts, Feed::Events].into_iter().filter(|_| posts) {
             wanted
                 .extend(tables.webhooks(feed).into_iter().map(|(app, generation)| ((app, feed), generation)));
         }

@@ -100,7 +100,7 @@ fn an_old_majority_of_the_first_release_does_no_harm_to_a_restored_cluster() {
     site.back_up("b");
     site.kill(&[1, 2, 3]);
     site.empty(1);
-    printed(site.restore("b", 1));
+    printed(site.restore_with("b", 1, "--replace-running-cluster").output().unwrap());
 
     [2, 3].into_iter().for_each(|id| site.launch(id));
     site.wait_ready(2);

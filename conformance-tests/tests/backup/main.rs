@@ -1,8 +1,12 @@
 //! Backups, and the ways back from a lost cluster, against real processes.
 #![allow(clippy::unwrap_used, reason = "test code: a panic is a failed test")]
 
+mod beside;
+mod bootstrap;
 mod files;
 mod first_release;
+mod held;
+mod outbound;
 mod recover;
 mod released_clients;
 mod restore;

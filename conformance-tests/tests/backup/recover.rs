@@ -31,6 +31,7 @@ fn a_survivor_goes_on_with_all_it_had_and_the_others_are_fenced() {
         site.run("recover --config node-3/carillon.toml"),
         "restored or recovered from this one already",
     );
+    // One after the other, so that they are never a majority.
     for id in [2, 3] {
         site.launch(id);
         site.ends_fenced(id);

@@ -6,11 +6,12 @@ use std::{
 };
 
 use conformance_tests::{V5, build::Connect, client::Client, eventually, packet::Packet};
+use serde_json::Value;
 
 use crate::{is_refused, printed, site::Site};
 
 #[test]
-fn an_old_majority_that_comes_back_is_fenced_for_good_and_changes_nothing() {
+fn an_old_majority_that_is_to_be_replaced_is_fenced_for_good_and_changes_nothing() {
     let mut site = Site::start(3, 0);
     site.ok("terminal register tv-1");
     let kept = site.push("all", "kept");
@@ -18,7 +19,8 @@ fn an_old_majority_that_comes_back_is_fenced_for_good_and_changes_nothing() {
     let lost = site.push("all", "lost");
     site.kill(&[1, 2, 3]);
     site.empty(1);
-    assert!(printed(site.restore("b", 1)).contains("carillon cluster promote"));
+    let said = printed(site.restore_with("b", 1, "--replace-running-cluster").output().unwrap());
+    assert!(said.contains("carillon cluster promote"), "{said}");
 
     // They have a leader and take pushes before they meet the new one.
     [2, 3].into_iter().for_each(|id| site.launch(id));
@@ -81,7 +83,10 @@ fn nothing_that_was_numbered_after_the_backup_is_taken_for_something_new() {
     let new = site.push("terminal:early", "new");
     assert!(new > lost + 1_000_000, "{new}");
     assert_eq!(terminal.take().text(), "new");
-    assert!(site.ok(&format!("receipts --json --from {cursor}")).contains(&new.to_string()));
+    let receipts = site.ok(&format!("receipts --json --from {cursor}"));
+    assert!(receipts.contains(&new.to_string()) && receipts.contains(r#""lost":{"#), "{receipts}");
+    let cursor = conformance_tests::answer::text(receipts.lines().last().unwrap(), "cursor");
+    assert!(!site.ok(&format!("receipts --json --from {cursor}")).contains("lost"));
 
     site.ok("terminal register newcomer");
     assert!(site.json("terminal get newcomer")["no"].as_u64().unwrap() > late_no);
@@ -159,4 +164,42 @@ fn a_token_that_the_backup_lacks_can_be_revoked_and_two_restores_are_told() {
     site.kill(&[2]);
     site.ok("token revoke late");
     is_refused(site.run(&format!("app list --token {}", late["token"].as_str().unwrap())), "TOKEN_REVOKED");
+}
+
+#[test]
+fn a_cursor_of_events_is_told_once_what_a_restore_lost() {
+    let mut site = Site::start(1, 0);
+    let read = |site: &Site, from: &str| -> Vec<Value> {
+        let lines = site.ok(format!("events --json {from}").trim_end());
+        lines.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+    };
+    let after =
+        |messages: &[Value]| format!("--from {}", messages.last().unwrap()["cursor"].as_str().unwrap());
+    let publish = |site: &Site, topic: &str| {
+        eventually("it is an event", || {
+            site.connect(1, &Connect::new(V5, "tv")).0.publish(topic, "", 1);
+            site.ok("events").contains(topic)
+        });
+    };
+    site.ok("events choose --topic #");
+    publish(&site, "in/backup");
+    let early = after(&read(&site, ""));
+    site.back_up("b");
+    publish(&site, "after/backup");
+    let late = after(&read(&site, ""));
+    site.kill(&[1]);
+    site.empty(1);
+    printed(site.restore("b", 1));
+    site.launch(1);
+    site.wait_ready(1);
+
+    let told = read(&site, &late);
+    assert_eq!(told[0]["missed"], true, "also while there is no new event");
+    assert!(told[0]["lost"]["from_ms"].as_u64().unwrap() < told[0]["lost"]["until_ms"].as_u64().unwrap());
+    publish(&site, "after/restore");
+    let missed = |from: &str| read(&site, from).iter().filter(|message| message["missed"] == true).count();
+    assert_eq!([&early, &late, "", &after(&told)].map(missed), [1, 1, 1, 0]);
+    assert!(site.ok(&format!("events {early}")).contains("after/restore"));
+    site.ok("app create new");
+    assert_eq!(missed("--app new"), 0);
 }

@@ -84,8 +84,35 @@ impl Site {
     }
 
     pub(crate) fn restore(&self, file: &str, id: u64) -> Output {
+        self.restore_with(file, id, "").output().unwrap()
+    }
+
+    pub(crate) fn restore_with(&self, file: &str, id: u64, options: &str) -> Command {
         let node = format!("--config node-{id}/carillon.toml --data-dir node-{id}/data");
-        self.run(&format!("restore --from {file} --identity backup.key {node}"))
+        self.command(format!("restore --from {file} --identity backup.key {node} {options}").trim_end())
+    }
+
+    /// As after one lost disk, by the habit of other systems.
+    pub(crate) fn restore_without_config(&self, file: &str, id: u64) -> String {
+        self.ok(&format!("restore --from {file} --identity backup.key --data-dir node-{id}/data"))
+    }
+
+    /// What `cluster status` says is paused or held.
+    pub(crate) fn restored(&self) -> Value {
+        self.json("cluster status")["restored"].clone()
+    }
+
+    pub(crate) fn doctor(&self) -> String {
+        String::from_utf8(self.run("doctor").stdout).unwrap()
+    }
+
+    pub(crate) fn log(&self, id: u64) -> String {
+        fs::read_to_string(self.cluster.nodes[id as usize - 1].log_path()).unwrap()
+    }
+
+    #[track_caller]
+    pub(crate) fn exit_status(&mut self, id: u64) -> Option<i32> {
+        self.runtime.block_on(self.cluster.node(id).wait_end(END_LIMIT)).unwrap().code()
     }
 
     pub(crate) fn mqtt(&self, id: u64) -> SocketAddr {
@@ -132,12 +159,11 @@ impl Site {
     /// It ends by itself, and has said why since its log was last read here.
     #[track_caller]
     pub(crate) fn ends_fenced(&mut self, id: u64) {
-        let node = self.cluster.node(id);
-        assert_eq!(self.runtime.block_on(node.wait_end(END_LIMIT)).unwrap().code(), Some(4));
-        let log = fs::read_to_string(node.log_path()).unwrap();
+        assert_eq!(self.exit_status(id), Some(4));
+        let log = self.log(id);
         assert!(log.contains("is fenced") && log.contains("carillon cluster add"), "{log}");
         assert!(!log.contains("restart this node"), "{log}");
-        fs::write(node.log_path(), "").unwrap();
+        fs::write(self.cluster.node(id).log_path(), "").unwrap();
     }
 
     pub(crate) fn add(&self, id: u64) -> Output {

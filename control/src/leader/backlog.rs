@@ -23,6 +23,7 @@ pub(super) fn oldest(chore: Chore, cx: &Context, settling: &Settling, seen: &See
     match chore {
         Chore::ExpirePushes => queued(cx, Queue::Expiry, 0),
         Chore::ExpireSessions => queued(cx, Queue::Session, 0),
+        Chore::ReleasePushes if cx.is_delivery_paused => None,
         Chore::ReleasePushes => queued(cx, Queue::Release, 0),
         Chore::PublishWills => queued(cx, Queue::Will, 0),
         Chore::ExpireRetained => queued(cx, Queue::Retained, 0),

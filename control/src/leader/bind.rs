@@ -72,7 +72,16 @@ impl Binder<'_> {
         if standing != Standing::Admitted {
             return Some(RefuseReason::NotAuthorized);
         }
+        if self.cx.is_delivery_paused && !bind.clean_start && self.has_deliveries_to_repeat(bind) {
+            return Some(RefuseReason::Unavailable);
+        }
         (!has_place && self.quotas.is_full(self.roster.presence(), bind.app)).then_some(RefuseReason::Quota)
+    }
+
+    /// MQTT has a session repeat these right after CONNACK.
+    fn has_deliveries_to_repeat(&self, bind: &Bind) -> bool {
+        let no = self.cx.tables.terminal_no(bind.app, &bind.terminal);
+        no.is_some_and(|no| self.cx.tables.outbound(no).iter().any(|it| it.stage != OutboundStage::Received))
     }
 
     /// Asks the edge that has the terminal now to let go, if it is linked; the edge of the new connection too, so that

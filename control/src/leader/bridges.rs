@@ -34,10 +34,16 @@ impl Bridges {
     }
 
     pub(super) fn tick(&mut self, cx: &mut Context, edges: &Edges) {
+        let Some(bridges) = cx.tables.bridges() else { return };
+        // A bridge without a place is stopped, by edges of every release, and keeps its sessions.
+        let is_paused = cx.tables.is_outbound_paused();
         // An edge that is silent may run one still, until it is declared ended.
-        let Some(bridges) = cx.tables.bridges().filter(|_| edges.all_live()) else { return };
+        if !is_paused && !edges.all_live() {
+            return;
+        }
         let can = |node: &NodeId| {
-            edges.get(*node).is_some_and(|it| it.takes_terminals() && it.speaks(Level::SETTINGS))
+            !is_paused
+                && edges.get(*node).is_some_and(|it| it.takes_terminals() && it.speaks(Level::SETTINGS))
         };
         self.places
             .retain(|terminal, (edge, _)| can(edge) && bridges.iter().any(|it| it.terminal == *terminal));

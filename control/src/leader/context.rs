@@ -36,11 +36,14 @@ pub(super) struct Context {
     pub(super) tables: Tables,
     pub(super) out: Output,
     pub(super) timings: Timings,
+    /// A restore or recovery has paused delivery: no terminal is sent anything, and none becomes live.
+    pub(super) is_delivery_paused: bool,
 }
 
 impl Context {
     pub(super) fn new(leader: NodeId, number: u64, tables: Tables, settings: Settings, now: Now) -> Self {
         let term = Term { leader, number, inherited: tables.applied().last_push, settings };
-        Self { now, term, tables, out: Output::default(), timings: Timings::new() }
+        let is_delivery_paused = tables.is_delivery_paused();
+        Self { now, term, tables, out: Output::default(), timings: Timings::new(), is_delivery_paused }
     }
 }

@@ -57,6 +57,9 @@ pub(super) struct Dispatcher<'a> {
 
 impl Dispatcher<'_> {
     pub(super) fn accepted(&mut self, push: &AcceptedPush) {
+        if self.cx.is_delivery_paused {
+            return; // a rescan finds it
+        }
         let is_behind = self.state.waits || push.head.id() <= self.state.last;
         if is_behind && push.pending.is_empty() && push.shown {
             // In no table: no rescan finds it, and nobody but best-effort subscribers gets it.
@@ -82,9 +85,14 @@ impl Dispatcher<'_> {
         self.rescan_until(last);
     }
 
+    /// Dispatches everything that was accepted while delivery was paused.
+    pub(super) fn catch_up(&mut self) {
+        self.rescan_until(self.cx.tables.applied().last_push);
+    }
+
     /// Ends early at a push that is being taken back.
     fn rescan_until(&mut self, last: PushId) {
-        while self.state.last < last && !self.state.waits {
+        while self.state.last < last && !self.state.waits && !self.cx.is_delivery_paused {
             let (pushes, looked_upto) = self.cx.tables.accepted_after(self.state.last, last, RESCAN_MAX);
             pushes.iter().for_each(|push| self.dispatch(push));
             if !self.state.waits {

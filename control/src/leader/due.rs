@@ -69,6 +69,10 @@ pub(super) fn end_lost_connections(cx: &Context, limit: u32) -> Option<CommandBo
 }
 
 pub(super) fn release_pushes(cx: &Context, flight: &Flight<'_>, limit: u32) -> Option<CommandBody> {
+    // A stage would find that nobody has acknowledged.
+    if cx.is_delivery_paused {
+        return None;
+    }
     let mut due = cx.tables.releases_due(cx.now.wall_ms, limit as usize);
     due.truncate(fitting(cx, due.iter().map(|(push, _)| *push)));
     let asks_who_could = due.iter().any(|(_, asks)| *asks);

@@ -20,12 +20,14 @@ use super::{
 pub(super) struct Told {
     counts: LoginCounts,
     apps: Vec<(AppId, String)>,
+    is_paused: bool,
 }
 
 impl Told {
     pub(super) fn new(tables: &Tables) -> Self {
         let counts = tables.login_counts();
-        Self { counts, apps: if counts.changes > 0 { tables.apps() } else { Vec::new() } }
+        let apps = if counts.changes > 0 { tables.apps() } else { Vec::new() };
+        Self { counts, apps, is_paused: counts.changes > 0 && tables.is_outbound_paused() }
     }
 
     /// Tells these links what has changed.
@@ -34,7 +36,10 @@ impl Told {
         let mut frames = Vec::new();
         // Edges ask only a leader that has told them the logins.
         let is_first = before.counts.voided == 0 && self.counts.voided > 0;
-        if is_first || (before.counts.changes, &before.apps) != (self.counts.changes, &self.apps) {
+        if is_first
+            || (before.counts.changes, &before.apps, before.is_paused)
+                != (self.counts.changes, &self.apps, self.is_paused)
+        {
             frames.push(logins(&cx.tables));
         }
         if before.counts.voided != self.counts.voided {
@@ -53,7 +58,7 @@ pub(super) fn welcome(cx: &mut Context, link: LinkId, level: Level) {
 }
 
 fn logins(tables: &Tables) -> LeaderControl {
-    LeaderControl::Logins(Box::new(tables.logins()), tables.apps())
+    LeaderControl::Logins(Box::new(tables.logins_in_force()), tables.apps())
 }
 
 fn tell(cx: &mut Context, link: LinkId, level: Level, frames: &[LeaderControl]) {

@@ -175,7 +175,11 @@ impl Leader {
                 self.logins.follow(cx, edges.welcome_links());
             }
             Event::LoginsChanged => self.logins.follow(cx, edges.welcome_links()),
-            Event::AgreementChanged => self.cluster.follow_agreement(cx, edges, &mut self.quotas),
+            Event::AgreementChanged => {
+                self.cluster.follow_agreement(cx, edges, &mut self.quotas);
+                self.logins.follow(cx, edges.welcome_links());
+                self.follow_pause();
+            }
             Event::Deleted(app, terminals) => self.unbinder().terminals_deleted(app, terminals),
             Event::CredentialsUnknown => edges.close_all(&mut cx.out),
             Event::Applied(token, result) => self.applied(token, result),
@@ -279,6 +283,8 @@ impl Leader {
             }
             SessionRequestBody::Subscribe(change) => lanes.subscribe(cx, roster, link, request, change),
             SessionRequestBody::Unsubscribe(change) => lanes.unsubscribe(cx, roster, link, request, change),
+            // Asked again on the link that follows the pause.
+            SessionRequestBody::Pull { .. } | SessionRequestBody::Retained(_) if cx.is_delivery_paused => {}
             SessionRequestBody::Pull { no, epoch, after, max } => {
                 self.pull(Pull::new(link, no, epoch, after, max));
             }
@@ -394,6 +400,7 @@ impl Leader {
             self.cx.out.close(link);
             self.link_closed(link);
         }
+        self.follow_pause();
         let Self { cx, roster, .. } = self;
         roster.edges.end_lost(cx);
         self.binds.expire_waits(now);
@@ -494,7 +501,19 @@ impl Leader {
         }
     }
 
+    /// When delivery is resumed, edges link again, and their terminals repeat what was left unanswered.
+    fn follow_pause(&mut self) {
+        if self.cx.is_delivery_paused && !self.cx.tables.is_delivery_paused() {
+            self.cx.is_delivery_paused = false;
+            self.dispatcher().catch_up();
+            self.roster.edges.close_all(&mut self.cx.out);
+        }
+    }
+
     fn serve_shares(&mut self) {
+        if self.cx.is_delivery_paused {
+            return;
+        }
         self.shares.serve(&mut self.cx, &self.roster, &mut self.handed, self.dispatch.offer(&self.withheld));
     }
 

@@ -16,7 +16,7 @@ use net::{
     Identity,
     link::{Duties, Duty, Sink, Source, carry},
 };
-use raft_store::Tables;
+use raft_store::{ControlGroup, Tables};
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::{runtime::Handle, sync::mpsc, task::JoinSet};
 
@@ -125,6 +125,11 @@ fn not_welcome(handle: &ControlHandle, peer: &Identity, hello: &Hello) -> Option
         let reason = format!("the certificate of {peer} does not allow edge {}", hello.edge);
         return Some(LeaderControl::Refused { reason, incarnation_over: false });
     }
+    if may_be_of_old_cluster(handle.group(), hello) {
+        tracing::debug!(edge = %hello.edge, "a rehearsal with the old cluster's CA takes only the edges of its members");
+        // Unlike a refusal, this sends the edge on to its next seed at once.
+        return Some(LeaderControl::Redirect { leader: None });
+    }
     let leadership = handle.leadership();
     let leadership = leadership.borrow();
     if leadership.is_leader {
@@ -133,6 +138,17 @@ fn not_welcome(handle: &ControlHandle, peer: &Identity, hello: &Hello) -> Option
     let members = handle.group().members();
     let leader = members.iter().find(|member| Some(member.id) == leadership.leader);
     Some(LeaderControl::Redirect { leader: leader.map(|member| member.addresses.link.clone()) })
+}
+
+/// Whether this is a rehearsal, and the edge may be one of the cluster that it is a copy of.
+fn may_be_of_old_cluster(group: &ControlGroup, hello: &Hello) -> bool {
+    let Some(state) = group.tables().restoration().filter(|state| state.is_rehearsal()) else { return false };
+    let own = group.own();
+    // This node's address in the membership may be that of the old voter.
+    let others = group.members().into_iter().filter(|member| member.id != own.0);
+    let mut members = others.map(|member| (member.id, member.addresses)).chain([own.clone()]);
+    !state.old.distrusts(&group.authorities())
+        && !members.any(|(id, addresses)| id == hello.edge && addresses.link == hello.addresses.link)
 }
 
 /// Reads from disk where the caches have nothing.

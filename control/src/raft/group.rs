@@ -38,6 +38,10 @@ impl RaftHandler for ControlGroup {
         self.fence();
     }
 
+    fn fences(&self, from: NodeId, call: RaftCall) -> bool {
+        Self::fences(self, from, call)
+    }
+
     fn members(&self) -> Vec<NodeId> {
         Self::members(self).into_iter().map(|member| member.id).collect()
     }

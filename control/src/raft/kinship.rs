@@ -69,6 +69,14 @@ mod tests {
     }
 
     #[test]
+    fn an_unrelated_lineage_is_foreign_to_every_cluster() {
+        let unrelated = cluster(5, 8).map(Lineage::unrelated);
+        for own in [cluster(0, 0), cluster(0, 6), cluster(5, 5), cluster(5, 6), cluster(5, 8)] {
+            assert_eq!(Kinship::of(own, unrelated), Kinship::Foreign);
+        }
+    }
+
+    #[test]
     fn an_empty_node_listens_to_an_heir() {
         assert_eq!(Kinship::of(None, cluster(5, 8)), Kinship::Same);
     }

@@ -13,7 +13,10 @@
 //! handshake would ever finish if it ended with the call that asked for it.
 
 use std::{
-    sync::{Arc, OnceLock},
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
@@ -53,6 +56,27 @@ const APPEND_PRIORITY: i32 = 1;
 pub(super) struct Caller {
     pub(super) endpoint: Endpoint,
     pub(super) cluster: Arc<OnceLock<Lineage>>,
+    /// See [`raft_store::transport::Transport::spare_older_releases`].
+    pub(super) spares_older: Arc<AtomicBool>,
+    /// Every member of an earlier cluster that it connects to fences itself.
+    pub(super) fences: bool,
+}
+
+impl Caller {
+    /// How it names its cluster on a connection of this level.
+    fn header(&self, level: Level) -> RaftStream {
+        match self.cluster.get().copied().filter(|_| level >= Level::SETTINGS) {
+            None => RaftStream::Calls,
+            Some(cluster) if !cluster.is_heir() => RaftStream::CallsOf(cluster.id),
+            Some(cluster) if self.fences => RaftStream::CallsOfHeir(cluster),
+            Some(cluster) if level >= Level::RECOVERY => RaftStream::CallsWithoutFencing(cluster),
+            // That release fences itself as soon as it reads the true lineage.
+            Some(cluster) if self.spares_older.load(Ordering::Relaxed) => {
+                RaftStream::CallsOfHeir(cluster.unrelated())
+            }
+            Some(cluster) => RaftStream::CallsOfHeir(cluster),
+        }
+    }
 }
 
 /// A target of calls. Its task ends, and its connection closes, when it is dropped.
@@ -214,12 +238,7 @@ async fn dial(caller: &Caller, target: NodeId, address: &str) -> Result<Link, St
             connection.quic.close(close::REFUSED, b"another node was expected");
             return Err(format!("{address} answered as {}", connection.peer));
         }
-        let cluster = caller.cluster.get().copied().filter(|_| connection.level >= Level::SETTINGS);
-        let header = match cluster {
-            Some(cluster) if cluster.is_heir() => RaftStream::CallsOfHeir(cluster),
-            Some(cluster) => RaftStream::CallsOf(cluster.id),
-            None => RaftStream::Calls,
-        };
+        let header = caller.header(connection.level);
         open_lanes(connection, header).await.map_err(|e| e.to_string())
     };
     timeout(DIAL_TIMEOUT, connecting).await.unwrap_or_else(|_| Err(format!("{address} does not answer")))

@@ -7,7 +7,7 @@
 //!    a member in a membership seen here, and is not in the current one. It has missed its removal and must not
 //!    disturb elections. Node ids are never reused, so it does not come back under this one.
 //! 3. Nothing is served of a node that has the data of another cluster. Where one of the two clusters was restored or
-//!    recovered from the other, the node of the earlier one is fenced.
+//!    recovered from the other, the later one decides whether the node of the earlier one is fenced.
 //! 4. Everything else is served.
 //!
 //! Not "current members only", because this node's membership may be older than the caller's. A member that was
@@ -68,6 +68,9 @@ pub trait RaftHandler: Send + Sync + 'static {
 
     /// Another cluster has taken the place of that one.
     fn superseded(&self);
+
+    /// A node of an earlier cluster has made this call: whether it is to be fenced.
+    fn fences(&self, from: NodeId, call: RaftCall) -> bool;
 }
 
 /// Serves Raft connections. Cheap to clone.
@@ -93,6 +96,12 @@ pub enum Refusal {
     /// The caller's cluster has an heir, which this node belongs to.
     #[error("its cluster was restored or recovered without the caller, whose data is of no use any more")]
     Superseded,
+    /// The same, but the caller may keep running.
+    #[error(
+        "its cluster was restored or recovered without the caller, and does not fence it: if that was a mistake, stop that \
+         node, move its data away and start it empty"
+    )]
+    Spared,
     /// The other way round.
     #[error(
         "its data directory is from before the cluster was restored or recovered: empty it, and start the node again"
@@ -105,6 +114,7 @@ impl Refusal {
     fn told(self, level: Level) -> RaftResult {
         match self {
             Self::Superseded if level >= Level::SETTINGS => RaftResult::Superseded,
+            Self::Spared if level >= Level::RECOVERY => RaftResult::SupersededWithoutFencing,
             _ => RaftResult::Err(self.to_string()),
         }
     }
@@ -188,7 +198,9 @@ impl Inner {
         let served = match stream.header {
             RaftStream::Calls => self.meet(from, None, stream, &snapshots).await,
             RaftStream::CallsOf(id) => self.meet(from, Some(Lineage::founded(id)), stream, &snapshots).await,
-            RaftStream::CallsOfHeir(theirs) => self.meet(from, Some(theirs), stream, &snapshots).await,
+            RaftStream::CallsOfHeir(theirs) | RaftStream::CallsWithoutFencing(theirs) => {
+                self.meet(from, Some(theirs), stream, &snapshots).await
+            }
             RaftStream::Snapshot => self.serve_snapshot(from.0, stream, &snapshots).await,
         };
         let Err(reason) = served else { return };
@@ -216,13 +228,15 @@ impl Inner {
             Kinship::Foreign => Refusal::OtherCluster(from.0),
             Kinship::Earlier => Refusal::Superseded,
             Kinship::Later => {
-                self.handler.superseded();
+                if matches!(stream.header, RaftStream::CallsOfHeir(_)) {
+                    self.handler.superseded();
+                }
                 Refusal::Fenced
             }
         };
         snapshots.close();
         match theirs {
-            Some(_) => refuse_calls(stream, refusal.told(from.1)).await,
+            Some(_) => self.refuse_calls(from, stream, refusal).await,
             // It may be empty, and ask whether there is a cluster.
             None => self.serve_calls(from, stream, Some(refusal)).await,
         }
@@ -267,10 +281,32 @@ impl Inner {
             }
             Err(refusal) => {
                 debug!(%refusal, call = ?frame.call, "Raft call refused");
-                refusal.told(level)
+                self.refuse((from, level), frame.call, refusal)
             }
         };
         RaftAnswer { id, result }
+    }
+
+    /// The connection stays: the caller would dial again and again, and tell of each time.
+    async fn refuse_calls(
+        &self,
+        from: (NodeId, Level),
+        stream: Accepted<RaftStream>,
+        refusal: Refusal,
+    ) -> Result<(), FrameError> {
+        let (mut sender, mut receiver) = stream.into_bi()?;
+        while let Some(RaftRequest { id, frame }) = receiver.recv().await? {
+            push_answer(&mut sender, RaftAnswer { id, result: self.refuse(from, frame.call, refusal) })?;
+            sender.flush().await?;
+        }
+        Ok(())
+    }
+
+    fn refuse(&self, (from, level): (NodeId, Level), call: RaftCall, refusal: Refusal) -> RaftResult {
+        match refusal {
+            Refusal::Superseded if !self.handler.fences(from, call) => Refusal::Spared.told(level),
+            refusal => refusal.told(level),
+        }
     }
 
     fn admit(&self, from: NodeId, call: RaftCall) -> Result<(), Refusal> {
@@ -304,16 +340,6 @@ impl Inner {
     }
 }
 
-/// The connection stays: the caller would dial again and again, and tell of each time.
-async fn refuse_calls(stream: Accepted<RaftStream>, refusal: RaftResult) -> Result<(), FrameError> {
-    let (mut sender, mut receiver) = stream.into_bi()?;
-    while let Some(RaftRequest { id, .. }) = receiver.recv().await? {
-        push_answer(&mut sender, RaftAnswer { id, result: refusal.clone() })?;
-        sender.flush().await?;
-    }
-    Ok(())
-}
-
 fn push_answer(sender: &mut FrameSender<RaftAnswer>, answer: RaftAnswer) -> Result<(), FrameError> {
     let id = answer.id;
     match sender.push(&answer) {
@@ -341,6 +367,11 @@ mod tests {
     #[test]
     fn the_first_release_is_told_in_words_that_it_is_superseded() {
         assert!(matches!(Refusal::Superseded.told(Level::FIRST), RaftResult::Err(_)));
+    }
+
+    #[test]
+    fn the_second_release_is_spared_in_words_that_do_not_fence_it() {
+        assert!(matches!(Refusal::Spared.told(Level::SETTINGS), RaftResult::Err(_)));
     }
 
     #[test]

@@ -87,6 +87,10 @@ impl RaftHandler for Echo {
 
     fn superseded(&self) {}
 
+    fn fences(&self, _: NodeId, _: RaftCall) -> bool {
+        true
+    }
+
     fn lineage(&self) -> Option<Lineage> {
         Some(self.lineage)
     }
@@ -281,6 +285,10 @@ impl RaftHandler for Reader {
             let read = stream.reader.read_to_end(&mut Vec::new()).await;
             self.0.send(read).await.map_err(|e| e.to_string())
         })
+    }
+
+    fn fences(&self, _: NodeId, _: RaftCall) -> bool {
+        false
     }
 
     fn superseded(&self) {}

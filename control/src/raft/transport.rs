@@ -3,7 +3,7 @@
 use std::{
     collections::BTreeMap,
     fmt, io,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex, PoisonError, atomic::Ordering},
     time::Duration,
 };
 
@@ -12,6 +12,7 @@ use cluster_proto::{
     Level, NodeId, Partition,
     link::NodeAddresses,
     raft_rpc::{Lineage, RaftCall, RaftFrame, RaftResult, RaftStream},
+    restoration::Authority,
 };
 use net::{Endpoint, frames};
 use raft_store::transport::{BoxFuture, Door, SnapshotStream, Transport, TransportError};
@@ -49,11 +50,18 @@ impl QuicTransport {
     /// Dials through `endpoint`, for a member of `partition`.
     pub fn new(endpoint: Endpoint, partition: Partition) -> Self {
         Self {
-            caller: Caller { endpoint, cluster: Arc::default() },
+            caller: Caller { endpoint, cluster: Arc::default(), spares_older: Arc::default(), fences: false },
             partition,
             peers: Mutex::new(BTreeMap::new()),
             superseded: Notify::new(),
         }
+    }
+
+    /// Makes every member of an earlier cluster that it connects to fence itself.
+    #[must_use]
+    pub fn fencing(mut self) -> Self {
+        self.caller.fences = true;
+        self
     }
 
     /// Waits until a node has answered that it took the place of this node's cluster.
@@ -101,6 +109,7 @@ impl QuicTransport {
                 self.superseded.notify_one();
                 (Refusal::Superseded.to_string(), true)
             }
+            RaftResult::SupersededWithoutFencing => (Refusal::Spared.to_string(), true),
         };
         Err(TransportError::Refused { target, reason, superseded })
     }
@@ -138,6 +147,14 @@ impl Transport for QuicTransport {
         if self.caller.cluster.set(cluster).is_ok() && cluster.is_heir() {
             self.peers.lock().unwrap_or_else(PoisonError::into_inner).clear();
         }
+    }
+
+    fn spare_older_releases(&self) {
+        self.caller.spares_older.store(true, Ordering::Relaxed);
+    }
+
+    fn authorities(&self) -> Vec<Authority> {
+        self.caller.endpoint.authorities()
     }
 
     fn level(&self, target: NodeId) -> Option<Level> {

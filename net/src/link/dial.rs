@@ -21,18 +21,22 @@ struct Own {
     address: String,
     open: Arc<dyn Fn() -> LinkStreams + Send + Sync>,
     reached: Arc<dyn Fn() -> Level + Send + Sync>,
+    may_dial: Arc<dyn Fn(&str) -> bool + Send + Sync>,
 }
 
 impl Dialler {
     /// At `address`, which is this node's own, `open` is called instead: see [`super::local`]. `reached` tells the level
-    /// of its tables.
+    /// of its tables, and `may_dial` whether another address can be one of its cluster.
     pub fn with_own(
         endpoint: Endpoint,
         address: String,
         open: impl Fn() -> LinkStreams + Send + Sync + 'static,
         reached: impl Fn() -> Level + Send + Sync + 'static,
+        may_dial: impl Fn(&str) -> bool + Send + Sync + 'static,
     ) -> Self {
-        Self { endpoint, own: Some(Own { address, open: Arc::new(open), reached: Arc::new(reached) }) }
+        let own =
+            Own { address, open: Arc::new(open), reached: Arc::new(reached), may_dial: Arc::new(may_dial) };
+        Self { endpoint, own: Some(own) }
     }
 
     /// Dials and opens every stream.
@@ -40,6 +44,10 @@ impl Dialler {
         if let Some(own) = self.own.as_ref().filter(|own| own.address == address) {
             return Ok((own.open)());
         }
+        ensure!(
+            self.own.as_ref().is_none_or(|own| (own.may_dial)(address)),
+            "{address} is no member of this node's cluster, which runs beside the one that it was restored from"
+        );
         let connection = self.endpoint.connect(address, Alpn::Link).await?;
         // If it leads, then the cluster that this one was restored from: the first release cannot be fenced.
         ensure!(

@@ -293,6 +293,10 @@ pub(super) enum ClusterCommand {
         /// A cluster that is founded already is no failure; there is no token then
         #[arg(long)]
         if_new: bool,
+        /// As --if-new, and records in this file that the cluster exists; with the file there, nothing is founded, even on
+        /// empty nodes. Keep it apart from their disks
+        #[arg(long, value_name = "FILE")]
+        once: Option<PathBuf>,
     },
     /// Members, leader, edges
     Status {
@@ -333,6 +337,12 @@ pub(super) enum ClusterCommand {
     /// Lets the control node at --api vote although its data directory was emptied or is a copy: only for a cluster that
     /// finds no leader without it. What only the lost directories had is lost; needs --ca, --cert and --key of an operator
     AcceptLoss,
+    /// Resumes the delivery and the outbound traffic that a restore or recovery paused; held releases stay held
+    Resume {
+        /// Also fence the old cluster, even if it has a majority: what it accepted since the backup is given up
+        #[arg(long)]
+        replace_running_cluster: bool,
+    },
     /// What holds for the whole cluster; with values, changes these first
     Settings(SettingsArgs),
     /// Hands leadership over, to the node named or to any

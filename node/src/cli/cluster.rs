@@ -2,7 +2,7 @@
 
 use std::{
     io::Write as _,
-    path::PathBuf,
+    path::{Path, PathBuf},
     time::{Duration, Instant},
 };
 
@@ -21,9 +21,9 @@ use super::{
     client::{self, Client, Repeat},
     drain,
     output::{Out, note, table, time},
-    settings,
+    restored, settings,
 };
-use crate::private_file::PrivateFile;
+use crate::private_file::{PrivateFile, named};
 
 /// An election after a transfer of leadership takes well under a second.
 const NEW_LEADER_WITHIN: Duration = Duration::from_secs(5);
@@ -31,8 +31,15 @@ const LOOK_EVERY: Duration = Duration::from_millis(50);
 
 pub(super) async fn run(command: ClusterCommand, client: &mut Client, out: &mut Out) -> Result<(), Failure> {
     match command {
-        ClusterCommand::Init { nodes, token_out, token_ttl, if_new } => {
-            init(nodes, token_out, token_ttl, if_new, client, out).await
+        ClusterCommand::Init { nodes, token_out, token_ttl, if_new, once } => {
+            let if_new = if_new || once.is_some();
+            unless_recorded(once, out, async |out| {
+                init(nodes, token_out, token_ttl, if_new, client, out).await
+            })
+            .await
+        }
+        ClusterCommand::Resume { replace_running_cluster } => {
+            show(resume(replace_running_cluster, client).await?, out)
         }
         ClusterCommand::Status { local } => {
             let request = admin::ClusterStatusRequest {};
@@ -73,17 +80,33 @@ pub(super) async fn run(command: ClusterCommand, client: &mut Client, out: &mut 
             out.result(&json!({}), || "this node votes again".to_owned())
         }
         ClusterCommand::Settings(args) => settings::run(args, client, out).await,
-        ClusterCommand::TransferLeader { id } => {
-            let before = status(client).await?;
-            let request = admin::NodeRequest { id: id.unwrap_or(0) };
-            let asked = client.call(Repeat::Never, request, |channel, request| async move {
-                client::cluster(channel).transfer_leader(request).await
-            });
-            let answer = asked.await?;
-            let stays = id.is_some() && id == before.leader;
-            show(if stays { answer } else { next_leader(before.term, client).await? }, out)
-        }
+        ClusterCommand::TransferLeader { id } => show(transfer_leader(id, client).await?, out),
     }
+}
+
+async fn transfer_leader(
+    id: Option<u64>,
+    client: &mut Client,
+) -> Result<admin::ClusterStatusResponse, Failure> {
+    let before = status(client).await?;
+    let request = admin::NodeRequest { id: id.unwrap_or(0) };
+    let asked = client.call(Repeat::Never, request, |channel, request| async move {
+        client::cluster(channel).transfer_leader(request).await
+    });
+    let answer = asked.await?;
+    let stays = id.is_some() && id == before.leader;
+    if stays { Ok(answer) } else { next_leader(before.term, client).await }
+}
+
+async fn resume(
+    replace_running_cluster: bool,
+    client: &mut Client,
+) -> Result<admin::ClusterStatusResponse, Failure> {
+    let request = admin::ResumeClusterRequest { replace_running_cluster };
+    let answer = client.call(Repeat::Same, request, |channel, request| async move {
+        client::cluster(channel).resume(request).await
+    });
+    answer.await
 }
 
 /// The leader goes on with it when nobody waits any more.
@@ -140,6 +163,35 @@ async fn next_leader(term: u64, client: &mut Client) -> Result<admin::ClusterSta
         }
         tokio::time::sleep(LOOK_EVERY).await;
     }
+}
+
+/// Runs `init` unless the file of `--once` exists. The file is begun first: a cluster must not be founded without it.
+async fn unless_recorded(
+    once: Option<PathBuf>,
+    out: &mut Out,
+    init: impl AsyncFnOnce(&mut Out) -> Result<(), Failure>,
+) -> Result<(), Failure> {
+    let Some(path) = once else { return init(out).await };
+    if path.try_exists().map_err(|error| named(&path, &error))? {
+        return recorded_before(&path, out);
+    }
+    let mut record = PrivateFile::create(&path)?;
+    writeln!(
+        record,
+        "The cluster exists. While this file does, `carillon cluster init --once` founds no other."
+    )?;
+    init(out).await?;
+    Ok(record.finish()?)
+}
+
+fn recorded_before(path: &Path, out: &mut Out) -> Result<(), Failure> {
+    out.result(&json!({ "founded_before": true }), || {
+        format!(
+            "{} records that the cluster was founded before, so nothing is done: if its nodes are empty now, restore a backup, \
+             or delete that file to found an empty cluster",
+            path.display()
+        )
+    })
 }
 
 /// The token's file is made first: a cluster must not be founded for a token that cannot be kept.
@@ -222,7 +274,8 @@ impl NodeSpec {
 }
 
 fn show(status: admin::ClusterStatusResponse, out: &mut Out) -> Result<(), Failure> {
-    let drains = status.drains.as_ref().map(drain::lines).unwrap_or_default();
+    let mut notes = status.drains.as_ref().map(drain::lines).unwrap_or_default();
+    notes.extend(status.restored.iter().flat_map(restored::lines));
     let json = Json::from(status);
     out.result(&json, || {
         let leader = json.nodes.iter().find(|node| Some(node.id) == json.leader);
@@ -252,7 +305,7 @@ fn show(status: admin::ClusterStatusResponse, out: &mut Out) -> Result<(), Failu
         let told =
             [upgrade, &json.members, &json.clocks, &json.tables].into_iter().filter(|text| !text.is_empty());
         let told: String =
-            told.chain(drains.iter().map(String::as_str)).map(|text| format!("\n{text}")).collect();
+            told.chain(notes.iter().map(String::as_str)).map(|text| format!("\n{text}")).collect();
         format!("{head}, term {}{level}\n{}{told}", json.term, table(&columns, &rows))
     })
 }
@@ -267,6 +320,7 @@ struct Json {
     members: String,
     clocks: String,
     drains: Option<serde_json::Value>,
+    restored: Option<serde_json::Value>,
     nodes: Vec<NodeJson>,
 }
 
@@ -302,10 +356,12 @@ impl From<admin::ClusterStatusResponse> for Json {
             members,
             clocks,
             drains,
+            restored,
         } = status;
         let nodes = nodes.into_iter().map(NodeJson::from).collect();
         let drains = drains.as_ref().map(drain::to_json);
-        Self { leader, term, level, upgrade, tables, members, clocks, drains, nodes }
+        let restored = restored.as_ref().map(restored::to_json);
+        Self { leader, term, level, upgrade, tables, members, clocks, drains, restored, nodes }
     }
 }
 

@@ -8,6 +8,7 @@ use super::{
     Failure,
     client::{self, Client, Repeat, is_broken, refused},
     output::{Out, note, time},
+    restored,
 };
 
 /// Of a payload, on a line for people.
@@ -139,9 +140,15 @@ async fn read(request: &mut admin::EventsRequest, client: &mut Client, out: &mut
 fn show(message: &admin::EventsResponse, out: &mut Out) -> Result<(), Failure> {
     if out.is_json() {
         let events: Vec<_> = message.events.iter().map(api::event_as_json).collect();
-        return out.json(&json!({ "cursor": message.cursor, "missed": message.missed, "events": events }));
+        let mut json = json!({ "cursor": message.cursor, "missed": message.missed, "events": events });
+        if let Some(gap) = message.lost {
+            json["lost"] = restored::gap_json(gap);
+        }
+        return out.json(&json);
     }
-    if message.missed {
+    if let Some(gap) = message.lost {
+        note(&restored::gap_words("events", gap));
+    } else if message.missed {
         note("events were missed: they are not kept any more");
     }
     message.events.iter().for_each(|event| out.text(&line(event)));

@@ -1,7 +1,7 @@
 //! The command line.
 //!
 //! Exit status: 0 done, 1 refused or failed (nothing was done, or the reason says what), 2 wrong usage, 3 the outcome
-//! is unknown, 4 the node is fenced.
+//! is unknown, 4 the node is fenced, or was restored in the place of a member of a running cluster.
 //!
 //! - `args`: what can be typed.
 //! - `client`: calls to a cluster, over several addresses, repeated where that is safe.
@@ -43,6 +43,7 @@ mod receipts;
 mod refound;
 mod registration;
 mod release;
+mod restored;
 mod seal;
 mod settings;
 mod shared;

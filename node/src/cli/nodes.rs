@@ -35,7 +35,9 @@ pub(super) fn node(args: NodeArgs) -> Result<(), Failure> {
 
 fn ended(error: anyhow::Error) -> Failure {
     match error.downcast_ref() {
-        Some(fenced @ OpenError::Fenced(_)) => Failure::Fenced(fenced.to_string()),
+        Some(fenced @ (OpenError::Fenced(_) | OpenError::OldClusterRuns { .. })) => {
+            Failure::Fenced(fenced.to_string())
+        }
         _ => error.into(),
     }
 }

@@ -9,6 +9,7 @@ use super::{
     args::ReceiptsArgs,
     client::{self, Client, Repeat, is_broken, refused},
     output::{Out, note, time},
+    restored,
 };
 
 /// One line per push and state for people, one object per message for machines. A stream that breaks (the leader
@@ -31,7 +32,10 @@ pub(super) async fn run(args: ReceiptsArgs, client: &mut Client, out: &mut Out) 
             match stream.message().await {
                 // A sign of life.
                 Ok(Some(message))
-                    if !is_first && message.deltas.is_empty() && message.cursor == request.cursor => {}
+                    if !is_first
+                        && message.deltas.is_empty()
+                        && message.lost.is_none()
+                        && message.cursor == request.cursor => {}
                 Ok(Some(message)) => {
                     (request.cursor, request.from_now) = (message.cursor.clone(), false);
                     show(message, is_first, out)?;
@@ -60,6 +64,8 @@ struct Message {
     coalesced: bool,
     began_at: u64,
     deltas: Vec<Delta>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lost: Option<serde_json::Value>,
 }
 
 #[derive(Serialize)]
@@ -93,7 +99,11 @@ fn show(message: admin::ReceiptsResponse, is_first: bool, out: &mut Out) -> Resu
             coalesced: message.coalesced,
             began_at: message.began_at,
             deltas: deltas.collect(),
+            lost: message.lost.map(restored::gap_json),
         });
+    }
+    if let Some(gap) = message.lost {
+        note(&restored::gap_words("pushes and receipts", gap));
     }
     if message.deltas.is_empty() && is_first && message.began_at > 0 {
         note(&format!("what is older than log index {} is not kept any more", message.began_at));

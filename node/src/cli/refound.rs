@@ -8,13 +8,17 @@ use std::{
 
 use anyhow::Context as _;
 use clap::Args;
-use cluster_proto::{PushId, link::NodeAddresses};
+use cluster_proto::{
+    PushId,
+    link::NodeAddresses,
+    restoration::{Fencing, Pause},
+};
 use control::raft::QuicTransport;
 use net::{Certificates, Endpoint};
 use raft_store::{
     MachineClock as _, Options, SystemClock,
     backup::Summary,
-    refound::{self, Left, RefoundError, Survivor},
+    refound::{self, Left, Outcome, Plan, RefoundError, Survivor},
 };
 use rustix::{
     fs::Mode,
@@ -26,6 +30,7 @@ use serde_json::{Value, json};
 use super::{
     Failure, backup,
     output::{Out, note, time},
+    restored,
     seal::SourceArgs,
 };
 use crate::{
@@ -43,6 +48,11 @@ pub(super) struct RestoreArgs {
     /// Config of that node, for its id and addresses; without one: the environment's, or else those of the backup's first voter
     #[arg(long, short, value_name = "FILE")]
     config: Option<PathBuf>,
+    /// A copy for tests, which may run beside the cluster: it never calls out (bridges, webhooks, login hooks) and never fences
+    #[arg(long, conflicts_with_all = ["replace_running_cluster", "no_pause"])]
+    rehearsal: bool,
+    #[command(flatten)]
+    plan: PlanArgs,
     /// Output for machines
     #[arg(long)]
     json: bool,
@@ -59,9 +69,39 @@ pub(super) struct RecoverArgs {
     /// Only tell how far its data goes, and whether it would be recovered
     #[arg(long)]
     dry_run: bool,
+    #[command(flatten)]
+    plan: PlanArgs,
     /// Output for machines
     #[arg(long)]
     json: bool,
+}
+
+#[derive(Debug, Args)]
+struct PlanArgs {
+    /// Fence the old cluster even while it has a majority: what it has accepted since is given up
+    #[arg(long)]
+    replace_running_cluster: bool,
+    /// Deliver nothing, and call nobody, until `carillon cluster resume`
+    #[arg(long)]
+    hold: bool,
+    /// Do not pause outbound traffic, even with another CA or beside the old cluster
+    #[arg(long, conflicts_with = "hold")]
+    no_pause: bool,
+    /// Send the releases that came due after the data ends, instead of holding them
+    #[arg(long)]
+    send_overdue: bool,
+}
+
+impl PlanArgs {
+    fn plan(&self) -> Plan {
+        Plan {
+            replaces: self.replace_running_cluster,
+            holds: self.hold,
+            never_pauses: self.no_pause,
+            sends_overdue: self.send_overdue,
+            ..Plan::default()
+        }
+    }
 }
 
 impl From<RefoundError> for Failure {
@@ -80,18 +120,20 @@ pub(super) fn restore(args: RestoreArgs) -> Result<(), Failure> {
     }
     let certificates = node::certificate_paths(&config).and_then(|paths| Ok(Certificates::load(&paths)?));
     act_as_owner(&options.data_dir)?;
+    let mut plan = Plan { is_rehearsal: args.rehearsal, ..args.plan.plan() };
     match certificates {
+        _ if plan.is_rehearsal => {}
         Ok(certificates) => {
-            let check = async |_: &Endpoint, transport: &QuicTransport| {
-                Ok(refound::check_gone(transport, &summary, options.node).await?)
+            let look = async |endpoint: &Endpoint, transport: &QuicTransport| {
+                reasons_to_pause(endpoint, transport, &summary, &options, plan.replaces).await
             };
-            ask(&config, &certificates, check)?;
+            plan.found = ask(&config, &certificates, look)?;
         }
-        Err(why) => {
-            note(&format!("the old control nodes are not asked ({why}): make sure yourself that none runs"))
-        }
+        Err(why) => note(&format!(
+            "the old control nodes are not asked ({why}): the node asks them at its first start, and compares its CA with theirs"
+        )),
     }
-    refound::restore(&options, backup).map_err(|error| match error {
+    let outcome = refound::restore(&options, backup, plan).map_err(|error| match error {
         RefoundError::Backup(error) => args.source.failed(&error),
         other => other.into(),
     })?;
@@ -102,7 +144,27 @@ pub(super) fn restore(args: RestoreArgs) -> Result<(), Failure> {
     note(&age(summary.taken_at_ms, SystemClock.read().wall_ms));
     let mut json = backup::described(&summary);
     json["node"] = options.node.0.into();
-    Out::new(args.json).result(&json, || restored(&summary, &options))
+    restored::add_outcome(&mut json, &outcome);
+    Out::new(args.json).result(&json, || restored_words(&summary, &options, &outcome))
+}
+
+/// Fails if the node would take the address of a voter while the old cluster runs, unless it `replaces` that cluster.
+async fn reasons_to_pause(
+    endpoint: &Endpoint,
+    transport: &QuicTransport,
+    summary: &Summary,
+    options: &Options,
+    replaces: bool,
+) -> Result<Vec<Pause>, Failure> {
+    let (old, own) = (summary.cluster_then(), &options.addresses.link);
+    let running = refound::find_running(transport, summary, own).await?;
+    if let Some(node) = running.filter(|_| old.had_address(own) && !replaces) {
+        return Err(RefoundError::Runs(node).into());
+    }
+    let refused = endpoint.refusal().filter(|_| old.authorities.is_empty()).map(|_| Pause::OtherAuthority);
+    let reasons =
+        [running.map(|_| Pause::OldClusterRuns), refused, old.differs_from(&endpoint.authorities(), own)];
+    Ok(reasons.into_iter().flatten().collect())
 }
 
 pub(super) fn recover(args: &RecoverArgs) -> Result<(), Failure> {
@@ -116,14 +178,19 @@ pub(super) fn recover(args: &RecoverArgs) -> Result<(), Failure> {
     let survivor = Survivor::open(options.clone())?;
     check_lost(&survivor, &config, &certificates)?;
     let left = survivor.left().clone();
-    let last_push = if args.dry_run { None } else { Some(survivor.recover()?) };
-    Out::new(args.json).result(&left_json(&left, &options, last_push), || match last_push {
-        Some(last_push) => recovered(&left, &options, last_push),
-        None => format!(
-            "{}\nNothing was changed; without --dry-run it would be recovered.",
-            left_words(&left, &options)
-        ),
-    })
+    let mut out = Out::new(args.json);
+    if args.dry_run {
+        return out.result(&left_json(&left, &options, None), || {
+            format!(
+                "{}\nNothing was changed; without --dry-run it would be recovered.",
+                left_words(&left, &options)
+            )
+        });
+    }
+    let (last_push, outcome) = survivor.recover(args.plan.plan())?;
+    let mut json = left_json(&left, &options, Some(last_push));
+    restored::add_outcome(&mut json, &outcome);
+    out.result(&json, || recovered(&left, &options, last_push, &outcome))
 }
 
 fn load(config: Option<&Path>, data_dir: Option<PathBuf>) -> Result<(Config, Options), Failure> {
@@ -167,11 +234,11 @@ fn check_lost(survivor: &Survivor, config: &Config, certificates: &Certificates)
 }
 
 /// Lets `check` ask control nodes, from a port of its own: nobody must take this process for the node.
-fn ask(
+fn ask<T>(
     config: &Config,
     certificates: &Certificates,
-    check: impl AsyncFnOnce(&Endpoint, &QuicTransport) -> Result<(), Failure>,
-) -> Result<(), Failure> {
+    check: impl AsyncFnOnce(&Endpoint, &QuicTransport) -> Result<T, Failure>,
+) -> Result<T, Failure> {
     let any = if config.link.address.is_ipv4() {
         Ipv4Addr::UNSPECIFIED.into()
     } else {
@@ -193,19 +260,19 @@ fn age(taken_ms: u64, now_ms: u64) -> String {
     )
 }
 
-fn restored(summary: &Summary, options: &Options) -> String {
+fn restored_words(summary: &Summary, options: &Options, outcome: &Outcome) -> String {
     format!(
         "restored the {}\n\nMissing is whatever was done after that: pushes, registrations, revocations, new keys.\n{}",
         backup::in_words(summary),
-        next_steps(options)
+        next_steps(options, outcome)
     )
 }
 
-fn recovered(left: &Left, options: &Options, last_push: PushId) -> String {
+fn recovered(left: &Left, options: &Options, last_push: PushId, outcome: &Outcome) -> String {
     format!(
         "{}\nThe last push that is kept is {last_push}.\n{}",
         left_words(left, options),
-        next_steps(options)
+        next_steps(options, outcome)
     )
 }
 
@@ -257,11 +324,17 @@ fn left_json(left: &Left, options: &Options, last_push: Option<PushId>) -> Value
     })
 }
 
-fn next_steps(Options { node, addresses, data_dir, .. }: &Options) -> String {
+fn next_steps(Options { node, addresses, data_dir, .. }: &Options, outcome: &Outcome) -> String {
     let (dir, NodeAddresses { link, api, .. }) = (data_dir.display(), addresses);
+    let fenced = match outcome.state.as_ref().map(|state| state.fencing) {
+        Some(Fencing::Never) => "It fences no old member.",
+        Some(Fencing::Minority) => "It fences old members that call it, unless they have a majority.",
+        Some(Fencing::Always) | None => "It fences all old members that it reaches, even a majority.",
+    };
+    let pending = restored::outcome_words(outcome);
     format!(
-        "\n{dir} now holds a new cluster, whose only member is node {node} (link {link}, api {api}).
-Old members are fenced when they meet it. Next:
+        "{pending}\n{dir} now holds a new cluster, whose only member is node {node} (link {link}, api {api}).
+{fenced} Next:
   1. Start node {node}. Tokens and credentials from before still work; an operator certificate gets a new token:
        carillon token admin --scope admin --all-apps --api {api} --ca FILE --cert FILE --key FILE
   2. Revoke again, by name, the tokens that were revoked since; rotate and retire again a key that was retired since.

@@ -26,7 +26,16 @@ impl Control {
         let Base { config, threads, health, metrics, endpoint, background, .. } = base;
         let options = group_options(config);
         let transport = Arc::new(QuicTransport::new(endpoint.clone(), options.partition));
+        let partition = options.partition;
         let (group, effects) = ControlGroup::start(options, transport.clone()).await?;
+        let [prober, fencer] = [(); 2].map(|()| QuicTransport::new(endpoint.clone(), partition));
+        if let Err(error) = group.check_first_start(&prober).await {
+            group.shutdown().await;
+            return Err(error.into());
+        }
+        background.push(tokio::spawn(
+            group.clone().watch_old_cluster(Arc::new(prober), Arc::new(fencer.fencing())),
+        ));
         background.push(tokio::spawn(fence_when_superseded(transport, group.clone())));
         background.push(tokio::spawn(cluster_settings::tell_ignored(group.clone(), config.clone())));
         let settings = Settings {

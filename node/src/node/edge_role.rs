@@ -37,8 +37,10 @@ pub(super) async fn start(
         Some(control) => {
             let edge = Identity { node: config.node_id(), roles: roles(config) };
             let open = control::local_links(control.clone(), edge);
-            let tables = control.group().tables();
-            Dialler::with_own(base.endpoint.clone(), advertised.link.clone(), open, move || tables.level())
+            let (tables, group) = (control.group().tables(), control.group().clone());
+            let (reached, may_dial) =
+                (move || tables.level(), move |address: &str| group.may_link_to(address));
+            Dialler::with_own(base.endpoint.clone(), advertised.link.clone(), open, reached, may_dial)
         }
         None => base.endpoint.clone().into(),
     };

@@ -14,7 +14,7 @@ use openraft::{
 
 use super::ControlGroup;
 use crate::{
-    Failure, catch_up::CatchUp, membership, network, peers, transport::SnapshotStream,
+    Failure, catch_up::CatchUp, membership, network, old_cluster, peers, transport::SnapshotStream,
     type_config::TypeConfig,
 };
 
@@ -47,7 +47,7 @@ impl ControlGroup {
         self.advance_catch_up(CatchUp::before_snapshot).await?;
         let differs = self.inner.replicas.differs();
         network::serve_snapshot(&self.inner.raft, &self.inner.snapshots, differs, stream).await?;
-        self.inner.tables.lineage().into_iter().for_each(|cluster| self.inner.transport.speak_for(cluster));
+        old_cluster::introduce(&self.inner.tables, &*self.inner.transport);
         Ok(())
     }
 

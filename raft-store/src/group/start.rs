@@ -21,6 +21,7 @@ use crate::{
     leadership::{self, Leadership, Positions},
     level::Raiser,
     network::Network,
+    old_cluster,
     open::OpenError,
     part::{Acknowledged, Heard, OwnPart},
     proposer::Proposer,
@@ -44,7 +45,7 @@ impl Inner {
     ) -> Result<Self, OpenError> {
         let Running { runtime, storage, .. } = running;
         let differs_since = Mark::new(&options.data_dir).read();
-        tables.lineage().into_iter().for_each(|cluster| transport.speak_for(cluster));
+        old_cluster::introduce(&tables, &*transport);
         let part = OwnPart::new(storage.log.clone());
         let may_lead = differs_since.is_none() && part.is_complete();
         let config = Config { enable_elect: may_lead, ..config(options)? };
@@ -88,6 +89,7 @@ impl Inner {
             witness: network.witness,
             obstacles: watch::Sender::default(),
             heard: Heard::new(),
+            old_callers: Mutex::default(),
             clock,
             running: Mutex::new(None),
         };

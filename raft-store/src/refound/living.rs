@@ -1,4 +1,4 @@
-//! Who of an old cluster still runs. A new one would fence them, with whatever they have accepted.
+//! Who of an old cluster still runs. A new cluster would lack whatever they have accepted.
 
 use cluster_proto::{
     Level, NodeId,
@@ -16,20 +16,21 @@ use crate::{
     transport::{Transport, TransportError},
 };
 
-/// Fails if a voter of the backup other than `own` runs with data.
-pub async fn check_gone(
+/// A voter of the backup that runs with data, at another link address than `own`.
+pub async fn find_running(
     transport: &dyn Transport,
     backup: &Summary,
-    own: NodeId,
-) -> Result<(), RefoundError> {
+    own: &str,
+) -> Result<Option<NodeId>, RefoundError> {
     // As the first of its line, which supersedes nobody.
     if backup.cluster != ClusterId::UNNAMED {
         transport.speak_for(Lineage::founded(backup.cluster));
     }
-    let others: Vec<_> = backup.voters.iter().filter(|(node, _)| *node != own).cloned().collect();
+    let others: Vec<_> =
+        backup.voters.iter().filter(|(_, addresses)| addresses.link != own).cloned().collect();
     match living(transport, &others).await {
-        Ok(living) => living.first().map_or(Ok(()), |(node, _)| Err(RefoundError::Runs(*node))),
-        Err(RefoundError::Superseded(node)) => Err(RefoundError::Runs(node)),
+        Ok(living) => Ok(living.first().map(|(node, _)| *node)),
+        Err(RefoundError::Superseded(node)) => Ok(Some(node)),
         Err(other) => Err(other),
     }
 }

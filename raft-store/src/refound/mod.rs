@@ -17,25 +17,38 @@ use cluster_proto::{
     NodeId,
     audit::{Act, Actor, Shelf},
     raft_rpc::{ClusterId, Part},
+    restoration::{OldCluster, Restoration},
 };
 use openraft::Membership;
 
 pub use self::{
-    living::check_gone,
+    living::find_running,
     restore::restore,
     survivor::{Left, Survivor},
 };
+pub use crate::tables::{Plan, Unfinished};
 use crate::{
     OpenError, Options,
     backup::BackupError,
     catch_up::CatchUp,
     databases::Databases,
     identity,
-    open::{DataDir, failed},
+    open::{self, DataDir, UNCHECKED, failed},
     snapshot::sync_dir,
     tables::{EntryPosition, Refounding, StoreError},
     type_config::{LogId, StoredMembership, Vote, log_id},
 };
+
+/// What the operator must know about the new cluster.
+#[derive(Clone, Debug)]
+pub struct Outcome {
+    /// What is paused, and why.
+    pub state: Option<Restoration>,
+    /// The releases that had come due, and are held.
+    pub held: Vec<Unfinished>,
+    /// The releases that continue by themselves.
+    pub scheduled: Vec<Unfinished>,
+}
 
 /// Why there is no new cluster. Each says what to do.
 #[derive(Debug, thiserror::Error)]
@@ -90,7 +103,8 @@ pub enum RefoundError {
     /// Nothing needs restoring.
     #[error(
         "node {0} runs and has data, and a restore would fence it: if only this node's disk is lost, start the node empty, \
-         and the others bring it back; to go back to the backup, stop all control nodes first, and restore on one alone"
+         and the others bring it back; to go back to the backup, stop all control nodes first and restore on one alone, or pass \
+         --replace-running-cluster; for a test, pass --rehearsal"
     )]
     Runs(NodeId),
     /// The others came back after a recovery was interrupted.
@@ -125,22 +139,28 @@ fn storage(error: impl Error + Send + Sync + 'static) -> RefoundError {
 
 /// See [`crate::open::lock`].
 fn lock(options: &Options) -> Result<fs::File, RefoundError> {
-    crate::open::lock(&options.data_dir).map_err(|error| match error {
+    open::lock(&options.data_dir).map_err(|error| match error {
         OpenError::InUse(dir) => RefoundError::InUse(dir),
         error => error.into(),
     })
 }
 
 /// See the module. Repeating it, also after a crash in the middle, makes an heir of the heir.
-fn begin_anew(options: &Options, databases: &mut Databases, act: Act) -> Result<(), RefoundError> {
-    let Databases { log, machine, .. } = databases;
+fn begin_anew(
+    options: &Options,
+    databases: &mut Databases,
+    act: Act,
+    old: OldCluster,
+    plan: Plan,
+) -> Result<Outcome, RefoundError> {
+    let Databases { log, machine, tables, .. } = databases;
     let mut known = machine.applied_position();
     known.term = known.term.max(log.load().map_err(storage)?.vote.map_or(0, |vote| vote.leader_id.term));
-    let new = Refounding::new(known, options.clock.read().wall_ms, options.settings, act);
+    let new = Refounding::new(known, options.clock.read().wall_ms, options.settings, act, old, plan);
     let (node, begin) = (options.node.0, log_id(new.position.term, new.position.index));
     let alone = Membership::new(vec![[node].into()], BTreeMap::from([(node, options.addresses.clone())]));
     let membership = StoredMembership::new(Some(begin), alone.map_err(storage)?);
-    machine.refound(&new, postcard::to_stdvec(&membership).map_err(storage)?)?;
+    let held = machine.refound(&new, postcard::to_stdvec(&membership).map_err(storage)?)?;
     machine.flush()?;
     let mut batch = log.batch();
     batch.purge(&begin).map_err(storage)?;
@@ -149,7 +169,10 @@ fn begin_anew(options: &Options, databases: &mut Databases, act: Act) -> Result<
     batch.part(Part::Full, CatchUp::Done).map_err(storage)?;
     batch.had(&[]).map_err(storage)?;
     batch.commit().map_err(storage)?;
-    log.drop_files(begin.index).map_err(storage)
+    log.drop_files(begin.index).map_err(storage)?;
+    open::write(&options.data_dir, UNCHECKED, begin.index)?;
+    let (held, scheduled) = (tables.unfinished(&held), tables.unfinished(&tables.scheduled()));
+    Ok(Outcome { state: tables.restoration(), held, scheduled })
 }
 
 /// What the audit log tells: whoever can write the directory needs no token.

@@ -12,24 +12,24 @@ use std::{
 
 use cluster_proto::{NodeId, raft_rpc::ClusterId};
 
-use super::{RefoundError, Survivor, act, begin_anew, lock, storage, unmark};
+use super::{Outcome, Plan, RefoundError, Survivor, act, begin_anew, lock, storage, unmark};
 use crate::{
     Options,
     backup::Backup,
     databases::Databases,
-    open::{self, DataDir, FENCED, RECOVERING, RESTORING, failed},
+    open::{self, DataDir, FENCED, RECOVERING, RESTORING, UNCHECKED, failed},
     snapshot::sync_dir,
     tables::Import,
 };
 
 /// All that a node stores, but its lock.
-const STORED: [&str; 7] = ["VERSION", "NODE", "IDENTITY", "DIFFERS", "log", "tables", "snapshots"];
+const STORED: [&str; 8] = ["VERSION", "NODE", "IDENTITY", "DIFFERS", UNCHECKED, "log", "tables", "snapshots"];
 /// At the root of a file system, and none of a node's business.
 const LOST_AND_FOUND: &str = "lost+found";
 
 /// Makes the node of `options` the only member of a new cluster that has what the backup has. Its data directory must hold no
 /// data, and holds none after a failure.
-pub fn restore(options: &Options, backup: Backup<impl Read>) -> Result<(), RefoundError> {
+pub fn restore(options: &Options, backup: Backup<impl Read>, plan: Plan) -> Result<Outcome, RefoundError> {
     let (root, lock) = (&options.data_dir, lock(options)?);
     let shared = || lock.try_clone().map_err(failed(root, "lock it"));
     if !root.join(RESTORING).exists() {
@@ -37,7 +37,7 @@ pub fn restore(options: &Options, backup: Backup<impl Read>) -> Result<(), Refou
     }
     open::write(root, RESTORING, 0)?;
     clear(root).map_err(failed(root, "empty it"))?;
-    let filled = fill(options, shared()?, backup);
+    let filled = fill(options, shared()?, backup, plan);
     // If this fails too, the mark stays and says what to do.
     if filled.is_err() && clear(root).is_ok() {
         let _ = fs::remove_file(root.join(RESTORING));
@@ -70,15 +70,21 @@ fn holds_something(path: &Path) -> bool {
     }
 }
 
-fn fill(options: &Options, lock: File, backup: Backup<impl Read>) -> Result<(), RefoundError> {
+fn fill(
+    options: &Options,
+    lock: File,
+    backup: Backup<impl Read>,
+    plan: Plan,
+) -> Result<Outcome, RefoundError> {
     let dir = DataDir::locked(&options.data_dir, options.node, lock)?;
     let mut import = Import::new(&dir.path("tables")).map_err(storage)?;
     let act =
         act(options, "cluster.restore", format!("from a backup of log index {}", backup.summary().index));
+    let old = backup.summary().cluster_then();
     backup.rows(|key, value| import.put(key, value).map_err(RefoundError::from))?;
     import.finish()?;
-    begin_anew(options, &mut Databases::open(&dir, options.of_tables())?, act)?;
-    unmark(&dir, RESTORING)
+    let outcome = begin_anew(options, &mut Databases::open(&dir, options.of_tables())?, act, old, plan)?;
+    unmark(&dir, RESTORING).map(|()| outcome)
 }
 
 fn clear(root: &Path) -> io::Result<()> {

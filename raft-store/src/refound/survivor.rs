@@ -7,14 +7,16 @@ use cluster_proto::{
     codec::decode_value,
     link::NodeAddresses,
     raft_rpc::{ClusterId, Lineage, Part},
+    restoration::OldCluster,
 };
 use openraft::EntryPayload;
 
-use super::{RefoundError, act, begin_anew, living::living, lock, position, storage, unmark};
+use super::{Outcome, Plan, RefoundError, act, begin_anew, living::living, lock, position, storage, unmark};
 use crate::{
     CommandBatch, CommandBody, Options, backup,
     databases::Databases,
     log::{db::LogDb, store::READ_LEN_MAX},
+    old_cluster,
     open::{self, DataDir, RECOVERING, failed},
     replicas::Mark,
     tables::EntryPosition,
@@ -51,7 +53,8 @@ pub struct Survivor {
     lineage: Option<Lineage>,
     /// It is a voter, and would vote if it were started.
     votes: bool,
-    voters: usize,
+    /// The survivor included, if it is one.
+    old: OldCluster,
     /// Unlocked last.
     dir: DataDir,
 }
@@ -84,7 +87,7 @@ impl Survivor {
         }
         let Beyond { membership, lineage, at_ms } = Beyond::read(&databases)?;
         let mut others = backup::voters(&membership);
-        let voters = others.len();
+        let old = OldCluster { voters: others.clone(), authorities: Vec::new() };
         others.retain(|(node, _)| *node != options.node);
         let had = meta.had.iter().filter_map(|had| had.index).max().unwrap_or(0);
         let committed = meta.committed.map_or(0, |at| at.index).max(applied.index).max(had);
@@ -99,8 +102,8 @@ impl Survivor {
             others,
         };
         let is_complete = meta.part == Part::Full && !meta.catch_up.at(meta.last).is_behind();
-        let votes = is_complete && left.others.len() < voters;
-        Ok(Self { options, databases, left, lineage, votes, voters, dir })
+        let votes = is_complete && left.others.len() < old.voters.len();
+        Ok(Self { options, databases, left, lineage, votes, old, dir })
     }
 
     /// How far its data goes.
@@ -110,16 +113,19 @@ impl Survivor {
 
     /// Asks the other voters, and fails unless the cluster is lost and this is the best that answers.
     pub async fn check_lost(&self, transport: &dyn Transport) -> Result<(), RefoundError> {
+        old_cluster::introduce(&self.databases.tables, transport);
+        // The log may know it before the tables do.
         self.lineage.into_iter().for_each(|cluster| transport.speak_for(cluster));
         let living = living(transport, &self.left.others).await?;
+        let voters = self.old.voters.len();
         // There is no way back into its cluster from a recovery that has begun.
         let has_begun = self.dir.path(RECOVERING).exists();
-        if has_begun && 2 * living.len() > self.voters {
+        if has_begun && 2 * living.len() > voters {
             return Err(RefoundError::Overtaken(self.options.data_dir.clone()));
         }
         let alive = living.len() + usize::from(self.votes && !has_begun);
-        if 2 * alive > self.voters {
-            return Err(RefoundError::MajorityLives { alive, voters: self.voters });
+        if 2 * alive > voters {
+            return Err(RefoundError::MajorityLives { alive, voters });
         }
         let own = EntryPosition { term: self.left.term, index: self.left.index };
         let best = living.into_iter().max_by_key(|(_, last)| *last).filter(|(_, last)| *last > own);
@@ -127,8 +133,8 @@ impl Survivor {
     }
 
     /// Makes it the only member of a new cluster that has all of its log. Answers the last push of the old one.
-    pub fn recover(self) -> Result<PushId, RefoundError> {
-        let Self { options, mut databases, left, dir, .. } = self;
+    pub fn recover(self, mut plan: Plan) -> Result<(PushId, Outcome), RefoundError> {
+        let Self { options, mut databases, left, old, dir, .. } = self;
         // As a member of the old cluster it could not take back what it applies now.
         open::write(dir.root(), RECOVERING, left.index)?;
         let Databases { log, machine, tables, .. } = &mut databases;
@@ -139,12 +145,14 @@ impl Survivor {
         })?;
         let last_push = tables.applied().last_push;
         let act = act(&options, "cluster.recover", format!("from log index {}", left.index));
-        begin_anew(&options, &mut databases, act)?;
+        plan.is_rehearsal |= tables.restoration().is_some_and(|state| state.is_rehearsal());
+        plan.found.extend(old.differs_from(&[], &options.addresses.link));
+        let outcome = begin_anew(&options, &mut databases, act, old, plan)?;
         drop(databases);
         if left.differs {
             Mark::new(dir.root()).write(None).map_err(failed(dir.root(), "write to it"))?;
         }
-        unmark(&dir, RECOVERING).map(|()| last_push)
+        unmark(&dir, RECOVERING).map(|()| (last_push, outcome))
     }
 }
 

@@ -17,6 +17,7 @@ use cluster_proto::{
     login::{JwtKeys, LoginApp, LoginChange, LoginMethod, TopicAction},
     raft_rpc::Part,
     receipts::At,
+    restoration::{Fencing, Pause, RestorationChange},
     rows::{AudienceRow, ReleasePhase, Removal, Slice, WillState, Withdrawn},
     settings::UnknownIds,
 };
@@ -86,6 +87,8 @@ fn commands() -> String {
         .with::<FleetChange>()
         .with::<Witnessed>()
         .with::<EventChange>()
+        .with::<Pause>()
+        .with::<RestorationChange>()
         .with::<CommandBody>()
         .with::<CommandBatch>()
         .text()
@@ -103,6 +106,8 @@ fn tables() -> String {
         .with::<Pace>()
         .with::<At>()
         .with::<What>()
+        .with::<Pause>()
+        .with::<Fencing>()
         .with::<Removal>()
         .with::<WillState>()
         .with::<Withdrawn>()

@@ -14,7 +14,7 @@ use cluster_proto::{
 use super::{
     app::{self, quotas},
     audience,
-    cluster::{self, access, audit, drains, edges, refusals, signing},
+    cluster::{self, access, audit, drains, edges, refusals, restoration, signing},
     events::{choices, connections, stream},
     login,
     push::{collapse, log_out, release, withdraw},
@@ -87,6 +87,7 @@ fn body(txn: &mut Txn<'_>, origin: Option<&Origin>, body: CommandBody) -> Result
         Rebalance { rate, terminals } => drains::rebalance(txn, rate, terminals),
         AbortRebalance => drains::end_rebalance(txn, None),
         Rebalanced { since_ms } => drains::end_rebalance(txn, Some(since_ms)),
+        Restoration(change) => restoration::change(txn, change),
         InstallKey(key) => signing::install_key(txn, &key),
         Access(change) => access::change(txn, change),
         Login(change) => login::change(txn, change),

@@ -5,6 +5,8 @@ use std::{
     sync::{Arc, Mutex},
 };
 
+use cluster_proto::PushId;
+
 use super::{
     apply,
     load::{self, TablesOptions},
@@ -88,17 +90,21 @@ impl StateMachine {
         Ok(results)
     }
 
-    /// Makes the tables those of a new cluster, as one atomic write outside any log.
-    pub(crate) fn refound(&mut self, new: &Refounding, membership: Vec<u8>) -> Result<(), StoreError> {
+    /// Makes the tables those of a new cluster, as one atomic write outside any log. Returns the releases that it held.
+    pub(crate) fn refound(
+        &mut self,
+        new: &Refounding,
+        membership: Vec<u8>,
+    ) -> Result<Vec<PushId>, StoreError> {
         let (view, mut effects) = (self.tables.view(), Vec::new());
         let (caches, head) = ((&view.cache, &view.owed), view.head.clone());
         let own = (&mut self.memory, &mut self.work);
         let mut txn = Txn::new(&view.db, caches, own, view.agreed, head, &mut effects);
-        refound::apply(&mut txn, new)?;
+        let held = refound::apply(&mut txn, new)?;
         txn.put_membership(membership);
         let outcome = txn.finish()?;
         drop(view);
-        self.tables.commit(outcome, Vec::new())
+        self.tables.commit(outcome, Vec::new()).map(|()| held)
     }
 
     /// The last entry applied.

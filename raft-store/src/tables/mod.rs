@@ -71,6 +71,7 @@ pub use self::{
         collapse::ToCollapse,
         labels::CampaignPush,
         listing::{FoundPush, FoundPushes, PushQuery},
+        overdue::Unfinished,
         owed::OwedRow,
         sets::Counts,
         status::{PushRecord, ReleaseRecord},
@@ -78,6 +79,7 @@ pub use self::{
     receipts::{timeline::Timeline, webhooks::WebhookRecord},
     retained::pages::RetainedPage,
     session::SessionRecord,
+    spanning::refound::Plan,
     storage::{
         error::{OpenError, StoreError},
         handle::Tables,

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use cluster_proto::admin::BackupPart;
+use cluster_proto::{admin::BackupPart, restoration::Authority};
 use futures_util::{
     StreamExt as _,
     stream::{self, BoxStream},
@@ -49,11 +49,12 @@ impl Services {
         self.record(caller.known().act("backup.take", "", "")).await?;
         self.linearize().await?;
         let (tables, wall_ms) = (self.tables.clone(), self.gate.now_ms());
+        let authorities = self.group().authorities();
         let ((writer, written), (sender, sent)) = (mpsc::channel(PARTS_MAX), mpsc::channel(PARTS_MAX));
         // The runtime waits for it when the node stops, so the tables are closed before the process ends.
         let writing = tokio::task::spawn_blocking(move || {
             let _turn = turn;
-            write_politely(&tables, wall_ms, writer)
+            write_politely(&tables, wall_ms, authorities, writer)
         });
         let services = self.clone();
         let passing = tokio::spawn(async move {
@@ -85,11 +86,21 @@ impl Services {
 }
 
 /// On a thread of its own: none gets its priority back.
-fn write_politely(tables: &Tables, wall_ms: u64, parts: mpsc::Sender<BackupPart>) -> io::Result<Summary> {
+fn write_politely(
+    tables: &Tables,
+    wall_ms: u64,
+    authorities: Vec<Authority>,
+    parts: mpsc::Sender<BackupPart>,
+) -> io::Result<Summary> {
     let write = || {
         // It is only less polite then.
         let _ = rustix::process::nice(NICENESS);
-        tables.back_up(net::version::full(), wall_ms, BufWriter::with_capacity(PART_LEN, InParts(parts)))
+        tables.back_up(
+            net::version::full(),
+            wall_ms,
+            authorities,
+            BufWriter::with_capacity(PART_LEN, InParts(parts)),
+        )
     };
     thread::scope(|scope| {
         let thread = thread::Builder::new().name("backup".to_owned()).spawn_scoped(scope, write)?;

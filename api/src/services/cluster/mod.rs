@@ -7,6 +7,7 @@ pub(crate) mod founding;
 mod members;
 mod newcomers;
 mod overview;
+pub(crate) mod restored;
 mod settings;
 
 use cluster_proto::{
@@ -193,6 +194,16 @@ impl Cluster for Services {
         let caller = self.gate.allow(&request, Scope::Admin)?;
         caller.everywhere()?;
         self.change_settings(&caller, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn resume(
+        &self,
+        request: Request<admin::ResumeClusterRequest>,
+    ) -> Result<Response<admin::ClusterStatusResponse>, Status> {
+        let caller = self.gate.allow(&request, Scope::Admin)?;
+        caller.everywhere()?;
+        self.resume_cluster(&caller, request.into_inner().replace_running_cluster).await?;
+        Ok(Response::new(self.cluster_status().await))
     }
 }
 

@@ -45,6 +45,7 @@ impl Services {
             },
             clocks: clocks::wrong(&self.group().clocks()),
             drains: self.drains_if_known().await,
+            restored: self.restored(),
         }
     }
 

@@ -32,7 +32,7 @@ use tonic::{Request, Response, Status, service::Routes};
 pub(crate) use self::this_node::ThisNode;
 use self::{elections::Elections, nodes::Nodes};
 pub use self::{
-    findings::{PROBLEM, WARNING, findings},
+    findings::{PROBLEM, WARNING, findings, restored_findings},
     log_level::FOR_MAX_MS as LOG_LEVEL_FOR_MAX_MS,
     nodes::examine,
 };

@@ -39,7 +39,7 @@ impl Services {
         &self,
         request: admin::TestLoginRequest,
     ) -> Result<admin::TestLoginResponse, Status> {
-        let (attempt, logins) = (attempt(request)?, self.tables.logins());
+        let (attempt, logins) = (attempt(request)?, self.tables.logins_in_force());
         let now_s = self.gate.now_ms() / 1_000;
         let shown = Shown::of_chain(&attempt.certificates);
         if shown.is_some_and(|shown| certificate::is_revoked(&logins.revoked, &shown.marks)) {

@@ -206,8 +206,9 @@ impl Pushes for Services {
         let stream = self.receipts(request).await?.into_inner();
         let (mut messages, more) = page::of(stream, page::ITEMS_MAX, |message| vec![message]).await?;
         let cursor = messages.last().map(|last| last.cursor.clone()).unwrap_or_default();
+        let lost = messages.first().and_then(|opening| opening.lost);
         messages.retain(|message| !message.deltas.is_empty());
-        Ok(Response::new(admin::ReceiptsPageResponse { messages, cursor, more }))
+        Ok(Response::new(admin::ReceiptsPageResponse { messages, cursor, more, lost }))
     }
 }
 

@@ -8,6 +8,7 @@ use raft_store::receipts::{Feed, StreamCursor};
 use tonic::{Request, Status};
 
 use crate::{
+    events::gap,
     receipts::{GoingDown, Reader, Told},
     services::{
         Services,
@@ -30,10 +31,11 @@ impl Services {
             text => self.cursor(app, Feed::Receipts, text)?,
         };
         let end = self.tables.receipts_end(app).index();
+        let lost = self.tables.gap_after(place.index()).filter(|_| !request.cursor.is_empty()).map(gap);
         let stream = Stream {
             reader: Reader::new(self.tables.clone(), place, request.expand, Vec::new()),
             following,
-            opening: Some(self.opening(app, place)),
+            opening: Some(admin::ReceiptsResponse { lost, ..self.opening(app, place) }),
             said: Default::default(),
             until: request.until_now.then_some(end),
             is_over: false,
@@ -115,5 +117,6 @@ fn response(told: Told) -> admin::ReceiptsResponse {
         coalesced: told.is_coalesced,
         began_at: told.began_at,
         deltas: deltas.collect(),
+        lost: None,
     }
 }

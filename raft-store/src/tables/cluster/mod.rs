@@ -5,6 +5,7 @@ pub(super) mod audit;
 pub(super) mod drains;
 pub(super) mod edges;
 pub(super) mod refusals;
+pub(super) mod restoration;
 pub(super) mod signing;
 
 use cluster_proto::{

@@ -4,6 +4,7 @@ use cluster_proto::{
     AppId, NodeId, TerminalId,
     event::{Event, EventCount, What},
     receipts::StreamCursor,
+    restoration::Gap,
 };
 
 use crate::{
@@ -11,6 +12,7 @@ use crate::{
     receipts::PageLimits,
     tables::{
         Tables, app,
+        cluster::restoration::gaps,
         storage::{
             db::{Read, read},
             error::StoreError,
@@ -29,8 +31,10 @@ const PURGE_LEN_MAX: usize = 8 * 1024 * 1024;
 pub struct EventPage {
     /// In order, with their ids.
     pub events: Vec<(u64, Event)>,
-    /// Some between the place and these were removed.
+    /// Some between the place and these were removed, or may have been lost.
     pub has_missed: bool,
+    /// The restores and recoveries between the place and these, as one gap.
+    pub lost: Option<Gap>,
     /// The id to go on after.
     pub upto: u64,
     /// There are more already.
@@ -40,12 +44,12 @@ pub struct EventPage {
 impl Tables {
     /// Before the oldest event that an app keeps.
     pub fn events_begin(&self, app: AppId) -> StreamCursor {
-        StreamCursor::events(app, self.ask(|view| count(view, app)).removed)
+        StreamCursor::events(app, self.ask(|view| begin(view, app)))
     }
 
     /// After its newest.
     pub fn events_end(&self, app: AppId) -> StreamCursor {
-        StreamCursor::events(app, self.ask(|view| count(view, app)).last)
+        StreamCursor::events(app, self.ask(|view| end(view, app)))
     }
 
     /// The events after a place.
@@ -69,6 +73,31 @@ pub(crate) fn count(tables: &impl Read, app: AppId) -> Result<EventCount, StoreE
     Ok(read(tables, &keys::event_count(app))?.unwrap_or_default())
 }
 
+/// The id to read after for all that is kept: behind the gaps that precede it.
+fn begin(tables: &impl Read, app: AppId) -> Result<u64, StoreError> {
+    let removed = count(tables, app)?.removed;
+    Ok(gap_before_next(tables, app, removed)?.map_or(removed, |gap| gap.event))
+}
+
+/// The id to read after for what happens from now on: behind all gaps.
+pub(crate) fn end(tables: &impl Read, app: AppId) -> Result<u64, StoreError> {
+    Ok(count(tables, app)?.last.max(gaps(tables)?.last().map_or(0, |gap| gap.event)))
+}
+
+/// The gaps between an id and the next event that is kept, as one.
+fn gap_before_next(tables: &impl Read, app: AppId, after: u64) -> Result<Option<Gap>, StoreError> {
+    let mut later = gaps(tables)?;
+    later.retain(|gap| gap.event > after);
+    if let Some(last) = later.last().copied() {
+        tables.scan(&keys::event(app, after + 1), keys::event(app, last.event), &mut |key, _| {
+            let next = id_in(key)?;
+            later.retain(|gap| gap.event < next);
+            Ok(false)
+        })?;
+    }
+    Ok(later.into_iter().reduce(|first, last| Gap { from_ms: first.from_ms, ..last }))
+}
+
 fn counts(tables: &impl Read) -> Result<Vec<(AppId, EventCount)>, StoreError> {
     let mut all = Vec::new();
     tables.scan_prefix(&keys::event_counts(), &mut |key, bytes| {
@@ -89,11 +118,15 @@ fn id_in(key: &[u8]) -> Result<u64, StoreError> {
 
 fn page(tables: &impl Read, app: AppId, after: u64, limits: PageLimits) -> Result<EventPage, StoreError> {
     let EventCount { last, removed, .. } = count(tables, app)?;
-    let mut page =
-        EventPage { has_missed: after < removed, upto: after.max(removed), ..EventPage::default() };
+    let lost = gap_before_next(tables, app, after)?;
+    let upto = after.max(removed).max(lost.map_or(0, |gap| gap.event));
+    let mut page = EventPage { has_missed: after < upto, lost, upto, ..EventPage::default() };
+    // A page ends before a gap, and the next one reports it.
+    let next_gap = gaps(tables)?.into_iter().map(|gap| gap.event).find(|gap| *gap > upto);
     let mut len = 0;
     if page.upto < last {
-        tables.scan(&keys::event(app, page.upto + 1), keys::event(app, last + 1), &mut |key, bytes| {
+        let end = keys::event(app, next_gap.unwrap_or(last + 1));
+        tables.scan(&keys::event(app, page.upto + 1), end, &mut |key, bytes| {
             len += bytes.len();
             page.has_more =
                 page.events.len() >= limits.rows || (len > limits.bytes && !page.events.is_empty());
@@ -104,6 +137,7 @@ fn page(tables: &impl Read, app: AppId, after: u64, limits: PageLimits) -> Resul
             Ok(!page.has_more)
         })?;
     }
+    page.has_more |= next_gap.is_some();
     Ok(page)
 }
 

@@ -20,6 +20,7 @@ pub(super) mod listing;
 pub(super) mod log_out;
 #[cfg(test)]
 mod long_read_tests;
+pub(super) mod overdue;
 pub(super) mod owed;
 pub(super) mod release;
 pub(super) mod resolved;

@@ -99,7 +99,7 @@ pub(crate) fn set(
     // What this entry does itself is not of interest to a new one; `head.index` is still that of the entry before.
     let now = match feed {
         Feed::Receipts => StreamCursor::deltas(app, txn.head.index + 2, 0),
-        Feed::Events => StreamCursor::events(app, events::stream::count(txn, app)?.last),
+        Feed::Events => StreamCursor::events(app, events::stream::end(txn, app)?),
     };
     let place = match (from, &before) {
         (Some(from), _) => Some(from),

@@ -2,16 +2,18 @@
 //! number to must not be taken for something that the new one numbers.
 
 use cluster_proto::{
-    Incarnation, Level, TerminalNo,
+    Incarnation, Level, PushId, TerminalNo,
     audit::Act,
     raft_rpc::ClusterId,
+    restoration::{Fencing, Gap, HELD_LISTED_MAX, OldCluster, Pause, Restoration, RestorationChange},
     rows::{EdgeRow, Head},
     settings::ClusterSettings,
 };
 
 use crate::tables::{
-    cluster::{self, audit, refusals},
+    cluster::{self, audit, refusals, restoration},
     events::connections,
+    push::overdue,
     receipts::deltas,
     session::ending,
     storage::{db::Read as _, error::StoreError, keys, position::EntryPosition, txn::Txn},
@@ -22,6 +24,23 @@ const SKIPPED_MIN: u64 = 1 << 32;
 const APPS_SKIPPED_MIN: u32 = 1 << 16;
 /// Terminal numbers are too few to follow the clock: one in so many of those that are left is left out.
 const TERMINALS_SKIPPED_OF: u32 = 32;
+
+/// What the operator asked of a restore or recovery, and what the command found.
+#[derive(Clone, Debug, Default)]
+pub struct Plan {
+    /// The new cluster never calls out and never fences.
+    pub is_rehearsal: bool,
+    /// It fences the old cluster even if that has a majority.
+    pub replaces: bool,
+    /// It delivers nothing until it is resumed.
+    pub holds: bool,
+    /// It does not pause outbound traffic, whatever it finds.
+    pub never_pauses: bool,
+    /// Releases that have come due go out.
+    pub sends_overdue: bool,
+    /// Reasons to pause outbound traffic.
+    pub found: Vec<Pause>,
+}
 
 /// How the new cluster begins.
 #[derive(Clone, Debug)]
@@ -34,21 +53,63 @@ pub(crate) struct Refounding {
     settings: ClusterSettings,
     /// For the audit log.
     act: Act,
+    old: OldCluster,
+    plan: Plan,
 }
 
 impl Refounding {
     /// `known`: the latest term and index of the old cluster that are known here.
-    pub(crate) fn new(known: EntryPosition, wall_ms: u64, settings: ClusterSettings, act: Act) -> Self {
+    pub(crate) fn new(
+        known: EntryPosition,
+        wall_ms: u64,
+        settings: ClusterSettings,
+        act: Act,
+        old: OldCluster,
+        plan: Plan,
+    ) -> Self {
         // No group has had an election in every minute since 1970.
         let term = known.term.max(wall_ms / 60_000) + 1;
-        Self { position: EntryPosition { term, index: beyond(known.index, wall_ms) }, wall_ms, settings, act }
+        let position = EntryPosition { term, index: beyond(known.index, wall_ms) };
+        Self { position, wall_ms, settings, act, old, plan }
+    }
+
+    /// `before`: the state of the old cluster, if that was restored or recovered itself. Its pauses stay in force.
+    fn restoration(&self, at_ms: u64, before: Option<&Restoration>, held: &[PushId]) -> Restoration {
+        let plan = &self.plan;
+        let inherited = before.filter(|_| !plan.never_pauses);
+        let mut state = Restoration {
+            at_ms,
+            old: self.old.clone(),
+            fencing: match (plan.is_rehearsal, plan.replaces) {
+                (true, _) => Fencing::Never,
+                (false, true) => Fencing::Always,
+                (false, false) => Fencing::Minority,
+            },
+            outbound: plan.is_rehearsal.then_some(Pause::Rehearsal),
+            never_pauses: plan.never_pauses,
+            is_delivery_paused: plan.holds || inherited.is_some_and(|before| before.is_delivery_paused),
+            held: before.iter().flat_map(|before| &before.held).chain(held).copied().collect(),
+        };
+        state.held.drain(..state.held.len().saturating_sub(HELD_LISTED_MAX));
+        let was_paused = inherited.and_then(|before| before.outbound).map(|_| Pause::Inherited);
+        for reason in plan.found.iter().copied().chain(was_paused).chain(plan.holds.then_some(Pause::Hold)) {
+            state.change(RestorationChange::Pause(reason));
+        }
+        state
     }
 }
 
-pub(crate) fn apply(txn: &mut Txn<'_>, new: &Refounding) -> Result<(), StoreError> {
+/// Returns the pushes whose release it held.
+pub(crate) fn apply(txn: &mut Txn<'_>, new: &Refounding) -> Result<Vec<PushId>, StoreError> {
+    let from_ms = txn.agreed.time.true_ms(txn.head.at_ms);
     txn.head.at_ms = txn.head.at_ms.max(txn.agreed.time.log_ms(new.wall_ms));
     skip_numbers(&mut txn.head, new.wall_ms);
     become_heir(txn, new)?;
+    let (until_ms, event) = (new.wall_ms.max(from_ms), txn.head.commands - 1);
+    restoration::add_gap(txn, Gap { from_ms, until_ms, index: new.position.index, event })?;
+    let held = if new.plan.sends_overdue { Vec::new() } else { overdue::hold(txn)? };
+    let before = txn.read::<Restoration>(&keys::restoration())?;
+    txn.put(keys::restoration(), &new.restoration(txn.head.at_ms, before.as_ref(), &held));
     audit::record(txn, new.act.clone())?;
     end_edges(txn)?;
     // Drains were ordered for the nodes of the old cluster.
@@ -56,12 +117,18 @@ pub(crate) fn apply(txn: &mut Txn<'_>, new: &Refounding) -> Result<(), StoreErro
     (txn.head.term, txn.head.index) = (new.position.term, new.position.index);
     deltas::write(txn)?;
     txn.finish_entry();
-    Ok(())
+    Ok(held)
 }
 
 fn become_heir(txn: &mut Txn<'_>, new: &Refounding) -> Result<(), StoreError> {
     let before = txn.agreed.id.unwrap_or(ClusterId::UNNAMED);
-    let (origin, id) = (txn.agreed.origin.unwrap_or(before), ClusterId(new.wall_ms.max(before.0 + 1)));
+    let first_free = new.wall_ms.max(before.0 + 1);
+    // With an origin of its own, a rehearsal is foreign to the old cluster and to every other copy of it.
+    let (origin, id) = match new.plan.is_rehearsal {
+        true => (ClusterId(first_free), ClusterId(first_free + 1)),
+        false => (txn.agreed.origin.unwrap_or(before), ClusterId(first_free)),
+    };
+    // Older releases would ignore the pauses, and cannot join at this level.
     cluster::raise(txn, Level::RECOVERY, new.settings)?;
     txn.put(keys::origin(), &origin);
     txn.put(keys::cluster_id(), &id);
@@ -106,6 +173,8 @@ fn beyond(counter: u64, wall_ms: u64) -> u64 {
 
 #[cfg(test)]
 mod tests {
+    use cluster_proto::audit::{Actor, Shelf};
+
     use super::*;
 
     const NOW_MS: u64 = 1_800_000_000_000;
@@ -130,6 +199,31 @@ mod tests {
         let head = skipped(Head { last_push: 70, oldest_push: 71, last_app: 2, ..Head::default() }, 0);
         assert_eq!((head.last_push, head.oldest_push), (70 + SKIPPED_MIN, 71 + SKIPPED_MIN));
         assert_eq!((head.last_app, head.last_registered), (2 + APPS_SKIPPED_MIN, 1 << 26));
+    }
+
+    fn restoration(plan: Plan, before: Option<&Restoration>) -> Restoration {
+        let act = Act {
+            actor: Actor::default(),
+            action: String::new(),
+            app: String::new(),
+            what: String::new(),
+            shelf: Shelf::Administration,
+        };
+        let (known, settings) = (EntryPosition::default(), ClusterSettings::default());
+        Refounding::new(known, NOW_MS, settings, act, OldCluster::default(), plan).restoration(
+            NOW_MS,
+            before,
+            &[],
+        )
+    }
+
+    #[test]
+    fn a_backup_of_a_rehearsal_or_of_a_paused_cluster_is_restored_paused_and_can_be_resumed() {
+        let rehearsal = restoration(Plan { is_rehearsal: true, holds: true, ..Plan::default() }, None);
+        let restored = restoration(Plan::default(), Some(&rehearsal));
+        assert_eq!((restored.outbound, restored.is_delivery_paused), (Some(Pause::Inherited), true));
+        let unpaused = restoration(Plan { never_pauses: true, ..Plan::default() }, Some(&rehearsal));
+        assert_eq!((unpaused.outbound, unpaused.is_delivery_paused), (None, false));
     }
 
     #[test]

@@ -127,6 +127,8 @@ stored! {
     cluster_proto::event::OpenConnection => "open connection",
     cluster_proto::event::LostUpto => "lost edge",
     cluster_proto::campaign::PushLabels => "labels of a push",
+    cluster_proto::restoration::Restoration => "state after a restore",
+    cluster_proto::restoration::Gaps => "gaps left by restores",
 }
 
 /// A stored set.

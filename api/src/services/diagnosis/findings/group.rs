@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use cluster_proto::admin::{ClusterStatusResponse, ExaminedNode, NodeReport, NodeStatus};
 
-use super::{Found, NOTE, PROBLEM, WARNING, named, reports};
+use super::{Found, NOTE, PROBLEM, WARNING, named, reports, restored_findings};
 
 /// One missing answer to the leader is no news.
 const SILENT_AFTER_MS: u64 = 3_000;
@@ -36,6 +36,7 @@ pub(super) fn judge(nodes: &[ExaminedNode], found: &mut Found) {
                 Some(_) => {}
             }
             voters(view, found);
+            found.0.extend(view.restored.iter().flat_map(restored_findings));
         }
         None => {}
     }

@@ -1,14 +1,18 @@
 //! What the reports of the nodes say is wrong: a function of them alone.
 //!
 //! `group` judges the control group, `differences` what should be the same on all nodes, and `machine` each node by itself.
+//! `restored` reports what a restore or recovery has paused.
 
 mod differences;
 mod group;
 mod machine;
+mod restored;
 #[cfg(test)]
 mod tests;
 
 use cluster_proto::admin::{ExaminedNode, Finding, NodeReport};
+
+pub use self::restored::restored_findings;
 
 /// Something does not work, or soon will not.
 pub const PROBLEM: &str = "problem";

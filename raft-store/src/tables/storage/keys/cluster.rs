@@ -29,6 +29,16 @@ pub(crate) fn origin() -> Key {
     Builder::new(tag::ORIGIN).done()
 }
 
+/// What the last restore or recovery left.
+pub(crate) fn restoration() -> Key {
+    Builder::new(tag::RESTORATION).done()
+}
+
+/// What restores and recoveries lost.
+pub(crate) fn gaps() -> Key {
+    Builder::new(tag::GAPS).done()
+}
+
 /// How the time of the log stands to the true one.
 pub(crate) fn time() -> Key {
     Builder::new(tag::TIME).done()

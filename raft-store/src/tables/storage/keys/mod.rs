@@ -194,6 +194,8 @@ mod tag {
     pub(super) const EVENT_WEBHOOK: u8 = 0x96;
     pub(super) const EVENT_WEBHOOK_PLACE: u8 = 0x97;
     pub(super) const EVENT_WEBHOOK_OLD_SECRETS: u8 = 0x98;
+    pub(super) const RESTORATION: u8 = 0x99;
+    pub(super) const GAPS: u8 = 0x9a;
     pub(super) const UNKNOWN_IDS: u8 = 0x9b;
     pub(super) const WEBHOOK_SKIPPED: u8 = 0x9c;
     pub(super) const EVENT_WEBHOOK_SKIPPED: u8 = 0x9d;

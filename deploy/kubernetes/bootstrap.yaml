@@ -1,8 +1,19 @@
-# Founds the cluster. The finished Job stays as the record of that: no pod founds anything, even with an empty disk.
+# Records that the cluster was bootstrapped. It outlives the Job and the control nodes' volumes: never delete it with them.
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata:
+  name: carillon-bootstrap
+  labels: {app.kubernetes.io/name: carillon, app.kubernetes.io/component: founder}
+spec:
+  accessModes: [ReadWriteOnce]
+  resources:
+    requests: {storage: 1Gi}
+---
+# Bootstraps the cluster once. No other pod does, even with an empty disk, and neither does this Job if it is applied again.
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: carillon-found
+  name: carillon-bootstrap
 spec:
   # Volumes and images may take long.
   backoffLimit: 100
@@ -24,7 +35,7 @@ spec:
         - name: carillon
           image: founder
           # The token goes with the pod, and into no log: the operator's certificate issues others.
-          args: [cluster, init, --if-new, --timeout, 2m, --token-out, /var/lib/carillon/admin.token]
+          args: [cluster, init, --once, /var/lib/bootstrap/done, --timeout, 2m, --token-out, /var/lib/carillon/admin.token]
           env:
             - name: CARILLON_API
               value: carillon-control-1.carillon-control:7400,carillon-control-2.carillon-control:7400,carillon-control-3.carillon-control:7400
@@ -40,6 +51,8 @@ spec:
           volumeMounts:
             - {name: operator, mountPath: /etc/carillon, readOnly: true}
             - {name: token, mountPath: /var/lib/carillon}
+            - {name: record, mountPath: /var/lib/bootstrap}
       volumes:
         - {name: operator, secret: {secretName: carillon-operator, defaultMode: 0440}}
         - {name: token, emptyDir: {medium: Memory}}
+        - {name: record, persistentVolumeClaim: {claimName: carillon-bootstrap}}

@@ -1,0 +1,47 @@
+//! What a restore or recovery has paused, and how it is resumed.
+
+use cluster_proto::{
+    PushId, admin,
+    restoration::{Fencing, Restoration, RestorationChange},
+};
+use raft_store::CommandBody;
+use tonic::Status;
+
+use crate::{auth::Caller, reason::Reason, services::Services};
+
+/// A cluster's state as the API reports it; `held` are the releases that are still held.
+pub fn restored_status(state: &Restoration, held: &[PushId]) -> admin::Restored {
+    admin::Restored {
+        rehearsal: state.is_rehearsal(),
+        outbound_paused: state.outbound.map(|reason| reason.to_string()).unwrap_or_default(),
+        delivery_paused: state.is_delivery_paused,
+        old_cluster_found: state.fencing == Fencing::Never
+            && state.outbound.is_some()
+            && !state.is_rehearsal(),
+        held_pushes: held.iter().map(|push| push.0).collect(),
+    }
+}
+
+impl Services {
+    pub(super) fn restored(&self) -> Option<admin::Restored> {
+        let state = self.tables.restoration()?;
+        let status = restored_status(&state, &self.tables.still_held(&state.held));
+        (status != admin::Restored::default()).then_some(status)
+    }
+
+    /// A cluster that is not paused stays as it is, so that scripts need not ask first.
+    pub(super) async fn resume_cluster(&self, caller: &Caller, replaces: bool) -> Result<(), Status> {
+        self.linearize().await?;
+        let Some(state) = self.tables.restoration() else { return Ok(()) };
+        if state.is_rehearsal() && (replaces || !state.is_delivery_paused) {
+            return Err(Reason::Rehearsal.status(
+                "this cluster is a rehearsal, which never calls out and never fences: for a cluster that does, restore \
+                 without --rehearsal",
+            ));
+        }
+        tracing::info!(replaces, "resume the cluster");
+        let act =
+            caller.act("cluster.resume", "", if replaces { "and replace the running cluster" } else { "" });
+        self.commit_as(act, CommandBody::Restoration(RestorationChange::Resume { replaces })).await
+    }
+}

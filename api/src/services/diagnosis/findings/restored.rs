@@ -1,0 +1,44 @@
+//! What a restore or recovery has paused or held. `carillon restore` and `carillon cluster status` use the same words.
+
+use cluster_proto::admin::{Finding, Restored};
+
+use super::{Found, PROBLEM, WARNING};
+
+const OUTBOUND: &str = "outbound traffic (bridges, webhooks, login hooks, key fetches)";
+/// Held pushes that a finding names.
+const NAMED_MAX: usize = 20;
+
+/// One finding for each thing that the operator must decide.
+pub fn restored_findings(state: &Restored) -> Vec<Finding> {
+    let mut found = Found::default();
+    if state.old_cluster_found {
+        let what =
+            "the cluster that this one was restored or recovered from was found running, and is not fenced";
+        let advice = "to keep the old cluster, stop this one and start its nodes empty; to keep this one, stop the old nodes, or \
+                      fence them with `carillon cluster resume --replace-running-cluster`";
+        found.add(PROBLEM, "old-cluster", &[], what, advice);
+    }
+    if state.rehearsal {
+        let what = format!("this cluster is a rehearsal: {OUTBOUND} stays paused, and it fences no node");
+        found.add(WARNING, "rehearsal", &[], what, "for production, restore without --rehearsal");
+    } else if !state.outbound_paused.is_empty() {
+        let what = format!("{OUTBOUND} is paused, because {}", state.outbound_paused);
+        let advice = "if this cluster takes the place of the old one, run `carillon cluster resume`";
+        found.add(PROBLEM, "outbound-paused", &[], what, advice);
+    }
+    if state.delivery_paused {
+        let advice = "recall the pushes that must not go out, then run `carillon cluster resume`";
+        found.add(PROBLEM, "delivery-paused", &[], "all delivery to terminals is paused", advice);
+    }
+    if !state.held_pushes.is_empty() {
+        let mut pushes: Vec<_> = state.held_pushes.iter().take(NAMED_MAX).map(u64::to_string).collect();
+        pushes.extend((state.held_pushes.len() > NAMED_MAX).then(|| "and more".to_owned()));
+        let what = format!(
+            "releases that came due after the data ends are held, because they may have been sent or recalled since: push {}",
+            pushes.join(", ")
+        );
+        let advice = "recall each with `carillon cancel PUSH`, or release it with `carillon resume PUSH` (both take --app)";
+        found.add(WARNING, "held-releases", &[], what, advice);
+    }
+    found.0
+}

@@ -1,0 +1,218 @@
+//! What a restored or recovered cluster keeps about the cluster that it came from, and what it must not do yet.
+//!
+//! A copy has the bridges, webhooks and login hooks of the original, and may run beside it. All of this is stored from
+//! [`crate::Level::RECOVERY`] on, to which a restore or recovery raises the tables.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use crate::{NodeId, PushId, link::NodeAddresses};
+
+/// Most held releases that [`Restoration::held`] remembers.
+pub const HELD_LISTED_MAX: usize = 1_000;
+/// Most restores and recoveries that [`Gaps`] remembers.
+pub const GAPS_MAX: usize = 64;
+
+/// A certificate authority: SHA-256 of its public key, which stays the same when its certificate is renewed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Authority(pub [u8; 32]);
+
+/// The cluster whose data was restored or recovered.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OldCluster {
+    /// Its voters, as of that data.
+    pub voters: Vec<(NodeId, NodeAddresses)>,
+    /// What its leader trusted; empty if the data does not say.
+    pub authorities: Vec<Authority>,
+}
+
+impl OldCluster {
+    /// Whether one of its voters had this link address.
+    pub fn had_address(&self, link: &str) -> bool {
+        self.voters.iter().any(|(_, addresses)| addresses.link == link)
+    }
+
+    /// Whether its nodes are known to trust none of these authorities.
+    pub fn distrusts(&self, authorities: &[Authority]) -> bool {
+        !self.authorities.is_empty() && !authorities.iter().any(|it| self.authorities.contains(it))
+    }
+
+    /// Why a node with these authorities and this link address may be a copy of this cluster, and not its replacement.
+    pub fn differs_from(&self, authorities: &[Authority], link: &str) -> Option<Pause> {
+        if self.authorities.is_empty() {
+            return (!self.had_address(link)).then_some(Pause::OtherAddress);
+        }
+        self.distrusts(authorities).then_some(Pause::OtherAuthority)
+    }
+}
+
+/// Which members of the old cluster are fenced.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Fencing {
+    /// Those that have no leader and no majority.
+    Minority,
+    /// None: this is a rehearsal, or the old cluster was found running.
+    Never,
+    /// All, because the operator said so.
+    Always,
+}
+
+/// Why bridges, webhooks, login hooks and key fetches are paused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Pause {
+    /// Cannot be resumed.
+    Rehearsal,
+    /// The old cluster had another certificate authority.
+    OtherAuthority,
+    /// The old cluster's authority is unknown, and none of its voters had the first node's address.
+    OtherAddress,
+    /// The old cluster was found running.
+    OldClusterRuns,
+    /// The operator paused all delivery.
+    Hold,
+    /// The data is that of a rehearsal or of a paused cluster.
+    Inherited,
+}
+
+impl fmt::Display for Pause {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Rehearsal => "this cluster is a rehearsal",
+            Self::OtherAuthority => "the old cluster had another CA",
+            Self::OtherAddress => {
+                "the data does not name the old cluster's CA, and none of its voters had the first node's address"
+            }
+            Self::OldClusterRuns => "the old cluster was found running",
+            Self::Hold => "--hold was given",
+            Self::Inherited => "the data is that of a rehearsal or of a paused cluster",
+        })
+    }
+}
+
+/// The state that the last restore or recovery left.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Restoration {
+    /// When it was done, in the time of the log.
+    pub at_ms: u64,
+    /// Where the data came from.
+    pub old: OldCluster,
+    /// What happens to members of that cluster.
+    pub fencing: Fencing,
+    /// The first reason that outbound traffic is paused, if it is.
+    pub outbound: Option<Pause>,
+    /// The operator ruled out pauses.
+    pub never_pauses: bool,
+    /// Nothing is delivered to terminals.
+    pub is_delivery_paused: bool,
+    /// The last [`HELD_LISTED_MAX`] releases that were held because they had come due.
+    pub held: Vec<PushId>,
+}
+
+/// A change of a [`Restoration`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RestorationChange {
+    /// Pauses outbound traffic. An old cluster that runs is not fenced from then on.
+    Pause(Pause),
+    /// Resumes delivery and, except in a rehearsal, outbound traffic.
+    Resume {
+        /// The old cluster is fenced from now on, even if it has a majority.
+        replaces: bool,
+    },
+}
+
+impl Restoration {
+    /// Whether the cluster never calls out and never fences.
+    pub fn is_rehearsal(&self) -> bool {
+        self.outbound == Some(Pause::Rehearsal)
+    }
+
+    /// Repeating a change has no further effect.
+    pub fn change(&mut self, change: RestorationChange) {
+        match change {
+            RestorationChange::Pause(reason) => {
+                if reason == Pause::OldClusterRuns && self.fencing == Fencing::Minority {
+                    self.fencing = Fencing::Never;
+                }
+                if !self.never_pauses {
+                    self.outbound.get_or_insert(reason);
+                }
+            }
+            RestorationChange::Resume { replaces } => {
+                self.is_delivery_paused = false;
+                if !self.is_rehearsal() {
+                    self.outbound = None;
+                    self.fencing = if replaces { Fencing::Always } else { self.fencing };
+                }
+            }
+        }
+    }
+}
+
+/// The part of the old cluster's history that one restore or recovery lost.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Gap {
+    /// The true time of the last entry in the data, in milliseconds since the epoch.
+    pub from_ms: u64,
+    /// The true time of the restore or recovery.
+    pub until_ms: u64,
+    /// The new cluster's first log index. The old cluster's are lower.
+    pub index: u64,
+    /// No event has this id. The old cluster's ids are lower, the new one's higher.
+    pub event: u64,
+}
+
+/// The last [`GAPS_MAX`] gaps, oldest first.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Gaps(pub Vec<Gap>);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const A: Authority = Authority([1; 32]);
+    const B: Authority = Authority([2; 32]);
+
+    fn restored(fencing: Fencing, outbound: Option<Pause>) -> Restoration {
+        let old = OldCluster::default();
+        Restoration {
+            at_ms: 0,
+            old,
+            fencing,
+            outbound,
+            never_pauses: false,
+            is_delivery_paused: true,
+            held: Vec::new(),
+        }
+    }
+
+    #[test]
+    fn the_authority_decides_whether_a_node_is_a_copy_and_the_address_only_without_one() {
+        let addresses = NodeAddresses { link: "a:1".to_owned(), ..NodeAddresses::default() };
+        let mut old = OldCluster { voters: vec![(NodeId(1), addresses)], authorities: vec![A] };
+        assert_eq!(old.differs_from(&[B], "a:1"), Some(Pause::OtherAuthority));
+        assert_eq!(old.differs_from(&[B, A], "b:1"), None);
+        old.authorities.clear();
+        assert_eq!(old.differs_from(&[B], "a:1"), None);
+        assert_eq!(old.differs_from(&[B], "b:1"), Some(Pause::OtherAddress));
+    }
+
+    #[test]
+    fn an_old_cluster_that_was_found_running_is_spared_until_the_operator_replaces_it() {
+        let mut state = restored(Fencing::Minority, None);
+        state.change(RestorationChange::Pause(Pause::OldClusterRuns));
+        assert_eq!((state.fencing, state.outbound), (Fencing::Never, Some(Pause::OldClusterRuns)));
+        state.change(RestorationChange::Resume { replaces: false });
+        assert_eq!((state.fencing, state.outbound), (Fencing::Never, None));
+        state.change(RestorationChange::Resume { replaces: true });
+        assert_eq!(state.fencing, Fencing::Always);
+    }
+
+    #[test]
+    fn resuming_a_rehearsal_resumes_only_delivery() {
+        let mut state = restored(Fencing::Never, Some(Pause::Rehearsal));
+        state.change(RestorationChange::Resume { replaces: true });
+        assert!(state.is_rehearsal() && !state.is_delivery_paused);
+        assert_eq!(state.fencing, Fencing::Never);
+    }
+}

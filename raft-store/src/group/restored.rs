@@ -1,0 +1,164 @@
+//! What a member of a restored or recovered cluster does about the old cluster: it looks for it, pauses outbound traffic
+//! beside it, and fences what is left of it.
+
+use std::{fs, sync::Arc, time::Duration};
+
+use cluster_proto::{
+    NodeId,
+    link::NodeAddresses,
+    raft_rpc::RaftCall,
+    restoration::{Authority, Fencing, OldCluster, Pause, Restoration, RestorationChange},
+};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::ControlGroup;
+use crate::{
+    Command, CommandBody,
+    mutex::lock,
+    old_cluster::{self, Probe},
+    open::{OpenError, UNCHECKED, failed},
+    snapshot::sync_dir,
+    transport::Transport,
+};
+
+const PROBE_EVERY: Duration = Duration::from_secs(1);
+/// After so long the old addresses are probed only while an old member calls.
+const PROBED_FOR_MS: u64 = 24 * 3_600 * 1_000;
+/// The first start waits this long for nodes that accept a connection and do not answer, such as empty ones that are starting.
+const SLOW_NODES_MAX: Duration = Duration::from_secs(10);
+/// A single voter elects itself sooner.
+const LEADS_WITHIN: Duration = Duration::from_secs(60);
+
+impl ControlGroup {
+    /// The certificate authorities that this node trusts.
+    pub fn authorities(&self) -> Vec<Authority> {
+        self.inner.transport.authorities()
+    }
+
+    /// Notes a call from a member of the old cluster, and returns whether the caller is to be fenced.
+    pub fn fences(&self, from: NodeId, call: RaftCall) -> bool {
+        // A cluster that an earlier release restored has no such state.
+        match self.inner.tables.restoration().map_or(Fencing::Always, |state| state.fencing) {
+            Fencing::Always => true,
+            Fencing::Never => false,
+            Fencing::Minority => lock(&self.inner.old_callers).called(from, call, Instant::now()),
+        }
+    }
+
+    /// Whether the edge in this process may link to an address. Beside the old cluster, its seeds may still name that one.
+    pub fn may_link_to(&self, address: &str) -> bool {
+        let own = self.own().0;
+        self.inner.tables.restoration().is_none_or(|state| state.fencing != Fencing::Never)
+            || self.members().iter().any(|member| member.id != own && member.addresses.link == address)
+    }
+
+    /// Must return before the node serves anybody. At the first start after a restore or recovery, which may have run without
+    /// the node's configuration, it pauses outbound traffic if need be, and fails if the node would stand in for a member of a
+    /// running cluster. `prober` is used for nothing else.
+    pub async fn check_first_start(&self, prober: &dyn Transport) -> Result<(), OpenError> {
+        let (dir, own) = (&self.inner.data_dir, &self.inner.addresses.link);
+        let Some(state) = self.inner.tables.restoration().filter(|_| dir.join(UNCHECKED).exists()) else {
+            return Ok(());
+        };
+        if let Some(reason) = state.old.differs_from(&self.authorities(), own) {
+            self.pause(reason).await?;
+        }
+        if !state.is_rehearsal()
+            && state.fencing != Fencing::Always
+            && let Some(running) = self.find_majority(prober, &state.old).await
+        {
+            self.pause(Pause::OldClusterRuns).await?;
+            if state.old.had_address(own) {
+                let nodes: Vec<_> = running.iter().map(NodeId::to_string).collect();
+                return Err(OpenError::OldClusterRuns { dir: dir.clone(), nodes: nodes.join(", ") });
+            }
+        }
+        if let Some(reason) = self.inner.tables.restoration().and_then(|state| state.outbound) {
+            tracing::warn!(%reason, "outbound traffic is paused: see `carillon cluster status`");
+        }
+        fs::remove_file(dir.join(UNCHECKED)).and_then(|()| sync_dir(dir)).map_err(failed(dir, "write to it"))
+    }
+
+    /// Watches for the old cluster until it is dropped. `fencer` fences every old member that it connects to.
+    pub async fn watch_old_cluster(self, prober: Arc<dyn Transport>, fencer: Arc<dyn Transport>) {
+        loop {
+            sleep(PROBE_EVERY).await;
+            let Some(state) = self.inner.tables.restoration() else { continue };
+            let is_recent = self.now_ms().saturating_sub(state.at_ms) < PROBED_FOR_MS;
+            match state.fencing {
+                Fencing::Minority if is_recent || lock(&self.inner.old_callers).any(Instant::now()) => {
+                    self.look_for_majority(&*prober, &state).await;
+                }
+                Fencing::Always if is_recent => {
+                    self.inner.tables.lineage().into_iter().for_each(|cluster| fencer.speak_for(cluster));
+                    Probe::of(&*fencer, &self.old_voters(&state.old)).await;
+                }
+                _ => {}
+            }
+        }
+    }
+
+    async fn look_for_majority(&self, prober: &dyn Transport, Restoration { old, .. }: &Restoration) {
+        let began = Instant::now();
+        let has_majority = self.probe(prober, old).await.has_majority(old.voters.len());
+        let leader = {
+            let mut callers = lock(&self.inner.old_callers);
+            callers.probed(began, has_majority);
+            callers.leader(Instant::now())
+        };
+        // A leader that the data does not know has voters that no probe finds.
+        let has_grown = leader.is_some_and(|leader| old.voters.iter().all(|(voter, _)| *voter != leader));
+        let leads = self.inner.leadership.borrow().is_leader;
+        if leads
+            && (has_majority == Some(true) || has_grown)
+            && let Err(error) = self.pause(Pause::OldClusterRuns).await
+        {
+            tracing::debug!(%error, "the pause will be proposed again");
+        }
+    }
+
+    /// The old voters that run, if they are a majority.
+    async fn find_majority(&self, prober: &dyn Transport, old: &OldCluster) -> Option<Vec<NodeId>> {
+        let deadline = Instant::now() + SLOW_NODES_MAX;
+        loop {
+            let probe = self.probe(prober, old).await;
+            match probe.has_majority(old.voters.len()) {
+                None if Instant::now() < deadline => sleep(PROBE_EVERY).await,
+                found => return (found == Some(true)).then_some(probe.running),
+            }
+        }
+    }
+
+    async fn probe(&self, prober: &dyn Transport, old: &OldCluster) -> Probe {
+        old_cluster::introduce(&self.inner.tables, prober);
+        Probe::of(prober, &self.old_voters(old)).await
+    }
+
+    /// Those that could answer this node, at addresses that this cluster has not taken over.
+    fn old_voters(&self, old: &OldCluster) -> Vec<(NodeId, NodeAddresses)> {
+        if old.distrusts(&self.authorities()) {
+            return Vec::new();
+        }
+        let (own, members) = (self.own(), self.members());
+        let others = members.iter().filter(|member| member.id != own.0).map(|member| &member.addresses.link);
+        let taken: Vec<_> = others.chain([&own.1.link]).collect();
+        old.voters.iter().filter(|(_, addresses)| !taken.contains(&&addresses.link)).cloned().collect()
+    }
+
+    async fn pause(&self, reason: Pause) -> Result<(), OpenError> {
+        let mut leadership = self.inner.leadership.clone();
+        // Without the lead, the proposal fails.
+        let _ = timeout(LEADS_WITHIN, leadership.wait_for(|now| now.is_leader)).await.map(drop);
+        let change = Command::own(CommandBody::Restoration(RestorationChange::Pause(reason)));
+        self.propose(change)
+            .await
+            .map_err(|error| OpenError::Raft(format!("pause outbound traffic: {error}")))?;
+        if reason == Pause::OldClusterRuns {
+            tracing::warn!(
+                "the cluster that this one was restored or recovered from runs with a majority, and is not fenced: keep one of \
+                 the two; `carillon cluster status` says how"
+            );
+        }
+        Ok(())
+    }
+}

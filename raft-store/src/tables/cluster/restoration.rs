@@ -1,0 +1,72 @@
+//! What restores and recoveries have paused, and what they lost.
+
+use cluster_proto::{
+    login::Logins,
+    restoration::{GAPS_MAX, Gap, Gaps, Restoration, RestorationChange},
+};
+
+use crate::{
+    Applied, Effect,
+    tables::{
+        Tables,
+        storage::{
+            db::{Read, read},
+            error::StoreError,
+            keys,
+            txn::Txn,
+        },
+    },
+};
+
+impl Tables {
+    /// What the last restore or recovery left, if there was one.
+    pub fn restoration(&self) -> Option<Restoration> {
+        self.ask(|view| read(view, &keys::restoration()))
+    }
+
+    /// Whether bridges, webhooks, login hooks and key fetches are paused.
+    pub fn is_outbound_paused(&self) -> bool {
+        // Tables that cannot be read answer with the default.
+        !self.ask(|view| {
+            Ok(read::<Restoration>(view, &keys::restoration())?.is_none_or(|state| state.outbound.is_none()))
+        })
+    }
+
+    /// The logins to decide by: while outbound traffic is paused, steps that would call a server fail.
+    pub fn logins_in_force(&self) -> Logins {
+        if self.is_outbound_paused() { self.logins().without_calls() } else { self.logins() }
+    }
+
+    /// Whether terminals are sent nothing.
+    pub fn is_delivery_paused(&self) -> bool {
+        self.restoration().is_some_and(|state| state.is_delivery_paused)
+    }
+
+    /// The restores and recoveries after a log index, as one gap.
+    pub fn gap_after(&self, index: u64) -> Option<Gap> {
+        let later = self.ask(gaps).into_iter().filter(|gap| index < gap.index);
+        later.reduce(|first, last| Gap { from_ms: first.from_ms, ..last })
+    }
+}
+
+pub(crate) fn change(txn: &mut Txn<'_>, change: RestorationChange) -> Result<Applied, StoreError> {
+    if let Some(mut state) = txn.read::<Restoration>(&keys::restoration())? {
+        state.change(change);
+        txn.put(keys::restoration(), &state);
+        txn.effects.push(Effect::AgreementChanged);
+    }
+    Ok(Applied::Done)
+}
+
+/// Oldest first.
+pub(crate) fn gaps(tables: &impl Read) -> Result<Vec<Gap>, StoreError> {
+    Ok(read::<Gaps>(tables, &keys::gaps())?.unwrap_or_default().0)
+}
+
+pub(crate) fn add_gap(txn: &mut Txn<'_>, gap: Gap) -> Result<(), StoreError> {
+    let mut all = gaps(txn)?;
+    all.push(gap);
+    all.drain(..all.len().saturating_sub(GAPS_MAX));
+    txn.put(keys::gaps(), &Gaps(all));
+    Ok(())
+}
