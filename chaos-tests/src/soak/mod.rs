@@ -27,6 +27,8 @@ const WARM_UP: Duration = Duration::from_secs(15);
 const MEASURE_RATE_FOR: Duration = Duration::from_secs(30);
 /// If a task is further behind at the end of that time, the rate cannot be sustained.
 const OVERDUE_MAX_S: f64 = 5.0;
+/// So many commits are allowed on top of it: at the highest rate, a task's steps queue behind the traffic.
+const OVERDUE_COMMITS: f64 = 3.0;
 const SAMPLE_EVERY: Duration = Duration::from_secs(5);
 const SAMPLES_PER_LINE: u32 = 6;
 /// The share of the intended rate that a run must reach.
@@ -100,8 +102,11 @@ async fn highest_rates(cluster: &Cluster, traffic: &Traffic, tell: &mut impl FnM
         describe(rates)
     ));
     ensure!(rates.iter().all(|rate| *rate > 0.0), "one kind of traffic does not flow");
-    ensure!(overdue_s <= OVERDUE_MAX_S, "the task {task} does not keep up with the highest rate");
-    traffic.take_latency();
+    let latency_s = traffic.take_latency().unwrap_or_default().as_secs_f64();
+    ensure!(
+        overdue_s <= OVERDUE_MAX_S + OVERDUE_COMMITS * latency_s,
+        "the task {task} does not keep up with the highest rate"
+    );
     Ok(rates)
 }
 
