@@ -64,7 +64,14 @@ fn every_released_answer_for_programs_has_its_fields_and_its_status() {
     }
     members::ask(&mut told);
     fs::remove_dir_all(dir).expect("remove");
+    told.facts.retain(|fact| !depends_on_timing(fact));
     kept::compare("json.txt", &told.facts);
+}
+
+/// Just after a change of members or leader these fields may still be null. `cluster status` records their types.
+fn depends_on_timing(fact: &str) -> bool {
+    let is_change = fact.starts_with("carillon cluster ") && !fact.starts_with("carillon cluster status ");
+    is_change && [".drains", ".clock_ahead_ms"].iter().any(|field| fact.contains(field))
 }
 
 /// Once `tv-1` has taken push 2.
