@@ -9,7 +9,7 @@
 //! - [`load`]: who keeps pushing; [`run`]: a cluster at work, probed after each disturbance, judged at the end.
 //! - [`faults`]: the seeded schedule; `disturb`: how each fault is done; [`scenario`]: a run with faults.
 //! - [`features`]: logins, rules, a shared subscription, a bridge, events, webhooks and labels, on in every run with faults.
-//! - `operations`: what operators do to a cluster; [`rollback`]: what their restores and recoveries may lose.
+//! - `operations`: what operators do to a cluster; [`evidence::Rollback`]: what their restores and recoveries may lose.
 //! - [`machine`]: disks, clocks and power of nodes; [`network`]: what is between them.
 //! - [`released`]: earlier releases, as programs; [`upgrade`]: a run that goes from one of them to this one.
 //! - [`soak`]: whether anything grows during a long run under load.
@@ -35,7 +35,6 @@ pub mod machine;
 pub mod network;
 mod operations;
 pub mod released;
-pub mod rollback;
 pub mod run;
 pub mod scenario;
 pub mod slow_line;

@@ -19,7 +19,7 @@ use crate::{
     evidence::{Digest, Evidence, FinalStatus, Key, Look, Probe, State, Terminal, now_ms},
     features::{self, Features},
     load::{Load, push_to, push_to_online},
-    terminal::{Handle, Profile, retained},
+    terminal::{Handle, PASSWORD, Profile, retained},
     world::World,
 };
 
@@ -133,7 +133,7 @@ impl Run {
     /// Gives the terminals without a password new credentials, for their next connections.
     pub(crate) async fn renew_credentials(&self) -> Result<()> {
         let mut terminals: Vec<Terminal> = self.handles.iter().map(|handle| handle.terminal).collect();
-        terminals.retain(|terminal| self.world.credential(*terminal).as_deref() != Some(features::PASSWORD));
+        terminals.retain(|terminal| self.world.credential(*terminal).as_deref() != Some(PASSWORD));
         self.world.hand_out(terminals.iter().copied().zip(self.api.credentials(&terminals).await?));
         Ok(())
     }
@@ -408,4 +408,11 @@ fn positions(evidence: &Evidence, cluster: &Cluster) -> Option<String> {
     positions.dedup();
     (told < voters || positions.len() > 1)
         .then(|| format!("replicas did not reach one position: {positions:?}"))
+}
+
+/// The id of one of the nodes that are so.
+pub(crate) fn pick(run: &mut Run, which: impl Fn(&Node) -> bool) -> Result<u64> {
+    let ids: Vec<u64> = run.cluster.nodes.iter().filter(|node| which(node)).map(|node| node.id).collect();
+    ensure!(!ids.is_empty(), "no such node");
+    Ok(ids[run.rng.random_range(0..ids.len())])
 }

@@ -8,11 +8,7 @@ use std::{
     },
 };
 
-use crate::{
-    evidence::{Evidence, Key, Push, Reception, Terminal, now_ms},
-    features,
-    rollback::Rollback,
-};
+use crate::evidence::{Evidence, Key, Push, Reception, Rollback, Terminal, now_ms};
 
 /// The book, shared by all tasks of a run. Its locks are held for moments, never across an await.
 #[derive(Debug, Default)]
@@ -106,14 +102,14 @@ impl World {
         lock(&self.credentials).get(&terminal).cloned()
     }
 
-    /// Whether the [features](crate::features) are on.
+    /// Whether the features are on.
     pub fn has_features(&self) -> bool {
         self.evidence().features.since_ms.is_some()
     }
 
     /// Gives a proposed push its label if the features are on, and returns it.
     pub fn label(&self, key: Key) -> Option<String> {
-        let label = self.has_features().then(|| features::label(key));
+        let label = self.has_features().then(|| key.label());
         self.evidence().pushes.get_mut(&key)?.label.clone_from(&label);
         label
     }

@@ -58,9 +58,7 @@ mod tests {
     use super::*;
     use crate::{
         checks::made_up::{FIRST, ONE, SECOND, TWO, clean},
-        evidence::Push,
-        features::{Posted, Record},
-        rollback::Rollback,
+        evidence::{Posted, Push, Record, Rollback},
     };
 
     const PUBLISHED: Key = Key(7);

@@ -54,8 +54,7 @@ mod tests {
             self,
             made_up::{FIRST, ONE, SECOND, TWO, clean, counts, push, received, status},
         },
-        evidence::{Evidence, Key, Look, Observation, Origin, Push, Reception, State},
-        rollback::Rollback,
+        evidence::{Evidence, Key, Look, Observation, Origin, Push, Reception, Rollback, State},
     };
 
     const COMPLETE_AT_MS: u64 = 1_000;

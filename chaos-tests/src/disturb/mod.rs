@@ -9,15 +9,13 @@ mod processes;
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, ensure};
-use rand::Rng;
+use anyhow::Result;
 use tokio::time::sleep;
 
 use crate::{
-    cluster::Node,
     faults::{Fault, Kind},
     operations,
-    run::Run,
+    run::{Run, pick},
 };
 
 /// A fault lasts so much longer at most, for somebody to meet it.
@@ -43,11 +41,4 @@ async fn is_met(is_so: impl Fn() -> Result<bool>) -> Result<bool> {
         sleep(POLL).await;
     }
     is_so()
-}
-
-/// The id of one of the nodes that are so.
-pub(crate) fn pick(run: &mut Run, which: impl Fn(&Node) -> bool) -> Result<u64> {
-    let ids: Vec<u64> = run.cluster.nodes.iter().filter(|node| which(node)).map(|node| node.id).collect();
-    ensure!(!ids.is_empty(), "no such node");
-    Ok(ids[run.rng.random_range(0..ids.len())])
 }

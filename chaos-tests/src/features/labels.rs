@@ -5,16 +5,9 @@ use cluster_proto::admin::{ListPushesRequest, archive_client::ArchiveClient};
 
 use crate::{api::Api, evidence::Key, world::World};
 
-const LABELS: u64 = 7;
-
-/// The label of a back-end's push, as `KEY=VALUE`.
-pub(crate) fn label(key: Key) -> String {
-    format!("batch={}", key.0 % LABELS)
-}
-
 /// Records the pushes of every label.
 pub(super) async fn list(api: &Api, world: &World) -> Result<()> {
-    for label in (0..LABELS).map(Key).map(label) {
+    for label in (0..Key::LABELS).map(Key).map(Key::label) {
         let mut request = ListPushesRequest { labels: vec![label.clone()], ..ListPushesRequest::default() };
         loop {
             let page = api.repeat("list pushes", |channel| {

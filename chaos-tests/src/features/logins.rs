@@ -8,12 +8,13 @@ use super::WORKERS;
 use crate::{
     cluster::{Cluster, Node, READY_LIMIT, wait_until},
     evidence::Terminal,
-    terminal::connection::{Connection, Incoming, Login, is_denied, is_refused_subscription},
+    terminal::{
+        PASSWORD,
+        connection::{Connection, Incoming, Login, is_denied, is_refused_subscription},
+    },
     world::World,
 };
 
-/// Of every user.
-pub(crate) const PASSWORD: &str = "correct-horse";
 /// The client that tries what must be refused.
 const TESTER: &str = "tester";
 const FORBIDDEN: &str = "forbidden";

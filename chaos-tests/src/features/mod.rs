@@ -8,7 +8,6 @@ mod bridge;
 mod events;
 mod labels;
 mod logins;
-mod record;
 mod subscriber;
 mod webhooks;
 
@@ -17,19 +16,14 @@ use std::{net::Ipv4Addr, sync::Arc};
 use anyhow::{Context, Result};
 use tokio::task::JoinSet;
 
-pub use self::record::{Posted, Record};
 use self::{bridge::Bridge, events::Reader, subscriber::Subscriber, webhooks::Receiver};
-pub(crate) use self::{
-    bridge::wait_passed,
-    labels::label,
-    logins::{PASSWORD, check_guards},
-};
+pub(crate) use self::{bridge::wait_passed, logins::check_guards};
 use crate::{
     api::Api,
     cluster::Cluster,
     evidence::{Terminal, now_ms},
     network,
-    terminal::CHAT,
+    terminal::{CHAT, PASSWORD},
     world::World,
 };
 

@@ -9,10 +9,9 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use super::Record;
 use crate::{
     cluster::READY_LIMIT,
-    evidence::Key,
+    evidence::{Key, Record},
     terminal::connection::{Connection, Incoming, Login},
     world::World,
 };

@@ -10,10 +10,9 @@ use hyper_util::rt::TokioIo;
 use serde_json::Value;
 use tokio::{net::TcpListener, task::JoinSet};
 
-use super::{Posted, Record};
 use crate::{
     cluster::Cluster,
-    evidence::{Key, Terminal, now_ms},
+    evidence::{Key, Posted, Record, Terminal, now_ms},
     world::World,
 };
 

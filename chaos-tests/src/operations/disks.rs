@@ -12,7 +12,10 @@ use rustix::fs::{FallocateFlags, fallocate, statvfs};
 use tokio::time::sleep;
 
 use super::members::members;
-use crate::{cluster::READY_LIMIT, disturb::pick, run::Run};
+use crate::{
+    cluster::READY_LIMIT,
+    run::{Run, pick},
+};
 
 /// The reserve of the node whose disk fills is set so far below the free space.
 const MARGIN: u64 = 512 << 20;

@@ -8,8 +8,7 @@ use tokio::time::sleep;
 
 use crate::{
     cluster::{READY_LIMIT, find_binary, wait_until},
-    disturb::pick,
-    run::Run,
+    run::{Run, pick},
 };
 
 /// Drains any node, restarts it, ends the drain and rebalances.

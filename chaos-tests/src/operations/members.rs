@@ -6,7 +6,10 @@ use anyhow::{Context, Result};
 use rand::{Rng, seq::IndexedRandom};
 use tokio::time::sleep;
 
-use crate::{disturb::pick, long_log, run::Run};
+use crate::{
+    long_log,
+    run::{Run, pick},
+};
 
 /// No operation leaves fewer.
 const VOTERS_MIN: usize = 3;

@@ -12,10 +12,9 @@ use super::{
 };
 use crate::{
     cluster::{Node, READY_LIMIT, wait_until},
-    disturb::pick,
     evidence::now_ms,
     long_log::APPLIED,
-    run::Run,
+    run::{Run, pick},
 };
 
 /// What is left of the old cluster.

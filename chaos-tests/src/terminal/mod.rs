@@ -20,12 +20,13 @@ use self::connection::{Connection, Incoming, Login, Message, Receipt, is_denied}
 pub use self::newcomer::retained;
 use crate::{
     evidence::{Key, Origin, Push, Reception, Terminal, now_ms},
-    features::PASSWORD,
     world::World,
 };
 
 /// Topics that back-ends push to.
 pub const NEWS_TOPICS: u32 = 3;
+/// The password of every user that logs in with one.
+pub(crate) const PASSWORD: &str = "correct-horse";
 /// The topic that terminals publish to.
 pub const CHAT: &str = "chat/room";
 /// The topic that comes in over the bridge.

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::evidence::{Key, Terminal};
+use super::{Key, Terminal};
 
 /// An event as the webhook received it first.
 #[derive(Clone, Copy, Debug)]
@@ -52,5 +52,15 @@ impl Record {
             self.receipts.len(),
             self.labelled.len()
         ))
+    }
+}
+
+impl Key {
+    /// How many different labels there are.
+    pub(crate) const LABELS: u64 = 7;
+
+    /// The label of a back-end's push, as `KEY=VALUE`.
+    pub(crate) fn label(self) -> String {
+        format!("batch={}", self.0 % Self::LABELS)
     }
 }

@@ -1,12 +1,18 @@
 //! What was promised and what was seen, as plain data: the checks read nothing else.
 
+mod record;
+mod rollback;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt,
     time::{SystemTime, UNIX_EPOCH},
 };
 
-use crate::{features, rollback::Rollback};
+pub use self::{
+    record::{Posted, Record},
+    rollback::Rollback,
+};
 
 /// A terminal of the run, by number; its terminal id is its [`fmt::Display`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -248,7 +254,7 @@ pub struct Evidence {
     /// Ids of lost pushes that it still has at the end.
     pub found_again: BTreeSet<u64>,
     /// What the other ends of the features saw.
-    pub features: features::Record,
+    pub features: Record,
 }
 
 impl Evidence {

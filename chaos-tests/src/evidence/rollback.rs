@@ -8,7 +8,7 @@
 
 use std::{borrow::Cow, collections::BTreeMap};
 
-use crate::evidence::{Evidence, Key, Push, Reception};
+use super::{Evidence, Key, Push, Reception};
 
 /// One restore or recovery.
 #[derive(Clone, Debug)]
