@@ -10,6 +10,7 @@ use cluster_proto::{
     credential::SigningKey,
     link::{AppReceipts, Lane, PushName, Subscription, SubscriptionOptions},
     receipts::Feed,
+    restoration::RestorationChange,
     settings::UnknownIds,
 };
 use raft_store::{
@@ -52,7 +53,9 @@ impl Generator {
                 let app = self.tables.app_by_name("other").unwrap_or(AppId::DEFAULT);
                 let setting =
                     if self.index.is_multiple_of(32) { UnknownIds::Skip } else { UnknownIds::Refuse };
-                batch.commands.push(Command::own(CommandBody::SetUnknownIds(app, setting)));
+                let resume = RestorationChange::Resume { replaces: false };
+                let bodies = [CommandBody::SetUnknownIds(app, setting), CommandBody::Restoration(resume)];
+                batch.commands.extend(bodies.map(Command::own));
             }
         }
         (position, batch)
@@ -190,6 +193,10 @@ impl Generator {
                 let generation = known.generation - u64::from(self.rng.random_ratio(1, 8));
                 let (place, is_gone) =
                     (place.skipping(self.rng.random_range(0..3)), self.rng.random_bool(0.2));
+                if self.tables.level() >= Level::RECOVERY && self.index.is_multiple_of(3) {
+                    let item = format!("item {}", self.index);
+                    return CommandBody::SkipWebhookItem { app, generation, place, item };
+                }
                 CommandBody::AdvanceWebhook { app, generation, place, is_gone }
             }
             _ => {
