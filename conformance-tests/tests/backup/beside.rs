@@ -48,6 +48,27 @@ fn a_restore_without_config_after_one_lost_disk_leaves_the_cluster_alone() {
 }
 
 #[test]
+fn a_restored_node_does_not_start_in_a_cluster_that_has_grown_since_the_backup() {
+    let mut site = Site::start(3, 0);
+    site.called = Some(1);
+    eventually("node 1 leads", || site.run("cluster transfer-leader 1").status.success());
+    for id in [2, 3] {
+        site.ok(&format!("cluster remove {id}"));
+        site.kill(&[id]);
+    }
+    site.back_up("b");
+    site.grow(&[2, 3]);
+    site.kill(&[1]);
+    site.empty(1);
+    site.called = Some(2);
+    site.push("all", "later");
+    printed(site.restore("b", 1));
+    site.launch(1);
+    assert_eq!(site.exit_status(1), Some(4));
+    site.push("all", "onwards");
+}
+
+#[test]
 fn an_old_majority_that_returns_is_reported_and_fenced_only_when_the_operator_says_so() {
     for program in old_programs() {
         let mut site = with_a_lost_disk(program);

@@ -1,6 +1,6 @@
 //! The control role of a node, as its config says.
 
-use std::sync::Arc;
+use std::{convert::Infallible, future::pending, sync::Arc};
 
 use api::telemetry::{Condition, Health, watch_cluster};
 use control::{
@@ -9,7 +9,7 @@ use control::{
 };
 use net::{Endpoint, quic::Alpn, tokens::Keyring};
 use raft_store::{Agreement, ControlGroup, Options};
-use tokio::{sync::watch, task::JoinHandle};
+use tokio::{runtime::Handle, sync::watch, task::JoinHandle};
 
 use super::{Base, cluster_settings, drained, full_disk, membership, millis};
 use crate::config::Config;
@@ -29,7 +29,13 @@ impl Control {
         let partition = options.partition;
         let (group, effects) = ControlGroup::start(options, transport.clone()).await?;
         let [prober, fencer] = [(); 2].map(|()| QuicTransport::new(endpoint.clone(), partition));
-        if let Err(error) = group.check_first_start(&prober).await {
+        let raft = RaftServer::new(Arc::new(group.clone()));
+        let checked = tokio::select! {
+            biased;
+            checked = group.check_first_start(&prober) => checked,
+            never = accept_only_raft(endpoint, &raft, threads.network.clone()) => match never {},
+        };
+        if let Err(error) = checked {
             group.shutdown().await;
             return Err(error.into());
         }
@@ -44,7 +50,6 @@ impl Control {
             receipts_retention_ms: millis(config.receipts.retention),
             receipts_bytes_max: config.receipts.bytes_max.0,
         };
-        let raft = RaftServer::new(Arc::new(group.clone()));
         let (handle, actor) = ControlHandle::new(group, effects, settings, keyring);
         background.extend([
             threads.network.spawn(accept_connections(endpoint.clone(), raft, handle.clone())),
@@ -86,6 +91,17 @@ pub(crate) fn group_options(config: &Config) -> Options {
 async fn fence_when_superseded(transport: Arc<QuicTransport>, group: ControlGroup) {
     transport.superseded().await;
     group.fence();
+}
+
+/// Lets a restored node hear the old cluster's leader before it serves anybody. Edges are turned away, and dial again.
+async fn accept_only_raft(endpoint: &Endpoint, raft: &RaftServer, runtime: Handle) -> Infallible {
+    while let Some(connection) = endpoint.accept().await {
+        if connection.alpn == Alpn::Raft {
+            let raft = raft.clone();
+            runtime.spawn(async move { raft.serve(connection).await });
+        }
+    }
+    pending().await
 }
 
 /// Every QUIC connection of another node, by what it wants to speak. Ends with the endpoint.

@@ -26,6 +26,9 @@ const PROBE_EVERY: Duration = Duration::from_secs(1);
 const PROBED_FOR_MS: u64 = 24 * 3_600 * 1_000;
 /// The first start waits this long for nodes that accept a connection and do not answer, such as empty ones that are starting.
 const SLOW_NODES_MAX: Duration = Duration::from_secs(10);
+/// The leader of a running cluster calls a member's address within this time.
+const LISTENS_FOR: Duration = Duration::from_secs(3);
+const LISTEN_STEP: Duration = Duration::from_millis(100);
 /// A single voter elects itself sooner.
 const LEADS_WITHIN: Duration = Duration::from_secs(60);
 
@@ -54,7 +57,7 @@ impl ControlGroup {
 
     /// Must return before the node serves anybody. At the first start after a restore or recovery, which may have run without
     /// the node's configuration, it pauses outbound traffic if need be, and fails if the node would stand in for a member of a
-    /// running cluster. `prober` is used for nothing else.
+    /// running cluster. Raft calls must be served meanwhile. `prober` is used for nothing else.
     pub async fn check_first_start(&self, prober: &dyn Transport) -> Result<(), OpenError> {
         let (dir, own) = (&self.inner.data_dir, &self.inner.addresses.link);
         let Some(state) = self.inner.tables.restoration().filter(|_| dir.join(UNCHECKED).exists()) else {
@@ -65,7 +68,7 @@ impl ControlGroup {
         }
         if !state.is_rehearsal()
             && state.fencing != Fencing::Always
-            && let Some(running) = self.find_majority(prober, &state.old).await
+            && let Some(running) = self.find_running(prober, &state.old).await
         {
             self.pause(Pause::OldClusterRuns).await?;
             if state.old.had_address(own) {
@@ -106,14 +109,30 @@ impl ControlGroup {
             callers.probed(began, has_majority);
             callers.leader(Instant::now())
         };
-        // A leader that the data does not know has voters that no probe finds.
-        let has_grown = leader.is_some_and(|leader| old.voters.iter().all(|(voter, _)| *voter != leader));
+        // The old cluster may have voters that the data does not name, so a call from its leader counts too.
         let leads = self.inner.leadership.borrow().is_leader;
         if leads
-            && (has_majority == Some(true) || has_grown)
+            && (has_majority == Some(true) || leader.is_some())
             && let Err(error) = self.pause(Pause::OldClusterRuns).await
         {
             tracing::debug!(%error, "the pause will be proposed again");
+        }
+    }
+
+    /// A majority of the old voters; or else an old leader that calls, since the voters may have changed after the data ends.
+    async fn find_running(&self, prober: &dyn Transport, old: &OldCluster) -> Option<Vec<NodeId>> {
+        let deadline = Instant::now() + LISTENS_FOR;
+        if let Some(running) = self.find_majority(prober, old).await {
+            return Some(running);
+        }
+        let may_be_called =
+            old.had_address(&self.inner.addresses.link) && !old.distrusts(&self.authorities());
+        loop {
+            let leader = lock(&self.inner.old_callers).leader(Instant::now());
+            if leader.is_some() || !may_be_called || Instant::now() >= deadline {
+                return leader.map(|leader| vec![leader]);
+            }
+            sleep(LISTEN_STEP).await;
         }
     }
 
