@@ -130,7 +130,7 @@ pub(super) fn restore(args: RestoreArgs) -> Result<(), Failure> {
             plan.found = ask(&config, &certificates, look)?;
         }
         Err(why) => note(&format!(
-            "the old control nodes are not asked ({why}): the node asks them at its first start, and compares its CA with theirs"
+            "the old control nodes are not asked ({why}): the node asks them at its first start, and compares its CA with theirs if the backup names it"
         )),
     }
     let outcome = refound::restore(&options, backup, plan).map_err(|error| match error {

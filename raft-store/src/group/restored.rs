@@ -55,6 +55,24 @@ impl ControlGroup {
             || self.members().iter().any(|member| member.id != own && member.addresses.link == address)
     }
 
+    /// A rehearsal that was restored without a config has recorded a production node's addresses as its own. Other members
+    /// would forward calls there.
+    pub(super) fn check_own_address(&self) -> Result<(), String> {
+        let Some(state) = self.inner.tables.restoration().filter(Restoration::is_rehearsal) else {
+            return Ok(());
+        };
+        let (own, advertised) = self.own();
+        let recorded =
+            self.members().into_iter().find(|member| member.id == own).map(|member| member.addresses.link);
+        match recorded.filter(|link| *link != advertised.link && state.old.had_address(link)) {
+            Some(link) => Err(format!(
+                "this rehearsal has recorded node {own} at {link}, which is an address of the original cluster: first record \
+                 its own addresses with `carillon cluster add --node id={own},link=…,api=…,mqtt=…`"
+            )),
+            None => Ok(()),
+        }
+    }
+
     /// Must return before the node serves anybody. At the first start after a restore or recovery, which may have run without
     /// the node's configuration, it pauses outbound traffic if need be, and fails if the node would stand in for a member of a
     /// running cluster. Raft calls must be served meanwhile. `prober` is used for nothing else.
