@@ -118,7 +118,10 @@ impl Reclaimer {
         let (log_bytes, table_bytes) = sizes.await??;
         last.is_purged = log_bytes > tolerance.log_bytes(table_bytes);
         if let Some(applied) = last.applied.filter(|_| last.is_purged) {
-            self.purge_log(applied).await?;
+            let is_full = self.free()? < self.disk_reserve_bytes;
+            let members = self.replicas.members().borrow().clone();
+            let reached = members.iter().filter_map(|member| Some(member.report.as_ref()?.applied));
+            self.purge_log(purge_limit(applied, reached, is_full)).await?;
         }
         self.replace_snapshot(tolerance).await?;
         if tolerance.is_tight || Instant::now() >= last.compact_after {
@@ -175,6 +178,12 @@ impl Reclaimer {
     }
 }
 
+/// A leader keeps what a member that answers has not applied: one that is being sent a snapshot would otherwise need the next
+/// one, again and again. A full disk takes precedence; it accepts no pushes, so the log then hardly moves.
+fn purge_limit(applied: u64, members: impl Iterator<Item = u64>, is_full: bool) -> u64 {
+    if is_full { applied } else { members.fold(applied, u64::min) }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -186,6 +195,11 @@ mod tests {
     fn a_small_share_of_garbage_is_compacted_only_when_the_disk_is_tight() {
         assert_eq!([IDLE, TIGHT].map(|it| it.is_exceeded(100 * MIB, 1_000 * MIB)), [false, true]);
         assert!(IDLE.is_exceeded(300 * MIB, 1_000 * MIB));
+    }
+
+    #[test]
+    fn the_log_that_a_member_still_needs_is_purged_only_on_a_full_disk() {
+        assert_eq!([false, true].map(|is_full| purge_limit(900, [950, 20].into_iter(), is_full)), [20, 900]);
     }
 
     #[test]

@@ -110,7 +110,7 @@ settings! {
     raft.election_timeout_min: "A follower that hears nothing for a random time between these two stands for election.";
     raft.election_timeout_max: "See election_timeout_min. A silent leader is replaced after about this plus the random time.";
     raft.snapshot_every: "Log entries between snapshots.";
-    raft.log_keep: "Log entries kept behind a snapshot, so that a slow follower needs no snapshot.";
+    raft.log_keep: "Log entries kept behind a snapshot, so that a slow follower needs no snapshot; fewer if the log outgrows the tables or the disk is tight.";
 
     push.ttl_default: "How long pushes and wills stay deliverable that do not say. The cluster begins with the leader's; then `carillon cluster settings` changes it.";
     push.ttl_max: "The longest a push may ask for.";
