@@ -55,7 +55,7 @@ impl ControlGroup {
     }
 
     async fn ask_disk(&self, voter: &Member) -> Option<(NodeId, DiskSpace)> {
-        // An older version cannot be asked. It does not hand the lead back either.
+        // An older version cannot be asked.
         if voter.level? < Level::RECOVERY {
             return Some((voter.id, DiskSpace::Enough));
         }

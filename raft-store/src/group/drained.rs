@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use cluster_proto::{NodeId, raft_rpc::DiskSpace};
+use cluster_proto::{Level, NodeId, raft_rpc::DiskSpace};
 use tokio::time::{Instant, sleep};
 
 use super::ControlGroup;
@@ -83,7 +83,9 @@ impl ControlGroup {
                 && !replicas.iter().any(|replica| replica.node == id && replica.silent.is_some())
         };
         let able = self.members().into_iter().filter(is_heir).map(|member| member.id);
-        let (drained, heirs): (BTreeSet<_>, BTreeSet<_>) = able.partition(|id| drains.contains_key(id));
+        let (mut drained, heirs): (BTreeSet<_>, BTreeSet<_>) = able.partition(|id| drains.contains_key(id));
+        // Version 0.2.0 knows nothing of disks, and would hand the lead back.
+        drained.retain(|id| self.inner.transport.level(*id) >= Some(Level::RECOVERY));
         // A drained leader accepts pushes, and one with a full disk does not.
         if heirs.is_empty() && is_full { drained } else { heirs }
     }
