@@ -4,6 +4,7 @@ apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: carillon
 resources:
+  - bootstrap-record.yaml
   - bootstrap.yaml
   - control.yaml
   - edge.yaml
