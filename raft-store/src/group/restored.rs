@@ -121,7 +121,11 @@ impl ControlGroup {
 
     async fn look_for_majority(&self, prober: &dyn Transport, Restoration { old, .. }: &Restoration) {
         let began = Instant::now();
-        let has_majority = self.probe(prober, old).await.has_majority(old.voters.len());
+        let mut has_majority = self.probe(prober, old).await.has_majority(old.voters.len());
+        // A probe takes seconds: one voter may have answered at its start and stopped, and another have started by its end.
+        if has_majority == Some(true) {
+            has_majority = self.probe(prober, old).await.has_majority(old.voters.len());
+        }
         let leader = {
             let mut callers = lock(&self.inner.old_callers);
             callers.probed(began, has_majority);
