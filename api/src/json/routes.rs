@@ -237,8 +237,9 @@ mod tests {
         for rpc in ours.flat_map(|service| service.methods().collect::<Vec<_>>()) {
             let name = rpc.full_name().to_owned();
             let of_nodes = name.starts_with("carillon.v1.ThisNode.") || rpc.name() == "CheckToken";
-            let is_shown = ["Status", "Drain", "Undrain", "GetDrains", "Rebalance", "AbortRebalance"]
-                .contains(&rpc.name());
+            let is_shown =
+                ["Status", "Drain", "Undrain", "GetDrains", "Rebalance", "AbortRebalance", "Resume"]
+                    .contains(&rpc.name());
             let of_operators = name.starts_with("carillon.v1.Cluster.") && !is_shown;
             let expected = !of_nodes && !of_operators && !rpc.is_client_streaming();
             let has = routes.iter().any(|route| route.rpc.full_name() == name);
