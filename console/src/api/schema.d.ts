@@ -272,6 +272,23 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/cluster:resume": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /** @description Resumes the delivery and the outbound traffic that a restore or recovery paused. Held releases stay held. */
+        post: operations["Cluster_Resume"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/diagnosis": {
         parameters: {
             query?: never;
@@ -1531,6 +1548,8 @@ export interface components {
             /** @description control nodes that do not answer, are behind, or lost their log; empty: none is known to */
             members?: string;
             nodes?: components["schemas"]["NodeStatus"][];
+            /** @description absent: no restore or recovery has left anything paused or held */
+            restored?: components["schemas"]["Restored"];
             /** @description control nodes whose tables differ, and what to do; empty: none is known to */
             tables?: string;
             /** Format: uint64 */
@@ -1649,7 +1668,7 @@ export interface components {
                 metadata: {
                     [key: string]: string;
                 };
-                /** @description Why, for programs. More may be added to: FIELD_MISSING, FIELD_INVALID, FIELD_TOO_LARGE, FIELDS_CONFLICT, TOPIC_INVALID, PAYLOAD_TOO_LARGE, TTL_TOO_LONG, TERMINAL_ID_INVALID, LABEL_INVALID, EXPRESSION_MALFORMED, AUDIENCE_INVALID, RELEASE_INVALID, CURSOR_INVALID, REQUEST_MALFORMED, TOKEN_MISSING, TOKEN_INVALID, TOKEN_EXPIRED, TOKEN_REVOKED, SCOPE_MISSING, APP_NOT_ALLOWED, OPERATOR_NEEDED, APP_NOT_FOUND, PUSH_NOT_FOUND, TERMINAL_NOT_FOUND, RELEASE_NOT_FOUND, WEBHOOK_NOT_FOUND, TOKEN_NOT_FOUND, LOGIN_NOT_FOUND, AUDIENCE_NOT_FOUND, BRIDGE_NOT_FOUND, KEY_NOT_FOUND, NODE_NOT_FOUND, PATH_NOT_FOUND, IDEMPOTENCY_KEY_REUSED, LOGIN_EXISTS, BRIDGE_EXISTS, CLUSTER_INITIALISED, CLUSTER_NOT_INITIALISED, MEMBERSHIP_REFUSED, LAST_NODE, APP_BEING_REMOVED, APP_PROTECTED, TOKEN_IN_USE, KEY_IN_USE, ALIAS_CHANGED, UPGRADE_UNFINISHED, REQUEST_TOO_LARGE, QUOTA_EXCEEDED, LOGINS_FULL, RATE_EXCEEDED, TOO_MANY_CALLS, TOO_MANY_TRACES, DISK_FULL, NO_LEADER, LEADER_CHANGED, PRESENCE_UNKNOWN, NODE_NOT_READY, OUTCOME_UNKNOWN, REQUEST_INCOMPLETE, METHOD_NOT_ALLOWED, INTERNAL. */
+                /** @description Why, for programs. More may be added to: FIELD_MISSING, FIELD_INVALID, FIELD_TOO_LARGE, FIELDS_CONFLICT, TOPIC_INVALID, PAYLOAD_TOO_LARGE, TTL_TOO_LONG, TERMINAL_ID_INVALID, LABEL_INVALID, EXPRESSION_MALFORMED, AUDIENCE_INVALID, RELEASE_INVALID, CURSOR_INVALID, REQUEST_MALFORMED, TOKEN_MISSING, TOKEN_INVALID, TOKEN_EXPIRED, TOKEN_REVOKED, SCOPE_MISSING, APP_NOT_ALLOWED, OPERATOR_NEEDED, APP_NOT_FOUND, PUSH_NOT_FOUND, TERMINAL_NOT_FOUND, RELEASE_NOT_FOUND, WEBHOOK_NOT_FOUND, TOKEN_NOT_FOUND, LOGIN_NOT_FOUND, AUDIENCE_NOT_FOUND, BRIDGE_NOT_FOUND, KEY_NOT_FOUND, NODE_NOT_FOUND, PATH_NOT_FOUND, IDEMPOTENCY_KEY_REUSED, LOGIN_EXISTS, BRIDGE_EXISTS, CLUSTER_INITIALISED, CLUSTER_NOT_INITIALISED, MEMBERSHIP_REFUSED, LAST_NODE, APP_BEING_REMOVED, APP_PROTECTED, TOKEN_IN_USE, KEY_IN_USE, ALIAS_CHANGED, UPGRADE_UNFINISHED, REHEARSAL, REQUEST_TOO_LARGE, QUOTA_EXCEEDED, LOGINS_FULL, RATE_EXCEEDED, TOO_MANY_CALLS, TOO_MANY_TRACES, DISK_FULL, NO_LEADER, LEADER_CHANGED, PRESENCE_UNKNOWN, NODE_NOT_READY, OUTCOME_UNKNOWN, REQUEST_INCOMPLETE, METHOD_NOT_ALLOWED, INTERNAL. */
                 reason: string;
             };
         };
@@ -1712,7 +1731,9 @@ export interface components {
             cursor?: string;
             /** @description at most 1,000, of about 1 MiB */
             events?: components["schemas"]["Event"][];
-            /** @description events between the cursor and these are not kept any more */
+            /** @description with missed: a restore or recovery lies between the cursor and these */
+            lost?: components["schemas"]["Gap"];
+            /** @description events between the cursor and these are not kept any more, or were lost */
             missed?: boolean;
             /** @description further ones are there already */
             more?: boolean;
@@ -1812,6 +1833,13 @@ export interface components {
             /** @description problem, warning, note */
             severity?: string;
             what?: string;
+        };
+        /** @description A restore or recovery lost whatever happened between these times, in milliseconds since the epoch. */
+        Gap: {
+            /** Format: uint64 */
+            fromMs?: string;
+            /** Format: uint64 */
+            untilMs?: string;
         };
         HistoryPoint: {
             /** @description From accepted to acknowledged, of terminals that were connected; estimated from a histogram. Absent: none acknowledged. */
@@ -2505,6 +2533,8 @@ export interface components {
         ReceiptsPageResponse: {
             /** @description of the next page, also where this one is empty */
             cursor?: string;
+            /** @description the cursor of the request is from before a restore or recovery */
+            lost?: components["schemas"]["Gap"];
             messages?: components["schemas"]["ReceiptsResponse"][];
             /** @description the page is full: ask again at once */
             more?: boolean;
@@ -2537,6 +2567,8 @@ export interface components {
              * @description position of the deltas
              */
             logIndex?: string;
+            /** @description in the first message: the cursor is from before a restore or recovery */
+            lost?: components["schemas"]["Gap"];
         };
         RegisterRequest: {
             app?: string;
@@ -2558,7 +2590,8 @@ export interface components {
         Release: {
             /**
              * @description Not before: RFC 3339 ("2026-12-24T18:00:00+01:00"), or a local time with its zone as of RFC 9557
-             *     ("2026-12-24T18:00:00[Europe/Madrid]"). At most 366 days ahead; empty or past: now.
+             *     ("2026-12-24T18:00:00[Europe/Madrid]"). At most 366 days ahead; empty or past: now. A ttl_ms counts from this time even
+             *     if it is past, and a push that has expired by that is refused.
              */
             at?: string;
             /**
@@ -2617,6 +2650,23 @@ export interface components {
         ReportedOf: {
             /** Format: uint64 */
             push?: string;
+        };
+        /** @description What a restore or recovery has paused or held: docs/backup.md. */
+        Restored: {
+            /** @description terminals are sent nothing */
+            deliveryPaused?: boolean;
+            /** @description of the last 1,000 releases that were held, those that still are */
+            heldPushes?: string[];
+            /** @description the old cluster was found running, and is not fenced */
+            oldClusterFound?: boolean;
+            /** @description why bridges, webhooks, login hooks and key fetches are paused; empty: they are not */
+            outboundPaused?: string;
+            /** @description the cluster never calls out and never fences */
+            rehearsal?: boolean;
+        };
+        ResumeClusterRequest: {
+            /** @description also fence the old cluster, even if it has a majority */
+            replaceRunningCluster?: boolean;
         };
         RevokeResponse: {
             /** Format: uint64 */
@@ -2703,7 +2753,7 @@ export interface components {
             cursor?: string;
             /** @description ids of terminals instead of sets of their numbers */
             expand?: boolean;
-            /** @description with an empty secret: a new one in any case */
+            /** @description generate one even if the webhook has one; not with secret */
             newSecret?: boolean;
             /** @description whsec_ and 24 to 64 bytes in base64; empty: that of the webhook there is, or a new one. */
             secret?: string;
@@ -3075,6 +3125,10 @@ export interface components {
             lagMs?: string;
             /** @description of the last try, if it failed */
             lastError?: string;
+            /** @description describes the last of them, with a cursor from which the stream has it */
+            lastSkipped?: string;
+            /** Format: uint64 */
+            lastSkippedAtMs?: string;
             /**
              * Format: uint64
              * @description when it is tried again, milliseconds since the epoch; 0: it does not wait
@@ -3087,6 +3141,12 @@ export interface components {
             oldSecretUntilMs?: string;
             /** Format: uint64 */
             setAtMs?: string;
+            /**
+             * Format: uint64
+             * @description Items that were not delivered because the receiver refused them as too large, even alone. Counted until the webhook is
+             *     removed.
+             */
+            skipped?: string;
             states?: string[];
             url?: string;
         };
@@ -3871,6 +3931,41 @@ export interface operations {
                 };
                 content: {
                     "application/json": components["schemas"]["Drains"];
+                };
+            };
+            /** @description The call failed. */
+            default: {
+                headers: {
+                    /** @description Seconds after which the same call is worth another try. */
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Error"];
+                };
+            };
+        };
+    };
+    Cluster_Resume: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: {
+            content: {
+                "application/json": components["schemas"]["ResumeClusterRequest"];
+            };
+        };
+        responses: {
+            /** @description The answer. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ClusterStatusResponse"];
                 };
             };
             /** @description The call failed. */
