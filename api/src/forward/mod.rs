@@ -312,12 +312,13 @@ impl Forward {
                 Target::Any(remotes) => match self.any_of(remotes, failed.as_ref()).await {
                     Ok(remote) => {
                         let tried = self.there(call, &remote).await.unwrap_or_else(Try::NotDone);
-                        if matches!(tried, Try::Answer(_)) {
-                            self.answering.heard(&remote);
-                        } else {
+                        if !matches!(tried, Try::Answer(_)) {
                             // Another one may do better.
                             self.answering.failed(&remote);
                             failed = Some(remote);
+                        } else if !matches!(call.kind, Kind::View | Kind::Near) {
+                            // A node that was removed or has no leader answers those too, and must not stay chosen for it.
+                            self.answering.heard(&remote);
                         }
                         tried
                     }

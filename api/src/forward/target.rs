@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use cluster_proto::NodeId;
 use control::ControlHandle;
 use raft_store::{Leadership, Member};
 use tokio::sync::watch;
@@ -34,7 +35,7 @@ pub(crate) async fn follow(control: ControlHandle, target: watch::Sender<Target>
     let mut leadership = control.leadership();
     loop {
         let now = *leadership.borrow_and_update();
-        let next = target_of(now, &control.group().members());
+        let next = target_of(control.group().own().0, now, &control.group().members());
         target.send_if_modified(|target| {
             let changed = *target != next;
             *target = next;
@@ -52,13 +53,31 @@ pub(crate) async fn follow(control: ControlHandle, target: watch::Sender<Target>
     }
 }
 
-fn target_of(leadership: Leadership, members: &[Member]) -> Target {
+fn target_of(own: NodeId, leadership: Leadership, members: &[Member]) -> Target {
     if leadership.is_leader || members.is_empty() {
         return Target::Here;
     }
-    let leader = leadership.leader.and_then(|leader| members.iter().find(|member| member.id == leader));
-    match leader {
+    // A node that was just elected waits until it has applied the log. A call that it forwarded to itself would be reported as
+    // lost once it leads.
+    let other = leadership.leader.filter(|leader| *leader != own);
+    match members.iter().find(|member| Some(member.id) == other) {
         Some(leader) => Target::Leader(Remote { api: leader.addresses.api.clone() }),
         None => Target::Nowhere,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use cluster_proto::link::NodeAddresses;
+
+    use super::*;
+
+    #[test]
+    fn a_node_that_was_just_elected_does_not_forward_to_itself() {
+        let addresses = NodeAddresses { link: "a:1".into(), api: "a:2".into(), mqtt: String::new() };
+        let members = [Member { id: NodeId(1), addresses, voter: true, matched: None, level: None }];
+        let elected = Leadership { term: 2, leader: Some(NodeId(1)), is_leader: false };
+        assert_eq!(target_of(NodeId(1), elected, &members), Target::Nowhere);
+        assert_eq!(target_of(NodeId(2), elected, &members), Target::Leader(Remote { api: "a:2".into() }));
     }
 }

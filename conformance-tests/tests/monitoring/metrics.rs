@@ -78,7 +78,9 @@ fn nothing_stays_of_a_deleted_app_a_removed_member_or_a_lead_that_is_over() {
         is_shown(&format!("carillon_member_reachable{{member=\"{former}\"}} 1"))
     });
     eventually("it is removed", || {
-        site.nodes.run(&["cluster", "remove", &former.to_string()]).status.success()
+        // An earlier attempt with an unknown outcome may have removed it.
+        let removed = site.nodes.run(&["cluster", "remove", &former.to_string()]);
+        removed.status.success() || String::from_utf8_lossy(&removed.stderr).contains("is not a member")
     });
     eventually("the member is gone", || {
         let page = site.page(leader());
