@@ -5,6 +5,7 @@
 //! admission until its log holds an entry that a leader had committed after that, it does not campaign, and it votes for no
 //! candidate that lacks this entry. The state is stored in the log, because the member may restart in between.
 
+use cluster_proto::raft_rpc::Part;
 use serde::{Deserialize, Serialize};
 
 use crate::type_config::{LogId, Vote};
@@ -25,6 +26,15 @@ pub(crate) enum CatchUp {
 }
 
 impl CatchUp {
+    /// The state of a log that is opened with `part`. An older release may have changed the part since `stored` was written.
+    pub(crate) fn stored(part: Part, stored: Option<(Part, Self)>) -> Self {
+        match stored {
+            Some((then, state)) if then == part => state,
+            _ if part == Part::Returning => Self::Admitted { term: 0 },
+            _ => Self::Done,
+        }
+    }
+
     /// The state of a log that ends at `last`.
     pub(crate) fn at(self, last: Option<LogId>) -> Self {
         match self {
@@ -93,6 +103,15 @@ mod tests {
         assert!(state.at(Some(log_id(5, 899))).is_behind());
         assert_eq!(state.at(Some(log_id(5, 900))), CatchUp::Done);
         assert_eq!(state.before_append(leader(5), Some(log_id(5, 950))), state, "the target does not move");
+    }
+
+    #[test]
+    fn a_catch_up_that_an_older_release_began_is_not_hidden_by_an_earlier_state() {
+        for stored in [None, Some((Part::Full, CatchUp::Done))] {
+            assert!(CatchUp::stored(Part::Returning, stored).is_behind());
+        }
+        assert_eq!(CatchUp::stored(Part::Full, Some((Part::Full, ADMITTED))), ADMITTED);
+        assert_eq!(CatchUp::stored(Part::Full, Some((Part::Returning, ADMITTED))), CatchUp::Done);
     }
 
     #[test]

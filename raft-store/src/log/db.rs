@@ -30,7 +30,7 @@ const PURGED: &[u8] = b"purged";
 const PART: &[u8] = b"part";
 /// How far the log of each member is known to have gone; the same holds for it.
 const HAD: &[u8] = b"had";
-/// A [`CatchUp`]. Versions before level 8 neither write nor read it.
+/// A [`CatchUp`], and the part that it was written with. Versions before level 8 change the part alone.
 const CATCH_UP: &[u8] = b"catch-up";
 
 /// Small, so that RocksDB's own log files are recycled early and a restart replays little.
@@ -113,8 +113,6 @@ impl LogDb {
         // Whoever voted or stored an entry took part; older versions did not write it down.
         let part = if vote.is_none() && last.is_none() { Part::Empty } else { Part::Full };
         let part = self.meta(PART)?.unwrap_or(part);
-        // An older version may have been stopped while it was catching up.
-        let catch_up = if part == Part::Returning { CatchUp::Admitted { term: 0 } } else { CatchUp::Done };
         Ok(LogMeta {
             vote,
             committed: self.meta(COMMITTED)?,
@@ -122,7 +120,7 @@ impl LogDb {
             first,
             last,
             part,
-            catch_up: self.meta(CATCH_UP)?.unwrap_or(catch_up),
+            catch_up: CatchUp::stored(part, self.meta(CATCH_UP)?),
             had: self.meta(HAD)?.unwrap_or_default(),
         })
     }
@@ -228,7 +226,7 @@ impl LogBatch<'_> {
 
     pub(crate) fn part(&mut self, part: Part, catch_up: CatchUp) -> io::Result<()> {
         self.sync = true;
-        self.put_meta(CATCH_UP, &catch_up)?;
+        self.put_meta(CATCH_UP, &(part, catch_up))?;
         self.put_meta(PART, &part)
     }
 
