@@ -145,3 +145,24 @@ fn the_oldest_overdue_item_of_each_task_is_reported_until_it_is_done() {
     w.pass(5_000);
     assert_eq!(overdue(&mut w), [("remove_apps", 5_000)]);
 }
+
+#[test]
+fn a_step_ends_fewer_sessions_if_their_wills_have_large_audiences() {
+    const WATCHERS: u64 = 200;
+    let mut w = World::new();
+    w.apply(CommandBody::Raise { level: Level::RECOVERY, settings: Default::default() });
+    let a = w.link_edge(1);
+    for n in 0..WATCHERS {
+        let mut watcher = w.connect(a, w.lasting(&format!("watcher-{n}")));
+        w.subscribe(&mut watcher, "wills", Qos::AtLeastOnce);
+    }
+    for n in 0..512 {
+        let will = Will { message: published("wills", Qos::AtLeastOnce), delay_s: 60, ttl_ms: None };
+        let client = w.connect(a, Bind { will: Some(will), ..w.lasting(&format!("tv-{n}")) });
+        w.unbind_with(&client, 1, WillFate::Publish, Vec::new());
+    }
+    w.commits = false;
+    w.pass(1_000);
+    w.commit_unseen(Command::own(CommandBody::ExpireSessions { limit: 512 }));
+    assert_eq!(w.tables.sessions_len(), WATCHERS + 256);
+}

@@ -13,6 +13,7 @@ use crate::{
     Applied,
     tables::{
         Tables,
+        backlog::ROWS_PER_STEP_MAX,
         push::abandon,
         session,
         storage::{
@@ -29,6 +30,9 @@ use crate::{
 /// Sessions that end, and wills that are published, together with the life of their edge. The others are due at once,
 /// and follow a part at a time ([`crate::CommandBody::ExpireSessions`], [`crate::CommandBody::PublishWills`]).
 const ENDED_AT_ONCE_MAX: usize = 1_000;
+
+/// Sessions that expire before the rows of their wills are counted.
+const EXPIRED_TOGETHER: usize = 256;
 
 /// Rows that one entry may touch for terminals that are removed, about.
 const REMOVED_ROWS_MAX: usize = 10_000;
@@ -53,7 +57,17 @@ pub(crate) fn expire(txn: &mut Txn<'_>, limit: u32) -> Result<Applied, StoreErro
     if txn.level() >= Level::SETTINGS {
         due.truncate(endable(txn, &due)?);
     }
-    end(txn, &due)?;
+    if txn.level() < Level::RECOVERY {
+        return end(txn, &due).map(|()| Applied::Done);
+    }
+    let mut rows = 0;
+    for part in due.chunks(EXPIRED_TOGETHER) {
+        let wills = end_without_wills(txn, part)?;
+        rows += wills::publish(txn, wills)?;
+        if rows >= ROWS_PER_STEP_MAX {
+            break;
+        }
+    }
     Ok(Applied::Done)
 }
 
