@@ -73,6 +73,8 @@ pub enum Pause {
     Hold,
     /// The data is that of a rehearsal or of a paused cluster.
     Inherited,
+    /// The backup does not name the old cluster's authority, so this cluster may have another one.
+    UnknownAuthority,
 }
 
 impl fmt::Display for Pause {
@@ -85,6 +87,7 @@ impl fmt::Display for Pause {
             }
             Self::OldClusterRuns => "the old cluster was found running",
             Self::Hold => "--hold was given",
+            Self::UnknownAuthority => "the backup does not name the old cluster's CA",
             Self::Inherited => "the data is that of a rehearsal or of a paused cluster",
         })
     }

@@ -125,3 +125,14 @@ fn a_backup_of_the_last_release_is_paused_at_another_address() {
     assert!(printed(site.restore("b", 1)).contains("carillon cluster resume"));
     calls_nobody(&mut site, &servers);
 }
+
+#[test]
+fn a_backup_that_names_no_ca_is_paused_at_the_old_address_too() {
+    let Some(program) = released::all().unwrap().pop() else { return };
+    let mut site = Site::start_of(program, 1, 0);
+    site.back_up("b");
+    site.kill(&[1]);
+    site.empty(1);
+    let said = printed(site.restore("b", 1));
+    assert!(said.contains("does not name the old cluster's CA"), "{said}");
+}

@@ -10,7 +10,7 @@ use std::{
     path::Path,
 };
 
-use cluster_proto::{NodeId, raft_rpc::ClusterId};
+use cluster_proto::{NodeId, raft_rpc::ClusterId, restoration::Pause};
 
 use super::{Outcome, Plan, RefoundError, Survivor, act, begin_anew, lock, storage, unmark};
 use crate::{
@@ -74,13 +74,14 @@ fn fill(
     options: &Options,
     lock: File,
     backup: Backup<impl Read>,
-    plan: Plan,
+    mut plan: Plan,
 ) -> Result<Outcome, RefoundError> {
     let dir = DataDir::locked(&options.data_dir, options.node, lock)?;
     let mut import = Import::new(&dir.path("tables")).map_err(storage)?;
     let act =
         act(options, "cluster.restore", format!("from a backup of log index {}", backup.summary().index));
     let old = backup.summary().cluster_then();
+    plan.found.extend(old.authorities.is_empty().then_some(Pause::UnknownAuthority));
     backup.rows(|key, value| import.put(key, value).map_err(RefoundError::from))?;
     import.finish()?;
     let outcome = begin_anew(options, &mut Databases::open(&dir, options.of_tables())?, act, old, plan)?;
