@@ -142,6 +142,11 @@ pub(crate) fn misplaced(raft: &Raft, advertised: &NodeAddresses) -> Option<(Node
     })
 }
 
+/// How many voters the newest membership here has.
+pub(crate) fn voters_len(raft: &Raft) -> usize {
+    raft.metrics().borrow_watched().membership_config.voter_ids().count()
+}
+
 /// Index of the newest membership here.
 pub(crate) fn index(raft: &Raft) -> Option<u64> {
     newest(raft).map(|at| at.index)

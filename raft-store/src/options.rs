@@ -37,7 +37,7 @@ pub struct Options {
     pub version: String,
     /// A node that is added, or founds the group with this one, may be so long in starting.
     pub answer_within: Duration,
-    /// It is configured for a group of several: a copy in which it is alone is from before the group grew.
+    /// It is configured for a group of several: data in which it is the only voter may be from before the group grew.
     pub has_peers: bool,
     /// The clocks of this machine.
     pub clock: Arc<dyn MachineClock>,

@@ -17,6 +17,7 @@ use crate::{
     mutex::lock,
     old_cluster::{self, Probe},
     open::{OpenError, UNCHECKED, failed},
+    part::LEADER_CALLS_WITHIN,
     snapshot::sync_dir,
     transport::Transport,
 };
@@ -26,8 +27,6 @@ const PROBE_EVERY: Duration = Duration::from_secs(1);
 const PROBED_FOR_MS: u64 = 24 * 3_600 * 1_000;
 /// The first start waits this long for nodes that accept a connection and do not answer, such as empty ones that are starting.
 const SLOW_NODES_MAX: Duration = Duration::from_secs(10);
-/// The leader of a running cluster calls a member's address within this time.
-const LISTENS_FOR: Duration = Duration::from_secs(3);
 const LISTEN_STEP: Duration = Duration::from_millis(100);
 /// A single voter elects itself sooner.
 const LEADS_WITHIN: Duration = Duration::from_secs(60);
@@ -143,7 +142,7 @@ impl ControlGroup {
 
     /// A majority of the old voters; or else an old leader that calls, since the voters may have changed after the data ends.
     async fn find_running(&self, prober: &dyn Transport, old: &OldCluster) -> Option<Vec<NodeId>> {
-        let deadline = Instant::now() + LISTENS_FOR;
+        let deadline = Instant::now() + LEADER_CALLS_WITHIN;
         if let Some(running) = self.find_majority(prober, old).await {
             return Some(running);
         }

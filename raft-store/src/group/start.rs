@@ -47,13 +47,15 @@ impl Inner {
         let differs_since = Mark::new(&options.data_dir).read();
         old_cluster::introduce(&tables, &*transport);
         let part = OwnPart::new(storage.log.clone());
-        let may_lead = differs_since.is_none() && part.is_complete();
+        // With peers it depends on the membership, so `Replicas` decides.
+        let may_lead = differs_since.is_none() && part.is_complete() && !options.has_peers;
         let config = Config { enable_elect: may_lead, ..config(options)? };
         let network = Network::new(options.node, transport.clone(), storage.log.clone());
         let raft = start_raft(runtime, options.node, config, storage, network.clone()).await?;
         let clock = Clock::new(options.node, options.clock.clone(), tables.applied().at_ms);
-        let (version, own) = (options.version.clone(), (part.clone(), clock.clone()));
-        let replicas = Replicas::new(options.node, version, raft.clone(), tables.clone(), own, differs_since);
+        let heard = Heard::new();
+        let own = (part.clone(), clock.clone(), heard.clone());
+        let replicas = Replicas::new(options, raft.clone(), tables.clone(), own, differs_since);
         let (changes, leadership) = watch::channel(Leadership::default());
         let (moves, positions) = watch::channel(Positions::default());
         let (proposer, propose) = Proposer::new(RaftLog {
@@ -88,7 +90,7 @@ impl Inner {
             part,
             witness: network.witness,
             obstacles: watch::Sender::default(),
-            heard: Heard::new(),
+            heard,
             old_callers: Mutex::default(),
             clock,
             running: Mutex::new(None),

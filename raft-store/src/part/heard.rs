@@ -13,6 +13,9 @@ use tokio::time::Instant;
 
 use crate::mutex::lock;
 
+/// The leader of a running cluster calls a member that has started within this time.
+pub(crate) const LEADER_CALLS_WITHIN: Duration = Duration::from_secs(3);
+
 /// Clones share it.
 #[derive(Clone, Debug)]
 pub(crate) struct Heard {

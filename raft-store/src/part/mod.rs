@@ -25,7 +25,7 @@ mod witness;
 pub(crate) use self::{
     acknowledged::Acknowledged,
     ask::{look, tell},
-    heard::Heard,
+    heard::{Heard, LEADER_CALLS_WITHIN},
     own::{Looked, OwnPart, doubted},
     witness::Witness,
 };

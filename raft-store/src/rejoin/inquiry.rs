@@ -25,7 +25,7 @@ use crate::{
     clock::Clock,
     leadership,
     membership::{self, Member},
-    part::{Heard, Looked, OwnPart, look, tell},
+    part::{Heard, LEADER_CALLS_WITHIN, Looked, OwnPart, look, tell},
     replicas::Replicas,
     state_machine::Raft,
     transport::Transport,
@@ -37,8 +37,6 @@ const EVERY: Duration = Duration::from_secs(1);
 const IN_DOUBT_EVERY: Duration = Duration::from_millis(100);
 /// Elections are over sooner.
 const ALONE_AFTER: Duration = Duration::from_secs(2);
-/// A copy in which this node is the only voter may be from before the cluster grew. A running leader calls within this time.
-const SOLE_COPY_WAITS: Duration = Duration::from_secs(3);
 
 /// See the module.
 pub(crate) struct Inquiry {
@@ -82,7 +80,8 @@ impl Inquiry {
         if voters.is_empty() || !(needs_floor || self.is_alone()) {
             return Ok(());
         }
-        if needs_floor && voters.len() == 1 && self.heard.ago() < SOLE_COPY_WAITS {
+        // A copy in which this node is the only voter may be from before the cluster grew.
+        if needs_floor && voters.len() == 1 && self.heard.ago() < LEADER_CALLS_WITHIN {
             return Ok(());
         }
         let answers = self.look_at(&voters).await?;

@@ -44,7 +44,14 @@ pub use self::{
 };
 use self::{own::Own, rounds::Rounds};
 use crate::{
-    clock::Clock, membership::Member, network, part::OwnPart, state_machine::Raft, tables::Tables, telemetry,
+    Options,
+    clock::Clock,
+    membership::{self, Member},
+    network,
+    part::{Heard, LEADER_CALLS_WITHIN, OwnPart},
+    state_machine::Raft,
+    tables::Tables,
+    telemetry,
 };
 
 /// What a member knows of its own tables, and the leader of all. Clones share it.
@@ -60,6 +67,9 @@ struct Shared {
     tables: Tables,
     part: OwnPart,
     clock: Clock,
+    heard: Heard,
+    /// See [`Options::has_peers`].
+    has_peers: bool,
     started: Instant,
     own: Mutex<Own>,
     agreement: watch::Sender<Agreement>,
@@ -72,21 +82,22 @@ struct Shared {
 impl Replicas {
     /// `differs_since`: what [`Mark::read`] found.
     pub(crate) fn new(
-        node: NodeId,
-        version: String,
+        options: &Options,
         raft: Raft,
         tables: Tables,
-        (part, clock): (OwnPart, Clock),
+        (part, clock, heard): (OwnPart, Clock, Heard),
         differs_since: Option<u64>,
     ) -> Self {
         let own = differs_since.map(Own::differing).unwrap_or_default();
         let shared = Shared {
-            node,
-            version,
+            node: options.node,
+            version: options.version.clone(),
             raft,
             tables,
             part,
             clock,
+            heard,
+            has_peers: options.has_peers,
             started: Instant::now(),
             agreement: watch::Sender::default(),
             own: Mutex::new(own),
@@ -168,7 +179,14 @@ impl Replicas {
 
     fn may_stand(&self, own: &Own) -> bool {
         let may = !own.differs() && self.shared.part.is_complete() && !self.shared.clock.is_wrong();
-        may && !self.shared.is_yielding.load(Ordering::Relaxed)
+        may && !self.shared.is_yielding.load(Ordering::Relaxed) && !self.may_have_other_voters()
+    }
+
+    /// A machine that was rolled back to before the cluster grew looks like an intact only voter, until the leader calls.
+    fn may_have_other_voters(&self) -> bool {
+        self.shared.has_peers
+            && self.shared.heard.ago() < LEADER_CALLS_WITHIN
+            && membership::voters_len(&self.shared.raft) <= 1
     }
 
     /// While it yields, this member does not stand for election.

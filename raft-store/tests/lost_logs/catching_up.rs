@@ -136,3 +136,33 @@ async fn a_copy_from_before_the_cluster_grew_follows_its_leader_whatever_the_see
     world.same_everywhere().await;
     world.stop_all().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_machine_that_is_rolled_back_to_before_the_cluster_grew_does_not_lead_alone() {
+    // The file that reveals a copy is not touched.
+    const ROLLED_BACK: [&str; 3] = ["log", "tables", "snapshots"];
+    let world = World::start(1, |options| options.has_peers = true).await;
+    world.stop_all().await;
+    let snapshot = tempfile::tempdir().expect("temp");
+    copy_dir(&world.dir(ONE), snapshot.path());
+    world.start_node(ONE).await;
+    grow(&world, &[TWO, THREE]).await;
+    world.kill(ONE).await;
+    world.write("without").await;
+    for name in ROLLED_BACK {
+        fs::remove_dir_all(world.dir(ONE).join(name)).expect("remove");
+        copy_dir(&snapshot.path().join(name), &world.dir(ONE).join(name));
+    }
+    let founder = world.start_node(ONE).await;
+    let mut leadership = founder.leadership();
+    let first =
+        *timeout(LIMIT, leadership.wait_for(|now| now.leader.is_some_and(|id| id != ONE) || now.is_leader))
+            .await
+            .expect("in time")
+            .expect("runs");
+    assert!(!first.is_leader, "it elected itself");
+    world.write("after").await;
+    world.same_everywhere().await;
+    drop(founder);
+    world.stop_all().await;
+}
