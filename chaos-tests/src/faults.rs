@@ -76,7 +76,7 @@ pub enum Fault {
     PromoteNode,
     /// A control node is drained or lost, and removed.
     RemoveNode,
-    /// The node that founded the cluster starts with an empty data directory.
+    /// The node that bootstrapped the cluster starts with an empty data directory.
     EmptyFounder,
     /// Any control node does.
     EmptyDisk,

@@ -252,7 +252,7 @@ pub enum RaftStream {
     Snapshot,
     /// As [`Self::Calls`], of a member that knows its cluster: a node of another one refuses them all.
     CallsOf(ClusterId),
-    /// As that, of a member of an heir. A member of an earlier cluster that reads this fences itself.
+    /// As that, of a member of a restored or recovered cluster. A member of an earlier cluster that reads this fences itself.
     CallsOfHeir(Lineage),
     /// As that, but a member of an earlier cluster only refuses the calls. From [`Level::RECOVERY`] on.
     CallsWithoutFencing(Lineage),

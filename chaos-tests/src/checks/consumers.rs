@@ -1,6 +1,6 @@
 //! **Invariant.** Every acknowledged PUBLISH reaches a member of the shared subscription, the broker behind the bridge,
 //! the event stream and the webhook of events. That webhook gets no event which the stream lacks. The webhook of
-//! receipts is told of every delivery.
+//! receipts reports every delivery.
 //!
 //! Boundary: only what was proposed after the features were turned on. An event that was posted between the data of a
 //! rollback and the end of the old cluster may be lost before the stream is read.

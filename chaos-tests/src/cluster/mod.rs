@@ -47,7 +47,7 @@ pub struct Cluster {
     pub nodes: Vec<Node>,
     /// Machines for control nodes that are no members: they do not run, and have no data.
     pub spares: Vec<Node>,
-    /// The node on which the cluster was founded, or last restored or recovered.
+    /// The node on which the cluster was bootstrapped, or last restored or recovered.
     pub founder: u64,
     /// Of the API's callers: all scopes.
     pub admin_token: String,

@@ -21,7 +21,7 @@ use crate::{
 const MARGIN: u64 = 512 << 20;
 const POLL: Duration = Duration::from_millis(100);
 
-/// Empties the node that founded the cluster, or any control node if the founder was removed.
+/// Empties the node that bootstrapped the cluster, or any control node if the founder was removed.
 pub(super) async fn empty_founder(run: &mut Run, lasts: Duration) -> Result<String> {
     let founder = run.cluster.founder;
     if run.cluster.nodes.iter().any(|node| node.id == founder) {

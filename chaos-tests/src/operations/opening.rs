@@ -16,9 +16,9 @@ use crate::{
 /// The first state of a cluster, and the way from there to three voters that run this program.
 #[derive(Debug)]
 pub(crate) struct Opening {
-    /// The program that founds the cluster.
+    /// The program that bootstraps the cluster.
     pub(crate) binary: PathBuf,
-    /// Whether node 1 founds it alone.
+    /// Whether node 1 bootstraps it alone.
     alone: bool,
     has_operations: bool,
     is_released: bool,
@@ -42,7 +42,7 @@ impl Opening {
         Ok(Self { is_released: first != binary, binary: first, alone, has_operations, lacks_releases })
     }
 
-    /// Before the cluster is founded: sets aside the machines that operations add later.
+    /// Before the cluster is bootstrapped: sets aside the machines that operations add later.
     pub(crate) async fn prepare(&self, cluster: &mut Cluster) -> Result<()> {
         if self.has_operations {
             cluster.prepare_spare(&crate::run::setup(&self.binary)).await?;

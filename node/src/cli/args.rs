@@ -293,7 +293,7 @@ pub(super) enum ClusterCommand {
         /// A cluster that is founded already is no failure; there is no token then
         #[arg(long)]
         if_new: bool,
-        /// As --if-new, and records in this file that the cluster exists; with the file there, nothing is founded, even on
+        /// As --if-new, and records in this file that the cluster exists; with the file there, nothing is bootstrapped, even on
         /// empty nodes. Keep it apart from their disks
         #[arg(long, value_name = "FILE")]
         once: Option<PathBuf>,

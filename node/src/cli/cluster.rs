@@ -165,7 +165,7 @@ async fn next_leader(term: u64, client: &mut Client) -> Result<admin::ClusterSta
     }
 }
 
-/// Runs `init` unless the file of `--once` exists. The file is begun first: a cluster must not be founded without it.
+/// Runs `init` unless the file of `--once` exists. The file is begun first: a cluster must not be bootstrapped without it.
 async fn unless_recorded(
     once: Option<PathBuf>,
     out: &mut Out,
@@ -178,7 +178,7 @@ async fn unless_recorded(
     let mut record = PrivateFile::create(&path)?;
     writeln!(
         record,
-        "The cluster exists. While this file does, `carillon cluster init --once` founds no other."
+        "The cluster exists. While this file does, `carillon cluster init --once` bootstraps no other."
     )?;
     init(out).await?;
     Ok(record.finish()?)
@@ -187,7 +187,7 @@ async fn unless_recorded(
 fn recorded_before(path: &Path, out: &mut Out) -> Result<(), Failure> {
     out.result(&json!({ "founded_before": true }), || {
         format!(
-            "{} records that the cluster was founded before, so nothing is done: if its nodes are empty now, restore a backup, \
+            "{} records that the cluster was bootstrapped before, so nothing is done: if its nodes are empty now, restore a backup, \
              or delete that file to found an empty cluster",
             path.display()
         )

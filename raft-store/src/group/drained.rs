@@ -49,23 +49,23 @@ impl ControlGroup {
 
     /// Whether a voter that would keep the lead could take over from this leader now.
     pub fn has_heir(&self) -> bool {
-        !self.heirs().is_empty()
+        !self.successors().is_empty()
     }
 
     /// Whom the lead is not handed to, unless somebody names them.
     pub(super) fn passed_over(&self) -> BTreeSet<NodeId> {
         let mut passed_over = self.inner.replicas.unfit();
-        let heirs = self.heirs();
+        let successors = self.successors();
         let any_full =
             self.own_disk_full() || self.members().iter().any(|member| self.is_known_full(member.id));
-        if !heirs.is_empty() && (any_full || !self.inner.tables.orders().drains.is_empty()) {
+        if !successors.is_empty() && (any_full || !self.inner.tables.orders().drains.is_empty()) {
             passed_over
-                .extend(self.members().iter().map(|member| member.id).filter(|id| !heirs.contains(id)));
+                .extend(self.members().iter().map(|member| member.id).filter(|id| !successors.contains(id)));
         }
         passed_over
     }
 
-    fn heirs(&self) -> BTreeSet<NodeId> {
+    fn successors(&self) -> BTreeSet<NodeId> {
         let (drains, unfit) = (self.inner.tables.orders().drains, self.inner.replicas.unfit());
         let (own, applied) = (self.own().0, self.inner.tables.applied().index);
         let replicas = self.replicas().borrow().clone();
@@ -83,10 +83,11 @@ impl ControlGroup {
                 && !replicas.iter().any(|replica| replica.node == id && replica.silent.is_some())
         };
         let able = self.members().into_iter().filter(is_heir).map(|member| member.id);
-        let (mut drained, heirs): (BTreeSet<_>, BTreeSet<_>) = able.partition(|id| drains.contains_key(id));
+        let (mut drained, successors): (BTreeSet<_>, BTreeSet<_>) =
+            able.partition(|id| drains.contains_key(id));
         // Version 0.2.0 knows nothing of disks, and would hand the lead back.
         drained.retain(|id| self.inner.transport.level(*id) >= Some(Level::RECOVERY));
         // A drained leader accepts pushes, and one with a full disk does not.
-        if heirs.is_empty() && is_full { drained } else { heirs }
+        if successors.is_empty() && is_full { drained } else { successors }
     }
 }
