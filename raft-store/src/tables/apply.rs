@@ -75,7 +75,6 @@ fn command(txn: &mut Txn<'_>, command: Command) -> Result<Applied, StoreError> {
     Ok(answer)
 }
 
-#[expect(clippy::too_many_lines, reason = "one line for each command")]
 fn body(txn: &mut Txn<'_>, origin: Option<&Origin>, body: CommandBody) -> Result<Applied, StoreError> {
     use CommandBody::*;
     match body {
