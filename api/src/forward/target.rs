@@ -9,6 +9,8 @@ use tokio::sync::watch;
 
 /// While it is not known who leads and where, this is looked up again.
 const LOOK_AGAIN: Duration = Duration::from_millis(100);
+/// `cluster add` may change the address of a known leader.
+const REFRESH: Duration = Duration::from_secs(1);
 
 /// Where calls are answered, as this node knows.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -45,7 +47,7 @@ pub(crate) async fn follow(control: ControlHandle, target: watch::Sender<Target>
         let is_known = now.is_leader || matches!(*target.borrow(), Target::Leader(_));
         let changed = tokio::select! {
             changed = leadership.changed() => changed,
-            () = tokio::time::sleep(LOOK_AGAIN), if !is_known => Ok(()),
+            () = tokio::time::sleep(if is_known { REFRESH } else { LOOK_AGAIN }) => Ok(()),
         };
         if changed.is_err() {
             return;
