@@ -74,6 +74,7 @@ pub(crate) fn propose(error: ProposeError) -> Status {
             Reason::TooManyCalls.status("too many calls wait for the log: try again, more slowly")
         }
         ProposeError::DiskFull => disk_full(),
+        ProposeError::OldClusterRuns => unavailable(&error.to_string()),
         ProposeError::Level(needed) => upgrade_unfinished(needed, ""),
         ProposeError::Stopped => going_down(),
     }

@@ -106,6 +106,8 @@ pub struct Restoration {
     pub outbound: Option<Pause>,
     /// The operator ruled out pauses.
     pub never_pauses: bool,
+    /// The operator wants releases that have come due to go out.
+    pub sends_overdue: bool,
     /// Nothing is delivered to terminals.
     pub is_delivery_paused: bool,
     /// The last [`HELD_LISTED_MAX`] releases that were held because they had come due.
@@ -122,12 +124,26 @@ pub enum RestorationChange {
         /// The old cluster is fenced from now on, even if it has a majority.
         replaces: bool,
     },
+    /// Holds the releases that came due between the restore and the first start. The tables do that, and call
+    /// [`Restoration::add_held`].
+    HoldOverdue,
 }
 
 impl Restoration {
     /// Whether the cluster never calls out and never fences.
     pub fn is_rehearsal(&self) -> bool {
         self.outbound == Some(Pause::Rehearsal)
+    }
+
+    /// Whether the old cluster was found running, and the operator has not resumed this one since.
+    pub fn has_found_old_cluster(&self) -> bool {
+        self.fencing == Fencing::Never && self.outbound.is_some() && !self.is_rehearsal()
+    }
+
+    /// Remembers more held releases.
+    pub fn add_held(&mut self, pushes: &[PushId]) {
+        self.held.extend(pushes);
+        self.held.drain(..self.held.len().saturating_sub(HELD_LISTED_MAX));
     }
 
     /// Repeating a change has no further effect.
@@ -141,6 +157,7 @@ impl Restoration {
                     self.outbound.get_or_insert(reason);
                 }
             }
+            RestorationChange::HoldOverdue => {}
             RestorationChange::Resume { replaces } => {
                 self.is_delivery_paused = false;
                 if !self.is_rehearsal() {
@@ -184,6 +201,7 @@ mod tests {
             fencing,
             outbound,
             never_pauses: false,
+            sends_overdue: false,
             is_delivery_paused: true,
             held: Vec::new(),
         }

@@ -396,7 +396,7 @@ impl Actor {
     fn handle_at(&mut self, now: Now, event: Event) {
         if let Some(leading) = &mut self.leading {
             if matches!(event, Event::Tick) {
-                leading.leader.set_disk_full(self.group.disk_full());
+                leading.leader.set_refusing(self.group.accepts_pushes().is_err());
                 leading.leader.set_cut_off(self.group.last_led().is_none_or(|(_, ago)| ago >= LED_WITHIN));
             }
             if let Event::LinkClosed(link) = event {

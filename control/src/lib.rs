@@ -23,6 +23,6 @@ mod tapped;
 pub use self::{
     answers::{DrainInfo, DrainState, EdgeInfo, Holding, Load, Moves, RebalanceInfo},
     handle::ControlHandle,
-    leader::{LEASE, Settings},
+    leader::{ACCESS_UPKEEP_EVERY, LEASE, Settings},
     link::{local::local_links, quic::serve_link},
 };

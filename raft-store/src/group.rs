@@ -95,6 +95,8 @@ struct Inner {
     obstacles: watch::Sender<String>,
     heard: Heard,
     old_callers: Mutex<OldCallers>,
+    /// What [`ControlGroup::displaces_old_voter`] found last.
+    may_displace: AtomicBool,
     clock: Clock,
     running: Mutex<Option<Running>>,
 }
@@ -143,7 +145,7 @@ impl ControlGroup {
     }
 
     /// Proposes commands in one log entry, in order, nothing between them, and behind all that were proposed before this call.
-    /// For lack of disk new pushes are refused, unless they come with something else: that must not be held up.
+    /// Pushes that this node does not accept are refused, unless they come with something else: that must not be held up.
     pub fn propose_all(&self, commands: &[Command]) -> Proposed {
         match self.proposer_for(commands) {
             Ok(proposer) => proposer.propose(commands),
@@ -156,9 +158,19 @@ impl ControlGroup {
         self.inner.founded.store(true, Ordering::Relaxed);
     }
 
-    fn proposer_for(&self, commands: &[Command]) -> Result<Proposer, ProposeError> {
-        if self.disk_full() && commands.iter().all(|command| command.body.is_push()) {
+    /// Fails while new pushes are refused.
+    pub fn accepts_pushes(&self) -> Result<(), ProposeError> {
+        if self.disk_full() {
             return Err(ProposeError::DiskFull);
+        }
+        if self.displaces_old_voter() { Err(ProposeError::OldClusterRuns) } else { Ok(()) }
+    }
+
+    fn proposer_for(&self, commands: &[Command]) -> Result<Proposer, ProposeError> {
+        if let Err(refusal) = self.accepts_pushes()
+            && commands.iter().all(|command| command.body.is_push())
+        {
+            return Err(refusal);
         }
         let needed = commands.iter().map(|command| command.body.since()).max();
         // The tables are not asked without need: they wait for a commit.

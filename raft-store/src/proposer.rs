@@ -59,6 +59,12 @@ pub enum ProposeError {
     /// Certainly not done: new pushes are refused while the disk is nearly full.
     #[error("the disk is nearly full")]
     DiskFull,
+    /// Certainly not done: see [`crate::ControlGroup::displaces_old_voter`].
+    #[error(
+        "this node was restored or recovered at the address of a voter of a cluster that runs, and accepts no pushes: start \
+         it empty to keep that cluster, or run `carillon cluster resume --replace-running-cluster`"
+    )]
+    OldClusterRuns,
     /// Certainly not done: some control node does not know this yet.
     #[error("this needs level {0}, which the cluster has not reached")]
     Level(Level),

@@ -1,6 +1,6 @@
 //! A restored or recovered node while the old cluster has a majority.
 
-use std::path::PathBuf;
+use std::{fs, path::PathBuf};
 
 use chaos_tests::{cluster::find_binary, released};
 use conformance_tests::eventually;
@@ -90,6 +90,8 @@ fn an_old_majority_that_returns_is_reported_and_fenced_only_when_the_operator_sa
             doctor.contains("PROBLEM old-cluster") && doctor.contains("PROBLEM outbound-paused"),
             "{doctor}"
         );
+        assert!(doctor.contains("the restored cluster (node 1 at "), "{doctor}");
+        is_refused(site.run("push --to all --topic news --payload astray --timeout 2s"), "accepts no pushes");
         assert!(!site.add(2).status.success());
         site.called = Some(2);
         site.wait_ready(2);
@@ -97,6 +99,7 @@ fn an_old_majority_that_returns_is_reported_and_fenced_only_when_the_operator_sa
 
         site.called = Some(1);
         site.ok("cluster resume --replace-running-cluster");
+        site.push("all", "replaced");
         [2, 3].into_iter().for_each(|id| site.ends_fenced(id));
         assert!(site.restored().is_null());
     }
@@ -168,4 +171,24 @@ fn a_rehearsal_in_the_place_of_a_member_fences_nobody_and_shares_no_edge_with_th
     let (mut terminal, _) = site.connect(EDGE, &login);
     site.push("all", "real");
     assert_eq!(terminal.take().text(), "real");
+}
+
+#[test]
+fn a_node_that_was_restored_without_config_takes_members_once_its_own_address_is_recorded() {
+    let (mut old, mut site) = (Site::start(1, 0), Site::start(2, 0));
+    old.ok(&format!("backup --out {0}/b --recipient @{0}/backup.pub", site.dir.display()));
+    fs::copy(old.dir.join("admin.token"), site.dir.join("admin.token")).unwrap();
+    old.kill(&[1]);
+    site.kill(&[1, 2]);
+    [1, 2].into_iter().for_each(|id| site.empty(id));
+    site.restore_without_config("b", 1);
+    [1, 2].into_iter().for_each(|id| site.launch(id));
+    site.wait_ready(1);
+    site.called = Some(1);
+    is_refused(site.add(2), "first record its own addresses");
+    printed(site.add(1));
+    printed(site.add(2));
+    site.wait_ready(2);
+    site.called = Some(2);
+    site.ok("terminal register tv");
 }

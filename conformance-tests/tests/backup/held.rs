@@ -99,3 +99,18 @@ fn a_cluster_restored_with_hold_delivers_nothing_until_it_is_resumed_whoever_lea
     assert_eq!(texts, ["new", "old", "retained", "urgent"]);
     eventually("it is delivered", || site.count(new, "delivered") == 1);
 }
+
+#[test]
+fn a_release_that_comes_due_between_the_restore_and_the_first_start_is_held() {
+    let mut site = Site::start(1, 0);
+    site.ok("terminal register tv");
+    let due = schedule(&site, "30 minutes", "due");
+    site.back_up("b");
+    site.kill(&[1]);
+    site.empty(1);
+    printed(site.restore("b", 1));
+    site.cluster.node(1).shift_clock(3_600).unwrap();
+    site.launch(1);
+    site.wait_ready(1);
+    assert_eq!(site.restored()["held_pushes"], json!([due]));
+}

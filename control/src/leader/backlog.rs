@@ -62,6 +62,9 @@ fn stream(cx: &Context, feed: Feed) -> Option<Oldest> {
     (due_ms < cx.now.wall_ms).then_some(Oldest::DueAt(due_ms))
 }
 
+/// How often the API removes tokens and keys that have expired.
+pub const ACCESS_UPKEEP_EVERY: Duration = Duration::from_secs(30);
+
 /// Remembers when undated items were first seen.
 #[derive(Debug, Default)]
 pub(super) struct Backlog {
@@ -84,7 +87,10 @@ impl Backlog {
         let access = queued(cx, Queue::Token, 1)
             .or_else(|| cx.tables.access_due(cx.now.wall_ms).then_some(Oldest::Undated(0)));
         let schedules = cx.tables.schedules_follow().then_some(Oldest::Undated(0));
-        let tasks = chores.chain([("expire_tokens_and_keys", access, 0), ("move_schedules", schedules, 0)]);
+        let tasks = chores.chain([
+            ("expire_tokens_and_keys", access, ACCESS_UPKEEP_EVERY.as_millis() as u64),
+            ("move_schedules", schedules, 0),
+        ]);
         let overdue = |(task, oldest, every_ms)| {
             (task, Duration::from_millis(self.waited_ms(cx, task, oldest).saturating_sub(every_ms)))
         };

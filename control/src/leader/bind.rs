@@ -142,7 +142,7 @@ impl Binder<'_> {
             }
             Ok(Applied::Refused(Refusal::Stale)) => self.refuse(key, RefuseReason::Stale),
             Ok(Applied::Refused(_)) => self.refuse(key, RefuseReason::NotAuthorized),
-            Ok(_) | Err(ProposeError::Full | ProposeError::DiskFull) => {
+            Ok(_) | Err(ProposeError::Full | ProposeError::DiskFull | ProposeError::OldClusterRuns) => {
                 self.refuse(key, RefuseReason::Unavailable);
             }
             // It may have the session: the edge resumes, and asks again.

@@ -40,13 +40,13 @@ pub(super) struct Lanes {
     /// Terminals with subscription changes on their way into the log.
     changing: BTreeMap<(AppId, TerminalId), u32>,
     /// New pushes are refused before the log blocks.
-    disk_full: bool,
+    is_refusing: bool,
     pub(super) chosen: Chosen,
 }
 
 impl Lanes {
-    pub(super) fn set_disk_full(&mut self, full: bool) {
-        self.disk_full = full;
+    pub(super) fn set_refusing(&mut self, is_refusing: bool) {
+        self.is_refusing = is_refusing;
     }
 
     pub(super) fn is_changing(&self, terminal: &(AppId, TerminalId)) -> bool {
@@ -193,7 +193,7 @@ impl Lanes {
         let message = match body {
             PublishBody::Push { message, .. } => message,
             PublishBody::Event(Witnessed::Published(message)) => {
-                let is_refused = self.disk_full || quotas.admit_event(message.app, now.mono_ms).is_err();
+                let is_refused = self.is_refusing || quotas.admit_event(message.app, now.mono_ms).is_err();
                 return is_refused.then_some(RefuseReason::Quota);
             }
             PublishBody::Retain { message, .. } if !message.payload.is_empty() => message,
@@ -205,7 +205,7 @@ impl Lanes {
                 return None;
             }
         };
-        (self.disk_full || quotas.admit(message.app, now.mono_ms).is_err()).then_some(RefuseReason::Quota)
+        (self.is_refusing || quotas.admit(message.app, now.mono_ms).is_err()).then_some(RefuseReason::Quota)
     }
 }
 

@@ -62,6 +62,7 @@ use fabric_core::link::Handed;
 use raft_store::Tables;
 
 pub(crate) use self::event::{Action, Caller, Event, LinkId, Now, Question, TICK_MS, Token};
+pub use self::{backlog::ACCESS_UPKEEP_EVERY, context::Settings, edges::LEASE};
 use self::{
     backlog::Backlog,
     bind::Binder,
@@ -87,7 +88,6 @@ use self::{
     unbind::Unbinder,
     withheld::Withheld,
 };
-pub use self::{context::Settings, edges::LEASE};
 use crate::Load;
 
 /// See the module.
@@ -224,9 +224,9 @@ impl Leader {
         self.pulls.wants_turn() || self.binds.wants_turn()
     }
 
-    /// The disk is nearly full, or no longer: asked for with every tick.
-    pub(crate) fn set_disk_full(&mut self, full: bool) {
-        self.lanes.set_disk_full(full);
+    /// Whether new pushes are refused, as when the disk is nearly full. Set with every tick.
+    pub(crate) fn set_refusing(&mut self, is_refusing: bool) {
+        self.lanes.set_refusing(is_refusing);
     }
 
     /// No majority answers this leader, or one does again: asked for with every tick.

@@ -12,7 +12,10 @@ use super::output::{table, time};
 
 /// One for each thing that the operator must decide.
 pub(super) fn lines(state: &Restored) -> Vec<String> {
-    restored_findings(state).into_iter().map(|found| format!("{}; {}", found.what, found.advice)).collect()
+    restored_findings(state, "this restored cluster")
+        .into_iter()
+        .map(|found| format!("{}; {}", found.what, found.advice))
+        .collect()
 }
 
 pub(super) fn to_json(state: &Restored) -> Value {

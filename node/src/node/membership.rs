@@ -5,9 +5,10 @@ use std::time::Duration;
 use api::telemetry::{Condition, Health};
 use cluster_proto::{NodeId, raft_rpc::Part};
 use control::ControlHandle;
+use raft_store::ProposeError;
 use tokio::time::sleep;
 
-/// While there is no leader, the reason may change without a word.
+/// Some reasons change without a notification.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 const LAST_RESORT: &str = "if no majority has its data any more: `carillon cluster accept-loss`";
 
@@ -28,6 +29,9 @@ pub(super) async fn watch(control: ControlHandle, health: Health) {
             (_, Some((other, address))) => {
                 health.unmet(Condition::Leader, why_misplaced(own, *other, address))
             }
+            _ if control.group().displaces_old_voter() => {
+                health.unmet(Condition::Leader, ProposeError::OldClusterRuns.to_string())
+            }
             (Some(_), None) => health.met(Condition::Leader),
             (None, None) => {
                 let why = match control.group().obstacles() {
@@ -42,7 +46,7 @@ pub(super) async fn watch(control: ControlHandle, health: Health) {
                 return;
             },
             Ok(()) = parts.changed() => {}
-            () = sleep(LOOK_EVERY), if leader.is_none() || misplaced.is_some() => {}
+            () = sleep(LOOK_EVERY) => {}
         }
     }
 }

@@ -51,7 +51,9 @@ impl ControlGroup {
     /// Adds a node that receives the log and does not vote.
     pub async fn add_learner(&self, id: NodeId, addresses: NodeAddresses) -> Result<(), MembershipError> {
         if id != self.own().0 {
-            self.check_own_address().map_err(|reason| MembershipError::Declined { node: id, reason })?;
+            self.check_own_address()
+                .await
+                .map_err(|reason| MembershipError::Declined { node: id, reason })?;
         }
         let level = self.check_level(id, &addresses).await?;
         let known = self.members().into_iter().find(|member| member.id == id);

@@ -1,7 +1,11 @@
 //! What a member of a restored or recovered cluster does about the old cluster: it looks for it, pauses outbound traffic
 //! beside it, and fences what is left of it.
 
-use std::{fs, sync::Arc, time::Duration};
+use std::{
+    fs,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use cluster_proto::{
     NodeId,
@@ -13,11 +17,11 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::ControlGroup;
 use crate::{
-    Command, CommandBody,
+    Command, CommandBody, membership,
     mutex::lock,
     old_cluster::{self, Probe},
     open::{OpenError, UNCHECKED, failed},
-    part::LEADER_CALLS_WITHIN,
+    part::{self, LEADER_CALLS_WITHIN},
     snapshot::sync_dir,
     transport::Transport,
 };
@@ -54,29 +58,55 @@ impl ControlGroup {
             || self.members().iter().any(|member| member.id != own && member.addresses.link == address)
     }
 
-    /// A rehearsal that was restored without a config has recorded a production node's addresses as its own. Other members
-    /// would forward calls there.
-    pub(super) fn check_own_address(&self) -> Result<(), String> {
-        let Some(state) = self.inner.tables.restoration().filter(Restoration::is_rehearsal) else {
+    /// Whether this node, alone, stands at the address of a voter of the old cluster, which was found running. The old
+    /// cluster's back-ends reach it there, and what it accepted would be lost when it is emptied, so it accepts no pushes.
+    pub fn displaces_old_voter(&self) -> bool {
+        // The tables are not asked without need: they wait for a commit.
+        self.inner.may_displace.load(Ordering::Relaxed) && self.check_displacement()
+    }
+
+    fn check_displacement(&self) -> bool {
+        let displaces = self.inner.tables.restoration().is_some_and(|state| {
+            state.has_found_old_cluster()
+                && state.old.had_address(&self.inner.addresses.link)
+                && membership::voters_len(&self.inner.raft) <= 1
+        });
+        self.inner.may_displace.store(displaces, Ordering::Relaxed);
+        displaces
+    }
+
+    /// A restore without a config records an old voter's addresses as this node's. Other members would forward calls there.
+    pub(super) async fn check_own_address(&self) -> Result<(), String> {
+        let (own, advertised) = self.own();
+        let Some((state, member)) =
+            self.inner.tables.restoration().zip(self.members().into_iter().find(|member| member.id == own))
+        else {
             return Ok(());
         };
-        let (own, advertised) = self.own();
-        let recorded =
-            self.members().into_iter().find(|member| member.id == own).map(|member| member.addresses.link);
-        match recorded.filter(|link| *link != advertised.link && state.old.had_address(link)) {
-            Some(link) => Err(format!(
-                "this rehearsal has recorded node {own} at {link}, which is an address of the original cluster: first record \
-                 its own addresses with `carillon cluster add --node id={own},link=…,api=…,mqtt=…`"
-            )),
-            None => Ok(()),
+        let link = &member.addresses.link;
+        if *link == advertised.link || !state.old.had_address(link) {
+            return Ok(());
         }
+        // The recorded address may be another name of this node. A rehearsal calls nobody to find out.
+        if !state.is_rehearsal() {
+            let there = part::look(&*self.inner.transport, (own, &member.addresses), None).await;
+            if there.is_ok_and(|there| there.process == self.inner.part.looked().process) {
+                return Ok(());
+            }
+        }
+        Err(format!(
+            "the restore has recorded node {own} at {link}, which is an address of the original cluster: first record its own \
+             addresses with `carillon cluster add --node id={own},link=…,api=…,mqtt=…`"
+        ))
     }
 
     /// Must return before the node serves anybody. At the first start after a restore or recovery, which may have run without
-    /// the node's configuration, it pauses outbound traffic if need be, and fails if the node would stand in for a member of a
-    /// running cluster. Raft calls must be served meanwhile. `prober` is used for nothing else.
+    /// the node's configuration, it pauses outbound traffic if need be, holds the releases that have come due meanwhile, and
+    /// fails if the node would stand in for a member of a running cluster. Raft calls must be served meanwhile. `prober` is used
+    /// for nothing else.
     pub async fn check_first_start(&self, prober: &dyn Transport) -> Result<(), OpenError> {
         let (dir, own) = (&self.inner.data_dir, &self.inner.addresses.link);
+        self.check_displacement();
         let Some(state) = self.inner.tables.restoration().filter(|_| dir.join(UNCHECKED).exists()) else {
             return Ok(());
         };
@@ -93,6 +123,9 @@ impl ControlGroup {
                 return Err(OpenError::OldClusterRuns { dir: dir.clone(), nodes: nodes.join(", ") });
             }
         }
+        if !state.sends_overdue && !self.inner.tables.scheduled().is_empty() {
+            self.change(RestorationChange::HoldOverdue, "hold overdue releases").await?;
+        }
         if let Some(reason) = self.inner.tables.restoration().and_then(|state| state.outbound) {
             tracing::warn!(%reason, "outbound traffic is paused: see `carillon cluster status`");
         }
@@ -104,6 +137,7 @@ impl ControlGroup {
         loop {
             sleep(PROBE_EVERY).await;
             let Some(state) = self.inner.tables.restoration() else { continue };
+            self.check_displacement();
             let is_recent = self.now_ms().saturating_sub(state.at_ms) < PROBED_FOR_MS;
             match state.fencing {
                 Fencing::Minority if is_recent || lock(&self.inner.old_callers).any(Instant::now()) => {
@@ -185,14 +219,17 @@ impl ControlGroup {
         old.voters.iter().filter(|(_, addresses)| !taken.contains(&&addresses.link)).cloned().collect()
     }
 
-    async fn pause(&self, reason: Pause) -> Result<(), OpenError> {
+    async fn change(&self, change: RestorationChange, purpose: &str) -> Result<(), OpenError> {
         let mut leadership = self.inner.leadership.clone();
         // Without the lead, the proposal fails.
         let _ = timeout(LEADS_WITHIN, leadership.wait_for(|now| now.is_leader)).await.map(drop);
-        let change = Command::own(CommandBody::Restoration(RestorationChange::Pause(reason)));
-        self.propose(change)
-            .await
-            .map_err(|error| OpenError::Raft(format!("pause outbound traffic: {error}")))?;
+        let proposed = self.propose(Command::own(CommandBody::Restoration(change))).await;
+        proposed.map(drop).map_err(|error| OpenError::Raft(format!("{purpose}: {error}")))
+    }
+
+    async fn pause(&self, reason: Pause) -> Result<(), OpenError> {
+        self.change(RestorationChange::Pause(reason), "pause outbound traffic").await?;
+        self.check_displacement();
         if reason == Pause::OldClusterRuns {
             tracing::warn!(
                 "the cluster that this one was restored or recovered from runs with a majority, and is not fenced: keep one of \

@@ -92,6 +92,7 @@ impl Inner {
             obstacles: watch::Sender::default(),
             heard,
             old_callers: Mutex::default(),
+            may_displace: false.into(),
             clock,
             running: Mutex::new(None),
         };

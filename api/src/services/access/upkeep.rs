@@ -9,7 +9,7 @@ use tonic::Status;
 use crate::services::Services;
 
 /// A leader that is lost takes the uses of at most so long with it.
-const EVERY: Duration = Duration::from_secs(30);
+const EVERY: Duration = control::ACCESS_UPKEEP_EVERY;
 /// Tokens in one command.
 const AT_ONCE: usize = 1_000;
 

@@ -2,7 +2,7 @@
 
 use cluster_proto::{
     PushId, admin,
-    restoration::{Fencing, Restoration, RestorationChange},
+    restoration::{Restoration, RestorationChange},
 };
 use raft_store::CommandBody;
 use tonic::Status;
@@ -15,9 +15,7 @@ pub fn restored_status(state: &Restoration, held: &[PushId]) -> admin::Restored 
         rehearsal: state.is_rehearsal(),
         outbound_paused: state.outbound.map(|reason| reason.to_string()).unwrap_or_default(),
         delivery_paused: state.is_delivery_paused,
-        old_cluster_found: state.fencing == Fencing::Never
-            && state.outbound.is_some()
-            && !state.is_rehearsal(),
+        old_cluster_found: state.has_found_old_cluster(),
         held_pushes: held.iter().map(|push| push.0).collect(),
     }
 }

@@ -134,9 +134,7 @@ impl Services {
             }
             audience::allow_deleted(&mut accept.audience);
         }
-        if self.group().disk_full() {
-            return Err(status::disk_full());
-        }
+        self.group().accepts_pushes().map_err(status::propose)?;
         self.control.admit_push(app).await.map_err(status::too_fast)?;
         Ok((accept, labels))
     }

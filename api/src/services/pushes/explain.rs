@@ -44,6 +44,9 @@ impl Services {
             (Place::Own(State::Dropped(DropReason::Offline)), _) if record.message.qos != Qos::AtMostOnce => {
                 (Explanation::WasOffline, "it was not connected, and the push was now or never".to_owned())
             }
+            (Place::Own(State::Pending), _) if self.tables.is_delivery_paused() => {
+                (Explanation::Waiting, "all delivery is paused until `carillon cluster resume`".to_owned())
+            }
             _ => explain(&place, &holding, owed_before),
         };
         if !reported.is_empty() {

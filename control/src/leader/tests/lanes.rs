@@ -104,7 +104,7 @@ fn a_report_of_an_application_says_whether_it_counts_on_a_full_disk_too() {
     let nos = w.register(&["tv-1", "tv-2"]);
     let a = w.link_edge(1);
     let push = w.push_to(&["tv-1"]);
-    w.leader.set_disk_full(true);
+    w.leader.set_refusing(true);
     let report = |no| {
         let pushes = vec![PushName::Id(push)];
         PublishBody::AppReceipts(AppReceipts { app: APP, no, what: AppReceipt::Opened, pushes })
@@ -153,7 +153,7 @@ fn a_qos_2_publish_sent_again_is_one_push_until_it_is_released() {
 fn on_a_full_disk_pushes_are_refused_and_what_frees_something_is_taken() {
     let mut w = World::new();
     let a = w.link_edge(1);
-    w.leader.set_disk_full(true);
+    w.leader.set_refusing(true);
     let retained = |payload: &'static str| PublishBody::Retain {
         message: Message { retain: true, payload: payload.into(), ..published("news", Qos::AtMostOnce) },
         ttl_ms: None,
@@ -192,10 +192,10 @@ fn a_refusal_whose_answer_was_lost_is_a_refusal_when_it_is_asked_again_also_of_a
     assert!(welcome.expect("welcome").contains(&(Lane::Publish, 1)), "what follows is to be sent again");
     assert_eq!(w.publish_as(link, 2, keep("two")), Err(RefuseReason::Quota));
     assert_eq!(w.publish_as(link, 3, keep("one")), Ok(PublishOutcome::Accepted));
-    w.leader.set_disk_full(true);
+    w.leader.set_refusing(true);
     assert_eq!(w.publish_as(link, 3, keep("one")), Ok(PublishOutcome::Accepted), "it was accepted then");
     assert_eq!(w.publish_as(link, 4, keep("one")), Err(RefuseReason::Quota));
-    w.leader.set_disk_full(false);
+    w.leader.set_refusing(false);
     assert_eq!(w.publish_as(link, 4, keep("one")), Err(RefuseReason::Quota), "nor is that forgotten");
 }
 

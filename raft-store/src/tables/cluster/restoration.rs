@@ -9,6 +9,7 @@ use crate::{
     Applied, Effect,
     tables::{
         Tables,
+        push::overdue,
         storage::{
             db::{Read, read},
             error::StoreError,
@@ -51,6 +52,9 @@ impl Tables {
 
 pub(crate) fn change(txn: &mut Txn<'_>, change: RestorationChange) -> Result<Applied, StoreError> {
     if let Some(mut state) = txn.read::<Restoration>(&keys::restoration())? {
+        if change == RestorationChange::HoldOverdue {
+            state.add_held(&overdue::hold(txn)?);
+        }
         state.change(change);
         txn.put(keys::restoration(), &state);
         txn.effects.push(Effect::AgreementChanged);

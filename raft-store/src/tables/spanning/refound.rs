@@ -5,7 +5,7 @@ use cluster_proto::{
     Incarnation, Level, PushId, TerminalNo,
     audit::Act,
     raft_rpc::ClusterId,
-    restoration::{Fencing, Gap, HELD_LISTED_MAX, OldCluster, Pause, Restoration, RestorationChange},
+    restoration::{Fencing, Gap, OldCluster, Pause, Restoration, RestorationChange},
     rows::{EdgeRow, Head},
     settings::ClusterSettings,
 };
@@ -87,10 +87,11 @@ impl Refounding {
             },
             outbound: plan.is_rehearsal.then_some(Pause::Rehearsal),
             never_pauses: plan.never_pauses,
+            sends_overdue: plan.sends_overdue,
             is_delivery_paused: plan.holds || inherited.is_some_and(|before| before.is_delivery_paused),
-            held: before.iter().flat_map(|before| &before.held).chain(held).copied().collect(),
+            held: before.map(|before| before.held.clone()).unwrap_or_default(),
         };
-        state.held.drain(..state.held.len().saturating_sub(HELD_LISTED_MAX));
+        state.add_held(held);
         let was_paused = inherited.and_then(|before| before.outbound).map(|_| Pause::Inherited);
         for reason in plan.found.iter().copied().chain(was_paused).chain(plan.holds.then_some(Pause::Hold)) {
             state.change(RestorationChange::Pause(reason));

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use cluster_proto::admin::{ClusterStatusResponse, ExaminedNode, NodeReport, NodeStatus};
+use cluster_proto::admin::{self, ClusterStatusResponse, ExaminedNode, Finding, NodeReport, NodeStatus};
 
 use super::{Found, NOTE, PROBLEM, WARNING, named, reports, restored_findings};
 
@@ -36,7 +36,7 @@ pub(super) fn judge(nodes: &[ExaminedNode], found: &mut Found) {
                 Some(_) => {}
             }
             voters(view, found);
-            found.0.extend(view.restored.iter().flat_map(restored_findings));
+            restored(view, found);
         }
         None => {}
     }
@@ -48,6 +48,16 @@ pub(super) fn judge(nodes: &[ExaminedNode], found: &mut Found) {
     split(nodes, found);
     digests(nodes, found);
     elections(nodes, found);
+}
+
+/// The old cluster and the restored one may share addresses, so the view need not be of the cluster that was asked.
+fn restored(view: &ClusterStatusResponse, found: &mut Found) {
+    let nodes: Vec<_> = members(view).map(id).collect();
+    let name = |node: &admin::Node| format!("node {} at {}", node.id, node.api);
+    let names: Vec<_> = members(view).filter_map(|member| member.node.as_ref().map(name)).collect();
+    let cluster = format!("the restored cluster ({})", names.join(", "));
+    let findings = view.restored.iter().flat_map(|state| restored_findings(state, &cluster));
+    found.0.extend(findings.map(|finding| Finding { nodes: nodes.clone(), ..finding }));
 }
 
 /// The leader's own, else one that knows a leader, else that of the node which has applied most; and whose it is.

@@ -8,14 +8,14 @@ const OUTBOUND: &str = "outbound traffic (bridges, webhooks, login hooks, key fe
 /// Held pushes that a finding names.
 const NAMED_MAX: usize = 20;
 
-/// One finding for each thing that the operator must decide.
-pub fn restored_findings(state: &Restored) -> Vec<Finding> {
+/// One finding for each thing that the operator must decide. `cluster` names the restored cluster.
+pub fn restored_findings(state: &Restored, cluster: &str) -> Vec<Finding> {
     let mut found = Found::default();
     if state.old_cluster_found {
-        let what =
-            "the cluster that this one was restored or recovered from was found running, and is not fenced";
-        let advice = "to keep the old cluster, stop this one and start its nodes empty; to keep this one, stop the old nodes, or \
-                      fence them with `carillon cluster resume --replace-running-cluster`";
+        let what = format!("{cluster} has found the old cluster running, and has not fenced it");
+        let advice = "to keep the old cluster, stop the restored nodes and start them empty; to keep the restored one, stop the \
+                      old nodes and run `carillon cluster resume` at a restored node, or fence them with `carillon cluster resume \
+                      --replace-running-cluster`";
         found.add(PROBLEM, "old-cluster", &[], what, advice);
     }
     if state.rehearsal {
