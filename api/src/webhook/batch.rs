@@ -21,7 +21,7 @@ pub(super) struct Post {
 /// What is posted about an item that is too large for the receiver and cannot be split.
 #[derive(Debug)]
 pub(super) struct Oversized {
-    /// Has no items. A receiver that refuses this refuses everything.
+    /// See [`Batch::probe`].
     pub(super) probe: Post,
     /// Has a summary in place of the item.
     pub(super) notice: Post,
@@ -89,12 +89,22 @@ impl Batch {
 
     /// The current post is too large: the next has at most half as much. Returns `false` if it cannot be smaller.
     pub(super) fn shrink(&mut self) -> bool {
-        let can_shrink = self.posted > 1 || self.items.front().is_some_and(Item::can_split);
+        let can_shrink = self.can_shrink();
         if can_shrink {
             let len: usize = self.items.iter().take(self.posted).map(|item| item.len).sum();
             self.len_max = (len / 2).max(1);
         }
         can_shrink
+    }
+
+    pub(super) fn can_shrink(&self) -> bool {
+        self.posted > 1 || self.items.front().is_some_and(Item::can_split)
+    }
+
+    /// A post without items. A receiver that refuses this refuses everything.
+    pub(super) fn probe(&self) -> Option<Post> {
+        let item = self.items.front()?;
+        Some(self.request(" probe", item, &self.data(item, self.start, Vec::new(), false)))
     }
 
     /// Of the current post, which cannot shrink. `None` if it has no item that could be skipped.
@@ -106,7 +116,7 @@ impl Batch {
         let mut notice = self.data(item, item.end, Vec::new(), true);
         notice["skipped"] = json!([summary]);
         Some(Oversized {
-            probe: self.request(" probe", item, &self.data(item, self.start, Vec::new(), false)),
+            probe: self.probe()?,
             notice: self.request(" skipped", item, &notice),
             description: format!("{name}, {len} bytes, after cursor {cursor}"),
         })

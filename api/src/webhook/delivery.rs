@@ -23,6 +23,10 @@ use super::{
 const GATHER: Duration = Duration::from_millis(100);
 /// A place is committed at most this often.
 const COMMIT_EVERY: Duration = Duration::from_secs(1);
+/// Retries of a post that fails without a 413, before its size is suspected.
+const RETRIES_UNCHANGED: u64 = 2;
+/// The lowest default limit that we know of, which is that of AWS WAF.
+const LEN_ACCEPTED_ANYWHERE: usize = 8 * 1024;
 
 pub(super) struct Delivery {
     control: ControlHandle,
@@ -132,6 +136,9 @@ impl Delivery {
             let answer = match self.send(post).await {
                 Answer::TooLarge(_) if self.batch.shrink() => return Ok(()),
                 Answer::TooLarge(why) => self.skip_if_oversized(post, why).await,
+                Answer::Failed(_) if self.may_be_too_large(post).await && self.batch.shrink() => {
+                    return Ok(());
+                }
                 answer => answer,
             };
             match answer {
@@ -154,6 +161,16 @@ impl Delivery {
                 }
                 Answer::TooLarge(why) | Answer::Failed(why) => self.back_off(why, self.pause()).await,
             }
+        }
+    }
+
+    /// Firewalls and error handlers refuse a large body with other statuses than 413. A large post that keeps failing while an
+    /// empty one is accepted may be such a case.
+    async fn may_be_too_large(&self, post: &Post) -> bool {
+        let is_suspect = self.state.failures >= RETRIES_UNCHANGED && post.body.len() > LEN_ACCEPTED_ANYWHERE;
+        match self.batch.probe().filter(|_| is_suspect && self.batch.can_shrink()) {
+            Some(probe) => self.send(&probe).await == Answer::Taken,
+            None => false,
         }
     }
 

@@ -15,7 +15,7 @@ use crate::{CONTROL, EDGE, Site};
 /// The default limit of Express.
 const LIMIT: usize = 100 * 1024;
 
-/// Answers 413 to a body over its limit, and 204 to any other.
+/// Refuses a body over its limit, and answers 204 to any other.
 struct Receiver {
     url: String,
     state: Arc<Mutex<Received>>,
@@ -24,6 +24,7 @@ struct Receiver {
 #[derive(Default)]
 struct Received {
     limit: usize,
+    refusal: u16,
     refused: usize,
     /// The `data` of each post.
     accepted: Vec<Value>,
@@ -33,7 +34,7 @@ impl Receiver {
     fn new(limit: usize) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let url = format!("http://{}/", listener.local_addr().unwrap());
-        let state = Arc::new(Mutex::new(Received { limit, ..Received::default() }));
+        let state = Arc::new(Mutex::new(Received { limit, refusal: 413, ..Received::default() }));
         let shared = Arc::clone(&state);
         thread::spawn(move || listener.incoming().flatten().filter_map(|tcp| answer(tcp, &shared)).count());
         Self { url, state }
@@ -58,7 +59,7 @@ fn answer(tcp: TcpStream, state: &Mutex<Received>) -> Option<()> {
     let mut state = state.lock().unwrap();
     let status = if body.len() > state.limit {
         state.refused += 1;
-        413
+        state.refusal
     } else {
         state.accepted.push(serde_json::from_slice::<Value>(&body).unwrap()["data"].take());
         204
@@ -68,7 +69,18 @@ fn answer(tcp: TcpStream, state: &Mutex<Received>) -> Option<()> {
 
 #[test]
 fn the_recall_of_5000_terminals_reaches_a_receiver_that_accepts_less_than_one_delta() {
-    let (site, receiver) = (Site::new(), Receiver::new(LIMIT / 5));
+    recall_reaches(&Receiver::new(LIMIT / 5));
+}
+
+#[test]
+fn it_also_reaches_one_whose_error_handler_answers_500_instead_of_413() {
+    let receiver = Receiver::new(LIMIT);
+    receiver.state().refusal = 500;
+    recall_reaches(&receiver);
+}
+
+fn recall_reaches(receiver: &Receiver) {
+    let site = Site::new();
     let ids: Vec<_> = (0..5_000).map(|n| format!("terminal-{n:027}")).collect();
     site.text(&format!("terminal register --from-file {}", site.file("ids", &ids.join("\n"))));
     site.text(&format!("webhook set --expand --state cancelled {}", receiver.url));
