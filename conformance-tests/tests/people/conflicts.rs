@@ -41,6 +41,7 @@ fn options_that_contradict_each_other_are_refused() {
         ("terminal update --where all --tag os=tv --remove-tag os", "both set and removed"),
         ("terminal update --where all --add-tag os=tv --drop-tag os=tv", "both given and removed"),
         ("terminal update --where all --tag os=tv --tag os=phone", "two values"),
+        ("terminal register tv-9 --tag os=tv --tag os=phone", "two values"),
         ("token backend --scope read --all-apps", "--all-apps"),
         ("login add certificate --listener tcp", "only at tls and wss"),
         ("login add jwt --jwks https://127.0.0.1:1/keys --audience * --audience shop", "any audience"),

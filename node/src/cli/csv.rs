@@ -14,9 +14,9 @@ pub(super) struct Columns {
 }
 
 impl Columns {
-    /// `None`: no column of this line is called `id`, whatever separates them.
-    pub(super) fn of_header(line: &str) -> Result<Option<Self>, String> {
-        for separator in *b",;\t|" {
+    /// `None`: no column of this line is called `id`, whatever separates them. A `named` separator is tried first.
+    pub(super) fn of_header(line: &str, named: Option<u8>) -> Result<Option<Self>, String> {
+        for separator in named.into_iter().chain(*b",;\t|") {
             let mut reader = ReaderBuilder::new().delimiter(separator).build();
             let mut names: Vec<_> =
                 cells(&mut reader, line).unwrap_or_default().iter().map(|cell| name(cell)).collect();

@@ -48,6 +48,8 @@ pub(super) struct List<'a> {
     format: Option<Format>,
     /// Once there was a header.
     columns: Option<Box<Columns>>,
+    /// What a first line `sep=` has named.
+    separator: Option<u8>,
     is_at_its_begin: bool,
     /// Of the last terminal.
     line: usize,
@@ -90,10 +92,31 @@ pub(super) fn tag_lists(tags: Vec<(String, String)>) -> HashMap<String, TagValue
     lists
 }
 
+/// Refuses two values for one key.
+pub(super) fn single_values(given: Vec<(String, String)>) -> Result<HashMap<String, String>, String> {
+    let mut tags = HashMap::new();
+    for (key, value) in given {
+        if tags.insert(key.clone(), value.clone()).is_some_and(|other| other != value) {
+            return Err(format!(
+                "the tag {:?} is given two values: give one, or all of them with --add-tag or as a list in JSON",
+                begin_of(&key)
+            ));
+        }
+    }
+    Ok(tags)
+}
+
 impl<'a> List<'a> {
     pub(super) fn new(source: impl Read + Send + 'a, format: Option<Format>) -> Result<Self, String> {
         let lines = Lines::new(source, LINE_LEN_MAX).map_err(|error| error.to_string())?;
-        Ok(Self { records: Records::new(lines), format, columns: None, is_at_its_begin: true, line: 0 })
+        Ok(Self {
+            records: Records::new(lines),
+            format,
+            columns: None,
+            separator: None,
+            is_at_its_begin: true,
+            line: 0,
+        })
     }
 
     /// Of the last terminal that was read.
@@ -121,13 +144,16 @@ impl<'a> List<'a> {
             return columns.row(&line)?.map(|terminal| as_meant(terminal, self.format)).transpose();
         }
         if self.is_at_its_begin {
-            // What tells a spreadsheet the separator, or an empty row.
-            if line.trim().len() <= 5 && line.starts_with("sep=") || line.trim_matches([',', ';']).is_empty()
-            {
+            // Spreadsheets are told the separator in this way.
+            if let Some(separator) = line.trim_end().strip_prefix("sep=").filter(|rest| rest.len() <= 1) {
+                self.separator = separator.bytes().next();
+                return Ok(None);
+            }
+            if line.trim_matches([',', ';']).is_empty() {
                 return Ok(None);
             }
             self.is_at_its_begin = false;
-            self.columns = Columns::of_header(&line)?.map(Box::new);
+            self.columns = Columns::of_header(&line, self.separator)?.map(Box::new);
             if self.columns.is_some() {
                 return Ok(None);
             }
@@ -173,27 +199,42 @@ fn as_written(line: &str) -> Result<NewTerminal, String> {
     let mut words = line.split_whitespace();
     let id = words.next().unwrap_or_default().to_owned();
     let tag = |word: &str| match word.split_once('=') {
-        // `CN=a, O=b` and `CN=Ann Lee,O=b` are one name each.
-        Some((key, _)) if id.contains('=') && (id.ends_with(',') || key.contains(',')) => Err(format!(
+        Some((key, _)) if continues_name(&id, key) => Err(format!(
             "is {:?} a tag, or a part of the id? Tags can be given in JSON, and {advice}",
             begin_of(word)
         )),
         Some((key, value)) => Ok((key.to_owned(), value.to_owned())),
         None => Err(format!("{:?} is no tag: after the id come KEY=VALUE, and {advice}", begin_of(word))),
     };
-    let tags = words.map(tag).collect::<Result<_, _>>()?;
+    let tags = single_values(words.map(tag).collect::<Result<_, _>>()?)?;
     check_visible(&id)?;
     Ok(NewTerminal { id, tags, ..Default::default() })
+}
+
+/// Whether what looks like the key of a tag may continue a distinguished name with a space: `CN=a, O=b`, `CN=Ann Lee+UID=7`,
+/// `/O=Acme Inc/CN=a`.
+fn continues_name(id: &str, key: &str) -> bool {
+    id.contains('=') && (id.ends_with([',', ';', '+']) || key.contains([',', ';', '+', '/']))
 }
 
 /// An id and tags.
 fn words(line: &str) -> Result<NewTerminal, String> {
     let mut words = line.split_whitespace();
     let id = words.next().unwrap_or_default().to_owned();
+    if id.starts_with('"') {
+        return Err(format!(
+            "is {:?} an id, or a cell of a table? If the quotes are not part of the id, add a first line `id`. If they are, pass \
+             --format lines",
+            begin_of(&id)
+        ));
+    }
     if id.contains([',', ';', '"']) || id.eq_ignore_ascii_case("id") {
         return Err(format!("is {:?} an id, or a part of a table? {ASK_FOR_HEADER}", begin_of(&id)));
     }
     let tag = |word: &str| match word.split_once('=') {
+        Some((key, _)) if continues_name(&id, key) => {
+            Err(format!("is {:?} a tag, or a part of the id? {ASK_FOR_HEADER}", begin_of(word)))
+        }
         Some((_, value))
             if value.split([',', ';']).skip(1).any(|next| next.is_empty() || next.contains('=')) =>
         {
@@ -208,7 +249,8 @@ fn words(line: &str) -> Result<NewTerminal, String> {
             begin_of(word)
         )),
     };
-    Ok(NewTerminal { id, tags: words.map(tag).collect::<Result<_, _>>()?, ..Default::default() })
+    let tags = single_values(words.map(tag).collect::<Result<_, _>>()?)?;
+    Ok(NewTerminal { id, tags, ..Default::default() })
 }
 
 /// `Device ID`, `serial_number`, `clientIds`.
@@ -340,6 +382,7 @@ mod tests {
             (Format::Lines, "[]", "[]"),
             (Format::Lines, r#"{"id": "a b"}"#, "a b"),
             (Format::Csv, "sep=,\nid\n\"CN=a, O=b\"", "CN=a, O=b"),
+            (Format::Csv, "sep=;\r\nid\r\nCN=a,O=b", "CN=a,O=b"),
             (Format::Csv, "{x},id\n,a", "a"),
             (Format::Json, r#"[{"id": "CN=a,O=b"}]"#, "CN=a,O=b"),
         ] {
@@ -352,6 +395,10 @@ mod tests {
         for (format, text, said) in [
             (Format::Lines, "a\nCN=a, O=b", "line 2: is \"O=b\" a tag, or a part of the id?"),
             (Format::Lines, "CN=Ann Lee,O=b", "line 1: is \"Lee,O=b\" a tag, or a part of the id?"),
+            (Format::Lines, "/O=Acme Inc/CN=a", "line 1: is \"Inc/CN=a\" a tag, or a part of the id?"),
+            (Format::Lines, "CN=a; O=b", "line 1: is \"O=b\" a tag, or a part of the id?"),
+            (Format::Lines, "CN=Ann Lee+UID=7", "line 1: is \"Lee+UID=7\" a tag, or a part of the id?"),
+            (Format::Lines, "a os=x os=y", "line 1: the tag \"os\" is given two values"),
             (Format::Lines, "a Kitchen", "line 1: \"Kitchen\" is no tag"),
             (Format::Lines, "a\u{200b}", "line 1: the id"),
             (Format::Csv, "a\nb", "line 1: \"a\" has no column `id`"),
@@ -367,7 +414,9 @@ mod tests {
     fn what_is_wrong_or_could_mean_two_things_is_told_with_its_line() {
         for (text, said) in [
             ("meter-1;Kitchen", "line 1: is \"meter-1;Kitchen\" an id, or a part of a table?"),
-            ("\"meter-1\"", "line 1: is"),
+            ("\"CN=a,O=b\"", r#"line 1: is "\"CN=a,O=b\"" an id, or a cell of a table?"#),
+            ("/O=Acme Inc/CN=a", "line 1: is \"Inc/CN=a\" a tag, or a part of the id?"),
+            ("a os=x os=y", "line 1: the tag \"os\" is given two values"),
             ("Device_ID\nmeter-1", "line 1: is \"Device_ID\" a terminal, or a header?"),
             ("Export\nid\nmeter-1", "line 2: is \"id\" an id"),
             ("a\nmeter-1\tKitchen", "line 2: \"Kitchen\" is no tag"),

@@ -1,11 +1,6 @@
 //! `carillon terminal`.
 
-use std::{
-    collections::{BTreeMap, HashMap},
-    io::Write as _,
-    path::Path,
-    time::Duration,
-};
+use std::{collections::BTreeMap, io::Write as _, path::Path, time::Duration};
 
 use cluster_proto::{Audience, admin};
 use serde::Serialize;
@@ -17,7 +12,7 @@ use super::{
     audiences::written,
     client::{self, Client, Repeat, refused},
     level,
-    list::{List, tag_lists},
+    list::{List, single_values, tag_lists},
     output::{Out, Table, note, table, time},
     registration,
 };
@@ -32,7 +27,7 @@ pub(super) async fn run(command: TerminalCommand, client: &mut Client, out: &mut
             registration::register_all(&file, format, client, out).await
         }
         TerminalCommand::Register { id, tags, add_tags, alias, .. } => {
-            let (id, tags) = (id.unwrap_or_default(), tags.into_iter().collect());
+            let (id, tags) = (id.unwrap_or_default(), single_values(tags).map_err(Failure::Usage)?);
             register(admin::NewTerminal { id, tags, alias, tag_lists: tag_lists(add_tags) }, client, out)
                 .await
         }
@@ -82,16 +77,6 @@ pub(super) async fn run(command: TerminalCommand, client: &mut Client, out: &mut
             Err(Failure::Usage("name a terminal, or --from-file and --out".to_owned()))
         }
     }
-}
-
-fn single_values(given: Vec<(String, String)>) -> Result<HashMap<String, String>, String> {
-    let mut tags = HashMap::new();
-    for (key, value) in given {
-        if tags.insert(key.clone(), value.clone()).is_some_and(|other| other != value) {
-            return Err(format!("--tag gives {key:?} two values: give one, and further ones with --add-tag"));
-        }
-    }
-    Ok(tags)
 }
 
 async fn register(terminal: admin::NewTerminal, client: &mut Client, out: &mut Out) -> Result<(), Failure> {
