@@ -15,6 +15,7 @@
 
 mod answer;
 mod openapi;
+mod repeated;
 mod request;
 mod routes;
 

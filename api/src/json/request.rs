@@ -10,6 +10,7 @@ use tonic::{Status, body::Body};
 
 use super::{
     answer::Refusal,
+    repeated,
     routes::{Route, is_given},
 };
 use crate::{
@@ -27,7 +28,7 @@ const NESTED_MAX: usize = 64;
 /// What precedes a message on the wire: not compressed, and its length.
 const PREFIX_LEN: usize = 5;
 /// Of the path of a field in a refusal.
-const FIELD_LEN_MAX: usize = 256;
+pub(super) const FIELD_LEN_MAX: usize = 256;
 
 /// A refusal of what is not the message of a method.
 pub(super) fn malformed(why: impl Into<String>) -> Status {
@@ -80,7 +81,7 @@ pub fn from_json<T: prost::Message + Default>(name: &str, text: &str) -> Result<
 fn parse(descriptor: MessageDescriptor, text: &str) -> Result<DynamicMessage, (Option<String>, String)> {
     let (mut json, mut track) = (serde_json::Deserializer::from_str(text), serde_path_to_error::Track::new());
     let message = DynamicMessage::deserialize(
-        descriptor,
+        descriptor.clone(),
         serde_path_to_error::Deserializer::new(&mut json, &mut track),
     );
     let message = message.map_err(|error| {
@@ -89,6 +90,7 @@ fn parse(descriptor: MessageDescriptor, text: &str) -> Result<DynamicMessage, (O
         (field, serde_path_to_error::Error::new(path, error).to_string())
     })?;
     json.end().map_err(|error| (None, format!("{error}: it is one JSON value, not one a line")))?;
+    repeated::check(descriptor, text).map_err(|why| (None, why))?;
     Ok(message)
 }
 
