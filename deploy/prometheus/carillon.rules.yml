@@ -138,6 +138,7 @@ groups:
         expr: |
           carillon_dispatch_position{position="dispatched"}
             < ignoring (position) carillon_dispatch_position{position="accepted"} offset 1m
+          unless on (cluster) carillon_paused{what="delivery"} == 1
         for: 2m
         labels: {severity: critical}
         annotations:
@@ -155,20 +156,33 @@ groups:
           description: "`carillon status PUSH` gives the reasons. An app that pushes with QoS 0 to terminals that are offline does this on purpose."
 
       - alert: CarillonWebhookBehind
-        expr: max by (cluster, app) (carillon_webhook_lag_ms) / 1000 > 300
+        expr: >-
+          max by (cluster, app) (carillon_webhook_lag_ms) / 1000 > 300
+          or max by (cluster, app) (carillon_events_webhook_lag_ms) / 1000 > 300
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "The webhook of app number {{ $labels.app }} is {{ $value | humanizeDuration }} behind"
-          description: "Its receiver fails or is slow. Receipts are kept for receipts.retention."
+          description: "Its receiver fails or is slow: see `carillon webhook show`, also with --events. Receipts and events are kept for receipts.retention."
+
       - alert: CarillonWebhookSkipped
         expr: >-
           sum by (cluster, app) (increase(carillon_events_webhook_skipped_total[1h])) > 0
           or sum by (cluster, app) (increase(carillon_webhook_skipped_total[1h])) > 0
+          or sum by (cluster, app) (carillon_events_webhook_skipped_total unless carillon_events_webhook_skipped_total offset 1h) > 0
+          or sum by (cluster, app) (carillon_webhook_skipped_total unless carillon_webhook_skipped_total offset 1h) > 0
         labels: {severity: warning}
         annotations:
           summary: "A webhook of app number {{ $labels.app }} has skipped an item"
           description: "Its receiver refused the item as too large. `carillon webhook show` says which, and where to read it."
+
+      - alert: CarillonPaused
+        expr: max by (cluster, what) (carillon_paused) == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "A restore or recovery has paused {{ $labels.what }} traffic of cluster {{ $labels.cluster }}"
+          description: "`carillon cluster status` says why. If the cluster is meant for production, run `carillon cluster resume`."
 
       - alert: CarillonTaskOverdue
         expr: max by (cluster, task) (carillon_task_overdue_seconds) > 60

@@ -149,6 +149,24 @@ tests:
 
   - interval: 1m
     input_series:
+      - {series: 'carillon_events_webhook_lag_ms{app="1"}', values: 0x4 400000x15}
+      - {series: 'carillon_webhook_skipped_total{app="1"}', values: _x5 1x15}
+    promql_expr_test:
+      - {eval_time: 10m, expr: 'count(ALERTS{alertname="CarillonWebhookBehind", alertstate="firing"})', exp_samples: [{value: 1}]}
+      - {eval_time: 10m, expr: 'count(ALERTS{alertname="CarillonWebhookSkipped", alertstate="firing"})', exp_samples: [{value: 1}]}
+
+  - interval: 1m
+    input_series:
+      - {series: 'carillon_paused{what="delivery"}', values: 0x4 1x15}
+      - {series: 'carillon_dispatch_position{position="accepted"}', values: 0+100x20}
+      - {series: 'carillon_dispatch_position{position="dispatched"}', values: 0+100x4 400x15}
+    promql_expr_test:
+      - {eval_time: 4m, expr: 'ALERTS{alertname="CarillonPaused"}', exp_samples: []}
+      - {eval_time: 16m, expr: 'count(ALERTS{alertname="CarillonPaused", alertstate="firing"})', exp_samples: [{value: 1}]}
+      - {eval_time: 16m, expr: 'ALERTS{alertname="CarillonDispatchStuck"}', exp_samples: []}
+
+  - interval: 1m
+    input_series:
       - {series: 'carillon_task_overdue_seconds{task="purge_pushes"}', values: 0x4 90+30x15}
     promql_expr_test:
       - {eval_time: 4m, expr: 'ALERTS{alertname="CarillonTaskOverdue"}', exp_samples: []}
