@@ -3,7 +3,7 @@
 use std::{
     sync::{
         Mutex, PoisonError,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
 };
@@ -18,6 +18,7 @@ const CATCH_UP_MAX: Duration = Duration::from_secs(1);
 pub(super) struct Flow {
     /// Items a second, and when the next is due.
     limit: Mutex<Option<(f64, Instant)>>,
+    is_stopped: AtomicBool,
     done: AtomicU64,
     failed: AtomicU64,
 }
@@ -25,6 +26,11 @@ pub(super) struct Flow {
 impl Flow {
     pub(super) fn limit(&self, per_second: f64) {
         *self.limit.lock().unwrap_or_else(PoisonError::into_inner) = Some((per_second, Instant::now()));
+    }
+
+    /// Nothing more is admitted.
+    pub(super) fn stop(&self) {
+        self.is_stopped.store(true, Ordering::Relaxed);
     }
 
     /// Waits until `items` more may be sent.
@@ -37,6 +43,9 @@ impl Flow {
             });
         if let Some(due) = due {
             sleep_until(due).await;
+        }
+        if self.is_stopped.load(Ordering::Relaxed) {
+            std::future::pending().await
         }
     }
 

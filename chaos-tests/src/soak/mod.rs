@@ -1,7 +1,7 @@
 //! Whether a cluster can run for ever: three nodes with a short retention, at half of their highest rate.
 //!
 //! The run measures that rate first, with purging under way. It fails if disk, memory, backlog or latency trend upward in
-//! its second half, or if the rate is not held.
+//! its second half, if the rate is not held, if a request is refused, or if a message or will does not arrive.
 
 mod flow;
 mod sample;
@@ -19,7 +19,7 @@ use self::{
     traffic::Traffic,
     trend::Trend,
 };
-use crate::cluster::{Cluster, Doors};
+use crate::cluster::{Cluster, Doors, wait_until};
 
 const SETTINGS: &str = "[push]\nretention = \"5s\"\n[receipts]\nretention = \"5s\"\n";
 /// Longer than the retention, so that every task has begun its work.
@@ -33,6 +33,8 @@ const SAMPLE_EVERY: Duration = Duration::from_secs(5);
 const SAMPLES_PER_LINE: u32 = 6;
 /// The share of the intended rate that a run must reach.
 const RATE_HELD: f64 = 0.9;
+/// After the load has stopped.
+const ARRIVES_WITHIN: Duration = Duration::from_secs(30);
 
 /// Pushes, terminals' messages and sessions a second.
 type Rates = [f64; 3];
@@ -75,21 +77,34 @@ async fn soak(
         }
         samples.push(sample);
     }
-    let (held, refused) = (meter.rates(traffic), traffic.flows().map(Flow::failed).iter().sum::<u64>());
+    let held = meter.rates(traffic);
     tell(format!("held for {} s: {}", length.as_secs(), describe(held)));
-    tell(format!(
-        "{} wills of {} sessions arrived; {refused} requests failed",
-        traffic.wills(),
-        traffic.sessions.done()
-    ));
     let mut failures = upward_trends(&samples, tell)?;
     if held.iter().zip(intended).any(|(held, intended)| *held < RATE_HELD * intended) {
         failures.push(format!("the rate was not held: it should be {}", describe(intended)));
     }
-    if traffic.wills() == 0 {
-        failures.push("no will arrived".to_owned());
-    }
+    failures.extend(losses(traffic, tell).await);
     Ok(failures)
+}
+
+/// Stops the load, and returns what was refused or did not arrive.
+async fn losses(traffic: &Traffic, tell: &mut impl FnMut(String)) -> Vec<String> {
+    traffic.flows().into_iter().for_each(Flow::stop);
+    let missing_wills = || traffic.sessions.done().saturating_sub(traffic.wills());
+    let has_arrived = async || Ok((traffic.undelivered() == 0 && missing_wills() == 0).then_some(()));
+    // What is missing then is reported below.
+    let _ = wait_until("everything arrives", ARRIVES_WITHIN, has_arrived).await;
+    tell(format!("{} wills of {} sessions arrived", traffic.wills(), traffic.sessions.done()));
+    let counts = [
+        (traffic.flows().map(Flow::failed).iter().sum(), "requests were refused"),
+        (traffic.undelivered(), "messages did not arrive"),
+        (missing_wills(), "wills did not arrive"),
+    ];
+    counts
+        .into_iter()
+        .filter(|(count, _)| *count > 0)
+        .map(|(count, what)| format!("{count} {what}"))
+        .collect()
 }
 
 async fn highest_rates(cluster: &Cluster, traffic: &Traffic, tell: &mut impl FnMut(String)) -> Result<Rates> {

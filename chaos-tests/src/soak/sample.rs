@@ -1,11 +1,14 @@
 //! What a soak run measures, and how much each measurement may rise.
 
+use std::time::Duration;
+
 use anyhow::{Context as _, Result};
 
 use super::{traffic::Traffic, trend::Tolerance};
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, wait_until};
 
 const MIB: f64 = 1024.0 * 1024.0;
+const REPORTS_WITHIN: Duration = Duration::from_secs(10);
 
 /// The name and unit of each measurement, in the order of a [`Sample`].
 pub(super) const MEASUREMENTS: [(&str, &str, Tolerance); 5] = [
@@ -37,15 +40,20 @@ pub(super) async fn take(cluster: &Cluster, traffic: &Traffic) -> Result<Sample>
 
 /// The periodic task of the leader that is most overdue, and by how many seconds.
 pub(super) async fn most_overdue(cluster: &Cluster) -> Result<(String, f64)> {
-    let mut most = ("none".to_owned(), 0.0);
+    // A leader that is too busy to answer leaves the series out, which must not be read as zero.
+    wait_until("the leader reports its backlog", REPORTS_WITHIN, async || reported(cluster).await).await
+}
+
+async fn reported(cluster: &Cluster) -> Result<Option<(String, f64)>> {
+    let mut most = None;
     for node in &cluster.nodes {
         let page = node.page("/metrics").await?;
         let series =
             page.lines().filter_map(|line| line.strip_prefix("carillon_task_overdue_seconds{task=\""));
         for (task, seconds) in series.filter_map(|rest| rest.split_once("\"} ")) {
             let seconds: f64 = seconds.parse()?;
-            if seconds > most.1 {
-                most = (task.to_owned(), seconds);
+            if most.as_ref().is_none_or(|(_, most)| seconds > *most) {
+                most = Some((task.to_owned(), seconds));
             }
         }
     }
