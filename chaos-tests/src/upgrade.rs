@@ -23,7 +23,7 @@ const ATTEMPT_LIMIT: Duration = Duration::from_secs(10);
 const CALM: Duration = Duration::from_millis(700);
 
 /// A snapshot is due early, for a newcomer that needs one.
-const SETTINGS: &str = "[raft]\nsnapshot_every = 1000\n";
+const SETTINGS: &str = "[raft]\nsnapshot_every = 1000\n[webhook]\nallow_http = true\n";
 
 /// All control nodes must have known a level for 10 seconds before it is raised.
 const RAISED_LIMIT: Duration = Duration::from_secs(60);
@@ -127,7 +127,10 @@ impl<'a> Upgrade<'a> {
     async fn start(options: &'a Options) -> Result<Self> {
         let cluster = Cluster::start_from(&options.dir, &old_release(options, 3, 2)).await?;
         let api = Api::patient(&cluster, ATTEMPT_LIMIT)?;
-        let run = Run::start(cluster, api, options.terminals, options.seed).await?;
+        let mut run = Run::start(cluster, api, options.terminals, options.seed).await?;
+        if run.api.cluster_status().await?.level >= Level::SETTINGS.number() {
+            run.start_features().await?;
+        }
         Ok(Self { options, run, done: Vec::new(), took_detours: false })
     }
 
