@@ -105,7 +105,7 @@ bench-status: build ## what the status of broad pushes costs, with 10 million te
 	  --carillon "$$CARGO_TARGET_DIR/release/carillon" \
 	  $(if $(TERMINALS),--terminals $(TERMINALS),--terminals 10000000 --docs $(CURDIR)/docs/benchmarks.md)
 
-bench-growth: ## what is kept must cost nothing: four cases at N and 10 N, docs/benchmarks.md; ONLY=idle,owed,delete,batch
+bench-growth: ## what is kept must cost nothing: five cases at N and 10 N, docs/benchmarks.md; ONLY=idle,owed,delete,batch,due
 	@$(SETUP)
 	@$(RELEASE) --bin carillon --bin carillon-chaos
 	@. scripts/env.sh && "$$CARGO_TARGET_DIR/release/carillon-chaos" growth $(if $(ONLY),--only $(ONLY))

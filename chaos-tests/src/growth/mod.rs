@@ -7,13 +7,15 @@ use std::{path::Path, time::Duration};
 
 use anyhow::{Result, ensure};
 use clap::ValueEnum;
-use tokio::time::sleep;
+use jiff::Timestamp;
+use tokio::time::{Instant, sleep, sleep_until};
 
 use self::site::{Cost, Site};
 
 const WAIT_MAX: Duration = Duration::from_millis(250);
 const ONE_PART: &str = r#""to": "tag:part=0""#;
 const IDLE: Duration = Duration::from_secs(15);
+const SCHEDULED_IN: Duration = Duration::from_secs(25);
 
 /// What is measured.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -26,12 +28,18 @@ pub enum Case {
     Delete,
     /// A batch of 200 pushes to a seventh of a million terminals.
     Batch,
+    /// 20,000 scheduled pushes that are released, expire and are purged at the same time.
+    Due,
 }
 
 impl Case {
     /// How many times the CPU the larger size may take.
     fn ratio_max(self) -> f64 {
         if self == Self::Idle { 2.0 } else { 15.0 }
+    }
+
+    fn settings(self) -> &'static str {
+        if self == Self::Due { "[push]\nretention = \"1s\"\n" } else { "" }
     }
 
     async fn cost(self, site: &mut Site, times: u32) -> Result<Cost> {
@@ -69,8 +77,19 @@ impl Case {
                 site.restart().await?;
                 site.measure(async { site.push(200 * times, ONE_PART).await.map(drop) }).await
             }
+            Self::Due => due_together(site, 20_000 * times).await,
         }
     }
+}
+
+async fn due_together(site: &Site, count: u32) -> Result<Cost> {
+    site.register(1_000, 7).await?;
+    let (at, due) = (Timestamp::now() + SCHEDULED_IN, Instant::now() + SCHEDULED_IN);
+    let last = site.push(count, &format!(r#""to": "terminal:t{{n}}", "ttl": "5s", "at": "{at}""#)).await?;
+    let begin = due - Duration::from_secs(1);
+    ensure!(Instant::now() < begin, "the pushes were not accepted before their time");
+    sleep_until(begin).await;
+    site.measure(site.wait_purged(&last)).await
 }
 
 /// Runs these cases, or all.
@@ -79,7 +98,7 @@ pub async fn run(dir: &Path, only: &[Case], mut tell: impl FnMut(String)) -> Res
     for case in if only.is_empty() { Case::value_variants() } else { only } {
         let mut costs = Vec::new();
         for times in [1, 10] {
-            let mut site = Site::start(&dir.join(format!("{case:?}-{times}"))).await?;
+            let mut site = Site::start(&dir.join(format!("{case:?}-{times}")), case.settings()).await?;
             let cost = Box::pin(case.cost(&mut site, times)).await?;
             site.stop().await?;
             tell(format!(

@@ -40,8 +40,9 @@ pub(super) struct Site {
 }
 
 impl Site {
-    pub(super) async fn start(dir: &Path) -> Result<Self> {
-        let cluster = Cluster::start_with(dir, 1, 0, Doors { anonymous: true, websocket: false }).await?;
+    pub(super) async fn start(dir: &Path, settings: &'static str) -> Result<Self> {
+        let cluster =
+            Cluster::start_tuned(dir, 1, 0, Doors { anonymous: true, websocket: false }, settings).await?;
         let site = Self { cluster, dir: dir.to_owned() };
         site.command(&format!("app create {APP}")).await?;
         Ok(site)
@@ -107,6 +108,17 @@ impl Site {
             sleep(PUSH_EVERY).await;
         }
         Ok(())
+    }
+
+    /// Until the status of this push is gone.
+    pub(super) async fn wait_purged(&self, push: &str) -> Result<()> {
+        loop {
+            match self.command(&format!("status {push}")).await {
+                Ok(_) => sleep(PUSH_EVERY).await,
+                Err(error) if error.to_string().contains("PUSH_NOT_FOUND") => return Ok(()),
+                Err(error) => return Err(error),
+            }
+        }
     }
 
     pub(super) async fn measure(&self, work: impl Future<Output = Result<()>>) -> Result<Cost> {
