@@ -77,6 +77,8 @@ fn an_old_majority_that_returns_is_reported_and_fenced_only_when_the_operator_sa
         site.launch(1);
         site.wait_ready(1);
         site.called = Some(1);
+        // A backup of the last release names no CA, so its restore is paused.
+        site.ok("cluster resume");
         assert!(site.restored().is_null());
 
         // However long one of them takes to start, the other must not be fenced for being alone.
