@@ -102,10 +102,7 @@ fn body(txn: &mut Txn<'_>, origin: Option<&Origin>, body: CommandBody) -> Result
         ExpireRetained { limit } => retained::expire(txn, limit),
         UpdateTerminals { app, terminals, change } => registry::change_labels(txn, app, &terminals, &change),
         RecordSeen { day, terminals } => seen::record(txn, day, &terminals),
-        ReleasePushes { limit } => release::advance_due(txn, limit, audience::late),
-        ReleaseReached(reached) => release::advance_reached(txn, &reached, audience::late),
-        HoldPush { app, push } => release::hold(txn, app, push),
-        ResumePush { app, push } => release::resume(txn, app, push, audience::late),
+        ReleasePushes { .. } | ReleaseReached(_) | HoldPush { .. } | ResumePush { .. } => waves(txn, body),
         Collapse { by, pushes, released, next } => collapse::replace(txn, by, &pushes, released, next),
         ExpirePushes { pushes } => withdraw::expire(txn, &pushes),
         CancelPush { app, push, in_flight } => withdraw::cancel(txn, app, push, &in_flight),
@@ -135,6 +132,18 @@ fn body(txn: &mut Txn<'_>, origin: Option<&Origin>, body: CommandBody) -> Result
         EdgeStarted { edge, incarnation } => edge_lives::started(txn, edge, incarnation),
         EdgeEnded { edge, incarnation } => edge_lives::ended(txn, edge, incarnation),
         SetTime { ahead_ms, limit } => time::set(txn, ahead_ms, limit),
+    }
+}
+
+/// The commands that release a push in waves.
+fn waves(txn: &mut Txn<'_>, body: CommandBody) -> Result<Applied, StoreError> {
+    use CommandBody::*;
+    match body {
+        ReleasePushes { limit } => release::advance_due(txn, limit, audience::late),
+        ReleaseReached(reached) => release::advance_reached(txn, &reached, audience::late),
+        HoldPush { app, push } => release::hold(txn, app, push),
+        ResumePush { app, push } => release::resume(txn, app, push, audience::late),
+        _ => unreachable!("only these four commands are passed here"),
     }
 }
 
