@@ -46,14 +46,11 @@ impl Inner {
         let Running { runtime, storage, .. } = running;
         let differs_since = Mark::new(&options.data_dir).read();
         old_cluster::introduce(&tables, &*transport);
-        let part = OwnPart::new(storage.log.clone());
-        // With peers it depends on the membership, so `Replicas` decides.
-        let may_lead = differs_since.is_none() && part.is_complete() && !options.has_peers;
-        let config = Config { enable_elect: may_lead, ..config(options)? };
+        let (part, heard) = (OwnPart::new(storage.log.clone()), Heard::new());
+        let config = config(options, differs_since.is_none() && part.is_complete())?;
         let network = Network::new(options.node, transport.clone(), storage.log.clone());
         let raft = start_raft(runtime, options.node, config, storage, network.clone()).await?;
         let clock = Clock::new(options.node, options.clock.clone(), tables.applied().at_ms);
-        let heard = Heard::new();
         let own = (part.clone(), clock.clone(), heard.clone());
         let replicas = Replicas::new(options, raft.clone(), tables.clone(), own, differs_since);
         let (changes, leadership) = watch::channel(Leadership::default());
@@ -234,7 +231,7 @@ async fn start_raft(
     started.map_err(|e| OpenError::Raft(e.to_string()))
 }
 
-fn config(options: &Options) -> Result<Config, OpenError> {
+fn config(options: &Options, may_lead: bool) -> Result<Config, OpenError> {
     let millis = |duration: Duration| duration.as_millis() as u64;
     let config = Config {
         cluster_name: "carillon".to_owned(),
@@ -242,6 +239,8 @@ fn config(options: &Options) -> Result<Config, OpenError> {
         enable_heartbeat: false,
         election_timeout_min: millis(options.election_timeout.0),
         election_timeout_max: millis(options.election_timeout.1),
+        // With peers it also depends on the membership, so `Replicas` turns it on.
+        enable_elect: may_lead && !options.has_peers,
         enable_pre_vote: Some(true),
         // A leader that restarts within its lease must be elected again: its tables may be older than its promises.
         enable_leader_restore: Some(false),
