@@ -9,6 +9,9 @@ use std::{
 use prost_reflect::MessageDescriptor;
 use serde::de::{self, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
 
+/// Bytes of a key in an error.
+const KEY_SHOWN_MAX: usize = 256;
+
 /// `text` is known to be JSON of this message.
 pub(super) fn check(message: MessageDescriptor, text: &str) -> Result<(), String> {
     let digest = Digest(Some(message)).deserialize(&mut serde_json::Deserializer::from_str(text));
@@ -87,7 +90,7 @@ impl<'de> Visitor<'de> for Digest {
             let (name, reader) = self.member(&key);
             let value = object.next_value_seed(reader)?;
             if members.insert(name, value).is_some_and(|other| other != value) {
-                let key = &key[..key.floor_char_boundary(super::request::FIELD_LEN_MAX)];
+                let key = &key[..key.floor_char_boundary(KEY_SHOWN_MAX)];
                 return Err(de::Error::custom(format!("{key:?} must be given once, and has a second value")));
             }
         }

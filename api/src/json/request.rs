@@ -28,7 +28,7 @@ const NESTED_MAX: usize = 64;
 /// What precedes a message on the wire: not compressed, and its length.
 const PREFIX_LEN: usize = 5;
 /// Of the path of a field in a refusal.
-pub(super) const FIELD_LEN_MAX: usize = 256;
+const FIELD_LEN_MAX: usize = 256;
 
 /// A refusal of what is not the message of a method.
 pub(super) fn malformed(why: impl Into<String>) -> Status {
