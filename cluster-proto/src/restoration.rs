@@ -104,6 +104,8 @@ pub struct Restoration {
     pub fencing: Fencing,
     /// The first reason that outbound traffic is paused, if it is.
     pub outbound: Option<Pause>,
+    /// The old cluster was found running, and the operator has not resumed this one since.
+    pub has_found_old_cluster: bool,
     /// The operator ruled out pauses.
     pub never_pauses: bool,
     /// The operator wants releases that have come due to go out.
@@ -135,11 +137,6 @@ impl Restoration {
         self.outbound == Some(Pause::Rehearsal)
     }
 
-    /// Whether the old cluster was found running, and the operator has not resumed this one since.
-    pub fn has_found_old_cluster(&self) -> bool {
-        self.fencing == Fencing::Never && self.outbound.is_some() && !self.is_rehearsal()
-    }
-
     /// Remembers more held releases.
     pub fn add_held(&mut self, pushes: &[PushId]) {
         self.held.extend(pushes);
@@ -152,6 +149,7 @@ impl Restoration {
             RestorationChange::Pause(reason) => {
                 if reason == Pause::OldClusterRuns && self.fencing == Fencing::Minority {
                     self.fencing = Fencing::Never;
+                    self.has_found_old_cluster = true;
                 }
                 if !self.never_pauses {
                     self.outbound.get_or_insert(reason);
@@ -160,6 +158,7 @@ impl Restoration {
             RestorationChange::HoldOverdue => {}
             RestorationChange::Resume { replaces } => {
                 self.is_delivery_paused = false;
+                self.has_found_old_cluster = false;
                 if !self.is_rehearsal() {
                     self.outbound = None;
                     self.fencing = if replaces { Fencing::Always } else { self.fencing };
@@ -200,6 +199,7 @@ mod tests {
             old,
             fencing,
             outbound,
+            has_found_old_cluster: false,
             never_pauses: false,
             sends_overdue: false,
             is_delivery_paused: true,

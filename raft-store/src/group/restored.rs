@@ -67,7 +67,7 @@ impl ControlGroup {
 
     fn check_displacement(&self) -> bool {
         let displaces = self.inner.tables.restoration().is_some_and(|state| {
-            state.has_found_old_cluster()
+            state.has_found_old_cluster
                 && state.old.had_address(&self.inner.addresses.link)
                 && membership::voters_len(&self.inner.raft) <= 1
         });

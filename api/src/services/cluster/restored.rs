@@ -15,7 +15,7 @@ pub fn restored_status(state: &Restoration, held: &[PushId]) -> admin::Restored 
         rehearsal: state.is_rehearsal(),
         outbound_paused: state.outbound.map(|reason| reason.to_string()).unwrap_or_default(),
         delivery_paused: state.is_delivery_paused,
-        old_cluster_found: state.has_found_old_cluster(),
+        old_cluster_found: state.has_found_old_cluster,
         held_pushes: held.iter().map(|push| push.0).collect(),
     }
 }

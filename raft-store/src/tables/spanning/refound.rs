@@ -86,6 +86,7 @@ impl Refounding {
                 (false, false) => Fencing::Minority,
             },
             outbound: plan.is_rehearsal.then_some(Pause::Rehearsal),
+            has_found_old_cluster: false,
             never_pauses: plan.never_pauses,
             sends_overdue: plan.sends_overdue,
             is_delivery_paused: plan.holds || inherited.is_some_and(|before| before.is_delivery_paused),
@@ -225,6 +226,13 @@ mod tests {
         assert_eq!((restored.outbound, restored.is_delivery_paused), (Some(Pause::Inherited), true));
         let unpaused = restoration(Plan { never_pauses: true, ..Plan::default() }, Some(&rehearsal));
         assert_eq!((unpaused.outbound, unpaused.is_delivery_paused), (None, false));
+    }
+
+    #[test]
+    fn a_running_old_cluster_is_remembered_also_if_pauses_are_ruled_out() {
+        let plan = Plan { never_pauses: true, found: vec![Pause::OldClusterRuns], ..Plan::default() };
+        let state = restoration(plan, None);
+        assert_eq!((state.has_found_old_cluster, state.outbound), (true, None));
     }
 
     #[test]

@@ -23,7 +23,10 @@ pub fn restored_findings(state: &Restored, cluster: &str) -> Vec<Finding> {
         found.add(WARNING, "rehearsal", &[], what, "for production, restore without --rehearsal");
     } else if !state.outbound_paused.is_empty() {
         let what = format!("{OUTBOUND} is paused, because {}", state.outbound_paused);
-        let advice = "if this cluster takes the place of the old one, run `carillon cluster resume`";
+        let advice = match state.old_cluster_found {
+            true => "first choose one of the two clusters",
+            false => "if this cluster takes the place of the old one, run `carillon cluster resume`",
+        };
         found.add(PROBLEM, "outbound-paused", &[], what, advice);
     }
     if state.delivery_paused {
