@@ -390,7 +390,7 @@ pub(super) enum TerminalCommand {
         /// A tag; may be repeated
         #[arg(long = "tag", value_name = "KEY=VALUE", value_parser = key_value, conflicts_with = "from_file")]
         tags: Vec<(String, String)>,
-        /// As --tag, but all values of a key are kept and not the last
+        /// As --tag, but a key may be given several values
         #[arg(long = "list-tag", value_name = "KEY=VALUE", value_parser = key_value, conflicts_with = "from_file")]
         add_tags: Vec<(String, String)>,
         /// What all terminals of one user share; empty: none any more

@@ -1,7 +1,7 @@
 //! Lists of terminals, as people keep them: words, JSON, or CSV with a header. What could mean two things is refused with
 //! the question, unless `--format` answers it.
 
-use std::{collections::HashMap, io::Read};
+use std::{collections::HashMap, fmt, io::Read, iter};
 
 use carillon_text::{Lines, Record, Records};
 use cluster_proto::{
@@ -10,7 +10,10 @@ use cluster_proto::{
     audience::{check_alias, check_tag_key, check_tag_value},
     limits::TAGS_MAX,
 };
-use serde::Deserialize;
+use serde::{
+    Deserialize, Deserializer,
+    de::{self, MapAccess, Visitor},
+};
 
 use super::{
     csv::Columns,
@@ -60,16 +63,34 @@ pub(super) struct List<'a> {
 #[serde(deny_unknown_fields)]
 struct Written {
     id: String,
-    #[serde(default)]
+    #[serde(default, deserialize_with = "distinct_tags")]
     tags: HashMap<String, Values>,
     alias: Option<String>,
 }
 
-#[derive(Deserialize)]
+#[derive(Clone, Deserialize, PartialEq)]
 #[serde(untagged, expecting = "the value of a tag is a string, or a list of strings")]
 enum Values {
     One(String),
     Several(Vec<String>),
+}
+
+/// A map would keep the last of two values for one key.
+fn distinct_tags<'de, D: Deserializer<'de>>(json: D) -> Result<HashMap<String, Values>, D::Error> {
+    struct Tags;
+    impl<'de> Visitor<'de> for Tags {
+        type Value = HashMap<String, Values>;
+
+        fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+            f.write_str("a map")
+        }
+
+        fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
+            let given = iter::from_fn(|| map.next_entry().transpose()).collect::<Result<_, _>>()?;
+            single_values(given).map_err(de::Error::custom)
+        }
+    }
+    json.deserialize_map(Tags)
 }
 
 impl From<Written> for NewTerminal {
@@ -93,12 +114,15 @@ pub(super) fn tag_lists(tags: Vec<(String, String)>) -> HashMap<String, TagValue
 }
 
 /// Refuses two values for one key.
-pub(super) fn single_values(given: Vec<(String, String)>) -> Result<HashMap<String, String>, String> {
+pub(super) fn single_values<V: Clone + PartialEq>(
+    given: Vec<(String, V)>,
+) -> Result<HashMap<String, V>, String> {
     let mut tags = HashMap::new();
     for (key, value) in given {
         if tags.insert(key.clone(), value.clone()).is_some_and(|other| other != value) {
             return Err(format!(
-                "the tag {:?} is given two values: give one, or all of them with --add-tag or as a list in JSON",
+                "the tag {:?} is given two values: give one; for several, use --list-tag to register, --add-tag to update, or \
+                 a list in JSON",
                 begin_of(&key)
             ));
         }
@@ -214,7 +238,8 @@ fn as_written(line: &str) -> Result<NewTerminal, String> {
 /// Whether what looks like the key of a tag may continue a distinguished name with a space: `CN=a, O=b`, `CN=Ann Lee+UID=7`,
 /// `/O=Acme Inc/CN=a`.
 fn continues_name(id: &str, key: &str) -> bool {
-    id.contains('=') && (id.ends_with([',', ';', '+']) || key.contains([',', ';', '+', '/']))
+    let separators: &[char] = if id.starts_with('/') { &['/', '+'] } else { &[',', ';', '+'] };
+    id.contains('=') && (id.ends_with(separators) || key.contains(separators))
 }
 
 /// An id and tags.
@@ -364,6 +389,11 @@ mod tests {
     }
 
     #[test]
+    fn a_base64_id_may_have_a_tag_with_a_slash() {
+        assert_eq!(read("dGVzdA== k8s.io/zone=a").expect("read"), [r#"dGVzdA== None {"k8s.io/zone": "a"}"#]);
+    }
+
+    #[test]
     fn ambiguous_ids_are_refused_with_the_option_that_reads_them() {
         for id in ["CN=a,O=b", "device", "id", "a;b", "\"a\"", "#1", "=a", "total"] {
             let text = format!("\n{id} os=tv\r\n\n{id}\n");
@@ -437,6 +467,7 @@ mod tests {
             ("a os=tv;floor=2", "line 1: is \"os=tv;floor=2\" one tag?"),
             ("id\n3.52099E+14", "line 2: 3.52099E+14 is a long number"),
             ("a\u{200b}", "line 1: the id \"a\\u{200b}\" has"),
+            (r#"{"id": "a", "tags": {"os": "x", "os": "y"}}"#, "line 1: tags: the tag \"os\" is given two"),
             (r#"{"id": 7}"#, "line 1: id: invalid type"),
             (&format!("a\n{}", "b".repeat(257)), "line 2: "),
         ] {
