@@ -11,6 +11,8 @@ use serde::de::{self, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visit
 
 /// Bytes of a key in an error.
 const KEY_SHOWN_MAX: usize = 256;
+/// The hash of `null`, which a later value may replace.
+const NULL: u64 = 0;
 
 /// `text` is known to be JSON of this message.
 pub(super) fn check(message: MessageDescriptor, text: &str) -> Result<(), String> {
@@ -53,7 +55,7 @@ impl<'de> Visitor<'de> for Digest {
     }
 
     fn visit_unit<E>(self) -> Result<u64, E> {
-        Ok(0)
+        Ok(NULL)
     }
 
     fn visit_bool<E>(self, value: bool) -> Result<u64, E> {
@@ -61,11 +63,12 @@ impl<'de> Visitor<'de> for Digest {
     }
 
     fn visit_u64<E>(self, value: u64) -> Result<u64, E> {
-        Ok(hash(value))
+        // Proto3 takes a number as a string too.
+        Ok(hash(value.to_string()))
     }
 
     fn visit_i64<E>(self, value: i64) -> Result<u64, E> {
-        Ok(hash(value))
+        Ok(hash(value.to_string()))
     }
 
     fn visit_f64<E>(self, value: f64) -> Result<u64, E> {
@@ -89,7 +92,7 @@ impl<'de> Visitor<'de> for Digest {
         while let Some(key) = object.next_key::<String>()? {
             let (name, reader) = self.member(&key);
             let value = object.next_value_seed(reader)?;
-            if members.insert(name, value).is_some_and(|other| other != value) {
+            if members.insert(name, value).is_some_and(|other| other != value && other != NULL) {
                 let key = &key[..key.floor_char_boundary(KEY_SHOWN_MAX)];
                 return Err(de::Error::custom(format!("{key:?} must be given once, and has a second value")));
             }
@@ -127,7 +130,8 @@ mod tests {
 
     #[test]
     fn a_repeated_value_and_similar_keys_of_a_map_are_no_contradiction() {
-        assert_eq!(check("PushRequest", r#"{"ttlMs": 1000, "ttl_ms": 1000}"#), Ok(()));
+        assert_eq!(check("PushRequest", r#"{"ttlMs": 1000, "ttl_ms": "1000"}"#), Ok(()));
+        assert_eq!(check("PushRequest", r#"{"ttlMs": null, "ttl_ms": 1000}"#), Ok(()));
         assert_eq!(
             check("NewTerminal", r#"{"tags": {"a_b": "1", "aB": "2", "key": "3", "value": "4"}}"#),
             Ok(())
