@@ -284,12 +284,18 @@ pub struct Schedule {
     rng: StdRng,
     faults: Vec<Fault>,
     round: Vec<Fault>,
+    first: Option<Fault>,
 }
 
 impl Schedule {
     /// The schedule of this seed.
     pub fn new(seed: u64, faults: &[Fault]) -> Self {
-        Self { rng: StdRng::seed_from_u64(seed), faults: faults.to_vec(), round: Vec::new() }
+        Self { rng: StdRng::seed_from_u64(seed), faults: faults.to_vec(), round: Vec::new(), first: None }
+    }
+
+    /// Moves this fault, if it is among them, to the beginning of the first round.
+    pub fn beginning_with(self, first: Option<Fault>) -> Self {
+        Self { first, ..self }
     }
 }
 
@@ -300,6 +306,9 @@ impl Iterator for Schedule {
         if self.round.is_empty() {
             self.round.clone_from(&self.faults);
             self.round.shuffle(&mut self.rng);
+            // The round is taken from its end.
+            let first = self.first.take();
+            self.round.sort_by_key(|fault| Some(*fault) == first);
             // Each adds a node to the cluster, for good.
             self.faults.retain(|fault| !matches!(fault, Fault::CutNewcomer | Fault::CutSnapshot));
         }
@@ -327,6 +336,17 @@ mod tests {
         let mut first: Vec<Fault> = steps.map(|step| step.fault).collect();
         first.sort_unstable();
         assert_eq!(first, Fault::ALL);
+    }
+
+    #[test]
+    fn a_fault_that_is_moved_to_the_beginning_leaves_the_others_in_order() {
+        let round = |first| -> Vec<_> {
+            let schedule = Schedule::new(3, &Fault::ALL).beginning_with(first);
+            schedule.take(Fault::ALL.len()).map(|step| step.fault).collect()
+        };
+        let (mut others, moved) = (round(None), round(Some(Fault::EmptyFounder)));
+        others.retain(|fault| *fault != Fault::EmptyFounder);
+        assert_eq!(moved, [vec![Fault::EmptyFounder], others].concat());
     }
 
     #[test]

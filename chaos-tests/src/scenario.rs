@@ -66,7 +66,8 @@ pub async fn run(options: &Options, mut tell: impl FnMut(String)) -> Result<Repo
     let started = Instant::now();
     let mut tell = |what: String| tell(format!("{:4} s  {what}", started.elapsed().as_secs()));
     open(&mut run, &opening, &mut tell).await.map_err(|error| run.explain(error))?;
-    let (mut schedule, mut put_off) = (Schedule::new(options.seed, &faults), None);
+    let (mut schedule, mut put_off) =
+        (Schedule::new(options.seed, &faults).beginning_with(opening.first_fault()), None);
     for faults in 0.. {
         let over = match options.length {
             Length::Faults(count) => faults >= count,

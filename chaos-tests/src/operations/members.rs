@@ -14,8 +14,9 @@ use crate::{
 /// No operation leaves fewer.
 const VOTERS_MIN: usize = 3;
 /// A single voter writes so many entries before others join. A node that later replays the log then spends some time
-/// in the membership of that one voter.
-const LONE_ENTRIES: usize = 30;
+/// in the membership of that one voter. They stay below the 16 MiB from which nodes purge a log that exceeds their tables:
+/// after that, a node gets a snapshot and replays nothing.
+const LONE_ENTRIES: usize = 12;
 const LONE_ENTRY_LEN: usize = 1_000_000;
 
 /// Adds a learner, which stays one until a later operation promotes it.

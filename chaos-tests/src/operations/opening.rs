@@ -42,6 +42,11 @@ impl Opening {
         Ok(Self { is_released: first != binary, binary: first, alone, has_operations, lacks_releases })
     }
 
+    /// The membership of one voter can be replayed only until the log is purged or the cluster is restored.
+    pub(crate) fn first_fault(&self) -> Option<Fault> {
+        self.alone.then_some(Fault::EmptyFounder)
+    }
+
     /// Before the cluster is bootstrapped: sets aside the machines that operations add later.
     pub(crate) async fn prepare(&self, cluster: &mut Cluster) -> Result<()> {
         if self.has_operations {
