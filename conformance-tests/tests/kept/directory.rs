@@ -78,7 +78,8 @@ pub(crate) fn open_after(packed: &Path, later_s: i64, prepare: impl FnOnce(&Node
     fs::write(dir.join("admin.token"), facts["admin_token"].as_str().expect("a token")).expect("write");
     runtime.block_on(async {
         let killed_at_s = facts["killed_at_s"].as_i64().expect("a time");
-        cluster.node(1).shift_clock(killed_at_s + later_s - now_s()).expect("a clock");
+        // Rounded up: a clock that is behind the last entry makes the node correct every time that it reports.
+        cluster.node(1).shift_clock(killed_at_s + 1 + later_s - now_s()).expect("a clock");
         prepare(cluster.node(1));
         cluster.heal().expect("start");
         cluster.wait_ready().await.expect("it opens what the release stored");
