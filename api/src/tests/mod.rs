@@ -223,7 +223,13 @@ fn admin<M>(member: &Member, message: M) -> Request<M> {
 /// They are not run: nothing is posted.
 fn webhooks() -> Arc<Webhooks> {
     let second = Duration::from_secs(1);
-    let options =
-        WebhookOptions { ca: None, allow_http: false, timeout: second, retry_min: second, retry_max: second };
+    let options = WebhookOptions {
+        ca: None,
+        allow_http: false,
+        timeout: second,
+        retry_min: second,
+        retry_max: second,
+        split_failing: true,
+    };
     Webhooks::new(options).expect("a client")
 }

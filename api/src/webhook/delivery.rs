@@ -167,7 +167,9 @@ impl Delivery {
     /// Firewalls and error handlers refuse a large body with other statuses than 413. A large post that keeps failing while an
     /// empty one is accepted may be such a case.
     async fn may_be_too_large(&self, post: &Post) -> bool {
-        let is_suspect = self.state.failures >= RETRIES_UNCHANGED && post.body.len() > LEN_ACCEPTED_ANYWHERE;
+        let is_suspect = self.webhooks.options.split_failing
+            && self.state.failures >= RETRIES_UNCHANGED
+            && post.body.len() > LEN_ACCEPTED_ANYWHERE;
         match self.batch.probe().filter(|_| is_suspect && self.batch.can_shrink()) {
             Some(probe) => self.send(&probe).await == Answer::Taken,
             None => false,

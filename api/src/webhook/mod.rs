@@ -55,6 +55,8 @@ pub struct WebhookOptions {
     pub retry_min: Duration,
     /// The longest pause.
     pub retry_max: Duration,
+    /// Whether a large post that keeps failing without a 413 is split.
+    pub split_failing: bool,
 }
 
 /// How the delivery to a webhook goes.

@@ -69,22 +69,44 @@ fn answer(tcp: TcpStream, state: &Mutex<Received>) -> Option<()> {
 
 #[test]
 fn the_recall_of_5000_terminals_reaches_a_receiver_that_accepts_less_than_one_delta() {
-    recall_reaches(&Receiver::new(LIMIT / 5));
+    let (site, receiver) = (Site::new(), Receiver::new(LIMIT / 5));
+    let ids = recall(&site, &receiver);
+    assert_received(&site, &receiver, &ids);
 }
 
 #[test]
 fn it_also_reaches_one_whose_error_handler_answers_500_instead_of_413() {
-    let receiver = Receiver::new(LIMIT);
+    let (site, receiver) = (Site::new(), Receiver::new(LIMIT));
     receiver.state().refusal = 500;
-    recall_reaches(&receiver);
+    let ids = recall(&site, &receiver);
+    assert_received(&site, &receiver, &ids);
 }
 
-fn recall_reaches(receiver: &Receiver) {
-    let site = Site::new();
+#[test]
+fn without_split_failing_a_post_that_gets_500_is_retried_unchanged() {
+    let site =
+        Site::with(1, "[webhook]\nsplit_failing = false\nretry_min = \"10ms\"\nretry_max = \"20ms\"\n");
+    let receiver = Receiver::new(LIMIT);
+    receiver.state().refusal = 500;
+    let ids = recall(&site, &receiver);
+    eventually("it is retried", || receiver.state().refused >= 10 || !receiver.state().accepted.is_empty());
+    assert_eq!(receiver.state().accepted, [] as [Value; 0]);
+
+    receiver.state().limit = usize::MAX;
+    assert_received(&site, &receiver, &ids);
+    assert_eq!(receiver.state().accepted.len(), 1);
+}
+
+/// Recalls a push to 5,000 terminals, and returns their ids.
+fn recall(site: &Site, receiver: &Receiver) -> Vec<String> {
     let ids: Vec<_> = (0..5_000).map(|n| format!("terminal-{n:027}")).collect();
     site.text(&format!("terminal register --from-file {}", site.file("ids", &ids.join("\n"))));
     site.text(&format!("webhook set --expand --state cancelled {}", receiver.url));
     site.text(&format!("cancel {}", site.push("all", "wrong price", &[])));
+    ids
+}
+
+fn assert_received(site: &Site, receiver: &Receiver, ids: &[String]) {
     let received = || {
         let receipts = receiver.entries("receipts");
         receipts.iter().flat_map(|receipt| receipt["ids"].as_array().unwrap().clone()).collect::<Vec<_>>()

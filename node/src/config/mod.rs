@@ -213,6 +213,7 @@ pub struct Webhook {
     pub timeout: Duration,
     pub retry_min: Duration,
     pub retry_max: Duration,
+    pub split_failing: bool,
 }
 
 /// `[storage]`.
@@ -363,6 +364,7 @@ impl Default for Webhook {
             timeout: Duration::from_secs(10),
             retry_min: Duration::from_secs(1),
             retry_max: Duration::from_secs(300),
+            split_failing: true,
         }
     }
 }

@@ -125,6 +125,7 @@ settings! {
     webhook.timeout: "How long a receiver may take to answer.";
     webhook.retry_min: "Pause before a failed post is tried again; it doubles with every failure.";
     webhook.retry_max: "The longest pause.";
+    webhook.split_failing: "Split a large post that keeps failing without a 413. False: every retry has the same body and webhook-id.";
 
     storage.disk_reserve: "With less free on the disk of node.data_dir, the node gives up the lead, or refuses new pushes.";
     storage.cache: "Memory for the terminal sets of recent broad pushes.";

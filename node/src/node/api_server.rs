@@ -45,6 +45,6 @@ pub(super) async fn start(
 }
 
 fn webhooks(config: &Webhook) -> WebhookOptions {
-    let Webhook { ca, allow_http, timeout, retry_min, retry_max } = config.clone();
-    WebhookOptions { ca, allow_http, timeout, retry_min, retry_max }
+    let Webhook { ca, allow_http, timeout, retry_min, retry_max, split_failing } = config.clone();
+    WebhookOptions { ca, allow_http, timeout, retry_min, retry_max, split_failing }
 }

@@ -23,7 +23,7 @@ use crate::{
 };
 
 /// Whoever leads acts by its own. Only these and the next are told: other settings may be secrets.
-const ALIKE_ON_CONTROL: [&str; 8] = [
+const ALIKE_ON_CONTROL: [&str; 9] = [
     "raft.heartbeat",
     "raft.election_timeout_min",
     "raft.election_timeout_max",
@@ -32,6 +32,7 @@ const ALIKE_ON_CONTROL: [&str; 8] = [
     "receipts.retention",
     "receipts.bytes_max",
     "webhook.allow_http",
+    "webhook.split_failing",
 ];
 /// A terminal that moves would notice.
 const ALIKE_ON_EDGES: [&str; 7] = [
