@@ -52,6 +52,7 @@ impl PushSets {
         state: State,
     ) -> Result<(), StoreError> {
         match self.row.audience {
+            _ if terminals.is_empty() => Ok(()),
             AudienceRow::Small(_) => self.settle_small(txn, |no| terminals.contains(no.0), state),
             AudienceRow::Broad(_) => self.settle_broad(txn, &mut RowsAhead::default(), terminals, state),
         }
