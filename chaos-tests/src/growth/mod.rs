@@ -15,7 +15,7 @@ use self::site::{Cost, Site};
 const WAIT_MAX: Duration = Duration::from_millis(250);
 const ONE_PART: &str = r#""to": "tag:part=0""#;
 const IDLE: Duration = Duration::from_secs(15);
-const SCHEDULED_IN: Duration = Duration::from_secs(25);
+const SCHEDULED_IN: Duration = Duration::from_secs(40);
 
 /// What is measured.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -82,10 +82,11 @@ impl Case {
     }
 }
 
-async fn due_together(site: &Site, count: u32) -> Result<Cost> {
+async fn due_together(site: &mut Site, count: u32) -> Result<Cost> {
     site.register(1_000, 7).await?;
     let (at, due) = (Timestamp::now() + SCHEDULED_IN, Instant::now() + SCHEDULED_IN);
     let last = site.push(count, &format!(r#""to": "terminal:t{{n}}", "ttl": "5s", "at": "{at}""#)).await?;
+    site.restart().await?;
     let begin = due - Duration::from_secs(1);
     ensure!(Instant::now() < begin, "the pushes were not accepted before their time");
     sleep_until(begin).await;
