@@ -325,7 +325,7 @@ impl ControlGroup {
         let unfit = self.passed_over();
         let caught_up = membership::successor_caught_up(&self.inner.raft, &unfit);
         // Under load it may never have the very last entry, and gets it during the transfer.
-        if timeout(CATCH_UP_BEFORE_TRANSFER_MAX, caught_up).await.is_err() && !self.has_heir() {
+        if timeout(CATCH_UP_BEFORE_TRANSFER_MAX, caught_up).await.is_err() && !self.has_successor() {
             return false;
         }
         let handed_over = membership::transfer_leader(&self.inner.raft, None, &unfit).await;

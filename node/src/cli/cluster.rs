@@ -188,7 +188,7 @@ fn recorded_before(path: &Path, out: &mut Out) -> Result<(), Failure> {
     out.result(&json!({ "founded_before": true }), || {
         format!(
             "{} records that the cluster was bootstrapped before, so nothing is done: if its nodes are empty now, restore a backup, \
-             or delete that file to found an empty cluster",
+             or delete that file to bootstrap an empty cluster",
             path.display()
         )
     })

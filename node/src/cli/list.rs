@@ -168,7 +168,7 @@ impl<'a> List<'a> {
             return columns.row(&line)?.map(|terminal| as_meant(terminal, self.format)).transpose();
         }
         if self.is_at_its_begin {
-            // Spreadsheets are told the separator in this way.
+            // Excel reads the separator from such a line.
             if let Some(separator) = line.trim_end().strip_prefix("sep=").filter(|rest| rest.len() <= 1) {
                 self.separator = separator.bytes().next();
                 return Ok(None);

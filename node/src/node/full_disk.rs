@@ -14,7 +14,7 @@ pub(super) async fn watch(group: ControlGroup, health: Health) {
     loop {
         if !group.own_disk_full() {
             health.met(Condition::Disk);
-        } else if group.leadership().borrow().is_leader && !group.has_heir() {
+        } else if group.leadership().borrow().is_leader && !group.has_successor() {
             let remark = format!("{FULL}, and no voter with room can take the lead: new pushes are refused");
             health.met_but(Condition::Disk, remark);
         } else {

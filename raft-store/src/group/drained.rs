@@ -39,7 +39,7 @@ impl ControlGroup {
                 self.ask_disks().await;
                 asked_at = Some(Instant::now());
             }
-            if yields && failed_at.is_none_or(|at| at.elapsed() >= TRY_AGAIN_AFTER) && self.has_heir() {
+            if yields && failed_at.is_none_or(|at| at.elapsed() >= TRY_AGAIN_AFTER) && self.has_successor() {
                 let why = if is_drained { "is drained" } else { "has a full disk" };
                 tracing::info!("this node {why}: it hands the lead over");
                 failed_at = (!self.hand_over().await).then(Instant::now);
@@ -48,7 +48,7 @@ impl ControlGroup {
     }
 
     /// Whether a voter that would keep the lead could take over from this leader now.
-    pub fn has_heir(&self) -> bool {
+    pub fn has_successor(&self) -> bool {
         !self.successors().is_empty()
     }
 
@@ -72,7 +72,7 @@ impl ControlGroup {
         let is_full = self.own_disk_full();
         // Two members with full disks must not pass the lead back and forth.
         let has_room = |id| self.disk_of(id).map_or(!is_full, |space| space == DiskSpace::Enough);
-        let is_heir = |member: &Member| {
+        let can_lead = |member: &Member| {
             let id = member.id;
             member.voter
                 && id != own
@@ -82,7 +82,7 @@ impl ControlGroup {
                 && self.inner.replicas.part_of(id).is_none_or(|part| part.counts())
                 && !replicas.iter().any(|replica| replica.node == id && replica.silent.is_some())
         };
-        let able = self.members().into_iter().filter(is_heir).map(|member| member.id);
+        let able = self.members().into_iter().filter(can_lead).map(|member| member.id);
         let (mut drained, successors): (BTreeSet<_>, BTreeSet<_>) =
             able.partition(|id| drains.contains_key(id));
         // Version 0.2.0 knows nothing of disks, and would hand the lead back.

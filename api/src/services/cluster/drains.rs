@@ -133,7 +133,7 @@ impl Services {
     fn told_drain(&self, DrainInfo { node, order, terminals, state }: DrainInfo) -> admin::NodeDrain {
         let leads = order.is_some() && node == self.group().own().0;
         let (state, detail) = match state {
-            DrainState::Drained if leads && self.group().has_heir() => {
+            DrainState::Drained if leads && self.group().has_successor() => {
                 ("waiting", "it hands the lead over".to_owned())
             }
             DrainState::Drained if leads => ("drained", "it leads, because no other node can".to_owned()),
