@@ -53,8 +53,11 @@ impl Generator {
                 let app = self.tables.app_by_name("other").unwrap_or(AppId::DEFAULT);
                 let setting =
                     if self.index.is_multiple_of(32) { UnknownIds::Skip } else { UnknownIds::Refuse };
-                let resume = RestorationChange::Resume { replaces: false };
-                let bodies = [CommandBody::SetUnknownIds(app, setting), CommandBody::Restoration(resume)];
+                let change = match self.index.is_multiple_of(48) {
+                    true => RestorationChange::HoldOverdue,
+                    false => RestorationChange::Resume { replaces: false },
+                };
+                let bodies = [CommandBody::SetUnknownIds(app, setting), CommandBody::Restoration(change)];
                 batch.commands.extend(bodies.map(Command::own));
             }
         }
