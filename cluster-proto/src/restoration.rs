@@ -147,7 +147,7 @@ impl Restoration {
     pub fn change(&mut self, change: RestorationChange) {
         match change {
             RestorationChange::Pause(reason) => {
-                if reason == Pause::OldClusterRuns && self.fencing == Fencing::Minority {
+                if reason == Pause::OldClusterRuns && self.fencing != Fencing::Always {
                     self.fencing = Fencing::Never;
                     self.has_found_old_cluster = true;
                 }
@@ -225,6 +225,8 @@ mod tests {
         assert_eq!((state.fencing, state.outbound), (Fencing::Never, Some(Pause::OldClusterRuns)));
         state.change(RestorationChange::Resume { replaces: false });
         assert_eq!((state.fencing, state.outbound), (Fencing::Never, None));
+        state.change(RestorationChange::Pause(Pause::OldClusterRuns));
+        assert!(state.has_found_old_cluster);
         state.change(RestorationChange::Resume { replaces: true });
         assert_eq!(state.fencing, Fencing::Always);
     }

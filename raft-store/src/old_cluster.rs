@@ -78,6 +78,8 @@ pub(crate) struct OldCallers {
     leaderless: Option<(Instant, Instant)>,
     /// When the last probe began, if it found no majority.
     no_majority_at: Option<Instant>,
+    /// The last probe found a majority.
+    has_majority: bool,
 }
 
 impl OldCallers {
@@ -98,6 +100,12 @@ impl OldCallers {
 
     pub(crate) fn probed(&mut self, began: Instant, has_majority: Option<bool>) {
         self.no_majority_at = (has_majority == Some(false)).then_some(began);
+        self.has_majority = has_majority == Some(true);
+    }
+
+    /// Whether the old cluster was running at the last probe, or its leader has called lately.
+    pub(crate) fn is_running(&self, now: Instant) -> bool {
+        self.has_majority || self.leader(now).is_some()
     }
 
     /// The old leader that has called lately.

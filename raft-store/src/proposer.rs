@@ -62,7 +62,8 @@ pub enum ProposeError {
     /// Certainly not done: see [`crate::ControlGroup::displaces_old_voter`].
     #[error(
         "this node was restored or recovered at the address of a voter of a cluster that runs, and accepts no pushes: start \
-         it empty to keep that cluster, or run `carillon cluster resume --replace-running-cluster`"
+         it empty to keep that cluster; to keep this one, stop the old nodes and run `carillon cluster resume`, or fence \
+         them with `carillon cluster resume --replace-running-cluster`"
     )]
     OldClusterRuns,
     /// Certainly not done: some control node does not know this yet.

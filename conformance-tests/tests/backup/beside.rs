@@ -107,6 +107,39 @@ fn an_old_majority_that_returns_is_reported_and_fenced_only_when_the_operator_sa
     }
 }
 
+/// Node 1 is restored in its old place, and has found nodes 2 and 3 running after its first start.
+fn with_a_returned_majority() -> Site {
+    let mut site = with_a_lost_disk(find_binary().unwrap());
+    site.kill(&[2, 3]);
+    printed(site.restore("b", 1));
+    site.launch(1);
+    site.wait_ready(1);
+    return_majority(&mut site);
+    site
+}
+
+fn return_majority(site: &mut Site) {
+    site.called = Some(1);
+    // However long one of them takes to start, the other must not be fenced for being alone.
+    site.cluster.node(1).pause().unwrap();
+    [2, 3].into_iter().for_each(|id| site.launch(id));
+    site.wait_ready(2);
+    site.cluster.node(1).resume().unwrap();
+    eventually("the old cluster is found", || site.restored()["old_cluster_found"] == true);
+}
+
+#[test]
+fn a_node_in_the_place_of_a_voter_is_resumed_only_while_the_old_cluster_is_stopped() {
+    let mut site = with_a_returned_majority();
+    is_refused(site.run("cluster resume --timeout 2s"), "stop the old nodes");
+    site.kill(&[2, 3]);
+    eventually("it is resumed", || site.run("cluster resume").status.success());
+    site.push("all", "resumed");
+
+    return_majority(&mut site);
+    is_refused(site.run("push --to all --topic news --payload astray --timeout 2s"), "accepts no pushes");
+}
+
 #[test]
 fn a_restore_at_another_address_runs_paused_beside_the_cluster_or_replaces_it() {
     let mut site = Site::start(2, 0);

@@ -44,11 +44,14 @@ impl ControlGroup {
     /// Notes a call from a member of the old cluster, and returns whether the caller is to be fenced.
     pub fn fences(&self, from: NodeId, call: RaftCall) -> bool {
         // A cluster that an earlier release restored has no such state.
-        match self.inner.tables.restoration().map_or(Fencing::Always, |state| state.fencing) {
-            Fencing::Always => true,
-            Fencing::Never => false,
-            Fencing::Minority => lock(&self.inner.old_callers).called(from, call, Instant::now()),
-        }
+        let fencing = self.inner.tables.restoration().map_or(Fencing::Always, |state| state.fencing);
+        let is_stranded = lock(&self.inner.old_callers).called(from, call, Instant::now());
+        fencing == Fencing::Always || (fencing == Fencing::Minority && is_stranded)
+    }
+
+    /// Whether the old cluster was seen with a majority in the last seconds.
+    pub fn sees_old_cluster(&self) -> bool {
+        lock(&self.inner.old_callers).is_running(Instant::now())
     }
 
     /// Whether the edge in this process may link to an address. Beside the old cluster, its seeds may still name that one.
@@ -139,8 +142,15 @@ impl ControlGroup {
             let Some(state) = self.inner.tables.restoration() else { continue };
             self.check_displacement();
             let is_recent = self.now_ms().saturating_sub(state.at_ms) < PROBED_FOR_MS;
+            let is_due = is_recent || lock(&self.inner.old_callers).any(Instant::now());
             match state.fencing {
-                Fencing::Minority if is_recent || lock(&self.inner.old_callers).any(Instant::now()) => {
+                Fencing::Minority if is_due => self.look_for_majority(&*prober, &state).await,
+                // A copy at other addresses may be meant to run beside the old cluster. One in its place may not.
+                Fencing::Never
+                    if (is_due || self.sees_old_cluster())
+                        && !state.is_rehearsal()
+                        && self.has_old_address(&state.old) =>
+                {
                     self.look_for_majority(&*prober, &state).await;
                 }
                 Fencing::Always if is_recent => {
@@ -152,22 +162,28 @@ impl ControlGroup {
         }
     }
 
-    async fn look_for_majority(&self, prober: &dyn Transport, Restoration { old, .. }: &Restoration) {
+    fn has_old_address(&self, old: &OldCluster) -> bool {
+        let others = self.members().into_iter().filter(|member| member.id != self.own().0);
+        others
+            .map(|member| member.addresses.link)
+            .chain([self.own().1.link])
+            .any(|link| old.had_address(&link))
+    }
+
+    async fn look_for_majority(&self, prober: &dyn Transport, state: &Restoration) {
+        let old = &state.old;
         let began = Instant::now();
         let mut has_majority = self.probe(prober, old).await.has_majority(old.voters.len());
         // A probe takes seconds: one voter may have answered at its start and stopped, and another have started by its end.
         if has_majority == Some(true) {
             has_majority = self.probe(prober, old).await.has_majority(old.voters.len());
         }
-        let leader = {
-            let mut callers = lock(&self.inner.old_callers);
-            callers.probed(began, has_majority);
-            callers.leader(Instant::now())
-        };
+        lock(&self.inner.old_callers).probed(began, has_majority);
         // The old cluster may have voters that the data does not name, so a call from its leader counts too.
         let leads = self.inner.leadership.borrow().is_leader;
         if leads
-            && (has_majority == Some(true) || leader.is_some())
+            && !state.has_found_old_cluster
+            && self.sees_old_cluster()
             && let Err(error) = self.pause(Pause::OldClusterRuns).await
         {
             tracing::debug!(%error, "the pause will be proposed again");

@@ -4,10 +4,10 @@ use cluster_proto::{
     PushId, admin,
     restoration::{Restoration, RestorationChange},
 };
-use raft_store::CommandBody;
+use raft_store::{CommandBody, ProposeError};
 use tonic::Status;
 
-use crate::{auth::Caller, reason::Reason, services::Services};
+use crate::{auth::Caller, reason::Reason, services::Services, status};
 
 /// A cluster's state as the API reports it; `held` are the releases that are still held.
 pub fn restored_status(state: &Restoration, held: &[PushId]) -> admin::Restored {
@@ -36,6 +36,9 @@ impl Services {
                 "this cluster is a rehearsal, which never calls out and never fences: for a cluster that does, restore \
                  without --rehearsal",
             ));
+        }
+        if !replaces && self.group().displaces_old_voter() && self.group().sees_old_cluster() {
+            return Err(status::propose(ProposeError::OldClusterRuns));
         }
         tracing::info!(replaces, "resume the cluster");
         let act =
