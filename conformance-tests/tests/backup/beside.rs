@@ -141,6 +141,34 @@ fn a_node_in_the_place_of_a_voter_is_resumed_only_while_the_old_cluster_is_stopp
 }
 
 #[test]
+fn a_node_in_the_place_of_a_voter_returns_the_edges_to_the_old_cluster() {
+    const EDGE: u64 = 4;
+    let mut site = Site::start(3, 1);
+    let login = site.login("tv");
+    site.back_up("b");
+    site.kill(&[1, 2, 3, EDGE]);
+    site.empty(1);
+    printed(site.restore("b", 1));
+    for id in [1, EDGE] {
+        site.launch(id);
+        site.wait_ready(id);
+    }
+    return_majority(&mut site);
+    site.called = Some(2);
+    eventually("the old cluster has its edges", || edges(&site) == [2, 3, EDGE]);
+    let (mut terminal, _) = site.connect(EDGE, &login);
+    site.push("all", "real");
+    assert_eq!(terminal.take().text(), "real");
+}
+
+/// Those that are linked to the cluster that is called.
+fn edges(site: &Site) -> Vec<u64> {
+    let status = site.json("cluster status");
+    let linked = status["nodes"].as_array().unwrap().iter().filter(|node| node["edge_linked"] == true);
+    linked.map(|node| node["id"].as_u64().unwrap()).collect()
+}
+
+#[test]
 fn a_restore_at_another_address_runs_paused_beside_the_cluster_or_replaces_it() {
     let mut site = Site::start(2, 0);
     site.called = Some(1);
@@ -191,11 +219,6 @@ fn a_rehearsal_in_the_place_of_a_member_fences_nobody_and_shares_no_edge_with_th
         site.launch(id);
         site.wait_ready(id);
     }
-    let edges = |site: &Site| -> Vec<_> {
-        let status = site.json("cluster status");
-        let linked = status["nodes"].as_array().unwrap().iter().filter(|node| node["edge_linked"] == true);
-        linked.map(|node| node["id"].as_u64().unwrap()).collect()
-    };
     site.called = Some(1);
     assert_eq!(edges(&site), [1]);
     is_refused(site.run("cluster resume"), "REHEARSAL");

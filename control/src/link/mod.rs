@@ -29,6 +29,7 @@ use crate::{
 
 /// A refused or redirected edge has this long to take note.
 const FAREWELL: Duration = Duration::from_secs(2);
+const CHECK_DISPLACED_EVERY: Duration = Duration::from_secs(1);
 
 /// The link of one edge.
 struct Link {
@@ -64,7 +65,7 @@ impl Link {
         let Duties { mut control, session, publish, receipts, mut payload, transient, deliver } = duties;
         let (actor, tables) = (self.handle.actor(), self.handle.group().tables());
         let (sender, queues) = queues(self.caller);
-        actor.links.send(LinkEvent::Opened(self.id, sender, hello)).await?;
+        actor.links.send(LinkEvent::Opened(self.id, sender, hello.clone())).await?;
         let mut tasks = JoinSet::new();
         tasks.spawn(self.converse(session, Event::Session, queues.session));
         tasks.spawn(self.converse(publish, Event::Publish, queues.published));
@@ -88,6 +89,7 @@ impl Link {
         tokio::select! {
             biased;
             ended = tell_control => ended,
+            ended = until_displaced(self.handle.group(), &hello) => ended,
             ended = hear_control => ended,
             ended = tell(queues.deliver, deliver) => ended,
             Some(ended) = tasks.join_next() => ended?,
@@ -126,7 +128,7 @@ fn not_welcome(handle: &ControlHandle, peer: &Identity, hello: &Hello) -> Option
         return Some(LeaderControl::Refused { reason, incarnation_over: false });
     }
     if may_be_of_old_cluster(handle.group(), hello) {
-        tracing::debug!(edge = %hello.edge, "a rehearsal with the old cluster's CA takes only the edges of its members");
+        tracing::debug!(edge = %hello.edge, "beside the old cluster, this one takes only the edges of its members");
         // Unlike a refusal, this sends the edge on to its next seed at once.
         return Some(LeaderControl::Redirect { leader: None });
     }
@@ -140,9 +142,20 @@ fn not_welcome(handle: &ControlHandle, peer: &Identity, hello: &Hello) -> Option
     Some(LeaderControl::Redirect { leader: leader.map(|member| member.addresses.link.clone()) })
 }
 
-/// Whether this is a rehearsal, and the edge may be one of the cluster that it is a copy of.
+/// Fails once the edge is to return to the old cluster, which was found running after this link began.
+async fn until_displaced(group: &ControlGroup, hello: &Hello) -> Result<()> {
+    while !(group.displaces_old_voter() && may_be_of_old_cluster(group, hello)) {
+        tokio::time::sleep(CHECK_DISPLACED_EVERY).await;
+    }
+    bail!("the old cluster runs, and this edge may be one of its own")
+}
+
+/// Whether this is a rehearsal or stands in for a voter of a running cluster, and the edge may be one of that cluster.
 fn may_be_of_old_cluster(group: &ControlGroup, hello: &Hello) -> bool {
-    let Some(state) = group.tables().restoration().filter(|state| state.is_rehearsal()) else { return false };
+    let state = group.tables().restoration();
+    let Some(state) = state.filter(|state| state.is_rehearsal() || group.displaces_old_voter()) else {
+        return false;
+    };
     let own = group.own();
     // This node's address in the membership may be that of the old voter.
     let others = group.members().into_iter().filter(|member| member.id != own.0);
