@@ -239,7 +239,7 @@ fn as_written(line: &str) -> Result<NewTerminal, String> {
 /// `/O=Acme Inc/CN=a`.
 fn continues_name(id: &str, key: &str) -> bool {
     let separators: &[char] = if id.starts_with('/') { &['/', '+'] } else { &[',', ';', '+'] };
-    id.contains('=') && (id.ends_with(separators) || key.contains(separators))
+    id.trim_end_matches('=').contains('=') && (id.ends_with(separators) || key.contains(separators))
 }
 
 /// An id and tags.
@@ -390,6 +390,7 @@ mod tests {
 
     #[test]
     fn a_base64_id_may_have_a_tag_with_a_slash() {
+        assert_eq!(read("/GVzdA== k8s.io/zone=a").expect("read"), [r#"/GVzdA== None {"k8s.io/zone": "a"}"#]);
         assert_eq!(read("dGVzdA== k8s.io/zone=a").expect("read"), [r#"dGVzdA== None {"k8s.io/zone": "a"}"#]);
     }
 
