@@ -48,7 +48,7 @@ ours carillon-commit
 ours carillon-text
 ours net         cluster-proto carillon-text
 ours login       net fabric-core cluster-proto
-ours import      carillon-text
+ours import      login cluster-proto carillon-text
 ours edge        login net fabric-core cluster-proto
 ours control     net raft-store fabric-core cluster-proto
 ours api         control login net raft-store fabric-core cluster-proto carillon-text

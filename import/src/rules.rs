@@ -2,18 +2,13 @@
 
 use std::collections::BTreeMap;
 
+pub(crate) use cluster_proto::login::TopicAction as Action;
+
 use crate::found::{Found, is_sys};
 
 /// Of an app, or of one user.
 const RULES_MAX: usize = 256;
 const PLACES_SHOWN_MAX: usize = 10;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Action {
-    Publish,
-    Subscribe,
-    All,
-}
 
 /// Theirs and ours.
 pub(crate) type Placeholders = &'static [(&'static str, &'static str)];

@@ -7,13 +7,15 @@ use fabric_core::{
     mqtt::rules,
     subscriptions::filter::{is_sys_topic, is_wildcard},
 };
-use serde_json::Value;
+use serde_json::{Map, Value};
+
+use crate::emqx_rule::EmqxRule;
 
 pub(crate) fn read(acl: &Value) -> Result<Vec<TopicRule>, String> {
     let all = match acl {
         Value::Null => Ok(Vec::new()),
-        Value::Array(list) => list.iter().map(of_object).filter_map(Result::transpose).collect(),
-        Value::Object(_) => of_lists(acl),
+        Value::Array(list) => of_objects(list),
+        Value::Object(lists) => of_lists(lists),
         _ => Err("it is neither a list nor an object".to_owned()),
     };
     match all {
@@ -22,46 +24,47 @@ pub(crate) fn read(acl: &Value) -> Result<Vec<TopicRule>, String> {
     }
 }
 
-/// `{"permission": "allow", "action": "publish", "topic": "a/#"}`.
-fn of_object(object: &Value) -> Result<Option<TopicRule>, String> {
-    let allows = match object["permission"].as_str() {
-        Some("allow") => true,
-        Some("deny") => false,
-        _ => return Err("a permission is neither allow nor deny".to_owned()),
-    };
-    let action = object["action"].as_str().and_then(rules::action);
-    let action = action.ok_or("an action is none of publish, subscribe and all")?;
-    let has_all = |levels: &Vec<Value>| (0..3).all(|qos| levels.contains(&qos.into()));
-    let is_for_any_qos = object["qos"].is_null() || object["qos"].as_array().is_some_and(has_all);
-    if !is_for_any_qos || !(object["retain"].is_null() || object["retain"] == "all") {
-        return Err("rules cannot depend on qos or retain".to_owned());
+fn of_objects(objects: &[Value]) -> Result<Vec<TopicRule>, String> {
+    let mut all = Vec::new();
+    for object in objects {
+        let EmqxRule { allows, action, topics, condition } = EmqxRule::read(object)?;
+        if let Some(field) = condition {
+            return Err(format!(
+                "rules cannot depend on {field:?}: send only the rules that apply, without that field"
+            ));
+        }
+        for topic in topics {
+            all.extend(rule(allows, action, topic)?);
+        }
     }
-    rule(allows, action, &object["topic"])
+    Ok(all)
 }
 
 /// `{"pub": […], "sub": […], "all": […]}`, which denies all else.
-fn of_lists(acl: &Value) -> Result<Vec<TopicRule>, String> {
+fn of_lists(acl: &Map<String, Value>) -> Result<Vec<TopicRule>, String> {
+    if let Some(name) = acl.keys().find(|name| !matches!(name.as_str(), "pub" | "sub" | "all")) {
+        return Err(format!("{name:?} is none of pub, sub and all"));
+    }
     let mut all = Vec::new();
     for (name, action) in
         [("pub", TopicAction::Publish), ("sub", TopicAction::Subscribe), ("all", TopicAction::All)]
     {
         let Some(topics) = acl.get(name) else { continue };
         for topic in topics.as_array().ok_or_else(|| format!("{name} is no list"))? {
-            all.extend(rule(true, action, topic)?);
+            all.extend(rule(true, action, topic.as_str().ok_or("a topic is not a string")?)?);
         }
     }
     all.push(rules::new(false, TopicAction::All, "#")?);
     Ok(all)
 }
 
-/// After `eq ` wildcards stand for themselves, so nothing is published there.
-fn rule(allows: bool, action: TopicAction, topic: &Value) -> Result<Option<TopicRule>, String> {
-    let topic = topic.as_str().ok_or("a topic is no text")?;
-    let (filter, action) = match topic.strip_prefix("eq ") {
+/// After `eq `, wildcards and placeholders are literal. Nothing can be published to a topic with wildcards.
+fn rule(allows: bool, action: TopicAction, topic: &str) -> Result<Option<TopicRule>, String> {
+    let (filter, action) = match topic.strip_prefix("eq ").map(rules::literal) {
         None => (with_placeholders(topic), action),
-        Some(filter) if !is_wildcard(filter) => (filter.to_owned(), action),
+        Some(filter) if !is_wildcard(&filter) => (filter, action),
         Some(_) if action == TopicAction::Publish => return Ok(None),
-        Some(filter) if allows => (filter.to_owned(), TopicAction::Subscribe),
+        Some(filter) if allows => (filter, TopicAction::Subscribe),
         Some(_) => {
             return Err(format!("{topic:?}: a filter cannot be denied without the topics that it matches"));
         }
@@ -118,5 +121,32 @@ mod tests {
         ] {
             assert!(read(&json!([rule])).is_err(), "{rule}");
         }
+    }
+
+    #[test]
+    fn a_rule_with_a_condition_or_an_unknown_field_refuses_the_login() {
+        for field in
+            ["clientid_re", "username_re", "ipaddr", "listener", "zone", "zone_re", "of_next_release"]
+        {
+            let rule =
+                json!({ "permission": "allow", "action": "publish", "topic": "admin/#", field: "^ops-" });
+            assert!(read(&json!([rule])).unwrap_err().contains(field));
+        }
+        assert!(read(&json!({ "all": ["#"], "deny": ["admin/#"] })).unwrap_err().contains("deny"));
+        assert!(
+            read(&json!([{ "permission": "deny", "action": "all", "topic": "a", "topics": ["b"] }])).is_err()
+        );
+    }
+
+    #[test]
+    fn short_actions_lists_of_topics_and_literal_placeholders_are_read() {
+        let list = json!([
+            { "permission": "deny", "action": "pub", "topics": ["a", "b"], "zone": null },
+            { "permission": "allow", "action": "sub", "topic": "eq t/${username}/{terminal}" },
+        ]);
+        assert_eq!(
+            texts(&list),
+            ["deny publish a", "deny publish b", "allow subscribe t/${{username}/{{terminal}"]
+        );
     }
 }

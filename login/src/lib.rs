@@ -7,7 +7,7 @@
 //!                       └─ certificate
 //! ```
 //! - `chain`: the steps in their order; `verdict`: what each is asked, and what it may say.
-//! - `claims`: from what a step has proven to app, terminal and labels; `acl`: rules in the form of EMQX.
+//! - `claims`: from what a step has proven to app, terminal and labels; `acl`: the rules in a token or response, each an [`emqx_rule`].
 //! - `remote`: calls to other servers; `recent`: what is remembered of answers.
 //! - [`Guesses`] slows down whoever tries many passwords.
 
@@ -15,6 +15,7 @@ mod acl;
 pub mod certificate;
 mod chain;
 mod claims;
+pub mod emqx_rule;
 mod guesses;
 pub mod hash;
 mod hook;

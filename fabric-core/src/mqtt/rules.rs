@@ -67,6 +67,11 @@ pub fn new(allows: bool, action: TopicAction, filter: &str) -> Result<TopicRule,
     }
 }
 
+/// The filter of a rule in which nothing of `filter` is a placeholder.
+pub fn literal(filter: &str) -> String {
+    filter.replace('{', "{{")
+}
+
 /// As [`parse`] reads it.
 pub fn text(rule: &TopicRule) -> String {
     format!("{} {} {}", if rule.allows { "allow" } else { "deny" }, word(rule.action), rule.filter)
@@ -156,6 +161,10 @@ fn expand_level(level: &str, subject: &Subject<'_>, chosen: Chosen<'_>, is_first
 
 fn pieces(mut level: &str) -> impl Iterator<Item = Result<Piece<'_>, String>> {
     std::iter::from_fn(move || {
+        if let Some(rest) = level.strip_prefix("{{") {
+            level = rest;
+            return Some(Ok(Piece::Text("{")));
+        }
         let Some(inside) = level.strip_prefix('{') else {
             let (text, rest) = level.split_at(level.find('{').unwrap_or(level.len()));
             level = rest;
@@ -253,5 +262,10 @@ mod tests {
         }
         assert_eq!(expanded("allow all a/{user}", "tv"), None);
         assert_eq!(expanded("deny all a/b-{tag:none}/c", "tv").unwrap(), "a/+/c");
+    }
+
+    #[test]
+    fn two_braces_are_a_literal_one() {
+        assert_eq!(expanded("allow all {{terminal}/{{{terminal}}", "tv").unwrap(), "{terminal}/{tv}");
     }
 }

@@ -1,5 +1,6 @@
 //! EMQX's JSON: an export of 4, or REST answers of 5, of which several may follow each other in a file.
 
+use login::emqx_rule::EmqxRule;
 use serde_json::{Deserializer, Value};
 
 use super::{
@@ -71,25 +72,19 @@ fn add_rules(entry: &Value, place: &str, rules: &mut Rules, found: &mut Found) -
         (Some(user), None) => Who::User(user.as_str().ok_or_else(malformed)?),
         (None, None) => Who::All,
     };
+    // Such as a namespace.
+    let has_condition =
+        entry.as_object().into_iter().flatten().any(|(name, value)| {
+            !matches!(name.as_str(), "username" | "clientid" | "rules") && !value.is_null()
+        });
     for (index, object) in entry["rules"].as_array().ok_or_else(malformed)?.iter().enumerate() {
-        let rule = of_object(object, who).ok_or_else(malformed)?;
-        rules.add(rule, &format!("rule {} of {place}", index + 1), found)?;
+        let place = format!("rule {} of {place}", index + 1);
+        let EmqxRule { allows, action, topics, condition } = EmqxRule::read(object)
+            .map_err(|why| format!("{place}: {why}: save the answer again, unchanged"))?;
+        let who = if condition.is_some() || has_condition { CONDITIONAL } else { who };
+        for topic in topics {
+            rules.add(Rule { allows, who, action, topic }, &place, found)?;
+        }
     }
     Ok(())
-}
-
-fn of_object<'a>(object: &'a Value, who: Who<'a>) -> Option<Rule<'a>> {
-    // A field that is not known may be a condition of a later release.
-    let is_plain = object.as_object()?.iter().all(|(name, value)| match name.as_str() {
-        "permission" | "action" | "topic" => true,
-        "qos" => value.as_array().is_some_and(|levels| (0..3).all(|qos| levels.contains(&qos.into()))),
-        "retain" => value == "all",
-        _ => value.is_null(),
-    });
-    Some(Rule {
-        allows: rule::allows(object["permission"].as_str()?)?,
-        who: if is_plain { who } else { CONDITIONAL },
-        action: rule::action(object["action"].as_str()?)?,
-        topic: object["topic"].as_str()?,
-    })
 }

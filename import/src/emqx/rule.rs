@@ -2,6 +2,8 @@
 
 use std::collections::HashMap;
 
+pub(super) use login::emqx_rule::action;
+
 use crate::{
     Found,
     rules::{self, Action, Placeholders, Unsaid},
@@ -41,15 +43,6 @@ pub(super) struct Rules {
     /// How many of the app's rules each user has among their own.
     copied: HashMap<String, usize>,
     copies_len: usize,
-}
-
-pub(super) fn action(name: &str) -> Option<Action> {
-    match name {
-        "publish" | "pub" => Some(Action::Publish),
-        "subscribe" | "sub" => Some(Action::Subscribe),
-        "all" | "pubsub" => Some(Action::All),
-        _ => None,
-    }
 }
 
 pub(super) fn allows(permission: &str) -> Option<bool> {
