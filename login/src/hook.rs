@@ -12,7 +12,7 @@ use tokio::{
 
 use crate::{
     Attempt, Verdict, acl, certificate,
-    claims::{Proof, time},
+    claims::{Proof, flag, refuse_override, time},
     recent::{Digest, Recent},
     remote::Remote,
 };
@@ -25,6 +25,8 @@ const REFUSALS_MAX: usize = 16 * 1024;
 const ANSWER_LEN_MAX: usize = 2 * 1024;
 /// A no holds for no longer, so that a device which was just enrolled gets in.
 const REFUSAL_HOLDS: Duration = Duration::from_secs(5);
+/// A time that is so many times the present one in seconds is taken to be in milliseconds, as by EMQX.
+const MILLISECONDS_FROM: u64 = 500;
 
 #[derive(Debug)]
 pub(crate) struct Hook {
@@ -65,7 +67,7 @@ impl Hook {
         };
         let (key, asked) = (Digest::of(&[question.to_string().as_bytes()]), Instant::now());
         if let Some((.., status, body)) = self.answers.get(key).filter(|(until, ..)| asked < *until) {
-            return verdict(status, &body);
+            return verdict(status, &body, now_s);
         }
         if let Some((_, refusal)) = self.refusals.get(key).filter(|(until, _)| asked < *until) {
             return refusal;
@@ -81,7 +83,7 @@ impl Hook {
             Ok(Err(why)) => return Verdict::Failed(format!("the hook cannot be reached: {why}")),
             Err(_) => return Verdict::Failed(format!("the hook gave no answer within {:?}", self.timeout)),
         };
-        let verdict = verdict(status, &body);
+        let verdict = verdict(status, &body, now_s);
         let until = asked + self.holds_for(&verdict, now_s);
         match verdict {
             _ if until == asked || body.len() > ANSWER_LEN_MAX => {}
@@ -118,10 +120,10 @@ fn question(attempt: &Attempt) -> Option<Value> {
 }
 
 /// A fault of the hook is no wrong password: devices that are told so may never try again.
-fn verdict(status: StatusCode, body: &[u8]) -> Verdict<Proof> {
+fn verdict(status: StatusCode, body: &[u8], now_s: u64) -> Verdict<Proof> {
     let answer: Value = serde_json::from_slice(body).unwrap_or_default();
     match (status.as_u16(), answer["result"].as_str()) {
-        (204, _) | (200, Some("allow")) => proof(answer).map_or_else(Verdict::Deny, Verdict::Allow),
+        (204, _) | (200, Some("allow")) => proof(&answer, now_s).map_or_else(Verdict::Deny, Verdict::Allow),
         (200, Some("deny")) => Verdict::Wrong("the hook says deny".to_owned()),
         (200, Some("ignore")) => Verdict::Pass("the hook says ignore".to_owned()),
         (200, _) => {
@@ -133,13 +135,18 @@ fn verdict(status: StatusCode, body: &[u8]) -> Verdict<Proof> {
     }
 }
 
-fn proof(answer: Value) -> Result<Proof, String> {
+fn proof(answer: &Value, now_s: u64) -> Result<Proof, String> {
+    refuse_override(answer)?;
+    let expires_at = time(answer, "expire_at")?;
+    if expires_at.is_some_and(|at| at > now_s.saturating_mul(MILLISECONDS_FROM)) {
+        return Err("its expire_at is too large: give seconds since the epoch, not milliseconds".to_owned());
+    }
     Ok(Proof {
         claims: answer["client_attrs"].clone(),
         has_user: true,
-        is_superuser: answer["is_superuser"] == true || answer["is_superuser"] == "true",
+        is_superuser: flag(&answer["is_superuser"]).ok_or("its is_superuser is neither true nor false")?,
         rules: acl::read(&answer["acl"])?,
-        expires_at: time(&answer, "expire_at")?,
+        expires_at,
         ..Proof::default()
     })
 }

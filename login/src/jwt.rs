@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use crate::{
     Attempt, Verdict, acl,
-    claims::{Proof, time},
+    claims::{Proof, refuse_override, time},
     key_set::KeySet,
     keys::{self, Key, base64url},
     remote::Remote,
@@ -109,6 +109,7 @@ fn read(password: &[u8]) -> Option<Token<'_>> {
 }
 
 fn proof(claims: Value, now_s: u64) -> Result<Proof, String> {
+    refuse_override(&claims)?;
     let (issued_at, not_before) = (time(&claims, "iat")?, time(&claims, "nbf")?);
     // One that is dated ahead would outlive a revocation.
     if let Some(from_s) = issued_at.max(not_before).filter(|from_s| *from_s > now_s + AHEAD_MAX_S) {

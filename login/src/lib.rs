@@ -32,6 +32,7 @@ mod tests;
 
 pub use self::{
     chain::{Chain, check},
+    claims::flag,
     guesses::Guesses,
     passwd::Users,
     verdict::{Attempt, Identity, Verdict},

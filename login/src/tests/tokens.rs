@@ -77,6 +77,7 @@ async fn issuer_audience_and_times_are_checked() {
         ("nbf", json!(NOW_S + 61), "deny"),
         ("iat", json!(NOW_S * 1_000), "deny"),
         ("sub", Value::Null, "deny"),
+        ("clientid_override", json!("tv-2"), "deny"),
     ] {
         let mut claims = json!({ "sub": "tv-1", "iss": "us", "aud": "mqtt" });
         claims[claim] = value;
