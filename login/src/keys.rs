@@ -41,7 +41,7 @@ impl std::fmt::Debug for Material {
     }
 }
 
-/// RFC 7517.
+/// RFC 7517. Azure prints the parameters that a key does not have as null.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Jwk {
@@ -49,11 +49,11 @@ struct Jwk {
     kid: Option<String>,
     alg: Option<String>,
     r#use: Option<String>,
-    crv: String,
-    n: String,
-    e: String,
-    x: String,
-    y: String,
+    crv: Option<String>,
+    n: Option<String>,
+    e: Option<String>,
+    x: Option<String>,
+    y: Option<String>,
 }
 
 impl Key {
@@ -113,8 +113,7 @@ pub(crate) fn read(text: &str) -> Result<Vec<Key>, String> {
     }
     let plain = SubjectPublicKeyInfoDer::pem_slice_iter(text.as_bytes())
         .map(|der| of_info(&SubjectPublicKeyInfo::from_der(&der.ok()?).ok()?.1));
-    let certified = CertificateDer::pem_slice_iter(text.as_bytes())
-        .map(|der| of_info(X509Certificate::from_der(&der.ok()?).ok()?.1.public_key()));
+    let certified = CertificateDer::pem_slice_iter(text.as_bytes()).map(|der| of_certificate(&der.ok()?));
     let all: Option<Vec<_>> = plain.chain(certified).map(|material| material.map(Key::of)).collect();
     match all.ok_or_else(|| format!("a key is damaged, or none of {KINDS}"))? {
         all if all.is_empty() && text.contains("RSA PUBLIC KEY-----") => {
@@ -128,12 +127,18 @@ pub(crate) fn read(text: &str) -> Result<Vec<Key>, String> {
     }
 }
 
+/// A JWK set, one JWK, or certificates in PEM by their ids, as Firebase publishes them.
 /// Keys of other kinds or for other uses are left out: issuers keep them side by side.
 pub(crate) fn of_set(json: &[u8]) -> Result<Vec<Key>, String> {
     let set: serde_json::Value =
         serde_json::from_slice(json).map_err(|error| format!("it is no JSON: {error}"))?;
     let all = set["keys"].as_array().map_or(std::slice::from_ref(&set), Vec::as_slice);
-    match all.iter().filter_map(|jwk| of_jwk(Jwk::deserialize(jwk).ok()?)).collect::<Vec<_>>() {
+    let keys = all.iter().filter_map(|jwk| of_jwk(Jwk::deserialize(jwk).ok()?));
+    let certified = set.as_object().into_iter().flatten().filter_map(|(id, pem)| {
+        let material = of_certificate(&CertificateDer::from_pem_slice(pem.as_str()?.as_bytes()).ok()?)?;
+        Some(Key { id: Some(id.clone()), ..Key::of(material) })
+    });
+    match keys.chain(certified).collect::<Vec<_>>() {
         _ if set.get("jwks_uri").is_some() => {
             Err("it describes the issuer: the key set is at its jwks_uri".to_owned())
         }
@@ -151,22 +156,28 @@ fn bounded(all: Vec<Key>) -> Result<Vec<Key>, String> {
 }
 
 fn of_jwk(jwk: Jwk) -> Option<Key> {
+    // Azure's command line prints plain base64.
+    let bytes = |text: &Option<String>| base64url(&text.as_ref()?.replace('+', "-").replace('/', "_"));
     let point = |len| {
         // Some issuers leave out the zeros that a coordinate begins with.
         let padded = |text| {
-            base64url(text).map(|bytes| [vec![0; usize::saturating_sub(len, bytes.len())], bytes].concat())
+            bytes(text).map(|bytes| [vec![0; usize::saturating_sub(len, bytes.len())], bytes].concat())
         };
         Some([vec![4], padded(&jwk.x)?, padded(&jwk.y)?].concat())
     };
-    let material = match (&*jwk.kty, &*jwk.crv) {
+    let material = match (jwk.kty.trim_end_matches("-HSM"), jwk.crv.as_deref().unwrap_or_default()) {
         _ if jwk.r#use.as_ref().is_some_and(|used_for| used_for != "sig") => return None,
-        ("RSA", _) => rsa(&base64url(&jwk.n)?, &base64url(&jwk.e)?)?,
+        ("RSA", _) => rsa(&bytes(&jwk.n)?, &bytes(&jwk.e)?)?,
         ("EC", "P-256") => Material::P256(point(32)?),
         ("EC", "P-384") => Material::P384(point(48)?),
-        ("OKP", "Ed25519") => Material::Ed25519(base64url(&jwk.x)?),
+        ("OKP", "Ed25519") => Material::Ed25519(bytes(&jwk.x)?),
         _ => return None,
     };
     Some(Key { id: jwk.kid, algorithm: jwk.alg, material })
+}
+
+fn of_certificate(der: &[u8]) -> Option<Material> {
+    of_info(X509Certificate::from_der(der).ok()?.1.public_key())
 }
 
 fn of_info(info: &SubjectPublicKeyInfo<'_>) -> Option<Material> {

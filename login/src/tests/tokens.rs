@@ -132,3 +132,23 @@ async fn a_key_set_is_fetched_once_and_again_for_a_new_key_and_kept_while_its_is
     assert_eq!(decide(&chain, &unknown).await.name(), "failed");
     admitted(&chain, &new).await;
 }
+
+#[tokio::test]
+async fn a_key_with_null_parameters_verifies() {
+    let made = &of_others()[0];
+    let mut jwk = made["jwk"].clone();
+    (jwk["crv"], jwk["x"], jwk["y"]) = (Value::Null, Value::Null, Value::Null);
+    admitted(&chain([jwt(JwtKeys::Public(jwk.to_string()))]), &showing(&made["token"])).await;
+}
+
+#[tokio::test]
+async fn a_key_set_may_map_ids_to_certificates() {
+    let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ED25519).unwrap();
+    let certificate = rcgen::CertificateParams::default().self_signed(&key).unwrap();
+    let server = Server::start(200, json!({ "k1": certificate.pem() })).await;
+    let parts = [json!({ "alg": "EdDSA", "kid": "k1" }), json!({ "sub": "tv-1" })];
+    let message = parts.map(|part| URL_SAFE_NO_PAD.encode(part.to_string())).join(".");
+    let signature = URL_SAFE_NO_PAD.encode(rcgen::SigningKey::sign(&key, message.as_bytes()).unwrap());
+    let token = format!("{message}.{signature}").into();
+    admitted(&chain([jwt(JwtKeys::Url(server.url.clone()))]), &showing(&token)).await;
+}
