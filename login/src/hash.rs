@@ -11,7 +11,7 @@
 
 use std::{num::NonZeroU32, str::FromStr};
 
-use argon2::{Argon2, PasswordVerifier as _};
+use argon2::{Argon2, PasswordHash, Version};
 use base64::{Engine as _, engine::general_purpose::STANDARD_NO_PAD};
 use md5::{Digest as _, Md5};
 use ring::{digest, pbkdf2};
@@ -34,7 +34,11 @@ pub struct Hash(Method);
 
 enum Method {
     Bcrypt(String),
-    Argon2(String),
+    Argon2 {
+        hasher: Argon2<'static>,
+        salt: Vec<u8>,
+        hash: Vec<u8>,
+    },
     Pbkdf2 {
         algorithm: pbkdf2::Algorithm,
         rounds: NonZeroU32,
@@ -86,7 +90,7 @@ impl Hash {
     pub fn method(&self) -> &'static str {
         match self.0 {
             Method::Bcrypt(_) => "bcrypt",
-            Method::Argon2(_) => "argon2",
+            Method::Argon2 { .. } => "argon2",
             Method::Pbkdf2 { .. } => "pbkdf2",
             Method::Salted { .. } => "digest",
         }
@@ -101,8 +105,11 @@ impl Hash {
     pub fn is_of(&self, password: &[u8]) -> bool {
         match &self.0 {
             Method::Bcrypt(text) => bcrypt::verify(password, text).unwrap_or(false),
-            Method::Argon2(text) => argon2::PasswordHash::new(text)
-                .is_ok_and(|hash| Argon2::default().verify_password(password, &hash).is_ok()),
+            Method::Argon2 { hasher, salt, hash } => {
+                let mut made = vec![0; hash.len()];
+                hasher.hash_password_into(password, salt, &mut made).is_ok()
+                    && Digest::of(&[&made]) == Digest::of(&[hash])
+            }
             Method::Pbkdf2 { algorithm, rounds, salt, hash } => {
                 pbkdf2::verify(*algorithm, *rounds, salt, password, hash).is_ok()
             }
@@ -136,14 +143,24 @@ fn bcrypt(text: &str) -> Result<Method, String> {
 }
 
 fn argon2(text: &str) -> Result<Method, String> {
-    let hash = argon2::PasswordHash::new(text).ok().filter(|hash| hash.hash.is_some());
-    let params = hash.and_then(|hash| argon2::Params::try_from(&hash).ok());
-    let params = params.ok_or("it begins as a hash of Argon2, and is damaged")?;
+    let (hasher, salt, hash) = argon2_parts(text).ok_or("it begins as a hash of Argon2, and is damaged")?;
+    let params = hasher.params();
     let work = u64::from(params.m_cost()) * u64::from(params.t_cost());
     if params.m_cost() > ARGON2_KIB_MAX || work > ARGON2_KIB_PASSES_MAX {
         return Err(format!("its m may be {ARGON2_KIB_MAX} at most, and m times t {ARGON2_KIB_PASSES_MAX}"));
     }
-    Ok(Method::Argon2(text.to_owned()))
+    Ok(Method::Argon2 { hasher, salt, hash })
+}
+
+/// The library parses salts of up to 48 bytes, and mosquitto's have 64. So it is given the text with another salt.
+fn argon2_parts(text: &str) -> Option<(Argon2<'static>, Vec<u8>, Vec<u8>)> {
+    let (rest, hash) = text.rsplit_once('$')?;
+    let (head, salt) = rest.rsplit_once('$')?;
+    let with_other_salt = format!("{head}$AAAAAAAAAAA${hash}");
+    let parsed = PasswordHash::new(&with_other_salt).ok()?;
+    let version = parsed.version.map_or(Ok(Version::default()), Version::try_from).ok()?;
+    let hasher = Argon2::new(parsed.algorithm.try_into().ok()?, version, (&parsed).try_into().ok()?);
+    Some((hasher, bytes(salt).ok()?, parsed.hash?.as_bytes().to_vec()))
 }
 
 fn pbkdf2(name: &str, rounds: &str, salt: &str, hash: &str) -> Result<Method, String> {
