@@ -25,6 +25,8 @@ const ARGON2_KIB_MAX: u32 = 128 * 1024;
 const ARGON2_KIB_PASSES_MAX: u64 = 1024 * 1024;
 /// Some milliseconds, so that a file of passwords can be imported, and a fleet can come back.
 const ROUNDS_OWN: NonZeroU32 = NonZeroU32::new(10_000).expect("not zero");
+/// bcrypt ignores the rest, so one hash would match all tokens of an issuer that begin alike.
+const BCRYPT_PASSWORD_LEN_MAX: usize = 72;
 const TEXT_LEN_MAX: usize = 1_024;
 
 const UNKNOWN: &str = "it is no hash of a known form: docs/login.md lists them";
@@ -104,7 +106,9 @@ impl Hash {
     /// Whether it is of this password.
     pub fn is_of(&self, password: &[u8]) -> bool {
         match &self.0 {
-            Method::Bcrypt(text) => bcrypt::verify(password, text).unwrap_or(false),
+            Method::Bcrypt(text) => {
+                password.len() <= BCRYPT_PASSWORD_LEN_MAX && bcrypt::verify(password, text).unwrap_or(false)
+            }
             Method::Argon2 { hasher, salt, hash } => {
                 let mut made = vec![0; hash.len()];
                 hasher.hash_password_into(password, salt, &mut made).is_ok()
@@ -252,5 +256,11 @@ mod tests {
             let why = text.parse::<Hash>().unwrap_err();
             assert!(why.contains(said) && !why.contains("hunter2"), "{text}: {why}");
         }
+    }
+
+    #[test]
+    fn bcrypt_matches_no_password_that_it_would_cut() {
+        let hash: Hash = "$2b$04$1X8d7J/eI9zMHleEP72Q2u7ZQ/LrysXWI.QwrzYVrMsvRXTJghzta".parse().unwrap();
+        assert_eq!([72, 73].map(|len| hash.is_of(&vec![b'a'; len])), [true, false]);
     }
 }
