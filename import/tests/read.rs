@@ -187,3 +187,33 @@ fn files_of_users_are_only_recognised() {
 fn a_backup_is_refused_with_what_to_save_instead() {
     assert!(error(include_bytes!("backup.tar.gz")).contains("/api/v5/subscriptions"));
 }
+
+#[test]
+fn the_stock_rules_of_emqx_5_8_and_6_2_are_read_and_allow_no_more() {
+    let found = found(
+        r##"{deny, all, subscribe, ["$SYS/#", {eq, "#"}, {eq, "+/#"}]}. {allow, {security_profile, legacy}}."##,
+    );
+    assert_eq!(found.app_rules, ["deny subscribe $SYS/#"]);
+    assert!(tells(&found, "`+/#`") && tells(&found, "security profile"));
+    assert!(error("{deny, {security_profile, hardened}}.").contains("would allow more"));
+}
+
+#[test]
+fn a_rule_for_all_topics_is_about_dollar_topics_too() {
+    assert!(tells(&found("{allow, all}."), "begin with `$`"));
+    let found = found(r#"{deny, all, all, all}. {allow, all, all, ["$aws/x"]}."#);
+    assert_eq!(found.app_rules, ["deny all #"]);
+}
+
+#[test]
+fn an_allow_with_a_field_that_is_not_known_is_left_out() {
+    let rule = json!({ "permission": "allow", "action": "pub", "topics": ["a", "b"] });
+    assert_eq!(
+        found(json!({ "rules": [rule] }).to_string()).app_rules,
+        ["allow publish a", "allow publish b"]
+    );
+    let found = found(json!({ "rules": [rule], "namespace": "north" }).to_string());
+    assert!(
+        tells(&found, "other conditions") && !found.app_rules.iter().any(|rule| rule.starts_with("allow"))
+    );
+}

@@ -10,32 +10,50 @@ use super::{
 use crate::{Found, rules::Action};
 
 const FORM: &str = "write it as {allow|deny, WHO, ACTION, [TOPICS]} or {allow|deny, all}";
+const DOLLAR_TOPICS: &str = "An allow of all topics becomes `#`, which has no topics that begin with `$`: \
+                             add a rule for each such prefix that devices use, as `allow all $aws/#`.";
+const HIDDEN: Who<'_> = Who::Other("for `$` topics that follow a deny of all topics");
+const PROFILE: Who<'_> =
+    Who::Other("that depend on the security profile (under `legacy` they allowed everything)");
 /// Longer ones cannot log in.
 const USER_NAME_LEN_MAX: usize = 256;
 
 pub(crate) fn read(text: &str, found: &mut Found) -> Result<(), String> {
-    let mut rules = Rules::default();
+    let (mut rules, mut has_denied_all) = (Rules::default(), false);
     for (line, term) in term::read(text)? {
         let place = format!("line {line}");
         let (rule, topics) = parts(&term).ok_or_else(|| format!("{place}: it is no rule: {FORM}"))?;
+        let topics = topics.unwrap_or_else(|| {
+            has_denied_all |= !rule.allows;
+            if rule.allows && !matches!(rule.who, Who::Other(_)) {
+                found.tell(DOLLAR_TOPICS);
+            }
+            vec!["#".to_owned()]
+        });
         for topic in &topics {
-            rules.add_in_order(Rule { topic, ..rule }, &place, found)?;
+            // Our `deny all #` does not cover it.
+            let is_hidden = has_denied_all && rule.allows && topic.trim_start_matches("eq ").starts_with('$');
+            let who = if is_hidden { HIDDEN } else { rule.who };
+            rules.add_in_order(Rule { topic, who, ..rule }, &place, found)?;
         }
     }
     rules.finish(found)
 }
 
-/// The rule, and the topics for which it holds.
-fn parts<'a>(term: &'a Term<'_>) -> Option<(Rule<'a>, Vec<String>)> {
+/// The rule and its topics; `None` stands for every topic, also those that begin with `$`.
+fn parts<'a>(term: &'a Term<'_>) -> Option<(Rule<'a>, Option<Vec<String>>)> {
     let Tuple(parts) = term else { return None };
     let (permission, who, action, topics) = match parts.as_slice() {
-        [Word(permission), Word("all")] => (permission, Who::All, Action::All, vec!["#".to_owned()]),
+        [Word(permission), Word("all")] => (permission, Who::All, Action::All, None),
+        [Word(permission), Tuple(condition)] if matches!(condition[..], [Word("security_profile"), _]) => {
+            (permission, PROFILE, Action::All, None)
+        }
         [Word(permission), whom, what, topics] => {
             let (action, is_conditional) = action(what)?;
             let topics = match topics {
-                List(topics) => topics.iter().map(topic).collect::<Option<_>>()?,
-                Word("all") => vec!["#".to_owned()],
-                one => vec![topic(one)?],
+                List(topics) => Some(topics.iter().map(topic).collect::<Option<_>>()?),
+                Word("all") => None,
+                one => Some(vec![topic(one)?]),
             };
             (permission, if is_conditional { CONDITIONAL } else { who(whom) }, action, topics)
         }

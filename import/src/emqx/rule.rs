@@ -70,10 +70,12 @@ impl Rules {
     /// Of the built-in database, where a user's rules come before those for all, as ours do.
     pub(super) fn add(&mut self, rule: Rule<'_>, place: &str, found: &mut Found) -> Result<(), String> {
         match (rule.who, rule.text()) {
-            // The stock file has it. It protects no topic: `+/#` is the same subscription.
-            _ if !rule.allows && rule.action == Action::Subscribe && rule.topic == "eq #" => {
-                found
-                    .tell("A deny of the very filter `#` is left out: it has never kept anybody from `+/#`.");
+            // The stock file has these. They protect no topic: `+` and `+/+/#` together are the same subscription.
+            _ if !rule.allows
+                && rule.action == Action::Subscribe
+                && matches!(rule.topic, "eq #" | "eq +/#") =>
+            {
+                found.tell("A deny of the very filter `#` or `+/#` is left out: other filters reach the same topics.");
             }
             (_, Ok(None)) => {}
             (Who::Other(kind), _) | (_, Err(kind)) => self.unsaid.add(rule.allows, kind, place)?,
