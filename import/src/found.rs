@@ -2,6 +2,8 @@
 
 use std::{collections::BTreeMap, fmt, sync::Arc};
 
+use crate::pages::Pages;
+
 /// All that some files hold.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Found {
@@ -17,6 +19,8 @@ pub struct Found {
     pub user_rules: BTreeMap<String, Vec<String>>,
     /// A sentence for each kind of thing that cannot be carried over.
     pub left_out: Vec<String>,
+    /// For [`crate::finish`].
+    pub pages: Pages,
 }
 
 /// One that outlasts its connection.

@@ -6,6 +6,7 @@ mod emqx;
 mod found;
 mod kind;
 mod mosquitto;
+mod pages;
 mod rules;
 
 pub use found::{Found, Message, Session, Subscription, User};
@@ -21,6 +22,13 @@ pub fn read(bytes: &[u8], found: &mut Found) -> Result<Kind, String> {
     if bytes.starts_with(mosquitto::db::MAGIC) {
         return mosquitto::db::read(bytes, found).map(|()| Kind::MosquittoDb);
     }
+    if bytes.starts_with(b"SQLite format 3\0") {
+        return Err(
+            "it is an SQLite database, as of mosquitto 2.1's persistence plugin, which is not read: \
+                    only the mosquitto.db of `persistence true` is"
+                .to_owned(),
+        );
+    }
     let len_max = bytes.len().saturating_mul(UNPACKED_TIMES_MAX).saturating_add(1 << 20);
     let text = carillon_text::decode(bytes, len_max)
         .map_err(|error| format!("it is no mosquitto.db, and cannot be read as text: {error}"));
@@ -35,4 +43,10 @@ pub fn read(bytes: &[u8], found: &mut Found) -> Result<Kind, String> {
         Kind::MosquittoDb | Kind::Users => {}
     }
     Ok(kind)
+}
+
+/// Call it after the last file: it checks that no page of a listing is missing.
+pub fn finish(found: &mut Found) -> Result<(), String> {
+    found.left_out.extend(found.pages.missing()?);
+    Ok(())
 }

@@ -217,3 +217,25 @@ fn an_allow_with_a_field_that_is_not_known_is_left_out() {
         tells(&found, "other conditions") && !found.app_rules.iter().any(|rule| rule.starts_with("allow"))
     );
 }
+
+#[test]
+fn missing_pages_of_rules_are_refused_and_complete_ones_cause_no_warning() {
+    let page = |page: u64| {
+        let meta = json!({ "page": page, "limit": 1, "count": 2, "hasnext": page < 2 });
+        json!({ "meta": meta, "data": [{ "username": format!("u{page}"), "rules": [] }] }).to_string()
+    };
+    let mut all = found(page(1) + &page(2));
+    assert_eq!(import::finish(&mut all), Ok(()));
+    assert!(!tells(&all, "page"));
+    for part in [page(1), page(2), page(1) + &page(1)] {
+        assert!(
+            import::finish(&mut found(part)).unwrap_err().contains("2 rules of users, and the files have 1")
+        );
+    }
+}
+
+#[test]
+fn files_of_mosquittos_plugins_are_named_as_not_read() {
+    assert!(error(r#"{"clients": [], "roles": []}"#).contains("dynamic security"));
+    assert!(error("SQLite format 3\0\x10\0").contains("SQLite"));
+}

@@ -13,6 +13,9 @@ use crate::Found;
 const UNKNOWN: &str = "it is no export of EMQX 4, nor an answer of EMQX 5 with rules, clients, subscriptions \
                        or retained messages: see whether the request failed";
 
+const DYNAMIC_SECURITY: &str = "it is the file of mosquitto's dynamic security plugin, which is not read: \
+                                write its clients as a password file, and its roles as an ACL file";
+
 pub(crate) fn read(text: &str, found: &mut Found) -> Result<(), String> {
     let (mut state, mut rules) = (State::new(found), None);
 
@@ -23,11 +26,10 @@ pub(crate) fn read(text: &str, found: &mut Found) -> Result<(), String> {
             export::read(&answer, found)?;
             continue;
         }
-        if answer["meta"]["hasnext"] == true {
-            found.tell(
-                "An answer of EMQX says that more pages follow: give them all, or denies may be missing.",
-            );
+        if answer["defaultACLAccess"].is_object() || answer["roles"].is_array() {
+            return Err(DYNAMIC_SECURITY.to_owned());
         }
+        found.pages.add(&answer);
         let list = answer.get("data").unwrap_or(&answer);
         for entry in list.as_array().map_or(std::slice::from_ref(list), Vec::as_slice) {
             number += 1;

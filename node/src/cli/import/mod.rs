@@ -81,6 +81,7 @@ pub(super) async fn run(args: ImportArgs, client: &mut Client, out: &mut Out) ->
             users.extend(user_file::read(&bytes[..], None, &args.hashes).map_err(wrong)?);
         }
     }
+    import::finish(&mut found).map_err(Failure::Refused)?;
     if let Some(meant) = &args.meant {
         let (ids, all) = (sent::ids(meant, client).await?, sent::ids(&Audience::All, client).await?);
         let unknown = found.sessions.iter().filter(|session| !all.contains(&session.client_id)).count();

@@ -36,7 +36,7 @@ impl Plan {
         is_wanted: impl Fn(Part) -> bool,
         now_s: u64,
     ) -> Result<Self, String> {
-        let Found { retained, sessions, users: exported, app_rules, mut user_rules, left_out } = found;
+        let Found { retained, sessions, users: exported, app_rules, mut user_rules, left_out, .. } = found;
         let mut plan = Self { left_out, now_s, ..Self::default() };
         for rule in app_rules.iter().chain(user_rules.values().flatten()) {
             rules::parse(rule).map_err(|why| format!("the rule {rule:?} cannot be used: {why}"))?;
