@@ -3,6 +3,11 @@
 const UNKNOWN: &str = "it is of no known kind: give mosquitto's mosquitto.db, acl_file or password file, \
                        or EMQX's acl.conf, export or saved REST answers";
 
+/// The names that the column of users has in EMQX's own files, and in its SQL tables.
+pub const USER_COLUMNS: [&str; 2] = ["user_id", "username"];
+/// A spreadsheet may have a title, or `sep=,`, above the header.
+pub const HEADER_LINE_MAX: usize = 5;
+
 /// Of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
@@ -38,7 +43,9 @@ impl Kind {
             text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with(['#', '%']));
         let first = lines.next().ok_or("it is empty, or has only comments: leave it out")?;
         let word = first.split_whitespace().next();
-        if first.starts_with(['{', '[']) {
+        if is_password_line(first) {
+            Ok(Self::Users)
+        } else if first.starts_with(['{', '[']) {
             let inside = first.trim_start_matches(['{', '[', ' ', '\t']);
             let inside = if inside.is_empty() { lines.next().unwrap_or("") } else { inside };
             Ok(if inside.starts_with("allow") || inside.starts_with("deny") {
@@ -48,9 +55,11 @@ impl Kind {
             } else {
                 Self::EmqxJson
             })
-        } else if matches!(word, Some("topic" | "user" | "pattern")) && !first.contains(":$") {
+        } else if matches!(word, Some("topic" | "user" | "pattern")) {
             Ok(Self::MosquittoAcl)
-        } else if !first.contains('\0') && (first.contains(':') || first.to_lowercase().contains("user_id")) {
+        } else if !first.contains('\0')
+            && (first.contains(':') || text.lines().take(HEADER_LINE_MAX).any(may_be_header))
+        {
             Ok(Self::Users)
         } else {
             Err(UNKNOWN.to_owned())
@@ -58,8 +67,22 @@ impl Kind {
     }
 }
 
+/// Whether this is `USER:$HASH`, whatever the name begins with.
+pub fn is_password_line(line: &str) -> bool {
+    let is_rule = line.starts_with("{allow") || line.starts_with("{deny");
+    !is_rule && line.split_once(':').is_some_and(|(_, hash)| hash.starts_with('$') && !hash.starts_with("${"))
+}
+
+/// Whether this line names the columns that a table of users needs.
+pub fn may_be_header(line: &str) -> bool {
+    let line = line.to_lowercase();
+    line.contains("password") && USER_COLUMNS.iter().any(|name| line.contains(name))
+}
+
 fn has_users(json: &str) -> bool {
     let first = json.trim_start().trim_start_matches('[');
     let first = serde_json::Deserializer::from_str(first).into_iter::<serde_json::Value>().next();
-    first.and_then(Result::ok).is_some_and(|first| first.get("user_id").is_some())
+    first
+        .and_then(Result::ok)
+        .is_some_and(|first| first.get("user_id").is_some() || first.get("password_hash").is_some())
 }

@@ -10,7 +10,7 @@ mod pages;
 mod rules;
 
 pub use found::{Found, Message, Session, Subscription, User};
-pub use kind::Kind;
+pub use kind::{HEADER_LINE_MAX, Kind, USER_COLUMNS, is_password_line, may_be_header};
 
 /// How many times its size a packed text may have, beyond the first MiB.
 const UNPACKED_TIMES_MAX: usize = 100;

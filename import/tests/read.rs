@@ -178,7 +178,13 @@ fn an_export_gives_salted_hashes_and_the_newest_rule_first() {
 
 #[test]
 fn files_of_users_are_only_recognised() {
-    for file in ["user one:$7$1$a$b", "user_id,password\na,b", r#"[{"user_id": "a", "password": "b"}]"#] {
+    for file in [
+        "user one:$7$1$a$b",
+        "user_id,password\na,b",
+        r#"[{"user_id": "a", "password": "b"}]"#,
+        "{3F25-04E0}:$7$1$a$b",
+        "sep=,\nusername,password_hash\na,b",
+    ] {
         assert_eq!(read(file.as_bytes(), &mut Found::default()), Ok(Kind::Users));
     }
 }

@@ -15,7 +15,7 @@ use super::{
     Failure,
     client::Client,
     files::named,
-    login::user_file::{self, HashArgs},
+    login::{user_file, user_row::UserArgs},
     output::{Out, table},
 };
 
@@ -34,7 +34,7 @@ pub(super) struct ImportArgs {
     #[arg(long = "where", value_name = "AUDIENCE", value_parser = audience::parse)]
     meant: Option<Audience>,
     #[command(flatten)]
-    hashes: HashArgs,
+    hashes: UserArgs,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]

@@ -5,6 +5,7 @@ pub(super) mod passwd;
 mod rules;
 mod trial;
 pub(super) mod user_file;
+pub(super) mod user_row;
 
 use std::path::{Path, PathBuf};
 

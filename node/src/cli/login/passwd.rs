@@ -6,10 +6,7 @@ use clap::Subcommand;
 use cluster_proto::{admin, login::USERS_PER_CHANGE_MAX};
 use serde_json::json;
 
-use super::{
-    read_line,
-    user_file::{self, HashArgs},
-};
+use super::{read_line, user_file, user_row::UserArgs};
 use crate::cli::{
     Failure,
     client::{self, Client, Repeat},
@@ -28,7 +25,7 @@ pub(in crate::cli) enum PasswdCommand {
         #[arg(long, value_name = "lines|csv|json")]
         format: Option<Format>,
         #[command(flatten)]
-        hashes: HashArgs,
+        hashes: UserArgs,
     },
     /// Adds or replaces one user; its terminals are disconnected
     Set {

@@ -1,48 +1,23 @@
 //! Files of users, as mosquitto and EMQX have them. No error repeats a line: it may hold a password.
 
-use std::{collections::HashMap, io::Read};
+use std::{
+    collections::{HashMap, HashSet},
+    io::Read,
+};
 
 use carillon_text::{Lines, Record, Records};
-use clap::Args;
-use cluster_proto::{admin::User, login::USER_NAME_LEN_MAX};
+use cluster_proto::admin::User;
 use csv_core::{Reader, ReaderBuilder};
-use login::hash::{self, Hash};
-use serde_json::{Map, Value};
+use import::{HEADER_LINE_MAX, USER_COLUMNS, is_password_line, may_be_header};
 
+use super::user_row::{Row, UserArgs};
 use crate::cli::{
     csv::cells,
     format::{Format, next_record},
 };
 
-/// An array of some hundred thousand users may stand in one line.
-const LINE_LEN_MAX: usize = 256 * 1024 * 1024;
-const NAME: &str = "user_id";
-const METHODS: [&str; 10] = [
-    "plain",
-    "md5",
-    "sha",
-    "sha1",
-    "sha256",
-    "sha512",
-    "pbkdf2-sha1",
-    "pbkdf2-sha256",
-    "pbkdf2-sha384",
-    "pbkdf2-sha512",
-];
-
-/// What EMQX keeps in its config, and not with its users.
-#[derive(Debug, Default, Args)]
-pub(in crate::cli) struct HashArgs {
-    /// How hashes in hex were made; plain: they are the passwords, and are hashed here
-    #[arg(long, value_name = "METHOD", value_parser = METHODS)]
-    hash: Option<String>,
-    /// With md5 and sha: where the salt stood beside the password
-    #[arg(long, value_name = "PLACE", value_parser = ["prefix", "suffix", "disable"], requires = "hash")]
-    salt: Option<String>,
-    /// With pbkdf2: its iterations
-    #[arg(long, value_name = "N", requires = "hash")]
-    rounds: Option<u32>,
-}
+/// Unpacked. An array of some hundred thousand users may stand in one line.
+const FILE_LEN_MAX: usize = 1024 * 1024 * 1024;
 
 /// The header of a table.
 struct Header {
@@ -51,36 +26,62 @@ struct Header {
 }
 
 pub(in crate::cli) fn read(
-    source: impl Read + Send,
+    source: impl Read,
     format: Option<Format>,
-    how: &HashArgs,
+    args: &UserArgs,
 ) -> Result<Vec<User>, String> {
-    let lines = Lines::new(source, LINE_LEN_MAX).map_err(|error| error.to_string())?;
+    let mut bytes = Vec::new();
+    source.take(FILE_LEN_MAX as u64 + 1).read_to_end(&mut bytes).map_err(|error| error.to_string())?;
+    if bytes.len() > FILE_LEN_MAX {
+        return Err(format!("it is longer than {FILE_LEN_MAX} bytes: split it"));
+    }
+    let text = carillon_text::decode(&bytes, FILE_LEN_MAX).map_err(|error| error.to_string())?;
+    let (format, first_line) = layout(&text, format);
+    let mut records =
+        Records::new(Lines::new(text.as_bytes(), FILE_LEN_MAX).map_err(|error| error.to_string())?);
     let (mut header, mut users, mut lines_of) = (None, Vec::new(), HashMap::new());
-    let mut records = Records::new(lines);
     while let Some(record) = next_record(&mut records, format) {
         let (line, record) = record.map_err(|error| error.to_string())?;
-        let user = fields(record, format, &mut header)
-            .and_then(|fields| fields.map(|fields| user(&fields, how)).transpose());
+        if line < first_line {
+            continue;
+        }
+        let user =
+            row(record, format, &mut header).and_then(|row| row.map_or(Ok(None), |row| row.user(args)));
         let Some(user) = user.map_err(|why| format!("line {line}: {why}"))? else { continue };
         if let Some(first) = lines_of.insert(user.name.clone(), line) {
             return Err(format!("line {line}: the user {:?} is in line {first} too: remove one", user.name));
         }
         users.push(user);
     }
-    if users.is_empty() { Err("it has no users".to_owned()) } else { Ok(users) }
+    match &args.namespace {
+        _ if !users.is_empty() => Ok(users),
+        Some(namespace) => Err(format!("it has no users in the namespace {namespace:?}")),
+        None => Err("it has no users".to_owned()),
+    }
 }
 
-/// By the names that EMQX gives them; `None`: the line has no user.
-fn fields(
-    record: Record,
-    format: Option<Format>,
-    header: &mut Option<Header>,
-) -> Result<Option<Map<String, Value>>, String> {
+/// The format as far as the first lines show it, and the number of the first line after a table's title.
+fn layout(text: &str, named: Option<Format>) -> (Option<Format>, usize) {
+    let first = text
+        .lines()
+        .map(str::trim)
+        .find(|line| !line.is_empty() && !line.starts_with('#'))
+        .unwrap_or_default();
+    let is_json = first.starts_with(['{', '[']);
+    let mut top = text.lines().take(HEADER_LINE_MAX).take_while(|line| !is_password_line(line));
+    match (named, top.position(|line| Header::of(line).is_some())) {
+        (None, _) if is_password_line(first) => (Some(Format::Lines), 1),
+        (None | Some(Format::Csv), Some(at)) if !is_json => (Some(Format::Csv), at + 1),
+        _ => (named, 1),
+    }
+}
+
+/// `None`: the line has no user.
+fn row(record: Record, format: Option<Format>, header: &mut Option<Header>) -> Result<Option<Row>, String> {
     let line = match record {
         Record::Object(json) => {
             return serde_json::from_str(&json)
-                .map(Some)
+                .map(|fields| Some(Row(fields)))
                 .map_err(|_| "it is no valid JSON; for USER:HASH lines, pass --format lines".to_owned());
         }
         Record::Line(_) if format == Some(Format::Json) => {
@@ -91,6 +92,10 @@ fn fields(
     if format != Some(Format::Lines)
         && let Some(new) = Header::of(&line)
     {
+        let mut seen = HashSet::new();
+        if let Some(twice) = new.names.iter().find(|name| !name.is_empty() && !seen.insert(*name)) {
+            return Err(format!("two columns are called {twice:?}: rename one"));
+        }
         *header = Some(new);
         return Ok(None);
     }
@@ -111,103 +116,38 @@ fn fields(
                 "it is not USER:HASH, nor a header with user_id: remove what stands before the users",
             )?;
             vec![
-                (NAME.to_owned(), name.trim().to_owned()),
+                ("user_id".to_owned(), name.trim().to_owned()),
                 ("password_hash".to_owned(), hash.trim().to_owned()),
             ]
         }
     };
-    Ok(Some(pairs.into_iter().map(|(name, value)| (name, value.into())).collect()))
+    Ok(Some(Row(pairs.into_iter().map(|(name, value)| (name, value.into())).collect())))
 }
 
 impl Header {
     fn of(line: &str) -> Option<Self> {
-        let line =
-            Some(line.to_lowercase()).filter(|line| line.contains(NAME) && line.contains("password"))?;
+        let line = may_be_header(line).then(|| line.to_lowercase())?;
         b",;\t|".iter().find_map(|separator| {
             let mut reader = ReaderBuilder::new().delimiter(*separator).build();
             let names = cells(&mut reader, &line)?;
-            names.iter().any(|name| name == NAME).then_some(Self { reader, names })
+            let has_user = names.iter().any(|name| USER_COLUMNS.contains(&name.as_str()));
+            let has_password = names.iter().any(|name| name == "password" || name == "password_hash");
+            (has_user && has_password).then_some(Self { reader, names })
         })
-    }
-}
-
-fn user(fields: &Map<String, Value>, how: &HashArgs) -> Result<User, String> {
-    let text = |name| match fields.get(name) {
-        None | Some(Value::Null) => Ok(""),
-        Some(value) => value.as_str().ok_or_else(|| format!("{name} is no text")),
-    };
-    let name = text(NAME)?;
-    if !(1..=USER_NAME_LEN_MAX).contains(&name.len()) {
-        return Err(format!("it needs a user ({NAME}) of 1 to {USER_NAME_LEN_MAX} bytes"));
-    }
-    let hash = match (text("password_hash")?, text("password")?) {
-        ("", "") => {
-            return Err(
-                "it has no password_hash or password; EMQX's list of users leaves them out".to_owned()
-            );
-        }
-        ("", password) => hash::of_password(password.as_bytes()),
-        (hash, _) => how.whole(hash, text("salt")?)?,
-    };
-    hash.parse::<Hash>()?;
-    let is_superuser =
-        match fields.get("is_superuser").map(|value| value.to_string().to_lowercase()).as_deref() {
-            None | Some("null" | "false" | "0" | r#""""# | r#""false""# | r#""0""#) => false,
-            Some("true" | "1" | r#""true""# | r#""1""#) => true,
-            Some(_) => return Err("is_superuser is neither true nor false".to_owned()),
-        };
-    Ok(User { name: name.to_owned(), hash, is_superuser, rules: Vec::new() })
-}
-
-impl HashArgs {
-    /// As a text that names its method.
-    fn whole(&self, hash: &str, salt: &str) -> Result<String, String> {
-        let method = self.hash.as_deref().map(|method| if method == "sha" { "sha1" } else { method });
-        let salt = if self.salt.as_deref() == Some("disable") { "" } else { salt };
-        let method = match (method, self.salt.as_ref().filter(|place| *place != "disable"), self.rounds) {
-            (Some("plain"), ..) if hash.parse::<Hash>().is_err() => {
-                return Ok(hash::of_password(hash.as_bytes()));
-            }
-            _ if hash.starts_with('$') => return Ok(hash.to_owned()),
-            (None, ..) => {
-                return Err(
-                    "its hash does not say how it was made: give --hash (plain, if it is the password)"
-                        .to_owned(),
-                );
-            }
-            (Some(method), _, rounds) if method.starts_with("pbkdf2") => {
-                format!("{method}${}", rounds.ok_or("give the iterations of pbkdf2 as --rounds")?)
-            }
-            (Some(method), Some(place), _) => format!("{method}-{place}"),
-            (Some(method), None, _) if salt.is_empty() => format!("{method}-suffix"),
-            _ => {
-                return Err(
-                    "it has a salt: say where that stood, with --salt prefix or --salt suffix".to_owned()
-                );
-            }
-        };
-        let byte = |pair: &[u8]| match pair
-            .iter()
-            .map(|digit| char::from(*digit).to_digit(16))
-            .collect::<Vec<_>>()[..]
-        {
-            [Some(high), Some(low)] => Some((high * 16 + low) as u8),
-            _ => None,
-        };
-        let bytes: Option<Vec<u8>> = hash.as_bytes().chunks(2).map(byte).collect();
-        Ok(hash::text(&method, salt.as_bytes(), &bytes.ok_or("its hash is not in hex")?))
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use login::hash::{self, Hash};
+
     use super::*;
 
     /// SHA-256 of `saltsecret`, by `sha256sum`.
     const HEX: &str = "bede90386d450cea8b77b822f8887065e4e5abf132c2f9dccfcc7fbd4cba5e35";
 
-    fn sha256(salt: Option<&str>) -> HashArgs {
-        HashArgs { hash: Some("sha256".to_owned()), salt: salt.map(str::to_owned), rounds: None }
+    fn sha256(salt: Option<&str>) -> UserArgs {
+        UserArgs { hash: Some("sha256".to_owned()), salt: salt.map(str::to_owned), ..UserArgs::default() }
     }
 
     #[test]
@@ -223,7 +163,12 @@ mod tests {
                 ),
                 true,
             ),
-            ("user_id,password,is_superuser\nada,secret,false".to_owned(), false),
+            (format!("user_id,password,salt\nada,{HEX},salt"), false),
+            (
+                format!("id,username,password_hash,salt,is_superuser,created\n1,ada,{HEX},salt,t,2026-01-01"),
+                true,
+            ),
+            (format!("sep=,\nUsers: all\n\nuser_id,password_hash,salt\nada,{HEX},salt"), false),
         ] {
             let users = read(file.as_bytes(), None, &sha256(Some("prefix")))
                 .unwrap_or_else(|why| panic!("{file}: {why}"));
@@ -240,7 +185,7 @@ mod tests {
     fn a_named_format_is_read_as_that_format_only() {
         let own = hash::of_password(b"secret");
         let names = |file: &str, format| {
-            let users = read(file.as_bytes(), Some(format), &HashArgs::default())?;
+            let users = read(file.as_bytes(), Some(format), &UserArgs::default())?;
             Ok::<Vec<_>, String>(users.into_iter().map(|user| user.name).collect())
         };
         let lines = format!("{{6b29}}:{own}\n\nuser_id,password:{own}\n");
@@ -258,22 +203,76 @@ mod tests {
     fn a_fault_is_told_with_its_line_and_without_the_password() {
         let own = hash::of_password(b"secret");
         for (file, how, said) in [
-            ("ada:hunter2", HashArgs::default(), "line 1: its hash does not say how"),
-            ("\nhunter2", HashArgs::default(), "line 2: it is not USER:HASH"),
+            ("ada:hunter2", UserArgs::default(), "line 1: its hash does not say how"),
+            ("\nhunter2", UserArgs::default(), "line 2: it is not USER:HASH"),
             ("ada:hunter2", sha256(None), "line 1: its hash is not in hex"),
             ("ada:$hunter2", sha256(None), "line 1: it is no hash"),
             (&format!("user_id,password_hash,salt\nada,{HEX},salt"), sha256(None), "line 2: it has a salt"),
-            (&format!("ada:{own}\nada:{own}"), HashArgs::default(), "line 2: the user \"ada\" is in line 1"),
-            ("user_id,password\nada,hunter2,x", HashArgs::default(), "line 2: it has 3 columns"),
+            (&format!("ada:{own}\nada:{own}"), UserArgs::default(), "line 2: the user \"ada\" is in line 1"),
+            ("user_id,password\nada,hunter2,x", UserArgs::default(), "line 2: it has 3 columns"),
             (
                 r#"{"user_id": "ada", "password": hunter2}"#,
-                HashArgs::default(),
+                UserArgs::default(),
                 "line 1: it is no valid JSON",
             ),
-            ("# none", HashArgs::default(), "it has no users"),
+            ("# none", UserArgs::default(), "it has no users"),
         ] {
             let why = read(file.as_bytes(), None, &how).unwrap_err();
             assert!(why.starts_with(said) && !why.contains("hunter2"), "{file}: {why}");
         }
+    }
+
+    fn has_secret(file: &str, args: &UserArgs) -> Result<bool, String> {
+        Ok(read(file.as_bytes(), None, args)?[0].hash.parse::<Hash>()?.is_of(b"secret"))
+    }
+
+    #[test]
+    fn the_column_password_is_clear_text_only_if_nothing_suggests_a_hash() {
+        let (none, own) = (UserArgs::default(), hash::of_password(b"secret"));
+        assert_eq!(has_secret("user_id,password\nada,secret", &none), Ok(true));
+        assert_eq!(has_secret(&format!("user_id,password\nada,{own}"), &none), Ok(true));
+        for row in [format!("{HEX},"), "secret,salt".to_owned()] {
+            assert!(
+                has_secret(&format!("user_id,password,salt\nada,{row}"), &none)
+                    .unwrap_err()
+                    .contains("--hash")
+            );
+        }
+    }
+
+    #[test]
+    fn a_plain_password_is_stored_with_its_salt() {
+        let plain = |salt| UserArgs { hash: Some("plain".to_owned()), ..sha256(salt) };
+        let file = "user_id,password_hash,salt\nada,secretNaCl,NaCl";
+        assert_eq!(has_secret(file, &plain(Some("suffix"))), Ok(true));
+        assert!([Some("prefix"), None].into_iter().all(|salt| has_secret(file, &plain(salt)).is_err()));
+    }
+
+    #[test]
+    fn namespaces_are_not_merged() {
+        let file =
+            "user_id,password,is_superuser,namespace\nada,p,false,north\nbob,p,true,south\neve,p,false,";
+        let names = |namespace: Option<&str>| {
+            let args = UserArgs { namespace: namespace.map(str::to_owned), ..UserArgs::default() };
+            read(file.as_bytes(), None, &args)
+                .map(|users| users.into_iter().map(|user| user.name).collect::<String>())
+        };
+        assert_eq!([names(Some("north")).unwrap(), names(Some("")).unwrap()], ["ada", "eve"]);
+        assert!(names(None).unwrap_err().contains("--namespace"));
+        assert!(names(Some("south")).unwrap_err().contains("superuser"));
+    }
+
+    #[test]
+    fn an_unknown_column_is_refused_unless_it_is_ignored() {
+        let file = "user_id,password,Enabled\nada,secret,0";
+        assert!(has_secret(file, &UserArgs::default()).unwrap_err().contains("--ignore-column"));
+        let args = UserArgs { ignore_column: vec!["Enabled".to_owned()], ..UserArgs::default() };
+        assert_eq!(has_secret(file, &args), Ok(true));
+    }
+
+    #[test]
+    fn a_name_in_braces_is_no_json() {
+        let file = format!("{{3F25-04E0}}:{}", hash::of_password(b"secret"));
+        assert_eq!(has_secret(&file, &UserArgs::default()), Ok(true));
     }
 }
