@@ -462,6 +462,7 @@ impl CommandBody {
             Self::Drain { .. } | Self::Undrain { .. } => Level::SETTINGS,
             Self::Rebalance { .. } | Self::AbortRebalance | Self::Rebalanced { .. } => Level::SETTINGS,
             Self::Access(change) => change.since(),
+            Self::Login(LoginChange::SetUserRules(..)) => Level::RECOVERY,
             Self::Login(_) | Self::Fleet(_) | Self::Events(_) => Level::SETTINGS,
             Self::AcceptPushNow(_) | Self::AcceptPushOn(..) | Self::AcceptLabelled(..) => Level::SETTINGS,
             Self::SetTime { .. } | Self::ReleaseReached(_) => Level::SETTINGS,

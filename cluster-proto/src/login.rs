@@ -257,6 +257,8 @@ pub enum LoginChange {
     SetUsers(AppId, Vec<(String, Option<User>)>),
     /// What a terminal shows without a date counts as issued after its last revocation.
     Readmit(AppId, TerminalId),
+    /// Replaces the rules of those of these users that exist. Returns `Applied::Changed`.
+    SetUserRules(AppId, Vec<(String, Vec<TopicRule>)>),
 }
 
 /// What an edge asks the leader for a login.

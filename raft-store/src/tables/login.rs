@@ -94,6 +94,14 @@ pub(super) fn change(txn: &mut Txn<'_>, change: LoginChange) -> Result<Applied, 
             Ok(())
         }),
         LoginChange::SetUsers(app, users) => set_users(txn, app, users),
+        LoginChange::SetUserRules(app, all) => {
+            let mut users = Vec::new();
+            for (name, rules) in all {
+                let row = txn.read::<UserRow>(&keys::user(app, &name))?;
+                users.extend(row.map(|row| (name, Some(User { rules, ..row.user }))));
+            }
+            set_users(txn, app, users)
+        }
         LoginChange::Readmit(app, id) => {
             if let Some(until) = txn.read::<u64>(&keys::revoked(app, &id))? {
                 txn.put(keys::readmitted(app, &id), &until.saturating_add(1));
@@ -120,9 +128,10 @@ fn keep_apps(logins: &mut Logins, stays: impl Fn(AppId) -> bool) {
 fn app_of(change: &LoginChange) -> Option<AppId> {
     match change {
         LoginChange::SetStep { step, .. } if let LoginApp::Fixed(app) = step.app => Some(app),
-        LoginChange::SetRules(app, _) | LoginChange::SetUsers(app, _) | LoginChange::Readmit(app, _) => {
-            Some(*app)
-        }
+        LoginChange::SetRules(app, _)
+        | LoginChange::SetUsers(app, _)
+        | LoginChange::SetUserRules(app, _)
+        | LoginChange::Readmit(app, _) => Some(*app),
         _ => None,
     }
 }

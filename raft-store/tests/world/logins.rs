@@ -54,3 +54,10 @@ pub(super) fn change(turn: u64) -> CommandBody {
         ),
     })
 }
+
+/// For a user that may exist, and one that does not.
+pub(super) fn user_rules(turn: u64) -> CommandBody {
+    let users =
+        [(turn % 3).to_string(), "nobody".to_owned()].map(|name| (name, vec![rule(&turn.to_string())]));
+    CommandBody::Login(LoginChange::SetUserRules(AppId::DEFAULT, users.into()))
+}

@@ -59,6 +59,7 @@ impl Generator {
                 };
                 let bodies = [CommandBody::SetUnknownIds(app, setting), CommandBody::Restoration(change)];
                 batch.commands.extend(bodies.map(Command::own));
+                batch.commands.push(Command::own(super::logins::user_rules(self.index / 16)));
             }
         }
         (position, batch)

@@ -3,9 +3,11 @@
 use std::collections::HashSet;
 
 use cluster_proto::{
-    AppId, admin,
+    AppId, Level, admin,
     audit::Act,
-    login::{LoginApp, LoginChange, LoginMethod, Secret, USER_NAME_LEN_MAX, USERS_PER_CHANGE_MAX, User},
+    login::{
+        LoginApp, LoginChange, LoginMethod, Secret, TopicRule, USER_NAME_LEN_MAX, USERS_PER_CHANGE_MAX, User,
+    },
 };
 use login::hash::Hash;
 use raft_store::{Applied, CommandBody};
@@ -40,6 +42,10 @@ impl Services {
         }
         let names: Vec<_> = request.users.iter().map(|user| user.name.as_str()).collect();
         check_names("users", &names)?;
+        let act = caller.routine("user.set", name, names.join(", "));
+        if request.rules_only {
+            return self.change_users(act, app, self.rules_of_users(caller, app, &request)?).await;
+        }
         let read = |(at, asked): (usize, &admin::User)| {
             let mut user = user(caller, at, asked)?;
             if request.keep_rules && user.rules.is_empty() {
@@ -48,7 +54,34 @@ impl Services {
             Ok((asked.name.clone(), Some(user)))
         };
         let users = request.users.iter().enumerate().map(read).collect::<Result<_, Status>>()?;
-        self.change_users(caller.routine("user.set", name, names.join(", ")), app, users).await
+        self.change_users(act, app, LoginChange::SetUsers(app, users)).await
+    }
+
+    fn rules_of_users(
+        &self,
+        caller: &Caller,
+        app: AppId,
+        request: &admin::SetUsersRequest,
+    ) -> Result<LoginChange, Status> {
+        if self.tables.level() < Level::RECOVERY {
+            return Err(status::upgrade_unfinished(Level::RECOVERY, ""));
+        }
+        let read = |(at, asked): (usize, &admin::User)| {
+            if request.keep_rules || asked.is_superuser || !asked.hash.is_empty() {
+                let why = "it changes only rules: leave out keep_rules, hash and is_superuser";
+                return Err(wrong(Reason::FieldsConflict, "rules_only", why));
+            }
+            if self.tables.user(app, &asked.name).is_none() {
+                let why =
+                    format!("there is no user {:?}: add it with its hash, without rules_only", asked.name);
+                return Err(wrong(Reason::FieldInvalid, &format!("users[{at}].name"), why));
+            }
+            Ok((asked.name.clone(), own_rules(caller, at, asked)?))
+        };
+        Ok(LoginChange::SetUserRules(
+            app,
+            request.users.iter().enumerate().map(read).collect::<Result<_, _>>()?,
+        ))
     }
 
     pub(super) async fn drop_users(
@@ -59,7 +92,8 @@ impl Services {
         let (name, app) = self.app_of_users(caller, &request.app).await?;
         check_names("names", &request.names.iter().map(String::as_str).collect::<Vec<_>>())?;
         let act = caller.routine("user.remove", name, request.names.join(", "));
-        self.change_users(act, app, request.names.into_iter().map(|name| (name, None)).collect()).await
+        let users = request.names.into_iter().map(|name| (name, None)).collect();
+        self.change_users(act, app, LoginChange::SetUsers(app, users)).await
     }
 
     pub(super) async fn user_page(
@@ -95,13 +129,12 @@ impl Services {
         &self,
         act: Act,
         app: AppId,
-        users: Vec<(String, Option<User>)>,
+        change: LoginChange,
     ) -> Result<admin::ChangedUsersResponse, Status> {
-        let changed =
-            match self.propose_as(act, CommandBody::Login(LoginChange::SetUsers(app, users))).await? {
-                Applied::Changed { changed, .. } => changed,
-                other => return Err(status::unexpected(&other)),
-            };
+        let changed = match self.propose_as(act, CommandBody::Login(change)).await? {
+            Applied::Changed { changed, .. } => changed,
+            other => return Err(status::unexpected(&other)),
+        };
         let mut steps = self.tables.logins().steps.into_iter();
         let has_step = steps.any(|step| {
             step.app == LoginApp::Fixed(app) && matches!(step.method, LoginMethod::Passwd { .. })
@@ -132,6 +165,11 @@ fn user(caller: &Caller, at: usize, asked: &admin::User) -> Result<User, Status>
         .hash
         .parse::<Hash>()
         .map_err(|why| wrong(Reason::FieldInvalid, &format!("users[{at}].hash"), why))?;
+    let rules = own_rules(caller, at, asked)?;
+    Ok(User { hash: Secret(asked.hash.clone().into()), is_superuser: asked.is_superuser, rules })
+}
+
+fn own_rules(caller: &Caller, at: usize, asked: &admin::User) -> Result<Vec<TopicRule>, Status> {
     let field = format!("users[{at}].rules");
     let len = asked.rules.iter().map(String::len).sum();
     if len > RULES_LEN_MAX {
@@ -143,5 +181,5 @@ fn user(caller: &Caller, at: usize, asked: &admin::User) -> Result<User, Status>
             reason::reworded(&refused, format!("{field}: $SYS tells of all apps, and {}", refused.message()))
         })?;
     }
-    Ok(User { hash: Secret(asked.hash.clone().into()), is_superuser: asked.is_superuser, rules })
+    Ok(rules)
 }
