@@ -149,3 +149,13 @@ fn an_import_leaves_users_their_rules() {
     site.text(&format!("login passwd import {} --hash plain", site.file("users", "ada:new")));
     assert_eq!(site.json("login passwd list")["rules"], json!(["allow all ada/#"]));
 }
+
+#[test]
+fn a_new_password_leaves_a_user_its_rules() {
+    let site = Site::new();
+    site.set_user("eve", "old", &["--rule", "deny all doors/#"]);
+    site.set_user("eve", "new", &[]);
+    assert_eq!(site.json("login passwd list")["rules"], json!(["deny all doors/#"]));
+    site.set_user("eve", "new", &["--clear-rules"]);
+    assert_eq!(site.json("login passwd list")["rules"], json!([]));
+}

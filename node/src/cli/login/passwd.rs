@@ -27,7 +27,7 @@ pub(in crate::cli) enum PasswdCommand {
         #[command(flatten)]
         hashes: UserArgs,
     },
-    /// Adds or replaces one user; its terminals are disconnected
+    /// Adds or replaces one user, who keeps its rules unless new ones are given; its terminals are disconnected
     Set {
         /// Of the user
         name: String,
@@ -40,6 +40,9 @@ pub(in crate::cli) enum PasswdCommand {
         /// A rule of its own, which comes before those of the app; may be repeated
         #[arg(long, value_name = "RULE", conflicts_with = "superuser")]
         rule: Vec<String>,
+        /// Remove the rules that it has
+        #[arg(long, conflicts_with = "rule")]
+        clear_rules: bool,
     },
     /// Removes users, and disconnects their terminals
     Remove {
@@ -64,10 +67,15 @@ pub(super) async fn run(command: PasswdCommand, client: &mut Client, out: &mut O
             )
             .await
         }
-        PasswdCommand::Set { name, password_file, superuser, rule } => {
+        PasswdCommand::Set { name, password_file, superuser, rule, clear_rules } => {
             let hash = login::hash::of_password(read_line(&password_file)?.as_bytes());
-            set(vec![admin::User { name, hash, is_superuser: superuser, rules: rule }], false, client, out)
-                .await
+            set(
+                vec![admin::User { name, hash, is_superuser: superuser, rules: rule }],
+                !clear_rules,
+                client,
+                out,
+            )
+            .await
         }
         PasswdCommand::Remove { names } => remove(&names, client, out).await,
         PasswdCommand::List => list(client, out).await,
