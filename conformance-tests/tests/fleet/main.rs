@@ -5,6 +5,7 @@ mod audiences;
 mod bridges;
 mod certificates;
 mod events;
+mod imported_rules;
 mod leaving;
 mod mosquitto;
 mod moving;

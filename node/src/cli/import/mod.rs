@@ -1,5 +1,6 @@
 //! `carillon import`: all files are read into a [`plan`] before anything is [`sent`].
 
+mod access;
 mod plan;
 mod sent;
 
@@ -33,6 +34,9 @@ pub(super) struct ImportArgs {
     /// Only the sessions of the registered terminals that this means, as 'sample:0-5%'
     #[arg(long = "where", value_name = "AUDIENCE", value_parser = audience::parse)]
     meant: Option<Audience>,
+    /// Keep the rules that the app has, and those of users whom the files give none
+    #[arg(long)]
+    keep_rules: bool,
     #[command(flatten)]
     hashes: UserArgs,
 }
@@ -92,9 +96,16 @@ pub(super) async fn run(args: ImportArgs, client: &mut Client, out: &mut Out) ->
         found.sessions.retain(|session| ids.contains(&session.client_id));
     }
     let now_s = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
-    let plan = Plan::new(found, users, is_wanted, now_s).map_err(Failure::Refused)?;
+    let mut plan = Plan::new(found, users, is_wanted, now_s).map_err(Failure::Refused)?;
+    plan.access.keeps_rules = args.keep_rules;
     let told = sent::send(plan, args.dry_run, client).await?;
     out.result(&told, || told.text())
+}
+
+impl Count {
+    fn new(found: usize, taken: u64) -> Self {
+        Self { found: found as u64, taken: Some(taken) }
+    }
 }
 
 impl Told {

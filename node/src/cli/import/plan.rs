@@ -13,12 +13,11 @@ use fabric_core::{
 use import::{Found, Message, Session, Subscription};
 use prost::Message as _;
 
-use super::Part;
+use super::{Part, access::Access};
 
 #[derive(Debug, Default)]
 pub(super) struct Plan {
-    pub(super) users: Vec<admin::User>,
-    pub(super) rules: Vec<String>,
+    pub(super) access: Access,
     pub(super) retained: Vec<admin::ImportedMessage>,
     pub(super) terminals: Vec<admin::ImportedTerminal>,
     /// By terminal, oldest first.
@@ -50,16 +49,13 @@ impl Plan {
             };
             // Of two with one name, the later holds.
             let all = exported.into_iter().map(user).chain(users).map(|user| (user.name.clone(), user));
-            plan.users = all.collect::<BTreeMap<_, _>>().into_values().collect();
+            plan.access.users = all.collect::<BTreeMap<_, _>>().into_values().collect();
         }
         if is_wanted(Part::Rules) {
-            plan.rules = app_rules;
-            plan.users
-                .iter_mut()
-                .for_each(|user| user.rules = user_rules.remove(&user.name).unwrap_or_default());
-            user_rules
-                .keys()
-                .for_each(|name| plan.leave_out("Rules of users who are not imported with them", name));
+            for user in &mut plan.access.users {
+                user.rules = user_rules.remove(&user.name).unwrap_or_default();
+            }
+            (plan.access.rules, plan.access.of_others) = (app_rules, user_rules);
         }
         if is_wanted(Part::Retained) {
             let last: BTreeMap<_, _> = retained.iter().map(|message| (&message.topic, message)).collect();
@@ -169,14 +165,13 @@ mod tests {
         let found = Found {
             retained: vec![message("a", Some(9)), message("b", Some(12)), message("$carillon/a", None)],
             sessions: vec![session("tv"), session("a\n"), session("b\n")],
-            user_rules: [("ada".to_owned(), vec!["allow all #".to_owned()])].into(),
             ..Found::default()
         };
         let plan = Plan::new(found, Vec::new(), |_| true, 10).expect("a plan");
         assert_eq!((plan.retained.len(), plan.retained[0].ttl_ms, plan.terminals.len()), (1, 2_000, 1));
-        assert_eq!(plan.left_out.len(), 4, "{:?}", plan.left_out);
+        assert_eq!(plan.left_out.len(), 3, "{:?}", plan.left_out);
         assert!(
-            plan.left_out[3].ends_with("terminal's are left out: 2, such as \"a\\n\"."),
+            plan.left_out[2].ends_with("terminal's are left out: 2, such as \"a\\n\"."),
             "{:?}",
             plan.left_out
         );

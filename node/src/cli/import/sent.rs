@@ -15,7 +15,6 @@ use crate::cli::{
     Failure,
     audiences::written,
     client::{self, Client, Repeat, refused},
-    login::passwd,
 };
 
 /// Of one call, as the cluster takes them.
@@ -38,16 +37,11 @@ pub(super) async fn ids(meant: &Audience, client: &mut Client) -> Result<HashSet
     Ok(ids)
 }
 
-/// Rules come first: nobody is let in without them.
 pub(super) async fn send(plan: Plan, dry_run: bool, client: &mut Client) -> Result<Told, Failure> {
-    let Plan { users, rules, retained, terminals, mut queued, left_out, now_s, .. } = plan;
+    let Plan { access, retained, terminals, mut queued, left_out, now_s, .. } = plan;
     let mut told = Told { dry_run, left_out, ..Told::default() };
     check_queues(&queued, client).await?;
-    told.rules = send_rules(rules, &mut told, client).await?;
-    told.users = count(users.len(), 0);
-    if !users.is_empty() {
-        told.users.taken = if dry_run { None } else { Some(passwd::put(&users, true, client).await?) };
-    }
+    access.send(&mut told, client).await?;
     let sessions = terminals.iter().filter(|terminal| terminal.session_expiry_s > 0).count();
     let found = [terminals.len(), sessions, retained.len()];
     let asked = admin::ImportRequest { app: client.app.clone(), dry_run, ..Default::default() };
@@ -61,13 +55,14 @@ pub(super) async fn send(plan: Plan, dry_run: bool, client: &mut Client) -> Resu
         taken = [taken[0] + answer.registered, taken[1] + answer.sessions, taken[2] + answer.retained];
         moved.extend(answer.moved);
     }
-    [told.terminals, told.sessions, told.retained] = [0, 1, 2].map(|part| count(found[part], taken[part]));
+    [told.terminals, told.sessions, told.retained] =
+        [0, 1, 2].map(|part| Count::new(found[part], taken[part]));
     if !moved.is_empty() {
         told.left_out
             .push(format!("Terminals that have come here already are left as they are: {}.", moved.len()));
     }
     queued.retain(|(id, _)| !moved.contains(id));
-    told.queued = count(queued.iter().map(|(_, messages)| messages.len()).sum(), 0);
+    told.queued = Count::new(queued.iter().map(|(_, messages)| messages.len()).sum(), 0);
     if told.queued.found > 0 {
         let app = client.app.clone();
         let pushes = queued.iter().flat_map(|(id, messages)| pushes(&app, id, messages, now_s));
@@ -92,29 +87,6 @@ async fn check_queues<T>(queued: &[(String, Vec<T>)], client: &mut Client) -> Re
         )));
     }
     Ok(())
-}
-
-fn count(found: usize, taken: u64) -> Count {
-    Count { found: found as u64, taken: Some(taken) }
-}
-
-async fn send_rules(rules: Vec<String>, told: &mut Told, client: &mut Client) -> Result<Count, Failure> {
-    let (app, found) = (client.app.clone(), rules.len());
-    if found == 0 {
-        return Ok(count(0, 0));
-    }
-    let get = |channel, request| async move { client::logins(channel).get_rules(request).await };
-    let there = client.call(Repeat::Read, admin::GetRulesRequest { app: app.clone() }, get).await?.rules;
-    if !there.is_empty() {
-        let sentence = "The app has other rules, which stay: `carillon login rules clear` makes room for those of the files.";
-        told.left_out.extend((there != rules).then(|| sentence.to_owned()));
-        return Ok(count(found, 0));
-    }
-    if !told.dry_run {
-        let set = |channel, request| async move { client::logins(channel).set_rules(request).await };
-        client.call(Repeat::Same, admin::TopicRules { app, rules }, set).await?;
-    }
-    Ok(count(found, found as u64))
 }
 
 /// The key of each is made of what it says and how often that was said before it, so it is the same in a later file.

@@ -102,7 +102,12 @@ pub(in crate::cli) async fn put(
 ) -> Result<u64, Failure> {
     let (mut changed, mut has_step) = (0, true);
     for (done, users) in (0..).step_by(USERS_PER_CHANGE_MAX).zip(users.chunks(USERS_PER_CHANGE_MAX)) {
-        let request = admin::SetUsersRequest { app: client.app.clone(), users: users.to_vec(), keep_rules };
+        let request = admin::SetUsersRequest {
+            app: client.app.clone(),
+            users: users.to_vec(),
+            keep_rules,
+            rules_only: false,
+        };
         let answer = client.call(Repeat::Same, request, |channel, request| async move {
             client::logins(channel).set_users(request).await
         });
@@ -138,14 +143,20 @@ async fn remove(names: &[String], client: &mut Client, out: &mut Out) -> Result<
     }
 }
 
+/// The users whose names come after `after`.
+pub(in crate::cli) async fn page(
+    after: String,
+    client: &mut Client,
+) -> Result<admin::ListUsersResponse, Failure> {
+    let request = admin::ListUsersRequest { app: client.app.clone(), after, limit: 0 };
+    let list = |channel, request| async move { client::logins(channel).list_users(request).await };
+    client.call(Repeat::Read, request, list).await
+}
+
 async fn list(client: &mut Client, out: &mut Out) -> Result<(), Failure> {
     let (mut table, mut after) = (Table::new(&["NAME", "HASH", "RULES"]), String::new());
     loop {
-        let request = admin::ListUsersRequest { app: client.app.clone(), after, limit: 0 };
-        let page = client.call(Repeat::Read, request, |channel, request| async move {
-            client::logins(channel).list_users(request).await
-        });
-        let page = page.await?;
+        let page = page(after, client).await?;
         let mut rows = Vec::new();
         for admin::User { name, hash, is_superuser, rules } in page.users {
             match (out.is_json(), is_superuser) {

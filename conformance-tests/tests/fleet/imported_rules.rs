@@ -1,0 +1,38 @@
+//! Rules that `carillon import` takes from an ACL file.
+
+use super::*;
+
+fn rules(site: &Site) -> [Value; 2] {
+    ["login passwd list", "login rules show"].map(|line| site.json(line)["rules"].take())
+}
+
+#[test]
+fn a_deny_reaches_a_user_that_exists_and_refuses_the_import_otherwise() {
+    let site = Site::new();
+    let import =
+        format!("import {}", site.file("acl", "user guest\ntopic deny doors/#\npattern readwrite #\n"));
+    assert!(site.refused(&import).contains("guest"));
+    assert_eq!(site.json("login rules show")["rules"], json!([]));
+
+    site.set_user("guest", "pw", &[]);
+    site.text("login add passwd");
+    site.text(&import);
+    let mut guest = site.open(EDGE, &device("tv-1", "guest", "pw"));
+    assert_eq!(guest.publish("doors/open", "", 1), NOT_AUTHORIZED);
+}
+
+#[test]
+fn a_second_import_removes_the_rules_that_the_file_has_lost() {
+    let site = Site::new();
+    let passwd = site.file("passwd", "ada:pw");
+    let import =
+        |acl, more| site.text(&format!("import {passwd} {} --hash plain{more}", site.file("acl", acl)));
+    import("pattern read old\nuser ada\ntopic readwrite #\n", "");
+    let before = rules(&site);
+    assert_eq!(before, [json!(["allow all #"]), json!(["allow subscribe old", "deny all #"])]);
+    import("pattern read new\n", " --keep-rules");
+    site.text(&format!("import {passwd} --hash plain"));
+    assert_eq!(rules(&site), before);
+    import("pattern read new\n", "");
+    assert_eq!(rules(&site), [json!([]), json!(["allow subscribe new", "deny all #"])]);
+}
