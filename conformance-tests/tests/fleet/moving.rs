@@ -176,3 +176,13 @@ fn a_later_import_adds_subscriptions_and_leaves_alone_who_has_moved() {
     site.text("cluster settings --owed-per-terminal-max 1");
     assert!(site.refused(&format!("import {}", old.save())).contains("--owed-per-terminal-max"));
 }
+
+#[test]
+fn the_session_of_the_bridge_is_not_imported() {
+    let site = Site::new();
+    let old = Mosquitto::start(&site);
+    old.bridge(&site, "--both #");
+    let told = site.json(&format!("import {}", old.save()));
+    assert_eq!(site.meant("all"), "");
+    assert!(told["left_out"].to_string().contains("bridges are left out: 1"), "{told}");
+}

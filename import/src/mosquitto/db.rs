@@ -41,6 +41,10 @@ pub(crate) fn read(bytes: &[u8], found: &mut Found) -> Result<(), String> {
     if !db.sessions.is_empty() {
         found.tell("mosquitto does not store wills, so a session has none until its client connects again.");
     }
+    found.tell(
+        "mosquitto does not store shared subscriptions, nor MQTT 5 sessions whose last CONNECT had Clean Start: \
+         such clients must subscribe again, and their queued messages are not imported.",
+    );
     found.sessions.extend(db.sessions.into_values());
     Ok(())
 }

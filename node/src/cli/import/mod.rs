@@ -86,6 +86,13 @@ pub(super) async fn run(args: ImportArgs, client: &mut Client, out: &mut Out) ->
         }
     }
     import::finish(&mut found).map_err(Failure::Refused)?;
+    if !found.sessions.is_empty() {
+        let bridges = sent::bridge_ids(client).await?;
+        let own = found.sessions.extract_if(.., |session| bridges.contains(&session.client_id)).count();
+        found
+            .left_out
+            .extend((own > 0).then(|| format!("Sessions of this cluster's bridges are left out: {own}.")));
+    }
     if let Some(meant) = &args.meant {
         let (ids, all) = (sent::ids(meant, client).await?, sent::ids(&Audience::All, client).await?);
         let unknown = found.sessions.iter().filter(|session| !all.contains(&session.client_id)).count();

@@ -6,6 +6,7 @@ use api::reason::Reason;
 use cluster_proto::{Audience, admin, limits::OWED_PER_TERMINAL_MAX};
 use prost::Message;
 use sha2::{Digest as _, Sha256};
+use tonic::{Code, Response};
 
 use super::{
     Count, Told,
@@ -35,6 +36,20 @@ pub(super) async fn ids(meant: &Audience, client: &mut Client) -> Result<HashSet
         ids.extend(page.terminals.into_iter().map(|terminal| terminal.id));
     }
     Ok(ids)
+}
+
+/// The client ids that this cluster's bridges have at other brokers.
+pub(super) async fn bridge_ids(client: &mut Client) -> Result<HashSet<String>, Failure> {
+    let list = |channel, request| async move {
+        match client::bridges(channel).list(request).await {
+            // The administrator of one app may not list them.
+            Err(status) if status.code() == Code::PermissionDenied => Ok(Response::new(Default::default())),
+            other => other,
+        }
+    };
+    let listed: admin::BridgesResponse =
+        client.call(Repeat::Read, admin::ListBridgesRequest {}, list).await?;
+    Ok(listed.bridges.into_iter().filter_map(|status| Some(status.bridge?.client_id)).collect())
 }
 
 pub(super) async fn send(plan: Plan, dry_run: bool, client: &mut Client) -> Result<Told, Failure> {
