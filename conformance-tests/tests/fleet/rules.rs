@@ -77,3 +77,16 @@ fn what_was_owed_through_a_subscription_that_the_rules_refuse_now_is_dropped() {
     assert_eq!(site.open(EDGE, &connect).texts_until("end"), [""; 0]);
     eventually("it is settled", || site.nodes.count(secret, "dropped") == 1);
 }
+
+#[test]
+fn a_narrower_credential_does_not_get_what_was_owed_to_the_old_subscriptions() {
+    let site = Site::new();
+    let mut client = site.open(EDGE, &site.terminal("tv-1").resume());
+    assert_eq!(["secret/#", "news"].map(|filter| client.subscribe(filter, 1)), [1, 1]);
+    client.bye();
+    site.nodes.push("topic", &["--topic", "secret/a", "--payload", "secret"]);
+    site.push("topic", "end", &[]);
+    let token = site.json("terminal credential tv-1 --subscribe news")["token"].take();
+    let narrower = device("tv-1", "default", token.as_str().unwrap()).resume();
+    assert_eq!(site.open(EDGE, &narrower).texts_until("end"), [""; 0]);
+}

@@ -83,6 +83,12 @@ impl Permissions {
         }
     }
 
+    /// Whether it may receive a message that is owed to a subscription, which may be older than these permissions.
+    #[inline]
+    pub fn may_receive(&self, topic: &str) -> bool {
+        (self.subscribe.is_none() && self.rules.is_none()) || self.may_subscribe(topic)
+    }
+
     /// Whether it may subscribe to a valid, plain filter: all of it must be permitted.
     pub fn may_subscribe(&self, wanted: &str) -> bool {
         match &self.subscribe {

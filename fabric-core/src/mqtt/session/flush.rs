@@ -213,10 +213,10 @@ impl<M: MessageHandle> Live<M> {
     }
 }
 
-/// It may be owed by a subscription from before the rules.
+/// The message may be owed to a subscription from before the present rules or credential.
 fn is_ruled_out(cx: &Context, message: &Message) -> bool {
-    let permissions = cx.grant.as_ref().map(|grant| &grant.permissions).filter(|it| it.rules().is_some());
-    message.kind == PushKind::Topic && permissions.is_some_and(|it| !it.may_subscribe(&message.topic))
+    message.kind == PushKind::Topic
+        && cx.grant.as_ref().is_some_and(|grant| !grant.permissions.may_receive(&message.topic))
 }
 
 /// The first [`PUSH_PROPERTY`] is always Carillon's own: where a sender has put one into what is no push, it says 0.
