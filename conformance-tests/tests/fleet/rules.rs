@@ -90,3 +90,30 @@ fn a_narrower_credential_does_not_get_what_was_owed_to_the_old_subscriptions() {
     let narrower = device("tv-1", "default", token.as_str().unwrap()).resume();
     assert_eq!(site.open(EDGE, &narrower).texts_until("end"), [""; 0]);
 }
+
+#[test]
+fn the_messages_of_a_share_go_to_another_member_if_the_rules_refuse_one() {
+    let site = Site::new();
+    let [denied, allowed] = ["denied", "allowed"].map(|id| {
+        let connect = site.terminal(id).resume();
+        let mut client = site.open(EDGE, &connect);
+        assert_eq!(client.subscribe("$share/g/jobs/allowed", 1), 1);
+        client.bye();
+        connect
+    });
+    set(&site, &["allow subscribe jobs/{terminal}", "allow publish jobs/#"]);
+    let mut sender = site.open(EDGE, &site.terminal("sender"));
+    eventually("the edge has the rules", || sender.publish("a", "", 1) == NOT_AUTHORIZED);
+    let jobs: Vec<_> = (0..100).map(|n| n.to_string()).collect();
+    for job in &jobs {
+        sender.publish("jobs/allowed", job, 1);
+    }
+    let mut denied = site.open(EDGE, &denied);
+    eventually("it has left the share", || !site.text("terminal subscriptions denied").contains("jobs"));
+    denied.ping();
+    let mut allowed = site.open(EDGE, &allowed);
+    let mut missing: std::collections::HashSet<_> = jobs.into_iter().collect();
+    while !missing.is_empty() {
+        missing.remove(&allowed.take().text());
+    }
+}

@@ -156,13 +156,18 @@ impl<M: MessageHandle> Live<M> {
                 len
             }
             Err(reason) => {
+                // Another member may have a share's message, unless this one may have got it with QoS 2 before.
+                let is_resumed =
+                    recorded && self.deliveries.window.get_mut(given).is_some_and(|entry| entry.resumed);
+                let is_for_another = is_refused && share.is_some() && !is_resumed;
                 if recorded {
                     self.end_exchange(given, out);
                 } else if given != 0 {
                     self.deliveries.window.remove(given);
                 }
                 // [MQTT-3.1.2-25]: treated as if it were sent.
-                push_receipt(push, share, Outcome::Dropped(reason), out);
+                let outcome = if is_for_another { Outcome::NotWritten } else { Outcome::Dropped(reason) };
+                push_receipt(push, share, outcome, out);
                 0
             }
         }
