@@ -34,7 +34,7 @@ struct Token<'a> {
     header: Value,
     claims: Value,
     message: &'a str,
-    signature: Vec<u8>,
+    signature: &'a str,
 }
 
 impl Jwt {
@@ -71,7 +71,7 @@ impl Jwt {
                 Err(why) => return Verdict::Failed(why),
             },
         };
-        if !keys.iter().any(|key| key.may_be(id) && key.verifies(algorithm, message.as_bytes(), &signature)) {
+        if !keys.iter().any(|key| key.may_be(id) && key.verifies(algorithm, message.as_bytes(), signature)) {
             let (algorithm, id) = (shown(&header["alg"]), shown(&header["kid"]));
             return Verdict::Pass(format!("no key verifies its signature (alg {algorithm}, kid {id})"));
         }
@@ -104,7 +104,7 @@ fn read(password: &[u8]) -> Option<Token<'_>> {
         header: object(header)?,
         claims: object(claims)?,
         message,
-        signature: base64url(signature)?,
+        signature: base64url(signature).map(|_| signature.trim_end_matches('='))?,
     })
 }
 

@@ -1,12 +1,7 @@
 //! Keys that verify tokens of other issuers. The kind of a key decides which algorithms it is for, never the token.
-//!
-//! These are ring's, which TLS brings anyway; jsonwebtoken's own would bring a second RSA and a second set of curves.
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
-use ring::{
-    hmac,
-    signature::{self, RsaParameters, RsaPublicKeyComponents, UnparsedPublicKey, VerificationAlgorithm},
-};
+use jsonwebtoken::{Algorithm, DecodingKey};
 use rustls::pki_types::{CertificateDer, SubjectPublicKeyInfoDer, pem::PemObject as _};
 use serde::Deserialize;
 use x509_parser::{
@@ -24,21 +19,7 @@ pub(crate) struct Key {
     id: Option<String>,
     /// The only one that it is for.
     algorithm: Option<String>,
-    material: Material,
-}
-
-enum Material {
-    Rsa { n: Vec<u8>, e: Vec<u8> },
-    P256(Vec<u8>),
-    P384(Vec<u8>),
-    Ed25519(Vec<u8>),
-    Shared(Vec<u8>),
-}
-
-impl std::fmt::Debug for Material {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("..")
-    }
+    material: DecodingKey,
 }
 
 /// RFC 7517. Azure prints the parameters that a key does not have as null.
@@ -58,10 +39,10 @@ struct Jwk {
 
 impl Key {
     pub(crate) fn shared(secret: &[u8]) -> Self {
-        Self::of(Material::Shared(secret.to_vec()))
+        Self::of(DecodingKey::from_secret(secret))
     }
 
-    fn of(material: Material) -> Self {
+    fn of(material: DecodingKey) -> Self {
         Self { id: None, algorithm: None, material }
     }
 
@@ -70,37 +51,13 @@ impl Key {
         self.id.as_deref().zip(id).is_none_or(|(own, id)| own == id)
     }
 
-    pub(crate) fn verifies(&self, algorithm: &str, message: &[u8], signed: &[u8]) -> bool {
-        let by = |method: &'static dyn VerificationAlgorithm, key: &[u8]| {
-            UnparsedPublicKey::new(method, key).verify(message, signed).is_ok()
-        };
-        let mac = |method, key: &[u8]| hmac::verify(&hmac::Key::new(method, key), message, signed).is_ok();
-        match (&self.material, algorithm) {
-            _ if self.algorithm.as_ref().is_some_and(|own| own != algorithm) => false,
-            (Material::Rsa { n, e }, _) => padding(algorithm).is_some_and(|padding| {
-                RsaPublicKeyComponents { n, e }.verify(padding, message, signed).is_ok()
-            }),
-            (Material::P256(key), "ES256") => by(&signature::ECDSA_P256_SHA256_FIXED, key),
-            (Material::P384(key), "ES384") => by(&signature::ECDSA_P384_SHA384_FIXED, key),
-            (Material::Ed25519(key), "EdDSA" | "Ed25519") => by(&signature::ED25519, key),
-            (Material::Shared(key), "HS256") => mac(hmac::HMAC_SHA256, key),
-            (Material::Shared(key), "HS384") => mac(hmac::HMAC_SHA384, key),
-            (Material::Shared(key), "HS512") => mac(hmac::HMAC_SHA512, key),
-            _ => false,
-        }
+    /// `signature` is in base64url.
+    pub(crate) fn verifies(&self, algorithm: &str, message: &[u8], signature: &str) -> bool {
+        // RFC 9864 gives EdDSA with this curve a name of its own.
+        let known = if algorithm == "Ed25519" { Ok(Algorithm::EdDSA) } else { algorithm.parse() };
+        self.algorithm.as_ref().is_none_or(|own| own == algorithm)
+            && known.is_ok_and(|known| net::tokens::is_signed(message, signature, &self.material, known))
     }
-}
-
-fn padding(algorithm: &str) -> Option<&'static RsaParameters> {
-    Some(match algorithm {
-        "RS256" => &signature::RSA_PKCS1_2048_8192_SHA256,
-        "RS384" => &signature::RSA_PKCS1_2048_8192_SHA384,
-        "RS512" => &signature::RSA_PKCS1_2048_8192_SHA512,
-        "PS256" => &signature::RSA_PSS_2048_8192_SHA256,
-        "PS384" => &signature::RSA_PSS_2048_8192_SHA384,
-        "PS512" => &signature::RSA_PSS_2048_8192_SHA512,
-        _ => return None,
-    })
 }
 
 /// Public keys as an operator gives them: a key set, one key of such a set, or PEM of keys and certificates.
@@ -168,33 +125,34 @@ fn of_jwk(jwk: Jwk) -> Option<Key> {
     let material = match (jwk.kty.trim_end_matches("-HSM"), jwk.crv.as_deref().unwrap_or_default()) {
         _ if jwk.r#use.as_ref().is_some_and(|used_for| used_for != "sig") => return None,
         ("RSA", _) => rsa(&bytes(&jwk.n)?, &bytes(&jwk.e)?)?,
-        ("EC", "P-256") => Material::P256(point(32)?),
-        ("EC", "P-384") => Material::P384(point(48)?),
-        ("OKP", "Ed25519") => Material::Ed25519(bytes(&jwk.x)?),
+        ("EC", "P-256") => DecodingKey::from_ec_der(&point(32)?),
+        ("EC", "P-384") => DecodingKey::from_ec_der(&point(48)?),
+        ("OKP", "Ed25519") => DecodingKey::from_ed_der(&bytes(&jwk.x)?),
         _ => return None,
     };
     Some(Key { id: jwk.kid, algorithm: jwk.alg, material })
 }
 
-fn of_certificate(der: &[u8]) -> Option<Material> {
+fn of_certificate(der: &[u8]) -> Option<DecodingKey> {
     of_info(X509Certificate::from_der(der).ok()?.1.public_key())
 }
 
-fn of_info(info: &SubjectPublicKeyInfo<'_>) -> Option<Material> {
-    let bits = info.subject_public_key.data.to_vec();
+fn of_info(info: &SubjectPublicKeyInfo<'_>) -> Option<DecodingKey> {
+    let bits = &info.subject_public_key.data;
     let curve = info.algorithm.parameters.as_ref().and_then(|parameters| parameters.as_oid().ok());
     match info.parsed().ok()? {
         PublicKey::RSA(key) => rsa(key.modulus, key.exponent),
-        _ if curve == Some(OID_EC_P256) => Some(Material::P256(bits)),
-        _ if curve == Some(OID_NIST_EC_P384) => Some(Material::P384(bits)),
-        _ => (info.algorithm.algorithm == OID_SIG_ED25519).then_some(Material::Ed25519(bits)),
+        _ if curve == Some(OID_EC_P256) || curve == Some(OID_NIST_EC_P384) => {
+            Some(DecodingKey::from_ec_der(bits))
+        }
+        _ => (info.algorithm.algorithm == OID_SIG_ED25519).then(|| DecodingKey::from_ed_der(bits)),
     }
 }
 
-fn rsa(n: &[u8], e: &[u8]) -> Option<Material> {
+fn rsa(n: &[u8], e: &[u8]) -> Option<DecodingKey> {
     let [n, e] =
         [n, e].map(|number| number.iter().copied().skip_while(|byte| *byte == 0).collect::<Vec<_>>());
-    (n.len() >= 256).then_some(Material::Rsa { n, e })
+    (n.len() >= 256).then(|| DecodingKey::from_rsa_raw_components(&n, &e))
 }
 
 pub(crate) fn base64url(text: &str) -> Option<Vec<u8>> {

@@ -5,7 +5,7 @@ use jsonwebtoken::{Algorithm, EncodingKey, Header};
 use rand::{CryptoRng, RngCore};
 use serde::Serialize;
 
-use super::eddsa;
+use super::provider;
 
 /// A signing key does not work. It comes from the tables, so this is damage, not input.
 #[derive(Debug, thiserror::Error)]
@@ -21,7 +21,7 @@ pub fn generate_key<R: RngCore + CryptoRng>(rng: &mut R) -> SigningKey {
     rng.fill_bytes(&mut seed);
     let kid = format!("{:016x}", rng.next_u64());
     let ed25519 = ed25519_dalek::SigningKey::from_bytes(&seed).verifying_key().to_bytes();
-    SigningKey { kid, pkcs8: eddsa::pkcs8(&seed).into(), ed25519 }
+    SigningKey { kid, pkcs8: provider::pkcs8(&seed).into(), ed25519 }
 }
 
 /// What verifies the tokens that `key` signs.
@@ -40,7 +40,7 @@ pub fn issue_api(key: &SigningKey, claims: &ApiClaims) -> Result<String, IssueEr
 }
 
 fn sign<C: Serialize>(key: &SigningKey, claims: &C) -> Result<String, IssueError> {
-    eddsa::install();
+    provider::install();
     let mut header = Header::new(Algorithm::EdDSA);
     header.kid = Some(key.kid.clone());
     jsonwebtoken::encode(&header, claims, &EncodingKey::from_ed_der(&key.pkcs8))

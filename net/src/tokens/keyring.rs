@@ -11,7 +11,7 @@ use cluster_proto::{
 use jsonwebtoken::{Algorithm, DecodingKey, Validation, errors::ErrorKind};
 use serde::de::DeserializeOwned;
 
-use super::{eddsa, revoked::Revoked};
+use super::{provider, revoked::Revoked};
 
 /// Longest token looked at, bytes: ours have a few hundred; permissions make them longer.
 const TOKEN_LEN_MAX: usize = 16 * 1024;
@@ -56,7 +56,7 @@ pub enum AuthError {
 impl Keyring {
     /// A keyring of these keys.
     pub fn new(keys: Vec<PublicKey>) -> Self {
-        eddsa::install();
+        provider::install();
         let ring = Self { keys: Arc::new(ArcSwap::from_pointee(Keys::default())), revoked: Arc::default() };
         ring.replace(keys);
         ring

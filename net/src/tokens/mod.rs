@@ -10,14 +10,15 @@
 //! up in [`Keyring::revoked`].
 
 mod cache;
-mod eddsa;
 mod id;
 mod issue;
 mod keyring;
+mod provider;
 mod revoked;
 
 pub use cache::{ApiTokenCache, TokenCache};
 pub use id::{api_id, fingerprint, key_id};
 pub use issue::{IssueError, generate_key, issue_api, issue_terminal, public_key};
 pub use keyring::{AuthError, Keyring};
+pub use provider::is_signed;
 pub use revoked::Revoked;
