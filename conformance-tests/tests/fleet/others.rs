@@ -99,3 +99,14 @@ fn an_edge_that_cannot_reach_the_hook_says_so_and_keeps_who_is_connected() {
     let log = fs::read_to_string(site.nodes.steady().nodes[1].log_path()).unwrap();
     assert!(log.contains("the hook cannot be reached") && !log.contains("hunter2"), "{log}");
 }
+
+#[test]
+fn a_short_secret_needs_an_option_and_the_audit_log_names_the_host_of_a_hook() {
+    let site = Site::new();
+    let add = format!("login add jwt --secret-file {}", site.file("secret", "x"));
+    assert!(site.refused(&add).contains("--allow-short-secret"));
+    site.text(&format!("{add} --allow-short-secret"));
+    site.text("login add hook http://127.0.0.1:1/mqtt?key=hunter2");
+    let audit = site.text("audit --json");
+    assert!(audit.contains("hook, which calls 127.0.0.1:1") && !audit.contains("hunter2"), "{audit}");
+}

@@ -27,6 +27,8 @@ use crate::{
 const HOOK_TIMEOUT_MS: (u32, u32) = (3_000, 4_000);
 const HOOK_CALLS: (u32, u32) = (64, 1_024);
 const HOOK_CACHE_MS: (u32, u32) = (60_000, 24 * 3_600_000);
+/// RFC 7518, section 3.2.
+const SECRET_LEN_MIN: usize = 32;
 const ANY_AUDIENCE: &str = "*";
 
 impl Services {
@@ -58,7 +60,7 @@ impl Services {
             );
             return Err(Reason::LoginExists.status(why));
         }
-        let act = caller.act("login.add", app_name, &step.name);
+        let act = caller.act("login.add", app_name, audited(&step));
         let before = Some(request.before).filter(|before| !before.is_empty());
         self.commit_as(act, CommandBody::Login(LoginChange::SetStep { step: Box::new(step), before })).await
     }
@@ -79,6 +81,17 @@ impl Services {
             revoked: revoked.collect(),
         }
     }
+}
+
+/// The name of a step, and the host that it calls. The rest of a URL may hold a secret.
+fn audited(step: &LoginStep) -> String {
+    let host = match &step.method {
+        LoginMethod::Hook(LoginHook { url, .. }) | LoginMethod::Jwt { keys: JwtKeys::Url(url), .. } => {
+            check_url(url, true).ok().and_then(|url| url.into_parts().authority)
+        }
+        _ => None,
+    };
+    host.map_or_else(|| step.name.clone(), |host| format!("{}, which calls {host}", step.name))
 }
 
 pub(super) fn listener(field: &str, name: &str) -> Result<ListenerKind, Status> {
@@ -213,6 +226,12 @@ fn jwt(asked: &admin::JwtLogin) -> Result<LoginMethod, Status> {
                 "login.jwt.secret",
                 "it is PEM: give it as a public key",
             ));
+        }
+        ("", "", secret) if secret.len() < SECRET_LEN_MIN && !asked.allow_short_secret => {
+            let why = format!(
+                "under {SECRET_LEN_MIN} bytes, it can be guessed from one token: use a longer one, or allow it (--allow-short-secret)"
+            );
+            return Err(wrong(Reason::FieldInvalid, "login.jwt.secret", why));
         }
         ("", "", secret) => JwtKeys::Shared(Secret(secret.to_vec())),
         _ => {

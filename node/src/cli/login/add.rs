@@ -58,6 +58,9 @@ pub(in crate::cli) struct JwtArgs {
     /// That line is base64
     #[arg(long, requires = "secret_file")]
     base64: bool,
+    /// Let the secret have fewer than 32 bytes
+    #[arg(long, requires = "secret_file")]
+    allow_short_secret: bool,
     /// What iss must be
     #[arg(long, value_name = "ISS")]
     issuer: Option<String>,
@@ -188,6 +191,7 @@ impl JwtArgs {
             secret,
             issuer: self.issuer.unwrap_or_default(),
             audiences: self.audience,
+            allow_short_secret: self.allow_short_secret,
             allow_http: self.allow_http,
         })
     }
