@@ -40,5 +40,5 @@ pub use self::{
         diagnosis,
     },
     tls::{CertificateFiles, NODE_NAME},
-    webhook::WebhookOptions,
+    webhook::{WebhookOptions, check_allowed_host},
 };

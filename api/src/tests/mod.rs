@@ -226,6 +226,7 @@ fn webhooks() -> Arc<Webhooks> {
     let options = WebhookOptions {
         ca: None,
         allow_http: false,
+        allow_hosts: Vec::new(),
         timeout: second,
         retry_min: second,
         retry_max: second,

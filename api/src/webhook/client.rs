@@ -1,7 +1,7 @@
 //! One POST, and where it may go.
 //!
-//! URLs are set by admins only, and are called from inside the operator's network: a receiver may be any host the leader
-//! reaches. Redirects are not followed, so that a receiver cannot send the call elsewhere, and nothing of an answer but
+//! URLs are set by admins only, and are called from inside the operator's network: a receiver may be any host that
+//! `webhook.allow_hosts` allows. Redirects are not followed, so that a receiver cannot send the call elsewhere, and nothing of an answer but
 //! its status is told. Its `Retry-After` is honoured, within a limit.
 
 use std::{net::IpAddr, path::Path, time::Duration};

@@ -16,6 +16,7 @@
 mod batch;
 mod client;
 mod delivery;
+mod hosts;
 mod item;
 mod sign;
 mod source;
@@ -33,6 +34,7 @@ use http::Uri;
 use raft_store::receipts::{Feed, StreamCursor};
 use tokio::{task::JoinHandle, time::MissedTickBehavior};
 
+pub use self::hosts::check_allowed_host;
 use self::{client::Client, delivery::Delivery};
 pub(crate) use self::{client::check_url, sign::Secret, source::oldest_ms};
 
@@ -49,6 +51,8 @@ pub struct WebhookOptions {
     pub ca: Option<PathBuf>,
     /// Other machines may be posted to without TLS.
     pub allow_http: bool,
+    /// The only hosts that are posted to; empty: any.
+    pub allow_hosts: Vec<String>,
     /// Of one post.
     pub timeout: Duration,
     /// The pause after the first failure; it doubles with each.
@@ -117,7 +121,12 @@ impl Webhooks {
 
     /// Whether this may be posted to.
     pub(crate) fn check_url(&self, text: &str) -> Result<Uri, String> {
-        check_url(text, self.options.allow_http)
+        let url = check_url(text, self.options.allow_http)?;
+        match hosts::is_allowed(&self.options.allow_hosts, &url) {
+            true => Ok(url),
+            false => Err("its host is not in webhook.allow_hosts: ask the operator of the cluster to add it"
+                .to_owned()),
+        }
     }
 
     pub(crate) fn state_of(&self, hook: Hook) -> Option<WebhookState> {

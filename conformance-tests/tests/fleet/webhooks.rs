@@ -143,3 +143,21 @@ fn an_event_that_is_too_large_is_skipped_and_reported_but_not_while_the_receiver
     assert_eq!(status["skipped"], 1, "the count outlives the leader");
     assert!(status["last_skipped"].as_str().unwrap().starts_with(&format!("event {} ", skipped["id"])));
 }
+
+#[test]
+fn a_webhook_is_set_only_to_an_allowed_host() {
+    let (site, receiver) =
+        (Site::with(1, "[webhook]\nallow_hosts = [\"localhost\"]\n"), Receiver::new(LIMIT));
+    assert!(site.refused(&format!("webhook set {}", receiver.url)).contains("webhook.allow_hosts"));
+    site.text(&format!("webhook set {}", receiver.url.replace("127.0.0.1", "localhost")));
+}
+
+#[test]
+fn the_doctor_warns_of_unlimited_hosts_once_there_are_several_apps() {
+    let site = Site::new();
+    let warns =
+        || String::from_utf8_lossy(&site.nodes.run(&["doctor", "--json"]).stdout).contains("webhook-hosts");
+    assert!(!warns());
+    site.text("app create shop");
+    assert!(warns());
+}

@@ -210,6 +210,7 @@ pub struct Receipts {
 pub struct Webhook {
     pub ca: Option<PathBuf>,
     pub allow_http: bool,
+    pub allow_hosts: Vec<String>,
     pub timeout: Duration,
     pub retry_min: Duration,
     pub retry_max: Duration,
@@ -361,6 +362,7 @@ impl Default for Webhook {
         Self {
             ca: None,
             allow_http: false,
+            allow_hosts: Vec::new(),
             timeout: Duration::from_secs(10),
             retry_min: Duration::from_secs(1),
             retry_max: Duration::from_secs(300),

@@ -122,6 +122,7 @@ settings! {
 
     webhook.ca: "Authorities (PEM) of receivers, beside those of the system. Empty: none.";
     webhook.allow_http: "Let webhooks be posted to without TLS, to other machines too.";
+    webhook.allow_hosts: "The only hosts that webhooks may call, as HOST, HOST:PORT or *.DOMAIN. Empty or *: any.";
     webhook.timeout: "How long a receiver may take to answer.";
     webhook.retry_min: "Pause before a failed post is tried again; it doubles with every failure.";
     webhook.retry_max: "The longest pause.";

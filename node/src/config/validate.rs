@@ -91,6 +91,11 @@ impl Check {
         self.that(receipts.bytes_max.0 >= 1024 * 1024, || {
             "`receipts.bytes_max` must be at least 1MB".to_owned()
         });
+        for entry in &webhook.allow_hosts {
+            if let Err(advice) = api::check_allowed_host(entry) {
+                self.that(false, || format!("`webhook.allow_hosts` has {entry:?}: {advice}"));
+            }
+        }
         self.that(!webhook.timeout.is_zero() && webhook.timeout <= Duration::from_secs(300), || {
             "`webhook.timeout` must be more than 0s, and at most 5m".to_owned()
         });

@@ -45,6 +45,7 @@ pub(super) async fn start(
 }
 
 fn webhooks(config: &Webhook) -> WebhookOptions {
-    let Webhook { ca, allow_http, timeout, retry_min, retry_max, split_failing } = config.clone();
-    WebhookOptions { ca, allow_http, timeout, retry_min, retry_max, split_failing }
+    let Webhook { ca, allow_http, allow_hosts, timeout, retry_min, retry_max, split_failing } =
+        config.clone();
+    WebhookOptions { ca, allow_http, allow_hosts, timeout, retry_min, retry_max, split_failing }
 }

@@ -23,7 +23,7 @@ use crate::{
 };
 
 /// Whoever leads acts by its own. Only these and the next are told: other settings may be secrets.
-const ALIKE_ON_CONTROL: [&str; 9] = [
+const ALIKE_ON_CONTROL: [&str; 10] = [
     "raft.heartbeat",
     "raft.election_timeout_min",
     "raft.election_timeout_max",
@@ -31,6 +31,7 @@ const ALIKE_ON_CONTROL: [&str; 9] = [
     "push.retention",
     "receipts.retention",
     "receipts.bytes_max",
+    "webhook.allow_hosts",
     "webhook.allow_http",
     "webhook.split_failing",
 ];

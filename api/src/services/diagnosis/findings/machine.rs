@@ -145,6 +145,16 @@ fn settings(report: &NodeReport, found: &mut Found) {
             "outside trials, set mqtt.anonymous = false",
         );
     }
+    if report.apps > 1 && report.settings.get("webhook.allow_hosts").is_some_and(|value| value == "[]") {
+        let what = "the administrator of any app can make the leader post to any address that it reaches";
+        found.add(
+            WARNING,
+            "webhook-hosts",
+            id,
+            what,
+            "set webhook.allow_hosts, to [\"*\"] if that is intended",
+        );
+    }
     for key in &report.open_keys {
         found.add(
             WARNING,
