@@ -19,6 +19,7 @@ mod json;
 mod origin;
 pub mod reason;
 mod receipts;
+mod retry_after;
 mod server;
 mod services;
 pub mod status;

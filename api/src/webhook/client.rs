@@ -7,23 +7,17 @@
 use std::{net::IpAddr, path::Path, time::Duration};
 
 use anyhow::Context as _;
-use http::{HeaderValue, Method, Request, StatusCode, Uri, header};
+use http::{Method, Request, StatusCode, Uri, header};
 use http_body_util::{BodyExt as _, Full, Limited};
-use jiff::{Timestamp, fmt::rfc2822};
 use net::https;
 use raft_store::{MachineClock as _, SystemClock};
 
-use super::{
-    batch::{Post, timestamp},
-    sign::Signer,
-};
-use crate::status::chain;
+use super::{batch::Post, sign::Signer};
+use crate::{retry_after, status::chain};
 
 const URL_LEN_MAX: usize = 2_048;
 /// Of an answer, so that its connection can be used again; one with more is closed.
 const ANSWER_LEN_MAX: usize = 64 * 1024;
-/// A receiver that wants to be left alone for longer is asked after this all the same.
-const RETRY_AFTER_MAX: Duration = Duration::from_secs(3_600);
 
 /// What may be set: `https`, or `http` to this machine, or to any where the config allows it.
 pub(crate) fn check_url(text: &str, allow_http: bool) -> Result<Uri, String> {
@@ -85,19 +79,6 @@ impl Answer {
     }
 }
 
-/// What `Retry-After` says, seconds or a date, at most [`RETRY_AFTER_MAX`]. One that says neither is as none.
-fn retry_after(value: &HeaderValue, now: Timestamp) -> Option<Duration> {
-    let text = value.to_str().ok()?.trim();
-    let pause = if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit()) {
-        Duration::from_secs(text.parse().unwrap_or(u64::MAX))
-    } else {
-        let at = rfc2822::DateTimeParser::new().parse_timestamp(text).ok()?;
-        // A date that is over: now.
-        Duration::try_from(at.duration_since(now)).unwrap_or_default()
-    };
-    Some(pause.min(RETRY_AFTER_MAX))
-}
-
 /// Posts. Cheap to clone; connections are shared, and kept for a while.
 #[derive(Clone)]
 pub(super) struct Client {
@@ -144,11 +125,7 @@ impl Client {
         let (head, body) = answer.into_parts();
         // Whatever it says: only the connection is of interest.
         drop(Limited::new(body, ANSWER_LEN_MAX).collect().await);
-        let later = head.headers.get(header::RETRY_AFTER);
-        Ok(Answer::of(
-            head.status,
-            later.and_then(|value| retry_after(value, timestamp(SystemClock.read().wall_ms))),
-        ))
+        Ok(Answer::of(head.status, retry_after::of(&head.headers)))
     }
 }
 
@@ -196,23 +173,6 @@ mod tests {
         for (url, why) in wrong {
             let told = check_url(url, true).expect_err(url);
             assert!(told.contains(why), "{url}: {told}");
-        }
-    }
-
-    #[test]
-    fn a_receiver_may_say_when_it_is_asked_again_in_seconds_or_as_a_date_within_a_limit() {
-        let now: Timestamp = "1994-11-06T08:49:00Z".parse().expect("a time");
-        let seconds = |text: &'static str| {
-            retry_after(&HeaderValue::from_static(text), now).map(|pause| pause.as_secs())
-        };
-        assert_eq!(seconds("120"), Some(120));
-        assert_eq!(seconds("Sun, 06 Nov 1994 08:49:37 GMT"), Some(37));
-        assert_eq!(seconds("Sun, 06 Nov 1994 08:00:00 GMT"), Some(0), "it is over");
-        for long in ["99999999", "99999999999999999999999", "Sat, 06 Nov 2094 08:49:37 GMT"] {
-            assert_eq!(seconds(long), Some(RETRY_AFTER_MAX.as_secs()), "{long}");
-        }
-        for neither in ["", "-1", "soon", "1.5", "Sun, 36 Nov 1994 08:49:37 GMT"] {
-            assert_eq!(seconds(neither), None, "{neither}");
         }
     }
 

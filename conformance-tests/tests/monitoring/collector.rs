@@ -34,10 +34,22 @@ pub(crate) struct Collector {
 
 impl Collector {
     pub(crate) fn start() -> Self {
+        Self::answering(&[])
+    }
+
+    /// The first posts get these statuses and bodies, and the spans of those with another status than 200 are not kept.
+    pub(crate) fn answering(first: &'static [(u16, &'static [u8])]) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
         let collector = Self { address: listener.local_addr().expect("an address"), spans: Arc::default() };
         let spans = Arc::clone(&collector.spans);
-        thread::spawn(move || listener.incoming().flatten().for_each(|stream| drop(take(&stream, &spans))));
+        let answers = first.iter().copied().chain(std::iter::repeat((200, &[][..])));
+        thread::spawn(move || {
+            listener
+                .incoming()
+                .flatten()
+                .zip(answers)
+                .for_each(|(stream, answer)| drop(take(&stream, &spans, answer)));
+        });
         collector
     }
 
@@ -52,7 +64,11 @@ impl Collector {
     }
 }
 
-fn take(mut stream: &TcpStream, spans: &Mutex<Vec<Span>>) -> std::io::Result<()> {
+fn take(
+    mut stream: &TcpStream,
+    spans: &Mutex<Vec<Span>>,
+    (status, answer): (u16, &[u8]),
+) -> std::io::Result<()> {
     let mut reader = BufReader::new(stream);
     let head: Vec<_> =
         (&mut reader).lines().map_while(Result::ok).take_while(|line| !line.is_empty()).collect();
@@ -62,8 +78,9 @@ fn take(mut stream: &TcpStream, spans: &Mutex<Vec<Span>>) -> std::io::Result<()>
     let mut body = vec![0; len.parse().expect("a length")];
     reader.read_exact(&mut body)?;
     let read = decode(&body);
-    spans.lock().expect("lock").extend(read);
-    stream.write_all(b"HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: 0\r\n\r\n")
+    spans.lock().expect("lock").extend(read.into_iter().filter(|_| status == 200));
+    write!(stream, "HTTP/1.1 {status} X\r\nconnection: close\r\ncontent-length: {}\r\n\r\n", answer.len())?;
+    stream.write_all(answer)
 }
 
 fn decode(body: &[u8]) -> Vec<Span> {

@@ -141,3 +141,15 @@ fn without_a_collector_a_message_goes_as_it_came() {
     site.post(&parent(1, "01"), json!({}));
     assert_eq!(told(&terminal.take(), "traceparent"), [""; 0]);
 }
+
+#[test]
+fn a_post_is_retried_after_a_503_and_rejected_spans_count_as_failed() {
+    const ONE_REJECTED: &[u8] = &[0x0a, 2, 0x08, 1];
+    let collector = Collector::answering(&[(503, &[]), (200, ONE_REJECTED)]);
+    let site = traced(collector.address, 1.0);
+    site.push("all");
+    collector.span(|span| span.parent.is_empty());
+    eventually("it is counted", || {
+        site.metric(1, "carillon_trace_spans_total{outcome=\"failed\"}") == Some(1.0)
+    });
+}

@@ -1,4 +1,4 @@
-//! As much of OTLP's `ExportTraceServiceRequest` as spans need here, with the field numbers of its version 1.
+//! As much of OTLP's `ExportTraceServiceRequest` and its response as spans need here, with the field numbers of its version 1.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -8,6 +8,8 @@ use prost::{Message, Oneof};
 const KIND_INTERNAL: i32 = 1;
 const KIND_SERVER: i32 = 2;
 const STATUS_ERROR: i32 = 2;
+/// Characters of a collector's message that are logged.
+const REASON_LEN_MAX: usize = 200;
 
 /// The body of a post. `resource` describes this process.
 pub(super) fn encode(
@@ -19,6 +21,13 @@ pub(super) fn encode(
     let scope_spans = vec![ScopeSpans { scope, spans: spans.map(span).collect() }];
     let resource_spans = vec![ResourceSpans { resource: Some(Resource { attributes }), scope_spans }];
     Request { resource_spans }.encode_to_vec()
+}
+
+/// How many spans a successful response rejects, and why. A body that is not OTLP rejects none.
+pub(super) fn rejected(body: &[u8]) -> Option<(usize, String)> {
+    let PartialSuccess { rejected_spans, error_message } = Response::decode(body).ok()?.partial_success?;
+    let count = usize::try_from(rejected_spans).ok().filter(|count| *count > 0)?;
+    Some((count, error_message.chars().take(REASON_LEN_MAX).collect()))
 }
 
 fn span(span: spans::Span) -> Span {
@@ -49,6 +58,20 @@ fn attribute((key, value): (&str, Value)) -> KeyValue {
 struct Request {
     #[prost(message, repeated, tag = "1")]
     resource_spans: Vec<ResourceSpans>,
+}
+
+#[derive(Message)]
+struct Response {
+    #[prost(message, optional, tag = "1")]
+    partial_success: Option<PartialSuccess>,
+}
+
+#[derive(Message)]
+struct PartialSuccess {
+    #[prost(int64, tag = "1")]
+    rejected_spans: i64,
+    #[prost(string, tag = "2")]
+    error_message: String,
 }
 
 #[derive(Message)]

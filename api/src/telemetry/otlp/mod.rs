@@ -1,12 +1,14 @@
 //! Sends spans to a collector: OTLP over HTTP, as protobuf.
 //!
-//! One post at a time, and none twice. What a collector does not take is counted and lost; nothing else waits for it.
+//! One post at a time, retried if the collector says that it is overloaded. What it does not take is counted and lost;
+//! nothing else waits for it.
 
 mod messages;
 
 use std::{path::PathBuf, time::Duration};
 
 use anyhow::Context as _;
+use bytes::Bytes;
 use cluster_proto::NodeId;
 use http::{Request, Uri, header::CONTENT_TYPE};
 use http_body_util::{BodyExt as _, Full, Limited};
@@ -21,7 +23,7 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-use crate::status::chain;
+use crate::{retry_after, status::chain};
 
 const PATH: &str = "/v1/traces";
 /// Spans in one post.
@@ -29,7 +31,8 @@ const BATCH_MAX: usize = 1_024;
 /// After a post that was not full, or failed.
 const PAUSE: Duration = Duration::from_millis(250);
 const POST_MAX: Duration = Duration::from_secs(10);
-/// Of an answer, so that its connection can be used again.
+/// Of one post. Without `Retry-After` they come after 0.5, 1, 2, 4 and 8 s.
+const RETRIES: u32 = 5;
 const ANSWER_LEN_MAX: usize = 64 * 1024;
 
 /// Whose spans go where.
@@ -85,39 +88,82 @@ struct Exporter {
     resource: Vec<(&'static str, String)>,
 }
 
+/// Spans that a collector did not accept.
+struct Failure {
+    why: String,
+    /// Of a partial success; absent: all.
+    count: Option<usize>,
+    /// If the post may be retried: after how long at the earliest.
+    retry_in: Option<Duration>,
+}
+
+impl From<String> for Failure {
+    fn from(why: String) -> Self {
+        Self { why, count: None, retry_in: None }
+    }
+}
+
 impl Exporter {
     async fn run(self, mut ended: mpsc::Receiver<Span>) {
         let (sent, failed) =
             (counter!(SPANS_TOTAL, "outcome" => "sent"), counter!(SPANS_TOTAL, "outcome" => "failed"));
         let (mut batch, mut alarm) = (Vec::new(), Alarm::default());
         while let count @ 1.. = ended.recv_many(&mut batch, BATCH_MAX).await {
-            let post = self.post(messages::encode(&self.resource, batch.drain(..)));
-            let why = timeout(POST_MAX, post).await.unwrap_or_else(|_| Err("no answer".to_owned())).err();
-            (if why.is_some() { &failed } else { &sent }).increment(count as u64);
+            let failure = self.export(messages::encode(&self.resource, batch.drain(..)).into()).await.err();
+            let lost = failure.as_ref().map_or(0, |failure| failure.count.unwrap_or(count).min(count));
+            sent.increment((count - lost) as u64);
+            failed.increment(lost as u64);
+            let (why, wait) = failure.map(|failure| (failure.why, failure.retry_in)).unzip();
             match alarm.look(Instant::now(), why.is_some()) {
                 Some(Say::Wrong { seconds, .. }) => {
                     tracing::warn!(
                         seconds,
                         why,
-                        "the collector at traces.endpoint takes no spans: they are dropped"
+                        "the collector at traces.endpoint does not accept spans: they are dropped"
                     );
                 }
                 Some(Say::RightAgain { .. }) => tracing::info!("the collector takes spans again"),
                 None => {}
             }
             if count < BATCH_MAX || why.is_some() {
-                sleep(PAUSE).await;
+                sleep(wait.flatten().unwrap_or_default().max(PAUSE)).await;
             }
         }
     }
 
-    async fn post(&self, body: Vec<u8>) -> Result<(), String> {
+    async fn export(&self, body: Bytes) -> Result<(), Failure> {
+        let mut retries = 0;
+        loop {
+            match timeout(POST_MAX, self.post(body.clone())).await.map_err(|_| "no answer".to_owned())? {
+                Err(Failure { retry_in: Some(wait), .. }) if retries < RETRIES => {
+                    retries += 1;
+                    sleep(wait.max(PAUSE * (1 << retries))).await;
+                }
+                done => return done,
+            }
+        }
+    }
+
+    async fn post(&self, body: Bytes) -> Result<(), Failure> {
         let request = Request::post(&self.url).header(CONTENT_TYPE, "application/x-protobuf");
         let request = request.body(Full::from(body)).map_err(|error| error.to_string())?;
         let (head, body) = self.client.request(request).await.map_err(|error| chain(&error))?.into_parts();
-        // Whatever it says: only the connection is of interest.
-        drop(Limited::new(body, ANSWER_LEN_MAX).collect().await);
-        if head.status.is_success() { Ok(()) } else { Err(format!("the answer was {}", head.status)) }
+        let body = Limited::new(body, ANSWER_LEN_MAX)
+            .collect()
+            .await
+            .map(|body| body.to_bytes())
+            .unwrap_or_default();
+        if !head.status.is_success() {
+            let is_retryable = matches!(head.status.as_u16(), 429 | 502..=504);
+            let retry_in = is_retryable.then(|| retry_after::of(&head.headers).unwrap_or_default());
+            return Err(Failure { retry_in, ..format!("the answer was {}", head.status).into() });
+        }
+        match messages::rejected(&body) {
+            Some((count, why)) => {
+                Err(Failure { count: Some(count), ..format!("it rejected {count}: {why:?}").into() })
+            }
+            None => Ok(()),
+        }
     }
 }
 

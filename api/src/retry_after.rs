@@ -1,0 +1,49 @@
+//! The `Retry-After` header of a response.
+
+use std::time::Duration;
+
+use http::{HeaderMap, HeaderValue, header::RETRY_AFTER};
+use jiff::{Timestamp, fmt::rfc2822};
+
+/// A receiver that wants to be left alone for longer is asked after this all the same.
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(3_600);
+
+/// How long the server asks to be left alone.
+pub(crate) fn of(headers: &HeaderMap) -> Option<Duration> {
+    retry_after(headers.get(RETRY_AFTER)?, Timestamp::now())
+}
+
+/// What `Retry-After` says, seconds or a date, at most [`RETRY_AFTER_MAX`]. One that says neither is as none.
+fn retry_after(value: &HeaderValue, now: Timestamp) -> Option<Duration> {
+    let text = value.to_str().ok()?.trim();
+    let pause = if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit()) {
+        Duration::from_secs(text.parse().unwrap_or(u64::MAX))
+    } else {
+        let at = rfc2822::DateTimeParser::new().parse_timestamp(text).ok()?;
+        // A date that is over: now.
+        Duration::try_from(at.duration_since(now)).unwrap_or_default()
+    };
+    Some(pause.min(RETRY_AFTER_MAX))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_receiver_may_say_when_it_is_asked_again_in_seconds_or_as_a_date_within_a_limit() {
+        let now: Timestamp = "1994-11-06T08:49:00Z".parse().expect("a time");
+        let seconds = |text: &'static str| {
+            retry_after(&HeaderValue::from_static(text), now).map(|pause| pause.as_secs())
+        };
+        assert_eq!(seconds("120"), Some(120));
+        assert_eq!(seconds("Sun, 06 Nov 1994 08:49:37 GMT"), Some(37));
+        assert_eq!(seconds("Sun, 06 Nov 1994 08:00:00 GMT"), Some(0), "it is over");
+        for long in ["99999999", "99999999999999999999999", "Sat, 06 Nov 2094 08:49:37 GMT"] {
+            assert_eq!(seconds(long), Some(RETRY_AFTER_MAX.as_secs()), "{long}");
+        }
+        for neither in ["", "-1", "soon", "1.5", "Sun, 36 Nov 1994 08:49:37 GMT"] {
+            assert_eq!(seconds(neither), None, "{neither}");
+        }
+    }
+}
