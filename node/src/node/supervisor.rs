@@ -1,6 +1,18 @@
 //! What systemd is told of a node that it runs. Without systemd nothing is sent.
 
-use std::time::Duration;
+use std::{
+    env,
+    ffi::OsStr,
+    io,
+    os::{
+        linux::net::SocketAddrExt as _,
+        unix::{
+            ffi::OsStrExt as _,
+            net::{SocketAddr, UnixDatagram},
+        },
+    },
+    time::Duration,
+};
 
 use api::telemetry::Health;
 use sd_notify::NotifyState;
@@ -56,9 +68,18 @@ fn status(reasons: &[String]) -> String {
 }
 
 fn tell(state: NotifyState<'_>) {
-    if let Err(error) = sd_notify::notify(&[state]) {
+    if let Some(Err(error)) = env::var_os("NOTIFY_SOCKET").map(|socket| send(&socket, &state)) {
         tracing::warn!(%error, "systemd does not listen at NOTIFY_SOCKET");
     }
+}
+
+/// A name that begins with `@` is abstract, which the library does not know.
+fn send(socket: &OsStr, state: &NotifyState<'_>) -> io::Result<()> {
+    let address = match socket.as_bytes().strip_prefix(b"@") {
+        Some(name) => SocketAddr::from_abstract_name(name),
+        None => SocketAddr::from_pathname(socket),
+    };
+    UnixDatagram::unbound()?.send_to_addr(format!("{state}\n").as_bytes(), &address?).map(drop)
 }
 
 #[cfg(test)]
@@ -68,5 +89,15 @@ mod tests {
     #[test]
     fn a_reason_cannot_give_orders_to_systemd() {
         assert_eq!(status(&["link: refused\nMAINPID=1".to_owned()]), "not ready: link: refused MAINPID=1");
+    }
+
+    #[test]
+    fn an_abstract_socket_is_notified() {
+        let name = format!("carillon-test-{}", std::process::id());
+        let systemd = UnixDatagram::bind_addr(&SocketAddr::from_abstract_name(&name).unwrap()).unwrap();
+        send(format!("@{name}").as_ref(), &NotifyState::Ready).unwrap();
+        let mut message = [0; 16];
+        let len = systemd.recv(&mut message).unwrap();
+        assert_eq!(&message[..len], b"READY=1\n");
     }
 }
