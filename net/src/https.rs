@@ -1,7 +1,7 @@
 //! The client with which a node calls others: receivers of webhooks, a collector of traces, the servers of login steps; and
 //! the TLS of bridges.
 
-use std::{path::Path, time::Duration};
+use std::{path::Path, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use http_body_util::Full;
@@ -12,10 +12,11 @@ use hyper_util::{
 };
 use rustls::{
     ClientConfig, RootCertStore,
+    client::WebPkiServerVerifier,
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _},
 };
 
-use crate::{pem::Authorities, provider};
+use crate::{pem::Authorities, pinned::PinnedOrChained, provider};
 
 const IDLE_MAX: Duration = Duration::from_secs(30);
 
@@ -52,7 +53,7 @@ pub fn client(
         .build(connector.wrap_connector(http)))
 }
 
-/// Trusts the authorities of `trust`, or else those of the system; shows `identity`, certificates and their key, if given.
+/// Trusts the authorities and servers of `trust`, or else those of the system; shows `identity`, certificates and their key, if given.
 pub fn config_from_pem(trust: &str, identity: &[u8]) -> Result<ClientConfig, String> {
     let certificates =
         |pem| CertificateDer::pem_slice_iter(pem).collect::<Result<Vec<_>, _>>().unwrap_or_default();
@@ -63,7 +64,11 @@ pub fn config_from_pem(trust: &str, identity: &[u8]) -> Result<ClientConfig, Str
         return Err("what it trusts has no CERTIFICATE in PEM".to_owned());
     }
     let builder = ClientConfig::builder_with_provider(provider()).with_safe_default_protocol_versions();
-    let builder = builder.map_err(|error| error.to_string())?.with_root_certificates(roots);
+    let chained = WebPkiServerVerifier::builder_with_provider(roots.into(), provider()).build();
+    let chained = chained.map_err(|_| "this machine has no authorities: name the one to trust")?;
+    let verifier = Arc::new(PinnedOrChained { pinned: certificates(trust.as_bytes()), chained });
+    let builder =
+        builder.map_err(|error| error.to_string())?.dangerous().with_custom_certificate_verifier(verifier);
     if identity.is_empty() {
         return Ok(builder.with_no_client_auth());
     }

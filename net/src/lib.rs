@@ -26,6 +26,7 @@ pub mod level;
 pub mod link;
 mod link_tls;
 pub mod pem;
+mod pinned;
 pub mod quic;
 mod setup;
 pub mod spans;

@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod audiences;
+mod bridge_tls;
 mod bridges;
 mod certificates;
 mod events;

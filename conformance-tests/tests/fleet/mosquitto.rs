@@ -18,13 +18,18 @@ pub(crate) struct Mosquitto {
 impl Mosquitto {
     /// Its users are `fleet` and `office`, with the password `pw`.
     pub(crate) fn start(site: &Site) -> Self {
+        Self::with(site, "")
+    }
+
+    /// The same, with more lines of configuration.
+    pub(crate) fn with(site: &Site, settings: &str) -> Self {
         let (dir, address) =
             (site.dir.clone(), TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap());
         let (passwd, acl) = (site.file("passwd", "fleet:pw\noffice:pw\n"), site.file("acl", ACL));
         assert!(Command::new("mosquitto_passwd").args(["-U", &passwd]).status().unwrap().success());
         let config = format!(
             "user root\nlistener {} 127.0.0.1\npassword_file {passwd}\nacl_file {acl}\nset_tcp_nodelay true\n\
-             persistence true\npersistence_location {}/\nmax_queued_messages 0\nmessage_size_limit 1000\n",
+             persistence true\npersistence_location {}/\nmax_queued_messages 0\nmessage_size_limit 1000\n{settings}",
             address.port(),
             dir.display()
         );
