@@ -2,7 +2,7 @@
 
 use std::{io, net::Ipv4Addr, sync::Arc};
 
-use bytes::BytesMut;
+use bytes::{Buf as _, BytesMut};
 use cluster_proto::bridge::{Bridge, Remote, SESSION_EXPIRY_S};
 use fabric_core::mqtt::{Grant, Permissions};
 use rumqttc::v5::mqttbytes::{
@@ -44,6 +44,16 @@ fn read(bytes: &mut BytesMut) -> Result<Packet, Error> {
     // mosquitto says "packet too large" in a PUBACK, which has no such reason: it is one more that refuses for good.
     if let [0x40, 3..0x80, _, _, reason @ 0x95, ..] = &mut bytes[..] {
         *reason = 0x83;
+    }
+    // The library takes a DISCONNECT with a reason and no properties for one that is cut short.
+    if let [0xe0, 1, reason, ..] = bytes[..] {
+        bytes.advance(3);
+        return Packet::read(&mut BytesMut::from(&[0xe0, 2, reason, 0][..]), None);
+    }
+    // "Unacceptable protocol version", in the CONNACK of MQTT 3.
+    if bytes.starts_with(&[0x20, 2, 0, 1]) {
+        bytes.advance(4);
+        return Err(Error::InvalidProtocolLevel(4));
     }
     match bytes.first().map(|first| first >> 4) {
         None | Some(2..=4 | 9 | 13 | 14) => Packet::read(bytes, Some(PACKET_LEN_MAX)),
@@ -161,7 +171,13 @@ impl Wire {
             }
             Packet::ConnAck(answer) if answer.code == ConnectReturnCode::Success => Ok(answer),
             Packet::ConnAck(answer) => {
-                Err(io::Error::other(format!("it refuses the bridge: {:?}", answer.code)))
+                let said = answer.properties.and_then(|told| told.reason_string);
+                let said = said.map(|said| format!(" ({:?})", said.chars().take(200).collect::<String>()));
+                Err(io::Error::other(format!(
+                    "it refuses the bridge: {:?}{}",
+                    answer.code,
+                    said.unwrap_or_default()
+                )))
             }
             _ => Err(io::Error::other("it does not answer CONNECT")),
         }
@@ -173,6 +189,21 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+
+    #[tokio::test]
+    async fn the_reason_for_a_refusal_or_a_disconnect_is_reported() {
+        for (answer, why) in [
+            (&[0x20, 2, 0, 1][..], "does not speak MQTT 5"),
+            (&[0x20, 8, 0, 0x87, 5, 0x1f, 0, 2, b'n', b'o'], "NotAuthorized (\"no\")"),
+        ] {
+            let (ours, mut theirs) = tokio::io::duplex(1_024);
+            theirs.write_all(answer).await.unwrap();
+            let error = Wire::over(ours).log_in("bridge", None, 1).await.unwrap_err().to_string();
+            assert!(error.contains(why), "{error}");
+        }
+        let disconnect = read(&mut BytesMut::from(&[0xe0, 1, 0x8e][..]));
+        assert!(format!("{disconnect:?}").contains("SessionTakenOver"), "{disconnect:?}");
+    }
 
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(20_000))]
