@@ -10,6 +10,8 @@ pub const BRIDGES_MAX: usize = 32;
 pub const FILTERS_MAX: usize = 64;
 /// For so long both brokers are asked to keep what a bridge has not fetched.
 pub const SESSION_EXPIRY_S: u32 = 7 * 24 * 3_600;
+/// Of every [`Bridge::terminal`].
+pub const TERMINAL_PREFIX: &str = "bridge-";
 
 /// As it was added; it never changes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -18,7 +20,7 @@ pub struct Bridge {
     pub name: String,
     /// Whose topics it passes.
     pub app: AppId,
-    /// Who it is here. No other bridge ever has it, and no device can guess it.
+    /// Who it is here. No other bridge ever has it, and no device may use it.
     pub terminal: TerminalId,
     /// Goes with all that leaves this app of this cluster: what comes back with it is passed no further.
     pub mark: String,

@@ -10,7 +10,7 @@ use std::{
 
 use arc_swap::ArcSwap;
 use cluster_proto::{
-    AppId, EdgeMs, Level, Message, NodeId, drain::Destination, event::Choices,
+    AppId, EdgeMs, Level, Message, NodeId, TerminalId, drain::Destination, event::Choices,
     limits::subscriptions_per_session_max, link::Stats,
 };
 use fabric_core::{mqtt::SessionConfig, subscriptions::filter};
@@ -28,6 +28,8 @@ pub(crate) struct EdgeShared {
     pub(crate) gate: Arc<Gate>,
     pub(crate) taps: Taps,
     pub(crate) logins: Arc<Logins>,
+    /// The terminal ids of all bridges, which no client may use.
+    pub(crate) bridge_ids: ArcSwap<Vec<(AppId, TerminalId)>>,
     lease_until_ms: AtomicU64,
     forward_transient: AtomicBool,
     draining: AtomicBool,
@@ -112,6 +114,7 @@ impl EdgeShared {
             limits,
             taps: Taps::default(),
             logins: Arc::default(),
+            bridge_ids: ArcSwap::default(),
             lease_until_ms: AtomicU64::new(0),
             forward_transient: AtomicBool::new(false),
             draining: AtomicBool::new(false),

@@ -137,6 +137,9 @@ impl Services {
         let (caller, asked) = (self.gate.allow(&request, Scope::Terminals)?, request.into_inner());
         let (app, app_name) = self.app_for(&caller, &asked.app).await?;
         let names = names(asked.ids, asked.aliases)?;
+        let ids =
+            names.iter().filter_map(|name| if let OptOut::Terminal(id) = name { Some(id) } else { None });
+        self.refuse_bridges(app, ids.filter(|_| is_out))?;
         let what = names.iter().map(written).collect::<Vec<_>>().join(", ");
         let act = caller.routine(if is_out { "opt-out.add" } else { "opt-out.remove" }, app_name, what);
         match self.propose_as(act, CommandBody::Fleet(FleetChange::SetOptOuts { app, names, is_out })).await?

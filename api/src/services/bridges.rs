@@ -3,9 +3,9 @@
 use std::net::IpAddr;
 
 use cluster_proto::{
-    TerminalId,
+    AppId, TerminalId,
     admin::{self, bridges_server::Bridges},
-    bridge::{Bridge, BridgeState, FILTERS_MAX, Remote, RemoteTls},
+    bridge::{Bridge, BridgeState, FILTERS_MAX, Remote, RemoteTls, TERMINAL_PREFIX},
     fleet::FleetChange,
     limits::OWED_PER_TERMINAL_MAX,
     login::Secret,
@@ -40,7 +40,8 @@ impl Bridges for Services {
         if asked.inward.is_empty() && asked.outward.is_empty() {
             return Err(wrong(Reason::FieldMissing, "inward", "name a filter, here or in outward"));
         }
-        let terminal = TerminalId::new(format!("bridge-{}-{:032x}", asked.name, rand::random::<u128>()));
+        let terminal =
+            TerminalId::new(format!("{TERMINAL_PREFIX}{}-{:032x}", asked.name, rand::random::<u128>()));
         let others = self.tables.bridges().unwrap_or_default();
         let mark = others.into_iter().find(|other| other.app == app).map(|other| other.mark);
         let bridge = Bridge {
@@ -91,6 +92,22 @@ impl Bridges for Services {
 }
 
 impl Services {
+    /// For calls that change terminals: each of them would lose or divert what waits for a bridge.
+    pub(super) fn refuse_bridges<'a>(
+        &self,
+        app: AppId,
+        mut ids: impl Iterator<Item = &'a TerminalId>,
+    ) -> Result<(), Status> {
+        match ids.find_map(|id| self.tables.bridge_with(app, id)) {
+            Some(Bridge { name, terminal, .. }) => Err(wrong(
+                Reason::TerminalIdInvalid,
+                "id",
+                format!("{terminal} is reserved for the bridge {name:?}: leave it out"),
+            )),
+            None => Ok(()),
+        }
+    }
+
     async fn all_bridges(&self) -> Result<Response<admin::BridgesResponse>, Status> {
         let placed = self.control.bridges().await;
         let bridges = self.read_long(move |tables| {

@@ -36,6 +36,7 @@ impl Services {
             (admin::ImportResponse::default(), Vec::new(), Vec::new());
         for (at, asked) in asked.terminals.into_iter().enumerate() {
             let (id, session) = self.terminal(&format!("terminals[{at}]"), asked)?;
+            self.refuse_bridges(app, [&id].into_iter())?;
             let no = self.tables.terminal_by_id(app, &id).map(|record| record.no);
             let here = no.and_then(|no| self.tables.session(no));
             let is_new = no.is_none_or(|no| !no.is_registered());

@@ -117,3 +117,24 @@ fn a_message_that_one_side_will_never_take_holds_up_no_other() {
     }
     assert_eq!(there.texts_until("last"), ["odd", "end"]);
 }
+
+#[test]
+fn nobody_else_can_use_or_change_the_terminal_of_a_bridge() {
+    let site = Site::start(1, Doors { anonymous: true, ..Doors::default() }, "");
+    let mut old = Mosquitto::start(&site);
+    old.bridge(&site, "--out #");
+    old.stop();
+    let targets = site.text(&format!("status {} --terminals pending", site.push("topic", "waits", &[])));
+    let id = targets.split_whitespace().find(|word| word.starts_with("bridge-old-")).expect(&targets);
+    for command in ["terminal register", "terminal credential", "terminal revoke", "terminal kick"] {
+        assert!(site.refused(&format!("{command} {id}")).contains("reserved"), "{command}");
+    }
+    site.set_user("eve", "pw", &[]);
+    site.text("login add passwd --register");
+    site.open(EDGE, &device("tv-1", "eve", "pw"));
+    assert_eq!(
+        [device(id, "eve", "pw"), Connect::new(V5, id)].map(|it| site.answer(&it)),
+        [NOT_AUTHORIZED; 2]
+    );
+    assert_eq!(site.json("bridge list")["bridges"][0]["waiting"], 1);
+}

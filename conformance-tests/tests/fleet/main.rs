@@ -49,9 +49,12 @@ impl Site {
     }
 
     fn with(edges: u64, settings: &'static str) -> Self {
+        Self::start(edges, Doors::default(), settings)
+    }
+
+    fn start(edges: u64, doors: Doors, settings: &'static str) -> Self {
         let (runtime, dir) = (Runtime::new().unwrap(), scratch(&unique("login")));
-        let setup =
-            Setup { binary: find_binary().unwrap(), control: 1, edges, doors: Doors::default(), settings };
+        let setup = Setup { binary: find_binary().unwrap(), control: 1, edges, doors, settings };
         let mut cluster = runtime.block_on(Cluster::prepare(&dir, &setup)).unwrap();
         let (file, tls_port) =
             (cluster.node(EDGE).data_dir().with_file_name("carillon.toml"), cluster.node(EDGE).ports.ws);

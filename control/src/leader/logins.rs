@@ -72,7 +72,9 @@ pub(super) fn ask(cx: &mut Context, link: LinkId, request: u64, ask: LoginAsk) {
         LoginAsk::User(app, name) => LoginAnswer::User(cx.tables.user(app, &name)),
         LoginAsk::Voided(ordinal) => LoginAnswer::Voided(cx.tables.voided_users(ordinal)),
         LoginAsk::Admit { app, terminal, issued_at, register } => {
-            let Some(issued_at) = cx.tables.admitted_since(app, &terminal.id, issued_at) else {
+            let admitted = cx.tables.admitted_since(app, &terminal.id, issued_at);
+            let Some(issued_at) = admitted.filter(|_| cx.tables.bridge_with(app, &terminal.id).is_none())
+            else {
                 return cx.out.refuse(link, request, RefuseReason::NotAuthorized);
             };
             match labels(&cx.tables, app, &terminal.id) {

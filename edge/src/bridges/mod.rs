@@ -60,6 +60,8 @@ impl Bridges {
     }
 
     pub(crate) fn follow(&mut self, all: Vec<Placed>) {
+        let ids = all.iter().map(|(bridge, _)| (bridge.app, bridge.terminal.clone()));
+        self.home.shared.bridge_ids.store(Arc::new(ids.collect()));
         let here = Some(self.home.shared.node);
         let place =
             |terminal: &TerminalId| all.iter().find(|(it, _)| it.terminal == *terminal).map(|(_, at)| *at);

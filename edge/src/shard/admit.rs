@@ -104,7 +104,13 @@ impl Shard {
         mut own: Result<Grant, AuthRefusal>,
     ) {
         let (is_told, policy) = (self.shared.logins.is_told(), self.shared.logins.policy());
-        if policy.is_revoked(self.shown(slot)) {
+        // The leader refuses these ids to the login steps.
+        let is_bridge = |grant: &Grant| {
+            self.shared.bridge_ids.load().iter().any(|(app, id)| *app == grant.app && *id == grant.terminal)
+        };
+        if policy.is_revoked(self.shown(slot))
+            || (purpose == Purpose::Connect && own.as_ref().is_ok_and(is_bridge))
+        {
             return self.conclude(slot, purpose, Err(AuthRefusal::NotAuthorized));
         }
         if own == Err(AuthRefusal::Unavailable) && !is_told {

@@ -226,7 +226,11 @@ impl Services {
         let name = validate::app_name(&request.app).to_owned();
         caller.in_app(&name)?;
         let app = self.app(&name).await?;
-        Ok((caller, name, app, validate::id("id", request.id)?))
+        let id = validate::id("id", request.id)?;
+        if scope != Scope::Read {
+            self.refuse_bridges(app, [&id].into_iter())?;
+        }
+        Ok((caller, name, app, id))
     }
 
     /// How many pushes each is owed. Outside the runtime's own threads: the sets of thousands may have to be read.

@@ -44,6 +44,7 @@ impl Services {
         if self.group().disk_full() {
             return Err(status::disk_full());
         }
+        self.refuse_bridges(app, terminals.iter().map(|terminal| &terminal.id))?;
         let (mut all, mut registered, len) = (Vec::with_capacity(terminals.len()), 0, terminals.len());
         let mut rest = VecDeque::from(terminals);
         while !rest.is_empty() {

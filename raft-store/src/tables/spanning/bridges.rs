@@ -1,8 +1,8 @@
 //! Bridges, each with the session that gathers what it is to take out.
 
 use cluster_proto::{
-    AppId, Qos,
-    bridge::{BRIDGES_MAX, Bridge, Bridges, SESSION_EXPIRY_S},
+    AppId, Qos, TerminalId,
+    bridge::{BRIDGES_MAX, Bridge, Bridges, SESSION_EXPIRY_S, TERMINAL_PREFIX},
     fleet::ImportedSession,
     link::{Subscription, SubscriptionOptions},
 };
@@ -22,6 +22,12 @@ impl Tables {
     pub fn bridges(&self) -> Option<Vec<Bridge>> {
         let Bridges(all) = self.ask(|view| read(view, &keys::bridges()))?;
         Some(all.into_iter().filter(|bridge| self.has_app(bridge.app)).collect())
+    }
+
+    /// The bridge that has this id in this app. Most ids are ruled out without a read.
+    pub fn bridge_with(&self, app: AppId, id: &TerminalId) -> Option<Bridge> {
+        let all = id.as_str().starts_with(TERMINAL_PREFIX).then(|| self.bridges())??;
+        all.into_iter().find(|bridge| bridge.app == app && bridge.terminal == *id)
     }
 }
 
