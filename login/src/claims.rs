@@ -74,16 +74,6 @@ pub(crate) fn time(object: &Value, name: &str) -> Result<Option<u64>, String> {
     }
 }
 
-/// A boolean in the forms that hooks and databases give it. Absent and empty are false.
-pub fn flag(value: &Value) -> Option<bool> {
-    let text = value.as_str().map_or_else(|| value.to_string(), str::to_lowercase);
-    match text.as_str() {
-        "true" | "t" | "1" => Some(true),
-        "false" | "f" | "0" | "" | "null" => Some(false),
-        _ => None,
-    }
-}
-
 /// EMQX replaces the client id by this field. Ignoring it would give the device the session of an id of its own choice.
 pub(crate) fn refuse_override(object: &Value) -> Result<(), String> {
     match &object["clientid_override"] {

@@ -12,7 +12,7 @@ use tokio::{
 
 use crate::{
     Attempt, Verdict, acl, certificate,
-    claims::{Proof, flag, refuse_override, time},
+    claims::{Proof, refuse_override, time},
     recent::{Digest, Recent},
     remote::Remote,
 };
@@ -144,7 +144,8 @@ fn proof(answer: &Value, now_s: u64) -> Result<Proof, String> {
     Ok(Proof {
         claims: answer["client_attrs"].clone(),
         has_user: true,
-        is_superuser: flag(&answer["is_superuser"]).ok_or("its is_superuser is neither true nor false")?,
+        // As in EMQX, every other value is false.
+        is_superuser: [json!(true), json!("true"), json!(1), json!("1")].contains(&answer["is_superuser"]),
         rules: acl::read(&answer["acl"])?,
         expires_at,
         ..Proof::default()

@@ -32,7 +32,6 @@ mod tests;
 
 pub use self::{
     chain::{Chain, check},
-    claims::flag,
     guesses::Guesses,
     passwd::Users,
     verdict::{Attempt, Identity, Verdict},

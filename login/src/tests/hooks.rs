@@ -93,15 +93,14 @@ async fn an_acl_has_the_placeholders_of_older_brokers_and_never_grants_sys() {
 async fn a_field_of_a_response_is_honoured_or_refuses_the_login() {
     let server = Server::start(0, "").await;
     let (chain, attempt) = (chain([hook(&server, 0, 60_000)]), attempt("tv-1", "ada", "pw"));
-    for (value, expected) in [(json!(1), true), (json!("1"), true), (json!(0), false), (json!(null), false)] {
+    for (value, expected) in [(json!(1), true), (json!("1"), true), (json!(0), false), (json!("True"), false)]
+    {
         server.answers(200, json!({ "result": "allow", "is_superuser": value }));
         assert_eq!(admitted(&chain, &attempt).await.login.is_superuser, expected, "{value}");
     }
-    for (field, value) in [
-        ("expire_at", json!((NOW_S - 3_600) * 1_000)),
-        ("is_superuser", json!("maybe")),
-        ("clientid_override", json!("north-tv-1")),
-    ] {
+    for (field, value) in
+        [("expire_at", json!((NOW_S - 3_600) * 1_000)), ("clientid_override", json!("north-tv-1"))]
+    {
         server.answers(200, json!({ "result": "allow", field: value }));
         let verdict = decide(&chain, &attempt).await;
         assert!(verdict.name() == "deny" && verdict.why().contains(field), "{verdict:?}");

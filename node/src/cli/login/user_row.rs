@@ -67,7 +67,7 @@ impl Row {
         if !(1..=USER_NAME_LEN_MAX).contains(&name.len()) {
             return Err(format!("it needs a user (user_id) of 1 to {USER_NAME_LEN_MAX} bytes"));
         }
-        let is_superuser = self.0.get("is_superuser").map_or(Some(false), login::flag);
+        let is_superuser = self.0.get("is_superuser").map_or(Some(false), flag);
         let is_superuser = is_superuser.ok_or("is_superuser is neither true nor false")?;
         if is_superuser && !namespace.is_empty() {
             return Err("EMQX refuses a superuser in a namespace: set is_superuser to false".to_owned());
@@ -119,6 +119,15 @@ impl Row {
             return Ok(hash::of_password(secret.as_bytes()));
         }
         args.whole(secret, salt)
+    }
+}
+
+/// A boolean in the forms that databases export.
+fn flag(value: &Value) -> Option<bool> {
+    match value.as_str().map_or_else(|| value.to_string(), str::to_lowercase).as_str() {
+        "true" | "t" | "1" => Some(true),
+        "false" | "f" | "0" | "" | "null" => Some(false),
+        _ => None,
     }
 }
 
