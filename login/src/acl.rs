@@ -61,6 +61,9 @@ fn of_lists(acl: &Map<String, Value>) -> Result<Vec<TopicRule>, String> {
 /// After `eq `, wildcards and placeholders are literal. Nothing can be published to a topic with wildcards.
 fn rule(allows: bool, action: TopicAction, topic: &str) -> Result<Option<TopicRule>, String> {
     let (filter, action) = match topic.strip_prefix("eq ").map(rules::literal) {
+        None if with_placeholders(topic).contains("{{") => {
+            return Err(format!("{topic:?}: only a topic after `eq ` can have a literal brace"));
+        }
         None => (with_placeholders(topic), action),
         Some(filter) if !is_wildcard(&filter) => (filter, action),
         Some(_) if action == TopicAction::Publish => return Ok(None),
@@ -117,6 +120,7 @@ mod tests {
             json!({ "permission": "deny", "action": "publish", "topic": "a", "retain": true }),
             json!({ "permission": "deny", "action": "subscribe", "topic": "eq #" }),
             json!({ "permission": "allow", "action": "all", "topic": "${cert_common_name}" }),
+            json!({ "permission": "deny", "action": "all", "topic": "dev/{${clientid}}/cfg" }),
             json!("a"),
         ] {
             assert!(read(&json!([rule])).is_err(), "{rule}");

@@ -40,6 +40,9 @@ pub fn parse(text: &str) -> Result<TopicRule, String> {
         "deny" => false,
         _ => return Err(FORM.to_owned()),
     };
+    if filter.contains("{{") {
+        return Err(format!("a placeholder has single braces: {PLACEHOLDERS}"));
+    }
     new(allows, self::action(action).ok_or(FORM)?, filter.trim_start())
 }
 
@@ -67,7 +70,7 @@ pub fn new(allows: bool, action: TopicAction, filter: &str) -> Result<TopicRule,
     }
 }
 
-/// The filter of a rule in which nothing of `filter` is a placeholder.
+/// The filter for [`new`] in which nothing of `filter` is a placeholder. Stored rules never have this form.
 pub fn literal(filter: &str) -> String {
     filter.replace('{', "{{")
 }
@@ -265,7 +268,10 @@ mod tests {
     }
 
     #[test]
-    fn two_braces_are_a_literal_one() {
-        assert_eq!(expanded("allow all {{terminal}/{{{terminal}}", "tv").unwrap(), "{terminal}/{tv}");
+    fn a_literal_filter_has_no_placeholders_and_cannot_be_written_as_text() {
+        let rule = new(true, TopicAction::All, &literal("a/{terminal}")).unwrap();
+        let subject = Subject { terminal: "tv", user: None, labels: &Labels::default() };
+        assert_eq!(expand(&rule, &subject), ["a/{terminal}"]);
+        assert!(parse("deny all a/{{terminal}}").unwrap_err().contains("single braces"));
     }
 }
