@@ -30,26 +30,23 @@ impl Pages {
         listing.has_last |= meta["hasnext"] != true;
     }
 
-    /// A sentence for each listing with a gap. Fails if rules are known to be missing, since they may be denies.
+    /// A sentence for each listing with a gap. Fails if rules are missing, since they may be denies.
     pub(crate) fn missing(&self) -> Result<Vec<String>, String> {
         let mut sentences = Vec::new();
         for (what, Listing { given, count, has_last }) in &self.0 {
             let entries: u64 = given.values().sum();
             let has_gap = given.keys().next_back().is_some_and(|last| *last > given.len() as u64);
-            match *count {
+            let missing = match *count {
                 Some(count) if entries < count => {
-                    let missing =
-                        format!("EMQX lists {count} {what}, and the files have {entries}: {ADVICE}");
-                    if what.starts_with("rules") {
-                        return Err(missing);
-                    }
-                    sentences.push(format!("{missing}."));
+                    format!("EMQX lists {count} {what}, and the files have {entries}")
                 }
-                None if has_gap || !has_last => {
-                    sentences.push(format!("Pages of {what} are missing: {ADVICE}."))
-                }
-                _ => {}
+                None if has_gap || !has_last => format!("Pages of {what} are missing"),
+                _ => continue,
+            };
+            if what.starts_with("rules") {
+                return Err(format!("{missing}: {ADVICE}"));
             }
+            sentences.push(format!("{missing}: {ADVICE}."));
         }
         Ok(sentences)
     }

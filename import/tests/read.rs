@@ -207,8 +207,9 @@ fn the_stock_rules_of_emqx_5_8_and_6_2_are_read_and_allow_no_more() {
 #[test]
 fn a_rule_for_all_topics_is_about_dollar_topics_too() {
     assert!(tells(&found("{allow, all}."), "begin with `$`"));
-    let found = found(r#"{deny, all, all, all}. {allow, all, all, ["$aws/x"]}."#);
-    assert_eq!(found.app_rules, ["deny all #"]);
+    let found = found(r#"{deny, {user, "eve"}, all, all}. {allow, all, subscribe, ["$aws/x"]}."#);
+    assert_eq!(found.user_rules["eve"], ["deny all $aws/#", "deny all #"]);
+    assert_eq!(found.app_rules, ["allow subscribe $aws/x"]);
 }
 
 #[test]
@@ -233,6 +234,7 @@ fn missing_pages_of_rules_are_refused_and_complete_ones_cause_no_warning() {
     let mut all = found(page(1) + &page(2));
     assert_eq!(import::finish(&mut all), Ok(()));
     assert!(!tells(&all, "page"));
+    assert!(import::finish(&mut found(page(1).replace("count", "other"))).is_err());
     for part in [page(1), page(2), page(1) + &page(1)] {
         assert!(
             import::finish(&mut found(part)).unwrap_err().contains("2 rules of users, and the files have 1")

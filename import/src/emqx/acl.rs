@@ -1,5 +1,7 @@
 //! EMQX's `acl.conf`, of 4 and 5: `{allow, WHO, ACTION, [TOPIC]}.`, where the first match decides.
 
+use std::collections::BTreeSet;
+
 use super::{
     rule::{self, CLIENT, CONDITIONAL, Rule, Rules, Who},
     term::{
@@ -12,32 +14,41 @@ use crate::{Found, rules::Action};
 const FORM: &str = "write it as {allow|deny, WHO, ACTION, [TOPICS]} or {allow|deny, all}";
 const DOLLAR_TOPICS: &str = "An allow of all topics becomes `#`, which has no topics that begin with `$`: \
                              add a rule for each such prefix that devices use, as `allow all $aws/#`.";
-const HIDDEN: Who<'_> = Who::Other("for `$` topics that follow a deny of all topics");
 const PROFILE: Who<'_> =
     Who::Other("that depend on the security profile (under `legacy` they allowed everything)");
 /// Longer ones cannot log in.
 const USER_NAME_LEN_MAX: usize = 256;
 
 pub(crate) fn read(text: &str, found: &mut Found) -> Result<(), String> {
-    let (mut rules, mut has_denied_all) = (Rules::default(), false);
-    for (line, term) in term::read(text)? {
-        let place = format!("line {line}");
-        let (rule, topics) = parts(&term).ok_or_else(|| format!("{place}: it is no rule: {FORM}"))?;
-        let topics = topics.unwrap_or_else(|| {
-            has_denied_all |= !rule.allows;
+    let terms = term::read(text)?;
+    let mut all = Vec::new();
+    for (line, term) in &terms {
+        all.push((line, parts(term).ok_or_else(|| format!("line {line}: it is no rule: {FORM}"))?));
+    }
+    let mut rules = Rules::default();
+    for (at, (line, (rule, topics))) in all.iter().enumerate() {
+        let topics = topics.clone().unwrap_or_else(|| {
             if rule.allows && !matches!(rule.who, Who::Other(_)) {
                 found.tell(DOLLAR_TOPICS);
             }
-            vec!["#".to_owned()]
+            // A deny of `#` would not hold against a later allow of `$aws/x`.
+            let later = all[at..].iter().filter(|(_, (later, _))| later.allows && !rule.allows);
+            let topics = later.flat_map(|(_, (_, topics))| topics.iter().flatten());
+            let prefixes: BTreeSet<_> = topics.filter_map(|topic| dollar_prefix(topic)).collect();
+            prefixes.into_iter().chain(["#".to_owned()]).collect()
         });
         for topic in &topics {
-            // Our `deny all #` does not cover it.
-            let is_hidden = has_denied_all && rule.allows && topic.trim_start_matches("eq ").starts_with('$');
-            let who = if is_hidden { HIDDEN } else { rule.who };
-            rules.add_in_order(Rule { topic, who, ..rule }, &place, found)?;
+            rules.add_in_order(Rule { topic, ..*rule }, &format!("line {line}"), found)?;
         }
     }
     rules.finish(found)
+}
+
+/// `$aws/#` of `$aws/x`, unless no rule of ours can allow such topics anyway.
+fn dollar_prefix(topic: &str) -> Option<String> {
+    let first = topic.strip_prefix("eq ").unwrap_or(topic).split('/').next()?;
+    let is_ordinary = !first.starts_with("${") && !matches!(first, "$SYS" | "$share" | "$queue");
+    (first.starts_with('$') && is_ordinary).then(|| format!("{first}/#"))
 }
 
 /// The rule and its topics; `None` stands for every topic, also those that begin with `$`.
