@@ -9,6 +9,7 @@ mod mosquitto;
 mod pages;
 mod rules;
 
+pub use emqx::rule::LEAST_RULE;
 pub use found::{Found, Message, Session, Subscription, User};
 pub use kind::{HEADER_LINE_MAX, Kind, USER_COLUMNS, is_password_line, may_be_header};
 

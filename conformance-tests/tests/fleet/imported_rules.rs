@@ -35,4 +35,18 @@ fn a_second_import_removes_the_rules_that_the_file_has_lost() {
     assert_eq!(rules(&site), before);
     import("pattern read new\n", "");
     assert_eq!(rules(&site), [json!([]), json!(["allow subscribe new", "deny all #"])]);
+    import("user ada\ntopic deny a\n", "");
+    assert!(import("pattern read new\n", " --only rules").contains("lose a deny"));
+    assert_eq!(rules(&site)[0], json!([]));
+}
+
+#[test]
+fn a_file_with_rules_of_users_only_leaves_the_app_its_rules() {
+    let site = Site::new();
+    site.set_user("ada", "pw", &[]);
+    site.nodes.command(&["login", "rules", "set", "allow all news"]);
+    let answer =
+        json!({ "username": "ada", "rules": [{ "permission": "deny", "action": "all", "topic": "a" }] });
+    site.text(&format!("import {}", site.file("users.json", &answer.to_string())));
+    assert_eq!(rules(&site), [json!(["deny all a"]), json!(["allow all news"])]);
 }

@@ -3,7 +3,7 @@
 pub(crate) mod acl;
 mod export;
 pub(crate) mod json;
-mod rule;
+pub(crate) mod rule;
 mod state;
 mod term;
 

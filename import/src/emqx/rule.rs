@@ -14,7 +14,7 @@ const PLACEHOLDERS: Placeholders =
 /// Of all the app's rules that are repeated among those of users, bytes.
 const COPIES_LEN_MAX: usize = 16 * 1024 * 1024;
 /// An app without rules would allow everything. Unlike `deny all #`, this hides no rule of a later file.
-const LEAST_RULE: &str = "deny subscribe $SYS/#";
+pub const LEAST_RULE: &str = "deny subscribe $SYS/#";
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Who<'a> {

@@ -21,6 +21,7 @@ pub(crate) fn read(text: &str, found: &mut Found) -> Result<(), String> {
         let (owner, placeholders, rest) = match first_word(line) {
             Some(("user", name)) => {
                 user = Some(name);
+                rules_of.entry(user).or_default();
                 continue;
             }
             Some(("topic", rest)) => (user, Placeholders::default(), rest),

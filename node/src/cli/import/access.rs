@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use cluster_proto::{admin, login::USERS_PER_CHANGE_MAX};
+use fabric_core::subscriptions::filter::overlaps;
 
 use super::{Count, Told};
 use crate::cli::{
@@ -21,107 +22,123 @@ pub(super) struct Access {
     pub(super) users: Vec<admin::User>,
     /// Of the app. Empty if no rules are imported.
     pub(super) rules: Vec<String>,
-    /// Of users that no file has a password of.
+    /// Of users that the files name, and that are not imported.
     pub(super) of_others: UserRules,
     /// Rules that are there stay, except those of users whom the files give some.
     pub(super) keeps_rules: bool,
 }
 
 impl Access {
-    /// Rules come first: nobody is let in without them.
+    /// Nobody is subject to the app's new rules without their own: users that exist come first, and new ones last.
     pub(super) async fn send(mut self, told: &mut Told, client: &mut Client) -> Result<(), Failure> {
-        let has_rules = !self.rules.is_empty();
-        told.rules = Count::new(self.rules.len(), 0);
-        if has_rules {
-            let changed =
-                self.compare(existing(client).await?, &mut told.left_out).map_err(Failure::Refused)?;
-            let there = app_rules(client).await?;
+        (told.users, told.rules) = (Count::new(self.users.len(), 0), Count::new(self.rules.len(), 0));
+        let (mut changed, keeps_rules) = (0, self.keeps_rules || self.rules.is_empty());
+        if !self.rules.is_empty() {
+            let (existing, there) = (existing(client).await?, app_rules(client).await?);
+            let is_replaced = self.choose_app_rules(there, &mut told.left_out);
+            let others = self.compare(&existing, &mut told.left_out).map_err(Failure::Refused)?;
+            told.rules.taken = Some(if is_replaced { told.rules.found } else { 0 });
             if !told.dry_run {
-                set_user_rules(&changed, client).await?;
-            }
-            self.send_app_rules(&there, told, client).await?;
-        }
-        told.users = Count::new(self.users.len(), 0);
-        if !self.users.is_empty() {
-            let put = passwd::put(&self.users, self.keeps_rules || !has_rules, client);
-            told.users.taken = if told.dry_run { None } else { Some(put.await?) };
-        }
-        Ok(())
-    }
-
-    /// Returns the users that exist, are in no password file, and get other rules.
-    fn compare(
-        &mut self,
-        mut existing: UserRules,
-        notes: &mut Vec<String>,
-    ) -> Result<Vec<admin::User>, String> {
-        let (mut changed, mut unknown) = (Vec::new(), Vec::new());
-        for (name, rules) in std::mem::take(&mut self.of_others) {
-            match existing.remove(&name) {
-                Some(there) if there == rules => {}
-                Some(_) => changed.push(admin::User { name, rules, ..Default::default() }),
-                None if has_own_deny(&rules, &self.rules) => {
-                    return Err(format!(
-                        "the user {name:?} has a deny, and is neither in the app nor in a password file of this import; \
-                         leaving the deny out would allow more than before: give that file too, return the rule in the \
-                         acl of a hook or token, or remove it"
-                    ));
+                let old: Vec<_> =
+                    self.users.extract_if(.., |user| existing.contains_key(&user.name)).collect();
+                set_user_rules(&others, client).await?;
+                changed += passwd::put(&old, keeps_rules, client).await?;
+                if is_replaced {
+                    set_app_rules(self.rules, client).await?;
                 }
-                None => unknown.push(name),
-            }
-        }
-        for user in &self.users {
-            existing.remove(&user.name);
-        }
-        let kept =
-            existing.into_iter().filter(|(_, rules)| !rules.is_empty()).map(|(name, _)| name).collect();
-        let names = changed.iter().map(|user| user.name.clone()).collect();
-        let groups: [(&str, Vec<String>); 3] = [
-            ("Users of the app that get the rules of the files", names),
-            ("Users that are in none of the files, and keep their own rules", kept),
-            ("Users that do not exist, and whose allow rules are left out", unknown),
-        ];
-        for (what, names) in groups {
-            notes.extend(names.first().map(|first| format!("{what}: {}, such as {first:?}.", names.len())));
-        }
-        Ok(changed)
-    }
-
-    async fn send_app_rules(
-        &self,
-        there: &[String],
-        told: &mut Told,
-        client: &mut Client,
-    ) -> Result<(), Failure> {
-        if there == self.rules {
-            return Ok(());
-        }
-        if !there.is_empty() {
-            told.left_out.push(match self.keeps_rules {
-                true => "The app has other rules, which stay because of --keep-rules.".to_owned(),
-                false => format!("The rules of the files replace those of the app: {}.", there.join("; ")),
-            });
-            if self.keeps_rules {
-                return Ok(());
             }
         }
         if !told.dry_run {
-            let request = admin::TopicRules { app: client.app.clone(), rules: self.rules.clone() };
-            let set = |channel, request| async move { client::logins(channel).set_rules(request).await };
-            client.call(Repeat::Same, request, set).await?;
+            told.users.taken = Some(changed + passwd::put(&self.users, keeps_rules, client).await?);
+        } else if told.users.found > 0 {
+            told.users.taken = None;
         }
-        told.rules.taken = Some(told.rules.found);
         Ok(())
+    }
+
+    /// Leaves in `self.rules` those that will be in force, and returns whether they are new.
+    fn choose_app_rules(&mut self, there: Vec<String>, notes: &mut Vec<String>) -> bool {
+        if there.is_empty() || there == self.rules {
+            return there.is_empty();
+        }
+        let why = if self.keeps_rules {
+            "because of --keep-rules"
+        } else if self.rules == [import::LEAST_RULE] {
+            "because the files allow nothing for all users"
+        } else {
+            notes.push(format!("The rules of the files replace those of the app: {}.", there.join("; ")));
+            return true;
+        };
+        notes.push(format!("The app has other rules, which stay {why}."));
+        self.rules = there;
+        false
+    }
+
+    /// Returns the users that exist, are not imported, and get other rules.
+    fn compare(&self, existing: &UserRules, notes: &mut Vec<String>) -> Result<Vec<admin::User>, String> {
+        let imported: BTreeMap<_, _> = self.users.iter().map(|user| (&user.name, &user.rules)).collect();
+        let mut groups = BTreeMap::<&str, Vec<&String>>::new();
+        let mut others = Vec::new();
+        for (name, there) in existing {
+            let new = imported.get(name).copied().or_else(|| self.of_others.get(name));
+            let what = match new.filter(|new| !(new.is_empty() && self.keeps_rules)) {
+                None if there.is_empty() => continue,
+                None => "Users that keep rules which are not in the files",
+                Some(new) if new == there => continue,
+                Some(new) => {
+                    let user = admin::User { name: name.clone(), rules: new.clone(), ..Default::default() };
+                    others.extend((!imported.contains_key(name)).then_some(user));
+                    match there.iter().any(|rule| rule.starts_with("deny") && !new.contains(rule)) {
+                        true => "Users that lose a deny, which is not in the files",
+                        false => "Users that get other rules",
+                    }
+                }
+            };
+            groups.entry(what).or_default().push(name);
+        }
+        for (name, rules) in &self.of_others {
+            if existing.contains_key(name) || rules.is_empty() {
+                continue;
+            }
+            if has_own_deny(rules, &self.rules) {
+                return Err(format!(
+                    "the user {name:?} has a deny, and is neither in the app nor imported with it; leaving the deny out would \
+                     allow more than before: import the user too, return the rule in the acl of a hook or token, or remove it"
+                ));
+            }
+            groups.entry("Users that do not exist, and whose rules are left out").or_default().push(name);
+        }
+        notes.extend(
+            groups
+                .into_iter()
+                .map(|(what, names)| format!("{what}: {}, such as {:?}.", names.len(), names[0])),
+        );
+        Ok(others)
     }
 }
 
-/// Whether the app's rules alone would allow something that a user's `own` deny.
+/// Whether the app's rules alone may allow something that a user's `own` deny.
 fn has_own_deny(own: &[String], of_app: &[String]) -> bool {
-    let is_deny = |rule: &String| rule.starts_with("deny");
-    own.iter().enumerate().filter(|(_, rule)| is_deny(rule)).any(|(at, deny)| {
-        let before = of_app.iter().position(|rule| rule == deny).map(|place| &of_app[..place]);
-        !before.is_some_and(|before| before.iter().all(|rule| is_deny(rule) || own[..at].contains(rule)))
+    own.iter().enumerate().filter(|(_, rule)| rule.starts_with("deny")).any(|(at, deny)| {
+        let mut earlier = of_app.iter().take_while(|rule| *rule != deny);
+        earlier.any(|rule| {
+            rule.starts_with("allow") && !own[..at].contains(rule) && overlaps(&reach(rule), &reach(deny))
+        })
     })
+}
+
+/// A filter with all topics of a rule, whatever its placeholders stand for.
+fn reach(rule: &str) -> String {
+    let filter = rule.splitn(3, ' ').last().unwrap_or_default();
+    match filter.split('/').position(|level| level.contains('{')) {
+        Some(at) => filter.split('/').take(at).chain(["#"]).collect::<Vec<_>>().join("/"),
+        None => filter.to_owned(),
+    }
+}
+
+async fn set_app_rules(rules: Vec<String>, client: &mut Client) -> Result<(), Failure> {
+    let set = |channel, request| async move { client::logins(channel).set_rules(request).await };
+    client.call(Repeat::Same, admin::TopicRules { app: client.app.clone(), rules }, set).await.map(drop)
 }
 
 async fn existing(client: &mut Client) -> Result<UserRules, Failure> {
@@ -168,6 +185,7 @@ mod tests {
             &["allow all a", "deny all b", "allow all c"],
             &["allow all a", "deny all b", "allow all #"]
         ));
-        assert!(!needs(&["allow all a"], &["deny all #"]));
+        assert!(!needs(&["deny all a"], &["allow all b/{terminal}", "deny all #"]));
+        assert!(needs(&["deny all b/c"], &["allow all b/{terminal}", "deny all #"]));
     }
 }

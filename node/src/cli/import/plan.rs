@@ -40,7 +40,14 @@ impl Plan {
         for rule in app_rules.iter().chain(user_rules.values().flatten()) {
             rules::parse(rule).map_err(|why| format!("the rule {rule:?} cannot be used: {why}"))?;
         }
-        if is_wanted(Part::Users) {
+        if !is_wanted(Part::Users) {
+            // Their rules are replaced too.
+            for name in
+                exported.into_iter().map(|user| user.name).chain(users.into_iter().map(|user| user.name))
+            {
+                user_rules.entry(name).or_default();
+            }
+        } else {
             let user = |import::User { name, hash, is_superuser }| admin::User {
                 name,
                 hash,
