@@ -87,7 +87,12 @@ pub(super) async fn run(args: ImportArgs, client: &mut Client, out: &mut Out) ->
     }
     import::finish(&mut found).map_err(Failure::Refused)?;
     if !found.sessions.is_empty() {
-        let bridges = sent::bridge_ids(client).await?;
+        let bridges = sent::bridge_ids(client).await?.unwrap_or_else(|| {
+            let sentence =
+                "This token cannot list bridges: the session of one would be imported as that of a device.";
+            found.left_out.push(sentence.to_owned());
+            Default::default()
+        });
         let own = found.sessions.extract_if(.., |session| bridges.contains(&session.client_id)).count();
         found
             .left_out

@@ -38,18 +38,16 @@ pub(super) async fn ids(meant: &Audience, client: &mut Client) -> Result<HashSet
     Ok(ids)
 }
 
-/// The client ids that this cluster's bridges have at other brokers.
-pub(super) async fn bridge_ids(client: &mut Client) -> Result<HashSet<String>, Failure> {
+/// The client ids that this cluster's bridges have at other brokers. `None` for the administrator of one app.
+pub(super) async fn bridge_ids(client: &mut Client) -> Result<Option<HashSet<String>>, Failure> {
     let list = |channel, request| async move {
         match client::bridges(channel).list(request).await {
-            // The administrator of one app may not list them.
-            Err(status) if status.code() == Code::PermissionDenied => Ok(Response::new(Default::default())),
-            other => other,
+            Err(status) if status.code() == Code::PermissionDenied => Ok(Response::new(None)),
+            listed => listed.map(|listed| listed.map(Some)),
         }
     };
-    let listed: admin::BridgesResponse =
-        client.call(Repeat::Read, admin::ListBridgesRequest {}, list).await?;
-    Ok(listed.bridges.into_iter().filter_map(|status| Some(status.bridge?.client_id)).collect())
+    let listed = client.call(Repeat::Read, admin::ListBridgesRequest {}, list).await?;
+    Ok(listed.map(|it| it.bridges.into_iter().filter_map(|status| Some(status.bridge?.client_id)).collect()))
 }
 
 pub(super) async fn send(plan: Plan, dry_run: bool, client: &mut Client) -> Result<Told, Failure> {

@@ -68,7 +68,8 @@ fn layout(text: &str, named: Option<Format>) -> (Option<Format>, usize) {
         .find(|line| !line.is_empty() && !line.starts_with('#'))
         .unwrap_or_default();
     let is_json = first.starts_with(['{', '[']);
-    let mut top = text.lines().take(HEADER_LINE_MAX).take_while(|line| !is_password_line(line));
+    let may_be_user = |line: &str| is_password_line(line) || (line.contains(':') && !line.contains(' '));
+    let mut top = text.lines().take(HEADER_LINE_MAX).take_while(|line| !may_be_user(line));
     match (named, top.position(|line| Header::of(line).is_some())) {
         (None, _) if is_password_line(first) => (Some(Format::Lines), 1),
         (None | Some(Format::Csv), Some(at)) if !is_json => (Some(Format::Csv), at + 1),
@@ -126,7 +127,7 @@ fn row(record: Record, format: Option<Format>, header: &mut Option<Header>) -> R
 
 impl Header {
     fn of(line: &str) -> Option<Self> {
-        let line = may_be_header(line).then(|| line.to_lowercase())?;
+        let line = (may_be_header(line) && !line.starts_with("# ")).then(|| line.to_lowercase())?;
         b",;\t|".iter().find_map(|separator| {
             let mut reader = ReaderBuilder::new().delimiter(*separator).build();
             let names = cells(&mut reader, &line)?;
@@ -274,5 +275,14 @@ mod tests {
     fn a_name_in_braces_is_no_json() {
         let file = format!("{{3F25-04E0}}:{}", hash::of_password(b"secret"));
         assert_eq!(has_secret(&file, &UserArgs::default()), Ok(true));
+    }
+
+    #[test]
+    fn a_comment_is_no_header_and_a_user_is_no_title() {
+        let plain = UserArgs { hash: Some("plain".to_owned()), ..UserArgs::default() };
+        for file in ["# columns: id,username,password\nada:secret", "ada:secret\nuser_id,password\nbob,other"]
+        {
+            assert_eq!(has_secret(file, &plain), Ok(true), "{file}");
+        }
     }
 }
