@@ -2001,6 +2001,8 @@ export interface components {
         JwtLogin: {
             /** @description jwks_url may be without TLS, to another machine too */
             allowHttp?: boolean;
+            /** @description secret may have fewer than 32 bytes */
+            allowShortSecret?: boolean;
             /** @description one of them is its aud; none, or "*": any. Needed with jwks_url. */
             audiences?: string[];
             /** @description its iss; empty: any */
@@ -2191,6 +2193,11 @@ export interface components {
             node?: string;
         };
         NodeReport: {
+            /**
+             * Format: uint64
+             * @description that a control node knows
+             */
+            apps?: string;
             certificates?: components["schemas"]["CertificateInUse"][];
             /** @description as a control node sees it by itself */
             cluster?: components["schemas"]["ClusterStatusResponse"];
@@ -2743,6 +2750,8 @@ export interface components {
             app?: string;
             /** @description a user that is given without rules keeps those it has */
             keepRules?: boolean;
+            /** @description only replaces the rules of these users, who must exist and are given without a hash */
+            rulesOnly?: boolean;
             /** @description at most 1,000 */
             users?: components["schemas"]["User"][];
         };
