@@ -151,6 +151,8 @@ impl Client {
             match self.stream.receive(&mut self.buffer, deadline) {
                 Ok(0) => return None,
                 Ok(_) => {}
+                // A signal, such as SIGCHLD, interrupts a read with a time-out even if it has no handler.
+                Err(error) if error.kind() == ErrorKind::Interrupted => {}
                 Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {
                     assert!(Instant::now() < deadline, "nothing came within the limit");
                 }

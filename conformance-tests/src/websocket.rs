@@ -38,7 +38,7 @@ impl WebSocket {
         );
         stream.write_all(request.as_bytes()).expect("write");
         let (mut head, mut byte) = (Vec::new(), [0]);
-        while !head.ends_with(b"\r\n\r\n") && stream.read(&mut byte).expect("an HTTP answer") == 1 {
+        while !head.ends_with(b"\r\n\r\n") && stream.read_exact(&mut byte).is_ok() {
             head.push(byte[0]);
         }
         let head = String::from_utf8_lossy(&head).into_owned();
