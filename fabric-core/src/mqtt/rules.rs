@@ -95,10 +95,22 @@ pub(super) fn expand(rule: &TopicRule, subject: &Subject<'_>) -> Vec<String> {
     });
     match tags.find(|key| subject.values(key).count() > 1) {
         Some(key) => {
-            subject.values(key).filter_map(|value| expand_with(rule, subject, Some((key, value)))).collect()
+            subject.values(key).flat_map(|value| filters(rule, subject, Some((key, value)))).collect()
         }
-        None => expand_with(rule, subject, None).into_iter().collect(),
+        None => filters(rule, subject, None).collect(),
     }
+}
+
+/// A wildcard matches no leading `$`, so a deny for any value is repeated with the value that has one.
+fn filters(
+    rule: &TopicRule,
+    subject: &Subject<'_>,
+    chosen: Chosen<'_>,
+) -> impl Iterator<Item = String> + use<> {
+    let filter = expand_with(rule, subject, chosen, false);
+    let literal = (!rule.allows).then(|| expand_with(rule, subject, chosen, true)).flatten();
+    let literal = literal.filter(|literal| Some(literal) != filter.as_ref());
+    filter.into_iter().chain(literal)
 }
 
 impl<'a> Subject<'a> {
@@ -110,10 +122,15 @@ impl<'a> Subject<'a> {
 /// A tag with several values, and the one that is meant.
 type Chosen<'a> = Option<(&'a str, &'a str)>;
 
-fn expand_with(rule: &TopicRule, subject: &Subject<'_>, chosen: Chosen<'_>) -> Option<String> {
+fn expand_with(
+    rule: &TopicRule,
+    subject: &Subject<'_>,
+    chosen: Chosen<'_>,
+    takes_dollar: bool,
+) -> Option<String> {
     let mut levels = Vec::new();
     for level in rule.filter.split('/') {
-        match expand_level(level, subject, chosen, levels.is_empty()) {
+        match expand_level(level, subject, chosen, levels.is_empty() && !takes_dollar) {
             Some(level) => levels.push(level),
             None if rule.allows => return None,
             // It may take up several levels.
