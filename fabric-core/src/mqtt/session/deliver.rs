@@ -5,7 +5,7 @@ use cluster_proto::{EdgeMs, Outcome, PushId, Qos, TerminalNo, limits::WITHDRAWN_
 use super::{
     Live, Session, Shown,
     exchange::push_receipt,
-    flush::{Outgoing, TooLarge},
+    flush::{Outgoing, TooLarge, is_ruled_out},
 };
 use crate::mqtt::{
     action::{Action, MessageHandle, Moment, Queued},
@@ -113,7 +113,10 @@ impl<M: MessageHandle> Session<M> {
         let Some(view) = live.subscriptions.view_of_shown(message.message(), live.no, own, matching) else {
             return Shown::NotWanted;
         };
-        if at.room == 0 || expires_at_ms.is_some_and(|expires| expires <= at.ms) {
+        if at.room == 0
+            || is_ruled_out(cx, message.message())
+            || expires_at_ms.is_some_and(|expires| expires <= at.ms)
+        {
             return Shown::Dropped;
         }
         let outgoing =

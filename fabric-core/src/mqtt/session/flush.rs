@@ -218,8 +218,9 @@ impl<M: MessageHandle> Live<M> {
     }
 }
 
-/// The message may be owed to a subscription from before the present rules or credential.
-fn is_ruled_out(cx: &Context, message: &Message) -> bool {
+/// Every path to the terminal asks this: a subscription may be older than the present rules or credential.
+#[inline]
+pub(super) fn is_ruled_out(cx: &Context, message: &Message) -> bool {
     message.kind == PushKind::Topic
         && cx.grant.as_ref().is_some_and(|grant| !grant.permissions.may_receive(&message.topic))
 }

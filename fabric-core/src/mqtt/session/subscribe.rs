@@ -214,6 +214,16 @@ impl<M: MessageHandle> Live<M> {
                 if pending.adding().is_some() {
                     self.decide_again();
                 }
+                // The rules may have changed while the leader was asked.
+                let is_forbidden = |held: &Held| {
+                    cx.grant.as_ref().is_some_and(|grant| !grant.permissions.may_subscribe(held.plain()))
+                };
+                if pending
+                    .adding()
+                    .is_some_and(|adding| adding.held.iter().any(|(_, held)| is_forbidden(held)))
+                {
+                    self.give_up_forbidden(cx, out);
+                }
             }
             // 3.1.1 cannot refuse an UNSUBSCRIBE, and must not be told that it was done.
             Err(_) if !cx.version.is_v5() && matches!(pending.change, Change::Unsubscribe(_)) => {
