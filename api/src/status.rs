@@ -172,6 +172,8 @@ pub(crate) fn refusal(refusal: &Refusal) -> Status {
                 .status_with([("field", "audience".to_owned())], refusal.to_string());
         }
         Refusal::AliasChanged => Reason::AliasChanged,
+        // Only edges propose logins.
+        Refusal::OtherOwner | Refusal::TooManyTags => Reason::FieldInvalid,
         Refusal::UnknownBridge(_) => Reason::BridgeNotFound,
         Refusal::BridgeExists(_) | Refusal::BridgesOverlap(_) => Reason::BridgeExists,
         Refusal::BridgesFull => return over_quota("bridges", BRIDGES_MAX as u64, refusal),

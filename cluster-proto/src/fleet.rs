@@ -75,6 +75,8 @@ pub enum FleetChange {
         /// With `retain` set, and each with its milliseconds to live.
         retained: Vec<(Message, Option<u64>)>,
     },
+    /// The first CONNECT that resumes one of these imported sessions is told that no session is present.
+    Resubscribe(AppId, Vec<TerminalId>),
 }
 
 /// A session that no connection has opened.

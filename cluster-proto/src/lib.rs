@@ -13,6 +13,7 @@
 //! - [`credential`]: the claims inside terminal and API tokens.
 //! - [`access`]: what is kept about tokens and keys.
 //! - [`login`]: how terminals log in with what they have, and the rules that hold for them.
+//! - [`owner`]: who may log in as a terminal.
 //! - [`audit`]: who changed what.
 //! - [`link`]: the conversation between a push edge and the leader.
 //! - [`command`]: what may enter the log, with the [`settings`] of the cluster and the places in streams of [`receipts`].
@@ -50,6 +51,7 @@ pub mod link;
 mod listener;
 pub mod login;
 pub mod message;
+pub mod owner;
 pub mod raft_rpc;
 pub mod receipts;
 pub mod restoration;

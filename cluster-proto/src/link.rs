@@ -40,7 +40,8 @@ use crate::{
     credential::PublicKey,
     drain::{Intake, SendAway},
     event::{Choices, Witnessed},
-    login::{LoginAnswer, LoginAsk, Logins},
+    login::{LoginAnswer, LoginAsk, Logins, OptionsByStep},
+    rows::Labels,
     trace::TraceContext,
 };
 
@@ -284,6 +285,11 @@ pub enum LeaderControl {
     Bridges(Vec<Placed>),
     /// Which events apps want; after Welcome, unless none ever did, and after every change. From [`Level::SETTINGS`] on.
     Events(Choices),
+    /// Belongs to the [`Self::Logins`] that follows; sent only if a step has options. From [`Level::RECOVERY`] on.
+    StepOptions(OptionsByStep),
+    /// The serials of the users that were changed or removed last; on a new link, so that their connections end before
+    /// anything is delivered. From [`Level::RECOVERY`] on.
+    RecentlyVoided(Vec<u64>),
 }
 
 /// Counters of an edge since it started, or of all linked edges together; what `$SYS` shows.
@@ -710,6 +716,11 @@ pub enum Deliver {
         /// The push.
         of: PushId,
     },
+    /// The users with these serials were changed or removed. On this stream, no later push overtakes the news. From
+    /// [`Level::RECOVERY`] on.
+    UsersVoided(Vec<u64>),
+    /// These terminals have new labels, which rules may name. From [`Level::RECOVERY`] on.
+    Labels(Vec<(TerminalNo, Labels)>),
 }
 
 /// Where the way of a push began.

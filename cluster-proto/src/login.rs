@@ -3,9 +3,10 @@
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    AppId, TerminalId,
+    AppId, Level, TerminalId,
     labels::{Labels, NewTerminal},
     listener::ListenerKind,
+    owner::{IdSharing, Login, Owner, Registration},
 };
 
 /// Steps of a cluster.
@@ -20,6 +21,11 @@ pub const USERS_PER_CHANGE_MAX: usize = 1_000;
 pub const USER_NAME_LEN_MAX: usize = 256;
 /// Changes of users that an edge can catch up on.
 pub const VOIDED_KEPT: u64 = 4_096;
+
+/// Claims that one step may require.
+pub const REQUIRED_CLAIMS_MAX: usize = 16;
+/// Bytes of all texts in the [`StepOptions`] of one step.
+pub const STEP_OPTIONS_LEN_MAX: usize = 4_096;
 
 /// Stands for the client id of CONNECT where a claim is named.
 pub const CLIENT_ID: &str = "mqtt:client-id";
@@ -64,6 +70,23 @@ impl Logins {
         self
     }
 
+    /// The same for an edge that knows no [`StepOptions`]: a step fails where ignoring its options would allow too much.
+    #[must_use]
+    pub fn without_options(mut self, options: &OptionsByStep) -> Self {
+        for step in
+            self.steps.iter_mut().filter(|step| options.of(step.id).is_some_and(StepOptions::restricts))
+        {
+            step.method = LoginMethod::Hook(LoginHook {
+                url: "this step needs a newer edge".to_owned(),
+                headers: Vec::new(),
+                timeout_ms: 1,
+                calls_max: 1,
+                cache_ms: 0,
+            });
+        }
+        self
+    }
+
     /// Those of one app.
     pub fn rules_of(&self, app: AppId) -> &[TopicRule] {
         self.rules.iter().find(|(other, _)| *other == app).map_or(&[], |(_, rules)| rules)
@@ -91,6 +114,39 @@ pub struct LoginStep {
     pub terminal: String,
     /// Set if a first login registers the terminal.
     pub register: Option<LabelClaims>,
+}
+
+/// The options that a step has from [`crate::Level::RECOVERY`] on.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StepOptions {
+    /// `(claim, value)` sorted. A value may have placeholders.
+    pub required: Vec<(String, String)>,
+    /// The claim that is `{user}` in rules.
+    pub user_claim: Option<String>,
+    /// The step is asked only about user names that begin with this.
+    pub user_prefix: String,
+    /// Whose terminals its users may be.
+    pub sharing: IdSharing,
+    /// Every login sets the labels, not only the first.
+    pub relabels: bool,
+}
+
+impl StepOptions {
+    /// Whether a terminal could get more if these were ignored.
+    pub fn restricts(&self) -> bool {
+        !self.required.is_empty() || !self.user_prefix.is_empty() || self.relabels
+    }
+}
+
+/// The options of the steps that have any, by [`LoginStep::id`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OptionsByStep(pub Vec<(u64, StepOptions)>);
+
+impl OptionsByStep {
+    /// Those of one step.
+    pub fn of(&self, step: u64) -> Option<&StepOptions> {
+        self.0.iter().find(|(id, _)| *id == step).map(|(_, options)| options)
+    }
 }
 
 /// The app of a step.
@@ -259,6 +315,48 @@ pub enum LoginChange {
     Readmit(AppId, TerminalId),
     /// Replaces the rules of those of these users that exist. Returns `Applied::Changed`.
     SetUserRules(AppId, Vec<(String, Vec<TopicRule>)>),
+    /// As [`Self::SetStep`], with options.
+    SetStepWithOptions {
+        /// Its id is ignored.
+        step: Box<LoginStep>,
+        /// The step that it goes before.
+        before: Option<String>,
+        /// Its options.
+        options: Box<StepOptions>,
+    },
+    /// Records the owner, registration and labels of a terminal that logs in, unless it has another owner.
+    Admit {
+        /// The login.
+        login: Box<Login>,
+        /// The terminal has a connection, which may hold pushes for the alias that it loses.
+        is_connected: bool,
+    },
+    /// Gives owners to those of these terminals that have none.
+    AddOwners(AppId, Vec<(TerminalId, Owner)>),
+    /// These registered terminals have proven their ids.
+    ProveIds(AppId, Vec<TerminalId>),
+    /// Replaces or removes the owner of a terminal.
+    SetOwner(AppId, TerminalId, Option<Owner>),
+}
+
+impl LoginChange {
+    /// The level that a cluster needs for this change.
+    pub fn since(&self) -> Level {
+        match self {
+            Self::SetStep { .. }
+            | Self::RemoveStep(_)
+            | Self::SetRules(..)
+            | Self::SetRevocationList(_)
+            | Self::SetUsers(..)
+            | Self::Readmit(..) => Level::SETTINGS,
+            Self::SetUserRules(..)
+            | Self::SetStepWithOptions { .. }
+            | Self::Admit { .. }
+            | Self::AddOwners(..)
+            | Self::ProveIds(..)
+            | Self::SetOwner(..) => Level::RECOVERY,
+        }
+    }
 }
 
 /// What an edge asks the leader for a login.
@@ -279,6 +377,27 @@ pub enum LoginAsk {
     },
     /// Whom this one of [`LoginCounts::voided`] concerned, counted from 1.
     Voided(u64),
+    /// As [`Self::Admit`], and the terminal's owner is checked. From [`Level::RECOVERY`] on.
+    AdmitLogin {
+        /// The login.
+        login: Login,
+        /// As in [`Self::Admit`].
+        issued_at: Option<u64>,
+    },
+}
+
+impl LoginAsk {
+    /// The question for a leader or a cluster that has only this level.
+    #[must_use]
+    pub fn at(self, level: Level) -> Self {
+        match self {
+            Self::AdmitLogin { login, issued_at } if level < Level::RECOVERY => {
+                let Login { app, terminal, registration, .. } = login;
+                Self::Admit { app, terminal, issued_at, register: registration != Registration::Keep }
+            }
+            ask => ask,
+        }
+    }
 }
 
 /// Answers [`LoginAsk`].
@@ -295,4 +414,6 @@ pub enum LoginAnswer {
     },
     /// Absent: that is too long ago.
     Voided(Option<VoidedUsers>),
+    /// Refuses [`LoginAsk::AdmitLogin`]: the terminal has another owner.
+    OtherOwner,
 }

@@ -28,6 +28,8 @@ pub struct Found {
 pub struct Session {
     /// Whose it is.
     pub client_id: String,
+    /// The user name of its last CONNECT, if the source has one.
+    pub user: Option<String>,
     /// How long it lasts without a connection; `None`: it never ends.
     pub expiry_s: Option<u32>,
     /// In the order of the source.

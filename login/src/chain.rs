@@ -5,7 +5,7 @@ use std::{collections::HashMap, sync::Arc};
 use cluster_proto::{
     AppId,
     link::ListenerKind,
-    login::{LoginApp, LoginMethod, LoginStep},
+    login::{LoginApp, LoginMethod, LoginStep, OptionsByStep, StepOptions},
 };
 
 use crate::{
@@ -15,6 +15,7 @@ use crate::{
     hook::Hook,
     jwt::Jwt,
     passwd::{self, Hasher},
+    required,
 };
 
 /// See the module. The default has no steps.
@@ -29,6 +30,7 @@ pub struct Chain {
 #[derive(Debug)]
 struct Ready {
     step: LoginStep,
+    options: StepOptions,
     method: Result<Method, String>,
 }
 
@@ -41,7 +43,8 @@ enum Method {
 }
 
 /// Why a step could never let anybody in.
-pub fn check(step: &LoginStep) -> Result<(), String> {
+pub fn check(step: &LoginStep, options: &StepOptions) -> Result<(), String> {
+    options.required.iter().try_for_each(|(_, value)| required::check(value))?;
     method(step).map(drop)
 }
 
@@ -59,10 +62,13 @@ fn method(step: &LoginStep) -> Result<Method, String> {
 
 impl Chain {
     /// The chain of these steps. Those that this one has too keep what they remember.
-    pub fn with(&self, steps: Vec<LoginStep>, apps: Vec<(AppId, String)>) -> Self {
-        let ready = |step| match self.steps.iter().find(|ready| ready.step == step) {
-            Some(ready) => Arc::clone(ready),
-            None => Arc::new(Ready { method: method(&step), step }),
+    pub fn with(&self, steps: Vec<LoginStep>, options: &OptionsByStep, apps: Vec<(AppId, String)>) -> Self {
+        let ready = |step: LoginStep| {
+            let options = options.of(step.id).cloned().unwrap_or_default();
+            match self.steps.iter().find(|ready| ready.step == step && ready.options == options) {
+                Some(ready) => Arc::clone(ready),
+                None => Arc::new(Ready { method: method(&step), step, options }),
+            }
         };
         Self {
             steps: steps.into_iter().map(ready).collect(),
@@ -94,8 +100,11 @@ impl Chain {
     ) -> Verdict {
         const ENDED: &str = "an earlier step has ended the login for its app";
         let (mut ended, mut all) = (Vec::new(), Verdict::Pass("no step knows it".to_owned()));
-        for Ready { step, method } in self.steps.iter().map(Arc::as_ref) {
-            let skipped = is_not_for(step, attempt.listener, &attempt.client_id);
+        for Ready { step, options, method } in self.steps.iter().map(Arc::as_ref) {
+            let skipped = is_not_for(step, attempt.listener, &attempt.client_id).or_else(|| {
+                let user = attempt.user.as_deref().unwrap_or_default();
+                (!user.starts_with(&options.user_prefix)).then_some("it is for other user names")
+            });
             if let Some(why) = skipped.or(has_ended(&ended, &step.app).then_some(ENDED)) {
                 tell(step, Err(why));
                 continue;
@@ -104,7 +113,7 @@ impl Chain {
                 if let Some(at_s) = proof.expires_at.filter(|at_s| *at_s <= now_s) {
                     return Verdict::Deny(format!("it expired {} s ago", now_s - at_s));
                 }
-                match claims::identity(step, attempt, &self.apps, proof) {
+                match claims::identity((step, options), attempt, &self.apps, proof) {
                     Ok(who) if ended.contains(&LoginApp::Fixed(who.app)) => Verdict::Deny(ENDED.to_owned()),
                     Ok(who) => Verdict::Allow(Box::new(who)),
                     Err(why) => Verdict::Deny(why),

@@ -7,12 +7,16 @@ use cluster_proto::{
     audience::{check_alias, check_tag_value},
     command::NewTerminal,
     limits::TAGS_MAX,
-    login::{CLIENT_ID, LabelClaims, LoginApp, LoginStep, TopicRule, USER_NAME},
+    login::{
+        CLIENT_ID, LabelClaims, LoginApp, LoginMethod, LoginStep, StepOptions, TopicRule, USER_NAME,
+        USER_NAME_LEN_MAX,
+    },
+    owner::Claimant,
 };
 use fabric_core::mqtt::LoggedIn;
 use serde_json::Value;
 
-use crate::{Attempt, Identity};
+use crate::{Attempt, Identity, required};
 
 /// What a step knows of whom it lets in.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -28,15 +32,19 @@ pub(crate) struct Proof {
     pub(crate) expires_at: Option<u64>,
 }
 
+/// Of the name that is stored as a terminal's owner.
+const OWNER_LEN_MAX: usize = 16 * USER_NAME_LEN_MAX;
+
 struct Claims<'a>(&'a Value, &'a Attempt);
 
 pub(crate) fn identity(
-    step: &LoginStep,
+    (step, options): (&LoginStep, &StepOptions),
     attempt: &Attempt,
     apps: &HashMap<String, AppId>,
     proof: Proof,
 ) -> Result<Identity, String> {
     let claims = Claims(&proof.claims, attempt);
+    claims.check(&options.required)?;
     let app = match &step.app {
         LoginApp::Fixed(app) => *app,
         LoginApp::Claim(claim) => {
@@ -48,18 +56,47 @@ pub(crate) fn identity(
     };
     let id = TerminalId::new(claims.needed(&step.terminal)?)
         .map_err(|error| format!("the claim {} is no terminal id: {error}", step.terminal))?;
-    let terminal = match &step.register {
+    let mut terminal = match &step.register {
         Some(labels) => claims.labelled(id, labels)?,
         None => NewTerminal { id, tags: None, alias: None },
     };
-    let Proof { has_user, serial, is_superuser, rules, issued_at, expires_at, .. } = proof;
-    let user = attempt.user.as_deref().filter(|_| has_user).map(Into::into);
+    let relabels = step.register.as_ref().filter(|_| options.relabels).map(|from| {
+        // A login without the claim removes the alias.
+        terminal.alias = from.alias.as_ref().map(|_| terminal.alias.take().unwrap_or_default());
+        from.tags.iter().map(|(key, _)| key.clone()).collect()
+    });
+    let has_user = proof.has_user || is_required_of_a_claim(options, USER_NAME);
+    let user = match &options.user_claim {
+        Some(claim) => claims.text(claim)?,
+        None => attempt.user.clone().filter(|_| has_user),
+    };
+    let claimant = claims.claimant((step, options), has_user, user.as_deref())?;
+    let Proof { serial, is_superuser, rules, issued_at, expires_at, .. } = proof;
+    let user = user.map(Into::into);
     let said = (attempt.client_id.as_str().into(), attempt.user.as_deref().map(Into::into));
     // An id that the edge made up never comes again.
     let register =
         step.register.is_some() && !(attempt.is_id_assigned && terminal.id.as_str() == attempt.client_id);
     let login = LoggedIn { step: step.id, user, said, serial, is_superuser, rules: rules.into() };
-    Ok(Identity { app, terminal, register, issued_at, expires_at, login })
+    Ok(Identity { app, terminal, register, relabels, claimant, issued_at, expires_at, login })
+}
+
+/// Whether a claim that the step verifies must equal this field of CONNECT.
+fn is_required_of_a_claim(options: &StepOptions, field: &str) -> bool {
+    let is_verified = |claim: &str| ![CLIENT_ID, USER_NAME].contains(&claim);
+    options
+        .required
+        .iter()
+        .any(|(claim, value)| is_verified(claim) && required::is_placeholder_of(value, field))
+}
+
+/// Steps of one realm have the same users. A step's id would not do: it changes when the step is added again.
+fn realm(step: &LoginStep) -> &str {
+    match &step.method {
+        LoginMethod::Passwd { .. } => "passwd",
+        LoginMethod::Jwt { issuer, .. } if !issuer.is_empty() => issuer,
+        _ => &step.name,
+    }
 }
 
 /// A time in seconds since the epoch, if the object has one of this name.
@@ -120,6 +157,44 @@ impl Claims<'_> {
 
     fn needed(&self, name: &str) -> Result<String, String> {
         self.text(name)?.ok_or_else(|| format!("it has no claim {name}"))
+    }
+
+    fn check(&self, all: &[(String, String)]) -> Result<(), String> {
+        for (claim, value) in all {
+            if !self.texts(claim)?.contains(&required::expand(value, self.1)?) {
+                return Err(format!("its claim {claim} is not {value:?}, which the step requires"));
+            }
+        }
+        Ok(())
+    }
+
+    /// `has_user`: the user name of CONNECT is proven. `user`: what `{user}` stands for.
+    fn claimant(
+        &self,
+        (step, options): (&LoginStep, &StepOptions),
+        has_user: bool,
+        user: Option<&str>,
+    ) -> Result<Claimant, String> {
+        let is_proven = match step.terminal.as_str() {
+            CLIENT_ID => {
+                step.method == LoginMethod::Passwd { by_client_id: true }
+                    || is_required_of_a_claim(options, CLIENT_ID)
+            }
+            USER_NAME => has_user,
+            _ => true,
+        };
+        let name = match (user, &step.method) {
+            _ if is_proven => return Ok(Claimant::Proven),
+            (Some(user), _) => Some(user.to_owned()),
+            (None, LoginMethod::Jwt { .. }) => self.text("sub")?,
+            (None, LoginMethod::Certificate) => self.text("subject")?,
+            (None, LoginMethod::Passwd { by_client_id: true }) => self.text(CLIENT_ID)?,
+            (None, _) => self.1.user.clone(),
+        };
+        match name.unwrap_or_default() {
+            name if name.len() > OWNER_LEN_MAX => Err(format!("its user has over {OWNER_LEN_MAX} bytes")),
+            name => Ok(Claimant::User { realm: realm(step).to_owned(), name, sharing: options.sharing }),
+        }
     }
 
     /// A claim that is missing gives no label.

@@ -8,6 +8,7 @@
 //! ```
 //! - `chain`: the steps in their order; `verdict`: what each is asked, and what it may say.
 //! - `claims`: from what a step has proven to app, terminal and labels; `acl`: the rules in a token or response, each an [`emqx_rule`].
+//! - `required`: the values that claims must have.
 //! - `remote`: calls to other servers; `recent`: what is remembered of answers.
 //! - [`Guesses`] slows down whoever tries many passwords.
 
@@ -25,6 +26,7 @@ mod keys;
 mod passwd;
 mod recent;
 mod remote;
+mod required;
 mod verdict;
 
 #[cfg(test)]

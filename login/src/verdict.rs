@@ -3,7 +3,12 @@
 use std::net::SocketAddr;
 
 use bytes::Bytes;
-use cluster_proto::{AppId, command::NewTerminal, link::ListenerKind};
+use cluster_proto::{
+    AppId,
+    command::NewTerminal,
+    link::ListenerKind,
+    owner::{Claimant, Login, Registration},
+};
 use fabric_core::mqtt::LoggedIn;
 use rustls::pki_types::CertificateDer;
 
@@ -61,12 +66,34 @@ pub struct Identity {
     pub terminal: NewTerminal,
     /// Unless it is registered, it is to be.
     pub register: bool,
+    /// If every login sets the labels: the keys of the tags that it sets.
+    pub relabels: Option<Vec<String>>,
+    /// What the login proves, to be compared with the terminal's owner.
+    pub claimant: Claimant,
     /// Seconds since the epoch, if what it showed has a date.
     pub issued_at: Option<u64>,
     /// When its connection has to end, seconds since the epoch.
     pub expires_at: Option<u64>,
     /// What its connection keeps of the login.
     pub login: LoggedIn,
+}
+
+impl Identity {
+    /// What the leader checks and records.
+    pub fn to_login(&self) -> Login {
+        let registration = match (self.register, &self.relabels) {
+            (false, _) => Registration::Keep,
+            (true, None) => Registration::IfNew,
+            (true, Some(_)) => Registration::Relabel,
+        };
+        Login {
+            app: self.app,
+            terminal: self.terminal.clone(),
+            tag_keys: self.relabels.clone().unwrap_or_default(),
+            registration,
+            claimant: self.claimant.clone(),
+        }
+    }
 }
 
 impl<T> Verdict<T> {

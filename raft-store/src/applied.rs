@@ -163,6 +163,12 @@ pub enum Refusal {
     /// The terminal has another alias than the command names.
     #[error("the terminal has another alias by now, so that user has left it already: nothing was done")]
     AliasChanged,
+    /// A login names a terminal that somebody else owns.
+    #[error("the terminal has another owner")]
+    OtherOwner,
+    /// A login would give its terminal more tags than it may have.
+    #[error("the terminal would have too many tags")]
+    TooManyTags,
     /// No bridge of this name.
     #[error("there is no bridge {0:?}: `carillon bridge list` names those there are")]
     UnknownBridge(String),

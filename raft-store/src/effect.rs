@@ -27,6 +27,8 @@ pub enum Effect {
     AppsChanged,
     /// Logins changed, or users that may be connected.
     LoginsChanged,
+    /// These terminals have another alias or other tags.
+    LabelsChanged(Vec<TerminalNo>),
     /// The level or the settings of the cluster changed.
     AgreementChanged,
     /// Terminals were deleted: their connections end.

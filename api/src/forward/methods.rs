@@ -58,6 +58,7 @@ const METHODS: &[(&str, Kind)] = &[
     ("/carillon.v1.Terminals/LogOut", Kind::Write),
     ("/carillon.v1.Terminals/Revoke", Kind::Write),
     ("/carillon.v1.Terminals/Readmit", Kind::Write),
+    ("/carillon.v1.Terminals/SetOwner", Kind::Write),
     ("/carillon.v1.Audiences/Save", Kind::Write),
     ("/carillon.v1.Audiences/Remove", Kind::Write),
     ("/carillon.v1.Audiences/List", Kind::Read),

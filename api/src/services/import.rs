@@ -1,11 +1,12 @@
 //! `Apps/Import`: what another broker has stored.
 
 use cluster_proto::{
-    AppId, Message, PushKind, TerminalId, admin,
+    AppId, Level, Message, PushKind, TerminalId, admin,
     fleet::FleetChange,
     fleet::ImportedSession,
     limits::{SESSION_EXPIRY_MAX, subscriptions_per_session_max},
     link::{Subscription, SubscriptionOptions},
+    owner::Owner,
 };
 use fabric_core::subscriptions::filter::{is_own_topic, is_sys_topic, validate_filter};
 use raft_store::{Applied, CommandBody};
@@ -14,6 +15,7 @@ use tonic::Status;
 use super::{
     Services, page,
     pushes::request,
+    terminals::owner,
     validate::{self, too_much, wrong},
 };
 use crate::{auth::Caller, reason::Reason, status};
@@ -32,22 +34,9 @@ impl Services {
         let (app, name) = self.app_for(caller, &asked.app).await?;
         check_size(&asked)?;
         self.upgraded().await?;
-        let (mut answer, mut terminals, mut retained) =
-            (admin::ImportResponse::default(), Vec::new(), Vec::new());
-        for (at, asked) in asked.terminals.into_iter().enumerate() {
-            let (id, session) = self.terminal(&format!("terminals[{at}]"), asked)?;
-            self.refuse_bridges(app, [&id].into_iter())?;
-            let no = self.tables.terminal_by_id(app, &id).map(|record| record.no);
-            let here = no.and_then(|no| self.tables.session(no));
-            let is_new = no.is_none_or(|no| !no.is_registered());
-            if here.is_some_and(|here| !here.is_imported()) || self.control.where_is(app, &id).await.is_some()
-            {
-                answer.moved.push(id.into());
-            } else if is_new || session.is_some() {
-                answer.registered += u64::from(is_new);
-                answer.sessions += u64::from(session.is_some() && here.is_none());
-                terminals.push((id, session));
-            }
+        let (mut answer, mut retained) = (admin::ImportResponse::default(), Vec::new());
+        if asked.resubscribe && self.tables.level() < Level::RECOVERY {
+            return Err(status::upgrade_unfinished(Level::RECOVERY, ""));
         }
         for (at, asked) in asked.retained.into_iter().enumerate() {
             let (message, ttl_ms) = message(&format!("retained[{at}]"), app, asked)?;
@@ -56,6 +45,7 @@ impl Services {
             }
         }
         answer.retained = retained.len() as u64;
+        let terminals = self.terminals_to_import(app, asked.terminals, asked.dry_run, &mut answer).await?;
         if asked.dry_run || (terminals.is_empty() && retained.is_empty()) {
             return Ok(answer);
         }
@@ -63,8 +53,14 @@ impl Services {
             "{} terminals, {} sessions, {} retained",
             answer.registered, answer.sessions, answer.retained
         );
+        let sessions = terminals.iter().filter(|(_, session)| asked.resubscribe && session.is_some());
+        let resubscribing: Vec<_> = sessions.map(|(id, _)| id.clone()).collect();
         let body = CommandBody::Fleet(FleetChange::Import { app, terminals, retained });
-        match self.propose_as(caller.routine("app.import", name, what), body).await? {
+        let applied = self.propose_as(caller.routine("app.import", name, what), body).await?;
+        if !resubscribing.is_empty() {
+            self.commit(CommandBody::Fleet(FleetChange::Resubscribe(app, resubscribing))).await?;
+        }
+        match applied {
             Applied::Changed { full: 0, .. } => Ok(answer),
             Applied::Changed { full, .. } => Err(Reason::QuotaExceeded.status_with(
                 [("quota", "retained".to_owned())],
@@ -75,6 +71,48 @@ impl Services {
             )),
             other => Err(status::unexpected(&other)),
         }
+    }
+
+    /// Records the owners first, so that no other user can log in to a session after it is made.
+    async fn terminals_to_import(
+        &self,
+        app: AppId,
+        asked: Vec<admin::ImportedTerminal>,
+        is_dry_run: bool,
+        answer: &mut admin::ImportResponse,
+    ) -> Result<Vec<(TerminalId, Option<ImportedSession>)>, Status> {
+        let (mut checked, mut terminals) = (Vec::new(), Vec::new());
+        for (at, mut asked) in asked.into_iter().enumerate() {
+            let user = Some(std::mem::take(&mut asked.user)).filter(|user| !user.is_empty());
+            let owner = user.map(|user| owner::user(&format!("terminals[{at}].user"), user)).transpose()?;
+            let (id, session) = self.terminal(&format!("terminals[{at}]"), asked)?;
+            self.refuse_bridges(app, [&id].into_iter())?;
+            checked.push((id, session, owner));
+        }
+        if !is_dry_run {
+            let owners = checked.iter().filter_map(|(id, _, owner)| Some((id.clone(), owner.clone()?)));
+            self.add_owners(app, owners.collect()).await?;
+        }
+        for (id, session, owner) in checked {
+            let no = self.tables.terminal_no(app, &id);
+            let here = no.and_then(|no| self.tables.session(no));
+            let is_new = no.is_none_or(|no| !no.is_registered());
+            if let Some(Owner::User { name: theirs, .. }) = owner
+                && let Some(Owner::User { name: ours, .. }) = self.tables.owner(app, &id).map(|row| row.owner)
+                && theirs != ours
+            {
+                answer.other_owner.push(id.into());
+            } else if here.is_some_and(|here| !here.is_imported())
+                || self.control.where_is(app, &id).await.is_some()
+            {
+                answer.moved.push(id.into());
+            } else if is_new || session.is_some() {
+                answer.registered += u64::from(is_new);
+                answer.sessions += u64::from(session.is_some() && here.is_none());
+                terminals.push((id, session));
+            }
+        }
+        Ok(terminals)
     }
 
     fn terminal(

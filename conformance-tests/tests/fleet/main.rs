@@ -11,7 +11,9 @@ mod leaving;
 mod mosquitto;
 mod moving;
 mod others;
+mod owners;
 mod passwords;
+mod rights;
 mod rules;
 mod webhooks;
 

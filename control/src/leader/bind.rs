@@ -24,6 +24,7 @@ use super::{
     context::Context,
     event::{Answer, LinkId},
     output::{Output, Waiting},
+    owners,
     quotas::AppQuotas,
     roster::Roster,
     shares::Shares,
@@ -69,7 +70,7 @@ impl Binder<'_> {
     /// `has_place`: it takes the place of a connection of the same terminal.
     fn shuts_out(&self, bind: &Bind, has_place: bool) -> Option<RefuseReason> {
         let standing = self.cx.tables.standing(bind.app, &bind.terminal, bind.credential_issued_at);
-        if standing != Standing::Admitted {
+        if standing != Standing::Admitted || owners::refuses_anonymous(&self.cx.tables, bind) {
             return Some(RefuseReason::NotAuthorized);
         }
         if self.cx.is_delivery_paused && !bind.clean_start && self.has_deliveries_to_repeat(bind) {

@@ -83,6 +83,8 @@ pub(crate) enum Event {
     AppsChanged,
     /// Logins or users changed.
     LoginsChanged,
+    /// These terminals have other labels.
+    LabelsChanged(Vec<TerminalNo>),
     /// The level or the settings of the cluster changed.
     AgreementChanged,
     /// Terminals of an app were deleted.

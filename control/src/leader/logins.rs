@@ -1,19 +1,19 @@
-//! What edges are told of logins, and what they ask for one. They decide themselves.
+//! What edges are told of logins, and of changes that take rights from connected terminals.
+
+use std::collections::BTreeMap;
 
 use cluster_proto::{
-    AppId, Level, TerminalId,
-    fleet::FleetChange,
-    link::{LeaderControl, RefuseReason, SessionReplyBody},
-    login::{LoginAnswer, LoginAsk, LoginCounts},
+    AppId, Level, TerminalNo,
+    link::{Deliver, LeaderControl},
+    login::LoginCounts,
     rows::Labels,
 };
-use raft_store::{Applied, Command, CommandBody, Refusal, Tables};
+use raft_store::Tables;
 
-use super::{
-    context::Context,
-    event::{Answer, LinkId},
-    output::{Admission, Waiting},
-};
+use super::{context::Context, event::LinkId};
+
+/// Changes of users whose serials are sent unasked; an edge asks for older ones.
+const VOIDED_SENT_MAX: u64 = 64;
 
 /// What the edges know, as far as it tells whether that is still so.
 #[derive(Debug, PartialEq)]
@@ -33,81 +33,75 @@ impl Told {
     /// Tells these links what has changed.
     pub(super) fn follow(&mut self, cx: &mut Context, links: impl Iterator<Item = (LinkId, Level)>) {
         let before = std::mem::replace(self, Self::new(&cx.tables));
-        let mut frames = Vec::new();
         // Edges ask only a leader that has told them the logins.
         let is_first = before.counts.voided == 0 && self.counts.voided > 0;
-        if is_first
+        let has_changed = is_first
             || (before.counts.changes, &before.apps, before.is_paused)
-                != (self.counts.changes, &self.apps, self.is_paused)
-        {
-            frames.push(logins(&cx.tables));
+                != (self.counts.changes, &self.apps, self.is_paused);
+        let serials = voided_since(&cx.tables, before.counts.voided, self.counts.voided);
+        for (link, level) in links.filter(|(_, level)| *level >= Level::SETTINGS) {
+            if has_changed {
+                tell_logins(cx, link, level);
+            }
+            if before.counts.voided != self.counts.voided {
+                cx.out.control(link, LeaderControl::UsersVoided(self.counts.voided));
+            }
+            if level >= Level::RECOVERY && !serials.is_empty() {
+                cx.out.deliver(link, Deliver::UsersVoided(serials.clone()));
+            }
         }
-        if before.counts.voided != self.counts.voided {
-            frames.push(LeaderControl::UsersVoided(self.counts.voided));
+    }
+
+    /// Sends the labels of these terminals to their edges, unless no rule can exist.
+    pub(super) fn labels_changed(
+        &self,
+        cx: &mut Context,
+        nos: Vec<TerminalNo>,
+        link_of: impl Fn(TerminalNo) -> Option<LinkId>,
+    ) {
+        if self.counts == LoginCounts::default() {
+            return;
         }
-        links.for_each(|(link, level)| tell(cx, link, level, &frames));
+        let mut by_link = BTreeMap::<_, Vec<_>>::new();
+        for no in nos {
+            if let Some(link) = link_of(no)
+                && let Some(record) = cx.tables.terminal_by_no(no)
+            {
+                by_link
+                    .entry(link)
+                    .or_default()
+                    .push((no, Labels { tags: record.tags, alias: record.alias }));
+            }
+        }
+        by_link.into_iter().for_each(|(link, labels)| cx.out.deliver(link, Deliver::Labels(labels)));
     }
 }
 
 /// On a new link, before the keys, without which an edge lets nobody in.
 pub(super) fn welcome(cx: &mut Context, link: LinkId, level: Level) {
     let counts = cx.tables.login_counts();
-    if counts != LoginCounts::default() {
-        tell(cx, link, level, &[logins(&cx.tables), LeaderControl::UsersVoided(counts.voided)]);
+    if counts == LoginCounts::default() || level < Level::SETTINGS {
+        return;
+    }
+    tell_logins(cx, link, level);
+    cx.out.control(link, LeaderControl::UsersVoided(counts.voided));
+    if level >= Level::RECOVERY && counts.voided > 0 {
+        cx.out.control(link, LeaderControl::RecentlyVoided(voided_since(&cx.tables, 0, counts.voided)));
     }
 }
 
-fn logins(tables: &Tables) -> LeaderControl {
-    LeaderControl::Logins(Box::new(tables.logins_in_force()), tables.apps())
-}
-
-fn tell(cx: &mut Context, link: LinkId, level: Level, frames: &[LeaderControl]) {
-    if level >= Level::SETTINGS {
-        frames.iter().for_each(|frame| cx.out.control(link, frame.clone()));
+fn tell_logins(cx: &mut Context, link: LinkId, level: Level) {
+    let (mut logins, options) = cx.tables.logins_in_force();
+    if level < Level::RECOVERY {
+        logins = logins.without_options(&options);
+    } else if !options.0.is_empty() {
+        cx.out.control(link, LeaderControl::StepOptions(options));
     }
+    cx.out.control(link, LeaderControl::Logins(Box::new(logins), cx.tables.apps()));
 }
 
-pub(super) fn ask(cx: &mut Context, link: LinkId, request: u64, ask: LoginAsk) {
-    let answer = match ask {
-        LoginAsk::User(app, name) => LoginAnswer::User(cx.tables.user(app, &name)),
-        LoginAsk::Voided(ordinal) => LoginAnswer::Voided(cx.tables.voided_users(ordinal)),
-        LoginAsk::Admit { app, terminal, issued_at, register } => {
-            let admitted = cx.tables.admitted_since(app, &terminal.id, issued_at);
-            let Some(issued_at) = admitted.filter(|_| cx.tables.bridge_with(app, &terminal.id).is_none())
-            else {
-                return cx.out.refuse(link, request, RefuseReason::NotAuthorized);
-            };
-            match labels(&cx.tables, app, &terminal.id) {
-                None if register => {
-                    let admission =
-                        Admission { link, request, app, terminal: terminal.id.clone(), issued_at };
-                    let body = CommandBody::Fleet(FleetChange::RegisterNew(app, terminal));
-                    return cx.out.propose(Command::own(body), Waiting::Registered(admission));
-                }
-                labels => LoginAnswer::Admitted { issued_at, labels: labels.unwrap_or_default() },
-            }
-        }
-    };
-    cx.out.reply(link, request, SessionReplyBody::Login(Box::new(answer)));
-}
-
-pub(super) fn registered(cx: &mut Context, admission: Admission, result: &Answer) {
-    let Admission { link, request, app, terminal, issued_at } = admission;
-    let reason = match result {
-        Ok(Applied::Registered { .. }) => {
-            let labels = labels(&cx.tables, app, &terminal).unwrap_or_default();
-            let answer = Box::new(LoginAnswer::Admitted { issued_at, labels });
-            return cx.out.reply(link, request, SessionReplyBody::Login(answer));
-        }
-        Ok(Applied::Refused(Refusal::TerminalQuota(_))) => RefuseReason::Quota,
-        Ok(_) => RefuseReason::NotAuthorized,
-        Err(_) => RefuseReason::Unavailable,
-    };
-    cx.out.refuse(link, request, reason);
-}
-
-/// Of a terminal that is registered.
-fn labels(tables: &Tables, app: AppId, id: &TerminalId) -> Option<Labels> {
-    let record = tables.terminal_by_id(app, id).filter(|record| record.no.is_registered())?;
-    Some(Labels { tags: record.tags, alias: record.alias })
+/// The serials of the users in the last changes after `before`, up to `last`.
+fn voided_since(tables: &Tables, before: u64, last: u64) -> Vec<u64> {
+    let first = before.max(last.saturating_sub(VOIDED_SENT_MAX)) + 1;
+    (first..=last).filter_map(|ordinal| tables.voided_users(ordinal)).flat_map(|users| users.0).collect()
 }

@@ -17,6 +17,7 @@
 //! is made live at a point where everything up to there was either handed to it or is not owed to it, so
 //! nothing falls between catching up and live.
 
+mod admission;
 mod backlog;
 mod bind;
 mod bind_queue;
@@ -36,6 +37,7 @@ mod lanes;
 mod log_out;
 mod logins;
 mod output;
+mod owners;
 mod pace;
 mod pull;
 mod quotas;
@@ -55,7 +57,7 @@ mod upkeep;
 mod withheld;
 
 use cluster_proto::{
-    Incarnation, NodeId, PushId,
+    Incarnation, Level, NodeId, PushId,
     link::{EdgeControl, LeaderControl, SessionReplyBody, SessionRequest, SessionRequestBody},
 };
 use fabric_core::link::Handed;
@@ -98,6 +100,7 @@ pub(crate) struct Leader {
     roster: Roster,
     cluster: Cluster,
     logins: logins::Told,
+    proven: owners::Proven,
     bridges: bridges::Bridges,
     drains: Drains,
     restoring: Option<Restoring>,
@@ -126,6 +129,7 @@ impl Leader {
             roster: Roster::new(&cx),
             cluster: Cluster::new(&cx.tables),
             logins: logins::Told::new(&cx.tables),
+            proven: owners::Proven::default(),
             bridges: bridges::Bridges::default(),
             drains: Drains::default(),
             restoring: None,
@@ -175,6 +179,9 @@ impl Leader {
                 self.logins.follow(cx, edges.welcome_links());
             }
             Event::LoginsChanged => self.logins.follow(cx, edges.welcome_links()),
+            Event::LabelsChanged(nos) => {
+                self.logins.labels_changed(cx, nos, |no| self.roster.link_speaking(no, Level::RECOVERY));
+            }
             Event::AgreementChanged => {
                 self.cluster.follow_agreement(cx, edges, &mut self.quotas);
                 self.logins.follow(cx, edges.welcome_links());
@@ -275,7 +282,10 @@ impl Leader {
     fn session(&mut self, link: LinkId, SessionRequest { request, body }: SessionRequest) {
         let Self { cx, roster, lanes, .. } = self;
         match body {
-            SessionRequestBody::Bind(bind) => self.binder().bind(link, request, bind),
+            SessionRequestBody::Bind(bind) => {
+                self.proven.note(cx, &bind);
+                self.binder().bind(link, request, bind);
+            }
             SessionRequestBody::Unbind(unbind) => {
                 let key = (unbind.app, unbind.terminal.clone());
                 let is_under_way = lanes.is_changing(&key) || self.binds.get(&key).is_some();
@@ -289,7 +299,7 @@ impl Leader {
                 self.pull(Pull::new(link, no, epoch, after, max));
             }
             SessionRequestBody::Retained(ask) => pull::retained(cx, link, request, &ask),
-            SessionRequestBody::Login(ask) => logins::ask(cx, link, request, *ask),
+            SessionRequestBody::Login(ask) => admission::ask(cx, roster, link, request, *ask),
         }
     }
 
@@ -304,7 +314,7 @@ impl Leader {
             }
             Waiting::EdgeEnded(node, life) if result.is_ok() => self.edge_ended(node, life),
             Waiting::Bind(app, terminal) => self.binder().committed(&(app, terminal), result),
-            Waiting::Registered(admission) => logins::registered(cx, admission, &result),
+            Waiting::Registered(admission) => admission::committed(cx, &admission, &result),
             Waiting::Detached(link, request) => self.unbinder().detached(link, request, &result),
             Waiting::Changed(change) => self.subscriptions_changed(&change, result),
             Waiting::Published(publishing) => {
@@ -404,6 +414,7 @@ impl Leader {
         let Self { cx, roster, .. } = self;
         roster.edges.end_lost(cx);
         self.binds.expire_waits(now);
+        self.proven.record(cx);
         self.shares.tick(cx, roster);
         // A hint may have been lost, and a snapshot brings none.
         self.cluster.follow_agreement(cx, &roster.edges, &mut self.quotas);

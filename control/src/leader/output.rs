@@ -43,7 +43,7 @@ pub(super) enum Waiting {
     Nothing,
 }
 
-/// A first login that registers its terminal.
+/// A login that waits until its terminal is registered, or its owner is recorded.
 #[derive(Debug)]
 pub(super) struct Admission {
     pub(super) link: LinkId,

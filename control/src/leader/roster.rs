@@ -73,6 +73,11 @@ impl Roster {
         self.edges.get(self.edge_of(no)?)?.live_link()
     }
 
+    /// The same, if the link speaks this level.
+    pub(super) fn link_speaking(&self, no: TerminalNo, level: cluster_proto::Level) -> Option<LinkId> {
+        self.edges.get(self.edge_of(no)?).filter(|edge| edge.speaks(level))?.live_link()
+    }
+
     /// The binding of a terminal, under its number or, from before it had one, under its name.
     pub(super) fn bound_as(
         &self,

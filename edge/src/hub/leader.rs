@@ -49,6 +49,8 @@ impl Hub {
     pub(super) fn handle_leader_control(&mut self, frame: LeaderControl) {
         match frame {
             LeaderControl::Logins(logins, apps) => self.logins_told(*logins, apps),
+            LeaderControl::StepOptions(options) => self.logins.options = options,
+            LeaderControl::RecentlyVoided(serials) => self.users_voided(serials),
             LeaderControl::Bridges(all) => self.bridges.follow(all),
             LeaderControl::Events(choices) => self.shared.set_choices(choices),
             LeaderControl::UsersVoided(count) => self.shared.logins.follow_voided(count),
@@ -118,6 +120,8 @@ impl Hub {
             Deliver::Shared(delivery) => self.deliver_shared(delivery),
             Deliver::WithdrawShared(held) => self.withdraw_shared(held),
             Deliver::Wave { wave, of } => self.shared.taps.wave(wave, of),
+            Deliver::UsersVoided(serials) => self.users_voided(serials),
+            Deliver::Labels(all) => self.labels_changed(all),
             Deliver::Behind(targets) => {
                 for (shard, part) in (0u16..).zip(self.bindings.split(&targets)) {
                     self.deliver(shard, ShardDelivery::Behind(part));

@@ -3,9 +3,10 @@
 use std::{collections::HashMap, sync::Arc};
 
 use cluster_proto::{
-    AppId,
+    AppId, TerminalNo,
     link::{RefuseReason, SessionReplyBody, SessionRequestBody},
-    login::{LoginAnswer, Logins},
+    login::{LoginAnswer, Logins, OptionsByStep},
+    rows::Labels,
 };
 use fabric_core::link::SessionAnswer;
 use tokio::sync::{mpsc, oneshot};
@@ -20,16 +21,19 @@ pub(super) struct LoginAsks {
     under_way: HashMap<u64, oneshot::Sender<Result<LoginAnswer, RefuseReason>>>,
     /// By the leader of this link, which can be asked then.
     are_told: bool,
+    /// Of the logins that the leader tells next.
+    pub(super) options: OptionsByStep,
 }
 
 impl LoginAsks {
     pub(super) fn new(questions: mpsc::Receiver<Question>) -> Self {
-        Self { questions, under_way: HashMap::new(), are_told: false }
+        Self { questions, under_way: HashMap::new(), are_told: false, options: OptionsByStep::default() }
     }
 
     pub(super) fn link_lost(&mut self) {
         self.under_way.clear();
         self.are_told = false;
+        self.options = OptionsByStep::default();
     }
 }
 
@@ -49,14 +53,30 @@ impl Hub {
     }
 
     fn follow_logins(&mut self, logins: Logins, apps: Vec<(AppId, String)>) {
-        if let Some(ruled_anew) = self.shared.logins.follow(logins, apps).map(Arc::new) {
+        let options = std::mem::take(&mut self.logins.options);
+        if let Some(ruled_anew) = self.shared.logins.follow(logins, &options, apps).map(Arc::new) {
             self.ports.push_all(|| ToShard::LoginsChanged(Arc::clone(&ruled_anew)));
+        }
+    }
+
+    /// Ends these users' connections before anything that follows is delivered.
+    pub(super) fn users_voided(&mut self, serials: Vec<u64>) {
+        let serials = Arc::new(serials.into_iter().collect());
+        self.ports.push_all(|| ToShard::UsersVoided(Some(Arc::clone(&serials))));
+    }
+
+    pub(super) fn labels_changed(&mut self, all: Vec<(TerminalNo, Labels)>) {
+        for (no, labels) in all {
+            if let Some(shard) = self.bindings.shard_of(no) {
+                self.ports.push(shard, ToShard::Labels(no, Box::new(labels)));
+            }
         }
     }
 
     pub(super) fn ask_login(&mut self, Question { ask, answer }: Question) {
         if self.logins.are_told
-            && let Some(request) = self.link.request(SessionRequestBody::Login(Box::new(ask)))
+            && let Some(level) = self.streams.as_ref().map(|streams| streams.level)
+            && let Some(request) = self.link.request(SessionRequestBody::Login(Box::new(ask.at(level))))
         {
             self.logins.under_way.insert(request, answer);
         }

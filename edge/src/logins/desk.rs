@@ -8,10 +8,10 @@ use std::{
 };
 
 use cluster_proto::{
-    AppId,
     command::NewTerminal,
     link::RefuseReason,
     login::{LoginAnswer, LoginAsk, LoginMethod, LoginStep},
+    owner::{Claimant, Login, Registration},
     rows::Labels,
 };
 use fabric_core::mqtt::{AuthRefusal, Grant};
@@ -26,7 +26,7 @@ use tokio::{
 use super::{Logins, Policy, Question, leader::Leader, voided};
 use crate::{
     clock,
-    messages::{Decided, Job, ToShard},
+    messages::{Decided, Job, Purpose, ToShard},
     metrics as names,
     notices::Notice,
 };
@@ -48,7 +48,7 @@ struct Clerk {
     shards: Arc<[mpsc::Sender<Vec<ToShard>>]>,
     within: Duration,
     guesses: Guesses,
-    /// By the id of a step that fails; 0 for those who are slowed down.
+    /// By the id of a step that fails; 0 for those who are slowed down, and `u64::MAX` for terminals with another owner.
     notices: Mutex<HashMap<u64, Notice>>,
 }
 
@@ -125,9 +125,15 @@ impl Clerk {
         }
         let mut grant = job.otherwise.clone()?;
         let mut labels = Labels::default();
-        if policy.needs_labels(&grant) {
-            let terminal = NewTerminal { id: grant.terminal.clone(), tags: None, alias: None };
-            (_, labels) = self.admit(grant.app, terminal, Some(grant.credential_issued_at), false).await?;
+        let (app, issued_at) = (grant.app, Some(grant.credential_issued_at));
+        let terminal = NewTerminal { id: grant.terminal.clone(), tags: None, alias: None };
+        if job.purpose == Purpose::Connect && policy.must_record_owner(&grant) {
+            let (registration, claimant) = (Registration::Keep, Claimant::Proven);
+            let login = Login { app, terminal, tag_keys: Vec::new(), registration, claimant };
+            (_, labels) = self.admit(LoginAsk::AdmitLogin { login, issued_at }, &grant).await?;
+        } else if policy.needs_labels(&grant) {
+            let ask = LoginAsk::Admit { app, terminal, issued_at, register: false };
+            (_, labels) = self.admit(ask, &grant).await?;
         }
         policy.apply_rules(&mut grant, &labels);
         Ok(grant)
@@ -170,24 +176,31 @@ impl Clerk {
     }
 
     async fn grant(&self, policy: &Policy, identity: Identity) -> Result<Grant, AuthRefusal> {
-        let Identity { app, terminal, register, issued_at, expires_at, login } = identity;
+        let ask = LoginAsk::AdmitLogin { login: identity.to_login(), issued_at: identity.issued_at };
+        let Identity { app, terminal, expires_at, login, .. } = identity;
         let left_ms = |at_s: u64| at_s.saturating_sub(clock::wall_s()).saturating_mul(1_000);
-        let mut grant = Grant::of_login(app, terminal.id.clone(), login);
+        let mut grant = Grant::of_login(app, terminal.id, login);
         grant.expires_at_ms = expires_at.map(|at_s| clock::now_ms().saturating_add(left_ms(at_s)));
-        let (issued_at, labels) = self.admit(app, terminal, issued_at, register).await?;
+        let (issued_at, labels) = self.admit(ask, &grant).await?;
         grant.credential_issued_at = issued_at;
         policy.apply_rules(&mut grant, &labels);
         Ok(grant)
     }
 
-    async fn admit(
-        &self,
-        app: AppId,
-        terminal: NewTerminal,
-        issued_at: Option<u64>,
-        register: bool,
-    ) -> Result<(u64, Labels), AuthRefusal> {
-        match self.leader.ask(LoginAsk::Admit { app, terminal, issued_at, register }).await {
+    async fn admit(&self, ask: LoginAsk, grant: &Grant) -> Result<(u64, Labels), AuthRefusal> {
+        match self.leader.ask(ask).await {
+            Ok(LoginAnswer::OtherOwner) => {
+                counter!(names::LIMITED, "limit" => "terminal-owner").increment(1);
+                if let Some(silent) = self.notice(u64::MAX) {
+                    let terminal = grant.terminal.as_str();
+                    tracing::warn!(
+                        terminal,
+                        silent,
+                        "a login is refused because its terminal has another owner"
+                    );
+                }
+                Err(AuthRefusal::NotAuthorized)
+            }
             Ok(LoginAnswer::Admitted { issued_at, labels }) => Ok((issued_at, labels)),
             Err(RefuseReason::NotAuthorized) => Err(AuthRefusal::NotAuthorized),
             Err(RefuseReason::Quota) => Err(AuthRefusal::Quota),

@@ -23,7 +23,7 @@ use std::{
 use arc_swap::{ArcSwap, Guard};
 use cluster_proto::{
     AppId,
-    login::{Logins as Told, RevocationList, TopicRule},
+    login::{Logins as Told, OptionsByStep, RevocationList, TopicRule},
     rows::Labels,
 };
 use fabric_core::mqtt::{Grant, rules};
@@ -82,10 +82,15 @@ impl Logins {
     }
 
     /// Answers the apps whose rules are others now, unless no connection is concerned.
-    pub(crate) fn follow(&self, told: Told, apps: Vec<(AppId, String)>) -> Option<HashSet<AppId>> {
+    pub(crate) fn follow(
+        &self,
+        told: Told,
+        options: &OptionsByStep,
+        apps: Vec<(AppId, String)>,
+    ) -> Option<HashSet<AppId>> {
         let old = self.policy.load_full();
         let ids: Vec<_> = told.steps.iter().map(|step| step.id).collect();
-        let chain = old.chain.with(told.steps, apps);
+        let chain = old.chain.with(told.steps, options, apps);
         let new = Arc::new(Policy { chain, rules: told.rules.into_iter().collect(), revoked: told.revoked });
         let apps = old.rules.keys().chain(new.rules.keys()).copied();
         let changed: HashSet<_> = apps.filter(|app| old.rules.get(app) != new.rules.get(app)).collect();
@@ -105,6 +110,13 @@ impl Logins {
 impl Policy {
     pub(crate) fn is_revoked(&self, shown: Option<&Shown>) -> bool {
         shown.is_some_and(|shown| login::certificate::is_revoked(&self.revoked, &shown.marks))
+    }
+
+    /// Whether the leader must record that the terminal has proven its id, so that no user of a step can take it.
+    pub(crate) fn must_record_owner(&self, grant: &Grant) -> bool {
+        let is_by_certificate =
+            grant.login.is_none() && grant.no.is_none() && grant.credential_issued_at != 0;
+        is_by_certificate && self.chain.ids().next().is_some()
     }
 
     /// Whether [`Self::apply_rules`] needs the terminal's own.

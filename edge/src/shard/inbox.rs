@@ -50,6 +50,7 @@ impl Shard {
             ToShard::Decided(decided) => self.decided(*decided),
             ToShard::LoginsChanged(ruled_anew) => self.logins_changed(&ruled_anew),
             ToShard::UsersVoided(serials) => self.users_voided(serials.as_deref()),
+            ToShard::Labels(no, labels) => self.labels_changed(no, &labels),
             ToShard::KeyRetired => self.key_retired(),
             ToShard::Revoked(app, terminal, issued_until) => self.revoked(app, terminal, issued_until),
             ToShard::Report(link) => self.report(link),
@@ -97,6 +98,7 @@ impl Shard {
             connection.counted = true;
             self.stats.connected += 1;
             self.stats.connects += 1;
+            self.recheck_labels(conn.slot);
         }
         self.read_on(conn.slot);
     }
@@ -161,6 +163,7 @@ impl Shard {
         self.link = link;
         for slot in self.slots() {
             self.with_session(slot, |session, at, out| session.link_ready(at, out));
+            self.recheck_labels(slot);
         }
     }
 

@@ -27,7 +27,7 @@ const EPOCH: Epoch = Epoch { term: 1, counter: 1 };
 
 fn shard(limits: Limits) -> Shard {
     let shared = EdgeShared::new(NodeId(1), true, Arc::default(), limits, 1);
-    shared.logins.follow(Default::default(), Vec::new());
+    shared.logins.follow(Default::default(), &Default::default(), Vec::new());
     Shard::new(0, Arc::new(shared), Vec::new(), Rc::default())
 }
 

@@ -18,7 +18,7 @@ pub(super) enum Chunk<'a> {
     Queued { client_id: &'a str, id: MessageId, qos: u8, is_outbound: bool, is_received: bool },
     Retained(MessageId),
     Subscription(&'a str, Subscription),
-    Client { client_id: &'a str, expiry_s: u32 },
+    Client { client_id: &'a str, expiry_s: u32, user: &'a [u8] },
     Unknown,
 }
 
@@ -102,17 +102,17 @@ fn subscription(mut body: Cursor<'_>) -> Option<Chunk<'_>> {
     Some(Chunk::Subscription(client_id, subscription))
 }
 
-/// The user name is not read: 2.0.11 writes stray memory there for a client without one.
 fn client(mut body: Cursor<'_>, format: u32) -> Option<Chunk<'_>> {
     let (_ends_at, expiry_s) = (body.bytes(8)?, body.u32()?);
     let (_packet_id, id_len) = (body.len16()?, body.len16()?);
+    let mut user_len = 0;
     if format == 6 {
-        let (_port, user_len) = (body.len16()?, body.len16()?);
+        (_, user_len) = (body.len16()?, body.len16()?);
         // 32-bit x86 has none.
         let padding = body.0.len().checked_sub(id_len + user_len).filter(|len| matches!(len, 0 | 4))?;
         body.bytes(padding)?;
     }
-    Some(Chunk::Client { client_id: body.text(id_len)?, expiry_s })
+    Some(Chunk::Client { client_id: body.text(id_len)?, expiry_s, user: body.bytes(user_len)? })
 }
 
 fn up_to_2(value: u8) -> Option<u8> {

@@ -69,6 +69,18 @@ fn next_chunk<'a>(rest: &mut Cursor<'a>) -> Option<(u32, Cursor<'a>)> {
     Some((kind, Cursor(rest.bytes(len)?)))
 }
 
+/// For a client without a user name, mosquitto 2.0.11 writes stray memory, or the name of an earlier client.
+fn user_name(bytes: &[u8], found: &mut Found) -> Option<String> {
+    let name = str::from_utf8(bytes).ok().filter(|name| !name.contains(char::is_control));
+    if name.is_none() {
+        found.tell(
+            "This mosquitto stored wrong user names for anonymous clients. If such a client is refused here, \
+             run `carillon terminal owner ID --release`.",
+        );
+    }
+    name.filter(|name| !name.is_empty()).map(str::to_owned)
+}
+
 impl<'a> Db<'a> {
     /// `None`: it names what is not there.
     fn add(&mut self, chunk: Chunk<'a>, found: &mut Found) -> Option<()> {
@@ -79,9 +91,11 @@ impl<'a> Db<'a> {
             Chunk::Client { expiry_s: 0, .. } => {
                 found.count("Left out are sessions that end with their connection", 1);
             }
-            Chunk::Client { client_id, expiry_s } => {
+            Chunk::Client { client_id, expiry_s, user } => {
                 let expiry_s = Some(expiry_s).filter(|seconds| *seconds != u32::MAX);
-                let session = Session { client_id: client_id.to_owned(), expiry_s, ..Session::default() };
+                let user = user_name(user, found);
+                let session =
+                    Session { client_id: client_id.to_owned(), user, expiry_s, ..Session::default() };
                 self.sessions.entry(client_id).or_insert(session);
             }
             Chunk::Subscription(client_id, new) => self.sessions.get_mut(client_id)?.subscriptions.push(new),

@@ -58,7 +58,7 @@ async fn a_yes_is_remembered_for_the_same_question_only_and_through_changes_of_o
     let before = chain([step.clone()]);
     admitted(&before, &attempt("tv-1", "ada", "pw")).await;
     server.answers(500, "");
-    let chain = before.with(vec![step, passwd(SHOP)], Vec::new());
+    let chain = before.with(vec![step, passwd(SHOP)], &Default::default(), Vec::new());
     admitted(&chain, &Attempt { peer: ([10, 0, 0, 1], 9).into(), ..attempt("tv-1", "ada", "pw") }).await;
     for other in [attempt("tv-2", "ada", "pw"), attempt("tv-1", "bob", "pw"), attempt("tv-1", "ada", "px")] {
         assert_eq!(decide(&chain, &other).await.name(), "failed");

@@ -56,7 +56,7 @@ fn passwd(app: AppId) -> LoginStep {
 }
 
 fn chain(steps: impl Into<Vec<LoginStep>>) -> Chain {
-    Chain::default().with(steps.into(), vec![(SHOP, "shop".to_owned())])
+    Chain::default().with(steps.into(), &Default::default(), vec![(SHOP, "shop".to_owned())])
 }
 
 /// `ada` has the password `one` in the default app, and `two` in the shop.

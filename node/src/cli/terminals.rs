@@ -61,6 +61,10 @@ pub(super) async fn run(command: TerminalCommand, client: &mut Client, out: &mut
         }
         TerminalCommand::Revoke { id } => revoke(id, client, out).await,
         TerminalCommand::Readmit { id } => readmit(id, client, out).await,
+        TerminalCommand::Owner { id, user, shared, release } => {
+            let (app, user) = (client.app.clone(), user.unwrap_or_default());
+            set_owner(admin::SetOwnerRequest { app, id, user, shared, release }, client, out).await
+        }
         TerminalCommand::Credential { id: Some(id), ttl, may, out: None, .. } => {
             credential(id, &Asked { ttl, may }, client, out).await
         }
@@ -108,6 +112,7 @@ async fn get(id: String, client: &mut Client, out: &mut Out) -> Result<(), Failu
             vec!["number".to_owned(), terminal.no.to_string()],
             vec!["alias".to_owned(), terminal.alias.clone().unwrap_or_default()],
             vec!["tags".to_owned(), terminal.tags()],
+            vec!["owner".to_owned(), terminal.owner.clone().unwrap_or_default()],
             vec!["online".to_owned(), terminal.place()],
             vec!["session".to_owned(), if terminal.session { "yes" } else { "no" }.to_owned()],
             vec!["opted out".to_owned(), if terminal.opted_out { "yes" } else { "no" }.to_owned()],
@@ -267,6 +272,20 @@ async fn readmit(id: String, client: &mut Client, out: &mut Out) -> Result<(), F
     out.result(&json!({ "terminal": id }), || format!("terminal {id} may log in again with what has no date"))
 }
 
+async fn set_owner(
+    request: admin::SetOwnerRequest,
+    client: &mut Client,
+    out: &mut Out,
+) -> Result<(), Failure> {
+    let id = request.id.clone();
+    let what = if request.release { "has no owner until its next login" } else { "has its new owner" };
+    let answer = client.call(Repeat::Same, request, |channel, request| async move {
+        client::terminals(channel).set_owner(request).await
+    });
+    answer.await?;
+    out.result(&json!({ "terminal": id }), || format!("terminal {id} {what}"))
+}
+
 /// What credentials are asked for.
 struct Asked {
     ttl: Duration,
@@ -368,6 +387,7 @@ struct Known {
     tags: BTreeMap<String, String>,
     tag_lists: BTreeMap<String, Vec<String>>,
     opted_out: bool,
+    owner: Option<String>,
     online: bool,
     edge: Option<u64>,
     session: bool,
@@ -387,6 +407,7 @@ impl From<admin::Terminal> for Known {
             tags: terminal.tags.into_iter().collect(),
             tag_lists: terminal.tag_lists.into_iter().map(|(key, list)| (key, list.values)).collect(),
             opted_out: terminal.opted_out,
+            owner: Some(terminal.owner).filter(|owner| !owner.is_empty()),
             online: terminal.online,
             edge: Some(terminal.edge).filter(|_| terminal.online),
             session: terminal.session,

@@ -219,8 +219,13 @@ impl Thread {
             self.hints.retain(|hint| !matches!(hint, Effect::Accepted(_)));
         }
         for hint in self.hints.drain(..) {
-            let is_found =
-                !matches!(hint, Effect::Revoked { .. } | Effect::Deleted { .. } | Effect::KeysChanged);
+            let is_found = !matches!(
+                hint,
+                Effect::Revoked { .. }
+                    | Effect::Deleted { .. }
+                    | Effect::KeysChanged
+                    | Effect::LabelsChanged(_)
+            );
             if self.effects.try_send(hint).is_err() {
                 telemetry::effect_dropped();
                 if !is_found {

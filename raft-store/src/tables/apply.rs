@@ -8,6 +8,7 @@ use cluster_proto::{
     command::{EventChange, Terms},
     fleet::FleetChange,
     link::Origin,
+    login::LoginChange,
     receipts::Feed,
 };
 
@@ -90,6 +91,9 @@ fn body(txn: &mut Txn<'_>, origin: Option<&Origin>, body: CommandBody) -> Result
         Restoration(change) => restoration::change(txn, change),
         InstallKey(key) => signing::install_key(txn, &key),
         Access(change) => access::change(txn, change),
+        Login(LoginChange::Admit { login, is_connected }) => {
+            super::spanning::admit::admit(txn, &login, is_connected)
+        }
         Login(change) => login::change(txn, change),
         Fleet(change) => fleet(txn, change),
         Events(change) => events(txn, origin, change),
@@ -164,6 +168,7 @@ fn fleet(txn: &mut Txn<'_>, change: FleetChange) -> Result<Applied, StoreError> 
         AddBridge(bridge) => bridges::add(txn, *bridge),
         RemoveBridge(name) => bridges::remove(txn, name),
         Import { app, terminals, retained } => import::import(txn, app, terminals, &retained),
+        Resubscribe(app, terminals) => super::session::imported::resubscribe(txn, app, &terminals),
     }
 }
 

@@ -1,10 +1,10 @@
 //! Logins: steps, rules, revocation lists and users.
 
 use cluster_proto::{
-    AppId, TerminalId,
+    AppId, Level, TerminalId,
     login::{
-        LOGINS_LEN_MAX, LoginApp, LoginChange, LoginCounts, LoginStep, Logins, STEPS_MAX, User, UserRow,
-        VOIDED_KEPT, VoidedUsers,
+        LOGINS_LEN_MAX, LoginApp, LoginChange, LoginCounts, LoginStep, Logins, OptionsByStep, STEPS_MAX,
+        StepOptions, User, UserRow, VOIDED_KEPT, VoidedUsers,
     },
 };
 
@@ -17,6 +17,7 @@ use super::{
         txn::Txn,
         value::Stored as _,
     },
+    terminal::owners,
 };
 use crate::{Applied, Effect, Refusal};
 
@@ -29,6 +30,15 @@ impl Tables {
         let mut logins: Logins = self.ask(|view| read(view, &keys::logins())).unwrap_or_default();
         keep_apps(&mut logins, |app| self.has_app(app));
         logins
+    }
+
+    /// The same with the options of the steps, both as of one moment.
+    pub fn logins_with_options(&self) -> (Logins, OptionsByStep) {
+        let (logins, options) =
+            self.ask(|view| Ok((read(view, &keys::logins())?, read(view, &keys::step_options())?)));
+        let mut logins: Logins = logins.unwrap_or_default();
+        keep_apps(&mut logins, |app| self.has_app(app));
+        (logins, options.unwrap_or_default())
     }
 
     /// Cheap to ask for.
@@ -75,9 +85,15 @@ pub(super) fn change(txn: &mut Txn<'_>, change: LoginChange) -> Result<Applied, 
         return Ok(Applied::Refused(Refusal::UnknownApp));
     }
     match change {
-        LoginChange::SetStep { step, before } => {
-            edit(txn, |logins, id| set_step(&mut logins.steps, LoginStep { id, ..*step }, before))
+        LoginChange::SetStep { step, before } => set_step_with(txn, *step, before, StepOptions::default()),
+        LoginChange::SetStepWithOptions { step, before, options } => {
+            set_step_with(txn, *step, before, *options)
         }
+        // It spans several domains, so `apply` routes it.
+        LoginChange::Admit { .. } => Ok(Applied::Done),
+        LoginChange::AddOwners(app, all) => owners::add(txn, app, all),
+        LoginChange::ProveIds(app, ids) => owners::prove(txn, app, &ids),
+        LoginChange::SetOwner(app, id, owner) => Ok(owners::set(txn, app, &id, owner)),
         LoginChange::RemoveStep(name) => edit(txn, |logins, _| {
             logins.steps.remove(place(&logins.steps, &name)?);
             Ok(())
@@ -127,7 +143,14 @@ fn keep_apps(logins: &mut Logins, stays: impl Fn(AppId) -> bool) {
 
 fn app_of(change: &LoginChange) -> Option<AppId> {
     match change {
-        LoginChange::SetStep { step, .. } if let LoginApp::Fixed(app) = step.app => Some(app),
+        LoginChange::SetStep { step, .. } | LoginChange::SetStepWithOptions { step, .. }
+            if let LoginApp::Fixed(app) = step.app =>
+        {
+            Some(app)
+        }
+        LoginChange::AddOwners(app, _) | LoginChange::ProveIds(app, _) | LoginChange::SetOwner(app, ..) => {
+            Some(*app)
+        }
         LoginChange::SetRules(app, _)
         | LoginChange::SetUsers(app, _)
         | LoginChange::SetUserRules(app, _)
@@ -154,6 +177,28 @@ fn edit(
     txn.put(keys::login_counts(), &counts);
     txn.effects.push(Effect::LoginsChanged);
     Ok(Applied::Done)
+}
+
+/// Also forgets the options of steps that were removed.
+fn set_step_with(
+    txn: &mut Txn<'_>,
+    step: LoginStep,
+    before: Option<String>,
+    options: StepOptions,
+) -> Result<Applied, StoreError> {
+    let name = step.name.clone();
+    let applied = edit(txn, |logins, id| set_step(&mut logins.steps, LoginStep { id, ..step }, before))?;
+    if applied == Applied::Done && txn.level() >= Level::RECOVERY {
+        let steps = txn.read::<Logins>(&keys::logins())?.unwrap_or_default().steps;
+        let old = txn.read::<OptionsByStep>(&keys::step_options())?.unwrap_or_default();
+        let of = |step: &LoginStep| if step.name == name { Some(&options) } else { old.of(step.id) };
+        let all = steps.iter().filter_map(|step| Some((step.id, of(step)?.clone())));
+        let all = OptionsByStep(all.filter(|(_, options)| *options != StepOptions::default()).collect());
+        if all != old {
+            txn.put(keys::step_options(), &all);
+        }
+    }
+    Ok(applied)
 }
 
 fn set_step(steps: &mut Vec<LoginStep>, mut step: LoginStep, before: Option<String>) -> Result<(), Refusal> {

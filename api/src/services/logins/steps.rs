@@ -1,18 +1,20 @@
 //! Steps as callers give them, and as they are shown.
 
 use cluster_proto::{
+    Level,
     admin::{self, login::Method},
     audience::check_tag_key,
     limits::{TAGS_MAX, TERMINAL_ID_LEN_MAX},
     link::ListenerKind,
     login::{
         CLIENT_ID, JwtKeys, LabelClaims, LoginApp, LoginChange, LoginHook, LoginMethod, LoginStep, Secret,
-        USER_NAME,
+        StepOptions, USER_NAME,
     },
 };
 use raft_store::CommandBody;
 use tonic::Status;
 
+use super::options;
 use crate::{
     auth::Caller,
     reason::Reason,
@@ -20,6 +22,7 @@ use crate::{
         Services,
         validate::{self, invalid, too_much, wrong},
     },
+    status,
     webhook::check_url,
 };
 
@@ -53,6 +56,10 @@ impl Services {
             }
         };
         let step = step(&asked, app)?;
+        let options = options::read(&asked, &step, self.tables.level())?;
+        check_claims(&step, &options)?;
+        check_listeners(&step)?;
+        login::check(&step, &options).map_err(|why| wrong(Reason::FieldInvalid, "login", why))?;
         if !request.replace && self.tables.logins().steps.iter().any(|other| other.name == step.name) {
             let why = format!(
                 "there is a login step {:?}: choose another name, or replace it (--replace)",
@@ -62,14 +69,23 @@ impl Services {
         }
         let act = caller.act("login.add", app_name, audited(&step));
         let before = Some(request.before).filter(|before| !before.is_empty());
-        self.commit_as(act, CommandBody::Login(LoginChange::SetStep { step: Box::new(step), before })).await
+        let step = Box::new(step);
+        let change = match options == StepOptions::default() {
+            true => LoginChange::SetStep { step, before },
+            false if self.tables.level() < Level::RECOVERY => {
+                return Err(status::upgrade_unfinished(Level::RECOVERY, ""));
+            }
+            false => LoginChange::SetStepWithOptions { step, before, options: Box::new(options) },
+        };
+        self.commit_as(act, CommandBody::Login(change)).await
     }
 
     pub(super) fn steps(&self) -> admin::LoginsResponse {
-        let (logins, apps) = (self.tables.logins(), self.tables.apps());
+        let ((logins, options), apps) = (self.tables.logins_with_options(), self.tables.apps());
         let show = |step: LoginStep| {
             let name = apps.iter().find(|(app, _)| step.app == LoginApp::Fixed(*app));
-            shown(step, name.map(|(_, name)| name.clone()).unwrap_or_default())
+            let options = options.of(step.id).cloned().unwrap_or_default();
+            shown(step, options, name.map(|(_, name)| name.clone()).unwrap_or_default())
         };
         let revoked = logins.revoked.into_iter().map(|list| admin::RevokedCertificates {
             issuer: list.issuer,
@@ -127,7 +143,7 @@ fn step(asked: &admin::Login, app: LoginApp) -> Result<LoginStep, Status> {
             ));
         }
     };
-    let step = LoginStep {
+    Ok(LoginStep {
         id: 0,
         name: asked.name.clone(),
         app,
@@ -141,11 +157,7 @@ fn step(asked: &admin::Login, app: LoginApp) -> Result<LoginStep, Status> {
         trust: asked.trust.clone(),
         terminal: if asked.terminal.is_empty() { terminal } else { &asked.terminal }.to_owned(),
         register: labels(asked)?,
-    };
-    check_claims(&step)?;
-    check_listeners(&step)?;
-    login::check(&step).map_err(|why| wrong(Reason::FieldInvalid, "login", why))?;
-    Ok(step)
+    })
 }
 
 fn check_listeners(step: &LoginStep) -> Result<(), Status> {
@@ -180,7 +192,7 @@ fn labels(asked: &admin::Login) -> Result<Option<LabelClaims>, Status> {
 }
 
 /// A claim that the method never has would refuse everybody, or label nobody, in silence.
-fn check_claims(step: &LoginStep) -> Result<(), Status> {
+fn check_claims(step: &LoginStep, options: &StepOptions) -> Result<(), Status> {
     let own: Option<&[&str]> = match step.method {
         LoginMethod::Passwd { .. } => Some(&[]),
         LoginMethod::Certificate => Some(&login::certificate::CLAIMS),
@@ -194,6 +206,8 @@ fn check_claims(step: &LoginStep) -> Result<(), Status> {
         named.extend(alias.iter().map(|claim| ("login.alias", claim)));
         named.extend(tags.iter().map(|(_, claim)| ("login.tags", claim)));
     }
+    named.extend(options.required.iter().map(|(claim, _)| ("login.require", claim)));
+    named.extend(options.user_claim.iter().map(|claim| ("login.user_claim", claim)));
     let known = [&[CLIENT_ID, USER_NAME], own.unwrap_or_default()].concat();
     let is_unknown = |claim: &str| {
         claim.is_empty() || ((own.is_some() || claim.starts_with("mqtt:")) && !known.contains(&claim))
@@ -282,7 +296,8 @@ fn url(field: &str, text: &str, allow_http: bool) -> Result<String, Status> {
     Err(wrong(Reason::FieldInvalid, field, why))
 }
 
-fn shown(step: LoginStep, app: String) -> admin::Login {
+fn shown(step: LoginStep, options: StepOptions, app: String) -> admin::Login {
+    let options = options::shown(options, &step.method);
     let is_clear = |url: &str| check_url(url, false).is_err();
     let method = match step.method {
         LoginMethod::Passwd { by_client_id } => Method::Passwd(admin::PasswdLogin { by_client_id }),
@@ -322,5 +337,6 @@ fn shown(step: LoginStep, app: String) -> admin::Login {
         register,
         alias: labels.alias.unwrap_or_default(),
         tags: labels.tags.into_iter().collect(),
+        ..options
     }
 }

@@ -39,7 +39,7 @@ impl Services {
         &self,
         request: admin::TestLoginRequest,
     ) -> Result<admin::TestLoginResponse, Status> {
-        let (attempt, logins) = (attempt(request)?, self.tables.logins_in_force());
+        let (attempt, (logins, options)) = (attempt(request)?, self.tables.logins_in_force());
         let now_s = self.gate.now_ms() / 1_000;
         let shown = Shown::of_chain(&attempt.certificates);
         if shown.is_some_and(|shown| certificate::is_revoked(&logins.revoked, &shown.marks)) {
@@ -61,7 +61,7 @@ impl Services {
                 why: why.to_owned(),
             });
         };
-        let chain = Chain::default().with(logins.steps.clone(), self.tables.apps());
+        let chain = Chain::default().with(logins.steps.clone(), &options, self.tables.apps());
         let answer = match chain.decide(&attempt, &Kept(&self.tables), now_s, tell).await {
             Verdict::Allow(identity) => self.admitted(&logins, &identity),
             verdict => said(verdict.name(), verdict.why()),
@@ -101,11 +101,22 @@ impl Services {
             };
             return said("deny", &format!("terminal {id} is revoked, or was deleted: {advice}"));
         }
+        if let Some(row) = self.tables.owner(*app, id)
+            && identity.claimant.take(Some(&row.owner)).is_none()
+        {
+            let advice = "change that with `carillon terminal owner`, or add the step with --share-ids";
+            return said("deny", &format!("terminal {id} belongs to {}: {advice}", row.owner));
+        }
         let record = self.tables.terminal_by_id(*app, id).filter(|record| record.no.is_registered());
         let registers = identity.register && record.is_none();
         let labels = match record {
-            Some(record) => Labels { tags: record.tags, alias: record.alias },
-            None => Labels { tags: tags.clone().unwrap_or_default(), alias: alias.clone() },
+            Some(record) => {
+                identity.to_login().labels_after(&Labels { tags: record.tags, alias: record.alias })
+            }
+            None => Labels {
+                tags: tags.clone().unwrap_or_default(),
+                alias: alias.clone().filter(|alias| !alias.is_empty()),
+            },
         };
         let mut grant = Grant::of_login(*app, id.clone(), identity.login.clone());
         grant.apply_rules(logins.rules_of(*app), &labels);

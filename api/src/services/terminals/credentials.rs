@@ -4,6 +4,7 @@ use cluster_proto::{
     AppId, TerminalId, TerminalNo, admin,
     command::NewTerminal,
     credential::{AUDIENCE_TERMINAL, SigningKey, TerminalClaims},
+    owner::Owner,
 };
 use futures_util::stream::{BoxStream, StreamExt as _, unfold};
 use net::tokens;
@@ -42,6 +43,7 @@ impl Services {
         }
         let app = self.app(&name).await?;
         let numbered = self.numbered(app, ids).await?;
+        self.add_owners(app, numbered.iter().map(|(id, _)| (id.clone(), Owner::Proven)).collect()).await?;
         self.still_leads().await?;
         let key = self.tables.signing_key().ok_or_else(status::not_initialised)?;
         let edges = self.edges().await;

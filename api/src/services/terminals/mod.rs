@@ -4,6 +4,7 @@ mod bulk;
 mod credentials;
 mod list;
 mod log_out;
+pub(super) mod owner;
 mod register;
 
 use std::collections::{BTreeMap, HashMap};
@@ -213,6 +214,15 @@ impl Terminals for Services {
         self.commit_as(act, CommandBody::Login(LoginChange::Readmit(app, id))).await?;
         Ok(Response::new(admin::ReadmitResponse {}))
     }
+
+    async fn set_owner(
+        &self,
+        request: Request<admin::SetOwnerRequest>,
+    ) -> Result<Response<admin::SetOwnerResponse>, Status> {
+        let caller = self.gate.allow(&request, Scope::Terminals)?;
+        self.replace_owner(&caller, request.into_inner()).await?;
+        Ok(Response::new(admin::SetOwnerResponse {}))
+    }
 }
 
 impl Services {
@@ -257,6 +267,7 @@ impl Services {
             tags,
             tag_lists,
             opted_out: !self.tables.opted_out(app, &TerminalSet::one(record.no)).is_empty(),
+            owner: self.tables.owner(app, &record.id).map(|row| row.owner.to_string()).unwrap_or_default(),
             online: edge.is_some(),
             edge: edge.map_or(0, |edge| edge.0),
             registered_at_ms: self.tables.true_ms(record.registered_at_ms),

@@ -38,7 +38,22 @@ pub(super) struct ImportArgs {
     #[arg(long)]
     keep_rules: bool,
     #[command(flatten)]
+    sessions: SessionArgs,
+    #[command(flatten)]
     hashes: UserArgs,
+}
+
+#[derive(Clone, Copy, Debug, Default, Args)]
+struct SessionArgs {
+    /// Tell each device at its first CONNECT that it has no session, so that it subscribes again; its queue is kept
+    #[arg(long)]
+    resubscribe: bool,
+    /// Do not make the user of each session the owner of its terminal: whoever logs in first becomes that
+    #[arg(long)]
+    no_owners: bool,
+    /// Push queued messages by terminal id, so that they need no subscription and no rule is checked
+    #[arg(long)]
+    unchecked_queues: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -108,7 +123,7 @@ pub(super) async fn run(args: ImportArgs, client: &mut Client, out: &mut Out) ->
         found.sessions.retain(|session| ids.contains(&session.client_id));
     }
     let now_s = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
-    let mut plan = Plan::new(found, users, is_wanted, now_s).map_err(Failure::Refused)?;
+    let mut plan = Plan::new(found, users, is_wanted, args.sessions, now_s).map_err(Failure::Refused)?;
     plan.access.keeps_rules = args.keep_rules;
     let told = sent::send(plan, args.dry_run, client).await?;
     out.result(&told, || told.text())

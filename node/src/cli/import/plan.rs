@@ -5,15 +5,16 @@ use std::{collections::BTreeMap, sync::Arc};
 use cluster_proto::{
     TerminalId, admin,
     limits::{PAYLOAD_LEN_MAX, PROPERTIES_LEN_MAX},
+    login::USER_NAME_LEN_MAX,
 };
 use fabric_core::{
     mqtt::rules,
-    subscriptions::filter::{is_own_topic, is_sys_topic, validate_filter, validate_topic},
+    subscriptions::filter::{is_own_topic, is_sys_topic, matches, validate_filter, validate_topic},
 };
 use import::{Found, Message, Session, Subscription};
 use prost::Message as _;
 
-use super::{Part, access::Access};
+use super::{Part, SessionArgs, access::Access};
 
 #[derive(Debug, Default)]
 pub(super) struct Plan {
@@ -24,6 +25,7 @@ pub(super) struct Plan {
     pub(super) queued: Vec<(String, Vec<Arc<Message>>)>,
     pub(super) left_out: Vec<String>,
     pub(super) now_s: u64,
+    pub(super) sessions: SessionArgs,
     /// By what they are: how many, and the first.
     unfit: BTreeMap<&'static str, (usize, String)>,
 }
@@ -33,10 +35,11 @@ impl Plan {
         found: Found,
         users: Vec<admin::User>,
         is_wanted: impl Fn(Part) -> bool,
+        options: SessionArgs,
         now_s: u64,
     ) -> Result<Self, String> {
         let Found { retained, sessions, users: exported, app_rules, mut user_rules, left_out, .. } = found;
-        let mut plan = Self { left_out, now_s, ..Self::default() };
+        let mut plan = Self { left_out, now_s, sessions: options, ..Self::default() };
         for rule in app_rules.iter().chain(user_rules.values().flatten()) {
             rules::parse(rule).map_err(|why| format!("the rule {rule:?} cannot be used: {why}"))?;
         }
@@ -79,12 +82,17 @@ impl Plan {
     }
 
     fn add_session(&mut self, session: Session, is_whole: bool) {
-        let Session { client_id: id, expiry_s, mut subscriptions, mut queued } = session;
+        let Session { client_id: id, user, expiry_s, mut subscriptions, mut queued } = session;
         if TerminalId::new(id.as_str()).is_err() {
             return self.leave_out("Sessions whose client id can be no terminal's", &id);
         }
+        let user = user.filter(|_| !self.sessions.no_owners).unwrap_or_default();
+        if user.len() > USER_NAME_LEN_MAX {
+            return self
+                .leave_out("Sessions whose user name is too long for an owner (see --no-owners)", &id);
+        }
         if !is_whole {
-            return self.terminals.push(admin::ImportedTerminal { id, ..Default::default() });
+            return self.terminals.push(admin::ImportedTerminal { id, user, ..Default::default() });
         }
         for unfit in subscriptions
             .extract_if(.., |it| validate_filter(&it.filter).is_err() || is_sys_topic(&it.filter))
@@ -92,12 +100,20 @@ impl Plan {
             self.leave_out("Subscriptions to $SYS, or with a filter beyond the limits,", &unfit.filter);
         }
         queued.retain(|message| self.is_fit(message));
+        if !self.sessions.unchecked_queues {
+            let is_subscribed = |topic: &str| subscriptions.iter().any(|it| matches(topic, &it.filter));
+            for message in queued.extract_if(.., |message| !is_subscribed(&message.topic)) {
+                let what = "Queued messages that no stored subscription matches (see --unchecked-queues)";
+                self.leave_out(what, &message.topic);
+            }
+        }
         self.queued.push((id.clone(), queued));
         let subscriptions = subscriptions.into_iter().map(subscription).collect();
         self.terminals.push(admin::ImportedTerminal {
             id,
             session_expiry_s: expiry_s.unwrap_or(u32::MAX),
             subscriptions,
+            user,
         });
     }
 
@@ -174,7 +190,7 @@ mod tests {
             sessions: vec![session("tv"), session("a\n"), session("b\n")],
             ..Found::default()
         };
-        let plan = Plan::new(found, Vec::new(), |_| true, 10).expect("a plan");
+        let plan = Plan::new(found, Vec::new(), |_| true, SessionArgs::default(), 10).expect("a plan");
         assert_eq!((plan.retained.len(), plan.retained[0].ttl_ms, plan.terminals.len()), (1, 2_000, 1));
         assert_eq!(plan.left_out.len(), 3, "{:?}", plan.left_out);
         assert!(

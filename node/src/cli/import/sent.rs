@@ -51,15 +51,20 @@ pub(super) async fn bridge_ids(client: &mut Client) -> Result<Option<HashSet<Str
 }
 
 pub(super) async fn send(plan: Plan, dry_run: bool, client: &mut Client) -> Result<Told, Failure> {
-    let Plan { access, retained, terminals, mut queued, left_out, now_s, .. } = plan;
+    let Plan { access, retained, terminals, mut queued, left_out, now_s, sessions: options, .. } = plan;
     let mut told = Told { dry_run, left_out, ..Told::default() };
     check_queues(&queued, client).await?;
     access.send(&mut told, client).await?;
     let sessions = terminals.iter().filter(|terminal| terminal.session_expiry_s > 0).count();
     let found = [terminals.len(), sessions, retained.len()];
-    let asked = admin::ImportRequest { app: client.app.clone(), dry_run, ..Default::default() };
+    let asked = admin::ImportRequest {
+        app: client.app.clone(),
+        dry_run,
+        resubscribe: options.resubscribe,
+        ..Default::default()
+    };
     let requests = calls(terminals).map(|terminals| admin::ImportRequest { terminals, ..asked.clone() });
-    let (mut taken, mut moved) = ([0; 3], HashSet::new());
+    let (mut taken, mut moved, mut of_others) = ([0; 3], HashSet::new(), Vec::new());
     for request in
         requests.chain(calls(retained).map(|retained| admin::ImportRequest { retained, ..asked.clone() }))
     {
@@ -67,6 +72,7 @@ pub(super) async fn send(plan: Plan, dry_run: bool, client: &mut Client) -> Resu
         let answer = client.call(Repeat::Same, request, import).await?;
         taken = [taken[0] + answer.registered, taken[1] + answer.sessions, taken[2] + answer.retained];
         moved.extend(answer.moved);
+        of_others.extend(answer.other_owner);
     }
     [told.terminals, told.sessions, told.retained] =
         [0, 1, 2].map(|part| Count::new(found[part], taken[part]));
@@ -74,11 +80,20 @@ pub(super) async fn send(plan: Plan, dry_run: bool, client: &mut Client) -> Resu
         told.left_out
             .push(format!("Terminals that have come here already are left as they are: {}.", moved.len()));
     }
+    if let Some(id) = of_others.first() {
+        told.left_out.push(format!(
+            "Terminals that another user owns here are left out with their queues: {}, such as {id:?}. \
+             Run `carillon terminal owner ID --release`, and import again.",
+            of_others.len()
+        ));
+    }
+    moved.extend(of_others);
     queued.retain(|(id, _)| !moved.contains(id));
     told.queued = Count::new(queued.iter().map(|(_, messages)| messages.len()).sum(), 0);
     if told.queued.found > 0 {
         let app = client.app.clone();
         let pushes = queued.iter().flat_map(|(id, messages)| pushes(&app, id, messages, now_s));
+        let pushes = pushes.map(|push| if options.unchecked_queues { push } else { to_subscriber(push) });
         told.queued.taken = if dry_run { None } else { Some(push_all(pushes, client).await?) };
     }
     Ok(told)
@@ -128,6 +143,14 @@ fn pushes(
         admin::PushRequest { app: app.to_owned(), ttl_ms, idempotency_key, ignore_opt_out: true, ..push }
     };
     messages.iter().map(push).collect()
+}
+
+/// The same push, owed to the session of its terminal. The rules are then checked when it is delivered.
+fn to_subscriber(push: admin::PushRequest) -> admin::PushRequest {
+    let subscribers = admin::Audience { of: Some(admin::audience::Of::Topic(admin::Subscribers {})) };
+    let members = push.audience.into_iter().chain([subscribers]).collect();
+    let audience = Some(admin::Audience { of: Some(admin::audience::Of::And(admin::And { members })) });
+    admin::PushRequest { audience, ..push }
 }
 
 /// Answers how many are new.

@@ -111,6 +111,18 @@ pub(in crate::cli) struct StepArgs {
     /// Ask it only about client ids that begin so
     #[arg(long, value_name = "TEXT")]
     client_id_prefix: Option<String>,
+    /// Ask it only about user names that begin with this
+    #[arg(long, value_name = "TEXT")]
+    user_prefix: Option<String>,
+    /// The value that a claim must have; {mqtt:client-id} and {mqtt:user} stand for those of CONNECT; may be repeated
+    #[arg(long, value_name = "CLAIM=VALUE")]
+    require: Vec<String>,
+    /// The claim that is {user} in rules; '' for none [default: cn of a certificate]
+    #[arg(long, value_name = "CLAIM")]
+    user_claim: Option<String>,
+    /// Let its users log in as terminals of its other users (step), or as any terminal (app)
+    #[arg(long, value_name = "SCOPE", value_parser = ["step", "app"])]
+    share_ids: Option<String>,
     /// Authorities (PEM): of the hook or the key set, beside the system's; or the only ones whose certificates it takes
     #[arg(long, value_name = "FILE")]
     trust: Option<PathBuf>,
@@ -129,6 +141,9 @@ pub(in crate::cli) struct StepArgs {
     /// A claim that becomes a tag then, CLAIM or KEY=CLAIM; may be repeated
     #[arg(long, value_name = "CLAIM", requires = "register")]
     tag: Vec<String>,
+    /// Every login sets that alias and those tags; a change of alias is a logout
+    #[arg(long, requires = "register")]
+    relabel: bool,
 }
 
 impl AddCommand {
@@ -162,6 +177,11 @@ impl AddCommand {
             register: step.register,
             alias: step.alias.unwrap_or_default(),
             tags,
+            require: required_claims(&step.require)?,
+            user_claim: step.user_claim,
+            user_prefix: step.user_prefix.unwrap_or_default(),
+            share_ids: step.share_ids.unwrap_or_default(),
+            relabel: step.relabel,
         };
         Ok(admin::AddLoginRequest {
             login: Some(login),
@@ -169,6 +189,19 @@ impl AddCommand {
             replace: step.replace,
         })
     }
+}
+
+fn required_claims(given: &[String]) -> Result<HashMap<String, String>, Failure> {
+    let mut required = HashMap::new();
+    for text in given {
+        let Some((claim, value)) = text.split_once('=') else {
+            return Err(Failure::Usage(format!("--require {text} has no value: give CLAIM=VALUE")));
+        };
+        if required.insert(claim.to_owned(), value.to_owned()).is_some() {
+            return Err(Failure::Usage(format!("--require {claim} is given twice")));
+        }
+    }
+    Ok(required)
 }
 
 impl JwtArgs {

@@ -146,7 +146,8 @@ fn as_json(login: &admin::Login) -> Value {
     json!({
         "name": name, "method": method, method: details, "app": app, "app_claim": app_claim, "listeners": listeners,
         "client_id_prefix": client_id_prefix, "trust": trust, "terminal": terminal,
-        "register": register, "alias": alias, "tags": tags,
+        "register": register, "alias": alias, "tags": tags, "relabel": login.relabel, "require": login.require,
+        "user_claim": login.user_claim, "user_prefix": login.user_prefix, "share_ids": login.share_ids,
     })
 }
 
@@ -179,6 +180,14 @@ fn row(login: &admin::Login) -> Vec<String> {
     let mut whom = if login.listeners.is_empty() { "all".to_owned() } else { login.listeners.join(",") };
     if !login.client_id_prefix.is_empty() {
         whom += &format!(" {}*", login.client_id_prefix);
+    }
+    if !login.user_prefix.is_empty() {
+        whom += &format!(" users {}*", login.user_prefix);
+    }
+    let required: std::collections::BTreeMap<_, _> = login.require.iter().collect();
+    let mut checks = required.iter().fold(checks, |all, (claim, value)| format!("{all}, {claim}={value}"));
+    if !login.share_ids.is_empty() {
+        checks += &format!(", ids shared in the {}", login.share_ids);
     }
     let registers = if login.register { "yes" } else { "no" };
     vec![login.name.clone(), app, whom, login.terminal.clone(), registers.to_owned(), checks]

@@ -1,7 +1,7 @@
 //! What restores and recoveries have paused, and what they lost.
 
 use cluster_proto::{
-    login::Logins,
+    login::{Logins, OptionsByStep},
     restoration::{GAPS_MAX, Gap, Gaps, Restoration, RestorationChange},
 };
 
@@ -34,8 +34,9 @@ impl Tables {
     }
 
     /// The logins to decide by: while outbound traffic is paused, steps that would call a server fail.
-    pub fn logins_in_force(&self) -> Logins {
-        if self.is_outbound_paused() { self.logins().without_calls() } else { self.logins() }
+    pub fn logins_in_force(&self) -> (Logins, OptionsByStep) {
+        let (logins, options) = self.logins_with_options();
+        (if self.is_outbound_paused() { logins.without_calls() } else { logins }, options)
     }
 
     /// Whether terminals are sent nothing.

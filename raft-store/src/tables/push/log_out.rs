@@ -10,31 +10,41 @@ use crate::{
     Applied,
     tables::{
         Tables,
-        storage::{db::read, error::StoreError, keys, txn::Txn},
+        storage::{
+            db::{Read, read},
+            error::StoreError,
+            keys,
+            txn::Txn,
+        },
     },
 };
 
 impl Tables {
     /// What is pending for a terminal, released or not: all of it, or what names it by an alias.
     pub fn pending_for(&self, no: TerminalNo, everything: bool) -> Vec<PushId> {
-        self.ask_snapshot(|tables| {
-            let mut owed = BTreeSet::from_iter(abandon::all_pushes(tables, &keys::owed_all(no))?);
-            owed.extend(abandon::all_pushes(tables, &keys::block_owed_all(no.block()))?);
-            let mut pending = Vec::new();
-            for push in owed {
-                let is_meant = everything
-                    || read::<TerminalSet>(tables, &keys::personal(push))?
-                        .is_some_and(|set| set.contains(no));
-                if is_meant
-                    && let Some(sets) = PushSets::open(tables, push)?
-                    && sets.is_pending(tables, no)?
-                {
-                    pending.push(push);
-                }
-            }
-            Ok(pending)
-        })
+        self.ask_snapshot(|tables| pending_for(tables, no, everything))
     }
+}
+
+pub(crate) fn pending_for(
+    tables: &impl Read,
+    no: TerminalNo,
+    everything: bool,
+) -> Result<Vec<PushId>, StoreError> {
+    let mut owed = BTreeSet::from_iter(abandon::all_pushes(tables, &keys::owed_all(no))?);
+    owed.extend(abandon::all_pushes(tables, &keys::block_owed_all(no.block()))?);
+    let mut pending = Vec::new();
+    for push in owed {
+        let is_meant = everything
+            || read::<TerminalSet>(tables, &keys::personal(push))?.is_some_and(|set| set.contains(no));
+        if is_meant
+            && let Some(sets) = PushSets::open(tables, push)?
+            && sets.is_pending(tables, no)?
+        {
+            pending.push(push);
+        }
+    }
+    Ok(pending)
 }
 
 pub(crate) fn take(

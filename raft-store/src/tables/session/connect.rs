@@ -7,7 +7,7 @@ use cluster_proto::{
     rows::SessionRow,
 };
 
-use super::{Found, answers, ending, exchanges, wills};
+use super::{Found, answers, ending, exchanges, imported, wills};
 use crate::{
     Applied,
     tables::{
@@ -25,7 +25,7 @@ pub(crate) fn open(txn: &mut Txn<'_>, open: &OpenSession) -> Result<Applied, Sto
         // The same CONNECT again: a proposal may be repeated around a leader change.
         Found { no: Some(no), row: Some(row), is_own: true } => go_on(txn, no, row, open, true),
         Found { no: Some(no), row: Some(mut row), .. } if !open.clean_start && row.expiry_s > 0 => {
-            row.present = true;
+            row.present = !imported::take_resubscribe(txn, no, &row)?;
             let will = wills::replaced(txn, no, &mut row)?;
             let answer = go_on(txn, no, row, open, false)?;
             wills::publish(txn, will)?;

@@ -8,7 +8,7 @@ use cluster_proto::{
 };
 use roaring::RoaringBitmap;
 
-use super::{exchanges, wills};
+use super::{exchanges, imported, wills};
 use crate::{
     Applied,
     tables::{
@@ -116,6 +116,7 @@ fn end_without_wills(txn: &mut Txn<'_>, nos: &[TerminalNo]) -> Result<Vec<Will>,
             ended.extend(subscription::remove(txn, terminal.app, *no, filter)?.emptied);
         }
         exchanges::clear(txn, *no)?;
+        imported::take_resubscribe(txn, *no, &row)?;
         wills.extend(wills::take(txn, *no, &mut row)?);
         session::unindex(txn, *no, &row);
         txn.delete(keys::session(*no));

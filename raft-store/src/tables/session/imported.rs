@@ -2,9 +2,10 @@
 
 use cluster_proto::{
     AppId, Incarnation, NodeId, TerminalId, TerminalNo, command::Holder, fleet::ImportedSession,
-    limits::subscriptions_per_session_max,
+    limits::subscriptions_per_session_max, rows::SessionRow,
 };
 
+use crate::Applied;
 use crate::tables::{
     session::{self, Found},
     storage::{db::Read as _, error::StoreError, keys, txn::Txn},
@@ -52,4 +53,32 @@ pub(crate) fn put(
     }
     session::detach(txn, no, &mut row, imported.expiry_s);
     Ok(())
+}
+
+pub(crate) fn resubscribe(
+    txn: &mut Txn<'_>,
+    app: AppId,
+    terminals: &[TerminalId],
+) -> Result<Applied, StoreError> {
+    for terminal in terminals {
+        if let Some(no) = numbers::find(txn, app, terminal)?
+            && txn.read::<SessionRow>(&keys::session(no))?.is_some_and(|row| row.edge == NOWHERE)
+        {
+            txn.put(keys::resubscribe(no), &());
+        }
+    }
+    Ok(Applied::Done)
+}
+
+/// Whether the session was marked by [`resubscribe`]; removes the mark.
+pub(super) fn take_resubscribe(
+    txn: &mut Txn<'_>,
+    no: TerminalNo,
+    row: &SessionRow,
+) -> Result<bool, StoreError> {
+    let is_marked = row.edge == NOWHERE && txn.get(&keys::resubscribe(no))?.is_some();
+    if is_marked {
+        txn.delete(keys::resubscribe(no));
+    }
+    Ok(is_marked)
 }

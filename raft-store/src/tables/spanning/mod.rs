@@ -1,6 +1,7 @@
 //! Commands that belong to no one domain, because they change several.
 
 pub(super) mod accept_push;
+pub(super) mod admit;
 pub(super) mod bridges;
 pub(super) mod edge_lives;
 pub(super) mod import;

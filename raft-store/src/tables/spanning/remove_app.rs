@@ -158,7 +158,7 @@ fn remove_rest(txn: &mut Txn<'_>, app: AppId, limit: usize) -> Result<bool, Stor
         [keys::revocations(app), keys::former_nos(app), keys::receipts_of(app), keys::events_of(app)];
     let by_name =
         [keys::user(app, ""), keys::readmissions(app), keys::saved_audience(app, ""), keys::opt_outs(app)];
-    for all in of_terminals.into_iter().chain(by_name) {
+    for all in of_terminals.into_iter().chain(by_name).chain([keys::owners(app), keys::owner_checks(app)]) {
         let some = txn.keys(&all, left)?;
         left -= some.len();
         some.into_iter().for_each(|key| txn.delete(key));

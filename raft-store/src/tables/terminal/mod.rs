@@ -4,6 +4,7 @@
 pub(super) mod labels;
 pub(super) mod numbers;
 pub(crate) mod opt_out;
+pub(crate) mod owners;
 pub(crate) mod registry;
 pub(super) mod revocations;
 pub(super) mod seen;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_proto::{
-    AppId, TerminalId, TerminalNo, TerminalSet,
+    AppId, Level, TerminalId, TerminalNo, TerminalSet,
     command::{LabelChange, NewTerminal, ValueChange},
     limits::TAGS_MAX,
     rows::{AppRow, Labels, TerminalRow},
@@ -12,7 +12,7 @@ use roaring::RoaringBitmap;
 
 use super::{labels, numbers, opt_out, seen};
 use crate::{
-    Applied, Refusal,
+    Applied, Effect, Refusal,
     tables::{
         Tables,
         app::{self, quotas},
@@ -26,6 +26,9 @@ use crate::{
         },
     },
 };
+
+/// Their labels must fit one frame.
+const LABELS_PER_EFFECT_MAX: usize = 256;
 
 /// A terminal, registered or lent a number.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -156,6 +159,10 @@ fn relabel(txn: &mut Txn<'_>, no: TerminalNo, row: TerminalRow, labels: Labels) 
         opt_out::follow(txn, row.app, no, Some((&row.id, labels.alias.as_ref())))?;
     }
     txn.put(keys::terminal(no), &TerminalRow { labels, ..row });
+    match txn.effects.last_mut() {
+        Some(Effect::LabelsChanged(nos)) if nos.len() < LABELS_PER_EFFECT_MAX => nos.push(no),
+        _ => txn.effects.push(Effect::LabelsChanged(vec![no])),
+    }
     Ok(())
 }
 
@@ -248,6 +255,9 @@ pub(crate) fn remove(
         opt_out::follow(txn, app, *no, None)?;
         txn.delete(keys::terminal_id(app, &row.id));
         txn.delete(keys::terminal(*no));
+        if txn.level() >= Level::RECOVERY {
+            txn.delete(keys::owner(app, &row.id));
+        }
         removed.push((*no, row.id));
     }
     for (block, part) in by_block(&nos.iter().map(|no| no.0).collect()) {

@@ -1,12 +1,42 @@
 //! Keys of logins and bridges.
 
-use cluster_proto::{AppId, TerminalId};
+use cluster_proto::{AppId, TerminalId, TerminalNo};
 
 use super::{Builder, Key, tag};
 
 /// Steps, rules and revocation lists.
 pub(crate) fn logins() -> Key {
     Builder::new(tag::LOGINS).done()
+}
+
+/// The options of steps.
+pub(crate) fn step_options() -> Key {
+    Builder::new(tag::STEP_OPTIONS).done()
+}
+
+/// (app, terminal id) → its owner.
+pub(crate) fn owner(app: AppId, id: &TerminalId) -> Key {
+    Builder(owners(app)).tail(id.as_str())
+}
+
+/// All owners of an app.
+pub(crate) fn owners(app: AppId) -> Key {
+    Builder::new(tag::OWNER).u32(app.0).done()
+}
+
+/// (app, time, terminal id) → the id: from then on, its owner may be unused.
+pub(crate) fn owner_check(app: AppId, at_ms: u64, id: &str) -> Key {
+    Builder(owner_checks(app)).u64(at_ms).tail(id)
+}
+
+/// All such checks of an app, the earliest first.
+pub(crate) fn owner_checks(app: AppId) -> Key {
+    Builder::new(tag::OWNER_CHECK).u32(app.0).done()
+}
+
+/// number: the first CONNECT to its imported session is told that none is present.
+pub(crate) fn resubscribe(no: TerminalNo) -> Key {
+    Builder::new(tag::RESUBSCRIBE).u32(no.0).done()
 }
 
 /// How often they and users were changed.

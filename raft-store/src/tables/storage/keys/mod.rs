@@ -137,6 +137,7 @@ mod tag {
     pub(super) const SHARE_MEMBER: u8 = 0x2b;
     pub(super) const HANDED_OUT: u8 = 0x2c;
     pub(super) const ORDERS: u8 = 0x2d;
+    pub(super) const RESUBSCRIBE: u8 = 0x2e;
 
     pub(super) const PUSH: u8 = 0x30;
     pub(super) const IDEMPOTENCY: u8 = 0x31;
@@ -199,6 +200,10 @@ mod tag {
     pub(super) const UNKNOWN_IDS: u8 = 0x9b;
     pub(super) const WEBHOOK_SKIPPED: u8 = 0x9c;
     pub(super) const EVENT_WEBHOOK_SKIPPED: u8 = 0x9d;
+
+    pub(super) const STEP_OPTIONS: u8 = 0xb0;
+    pub(super) const OWNER: u8 = 0xb1;
+    pub(super) const OWNER_CHECK: u8 = 0xb2;
 }
 
 struct Builder(Key);
@@ -268,6 +273,8 @@ pub(crate) fn queue_of(key: &[u8]) -> Option<&[u8]> {
         | tag::FORMER_NO
         | tag::USER
         | tag::READMITTED
+        | tag::OWNER
+        | tag::OWNER_CHECK
         | tag::OPT_OUT
         | tag::RETAINED
         | tag::RECEIPTS

@@ -1,0 +1,172 @@
+//! Who may log in as a terminal. All of it is of [`crate::Level::RECOVERY`].
+//!
+//! Nothing proves a client id. Without owners, any user of an app could connect with the id of another device, and
+//! receive its messages.
+
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    AppId,
+    labels::{Labels, NewTerminal},
+};
+
+/// Owners in one command.
+pub const OWNERS_PER_CHANGE_MAX: usize = 1_000;
+/// How long the owner of an id is kept after a login, if the id is neither registered nor has a session.
+pub const UNUSED_OWNER_KEPT_MS: u64 = 3_600_000;
+
+/// Who may log in as a terminal.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Owner {
+    /// Only logins that prove the terminal's id.
+    Proven,
+    /// One user, and logins that prove the id.
+    User {
+        /// Where the name is valid: see [`Claimant::User`]. Absent: in every realm.
+        realm: Option<String>,
+        /// The user's name.
+        name: String,
+    },
+    /// Everybody who may log in to the app.
+    Shared,
+}
+
+/// Who logs in.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Claimant {
+    /// The login proves the terminal's id.
+    Proven,
+    /// The login proves a user, and the device chose the id.
+    User {
+        /// Names the steps that have the same users.
+        realm: String,
+        /// The user's name.
+        name: String,
+        /// Of the step.
+        sharing: IdSharing,
+    },
+}
+
+/// Which terminals of other owners the users of a login step may be.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum IdSharing {
+    /// None.
+    #[default]
+    None,
+    /// Those of the other users of the step.
+    Step,
+    /// All terminals of the app.
+    App,
+}
+
+/// An owner as it is stored.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OwnerRow {
+    /// The owner.
+    pub owner: Owner,
+    /// From this time of the log on, the row is removed once its id is neither registered nor has a session.
+    pub unused_at_ms: Option<u64>,
+}
+
+/// What a login does to the registration of its terminal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Registration {
+    /// Nothing.
+    Keep,
+    /// Registers the terminal if it is not registered.
+    IfNew,
+    /// The same, or else replaces its alias and the values of the given tags.
+    Relabel,
+}
+
+/// A login that a step has allowed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Login {
+    /// The app.
+    pub app: AppId,
+    /// The terminal's id, and the labels from its claims.
+    pub terminal: NewTerminal,
+    /// The keys of the tags that the step sets, also those without a value in this login.
+    pub tag_keys: Vec<String>,
+    /// What becomes of those labels.
+    pub registration: Registration,
+    /// Who logs in.
+    pub claimant: Claimant,
+}
+
+impl Login {
+    /// The labels that a registered terminal has after this login.
+    pub fn labels_after(&self, before: &Labels) -> Labels {
+        if self.registration != Registration::Relabel {
+            return before.clone();
+        }
+        let kept = before.tags.iter().filter(|(key, _)| !self.tag_keys.contains(key));
+        let mut tags: Vec<_> = kept.chain(self.terminal.tags.iter().flatten()).cloned().collect();
+        tags.sort();
+        let alias = self.terminal.alias.clone().or_else(|| before.alias.clone());
+        Labels { tags, alias: alias.filter(|alias| !alias.is_empty()) }
+    }
+}
+
+impl Claimant {
+    /// The owner that a terminal has after this login, or `None` if the login is refused.
+    pub fn take(&self, owner: Option<&Owner>) -> Option<Owner> {
+        match (self, owner) {
+            (_, Some(Owner::Shared)) => Some(Owner::Shared),
+            (Self::Proven, _) => Some(Owner::Proven),
+            (Self::User { realm, name, .. }, None) => {
+                Some(Owner::User { realm: Some(realm.clone()), name: name.clone() })
+            }
+            (Self::User { sharing: IdSharing::App, .. }, Some(owner)) => Some(owner.clone()),
+            (Self::User { .. }, Some(Owner::Proven)) => None,
+            (
+                Self::User { realm, name, sharing },
+                Some(owner @ Owner::User { realm: its_realm, name: its_name }),
+            ) => {
+                let is_same_realm = its_realm.as_ref().is_none_or(|its_realm| its_realm == realm);
+                (is_same_realm && (name == its_name || *sharing == IdSharing::Step)).then(|| owner.clone())
+            }
+        }
+    }
+}
+
+impl std::fmt::Display for Owner {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Proven => f.write_str("logins that prove its id"),
+            Self::User { realm: Some(realm), name } => write!(f, "user {name:?} of {realm}"),
+            Self::User { realm: None, name } => write!(f, "user {name:?}"),
+            Self::Shared => f.write_str("everybody"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn user(realm: &str, name: &str, sharing: IdSharing) -> Claimant {
+        Claimant::User { realm: realm.to_owned(), name: name.to_owned(), sharing }
+    }
+
+    #[test]
+    fn a_terminal_admits_its_first_user_and_whom_a_step_shares_it_with() {
+        let ann = user("passwd", "ann", IdSharing::None).take(None);
+        let owners = [ann, Some(Owner::Proven), Some(Owner::Shared)];
+        let admits =
+            |claimant: Claimant| owners.each_ref().map(|owner| claimant.take(owner.as_ref()).is_some());
+        assert_eq!(admits(user("passwd", "ann", IdSharing::None)), [true, false, true]);
+        assert_eq!(admits(user("passwd", "eve", IdSharing::None)), [false, false, true]);
+        assert_eq!(admits(user("hook", "ann", IdSharing::None)), [false, false, true]);
+        assert_eq!(admits(user("passwd", "eve", IdSharing::Step)), [true, false, true]);
+        assert_eq!(admits(user("hook", "eve", IdSharing::Step)), [false, false, true]);
+        assert_eq!(admits(user("hook", "eve", IdSharing::App)), [true; 3]);
+    }
+
+    #[test]
+    fn a_proven_id_displaces_a_user_and_leaves_a_shared_terminal_shared() {
+        let eve = user("passwd", "eve", IdSharing::None).take(None);
+        assert_eq!(Claimant::Proven.take(eve.as_ref()), Some(Owner::Proven));
+        assert_eq!(Claimant::Proven.take(Some(&Owner::Shared)), Some(Owner::Shared));
+    }
+}

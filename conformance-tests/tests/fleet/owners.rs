@@ -1,0 +1,156 @@
+//! Nobody logs in as a terminal that somebody else owns.
+
+use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
+use rcgen::{KeyPair, SigningKey as _};
+
+use super::{mosquitto::Mosquitto, *};
+
+/// Adds a step for tokens; returns what signs them.
+pub(crate) fn issuer(site: &Site, options: &str) -> impl Fn(Value) -> String + use<> {
+    let key = KeyPair::generate_for(&rcgen::PKCS_ED25519).unwrap();
+    site.text(&format!("login add jwt --public-key {} {options}", site.file("key", &key.public_key_pem())));
+    move |claims| {
+        let message = [json!({ "alg": "EdDSA" }), claims]
+            .map(|part| URL_SAFE_NO_PAD.encode(part.to_string()))
+            .join(".");
+        format!("{message}.{}", URL_SAFE_NO_PAD.encode(key.sign(message.as_bytes()).unwrap()))
+    }
+}
+
+fn with_ann_and_eve(options: &str) -> Site {
+    let site = Site::new();
+    site.set_user("ann", "pw", &[]);
+    site.set_user("eve", "pw", &[]);
+    site.text(format!("login add passwd {options}").trim_end());
+    site.open(EDGE, &device("probe", "eve", "pw")).bye();
+    site
+}
+
+#[test]
+fn a_terminal_belongs_to_its_first_user_until_the_operator_says_otherwise() {
+    let site = with_ann_and_eve("--register");
+    let codes = || ["ann", "eve"].map(|user| site.answer(&device("phone", user, "pw")));
+    assert_eq!(codes(), [0, NOT_AUTHORIZED]);
+    assert_eq!(site.json("terminal get phone")["owner"], "user \"ann\" of passwd");
+    let tried =
+        site.nodes.run(&["login", "test", "--client-id", "phone", "--user", "eve", "--password", "pw"]);
+    assert!(String::from_utf8_lossy(&[tried.stdout, tried.stderr].concat()).contains("belongs to user"));
+    site.text("terminal owner phone --user eve");
+    assert_eq!(codes(), [NOT_AUTHORIZED, 0]);
+    site.text("terminal owner phone --shared");
+    assert_eq!(codes(), [0, 0]);
+    site.text("terminal owner phone --release");
+    assert_eq!(codes(), [0, NOT_AUTHORIZED]);
+    site.text("terminal delete phone");
+    site.text("terminal readmit phone");
+    assert_eq!(site.answer(&device("phone", "eve", "pw")), 0);
+}
+
+#[test]
+fn the_session_of_an_unregistered_id_keeps_its_owner_when_the_step_is_added_again() {
+    let site = with_ann_and_eve("");
+    site.open(EDGE, &device("phone", "ann", "pw").resume()).bye();
+    site.text("login remove passwd");
+    site.text("login add passwd --name again");
+    site.open(EDGE, &device("phone", "ann", "pw").resume()).bye();
+    assert_eq!(site.answer(&device("phone", "eve", "pw").resume()), NOT_AUTHORIZED);
+}
+
+#[test]
+fn no_user_takes_a_terminal_that_has_a_credential_or_a_token_unless_the_step_shares_the_app() {
+    let site = with_ann_and_eve("--share-ids step");
+    let sign = issuer(&site, "--register");
+    site.open(EDGE, &device("any", "", &sign(json!({ "sub": "meter" })))).bye();
+    site.terminal("tv");
+    site.open(EDGE, &device("phone", "ann", "pw")).bye();
+    let codes = || ["phone", "meter", "tv"].map(|id| site.answer(&device(id, "eve", "pw")));
+    assert_eq!(codes(), [0, NOT_AUTHORIZED, NOT_AUTHORIZED]);
+    site.text("login add passwd --replace --share-ids app");
+    eventually("the edge has the new step", || codes() == [0; 3]);
+}
+
+#[test]
+fn a_credential_displaces_a_user_who_took_the_id_first() {
+    let site = with_ann_and_eve("--register");
+    site.open(EDGE, &device("tv", "eve", "pw")).bye();
+    site.open(EDGE, &site.terminal("tv")).bye();
+    eventually("the user is refused", || site.answer(&device("tv", "eve", "pw")) == NOT_AUTHORIZED);
+}
+
+#[test]
+fn a_required_claim_binds_a_token_to_its_client_and_its_user_name() {
+    let site = Site::new();
+    assert!(site.refused("login add certificate --require cn={client}").contains("unknown placeholder"));
+    let required = "--require clientid=${clientid} --require name={mqtt:user} --require groups=tvs";
+    let sign = issuer(&site, &format!("--terminal mqtt:client-id {required}"));
+    let token = |group| {
+        sign(
+            json!({ "clientid": "tv-1", "name": "ann", "groups": ["all", group], "acl": { "pub": ["up/${username}"] } }),
+        )
+    };
+    let mut client = site.open(EDGE, &device("tv-1", "ann", &token("tvs")));
+    assert!(client.publish("up/ann", "on", 1) < 0x80);
+    let others = [("tv-2", "ann", "tvs"), ("tv-1", "eve", "tvs"), ("tv-1", "ann", "radios")];
+    assert_eq!(
+        others.map(|(id, user, group)| site.answer(&device(id, user, &token(group)))),
+        [NOT_AUTHORIZED; 3]
+    );
+}
+
+#[test]
+fn a_step_is_asked_only_about_user_names_with_its_prefix() {
+    let site = with_ann_and_eve("--user-prefix ev");
+    assert_eq!(site.answer(&device("phone", "ann", "pw")), BAD_PASSWORD);
+}
+
+/// `phone` of the user `fleet` is offline at mosquitto, with two messages in its queue.
+fn with_a_queue(site: &Site) -> Mosquitto {
+    let old = Mosquitto::start(site);
+    let mut phone = old.open(&Connect::new(V311, "phone").login("fleet", "pw").resume());
+    assert_eq!(["devices/phone/down", "news"].map(|filter| phone.subscribe(filter, 1)), [1, 1]);
+    phone.bye();
+    let mut office = old.open(&device("editor", "office", "pw"));
+    office.publish("devices/phone/down", "private", 1);
+    office.publish("news", "public", 1);
+    site.text(&format!("import {}", old.file("passwd")));
+    site.text("login add passwd");
+    site.open(EDGE, &device("probe", "office", "pw")).bye();
+    old
+}
+
+#[test]
+fn an_imported_session_belongs_to_its_user_and_its_queue_obeys_the_rules() {
+    let site = Site::new();
+    let old = with_a_queue(&site);
+    site.text(&format!("import {}", old.save()));
+    assert_eq!(site.answer(&device("phone", "office", "pw").resume()), NOT_AUTHORIZED);
+    site.nodes.command(&["login", "rules", "set", "allow subscribe news"]);
+    eventually("the edge has the rules", || {
+        site.open(EDGE, &device("probe", "office", "pw")).subscribe("other", 0) == NOT_AUTHORIZED
+    });
+    assert_eq!(site.open(EDGE, &device("phone", "fleet", "pw").resume()).take().text(), "public");
+}
+
+#[test]
+fn a_session_is_not_imported_to_a_terminal_that_another_user_owns() {
+    let site = Site::new();
+    let old = with_a_queue(&site);
+    site.open(EDGE, &device("phone", "office", "pw")).bye();
+    let told = site.json(&format!("import {}", old.save()));
+    assert_eq!((&told["sessions"]["taken"], &told["queued"]["taken"]), (&json!(0), &json!(0)));
+    assert!(told["left_out"].to_string().contains("another user owns"), "{told}");
+    site.text("terminal owner phone --release");
+    assert_eq!(site.json(&format!("import {}", old.save()))["queued"]["taken"], 2);
+}
+
+#[test]
+fn resubscribe_hides_the_session_from_the_first_connect_and_keeps_its_queue() {
+    let site = Site::new();
+    let old = with_a_queue(&site);
+    site.text(&format!("import {} --resubscribe", old.save()));
+    let open = || Client::open_with(site.nodes.mqtt(EDGE), &device("phone", "fleet", "pw").resume());
+    let (mut phone, first) = open();
+    assert_eq!([phone.take().text(), phone.take().text()], ["private", "public"]);
+    phone.bye();
+    assert_eq!((first.session_present, open().1.session_present), (false, true));
+}

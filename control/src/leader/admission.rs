@@ -1,0 +1,105 @@
+//! What edges ask the leader about a login: the user, revocations, the terminal's owner and its labels.
+
+use cluster_proto::{
+    AppId, TerminalId,
+    fleet::FleetChange,
+    link::{RefuseReason, SessionReplyBody, UnbindReason},
+    login::{LoginAnswer, LoginAsk, LoginChange},
+    owner::{Login, Registration, UNUSED_OWNER_KEPT_MS},
+    rows::Labels,
+};
+use raft_store::{Applied, Command, CommandBody, Refusal, Tables};
+
+use super::{
+    context::Context,
+    event::{Answer, LinkId},
+    output::{Admission, Waiting},
+    roster::Roster,
+};
+
+pub(super) fn ask(cx: &mut Context, roster: &Roster, link: LinkId, request: u64, ask: LoginAsk) {
+    let admission = |tables: &Tables, app, terminal: &TerminalId, issued_at| {
+        let issued_at = tables.admitted_since(app, terminal, issued_at)?;
+        let admission = Admission { link, request, app, terminal: terminal.clone(), issued_at };
+        tables.bridge_with(app, terminal).is_none().then_some(admission)
+    };
+    match ask.at(cx.tables.level()) {
+        LoginAsk::User(app, name) => reply(cx, link, request, LoginAnswer::User(cx.tables.user(app, &name))),
+        LoginAsk::Voided(ordinal) => {
+            reply(cx, link, request, LoginAnswer::Voided(cx.tables.voided_users(ordinal)))
+        }
+        LoginAsk::Admit { app, terminal, issued_at, register } => {
+            match admission(&cx.tables, app, &terminal.id, issued_at) {
+                None => cx.out.refuse(link, request, RefuseReason::NotAuthorized),
+                Some(admission) if register && labels(&cx.tables, app, &terminal.id).is_none() => {
+                    let body = CommandBody::Fleet(FleetChange::RegisterNew(app, terminal));
+                    cx.out.propose(Command::own(body), Waiting::Registered(admission));
+                }
+                Some(admission) => admit(cx, &admission),
+            }
+        }
+        LoginAsk::AdmitLogin { login, issued_at } => {
+            match admission(&cx.tables, login.app, &login.terminal.id, issued_at) {
+                None => cx.out.refuse(link, request, RefuseReason::NotAuthorized),
+                Some(admission) => check_owner(cx, roster, admission, login),
+            }
+        }
+    }
+}
+
+/// Writes to the log only if the login changes something.
+fn check_owner(cx: &mut Context, roster: &Roster, admission: Admission, login: Login) {
+    let (app, id) = (login.app, &login.terminal.id);
+    let row = cx.tables.owner(app, id);
+    let Some(owner) = login.claimant.take(row.as_ref().map(|row| &row.owner)) else {
+        return reply(cx, admission.link, admission.request, LoginAnswer::OtherOwner);
+    };
+    let before = labels(&cx.tables, app, id);
+    let after = before.as_ref().map(|labels| login.labels_after(labels));
+    // The row must outlast the CONNECT that follows, which may open a session.
+    let soon_ms = cx.now.wall_ms + UNUSED_OWNER_KEPT_MS / 2;
+    let is_recorded = row.is_some_and(|row| {
+        row.owner == owner && (before.is_some() || row.unused_at_ms.is_none_or(|at_ms| at_ms > soon_ms))
+    });
+    if is_recorded && before == after && (before.is_some() || login.registration == Registration::Keep) {
+        return admit(cx, &admission);
+    }
+    let bound = roster.bound_as(&cx.tables, app, id).map(|(_, binding)| binding);
+    if let Some(binding) = bound
+        && before.map(|labels| labels.alias) != after.map(|labels| labels.alias)
+    {
+        // The connection may have queued pushes for the old alias, and may be the one that renews its token.
+        roster.ask_to_unbind(&mut cx.out, app, id, binding, UnbindReason::TakenOver);
+    }
+    let is_connected = bound.is_some() || !roster.edges.all_live();
+    let body = CommandBody::Login(LoginChange::Admit { login: Box::new(login), is_connected });
+    cx.out.propose(Command::own(body), Waiting::Registered(admission));
+}
+
+pub(super) fn committed(cx: &mut Context, admission: &Admission, result: &Answer) {
+    let reason = match result {
+        Ok(Applied::Registered { .. } | Applied::Done) => return admit(cx, admission),
+        Ok(Applied::Refused(Refusal::OtherOwner)) => {
+            return reply(cx, admission.link, admission.request, LoginAnswer::OtherOwner);
+        }
+        Ok(Applied::Refused(Refusal::TerminalQuota(_) | Refusal::TooManyTags)) => RefuseReason::Quota,
+        Ok(_) => RefuseReason::NotAuthorized,
+        Err(_) => RefuseReason::Unavailable,
+    };
+    cx.out.refuse(admission.link, admission.request, reason);
+}
+
+fn admit(cx: &mut Context, Admission { link, request, app, terminal, issued_at }: &Admission) {
+    let labels = labels(&cx.tables, *app, terminal).unwrap_or_default();
+    reply(cx, *link, *request, LoginAnswer::Admitted { issued_at: *issued_at, labels });
+}
+
+fn reply(cx: &mut Context, link: LinkId, request: u64, answer: LoginAnswer) {
+    cx.out.reply(link, request, SessionReplyBody::Login(Box::new(answer)));
+}
+
+/// Of a terminal that is registered.
+fn labels(tables: &Tables, app: AppId, id: &TerminalId) -> Option<Labels> {
+    let record = tables.terminal_by_id(app, id).filter(|record| record.no.is_registered())?;
+    Some(Labels { tags: record.tags, alias: record.alias })
+}

@@ -1,0 +1,54 @@
+//! The values that a step requires of claims.
+
+use cluster_proto::login::{CLIENT_ID, USER_NAME};
+
+use crate::Attempt;
+
+/// Each with the claim that it stands for. The last two are EMQX's.
+const PLACEHOLDERS: [(&str, &str); 4] = [
+    ("{mqtt:client-id}", CLIENT_ID),
+    ("{mqtt:user}", USER_NAME),
+    ("${clientid}", CLIENT_ID),
+    ("${username}", USER_NAME),
+];
+
+/// Refuses a value with an unknown placeholder, which would otherwise be compared as text.
+pub(crate) fn check(value: &str) -> Result<(), String> {
+    expand_with(value, |_| Some("")).map(drop)
+}
+
+/// The value for one CONNECT.
+pub(crate) fn expand(value: &str, attempt: &Attempt) -> Result<String, String> {
+    expand_with(
+        value,
+        |claim| if claim == CLIENT_ID { Some(&attempt.client_id) } else { attempt.user.as_deref() },
+    )
+}
+
+/// Whether the value is nothing but the placeholder of this claim.
+pub(crate) fn is_placeholder_of(value: &str, claim: &str) -> bool {
+    PLACEHOLDERS.contains(&(value, claim))
+}
+
+/// In one pass, so that what a device sends is never taken for a placeholder.
+fn expand_with<'a>(value: &str, of: impl Fn(&str) -> Option<&'a str>) -> Result<String, String> {
+    let (mut rest, mut expanded) = (value.chars(), String::new());
+    loop {
+        let found =
+            PLACEHOLDERS.iter().find_map(|(text, claim)| Some((rest.as_str().strip_prefix(text)?, claim)));
+        if let Some((after, claim)) = found {
+            expanded += of(claim).ok_or("CONNECT has no user name, which a required claim must match")?;
+            rest = after.chars();
+            continue;
+        }
+        match rest.next() {
+            Some('{') => {
+                return Err(format!(
+                    "{value:?} has an unknown placeholder: there are {{mqtt:client-id}} and {{mqtt:user}}"
+                ));
+            }
+            Some(character) => expanded.push(character),
+            None => return Ok(expanded),
+        }
+    }
+}

@@ -1,0 +1,62 @@
+//! A login is recorded: the terminal's owner, its registration and its labels.
+
+use cluster_proto::{
+    TerminalNo,
+    command::NewTerminal,
+    limits::TAGS_MAX,
+    owner::{Login, Registration},
+    rows::{Labels, TerminalRow},
+};
+
+use super::terminals;
+use crate::{
+    Applied, Refusal,
+    tables::{
+        app,
+        push::log_out,
+        storage::{error::StoreError, keys, txn::Txn},
+        terminal::{numbers, owners, registry},
+    },
+};
+
+pub(crate) fn admit(txn: &mut Txn<'_>, login: &Login, is_connected: bool) -> Result<Applied, StoreError> {
+    let (app, id) = (login.app, &login.terminal.id);
+    if !app::exists(txn, app)? {
+        return Ok(Applied::Refused(Refusal::UnknownApp));
+    }
+    let Some(owner) = owners::after_login(txn, app, id, &login.claimant)? else {
+        return Ok(Applied::Refused(Refusal::OtherOwner));
+    };
+    let applied = match (numbers::find(txn, app, id)?.filter(|no| no.is_registered()), login.registration) {
+        (_, Registration::Keep) | (Some(_), Registration::IfNew) => Applied::Done,
+        (None, _) => terminals::register(txn, app, std::slice::from_ref(&login.terminal))?,
+        (Some(no), Registration::Relabel) => relabel(txn, no, login, is_connected)?,
+    };
+    if matches!(applied, Applied::Refused(_)) {
+        return Ok(applied);
+    }
+    owners::record(txn, app, id, owner)?;
+    Ok(Applied::Done)
+}
+
+/// A change of alias is a logout: what was pushed to the old alias must not reach the next user.
+fn relabel(
+    txn: &mut Txn<'_>,
+    no: TerminalNo,
+    login: &Login,
+    is_connected: bool,
+) -> Result<Applied, StoreError> {
+    let Some(row) = txn.read::<TerminalRow>(&keys::terminal(no))? else { return Ok(Applied::Done) };
+    let Labels { tags, alias } = login.labels_after(&row.labels);
+    if tags.len() > TAGS_MAX {
+        return Ok(Applied::Refused(Refusal::TooManyTags));
+    }
+    if alias != row.labels.alias {
+        let pushes: Vec<_> =
+            log_out::pending_for(txn, no, false)?.into_iter().map(|push| (push, is_connected)).collect();
+        log_out::take(txn, no, &pushes)?;
+    }
+    let labelled = NewTerminal { id: row.id, tags: Some(tags), alias: Some(alias.unwrap_or_default()) };
+    registry::update(txn, no, &labelled)?;
+    Ok(Applied::Done)
+}
