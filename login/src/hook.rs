@@ -120,7 +120,7 @@ fn question(attempt: &Attempt) -> Option<Value> {
 }
 
 /// A fault of the hook is no wrong password: devices that are told so may never try again.
-fn verdict(status: StatusCode, body: &[u8], now_s: u64) -> Verdict<Proof> {
+pub(crate) fn verdict(status: StatusCode, body: &[u8], now_s: u64) -> Verdict<Proof> {
     let answer: Value = serde_json::from_slice(body).unwrap_or_default();
     match (status.as_u16(), answer["result"].as_str()) {
         (204, _) | (200, Some("allow")) => proof(&answer, now_s).map_or_else(Verdict::Deny, Verdict::Allow),

@@ -17,6 +17,8 @@ pub mod certificate;
 mod chain;
 mod claims;
 pub mod emqx_rule;
+#[doc(hidden)]
+pub mod fuzzing;
 mod guesses;
 pub mod hash;
 mod hook;
