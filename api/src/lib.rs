@@ -34,7 +34,7 @@ mod tests;
 pub use self::{
     events::event_as_json,
     forward::{CONTROL_API, LOCAL_HEADER, answering::first_to_answer},
-    json::from_json,
+    json::{from_json, fuzzing::translate_request},
     server::{Console, Options, Role, Server},
     services::{
         cluster::{founding::found_alone, restored::restored_status},

@@ -14,6 +14,7 @@
 //! - [`openapi`]: the document that describes all of it.
 
 mod answer;
+pub(crate) mod fuzzing;
 mod openapi;
 mod repeated;
 mod request;

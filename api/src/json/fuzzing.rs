@@ -1,0 +1,30 @@
+//! The reading of requests without a server, for the fuzz targets.
+
+use std::sync::LazyLock;
+
+use bytes::Bytes;
+use http::{Method, Uri};
+use prost_reflect::MessageDescriptor;
+use tonic::Status;
+
+use super::{
+    request,
+    routes::{Found, Routes},
+};
+use crate::{forward::older, services::pushes::unsaid};
+
+/// The type of the request's message, and the message as gRPC frames it. `None`: there is no such route.
+#[doc(hidden)]
+pub fn translate_request(
+    method: &Method,
+    uri: &Uri,
+    body: &[u8],
+) -> Result<Option<(MessageDescriptor, Bytes)>, Status> {
+    static ROUTES: LazyLock<Option<Routes>> = LazyLock::new(|| Routes::of(older::own_api()?).ok());
+    let found = ROUTES.as_ref().map(|routes| routes.find(method, uri.path())).transpose()?;
+    let Some(Found::Route(route, bound)) = found else { return Ok(None) };
+    let (body, query) = (request::text(route, body)?, uri.query().unwrap_or_default());
+    let framed = request::message(route, &bound, query, &body)?;
+    unsaid::header(route.rpc.input().name(), query, &body);
+    Ok(Some((route.rpc.input(), framed)))
+}
