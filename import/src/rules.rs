@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use cluster_proto::limits::{TOPIC_LEN_MAX, TOPIC_LEVELS_MAX};
 pub(crate) use cluster_proto::login::TopicAction as Action;
 
 use crate::found::{Found, is_sys};
@@ -45,7 +46,9 @@ fn is_filter(filter: &str) -> bool {
     !filter.is_empty()
         && filter.trim() == filter
         && !filter.contains(char::is_control)
-        && !filter.starts_with("$share/")
+        && filter.len() <= TOPIC_LEN_MAX
+        && filter.split('/').count() <= TOPIC_LEVELS_MAX
+        && filter.split('/').next() != Some("$share")
         && !filter.starts_with("$queue/")
         && before_hash.split('/').all(|level| level == "+" || !level.contains(['+', '#']))
 }

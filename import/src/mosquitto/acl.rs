@@ -9,11 +9,19 @@ use crate::{
 
 const IN_PATTERNS: Placeholders = &[("%c", "{terminal}"), ("%u", "{user}")];
 const ANONYMOUS: &str = "for anonymous clients only (`topic` before any `user`)";
+const DOLLAR_TOPICS: &str = "in patterns that begin with `$`, if a `pattern deny` begins with %c or %u";
+const UNUSUAL_NAMES: &str = "If a client id or user name is missing, has `/`, `+` or `#`, or would begin the topic \
+    with `$`, a pattern with it allows nothing, and denies for any value. Other patterns hold even if the client id, \
+    or a user name that the ACL file does not list, has `+` or `#`; mosquitto gave such clients no pattern.";
+
+/// The rules of each user; `None` has those for all.
+type RulesOf<'a> = BTreeMap<Option<&'a str>, Vec<String>>;
 
 pub(crate) fn read(text: &str, found: &mut Found) -> Result<(), String> {
     let (mut user, mut unsaid) = (None, Unsaid::default());
-    let mut rules_of = BTreeMap::<Option<&str>, Vec<String>>::new();
-    for (index, line) in text.lines().map(str::trim).enumerate() {
+    let mut rules_of = RulesOf::new();
+    let drops_dollar_patterns = text.lines().any(may_deny_dollar_topics);
+    for (index, line) in text.lines().map(str::trim_ascii).enumerate() {
         if line.is_empty() || line.starts_with('#') {
             continue;
         }
@@ -41,24 +49,50 @@ pub(crate) fn read(text: &str, found: &mut Found) -> Result<(), String> {
             }
             found.count("Deny rules for anonymous clients, which now hold for users too", 1);
         }
+        if !placeholders.is_empty() {
+            found.tell(UNUSUAL_NAMES);
+            if allows && drops_dollar_patterns && topic.starts_with('$') {
+                unsaid.add(allows, DOLLAR_TOPICS, &place)?;
+                continue;
+            }
+        }
         match rules::text(allows, action, topic, placeholders) {
             Ok(rule) => rules_of.entry(owner).or_default().push(rule),
             Err(kind) => unsaid.add(allows, kind, &place)?,
         }
     }
+    add_in_order(rules_of, found);
+    found.tell(
+        "mosquitto grants any subscription and holds back what may not be read, but Carillon refuses a \
+         subscription unless one rule allows all of it and no deny before that overlaps it.",
+    );
+    unsaid.finish(found)
+}
+
+fn add_in_order(rules_of: RulesOf<'_>, found: &mut Found) {
+    let shared = rules_of.get(&None).into_iter().flatten();
+    let allowed = shared.filter_map(|rule| rule.strip_prefix("allow "));
+    let no_patterns: Vec<_> = allowed.map(|rest| format!("deny {rest}")).collect();
     for (owner, mut rules) in rules_of {
         rules.sort_by_key(|rule| rule.starts_with("allow"));
+        // mosquitto gives a user with a wildcard in the name nothing that a pattern allows.
+        if owner.is_some_and(|user| user.contains(['+', '#'])) {
+            rules.extend_from_slice(&no_patterns);
+        }
         match owner {
             Some(user) => found.user_rules.entry(user.to_owned()).or_default().extend(rules),
             None => found.app_rules.extend(rules),
         }
     }
     found.app_rules.push("deny all #".to_owned());
-    found.tell(
-        "mosquitto grants any subscription and holds back what may not be read, but Carillon refuses a \
-         subscription unless one rule allows all of it and no deny before that overlaps it.",
-    );
-    unsaid.finish(found)
+}
+
+/// For a name such as `$aws`, our deny begins with a wildcard, which matches no topic that begins with `$`.
+fn may_deny_dollar_topics(line: &str) -> bool {
+    let Some(("pattern", rest)) = first_word(line.trim_ascii()) else { return false };
+    let Some((false, _, topic)) = access(rest) else { return false };
+    let first = topic.split('/').next().unwrap_or_default();
+    first.starts_with(['%', '$']) && IN_PATTERNS.iter().any(|(theirs, _)| first.contains(theirs))
 }
 
 fn access(rest: &str) -> Option<(bool, Action, &str)> {
@@ -72,6 +106,7 @@ fn access(rest: &str) -> Option<(bool, Action, &str)> {
     }
 }
 
+/// As in mosquitto, only a space ends a word.
 fn first_word(text: &str) -> Option<(&str, &str)> {
-    text.split_once([' ', '\t']).map(|(word, rest)| (word, rest.trim_start()))
+    text.split_once(' ').map(|(word, rest)| (word, rest.trim_ascii_start()))
 }
