@@ -12,9 +12,10 @@ RELEASE := $(CARGO) build --release --workspace
 SETUP  := scripts/setup.sh --quiet
 DIR    ?= .cluster
 MINUTES ?= 5
-FUZZ_TARGETS := decode_v3 decode_v5 session
+FUZZ_TARGETS := $(notdir $(wildcard fuzz/corpus/*))
+MQTT_FUZZ_TARGETS := decode_v3 decode_v5 session
 
-.PHONY: help setup build package image demo test interop load-test bench bench-wire bench-status bench-growth bench-guard million released cluster cluster-down chaos soak test-upgrade fuzz fuzz-smoke ci fix fmt-check clippy layers links check-guide console check-console check-deploy doc
+.PHONY: help setup build package image demo test interop load-test bench bench-wire bench-status bench-growth bench-guard million released cluster cluster-down chaos soak test-upgrade fuzz fuzz-smoke ci fix fmt-check clippy layers deny links check-guide console check-console check-deploy doc
 
 help: ## this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -117,9 +118,9 @@ bench-guard: ## instructions of the hot paths against the stored ones; UPDATE=1 
 fuzz: ## every fuzz target in turn, MINUTES each
 	@for target in $(FUZZ_TARGETS); do scripts/fuzz.sh $$target $$((60 * $(MINUTES))) || exit 1; done
 
-# A few seconds each, from the corpus that is kept.
+# A few seconds each, from the corpus that is kept. `make test` runs the other targets briefly, without libFuzzer.
 fuzz-smoke:
-	@for target in $(FUZZ_TARGETS); do FUZZ_VERBOSITY=0 scripts/fuzz.sh $$target 10 || exit 1; done
+	@for target in $(MQTT_FUZZ_TARGETS); do FUZZ_VERBOSITY=0 scripts/fuzz.sh $$target 10 || exit 1; done
 
 fmt-check:
 	@$(CARGO) fmt --all --check
@@ -130,6 +131,10 @@ clippy:
 
 layers:
 	@scripts/check-layers.sh
+
+deny: ## licences, banned crates and sources of all dependencies: deny.toml
+	@$(SETUP) --deny
+	@"$${CARILLON_CACHE:-$$HOME/.cache/carillon}/deny/bin/cargo-deny" --locked check licenses bans sources
 
 links:
 	@scripts/check-docs.sh
@@ -160,7 +165,7 @@ doc:
 	@$(SETUP)
 	@. scripts/env.sh && RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps
 
-ci: fmt-check links layers clippy doc test check-guide check-console check-deploy fuzz-smoke ## the gate: formatting, links, layers, clippy, docs, tests, the guide, the console, what is deployed, some seconds of fuzzing; changes nothing
+ci: fmt-check links layers deny clippy doc test check-guide check-console check-deploy fuzz-smoke ## the gate: formatting, links, layers, licences, clippy, docs, tests, the guide, the console, what is deployed, some seconds of fuzzing; changes nothing
 
 fix: ## rewrite what can be: formatting, clippy's suggestions
 	@$(SETUP)

@@ -2,18 +2,19 @@
 # Prepares a machine to build and try Carillon: system packages, and RocksDB compiled once for all later builds.
 # Safe to run again: when nothing is missing it says so and ends in well under a second.
 #
-#   scripts/setup.sh [--quiet] [--interop] [--bench] [--guard] [--wire] [--package] [--deploy] [--console]
+#   scripts/setup.sh [--quiet] [--interop] [--bench] [--guard] [--wire] [--package] [--deploy] [--console] [--deny]
 #
 # --quiet: no word when there is nothing to do. --interop: also MQTT clients of other vendors and OpenAPI generators, for tests.
 # --guard: also valgrind, which counts instructions. --bench: that, and the brokers that Carillon is compared with.
 # --wire: also nginx with nchan, and prosody, whose bytes on the wire it is compared with.
 # --package: also what makes the package and the image. --deploy: that, and what tries them, the manifests and the boards.
 # --console: also Node.js, which builds the console, and Chromium, which tries it.
+# --deny: also cargo-deny, which checks the licences and sources of dependencies.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
 cache=${CARILLON_CACHE:-$HOME/.cache/carillon}
-quiet=false interop=false bench=false guard=false wire=false package=false deploy=false console=false
+quiet=false interop=false bench=false guard=false wire=false package=false deploy=false console=false deny=false
 for argument in "$@"; do
   case $argument in
     --quiet) quiet=true ;;
@@ -24,7 +25,8 @@ for argument in "$@"; do
     --package) package=true ;;
     --deploy) package=true deploy=true ;;
     --console) console=true ;;
-    *) printf 'setup: unknown option %s (there are --quiet, --interop, --bench, --guard, --wire, --package, --deploy and --console)\n' "$argument" >&2; exit 2 ;;
+    --deny) deny=true ;;
+    *) printf 'setup: unknown option %s (there are --quiet, --interop, --bench, --guard, --wire, --package, --deploy, --console and --deny)\n' "$argument" >&2; exit 2 ;;
   esac
 done
 
@@ -202,6 +204,24 @@ ensure_bench() {
   have_peer rumqttd || install_rumqttd || say "going on without rumqttd"
 }
 
+# ---- cargo-deny --------------------------------------------------------------------------------------------------
+
+deny_version=0.19.0
+
+# conda-forge's build takes seconds to install, and compiling takes minutes.
+ensure_deny() {
+  local dir=$cache/deny
+  have_stamp "$dir/.installed" $deny_version && return
+  say "installing cargo-deny $deny_version into $dir"
+  rm -rf "$dir"
+  if ! { command -v micromamba >/dev/null \
+    && micromamba create --yes --quiet --prefix "$dir" --override-channels --channel conda-forge "cargo-deny==$deny_version"; }; then
+    env -u CARGO_TARGET_DIR cargo install --quiet --locked cargo-deny --version $deny_version --root "$dir" \
+      || fail "cargo could not install cargo-deny $deny_version: is there a network?"
+  fi
+  printf '%s' $deny_version > "$dir/.installed"
+}
+
 # ---- main --------------------------------------------------------------------------------------------------------
 
 [ "$(uname -s)" = Linux ] || fail "Carillon is built and tried on Linux only; this is $(uname -s)"
@@ -218,6 +238,7 @@ if $console; then
     || fail "the console is built with Node.js 20.19 or newer, and this is $(node -v): see https://nodejs.org"
 fi
 if $bench; then ensure_bench; fi
+if $deny; then ensure_deny; fi
 # It brings the published schemas of Kubernetes.
 if $deploy; then install_python "$cache/deploy" kubernetes-validate==1.37.0; fi
 $quiet || say "everything is there (packages; RocksDB $(locked rocksdb) in $cache)"
