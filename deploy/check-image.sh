@@ -4,7 +4,8 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . deploy/common.sh
-set_apart
+# The notices need the sources of all crates.
+set_apart cargo fetch --locked --quiet
 
 make_twice deploy/image.sh
 top=$PWD
@@ -13,6 +14,7 @@ image=$(echo dist/*-image.tar)
 skopeo inspect "docker-archive:$image" >/dev/null
 skopeo copy --quiet "oci-archive:$image" oci:layout:it
 umoci unpack --image layout:it bundle
+check_notices bundle/rootfs/usr
 mapfile -t health < <(skopeo inspect --raw --config "oci-archive:$image" | jq -r '.config.Healthcheck.Test[1:][]')
 
 cp -a bundle/rootfs/var/lib/carillon volume

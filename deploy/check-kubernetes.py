@@ -76,6 +76,9 @@ def the_manifests_fit():
             kubernetes_validate.validate(made, version, strict=True)
     version = run("carillon", "--version").split()[1]
     assert {pod.container["image"] for pod in control + edges + [founder]} == {f"carillon:{version}"}
+    spread = spec["template"]["spec"]["topologySpreadConstraints"]
+    policies = {rule.get("nodeTaintsPolicy") for rule in spread if rule["whenUnsatisfiable"] == "DoNotSchedule"}
+    assert policies == {"Honor"}, "a tainted node would keep the third control pod from being scheduled"
     with open("deploy/kubernetes/cert-manager.yaml") as file:
         issued = {made["spec"].get("secretName"): made["spec"] for made in yaml.safe_load_all(file)}
     for secret in (site.work / "secrets").iterdir():

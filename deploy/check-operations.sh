@@ -6,7 +6,9 @@ cd "$(dirname "$0")/.."
 . deploy/common.sh
 . deploy/machines.sh
 
-set_apart clean_root
+# The notices need the sources of all crates.
+download() { cargo fetch --locked --quiet; clean_root; }
+set_apart download
 
 end() {
   [ "$1" -eq 0 ] || for n in 1 2 3; do ssh "10.0.0.$n" journalctl --no-pager -n 20 -u carillon >&2 || true; done
@@ -23,6 +25,9 @@ for n in 1 2 3 4; do boot $n; done
 # The operator's own machine has the archive.
 mkdir "$work/archive"
 tar -xf "$work"/dist/*.tar.gz -C "$work/archive" --strip-components 1
+check_notices "$work/archive"
+dpkg-deb --extract "$work"/dist/*.deb "$work/package"
+check_notices "$work/package/usr"
 scripts/as-printed.sh "${PAGE:-docs/operations.md}" >"$work/manual.sh"
 # shellcheck disable=SC1091
 (unset "${!CARILLON_@}"; PATH=$work/archive/bin:$PATH; cd "$work"; . ./manual.sh)

@@ -36,6 +36,14 @@ place_program() {
   read -r _ version _ < <("$1" --version)
 }
 
+# The tree $1 has the notices of crates, native libraries, the standard library and the console's packages.
+check_notices() {
+  local file=$1/share/doc/carillon/THIRD-PARTY-NOTICES name
+  for name in tokio openraft RocksDB LZ4 BoringSSL mimalloc 'The Rust standard' preact uplot; do
+    grep -q "^Package: ${name}[ ,]" "$file" || fail "$file has no notice of $name"
+  done
+}
+
 # Runs the script $1 into $work/dist, and once more as somebody with other habits would.
 make_twice() {
   "$1" "$work/dist" >/dev/null

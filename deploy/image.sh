@@ -11,6 +11,7 @@ place_program "$root/usr/bin/carillon"
 ldd "$root/usr/bin/carillon" | grep -o '/[^ ]*' | while read -r library; do install -D "$library" "$root$library"; done
 for licence in /usr/share/doc/{libc6,libstdc++6,ca-certificates}/copyright; do install -D -m 644 "$licence" "$root$licence"; done
 install -D -m 644 LICENSE "$root/usr/share/doc/carillon/copyright"
+deploy/notices.py | install -D -m 644 /dev/stdin "$root/usr/share/doc/carillon/THIRD-PARTY-NOTICES"
 # For webhooks: the public authorities, and none that this machine has added.
 awk 1 /usr/share/ca-certificates/mozilla/*.crt | install -D -m 644 /dev/stdin "$root/etc/ssl/certs/ca-certificates.crt"
 echo "carillon:x:$user:$user::/var/lib/carillon:/nonexistent" >"$root/etc/passwd"
