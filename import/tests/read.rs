@@ -247,3 +247,12 @@ fn files_of_mosquittos_plugins_are_named_as_not_read() {
     assert!(error(r#"{"clients": [], "roles": []}"#).contains("dynamic security"));
     assert!(error("SQLite format 3\0\x10\0").contains("SQLite"));
 }
+
+#[test]
+fn an_allow_of_a_filter_that_no_rule_can_have_is_left_out() {
+    for filter in ["$share".to_owned(), "a/".repeat(64), "a".repeat(1_025)] {
+        let found = found(format!("pattern read {filter}"));
+        assert_eq!(found.app_rules, ["deny all #"]);
+        assert!(tells(&found, "without a plain topic filter: line 1"));
+    }
+}
