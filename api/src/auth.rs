@@ -68,6 +68,17 @@ pub(crate) struct Caller {
     rights: Rights,
 }
 
+/// Whose share of the memory for requests a call uses.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Account {
+    /// Tokens that are limited to this app.
+    App(Arc<str>),
+    /// Other tokens, operators and control nodes.
+    Cluster,
+    /// Callers that this node cannot verify.
+    Unknown,
+}
+
 /// The caller of a call that lasts.
 #[derive(Debug)]
 pub(crate) struct LastingCaller {
@@ -173,7 +184,7 @@ impl Gate {
     ) -> Result<Caller, Status> {
         let caller = self.caller(headers, extensions)?;
         self.check_app(&caller)?;
-        if caller.rights.include(scope) { Ok(caller) } else { Err(lacks(&caller, scope)) }
+        caller.may(scope).map(|()| caller)
     }
 
     /// A name may be given again when its app is deleted; a number never is.
@@ -246,6 +257,15 @@ impl Caller {
             app_id: None,
             rights: Rights::of_operator(),
         }
+    }
+
+    pub(crate) fn account(&self) -> Account {
+        self.app.as_deref().map_or(Account::Cluster, |app| Account::App(app.into()))
+    }
+
+    /// Checks that it has a scope.
+    pub(crate) fn may(&self, scope: Scope) -> Result<(), Status> {
+        if self.rights.include(scope) { Ok(()) } else { Err(lacks(self, scope)) }
     }
 
     /// As the audit log names it.

@@ -8,6 +8,7 @@
 //!                          the node that leads          receipts, events ──► webhook ──► back-end
 //! ```
 //! `auth` says who calls, and what they may; `origin`, from where; `uses`, when last.
+//! `intake` counts the items of requests before they are decoded, and bounds their memory.
 //! `console` has the files of the console, which calls the same HTTP/JSON as anybody.
 //! Every refusal has a [`reason`]; our errors become refusals in [`status`].
 
@@ -15,6 +16,7 @@ mod auth;
 mod console;
 mod events;
 mod forward;
+mod intake;
 mod json;
 mod origin;
 pub mod reason;

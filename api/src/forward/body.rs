@@ -7,60 +7,13 @@ use std::{
         atomic::{AtomicBool, Ordering},
     },
     task::{Context, Poll},
-    time::Duration,
 };
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use http::{HeaderMap, HeaderValue};
-use http_body_util::{BodyExt as _, Full, Limited, StreamBody};
+use http_body_util::{BodyExt as _, Full, StreamBody};
 use hyper::body::{Body as HttpBody, Frame, SizeHint};
-use tokio::time::timeout;
 use tonic::{Code, Status, body::Body};
-
-use crate::{reason::Reason, status};
-
-/// A request body of which nothing comes for so long is given up.
-const BODY_PAUSE_MAX: Duration = Duration::from_secs(30);
-
-/// A whole request. Every method that takes one message fits, and it can be sent again to the next
-/// leader.
-pub(crate) async fn collect(body: Body, limit: usize) -> Result<Bytes, Status> {
-    whole(body, limit).await.map_err(|error| match error {
-        Incomplete::TooLarge => status::too_large(limit),
-        Incomplete::Cut => {
-            Reason::RequestIncomplete.status("the request was not sent completely; nothing was done")
-        }
-    })
-}
-
-/// A request body that was not received.
-pub(crate) enum Incomplete {
-    /// It is larger than allowed.
-    TooLarge,
-    /// It ended early, or nothing of it came for too long.
-    Cut,
-}
-
-/// A whole body of at most `limit` bytes.
-pub(crate) async fn whole(body: Body, limit: usize) -> Result<Bytes, Incomplete> {
-    let mut body = Limited::new(body, limit);
-    let mut bytes = BytesMut::new();
-    loop {
-        let frame = timeout(BODY_PAUSE_MAX, body.frame()).await.map_err(|_| Incomplete::Cut)?;
-        match frame {
-            None => return Ok(bytes.freeze()),
-            Some(Ok(frame)) => {
-                if let Some(data) = frame.data_ref() {
-                    bytes.extend_from_slice(data);
-                }
-            }
-            Some(Err(error)) if error.is::<http_body_util::LengthLimitError>() => {
-                return Err(Incomplete::TooLarge);
-            }
-            Some(Err(_)) => return Err(Incomplete::Cut),
-        }
-    }
-}
 
 /// Says whether any of a request's message left this node. Without its message no server can act on a call: so
 /// "not taken" is "certainly not done".

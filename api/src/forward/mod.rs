@@ -11,6 +11,7 @@
 //! A stream of requests is passed on as it comes, to one leader, and never made again: its caller is told the same, and
 //! opens another.
 
+mod admit;
 pub(crate) mod answering;
 pub(crate) mod body;
 pub(crate) mod channels;
@@ -46,8 +47,10 @@ use self::{
     older::Older,
     target::{Remote, Target},
 };
+pub(crate) use crate::intake::REQUEST_LEN_MAX;
 use crate::{
     auth::{Gate, OPERATOR_HEADER, OPERATOR_UNTIL_HEADER},
+    intake::{self, Intake, Memory},
     origin::{self, Arrival, HOPS_HEADER},
     reason::Reason,
     status::{self, chain},
@@ -60,8 +63,6 @@ const ROUTE_WITHIN: Duration = Duration::from_secs(5);
 const RETRY_PAUSE: Duration = Duration::from_millis(25);
 /// A leader that was replaced while it had a call may still answer it within this.
 const REPLACED_GRACE: Duration = Duration::from_millis(500);
-/// Largest request: 100,000 terminal ids of the longest kind, or a push with the largest payload.
-pub(crate) const REQUEST_LEN_MAX: usize = 32 * 1024 * 1024;
 /// A node without the control role to a control node, and from there to the leader, and once more for a leader that
 /// has just changed.
 const HOPS_MAX: u8 = 3;
@@ -79,6 +80,7 @@ pub(crate) struct Forward {
     gate: Gate,
     older: Older,
     inquiry: Inquiry,
+    memory: Memory,
 }
 
 impl Forward {
@@ -91,7 +93,7 @@ impl Forward {
     ) -> Self {
         let answering = Answering::new(channels.clone());
         let inquiry = Inquiry::new(gate.clone(), channels.clone(), peers);
-        Self { target, channels, answering, gate, older, inquiry }
+        Self { target, channels, answering, gate, older, inquiry, memory: Memory::new() }
     }
 
     pub(crate) fn inquiry(&self) -> Inquiry {
@@ -141,7 +143,7 @@ where
                 {
                     return Ok(refused.into_http());
                 }
-                return inner.oneshot(Request::from_parts(parts, body)).await;
+                return inner.oneshot(forward.local(parts, body)).await;
             }
             let began = Instant::now();
             let answer = forward.route(request, kind, inner).await;
@@ -160,6 +162,9 @@ struct Call {
     /// The end of its caller's certificate, if that is an operator.
     operator: Option<u64>,
     hops: u8,
+    intake: Intake,
+    /// The memory that decoding the request takes.
+    cost: usize,
 }
 
 /// What became of one try.
@@ -194,24 +199,29 @@ impl Forward {
         {
             return Err(send_on(remotes));
         }
+        let intake = match self.admit(parts.uri.path(), &parts.headers, &parts.extensions).await {
+            Err(refused) if kind != Kind::Stream => {
+                intake::discard(body).await;
+                return Err(refused);
+            }
+            admitted => admitted?,
+        };
         let local = parts.headers.contains_key(LOCAL_HEADER) || target == Target::Nowhere;
-        if (kind == Kind::Near || kind == Kind::View && local) && !matches!(target, Target::Any(_)) {
-            self.inquiry.confirm(&parts.headers, &parts.extensions).await?;
-            return answer_here(inner, Request::from_parts(parts, body)).await;
-        }
         let hops = hops(&parts.headers);
+        let mut call = Call { parts, bytes: Bytes::new(), kind, operator, hops, intake, cost: 0 };
         if kind == Kind::Stream {
-            let call = Call { parts, bytes: Bytes::new(), kind, operator, hops };
             return self.stream(call, body, inner).await;
         }
-        let bytes = body::collect(body, REQUEST_LEN_MAX).await?;
-        self.older.check(parts.uri.path(), &bytes)?;
-        let call = Call { parts, bytes, kind, operator, hops };
+        call.receive(body).await?;
+        if (kind == Kind::Near || kind == Kind::View && local) && !matches!(target, Target::Any(_)) {
+            self.inquiry.confirm(&call.parts.headers, &call.parts.extensions).await?;
+            return call.answer(inner).await;
+        }
+        call.check_level(&self.older).await?;
         match self.try_until_answered(&call, inner.clone()).await {
             Err(_) if kind == Kind::View && !matches!(target, Target::Any(_)) => {
                 self.inquiry.confirm(&call.parts.headers, &call.parts.extensions).await?;
-                let body = Body::new(Watched::new(call.bytes.clone(), Sent::default()));
-                answer_here(inner, call.request(body)).await
+                call.answer(inner).await
             }
             answer => answer,
         }
@@ -230,7 +240,7 @@ impl Forward {
         loop {
             let target = self.target.borrow_and_update().clone();
             let remote = match &target {
-                Target::Here => return answer_here(inner, Request::from_parts(call.parts, body)).await,
+                Target::Here => return answer_here(inner, call.streamed(body)).await,
                 Target::Leader(remote) => Ok(remote.clone()),
                 Target::Any(remotes) => self.any_of(remotes, None).await,
                 Target::Nowhere => Err(status::unavailable("there is no leader now")),
@@ -363,11 +373,7 @@ impl Forward {
         {
             return judge(refused.into_http());
         }
-        let request = call.request(Body::new(Watched::new(call.bytes.clone(), Sent::default())));
-        match answer_here(inner, request).await {
-            Ok(response) => judge(response),
-            Err(status) => Try::NotDone(status),
-        }
+        judge(call.answer(inner).await.unwrap_or_else(Status::into_http))
     }
 
     async fn there(&self, call: &Call, remote: &Remote) -> Result<Try, Status> {
@@ -511,6 +517,11 @@ fn grpc_timeout(headers: &HeaderMap) -> Option<Duration> {
         _ => return None,
     };
     unit.checked_mul(count.parse().ok()?)
+}
+
+/// Counts a call that was refused before it became a gRPC call.
+pub(crate) fn record_refusal(path: &str, began: Instant, refused: &Status) {
+    record(method(path).0, began, &refused.clone().into_http());
 }
 
 fn record(method: &'static str, began: Instant, response: &Response<Body>) {

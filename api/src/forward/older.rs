@@ -8,16 +8,14 @@ use cluster_proto::{
     level::{Level, RELEASED},
 };
 use net::level::ToldLevel;
-use prost_reflect::{
-    DescriptorPool, DynamicMessage, FieldDescriptor, MethodDescriptor, ReflectMessage as _, Value,
-};
+use prost_reflect::{DescriptorPool, Kind, MessageDescriptor, MethodDescriptor};
 use raft_store::Tables;
 use tonic::Status;
 
-use crate::status;
-
-/// What precedes a message on the wire: not compressed, and its length.
-const PREFIX_LEN: usize = 5;
+use crate::{
+    intake::wire::{self, PREFIX_LEN, Value},
+    status,
+};
 
 /// Looks at requests as long as the cluster is behind this node.
 #[derive(Clone, Debug)]
@@ -29,7 +27,8 @@ pub(crate) enum Older {
 }
 
 impl Older {
-    /// Refuses a framed request that says something the cluster does not know.
+    /// Refuses a framed request that says something the cluster does not know. Its items are counted, so its depth is
+    /// bounded.
     pub(crate) fn check(&self, path: &str, framed: &[u8]) -> Result<(), Status> {
         // Before it is founded a cluster has the first level, whatever its nodes know.
         if path == "/carillon.v1.Cluster/Init" {
@@ -70,7 +69,7 @@ pub(crate) fn is_new(path: &str) -> bool {
     api_of(Level::FIRST).is_some_and(|first| method(first, path).is_none())
 }
 
-fn method(api: &DescriptorPool, path: &str) -> Option<MethodDescriptor> {
+pub(super) fn method(api: &DescriptorPool, path: &str) -> Option<MethodDescriptor> {
     let (service, name) = path.strip_prefix('/')?.split_once('/')?;
     api.get_service_by_name(service)?.methods().find(|method| method.name() == name)
 }
@@ -78,34 +77,24 @@ fn method(api: &DescriptorPool, path: &str) -> Option<MethodDescriptor> {
 /// Where a message says something that this program knows and `known` does not. What neither knows, and what cannot be
 /// read, is answered as ever.
 fn unknown(known: &DescriptorPool, path: &str, message: &[u8]) -> Option<String> {
-    unknown_in(&DynamicMessage::decode(method(known, path)?.input(), message).ok()?)
+    unknown_in(&method(known, path)?.input(), message)
 }
 
-fn unknown_in(message: &DynamicMessage) -> Option<String> {
-    let descriptor = message.descriptor();
-    let own = own_api()?.get_message_by_name(descriptor.full_name())?;
-    if let Some(field) = message.unknown_fields().find_map(|field| own.get_field(field.number())) {
-        return Some(format!("{} of {}", field.name(), descriptor.name()));
-    }
-    message.fields().find_map(|(field, value)| unknown_value(&field, value))
-}
-
-fn unknown_value(field: &FieldDescriptor, value: &Value) -> Option<String> {
-    match value {
-        Value::Message(message) => unknown_in(message),
-        Value::List(values) => values.iter().find_map(|value| unknown_value(field, value)),
-        Value::Map(values) => values.iter().find_map(|(_, value)| match value {
-            Value::Message(message) => unknown_in(message),
+fn unknown_in(known: &MessageDescriptor, mut message: &[u8]) -> Option<String> {
+    let own = own_api()?.get_message_by_name(known.full_name())?;
+    std::iter::from_fn(|| wire::next_field(&mut message)).find_map(|(number, value)| {
+        let Some(field) = known.get_field(number) else {
+            return Some(format!("{} of {}", own.get_field(number)?.name(), known.name()));
+        };
+        match (field.kind(), value) {
+            (Kind::Message(inner), Value::Delimited(bytes)) => unknown_in(&inner, bytes),
+            (Kind::Enum(known), Value::Varint(number)) if known.get_value(number as i32).is_none() => {
+                let newer = own_api()?.get_enum_by_name(known.full_name())?.get_value(number as i32)?;
+                Some(format!("{} of {}", newer.name(), field.name()))
+            }
             _ => None,
-        }),
-        Value::EnumNumber(number) => {
-            let kind = field.kind();
-            let known = kind.as_enum().filter(|known| known.get_value(*number).is_none())?;
-            let newer = own_api()?.get_enum_by_name(known.full_name())?.get_value(*number)?;
-            Some(format!("{} of {}", newer.name(), field.name()))
         }
-        _ => None,
-    }
+    })
 }
 
 #[cfg(test)]

@@ -16,9 +16,11 @@
 mod answer;
 pub(crate) mod fuzzing;
 mod openapi;
-mod repeated;
+mod parts;
 mod request;
 mod routes;
+mod survey;
+mod translate;
 
 use std::{
     convert::Infallible,
@@ -49,7 +51,11 @@ use self::{
     routes::{Found, Route, Routes},
 };
 use crate::{
-    console, forward::LOCAL_HEADER, forward::inquiry::Inquiry, reason::Reason, services::pushes::unsaid,
+    console,
+    forward::{self, Forward, LOCAL_HEADER},
+    intake,
+    reason::{self, Reason},
+    services::pushes::unsaid,
 };
 
 /// Where the OpenAPI document is.
@@ -60,7 +66,7 @@ const GRPC: &str = "application/grpc";
 #[derive(Clone, Debug)]
 pub(crate) struct Json {
     api: Arc<Api>,
-    inquiry: Inquiry,
+    forward: Forward,
     serves: Serves,
 }
 
@@ -80,11 +86,11 @@ struct Api {
 
 impl Json {
     /// From the descriptors in this binary; an error says what is wrong with them.
-    pub(crate) fn new(inquiry: Inquiry, serves: Serves) -> Result<Self, String> {
+    pub(crate) fn new(forward: Forward, serves: Serves) -> Result<Self, String> {
         let pool = DescriptorPool::decode(DESCRIPTORS).map_err(|error| error.to_string())?;
         let routes = Routes::of(&pool)?;
         let document = openapi::document(&routes).to_string().into();
-        Ok(Self { api: Arc::new(Api { routes, document }), inquiry, serves })
+        Ok(Self { api: Arc::new(Api { routes, document }), forward, serves })
     }
 
     /// The same for another port.
@@ -164,14 +170,30 @@ impl Json {
             }
         };
         self.know(&parts.headers).await?;
-        let body = request::read(body).await?;
+        let (path, began) = (route.rpc_path.path(), tokio::time::Instant::now());
+        let record = |refused: &Status| {
+            if reason::info(refused).reason != Reason::RequestMalformed.name() {
+                forward::record_refusal(path, began, refused);
+            }
+        };
+        let admitted = self.forward.admit(path, &parts.headers, &http::Extensions::new()).await;
+        let intake = match admitted.inspect_err(record) {
+            Ok(intake) => intake,
+            Err(refused) => {
+                intake::discard(body).await;
+                return Err(refused.into());
+            }
+        };
+        let body = request::read(&intake, body).await?;
         // Of no body, clients say that it is a form.
         if !body.is_empty() {
             check_type(&parts, &body)?;
         }
-        let (body, query) = (request::text(route, &body)?, parts.uri.query().unwrap_or_default());
-        let mut call = call(route, &parts.headers, request::message(route, &bound, query, &body)?);
-        if let Some(digits) = unsaid::header(route.rpc.input().name(), query, &body) {
+        let query = parts.uri.query().unwrap_or_default();
+        let (message, unsaid) =
+            translate::message(&intake, route, bound, query, body).await.inspect_err(record)?;
+        let mut call = call(route, &parts.headers, message);
+        if let Some(digits) = unsaid {
             call.headers_mut().insert(unsaid::HEADER, digits);
         }
         if let Some(connection) = crate::origin::connection(&parts.extensions) {
@@ -188,7 +210,7 @@ impl Json {
     /// them, or the cluster is not founded. Their token is what counts, never the certificate of an operator: a browser
     /// that has one sends it wherever a page tells it to.
     async fn know(&self, headers: &HeaderMap) -> Result<(), Status> {
-        self.inquiry.know(headers, &http::Extensions::new()).await
+        self.forward.inquiry().know(headers, &http::Extensions::new()).await
     }
 }
 

@@ -3,30 +3,27 @@
 use std::borrow::Cow;
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
-use bytes::{BufMut as _, Bytes, BytesMut};
+use bytes::{BufMut as _, Bytes};
 use prost::Message as _;
 use prost_reflect::{DynamicMessage, FieldDescriptor, Kind, MessageDescriptor, ReflectMessage as _, Value};
+use serde::Deserializer as _;
 use tonic::{Status, body::Body};
 
 use super::{
     answer::Refusal,
-    repeated,
+    parts::{self, Lists},
     routes::{Route, is_given},
+    survey::{Refused, Survey},
 };
 use crate::{
-    forward::{
-        REQUEST_LEN_MAX,
-        body::{self, Incomplete},
-        older,
-    },
+    forward::older,
+    intake::{Incomplete, Intake, REQUEST_LEN_MAX, wire::PREFIX_LEN},
     reason::Reason,
     status,
 };
 
 /// Objects in objects. The deepest request of ours has 35; protobuf itself refuses 100.
 const NESTED_MAX: usize = 64;
-/// What precedes a message on the wire: not compressed, and its length.
-const PREFIX_LEN: usize = 5;
 /// Of the path of a field in a refusal.
 const FIELD_LEN_MAX: usize = 256;
 
@@ -43,9 +40,10 @@ fn malformed_at(field: &str, why: String) -> Status {
 }
 
 /// A whole body, at most as large as a gRPC request may be.
-pub(super) async fn read(body: Body) -> Result<Bytes, Refusal> {
-    body::whole(body, REQUEST_LEN_MAX).await.map_err(|error| match error {
+pub(super) async fn read(intake: &Intake, body: Body) -> Result<Bytes, Refusal> {
+    intake.receive(body).await.map_err(|error| match error {
         Incomplete::TooLarge => Refusal::too_large(REQUEST_LEN_MAX),
+        Incomplete::Refused(status) => status.into(),
         Incomplete::Cut => malformed("the body was not sent completely").into(),
     })
 }
@@ -72,26 +70,52 @@ pub(super) fn text<'a>(route: &Route, body: &'a [u8]) -> Result<Cow<'a, str>, St
 /// A message of the API, by its full name, from JSON.
 pub fn from_json<T: prost::Message + Default>(name: &str, text: &str) -> Result<T, String> {
     let descriptor = older::own_api().and_then(|api| api.get_message_by_name(name));
-    let message = parse(descriptor.ok_or_else(|| format!("there is no message {name}"))?, text)
-        .map_err(|(_, why)| why)?;
-    message.transcode_to().map_err(|error| error.to_string())
+    let descriptor = descriptor.ok_or_else(|| format!("there is no message {name}"))?;
+    let survey = Survey::of(descriptor.clone(), text).map_err(|refused| match refused {
+        Refused::TooLarge(status) => status.message().to_owned(),
+        Refused::Contradiction(why) => why,
+    })?;
+    let (message, lists) = parse(descriptor, text, survey).map_err(|(_, why)| why)?;
+    let mut encoded = message.encode_to_vec();
+    encoded.extend(lists.into_values().flatten());
+    T::decode(&encoded[..]).map_err(|error| error.to_string())
+}
+
+/// Refuses a body that must not be parsed.
+pub(super) fn survey(route: &Route, body: &str) -> Result<Survey, Status> {
+    if !route.takes_body && !body.trim().is_empty() {
+        return Err(malformed(format!(
+            "{} {} takes no body: its parameters go into the query",
+            route.http, route.template
+        )));
+    }
+    let survey = Survey::of(route.rpc.input(), body);
+    if !matches!(survey, Err(Refused::TooLarge(_))) && nests_too_deep(body.as_bytes()) {
+        return Err(malformed(format!("the body has objects nested more than {NESTED_MAX} deep")));
+    }
+    survey.map_err(|refused| match refused {
+        Refused::TooLarge(status) => status,
+        Refused::Contradiction(why) => malformed(format!("the body: {why}")),
+    })
 }
 
 /// An error is the path of the field, if it is of one, and a text that names it.
-fn parse(descriptor: MessageDescriptor, text: &str) -> Result<DynamicMessage, (Option<String>, String)> {
+fn parse(
+    descriptor: MessageDescriptor,
+    text: &str,
+    survey: Survey,
+) -> Result<(DynamicMessage, Lists), (Option<String>, String)> {
     let (mut json, mut track) = (serde_json::Deserializer::from_str(text), serde_path_to_error::Track::new());
-    let message = DynamicMessage::deserialize(
-        descriptor.clone(),
-        serde_path_to_error::Deserializer::new(&mut json, &mut track),
-    );
+    let mut lists = Lists::new();
+    let message = serde_path_to_error::Deserializer::new(&mut json, &mut track)
+        .deserialize_map(parts::Request(descriptor, &mut lists));
     let message = message.map_err(|error| {
         let path = track.path();
         let field = (path.iter().len() > 0).then(|| path.to_string());
         (field, serde_path_to_error::Error::new(path, error).to_string())
     })?;
     json.end().map_err(|error| (None, format!("{error}: it is one JSON value, not one a line")))?;
-    repeated::check(descriptor, text).map_err(|why| (None, why))?;
-    Ok(message)
+    survey.syntax_error.map_or(Ok((message, lists)), |why| Err((None, why)))
 }
 
 /// The message of a call, framed as gRPC frames it.
@@ -100,8 +124,9 @@ pub(super) fn message(
     bound: &[(&str, String)],
     query: &str,
     body: &str,
-) -> Result<Bytes, Status> {
-    let mut message = from_body(route, body)?;
+    survey: Survey,
+) -> Result<Vec<u8>, Status> {
+    let (mut message, lists) = from_body(route, body, survey)?;
     for (field, value) in bound {
         set(&mut message, field, value).map_err(|why| malformed_at(field, why))?;
     }
@@ -111,30 +136,22 @@ pub(super) fn message(
         }
         set(&mut message, &name, &value).map_err(|why| malformed_at(&name, why))?;
     }
-    let len = message.encoded_len();
+    let len = message.encoded_len() + lists.values().map(Vec::len).sum::<usize>();
     let framed_len = u32::try_from(len).map_err(|_| status::too_large(REQUEST_LEN_MAX))?;
-    let mut framed = BytesMut::with_capacity(PREFIX_LEN + len);
+    let mut framed = Vec::with_capacity(PREFIX_LEN + len);
     framed.put_u8(0);
     framed.put_u32(framed_len);
     message.encode(&mut framed).map_err(|error| Reason::Internal.status(error.to_string()))?;
-    Ok(framed.freeze())
+    lists.values().for_each(|list| framed.put_slice(list));
+    Ok(framed)
 }
 
-fn from_body(route: &Route, body: &str) -> Result<DynamicMessage, Status> {
+fn from_body(route: &Route, body: &str, survey: Survey) -> Result<(DynamicMessage, Lists), Status> {
     let descriptor = route.rpc.input();
     if body.trim().is_empty() {
-        return Ok(DynamicMessage::new(descriptor));
+        return Ok((DynamicMessage::new(descriptor), Lists::new()));
     }
-    if !route.takes_body {
-        return Err(malformed(format!(
-            "{} {} takes no body: its parameters go into the query",
-            route.http, route.template
-        )));
-    }
-    if nests_too_deep(body.as_bytes()) {
-        return Err(malformed(format!("the body has objects nested more than {NESTED_MAX} deep")));
-    }
-    parse(descriptor, body).map_err(|error| match error {
+    parse(descriptor, body, survey).map_err(|error| match error {
         (Some(field), why) => malformed_at(&field, format!("the body: {why}")),
         (None, why) => malformed(format!("the body: {why}")),
     })
@@ -157,6 +174,27 @@ fn nests_too_deep(json: &[u8]) -> bool {
         }
     }
     false
+}
+
+/// The text with everything emptied that is nested deeper than the fields of a batch's pushes.
+pub(super) fn outline(json: &str) -> String {
+    const DEPTH_KEPT: usize = 3;
+    let (mut depth, mut in_text, mut escaped, mut kept) = (0_usize, false, false, Vec::new());
+    for &byte in json.as_bytes() {
+        let before = depth;
+        match byte {
+            _ if escaped => escaped = false,
+            b'\\' if in_text => escaped = true,
+            b'"' => in_text = !in_text,
+            b'{' | b'[' if !in_text => depth += 1,
+            b'}' | b']' if !in_text => depth = depth.saturating_sub(1),
+            _ => {}
+        }
+        if before.min(depth) <= DEPTH_KEPT {
+            kept.push(byte);
+        }
+    }
+    String::from_utf8(kept).unwrap_or_default()
 }
 
 /// Sets what a path or query says; `name` may lead into messages: `properties.content_type`. The caller has seen to it
@@ -246,7 +284,8 @@ mod tests {
         let Found::Route(route, bound) = routes.find(&method, path).expect("decodes") else {
             panic!("no route {path}");
         };
-        let framed = text(route, body.as_bytes()).and_then(|body| message(route, &bound, query, &body));
+        let framed = text(route, body.as_bytes())
+            .and_then(|body| message(route, &bound, query, &body, survey(route, &body)?));
         let framed = framed.map_err(|status| {
             assert_eq!(status.code(), tonic::Code::InvalidArgument);
             status.message().to_owned()

@@ -19,7 +19,7 @@ const OPTION: &str = "google.api.http";
 pub(super) struct Routes(Vec<Route>);
 
 /// One method over HTTP.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Route {
     pub(super) http: Method,
     pub(super) template: Template,
@@ -31,13 +31,13 @@ pub(super) struct Route {
 }
 
 /// A path with places for fields.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Template {
     pub(super) segments: Vec<Segment>,
     pub(super) verb: Option<String>,
 }
 
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Segment {
     Literal(String),
     Field(String),

@@ -84,7 +84,7 @@ impl Bound {
                 .add_service(ClusterServer::new(services));
         }
         let serves = Serves { grpc: true, console: matches!(self.console, Console::WithApi) };
-        let json = Json::new(self.forward.inquiry(), serves).map_err(ServeError::Json)?;
+        let json = Json::new(self.forward.clone(), serves).map_err(ServeError::Json)?;
         let mut doors = Vec::new();
         if let Console::Apart(listener) = self.console {
             doors.push((self.door.beside(listener), json.serving(Serves { grpc: false, console: true })));

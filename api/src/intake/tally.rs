@@ -1,0 +1,84 @@
+//! How many items a request may have before it is decoded. An item is an element of a list, an entry of a map, or a nested
+//! message.
+//!
+//! The services check the exact limits. These bounds are wider, so that a request that is a little too large still gets the
+//! service's own refusal, and a faulty push does not fail its batch.
+
+use cluster_proto::limits::{TAGS_MAX, TERMINALS_PER_CALL_MAX};
+use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor};
+use tonic::Status;
+
+use super::MIB;
+use crate::reason::Reason;
+
+const ITEMS_MAX: usize = TERMINALS_PER_CALL_MAX;
+/// Requests that consist of many parts: the most parts, and the most items in all. An item takes at least two bytes.
+const BULK: &[(&str, usize, usize)] = &[
+    ("PushBatchRequest", 1_000, 4 * MIB / 2),
+    ("RegisterRequest", ITEMS_MAX, ITEMS_MAX * (1 + 2 * TAGS_MAX)),
+    ("ImportRequest", 1_000, 2 * MIB / 2),
+    ("SetUsersRequest", 1_000, 2 * MIB / 2),
+];
+/// Refusals quote strings, with escapes that multiply their size.
+const STRING_LEN_MAX: usize = 4 * MIB;
+/// Strings that may be longer, and are never quoted whole.
+const LONG_STRINGS: [&str; 2] = ["carillon.v1.Audience.expression", "carillon.v1.PushRequest.text"];
+
+/// The items of one request so far.
+#[derive(Clone, Debug)]
+pub(crate) struct Tally {
+    /// Most parts and items, of a request in [`BULK`].
+    bulk: Option<(usize, usize)>,
+    parts: usize,
+    in_part: usize,
+    total: usize,
+}
+
+impl Tally {
+    pub(crate) fn new(request: &MessageDescriptor) -> Self {
+        let bulk = BULK.iter().find(|(name, ..)| *name == request.name());
+        Self { bulk: bulk.map(|(_, parts, total)| (*parts, *total)), parts: 0, in_part: 0, total: 0 }
+    }
+
+    pub(crate) fn total(&self) -> usize {
+        self.total
+    }
+
+    pub(crate) fn is_bulk(&self) -> bool {
+        self.bulk.is_some()
+    }
+
+    /// Counts an item of `field`. A part is an item of a field of the request itself.
+    pub(crate) fn add(&mut self, field: &str, is_part: bool) -> Result<(), Status> {
+        self.total += 1;
+        self.parts += usize::from(is_part);
+        self.in_part = if is_part { 0 } else { self.in_part + 1 };
+        let (parts_max, total_max) = self.bulk.unwrap_or((ITEMS_MAX, ITEMS_MAX));
+        for (count, max) in [(self.parts, parts_max), (self.in_part, ITEMS_MAX), (self.total, total_max)] {
+            if count > max + max.min(ITEMS_MAX) {
+                return Err(too_large(field, max, "items in the request; split the call"));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Checks the length of a string, which is the value of `field` if that is known.
+pub(crate) fn check_string(field: Option<&FieldDescriptor>, len: usize) -> Result<(), Status> {
+    let may_be_long = |field: &FieldDescriptor| {
+        matches!(field.kind(), Kind::Bytes) || LONG_STRINGS.contains(&field.full_name())
+    };
+    if len <= STRING_LEN_MAX || field.is_some_and(may_be_long) {
+        return Ok(());
+    }
+    Err(too_large(
+        field.map_or("body", FieldDescriptor::name),
+        STRING_LEN_MAX,
+        "bytes in a string; shorten it",
+    ))
+}
+
+fn too_large(field: &str, max: usize, unit: &str) -> Status {
+    let facts = [("field", field.to_owned()), ("max", max.to_string())];
+    Reason::FieldTooLarge.status_with(facts, format!("{field}: more than {max} {unit}"))
+}

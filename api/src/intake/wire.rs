@@ -1,0 +1,110 @@
+//! Reads the protobuf wire format without allocating.
+
+use bytes::Bytes;
+use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
+use prost_reflect::{Kind, MessageDescriptor};
+use tonic::Status;
+
+use super::{
+    Intake,
+    tally::{Tally, check_string},
+};
+use crate::reason::Reason;
+
+/// What precedes a message on the wire: not compressed, and its length.
+pub(crate) const PREFIX_LEN: usize = 5;
+/// The decoder's own limit.
+const DEPTH_MAX: usize = 100;
+/// Estimated bytes of a decoded item, beside its text.
+const ITEM_COST: usize = 160;
+
+/// The value of a field.
+pub(crate) enum Value<'a> {
+    Varint(u64),
+    Delimited(&'a [u8]),
+    Other,
+}
+
+/// Takes the next field's number and value; `None` if it is malformed.
+pub(crate) fn next_field<'a>(bytes: &mut &'a [u8]) -> Option<(u32, Value<'a>)> {
+    let (number, wire_type) = decode_key(bytes).ok()?;
+    let value = match wire_type {
+        WireType::Varint => Value::Varint(decode_varint(bytes).ok()?),
+        WireType::LengthDelimited => {
+            let len = usize::try_from(decode_varint(bytes).ok()?).ok()?;
+            Value::Delimited(bytes.split_off(..len)?)
+        }
+        _ => skip_field(wire_type, number, bytes, DecodeContext::default()).ok().map(|()| Value::Other)?,
+    };
+    Some((number, value))
+}
+
+/// The length of the uncompressed message that `bytes` begin with, including its prefix.
+pub(super) fn framed_len(bytes: &[u8]) -> Option<usize> {
+    let [0, len @ ..] = *bytes.first_chunk::<PREFIX_LEN>()? else { return None };
+    usize::try_from(u32::from_be_bytes(len)).ok()?.checked_add(PREFIX_LEN)
+}
+
+impl Intake {
+    /// Refuses messages with too many items, or estimates the memory that decoding takes.
+    pub(crate) async fn count(
+        &self,
+        input: Option<MessageDescriptor>,
+        framed: &Bytes,
+    ) -> Result<usize, Status> {
+        let (framed, len) = (framed.clone(), framed.len());
+        let items = self.parse(len, move || input.map_or(Ok(0), |input| most_items(&input, &framed))).await?;
+        Ok(2 * len + ITEM_COST * items)
+    }
+}
+
+/// The server decodes every complete message of a body, even where a method takes one.
+fn most_items(input: &MessageDescriptor, mut framed: &[u8]) -> Result<usize, Status> {
+    let (empty, mut most) = (Tally::new(input), 0);
+    while let Some(message) = framed_len(framed).and_then(|len| framed.split_off(..len)) {
+        let mut tally = empty.clone();
+        walk(input, &message[PREFIX_LEN..], 0, &mut tally)?;
+        most = most.max(tally.total());
+    }
+    Ok(most)
+}
+
+/// Malformed input is refused here: the decoder notices some faults only after it has allocated.
+fn walk(
+    message: &MessageDescriptor,
+    mut bytes: &[u8],
+    depth: usize,
+    tally: &mut Tally,
+) -> Result<(), Status> {
+    // gRPC prescribes this code for a request that cannot be parsed.
+    let malformed = |why| {
+        Reason::Internal.status(format!("failed to decode Protobuf message: {}: {why}", message.name()))
+    };
+    if depth > DEPTH_MAX {
+        return Err(malformed("messages are nested too deeply"));
+    }
+    while !bytes.is_empty() {
+        let (number, value) = next_field(&mut bytes).ok_or_else(|| malformed("a field is incomplete"))?;
+        let Some(field) = message.get_field(number) else { continue };
+        let items = match (field.kind(), value) {
+            (Kind::Message(inner), Value::Delimited(bytes)) => {
+                if !message.is_map_entry() {
+                    tally.add(field.name(), depth == 0)?;
+                }
+                walk(&inner, bytes, depth + 1, tally)?;
+                continue;
+            }
+            (Kind::Message(_), _) => return Err(malformed("a field has the wrong wire type")),
+            (Kind::String | Kind::Bytes, Value::Delimited(text)) => {
+                check_string(Some(&field), text.len())?;
+                1
+            }
+            (_, Value::Delimited(packed)) => packed.len(),
+            _ => 1,
+        };
+        if field.is_list() {
+            (0..items).try_for_each(|_| tally.add(field.name(), depth == 0))?;
+        }
+    }
+    Ok(())
+}
