@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     AppId, Audience, Message, PushId, TerminalId, TerminalNo, TerminalSet,
     audience::OptOut,
-    bridge::Bridge,
+    bridge::{Bridge, BridgeReport, Protocol},
     labels::{LabelChange, NewTerminal, ValueChange},
     link::Subscription,
 };
@@ -77,6 +77,10 @@ pub enum FleetChange {
     },
     /// The first CONNECT that resumes one of these imported sessions is told that no session is present.
     Resubscribe(AppId, Vec<TerminalId>),
+    /// As [`Self::AddBridge`], for another protocol than MQTT 5.
+    AddBridgeWith(Box<Bridge>, Protocol),
+    /// Records what the edge of a bridge has seen.
+    RecordBridge(BridgeReport),
 }
 
 /// A session that no connection has opened.

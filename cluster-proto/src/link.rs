@@ -36,7 +36,7 @@ use crate::{
     AppId, AppReceipt, Epoch, Incarnation, LeaderMs, Level, Message, NodeId, Outcome, PushHead, PushId, Qos,
     SessionId, TerminalId, TerminalNo, TerminalSet, Will,
     access::Revocation,
-    bridge::{BridgeState, Placed},
+    bridge::{BridgeReport, BridgeSetup, BridgeState, Placed},
     credential::PublicKey,
     drain::{Intake, SendAway},
     event::{Choices, Witnessed},
@@ -150,6 +150,8 @@ pub enum EdgeControl {
     Intake(Intake),
     /// The bridges that it runs, if any; after Welcome, and every second. From [`Level::SETTINGS`] on.
     Bridges(Vec<BridgeState>),
+    /// What those bridges have lost; before each [`Self::Bridges`]. From [`Level::RECOVERY`] on.
+    BridgeReports(Vec<BridgeReport>),
 }
 
 /// Who is calling.
@@ -290,6 +292,8 @@ pub enum LeaderControl {
     /// The serials of the users that were changed or removed last; on a new link, so that their connections end before
     /// anything is delivered. From [`Level::RECOVERY`] on.
     RecentlyVoided(Vec<u64>),
+    /// Takes the place of [`Self::Bridges`] from [`Level::RECOVERY`] on.
+    BridgesWithSetup(Vec<(Placed, BridgeSetup)>),
 }
 
 /// Counters of an edge since it started, or of all linked edges together; what `$SYS` shows.

@@ -27,6 +27,8 @@ fn link() -> String {
         .with::<Outcome>()
         .with::<AppReceipt>()
         .with::<Revocation>()
+        .with::<cluster_proto::bridge::Protocol>()
+        .with::<cluster_proto::bridge::Loss>()
         .with::<link::Lane>()
         .with::<link::ListenerKind>()
         .with::<login::TopicAction>()

@@ -106,3 +106,16 @@ pub struct RebalanceInfo {
     /// Terminals still to be sent away.
     pub left: u64,
 }
+
+/// Where a bridge runs, and what its edge last said.
+#[derive(Clone, Debug)]
+pub struct BridgePlace {
+    /// Of the bridge.
+    pub terminal: cluster_proto::TerminalId,
+    /// That is to run it.
+    pub edge: NodeId,
+    /// Absent: the edge has not told of it yet.
+    pub state: Option<cluster_proto::bridge::BridgeState>,
+    /// The tables may not have it yet.
+    pub report: Option<cluster_proto::bridge::BridgeReport>,
+}

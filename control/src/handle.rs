@@ -1,8 +1,7 @@
 //! What the API asks of the control role on this node.
 
 use cluster_proto::{
-    AppId, NodeId, PushId, TerminalId, TerminalNo, TerminalSet, audit::Act, bridge::BridgeState,
-    link::UnbindReason,
+    AppId, NodeId, PushId, TerminalId, TerminalNo, TerminalSet, audit::Act, link::UnbindReason,
 };
 use net::{taps::Taps, tokens::Keyring};
 use raft_store::{Applied, ControlGroup, Effect, Leadership, ProposeError};
@@ -103,8 +102,8 @@ impl ControlHandle {
         answer.await.unwrap_or(Err(ProposeError::Unknown))
     }
 
-    /// The bridges that have an edge, by their terminals, with what that has told of them.
-    pub async fn bridges(&self) -> Vec<(TerminalId, NodeId, Option<BridgeState>)> {
+    /// The bridges that have an edge, with what that has told of them.
+    pub async fn bridges(&self) -> Vec<crate::BridgePlace> {
         self.ask(Question::Bridges).await.unwrap_or_default()
     }
 

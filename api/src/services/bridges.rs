@@ -3,9 +3,12 @@
 use std::net::IpAddr;
 
 use cluster_proto::{
-    AppId, TerminalId,
+    AppId, Level, TerminalId,
     admin::{self, bridges_server::Bridges},
-    bridge::{Bridge, BridgeState, FILTERS_MAX, Remote, RemoteTls, TERMINAL_PREFIX},
+    bridge::{
+        Bridge, BridgeRecord, BridgeState, FILTERS_MAX, Loss, Lost, Protocol, Remote, RemoteTls,
+        TERMINAL_PREFIX,
+    },
     fleet::FleetChange,
     limits::OWED_PER_TERMINAL_MAX,
     login::Secret,
@@ -40,6 +43,10 @@ impl Bridges for Services {
         if asked.inward.is_empty() && asked.outward.is_empty() {
             return Err(wrong(Reason::FieldMissing, "inward", "name a filter, here or in outward"));
         }
+        let protocol = protocol(&asked)?;
+        if protocol != Protocol::V5 && self.tables.level() < Level::RECOVERY {
+            return Err(status::upgrade_unfinished(Level::RECOVERY, ""));
+        }
         let terminal =
             TerminalId::new(format!("{TERMINAL_PREFIX}{}-{:032x}", asked.name, rand::random::<u128>()));
         let others = self.tables.bridges().unwrap_or_default();
@@ -60,11 +67,11 @@ impl Bridges for Services {
             bridge.inward,
             bridge.outward
         );
-        self.commit_as(
-            caller.act("bridge.add", app_name, what),
-            CommandBody::Fleet(FleetChange::AddBridge(Box::new(bridge))),
-        )
-        .await?;
+        let change = match protocol {
+            Protocol::V5 => FleetChange::AddBridge(Box::new(bridge)),
+            _ => FleetChange::AddBridgeWith(Box::new(bridge), protocol),
+        };
+        self.commit_as(caller.act("bridge.add", app_name, what), CommandBody::Fleet(change)).await?;
         self.all_bridges().await.map_err(status::done_but)
     }
 
@@ -108,26 +115,75 @@ impl Services {
         }
     }
 
+    /// Of all bridges, as the tables of this node have them.
+    pub(super) fn bridge_losses(&self) -> Vec<admin::BridgeLoss> {
+        let bridges = self.tables.bridges().unwrap_or_default();
+        bridges.iter().flat_map(|it| losses(&it.name, self.tables.bridge_record(&it.terminal))).collect()
+    }
+
     async fn all_bridges(&self) -> Result<Response<admin::BridgesResponse>, Status> {
+        let (last_push, now_ms) = (self.tables.applied().last_push.0, self.gate.now_ms());
         let placed = self.control.bridges().await;
         let bridges = self.read_long(move |tables| {
             let (apps, is_paused) = (tables.apps(), tables.is_outbound_paused());
             let status = |bridge: Bridge| {
-                let place = placed.iter().find(|(terminal, ..)| *terminal == bridge.terminal);
-                let record = tables.terminal_by_id(bridge.app, &bridge.terminal);
+                let place = placed.iter().find(|place| place.terminal == bridge.terminal);
+                let no = tables.terminal_no(bridge.app, &bridge.terminal);
+                let waiting = no.map_or(0, |no| tables.owed_len(no, OWED_PER_TERMINAL_MAX));
+                let oldest =
+                    no.filter(|_| waiting < OWED_PER_TERMINAL_MAX).and_then(|no| tables.oldest_owed(no));
+                // Read last: what has stopped waiting because it was dropped is counted in it.
+                let mut record = tables.bridge_record(&bridge.terminal);
+                if let Some(report) = place.and_then(|place| place.report.as_ref()) {
+                    record.update(report, now_ms);
+                }
+                let protocol = record.setup.protocol.name().to_owned();
                 let app = apps.iter().find(|(app, _)| *app == bridge.app).map(|(_, name)| name.clone());
                 admin::BridgeStatus {
-                    edge: place.map_or(0, |(_, edge, _)| edge.0),
-                    waiting: record
-                        .map_or(0, |record| tables.owed_len(record.no, OWED_PER_TERMINAL_MAX) as u64),
-                    bridge: Some(shown(bridge, app.unwrap_or_default())),
-                    ..standing(place.and_then(|(.., state)| state.clone()), is_paused)
+                    edge: place.map_or(0, |place| place.edge.0),
+                    waiting: waiting as u64,
+                    oldest_waiting: oldest.map_or(0, |push| push.0),
+                    losses: losses(&bridge.name, record),
+                    bridge: Some(admin::Bridge { protocol, ..shown(bridge, app.unwrap_or_default()) }),
+                    ..standing(place.and_then(|place| place.state.clone()), is_paused)
                 }
             };
             tables.bridges().unwrap_or_default().into_iter().map(status).collect()
         });
-        Ok(Response::new(admin::BridgesResponse { bridges: bridges.await? }))
+        Ok(Response::new(admin::BridgesResponse { bridges: bridges.await?, last_push }))
     }
+}
+
+fn losses(bridge: &str, record: BridgeRecord) -> Vec<admin::BridgeLoss> {
+    let shown = |(loss, Lost { count, last_at_ms }): (Loss, Lost)| admin::BridgeLoss {
+        bridge: bridge.to_owned(),
+        kind: loss.name().to_owned(),
+        count,
+        last_at_ms,
+        what: loss.description().to_owned(),
+        advice: loss.advice().to_owned(),
+    };
+    record.losses.into_iter().map(shown).collect()
+}
+
+fn protocol(asked: &admin::Bridge) -> Result<Protocol, Status> {
+    let name = if asked.protocol.is_empty() { Protocol::V5.name() } else { &asked.protocol };
+    let Some(protocol) = Protocol::ALL.into_iter().find(|protocol| protocol.name() == name) else {
+        return Err(wrong(Reason::FieldInvalid, "protocol", "it must be 5, 3.1.1 or 3.1.1-plain"));
+    };
+    if protocol == Protocol::V311Plain {
+        let (inward, outward) = (filters("inward", &asked.inward)?, filters("outward", &asked.outward)?);
+        if let Some(filter) =
+            inward.iter().find(|inward| outward.iter().any(|outward| overlaps(inward, outward)))
+        {
+            let why = format!(
+                "{filter:?} overlaps an outward filter, and with protocol 3.1.1-plain the other broker would send those \
+                 messages back: pass each topic in one direction only"
+            );
+            return Err(wrong(Reason::FieldInvalid, "inward", why));
+        }
+    }
+    Ok(protocol)
 }
 
 fn standing(state: Option<BridgeState>, is_paused: bool) -> admin::BridgeStatus {

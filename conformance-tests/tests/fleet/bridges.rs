@@ -1,5 +1,8 @@
 //! Messages to and from another broker.
 
+mod losses;
+mod v311;
+
 use std::collections::BTreeSet;
 
 use conformance_tests::{

@@ -59,6 +59,12 @@ impl Mosquitto {
         self.process.wait().unwrap();
     }
 
+    /// It loses what it has not saved.
+    pub(crate) fn kill(&mut self) {
+        self.process.kill().unwrap();
+        self.process.wait().unwrap();
+    }
+
     pub(crate) fn start_again(&mut self) {
         self.process = run(&self.dir, self.address);
     }

@@ -4,17 +4,27 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_proto::{
     Level, NodeId, TerminalId,
-    bridge::{BridgeState, Placed},
+    bridge::{Bridge, BridgeReport, BridgeSetup, BridgeState, Loss, Lost, Placed, Protocol},
+    fleet::FleetChange,
     link::LeaderControl,
 };
+use raft_store::{Command, CommandBody};
 
-use super::{context::Context, edges::Edges, event::LinkId};
+use super::{context::Context, edges::Edges, event::LinkId, output::Waiting};
+use crate::BridgePlace;
+
+/// Between two log lines about the same kind of loss of one bridge.
+const LOG_EVERY_MS: u64 = 10_000;
 
 #[derive(Debug, Default)]
 pub(super) struct Bridges {
     places: BTreeMap<TerminalId, (NodeId, Option<BridgeState>)>,
     /// What these links know.
-    told: (Vec<Placed>, BTreeSet<LinkId>),
+    told: (Vec<(Placed, BridgeSetup)>, BTreeSet<LinkId>),
+    /// The last of each bridge.
+    reports: BTreeMap<TerminalId, BridgeReport>,
+    /// For each bridge and kind of loss: the count that was logged, and when.
+    logged: BTreeMap<TerminalId, BTreeMap<Loss, (u64, u64)>>,
 }
 
 impl Bridges {
@@ -29,40 +39,102 @@ impl Bridges {
     }
 
     /// With the edges that are to run them.
-    pub(super) fn states(&self) -> Vec<(TerminalId, NodeId, Option<BridgeState>)> {
-        self.places.iter().map(|(terminal, (edge, state))| (terminal.clone(), *edge, state.clone())).collect()
+    pub(super) fn states(&self) -> Vec<BridgePlace> {
+        let place = |(terminal, (edge, state)): (&TerminalId, &(NodeId, Option<BridgeState>))| BridgePlace {
+            terminal: terminal.clone(),
+            edge: *edge,
+            state: state.clone(),
+            report: self.reports.get(terminal).cloned(),
+        };
+        self.places.iter().map(place).collect()
+    }
+
+    /// Proposes what the tables lack. Edges repeat their reports, so no answer is awaited.
+    pub(super) fn record(&mut self, cx: &mut Context, reports: Vec<BridgeReport>) {
+        let bridges = cx.tables.bridges().unwrap_or_default();
+        for report in
+            reports.into_iter().filter(|it| bridges.iter().any(|bridge| bridge.terminal == it.terminal))
+        {
+            if cx.tables.level() >= Level::RECOVERY
+                && cx.tables.bridge_record(&report.terminal).update(&report, 0)
+            {
+                let body = CommandBody::Fleet(FleetChange::RecordBridge(report.clone()));
+                cx.out.propose(Command::own(body), Waiting::Nothing);
+            }
+            self.reports.insert(report.terminal.clone(), report);
+        }
+    }
+
+    /// Logs the counts that have risen. A new leader logs each count once.
+    fn log_losses(&mut self, cx: &Context, bridge: &Bridge) {
+        let (logged, now_ms) = (self.logged.entry(bridge.terminal.clone()).or_default(), cx.now.wall_ms);
+        for (loss, Lost { count, .. }) in cx.tables.bridge_record(&bridge.terminal).losses {
+            if logged
+                .get(&loss)
+                .is_none_or(|(before, at_ms)| count > *before && now_ms >= at_ms + LOG_EVERY_MS)
+            {
+                let (kind, what) = (loss.name(), loss.description());
+                tracing::warn!(bridge = bridge.name, kind, total = count, "a bridge has losses: {what}");
+                logged.insert(loss, (count, now_ms));
+            }
+        }
+    }
+
+    /// Forgets removed bridges, and does not show a bridge as connected while its edge is silent.
+    fn refresh(&mut self, cx: &Context, edges: &Edges, bridges: &[Bridge]) {
+        let exists = |terminal: &TerminalId| bridges.iter().any(|it| it.terminal == *terminal);
+        self.reports.retain(|terminal, _| exists(terminal));
+        self.logged.retain(|terminal, _| exists(terminal));
+        bridges.iter().for_each(|bridge| self.log_losses(cx, bridge));
+        for (edge, state) in self.places.values_mut() {
+            if let Some(state) =
+                state.as_mut().filter(|_| edges.get(*edge).is_none_or(|it| it.live_link().is_none()))
+            {
+                state.trouble = Some(format!("its edge, node {}, has no link to the leader", edge.0));
+            }
+        }
     }
 
     pub(super) fn tick(&mut self, cx: &mut Context, edges: &Edges) {
         let Some(bridges) = cx.tables.bridges() else { return };
+        self.refresh(cx, edges, &bridges);
         // A bridge without a place is stopped, by edges of every release, and keeps its sessions.
         let is_paused = cx.tables.is_outbound_paused();
         // An edge that is silent may run one still, until it is declared ended.
         if !is_paused && !edges.all_live() {
             return;
         }
-        let can = |node: &NodeId| {
-            !is_paused
-                && edges.get(*node).is_some_and(|it| it.takes_terminals() && it.speaks(Level::SETTINGS))
+        let can = |node: NodeId, terminal: &TerminalId| {
+            let is_v5 = cx.tables.bridge_record(terminal).setup.protocol == Protocol::V5;
+            let level = if is_v5 { Level::SETTINGS } else { Level::RECOVERY };
+            !is_paused && edges.get(node).is_some_and(|it| it.takes_terminals() && it.speaks(level))
         };
-        self.places
-            .retain(|terminal, (edge, _)| can(edge) && bridges.iter().any(|it| it.terminal == *terminal));
+        self.places.retain(|terminal, (edge, _)| {
+            can(*edge, terminal) && bridges.iter().any(|it| it.terminal == *terminal)
+        });
         let mut placed = Vec::new();
         for bridge in bridges {
             let load = |node: &NodeId| self.places.values().filter(|(edge, _)| edge == node).count();
             let edge = self.places.get(&bridge.terminal).map(|(edge, _)| *edge);
-            let edge = edge.or_else(|| edges.iter().map(|(node, _)| node).filter(can).min_by_key(load));
+            let able = edges.iter().map(|(node, _)| node).filter(|node| can(*node, &bridge.terminal));
+            let edge = edge.or_else(|| able.min_by_key(load));
             if let Some(edge) = edge {
                 self.places.entry(bridge.terminal.clone()).or_insert((edge, None));
             }
-            placed.push((bridge, edge));
+            let setup = cx.tables.bridge_record(&bridge.terminal).setup;
+            placed.push(((bridge, edge), setup));
         }
-        let links = edges.welcome_links().filter(|(_, level)| *level >= Level::SETTINGS);
+        let links: Vec<_> = edges.welcome_links().filter(|(_, level)| *level >= Level::SETTINGS).collect();
         let (before, known) =
-            std::mem::replace(&mut self.told, (placed, links.map(|(link, _)| link).collect()));
-        let (placed, links) = &self.told;
-        for link in links.iter().filter(|link| *placed != before || !known.contains(link)) {
-            cx.out.control(*link, LeaderControl::Bridges(placed.clone()));
+            std::mem::replace(&mut self.told, (placed, links.iter().map(|(link, _)| *link).collect()));
+        let placed = &self.told.0;
+        for (link, level) in links.into_iter().filter(|(link, _)| *placed != before || !known.contains(link))
+        {
+            let frame = match level >= Level::RECOVERY {
+                true => LeaderControl::BridgesWithSetup(placed.clone()),
+                false => LeaderControl::Bridges(placed.iter().map(|(placed, _)| placed.clone()).collect()),
+            };
+            cx.out.control(link, frame);
         }
     }
 }

@@ -5,7 +5,6 @@ use std::{net::SocketAddr, sync::Arc};
 use cluster_proto::{
     AppId, Level, NodeId, PushId, TerminalId, TerminalNo, TerminalSet,
     audit::Act,
-    bridge::BridgeState,
     link::{
         Committed, Deliver, EdgeControl, Hello, LeaderControl, Publish, Published, Receipts, SessionReply,
         SessionRequest, Transient, UnbindReason,
@@ -14,7 +13,7 @@ use cluster_proto::{
 use raft_store::{Applied, Command, ProposeError, effect::AcceptedPush};
 use tokio::sync::oneshot;
 
-use crate::{EdgeInfo, Holding, Load, Moves};
+use crate::{BridgePlace, EdgeInfo, Holding, Load, Moves};
 
 /// One link of an edge, never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -125,7 +124,7 @@ pub(crate) enum Question {
     /// All linked edges.
     Edges(oneshot::Sender<Vec<EdgeInfo>>),
     /// Which edge is to run which bridge, and what has it told of it?
-    Bridges(oneshot::Sender<Vec<(TerminalId, NodeId, Option<BridgeState>)>>),
+    Bridges(oneshot::Sender<Vec<BridgePlace>>),
     /// How far are the drains and the rebalance?
     Moves(oneshot::Sender<Moves>),
 }

@@ -264,6 +264,7 @@ impl Leader {
                 self.cluster.tell_peers(&mut cx.out, edges);
             }
             EdgeControl::Bridges(states) => self.bridges.reported(node, states),
+            EdgeControl::BridgeReports(reports) => self.bridges.record(cx, reports),
             EdgeControl::Filters(delta) => self.relay.update(cx, edges, node, delta),
             EdgeControl::ResumeDone => {
                 let Some(resume) = edges.resume_done(node) else { return cx.out.close(link) };

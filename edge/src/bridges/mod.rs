@@ -1,14 +1,15 @@
 //! The bridges that the leader has placed here, each on a thread of its own.
 //!
 //! ```text
-//!  other broker ◄── MQTT 5 ──► relay ◄── MQTT 5, loopback ──► a shard of this edge
+//!  other broker ◄── MQTT 5 or 3.1.1 ──► relay ◄── MQTT 5, loopback ──► a shard of this edge
 //! ```
 //! A bridge is a client with a lasting session on both sides, and keeps nothing: it acknowledges a message when the other
 //! side has. So whichever edge runs it next is sent again what was under way.
-//! [`relay`] decides without I/O, [`wire`] is one connection, and [`run`] the life of a bridge.
+//! [`relay`] decides without I/O, [`wire`] is one connection, [`v311`] translates MQTT 3.1.1, and [`run`] the life of a bridge.
 
 mod relay;
 mod run;
+mod v311;
 mod wire;
 
 use std::{
@@ -19,7 +20,7 @@ use std::{
 
 use cluster_proto::{
     TerminalId,
-    bridge::{Bridge, BridgeState, Placed},
+    bridge::{Bridge, BridgeReport, BridgeSetup, BridgeState, Placed},
 };
 use tokio::{
     runtime,
@@ -46,11 +47,15 @@ struct Home {
 struct Removed;
 
 #[derive(Clone, Debug)]
-struct State(Arc<Mutex<BridgeState>>);
+struct State(Arc<(Mutex<BridgeState>, Mutex<BridgeReport>)>);
 
 impl State {
     fn get(&self) -> MutexGuard<'_, BridgeState> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn report(&self) -> MutexGuard<'_, BridgeReport> {
+        self.0.1.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -59,7 +64,8 @@ impl Bridges {
         Self { home: Home { shared, shard }, running: HashMap::new() }
     }
 
-    pub(crate) fn follow(&mut self, all: Vec<Placed>) {
+    pub(crate) fn follow(&mut self, all: Vec<(Placed, BridgeSetup)>) {
+        let (all, setups): (Vec<_>, Vec<_>) = all.into_iter().unzip();
         let ids = all.iter().map(|(bridge, _)| (bridge.app, bridge.terminal.clone()));
         self.home.shared.bridge_ids.store(Arc::new(ids.collect()));
         let here = Some(self.home.shared.node);
@@ -71,9 +77,9 @@ impl Bridges {
                 let _ = stop.send(Removed);
             }
         }
-        for (bridge, at) in all {
+        for ((bridge, at), setup) in all.into_iter().zip(setups) {
             if at == here && !self.running.contains_key(&bridge.terminal) {
-                self.start(bridge);
+                self.start(bridge, setup);
             }
         }
     }
@@ -87,11 +93,22 @@ impl Bridges {
         self.running.values().map(|(state, _)| state.get().clone()).collect()
     }
 
-    fn start(&mut self, bridge: Bridge) {
+    pub(crate) fn reports(&self) -> Vec<BridgeReport> {
+        self.running.values().map(|(state, _)| state.report().clone()).collect()
+    }
+
+    fn start(&mut self, bridge: Bridge, BridgeSetup { protocol, has_connected }: BridgeSetup) {
         let (terminal, trouble) = (bridge.terminal.clone(), Some("it is connecting".to_owned()));
         let state = BridgeState { terminal: terminal.clone(), trouble, inward: 0, outward: 0, refused: 0 };
-        let (state, (stop, stopped)) = (State(Arc::new(Mutex::new(state))), oneshot::channel());
-        let life = run::run(bridge, self.home.clone(), state.clone(), stopped);
+        let report = BridgeReport {
+            terminal: terminal.clone(),
+            run: rand::random(),
+            has_connected,
+            losses: Default::default(),
+        };
+        let state = State(Arc::new((Mutex::new(state), Mutex::new(report))));
+        let (stop, stopped) = oneshot::channel();
+        let life = run::run(bridge, protocol, self.home.clone(), state.clone(), stopped);
         let started = thread::Builder::new().name("edge-bridge".to_owned()).spawn(move || {
             match runtime::Builder::new_current_thread().enable_all().build() {
                 Ok(runtime) => runtime.block_on(life),

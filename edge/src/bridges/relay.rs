@@ -1,14 +1,19 @@
 //! What a bridge does with each packet. A message keeps its packet id: in each direction only one side gives them out.
 
-use std::collections::VecDeque;
+use std::collections::{HashSet, VecDeque};
 
 use bytes::{Bytes, BytesMut};
-use cluster_proto::limits::{PAYLOAD_LEN_MAX, PROPERTIES_LEN_MAX};
+use cluster_proto::{
+    bridge::Protocol,
+    limits::{PAYLOAD_LEN_MAX, PROPERTIES_LEN_MAX},
+};
 use fabric_core::subscriptions::filter::validate_topic;
 use rumqttc::v5::mqttbytes::{
     QoS,
     v5::{ConnAckProperties, Packet, PubAck, PubAckReason, Publish, SubscribeReasonCode},
 };
+
+use super::v311;
 
 /// The user property that says where a message has been.
 const MARK: &str = "carillon-bridge";
@@ -29,6 +34,10 @@ pub(super) enum Event {
     Passed(Side),
     /// A message is dropped, for this reason.
     Refused(String),
+    /// A message is dropped, because it has this app's mark.
+    Looped,
+    /// This side has a message, but does not retain it.
+    Unretained(Side),
     Subscribed,
 }
 
@@ -50,6 +59,9 @@ pub(super) struct Outlet {
     unanswered: VecDeque<(u16, Bytes)>,
     packet_len_max: usize,
     can_retain: bool,
+    /// Packet ids of the unanswered messages that have lost their retain flag.
+    unretained: HashSet<u16>,
+    protocol: Protocol,
 }
 
 impl Side {
@@ -63,8 +75,10 @@ impl Side {
 }
 
 impl Outlet {
-    pub(super) fn new(told: Option<&ConnAckProperties>) -> Self {
+    pub(super) fn new(protocol: Protocol, told: Option<&ConnAckProperties>) -> Self {
         Self {
+            protocol,
+            unretained: HashSet::new(),
             bytes: BytesMut::new(),
             waiting: Default::default(),
             unanswered: VecDeque::new(),
@@ -75,10 +89,11 @@ impl Outlet {
     }
 
     pub(super) fn send(&mut self, packet: &Packet) -> Result<(), String> {
-        packet
-            .write(&mut self.bytes, None)
-            .map(drop)
-            .map_err(|error| format!("a packet cannot be written: {error}"))
+        let written = match self.protocol {
+            Protocol::V5 => packet.write(&mut self.bytes, None).map_err(|error| error.to_string()),
+            _ => v311::write(packet, &mut self.bytes).map_err(|error| error.to_string()),
+        };
+        written.map(drop).map_err(|error| format!("a packet cannot be written: {error}"))
     }
 
     /// That of the oldest message which it has not answered.
@@ -146,16 +161,25 @@ impl Relay {
         }
         properties.subscription_identifiers.clear();
         let to = &mut self.to[from.other() as usize];
+        if to.protocol != Protocol::V5 {
+            message.properties = None;
+        }
+        let loses_flag = message.retain && !to.can_retain;
         (message.dup, message.retain) = (false, message.retain && to.can_retain);
         let event = match flaw(&message, from, to) {
-            _ if has_been_here => Event::Nothing,
+            _ if has_been_here => Event::Looped,
             Some(why) => Event::Refused(format!("{} takes no message {why}", from.other().name())),
             None => {
                 let is_unanswered = message.qos == QoS::AtMostOnce;
+                to.unretained.extend((loses_flag && !is_unanswered).then_some(message.pkid));
                 to.waiting.1 += message.size();
                 to.waiting.0.push_back(message);
                 to.go_on()?;
-                return Ok(if is_unanswered { Event::Passed(from.other()) } else { Event::Nothing });
+                return Ok(match (is_unanswered, loses_flag) {
+                    (false, _) => Event::Nothing,
+                    (true, false) => Event::Passed(from.other()),
+                    (true, true) => Event::Unretained(from.other()),
+                });
             }
         };
         if message.qos != QoS::AtMostOnce {
@@ -166,7 +190,11 @@ impl Relay {
 
     fn answered(&mut self, by: Side, answer: &PubAck) -> Result<Event, String> {
         let said = || format!("{} answers a message with {:?}", by.name(), answer.reason);
+        let has_lost_flag = self.to[by as usize].unretained.remove(&answer.pkid);
         let event = match answer.reason {
+            PubAckReason::Success | PubAckReason::NoMatchingSubscribers if has_lost_flag => {
+                Event::Unretained(by)
+            }
             PubAckReason::Success | PubAckReason::NoMatchingSubscribers => Event::Passed(by),
             // That may pass.
             PubAckReason::QuotaExceeded | PubAckReason::UnspecifiedError => return Err(said()),
@@ -216,7 +244,7 @@ mod tests {
     fn relay(window: u16) -> Relay {
         Relay::new(
             "ours".to_owned(),
-            [(); 2].map(|()| Outlet { window, packet_len_max: 200, ..Outlet::new(None) }),
+            [(); 2].map(|()| Outlet { window, packet_len_max: 200, ..Outlet::new(Protocol::V5, None) }),
         )
     }
 
@@ -253,7 +281,7 @@ mod tests {
         relay.handle(Here, message(1, "x")).unwrap();
         let marked = sent(&mut relay, There).remove(0);
         for from in [There, Here] {
-            assert_eq!(relay.handle(from, marked.clone()), Ok(Event::Nothing));
+            assert_eq!(relay.handle(from, marked.clone()), Ok(Event::Looped));
             assert_eq!(sent(&mut relay, from), [answer(1, PubAckReason::Success)]);
             assert_eq!(sent(&mut relay, from.other()), []);
         }

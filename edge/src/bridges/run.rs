@@ -3,7 +3,7 @@
 use std::{io, time::Duration};
 
 use bytes::BytesMut;
-use cluster_proto::bridge::Bridge;
+use cluster_proto::bridge::{Bridge, Loss, Protocol};
 use metrics::{counter, gauge};
 use rumqttc::v5::mqttbytes::{
     QoS,
@@ -36,14 +36,31 @@ const END_OF_SESSION: [u8; 9] = [0xe0, 7, 0, 5, 0x11, 0, 0, 0, 0];
 
 struct Run {
     bridge: Bridge,
+    protocol: Protocol,
+    /// The session at the other broker has its subscriptions, as far as this run knows.
+    is_subscribed_there: bool,
     home: Home,
     state: State,
     troubles: Notice,
     refusals: Notice,
 }
 
-pub(super) async fn run(bridge: Bridge, home: Home, state: State, stopped: oneshot::Receiver<Removed>) {
-    let mut run = Run { bridge, home, state, troubles: Notice::default(), refusals: Notice::default() };
+pub(super) async fn run(
+    bridge: Bridge,
+    protocol: Protocol,
+    home: Home,
+    state: State,
+    stopped: oneshot::Receiver<Removed>,
+) {
+    let mut run = Run {
+        bridge,
+        protocol,
+        is_subscribed_there: false,
+        home,
+        state,
+        troubles: Notice::default(),
+        refusals: Notice::default(),
+    };
     let stop = tokio::select! {
         stop = stopped => stop,
         () = run.go_on() => return,
@@ -81,23 +98,46 @@ impl Run {
     }
 
     /// Here first: an edge that is cut off gets no further, and so never throws out the one that has taken its place.
-    async fn connect(&self) -> Result<(Relay, [Wire; 2]), String> {
+    async fn connect(&mut self) -> Result<(Relay, [Wire; 2]), String> {
         let (here, to_here) = self.open(Side::Here).await.map_err(|error| at(Side::Here, &error))?;
         let (there, to_there) = self.open(Side::There).await.map_err(|error| at(Side::There, &error))?;
         Ok((Relay::new(self.bridge.mark.clone(), [to_here, to_there]), [here, there]))
     }
 
-    async fn open(&self, side: Side) -> io::Result<(Wire, Outlet)> {
+    async fn open(&mut self, side: Side) -> io::Result<(Wire, Outlet)> {
+        let (mut wire, protocol, client_id, login) = self.dial(side).await?;
+        let answer = wire.log_in(protocol, client_id, login, WINDOW).await?;
+        // The session here begins when the bridge is added; the one there, when it first connects.
+        let had_session =
+            side == Side::Here || std::mem::replace(&mut self.state.report().has_connected, true);
+        if had_session && !answer.session_present {
+            self.count(Loss::Session);
+            tracing::warn!(
+                bridge = self.bridge.name,
+                "{} has lost the session of a bridge, and the messages that waited in it",
+                side.name()
+            );
+        }
+        self.is_subscribed_there &= side == Side::Here || answer.session_present;
+        Ok((wire, Outlet::new(protocol, answer.properties.as_ref())))
+    }
+
+    /// A connection, with the protocol, client id and login of its CONNECT.
+    async fn dial(&self, side: Side) -> io::Result<(Wire, Protocol, &str, Option<Login>)> {
         let Bridge { terminal, remote, .. } = &self.bridge;
-        let (mut wire, client_id, login) = match side {
-            Side::Here => (Wire::here(&self.home, &self.bridge).await?, terminal.as_str(), None),
+        Ok(match side {
+            Side::Here => {
+                (Wire::here(&self.home, &self.bridge).await?, Protocol::V5, terminal.as_str(), None)
+            }
             Side::There => {
                 let login = Login::new(&remote.user, String::from_utf8_lossy(&remote.password.0));
-                (Wire::there(remote).await?, remote.client_id.as_str(), Some(login))
+                (Wire::there(remote).await?, self.protocol, remote.client_id.as_str(), Some(login))
             }
-        };
-        let answer = wire.log_in(client_id, login, WINDOW).await?;
-        Ok((wire, Outlet::new(answer.properties.as_ref())))
+        })
+    }
+
+    fn count(&self, loss: Loss) {
+        *self.state.report().losses.entry(loss).or_default() += 1;
     }
 
     /// Answers what has ended it. Each side is still told what the other has acknowledged, or that would come again.
@@ -116,10 +156,16 @@ impl Run {
     async fn pass(&mut self, relay: &mut Relay, [here, there]: &mut [Wire; 2]) -> Result<(), String> {
         let mut unsubscribed = 0;
         for (side, filters) in [(Side::Here, &self.bridge.outward), (Side::There, &self.bridge.inward)] {
-            if !filters.is_empty() {
+            // In MQTT 3.1.1, each SUBSCRIBE brings all retained messages again.
+            let is_needless =
+                side == Side::There && self.protocol != Protocol::V5 && self.is_subscribed_there;
+            if !filters.is_empty() && !is_needless {
                 relay.to[side as usize].send(&subscribe(filters))?;
                 unsubscribed += 1;
             }
+        }
+        if unsubscribed == 0 {
+            self.note(Event::Subscribed);
         }
         let (mut pings, mut heard) = (interval(PING_EVERY), [Instant::now(); 2]);
         loop {
@@ -152,14 +198,26 @@ impl Run {
             Event::Nothing => return,
             Event::Subscribed => {
                 drop(state);
+                self.is_subscribed_there = true;
                 tracing::info!(bridge = self.bridge.name, "a bridge is connected");
                 return self.set_trouble(None);
             }
-            Event::Passed(Side::Here) => (&mut state.inward, "inward"),
-            Event::Passed(Side::There) => (&mut state.outward, "outward"),
-            Event::Refused(_) => (&mut state.refused, "refused"),
+            Event::Passed(Side::Here) | Event::Unretained(Side::Here) => (Some(&mut state.inward), "inward"),
+            Event::Passed(Side::There) | Event::Unretained(Side::There) => {
+                (Some(&mut state.outward), "outward")
+            }
+            Event::Refused(_) => (Some(&mut state.refused), "refused"),
+            Event::Looped => (None, "looped"),
         };
-        *count += 1;
+        if let Some(count) = count {
+            *count += 1;
+        }
+        match &event {
+            Event::Refused(_) => self.count(Loss::Refused),
+            Event::Looped => self.count(Loss::Looped),
+            Event::Unretained(_) => self.count(Loss::RetainFlag),
+            _ => {}
+        }
         counter!(names::BRIDGED, "bridge" => self.bridge.name.clone(), "outcome" => outcome).increment(1);
         if let Event::Refused(why) = event
             && let Some(silent) = self.refusals.take(clock::now_ms())
@@ -177,8 +235,14 @@ impl Run {
     /// Here too: it may have connected again after the removal ended its session.
     async fn end_sessions(&self) -> io::Result<()> {
         for side in [Side::Here, Side::There] {
-            let (mut wire, _) = self.open(side).await?;
-            wire.end(&mut BytesMut::from(&END_OF_SESSION[..])).await?;
+            let (mut wire, protocol, client_id, login) = self.dial(side).await?;
+            if protocol == Protocol::V5 {
+                wire.log_in(protocol, client_id, login, WINDOW).await?;
+                wire.end(&mut BytesMut::from(&END_OF_SESSION[..])).await?;
+            } else {
+                wire.log_in_clean(protocol, client_id, login).await?;
+                wire.end(&mut BytesMut::from(&DISCONNECT[..])).await?;
+            }
         }
         Ok(())
     }

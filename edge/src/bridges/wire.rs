@@ -3,7 +3,7 @@
 use std::{io, net::Ipv4Addr, sync::Arc};
 
 use bytes::{Buf as _, BytesMut};
-use cluster_proto::bridge::{Bridge, Remote, SESSION_EXPIRY_S};
+use cluster_proto::bridge::{Bridge, Protocol, Remote, SESSION_EXPIRY_S};
 use fabric_core::mqtt::{Grant, Permissions};
 use rumqttc::v5::mqttbytes::{
     Error,
@@ -15,7 +15,7 @@ use tokio::{
 };
 use tokio_rustls::TlsConnector;
 
-use super::Home;
+use super::{Home, v311};
 use crate::messages::ToShard;
 
 pub(super) const KEEP_ALIVE_S: u16 = 30;
@@ -26,6 +26,9 @@ const READ_LEN: usize = 64 * 1024;
 pub(super) struct Reader {
     stream: Box<dyn AsyncRead + Send + Unpin>,
     bytes: BytesMut,
+    protocol: Protocol,
+    /// See [`v311::read`].
+    unwanted: usize,
 }
 
 pub(super) struct Writer {
@@ -61,23 +64,45 @@ fn read(bytes: &mut BytesMut) -> Result<Packet, Error> {
     }
 }
 
+/// The end of an error about a broker that may not know this protocol.
+fn other_protocol(protocol: Protocol) -> &'static str {
+    match protocol {
+        Protocol::V5 => "; for a broker without MQTT 5, add the bridge with --protocol 3.1.1",
+        Protocol::V311 => {
+            "; for a broker without mosquitto's bridge bit, add the bridge with --protocol 3.1.1-plain"
+        }
+        Protocol::V311Plain => "",
+    }
+}
+
 impl Reader {
     /// May be cancelled.
     pub(super) async fn next(&mut self) -> io::Result<Packet> {
         loop {
             let before = self.bytes.len();
-            match read(&mut self.bytes) {
-                Err(Error::InsufficientBytes(more)) if self.bytes.len() == before => {
+            let is_v5 = self.protocol == Protocol::V5;
+            let packet = match is_v5 {
+                true => read(&mut self.bytes),
+                false => v311::read(&mut self.bytes, PACKET_LEN_MAX as usize, &mut self.unwanted),
+            };
+            match packet {
+                Err(Error::InsufficientBytes(more)) if !is_v5 || self.bytes.len() == before => {
                     self.bytes.reserve(more.max(READ_LEN))
                 }
                 Err(Error::InsufficientBytes(_) | Error::PayloadRequired) => {
                     return Err(io::Error::other("it ends the connection"));
                 }
-                Err(error) => return Err(io::Error::other(format!("it does not speak MQTT 5: {error}"))),
+                Err(Error::InvalidProtocolLevel(_)) => {
+                    return Err(io::Error::other(format!(
+                        "it does not speak MQTT 5{}",
+                        other_protocol(Protocol::V5)
+                    )));
+                }
+                Err(error) => return Err(io::Error::other(format!("it sends a malformed packet: {error}"))),
                 Ok(packet) => return Ok(packet),
             }
             if self.stream.read_buf(&mut self.bytes).await? == 0 {
-                return Err(io::Error::other("it has closed the connection"));
+                return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "it has closed the connection"));
             }
         }
     }
@@ -98,7 +123,12 @@ impl Wire {
     fn over(stream: impl AsyncRead + AsyncWrite + Send + 'static) -> Self {
         let (reader, writer) = tokio::io::split(stream);
         Self {
-            reader: Reader { stream: Box::new(reader), bytes: BytesMut::new() },
+            reader: Reader {
+                stream: Box::new(reader),
+                bytes: BytesMut::new(),
+                protocol: Protocol::V5,
+                unwanted: 0,
+            },
             writer: Writer { stream: Box::new(writer), is_flushed: true },
         }
     }
@@ -145,13 +175,31 @@ impl Wire {
         Ok(())
     }
 
-    /// `window`: how many messages it may send before one is acknowledged.
+    /// Ends the session of a client of MQTT 3.1.1, by one that ends with its connection.
+    pub(super) async fn log_in_clean(
+        &mut self,
+        protocol: Protocol,
+        client_id: &str,
+        login: Option<Login>,
+    ) -> io::Result<()> {
+        let connect =
+            v311::connect(protocol, client_id, login, KEEP_ALIVE_S, true).map_err(io::Error::other)?;
+        self.greet(protocol, connect).await.map(drop)
+    }
+
+    /// `window`: how many messages it may send before one is acknowledged; only MQTT 5 can say so.
     pub(super) async fn log_in(
         &mut self,
+        protocol: Protocol,
         client_id: &str,
         login: Option<Login>,
         window: u16,
     ) -> io::Result<ConnAck> {
+        if protocol != Protocol::V5 {
+            let connect =
+                v311::connect(protocol, client_id, login, KEEP_ALIVE_S, false).map_err(io::Error::other)?;
+            return self.greet(protocol, connect).await;
+        }
         let properties = ConnectProperties {
             session_expiry_interval: Some(SESSION_EXPIRY_S),
             receive_maximum: Some(window),
@@ -162,14 +210,33 @@ impl Wire {
         let connect = Connect { keep_alive: KEEP_ALIVE_S, client_id, clean_start: false, properties };
         let mut bytes = BytesMut::new();
         Packet::Connect(connect, None, login).write(&mut bytes, None).map_err(io::Error::other)?;
-        self.writer.write(&mut bytes).await?;
-        match self.reader.next().await? {
+        self.greet(protocol, bytes).await
+    }
+
+    async fn greet(&mut self, protocol: Protocol, mut connect: BytesMut) -> io::Result<ConnAck> {
+        self.reader.protocol = protocol;
+        self.writer.write(&mut connect).await?;
+        // Some brokers close the connection instead of refusing the protocol.
+        let answer = self.reader.next().await.map_err(|error| match error.kind() {
+            io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset => {
+                io::Error::other(format!("{error}{}", other_protocol(protocol)))
+            }
+            _ => error,
+        });
+        match answer? {
             Packet::ConnAck(answer)
                 if answer.properties.as_ref().is_some_and(|told| told.max_qos == Some(0)) =>
             {
                 Err(io::Error::other("it allows QoS 0 only, and a bridge needs 1"))
             }
             Packet::ConnAck(answer) if answer.code == ConnectReturnCode::Success => Ok(answer),
+            Packet::ConnAck(ConnAck {
+                code:
+                    ConnectReturnCode::RefusedProtocolVersion | ConnectReturnCode::UnsupportedProtocolVersion,
+                ..
+            }) => {
+                Err(io::Error::other(format!("it refuses the protocol version{}", other_protocol(protocol))))
+            }
             Packet::ConnAck(answer) => {
                 let said = answer.properties.and_then(|told| told.reason_string);
                 let said = said.map(|said| format!(" ({:?})", said.chars().take(200).collect::<String>()));
@@ -193,12 +260,16 @@ mod tests {
     #[tokio::test]
     async fn the_reason_for_a_refusal_or_a_disconnect_is_reported() {
         for (answer, why) in [
-            (&[0x20, 2, 0, 1][..], "does not speak MQTT 5"),
+            (
+                &[0x20, 2, 0, 1][..],
+                "does not speak MQTT 5; for a broker without MQTT 5, add the bridge with --protocol 3.1.1",
+            ),
             (&[0x20, 8, 0, 0x87, 5, 0x1f, 0, 2, b'n', b'o'], "NotAuthorized (\"no\")"),
         ] {
             let (ours, mut theirs) = tokio::io::duplex(1_024);
             theirs.write_all(answer).await.unwrap();
-            let error = Wire::over(ours).log_in("bridge", None, 1).await.unwrap_err().to_string();
+            let error =
+                Wire::over(ours).log_in(Protocol::V5, "bridge", None, 1).await.unwrap_err().to_string();
             assert!(error.contains(why), "{error}");
         }
         let disconnect = read(&mut BytesMut::from(&[0xe0, 1, 0x8e][..]));

@@ -51,7 +51,14 @@ impl Hub {
             LeaderControl::Logins(logins, apps) => self.logins_told(*logins, apps),
             LeaderControl::StepOptions(options) => self.logins.options = options,
             LeaderControl::RecentlyVoided(serials) => self.users_voided(serials),
-            LeaderControl::Bridges(all) => self.bridges.follow(all),
+            LeaderControl::Bridges(all) => {
+                self.bridges.follow(all.into_iter().map(|it| (it, Default::default())).collect())
+            }
+            LeaderControl::BridgesWithSetup(all) => {
+                // The last counts of those that leave this edge.
+                self.report_bridges();
+                self.bridges.follow(all);
+            }
             LeaderControl::Events(choices) => self.shared.set_choices(choices),
             LeaderControl::UsersVoided(count) => self.shared.logins.follow_voided(count),
             LeaderControl::Keys(keys) => {

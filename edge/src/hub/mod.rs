@@ -624,6 +624,7 @@ impl Hub {
 
     fn drain(&mut self, done: oneshot::Sender<()>) {
         self.shared.set_draining();
+        self.report_bridges();
         self.bridges.stop();
         self.link.drain();
         self.close_all(Some(done), || ToShard::Drain);
@@ -678,9 +679,21 @@ impl Hub {
 
     /// Only a cluster whose leaders all have a word for it has any.
     fn tell_bridges(&self) {
+        // Read first: a bridge that is shown as connected has reported what it lost before.
         let states = self.bridges.states();
+        self.report_bridges();
         if !states.is_empty() && matches!(self.link.state(), EdgeState::Resuming | EdgeState::Live) {
             self.say(EdgeControl::Bridges(states));
+        }
+    }
+
+    fn report_bridges(&self) {
+        let reports = self.bridges.reports();
+        if !reports.is_empty()
+            && matches!(self.link.state(), EdgeState::Resuming | EdgeState::Live)
+            && self.streams.as_ref().is_some_and(|streams| streams.level >= Level::RECOVERY)
+        {
+            self.say(EdgeControl::BridgeReports(reports));
         }
     }
 

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use cluster_proto::admin;
+use cluster_proto::{admin, bridge::Protocol};
 use serde_json::{Value, json};
 
 use super::{
@@ -16,7 +16,7 @@ use super::{
 
 #[derive(Debug, Subcommand)]
 pub(super) enum BridgeCommand {
-    /// Adds a bridge between the app and a broker that speaks MQTT 5; one edge runs it, and another if that one dies
+    /// Adds a bridge between the app and another broker; one edge runs it, and another if that one dies
     Add(Box<AddArgs>),
     /// The bridges, and how each stands
     List,
@@ -60,6 +60,9 @@ pub(super) struct AddArgs {
     /// The URL may be without TLS, to another machine too
     #[arg(long)]
     allow_clear: bool,
+    /// The MQTT version there, 5 by default; 3.1.1 sets mosquitto's bridge bit, and 3.1.1-plain is for brokers that lack it
+    #[arg(long, value_name = "VERSION", value_parser = Protocol::ALL.map(Protocol::name))]
+    protocol: Option<String>,
 }
 
 pub(super) async fn run(command: BridgeCommand, client: &mut Client, out: &mut Out) -> Result<(), Failure> {
@@ -67,7 +70,15 @@ pub(super) async fn run(command: BridgeCommand, client: &mut Client, out: &mut O
         BridgeCommand::Add(args) => {
             let request = args.read(client.app.clone())?;
             let add = |channel, request| async move { client::bridges(channel).add(request).await };
-            client.call(Repeat::Never, request, add).await?
+            let (name, is_v5) = (request.name.clone(), request.protocol.is_empty());
+            let answer = client.call(Repeat::Never, request, add).await?;
+            if !is_v5 && answer.bridges.iter().flat_map(|it| &it.bridge).all(|it| it.protocol.is_empty()) {
+                return Err(Failure::Refused(format!(
+                    "the cluster's release does not know --protocol, and has added the bridge with MQTT 5: run `carillon \
+                     bridge remove {name}`, and upgrade the cluster"
+                )));
+            }
+            answer
         }
         BridgeCommand::List => {
             let list = |channel, request| async move { client::bridges(channel).list(request).await };
@@ -83,10 +94,17 @@ pub(super) async fn run(command: BridgeCommand, client: &mut Client, out: &mut O
         match rows.is_empty() {
             true => "there are no bridges".to_owned(),
             false => {
-                table(&["NAME", "APP", "URL", "IN", "OUT", "EDGE", "WAITING", "REFUSED", "STATE"], &rows)
+                let table =
+                    table(&["NAME", "APP", "URL", "IN", "OUT", "EDGE", "WAITING", "REFUSED", "STATE"], &rows);
+                let losses = answer.bridges.iter().flat_map(|status| &status.losses);
+                losses.fold(table, |text, loss| format!("{}\n- {}", text.trim_end(), loss_sentence(loss)))
             }
         }
     })
+}
+
+pub(super) fn loss_sentence(admin::BridgeLoss { bridge, what, count, .. }: &admin::BridgeLoss) -> String {
+    format!("Bridge {bridge:?}: {what}: {count}.")
 }
 
 impl AddArgs {
@@ -109,18 +127,22 @@ impl AddArgs {
                 .map_err(std::io::Error::other)?
                 .unwrap_or_default(),
             allow_clear: self.allow_clear,
+            protocol: self.protocol.filter(|name| name != Protocol::V5.name()).unwrap_or_default(),
         })
     }
 }
 
 fn as_json(status: &admin::BridgeStatus) -> Value {
-    let admin::Bridge { name, app, url, inward, outward, client_id, user, .. } =
+    let admin::Bridge { name, app, url, inward, outward, client_id, user, protocol, .. } =
         status.bridge.clone().unwrap_or_default();
+    let loss =
+        |it: &admin::BridgeLoss| json!({ "kind": it.kind, "count": it.count, "last_at_ms": it.last_at_ms });
     json!({
         "name": name, "app": app, "url": url, "inward": inward, "outward": outward, "client_id": client_id, "user": user,
         "edge": Some(status.edge).filter(|edge| *edge > 0), "connected": status.connected, "trouble": status.trouble,
         "passed_inward": status.passed_inward, "passed_outward": status.passed_outward, "refused": status.refused,
-        "waiting": status.waiting,
+        "waiting": status.waiting, "protocol": if protocol.is_empty() { Protocol::V5.name() } else { &protocol },
+        "losses": status.losses.iter().map(loss).collect::<Vec<_>>(),
     })
 }
 

@@ -7,6 +7,7 @@ use cluster_proto::{
     access::{AccessChange, Revocation},
     audience::OptOut,
     audit::Shelf,
+    bridge::{Loss, Protocol},
     campaign::Who,
     command::{EventChange, OnLow, Pace},
     compare::Relation,
@@ -55,6 +56,8 @@ fn common() -> Layouts {
         .with::<Relation>()
         .with::<Who>()
         .with::<UnknownIds>()
+        .with::<Protocol>()
+        .with::<Loss>()
         .with::<SocketAddr>()
         .with::<Audience>()
         .with::<ListenerKind>()

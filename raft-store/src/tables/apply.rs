@@ -5,6 +5,7 @@
 
 use cluster_proto::{
     audit::Act,
+    bridge::Protocol,
     command::{EventChange, Terms},
     fleet::FleetChange,
     link::Origin,
@@ -29,7 +30,7 @@ use super::{
         connect::{self, detach},
         ending, exchanges, subscribe, wills,
     },
-    spanning::{accept_push, bridges, edge_lives, import, purge, remove_app, terminals, time},
+    spanning::{accept_push, bridge_losses, bridges, edge_lives, import, purge, remove_app, terminals, time},
     storage::{error::StoreError, position::EntryPosition, txn::Txn},
     terminal::{opt_out, registry, seen},
 };
@@ -52,6 +53,7 @@ pub(super) fn entry(
         }
     }
     (txn.head.term, txn.head.index) = (position.term, position.index);
+    bridge_losses::count_dropped(txn)?;
     deltas::write(txn)?;
     txn.finish_entry();
     Ok(results)
@@ -165,7 +167,9 @@ fn fleet(txn: &mut Txn<'_>, change: FleetChange) -> Result<Applied, StoreError> 
             let taken = log_out::take(txn, no, &pushes)?;
             exchanges::end_taken(txn, no, &pushes).map(|()| taken)
         }
-        AddBridge(bridge) => bridges::add(txn, *bridge),
+        AddBridge(bridge) => bridges::add(txn, *bridge, Protocol::V5),
+        AddBridgeWith(bridge, protocol) => bridges::add(txn, *bridge, protocol),
+        RecordBridge(report) => bridge_losses::record(txn, &report),
         RemoveBridge(name) => bridges::remove(txn, name),
         Import { app, terminals, retained } => import::import(txn, app, terminals, &retained),
         Resubscribe(app, terminals) => super::session::imported::resubscribe(txn, app, &terminals),

@@ -3,7 +3,7 @@
 use cluster_proto::{
     AppId, Audience, Message, PushId, PushKind, Qos, TerminalId, TerminalNo,
     audience::OptOut,
-    bridge::{Bridge, Remote},
+    bridge::{Bridge, BridgeReport, Loss, Protocol, Remote},
     campaign::{PushLabel, PushLabels, Who},
     command::{AcceptPush, LabelChange, Pace, PushOptions, ReleasePlan, Terms, ValueChange},
     compare::{Comparison, Relation},
@@ -66,6 +66,24 @@ pub(super) fn change(turn: u64, at_ms: u64) -> CommandBody {
             pushes: (1..40).map(|n| (PushId(n), n % 3 == 0)).collect(),
         }),
     }
+}
+
+/// Adds a bridge of MQTT 3.1.1, reports twice on it, and removes it.
+pub(super) fn bridge_of_level_8(turn: u64) -> CommandBody {
+    let (name, terminal) =
+        ("older".to_owned(), TerminalId::new(format!("bridge-older-{}", turn / 4)).unwrap());
+    CommandBody::Fleet(match turn % 4 {
+        0 => {
+            let usual = bridge(0);
+            let remote = Remote { port: 1884, ..usual.remote.clone() };
+            FleetChange::AddBridgeWith(Box::new(Bridge { name, terminal, remote, ..usual }), Protocol::V311)
+        }
+        3 => FleetChange::RemoveBridge(name),
+        total => {
+            let losses = [(Loss::Session, total)].into();
+            FleetChange::RecordBridge(BridgeReport { terminal, run: 1, has_connected: true, losses })
+        }
+    })
 }
 
 fn late_push(round: u64, at_ms: u64) -> CommandBody {

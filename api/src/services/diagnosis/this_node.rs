@@ -59,6 +59,7 @@ impl ThisNode {
         if let Some((services, elections)) = &self.control {
             report.cluster = Some(services.cluster_status().await);
             report.apps = services.tables.apps().len() as u64;
+            report.bridge_losses = services.bridge_losses();
             report.elections_ago_ms = elections.ago_ms();
             let load = tokio::time::timeout(ASK_LEADER_MAX, services.control.load()).await.ok().flatten();
             let overdue = load.into_iter().flat_map(|load| load.overdue);

@@ -90,6 +90,12 @@ impl Tables {
         self.count_in_turns(|view, patience| len(view, no, limit, patience))
     }
 
+    /// The lowest id of a push that is pending for a terminal, released or not. Reads all that the terminal is owed.
+    pub fn oldest_owed(&self, no: TerminalNo) -> Option<PushId> {
+        let mut turns = (1..).take_while(|_| self.failure().is_none());
+        turns.find_map(|turn| self.ask(|view| oldest(view, no, search::patience(turn)))).flatten()
+    }
+
     /// Repeats a [`Search`] until its patience is enough. Apply goes on between the turns.
     fn count_in_turns(&self, count: impl Fn(&View, usize) -> Result<Option<usize>, StoreError>) -> usize {
         let mut turns = (1..).take_while(|_| self.failure().is_none());
@@ -307,4 +313,25 @@ fn len(view: &View, no: TerminalNo, limit: usize, patience: usize) -> Result<Opt
         len += of_block.count(keys::block_planneds(urgent, no.block()))?;
     }
     Ok((!of_block.has_given_up()).then_some(len.min(limit)))
+}
+
+/// The lowest id of a push that is pending for a terminal, if any is. The outer `None` as of [`page`].
+fn oldest(view: &View, no: TerminalNo, patience: usize) -> Result<Option<Option<PushId>>, StoreError> {
+    let mut pushes = Vec::new();
+    view.scan_prefix(&keys::owed_all(no), &mut |key, bytes| {
+        let id = keys::push_in(key)?;
+        pushes.push(OwedValue::decode(key, bytes)?.wave.map_or(id, |wave| wave.push));
+        Ok(true)
+    })?;
+    let mut of_block = Search::new(view, no, patience)?;
+    for urgent in [true, false] {
+        for lot in [keys::block_pendings(urgent, no.block()), keys::block_planneds(urgent, no.block())] {
+            let end = keys::prefix_end(&lot);
+            of_block.visit(lot, &end, &mut |key, _, _| {
+                pushes.push(keys::push_in(key)?);
+                Ok(false)
+            })?;
+        }
+    }
+    Ok((!of_block.has_given_up()).then(|| pushes.into_iter().min()))
 }

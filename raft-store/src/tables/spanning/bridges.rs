@@ -1,8 +1,8 @@
 //! Bridges, each with the session that gathers what it is to take out.
 
 use cluster_proto::{
-    AppId, Qos, TerminalId,
-    bridge::{BRIDGES_MAX, Bridge, Bridges, SESSION_EXPIRY_S, TERMINAL_PREFIX},
+    AppId, Level, Qos, TerminalId,
+    bridge::{BRIDGES_MAX, Bridge, BridgeRecord, Bridges, Protocol, SESSION_EXPIRY_S, TERMINAL_PREFIX},
     fleet::ImportedSession,
     link::{Subscription, SubscriptionOptions},
 };
@@ -31,7 +31,7 @@ impl Tables {
     }
 }
 
-pub(crate) fn add(txn: &mut Txn<'_>, bridge: Bridge) -> Result<Applied, StoreError> {
+pub(crate) fn add(txn: &mut Txn<'_>, bridge: Bridge, protocol: Protocol) -> Result<Applied, StoreError> {
     let Bridges(mut all) = txn.read(&keys::bridges())?.unwrap_or_default();
     let refusal = match all.iter().find(|other| other.name == bridge.name || is_rival(other, &bridge)) {
         _ if !app::exists(txn, bridge.app)? => Some(Refusal::UnknownApp),
@@ -53,6 +53,9 @@ pub(crate) fn add(txn: &mut Txn<'_>, bridge: Bridge) -> Result<Applied, StoreErr
     let subscriptions = bridge.outward.iter().map(subscription).collect();
     let session = ImportedSession { expiry_s: SESSION_EXPIRY_S, subscriptions };
     imported::put(txn, bridge.app, bridge.terminal.clone(), &session)?;
+    if protocol != Protocol::V5 {
+        txn.put(keys::bridge_record(&bridge.terminal), &BridgeRecord::new(protocol));
+    }
     all.insert(all.partition_point(|other| other.name < bridge.name), bridge);
     txn.put(keys::bridges(), &Bridges(all));
     Ok(Applied::Done)
@@ -75,6 +78,7 @@ pub(crate) fn remove(txn: &mut Txn<'_>, name: String) -> Result<Applied, StoreEr
     if let Some(no) = imported::holder(txn, bridge.app, &bridge.terminal)? {
         ending::end_in_silence(txn, &[no])?;
     }
+    forget_record(txn, &bridge);
     txn.put(keys::bridges(), &Bridges(all));
     Ok(Applied::Done)
 }
@@ -82,8 +86,14 @@ pub(crate) fn remove(txn: &mut Txn<'_>, name: String) -> Result<Applied, StoreEr
 /// Of an app that is being removed. Their sessions have gone with all others.
 pub(super) fn forget_app(txn: &mut Txn<'_>, app: AppId) -> Result<(), StoreError> {
     if let Some(Bridges(mut all)) = txn.read(&keys::bridges())? {
-        all.retain(|bridge| bridge.app != app);
+        all.extract_if(.., |bridge| bridge.app == app).for_each(|bridge| forget_record(txn, &bridge));
         txn.put(keys::bridges(), &Bridges(all));
     }
     Ok(())
+}
+
+fn forget_record(txn: &mut Txn<'_>, bridge: &Bridge) {
+    if txn.level() >= Level::RECOVERY {
+        txn.delete(keys::bridge_record(&bridge.terminal));
+    }
 }

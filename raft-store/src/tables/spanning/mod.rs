@@ -2,6 +2,7 @@
 
 pub(super) mod accept_push;
 pub(super) mod admit;
+pub(super) mod bridge_losses;
 pub(super) mod bridges;
 pub(super) mod edge_lives;
 pub(super) mod import;

@@ -34,6 +34,14 @@ impl Noted {
         notes
     }
 
+    /// Who gained which kinds in this entry so far.
+    pub(crate) fn gains(&self) -> impl Iterator<Item = (About, &TerminalSet)> {
+        self.entry.iter().filter_map(|(about, note)| match note {
+            Note::Gained(terminals) => Some((*about, terminals)),
+            Note::Accepted(_) => None,
+        })
+    }
+
     pub(crate) fn gained(&mut self, app: AppId, push: PushId, kind: u8, gained: TerminalSet) {
         if !gained.is_empty() {
             self.entry.push(((app, push, kind), Note::Gained(gained)));

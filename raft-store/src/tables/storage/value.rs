@@ -121,6 +121,7 @@ stored! {
     cluster_proto::owner::OwnerRow => "owner of a terminal",
     TerminalId => "terminal id",
     cluster_proto::bridge::Bridges => "bridges",
+    cluster_proto::bridge::BridgeRecord => "record of a bridge",
     cluster_proto::Audience => "saved audience",
     cluster_proto::TerminalSet => "terminals named by alias",
     cluster_proto::rows::TermsRow => "terms of a push",

@@ -1,8 +1,9 @@
 //! What the reports of the nodes say is wrong: a function of them alone.
 //!
 //! `group` judges the control group, `differences` what should be the same on all nodes, and `machine` each node by itself.
-//! `restored` reports what a restore or recovery has paused.
+//! `restored` reports what a restore or recovery has paused, and `bridges` what bridges have lost.
 
+mod bridges;
 mod differences;
 mod group;
 mod machine;
@@ -26,6 +27,7 @@ pub fn findings(nodes: &[ExaminedNode]) -> Vec<Finding> {
     let mut found = Found::default();
     group::judge(nodes, &mut found);
     differences::judge(nodes, &mut found);
+    bridges::judge(nodes, &mut found);
     reports(nodes).for_each(|report| machine::judge(report, &mut found));
     found.0.sort_by_key(|finding| {
         [PROBLEM, WARNING, NOTE].iter().position(|severity| *severity == finding.severity)

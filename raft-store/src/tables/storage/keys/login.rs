@@ -68,3 +68,8 @@ pub(crate) fn readmissions(app: AppId) -> Key {
 pub(crate) fn bridges() -> Key {
     Builder::new(tag::BRIDGES).done()
 }
+
+/// terminal id of a bridge → its protocol and its losses.
+pub(crate) fn bridge_record(terminal: &TerminalId) -> Key {
+    Builder::new(tag::BRIDGE_RECORD).tail(terminal.as_str())
+}

@@ -204,6 +204,7 @@ mod tag {
     pub(super) const STEP_OPTIONS: u8 = 0xb0;
     pub(super) const OWNER: u8 = 0xb1;
     pub(super) const OWNER_CHECK: u8 = 0xb2;
+    pub(super) const BRIDGE_RECORD: u8 = 0xfe;
 }
 
 struct Builder(Key);
