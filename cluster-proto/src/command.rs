@@ -463,7 +463,7 @@ impl CommandBody {
             Self::Rebalance { .. } | Self::AbortRebalance | Self::Rebalanced { .. } => Level::SETTINGS,
             Self::Access(change) => change.since(),
             Self::Login(change) => change.since(),
-            Self::Fleet(FleetChange::Resubscribe(..)) => Level::RECOVERY,
+            Self::Fleet(FleetChange::Resubscribe(..) | FleetChange::AddBridgeWith(..) | FleetChange::RecordBridge(_)) => Level::RECOVERY,
             Self::Fleet(_) | Self::Events(_) => Level::SETTINGS,
             Self::AcceptPushNow(_) | Self::AcceptPushOn(..) | Self::AcceptLabelled(..) => Level::SETTINGS,
             Self::SetTime { .. } | Self::ReleaseReached(_) => Level::SETTINGS,
