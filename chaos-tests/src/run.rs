@@ -75,6 +75,7 @@ pub struct Run {
     world: Arc<World>,
     handles: Vec<Handle>,
     load: Load,
+    seed: u64,
     features: Option<Features>,
     /// How many receptions and probes there were after the last disturbance.
     told: (usize, usize),
@@ -102,6 +103,7 @@ impl Run {
             world,
             handles,
             load,
+            seed,
             features: None,
             told: (0, 0),
         })
@@ -110,8 +112,9 @@ impl Run {
     /// Turns on all [features], which the first release lacks.
     pub(crate) async fn start_features(&mut self) -> Result<()> {
         let terminals: Vec<Terminal> = self.handles.iter().map(|handle| handle.terminal).collect();
-        self.features =
-            Some(Box::pin(Features::start(&self.cluster, &self.api, &self.world, &terminals)).await?);
+        self.features = Some(
+            Box::pin(Features::start(&self.cluster, &self.api, &self.world, &terminals, self.seed)).await?,
+        );
         Ok(())
     }
 

@@ -38,8 +38,13 @@ pub(super) struct Bridge {
 }
 
 impl Bridge {
-    /// Returns when messages come in over the bridge.
-    pub(super) async fn start(cluster: &Cluster, world: &Arc<World>, host: Ipv4Addr) -> Result<Self> {
+    /// Returns when messages come in over the bridge. With an odd seed it speaks MQTT 3.1.1.
+    pub(super) async fn start(
+        cluster: &Cluster,
+        world: &Arc<World>,
+        host: Ipv4Addr,
+        seed: u64,
+    ) -> Result<Self> {
         let address = SocketAddrV4::new(host, Ports::allocate()?.mqtt);
         let mosquitto = start_mosquitto(&cluster.dir().join("mosquitto"), address)?;
         let (mut subscriber, mut publisher) = (JoinSet::new(), JoinSet::new());
@@ -52,9 +57,9 @@ impl Bridge {
         };
         listener.start(world, &mut subscriber).await?;
         let url = format!("mqtt://{address}");
-        cluster
-            .command(&["bridge", "add", "old", &url, "--allow-clear", "--out", CHAT, "--in", OUTSIDE])
-            .await?;
+        let add = ["bridge", "add", "old", &url, "--allow-clear", "--out", CHAT, "--in", OUTSIDE];
+        let protocol: &[&str] = if seed % 2 == 1 { &["--protocol", "3.1.1"] } else { &[] };
+        cluster.command(&[&add[..], protocol].concat()).await?;
         publisher.spawn(keep_publishing(address, world.clone()));
         let passes = async || Ok((!arrived(&world.evidence()).is_empty()).then_some(()));
         wait_until("a message comes in", READY_LIMIT, passes).await?;

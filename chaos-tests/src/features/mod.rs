@@ -46,12 +46,13 @@ impl Features {
         api: &Arc<Api>,
         world: &Arc<World>,
         terminals: &[Terminal],
+        seed: u64,
     ) -> Result<Self> {
         let host = if cluster.network.is_some() { network::own_address() } else { Ipv4Addr::LOCALHOST };
         logins::configure(cluster, world, terminals).await.context("logins")?;
         let webhooks = Receiver::start(cluster, world, host).await.context("webhooks")?;
         let events = Reader::start(cluster, api, world).await.context("events")?;
-        let bridge = Bridge::start(cluster, world, host).await.context("the bridge")?;
+        let bridge = Bridge::start(cluster, world, host, seed).await.context("the bridge")?;
         let mut workers = JoinSet::new();
         for id in WORKERS {
             let worker = Subscriber {
