@@ -1,5 +1,7 @@
 //! What docs/moving-from-mosquitto.md says, step by step.
 
+mod faults;
+
 use std::{
     collections::BTreeSet,
     sync::atomic::{AtomicBool, Ordering},

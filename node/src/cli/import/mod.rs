@@ -1,6 +1,7 @@
 //! `carillon import`: all files are read into a [`plan`] before anything is [`sent`].
 
 mod access;
+mod bridges;
 mod plan;
 mod sent;
 
@@ -37,6 +38,9 @@ pub(super) struct ImportArgs {
     /// Keep the rules that the app has, and those of users whom the files give none
     #[arg(long)]
     keep_rules: bool,
+    /// Do not wait until the app's bridges have passed on what was published before; moved devices may then miss that
+    #[arg(long)]
+    no_bridge_wait: bool,
     #[command(flatten)]
     sessions: SessionArgs,
     #[command(flatten)]
@@ -125,7 +129,10 @@ pub(super) async fn run(args: ImportArgs, client: &mut Client, out: &mut Out) ->
     let now_s = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
     let mut plan = Plan::new(found, users, is_wanted, args.sessions, now_s).map_err(Failure::Refused)?;
     plan.access.keeps_rules = args.keep_rules;
-    let told = sent::send(plan, args.dry_run, client).await?;
+    let waits = !args.no_bridge_wait && !args.dry_run;
+    let wait = bridges::Wait::prepare(waits, &plan.terminals, client).await?;
+    let mut told = sent::send(plan, args.dry_run, client).await?;
+    told.left_out.extend(wait.finish(client).await?);
     out.result(&told, || told.text())
 }
 

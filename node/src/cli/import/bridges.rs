@@ -1,0 +1,118 @@
+//! An import of sessions waits for the app's bridges.
+//!
+//! A message published here before a session was imported is not in that session. It reaches the device only if it is in
+//! the other broker's next file, so the bridge must have passed it on before that file is written.
+
+use std::time::Duration;
+
+use cluster_proto::{admin, bridge::Loss};
+use tokio::time::{Instant, sleep};
+use tonic::{Code, Response};
+
+use crate::cli::{
+    Failure,
+    bridges::loss_sentence,
+    client::{self, Client, Repeat},
+};
+
+const ASK_EVERY: Duration = Duration::from_millis(100);
+/// Losses of messages that a healthy bridge would have passed on.
+const OUTAGES: [Loss; 3] = [Loss::Session, Loss::OverQuota, Loss::Expired];
+
+/// The app's bridges before the import; absent: there is nothing to wait for.
+#[derive(Debug)]
+pub(super) struct Wait(Option<admin::BridgesResponse>);
+
+impl Wait {
+    /// Fails before anything is imported if the bridges cannot be seen.
+    pub(super) async fn prepare(
+        is_wanted: bool,
+        terminals: &[admin::ImportedTerminal],
+        client: &mut Client,
+    ) -> Result<Self, Failure> {
+        match is_wanted && terminals.iter().any(|terminal| terminal.session_expiry_s > 0) {
+            true => Ok(Self(Some(list(client).await?))),
+            false => Ok(Self(None)),
+        }
+    }
+
+    /// Call when the sessions exist. Answers a sentence for each earlier loss.
+    pub(super) async fn finish(self, client: &mut Client) -> Result<Vec<String>, Failure> {
+        let Some(before) = self.0 else { return Ok(Vec::new()) };
+        let (deadline, mut now) = (Instant::now() + client.within(), list(client).await.map_err(unfinished)?);
+        let last_push = now.last_push;
+        while let Some(why) = now.bridges.iter().find_map(|status| delay(status, last_push)) {
+            if Instant::now() >= deadline {
+                return Err(unfinished(why));
+            }
+            sleep(ASK_EVERY).await;
+            now = list(client).await.map_err(unfinished)?;
+        }
+        if let Some(gone) =
+            before.bridges.iter().map(name).find(|it| now.bridges.iter().all(|other| name(other) != *it))
+        {
+            return Err(unfinished(format!("the bridge {gone:?} was removed during the import")));
+        }
+        let is_new = |loss: &&admin::BridgeLoss| {
+            OUTAGES.iter().any(|kind| kind.name() == loss.kind)
+                && !losses(&before)
+                    .any(|it| (&it.bridge, &it.kind, it.count) == (&loss.bridge, &loss.kind, loss.count))
+        };
+        if let Some(admin::BridgeLoss { bridge, what, count, advice, .. }) = losses(&now).find(is_new) {
+            return Err(unfinished(format!(
+                "the bridge {bridge:?} had a loss during the import ({what}: {count}): {advice}"
+            )));
+        }
+        Ok(losses(&now).map(loss_sentence).collect())
+    }
+}
+
+/// Why a bridge cannot be said to have passed on all pushes up to `last_push`.
+fn delay(status: &admin::BridgeStatus, last_push: u64) -> Option<String> {
+    let admin::BridgeStatus { connected, trouble, waiting, oldest_waiting, .. } = status;
+    let name = name(status);
+    if !connected {
+        return Some(format!(
+            "the bridge {name:?} is not connected ({trouble}), and {waiting} messages wait for it"
+        ));
+    }
+    // A node of 0.2.0 tells neither id, and so passes only when nothing waits.
+    (*waiting > 0 && *oldest_waiting <= last_push).then(|| {
+        format!("the bridge {name:?} has not passed on what was published before ({waiting} messages wait, scheduled ones included)")
+    })
+}
+
+fn name(status: &admin::BridgeStatus) -> &str {
+    status.bridge.as_ref().map_or("", |bridge| &bridge.name)
+}
+
+fn losses(listed: &admin::BridgesResponse) -> impl Iterator<Item = &admin::BridgeLoss> {
+    listed.bridges.iter().flat_map(|status| &status.losses)
+}
+
+fn unfinished(why: impl std::fmt::Display) -> Failure {
+    Failure::Refused(format!(
+        "the sessions are imported, but do not move their devices yet: {why}. Repeat the import until it succeeds, and then \
+         once more from a new file; --timeout waits longer, and --no-bridge-wait does not wait"
+    ))
+}
+
+/// The bridges of the client's app.
+async fn list(client: &mut Client) -> Result<admin::BridgesResponse, Failure> {
+    let list = |channel, request| async move {
+        match client::bridges(channel).list(request).await {
+            Err(status) if status.code() == Code::PermissionDenied => Ok(Response::new(None)),
+            listed => listed.map(|listed| listed.map(Some)),
+        }
+    };
+    let mut listed = client.call(Repeat::Read, admin::ListBridgesRequest {}, list).await?.ok_or_else(|| {
+        Failure::Refused(
+            "an import of sessions waits for the app's bridges, and this token may not list them: use a token with the scope \
+             admin in all apps, or --no-bridge-wait if the app has no bridge"
+                .to_owned(),
+        )
+    })?;
+    let app = if client.app.is_empty() { "default" } else { &client.app };
+    listed.bridges.retain(|status| status.bridge.as_ref().is_none_or(|bridge| bridge.app == app));
+    Ok(listed)
+}
