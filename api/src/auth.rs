@@ -8,7 +8,7 @@ mod rights;
 
 use std::{sync::Arc, time::Duration};
 
-use cluster_proto::{access::TokenRow, admin, audit::Actor, credential::Scope};
+use cluster_proto::{AppId, access::TokenRow, admin, audit::Actor, credential::Scope};
 use futures_util::stream::{Stream, StreamExt as _};
 use http::{Extensions, HeaderMap, header::AUTHORIZATION};
 use net::{
@@ -61,6 +61,8 @@ pub(crate) struct Caller {
     pub name: String,
     /// Absent for an operator.
     pub token_id: Option<String>,
+    /// When its token expires, seconds since the epoch; absent for an operator.
+    pub expires_s: Option<u64>,
     arrival: Arrival,
     /// App it is limited to.
     app: Option<String>,
@@ -242,8 +244,16 @@ impl Gate {
             let row = || TokenRow::new(id.clone(), tokens::key_id(token).unwrap_or_default(), claims.clone());
             self.uses.note(&id, now_s, row);
         }
-        let token_id = Some(id);
-        Ok(Caller { name: claims.sub, token_id, arrival, app: claims.app, app_id: claims.app_id, rights })
+        let (token_id, expires_s) = (Some(id), Some(claims.exp));
+        Ok(Caller {
+            name: claims.sub,
+            token_id,
+            expires_s,
+            arrival,
+            app: claims.app,
+            app_id: claims.app_id,
+            rights,
+        })
     }
 }
 
@@ -252,6 +262,7 @@ impl Caller {
         Self {
             name: "operator".to_owned(),
             token_id: None,
+            expires_s: None,
             arrival,
             app: None,
             app_id: None,
@@ -266,6 +277,11 @@ impl Caller {
     /// Checks that it has a scope.
     pub(crate) fn may(&self, scope: Scope) -> Result<(), Status> {
         if self.rights.include(scope) { Ok(()) } else { Err(lacks(self, scope)) }
+    }
+
+    /// The number of the app that it is limited to.
+    pub(crate) fn app_id(&self) -> Option<AppId> {
+        self.app_id.map(AppId)
     }
 
     /// As the audit log names it.
