@@ -182,6 +182,7 @@ pub(crate) fn refusal(refusal: &Refusal) -> Status {
         Refusal::KeyReused => Reason::IdempotencyKeyReused,
         Refusal::TerminalQuota(max) => return over_quota("terminals", *max, refusal),
         Refusal::StoredQuota(max) => return over_quota("stored_bytes", *max, refusal),
+        Refusal::RevocationsFull(max) => return over_quota("revocations", *max, refusal),
         Refusal::AppBeingRemoved => Reason::AppBeingRemoved,
         Refusal::DefaultApp => Reason::AppProtected,
         Refusal::LastNode(_) => Reason::LastNode,

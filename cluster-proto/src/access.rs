@@ -3,14 +3,18 @@
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Level,
+    AppId, Level,
     credential::{ApiClaims, Scope, SigningKey},
 };
 
 /// No API token and no terminal credential is valid for longer, in seconds.
 pub const TTL_MAX_S: u64 = 366 * 24 * 3_600;
-/// Revocations that stand at a time: every node has them in memory.
+/// Revocations in force that callers for all apps have made. Every node has all revocations in memory.
 pub const REVOCATIONS_MAX: usize = 10_000;
+/// Revocations in force that the tokens of one app have made.
+pub const APP_REVOCATIONS_MAX: usize = 5_000;
+/// The same of all apps together. With [`REVOCATIONS_MAX`] they fit into one frame, even with the longest names.
+pub const ALL_APP_REVOCATIONS_MAX: usize = 15_000;
 /// Keys that verify at a time: enough for a rotation a day.
 pub const KEYS_MAX: usize = 400;
 
@@ -35,12 +39,27 @@ pub enum AccessChange {
         /// Bounds the work of one entry.
         limit: u32,
     },
+    /// Lists a new token, and records the token that issued it.
+    NoteIssued(Box<TokenRow>, Issuer),
+    /// Voids tokens: all of these, or none if there is no room for all.
+    RevokeAll {
+        /// The app whose room they take; absent: the cluster's.
+        room: Option<AppId>,
+        /// Each with the time at which its last token expires, seconds since the epoch.
+        revocations: Vec<(Revocation, u64)>,
+    },
 }
 
 impl AccessChange {
     /// The level that the cluster needs before this change may enter its log.
     pub fn since(&self) -> Level {
-        let Self::NoteTokens(tokens) = self else { return Level::SETTINGS };
+        let tokens = match self {
+            Self::NoteTokens(tokens) => tokens,
+            Self::NoteIssued(..) | Self::RevokeAll { .. } => return Level::RECOVERY,
+            Self::Revoke { .. } | Self::AnnounceKey(_) | Self::RetireKey(_) | Self::Expire { .. } => {
+                return Level::SETTINGS;
+            }
+        };
         let scopes = tokens.iter().flat_map(|token| &token.scopes);
         scopes.map(|scope| scope.since()).fold(Level::SETTINGS, Level::max)
     }
@@ -75,6 +94,26 @@ impl TokenRow {
         let ApiClaims { sub: name, app, app_id, scopes, iat: issued_s, exp: expires_s, .. } = claims;
         Self { id, name, app, app_id, scopes, kid, issued_s, expires_s, used_s: 0 }
     }
+}
+
+/// The token that issued another one.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Issuer {
+    /// Its id.
+    pub id: String,
+    /// Who holds it.
+    pub name: String,
+    /// The app that it is limited to.
+    pub app: Option<AppId>,
+}
+
+/// Who issued a token.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct IssuerRow {
+    /// The token that did.
+    pub issuer: Issuer,
+    /// The row outlasts its token until this time of the log, because it links the issuer to tokens that this one issued.
+    pub kept_until_ms: u64,
 }
 
 /// API tokens that are void.

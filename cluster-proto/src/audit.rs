@@ -2,10 +2,16 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::NodeId;
+use crate::{Level, NodeId};
 
-/// Records kept on each [`Shelf`]; one more removes the oldest.
+/// Records kept on each [`Shelf`] of the cluster and of an app; one more removes the oldest.
 pub const RECORDS_MAX: u64 = 100_000;
+/// Deleted apps whose shelves are kept; one more removes those of the app that was deleted first.
+pub const DELETED_APPS_MAX: usize = 100;
+/// The action that records the creation of an app.
+pub const APP_CREATE: &str = "app.create";
+/// The action that records the deletion of an app.
+pub const APP_DELETE: &str = "app.delete";
 
 /// Who calls, and from where.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,14 +48,30 @@ pub struct Act {
 pub enum Shelf {
     /// Apps, members, settings, keys, lasting tokens.
     Administration,
-    /// Terminals, pushes, short tokens.
+    /// Terminals, pushes, short tokens. From [`Level::RECOVERY`] on, each app has its own.
     Routine,
+    /// Administration by a token that is limited to an app. Each app has its own.
+    AppAdministration,
 }
 
 impl Shelf {
-    /// Both.
-    pub const ALL: [Self; 2] = [Self::Administration, Self::Routine];
+    /// The shelves of the cluster.
+    pub const OF_CLUSTER: [Self; 2] = [Self::Administration, Self::Routine];
+    /// The shelves of each app.
+    pub const OF_APP: [Self; 2] = [Self::AppAdministration, Self::Routine];
+
+    /// The level that the cluster needs before a record for this shelf may enter its log.
+    pub fn since(self) -> Level {
+        match self {
+            Self::Administration | Self::Routine => Level::SETTINGS,
+            Self::AppAdministration => Level::RECOVERY,
+        }
+    }
 }
+
+/// The deleted apps whose shelves are kept, in the order of their removal.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeletedApps(pub Vec<crate::AppId>);
 
 /// An act that was applied.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

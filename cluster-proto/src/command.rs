@@ -457,7 +457,7 @@ impl CommandBody {
             Self::RegisterTerminals { terminals, .. } => level_of_tags(terminals),
             // Whoever does not know the new level must not take part in it.
             Self::Raise { level, .. } => *level,
-            Self::Audited { body, .. } => body.since().max(Level::SETTINGS),
+            Self::Audited { act, body } => body.since().max(act.shelf.since()),
             Self::ChangeSettings(_) | Self::SetSubscriptionQuota { .. } => Level::SETTINGS,
             Self::Drain { .. } | Self::Undrain { .. } => Level::SETTINGS,
             Self::Rebalance { .. } | Self::AbortRebalance | Self::Rebalanced { .. } => Level::SETTINGS,

@@ -470,6 +470,9 @@ impl Batch {
 fn size(body: &CommandBody) -> usize {
     match body {
         CommandBody::Audited { body, .. } => 1_024 + size(body),
+        CommandBody::Access(cluster_proto::access::AccessChange::RevokeAll { revocations, .. }) => {
+            512 + revocations.len() * 32
+        }
         CommandBody::AcceptPush(accept) => accept.message.size(),
         CommandBody::Retain { message, .. } => message.size(),
         CommandBody::OpenSession(open) => 256 + open.will.as_ref().map_or(0, |will| will.message.size()),

@@ -145,6 +145,12 @@ pub enum Refusal {
          remove some"
     )]
     LoginsFull,
+    /// The room of the app, or of the cluster, holds this many revocations.
+    #[error(
+        "there is room for {0} revocations until their tokens expire, and this would exceed it, so nothing was revoked: \
+         revoke fewer tokens, use a token for all apps, or rotate the key and retire the old one (carillon key)"
+    )]
+    RevocationsFull(u64),
     /// Nothing is saved under this name.
     #[error("no audience is saved as {0:?}: `carillon audience list` names those that are")]
     UnknownAudience(String),

@@ -26,7 +26,7 @@ fn by(shelf: Shelf, what: impl ToString, body: CommandBody) -> CommandBody {
 }
 
 fn told(store: &Store, since_ms: u64, after: u64, limit: usize) -> Vec<String> {
-    store.tables.audit(since_ms, after, limit).into_iter().map(|row| row.act.what).collect()
+    store.tables.audit(None, since_ms, after, limit).into_iter().map(|row| row.act.what).collect()
 }
 
 fn key(n: u8) -> SigningKey {
@@ -60,14 +60,17 @@ fn records_of_both_shelves_are_read_in_order_from_a_time_or_a_number() {
     let mut store = upgraded();
     for n in 0..6 {
         store.at_ms += 1_000;
-        store.apply(by(Shelf::ALL[n % 2], n, CommandBody::Nothing));
+        store.apply(by(Shelf::OF_CLUSTER[n % 2], n, CommandBody::Nothing));
     }
     assert_eq!(told(&store, 0, 0, 3), ["0", "1", "2"]);
-    assert_eq!(told(&store, 0, store.tables.audit(0, 0, 3)[2].no, 2), ["3", "4"]);
-    let all = store.tables.audit(0, 0, 100);
+    assert_eq!(told(&store, 0, store.tables.audit(None, 0, 0, 3)[2].no, 2), ["3", "4"]);
+    let all = store.tables.audit(None, 0, 0, 100);
     for (since_ms, before, limit) in [(0, u64::MAX, 3), (0, all[3].no, 2), (all[2].at_ms, all[4].no, 100)] {
         let wanted = all.iter().rev().filter(|row| row.at_ms >= since_ms && row.no < before).take(limit);
-        assert!(store.tables.audit_back(since_ms, before, limit).iter().eq(wanted), "{since_ms} {before}");
+        assert!(
+            store.tables.audit_back(None, since_ms, before, limit).iter().eq(wanted),
+            "{since_ms} {before}"
+        );
     }
     assert_eq!(told(&store, store.at_ms - 1_000, 0, 10), ["4", "5"]);
 }

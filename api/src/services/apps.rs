@@ -3,6 +3,7 @@
 use cluster_proto::{
     AppId, Level,
     admin::{self, apps_server::Apps},
+    audit::{APP_CREATE, APP_DELETE},
     command::{QuotaChange, Quotas},
     credential::{AUDIENCE_API, ApiClaims, Scope},
     limits::subscriptions_per_session_max,
@@ -13,7 +14,9 @@ use raft_store::{Applied, CommandBody, tables::AppRecord};
 use tonic::{Request, Response, Status};
 
 use super::{
-    Services, audit,
+    Services,
+    access::issue::outlives,
+    audit,
     validate::{self, invalid},
 };
 use crate::{reason::Reason, status};
@@ -34,7 +37,7 @@ impl Apps for Services {
         validate::new_app(&name)?;
         let unknown_ids = read_unknown_ids(unknown_ids)?;
         let subscriptions = subscriptions(quotas)?.filter(|_| self.tables.app_by_name(&name).is_none());
-        let act = caller.act("app.create", &name, changes_in_words(quotas, unknown_ids));
+        let act = caller.act(APP_CREATE, &name, changes_in_words(quotas, unknown_ids));
         let quotas = Quotas::default().changed(&change(quotas));
         let body = CommandBody::CreateApp { name: name.clone(), quotas };
         match self.propose_as(act, body).await? {
@@ -87,7 +90,7 @@ impl Apps for Services {
             return Err(invalid(Reason::FieldInvalid, "confirm", why));
         }
         let app = self.app(&name).await?;
-        self.commit_as(caller.act("app.delete", &name, ""), CommandBody::DeleteApp { app }).await?;
+        self.commit_as(caller.act(APP_DELETE, &name, ""), CommandBody::DeleteApp { app }).await?;
         tracing::info!(app = name, caller = caller.name, "delete app");
         Ok(Response::new(admin::DeleteAppResponse {}))
     }
@@ -151,8 +154,7 @@ impl Apps for Services {
         request: Request<admin::IssueTokenRequest>,
     ) -> Result<Response<admin::IssueTokenResponse>, Status> {
         let caller = self.gate.allow(&request, Scope::Admin)?;
-        let request = request.into_inner();
-        let app = match request.app.as_str() {
+        let app = match request.get_ref().app.as_str() {
             "" => {
                 caller.everywhere()?;
                 None
@@ -162,10 +164,13 @@ impl Apps for Services {
                 Some(self.app(app).await?)
             }
         };
-        let claims = claims(request, app, self.gate.now_ms() / 1_000)?;
+        let claims = claims(request.get_ref(), app, self.gate.now_ms() / 1_000)?;
         let (token, id) = self.issue_api_token(&caller, claims.clone()).await?;
+        // A revocation of the caller that was made meanwhile may have missed the new token.
+        self.gate.allow(&request, Scope::Admin)?;
         tracing::info!(holder = claims.sub, app = ?claims.app, scopes = ?claims.scopes, caller = caller.name, "issue API token");
-        Ok(Response::new(admin::IssueTokenResponse { token, expires: claims.exp, id }))
+        let outlives_issuer = outlives(&claims, &caller);
+        Ok(Response::new(admin::IssueTokenResponse { token, expires: claims.exp, id, outlives_issuer }))
     }
 }
 
@@ -252,7 +257,7 @@ fn changes_in_words(quotas: Option<admin::Quotas>, unknown_ids: Option<UnknownId
     format!("{quotas} {setting}").trim().to_owned()
 }
 
-fn claims(request: admin::IssueTokenRequest, app: Option<AppId>, now_s: u64) -> Result<ApiClaims, Status> {
+fn claims(request: &admin::IssueTokenRequest, app: Option<AppId>, now_s: u64) -> Result<ApiClaims, Status> {
     let mut scopes = Vec::new();
     for name in &request.scopes {
         let scope = scope(name)?;
@@ -268,8 +273,8 @@ fn claims(request: admin::IssueTokenRequest, app: Option<AppId>, now_s: u64) -> 
     let ttl_s = validate::lifetime("ttl_s", request.ttl_s, API_TOKEN_TTL_DEFAULT_S, API_TOKEN_TTL_MAX_S, "")?;
     Ok(ApiClaims {
         aud: AUDIENCE_API.to_owned(),
-        sub: request.name,
-        app: Some(request.app).filter(|app| !app.is_empty()),
+        sub: request.name.clone(),
+        app: Some(request.app.clone()).filter(|app| !app.is_empty()),
         app_id: app.map(|app| app.0),
         scopes,
         iat: now_s,

@@ -28,7 +28,8 @@ impl Caller {
     /// how, and never a secret.
     pub(crate) fn act(&self, action: &str, app: &str, what: impl Display) -> Act {
         let (action, app) = (action.to_owned(), app.to_owned());
-        Act { actor: self.actor(), action, app, what: clipped(what), shelf: Shelf::Administration }
+        let shelf = if self.everywhere().is_ok() { Shelf::Administration } else { Shelf::AppAdministration };
+        Act { actor: self.actor(), action, app, what: clipped(what), shelf }
     }
 
     /// The same for what back-ends do all day.
@@ -75,7 +76,9 @@ impl Services {
 
     /// The act, if the cluster keeps records.
     pub(super) fn kept(&self, act: Act) -> Option<Act> {
-        (self.tables.level() >= Level::SETTINGS).then_some(act)
+        let level = self.tables.level();
+        let shelf = if level >= act.shelf.since() { act.shelf } else { Shelf::Administration };
+        (level >= Level::SETTINGS).then_some(Act { shelf, ..act })
     }
 }
 

@@ -45,9 +45,19 @@ struct IssueArgs {
 #[derive(Debug, Subcommand)]
 enum TokenCommand {
     /// The tokens that have not expired, with their last use; of every app unless --app is typed
-    List,
+    List {
+        /// Only the tokens that the token with this id issued
+        #[arg(long, value_name = "ID")]
+        issued_by: Option<String>,
+    },
     /// Voids a token on every node, or all tokens of a name; of every app unless --app is typed
-    Revoke(Which),
+    Revoke {
+        #[command(flatten)]
+        which: Which,
+        /// Also voids the tokens that these issued, directly or through other tokens
+        #[arg(long)]
+        with_issued: bool,
+    },
 }
 
 #[derive(Debug, Args)]
@@ -81,8 +91,19 @@ pub(super) async fn run(args: TokenArgs, client: &mut Client, out: &mut Out) -> 
             "--app limits the token to one app, and --all-apps to none: leave one out".to_owned(),
         )),
         None => issue(args.issue, client, out).await,
-        Some(TokenCommand::List) => list(args.only_app, client, out).await,
-        Some(TokenCommand::Revoke(which)) => revoke(which.asked(args.only_app)?, client, out).await,
+        Some(TokenCommand::List { issued_by }) => {
+            let issued_by = issued_by.unwrap_or_default().to_lowercase();
+            list(
+                admin::ListTokensRequest { app: args.only_app, issued_by, ..Default::default() },
+                client,
+                out,
+            )
+            .await
+        }
+        Some(TokenCommand::Revoke { which, with_issued }) => {
+            revoke(admin::RevokeTokenRequest { with_issued, ..which.asked(args.only_app)? }, client, out)
+                .await
+        }
     }
 }
 
@@ -96,18 +117,27 @@ async fn issue(args: IssueArgs, client: &mut Client, out: &mut Out) -> Result<()
     let answer = client.call(Repeat::Read, request, |channel, request| async move {
         client::apps(channel).issue_token(request).await
     });
-    let admin::IssueTokenResponse { token, expires, id } = answer.await?;
+    let admin::IssueTokenResponse { token, expires, id, outlives_issuer } = answer.await?;
     out.result(&json!({ "token": token, "expires": expires, "id": id }), || token.clone())?;
     if !out.is_json() {
         // A leader of the first version tells no id.
         let id = if id.is_empty() { id } else { format!("; its id is {id}") };
         note(&format!("valid until {}{id}", seconds(expires)));
     }
+    if outlives_issuer {
+        note(
+            "the new token outlives the token that issued it; `carillon token revoke --with-issued` revokes an issuer together with its tokens",
+        );
+    }
     Ok(())
 }
 
-async fn list(app: String, client: &mut Client, out: &mut Out) -> Result<(), Failure> {
-    let (mut request, mut tokens) = (admin::ListTokensRequest { app, ..Default::default() }, Vec::new());
+async fn list(
+    mut request: admin::ListTokensRequest,
+    client: &mut Client,
+    out: &mut Out,
+) -> Result<(), Failure> {
+    let mut tokens = Vec::new();
     loop {
         let page = client.call(Repeat::Read, request.clone(), |channel, request| async move {
             client::access(channel).list_tokens(request).await
@@ -132,9 +162,15 @@ async fn revoke(
     let answer = client.call(Repeat::Same, request, |channel, request| async move {
         client::access(channel).revoke_token(request).await
     });
-    let admin::RevokeTokenResponse { revoked, tokens } = answer.await?;
-    let json = json!({ "revoked": revoked, "tokens": tokens.iter().map(json).collect::<Vec<_>>() });
+    let admin::RevokeTokenResponse { revoked, tokens, issued_still_valid } = answer.await?;
+    if issued_still_valid > 0 {
+        note(&format!(
+            "tokens that the revoked ones issued and that are still valid: {issued_still_valid}; repeat the command with --with-issued to revoke them"
+        ));
+    }
+    let json = json!({ "revoked": revoked, "issued_still_valid": issued_still_valid, "tokens": tokens.iter().map(json).collect::<Vec<_>>() });
     out.result(&json, || match revoked - tokens.len() as u64 {
+        _ if revoked == 0 && name.is_empty() => "the token has expired, and no token that it issued is valid".to_owned(),
         _ if revoked == 0 => format!(
             "no token named {name:?} is listed; any that was issued under this very name before the upgrade, or lost in a restore, is revoked"
         ),
@@ -170,10 +206,10 @@ impl Which {
 }
 
 fn json(token: &admin::Token) -> serde_json::Value {
-    let admin::Token { id, name, app, scopes, key, issued, expires, last_used, revoked } = token;
+    let admin::Token { id, name, app, scopes, key, issued, expires, last_used, revoked, issued_by } = token;
     json!({
         "id": id, "name": name, "app": app, "scopes": scopes, "key": key,
-        "issued": issued, "expires": expires, "last_used": last_used, "revoked": revoked,
+        "issued": issued, "expires": expires, "last_used": last_used, "revoked": revoked, "issued_by": issued_by,
     })
 }
 
@@ -187,10 +223,11 @@ fn shown(tokens: &[admin::Token]) -> String {
             token.key.clone(),
             if token.revoked { "revoked".to_owned() } else { seconds(token.expires) },
             if token.last_used == 0 { "-".to_owned() } else { seconds(token.last_used) },
+            if token.issued_by.is_empty() { "-".to_owned() } else { token.issued_by.clone() },
         ]
     };
     table(
-        &["ID", "NAME", "APP", "SCOPES", "KEY", "VALID UNTIL", "LAST USE"],
+        &["ID", "NAME", "APP", "SCOPES", "KEY", "VALID UNTIL", "LAST USE", "ISSUED BY"],
         &tokens.iter().map(row).collect::<Vec<_>>(),
     )
 }

@@ -297,6 +297,7 @@ fn access(turn: u64, now_s: u64) -> CommandBody {
         _ => AccessChange::Expire { limit: 2 },
     };
     let (action, app, what) = ("access".to_owned(), String::new(), turn.to_string());
-    let act = Act { actor: Actor::default(), action, app, what, shelf: Shelf::ALL[turn as usize / 2 % 2] };
+    let act =
+        Act { actor: Actor::default(), action, app, what, shelf: Shelf::OF_CLUSTER[turn as usize / 2 % 2] };
     CommandBody::Access(change).audited(turn.is_multiple_of(2).then_some(act))
 }

@@ -2,7 +2,7 @@
 
 use cluster_proto::{
     Level,
-    access::{AccessChange, TokenRow},
+    access::{AccessChange, Issuer, TokenRow},
     audit::{Act, Shelf},
     credential::{ApiClaims, SigningKey},
 };
@@ -36,6 +36,11 @@ pub(crate) fn noted(row: TokenRow) -> CommandBody {
     CommandBody::Access(AccessChange::NoteTokens(vec![row]))
 }
 
+/// Whether a new token expires later than the token that issues it.
+pub(crate) fn outlives(claims: &ApiClaims, issuer: &Caller) -> bool {
+    issuer.expires_s.is_some_and(|expires_s| claims.exp > expires_s)
+}
+
 impl Services {
     /// A token, and its id. A cluster that keeps no list yet issues it all the same: it is listed once it is used.
     pub(in crate::services) async fn issue_api_token(
@@ -50,16 +55,24 @@ impl Services {
             return Err(status::upgrade_unfinished(needed, ""));
         }
         let ttl_s = claims.exp - claims.iat;
+        let remark = if outlives(&claims, caller) { ", outlives its issuer" } else { "" };
         let (token, row) = sign(&key, &self.gate.keyring().revoked(), claims)?;
         let id = row.id.clone();
         if self.tables.level() < Level::SETTINGS {
             return Ok((token, id));
         }
         let scopes: Vec<_> = row.scopes.iter().map(|scope| scope.name()).collect();
-        let what = format!("{id} of {}, {}, for {ttl_s} s", row.name, scopes.join("+"));
+        let what = format!("{id} of {}, {}, for {ttl_s} s{remark}", row.name, scopes.join("+"));
         let act = caller.act("token.issue", row.app.as_deref().unwrap_or_default(), what);
-        let shelf = if ttl_s <= SHORT_S { Shelf::Routine } else { Shelf::Administration };
-        match self.commit_as(Act { shelf, ..act }, noted(row)).await {
+        let shelf = if ttl_s <= SHORT_S { Shelf::Routine } else { act.shelf };
+        let body = match caller.token_id.clone().filter(|_| self.tables.level() >= Level::RECOVERY) {
+            Some(id) => {
+                let issuer = Issuer { id, name: caller.name.clone(), app: caller.app_id() };
+                CommandBody::Access(AccessChange::NoteIssued(Box::new(row), issuer))
+            }
+            None => noted(row),
+        };
+        match self.commit_as(Act { shelf, ..act }, body).await {
             // A token that nobody received is as good as none.
             Err(why) if why.code() == Code::Unknown => Err(status::unavailable("the leader was lost")),
             done => done.map(|()| (token, id)),

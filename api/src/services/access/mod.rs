@@ -3,6 +3,7 @@
 pub(super) mod issue;
 mod keys;
 mod records;
+mod revoke;
 mod tokens;
 mod upkeep;
 

@@ -16,15 +16,23 @@ impl Services {
         asked: admin::AuditRequest,
     ) -> Result<admin::AuditResponse, Status> {
         let (app, len) = (caller.narrowed(&asked.app)?, page_len(asked.limit));
-        // Records of other apps count too, so that the work of a page is bounded.
-        let rows = self.read_long(move |tables| match (asked.newest_first, asked.after) {
-            (false, after) => tables.audit(asked.since_ms, after, len),
-            (true, 0) => tables.audit_back(asked.since_ms, u64::MAX, len),
-            (true, before) => tables.audit_back(asked.since_ms, before, len),
+        // A name that no app has any more selects the records of all apps that had it.
+        let number = caller.app_id().or_else(|| self.tables.app_by_name(app.as_ref()?));
+        let name = app.clone().unwrap_or_default();
+        // Other records on the cluster's shelves count too, so that the work of a page is bounded.
+        let read = self.read_long(move |tables| {
+            let rows = match (asked.newest_first, asked.after) {
+                (false, after) => tables.audit(number, asked.since_ms, after, len),
+                (true, 0) => tables.audit_back(number, asked.since_ms, u64::MAX, len),
+                (true, before) => tables.audit_back(number, asked.since_ms, before, len),
+            };
+            (rows, number.map_or(0, |number| tables.audit_begin(number, &name)))
         });
-        let rows = rows.await?;
+        let (rows, begin) = read.await?;
         let next = rows.last().filter(|_| rows.len() == len).map_or(0, |last| last.no);
-        let shown = rows.into_iter().filter(|row| app.as_ref().is_none_or(|app| *app == row.act.app));
+        let shown = rows
+            .into_iter()
+            .filter(|row| row.no >= begin && app.as_ref().is_none_or(|app| *app == row.act.app));
         Ok(admin::AuditResponse { records: shown.map(told).collect(), next })
     }
 }

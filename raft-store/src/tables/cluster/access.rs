@@ -1,12 +1,12 @@
-//! API tokens: which there are, when they were used, and which are void.
+//! API tokens: which there are, and when they were used.
 //!
 //! What is forgotten when goes by the time of the log: a clock that jumps ahead and back brings no revoked token back.
 
-use cluster_proto::access::{AccessChange, Revocation, RevocationsRow, TokenRow};
+use cluster_proto::access::{AccessChange, TokenRow};
 
-use super::signing::{self, CLOCKS_DIFFER_MS};
+use super::{issuers, revocations, signing};
 use crate::{
-    Applied, Effect,
+    Applied,
     tables::{
         Tables,
         storage::{
@@ -38,21 +38,11 @@ impl Tables {
         }))
     }
 
-    /// The API tokens that are void.
-    pub fn revocations(&self) -> Vec<Revocation> {
-        self.ask(standing).into_iter().map(|(revocation, _)| revocation).collect()
-    }
-
-    /// Changes whenever [`Self::revocations`] does, and is cheap to ask for.
-    pub fn revocations_version(&self) -> u64 {
-        self.ask(|view| read(view, &keys::revocations_version())).unwrap_or(0)
-    }
-
     /// Whether [`AccessChange::Expire`] has anything to do.
     pub fn access_due(&self, now_ms: u64) -> bool {
         self.ask(|view| {
             Ok(!due(view, now_ms, 1)?.is_empty()
-                || standing(view)?.iter().any(|(_, until_ms)| *until_ms <= now_ms)
+                || revocations::is_any_over(view, now_ms)?
                 || !signing::expired(view, now_ms)?.is_empty())
         })
     }
@@ -61,7 +51,16 @@ impl Tables {
 pub(crate) fn change(txn: &mut Txn<'_>, change: AccessChange) -> Result<Applied, StoreError> {
     match change {
         AccessChange::NoteTokens(tokens) => tokens.iter().try_for_each(|token| note(txn, token))?,
-        AccessChange::Revoke { revocation, expires_s } => revoke(txn, revocation, expires_s)?,
+        AccessChange::Revoke { revocation, expires_s } => {
+            revocations::revoke(txn, revocation, expires_s)?;
+        }
+        AccessChange::RevokeAll { room, revocations } => {
+            return revocations::revoke_all(txn, room, revocations);
+        }
+        AccessChange::NoteIssued(token, issuer) => {
+            note(txn, &token)?;
+            issuers::note(txn, &token.id, issuer)?;
+        }
         AccessChange::AnnounceKey(key) => signing::announce(txn, &key),
         AccessChange::RetireKey(kid) => signing::retire(txn, &kid)?,
         AccessChange::Expire { limit } => expire(txn, limit as usize)?,
@@ -82,26 +81,15 @@ fn note(txn: &mut Txn<'_>, token: &TokenRow) -> Result<(), StoreError> {
     Ok(())
 }
 
-fn revoke(txn: &mut Txn<'_>, revocation: Revocation, expires_s: u64) -> Result<(), StoreError> {
-    let mut all = standing(txn)?;
-    all.retain(|(earlier, _)| !revocation.includes(earlier));
-    all.push((revocation, log_ms(txn, expires_s).saturating_add(CLOCKS_DIFFER_MS)));
-    set_standing(txn, all);
-    Ok(())
-}
-
 fn expire(txn: &mut Txn<'_>, limit: usize) -> Result<(), StoreError> {
     let now_ms = txn.now_ms();
     for key in due(txn, now_ms, limit)? {
-        txn.delete(keys::token(
-            keys::expiring_token(&key).ok_or_else(|| StoreError::damaged("token key", &key))?,
-        ));
+        let id = keys::expiring_token(&key).ok_or_else(|| StoreError::damaged("token key", &key))?;
+        txn.delete(keys::token(id));
+        issuers::expire(txn, id)?;
         txn.delete(key);
     }
-    let (over, rest): (Vec<_>, _) = standing(txn)?.into_iter().partition(|(_, until_ms)| *until_ms <= now_ms);
-    if !over.is_empty() {
-        set_standing(txn, rest);
-    }
+    revocations::expire(txn)?;
     signing::expired(txn, now_ms)?.iter().try_for_each(|kid| signing::retire(txn, kid))
 }
 
@@ -114,18 +102,7 @@ fn due(tables: &impl Read, now_ms: u64, limit: usize) -> Result<Vec<Key>, StoreE
     Ok(found)
 }
 
-fn standing(tables: &impl Read) -> Result<Vec<(Revocation, u64)>, StoreError> {
-    Ok(read::<RevocationsRow>(tables, &keys::revoked_tokens())?.unwrap_or_default().0)
-}
-
-fn set_standing(txn: &mut Txn<'_>, all: Vec<(Revocation, u64)>) {
-    let version = txn.head.commands;
-    txn.put(keys::revoked_tokens(), &RevocationsRow(all));
-    txn.put(keys::revocations_version(), &version);
-    txn.effects.push(Effect::KeysChanged);
-}
-
 /// The time of the log at a true time that is to come; now, for one that is past.
-fn log_ms(txn: &Txn<'_>, true_s: u64) -> u64 {
+pub(super) fn log_ms(txn: &Txn<'_>, true_s: u64) -> u64 {
     txn.now_ms().saturating_add(true_s.saturating_mul(1_000).saturating_sub(txn.true_ms()))
 }

@@ -1,89 +1,54 @@
-//! The audit log: on each shelf the newest records, under consecutive ordinals.
+//! Writes the audit log: on each shelf the newest records, under consecutive ordinals.
+//!
+//! The cluster has shelves, and from [`Level::RECOVERY`] on so has each app, by its number.
 
-use std::ops::Range;
-
-use cluster_proto::audit::{Act, AuditRow, RECORDS_MAX, Shelf};
-
-use crate::tables::{
-    Tables,
-    storage::{
-        db::{Read, Snapshot, read},
-        error::StoreError,
-        keys,
-        txn::Txn,
-        value::Stored as _,
-    },
+use cluster_proto::{
+    AppId, Level,
+    audit::{Act, AuditRow, DELETED_APPS_MAX, DeletedApps, RECORDS_MAX, Shelf},
 };
 
-impl Tables {
-    /// The first records whose number is above `after` and whose time is not before `since_ms`, oldest first.
-    pub fn audit(&self, since_ms: u64, after: u64, limit: usize) -> Vec<AuditRow> {
-        let is_wanted = |row: &AuditRow| row.no > after && row.at_ms >= since_ms;
-        let mut rows = self.audit_rows(|tables, shelf| {
-            let Range { start, end } = wanted(tables, shelf, is_wanted)?;
-            Ok(start..end.min(start.saturating_add(limit as u64)))
-        });
-        rows.truncate(limit);
-        rows
-    }
-
-    /// The last records whose number is below `before` and whose time is not before `since_ms`, newest first.
-    pub fn audit_back(&self, since_ms: u64, before: u64, limit: usize) -> Vec<AuditRow> {
-        let rows = self.audit_rows(|tables, shelf| {
-            let start = wanted(tables, shelf, |row| row.at_ms >= since_ms)?.start;
-            let end = wanted(tables, shelf, |row| row.no >= before)?.start;
-            Ok(start.max(end.saturating_sub(limit as u64))..end)
-        });
-        rows.into_iter().rev().take(limit).collect()
-    }
-
-    /// Those with these ordinals on each shelf, oldest first.
-    fn audit_rows(
-        &self,
-        ordinals: impl Fn(&Snapshot<'_>, Shelf) -> Result<Range<u64>, StoreError>,
-    ) -> Vec<AuditRow> {
-        self.answered(self.scan_all(|tables| {
-            let mut rows = Vec::new();
-            for shelf in Shelf::ALL {
-                let Range { start, end } = ordinals(tables, shelf)?;
-                if start < end {
-                    tables.scan(&keys::audit(shelf, start), keys::audit(shelf, end), &mut |key, bytes| {
-                        rows.push(AuditRow::decode(key, bytes)?);
-                        Ok(true)
-                    })?;
-                }
-            }
-            rows.sort_by_key(|row| row.no);
-            Ok(rows)
-        }))
-    }
-}
-
-/// The ordinals from the first wanted record on, found by halving.
-fn wanted(
-    tables: &impl Read,
-    shelf: Shelf,
-    is_wanted: impl Fn(&AuditRow) -> bool,
-) -> Result<Range<u64>, StoreError> {
-    let count: u64 = read(tables, &keys::audit_count(shelf))?.unwrap_or(0);
-    let (mut low, mut high) = (count.saturating_sub(RECORDS_MAX), count);
-    while low < high {
-        let middle = low.midpoint(high);
-        match read(tables, &keys::audit(shelf, middle))? {
-            Some(row) if is_wanted(&row) => high = middle,
-            _ => low = middle + 1,
-        }
-    }
-    Ok(low..count)
-}
+use crate::tables::storage::{db::Read as _, error::StoreError, keys, txn::Txn};
 
 pub(crate) fn record(txn: &mut Txn<'_>, act: Act) -> Result<(), StoreError> {
-    let shelf = act.shelf;
-    let count: u64 = txn.read(&keys::audit_count(shelf))?.unwrap_or(0);
-    txn.insert(keys::audit(shelf, count), &AuditRow { no: txn.head.commands, at_ms: txn.true_ms(), act });
-    txn.put(keys::audit_count(shelf), &(count + 1));
+    let (app, shelf) = place(txn, &act)?;
+    let count: u64 = txn.read(&keys::audit_count(app, shelf))?.unwrap_or(0);
+    let row = AuditRow { no: txn.head.commands, at_ms: txn.true_ms(), act };
+    txn.insert(keys::audit(app, shelf, count), &row);
+    txn.put(keys::audit_count(app, shelf), &(count + 1));
     if let Some(oldest) = count.checked_sub(RECORDS_MAX) {
-        txn.delete(keys::audit(shelf, oldest));
+        txn.delete(keys::audit(app, shelf, oldest));
     }
     Ok(())
+}
+
+/// Whose shelf a record goes to, and which.
+fn place(txn: &Txn<'_>, act: &Act) -> Result<(Option<AppId>, Shelf), StoreError> {
+    if act.shelf == Shelf::Administration {
+        return Ok((None, act.shelf));
+    }
+    let app = if txn.level() >= Level::RECOVERY { txn.read(&keys::app_name(&act.app))? } else { None };
+    Ok((app, if app.is_some() { act.shelf } else { Shelf::Routine }))
+}
+
+/// Keeps the shelves of an app that is being removed, and makes room for them by deleting up to `limit` records of the
+/// app that was deleted first. Returns whether that is finished.
+pub(crate) fn keep_deleted(txn: &mut Txn<'_>, app: AppId, limit: usize) -> Result<bool, StoreError> {
+    if txn.level() < Level::RECOVERY || txn.keys(&keys::audit_of(app), 1)?.is_empty() {
+        return Ok(true);
+    }
+    let DeletedApps(mut kept) = txn.read(&keys::audited_deleted_apps())?.unwrap_or_default();
+    if kept.len() >= DELETED_APPS_MAX {
+        let first = kept.remove(0);
+        // Without its counts, readers take the shelves for empty.
+        Shelf::OF_APP.into_iter().for_each(|shelf| txn.delete(keys::audit_count(Some(first), shelf)));
+        let records = txn.keys(&keys::audit_of(first), limit)?;
+        let is_last = records.len() < limit;
+        records.into_iter().for_each(|key| txn.delete(key));
+        if !is_last {
+            return Ok(false);
+        }
+    }
+    kept.push(app);
+    txn.put(keys::audited_deleted_apps(), &DeletedApps(kept));
+    Ok(true)
 }

@@ -2,10 +2,13 @@
 
 pub(super) mod access;
 pub(super) mod audit;
+mod audit_pages;
 pub(super) mod drains;
 pub(super) mod edges;
+mod issuers;
 pub(super) mod refusals;
 pub(super) mod restoration;
+pub(super) mod revocations;
 pub(super) mod signing;
 
 use cluster_proto::{

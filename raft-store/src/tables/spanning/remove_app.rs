@@ -17,6 +17,7 @@ use super::{bridges, purge, terminals};
 use crate::{
     Applied, Effect,
     tables::{
+        cluster::{audit, revocations},
         events, login,
         push::{sets::PushSets, terms},
         receipts::webhooks,
@@ -43,7 +44,7 @@ pub(crate) fn step(txn: &mut Txn<'_>, app: AppId, limit: u32) -> Result<Applied,
         Removal::Terminals => remove_terminals(txn, app, limit.div_ceil(8))?,
         Removal::Pushes(after) => remove_pushes(txn, app, after, limit)?,
         Removal::Numbers(upto, no) => return_numbers(txn, app, (upto, no), limit)?,
-        Removal::Rest => match remove_rest(txn, app, limit)? {
+        Removal::Rest => match remove_rest(txn, app, limit)? && audit::keep_deleted(txn, app, limit)? {
             true => return finish(txn, app, &row.name),
             false => Removal::Rest,
         },
@@ -178,6 +179,7 @@ fn finish(txn: &mut Txn<'_>, app: AppId, name: &str) -> Result<Applied, StoreErr
     }
     if txn.level() >= Level::RECOVERY {
         txn.delete(keys::unknown_ids(app));
+        revocations::forget_app(txn, app)?;
     }
     txn.delete(keys::app_count(app));
     txn.delete(keys::retained_count(app));

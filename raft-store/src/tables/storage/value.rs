@@ -109,6 +109,8 @@ stored! {
     TimeRow => "time",
     TokenRow => "API token",
     RevocationsRow => "revocations of API tokens",
+    cluster_proto::access::IssuerRow => "issuer of an API token",
+    cluster_proto::audit::DeletedApps => "deleted apps with audit records",
     KeyRow => "times of a signing key",
     AuditRow => "audit record",
     Orders => "drains",

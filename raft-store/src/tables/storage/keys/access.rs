@@ -1,6 +1,6 @@
 //! Keys of API tokens, of what is kept beside signing keys, and of the audit log.
 
-use cluster_proto::audit::Shelf;
+use cluster_proto::{AppId, audit::Shelf};
 
 use super::{Builder, Key, tag};
 
@@ -29,9 +29,27 @@ pub(crate) fn expiring_token(key: &[u8]) -> Option<&str> {
     std::str::from_utf8(key.get(9..)?).ok()
 }
 
-/// All revocations of API tokens.
-pub(crate) fn revoked_tokens() -> Key {
-    Builder::new(tag::REVOCATIONS).done()
+/// id → the token that issued it.
+pub(crate) fn token_issuer(id: &str) -> Key {
+    Builder::new(tag::TOKEN_ISSUER).tail(id)
+}
+
+/// (issuer, id): the one token issued the other.
+pub(crate) fn token_issued(issuer: &str, id: &str) -> Key {
+    Builder::new(tag::TOKEN_ISSUED).text(issuer).tail(id)
+}
+
+/// The revocations of API tokens in the room of an app, or of the cluster.
+pub(crate) fn revoked_tokens(room: Option<AppId>) -> Key {
+    match room {
+        Some(app) => Builder::new(tag::APP_REVOCATIONS).u32(app.0).done(),
+        None => Builder::new(tag::REVOCATIONS).done(),
+    }
+}
+
+/// The prefix of those of all apps.
+pub(crate) fn revoked_tokens_of_apps() -> Key {
+    Builder::new(tag::APP_REVOCATIONS).done()
 }
 
 /// The number of the command that changed them last.
@@ -39,12 +57,29 @@ pub(crate) fn revocations_version() -> Key {
     Builder::new(tag::REVOCATIONS_VERSION).done()
 }
 
-/// (shelf, ordinal) → what somebody did. Ordinals are consecutive.
-pub(crate) fn audit(shelf: Shelf, ordinal: u64) -> Key {
-    Builder::new(tag::AUDIT).u8(shelf as u8).u64(ordinal).done()
+/// (shelf, ordinal) → what somebody did, on a shelf of an app or of the cluster. Ordinals are consecutive.
+pub(crate) fn audit(app: Option<AppId>, shelf: Shelf, ordinal: u64) -> Key {
+    let owner = app.map_or_else(|| Builder::new(tag::AUDIT), |app| Builder::new(tag::APP_AUDIT).u32(app.0));
+    owner.u8(shelf as u8).u64(ordinal).done()
+}
+
+/// The prefix of the records on all shelves of an app.
+pub(crate) fn audit_of(app: AppId) -> Key {
+    Builder::new(tag::APP_AUDIT).u32(app.0).done()
 }
 
 /// shelf → how many records it was ever given.
-pub(crate) fn audit_count(shelf: Shelf) -> Key {
-    Builder::new(tag::AUDIT_COUNT).u8(shelf as u8).done()
+pub(crate) fn audit_count(app: Option<AppId>, shelf: Shelf) -> Key {
+    let owner = app.map_or_else(|| Builder::new(tag::AUDIT_COUNT), |app| Builder(audit_counts()).u32(app.0));
+    owner.u8(shelf as u8).done()
+}
+
+/// The prefix of the counts of all apps' shelves.
+pub(crate) fn audit_counts() -> Key {
+    Builder::new(tag::APP_AUDIT_COUNT).done()
+}
+
+/// The deleted apps whose audit records are kept.
+pub(crate) fn audited_deleted_apps() -> Key {
+    Builder::new(tag::AUDITED_DELETED_APPS).done()
 }

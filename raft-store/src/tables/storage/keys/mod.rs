@@ -201,10 +201,16 @@ mod tag {
     pub(super) const WEBHOOK_SKIPPED: u8 = 0x9c;
     pub(super) const EVENT_WEBHOOK_SKIPPED: u8 = 0x9d;
 
-    pub(super) const STEP_OPTIONS: u8 = 0xb0;
-    pub(super) const OWNER: u8 = 0xb1;
-    pub(super) const OWNER_CHECK: u8 = 0xb2;
-    pub(super) const BRIDGE_RECORD: u8 = 0xfe;
+    pub(super) const APP_AUDIT: u8 = 0xa0;
+    pub(super) const APP_AUDIT_COUNT: u8 = 0xa1;
+    pub(super) const AUDITED_DELETED_APPS: u8 = 0xa2;
+    pub(super) const APP_REVOCATIONS: u8 = 0xa3;
+    pub(super) const TOKEN_ISSUER: u8 = 0xa4;
+    pub(super) const TOKEN_ISSUED: u8 = 0xa5;
+    pub(super) const STEP_OPTIONS: u8 = 0xa6;
+    pub(super) const OWNER: u8 = 0xa7;
+    pub(super) const OWNER_CHECK: u8 = 0xa8;
+    pub(super) const BRIDGE_RECORD: u8 = 0xa9;
 }
 
 struct Builder(Key);
