@@ -24,7 +24,7 @@ pub fn translate_request(
     let found = ROUTES.as_ref().map(|routes| routes.find(method, uri.path())).transpose()?;
     let Some(Found::Route(route, bound)) = found else { return Ok(None) };
     let (body, query) = (request::text(route, body)?, uri.query().unwrap_or_default());
-    let framed = request::message(route, &bound, query, &body)?;
+    let framed = request::message(route, &bound, query, &body, request::survey(route, &body)?)?;
     unsaid::header(route.rpc.input().name(), query, &body);
-    Ok(Some((route.rpc.input(), framed)))
+    Ok(Some((route.rpc.input(), framed.into())))
 }
