@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    AppId, Audience, Message, PushId, TerminalId, TerminalNo, TerminalSet,
+    AppId, Audience, Level, Message, PushId, TerminalId, TerminalNo, TerminalSet,
     audience::OptOut,
     bridge::{Bridge, BridgeReport, Protocol},
     labels::{LabelChange, NewTerminal, ValueChange},
@@ -81,6 +81,24 @@ pub enum FleetChange {
     AddBridgeWith(Box<Bridge>, Protocol),
     /// Records what the edge of a bridge has seen.
     RecordBridge(BridgeReport),
+}
+
+impl FleetChange {
+    /// The level that a cluster needs for this change.
+    pub fn since(&self) -> Level {
+        match self {
+            Self::UpdateTagValues { .. }
+            | Self::SaveAudience { .. }
+            | Self::SetOptOuts { .. }
+            | Self::RegisterNew(..)
+            | Self::ClearAlias { .. }
+            | Self::LogOut { .. }
+            | Self::AddBridge(_)
+            | Self::RemoveBridge(_)
+            | Self::Import { .. } => Level::SETTINGS,
+            Self::Resubscribe(..) | Self::AddBridgeWith(..) | Self::RecordBridge(_) => Level::RECOVERY,
+        }
+    }
 }
 
 /// A session that no connection has opened.

@@ -6,10 +6,11 @@ mod world;
 use cluster_proto::{
     AppId, Level, TerminalId,
     login::{LOGINS_LEN_MAX, LoginChange, RevocationList, VOIDED_KEPT},
+    owner::{Registration, UNUSED_OWNER_KEPT_MS},
 };
 use raft_store::{Applied, ClusterSettings, CommandBody, Refusal};
 use world::{
-    logins::{rule, step, user},
+    logins::{login, rule, step, user},
     store::{Store, create},
 };
 
@@ -103,4 +104,20 @@ fn steps_rules_and_users_go_with_their_app() {
         store.apply(CommandBody::RemoveApp { app, limit: 1 });
     }
     assert_eq!(store.tables.users(app, "", 9), []);
+}
+
+#[test]
+fn the_owner_of_an_unregistered_id_is_kept_for_an_hour_and_that_of_a_registered_one_for_good() {
+    let mut store = Store::new();
+    store.apply(CommandBody::Raise { level: Level::RECOVERY, settings: ClusterSettings::default() });
+    change(&mut store, login(APP, "guest", "ann", Registration::Keep));
+    change(&mut store, login(APP, "tv", "ann", Registration::IfNew));
+    let mut as_eve_after = |ms| {
+        store.at_ms += ms;
+        change(&mut store, login(APP, "other", "bob", Registration::Keep));
+        ["guest", "tv"].map(|id| change(&mut store, login(APP, id, "eve", Registration::Keep)))
+    };
+    let refused = Applied::Refused(Refusal::OtherOwner);
+    assert_eq!(as_eve_after(UNUSED_OWNER_KEPT_MS / 2), [refused.clone(), refused.clone()]);
+    assert_eq!(as_eve_after(UNUSED_OWNER_KEPT_MS), [Applied::Done, refused]);
 }

@@ -45,6 +45,7 @@ impl Services {
             }
         }
         answer.retained = retained.len() as u64;
+        answer.has_bridges = Some(self.tables.bridges().iter().flatten().any(|bridge| bridge.app == app));
         let terminals = self.terminals_to_import(app, asked.terminals, asked.dry_run, &mut answer).await?;
         if asked.dry_run || (terminals.is_empty() && retained.is_empty()) {
             return Ok(answer);

@@ -43,6 +43,7 @@ fn rules_hold_with_the_labels_of_each_terminal_and_after_those_of_its_user_or_cr
     assert_eq!(with_credential(&site, "tv-3", "--subscribe news").subscribe("news", 0), 0);
     let mut root = site.open(EDGE, &device("tool", "root", "pw"));
     assert_eq!(["#", "$SYS/#"].map(|filter| root.subscribe(filter, 0)), [0, NOT_AUTHORIZED]);
+    site.text("terminal owner tv-1 --shared");
     let tried = site.json("login test --client-id tv-1 --user bob --password pw");
     assert_eq!(tried["rules"][3], "allow subscribe site/lima/#");
 }

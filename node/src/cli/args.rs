@@ -506,20 +506,23 @@ pub(super) enum TerminalCommand {
         id: String,
     },
     /// Says who may log in as a terminal, and disconnects it; `terminal get` shows the owner
-    #[command(group = clap::ArgGroup::new("owner").required(true))]
-    Owner {
-        /// Terminal id
-        id: String,
-        /// Only this user may, and logins that prove the id
-        #[arg(long, value_name = "NAME", group = "owner")]
-        user: Option<String>,
-        /// Everybody who may log in to the app may
-        #[arg(long, group = "owner")]
-        shared: bool,
-        /// The next login becomes the owner, and gets what is queued
-        #[arg(long, group = "owner")]
-        release: bool,
-    },
+    Owner(OwnerArgs),
+}
+
+#[derive(Debug, clap::Args)]
+#[command(group = clap::ArgGroup::new("owner").required(true))]
+pub(super) struct OwnerArgs {
+    /// Terminal id
+    pub(super) id: String,
+    /// Only this user may, and logins that prove the id
+    #[arg(long, value_name = "NAME", group = "owner")]
+    pub(super) user: Option<String>,
+    /// Everybody who may log in to the app may
+    #[arg(long, group = "owner")]
+    pub(super) shared: bool,
+    /// The next login becomes the owner, and gets what is queued
+    #[arg(long, group = "owner")]
+    pub(super) release: bool,
 }
 
 /// What says something of one push.

@@ -8,7 +8,7 @@ use serde_json::json;
 
 use super::{
     Failure,
-    args::{Permissions, TerminalCommand},
+    args::{OwnerArgs, Permissions, TerminalCommand},
     audiences::written,
     client::{self, Client, Repeat, refused},
     level,
@@ -61,10 +61,7 @@ pub(super) async fn run(command: TerminalCommand, client: &mut Client, out: &mut
         }
         TerminalCommand::Revoke { id } => revoke(id, client, out).await,
         TerminalCommand::Readmit { id } => readmit(id, client, out).await,
-        TerminalCommand::Owner { id, user, shared, release } => {
-            let (app, user) = (client.app.clone(), user.unwrap_or_default());
-            set_owner(admin::SetOwnerRequest { app, id, user, shared, release }, client, out).await
-        }
+        TerminalCommand::Owner(args) => set_owner(args, client, out).await,
         TerminalCommand::Credential { id: Some(id), ttl, may, out: None, .. } => {
             credential(id, &Asked { ttl, may }, client, out).await
         }
@@ -273,12 +270,13 @@ async fn readmit(id: String, client: &mut Client, out: &mut Out) -> Result<(), F
 }
 
 async fn set_owner(
-    request: admin::SetOwnerRequest,
+    OwnerArgs { id, user, shared, release }: OwnerArgs,
     client: &mut Client,
     out: &mut Out,
 ) -> Result<(), Failure> {
-    let id = request.id.clone();
-    let what = if request.release { "has no owner until its next login" } else { "has its new owner" };
+    let (app, user) = (client.app.clone(), user.unwrap_or_default());
+    let request = admin::SetOwnerRequest { app, id: id.clone(), user, shared, release };
+    let what = if release { "has no owner until its next login" } else { "has its new owner" };
     let answer = client.call(Repeat::Same, request, |channel, request| async move {
         client::terminals(channel).set_owner(request).await
     });

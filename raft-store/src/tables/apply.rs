@@ -9,7 +9,6 @@ use cluster_proto::{
     command::{EventChange, Terms},
     fleet::FleetChange,
     link::Origin,
-    login::LoginChange,
     receipts::Feed,
 };
 
@@ -18,7 +17,6 @@ use super::{
     audience,
     cluster::{self, access, audit, drains, edges, refusals, restoration, signing},
     events::{choices, connections, stream},
-    login,
     push::{collapse, log_out, release, withdraw},
     receipts::{
         deltas, reported,
@@ -30,7 +28,9 @@ use super::{
         connect::{self, detach},
         ending, exchanges, subscribe, wills,
     },
-    spanning::{accept_push, bridge_losses, bridges, edge_lives, import, purge, remove_app, terminals, time},
+    spanning::{
+        accept_push, admit, bridge_losses, bridges, edge_lives, import, purge, remove_app, terminals, time,
+    },
     storage::{error::StoreError, position::EntryPosition, txn::Txn},
     terminal::{opt_out, registry, seen},
 };
@@ -93,10 +93,7 @@ fn body(txn: &mut Txn<'_>, origin: Option<&Origin>, body: CommandBody) -> Result
         Restoration(change) => restoration::change(txn, change),
         InstallKey(key) => signing::install_key(txn, &key),
         Access(change) => access::change(txn, change),
-        Login(LoginChange::Admit { login, is_connected }) => {
-            super::spanning::admit::admit(txn, &login, is_connected)
-        }
-        Login(change) => login::change(txn, change),
+        Login(change) => admit::change(txn, change),
         Fleet(change) => fleet(txn, change),
         Events(change) => events(txn, origin, change),
         CreateApp { name, quotas } => app::create(txn, name, quotas),

@@ -89,7 +89,7 @@ pub(super) fn change(txn: &mut Txn<'_>, change: LoginChange) -> Result<Applied, 
         LoginChange::SetStepWithOptions { step, before, options } => {
             set_step_with(txn, *step, before, *options)
         }
-        // It spans several domains, so `apply` routes it.
+        // It changes several domains, so `spanning::admit` applies it.
         LoginChange::Admit { .. } => Ok(Applied::Done),
         LoginChange::AddOwners(app, all) => owners::add(txn, app, all),
         LoginChange::ProveIds(app, ids) => owners::prove(txn, app, &ids),

@@ -2,10 +2,13 @@
 
 use cluster_proto::{
     AppId, TerminalId,
+    command::NewTerminal,
+    fleet::FleetChange,
     login::{
-        CLIENT_ID, LoginApp, LoginChange, LoginMethod, LoginStep, RevocationList, Secret, TopicAction,
-        TopicRule, User,
+        CLIENT_ID, LoginApp, LoginChange, LoginMethod, LoginStep, RevocationList, Secret, StepOptions,
+        TopicAction, TopicRule, User,
     },
+    owner::{Claimant, IdSharing, Login, Owner, Registration},
 };
 use raft_store::CommandBody;
 
@@ -60,4 +63,34 @@ pub(super) fn user_rules(turn: u64) -> CommandBody {
     let users =
         [(turn % 3).to_string(), "nobody".to_owned()].map(|name| (name, vec![rule(&turn.to_string())]));
     CommandBody::Login(LoginChange::SetUserRules(AppId::DEFAULT, users.into()))
+}
+
+pub(crate) fn login(app: AppId, id: &str, user: &str, registration: Registration) -> LoginChange {
+    let terminal = NewTerminal {
+        id: TerminalId::new(id).unwrap(),
+        tags: Some(Vec::new()),
+        alias: Some(user.to_owned()),
+    };
+    let claimant =
+        Claimant::User { realm: "passwd".to_owned(), name: user.to_owned(), sharing: IdSharing::None };
+    let login = Login { app, terminal, tag_keys: Vec::new(), registration, claimant };
+    LoginChange::Admit { login: Box::new(login), is_connected: false }
+}
+
+/// The commands about owners and options take turns.
+pub(super) fn owners(turn: u64) -> CommandBody {
+    let (app, name) = (AppId(1 + (turn / 7 % 2) as u32), (turn % 3).to_string());
+    let id = TerminalId::new(format!("t{name}")).unwrap();
+    CommandBody::Login(match turn % 7 {
+        0 => login(app, &format!("guest{turn}"), &name, Registration::Keep),
+        1 => login(app, id.as_str(), &name, Registration::Relabel),
+        2 => LoginChange::AddOwners(app, vec![(id, Owner::User { realm: None, name })]),
+        3 => LoginChange::ProveIds(app, vec![id]),
+        4 => LoginChange::SetOwner(app, id, turn.is_multiple_of(2).then_some(Owner::Shared)),
+        5 => return CommandBody::Fleet(FleetChange::Resubscribe(app, vec![id])),
+        _ => {
+            let options = Box::new(StepOptions { user_prefix: name.clone(), ..StepOptions::default() });
+            LoginChange::SetStepWithOptions { step: step(app, &name), before: None, options }
+        }
+    })
 }

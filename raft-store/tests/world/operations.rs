@@ -60,6 +60,7 @@ impl Generator {
                 let bodies = [CommandBody::SetUnknownIds(app, setting), CommandBody::Restoration(change)];
                 batch.commands.extend(bodies.map(Command::own));
                 batch.commands.push(Command::own(super::logins::user_rules(self.index / 16)));
+                batch.commands.push(Command::own(super::logins::owners(self.index / 16)));
                 batch.commands.push(Command::own(super::reach::bridge_of_level_8(self.index / 16)));
             }
         }

@@ -30,9 +30,15 @@ impl Wait {
         terminals: &[admin::ImportedTerminal],
         client: &mut Client,
     ) -> Result<Self, Failure> {
-        match is_wanted && terminals.iter().any(|terminal| terminal.session_expiry_s > 0) {
-            true => Ok(Self(Some(list(client).await?))),
-            false => Ok(Self(None)),
+        if !is_wanted || terminals.iter().all(|terminal| terminal.session_expiry_s == 0) {
+            return Ok(Self(None));
+        }
+        // The administrator of one app cannot list bridges, but may ask this.
+        let request = admin::ImportRequest { app: client.app.clone(), dry_run: true, ..Default::default() };
+        let ask = |channel, request| async move { client::apps(channel).import(request).await };
+        match client.call(Repeat::Read, request, ask).await?.has_bridges {
+            Some(false) => Ok(Self(None)),
+            _ => Ok(Self(Some(list(client).await?))),
         }
     }
 

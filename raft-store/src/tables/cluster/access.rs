@@ -75,7 +75,7 @@ fn note(txn: &mut Txn<'_>, token: &TokenRow) -> Result<(), StoreError> {
         Some(_) => txn.put(key, token),
         None => {
             txn.put(key, token);
-            txn.put(keys::token_expiry(log_ms(txn, token.expires_s), &token.id), &());
+            txn.put(keys::token_expiry(txn.future_log_ms(token.expires_s), &token.id), &());
         }
     }
     Ok(())
@@ -100,9 +100,4 @@ fn due(tables: &impl Read, now_ms: u64, limit: usize) -> Result<Vec<Key>, StoreE
         Ok(found.len() < limit)
     })?;
     Ok(found)
-}
-
-/// The time of the log at a true time that is to come; now, for one that is past.
-pub(super) fn log_ms(txn: &Txn<'_>, true_s: u64) -> u64 {
-    txn.now_ms().saturating_add(true_s.saturating_mul(1_000).saturating_sub(txn.true_ms()))
 }

@@ -7,7 +7,7 @@ use cluster_proto::{
     access::{ALL_APP_REVOCATIONS_MAX, APP_REVOCATIONS_MAX, REVOCATIONS_MAX, Revocation, RevocationsRow},
 };
 
-use super::{access::log_ms, signing::CLOCKS_DIFFER_MS};
+use super::signing::CLOCKS_DIFFER_MS;
 use crate::{
     Applied, Effect, Refusal,
     tables::{
@@ -91,7 +91,7 @@ fn with_added(
         Revocation::Id(id) => !ids.contains(id),
         Revocation::Name { .. } => !names.iter().any(|name| name.includes(earlier)),
     });
-    let until_ms = |expires_s| log_ms(txn, expires_s).saturating_add(CLOCKS_DIFFER_MS);
+    let until_ms = |expires_s| txn.future_log_ms(expires_s).saturating_add(CLOCKS_DIFFER_MS);
     all.extend(new.into_iter().map(|(revocation, expires_s)| (revocation, until_ms(expires_s))));
     Ok(all)
 }

@@ -4,6 +4,7 @@ use cluster_proto::{
     TerminalNo,
     command::NewTerminal,
     limits::TAGS_MAX,
+    login::LoginChange,
     owner::{Login, Registration},
     rows::{Labels, TerminalRow},
 };
@@ -12,14 +13,21 @@ use super::terminals;
 use crate::{
     Applied, Refusal,
     tables::{
-        app,
+        app, login,
         push::log_out,
         storage::{error::StoreError, keys, txn::Txn},
         terminal::{numbers, owners, registry},
     },
 };
 
-pub(crate) fn admit(txn: &mut Txn<'_>, login: &Login, is_connected: bool) -> Result<Applied, StoreError> {
+pub(crate) fn change(txn: &mut Txn<'_>, change: LoginChange) -> Result<Applied, StoreError> {
+    match change {
+        LoginChange::Admit { login, is_connected } => admit(txn, &login, is_connected),
+        other => login::change(txn, other),
+    }
+}
+
+fn admit(txn: &mut Txn<'_>, login: &Login, is_connected: bool) -> Result<Applied, StoreError> {
     let (app, id) = (login.app, &login.terminal.id);
     if !app::exists(txn, app)? {
         return Ok(Applied::Refused(Refusal::UnknownApp));

@@ -136,6 +136,11 @@ impl<'a> Txn<'a> {
         self.agreed.time.true_ms(self.head.at_ms)
     }
 
+    /// The time of the log at a true time that is to come; now, for one that is past.
+    pub(crate) fn future_log_ms(&self, true_s: u64) -> u64 {
+        self.now_ms().saturating_add(true_s.saturating_mul(1_000).saturating_sub(self.true_ms()))
+    }
+
     /// The id that a counter of [`Head`] stands for.
     pub(crate) fn push_id(&self, counter: u64) -> PushId {
         PushId::new(self.agreed.partition, counter)
