@@ -293,4 +293,15 @@ pub(crate) struct Decided {
     /// When it began.
     pub(crate) generation: u64,
     pub(crate) result: Result<Grant, AuthRefusal>,
+    pub(crate) attribution: Attribution,
+}
+
+/// Whose connection the login steps take it for. Traces go by this.
+#[derive(Debug)]
+pub(crate) enum Attribution {
+    /// No step knows the device, or none has answered.
+    Unknown,
+    /// A step has admitted the device. The leader may still refuse it.
+    Identified(AppId, TerminalId),
+    Refused(Vec<login::StepRefusal>),
 }

@@ -9,7 +9,7 @@ use cluster_proto::{
 };
 
 use crate::{
-    Attempt, Users, Verdict,
+    Attempt, Decision, StepRefusal, Tally, Users, Verdict,
     certificate::Certificate,
     claims::{self, Proof},
     hook::Hook,
@@ -17,6 +17,9 @@ use crate::{
     passwd::{self, Hasher},
     required,
 };
+
+const ENDED: &str = "an earlier step has ended the login for its app";
+const SLOWED: &str = "there were too many wrong passwords, so the login has to wait";
 
 /// See the module. The default has no steps.
 #[derive(Debug, Default)]
@@ -96,41 +99,98 @@ impl Chain {
         attempt: &Attempt,
         users: &impl Users,
         now_s: u64,
-        mut tell: impl FnMut(&LoginStep, Result<&Verdict, &str>) + Send,
+        tell: impl FnMut(&LoginStep, Result<&Verdict, &str>) + Send,
     ) -> Verdict {
-        const ENDED: &str = "an earlier step has ended the login for its app";
-        let (mut ended, mut all) = (Vec::new(), Verdict::Pass("no step knows it".to_owned()));
-        for Ready { step, options, method } in self.steps.iter().map(Arc::as_ref) {
-            let skipped = is_not_for(step, attempt.listener, &attempt.client_id).or_else(|| {
-                let user = attempt.user.as_deref().unwrap_or_default();
-                (!user.starts_with(&options.user_prefix)).then_some("it is for other user names")
-            });
-            if let Some(why) = skipped.or(has_ended(&ended, &step.app).then_some(ENDED)) {
+        self.decide_counted(attempt, users, now_s, None, tell).await.verdict
+    }
+
+    /// As [`Self::decide`]. With a `tally`, guesses are counted, and the steps of an app that had too many are busy.
+    pub async fn decide_counted(
+        &self,
+        attempt: &Attempt,
+        users: &impl Users,
+        now_s: u64,
+        mut tally: Option<&mut Tally<'_>>,
+        mut tell: impl FnMut(&LoginStep, Result<&Verdict, &str>) + Send,
+    ) -> Decision {
+        let (mut ended, mut refusals) = (Vec::new(), Vec::new());
+        let mut all = Verdict::Pass("no step knows it".to_owned());
+        for ready in self.steps.iter().map(Arc::as_ref) {
+            let step = &ready.step;
+            if let Some(why) = ready.skips(attempt).or(has_ended(&ended, &step.app).then_some(ENDED)) {
                 tell(step, Err(why));
                 continue;
             }
-            let verdict = self.ask(method, attempt, users, now_s).await.and_then(|proof| {
-                if let Some(at_s) = proof.expires_at.filter(|at_s| *at_s <= now_s) {
-                    return Verdict::Deny(format!("it expired {} s ago", now_s - at_s));
-                }
-                match claims::identity((step, options), attempt, &self.apps, proof) {
-                    Ok(who) if ended.contains(&LoginApp::Fixed(who.app)) => Verdict::Deny(ENDED.to_owned()),
-                    Ok(who) => Verdict::Allow(Box::new(who)),
-                    Err(why) => Verdict::Deny(why),
-                }
-            });
-            tell(step, Ok(&verdict));
+            let said = self.ask_unless_slowed(ready, attempt, users, now_s, tally.as_deref_mut()).await;
+            let (app, terminal) = match (&said, &step.app) {
+                (Some(Verdict::Allow(proof)), _) => claims::named(step, attempt, &self.apps, proof),
+                (_, LoginApp::Fixed(app)) => (Some(*app), None),
+                (_, LoginApp::Claim(_)) => (None, None),
+            };
+            let said =
+                said.map(|said| said.and_then(|proof| self.judge(ready, attempt, proof, &ended, now_s)));
+            tell(step, said.as_ref().ok_or(SLOWED));
+            let verdict = said.unwrap_or_else(|| Verdict::Busy(SLOWED.to_owned()));
             match verdict {
-                Verdict::Allow(_) => return verdict,
+                Verdict::Allow(_) => {
+                    all = verdict;
+                    break;
+                }
                 Verdict::Pass(_) => continue,
                 _ => ended.push(step.app.clone()),
             }
+            let is_judged = matches!(verdict, Verdict::Wrong(_) | Verdict::Deny(_));
+            let why = format!("step {}: {}", step.name, verdict.why());
+            refusals.push(StepRefusal { app, terminal, is_judged, why });
             // Whoever might have been let in is to try again.
             if !matches!(all, Verdict::Failed(_) | Verdict::Busy(_)) {
                 all = verdict;
             }
         }
-        all
+        if let Some(tally) = tally {
+            tally.finish(&all);
+        }
+        Decision { verdict: all, refusals }
+    }
+
+    /// Whom a step's proof admits.
+    fn judge(
+        &self,
+        ready: &Ready,
+        attempt: &Attempt,
+        proof: Proof,
+        ended: &[LoginApp],
+        now_s: u64,
+    ) -> Verdict {
+        if let Some(at_s) = proof.expires_at.filter(|at_s| *at_s <= now_s) {
+            return Verdict::Deny(format!("it expired {} s ago", now_s - at_s));
+        }
+        match claims::identity((&ready.step, &ready.options), attempt, &self.apps, proof) {
+            Ok(who) if ended.contains(&LoginApp::Fixed(who.app)) => Verdict::Deny(ENDED.to_owned()),
+            Ok(who) => Verdict::Allow(Box::new(who)),
+            Err(why) => Verdict::Deny(why),
+        }
+    }
+
+    async fn ask_unless_slowed(
+        &self,
+        Ready { step, method, .. }: &Ready,
+        attempt: &Attempt,
+        users: &impl Users,
+        now_s: u64,
+        tally: Option<&mut Tally<'_>>,
+    ) -> Option<Verdict<Proof>> {
+        let Some(tally) = tally else { return Some(self.ask(method, attempt, users, now_s).await) };
+        if tally.is_slowed(step) {
+            return None;
+        }
+        let verdict = self.ask(method, attempt, users, now_s).await;
+        // Again, or many guesses at once would all be answered.
+        if tally.is_slowed(step) {
+            return None;
+        }
+        tally.note(step, &verdict);
+        Some(verdict)
     }
 
     async fn ask(
@@ -149,6 +209,16 @@ impl Chain {
             Ok(Method::Certificate(certificate)) => certificate.check(attempt, now_s),
             Err(why) => Verdict::Failed(why.clone()),
         }
+    }
+}
+
+impl Ready {
+    /// Why the step is not for this attempt.
+    fn skips(&self, attempt: &Attempt) -> Option<&'static str> {
+        is_not_for(&self.step, attempt.listener, &attempt.client_id).or_else(|| {
+            let user = attempt.user.as_deref().unwrap_or_default();
+            (!user.starts_with(&self.options.user_prefix)).then_some("it is for other user names")
+        })
     }
 }
 

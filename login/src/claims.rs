@@ -81,6 +81,21 @@ pub(crate) fn identity(
     Ok(Identity { app, terminal, register, relabels, claimant, issued_at, expires_at, login })
 }
 
+/// The app and the terminal that a proof names, whether or not it admits them.
+pub(crate) fn named(
+    step: &LoginStep,
+    attempt: &Attempt,
+    apps: &HashMap<String, AppId>,
+    proof: &Proof,
+) -> (Option<AppId>, Option<TerminalId>) {
+    let claims = Claims(&proof.claims, attempt);
+    let app = match &step.app {
+        LoginApp::Fixed(app) => Some(*app),
+        LoginApp::Claim(claim) => claims.needed(claim).ok().and_then(|name| apps.get(&name).copied()),
+    };
+    (app, claims.needed(&step.terminal).ok().and_then(|id| TerminalId::new(id).ok()))
+}
+
 /// Whether a claim that the step verifies must equal this field of CONNECT.
 fn is_required_of_a_claim(options: &StepOptions, field: &str) -> bool {
     let is_verified = |claim: &str| ![CLIENT_ID, USER_NAME].contains(&claim);

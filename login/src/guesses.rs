@@ -3,8 +3,12 @@
 //! Two things keep that from hurting a fleet. A password that was refused a moment ago is no new guess, so a device that
 //! repeats a stale one costs its neighbours nothing. And a terminal that has logged in from an address has an allowance of
 //! its own there, so nobody else can lock it out. A token is no guess at a password, and the two are counted apart.
+//!
+//! Each app has its own allowances, so the users of one app cannot use up those of another.
 
 use std::net::{IpAddr, Ipv6Addr};
+
+use cluster_proto::AppId;
 
 use crate::{
     Attempt, jwt,
@@ -24,6 +28,9 @@ struct Allowance {
 
 const OF_NAME: Allowance = Allowance { burst: 10, every_ms: 6_000 };
 const OF_ADDRESS: Allowance = Allowance { burst: 100, every_ms: 200 };
+
+/// Whose allowances are used: those of an app, or those of the steps that take the app from a claim.
+pub(crate) type Account = Option<AppId>;
 
 /// See the module. Times are milliseconds of the caller's clock.
 #[derive(Debug)]
@@ -46,53 +53,62 @@ impl Default for Guesses {
 
 impl Guesses {
     /// Whether it has to wait. Ask again before it learns the answer, or many at once would all be answered.
-    pub fn is_slowed(&self, attempt: &Attempt, now_ms: u64) -> bool {
-        self.allowances(attempt, true).into_iter().any(|(key, Allowance { burst, every_ms })| {
+    pub(crate) fn is_slowed(&self, account: Account, attempt: &Attempt, now_ms: u64) -> bool {
+        self.allowances(account, attempt, true).into_iter().any(|(key, Allowance { burst, every_ms })| {
             self.used_until_ms.get(key).is_some_and(|until_ms| until_ms > now_ms + (burst - 1) * every_ms)
         })
     }
 
     /// Its password was wrong, or nobody's. `by_client_id`: a step has looked its user up by that.
-    pub fn refused(&self, attempt: &Attempt, by_client_id: bool, now_ms: u64) {
+    pub(crate) fn refused(&self, account: Account, attempt: &Attempt, by_client_id: bool, now_ms: u64) {
         let Some(password) = &attempt.password else { return };
         let name = attempt.user.as_ref().filter(|_| !by_client_id).unwrap_or(&attempt.client_id);
-        let guess = Digest::of(&[name.as_bytes(), password]);
+        let guess = key(account, name.as_bytes(), password);
         if self.refused.get(guess).is_some() {
             return;
         }
         self.refused.put(guess, ());
-        for (key, allowance) in self.allowances(attempt, !by_client_id) {
+        for (key, allowance) in self.allowances(account, attempt, !by_client_id) {
             self.used_until_ms
                 .update(key, |until_ms| Some(until_ms.unwrap_or(0).max(now_ms) + allowance.every_ms));
         }
     }
 
     /// It was let in, `by_password` or by something else, which earns it no guesses at one.
-    pub fn admitted(&self, attempt: &Attempt, by_password: bool) {
+    pub(crate) fn admitted(&self, account: Account, attempt: &Attempt, by_password: bool) {
         if by_password || has_token(attempt) {
-            self.known.put(whole(attempt), ());
+            self.known.put(whole(account, attempt), ());
         }
     }
 
-    fn allowances(&self, attempt: &Attempt, of_user: bool) -> Vec<(Digest, Allowance)> {
-        let own = whole(attempt);
+    fn allowances(&self, account: Account, attempt: &Attempt, of_user: bool) -> Vec<(Digest, Allowance)> {
+        let own = whole(account, attempt);
         if attempt.password.is_none() || self.known.get(own).is_some() {
             return vec![(own, OF_NAME)];
         }
-        let mut all = vec![(Digest::of(&[b"client", attempt.client_id.as_bytes()]), OF_NAME)];
+        let mut all = vec![(key(account, b"client", attempt.client_id.as_bytes()), OF_NAME)];
         let user = attempt.user.as_ref().filter(|_| of_user && !has_token(attempt));
-        all.extend(user.map(|user| (Digest::of(&[b"user", user.as_bytes()]), OF_NAME)));
+        all.extend(user.map(|user| (key(account, b"user", user.as_bytes()), OF_NAME)));
         // This machine's own address is that of a proxy.
         if !attempt.peer.ip().to_canonical().is_loopback() {
-            all.push((Digest::of(&[b"address", &network(attempt)]), OF_ADDRESS));
+            all.push((key(account, b"address", &network(attempt)), OF_ADDRESS));
         }
         all
     }
 }
 
-fn whole(attempt: &Attempt) -> Digest {
+fn key(account: Account, name: &[u8], value: &[u8]) -> Digest {
+    Digest::of(&[&number(account), name, value])
+}
+
+fn number(account: Account) -> [u8; 8] {
+    account.map_or(u64::MAX, |app| app.0.into()).to_le_bytes()
+}
+
+fn whole(account: Account, attempt: &Attempt) -> Digest {
     let user = attempt.user.as_deref().unwrap_or_default();
     Digest::of(&[
+        &number(account),
         &network(attempt),
         attempt.client_id.as_bytes(),
         user.as_bytes(),
@@ -124,8 +140,8 @@ mod tests {
 
     /// How many of 200 attempts are answered.
     fn answered(guesses: &Guesses, now_ms: u64, attempt: impl Fn(usize) -> Attempt) -> usize {
-        let answered = (0..200).map(attempt).filter(|attempt| !guesses.is_slowed(attempt, now_ms));
-        answered.map(|attempt| guesses.refused(&attempt, false, now_ms)).count()
+        let answered = (0..200).map(attempt).filter(|attempt| !guesses.is_slowed(None, attempt, now_ms));
+        answered.map(|attempt| guesses.refused(None, &attempt, false, now_ms)).count()
     }
 
     #[test]
@@ -150,8 +166,8 @@ mod tests {
         let guesses = Guesses::default();
         assert_eq!(answered(&guesses, 0, |n| with_token(&format!("old-{n}"), n % 50)), 200);
         for n in 0..200 {
-            guesses.admitted(&with_token(&format!("tv-{n}"), 0), false);
-            guesses.admitted(&from("10.0.0.1", &format!("tv-{n}"), "ada", 0), false);
+            guesses.admitted(None, &with_token(&format!("tv-{n}"), 0), false);
+            guesses.admitted(None, &from("10.0.0.1", &format!("tv-{n}"), "ada", 0), false);
         }
         assert_eq!(answered(&guesses, 0, |n| from("10.0.0.1", &format!("tv-{n}"), "ada", n)), 10);
     }
@@ -160,8 +176,8 @@ mod tests {
     fn one_password_for_many_client_ids_is_many_guesses_where_those_name_the_users() {
         let guesses = Guesses::default();
         let all = (0..200).map(|n| from("10.0.0.1", &format!("tv-{n}"), "fleet", 7));
-        let answered = all.filter(|attempt| !guesses.is_slowed(attempt, 0));
-        assert_eq!(answered.map(|attempt| guesses.refused(&attempt, true, 0)).count(), 100);
+        let answered = all.filter(|attempt| !guesses.is_slowed(None, attempt, 0));
+        assert_eq!(answered.map(|attempt| guesses.refused(None, &attempt, true, 0)).count(), 100);
     }
 
     #[test]
@@ -175,9 +191,12 @@ mod tests {
     #[test]
     fn a_terminal_is_not_locked_out_from_where_it_came_before() {
         let (guesses, own) = (Guesses::default(), from("10.0.0.1", "tv", "ada", 0));
-        guesses.admitted(&own, true);
+        guesses.admitted(None, &own, true);
         answered(&guesses, 0, |n| from("10.0.0.2", "tv", "ada", n));
-        assert!(!guesses.is_slowed(&own, 0) && guesses.is_slowed(&from("10.0.0.3", "tv", "ada", 0), 0));
+        assert!(
+            !guesses.is_slowed(None, &own, 0)
+                && guesses.is_slowed(None, &from("10.0.0.3", "tv", "ada", 0), 0)
+        );
         assert_eq!(answered(&guesses, 0, |n| from("10.0.0.1", "tv", "ada", 1_000 + n)), 10);
     }
 }

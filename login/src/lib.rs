@@ -10,7 +10,7 @@
 //! - `claims`: from what a step has proven to app, terminal and labels; `acl`: the rules in a token or response, each an [`emqx_rule`].
 //! - `required`: the values that claims must have.
 //! - `remote`: calls to other servers; `recent`: what is remembered of answers.
-//! - [`Guesses`] slows down whoever tries many passwords.
+//! - [`Guesses`] slows down whoever tries many passwords; a [`Tally`] counts one login there, app by app.
 
 mod acl;
 pub mod certificate;
@@ -29,6 +29,7 @@ mod passwd;
 mod recent;
 mod remote;
 mod required;
+mod tally;
 mod verdict;
 
 #[cfg(test)]
@@ -38,5 +39,6 @@ pub use self::{
     chain::{Chain, check},
     guesses::Guesses,
     passwd::Users,
-    verdict::{Attempt, Identity, Verdict},
+    tally::Tally,
+    verdict::{Attempt, Decision, Identity, StepRefusal, Verdict},
 };

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use bytes::Bytes;
 use cluster_proto::{
-    AppId,
+    AppId, TerminalId,
     command::NewTerminal,
     link::ListenerKind,
     owner::{Claimant, Login, Registration},
@@ -55,6 +55,28 @@ pub enum Verdict<T = Box<Identity>> {
     Failed(String),
     /// The step has too much to do.
     Busy(String),
+}
+
+/// What the steps say together.
+#[derive(Debug)]
+pub struct Decision {
+    /// The first yes; else the weightiest no.
+    pub verdict: Verdict,
+    /// The steps that ended the login for their app, in their order.
+    pub refusals: Vec<StepRefusal>,
+}
+
+/// Why one step refused a login. A step that does not know the device refuses nothing.
+#[derive(Debug)]
+pub struct StepRefusal {
+    /// The only app that may learn of this refusal. Absent: no verified claim names one.
+    pub app: Option<AppId>,
+    /// The terminal that verified claims name.
+    pub terminal: Option<TerminalId>,
+    /// The step judged the password or token, as opposed to being unable to.
+    pub is_judged: bool,
+    /// The step's name and its reason.
+    pub why: String,
 }
 
 /// Who a terminal is.

@@ -10,12 +10,12 @@ use std::{
 use cluster_proto::{
     command::NewTerminal,
     link::RefuseReason,
-    login::{LoginAnswer, LoginAsk, LoginMethod, LoginStep},
+    login::{LoginAnswer, LoginAsk, LoginStep},
     owner::{Claimant, Login, Registration},
     rows::Labels,
 };
 use fabric_core::mqtt::{AuthRefusal, Grant};
-use login::{Attempt, Guesses, Identity, Verdict};
+use login::{Attempt, Decision, Guesses, Identity, Tally, Verdict};
 use metrics::counter;
 use tokio::{
     runtime::{self, Runtime},
@@ -26,7 +26,7 @@ use tokio::{
 use super::{Logins, Policy, Question, leader::Leader, voided};
 use crate::{
     clock,
-    messages::{Decided, Job, Purpose, ToShard},
+    messages::{Attribution, Decided, Job, Purpose, ToShard},
     metrics as names,
     notices::Notice,
 };
@@ -88,9 +88,10 @@ impl Desk {
         let (policy, clerk) = (logins.policy.load_full(), Arc::clone(&self.clerk));
         let mut is_told = logins.is_told.subscribe();
         runtime.spawn(async move {
+            let mut attribution = Attribution::Unknown;
             let decision = async {
                 if generation > 0 {
-                    return clerk.decide(&policy, &job).await;
+                    return clerk.decide(&policy, &job, &mut attribution).await;
                 }
                 // The first policy has it decided again. Without one, the edge is ending.
                 let _ = is_told.wait_for(|is_told| *is_told).await;
@@ -99,8 +100,9 @@ impl Desk {
             let result = timeout(clerk.within, decision).await;
             let result = result.unwrap_or(Err(AuthRefusal::Unavailable));
             let shard = &clerk.shards[usize::from(job.conn.shard)];
+            let decided = Box::new(Decided { job, generation, result, attribution });
             // One that has ended waits for nothing.
-            let _ = shard.send(vec![ToShard::Decided(Box::new(Decided { job, generation, result }))]).await;
+            let _ = shard.send(vec![ToShard::Decided(decided)]).await;
             drop(place);
         });
         Ok(())
@@ -117,9 +119,14 @@ impl Drop for Desk {
 }
 
 impl Clerk {
-    async fn decide(&self, policy: &Policy, job: &Job) -> Result<Grant, AuthRefusal> {
+    async fn decide(
+        &self,
+        policy: &Policy,
+        job: &Job,
+        attribution: &mut Attribution,
+    ) -> Result<Grant, AuthRefusal> {
         if let Some(attempt) = &job.attempt
-            && let Some(identity) = self.identify(policy, attempt).await?
+            && let Some(identity) = self.identify(policy, attempt, attribution).await?
         {
             return self.grant(policy, *identity).await;
         }
@@ -144,27 +151,24 @@ impl Clerk {
         &self,
         policy: &Policy,
         attempt: &Attempt,
+        attribution: &mut Attribution,
     ) -> Result<Option<Box<Identity>>, AuthRefusal> {
-        self.unless_slowed(attempt)?;
-        let (mut was_wrong, mut by_client_id) = (false, false);
         let tell = |step: &LoginStep, said: Result<&Verdict, &str>| {
             if let Ok(verdict) = said {
-                was_wrong |= matches!(verdict, Verdict::Wrong(_));
-                by_client_id |= step.method == LoginMethod::Passwd { by_client_id: true };
                 self.tell(step, attempt, verdict);
             }
         };
-        let verdict = policy.chain.decide(attempt, &self.leader, clock::wall_s(), tell).await;
-        self.unless_slowed(attempt)?;
-        match &verdict {
-            // Also where the step of another app has failed, or lets it in.
-            _ if was_wrong => self.guesses.refused(attempt, by_client_id, clock::now_ms().0),
-            Verdict::Pass(_) => self.guesses.refused(attempt, by_client_id, clock::now_ms().0),
-            Verdict::Allow(who) => {
-                self.guesses.admitted(attempt, who.login.user.is_some() || who.login.serial.is_some())
-            }
-            _ => {}
+        let mut tally = Tally::new(&self.guesses, attempt, || clock::now_ms().0);
+        let Decision { verdict, refusals } =
+            policy.chain.decide_counted(attempt, &self.leader, clock::wall_s(), Some(&mut tally), tell).await;
+        if tally.was_slowed() && !matches!(verdict, Verdict::Allow(_)) {
+            self.note_slowed(attempt);
         }
+        *attribution = match &verdict {
+            Verdict::Allow(who) => Attribution::Identified(who.app, who.terminal.id.clone()),
+            Verdict::Pass(_) => Attribution::Unknown,
+            _ => Attribution::Refused(refusals),
+        };
         match verdict {
             Verdict::Allow(identity) => Ok(Some(identity)),
             Verdict::Pass(_) => Ok(None),
@@ -208,16 +212,12 @@ impl Clerk {
         }
     }
 
-    fn unless_slowed(&self, attempt: &Attempt) -> Result<(), AuthRefusal> {
-        if !self.guesses.is_slowed(attempt, clock::now_ms().0) {
-            return Ok(());
-        }
+    fn note_slowed(&self, attempt: &Attempt) {
         counter!(names::LIMITED, "limit" => "login-guesses").increment(1);
         if let Some(silent) = self.notice(0) {
             let Attempt { peer, client_id, .. } = attempt;
             tracing::warn!(%peer, client_id, silent, "too many wrong passwords: a login has to wait");
         }
-        Err(AuthRefusal::Busy)
     }
 
     fn tell(&self, step: &LoginStep, attempt: &Attempt, verdict: &Verdict) {

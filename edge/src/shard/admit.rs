@@ -132,7 +132,7 @@ impl Shard {
         }
     }
 
-    pub(super) fn decided(&mut self, Decided { job, generation, result }: Decided) {
+    pub(super) fn decided(&mut self, Decided { job, generation, result, attribution }: Decided) {
         let Job { conn, purpose, attempt, otherwise } = job;
         self.unruled.under_way -= usize::from(purpose == Purpose::Rules);
         if self.connection(conn.slot, conn.serial).is_some_and(|connection| !connection.session.is_closed()) {
@@ -144,6 +144,9 @@ impl Shard {
                 _ if !is_current => self.decide(conn.slot, purpose, attempt, otherwise),
                 _ => {
                     let result = result.and_then(|grant| self.authenticator.still(&self.shared, grant));
+                    if self.is_tapped && purpose == Purpose::Connect {
+                        self.tap_decided(conn.slot, attribution, result.as_ref().err().copied());
+                    }
                     self.conclude(conn.slot, purpose, result);
                 }
             }
@@ -152,6 +155,11 @@ impl Shard {
     }
 
     fn conclude(&mut self, slot: u32, purpose: Purpose, result: Result<Grant, AuthRefusal>) {
+        if self.is_tapped
+            && let (Purpose::Connect, Ok(grant)) = (purpose, &result)
+        {
+            self.tap_granted(slot, grant);
+        }
         match (purpose, result.map(|grant| self.within_certificate(slot, grant))) {
             // Where the other edges are is told only to those who may use them.
             (Purpose::Connect, Ok(_)) if self.shared.is_refusing() => self.send_away(slot),

@@ -137,6 +137,8 @@ pub(crate) struct Shard {
     /// Somebody follows a terminal or a push, as of the beginning of this batch.
     is_tapped: bool,
     claimed: Option<tapped::Claimed>,
+    /// By slot, while anything is traced.
+    held_connects: HashMap<u32, tapped::HeldConnect>,
 }
 
 /// Another shard.
@@ -196,6 +198,7 @@ impl Shard {
             notices: Notices::default(),
             is_tapped: false,
             claimed: None,
+            held_connects: HashMap::new(),
         }
     }
 
@@ -259,6 +262,9 @@ impl Shard {
     fn begin(&mut self) {
         self.now_ms = clock::now_ms();
         self.is_tapped = self.shared.taps.is_any();
+        if !self.is_tapped && !self.held_connects.is_empty() {
+            self.held_connects.clear();
+        }
     }
 
     /// What a session may do now. Deliveries need the lease; without it they are queued.

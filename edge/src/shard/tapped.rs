@@ -4,13 +4,14 @@ use std::borrow::Borrow;
 
 use cluster_proto::{AppId, Outcome, TerminalId, link::UnbindReason};
 use fabric_core::mqtt::{
-    Action, CloseCause, Delivery, Malformed, MessageHandle as _, Packet, ProtocolVersion, Reason,
-    packet::Connect,
+    Action, AuthRefusal, CloseCause, Delivery, Grant, Malformed, MessageHandle as _, Packet, ProtocolVersion,
+    Reason, packet::Connect,
 };
+use login::StepRefusal;
 use net::taps::{About, Target};
 
 use super::Shard;
-use crate::{clock, codec::Outgoing};
+use crate::{clock, codec::Outgoing, messages::Attribution};
 
 /// Characters of a topic or a filter that are told.
 const TEXT_LEN_MAX: usize = 256;
@@ -24,6 +25,23 @@ pub(super) struct Claimed {
     app: AppId,
     terminal: TerminalId,
 }
+
+/// A CONNECT that is not shown until the login steps have said which app it belongs to.
+#[derive(Debug)]
+pub(super) struct HeldConnect {
+    serial: u64,
+    /// The address, and what the CONNECT asks for.
+    summary: String,
+    /// What its password is worth as a credential of this cluster.
+    credential: String,
+    /// By its client id or certificate.
+    terminal: Option<TerminalId>,
+    /// The traced app that its user name names.
+    named_app: Option<AppId>,
+}
+
+/// Stands for the credential in the `connect` event of a login that a step has judged.
+const BY_STEP: &str = "checked by a login step";
 
 impl Shard {
     /// A packet came, and its session is about to get it.
@@ -69,7 +87,14 @@ impl Shard {
 
     /// A session has asked for these.
     #[cold]
-    pub(super) fn tap_actions(&self, slot: u32, actions: &[Action<Outgoing>]) {
+    pub(super) fn tap_actions(&mut self, slot: u32, actions: &[Action<Outgoing>]) {
+        // No step has claimed this connection, so only its user name can say whose it is.
+        if actions.iter().any(|action| matches!(action, Action::Close(_)))
+            && let Some(held) = self.take_held(slot)
+            && let (Some(app), Some(terminal)) = (held.named_app, held.terminal.clone())
+        {
+            self.show_held(&held, app, terminal, &held.credential);
+        }
         let Some(about) = self.about(slot) else { return };
         let taps = &self.shared.taps;
         for action in actions {
@@ -133,10 +158,17 @@ impl Shard {
         }
     }
 
-    /// A CONNECT is of the app of its credential, if the cluster has signed that, expired or not; else of its user name.
+    /// A CONNECT is of the app of its credential, if the cluster has signed that, expired or not. Otherwise the login
+    /// steps decide, and where there are none, its user name does.
     fn tap_connect(&mut self, slot: u32, connect: &Connect) {
         let Some(connection) = self.connections.get(slot as usize) else { return };
-        let may_be = |id: &TerminalId| connect.client_id.is_empty() || id.as_str() == connect.client_id;
+        let (socket, logins) = (&connection.socket, &self.shared.logins);
+        let has_steps = !logins.is_told()
+            || logins.policy().chain.asks(socket.kind(), &connect.client_id)
+            || (connect.client_id.is_empty() && logins.policy().chain.ids().next().is_some());
+        // A step may take the terminal from a claim.
+        let may_be =
+            |id: &TerminalId| has_steps || connect.client_id.is_empty() || id.as_str() == connect.client_id;
         let mut subjects = self.shared.taps.subjects();
         subjects.retain(|subject| matches!(&subject.target, Target::Terminal(id) if may_be(id)));
         if subjects.is_empty() || connection.session.grant().is_some() {
@@ -146,21 +178,19 @@ impl Shard {
         let claims =
             token.map(|token| self.shared.keyring.verify_terminal(&String::from_utf8_lossy(token), 0));
         let signed = claims.as_ref().and_then(|claims| claims.as_ref().ok());
-        let certified = connection.socket.certificate().and_then(|shown| shown.common_name.as_deref());
+        let certified = socket.certificate().and_then(|shown| shown.common_name.as_deref());
         let named = Some(connect.client_id.as_str()).filter(|id| !id.is_empty());
         let named = named.or(signed.map(|claims| claims.sub.as_str())).or(certified);
-        let Some(terminal) = named.and_then(|id| TerminalId::new(id).ok()) else { return };
-        let user_name = connect.user_name.as_deref().filter(|name| !name.is_empty()).unwrap_or("default");
-        let by_name =
-            || subjects.iter().find(|subject| subject.app_name == user_name).map(|subject| subject.app);
-        let Some(app) = signed.map(|claims| AppId(claims.app_id)).or_else(by_name) else { return };
-        let credential = || match &claims {
+        let user_name = connect.user_name.as_deref().filter(|name| !name.is_empty());
+        let app_name = user_name.or((!has_steps).then_some("default"));
+        let named_app = subjects.iter().find(|subject| Some(subject.app_name.as_str()) == app_name);
+        let credential = match &claims {
             None => "no credential".to_owned(),
             Some(Err(error)) => format!("a credential that is of no use ({})", shortened(&error.to_string())),
             Some(Ok(claims)) if claims.exp <= clock::wall_s() => {
                 format!("a credential that expired {} s ago", clock::wall_s().saturating_sub(claims.exp))
             }
-            Some(Ok(claims)) if claims.sub != terminal.as_str() => {
+            Some(Ok(claims)) if Some(claims.sub.as_str()) != named => {
                 format!("the credential of {:?}", claims.sub)
             }
             Some(Ok(claims)) if connect.user_name.as_ref().is_some_and(|name| *name != claims.app) => {
@@ -168,11 +198,71 @@ impl Shard {
             }
             Some(Ok(_)) => "a credential".to_owned(),
         };
-        self.shared.taps.tell(About { app, terminal: Some(&terminal), push: None }, "connect", || {
-            let (peer, listener) = (connection.socket.peer(), connection.socket.kind().name());
-            format!("from {peer} over {listener}, {}, {}", asked(connect), credential())
-        });
-        self.claimed = Some(Claimed { serial: connection.serial, app, terminal });
+        let held = HeldConnect {
+            serial: connection.serial,
+            summary: format!("from {} over {}, {}", socket.peer(), socket.kind().name(), asked(connect)),
+            credential,
+            terminal: named.and_then(|id| TerminalId::new(id).ok()),
+            named_app: named_app.map(|subject| subject.app),
+        };
+        let app = signed.map(|claims| AppId(claims.app_id));
+        if has_steps && app.is_none() {
+            self.held_connects.insert(slot, held);
+        } else if let (Some(app), Some(terminal)) = (app.or(held.named_app), held.terminal.clone()) {
+            self.show_held(&held, app, terminal, &held.credential);
+        }
+    }
+
+    /// The login steps have answered a CONNECT.
+    #[cold]
+    pub(super) fn tap_decided(&mut self, slot: u32, attribution: Attribution, refusal: Option<AuthRefusal>) {
+        match (attribution, refusal) {
+            (Attribution::Identified(app, terminal), _) => {
+                if let Some(held) = self.take_held(slot) {
+                    self.show_held(&held, app, terminal, BY_STEP);
+                }
+            }
+            (Attribution::Refused(refusals), Some(refusal)) => {
+                if let Some(held) = self.take_held(slot) {
+                    self.show_refusals(&held, &refusals, refusal.reason());
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// A CONNECT is accepted. If it is still held, no step knew the device.
+    #[cold]
+    pub(super) fn tap_granted(&mut self, slot: u32, grant: &Grant) {
+        if let Some(held) = self.take_held(slot) {
+            self.show_held(&held, grant.app, grant.terminal.clone(), &held.credential);
+        }
+    }
+
+    /// Each app learns the reason of its own step. The address and the will are shown only if the device can be no other
+    /// app's: a step has judged its password, and no step of another app has refused it too.
+    fn show_refusals(&self, held: &HeldConnect, refusals: &[StepRefusal], code: Reason) {
+        let is_one_app = refusals.windows(2).all(|pair| pair[0].app == pair[1].app);
+        for (index, refusal) in refusals.iter().enumerate() {
+            let terminal = refusal.terminal.as_ref().or(held.terminal.as_ref());
+            let Some(app) = refusal.app else { continue };
+            let about = About { app, terminal, push: None };
+            if index == 0 && is_one_app && refusal.is_judged {
+                self.shared.taps.tell(about, "connect", || format!("{}, {BY_STEP}", held.summary));
+            }
+            self.shared.taps.tell(about, "refused", || format!("{code:?}, {}", quoted(&refusal.why)));
+        }
+    }
+
+    fn show_held(&mut self, held: &HeldConnect, app: AppId, terminal: TerminalId, credential: &str) {
+        let about = About { app, terminal: Some(&terminal), push: None };
+        self.shared.taps.tell(about, "connect", || format!("{}, {credential}", held.summary));
+        self.claimed = Some(Claimed { serial: held.serial, app, terminal });
+    }
+
+    fn take_held(&mut self, slot: u32) -> Option<HeldConnect> {
+        let held = self.held_connects.remove(&slot)?;
+        (self.connections.get(slot as usize)?.serial == held.serial).then_some(held)
     }
 
     fn about(&self, slot: u32) -> Option<About<'_>> {

@@ -1,0 +1,94 @@
+//! Counts one login against the [`Guesses`] of the apps whose steps are asked.
+//!
+//! A wrong password counts against the step's app even if another app admits the device: otherwise the administrator of
+//! that other app could try passwords without limit. A step that does not know the device counts only if nobody admits it.
+
+use cluster_proto::login::{LoginApp, LoginMethod, LoginStep};
+
+use crate::{Attempt, Guesses, Verdict, guesses::Account};
+
+/// See the module.
+#[derive(Debug)]
+pub struct Tally<'a> {
+    guesses: &'a Guesses,
+    attempt: &'a Attempt,
+    now_ms: fn() -> u64,
+    /// The accounts whose steps did not know the device, and whether one of those looked it up by client id.
+    passed: Vec<(Account, bool)>,
+    has_asked_claim_step: bool,
+    was_wrong: bool,
+    was_slowed: bool,
+}
+
+impl<'a> Tally<'a> {
+    /// `now_ms` reads the clock of `guesses`.
+    pub fn new(guesses: &'a Guesses, attempt: &'a Attempt, now_ms: fn() -> u64) -> Self {
+        let passed = Vec::new();
+        Self {
+            guesses,
+            attempt,
+            now_ms,
+            passed,
+            has_asked_claim_step: false,
+            was_wrong: false,
+            was_slowed: false,
+        }
+    }
+
+    /// Whether any step was left out because its app had too many wrong passwords.
+    pub fn was_slowed(&self) -> bool {
+        self.was_slowed
+    }
+
+    pub(crate) fn is_slowed(&mut self, step: &LoginStep) -> bool {
+        let is_slowed = self.guesses.is_slowed(account(step), self.attempt, (self.now_ms)());
+        self.was_slowed |= is_slowed;
+        is_slowed
+    }
+
+    /// Notes the answer of one step.
+    pub(crate) fn note<T>(&mut self, step: &LoginStep, verdict: &Verdict<T>) {
+        let account = account(step);
+        let by_client_id = step.method == LoginMethod::Passwd { by_client_id: true };
+        self.has_asked_claim_step |= account.is_none();
+        match verdict {
+            Verdict::Wrong(_) => {
+                self.was_wrong = true;
+                self.passed.retain(|(other, _)| *other != account);
+                self.guesses.refused(account, self.attempt, by_client_id, (self.now_ms)());
+            }
+            Verdict::Pass(_) => match self.passed.iter_mut().find(|(other, _)| *other == account) {
+                Some((_, earlier)) => *earlier |= by_client_id,
+                None => self.passed.push((account, by_client_id)),
+            },
+            _ => {}
+        }
+    }
+
+    /// Notes the answer of the whole chain.
+    pub(crate) fn finish(&self, verdict: &Verdict) {
+        if let Verdict::Allow(who) = verdict {
+            let by_password = who.login.user.is_some() || who.login.serial.is_some();
+            self.guesses.admitted(Some(who.app), self.attempt, by_password);
+            // A slowed claim step ends the login for every app.
+            if self.has_asked_claim_step {
+                self.guesses.admitted(None, self.attempt, by_password);
+            }
+        } else if self.was_wrong || self.was_slowed || matches!(verdict, Verdict::Pass(_)) {
+            let now_ms = (self.now_ms)();
+            for &(account, by_client_id) in &self.passed {
+                // Many logins at once must not run up a debt.
+                if !self.guesses.is_slowed(account, self.attempt, now_ms) {
+                    self.guesses.refused(account, self.attempt, by_client_id, now_ms);
+                }
+            }
+        }
+    }
+}
+
+fn account(step: &LoginStep) -> Account {
+    match step.app {
+        LoginApp::Fixed(app) => Some(app),
+        LoginApp::Claim(_) => None,
+    }
+}
