@@ -6,7 +6,7 @@ mod world;
 use cluster_proto::{
     AppId, Level,
     access::{AccessChange, Revocation, TokenRow},
-    audit::{Act, Actor, RECORDS_MAX, Shelf},
+    audit::{Act, Actor, DELETED_APPS_MAX, RECORDS_MAX, Shelf},
     credential::{Scope, SigningKey},
 };
 use raft_store::{Applied, ClusterSettings, Command, CommandBody};
@@ -84,6 +84,53 @@ fn routine_displaces_only_routine() {
     );
     assert_eq!(told(&store, 0, 0, 2), ["kept", "2"]);
     assert_eq!(store.tables.rows_by_tag().unwrap()[&0x85] as u64, RECORDS_MAX + 1);
+}
+
+fn with_shelves_for_apps() -> Store {
+    let mut store = upgraded();
+    store.apply(CommandBody::Raise { level: Level::RECOVERY, settings: ClusterSettings::default() });
+    store
+}
+
+fn in_app(app: &str, shelf: Shelf, what: impl ToString) -> CommandBody {
+    let (action, app) = (String::new(), app.to_owned());
+    CommandBody::Nothing.audited(Some(Act {
+        actor: Actor::default(),
+        action,
+        app,
+        what: what.to_string(),
+        shelf,
+    }))
+}
+
+#[test]
+fn an_app_displaces_only_its_own_records() {
+    let mut store = with_shelves_for_apps();
+    store.apply(create("other"));
+    store.apply(in_app("other", Shelf::Administration, "of the cluster"));
+    for shelf in Shelf::OF_APP {
+        store.apply(in_app("default", shelf, "of default"));
+        store.entry((0..RECORDS_MAX + 2).map(|n| Command::own(in_app("other", shelf, n))).collect());
+    }
+    assert_eq!(told(&store, 0, 0, 3), ["of the cluster", "of default", "2"]);
+    assert_eq!(store.tables.audit(Some(AppId::DEFAULT), 0, 0, 10).len(), 3);
+    assert_eq!(store.tables.rows_by_tag().unwrap()[&0xa0] as u64, 2 * (RECORDS_MAX + 1));
+}
+
+#[test]
+fn only_the_apps_that_were_deleted_last_keep_their_records() {
+    let mut store = with_shelves_for_apps();
+    for n in 0..DELETED_APPS_MAX + 2 {
+        store.apply(create("other"));
+        let app = store.tables.app_by_name("other").unwrap();
+        store.entry((0..3).map(|_| Command::own(in_app("other", Shelf::AppAdministration, n))).collect());
+        store.apply(CommandBody::DeleteApp { app });
+        while !store.tables.apps_being_removed().is_empty() {
+            store.apply(CommandBody::RemoveApp { app, limit: 2 });
+        }
+    }
+    assert_eq!(told(&store, 0, 0, 4), ["2", "2", "2", "3"]);
+    assert_eq!(store.tables.rows_by_tag().unwrap()[&0xa0] as u64, 3 * DELETED_APPS_MAX as u64);
 }
 
 #[test]

@@ -15,6 +15,7 @@ mod owners;
 mod passwords;
 mod rights;
 mod rules;
+mod tenants;
 mod webhooks;
 
 use std::{fs, path::PathBuf, process::Command};

@@ -28,7 +28,7 @@ fn signed(key: &KeyPair, claims: &Value) -> String {
 }
 
 /// A server that answers so many calls with this, and is gone then.
-fn serve(calls: usize, body: &Value) -> (String, thread::JoinHandle<()>) {
+pub(crate) fn serve(calls: usize, body: &Value) -> (String, thread::JoinHandle<()>) {
     let (listener, body) = (TcpListener::bind("127.0.0.1:0").unwrap(), body.to_string());
     let url = format!("http://{}/", listener.local_addr().unwrap());
     let serving = thread::spawn(move || {
