@@ -1,6 +1,7 @@
 //! The worst requests of every method, against a node that may have 1 GiB of data.
 //!
 //! Lists are filled to 1 MiB, which is beyond what a node counts; `WORST_REQUESTS_FULL=1` fills all to the size limit.
+#![allow(clippy::print_stdout, reason = "the test prints what it measures")]
 
 use std::{
     fs,

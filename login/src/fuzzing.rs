@@ -13,11 +13,14 @@ pub fn hook_response(status: StatusCode, body: &[u8], now_s: u64) -> Option<Vec<
     }
 }
 
-/// The keys of a key set or of PEM, each as a function that verifies algorithm, message and signature.
-pub fn keys(bytes: &[u8]) -> Result<Vec<impl Fn(&str, &[u8], &str) -> bool + use<>>, String> {
+/// Verifies algorithm, message and signature with one key.
+pub type Verifier = Box<dyn Fn(&str, &[u8], &str) -> bool>;
+
+/// The keys of a key set or of PEM.
+pub fn keys(bytes: &[u8]) -> Result<Vec<Verifier>, String> {
     let all = std::str::from_utf8(bytes).map_or_else(|_| keys::of_set(bytes), keys::read)?;
-    let verifier = |key: keys::Key| {
-        move |algorithm: &str, message: &[u8], signature: &str| key.verifies(algorithm, message, signature)
+    let verifier = |key: keys::Key| -> Verifier {
+        Box::new(move |algorithm, message, signature| key.verifies(algorithm, message, signature))
     };
     Ok(all.into_iter().map(verifier).collect())
 }
