@@ -1030,6 +1030,23 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/terminals/{id}:setOwner": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /** @description Says who may log in as the terminal, and disconnects it: docs/login.md. */
+        post: operations["Terminals_SetOwner"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/terminals:delete": {
         parameters: {
             query?: never;
@@ -1447,11 +1464,25 @@ export interface components {
             outward?: string[];
             /** @description never shown */
             password?: string;
+            /** @description `5`, `3.1.1` (with mosquitto's bridge bit) or `3.1.1-plain`; empty: 5 */
+            protocol?: string;
             /** @description the only authorities of mqtts, PEM; empty: those of the system */
             trust?: string;
-            /** @description `mqtts://HOST[:PORT]` or `mqtt://HOST[:PORT]`, of a broker that speaks MQTT 5 */
+            /** @description `mqtts://HOST[:PORT]` or `mqtt://HOST[:PORT]` */
             url?: string;
             user?: string;
+        };
+        BridgeLoss: {
+            advice?: string;
+            bridge?: string;
+            /** Format: uint64 */
+            count?: string;
+            /** @description session, over-quota, expired, offline, refused, looped, retain-flag */
+            kind?: string;
+            /** Format: uint64 */
+            lastAtMs?: string;
+            /** @description what is counted, in words */
+            what?: string;
         };
         BridgeStatus: {
             bridge?: components["schemas"]["Bridge"];
@@ -1462,6 +1493,13 @@ export interface components {
              * @description that runs it; 0: none
              */
             edge?: string;
+            /** @description since the bridge was added */
+            losses?: components["schemas"]["BridgeLoss"][];
+            /**
+             * Format: uint64
+             * @description the lowest push id among those; 0: none, or 10,000 wait
+             */
+            oldestWaiting?: string;
             /**
              * Format: uint64
              * @description messages since that edge began to run it, as the following
@@ -1484,6 +1522,11 @@ export interface components {
         };
         BridgesResponse: {
             bridges?: components["schemas"]["BridgeStatus"][];
+            /**
+             * Format: uint64
+             * @description no message accepted before this call has a higher id
+             */
+            lastPush?: string;
         };
         CallerResponse: {
             /** @description that it is limited to; empty: all apps */
@@ -1901,8 +1944,12 @@ export interface components {
             url?: string;
         };
         ImportResponse: {
+            /** @description whether the app has a bridge; absent from nodes of 0.2.0 */
+            hasBridges?: boolean;
             /** @description terminals that are connected, or have a session that they have used */
             moved?: string[];
+            /** @description terminals that are left out because another user owns them here */
+            otherOwner?: string[];
             /**
              * Format: uint64
              * @description new terminals
@@ -1955,6 +2002,8 @@ export interface components {
              */
             sessionExpiryS?: number;
             subscriptions?: components["schemas"]["ImportedSubscription"][];
+            /** @description who had the session, and becomes the terminal's owner; empty: not known */
+            user?: string;
         };
         IssueCredentialsRequest: {
             app?: string;
@@ -1995,6 +2044,8 @@ export interface components {
             expires?: string;
             /** @description what it is listed and revoked by */
             id?: string;
+            /** @description it expires later than the token that this call was made with */
+            outlivesIssuer?: boolean;
             token?: string;
         };
         /** @description The password is a token of another issuer. Give one of jwks_url, public_keys and secret. */
@@ -2109,6 +2160,17 @@ export interface components {
             passwd?: components["schemas"]["PasswdLogin"];
             /** @description a first login registers the terminal */
             register?: boolean;
+            /** @description with register: every login sets alias and tags */
+            relabel?: boolean;
+            /**
+             * @description For a claim, the value that it must have, or contain if it is a list. {mqtt:client-id} and {mqtt:user} stand for those
+             *     of CONNECT. At most 16.
+             */
+            require?: {
+                [key: string]: string;
+            };
+            /** @description Whose terminals its users may be. Empty: their own; step: those of its other users; app: all. */
+            shareIds?: string;
             /** @description with register: for the key of a tag, the claim that is its value */
             tags?: {
                 [key: string]: string;
@@ -2117,6 +2179,10 @@ export interface components {
             terminal?: string;
             /** @description Authorities, PEM: of the hook or the key set, beside the system's; or the only ones whose certificates it takes. */
             trust?: string;
+            /** @description the claim that is {user} in rules; absent: cn of a certificate; empty: none */
+            userClaim?: string;
+            /** @description the step is asked only about user names that begin with this */
+            userPrefix?: string;
         };
         LoginSaid: {
             name?: string;
@@ -2198,6 +2264,8 @@ export interface components {
              * @description that a control node knows
              */
             apps?: string;
+            /** @description that a control node knows */
+            bridgeLosses?: components["schemas"]["BridgeLoss"][];
             certificates?: components["schemas"]["CertificateInUse"][];
             /** @description as a control node sees it by itself */
             cluster?: components["schemas"]["ClusterStatusResponse"];
@@ -2688,8 +2756,15 @@ export interface components {
             name?: string;
             /** @description the token itself */
             token?: string;
+            /** @description also revoke the tokens that these issued, directly or through other tokens */
+            withIssued?: boolean;
         };
         RevokeTokenResponse: {
+            /**
+             * Format: uint64
+             * @description tokens that these issued and that are not revoked: see with_issued
+             */
+            issuedStillValid?: string;
             /**
              * Format: uint64
              * @description how many listed tokens are void by it
@@ -2742,6 +2817,7 @@ export interface components {
              */
             node?: string;
         };
+        SetOwnerResponse: Record<string, never>;
         SetRevocationListRequest: {
             /** @description one complete CRL in DER, not older than the one there is */
             list?: string;
@@ -2948,6 +3024,8 @@ export interface components {
              * @description pushes it must still get
              */
             owed?: string;
+            /** @description who may log in as it, in words; empty: whoever logs in first */
+            owner?: string;
             /** Format: uint64 */
             registeredAtMs?: string;
             /** @description it has a session that outlives its connection */
@@ -3028,6 +3106,8 @@ export interface components {
              * @description seconds since the epoch, as the following
              */
             issued?: string;
+            /** @description id of the token that issued it; empty: an operator's certificate, or not recorded */
+            issuedBy?: string;
             /** @description the id of the key that signed it */
             key?: string;
             /**
@@ -3253,6 +3333,8 @@ export interface operations {
                 "application/json": {
                     /** @description answers the same, and changes nothing */
                     dryRun?: boolean;
+                    /** @description the first CONNECT of each session is told that no session is present */
+                    resubscribe?: boolean;
                     retained?: components["schemas"]["ImportedMessage"][];
                     terminals?: components["schemas"]["ImportedTerminal"][];
                 };
@@ -5881,6 +5963,51 @@ export interface operations {
             };
         };
     };
+    Terminals_SetOwner: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: {
+            content: {
+                "application/json": {
+                    app?: string;
+                    /** @description the next login becomes the owner */
+                    release?: boolean;
+                    /** @description everybody who may log in to the app may */
+                    shared?: boolean;
+                    /** @description only this user may log in as the terminal, at any login step */
+                    user?: string;
+                };
+            };
+        };
+        responses: {
+            /** @description The answer. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["SetOwnerResponse"];
+                };
+            };
+            /** @description The call failed. */
+            default: {
+                headers: {
+                    /** @description Seconds after which the same call is worth another try. */
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Error"];
+                };
+            };
+        };
+    };
     Terminals_Delete: {
         parameters: {
             query?: never;
@@ -6068,6 +6195,8 @@ export interface operations {
                 after?: string;
                 /** @description at most 1,000; 0: that many */
                 limit?: number;
+                /** @description only tokens that the token with this id issued */
+                issuedBy?: string;
             };
             header?: never;
             path?: never;
