@@ -38,7 +38,7 @@ pub(super) struct Bridge {
 }
 
 impl Bridge {
-    /// Returns when messages come in over the bridge. With an odd seed it speaks MQTT 3.1.1.
+    /// Returns when messages come in over the bridge. With an odd seed it speaks MQTT 3.1.1, if the release can.
     pub(super) async fn start(
         cluster: &Cluster,
         world: &Arc<World>,
@@ -58,7 +58,8 @@ impl Bridge {
         listener.start(world, &mut subscriber).await?;
         let url = format!("mqtt://{address}");
         let add = ["bridge", "add", "old", &url, "--allow-clear", "--out", CHAT, "--in", OUTSIDE];
-        let protocol: &[&str] = if seed % 2 == 1 { &["--protocol", "3.1.1"] } else { &[] };
+        let has_option = cluster.local_command(&["bridge", "add", "--help"]).await?.contains("--protocol");
+        let protocol: &[&str] = if seed % 2 == 1 && has_option { &["--protocol", "3.1.1"] } else { &[] };
         cluster.command(&[&add[..], protocol].concat()).await?;
         publisher.spawn(keep_publishing(address, world.clone()));
         let passes = async || Ok((!arrived(&world.evidence()).is_empty()).then_some(()));
