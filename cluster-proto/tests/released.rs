@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 use cluster_proto::{
     AppReceipt, DropReason, Message, Outcome, PushKind, Qos, TerminalNo, TerminalSet, access::Revocation,
-    link, login, raft_rpc,
+    link, login, owner, raft_rpc,
 };
 use layout::Layouts;
 
@@ -35,6 +35,9 @@ fn link() -> String {
         .with::<login::LoginApp>()
         .with::<login::JwtKeys>()
         .with::<login::LoginMethod>()
+        .with::<owner::IdSharing>()
+        .with::<owner::Claimant>()
+        .with::<owner::Registration>()
         .with::<login::LoginAsk>()
         .with::<login::LoginAnswer>()
         .with::<link::FilterUse>()

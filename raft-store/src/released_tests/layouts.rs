@@ -16,6 +16,7 @@ use cluster_proto::{
     fleet::FleetChange,
     link::{Lane, ListenerKind, NodeAddresses, OutboundStage, PushName, Step, WillFate},
     login::{JwtKeys, LoginApp, LoginChange, LoginMethod, TopicAction},
+    owner::{Claimant, IdSharing, Owner, Registration},
     raft_rpc::Part,
     receipts::At,
     restoration::{Fencing, Pause, RestorationChange},
@@ -86,6 +87,10 @@ fn commands() -> String {
         .with::<Revocation>()
         .with::<AccessChange>()
         .with::<OptOut>()
+        .with::<IdSharing>()
+        .with::<Claimant>()
+        .with::<Owner>()
+        .with::<Registration>()
         .with::<LoginChange>()
         .with::<FleetChange>()
         .with::<Witnessed>()
@@ -111,6 +116,8 @@ fn tables() -> String {
         .with::<What>()
         .with::<Pause>()
         .with::<Fencing>()
+        .with::<IdSharing>()
+        .with::<Owner>()
         .with::<Removal>()
         .with::<WillState>()
         .with::<Withdrawn>()
