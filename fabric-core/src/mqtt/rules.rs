@@ -275,10 +275,13 @@ mod tests {
     fn a_value_that_is_missing_or_special_never_widens_anything() {
         for terminal in ["+", "#", "a/b", "$SYS"] {
             assert_eq!(expanded("allow all {terminal}/#", terminal), None);
-            assert_eq!(
-                expanded("deny all {terminal}/x", terminal).unwrap(),
-                if terminal == "a/b" { "#" } else { "+/x" }
-            );
+            let subject = Subject { terminal, user: None, labels: &Labels::default() };
+            let denied: &[&str] = match terminal {
+                "a/b" => &["#"],
+                "$SYS" => &["+/x", "$SYS/x"],
+                _ => &["+/x"],
+            };
+            assert_eq!(expand(&parse("deny all {terminal}/x").unwrap(), &subject), denied);
         }
         assert_eq!(expanded("allow all a/{user}", "tv"), None);
         assert_eq!(expanded("deny all a/b-{tag:none}/c", "tv").unwrap(), "a/+/c");
