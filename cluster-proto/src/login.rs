@@ -73,9 +73,9 @@ impl Logins {
     /// The same for an edge that knows no [`StepOptions`]: a step fails where ignoring its options would allow too much.
     #[must_use]
     pub fn without_options(mut self, options: &OptionsByStep) -> Self {
-        for step in
-            self.steps.iter_mut().filter(|step| options.of(step.id).is_some_and(StepOptions::restricts))
-        {
+        let is_restricted =
+            |step: &LoginStep| options.of(step.id).is_some_and(|it| it.restrict(&step.method));
+        for step in self.steps.iter_mut().filter(|step| is_restricted(step)) {
             step.method = LoginMethod::Hook(LoginHook {
                 url: "this step needs a newer edge".to_owned(),
                 headers: Vec::new(),
@@ -133,8 +133,10 @@ pub struct StepOptions {
 
 impl StepOptions {
     /// Whether a terminal could get more if these were ignored.
-    pub fn restricts(&self) -> bool {
-        !self.required.is_empty() || !self.user_prefix.is_empty() || self.relabels
+    pub fn restrict(&self, method: &LoginMethod) -> bool {
+        // Without the claim, a hook's `{user}` is the user name of CONNECT. Tokens and certificates then have none.
+        let replaces_user = self.user_claim.is_some() && matches!(method, LoginMethod::Hook(_));
+        replaces_user || !self.required.is_empty() || !self.user_prefix.is_empty() || self.relabels
     }
 }
 
