@@ -8,7 +8,7 @@ use cluster_proto::{
     login::LoginChange,
     owner::{OWNERS_PER_CHANGE_MAX, Owner},
 };
-use raft_store::{Command, CommandBody, Tables};
+use raft_store::{Command, CommandBody, Tables, tables::Standing};
 
 use super::{context::Context, output::Waiting};
 
@@ -23,6 +23,7 @@ impl Proven {
             return;
         }
         if cx.tables.owner(bind.app, &bind.terminal).is_none_or(|row| matches!(row.owner, Owner::User { .. }))
+            && cx.tables.standing(bind.app, &bind.terminal, bind.credential_issued_at) == Standing::Admitted
         {
             let ids = self.0.entry(bind.app).or_default();
             ids.push(bind.terminal.clone());

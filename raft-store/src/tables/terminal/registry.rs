@@ -159,6 +159,10 @@ fn relabel(txn: &mut Txn<'_>, no: TerminalNo, row: TerminalRow, labels: Labels) 
         opt_out::follow(txn, row.app, no, Some((&row.id, labels.alias.as_ref())))?;
     }
     txn.put(keys::terminal(no), &TerminalRow { labels, ..row });
+    // Without logins there is no rule that could name a label.
+    if txn.get(&keys::login_counts())?.is_none() {
+        return Ok(());
+    }
     match txn.effects.last_mut() {
         Some(Effect::LabelsChanged(nos)) if nos.len() < LABELS_PER_EFFECT_MAX => nos.push(no),
         _ => txn.effects.push(Effect::LabelsChanged(vec![no])),
