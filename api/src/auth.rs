@@ -297,8 +297,9 @@ impl Caller {
     }
 
     /// As it is told of itself.
-    pub(crate) fn told(self) -> admin::CallerResponse {
+    pub(crate) fn told(self, level: cluster_proto::Level) -> admin::CallerResponse {
         admin::CallerResponse {
+            level: level.number(),
             name: self.name,
             token_id: self.token_id.unwrap_or_default(),
             app: self.app.unwrap_or_default(),

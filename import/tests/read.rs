@@ -69,7 +69,8 @@ fn a_real_database_gives_retained_messages_sessions_and_queues() {
         [("a/1", 1), ("a/2", 1)]
     );
     assert_eq!(new.queued[1].qos, 2);
-    assert!(tells(&found, "wills") && tells(&found, "shared subscriptions") && found.left_out.len() == 2);
+    assert!(tells(&found, "wills") && tells(&found, "shared subscriptions") && found.left_out.len() == 3);
+    assert!(new.user.is_none() && tells(&found, "wrong user names"));
 }
 
 #[test]

@@ -88,25 +88,29 @@ impl Services {
             let owner = user.map(|user| owner::user(&format!("terminals[{at}].user"), user)).transpose()?;
             let (id, session) = self.terminal(&format!("terminals[{at}]"), asked)?;
             self.refuse_bridges(app, [&id].into_iter())?;
-            checked.push((id, session, owner));
+            let here = self.tables.terminal_no(app, &id).and_then(|no| self.tables.session(no));
+            match here.is_some_and(|here| !here.is_imported())
+                || self.control.where_is(app, &id).await.is_some()
+            {
+                true => answer.moved.push(id.into()),
+                false => checked.push((id, session, owner)),
+            }
         }
         if !is_dry_run {
             let owners = checked.iter().filter_map(|(id, _, owner)| Some((id.clone(), owner.clone()?)));
             self.add_owners(app, owners.collect()).await?;
         }
-        for (id, session, owner) in checked {
+        for (id, session, theirs) in checked {
             let no = self.tables.terminal_no(app, &id);
             let here = no.and_then(|no| self.tables.session(no));
             let is_new = no.is_none_or(|no| !no.is_registered());
-            if let Some(Owner::User { name: theirs, .. }) = owner
-                && let Some(Owner::User { name: ours, .. }) = self.tables.owner(app, &id).map(|row| row.owner)
+            let ours = self.tables.owner(app, &id).map(|row| row.owner);
+            answer.closed_to_users += u64::from(theirs.is_some() && ours == Some(Owner::Proven));
+            if let (Some(Owner::User { name: theirs, .. }), Some(Owner::User { name: ours, .. })) =
+                (theirs, ours)
                 && theirs != ours
             {
                 answer.other_owner.push(id.into());
-            } else if here.is_some_and(|here| !here.is_imported())
-                || self.control.where_is(app, &id).await.is_some()
-            {
-                answer.moved.push(id.into());
             } else if is_new || session.is_some() {
                 answer.registered += u64::from(is_new);
                 answer.sessions += u64::from(session.is_some() && here.is_none());

@@ -154,3 +154,23 @@ fn resubscribe_hides_the_session_from_the_first_connect_and_keeps_its_queue() {
     phone.bye();
     assert_eq!((first.session_present, open().1.session_present), (false, true));
 }
+
+#[test]
+fn an_import_gives_no_owner_to_a_terminal_that_has_moved_or_when_told_not_to() {
+    let site = Site::new();
+    let old = with_a_queue(&site);
+    site.text(&format!("import {} --no-owners", old.save()));
+    site.open(EDGE, &device("phone", "office", "pw").resume()).bye();
+    site.text("terminal owner phone --release");
+    site.text(&format!("import {}", old.save()));
+    assert_eq!(site.json("terminal get phone")["owner"], Value::Null);
+}
+
+#[test]
+fn an_import_reports_a_terminal_that_its_credential_closes_to_the_old_user() {
+    let site = Site::new();
+    let old = with_a_queue(&site);
+    site.terminal("phone");
+    let told = site.json(&format!("import {}", old.save()));
+    assert!(told["left_out"].to_string().contains("refuse their old user: 1"), "{told}");
+}

@@ -74,8 +74,8 @@ fn user_name(bytes: &[u8], found: &mut Found) -> Option<String> {
     let name = str::from_utf8(bytes).ok().filter(|name| !name.contains(char::is_control));
     if name.is_none() {
         found.tell(
-            "This mosquitto stored wrong user names for anonymous clients. If such a client is refused here, \
-             run `carillon terminal owner ID --release`.",
+            "This mosquitto stored wrong user names for anonymous clients, which may become their owners: \
+             if those clients are to stay anonymous, import with --no-owners.",
         );
     }
     name.filter(|name| !name.is_empty()).map(str::to_owned)

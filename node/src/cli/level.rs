@@ -1,10 +1,11 @@
-//! Refuses options that a node of 0.1.0 would ignore.
+//! Refuses options that an older node would ignore.
 //!
-//! Later nodes refuse the fields that their cluster does not know yet. A node of 0.1.0 drops them, and would, for example,
-//! keep a push with `--ttl 0s` for offline terminals.
+//! A node refuses the fields that it knows and its cluster does not. It drops those of later releases: one of 0.1.0 would,
+//! for example, keep a push with `--ttl 0s` for offline terminals.
 
 use api::reason::{self, Reason};
 use cluster_proto::{Level, admin};
+use tonic::{Code, Response};
 
 use super::{
     Failure,
@@ -59,4 +60,27 @@ pub(super) async fn require_second(option: &str, client: &mut Client) -> Result<
         })
     });
     answer.await.map(drop)
+}
+
+/// Whether the cluster has the level of 0.3.0, which it then keeps.
+pub(super) async fn has_third(client: &mut Client) -> Result<bool, Failure> {
+    let ask = |channel, request| async move {
+        match client::access(channel).caller(request).await {
+            Err(status) if status.code() == Code::Unimplemented => Ok(Response::new(Default::default())),
+            answer => answer,
+        }
+    };
+    Ok(client.call(Repeat::Read, admin::CallerRequest {}, ask).await?.level >= Level::RECOVERY.number())
+}
+
+/// Fails if one of these options is used and the cluster lacks the level of 0.3.0.
+pub(super) async fn require_third(options: &[(&str, bool)], client: &mut Client) -> Result<(), Failure> {
+    match options.iter().find(|(_, is_used)| *is_used) {
+        Some((option, _)) if !has_third(client).await? => Err(client::refused(&Reason::UpgradeUnfinished.status(format!(
+            "the upgrade of the cluster is not finished: {option} needs release {} or a later one on every control \
+             node, and nothing was done",
+            Level::RECOVERY.version()
+        )))),
+        _ => Ok(()),
+    }
 }

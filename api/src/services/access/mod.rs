@@ -32,7 +32,7 @@ impl Access for Services {
         &self,
         request: Request<admin::CallerRequest>,
     ) -> Result<Response<admin::CallerResponse>, Status> {
-        Ok(Response::new(self.gate.allow(&request, Scope::Read)?.told()))
+        Ok(Response::new(self.gate.allow(&request, Scope::Read)?.told(self.tables.level())))
     }
 
     async fn list_tokens(

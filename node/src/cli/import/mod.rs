@@ -17,6 +17,7 @@ use super::{
     Failure,
     client::Client,
     files::named,
+    level,
     login::{user_file, user_row::UserArgs},
     output::{Out, table},
 };
@@ -129,6 +130,10 @@ pub(super) async fn run(args: ImportArgs, client: &mut Client, out: &mut Out) ->
     let now_s = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
     let mut plan = Plan::new(found, users, is_wanted, args.sessions, now_s).map_err(Failure::Refused)?;
     plan.access.keeps_rules = args.keep_rules;
+    level::require_third(&[("--resubscribe", args.sessions.resubscribe)], client).await?;
+    if plan.terminals.iter().any(|terminal| !terminal.user.is_empty()) && !level::has_third(client).await? {
+        plan.leave_out_owners();
+    }
     let waits = !args.no_bridge_wait && !args.dry_run;
     let wait = bridges::Wait::prepare(waits, &plan.terminals, client).await?;
     let mut told = sent::send(plan, args.dry_run, client).await?;

@@ -81,6 +81,13 @@ impl Plan {
         Ok(plan)
     }
 
+    /// For a cluster that is not upgraded yet.
+    pub(super) fn leave_out_owners(&mut self) {
+        self.terminals.iter_mut().for_each(|terminal| terminal.user.clear());
+        let sentence = "Owners are left out until the cluster's upgrade is finished: any user can log in as these terminals.";
+        self.left_out.push(sentence.to_owned());
+    }
+
     fn add_session(&mut self, session: Session, is_whole: bool) {
         let Session { client_id: id, user, expiry_s, mut subscriptions, mut queued } = session;
         if TerminalId::new(id.as_str()).is_err() {

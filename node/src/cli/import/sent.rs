@@ -64,7 +64,7 @@ pub(super) async fn send(plan: Plan, dry_run: bool, client: &mut Client) -> Resu
         ..Default::default()
     };
     let requests = calls(terminals).map(|terminals| admin::ImportRequest { terminals, ..asked.clone() });
-    let (mut taken, mut moved, mut of_others) = ([0; 3], HashSet::new(), Vec::new());
+    let (mut taken, mut moved, mut of_others, mut closed) = ([0; 3], HashSet::new(), Vec::new(), 0);
     for request in
         requests.chain(calls(retained).map(|retained| admin::ImportRequest { retained, ..asked.clone() }))
     {
@@ -73,20 +73,11 @@ pub(super) async fn send(plan: Plan, dry_run: bool, client: &mut Client) -> Resu
         taken = [taken[0] + answer.registered, taken[1] + answer.sessions, taken[2] + answer.retained];
         moved.extend(answer.moved);
         of_others.extend(answer.other_owner);
+        closed += answer.closed_to_users;
     }
     [told.terminals, told.sessions, told.retained] =
         [0, 1, 2].map(|part| Count::new(found[part], taken[part]));
-    if !moved.is_empty() {
-        told.left_out
-            .push(format!("Terminals that have come here already are left as they are: {}.", moved.len()));
-    }
-    if let Some(id) = of_others.first() {
-        told.left_out.push(format!(
-            "Terminals that another user owns here are left out with their queues: {}, such as {id:?}. \
-             Run `carillon terminal owner ID --release`, and import again.",
-            of_others.len()
-        ));
-    }
+    told.left_out.extend(not_taken(moved.len(), &of_others, closed));
     moved.extend(of_others);
     queued.retain(|(id, _)| !moved.contains(id));
     told.queued = Count::new(queued.iter().map(|(_, messages)| messages.len()).sum(), 0);
@@ -97,6 +88,26 @@ pub(super) async fn send(plan: Plan, dry_run: bool, client: &mut Client) -> Resu
         told.queued.taken = if dry_run { None } else { Some(push_all(pushes, client).await?) };
     }
     Ok(told)
+}
+
+/// Sentences about the terminals that have moved, that another user owns, and that are closed to users.
+fn not_taken(moved: usize, of_others: &[String], closed: u64) -> impl Iterator<Item = String> + use<> {
+    let moved =
+        (moved > 0).then(|| format!("Terminals that have come here already are left as they are: {moved}."));
+    let of_others = of_others.first().map(|id| {
+        format!(
+            "Terminals that another user owns here are left out with their queues: {}, such as {id:?}. \
+             Run `carillon terminal owner ID --release`, and import again.",
+            of_others.len()
+        )
+    });
+    let closed = (closed > 0).then(|| {
+        format!(
+            "Terminals that have a credential here, or have proven their id, refuse their old user: {closed}. \
+             To admit that user too, run `carillon terminal owner ID --user NAME`."
+        )
+    });
+    [moved, of_others, closed].into_iter().flatten()
 }
 
 /// What a terminal is owed beyond the cluster's limit would be dropped.

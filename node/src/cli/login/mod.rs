@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 use super::{
     Failure,
     client::{self, Client, Repeat},
-    files,
+    files, level,
     output::{Out, table, time},
 };
 
@@ -61,6 +61,8 @@ pub(super) async fn run(command: LoginCommand, client: &mut Client, out: &mut Ou
         LoginCommand::Rules { command } => return rules::run(command, client, out).await,
         LoginCommand::Add { method } => {
             let request = method.request(&client.app)?;
+            level::require_third(&request.login.as_ref().map(newer_options).unwrap_or_default(), client)
+                .await?;
             let repeat = if request.replace { Repeat::Same } else { Repeat::Never };
             let answer = client.call(repeat, request, |channel, request| async move {
                 client::logins(channel).add(request).await
@@ -90,6 +92,16 @@ pub(super) async fn run(command: LoginCommand, client: &mut Client, out: &mut Ou
         .map(|list| json!({ "issuer": list.issuer, "issued_at_ms": list.issued_at_ms, "count": list.count }));
     let logins: Vec<_> = answer.logins.iter().map(as_json).collect();
     out.result(&json!({ "logins": logins, "revoked": revoked.collect::<Vec<_>>() }), || text(&answer))
+}
+
+fn newer_options(login: &admin::Login) -> [(&'static str, bool); 5] {
+    [
+        ("--require", !login.require.is_empty()),
+        ("--user-prefix", !login.user_prefix.is_empty()),
+        ("--user-claim", login.user_claim.is_some()),
+        ("--share-ids", !login.share_ids.is_empty()),
+        ("--relabel", login.relabel),
+    ]
 }
 
 async fn revoke(file: &Path, client: &mut Client) -> Result<admin::LoginsResponse, Failure> {
