@@ -1531,6 +1531,11 @@ export interface components {
         CallerResponse: {
             /** @description that it is limited to; empty: all apps */
             app?: string;
+            /**
+             * Format: int64
+             * @description of the cluster (docs/upgrades.md); 0 from a node of 0.2.0
+             */
+            level?: number;
             name?: string;
             /** @description all that it has, also by another: admin, push (or else send), terminals, read */
             scopes?: string[];
@@ -1944,6 +1949,11 @@ export interface components {
             url?: string;
         };
         ImportResponse: {
+            /**
+             * Format: uint64
+             * @description terminals whose user cannot log in here, because only logins that prove the id may
+             */
+            closedToUsers?: string;
             /** @description whether the app has a bridge; absent from nodes of 0.2.0 */
             hasBridges?: boolean;
             /** @description terminals that are connected, or have a session that they have used */
