@@ -30,6 +30,8 @@ test('a push is composed, delivered, explained and recalled', async ({ page, fle
   await expect(card(page, 'Receipts over time').first()).toContainText('Delivered 30');
   await expect(card(page, 'Who lacks it').getByRole('row', { name: 'fw=1.2' })).toContainText(/Stands out.*30 of 30/);
 
+  // The list is read less often than the counts, and its next page depends on who is still in it.
+  await expect(card(page, 'Pending terminals').getByRole('button', { name: /^old-/ })).toHaveCount(23);
   await button(page, ODD_ID).click();
   await expect(field(page, 'Explanation')).toContainText(/Pending.*(offline|not connected)/i);
   await button(page, 'Next').click();
