@@ -1,5 +1,9 @@
 //! A terminal that loses a right gets nothing more by it.
 
+use std::thread;
+
+use conformance_tests::build;
+
 use super::{owners::issuer, *};
 
 fn publish(site: &Site, topic: &str, payload: &str) {
@@ -51,4 +55,78 @@ fn a_token_names_the_claim_that_is_the_user_in_rules() {
     let sign = issuer(&site, "--user-claim login");
     let mut client = site.open(EDGE, &device("tv", "eve", &sign(json!({ "sub": "tv", "login": "ann" }))));
     assert_eq!(["users/ann", "users/eve"].map(|filter| client.subscribe(filter, 1)), [1, NOT_AUTHORIZED]);
+}
+
+#[test]
+fn the_next_user_is_not_sent_what_the_last_one_left_unacknowledged() {
+    let site = Site::new();
+    let sign = issuer(&site, "--register --relabel --alias owner");
+    let login =
+        |owner| site.open(EDGE, &device("box", "", &sign(json!({ "sub": "box", "owner": owner }))).resume());
+    // It stays offline, so the pushes stay pending.
+    site.text("terminal register tablet --alias ann");
+    let mut leaks = Vec::new();
+    for qos in ["1", "2"] {
+        for way in ["connected", "offline", "logout"] {
+            let mut ann = login("ann");
+            site.push("alias:ann", "for ann", &["--qos", qos, "--collapse-key", "k"]);
+            ann.message();
+            site.push("terminal:tablet", "replaces it there", &["--collapse-key", "k"]);
+            if way != "connected" {
+                ann.send(&build::disconnect(0, &[]));
+                eventually("ann is offline", || site.json("terminal get box")["online"] == false);
+            }
+            if way == "logout" {
+                site.text("terminal logout box");
+            }
+            let mut bob = login("bob");
+            site.push("terminal:box", "end", &[]);
+            leaks.extend(bob.texts_until("end").into_iter().map(|text| (qos, way, text)));
+            bob.bye();
+        }
+    }
+    assert_eq!(leaks, []);
+}
+
+#[test]
+fn a_user_who_is_removed_while_its_edge_is_paused_gets_no_later_push() {
+    let site = Site::new();
+    site.text("login add passwd --register");
+    for user in ["ann", "bob", "eve"] {
+        site.set_user(user, "pw", &[]);
+        let mut client = site.open(EDGE, &device(user, user, "pw"));
+        let mut nodes = site.nodes.alone();
+        let api = format!("--api 127.0.0.1:{}", nodes.node(CONTROL).ports.api);
+        nodes.pause(EDGE);
+        site.text(&format!("login passwd remove {user} {api}"));
+        site.text(&format!("push --to terminal:{user} --topic news --payload late {api}"));
+        drop(nodes);
+        // On a slow machine the leader has declared the edge dead meanwhile.
+        client.ends(&[NOT_AUTHORIZED, UNAVAILABLE]);
+    }
+}
+
+#[test]
+fn a_subscription_that_is_made_while_the_rules_change_does_not_outlast_them() {
+    let site = Site::new();
+    let clients = ["a", "b", "c", "d"].map(|id| (id, site.open(EDGE, &site.terminal(id).resume())));
+    let clients = thread::scope(|scope| {
+        let churning = clients.map(|(id, mut client)| {
+            scope.spawn(move || {
+                let mut n = 0;
+                while client.subscribe(&format!("secret/{}", n + 1), 1) == 1 {
+                    client.unsubscribe(&[&format!("secret/{n}")]);
+                    n += 1;
+                }
+                (id, client)
+            })
+        });
+        site.nodes.command(&["login", "rules", "set", "allow subscribe news"]);
+        churning.map(|thread| thread.join().unwrap())
+    });
+    for (id, _connected) in &clients {
+        eventually("the subscriptions are removed", || {
+            !site.text(&format!("terminal subscriptions {id}")).contains("secret")
+        });
+    }
 }

@@ -17,7 +17,8 @@ use super::{
     audience,
     cluster::{self, access, audit, drains, edges, refusals, restoration, signing},
     events::{choices, connections, stream},
-    push::{collapse, log_out, release, withdraw},
+    login,
+    push::{collapse, release, withdraw},
     receipts::{
         deltas, reported,
         webhooks::{self, advance},
@@ -29,7 +30,8 @@ use super::{
         ending, exchanges, subscribe, wills,
     },
     spanning::{
-        accept_push, admit, bridge_losses, bridges, edge_lives, import, purge, remove_app, terminals, time,
+        accept_push, admit, bridge_losses, bridges, edge_lives, import, log_out, purge, remove_app,
+        terminals, time,
     },
     storage::{error::StoreError, position::EntryPosition, txn::Txn},
     terminal::{opt_out, registry, seen},
@@ -93,7 +95,7 @@ fn body(txn: &mut Txn<'_>, origin: Option<&Origin>, body: CommandBody) -> Result
         Restoration(change) => restoration::change(txn, change),
         InstallKey(key) => signing::install_key(txn, &key),
         Access(change) => access::change(txn, change),
-        Login(change) => admit::change(txn, change),
+        Login(change) => login::change(txn, change, admit::admit),
         Fleet(change) => fleet(txn, change),
         Events(change) => events(txn, origin, change),
         CreateApp { name, quotas } => app::create(txn, name, quotas),
@@ -160,10 +162,7 @@ fn fleet(txn: &mut Txn<'_>, change: FleetChange) -> Result<Applied, StoreError> 
         SetOptOuts { app, names, is_out } => opt_out::set(txn, app, &names, is_out),
         RegisterNew(app, terminal) => terminals::register_new(txn, app, terminal),
         ClearAlias { app, no, only } => registry::clear_alias(txn, app, no, only.as_ref()),
-        LogOut { no, pushes } => {
-            let taken = log_out::take(txn, no, &pushes)?;
-            exchanges::end_taken(txn, no, &pushes).map(|()| taken)
-        }
+        LogOut { no, pushes } => log_out::apply(txn, no, &pushes),
         AddBridge(bridge) => bridges::add(txn, *bridge, Protocol::V5),
         AddBridgeWith(bridge, protocol) => bridges::add(txn, *bridge, protocol),
         RecordBridge(report) => bridge_losses::record(txn, &report),

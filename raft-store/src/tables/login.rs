@@ -6,6 +6,7 @@ use cluster_proto::{
         LOGINS_LEN_MAX, LoginApp, LoginChange, LoginCounts, LoginStep, Logins, OptionsByStep, STEPS_MAX,
         StepOptions, User, UserRow, VOIDED_KEPT, VoidedUsers,
     },
+    owner::Login,
 };
 
 use super::{
@@ -78,7 +79,12 @@ impl Tables {
     }
 }
 
-pub(super) fn change(txn: &mut Txn<'_>, change: LoginChange) -> Result<Applied, StoreError> {
+/// `admit` applies a login, which changes other domains too.
+pub(super) fn change(
+    txn: &mut Txn<'_>,
+    change: LoginChange,
+    admit: impl FnOnce(&mut Txn<'_>, &Login, bool) -> Result<Applied, StoreError>,
+) -> Result<Applied, StoreError> {
     if let Some(app) = app_of(&change)
         && !app::exists(txn, app)?
     {
@@ -89,8 +95,7 @@ pub(super) fn change(txn: &mut Txn<'_>, change: LoginChange) -> Result<Applied, 
         LoginChange::SetStepWithOptions { step, before, options } => {
             set_step_with(txn, *step, before, *options)
         }
-        // It changes several domains, so `spanning::admit` applies it.
-        LoginChange::Admit { .. } => Ok(Applied::Done),
+        LoginChange::Admit { login, is_connected } => admit(txn, &login, is_connected),
         LoginChange::AddOwners(app, all) => owners::add(txn, app, all),
         LoginChange::ProveIds(app, ids) => owners::prove(txn, app, &ids),
         LoginChange::SetOwner(app, id, owner) => Ok(owners::set(txn, app, &id, owner)),

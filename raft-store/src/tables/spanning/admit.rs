@@ -4,30 +4,22 @@ use cluster_proto::{
     TerminalNo,
     command::NewTerminal,
     limits::TAGS_MAX,
-    login::LoginChange,
     owner::{Login, Registration},
     rows::{Labels, TerminalRow},
 };
 
-use super::terminals;
+use super::{log_out, terminals};
 use crate::{
     Applied, Refusal,
     tables::{
-        app, login,
-        push::log_out,
+        app,
+        push::log_out::pending_for,
         storage::{error::StoreError, keys, txn::Txn},
         terminal::{numbers, owners, registry},
     },
 };
 
-pub(crate) fn change(txn: &mut Txn<'_>, change: LoginChange) -> Result<Applied, StoreError> {
-    match change {
-        LoginChange::Admit { login, is_connected } => admit(txn, &login, is_connected),
-        other => login::change(txn, other),
-    }
-}
-
-fn admit(txn: &mut Txn<'_>, login: &Login, is_connected: bool) -> Result<Applied, StoreError> {
+pub(crate) fn admit(txn: &mut Txn<'_>, login: &Login, is_connected: bool) -> Result<Applied, StoreError> {
     let (app, id) = (login.app, &login.terminal.id);
     if !app::exists(txn, app)? {
         return Ok(Applied::Refused(Refusal::UnknownApp));
@@ -61,8 +53,8 @@ fn relabel(
     }
     if alias != row.labels.alias {
         let pushes: Vec<_> =
-            log_out::pending_for(txn, no, false)?.into_iter().map(|push| (push, is_connected)).collect();
-        log_out::take(txn, no, &pushes)?;
+            pending_for(txn, no, false)?.into_iter().map(|push| (push, is_connected)).collect();
+        log_out::apply(txn, no, &pushes)?;
     }
     let labelled = NewTerminal { id: row.id, tags: Some(tags), alias: Some(alias.unwrap_or_default()) };
     registry::update(txn, no, &labelled)?;

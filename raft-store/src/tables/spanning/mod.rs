@@ -6,6 +6,7 @@ pub(super) mod bridge_losses;
 pub(super) mod bridges;
 pub(super) mod edge_lives;
 pub(super) mod import;
+pub(super) mod log_out;
 pub(super) mod purge;
 pub(super) mod refound;
 pub(super) mod remove_app;
