@@ -10,6 +10,7 @@ use cluster_proto::{
 
 use crate::{
     Attempt, Decision, StepRefusal, Tally, Users, Verdict,
+    account::{Waiting, account},
     certificate::Certificate,
     claims::{self, Proof},
     hook::Hook,
@@ -27,6 +28,9 @@ pub struct Chain {
     steps: Vec<Arc<Ready>>,
     apps: HashMap<String, AppId>,
     hasher: Arc<Hasher>,
+    waiting: Arc<Waiting>,
+    /// Whether the steps are of several accounts. Otherwise no room is kept for others.
+    is_shared: bool,
 }
 
 /// A step, with what it has fetched and remembers.
@@ -74,6 +78,8 @@ impl Chain {
             }
         };
         Self {
+            is_shared: steps.windows(2).any(|pair| account(&pair[0]) != account(&pair[1])),
+            waiting: Arc::clone(&self.waiting),
             steps: steps.into_iter().map(ready).collect(),
             apps: apps.into_iter().map(|(app, name)| (name, app)).collect(),
             hasher: Arc::clone(&self.hasher),
@@ -174,17 +180,17 @@ impl Chain {
 
     async fn ask_unless_slowed(
         &self,
-        Ready { step, method, .. }: &Ready,
+        ready @ Ready { step, .. }: &Ready,
         attempt: &Attempt,
         users: &impl Users,
         now_s: u64,
         tally: Option<&mut Tally<'_>>,
     ) -> Option<Verdict<Proof>> {
-        let Some(tally) = tally else { return Some(self.ask(method, attempt, users, now_s).await) };
+        let Some(tally) = tally else { return Some(self.ask(ready, attempt, users, now_s).await) };
         if tally.is_slowed(step) {
             return None;
         }
-        let verdict = self.ask(method, attempt, users, now_s).await;
+        let verdict = self.ask(ready, attempt, users, now_s).await;
         // Again, or many guesses at once would all be answered.
         if tally.is_slowed(step) {
             return None;
@@ -195,11 +201,15 @@ impl Chain {
 
     async fn ask(
         &self,
-        method: &Result<Method, String>,
+        Ready { step, method, .. }: &Ready,
         attempt: &Attempt,
         users: &impl Users,
         now_s: u64,
     ) -> Verdict<Proof> {
+        let place = self.waiting.enter(account(step));
+        if place.is_none() && self.is_shared {
+            return Verdict::Busy("too many logins wait for the steps of this app".to_owned());
+        }
         match method {
             Ok(Method::Passwd(app, by_client_id)) => {
                 passwd::check(&self.hasher, users, (*app, *by_client_id), attempt).await

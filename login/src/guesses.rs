@@ -8,10 +8,10 @@
 
 use std::net::{IpAddr, Ipv6Addr};
 
-use cluster_proto::AppId;
-
 use crate::{
-    Attempt, jwt,
+    Attempt,
+    account::Account,
+    jwt,
     recent::{Digest, Recent},
 };
 
@@ -28,9 +28,6 @@ struct Allowance {
 
 const OF_NAME: Allowance = Allowance { burst: 10, every_ms: 6_000 };
 const OF_ADDRESS: Allowance = Allowance { burst: 100, every_ms: 200 };
-
-/// Whose allowances are used: those of an app, or those of the steps that take the app from a claim.
-pub(crate) type Account = Option<AppId>;
 
 /// See the module. Times are milliseconds of the caller's clock.
 #[derive(Debug)]
@@ -55,7 +52,9 @@ impl Guesses {
     /// Whether it has to wait. Ask again before it learns the answer, or many at once would all be answered.
     pub(crate) fn is_slowed(&self, account: Account, attempt: &Attempt, now_ms: u64) -> bool {
         self.allowances(account, attempt, true).into_iter().any(|(key, Allowance { burst, every_ms })| {
-            self.used_until_ms.get(key).is_some_and(|until_ms| until_ms > now_ms + (burst - 1) * every_ms)
+            self.used_until_ms
+                .get(account, key)
+                .is_some_and(|until_ms| until_ms > now_ms + (burst - 1) * every_ms)
         })
     }
 
@@ -63,52 +62,48 @@ impl Guesses {
     pub(crate) fn refused(&self, account: Account, attempt: &Attempt, by_client_id: bool, now_ms: u64) {
         let Some(password) = &attempt.password else { return };
         let name = attempt.user.as_ref().filter(|_| !by_client_id).unwrap_or(&attempt.client_id);
-        let guess = key(account, name.as_bytes(), password);
-        if self.refused.get(guess).is_some() {
+        let guess = key(name.as_bytes(), password);
+        if self.refused.get(account, guess).is_some() {
             return;
         }
-        self.refused.put(guess, ());
+        self.refused.put(account, guess, ());
         for (key, allowance) in self.allowances(account, attempt, !by_client_id) {
-            self.used_until_ms
-                .update(key, |until_ms| Some(until_ms.unwrap_or(0).max(now_ms) + allowance.every_ms));
+            self.used_until_ms.update(account, key, |until_ms| {
+                Some(until_ms.unwrap_or(0).max(now_ms) + allowance.every_ms)
+            });
         }
     }
 
     /// It was let in, `by_password` or by something else, which earns it no guesses at one.
     pub(crate) fn admitted(&self, account: Account, attempt: &Attempt, by_password: bool) {
         if by_password || has_token(attempt) {
-            self.known.put(whole(account, attempt), ());
+            self.known.put(account, whole(attempt), ());
         }
     }
 
     fn allowances(&self, account: Account, attempt: &Attempt, of_user: bool) -> Vec<(Digest, Allowance)> {
-        let own = whole(account, attempt);
-        if attempt.password.is_none() || self.known.get(own).is_some() {
+        let own = whole(attempt);
+        if attempt.password.is_none() || self.known.get(account, own).is_some() {
             return vec![(own, OF_NAME)];
         }
-        let mut all = vec![(key(account, b"client", attempt.client_id.as_bytes()), OF_NAME)];
+        let mut all = vec![(key(b"client", attempt.client_id.as_bytes()), OF_NAME)];
         let user = attempt.user.as_ref().filter(|_| of_user && !has_token(attempt));
-        all.extend(user.map(|user| (key(account, b"user", user.as_bytes()), OF_NAME)));
+        all.extend(user.map(|user| (key(b"user", user.as_bytes()), OF_NAME)));
         // This machine's own address is that of a proxy.
         if !attempt.peer.ip().to_canonical().is_loopback() {
-            all.push((key(account, b"address", &network(attempt)), OF_ADDRESS));
+            all.push((key(b"address", &network(attempt)), OF_ADDRESS));
         }
         all
     }
 }
 
-fn key(account: Account, name: &[u8], value: &[u8]) -> Digest {
-    Digest::of(&[&number(account), name, value])
+fn key(name: &[u8], value: &[u8]) -> Digest {
+    Digest::of(&[name, value])
 }
 
-fn number(account: Account) -> [u8; 8] {
-    account.map_or(u64::MAX, |app| app.0.into()).to_le_bytes()
-}
-
-fn whole(account: Account, attempt: &Attempt) -> Digest {
+fn whole(attempt: &Attempt) -> Digest {
     let user = attempt.user.as_deref().unwrap_or_default();
     Digest::of(&[
-        &number(account),
         &network(attempt),
         attempt.client_id.as_bytes(),
         user.as_bytes(),

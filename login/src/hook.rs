@@ -66,10 +66,10 @@ impl Hook {
             return Verdict::Pass("the password is no text, and cannot be sent".to_owned());
         };
         let (key, asked) = (Digest::of(&[question.to_string().as_bytes()]), Instant::now());
-        if let Some((.., status, body)) = self.answers.get(key).filter(|(until, ..)| asked < *until) {
+        if let Some((.., status, body)) = self.answers.get(None, key).filter(|(until, ..)| asked < *until) {
             return verdict(status, &body, now_s);
         }
-        if let Some((_, refusal)) = self.refusals.get(key).filter(|(until, _)| asked < *until) {
+        if let Some((_, refusal)) = self.refusals.get(None, key).filter(|(until, _)| asked < *until) {
             return refusal;
         }
         question["peerport"] = attempt.peer.port().to_string().into();
@@ -87,8 +87,8 @@ impl Hook {
         let until = asked + self.holds_for(&verdict, now_s);
         match verdict {
             _ if until == asked || body.len() > ANSWER_LEN_MAX => {}
-            Verdict::Allow(_) => self.answers.put(key, (until, status, body[..].into())),
-            _ => self.refusals.put(key, (until, verdict.clone())),
+            Verdict::Allow(_) => self.answers.put(None, key, (until, status, body[..].into())),
+            _ => self.refusals.put(None, key, (until, verdict.clone())),
         }
         verdict
     }

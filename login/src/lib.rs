@@ -9,9 +9,11 @@
 //! - `chain`: the steps in their order; `verdict`: what each is asked, and what it may say.
 //! - `claims`: from what a step has proven to app, terminal and labels; `acl`: the rules in a token or response, each an [`emqx_rule`].
 //! - `required`: the values that claims must have.
+//! - `account`: the share of each app.
 //! - `remote`: calls to other servers; `recent`: what is remembered of answers.
 //! - [`Guesses`] slows down whoever tries many passwords; a [`Tally`] counts one login there, app by app.
 
+mod account;
 mod acl;
 pub mod certificate;
 mod chain;
@@ -36,6 +38,7 @@ mod verdict;
 mod tests;
 
 pub use self::{
+    account::LOGINS_AT_ONCE_MAX,
     chain::{Chain, check},
     guesses::Guesses,
     passwd::Users,

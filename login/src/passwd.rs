@@ -1,6 +1,11 @@
 //! The step that checks a password against the users of its app.
 
-use std::{num::NonZero, sync::Arc, thread};
+use std::{
+    collections::HashMap,
+    num::NonZero,
+    sync::{Arc, Mutex, PoisonError, Weak},
+    thread,
+};
 
 use bytes::Bytes;
 use cluster_proto::{
@@ -16,7 +21,7 @@ use crate::{
     recent::{Digest, Recent},
 };
 
-/// Slow hashes that wait for a thread or have one.
+/// Slow hashes of one app that wait for a thread or have one.
 const WAITING_MAX: usize = 4_096;
 /// What came of slow hashes, some 40 bytes each. Wrong passwords are kept apart, so that they displace no right one.
 const RIGHT_MAX: usize = 2 * 1024 * 1024;
@@ -28,20 +33,28 @@ pub trait Users: Sync {
     fn user(&self, app: AppId, name: &str) -> impl Future<Output = Result<Option<UserRow>, String>> + Send;
 }
 
-/// Checks hashes on at most half of the processors.
+/// Checks hashes on at most half of the processors, for which the apps take turns.
 #[derive(Debug)]
 pub(crate) struct Hasher {
-    waiting: Semaphore,
+    queues: Mutex<HashMap<AppId, Weak<Queue>>>,
     threads: Arc<Semaphore>,
     right: Recent<()>,
     wrong: Recent<()>,
+}
+
+/// The slow hashes of one app.
+#[derive(Debug)]
+struct Queue {
+    places: Semaphore,
+    /// Only the first in the queue waits for a thread.
+    head: Semaphore,
 }
 
 impl Default for Hasher {
     fn default() -> Self {
         let threads = thread::available_parallelism().map_or(1, NonZero::get).div_ceil(2);
         Self {
-            waiting: Semaphore::new(WAITING_MAX),
+            queues: Mutex::default(),
             threads: Arc::new(Semaphore::new(threads)),
             right: Recent::new(RIGHT_MAX),
             wrong: Recent::new(WRONG_MAX),
@@ -68,16 +81,16 @@ pub(crate) async fn check(
     let (is_superuser, rules) = (user.is_superuser, user.rules);
     let proof =
         Proof { has_user: !by_client_id, serial: Some(serial), is_superuser, rules, ..Proof::default() };
-    hasher.is_of(&user.hash, password.clone()).await.and_then(|is_right| match is_right {
+    hasher.is_of(app, &user.hash, password.clone()).await.and_then(|is_right| match is_right {
         true => Verdict::Allow(proof),
         false => Verdict::Wrong("the password is wrong".to_owned()),
     })
 }
 
 impl Hasher {
-    async fn is_of(self: &Arc<Self>, text: &Secret, password: Bytes) -> Verdict<bool> {
+    async fn is_of(self: &Arc<Self>, app: AppId, text: &Secret, password: Bytes) -> Verdict<bool> {
         let key = Digest::of(&[&text.0, &password]);
-        if let Some(is_right) = self.known(key) {
+        if let Some(is_right) = self.known(app, key) {
             return Verdict::Allow(is_right);
         }
         let hash: Hash = match String::from_utf8_lossy(&text.0).parse() {
@@ -88,40 +101,75 @@ impl Hasher {
             return Verdict::Allow(hash.is_of(&password));
         }
         let busy = || Verdict::Busy("too many passwords wait to be checked".to_owned());
-        let Ok(_place) = self.waiting.try_acquire() else { return busy() };
+        let queue = self.queue(app);
+        let Ok(_place) = queue.places.try_acquire() else { return busy() };
+        let head = queue.head.acquire().await;
         let Ok(thread) = Arc::clone(&self.threads).acquire_owned().await else { return busy() };
+        drop(head);
         // A fleet may share one password.
-        if let Some(is_right) = self.known(key) {
+        if let Some(is_right) = self.known(app, key) {
             return Verdict::Allow(is_right);
         }
         let this = Arc::clone(self);
         // Remembered there, for the next try of a terminal that cannot wait.
         let check = move || {
             let is_right = hash.is_of(&password);
-            (if is_right { &this.right } else { &this.wrong }).put(key, ());
+            (if is_right { &this.right } else { &this.wrong }).put(Some(app), key, ());
             drop(thread);
             is_right
         };
         spawn_blocking(check).await.map_or_else(|_| busy(), Verdict::Allow)
     }
 
-    fn known(&self, key: Digest) -> Option<bool> {
-        self.right.get(key).map(|()| true).or_else(|| self.wrong.get(key).map(|()| false))
+    fn known(&self, app: AppId, key: Digest) -> Option<bool> {
+        let is_in = |table: &Recent<()>| table.get(Some(app), key);
+        is_in(&self.right).map(|()| true).or_else(|| is_in(&self.wrong).map(|()| false))
+    }
+
+    fn queue(&self, app: AppId) -> Arc<Queue> {
+        let mut queues = self.queues.lock().unwrap_or_else(PoisonError::into_inner);
+        queues.get(&app).and_then(Weak::upgrade).unwrap_or_else(|| {
+            let queue = Arc::new(Queue { places: Semaphore::new(WAITING_MAX), head: Semaphore::new(1) });
+            queues.retain(|_, queue| queue.strong_count() > 0);
+            queues.insert(app, Arc::downgrade(&queue));
+            queue
+        })
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use tokio::task::{JoinSet, yield_now};
+
     use super::*;
     use crate::hash::of_password;
 
+    const A: AppId = AppId(1);
+    const B: AppId = AppId(2);
+
     #[tokio::test]
-    async fn with_no_room_to_wait_only_what_is_remembered_is_answered() {
+    async fn an_app_with_no_room_to_wait_gets_only_what_is_remembered_and_keeps_out_no_other() {
         let (hasher, hash) = (Arc::new(Hasher::default()), Secret(of_password(b"right").into()));
-        let ask = async |password: &'static str| hasher.is_of(&hash, password.into()).await;
-        assert_eq!((ask("right").await, ask("stale").await), (Verdict::Allow(true), Verdict::Allow(false)));
-        let _all = hasher.waiting.acquire_many(WAITING_MAX as u32).await.unwrap();
-        assert_eq!((ask("right").await, ask("stale").await), (Verdict::Allow(true), Verdict::Allow(false)));
-        assert_eq!(ask("new").await.name(), "busy");
+        let ask = async |app, password: &'static str| hasher.is_of(app, &hash, password.into()).await;
+        let remembered = (Verdict::Allow(true), Verdict::Allow(false));
+        assert_eq!((ask(A, "right").await, ask(A, "stale").await), remembered);
+        let queue = hasher.queue(A);
+        let _all = queue.places.acquire_many(WAITING_MAX as u32).await.unwrap();
+        assert_eq!((ask(A, "right").await, ask(A, "stale").await), remembered);
+        assert_eq!((ask(A, "new").await.name(), ask(B, "new").await), ("busy", Verdict::Allow(false)));
+    }
+
+    #[tokio::test]
+    async fn a_hash_does_not_wait_behind_the_queue_of_another_app() {
+        let hasher = Arc::new(Hasher { threads: Arc::new(Semaphore::new(0)), ..Hasher::default() });
+        let (hash, mut checks) = (Secret(of_password(b"right").into()), JoinSet::new());
+        for (n, app) in [A; 8].into_iter().chain([B]).enumerate() {
+            let (hasher, hash) = (Arc::clone(&hasher), hash.clone());
+            checks.spawn(async move { (app, hasher.is_of(app, &hash, n.to_string().into()).await) });
+            yield_now().await;
+        }
+        hasher.threads.add_permits(1);
+        let place = checks.join_all().await.iter().position(|(app, _)| *app == B);
+        assert!(place.unwrap() < 4, "{place:?}");
     }
 }

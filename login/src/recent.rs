@@ -2,10 +2,13 @@
 
 use std::{
     collections::HashMap,
+    mem,
     sync::{LazyLock, Mutex, PoisonError},
 };
 
 use ring::hmac;
+
+use crate::account::Account;
 
 /// Stands for some byte strings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -24,52 +27,113 @@ impl Digest {
     }
 }
 
-/// Keeps what was used last: at least half of `most` entries, and never more than all.
+/// Keeps what was used last, and never more than `most` entries.
+///
+/// Room is made at the cost of the account that has the most, so no app can displace the entries of a smaller one.
 #[derive(Debug)]
 pub(crate) struct Recent<V> {
     most: usize,
-    /// The newer first.
-    halves: Mutex<[HashMap<Digest, V>; 2]>,
+    tables: Mutex<Tables<V>>,
+}
+
+#[derive(Debug)]
+struct Tables<V> {
+    /// Each with its newer entries first.
+    by_account: HashMap<Account, [HashMap<Digest, V>; 2]>,
+    len: usize,
 }
 
 impl<V: Clone> Recent<V> {
     pub(crate) fn new(most: usize) -> Self {
-        Self { most, halves: Mutex::default() }
+        Self { most, tables: Mutex::new(Tables { by_account: HashMap::new(), len: 0 }) }
     }
 
-    pub(crate) fn get(&self, key: Digest) -> Option<V> {
-        self.update(key, |value| value)
+    pub(crate) fn get(&self, account: Account, key: Digest) -> Option<V> {
+        self.update(account, key, |value| value)
     }
 
-    pub(crate) fn put(&self, key: Digest, value: V) {
-        self.update(key, |_| Some(value));
+    pub(crate) fn put(&self, account: Account, key: Digest, value: V) {
+        self.update(account, key, |_| Some(value));
     }
 
-    /// Answers what the key has afterwards.
-    pub(crate) fn update(&self, key: Digest, change: impl FnOnce(Option<V>) -> Option<V>) -> Option<V> {
-        let [newer, older] = &mut *self.halves.lock().unwrap_or_else(PoisonError::into_inner);
-        let value = change(newer.remove(&key).or_else(|| older.remove(&key)))?;
+    /// Returns what the key has afterwards.
+    pub(crate) fn update(
+        &self,
+        account: Account,
+        key: Digest,
+        change: impl FnOnce(Option<V>) -> Option<V>,
+    ) -> Option<V> {
+        let tables = &mut *self.tables.lock().unwrap_or_else(PoisonError::into_inner);
+        let value = change(tables.remove(account, key))?;
+        if tables.len >= self.most {
+            tables.shrink_largest();
+        }
+        let [newer, older] = tables.by_account.entry(account).or_default();
         if newer.len() >= self.most / 2 {
-            *older = std::mem::take(newer);
+            tables.len -= older.len();
+            *older = mem::take(newer);
         }
         newer.insert(key, value.clone());
+        tables.len += 1;
         Some(value)
+    }
+}
+
+impl<V> Tables<V> {
+    fn remove(&mut self, account: Account, key: Digest) -> Option<V> {
+        let [newer, older] = self.by_account.get_mut(&account)?;
+        let value = newer.remove(&key).or_else(|| older.remove(&key))?;
+        self.len -= 1;
+        Some(value)
+    }
+
+    /// Drops the older entries of the largest account, or half of its newer ones if it has no others.
+    fn shrink_largest(&mut self) {
+        let largest = self.by_account.values_mut().max_by_key(|[newer, older]| newer.len() + older.len());
+        let Some([newer, older]) = largest else { return };
+        let before = newer.len() + older.len();
+        let kept = mem::take(newer);
+        *older = if older.is_empty() { kept.into_iter().take(before / 2).collect() } else { kept };
+        self.len -= before - older.len();
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use cluster_proto::AppId;
+
     use super::*;
+
+    fn key(n: u32) -> Digest {
+        Digest::of(&[&n.to_le_bytes()])
+    }
+
+    fn len<V>(recent: &Recent<V>) -> usize {
+        let tables = recent.tables.lock().unwrap();
+        assert_eq!(tables.by_account.values().flatten().map(HashMap::len).sum::<usize>(), tables.len);
+        tables.len
+    }
 
     #[test]
     fn what_is_used_stays_and_the_rest_goes() {
-        let (recent, key) = (Recent::new(8), |n: u8| Digest::of(&[&[n]]));
+        let recent = Recent::new(8);
         for n in 0..100 {
-            recent.put(key(n), n);
-            assert_eq!(recent.get(key(0)), Some(0));
+            recent.put(None, key(n), n);
+            assert_eq!(recent.get(None, key(0)), Some(0));
+            assert!(len(&recent) <= 8);
         }
-        assert!(recent.halves.lock().unwrap().iter().map(HashMap::len).sum::<usize>() <= 8);
-        assert_eq!((recent.get(key(99)), recent.get(key(1))), (Some(99), None));
+        assert_eq!((recent.get(None, key(99)), recent.get(None, key(1))), (Some(99), None));
+    }
+
+    #[test]
+    fn busy_apps_do_not_displace_the_entries_of_a_small_one() {
+        let (recent, small) = (Recent::new(64), Some(AppId(9)));
+        (0..10).for_each(|n| recent.put(small, key(n), ()));
+        for n in 10..2_000 {
+            recent.put(Some(AppId(n % 3)), key(n), ());
+            assert!(len(&recent) <= 64);
+        }
+        assert!((0..10).all(|n| recent.get(small, key(n)).is_some()));
     }
 
     #[test]

@@ -3,9 +3,12 @@
 //! A wrong password counts against the step's app even if another app admits the device: otherwise the administrator of
 //! that other app could try passwords without limit. A step that does not know the device counts only if nobody admits it.
 
-use cluster_proto::login::{LoginApp, LoginMethod, LoginStep};
+use cluster_proto::login::{LoginMethod, LoginStep};
 
-use crate::{Attempt, Guesses, Verdict, guesses::Account};
+use crate::{
+    Attempt, Guesses, Verdict,
+    account::{Account, account},
+};
 
 /// See the module.
 #[derive(Debug)]
@@ -83,12 +86,5 @@ impl<'a> Tally<'a> {
                 }
             }
         }
-    }
-}
-
-fn account(step: &LoginStep) -> Account {
-    match step.app {
-        LoginApp::Fixed(app) => Some(app),
-        LoginApp::Claim(_) => None,
     }
 }

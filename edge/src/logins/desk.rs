@@ -3,7 +3,7 @@
 use std::{
     collections::HashMap,
     io,
-    sync::{Arc, Mutex, PoisonError, atomic::Ordering},
+    sync::{Arc, Mutex, PoisonError},
     time::Duration,
 };
 
@@ -32,7 +32,7 @@ use crate::{
 };
 
 /// Logins under way, each with at most one question to the leader: fewer than its queue of answers holds.
-const JOBS_MAX: usize = 8 * 1024;
+const JOBS_MAX: usize = login::LOGINS_AT_ONCE_MAX;
 
 #[derive(Debug)]
 pub(crate) struct Desk {
@@ -84,7 +84,7 @@ impl Desk {
             return Err(Box::new(job));
         };
         // In this order: a change in between has it decided again.
-        let generation = logins.generation.load(Ordering::SeqCst);
+        let generation = logins.generation.get();
         let (policy, clerk) = (logins.policy.load_full(), Arc::clone(&self.clerk));
         let mut is_told = logins.is_told.subscribe();
         runtime.spawn(async move {

@@ -5,19 +5,17 @@
 //!    ▲               │   └── hub ──► leader: users, revocations, labels
 //!    └── Decided ────┘
 //! ```
-//! Nothing here is kept beyond the [`Policy`], which the leader tells. A decision counts only if neither that nor any
+//! Nothing here is kept beyond the [`Policy`], which the leader tells. A decision counts only if neither that nor its
 //! user has changed since it began; who is in already is looked at again with every change.
 
 mod desk;
+mod generation;
 mod leader;
 mod voided;
 
 use std::{
     collections::{HashMap, HashSet},
-    sync::{
-        Arc, OnceLock,
-        atomic::{AtomicU64, Ordering},
-    },
+    sync::{Arc, OnceLock},
 };
 
 use arc_swap::{ArcSwap, Guard};
@@ -31,6 +29,7 @@ use login::Chain;
 use net::tls::Shown;
 use tokio::sync::watch;
 
+use self::generation::Generation;
 pub(crate) use self::{desk::Desk, leader::Question};
 use crate::messages::Job;
 
@@ -38,8 +37,7 @@ use crate::messages::Job;
 #[derive(Debug, Default)]
 pub(crate) struct Logins {
     policy: ArcSwap<Policy>,
-    /// Counts changes of the policy and of users. Raised before shards are told of one.
-    generation: AtomicU64,
+    pub(crate) generation: Generation,
     /// [`cluster_proto::login::LoginCounts::voided`], once a leader has told it.
     voided: watch::Sender<Option<u64>>,
     /// Whether a leader has told the policy. Until then nobody is let in.
@@ -60,12 +58,8 @@ impl Logins {
         self.policy.load()
     }
 
-    pub(crate) fn generation(&self) -> u64 {
-        self.generation.load(Ordering::SeqCst)
-    }
-
     pub(crate) fn is_told(&self) -> bool {
-        self.generation() > 0
+        self.generation.get() > 0
     }
 
     pub(crate) fn set_desk(&self, desk: Desk) {
@@ -97,7 +91,7 @@ impl Logins {
         let concerns =
             !changed.is_empty() || old.revoked != new.revoked || old.chain.ids().any(|id| !ids.contains(&id));
         self.policy.store(new);
-        self.generation.fetch_add(1, Ordering::SeqCst);
+        self.generation.raise(None);
         self.is_told.send_replace(true);
         concerns.then_some(changed)
     }

@@ -2,11 +2,15 @@
 
 use std::{
     collections::HashSet,
-    sync::{Arc, Weak, atomic::Ordering},
+    iter,
+    sync::{Arc, Weak},
 };
 
 use cluster_proto::login::{LoginAnswer, LoginAsk};
-use tokio::sync::{mpsc, watch};
+use tokio::{
+    sync::{mpsc, watch},
+    task::JoinSet,
+};
 
 use super::{Logins, leader::Leader};
 use crate::messages::ToShard;
@@ -27,7 +31,7 @@ pub(super) async fn follow(
         let serials = serials(&leader, done, upto).await.map(Arc::new);
         done = if serials.is_some() { upto } else { count };
         let Some(logins) = logins.upgrade() else { return };
-        logins.generation.fetch_add(1, Ordering::SeqCst);
+        logins.generation.raise(serials.clone());
         for shard in shards.iter() {
             // One that has ended has no connections.
             let _ = shard.send(vec![ToShard::UsersVoided(serials.clone())]).await;
@@ -38,10 +42,13 @@ pub(super) async fn follow(
 /// `None`: the leader does not know any more, or is of a cluster with another past.
 async fn serials(leader: &Leader, done: u64, upto: u64) -> Option<HashSet<u64>> {
     let mut serials = (done < upto).then(HashSet::new)?;
-    for ordinal in done + 1..=upto {
-        let Ok(LoginAnswer::Voided(Some(some))) = leader.ask(LoginAsk::Voided(ordinal)).await else {
-            return None;
-        };
+    // All at once: one round trip for each would fall behind an app that changes many users.
+    let mut answers = JoinSet::new();
+    for (ordinal, leader) in (done + 1..=upto).zip(iter::repeat(leader.clone())) {
+        answers.spawn(async move { leader.ask(LoginAsk::Voided(ordinal)).await });
+    }
+    while let Some(answer) = answers.join_next().await {
+        let Ok(Ok(LoginAnswer::Voided(Some(some)))) = answer else { return None };
         serials.extend(some.0);
     }
     Some(serials)

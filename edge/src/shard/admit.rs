@@ -136,7 +136,8 @@ impl Shard {
         let Job { conn, purpose, attempt, otherwise } = job;
         self.unruled.under_way -= usize::from(purpose == Purpose::Rules);
         if self.connection(conn.slot, conn.serial).is_some_and(|connection| !connection.session.is_closed()) {
-            let is_current = generation == self.shared.logins.generation();
+            let serial = result.as_ref().ok().and_then(|grant| grant.login.as_ref()?.serial);
+            let is_current = self.shared.logins.generation.holds(generation, serial);
             match purpose {
                 Purpose::Rules if !is_current || otherwise.as_ref().ok() != self.grant_of(conn.slot) => {
                     self.unruled.slots.insert(conn.slot);
