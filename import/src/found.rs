@@ -15,6 +15,8 @@ pub struct Found {
     pub users: Vec<User>,
     /// As `docs/login.md` has them. Never empty once any rules were read, for that would allow everything.
     pub app_rules: Vec<String>,
+    /// Whether a file of EMQX lists the rules for all users, even if it has none. An answer about single users does not.
+    pub lists_app_rules: bool,
     /// By user name; they come before the app's.
     pub user_rules: BTreeMap<String, Vec<String>>,
     /// A sentence for each kind of thing that cannot be carried over.

@@ -17,7 +17,7 @@ const CONF: &str = r#"%% ours
 {deny, all}.
 "#;
 const ANSWERS: &str = r#"
-{"data": [{"clientid": "a", "expiry_interval": 60}, {"clientid": "b", "expiry_interval": 0}]}
+{"data": [{"clientid": "a", "username": "ada", "expiry_interval": 60}, {"clientid": "b", "expiry_interval": 0}]}
 {"data": [{"clientid": "a", "topic": "$queue/t", "qos": 1, "nl": 0, "rap": 1, "rh": 2},
           {"clientid": "b", "topic": "t", "qos": 1}]}
 {"data": [{"msgid": "1", "topic": "r", "qos": 1}]}
@@ -152,6 +152,7 @@ fn answers_give_lasting_sessions_and_rules_that_leave_the_app_closed() {
     let found = found(ANSWERS);
     let [session] = &found.sessions[..] else { panic!("{found:?}") };
     assert_eq!((session.expiry_s, &*session.subscriptions[0].filter), (Some(60), "$share/$queue/t"));
+    assert_eq!(session.user.as_deref(), Some("ada"));
     assert_eq!(found.retained[0].payload, b"hi");
     assert_eq!(found.user_rules["ada"], ["deny all k"]);
     assert!(!found.app_rules.is_empty());

@@ -50,3 +50,14 @@ fn a_file_with_rules_of_users_only_leaves_the_app_its_rules() {
     site.text(&format!("import {}", site.file("users.json", &answer.to_string())));
     assert_eq!(rules(&site), [json!(["deny all a"]), json!(["allow all news"])]);
 }
+
+#[test]
+fn a_second_import_from_emqx_removes_the_last_rule_for_all_users() {
+    let site = Site::new();
+    let import = |rules| {
+        site.text(&format!("import {}", site.file("all.json", &json!({ "rules": rules }).to_string())))
+    };
+    import(json!([{ "permission": "allow", "action": "all", "topic": "a" }]));
+    import(json!([]));
+    assert_eq!(site.json("login rules show")["rules"], json!(["deny subscribe $SYS/#"]));
+}

@@ -41,6 +41,7 @@ pub(crate) fn read(text: &str, found: &mut Found) -> Result<(), String> {
             rules.add_in_order(Rule { topic, ..*rule }, &format!("line {line}"), found)?;
         }
     }
+    found.lists_app_rules = true;
     rules.finish(found)
 }
 

@@ -89,6 +89,7 @@ fn rules(entries: &[Value], found: &mut Found) -> Result<(), String> {
         let place = format!("entry {} of acl_mnesia", index + 1);
         rules.add(of_entry(entry).ok_or_else(|| format!("{place}: {OLD}"))?, &place, found)?;
     }
+    found.lists_app_rules = true;
     rules.finish(found)
 }
 

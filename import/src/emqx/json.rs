@@ -74,6 +74,7 @@ fn add_rules(entry: &Value, place: &str, rules: &mut Rules, found: &mut Found) -
         (Some(user), None) => Who::User(user.as_str().ok_or_else(malformed)?),
         (None, None) => Who::All,
     };
+    found.lists_app_rules |= matches!(who, Who::All);
     // Such as a namespace.
     let has_condition =
         entry.as_object().into_iter().flatten().any(|(name, value)| {

@@ -22,8 +22,15 @@ impl State {
     pub(super) fn add_client(&mut self, entry: &Value, found: &mut Found) -> Option<()> {
         let (client_id, expiry_s) = (entry["clientid"].as_str()?, entry["expiry_interval"].as_u64()?);
         if expiry_s > 0 {
-            self.session(client_id, found)?.expiry_s =
-                u32::try_from(expiry_s).ok().filter(|it| *it != u32::MAX);
+            let session = self.session(client_id, found)?;
+            session.expiry_s = u32::try_from(expiry_s).ok().filter(|it| *it != u32::MAX);
+            session.user = match &entry["username"] {
+                Value::Null => None,
+                // EMQX writes a missing name as `undefined` in some releases.
+                name => {
+                    Some(name.as_str()?).filter(|name| !matches!(*name, "" | "undefined")).map(str::to_owned)
+                }
+            };
         }
         Some(())
     }

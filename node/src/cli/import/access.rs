@@ -22,6 +22,8 @@ pub(super) struct Access {
     pub(super) users: Vec<admin::User>,
     /// Of the app. Empty if no rules are imported.
     pub(super) rules: Vec<String>,
+    /// See [`import::Found::lists_app_rules`].
+    pub(super) lists_app_rules: bool,
     /// Of users that the files name, and that are not imported.
     pub(super) of_others: UserRules,
     /// Rules that are there stay, except those of users whom the files give some.
@@ -63,8 +65,8 @@ impl Access {
         }
         let why = if self.keeps_rules {
             "because of --keep-rules"
-        } else if self.rules == [import::LEAST_RULE] {
-            "because the files allow nothing for all users"
+        } else if self.rules == [import::LEAST_RULE] && !self.lists_app_rules {
+            "because the files have only rules of single users"
         } else {
             notes.push(format!("The rules of the files replace those of the app: {}.", there.join("; ")));
             return true;

@@ -38,7 +38,16 @@ impl Plan {
         options: SessionArgs,
         now_s: u64,
     ) -> Result<Self, String> {
-        let Found { retained, sessions, users: exported, app_rules, mut user_rules, left_out, .. } = found;
+        let Found {
+            retained,
+            sessions,
+            users: exported,
+            app_rules,
+            lists_app_rules,
+            mut user_rules,
+            left_out,
+            ..
+        } = found;
         let mut plan = Self { left_out, now_s, sessions: options, ..Self::default() };
         for rule in app_rules.iter().chain(user_rules.values().flatten()) {
             rules::parse(rule).map_err(|why| format!("the rule {rule:?} cannot be used: {why}"))?;
@@ -65,6 +74,7 @@ impl Plan {
             for user in &mut plan.access.users {
                 user.rules = user_rules.remove(&user.name).unwrap_or_default();
             }
+            plan.access.lists_app_rules = lists_app_rules;
             (plan.access.rules, plan.access.of_others) = (app_rules, user_rules);
         }
         if is_wanted(Part::Retained) {
