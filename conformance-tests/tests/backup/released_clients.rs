@@ -61,8 +61,12 @@ fn back_ends_of_the_second_release_keep_their_results_and_rights() {
     let token = printed(run_with(&old, &site, "token shop --scope push"));
     let with_token = |line: &str| format!("{line} --token {}", token.trim());
     let first = json(run_with(&old, &site, ZERO_TTL_PUSH));
+    // The old node would add this step without its condition.
+    let narrow_step = "login add passwd --user-prefix tv-";
+    is_refused(site.run(narrow_step), "UPGRADE_UNFINISHED");
 
     upgrade(&mut site);
+    site.ok(narrow_step);
     let retry = json(site.run(&with_token(ZERO_TTL_PUSH)));
     assert_eq!((&retry["push"], &retry["online_only"]), (&first["push"], &true.into()));
     assert!(printed(run_with(&old, &site, &with_token(LIST_PUSH))).contains("left out: nobody"));

@@ -18,7 +18,7 @@ pub(super) async fn check_pushes(
     client: &mut Client,
 ) -> Result<(), Failure> {
     match pushes.into_iter().find_map(newer_option) {
-        Some(option) => require_second(option, client).await,
+        Some(option) => require_level_7(option, client).await,
         None => Ok(()),
     }
 }
@@ -41,7 +41,7 @@ fn newer_option(push: &admin::PushRequest) -> Option<&'static str> {
 ///
 /// The test is a dry run with a kind of audience that 0.1.0 lacks, because every token may make one and every node passes
 /// it to the leader, even an edge of 0.1.0.
-pub(super) async fn require_second(option: &str, client: &mut Client) -> Result<(), Failure> {
+pub(super) async fn require_level_7(option: &str, client: &mut Client) -> Result<(), Failure> {
     let comparison =
         admin::TagComparison { key: "carillon".to_owned(), relation: "<".to_owned(), bound: "0".to_owned() };
     let audience = Some(admin::Audience { of: Some(admin::audience::Of::Compared(comparison)) });
@@ -63,7 +63,7 @@ pub(super) async fn require_second(option: &str, client: &mut Client) -> Result<
 }
 
 /// Whether the cluster has the level of 0.3.0, which it then keeps.
-pub(super) async fn has_third(client: &mut Client) -> Result<bool, Failure> {
+pub(super) async fn has_level_8(client: &mut Client) -> Result<bool, Failure> {
     let ask = |channel, request| async move {
         match client::access(channel).caller(request).await {
             Err(status) if status.code() == Code::Unimplemented => Ok(Response::new(Default::default())),
@@ -74,9 +74,9 @@ pub(super) async fn has_third(client: &mut Client) -> Result<bool, Failure> {
 }
 
 /// Fails if one of these options is used and the cluster lacks the level of 0.3.0.
-pub(super) async fn require_third(options: &[(&str, bool)], client: &mut Client) -> Result<(), Failure> {
+pub(super) async fn require_level_8(options: &[(&str, bool)], client: &mut Client) -> Result<(), Failure> {
     match options.iter().find(|(_, is_used)| *is_used) {
-        Some((option, _)) if !has_third(client).await? => Err(client::refused(&Reason::UpgradeUnfinished.status(format!(
+        Some((option, _)) if !has_level_8(client).await? => Err(client::refused(&Reason::UpgradeUnfinished.status(format!(
             "the upgrade of the cluster is not finished: {option} needs release {} or a later one on every control \
              node, and nothing was done",
             Level::RECOVERY.version()

@@ -82,7 +82,7 @@ pub(super) async fn run(command: TerminalCommand, client: &mut Client, out: &mut
 
 async fn register(terminal: admin::NewTerminal, client: &mut Client, out: &mut Out) -> Result<(), Failure> {
     if !terminal.tag_lists.is_empty() {
-        level::require_second("--list-tag", client).await?;
+        level::require_level_7("--list-tag", client).await?;
     }
     let id = terminal.id.clone();
     let request = admin::RegisterRequest { app: client.app.clone(), terminals: vec![terminal] };
@@ -127,7 +127,7 @@ async fn update(
     out: &mut Out,
 ) -> Result<(), Failure> {
     if !request.add_values.is_empty() || !request.remove_values.is_empty() {
-        level::require_second("--add-tag or --drop-tag", client).await?;
+        level::require_level_7("--add-tag or --drop-tag", client).await?;
     }
     // Of many terminals it takes long.
     let answer = client.call(Repeat::Never, request, |channel, request| async move {

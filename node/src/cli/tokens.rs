@@ -92,7 +92,7 @@ pub(super) async fn run(args: TokenArgs, client: &mut Client, out: &mut Out) -> 
         )),
         None => issue(args.issue, client, out).await,
         Some(TokenCommand::List { issued_by }) => {
-            super::level::require_third(&[("--issued-by", issued_by.is_some())], client).await?;
+            super::level::require_level_8(&[("--issued-by", issued_by.is_some())], client).await?;
             let issued_by = issued_by.unwrap_or_default().to_lowercase();
             list(
                 admin::ListTokensRequest { app: args.only_app, issued_by, ..Default::default() },
@@ -102,7 +102,7 @@ pub(super) async fn run(args: TokenArgs, client: &mut Client, out: &mut Out) -> 
             .await
         }
         Some(TokenCommand::Revoke { which, with_issued }) => {
-            super::level::require_third(&[("--with-issued", with_issued)], client).await?;
+            super::level::require_level_8(&[("--with-issued", with_issued)], client).await?;
             revoke(admin::RevokeTokenRequest { with_issued, ..which.asked(args.only_app)? }, client, out)
                 .await
         }

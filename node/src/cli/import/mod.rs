@@ -130,8 +130,8 @@ pub(super) async fn run(args: ImportArgs, client: &mut Client, out: &mut Out) ->
     let now_s = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
     let mut plan = Plan::new(found, users, is_wanted, args.sessions, now_s).map_err(Failure::Refused)?;
     plan.access.keeps_rules = args.keep_rules;
-    level::require_third(&[("--resubscribe", args.sessions.resubscribe)], client).await?;
-    if plan.terminals.iter().any(|terminal| !terminal.user.is_empty()) && !level::has_third(client).await? {
+    level::require_level_8(&[("--resubscribe", args.sessions.resubscribe)], client).await?;
+    if plan.terminals.iter().any(|terminal| !terminal.user.is_empty()) && !level::has_level_8(client).await? {
         plan.leave_out_owners();
     }
     let waits = !args.no_bridge_wait && !args.dry_run;

@@ -61,7 +61,7 @@ pub(super) async fn run(command: LoginCommand, client: &mut Client, out: &mut Ou
         LoginCommand::Rules { command } => return rules::run(command, client, out).await,
         LoginCommand::Add { method } => {
             let request = method.request(&client.app)?;
-            level::require_third(&request.login.as_ref().map(newer_options).unwrap_or_default(), client)
+            level::require_level_8(&request.login.as_ref().map(newer_options).unwrap_or_default(), client)
                 .await?;
             let repeat = if request.replace { Repeat::Same } else { Repeat::Never };
             let answer = client.call(repeat, request, |channel, request| async move {
