@@ -3,8 +3,8 @@
 use std::process::Stdio;
 
 use rcgen::{
-    CertificateParams, CertificateRevocationListParams, Issuer, KeyIdMethod, KeyPair, RevokedCertParams,
-    date_time_ymd,
+    CertificateParams, CertificateRevocationListParams, DnType, Issuer, KeyIdMethod, KeyPair,
+    RevokedCertParams, date_time_ymd,
 };
 
 use super::*;
@@ -74,4 +74,17 @@ fn a_certificate_lets_a_terminal_into_any_app_until_a_list_revokes_it() {
     assert!(site.refused(&format!("login crl {}", site.list(2025, 3))).contains("has a newer one"));
     let _ = listening.kill();
     listening.wait().unwrap();
+}
+
+#[test]
+fn the_common_name_of_a_certificate_is_the_user_in_rules() {
+    let site = Site::new();
+    site.nodes.command(&["login", "rules", "set", "allow all devices/{user}"]);
+    site.text("login add certificate --terminal dns");
+    let (mut params, key) =
+        (CertificateParams::new(["tv".to_owned()]).unwrap(), KeyPair::generate().unwrap());
+    params.distinguished_name.push(DnType::CommonName, "meter-1");
+    let file = site.file("meter.pem", &params.signed_by(&key, &site.authority()).unwrap().pem());
+    let tried = site.json(&format!("login test --client-id any --listener tls --certificate {file}"));
+    assert_eq!(tried["rules"][0], "allow all devices/meter-1");
 }

@@ -1,6 +1,7 @@
 //! Nobody logs in as a terminal that somebody else owns.
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
+use chaos_tests::released;
 use rcgen::{KeyPair, SigningKey as _};
 
 use super::{mosquitto::Mosquitto, *};
@@ -75,6 +76,46 @@ fn a_credential_displaces_a_user_who_took_the_id_first() {
     site.open(EDGE, &device("tv", "eve", "pw")).bye();
     site.open(EDGE, &site.terminal("tv")).bye();
     eventually("the user is refused", || site.answer(&device("tv", "eve", "pw")) == NOT_AUTHORIZED);
+}
+
+#[test]
+fn a_revoked_credential_does_not_displace_a_user() {
+    let site = with_ann_and_eve("");
+    let revoked = site.terminal("tv");
+    for line in ["terminal revoke tv", "terminal readmit tv", "terminal owner tv --user ann"] {
+        site.text(line);
+    }
+    let ann = device("tv", "ann", "pw");
+    site.open(EDGE, &ann).bye();
+    assert_eq!([&revoked, &ann].map(|connect| site.answer(connect)), [NOT_AUTHORIZED, 0]);
+    assert_eq!(site.json("terminal get tv")["owner"], "user \"ann\"");
+}
+
+#[test]
+fn an_anonymous_client_cannot_take_the_session_of_a_user() {
+    let site = Site::start(1, Doors { anonymous: true, ..Doors::default() }, "");
+    site.set_user("ann", "pw", &[]);
+    site.text("login add passwd");
+    let mut ann = site.open(EDGE, &device("phone", "ann", "pw").resume());
+    assert_eq!(["phone", "other"].map(|id| site.answer(&Connect::new(V5, id).resume())), [NOT_AUTHORIZED, 0]);
+    ann.ping();
+}
+
+#[test]
+fn an_edge_of_the_second_release_fails_a_step_with_options_that_it_cannot_check() {
+    let Some(old) = released::all().unwrap().into_iter().nth(1) else { return };
+    let site = with_ann_and_eve("");
+    let mut nodes = site.nodes.alone();
+    nodes.stop(EDGE);
+    nodes.node(EDGE).set_binary(&old);
+    drop(nodes);
+    let ann = device("phone", "ann", "pw");
+    for option in ["--user-prefix ev", "--require mqtt:user=eve"] {
+        site.text("login add passwd --replace");
+        site.open(EDGE, &ann).bye();
+        site.text(&format!("login add passwd --replace {option}"));
+        eventually("the step fails", || site.answer(&ann) == UNAVAILABLE);
+    }
 }
 
 #[test]
