@@ -242,6 +242,23 @@ mod tests {
     }
 
     #[test]
+    fn neither_an_unknown_hash_nor_a_null_of_an_sql_table_becomes_a_password() {
+        let plain = UserArgs { hash: Some("plain".to_owned()), ..UserArgs::default() };
+        for value in ["{SSHA}c2VjcmV0", "*14E65567", "secret"] {
+            let refusal = has_secret(&format!("username,password\nada,{value}"), &UserArgs::default());
+            assert!(refusal.unwrap_err().contains("--hash"), "{value}");
+        }
+        for null in ["NULL", "\\N"] {
+            assert!(
+                has_secret(&format!("username,password\nada,{null}"), &plain)
+                    .unwrap_err()
+                    .contains("no password")
+            );
+            assert_eq!(has_secret(&format!("username,password,salt\nada,secret,{null}"), &plain), Ok(true));
+        }
+    }
+
+    #[test]
     fn a_plain_password_is_stored_with_its_salt() {
         let plain = |salt| UserArgs { hash: Some("plain".to_owned()), ..sha256(salt) };
         let file = "user_id,password_hash,salt\nada,secretNaCl,NaCl";

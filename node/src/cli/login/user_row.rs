@@ -22,8 +22,10 @@ const METHODS: [&str; 10] = [
 const USED: [&str; 5] = ["password_hash", "password", "salt", "is_superuser", "namespace"];
 /// Of the tables that EMQX's manual suggests.
 const HARMLESS: [&str; 5] = ["id", "_id", "created", "created_at", "updated_at"];
-/// Digits of md5, sha1, sha256 and sha512 in hex.
-const DIGEST_LENS: [usize; 4] = [32, 40, 64, 128];
+/// Digits of md5, sha1, sha256, sha384 and sha512 in hex.
+const DIGEST_LENS: [usize; 5] = [32, 40, 64, 96, 128];
+/// How databases export a missing value.
+const SQL_NULLS: [&str; 2] = ["NULL", "\\N"];
 
 /// What a file of users does not say about itself.
 #[derive(Debug, Default, Args)]
@@ -103,9 +105,12 @@ impl Row {
         }
     }
 
-    /// The column `password` has clear text in EMQX 5's files, and the hash in EMQX 4's tables.
+    /// The column `password` has clear text in EMQX 5's files, and a hash of any form in SQL tables.
     fn hash(&self, args: &UserArgs) -> Result<String, String> {
-        let (secret, salt) = (self.one_of(["password_hash", "password"])?, self.text("salt")?);
+        let is_sql = !self.text("username")?.is_empty();
+        let unless_null = |text| if is_sql && SQL_NULLS.contains(&text) { "" } else { text };
+        let (secret, salt) =
+            (unless_null(self.one_of(["password_hash", "password"])?), unless_null(self.text("salt")?));
         if secret.is_empty() {
             return Err(
                 "it has no password_hash or password; EMQX's list of users leaves them out".to_owned()
@@ -113,8 +118,7 @@ impl Row {
         }
         let is_digest =
             DIGEST_LENS.contains(&secret.len()) && secret.bytes().all(|byte| byte.is_ascii_hexdigit());
-        let may_be_hash =
-            is_digest || !salt.is_empty() || secret.starts_with('$') && secret.matches('$').count() >= 3;
+        let may_be_hash = is_sql || is_digest || !salt.is_empty() || secret.matches('$').count() >= 3;
         if args.hash.is_none() && !self.text("password")?.is_empty() && !may_be_hash {
             return Ok(hash::of_password(secret.as_bytes()));
         }
@@ -126,7 +130,7 @@ impl Row {
 fn flag(value: &Value) -> Option<bool> {
     match value.as_str().map_or_else(|| value.to_string(), str::to_lowercase).as_str() {
         "true" | "t" | "1" => Some(true),
-        "false" | "f" | "0" | "" | "null" => Some(false),
+        "false" | "f" | "0" | "" | "null" | "\\n" => Some(false),
         _ => None,
     }
 }
