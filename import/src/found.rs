@@ -17,6 +17,8 @@ pub struct Found {
     pub app_rules: Vec<String>,
     /// Whether a file of EMQX lists the rules for all users, even if it has none. An answer about single users does not.
     pub lists_app_rules: bool,
+    /// How many of `app_rules` there were at the end of the last `acl.conf`.
+    pub acl_conf_end: usize,
     /// By user name; they come before the app's.
     pub user_rules: BTreeMap<String, Vec<String>>,
     /// A sentence for each kind of thing that cannot be carried over.

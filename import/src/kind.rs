@@ -1,5 +1,7 @@
 //! Tells files apart by their first line that is no comment.
 
+const EMPTY: &str = "it is empty, or has only comments: leave it out. If it is the acl_file, it allowed nothing, \
+                     so also run `carillon login rules set 'deny all #'`";
 const UNKNOWN: &str = "it is of no known kind: give mosquitto's mosquitto.db, acl_file or password file, \
                        or EMQX's acl.conf, export or saved REST answers";
 
@@ -41,7 +43,7 @@ impl Kind {
         }
         let mut lines =
             text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with(['#', '%']));
-        let first = lines.next().ok_or("it is empty, or has only comments: leave it out")?;
+        let first = lines.next().ok_or(EMPTY)?;
         let word = first.split_whitespace().next();
         if is_password_line(first) {
             Ok(Self::Users)

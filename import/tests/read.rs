@@ -258,3 +258,37 @@ fn an_allow_of_a_filter_that_no_rule_can_have_is_left_out() {
         assert!(tells(&found, "without a plain topic filter: line 1"));
     }
 }
+
+#[test]
+fn an_acl_conf_that_is_given_first_holds_before_the_rules_of_the_database() {
+    let mut found = found(r#"{deny, all, all, ["doors/#"]}."#);
+    let rules = json!([{ "permission": "allow", "action": "all", "topic": "doors/#" }]);
+    read(json!({ "username": "ada", "rules": rules }).to_string().as_bytes(), &mut found).unwrap();
+    assert_eq!(found.user_rules["ada"], ["deny all doors/#", "allow all doors/#"]);
+}
+
+#[test]
+fn what_emqx_5_takes_literally_allows_nothing() {
+    let rules = json!({ "rules": [{ "permission": "allow", "action": "all", "topic": "x/%u" }] });
+    for file in [rules.to_string(), r#"{allow, {username, all}, all, ["x"]}."#.to_owned()] {
+        assert_eq!(found(&file).app_rules, [import::LEAST_RULE], "{file}");
+    }
+}
+
+#[test]
+fn a_client_with_a_mountpoint_is_refused_and_an_expired_one_has_no_session() {
+    let client =
+        |field: &str, value| json!({ "clientid": "a", "expiry_interval": 60, field: value }).to_string();
+    assert!(error(client("mountpoint", json!("north/"))).contains("mountpoint"));
+    assert_eq!(found(client("mountpoint", json!("null"))).sessions.len(), 1);
+    assert_eq!(found(client("is_expired", json!(true))).sessions, []);
+}
+
+#[test]
+fn a_file_that_has_lost_all_its_rules_says_what_stays_allowed() {
+    for file in [json!({ "version": "4.4", "acl_mnesia": [] }), json!({ "data": [], "meta": { "count": 0 } })]
+    {
+        assert!(tells(&found(file.to_string()), "Rules of an earlier import may stay"), "{file}");
+    }
+    assert!(error("# nobody").contains("deny all #"));
+}

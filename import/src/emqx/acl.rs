@@ -41,7 +41,7 @@ pub(crate) fn read(text: &str, found: &mut Found) -> Result<(), String> {
             rules.add_in_order(Rule { topic, ..*rule }, &format!("line {line}"), found)?;
         }
     }
-    found.lists_app_rules = true;
+    (found.lists_app_rules, found.acl_conf_end) = (true, found.app_rules.len());
     rules.finish(found)
 }
 
@@ -79,7 +79,8 @@ fn who<'a>(term: &'a Term<'_>) -> Who<'a> {
     match term {
         Word("all") => Who::All,
         Tuple(parts) => match parts.as_slice() {
-            [Word("user" | "username" | "client" | "clientid"), Word("all")] => Who::All,
+            // Only EMQX 4 has these words. After `username` or `clientid`, later releases take `all` for a name.
+            [Word("user" | "client"), Word("all")] => Who::All,
             [Word("user" | "username"), Text(name)] if name.len() <= USER_NAME_LEN_MAX => Who::User(name),
             [Word("client" | "clientid"), Text(_)] => CLIENT,
             _ => OTHER,

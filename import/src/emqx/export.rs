@@ -8,7 +8,7 @@ use base64::{
 };
 use serde_json::Value;
 
-use super::rule::{self, CLIENT, Rule, Rules, Who};
+use super::rule::{self, CLIENT, EARLIER_RULES_STAY, Rule, Rules, Who};
 use crate::{Found, User};
 
 const SALT_LEN: usize = 4;
@@ -78,6 +78,7 @@ fn hash(secret: &str) -> Option<String> {
 
 fn rules(entries: &[Value], found: &mut Found) -> Result<(), String> {
     if entries.is_empty() {
+        found.tell(&format!("The export has no rules. {EARLIER_RULES_STAY}"));
         return Ok(());
     }
     rule::check_order(found)?;

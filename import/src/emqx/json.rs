@@ -5,8 +5,8 @@ use serde_json::{Deserializer, Value};
 
 use super::{
     export,
-    rule::{self, CLIENT, CONDITIONAL, Rule, Rules, Who},
-    state::State,
+    rule::{self, CLIENT, CONDITIONAL, EARLIER_RULES_STAY, Rule, Rules, Who},
+    state::{self, State},
 };
 use crate::Found;
 
@@ -15,6 +15,11 @@ const UNKNOWN: &str = "it is no export of EMQX 4, nor an answer of EMQX 5 with r
 
 const DYNAMIC_SECURITY: &str = "it is the file of mosquitto's dynamic security plugin, which is not read: \
                                 write its clients as a password file, and its roles as an ACL file";
+
+const MOUNTPOINT: &str = "the client has a mountpoint, and nothing here would confine it to that prefix: \
+                          give its tenant an app of its own, and let its devices subscribe anew there";
+
+const LITERAL: Who<'_> = Who::Other("with %c or %u, which EMQX 5 does not replace");
 
 pub(crate) fn read(text: &str, found: &mut Found) -> Result<(), String> {
     let (mut state, mut rules) = (State::new(found), None);
@@ -31,6 +36,9 @@ pub(crate) fn read(text: &str, found: &mut Found) -> Result<(), String> {
         }
         found.pages.add(&answer);
         let list = answer.get("data").unwrap_or(&answer);
+        if list.as_array().is_some_and(Vec::is_empty) {
+            found.tell(&format!("An answer lists nothing. {EARLIER_RULES_STAY}"));
+        }
         for entry in list.as_array().map_or(std::slice::from_ref(list), Vec::as_slice) {
             number += 1;
             let place = format!("entry {number}");
@@ -49,6 +57,9 @@ pub(crate) fn read(text: &str, found: &mut Found) -> Result<(), String> {
 
 fn add_state(entry: &Value, state: &mut State, found: &mut Found) -> Result<(), &'static str> {
     let has = |name| entry.get(name).is_some();
+    if state::text(&entry["mountpoint"]).is_some() {
+        return Err(MOUNTPOINT);
+    }
     let added = if has("msgid") {
         State::add_retained(entry, found)
     } else if has("clientid") && has("topic") {
@@ -86,6 +97,7 @@ fn add_rules(entry: &Value, place: &str, rules: &mut Rules, found: &mut Found) -
             .map_err(|why| format!("{place}: {why}: save the answer again, unchanged"))?;
         let who = if condition.is_some() || has_condition { CONDITIONAL } else { who };
         for topic in topics {
+            let who = if topic.split('/').any(|level| matches!(level, "%c" | "%u")) { LITERAL } else { who };
             rules.add(Rule { allows, who, action, topic }, &place, found)?;
         }
     }

@@ -24,6 +24,8 @@ pub(super) enum Who<'a> {
     Other(&'static str),
 }
 
+pub(super) const EARLIER_RULES_STAY: &str = "Rules of an earlier import may stay: compare `carillon login rules show` and `carillon login passwd list`.";
+
 pub(super) const CLIENT: Who<'_> = Who::Other("for one client id");
 pub(super) const CONDITIONAL: Who<'_> = Who::Other("that depend on qos, retain or other conditions");
 
@@ -67,8 +69,40 @@ impl Rule<'_> {
 }
 
 impl Rules {
-    /// Of the built-in database, where a user's rules come before those for all, as ours do.
+    /// Of the built-in database, where a user's rules come before those for all, but after an `acl.conf` that was given first.
     pub(super) fn add(&mut self, rule: Rule<'_>, place: &str, found: &mut Found) -> Result<(), String> {
+        self.add_after(found.acl_conf_end, rule, place, found)
+    }
+
+    /// Of `acl.conf`, where earlier rules for all come before a user's.
+    pub(super) fn add_in_order(
+        &mut self,
+        rule: Rule<'_>,
+        place: &str,
+        found: &mut Found,
+    ) -> Result<(), String> {
+        self.add_after(found.app_rules.len(), rule, place, found)
+    }
+
+    /// The first `earlier` rules of the app hold before this one, and so are repeated among those of its user.
+    fn add_after(
+        &mut self,
+        earlier: usize,
+        rule: Rule<'_>,
+        place: &str,
+        found: &mut Found,
+    ) -> Result<(), String> {
+        if let (Who::User(user), Ok(Some(_))) = (rule.who, rule.text()) {
+            let copied = self.copied.insert(user.to_owned(), earlier).unwrap_or(0);
+            let earlier = found.app_rules.get(copied..earlier).unwrap_or_default();
+            self.copies_len += earlier.iter().map(String::len).sum::<usize>();
+            if self.copies_len > COPIES_LEN_MAX {
+                return Err(format!(
+                    "{place}: too many rules for all stand before those of users: move them down"
+                ));
+            }
+            found.user_rules.entry(user.to_owned()).or_default().extend_from_slice(earlier);
+        }
         match (rule.who, rule.text()) {
             // The stock file has these. They protect no topic: `+` and `+/+/#` together are the same subscription.
             _ if !rule.allows
@@ -85,27 +119,6 @@ impl Rules {
             }
         }
         Ok(())
-    }
-
-    /// Of `acl.conf`, where earlier rules for all come before a user's, and so are repeated there.
-    pub(super) fn add_in_order(
-        &mut self,
-        rule: Rule<'_>,
-        place: &str,
-        found: &mut Found,
-    ) -> Result<(), String> {
-        if let (Who::User(user), Ok(Some(_))) = (rule.who, rule.text()) {
-            let copied = self.copied.insert(user.to_owned(), found.app_rules.len()).unwrap_or(0);
-            let earlier = found.app_rules.get(copied..).unwrap_or_default();
-            self.copies_len += earlier.iter().map(String::len).sum::<usize>();
-            if self.copies_len > COPIES_LEN_MAX {
-                return Err(format!(
-                    "{place}: too many rules for all stand before those of users: move them down"
-                ));
-            }
-            found.user_rules.entry(user.to_owned()).or_default().extend_from_slice(earlier);
-        }
-        self.add(rule, place, found)
     }
 
     pub(super) fn finish(self, found: &mut Found) -> Result<(), String> {

@@ -21,16 +21,10 @@ impl State {
 
     pub(super) fn add_client(&mut self, entry: &Value, found: &mut Found) -> Option<()> {
         let (client_id, expiry_s) = (entry["clientid"].as_str()?, entry["expiry_interval"].as_u64()?);
-        if expiry_s > 0 {
+        if expiry_s > 0 && entry["is_expired"] != true {
             let session = self.session(client_id, found)?;
             session.expiry_s = u32::try_from(expiry_s).ok().filter(|it| *it != u32::MAX);
-            session.user = match &entry["username"] {
-                Value::Null => None,
-                // EMQX writes a missing name as `undefined` in some releases.
-                name => {
-                    Some(name.as_str()?).filter(|name| !matches!(*name, "" | "undefined")).map(str::to_owned)
-                }
-            };
+            session.user = text(&entry["username"]).map(str::to_owned);
         }
         Some(())
     }
@@ -92,6 +86,11 @@ impl State {
         });
         found.sessions.get_mut(at)
     }
+}
+
+/// A string field, unless it has one of the spellings of a missing value.
+pub(super) fn text(value: &Value) -> Option<&str> {
+    value.as_str().filter(|text| !matches!(*text, "" | "null" | "undefined"))
 }
 
 fn up_to_2(value: &Value) -> Option<u8> {
