@@ -92,6 +92,7 @@ impl Services {
             match here.is_some_and(|here| !here.is_imported())
                 || self.control.where_is(app, &id).await.is_some()
             {
+                true if self.has_other_owner(app, &id, owner.as_ref()) => answer.other_owner.push(id.into()),
                 true => answer.moved.push(id.into()),
                 false => checked.push((id, session, owner)),
             }
@@ -106,10 +107,7 @@ impl Services {
             let is_new = no.is_none_or(|no| !no.is_registered());
             let ours = self.tables.owner(app, &id).map(|row| row.owner);
             answer.closed_to_users += u64::from(theirs.is_some() && ours == Some(Owner::Proven));
-            if let (Some(Owner::User { name: theirs, .. }), Some(Owner::User { name: ours, .. })) =
-                (theirs, ours)
-                && theirs != ours
-            {
+            if self.has_other_owner(app, &id, theirs.as_ref()) {
                 answer.other_owner.push(id.into());
             } else if is_new || session.is_some() {
                 answer.registered += u64::from(is_new);
@@ -118,6 +116,14 @@ impl Services {
             }
         }
         Ok(terminals)
+    }
+
+    /// Whether the terminal belongs to another user here than at the other broker.
+    fn has_other_owner(&self, app: AppId, id: &TerminalId, theirs: Option<&Owner>) -> bool {
+        match (theirs, self.tables.owner(app, id).map(|row| row.owner)) {
+            (Some(Owner::User { name: theirs, .. }), Some(Owner::User { name: ours, .. })) => *theirs != ours,
+            _ => false,
+        }
     }
 
     fn terminal(

@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use cluster_proto::{admin, bridge::Loss};
+use fabric_core::subscriptions::filter::covers;
 use tokio::time::{Instant, sleep};
 use tonic::{Code, Response};
 
@@ -40,6 +41,30 @@ impl Wait {
             Some(false) => Ok(Self(None)),
             _ => Ok(Self(Some(list(client).await?))),
         }
+    }
+
+    /// A sentence about the subscriptions that would miss messages published at the other broker.
+    pub(super) fn unbridged(&self, terminals: &[admin::ImportedTerminal]) -> Option<String> {
+        let bridges = self.0.as_ref().filter(|listed| !listed.bridges.is_empty())?.bridges.iter();
+        let inward: Vec<_> =
+            bridges.flat_map(|status| &status.bridge).flat_map(|bridge| &bridge.inward).collect();
+        let is_bridged = |filter: &str| {
+            let topics = filter
+                .strip_prefix("$share/")
+                .and_then(|rest| rest.split_once('/'))
+                .map_or(filter, |(_, topics)| topics);
+            inward.iter().any(|outer| covers(outer, topics))
+        };
+        let mut all = terminals
+            .iter()
+            .flat_map(|terminal| &terminal.subscriptions)
+            .filter(|it| !is_bridged(&it.filter));
+        let first = &all.next()?.filter;
+        Some(format!(
+            "Subscriptions that no inward filter of a bridge covers miss what is published at the other broker: {}, such as \
+             {first:?}. Add a bridge for their topics before you move these devices.",
+            1 + all.count()
+        ))
     }
 
     /// Call when the sessions exist. Answers a sentence for each earlier loss.
@@ -121,4 +146,20 @@ async fn list(client: &mut Client) -> Result<admin::BridgesResponse, Failure> {
     let app = if client.app.is_empty() { "default" } else { &client.app };
     listed.bridges.retain(|status| status.bridge.as_ref().is_none_or(|bridge| bridge.app == app));
     Ok(listed)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn subscriptions_that_no_bridge_brings_in_are_reported() {
+        let bridge = Some(admin::Bridge { inward: vec!["#".to_owned()], ..Default::default() });
+        let bridges = vec![admin::BridgeStatus { bridge, ..Default::default() }];
+        let wait = Wait(Some(admin::BridgesResponse { bridges, ..Default::default() }));
+        let subscriptions = ["a/+", "$share/g/jobs", "$aws/x"]
+            .map(|filter| admin::ImportedSubscription { filter: filter.to_owned(), ..Default::default() });
+        let terminal = admin::ImportedTerminal { subscriptions: subscriptions.into(), ..Default::default() };
+        assert!(wait.unbridged(&[terminal]).unwrap().contains(": 1, such as \"$aws/x\""));
+    }
 }

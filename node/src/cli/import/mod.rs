@@ -136,6 +136,7 @@ pub(super) async fn run(args: ImportArgs, client: &mut Client, out: &mut Out) ->
     }
     let waits = !args.no_bridge_wait && !args.dry_run;
     let wait = bridges::Wait::prepare(waits, &plan.terminals, client).await?;
+    plan.left_out.extend(wait.unbridged(&plan.terminals));
     let mut told = sent::send(plan, args.dry_run, client).await?;
     told.left_out.extend(wait.finish(client).await?);
     out.result(&told, || told.text())

@@ -104,7 +104,7 @@ fn not_taken(moved: usize, of_others: &[String], closed: u64) -> impl Iterator<I
     let closed = (closed > 0).then(|| {
         format!(
             "Terminals that have a credential here, or have proven their id, refuse their old user: {closed}. \
-             To admit that user too, run `carillon terminal owner ID --user NAME`."
+             To admit that user, and every other, run `carillon terminal owner ID --shared`."
         )
     });
     [moved, of_others, closed].into_iter().flatten()
