@@ -10,7 +10,7 @@ use cluster_proto::{
 use fabric_core::subscriptions::filter::validate_topic;
 use rumqttc::v5::mqttbytes::{
     QoS,
-    v5::{ConnAckProperties, Packet, PubAck, PubAckReason, Publish, SubscribeReasonCode},
+    v5::{ConnAckProperties, Packet, PubAck, PubAckReason, PubComp, PubRec, Publish, SubscribeReasonCode},
 };
 
 use super::v311;
@@ -61,6 +61,8 @@ pub(super) struct Outlet {
     can_retain: bool,
     /// Packet ids of the unanswered messages that have lost their retain flag.
     unretained: HashSet<u16>,
+    /// Packet ids of this side's messages that wait for PUBREC. Some brokers send QoS 2 although they granted 1.
+    exactly_once: HashSet<u16>,
     protocol: Protocol,
 }
 
@@ -79,6 +81,7 @@ impl Outlet {
         Self {
             protocol,
             unretained: HashSet::new(),
+            exactly_once: HashSet::new(),
             bytes: BytesMut::new(),
             waiting: Default::default(),
             unanswered: VecDeque::new(),
@@ -103,6 +106,14 @@ impl Outlet {
 
     pub(super) fn has_room(&self) -> bool {
         self.bytes.len() + self.waiting.1 < BACKLOG_LEN_MAX
+    }
+
+    /// Tells this side that its message has arrived at the other, or was dropped.
+    fn acknowledge(&mut self, pkid: u16) -> Result<(), String> {
+        match self.exactly_once.remove(&pkid) {
+            true => self.send(&Packet::PubRec(PubRec::new(pkid, None))),
+            false => self.send(&Packet::PubAck(PubAck::new(pkid, None))),
+        }
     }
 
     fn go_on(&mut self) -> Result<(), String> {
@@ -130,6 +141,10 @@ impl Relay {
         match packet {
             Packet::Publish(message) => self.pass(from, message),
             Packet::PubAck(answer) => self.answered(from, &answer),
+            Packet::PubRel(release) => {
+                let complete = Packet::PubComp(PubComp::new(release.pkid, None));
+                self.to[from as usize].send(&complete).map(|()| Event::Nothing)
+            }
             Packet::SubAck(answer) => {
                 let is_refusal =
                     |code: &SubscribeReasonCode| *code != SubscribeReasonCode::Success(QoS::AtLeastOnce);
@@ -151,7 +166,8 @@ impl Relay {
 
     fn pass(&mut self, from: Side, mut message: Publish) -> Result<Event, String> {
         if message.qos == QoS::ExactlyOnce {
-            return Err(format!("{} sends QoS 2, and was asked for 1", from.name()));
+            self.to[from as usize].exactly_once.insert(message.pkid);
+            message.qos = QoS::AtLeastOnce;
         }
         let properties = message.properties.get_or_insert_default();
         let has_been_here =
@@ -183,7 +199,7 @@ impl Relay {
             }
         };
         if message.qos != QoS::AtMostOnce {
-            self.to[from as usize].send(&Packet::PubAck(PubAck::new(message.pkid, None)))?;
+            self.to[from as usize].acknowledge(message.pkid)?;
         }
         Ok(event)
     }
@@ -200,7 +216,7 @@ impl Relay {
             PubAckReason::QuotaExceeded | PubAckReason::UnspecifiedError => return Err(said()),
             _ => Event::Refused(said()),
         };
-        self.to[by.other() as usize].send(&Packet::PubAck(PubAck::new(answer.pkid, None)))?;
+        self.to[by.other() as usize].acknowledge(answer.pkid)?;
         let outlet = &mut self.to[by as usize];
         if let Some(at) = outlet.unanswered.iter().position(|(pkid, _)| *pkid == answer.pkid) {
             outlet.unanswered.remove(at);
@@ -237,7 +253,7 @@ fn is_odd(text: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use rumqttc::v5::mqttbytes::v5::PublishProperties;
+    use rumqttc::v5::mqttbytes::v5::{PubRel, PublishProperties};
 
     use super::{Side::*, *};
 
@@ -273,6 +289,20 @@ mod tests {
         );
         assert_eq!(sent(&mut relay, There), [answer(7, PubAckReason::Success)]);
         assert_eq!(sent(&mut relay, Here), [message(8, "x")]);
+    }
+
+    #[test]
+    fn qos_2_from_a_broker_that_granted_1_crosses_as_qos_1_and_its_exchange_is_completed() {
+        let mut relay = relay(9);
+        let exactly_once = Publish { pkid: 7, ..Publish::new("a", QoS::ExactlyOnce, "x", None) };
+        relay.handle(There, Packet::Publish(exactly_once)).unwrap();
+        assert_eq!((sent(&mut relay, Here), sent(&mut relay, There)), (vec![message(7, "x")], vec![]));
+        relay.handle(Here, answer(7, PubAckReason::Success)).unwrap();
+        relay.handle(There, Packet::PubRel(PubRel::new(7, None))).unwrap();
+        assert_eq!(
+            sent(&mut relay, There),
+            [Packet::PubRec(PubRec::new(7, None)), Packet::PubComp(PubComp::new(7, None))]
+        );
     }
 
     #[test]

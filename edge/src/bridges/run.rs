@@ -17,7 +17,7 @@ use tokio::{
 use super::{
     Home, Removed, State,
     relay::{Event, Outlet, Relay, Side},
-    wire::{KEEP_ALIVE_S, Wire},
+    wire::{KEEP_ALIVE_S, Wire, other_protocol},
 };
 use crate::{clock, metrics as names, notices::Notice};
 
@@ -79,7 +79,9 @@ impl Run {
             let why = match timeout(CONNECT_WITHIN, self.connect()).await {
                 Ok(Ok((relay, wires))) => self.serve(relay, wires).await,
                 Ok(Err(why)) => why,
-                Err(_) => format!("it is not connected within {CONNECT_WITHIN:?}"),
+                Err(_) => {
+                    format!("it is not connected within {CONNECT_WITHIN:?}{}", other_protocol(self.protocol))
+                }
             };
             if let Some(silent) = self.troubles.take(clock::now_ms()) {
                 tracing::warn!(
@@ -142,14 +144,18 @@ impl Run {
 
     /// Answers what has ended it. Each side is still told what the other has acknowledged, or that would come again.
     async fn serve(&mut self, mut relay: Relay, mut wires: [Wire; 2]) -> String {
-        let why = self.pass(&mut relay, &mut wires).await.err().unwrap_or_default();
-        let topic = relay.to.iter().find_map(Outlet::topic_unanswered);
+        let mut why = self.pass(&mut relay, &mut wires).await.err().unwrap_or_default();
+        for side in [Side::There, Side::Here] {
+            if let Some(topic) = relay.to[side as usize].topic_unanswered() {
+                why = format!("{why}; a message on {topic:?} was not answered by {}", side.name());
+            }
+        }
         for (wire, outlet) in wires.iter_mut().zip(&mut relay.to) {
             outlet.bytes.extend_from_slice(&DISCONNECT);
             // One of them is gone, as a rule.
             let _ = timeout(END_WITHIN, wire.end(&mut outlet.bytes)).await;
         }
-        topic.map_or_else(|| why.clone(), |topic| format!("{why}; a message on {topic:?} was not answered"))
+        why
     }
 
     /// Until something is wrong.

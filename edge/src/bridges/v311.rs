@@ -7,7 +7,8 @@ use rumqttc::{
     v5::mqttbytes::{
         Error, QoS, qos,
         v5::{
-            ConnAck, ConnectReturnCode, Login, Packet, PingResp, PubAck, Publish, SubAck, SubscribeReasonCode,
+            ConnAck, ConnectReturnCode, Login, Packet, PingResp, PubAck, PubRel, Publish, SubAck,
+            SubscribeReasonCode,
         },
     },
 };
@@ -48,6 +49,8 @@ pub(super) fn write(packet: &Packet, bytes: &mut BytesMut) -> Result<usize, old:
         }
         .write(bytes),
         Packet::PubAck(answer) => v4::PubAck::new(answer.pkid).write(bytes),
+        Packet::PubRec(answer) => v4::PubRec::new(answer.pkid).write(bytes),
+        Packet::PubComp(answer) => v4::PubComp::new(answer.pkid).write(bytes),
         Packet::Subscribe(asked) => {
             let filters = asked
                 .filters
@@ -89,6 +92,7 @@ pub(super) fn read(bytes: &mut BytesMut, len_max: usize, unwanted: &mut usize) -
         })),
         (3, _) => publish(first, body.clone()).map(Packet::Publish).ok_or(Error::MalformedPacket),
         (4, &[high, low]) => Ok(Packet::PubAck(PubAck::new(u16::from_be_bytes([high, low]), None))),
+        (6, &[high, low]) => Ok(Packet::PubRel(PubRel::new(u16::from_be_bytes([high, low]), None))),
         (9, &[high, low, ref codes @ ..]) if !codes.is_empty() => {
             let code =
                 |code: &u8| qos(*code).map_or(SubscribeReasonCode::Failure, SubscribeReasonCode::Success);

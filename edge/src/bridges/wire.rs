@@ -42,7 +42,7 @@ pub(super) struct Wire {
     pub(super) writer: Writer,
 }
 
-/// Only what a server sends to a client that asks for QoS 1.
+/// Only what a server sends to a client that publishes with QoS 1 at most.
 fn read(bytes: &mut BytesMut) -> Result<Packet, Error> {
     // mosquitto says "packet too large" in a PUBACK, which has no such reason: it is one more that refuses for good.
     if let [0x40, 3..0x80, _, _, reason @ 0x95, ..] = &mut bytes[..] {
@@ -53,19 +53,19 @@ fn read(bytes: &mut BytesMut) -> Result<Packet, Error> {
         bytes.advance(3);
         return Packet::read(&mut BytesMut::from(&[0xe0, 2, reason, 0][..]), None);
     }
-    // "Unacceptable protocol version", in the CONNACK of MQTT 3.
-    if bytes.starts_with(&[0x20, 2, 0, 1]) {
+    // A refusal in the CONNACK of MQTT 3.
+    if let [0x20, 2, 0, 1..=5, ..] = bytes[..] {
         bytes.advance(4);
         return Err(Error::InvalidProtocolLevel(4));
     }
     match bytes.first().map(|first| first >> 4) {
-        None | Some(2..=4 | 9 | 13 | 14) => Packet::read(bytes, Some(PACKET_LEN_MAX)),
+        None | Some(2..=4 | 6 | 9 | 13 | 14) => Packet::read(bytes, Some(PACKET_LEN_MAX)),
         Some(kind) => Err(Error::InvalidPacketType(kind)),
     }
 }
 
 /// The end of an error about a broker that may not know this protocol.
-fn other_protocol(protocol: Protocol) -> &'static str {
+pub(super) fn other_protocol(protocol: Protocol) -> &'static str {
     match protocol {
         Protocol::V5 => "; for a broker without MQTT 5, add the bridge with --protocol 3.1.1",
         Protocol::V311 => {
@@ -264,6 +264,7 @@ mod tests {
                 &[0x20, 2, 0, 1][..],
                 "does not speak MQTT 5; for a broker without MQTT 5, add the bridge with --protocol 3.1.1",
             ),
+            (&[0x20, 2, 0, 5], "does not speak MQTT 5"),
             (&[0x20, 8, 0, 0x87, 5, 0x1f, 0, 2, b'n', b'o'], "NotAuthorized (\"no\")"),
         ] {
             let (ours, mut theirs) = tokio::io::duplex(1_024);
@@ -282,7 +283,7 @@ mod tests {
         /// Small numbers are lengths and the ids of properties.
         #[test]
         fn nothing_that_a_broker_sends_makes_it_panic(
-            first in prop::sample::select(vec![0x20_u8, 0x30, 0x32, 0x40, 0x90, 0xd0, 0xe0]),
+            first in prop::sample::select(vec![0x20_u8, 0x30, 0x32, 0x40, 0x62, 0x90, 0xd0, 0xe0]),
             body in prop::collection::vec(prop_oneof![3 => 0..3_u8, 3 => 0..43_u8, 1 => any::<u8>()], 0..24),
         ) {
             let mut bytes = BytesMut::from(&[&[first, body.len() as u8], &body[..]].concat()[..]);
