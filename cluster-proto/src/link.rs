@@ -725,6 +725,10 @@ pub enum Deliver {
     UsersVoided(Vec<u64>),
     /// These terminals have new labels, which rules may name. From [`Level::RECOVERY`] on.
     Labels(Vec<(TerminalNo, Labels)>),
+    /// Repeats a [`LeaderControl::Revoke`], so that no later push overtakes it. From [`Level::RECOVERY`] on.
+    Revoke(AppId, Option<TerminalId>, u64),
+    /// The same for a [`LeaderControl::Unbind`]; only that one is answered. From [`Level::RECOVERY`] on.
+    Close(AppId, TerminalId, Epoch, UnbindReason),
 }
 
 /// Where the way of a push began.

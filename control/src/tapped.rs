@@ -55,9 +55,12 @@ impl Tapped<'_> {
             Deliver::Shared(delivery) => vec![(delivery.to.push, Whom::One(delivery.to.member))],
             Deliver::Withdraw { push, targets } => vec![(*push, Whom::Many(targets))],
             Deliver::WithdrawShared(held) => vec![(held.push, Whom::One(held.member))],
-            Deliver::Behind(_) | Deliver::Wave { .. } | Deliver::UsersVoided(_) | Deliver::Labels(_) => {
-                Vec::new()
-            }
+            Deliver::Behind(_)
+            | Deliver::Wave { .. }
+            | Deliver::UsersVoided(_)
+            | Deliver::Labels(_)
+            | Deliver::Revoke(..)
+            | Deliver::Close(..) => Vec::new(),
         };
         let detail = format!("{how} node {edge}");
         let wave = |(wave, whom)| Some(Deliver::Wave { wave, of: self.tell(wave, whom, kind, &detail)? });

@@ -69,7 +69,7 @@ fn check_owner(cx: &mut Context, roster: &Roster, admission: Admission, login: L
         && before.map(|labels| labels.alias) != after.map(|labels| labels.alias)
     {
         // The connection may have queued pushes for the old alias, and may be the one that renews its token.
-        roster.ask_to_unbind(&mut cx.out, app, id, binding, UnbindReason::TakenOver);
+        roster.shut_out(&mut cx.out, id, binding, UnbindReason::TakenOver);
     }
     let is_connected = bound.is_some() || !roster.edges.all_live();
     let body = CommandBody::Login(LoginChange::Admit { login: Box::new(login), is_connected });

@@ -58,7 +58,7 @@ mod withheld;
 
 use cluster_proto::{
     Incarnation, Level, NodeId, PushId,
-    link::{EdgeControl, LeaderControl, SessionReplyBody, SessionRequest, SessionRequestBody},
+    link::{EdgeControl, SessionReplyBody, SessionRequest, SessionRequestBody},
 };
 use fabric_core::link::Handed;
 use raft_store::Tables;
@@ -170,7 +170,7 @@ impl Leader {
             Event::Rescan => self.dispatcher().rescan(),
             Event::Cancelled(push) => self.withdraw(push),
             Event::Revoked { app, terminal, issued_until } => {
-                edges.tell_all(&mut cx.out, &LeaderControl::Revoke { app, terminal, issued_until });
+                self.roster.revoke(cx, app, terminal, issued_until);
             }
             Event::KeysChanged => edges.tell_keys(cx),
             Event::AppsChanged => {
@@ -364,8 +364,7 @@ impl Leader {
             Question::Kick(app, terminal, reason, reply) => {
                 // Left without an answer while edges have not told whom they hold.
                 if roster.edges.all_live() {
-                    let kick =
-                        |(_, binding)| roster.ask_to_unbind(&mut cx.out, app, &terminal, binding, reason);
+                    let kick = |(_, binding)| roster.shut_out(&mut cx.out, &terminal, binding, reason);
                     let _ = reply.send(roster.bound_as(&cx.tables, app, &terminal).is_some_and(kick));
                 }
             }

@@ -6,8 +6,8 @@
 use std::collections::BTreeMap;
 
 use cluster_proto::{
-    AppId, Epoch, NodeId, TerminalId, TerminalNo, TerminalSet,
-    link::{LeaderControl, UnbindReason},
+    AppId, Epoch, Level, NodeId, TerminalId, TerminalNo, TerminalSet,
+    link::{Deliver, LeaderControl, UnbindReason},
 };
 use fabric_core::link::{Binding, Presence, Who};
 use raft_store::Tables;
@@ -74,7 +74,7 @@ impl Roster {
     }
 
     /// The same, if the link speaks this level.
-    pub(super) fn link_speaking(&self, no: TerminalNo, level: cluster_proto::Level) -> Option<LinkId> {
+    pub(super) fn link_speaking(&self, no: TerminalNo, level: Level) -> Option<LinkId> {
         self.edges.get(self.edge_of(no)?).filter(|edge| edge.speaks(level))?.live_link()
     }
 
@@ -135,6 +135,37 @@ impl Roster {
         let Some(link) = self.edges.link(edge) else { return false };
         out.control(link, LeaderControl::Unbind { terminal: terminal.clone(), app, epoch, reason });
         true
+    }
+
+    /// The same for a connection that must get no push that is accepted from now on. The streams of a link overtake each
+    /// other, most of all at an edge that was paused, so the order also travels among the deliveries.
+    pub(super) fn shut_out(
+        &self,
+        out: &mut Output,
+        terminal: &TerminalId,
+        binding: Binding,
+        reason: UnbindReason,
+    ) -> bool {
+        let Binding { app, edge, epoch, .. } = binding;
+        let knows_frame = self.edges.get(edge).is_some_and(|edge| edge.speaks(Level::RECOVERY));
+        if let Some(link) = self.edges.link(edge).filter(|_| knows_frame) {
+            out.deliver(link, Deliver::Close(app, terminal.clone(), epoch, reason));
+        }
+        self.ask_to_unbind(out, app, terminal, binding, reason)
+    }
+
+    /// Tells every edge of a revocation, in both of those ways. `terminal` is absent for all of the app.
+    pub(super) fn revoke(
+        &self,
+        cx: &mut Context,
+        app: AppId,
+        terminal: Option<TerminalId>,
+        issued_until: u64,
+    ) {
+        for (link, _) in self.edges.welcome_links().filter(|(_, level)| *level >= Level::RECOVERY) {
+            cx.out.deliver(link, Deliver::Revoke(app, terminal.clone(), issued_until));
+        }
+        self.edges.tell_all(&mut cx.out, &LeaderControl::Revoke { app, terminal, issued_until });
     }
 
     // ------------------------------------------------------------ changes

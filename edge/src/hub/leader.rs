@@ -129,6 +129,17 @@ impl Hub {
             Deliver::Wave { wave, of } => self.shared.taps.wave(wave, of),
             Deliver::UsersVoided(serials) => self.users_voided(serials),
             Deliver::Labels(all) => self.labels_changed(all),
+            Deliver::Revoke(app, terminal, issued_until) => {
+                self.handle_leader_control(LeaderControl::Revoke { app, terminal, issued_until });
+            }
+            Deliver::Close(app, terminal, epoch, reason) => {
+                if let Some(binding) =
+                    self.bindings.get(app, &terminal).filter(|binding| binding.epoch == epoch)
+                {
+                    self.ports
+                        .push(binding.conn.shard, ToShard::Close(binding.conn, CloseCause::Unbound(reason)));
+                }
+            }
             Deliver::Behind(targets) => {
                 for (shard, part) in (0u16..).zip(self.bindings.split(&targets)) {
                     self.deliver(shard, ShardDelivery::Behind(part));
