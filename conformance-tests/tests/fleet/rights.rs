@@ -6,6 +6,8 @@ use conformance_tests::build;
 
 use super::{owners::issuer, *};
 
+const ADMINISTRATIVE_ACTION: u8 = 0x98;
+
 fn publish(site: &Site, topic: &str, payload: &str) {
     site.nodes.push("topic", &["--topic", topic, "--payload", payload]);
 }
@@ -89,20 +91,24 @@ fn the_next_user_is_not_sent_what_the_last_one_left_unacknowledged() {
 }
 
 #[test]
-fn a_user_who_is_removed_while_its_edge_is_paused_gets_no_later_push() {
+fn a_user_who_is_locked_out_while_its_edge_is_paused_gets_no_later_push() {
     let site = Site::new();
     site.text("login add passwd --register");
-    for user in ["ann", "bob", "eve"] {
-        site.set_user(user, "pw", &[]);
-        let mut client = site.open(EDGE, &device(user, user, "pw"));
+    let commands = ["login passwd remove ID", "terminal revoke ID", "terminal owner ID --user other"];
+    for (n, command) in commands.repeat(3).into_iter().enumerate() {
+        let id = format!("u{n}");
+        site.set_user(&id, "pw", &[]);
+        let mut client = site.open(EDGE, &device(&id, &id, "pw"));
+        site.push(&format!("terminal:{id}"), "early", &[]);
+        client.take();
         let mut nodes = site.nodes.alone();
         let api = format!("--api 127.0.0.1:{}", nodes.node(CONTROL).ports.api);
         nodes.pause(EDGE);
-        site.text(&format!("login passwd remove {user} {api}"));
-        site.text(&format!("push --to terminal:{user} --topic news --payload late {api}"));
+        site.text(&format!("{} {api}", command.replace("ID", &id)));
+        site.text(&format!("push --to terminal:{id} --topic news --payload late {api}"));
         drop(nodes);
         // On a slow machine the leader has declared the edge dead meanwhile.
-        client.ends(&[NOT_AUTHORIZED, UNAVAILABLE]);
+        client.ends(&[NOT_AUTHORIZED, ADMINISTRATIVE_ACTION, UNAVAILABLE]);
     }
 }
 
@@ -129,4 +135,24 @@ fn a_subscription_that_is_made_while_the_rules_change_does_not_outlast_them() {
             !site.text(&format!("terminal subscriptions {id}")).contains("secret")
         });
     }
+}
+
+#[test]
+fn a_will_that_the_rules_refuse_by_then_is_not_published() {
+    let site = Site::new();
+    site.nodes.command(&["login", "rules", "set", "allow all users/{alias}", "allow subscribe users/+"]);
+    let mut watcher = site.open(EDGE, &site.terminal("watcher"));
+    assert_eq!(watcher.subscribe("users/+", 1), 1);
+    for (alias, logs_out) in [("ann", true), ("bob", false)] {
+        site.text(&format!("terminal register box --alias {alias}"));
+        let topic = format!("users/{alias}");
+        let mut client = site.open(EDGE, &site.terminal("box").will(build::Will::new(&topic, alias)));
+        if logs_out {
+            site.text("terminal logout box");
+            site.push("terminal:box", "after the logout", &[]);
+            client.take();
+        }
+        client.hang_up();
+    }
+    assert_eq!(watcher.take().text(), "bob");
 }

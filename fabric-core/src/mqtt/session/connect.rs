@@ -109,6 +109,7 @@ impl<M: MessageHandle> Session<M> {
             Err(reason) => return self.refuse(reason, Farewell::default(), packet_len_max, out),
         };
         self.cx.grant = Some(Box::new(grant));
+        self.cx.will_topic = will.as_ref().map(|will| will.message.topic.as_str().into());
         if self.cx.credential_expired(at.ms) {
             return self.refuse(Reason::NOT_AUTHORIZED, Farewell::default(), packet_len_max, out);
         }

@@ -30,7 +30,7 @@ pub(super) struct Live<M> {
     pub(super) session_expiry_s: u32,
     /// It was 0 in CONNECT: then DISCONNECT may not change it.
     expiry_was_zero: bool,
-    will: WillFate,
+    pub(super) will: WillFate,
     pub(super) packet_len_max: u32,
     pub(super) keep_alive: KeepAlive,
     pub(super) deliveries: Deliveries<M>,

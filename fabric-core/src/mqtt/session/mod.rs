@@ -134,6 +134,8 @@ struct Context {
     version: ProtocolVersion,
     /// From authentication on.
     grant: Option<Box<Grant>>,
+    /// The leader keeps the will; this is for checking it against later rules.
+    will_topic: Option<Box<str>>,
     /// CONNECT had Authentication Method [`AUTH_METHOD`].
     enhanced: bool,
     /// Request Problem Information: reason strings are welcome.
@@ -163,6 +165,7 @@ impl<M: MessageHandle> Session<M> {
         let cx = Context {
             subscriptions_max: u32::try_from(config.subscriptions_max).unwrap_or(u32::MAX),
             is_bridge: false,
+            will_topic: None,
             config,
             version: ProtocolVersion::V311,
             grant: None,

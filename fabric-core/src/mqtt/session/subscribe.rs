@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use cluster_proto::{
     Qos,
     limits::SUBSCRIPTIONS_PER_PART_MAX,
-    link::{RefuseReason, SubscriptionOptions},
+    link::{RefuseReason, SubscriptionOptions, WillFate},
 };
 
 use super::{
@@ -251,6 +251,9 @@ impl<M: MessageHandle> Live<M> {
     /// subscribed, and so may a fresh one. MQTT has no packet to tell the terminal.
     pub(super) fn give_up_forbidden(&mut self, cx: &Context, out: &mut Vec<Action<M>>) {
         let Some(grant) = &cx.grant else { return };
+        if cx.will_topic.as_ref().is_some_and(|topic| !grant.permissions.may_publish(topic)) {
+            self.will = WillFate::Discard;
+        }
         let forbidden =
             self.subscriptions.iter().filter(|held| !grant.permissions.may_subscribe(held.plain()));
         let (best_effort, replicated): (Vec<_>, Vec<_>) =
