@@ -1,12 +1,13 @@
 //! The steps of a cluster, asked in their order.
 
-use std::{collections::HashMap, sync::Arc};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use cluster_proto::{
     AppId,
     link::ListenerKind,
     login::{LoginApp, LoginMethod, LoginStep, OptionsByStep, StepOptions},
 };
+use tokio::time::timeout;
 
 use crate::{
     Attempt, Decision, StepRefusal, Tally, Users, Verdict,
@@ -14,9 +15,10 @@ use crate::{
     certificate::Certificate,
     claims::{self, Proof},
     hook::Hook,
-    jwt::Jwt,
+    jwt::{self, Jwt},
     passwd::{self, Hasher},
     required,
+    turns::{PATIENCE, Turns},
 };
 
 const ENDED: &str = "an earlier step has ended the login for its app";
@@ -121,13 +123,19 @@ impl Chain {
     ) -> Decision {
         let (mut ended, mut refusals) = (Vec::new(), Vec::new());
         let mut all = Verdict::Pass("no step knows it".to_owned());
-        for ready in self.steps.iter().map(Arc::as_ref) {
+        let mut turns = Turns::new(self.steps.iter().map(Arc::as_ref));
+        while let Some(ready) = turns.take() {
             let step = &ready.step;
             if let Some(why) = ready.skips(attempt).or(has_ended(&ended, &step.app).then_some(ENDED)) {
                 tell(step, Err(why));
                 continue;
             }
-            let said = self.ask_unless_slowed(ready, attempt, users, now_s, tally.as_deref_mut()).await;
+            let patience = if turns.may_put_off(step) { PATIENCE } else { Duration::MAX };
+            let asked = self.ask_unless_slowed(ready, attempt, users, now_s, tally.as_deref_mut());
+            let Ok(said) = timeout(patience, asked).await else {
+                turns.put_off(ready);
+                continue;
+            };
             let (app, terminal) = match (&said, &step.app) {
                 (Some(Verdict::Allow(proof)), _) => claims::named(step, attempt, &self.apps, proof),
                 (_, LoginApp::Fixed(app)) => (Some(*app), None),
@@ -206,8 +214,14 @@ impl Chain {
         users: &impl Users,
         now_s: u64,
     ) -> Verdict<Proof> {
-        let place = self.waiting.enter(account(step));
-        if place.is_none() && self.is_shared {
+        let may_wait = match method {
+            Ok(Method::Passwd(..)) => attempt.password.is_some(),
+            Ok(Method::Jwt(_)) => attempt.password.as_deref().is_some_and(jwt::is_token),
+            Ok(Method::Hook(_)) => true,
+            Ok(Method::Certificate(_)) | Err(_) => false,
+        };
+        let place = (may_wait && self.is_shared).then(|| self.waiting.enter(account(step)));
+        if matches!(place, Some(None)) {
             return Verdict::Busy("too many logins wait for the steps of this app".to_owned());
         }
         match method {
@@ -219,6 +233,12 @@ impl Chain {
             Ok(Method::Certificate(certificate)) => certificate.check(attempt, now_s),
             Err(why) => Verdict::Failed(why.clone()),
         }
+    }
+}
+
+impl AsRef<LoginStep> for Ready {
+    fn as_ref(&self) -> &LoginStep {
+        &self.step
     }
 }
 

@@ -6,7 +6,7 @@
 //!                       ├─ hook ───────────────────► the operator's server
 //!                       └─ certificate
 //! ```
-//! - `chain`: the steps in their order; `verdict`: what each is asked, and what it may say.
+//! - `chain`: the steps, in the order of their `turns`; `verdict`: what each is asked, and what it may say.
 //! - `claims`: from what a step has proven to app, terminal and labels; `acl`: the rules in a token or response, each an [`emqx_rule`].
 //! - `required`: the values that claims must have.
 //! - `account`: the share of each app.
@@ -32,6 +32,7 @@ mod recent;
 mod remote;
 mod required;
 mod tally;
+mod turns;
 mod verdict;
 
 #[cfg(test)]

@@ -8,15 +8,22 @@ use std::{
     },
 };
 
-/// Changes of users that are remembered. A login that lasted for more of them is decided again.
+/// Changes of users that are remembered. A user's login that lasted for more of them is decided again.
 const KEPT_MAX: usize = 64;
 
 /// Counts the changes of the policy and of users. Raised before shards are told of one.
 #[derive(Debug, Default)]
 pub(crate) struct Generation {
     count: AtomicU64,
-    /// The serials that each of the latest changes ended, newest first, back to the last one that concerns every login.
-    voided: Mutex<VecDeque<Arc<HashSet<u64>>>>,
+    changes: Mutex<Changes>,
+}
+
+#[derive(Debug, Default)]
+struct Changes {
+    /// The last one that concerns every login.
+    of_all: u64,
+    /// The serials that each of the latest ones since then has ended, newest first.
+    voided: VecDeque<Arc<HashSet<u64>>>,
 }
 
 impl Generation {
@@ -26,12 +33,15 @@ impl Generation {
 
     /// Counts a change that concerns only the users with these serials, or else every login.
     pub(super) fn raise(&self, serials: Option<Arc<HashSet<u64>>>) {
-        let mut voided = self.voided.lock().unwrap_or_else(PoisonError::into_inner);
-        voided.truncate(if serials.is_some() { KEPT_MAX - 1 } else { 0 });
-        if let Some(serials) = serials {
-            voided.push_front(serials);
+        let mut changes = self.changes.lock().unwrap_or_else(PoisonError::into_inner);
+        let generation = self.count.fetch_add(1, Ordering::SeqCst) + 1;
+        match serials {
+            Some(serials) => {
+                changes.voided.truncate(KEPT_MAX - 1);
+                changes.voided.push_front(serials);
+            }
+            None => *changes = Changes { of_all: generation, voided: VecDeque::new() },
         }
-        self.count.fetch_add(1, Ordering::SeqCst);
     }
 
     /// Whether no change after `generation` concerns a login of the user with this serial, or of no user.
@@ -41,10 +51,12 @@ impl Generation {
         if generation == self.get() {
             return true;
         }
-        let voided = self.voided.lock().unwrap_or_else(PoisonError::into_inner);
+        let Changes { of_all, voided } = &*self.changes.lock().unwrap_or_else(PoisonError::into_inner);
         let since = usize::try_from(self.get() - generation).unwrap_or(usize::MAX);
-        let is_voided = |serial| voided.iter().take(since).any(|serials| serials.contains(&serial));
-        since <= voided.len() && !serial.is_some_and(is_voided)
+        let may_be_voided = |serial| {
+            since > voided.len() || voided.iter().take(since).any(|serials| serials.contains(&serial))
+        };
+        *of_all <= generation && !serial.is_some_and(may_be_voided)
     }
 }
 
@@ -69,9 +81,10 @@ mod tests {
     }
 
     #[test]
-    fn a_login_that_is_older_than_what_is_remembered_does_not_hold() {
+    fn a_login_that_is_older_than_what_is_remembered_holds_only_if_it_has_no_user() {
         let generation = Generation::default();
         (0..=KEPT_MAX).for_each(|_| void(&generation, 9));
         assert_eq!([0, 1].map(|since| generation.holds(since, Some(7))), [false, true]);
+        assert!(generation.holds(0, None));
     }
 }

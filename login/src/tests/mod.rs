@@ -1,5 +1,6 @@
 //! Whole chains, with users in a map and servers on this machine.
 
+mod apps;
 mod certificates;
 mod hooks;
 mod tokens;
