@@ -145,8 +145,8 @@ mod tests {
     #[test]
     fn short_actions_lists_of_topics_and_literal_placeholders_are_read() {
         let list = json!([
-            { "permission": "deny", "action": "pub", "topics": ["a", "b"], "zone": null },
-            { "permission": "allow", "action": "sub", "topic": "eq t/${username}/{terminal}" },
+            { "permission": "deny", "action": "pub", "topics": ["a", "b"], "zone": null, "qos": "0,1,2" },
+            { "permission": "allow", "action": "sub", "topic": "eq t/${username}/{terminal}", "retain": true },
         ]);
         assert_eq!(
             texts(&list),

@@ -8,7 +8,7 @@ use cluster_proto::{
     command::NewTerminal,
     limits::TAGS_MAX,
     login::{
-        CLIENT_ID, LabelClaims, LoginApp, LoginMethod, LoginStep, StepOptions, TopicRule, USER_NAME,
+        CLIENT_ID, JwtKeys, LabelClaims, LoginApp, LoginMethod, LoginStep, StepOptions, TopicRule, USER_NAME,
         USER_NAME_LEN_MAX,
     },
     owner::Claimant,
@@ -110,6 +110,8 @@ fn realm(step: &LoginStep) -> &str {
     match &step.method {
         LoginMethod::Passwd { .. } => "passwd",
         LoginMethod::Jwt { issuer, .. } if !issuer.is_empty() => issuer,
+        // A secret is changed by adding a second step. No step's name has a space.
+        LoginMethod::Jwt { keys: JwtKeys::Shared(_), .. } => "tokens with a secret",
         _ => &step.name,
     }
 }
@@ -201,7 +203,11 @@ impl Claims<'_> {
         let name = match (user, &step.method) {
             _ if is_proven => return Ok(Claimant::Proven),
             (Some(user), _) => Some(user.to_owned()),
-            (None, LoginMethod::Jwt { .. }) => self.text("sub")?,
+            (None, LoginMethod::Jwt { .. }) => match self.text("sub")? {
+                // As EMQX's manual has it.
+                None => self.text("username")?,
+                sub => sub,
+            },
             (None, LoginMethod::Certificate) => self.text("subject")?,
             (None, LoginMethod::Passwd { by_client_id: true }) => self.text(CLIENT_ID)?,
             (None, _) => self.1.user.clone(),

@@ -38,7 +38,7 @@ impl<'a> EmqxRule<'a> {
                 .ok_or("a rule needs either a string in `topic` or a list of strings in `topics`")?,
             condition: fields
                 .iter()
-                .find(|(name, value)| narrows(name, value))
+                .find(|(name, value)| narrows(name, value, action))
                 .map(|(name, _)| name.as_str()),
         })
     }
@@ -54,12 +54,15 @@ pub fn action(name: &str) -> Option<TopicAction> {
     }
 }
 
-fn narrows(field: &str, value: &Value) -> bool {
+fn narrows(field: &str, value: &Value, action: Option<TopicAction>) -> bool {
     match field {
         _ if value.is_null() => false,
         "permission" | "action" | "topic" | "topics" => false,
+        "qos" if let Some(list) = value.as_str() => {
+            !["0", "1", "2"].iter().all(|qos| list.split(',').any(|it| it.trim() == *qos))
+        }
         "qos" => !value.as_array().is_some_and(|levels| (0..3).all(|qos| levels.contains(&qos.into()))),
-        "retain" => value != "all",
+        "retain" => value != "all" && action != Some(TopicAction::Subscribe),
         _ => true,
     }
 }

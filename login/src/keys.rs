@@ -30,6 +30,7 @@ struct Jwk {
     kid: Option<String>,
     alg: Option<String>,
     r#use: Option<String>,
+    key_ops: Option<Vec<String>>,
     crv: Option<String>,
     n: Option<String>,
     e: Option<String>,
@@ -124,6 +125,9 @@ fn of_jwk(jwk: Jwk) -> Option<Key> {
     };
     let material = match (jwk.kty.trim_end_matches("-HSM"), jwk.crv.as_deref().unwrap_or_default()) {
         _ if jwk.r#use.as_ref().is_some_and(|used_for| used_for != "sig") => return None,
+        _ if jwk.key_ops.as_ref().is_some_and(|all| !all.iter().any(|op| op == "verify" || op == "sign")) => {
+            return None;
+        }
         ("RSA", _) => rsa(&bytes(&jwk.n)?, &bytes(&jwk.e)?)?,
         ("EC", "P-256") => DecodingKey::from_ec_der(&point(32)?),
         ("EC", "P-384") => DecodingKey::from_ec_der(&point(48)?),

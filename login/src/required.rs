@@ -12,8 +12,16 @@ const PLACEHOLDERS: [(&str, &str); 4] = [
     ("${username}", USER_NAME),
 ];
 
-/// Refuses a value with an unknown placeholder, which would otherwise be compared as text.
+/// Refuses a value that was hardly meant as text, and would keep every device out.
 pub(crate) fn check(value: &str) -> Result<(), String> {
+    if value.is_empty() || value.trim() != value {
+        return Err(format!(
+            "the required value {value:?} is empty, or has a space at one end: in a shell, put it into single quotes"
+        ));
+    }
+    if matches!(value, "%c" | "%u") {
+        return Err(format!("{value:?} is no placeholder here: write {{mqtt:client-id}} or {{mqtt:user}}"));
+    }
     expand_with(value, |_| Some("")).map(drop)
 }
 
@@ -50,5 +58,18 @@ fn expand_with<'a>(value: &str, of: impl Fn(&str) -> Option<&'a str>) -> Result<
             Some(character) => expanded.push(character),
             None => return Ok(expanded),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_value_that_a_shell_or_an_older_broker_has_spoiled_is_refused() {
+        for value in ["", " tvs", "tvs\r", "%c", "%u", "{client}"] {
+            assert!(check(value).is_err(), "{value:?}");
+        }
+        assert_eq!(check("100%c of ${clientid}"), Ok(()));
     }
 }

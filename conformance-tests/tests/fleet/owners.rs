@@ -3,6 +3,7 @@
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use chaos_tests::released;
 use rcgen::{KeyPair, SigningKey as _};
+use ring::hmac;
 
 use super::{mosquitto::Mosquitto, *};
 
@@ -10,12 +11,13 @@ use super::{mosquitto::Mosquitto, *};
 pub(crate) fn issuer(site: &Site, options: &str) -> impl Fn(Value) -> String + use<> {
     let key = KeyPair::generate_for(&rcgen::PKCS_ED25519).unwrap();
     site.text(&format!("login add jwt --public-key {} {options}", site.file("key", &key.public_key_pem())));
-    move |claims| {
-        let message = [json!({ "alg": "EdDSA" }), claims]
-            .map(|part| URL_SAFE_NO_PAD.encode(part.to_string()))
-            .join(".");
-        format!("{message}.{}", URL_SAFE_NO_PAD.encode(key.sign(message.as_bytes()).unwrap()))
-    }
+    move |claims| token("EdDSA", claims, |message| key.sign(message).unwrap())
+}
+
+fn token(algorithm: &str, claims: Value, sign: impl Fn(&[u8]) -> Vec<u8>) -> String {
+    let message =
+        [json!({ "alg": algorithm }), claims].map(|part| URL_SAFE_NO_PAD.encode(part.to_string())).join(".");
+    format!("{message}.{}", URL_SAFE_NO_PAD.encode(sign(message.as_bytes())))
 }
 
 fn with_ann_and_eve(options: &str) -> Site {
@@ -76,6 +78,31 @@ fn a_credential_displaces_a_user_who_took_the_id_first() {
     site.open(EDGE, &device("tv", "eve", "pw")).bye();
     site.open(EDGE, &site.terminal("tv")).bye();
     eventually("the user is refused", || site.answer(&device("tv", "eve", "pw")) == NOT_AUTHORIZED);
+}
+
+#[test]
+fn a_user_keeps_its_terminal_when_the_secret_of_its_tokens_is_changed() {
+    let site = Site::new();
+    for name in ["old", "new"] {
+        let secret = name.repeat(11);
+        site.text(&format!(
+            "login add jwt --name {name} --terminal mqtt:client-id --secret-file {}",
+            site.file(name, &secret)
+        ));
+        let key = hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes());
+        let token =
+            token("HS256", json!({ "sub": "ann" }), |message| hmac::sign(&key, message).as_ref().to_vec());
+        site.open(EDGE, &device("phone", "", &token)).bye();
+    }
+}
+
+#[test]
+fn tokens_without_a_subject_are_told_apart_by_their_user_name() {
+    let site = Site::new();
+    let sign = issuer(&site, "--terminal mqtt:client-id");
+    let login = |user| device("phone", "", &sign(json!({ "username": user })));
+    site.open(EDGE, &login("ann")).bye();
+    assert_eq!(site.answer(&login("eve")), NOT_AUTHORIZED);
 }
 
 #[test]
@@ -182,6 +209,15 @@ fn a_session_is_not_imported_to_a_terminal_that_another_user_owns() {
     assert!(told["left_out"].to_string().contains("another user owns"), "{told}");
     site.text("terminal owner phone --release");
     assert_eq!(site.json(&format!("import {}", old.save()))["queued"]["taken"], 2);
+}
+
+#[test]
+fn a_terminal_that_another_user_has_a_session_for_is_not_reported_as_moved() {
+    let site = Site::new();
+    let old = with_a_queue(&site);
+    site.open(EDGE, &device("phone", "office", "pw").resume()).bye();
+    let told = site.json(&format!("import {}", old.save()))["left_out"].to_string();
+    assert!(told.contains("another user owns") && !told.contains("have come here"), "{told}");
 }
 
 #[test]

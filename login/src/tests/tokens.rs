@@ -141,6 +141,15 @@ async fn a_key_with_null_parameters_verifies() {
     admitted(&chain([jwt(JwtKeys::Public(jwk.to_string()))]), &showing(&made["token"])).await;
 }
 
+#[test]
+fn a_key_for_other_operations_is_left_out() {
+    let mut jwk = of_others()[0]["jwk"].clone();
+    for (operation, is_read) in [("verify", true), ("encrypt", false)] {
+        jwk["key_ops"] = json!([operation]);
+        assert_eq!(crate::keys::read(&jwk.to_string()).is_ok(), is_read, "{operation}");
+    }
+}
+
 #[tokio::test]
 async fn a_key_set_may_map_ids_to_certificates() {
     let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ED25519).unwrap();
