@@ -1,10 +1,12 @@
 //! Bytes as UTF-8, by what their first ones say.
 
-use std::io::{self, BufReader, Cursor, Read};
+use std::io::{self, BufRead as _, BufReader, Cursor, Read};
 
 use flate2::read::MultiGzDecoder;
 
 use crate::invalid;
+
+const CHARACTER_LEN_MAX: usize = char::MAX.len_utf8();
 
 pub(crate) type Source<'a> = Box<dyn Read + Send + 'a>;
 
@@ -23,7 +25,7 @@ pub(crate) fn utf8(source: Source<'_>) -> io::Result<Source<'_>> {
         [0xfe, 0xff, ..] | [0, 1..=0xff, 0, 1..=0xff] => u16::from_be_bytes,
         _ => return Ok(source),
     };
-    Ok(Box::new(Utf16 { bytes: BufReader::new(source).bytes(), unit }))
+    Ok(Box::new(Utf16 { bytes: BufReader::new(source), unit, failed: None }))
 }
 
 /// Its first four bytes, and all of it.
@@ -42,24 +44,48 @@ impl Read for Unpacked<'_> {
 }
 
 struct Utf16<'a> {
-    bytes: io::Bytes<BufReader<Source<'a>>>,
+    bytes: BufReader<Source<'a>>,
     unit: fn([u8; 2]) -> u16,
+    /// Reported after the characters before it, so that it is told of its own line.
+    failed: Option<io::Error>,
 }
 
 impl Utf16<'_> {
     fn unit(&mut self) -> io::Result<Option<u16>> {
-        let Some(first) = self.bytes.next().transpose()? else { return Ok(None) };
-        Ok(Some((self.unit)([first, self.bytes.next().ok_or_else(broken)??])))
+        if let Some(unit) = self.bytes.buffer().first_chunk().copied() {
+            self.bytes.consume(2);
+            return Ok(Some((self.unit)(unit)));
+        }
+        let mut bytes = self.bytes.by_ref().bytes();
+        let Some(first) = bytes.next().transpose()? else { return Ok(None) };
+        Ok(Some((self.unit)([first, bytes.next().ok_or_else(broken)??])))
+    }
+
+    fn character(&mut self) -> io::Result<Option<char>> {
+        let Some(first) = self.unit()? else { return Ok(None) };
+        if let Some(character) = char::from_u32(first.into()) {
+            return Ok(Some(character));
+        }
+        let character = char::decode_utf16([first].into_iter().chain(self.unit()?)).next();
+        character.and_then(Result::ok).map(Some).ok_or_else(broken)
     }
 }
 
 impl Read for Utf16<'_> {
-    /// One character, so that an error is told of its own line. Read through a buffer, which has room for any.
+    /// Read through a buffer, which has room for any character. Waits for the source only when it has nothing.
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
-        let Some(first) = self.unit()? else { return Ok(0) };
-        let second = if char::from_u32(first.into()).is_none() { self.unit()? } else { None };
-        let character = char::decode_utf16([first].into_iter().chain(second)).next().and_then(Result::ok);
-        Ok(character.ok_or_else(broken)?.encode_utf8(into).len())
+        let mut len = 0;
+        while self.failed.is_none() && len + CHARACTER_LEN_MAX <= into.len() {
+            match self.character() {
+                Ok(Some(character)) => len += character.encode_utf8(&mut into[len..]).len(),
+                Ok(None) => break,
+                Err(error) => self.failed = Some(error),
+            }
+            if self.bytes.buffer().is_empty() {
+                break;
+            }
+        }
+        self.failed.take_if(|_| len == 0).map_or(Ok(len), Err)
     }
 }
 

@@ -6,13 +6,9 @@
 mod encoding;
 mod lines;
 mod records;
+mod whole;
 
-use std::{
-    borrow::Cow,
-    fs::File,
-    io::{self, Read},
-    path::Path,
-};
+use std::{borrow::Cow, fs::File, io, path::Path};
 
 pub use self::{
     lines::Lines,
@@ -24,27 +20,15 @@ const FILE_LEN_MAX: usize = 64 * 1024 * 1024;
 
 /// The text of a file.
 pub fn read(path: &Path) -> io::Result<String> {
-    whole(File::open(path)?, FILE_LEN_MAX)
+    whole::read(File::open(path)?, FILE_LEN_MAX)
 }
 
 /// The text in some bytes; unpacked, it may have `len_max`.
 pub fn decode(bytes: &[u8], len_max: usize) -> io::Result<Cow<'_, str>> {
     match std::str::from_utf8(bytes) {
         Ok(text) if !text.contains(['\0', '\r', lines::MARK]) => Ok(Cow::Borrowed(text)),
-        _ => whole(bytes, len_max).map(Cow::Owned),
+        _ => whole::read(bytes, len_max).map(Cow::Owned),
     }
-}
-
-fn whole(source: impl Read + Send, len_max: usize) -> io::Result<String> {
-    let mut text = String::new();
-    for line in Lines::new(source, len_max)? {
-        text.push_str(&line?);
-        if text.len() > len_max {
-            return Err(invalid(format!("the text is longer than {len_max} bytes")));
-        }
-        text.push('\n');
-    }
-    Ok(text)
 }
 
 fn invalid(why: impl Into<String>) -> io::Error {
@@ -104,6 +88,7 @@ mod tests {
             (&packed[..packed.len() - 4], "gzip"),
             (&gzip(&[b'a'; 1_000]), "line 1 is longer than 100 bytes"),
             (&gzip(&[b'\n'; 1_000]), "longer than 100 bytes"),
+            (&gzip(format!("{}\n", "\u{feff}".repeat(30)).repeat(30).as_bytes()), "longer than 100 bytes"),
         ] {
             let error = decode(bytes, 100).expect_err(said).to_string();
             assert!(error.contains(said), "{error}");

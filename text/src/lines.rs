@@ -41,8 +41,7 @@ impl<'a> Lines<'a> {
     fn bytes(&mut self) -> io::Result<Option<Vec<u8>>> {
         let (mut line, number) = (Vec::new(), self.number + 1);
         loop {
-            let placed = |error: io::Error| io::Error::new(error.kind(), format!("line {number}: {error}"));
-            let ahead = self.bytes.fill_buf().map_err(placed)?;
+            let ahead = self.bytes.fill_buf().map_err(|error| placed(number, &error))?;
             if ahead.is_empty() {
                 return Ok(Some(line).filter(|line| !line.is_empty()));
             }
@@ -53,7 +52,7 @@ impl<'a> Lines<'a> {
             let end = ahead.iter().position(|byte| matches!(byte, b'\n' | b'\r'));
             line.extend_from_slice(&ahead[..end.unwrap_or(ahead.len())]);
             if line.len() > self.len_max {
-                return Err(invalid(format!("line {number} is longer than {} bytes", self.len_max)));
+                return Err(too_long(number, self.len_max));
             }
             self.after_return = end.is_some_and(|end| ahead[end] == b'\r');
             let used = end.map_or(ahead.len(), |end| end + 1);
@@ -63,15 +62,23 @@ impl<'a> Lines<'a> {
             }
         }
     }
+}
 
-    fn text(&self, line: Vec<u8>) -> io::Result<String> {
-        let number = self.number;
-        if line.contains(&0) {
-            return Err(invalid(format!(
-                "line {number} has a byte 0: it is no text, or UTF-16 was added to UTF-8"
-            )));
-        }
-        let line = String::from_utf8(line).map_err(|error| {
+pub(crate) fn placed(number: usize, error: &io::Error) -> io::Error {
+    io::Error::new(error.kind(), format!("line {number}: {error}"))
+}
+
+pub(crate) fn too_long(number: usize, len_max: usize) -> io::Error {
+    invalid(format!("line {number} is longer than {len_max} bytes"))
+}
+
+pub(crate) fn text(number: usize, line: Vec<u8>) -> io::Result<String> {
+    if line.contains(&0) {
+        return Err(invalid(format!(
+            "line {number} has a byte 0: it is no text, or UTF-16 was added to UTF-8"
+        )));
+    }
+    let line = String::from_utf8(line).map_err(|error| {
             let at = error.utf8_error().valid_up_to();
             invalid(format!(
                 "line {number} is not UTF-8: byte {} is {:#04x}, as in Windows-1252 (ANSI) and other code pages; save it \
@@ -80,8 +87,7 @@ impl<'a> Lines<'a> {
                 error.as_bytes()[at]
             ))
         })?;
-        Ok(if line.starts_with(MARK) { line.trim_start_matches(MARK).to_owned() } else { line })
-    }
+    Ok(if line.starts_with(MARK) { line.trim_start_matches(MARK).to_owned() } else { line })
 }
 
 impl Iterator for Lines<'_> {
@@ -90,7 +96,7 @@ impl Iterator for Lines<'_> {
     fn next(&mut self) -> Option<Self::Item> {
         let line = self.bytes().transpose()?;
         self.number += 1;
-        Some(line.and_then(|line| self.text(line)))
+        Some(line.and_then(|line| text(self.number, line)))
     }
 }
 
