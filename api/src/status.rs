@@ -4,7 +4,7 @@ use cluster_proto::{
     Level, PushId, TerminalId, bridge::BRIDGES_MAX, event::CHOICES_LEN_MAX, limits::SAVED_AUDIENCES_MAX,
 };
 use net::tokens::{AuthError, IssueError};
-use raft_store::{Applied, MembershipError, ProposeError, Refusal};
+use raft_store::{Applied, MembershipError, ProposeError, Refusal, proposer::PROPOSAL_LEN_MAX};
 use tonic::{Code, Status};
 
 use crate::reason::{self, Reason};
@@ -73,6 +73,7 @@ pub(crate) fn propose(error: ProposeError) -> Status {
         ProposeError::Full => {
             Reason::TooManyCalls.status("too many calls wait for the log: try again, more slowly")
         }
+        ProposeError::TooLarge => too_large(PROPOSAL_LEN_MAX),
         ProposeError::DiskFull => disk_full(),
         ProposeError::OldClusterRuns => unavailable(&error.to_string()),
         ProposeError::Level(needed) => upgrade_unfinished(needed, ""),

@@ -53,9 +53,12 @@ pub enum ProposeError {
     /// May or may not commit: leadership was lost, or the answer took too long, after it entered the log.
     #[error("the outcome is unknown")]
     Unknown,
-    /// Certainly not done: too much is waiting, or this call alone exceeds [`PROPOSAL_LEN_MAX`].
+    /// Certainly not done: too much is waiting.
     #[error("too many commands are waiting")]
     Full,
+    /// Certainly not done: this call alone exceeds [`PROPOSAL_LEN_MAX`].
+    #[error("the command is larger than {PROPOSAL_LEN_MAX} bytes")]
+    TooLarge,
     /// Certainly not done: new pushes are refused while the disk is nearly full.
     #[error("the disk is nearly full")]
     DiskFull,
@@ -194,7 +197,7 @@ impl Proposer {
         let bytes = commands.len();
         if bytes > PROPOSAL_LEN_MAX {
             tracing::warn!(bytes, max = PROPOSAL_LEN_MAX, "a proposal is refused for its size");
-            return Err(ProposeError::Full);
+            return Err(ProposeError::TooLarge);
         }
         let (reply, answer) = oneshot::channel();
         let request = Request { commands, bytes: Queued::new(bytes, &self.queued_bytes)?, reply };

@@ -256,7 +256,7 @@ async fn a_full_queue_refuses_and_recovers() {
 async fn a_call_larger_than_a_frame_is_refused_without_a_trace() {
     let mut world = World::new();
     let huge = "x".repeat(PROPOSAL_LEN_MAX);
-    assert_eq!(world.propose(&[&huge]).await.expect("join"), Err(ProposeError::Full));
+    assert_eq!(world.propose(&[&huge]).await.expect("join"), Err(ProposeError::TooLarge));
     World::settle().await;
     assert!(world.log.try_recv().is_err());
 }

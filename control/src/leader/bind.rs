@@ -143,7 +143,13 @@ impl Binder<'_> {
             }
             Ok(Applied::Refused(Refusal::Stale)) => self.refuse(key, RefuseReason::Stale),
             Ok(Applied::Refused(_)) => self.refuse(key, RefuseReason::NotAuthorized),
-            Ok(_) | Err(ProposeError::Full | ProposeError::DiskFull | ProposeError::OldClusterRuns) => {
+            Ok(_)
+            | Err(
+                ProposeError::Full
+                | ProposeError::TooLarge
+                | ProposeError::DiskFull
+                | ProposeError::OldClusterRuns,
+            ) => {
                 self.refuse(key, RefuseReason::Unavailable);
             }
             // It may have the session: the edge resumes, and asks again.
