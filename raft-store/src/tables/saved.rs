@@ -2,7 +2,10 @@
 
 use std::borrow::Cow;
 
-use cluster_proto::{AppId, Audience, limits::SAVED_AUDIENCES_MAX};
+use cluster_proto::{
+    AppId, Audience,
+    limits::{SAVED_AUDIENCES_MAX, TERMINALS_PER_CALL_MAX},
+};
 
 use super::{
     Tables, app,
@@ -65,15 +68,32 @@ pub(super) fn expanded<'a>(
     if !audience.mentions(&|part| matches!(part, Audience::Saved(_))) {
         return Ok(Ok(Cow::Borrowed(audience)));
     }
-    let (mut audience, mut failed) = (audience.clone(), None);
+    let (mut audience, mut failed, mut names) = (audience.clone(), None, 0);
     audience.change_leaves(&mut |leaf, _| {
         let Audience::Saved(name) = leaf else { return };
+        // The audience is refused whatever follows, and the rest could take hundreds of megabytes.
+        if names > TERMINALS_PER_CALL_MAX {
+            return;
+        }
         match read(tables, &keys::saved_audience(app, name)) {
-            Ok(Some(saved)) => *leaf = saved,
+            Ok(Some(saved)) => {
+                *leaf = saved;
+                names += count_names(leaf);
+            }
             Ok(None) => {}
             Err(error) => failed = Some(error),
         }
     });
     failed.map_or(Ok(()), Err)?;
     Ok(audience.check_size().map(|()| Cow::Owned(audience)).map_err(Refusal::AudienceTooLarge))
+}
+
+fn count_names(audience: &mut Audience) -> usize {
+    let mut count = 0;
+    audience.change_leaves(&mut |leaf, _| match leaf {
+        Audience::Terminals(ids) | Audience::Known(ids) => count += ids.len(),
+        Audience::Aliases(names) => count += names.len(),
+        _ => {}
+    });
+    count
 }
