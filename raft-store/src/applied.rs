@@ -191,7 +191,8 @@ pub enum Refusal {
     BridgesFull,
     /// Edges would be sent too much.
     #[error(
-        "all apps together have at most {CHOICES_LEN_MAX} bytes of filters for events: choose fewer or shorter ones"
+        "the {CHOICES_LEN_MAX} bytes that apps share for the filters of events are used up, and this app's own share is \
+         too small for these: choose fewer or shorter ones"
     )]
     ChoicesFull,
     /// No push that is kept has this label.

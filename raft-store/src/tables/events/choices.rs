@@ -1,7 +1,7 @@
 //! Which events apps want. Edges and the leader pick them; apply records what it is given.
 
 use cluster_proto::{
-    AppId,
+    AppId, Level,
     event::{CHOICES_LEN_MAX, Choice, Choices},
 };
 
@@ -17,6 +17,11 @@ use crate::{
         },
     },
 };
+
+/// Bytes of filters that each app may choose whatever other apps have chosen, from level 8 on.
+const OWN_LEN: usize = 2 * 1024;
+/// The bound of all choices with those bytes: enough for 2,048 apps, and less than a frame.
+const WITH_OWN_LEN_MAX: usize = CHOICES_LEN_MAX + 2_048 * OWN_LEN;
 
 impl Tables {
     /// Which events apps want.
@@ -39,12 +44,16 @@ pub(crate) fn choose(txn: &mut Txn<'_>, app: AppId, choice: Choice) -> Result<Ap
         return Ok(Applied::Refused(Refusal::UnknownApp));
     }
     let mut choices = all(txn)?;
+    let before = choices.size();
     choices.by_app.retain(|(of, _)| *of != app);
+    let of_others = choices.size();
     if choice != Choice::default() {
         let at = choices.by_app.partition_point(|(of, _)| *of < app);
         choices.by_app.insert(at, (app, choice));
     }
-    if choices.size() > CHOICES_LEN_MAX {
+    let after = choices.size();
+    let is_own = after <= before || (after - of_others <= OWN_LEN && after <= WITH_OWN_LEN_MAX);
+    if after > CHOICES_LEN_MAX && !(is_own && txn.level() >= Level::RECOVERY) {
         return Ok(Applied::Refused(Refusal::ChoicesFull));
     }
     store(txn, choices);
