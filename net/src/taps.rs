@@ -16,10 +16,13 @@ use arc_swap::ArcSwap;
 use cluster_proto::{AppId, PushId, TerminalId};
 use tokio::sync::mpsc;
 
-/// Taps of a node at a time: each event is held against all of them.
-pub const TAPS_MAX: usize = 32;
-/// Those of one app, so that it cannot keep the others from theirs.
-pub const TAPS_PER_APP_MAX: usize = 8;
+/// Taps that each app may open whatever other apps do.
+const OWN_TAPS: usize = 2;
+/// An app gets further taps only while the node has fewer than these.
+const SHARED_TAPS: usize = 32;
+const TAPS_PER_APP_MAX: usize = 8;
+/// Taps of a node at a time: the leader compares each push with all of them.
+const TAPS_MAX: usize = 1_024;
 /// Events that wait for one follower.
 const EVENTS_MAX: usize = 4_096;
 /// Waves of a push that a tap knows; the oldest are forgotten.
@@ -78,6 +81,7 @@ pub struct Taps(Arc<Inner>);
 #[derive(Debug, Default)]
 struct Inner {
     is_any: AtomicBool,
+    /// Sorted by app.
     open: ArcSwap<Vec<Arc<Open>>>,
     /// Held by whoever changes the two above.
     changing: Mutex<()>,
@@ -101,7 +105,10 @@ pub struct Tap {
 
 /// There are as many taps as there may be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a node serves {TAPS_MAX} traces at a time, {TAPS_PER_APP_MAX} of one app")]
+#[error(
+    "a node serves {OWN_TAPS} traces of each app, up to {TAPS_PER_APP_MAX} while it serves fewer than {SHARED_TAPS}, and \
+     {TAPS_MAX} in all"
+)]
 pub struct TooManyTaps;
 
 impl Taps {
@@ -111,11 +118,12 @@ impl Taps {
         let open =
             Arc::new(Open { subject, waves: Mutex::default(), events: sender, lost: AtomicU64::new(0) });
         self.change(|all| {
-            let of_app = all.iter().filter(|other| other.subject.app == open.subject.app).count();
-            if all.len() >= TAPS_MAX || of_app >= TAPS_PER_APP_MAX {
+            let app = open.subject.app;
+            let app_max = if all.len() < SHARED_TAPS { TAPS_PER_APP_MAX } else { OWN_TAPS };
+            if all.len() >= TAPS_MAX || of_app(all, app).len() >= app_max {
                 return Err(TooManyTaps);
             }
-            all.push(Arc::clone(&open));
+            all.insert(all.partition_point(|other| other.subject.app <= app), Arc::clone(&open));
             Ok(())
         })?;
         Ok(Tap { taps: self.clone(), open, events })
@@ -129,9 +137,9 @@ impl Taps {
 
     /// What is followed, each once.
     pub fn subjects(&self) -> Vec<Subject> {
-        let mut subjects = Vec::new();
+        let mut subjects = Vec::<Subject>::new();
         for open in self.0.open.load().iter() {
-            if !subjects.contains(&open.subject) {
+            if !subjects.iter().rev().take(TAPS_PER_APP_MAX).any(|known| *known == open.subject) {
                 subjects.push(open.subject.clone());
             }
         }
@@ -140,7 +148,7 @@ impl Taps {
 
     /// Tells those who follow the terminal or the push. `detail` is called only for those who have room.
     pub fn tell(&self, about: About<'_>, kind: &'static str, detail: impl Fn() -> String) {
-        for open in self.0.open.load().iter().filter(|open| open.wants(about)) {
+        for open in of_app(&self.0.open.load(), about.app).iter().filter(|open| open.wants(about)) {
             open.tell(about, kind, &detail);
         }
     }
@@ -151,7 +159,7 @@ impl Taps {
             Target::Terminal(terminal) => Some(terminal),
             Target::Push(_) => None,
         };
-        for open in self.0.open.load().iter().filter(|open| open.subject == *subject) {
+        for open in of_app(&self.0.open.load(), subject.app).iter().filter(|open| open.subject == *subject) {
             open.tell(About { app: subject.app, terminal, push }, kind, &|| detail.to_owned());
         }
     }
@@ -223,6 +231,11 @@ pub fn now_us() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_micros() as u64)
 }
 
+fn of_app(all: &[Arc<Open>], app: AppId) -> &[Arc<Open>] {
+    let from = &all[all.partition_point(|open| open.subject.app < app)..];
+    &from[..from.partition_point(|open| open.subject.app == app)]
+}
+
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -284,7 +297,7 @@ mod tests {
         let open = |app| taps.open(subject(app, Target::Push(PushId(1))));
         let mut held: Vec<_> = (0..TAPS_MAX).filter_map(|_| open(1).ok()).collect();
         assert_eq!(held.len(), TAPS_PER_APP_MAX);
-        held.extend((2..100).filter_map(|app| open(app).ok()));
+        held.extend((2..2_000).filter_map(|app| open(app).ok()));
         assert!(held.len() == TAPS_MAX && taps.is_any());
         drop(held);
         assert!(!taps.is_any() && open(1).is_ok());
