@@ -44,12 +44,37 @@ impl Services {
         if !asked.issued_by.is_empty() && self.tables.level() < Level::RECOVERY {
             return Err(status::upgrade_unfinished(Level::RECOVERY, ""));
         }
-        let (rows, next) = self.listed(asked.after, page_len(asked.limit)).await?;
-        let shown = rows.into_iter().filter(|token| is_within(token, app.as_ref()));
+        let (rows, next) = match &app {
+            Some(app) => self.listed_in(app, asked.after, page_len(asked.limit)).await?,
+            None => self.listed(asked.after, page_len(asked.limit)).await?,
+        };
         let is_meant =
             |token: &admin::Token| asked.issued_by.is_empty() || token.issued_by == asked.issued_by;
-        let tokens = shown.map(|token| self.described_token(token)).filter(is_meant).collect();
+        let tokens = rows.into_iter().map(|token| self.described_token(token)).filter(is_meant).collect();
         Ok(admin::ListTokensResponse { tokens, next })
+    }
+
+    /// The next `len` tokens of one app, and where the list goes on. Neither depends on the tokens of other apps.
+    async fn listed_in(
+        &self,
+        app: &String,
+        mut after: String,
+        len: usize,
+    ) -> Result<(Vec<TokenRow>, String), Status> {
+        let mut own = Vec::new();
+        loop {
+            let (rows, next) = self.listed(after, PAGE_LEN_MAX).await?;
+            own.extend(rows.into_iter().filter(|token| is_within(token, Some(app))));
+            if own.len() > len {
+                own.truncate(len);
+                let last = own.last().map(|last| last.id.clone()).unwrap_or_default();
+                return Ok((own, last));
+            }
+            if next.is_empty() {
+                return Ok((own, next));
+            }
+            after = next;
+        }
     }
 
     /// Goes through the whole list.
