@@ -25,6 +25,7 @@ use tonic::{
 
 use self::rights::Rights;
 use crate::{
+    account::Account,
     origin::{Arrival, Origin},
     reason::Reason,
     status,
@@ -70,15 +71,15 @@ pub(crate) struct Caller {
     rights: Rights,
 }
 
-/// Whose share of the memory for requests a call uses.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Account {
-    /// Tokens that are limited to this app.
-    App(Arc<str>),
-    /// Other tokens, operators and control nodes.
-    Cluster,
-    /// Callers that this node cannot verify.
-    Unknown,
+/// The certificate that a method needs, whatever token comes with it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Certificate {
+    Operator,
+    /// An operator's, to found a cluster.
+    Founder,
+    /// That of any node.
+    Node,
+    ControlNode,
 }
 
 /// The caller of a call that lasts.
@@ -216,6 +217,31 @@ impl Gate {
         })
     }
 
+    /// Checks that a call comes with a certificate.
+    pub(crate) fn require(
+        &self,
+        certificate: Certificate,
+        headers: &HeaderMap,
+        extensions: &Extensions,
+    ) -> Result<(), Status> {
+        let is_operator = || self.operator(headers, extensions).is_some();
+        let (is_shown, why) = match certificate {
+            Certificate::Operator => (is_operator(), "this needs an operator certificate"),
+            Certificate::Founder => (
+                is_operator(),
+                "founding a cluster needs an operator certificate: `carillon certs operator` makes one",
+            ),
+            Certificate::Node => (
+                Arrival::of(headers, extensions).origin().via.is_some(),
+                "only nodes ask this, with their certificates",
+            ),
+            Certificate::ControlNode => {
+                (self.is_control_node(extensions), "only control nodes call this: use carillon.v1.Diagnosis")
+            }
+        };
+        if is_shown { Ok(()) } else { Err(Reason::OperatorNeeded.status(why)) }
+    }
+
     /// The caller of a raw request, whatever it may do.
     pub(crate) fn caller(&self, headers: &HeaderMap, extensions: &Extensions) -> Result<Caller, Status> {
         let arrival = Arrival::of(headers, extensions);
@@ -271,12 +297,25 @@ impl Caller {
     }
 
     pub(crate) fn account(&self) -> Account {
-        self.app.as_deref().map_or(Account::Cluster, |app| Account::App(app.into()))
+        Account::of(self.app.as_deref(), self.app_id)
     }
 
     /// Checks that it has a scope.
     pub(crate) fn may(&self, scope: Scope) -> Result<(), Status> {
         if self.rights.include(scope) { Ok(()) } else { Err(lacks(self, scope)) }
+    }
+
+    /// Checks that the caller may trace terminals or pushes.
+    pub(crate) fn may_trace(&self) -> Result<(), Status> {
+        if self.rights.include(Scope::Terminals) || self.rights.include(Scope::Send) {
+            return Ok(());
+        }
+        let why = format!(
+            "the token of {:?} lacks the scope \"terminals\" to trace a terminal, and \"send\" or \"push\" to trace a \
+             push: use another token",
+            self.name
+        );
+        Err(scope_missing(Scope::Terminals, why))
     }
 
     /// The number of the app that it is limited to.

@@ -1,9 +1,10 @@
-//! What happens before a service decodes a request: the scope is checked, items are counted, and memory is reserved.
+//! What happens before a service decodes a request: the caller's rights are checked, items are counted, and memory is reserved.
 
 use std::convert::Infallible;
 
 use bytes::Bytes;
-use http::{Extensions, HeaderMap, Request, Response, request::Parts};
+use cluster_proto::credential::Scope;
+use http::{Extensions, HeaderMap, Request, Response};
 use http_body_util::BodyExt as _;
 use prost_reflect::MethodDescriptor;
 use tonic::{Status, body::Body};
@@ -12,50 +13,66 @@ use tower::Service;
 use super::{
     Call, Forward, answer_here,
     body::{Sent, Watched},
-    methods,
+    methods::{self, Need},
     older::Older,
     target::Target,
 };
 use crate::{
-    auth::Account,
-    intake::{Intake, REQUEST_LEN_MAX},
+    account::Account,
+    intake::{Handover, Intake, REQUEST_LEN_MAX, Reserved},
 };
 
 /// The limit of the services that every node answers by itself: tonic's default.
 const LOCAL_LEN_MAX: usize = 4 * 1024 * 1024;
 
 impl Forward {
-    /// Refuses a caller that lacks the scope for a method. One that this node cannot verify is left to the service.
+    /// Refuses a caller that lacks the scope or the certificate for a method. A token that this node cannot verify is
+    /// left to the service.
     pub(crate) async fn admit(
         &self,
         path: &str,
         headers: &HeaderMap,
         extensions: &Extensions,
     ) -> Result<Intake, Status> {
-        let Ok(caller) = self.gate.caller(headers, extensions) else {
-            return Ok(self.memory.intake(Account::Unknown));
+        let need = methods::need(path);
+        if let Need::Certificate(certificate) = need {
+            self.gate.require(certificate, headers, extensions)?;
+        }
+        let caller = match self.gate.caller(headers, extensions) {
+            Ok(caller) => caller,
+            Err(_) if self.gate.is_control_node(extensions) => {
+                return Ok(self.memory.intake(Account::Cluster));
+            }
+            Err(refused) if need == Need::AllApps => return Err(refused),
+            Err(_) => return Ok(self.memory.intake(Account::Unknown)),
         };
-        let scope = methods::scope(path);
-        let Err(lacking) = caller.may(scope) else { return Ok(self.memory.intake(caller.account())) };
+        let allowed = match need {
+            Need::Scope(scope) => caller.may(scope),
+            Need::Trace => caller.may_trace(),
+            Need::AllApps if !self.gate.is_control_node(extensions) => caller.everywhere(),
+            Need::AllApps | Need::Certificate(_) => Ok(()),
+        };
+        let Err(lacking) = allowed else { return Ok(self.memory.intake(caller.account())) };
         // As in the services, a token that is revoked or whose app is deleted is told that first.
         self.inquiry.confirm(headers, extensions).await?;
         if let Older::Read(tables) = &self.older
             && *self.target.borrow() == Target::Here
         {
-            self.gate.clone().knowing_apps(tables.clone()).allow_still(headers, extensions, scope)?;
+            self.gate.clone().knowing_apps(tables.clone()).allow_still(headers, extensions, Scope::Read)?;
         }
         Err(lacking)
     }
 
-    /// The request of a method that is never forwarded. Some of those need no token.
-    pub(super) fn local(&self, parts: Parts, body: Body) -> Request<Body> {
-        let account = match self.gate.caller(&parts.headers, &parts.extensions) {
-            Ok(caller) => caller.account(),
-            Err(_) if self.gate.is_control_node(&parts.extensions) => Account::Cluster,
-            Err(_) => Account::Unknown,
-        };
-        let input = methods::descriptor(parts.uri.path()).map(MethodDescriptor::input);
-        Request::from_parts(parts, self.memory.intake(account).stream(body, input, LOCAL_LEN_MAX))
+    /// The request of a method that is never forwarded.
+    pub(super) async fn local(&self, method: &str, request: Request<Body>) -> Result<Request<Body>, Status> {
+        let (parts, body) = request.into_parts();
+        // Health and reflection are for everybody, and who is asked about a token does not ask in turn.
+        if !["", methods::CHECK_TOKEN].contains(&method) {
+            self.inquiry.confirm(&parts.headers, &parts.extensions).await?;
+        }
+        let intake = self.admit(method, &parts.headers, &parts.extensions).await?;
+        let input = methods::descriptor(method).map(MethodDescriptor::input);
+        Ok(intake.stream(Request::from_parts(parts, body), input, LOCAL_LEN_MAX))
     }
 }
 
@@ -74,7 +91,7 @@ impl Call {
 
     /// The request of a stream that this node answers.
     pub(super) fn streamed(&self, body: Body) -> Request<Body> {
-        self.request(self.intake.stream(body, self.input(), REQUEST_LEN_MAX))
+        self.intake.stream(self.request(body), self.input(), REQUEST_LEN_MAX)
     }
 
     /// Has this node's service answer, once there is memory to decode the request.
@@ -84,12 +101,16 @@ impl Call {
         S::Future: Send,
     {
         let reserved = self.intake.reserve(self.cost).await?;
-        let request = self.request(Body::new(Watched::new(self.bytes.clone(), Sent::default())));
+        let handover = Handover::new(self.intake.clone());
+        let bytes = handover.put(self.input().as_ref(), self.bytes.clone(), Reserved::default());
+        let mut request = self.request(Body::new(Watched::new(bytes, Sent::default())));
+        request.extensions_mut().insert(handover);
         let response = answer_here(inner, request).await?;
         if !methods::descriptor(self.parts.uri.path()).is_some_and(MethodDescriptor::is_server_streaming) {
             return Ok(response);
         }
         // A streamed response keeps parts of its request.
+        let reserved = reserved.without_turn();
         Ok(response.map(|body| {
             Body::new(body.map_err(move |error| {
                 let _kept = &reserved;

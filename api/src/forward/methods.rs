@@ -1,4 +1,4 @@
-//! Which methods may be made again when their answer is lost, and which scope each needs.
+//! Which methods may be made again when their answer is lost, and which rights each needs.
 
 use std::{collections::HashMap, sync::OnceLock};
 
@@ -6,6 +6,7 @@ use cluster_proto::credential::Scope;
 use prost_reflect::MethodDescriptor;
 
 use super::older;
+use crate::auth::Certificate;
 
 /// What one node asks another about a token.
 pub(super) const CHECK_TOKEN: &str = "/carillon.v1.Access/CheckToken";
@@ -27,8 +28,19 @@ pub(super) enum Kind {
     Stream,
 }
 
+/// The rights that are checked before a request is read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Need {
+    Scope(Scope),
+    /// One of the scopes that allow a trace. The request says which.
+    Trace,
+    /// A token for all apps, or the certificate of an operator or a control node.
+    AllApps,
+    Certificate(Certificate),
+}
+
 /// The methods by path, and what they need. The scope is checked before the request is read, and again by the service.
-/// Every token has `Read`: it also stands where the service decides by a certificate or by the request.
+/// Every token has `Read`: it also stands where [`need`] names something else.
 const METHODS: &[(&str, Kind, Scope)] = &[
     ("/carillon.v1.Pushes/Push", Kind::Write, Scope::Send),
     ("/carillon.v1.Pushes/PushBatch", Kind::Write, Scope::Send),
@@ -153,8 +165,18 @@ pub(super) fn method(path: &str) -> (&'static str, Kind) {
         .map_or(("", Kind::Local), |(path, kind, _)| (*path, *kind))
 }
 
-pub(super) fn scope(path: &str) -> Scope {
-    METHODS.iter().find(|(known, ..)| *known == path).map_or(Scope::Read, |(.., scope)| *scope)
+pub(super) fn need(path: &str) -> Need {
+    match path {
+        "/carillon.v1.Diagnosis/Trace" | "/carillon.v1.Diagnosis/TracePage" => Need::Trace,
+        "/carillon.v1.ThisNode/Report" => Need::AllApps,
+        "/carillon.v1.Cluster/Init" => Need::Certificate(Certificate::Founder),
+        "/carillon.v1.Cluster/AcceptLoss" => Need::Certificate(Certificate::Operator),
+        CHECK_TOKEN => Need::Certificate(Certificate::Node),
+        _ if path.starts_with("/carillon.v1.ThisNode/") => Need::Certificate(Certificate::ControlNode),
+        _ => Need::Scope(
+            METHODS.iter().find(|(known, ..)| *known == path).map_or(Scope::Read, |(.., scope)| *scope),
+        ),
+    }
 }
 
 /// Absent for health and reflection, whose requests have no lists.

@@ -43,7 +43,7 @@ use self::{
     body::{Sent, Watched},
     channels::{Channels, READY_WITHIN},
     inquiry::{Inquiry, Peers},
-    methods::{CHECK_TOKEN, Kind, method},
+    methods::{Kind, method},
     older::Older,
     target::{Remote, Target},
 };
@@ -136,14 +136,10 @@ where
         Box::pin(async move {
             let (method, kind) = method(request.uri().path());
             if kind == Kind::Local {
-                let (parts, body) = request.into_parts();
-                // Health and reflection are for everybody, and who is asked about a token does not ask in turn.
-                if !["", CHECK_TOKEN].contains(&method)
-                    && let Err(refused) = forward.inquiry.confirm(&parts.headers, &parts.extensions).await
-                {
-                    return Ok(refused.into_http());
-                }
-                return inner.oneshot(forward.local(parts, body)).await;
+                return match forward.local(method, request).await {
+                    Ok(request) => inner.oneshot(request).await,
+                    Err(refused) => Ok(refused.into_http()),
+                };
             }
             let began = Instant::now();
             let answer = forward.route(request, kind, inner).await;

@@ -3,7 +3,9 @@
 //! A request first takes memory for its bytes as they arrive (`receive`, `stream`). It never waits for that: unread bytes
 //! would block the other calls of its HTTP/2 connection. Then its items are counted (`tally`, `wire`), and it waits for
 //! the memory that decoding needs. Apps share both as `pool` describes, and small requests have pools of their own.
+//! A service that keeps a message for longer, or decodes it in parts, uses the `handover`.
 
+mod handover;
 mod pool;
 mod receive;
 mod stream;
@@ -13,6 +15,7 @@ pub(crate) mod wire;
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use futures_util::FutureExt as _;
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore},
     time::timeout,
@@ -20,8 +23,11 @@ use tokio::{
 use tonic::Status;
 
 use self::pool::{Pool, Share};
-pub(crate) use self::receive::{Incomplete, discard};
-use crate::{auth::Account, reason::Reason, status};
+pub(crate) use self::{
+    handover::{Handed, Handover},
+    receive::{Incomplete, discard},
+};
+use crate::{account::Account, reason::Reason, status};
 
 const MIB: usize = 1024 * 1024;
 /// Largest request: 100,000 terminal ids of the longest kind, or a push with the largest payload.
@@ -33,7 +39,7 @@ const SMALL_MAX: usize = 128 * 1024;
 const SMALL_POOL: usize = 64 * MIB;
 const RECEIVED_POOL: usize = 192 * MIB;
 const DECODED_POOL: usize = 384 * MIB;
-/// A request that needs more is charged this much, and only one such request runs at a time.
+/// A request that needs more is charged this much, and only one such call runs at a time.
 const CHARGE_MAX: usize = DECODED_POOL / 4;
 /// Threads that parse large requests: two for one app, four in all.
 const THREADS_POOL: usize = 5;
@@ -80,6 +86,11 @@ impl AsRef<[u8]> for Charged {
 }
 
 impl Reserved {
+    /// Lets the next oversized request run. For a call that has done its work, and lasts as long as its caller likes.
+    pub(crate) fn without_turn(self) -> Self {
+        Self { _oversized: None, ..self }
+    }
+
     /// Keeps the reservation as long as any part of `bytes` is in use.
     pub(crate) fn attach(self, bytes: Vec<u8>) -> Bytes {
         Bytes::from_owner(Charged { bytes, _reserved: self })
@@ -102,7 +113,8 @@ impl Memory {
 }
 
 impl Intake {
-    fn reserve_received(&self, len: usize) -> Result<Reserved, Status> {
+    /// Reserves memory for what has been received already, without waiting.
+    pub(crate) fn reserve_received(&self, len: usize) -> Result<Reserved, Status> {
         if len <= UNCOUNTED_MAX {
             return Ok(Reserved::default());
         }
@@ -112,19 +124,38 @@ impl Intake {
 
     /// Waits for memory to decode a request. To avoid deadlock, the caller holds no other such reservation.
     pub(crate) async fn reserve(&self, cost: usize) -> Result<Reserved, Status> {
-        if cost <= UNCOUNTED_MAX {
-            return Ok(Reserved::default());
-        }
         let wait = async {
-            let pool = &self.pools.decoded[usize::from(cost > SMALL_MAX)];
-            let share = pool.take(&self.account, cost.min(CHARGE_MAX)).await;
+            let share = self.share(cost).await;
             let oversized = match cost > CHARGE_MAX {
                 true => Arc::clone(&self.pools.oversized).acquire_owned().await.ok(),
                 false => None,
             };
-            Reserved { _share: Some(share), _oversized: oversized }
+            Reserved { _share: share, _oversized: oversized }
         };
         timeout(WAIT_MAX, wait).await.map_err(|_| busy())
+    }
+
+    /// The same for a message of a stream. The wait is a task of its own: a service may stop polling its stream, which
+    /// must not block the app's queue.
+    async fn reserve_streamed(&self, cost: usize) -> Result<Reserved, Status> {
+        let share = match self.share(cost).now_or_never() {
+            Some(share) => share,
+            None => {
+                let intake = self.clone();
+                let wait = tokio::spawn(async move { timeout(WAIT_MAX, intake.share(cost)).await });
+                wait.await.map_err(|_| status::going_down())?.map_err(|_| busy())?
+            }
+        };
+        Ok(Reserved { _share: share, _oversized: None })
+    }
+
+    async fn share(&self, cost: usize) -> Option<Share> {
+        if cost <= UNCOUNTED_MAX {
+            return None;
+        }
+        Some(
+            self.pools.decoded[usize::from(cost > SMALL_MAX)].take(&self.account, cost.min(CHARGE_MAX)).await,
+        )
     }
 
     /// Runs `work`, which reads `len` bytes, without blocking other calls.

@@ -10,7 +10,7 @@ use std::{
 
 use tokio::sync::Notify;
 
-use crate::auth::Account;
+use crate::account::Account;
 
 /// See the module. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -120,7 +120,7 @@ mod tests {
 
     #[test]
     fn an_app_that_waits_for_its_share_does_not_hold_up_another() {
-        let (pool, [one, other]) = (Pool::new(100), ["a", "b"].map(|app| Account::App(app.into())));
+        let (pool, [one, other]) = (Pool::new(100), [1, 2].map(Account::App));
         let half = pool.try_take(&one, 50).expect("half");
         let mut waiting = Box::pin(pool.take(&one, 1));
         assert!((&mut waiting).now_or_never().is_none());

@@ -4,25 +4,26 @@
 //! The services check the exact limits. These bounds are wider, so that a request that is a little too large still gets the
 //! service's own refusal, and a faulty push does not fail its batch.
 
-use cluster_proto::limits::{TAGS_MAX, TERMINALS_PER_CALL_MAX};
+use cluster_proto::limits::{AUDIENCE_NODES_MAX, TERMINALS_PER_CALL_MAX};
 use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor};
 use tonic::Status;
 
-use super::MIB;
+use super::{MIB, REQUEST_LEN_MAX};
 use crate::reason::Reason;
 
-const ITEMS_MAX: usize = TERMINALS_PER_CALL_MAX;
+pub(super) const ITEMS_MAX: usize = TERMINALS_PER_CALL_MAX;
 /// Requests that consist of many parts: the most parts, and the most items in all. An item takes at least two bytes.
 const BULK: &[(&str, usize, usize)] = &[
     ("PushBatchRequest", 1_000, 4 * MIB / 2),
-    ("RegisterRequest", ITEMS_MAX, ITEMS_MAX * (1 + 2 * TAGS_MAX)),
+    ("RegisterRequest", ITEMS_MAX, REQUEST_LEN_MAX / 2),
     ("ImportRequest", 1_000, 2 * MIB / 2),
     ("SetUsersRequest", 1_000, 2 * MIB / 2),
 ];
 /// Refusals quote strings, with escapes that multiply their size.
 const STRING_LEN_MAX: usize = 4 * MIB;
+const EXPRESSION: &str = "carillon.v1.Audience.expression";
 /// Strings that may be longer, and are never quoted whole.
-const LONG_STRINGS: [&str; 2] = ["carillon.v1.Audience.expression", "carillon.v1.PushRequest.text"];
+const LONG_STRINGS: [&str; 2] = [EXPRESSION, "carillon.v1.PushRequest.text"];
 
 /// The items of one request so far.
 #[derive(Clone, Debug)]
@@ -32,16 +33,33 @@ pub(crate) struct Tally {
     parts: usize,
     in_part: usize,
     total: usize,
+    /// Items that the service will make of audience expressions.
+    parsed: usize,
 }
 
 impl Tally {
     pub(crate) fn new(request: &MessageDescriptor) -> Self {
         let bulk = BULK.iter().find(|(name, ..)| *name == request.name());
-        Self { bulk: bulk.map(|(_, parts, total)| (*parts, *total)), parts: 0, in_part: 0, total: 0 }
+        Self {
+            bulk: bulk.map(|(_, parts, total)| (*parts, *total)),
+            parts: 0,
+            in_part: 0,
+            total: 0,
+            parsed: 0,
+        }
     }
 
-    pub(crate) fn total(&self) -> usize {
-        self.total
+    /// The most items that the service makes of the request.
+    pub(super) fn total(&self) -> usize {
+        self.total + self.parsed
+    }
+
+    /// Counts the names and parts of a string that is an audience expression. The parser enforces their limits.
+    pub(super) fn add_text(&mut self, field: &FieldDescriptor, text: &[u8]) {
+        if field.full_name() == EXPRESSION {
+            let names = text.iter().filter(|byte| **byte == b',').take(ITEMS_MAX).count();
+            self.parsed += names + (text.len() / "not(".len()).min(2 * AUDIENCE_NODES_MAX);
+        }
     }
 
     pub(crate) fn is_bulk(&self) -> bool {
@@ -61,6 +79,11 @@ impl Tally {
         }
         Ok(())
     }
+}
+
+/// Whether the service decodes such a request one part at a time, because the whole could take 25 times its size.
+pub(super) fn is_decoded_in_parts(input: &MessageDescriptor) -> bool {
+    input.name() == "RegisterRequest"
 }
 
 /// Checks the length of a string, which is the value of `field` if that is known.

@@ -7,7 +7,7 @@ use tonic::Status;
 
 use super::{
     Intake,
-    tally::{Tally, check_string},
+    tally::{ITEMS_MAX, Tally, check_string, is_decoded_in_parts},
 };
 use crate::reason::Reason;
 
@@ -17,6 +17,10 @@ pub(crate) const PREFIX_LEN: usize = 5;
 const DEPTH_MAX: usize = 100;
 /// Estimated bytes of a decoded item, beside its text.
 const ITEM_COST: usize = 160;
+/// Copies of a request's text that a service has at a time: decoded, checked, in a command, and in an audit record.
+const COPIES: usize = 4;
+/// Items that exist at a time of a request that is decoded in parts: one part, and those of two commands.
+const IN_PARTS_ITEMS_MAX: usize = 2 * ITEMS_MAX;
 
 /// The value of a field.
 pub(crate) enum Value<'a> {
@@ -53,8 +57,12 @@ impl Intake {
         framed: &Bytes,
     ) -> Result<usize, Status> {
         let (framed, len) = (framed.clone(), framed.len());
+        let is_in_parts = input.as_ref().is_some_and(is_decoded_in_parts);
         let items = self.parse(len, move || input.map_or(Ok(0), |input| most_items(&input, &framed))).await?;
-        Ok(2 * len + ITEM_COST * items)
+        Ok(match is_in_parts {
+            true => len + ITEM_COST * (len / 2).min(IN_PARTS_ITEMS_MAX),
+            false => COPIES * len + ITEM_COST * items,
+        })
     }
 }
 
@@ -91,12 +99,16 @@ fn walk(
                 if !message.is_map_entry() {
                     tally.add(field.name(), depth == 0)?;
                 }
-                walk(&inner, bytes, depth + 1, tally)?;
+                // A part that is decoded alone and is too short for too many items needs no counting.
+                if depth > 0 || bytes.len() > 2 * ITEMS_MAX || !is_decoded_in_parts(message) {
+                    walk(&inner, bytes, depth + 1, tally)?;
+                }
                 continue;
             }
             (Kind::Message(_), _) => return Err(malformed("a field has the wrong wire type")),
             (Kind::String | Kind::Bytes, Value::Delimited(text)) => {
                 check_string(Some(&field), text.len())?;
+                tally.add_text(&field, text);
                 1
             }
             (_, Value::Delimited(packed)) => packed.len(),

@@ -6,7 +6,7 @@ use cluster_proto::{
     audience::{AudienceTooLarge, check_alias, check_tag_key, check_tag_value},
     campaign::Who,
     compare::{Comparison, Relation},
-    limits::{AUDIENCE_NODES_MAX, SEEN_DAYS_MAX},
+    limits::{AUDIENCE_NODES_MAX, SEEN_DAYS_MAX, TERMINALS_PER_CALL_MAX},
 };
 use fabric_core::audience::{ParseError, parse};
 use tonic::Status;
@@ -19,7 +19,7 @@ const MESSAGES_MAX: usize = 2 * AUDIENCE_NODES_MAX;
 
 /// The audience of a push.
 pub(super) fn read(asked: Option<admin::Audience>) -> Result<Audience, Status> {
-    let audience = Reader { messages: 0 }.read_at("audience", asked)?;
+    let audience = Reader { messages: 0, names: 0 }.read_at("audience", asked)?;
     audience.check_size().map_err(|error| wrong("audience", error))?;
     Ok(audience)
 }
@@ -28,6 +28,8 @@ pub(super) fn read(asked: Option<admin::Audience>) -> Result<Audience, Status> {
 /// millions.
 struct Reader {
     messages: usize,
+    /// In the expressions so far, which the intake does not limit.
+    names: usize,
 }
 
 impl Reader {
@@ -66,10 +68,21 @@ impl Reader {
             Of::Not(member) => self
                 .read_at(&format!("{path}.not"), Some(*member))
                 .map(|member| Audience::Not(Box::new(member))),
-            Of::Expression(text) => {
-                parse(&text).map_err(|error| malformed(&format!("{path}.expression"), &error))
-            }
+            Of::Expression(text) => self.expression(&format!("{path}.expression"), &text),
         }
+    }
+
+    fn expression(&mut self, path: &str, text: &str) -> Result<Audience, Status> {
+        let mut audience = parse(text).map_err(|error| malformed(path, &error))?;
+        audience.change_leaves(&mut |leaf, _| match leaf {
+            Audience::Terminals(ids) => self.names += ids.len(),
+            Audience::Aliases(names) => self.names += names.len(),
+            _ => {}
+        });
+        if self.names > TERMINALS_PER_CALL_MAX {
+            return Err(wrong("audience", AudienceTooLarge::Names(self.names)));
+        }
+        Ok(audience)
     }
 
     /// One member alone is what the operator makes of it.

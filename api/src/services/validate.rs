@@ -15,6 +15,7 @@ use tonic::Status;
 use crate::reason::Reason;
 
 pub(crate) const APP_NAME_LEN_MAX: usize = 64;
+pub(crate) const TOKEN_NAME_LEN_MAX: usize = 256;
 /// They travel in the password of every CONNECT.
 pub(crate) const PERMISSIONS_MAX: usize = 32;
 /// The app of requests that name none.
@@ -42,8 +43,8 @@ pub(crate) fn lifetime(field: &str, asked: u64, default: u64, max: u64, set_by: 
 
 /// Who holds an API token.
 pub(crate) fn token_name(name: &str) -> Result<(), Status> {
-    if name.is_empty() || name.len() > 256 || name.contains(char::is_control) {
-        let why = "name must have 1 to 256 bytes: who holds the token, for logs";
+    if name.is_empty() || name.len() > TOKEN_NAME_LEN_MAX || name.contains(char::is_control) {
+        let why = format!("name must have 1 to {TOKEN_NAME_LEN_MAX} bytes: who holds the token, for logs");
         return Err(invalid(Reason::FieldInvalid, "name", why));
     }
     Ok(())
@@ -65,12 +66,6 @@ pub(crate) fn id(what: &str, asked: String) -> Result<TerminalId, Status> {
 /// Where a list goes on.
 pub(crate) fn after(asked: String) -> Result<Option<TerminalId>, Status> {
     if asked.is_empty() { Ok(None) } else { id("after", asked).map(Some) }
-}
-
-/// Terminals to register, at least one.
-pub(crate) fn terminals(asked: Vec<admin::NewTerminal>) -> Result<Vec<NewTerminal>, Status> {
-    some("terminals", asked.len())?;
-    asked.into_iter().enumerate().map(|(at, terminal)| new_terminal(at, terminal)).collect()
 }
 
 /// The change of labels an update asks for.
@@ -128,6 +123,9 @@ fn pairs(
     if count > TAGS_MAX {
         return Err(too_much(&field.to_string(), count, TAGS_MAX, "values"));
     }
+    for (key, _) in lists.iter().filter(|(_, list)| !list.values.is_empty()) {
+        check_tag_key(key).map_err(|error| wrong_tag(&field, key, error))?;
+    }
     let of_key = |(key, list): (String, admin::TagValues)| {
         list.values.into_iter().map(move |value| (key.clone(), value))
     };
@@ -160,9 +158,13 @@ fn check_tags(field: impl Display, tags: &[(String, String)]) -> Result<(), Stat
     for (key, value) in tags {
         check_tag_key(key)
             .and_then(|()| check_tag_value(value))
-            .map_err(|error| wrong(Reason::LabelInvalid, &field.to_string(), format!("{key:?}: {error}")))?;
+            .map_err(|error| wrong_tag(&field, key, error))?;
     }
     Ok(())
+}
+
+fn wrong_tag(field: &impl Display, key: &str, error: impl Display) -> Status {
+    wrong(Reason::LabelInvalid, &field.to_string(), format!("{key:?}: {error}"))
 }
 
 /// The name of a new app: part of MQTT user names, logs and metrics.
@@ -269,9 +271,9 @@ mod tests {
                 tags: [(tag.0.to_owned(), tag.1.to_owned())].into(),
                 alias: Some(alias.to_owned()),
             };
-            terminals(vec![new])
+            new_terminal(0, new)
         };
-        assert_eq!(register(("os", "tv"), "").expect("valid")[0].alias.as_deref(), Some(""), "removes it");
+        assert_eq!(register(("os", "tv"), "").expect("valid").alias.as_deref(), Some(""), "removes it");
         for (tag, alias, place) in [
             (("", "x"), "u", "terminals[0].tags: \"\": tag key is empty"),
             (("a=b", "x"), "u", "terminals[0].tags: \"a=b\": tag key has a `=`"),
@@ -283,7 +285,7 @@ mod tests {
         }
         let tags = (0..=TAGS_MAX).map(|n| (n.to_string(), String::new())).collect();
         let new = admin::NewTerminal { id: "tv-1".to_owned(), tags, alias: None, ..Default::default() };
-        let refused = reason::info(&terminals(vec![new]).expect_err("refused"));
+        let refused = reason::info(&new_terminal(0, new).expect_err("refused"));
         assert_eq!(refused.reason, "FIELD_TOO_LARGE");
         assert_eq!((&*refused.metadata["field"], &*refused.metadata["max"]), ("terminals[0].tags", "64"));
     }

@@ -16,11 +16,9 @@ use tonic::{Request, Response, Status};
 
 use super::Services;
 use crate::{
-    auth,
+    auth::{self, Certificate},
     forward::inquiry,
-    origin::Arrival,
-    reason::{self, Reason},
-    status,
+    reason, status,
 };
 
 /// Tokens or records in one answer.
@@ -89,9 +87,7 @@ impl Access for Services {
         &self,
         request: Request<admin::CheckTokenRequest>,
     ) -> Result<Response<admin::CheckTokenResponse>, Status> {
-        if Arrival::of(request.metadata().as_ref(), request.extensions()).origin().via.is_none() {
-            return Err(Reason::OperatorNeeded.status("only nodes ask this, with their certificates"));
-        }
+        self.gate.require(Certificate::Node, request.metadata().as_ref(), request.extensions())?;
         if !self.gate.has_keys() {
             return Err(status::not_initialised());
         }

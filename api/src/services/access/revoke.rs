@@ -248,3 +248,23 @@ fn not_found() -> Status {
     Reason::TokenNotFound
         .status("there is no such token, or none in this app: `carillon token list` names those there are")
 }
+
+#[cfg(test)]
+mod tests {
+    use bytes::BytesMut;
+    use cluster_proto::{access::ALL_APP_REVOCATIONS_MAX, codec, link::LeaderControl};
+
+    use super::*;
+    use crate::services::validate::{APP_NAME_LEN_MAX, TOKEN_NAME_LEN_MAX};
+
+    #[test]
+    fn the_most_revocations_with_the_longest_names_fit_into_one_frame_to_an_edge() {
+        let (name, app) = ("n".repeat(TOKEN_NAME_LEN_MAX), Some("a".repeat(APP_NAME_LEN_MAX)));
+        let longest = Revocation::Name { name, app, issued_until: u64::MAX };
+        let encode = |count| {
+            codec::encode(&LeaderControl::RevokedTokens(vec![longest.clone(); count]), &mut BytesMut::new())
+        };
+        encode(REVOCATIONS_MAX + ALL_APP_REVOCATIONS_MAX).expect("one frame");
+        assert!(encode(2 * (REVOCATIONS_MAX + ALL_APP_REVOCATIONS_MAX)).is_err());
+    }
+}

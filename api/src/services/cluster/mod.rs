@@ -29,7 +29,7 @@ use super::{
     Services,
     validate::{invalid, lifetime},
 };
-use crate::{reason::Reason, status};
+use crate::{auth::Certificate, reason::Reason, status};
 
 #[tonic::async_trait]
 impl Cluster for Services {
@@ -38,11 +38,7 @@ impl Cluster for Services {
         request: Request<admin::InitRequest>,
     ) -> Result<Response<admin::InitResponse>, Status> {
         // A cluster that is not founded has no tokens to ask for.
-        if self.gate.operator(request.metadata().as_ref(), request.extensions()).is_none() {
-            return Err(Reason::OperatorNeeded.status(
-                "founding a cluster needs an operator certificate: `carillon certs operator` makes one",
-            ));
-        }
+        self.gate.require(Certificate::Founder, request.metadata().as_ref(), request.extensions())?;
         let actor = self.gate.allow(&request, Scope::Admin)?.actor();
         let admin::InitRequest { nodes, token_ttl_s } = request.into_inner();
         let token_ttl_s = lifetime("token_ttl_s", token_ttl_s, FIRST_TOKEN_TTL_S, TTL_MAX_S, "")?;
@@ -157,9 +153,7 @@ impl Cluster for Services {
         request: Request<admin::AcceptLossRequest>,
     ) -> Result<Response<admin::AcceptLossResponse>, Status> {
         // Without a leader there may be no tokens to ask for.
-        if self.gate.operator(request.metadata().as_ref(), request.extensions()).is_none() {
-            return Err(Reason::OperatorNeeded.status("this needs an operator certificate"));
-        }
+        self.gate.require(Certificate::Operator, request.metadata().as_ref(), request.extensions())?;
         let caller = self.gate.allow(&request, Scope::Admin)?;
         tracing::warn!("this node is to vote although it lost its log");
         self.group().accept_loss().await.map_err(status::membership)?;

@@ -18,7 +18,7 @@ use tonic::{Request, Response, Status};
 
 use super::{Machine, elections::Elections};
 use crate::{
-    auth::Gate,
+    auth::{Certificate, Gate},
     reason::Reason,
     services::{Services, validate},
     status,
@@ -130,12 +130,8 @@ impl ThisNode {
 
     /// It has looked at its own caller.
     fn control_node<T>(&self, request: Request<T>) -> Result<T, Status> {
-        match self.gate.is_control_node(request.extensions()) {
-            true => Ok(request.into_inner()),
-            false => {
-                Err(Reason::OperatorNeeded.status("only control nodes call this: use carillon.v1.Diagnosis"))
-            }
-        }
+        self.gate.require(Certificate::ControlNode, request.metadata().as_ref(), request.extensions())?;
+        Ok(request.into_inner())
     }
 }
 

@@ -39,6 +39,7 @@ use super::{
 };
 use crate::{
     auth::{Caller, LastingCaller},
+    intake::Handover,
     reason::{self, Reason},
     services::{Services, audience, validate},
     status,
@@ -277,12 +278,12 @@ impl Services {
         &self,
         request: Request<Streaming<admin::PushRequest>>,
     ) -> Result<impl futures_util::Stream<Item = Result<PushResult, Status>> + Send + 'static, Status> {
-        let trace = CallTrace::of(request.metadata());
+        let (trace, handover) = (CallTrace::of(request.metadata()), Handover::of(&request)?);
         let (caller, requests) = self.gate.allow_stream(request, Scope::Send)?;
         let (answers, taken) = mpsc::channel(ANSWERS_MAX);
         let services = self.clone();
         tokio::spawn(async move {
-            if let Err(status) = services.work_on(caller, &trace, requests, &answers).await {
+            if let Err(status) = services.work_on(caller, &trace, requests, &handover, &answers).await {
                 // A caller that is gone needs no status.
                 let _ = answers.send(Err(status)).await;
             }
@@ -295,6 +296,7 @@ impl Services {
         mut caller: LastingCaller,
         trace: &CallTrace,
         mut requests: Streaming<admin::PushRequest>,
+        handover: &Handover,
         answers: &mpsc::Sender<Result<PushResult, Status>>,
     ) -> Result<(), Status> {
         let (mut count, mut window) = (0, Window::default());
@@ -319,7 +321,11 @@ impl Services {
                     Ok(Some(request)) => {
                         let (services, caller, index) = (self, caller.known().clone(), count);
                         count += 1;
-                        let answer = async move { services.push_one(&caller, trace, request, Qos::AtMostOnce).await };
+                        let reserved = handover.take().reserved;
+                        let answer = async move {
+                            let _until_answered = reserved;
+                            services.push_one(&caller, trace, request, Qos::AtMostOnce).await
+                        };
                         let begun = begin(answer).await;
                         in_flight.push(async move { result(index, finish(begun).await) });
                     }

@@ -8,7 +8,7 @@ use cluster_proto::{
     fleet::FleetChange,
 };
 use fabric_core::audience::Text;
-use raft_store::{Applied, CommandBody};
+use raft_store::{Applied, CommandBody, Tables};
 use tonic::Status;
 
 use crate::{
@@ -22,6 +22,17 @@ use crate::{
 const UPDATED_AT_ONCE: usize = 10_000;
 /// Terminals one command deletes at most; it stops before, and says where, if they are owed much.
 const DELETED_AT_ONCE: usize = 200;
+/// The most memory for the labels that one command reads and writes, and the estimate for a tag beside its text.
+const LABELS_COST_MAX: usize = 16 * 1024 * 1024;
+const TAG_COST: usize = 128;
+
+/// What bounds one command.
+#[derive(Clone, Copy)]
+struct StepSize {
+    terminals: usize,
+    /// The cost of the tags that each terminal gets.
+    added: usize,
+}
 
 impl Services {
     pub(super) async fn update_terminals(
@@ -50,7 +61,8 @@ impl Services {
                 }),
             }
         };
-        let (changed, left) = self.in_steps(act, &meant, UPDATED_AT_ONCE, "changed", body).await?;
+        let size = StepSize { terminals: UPDATED_AT_ONCE, added: cost(&change.set) + cost(&values.add) };
+        let (changed, left) = self.in_steps(act, &meant, size, "changed", body).await?;
         Ok(admin::UpdateTerminalsResponse { changed, left })
     }
 
@@ -75,7 +87,8 @@ impl Services {
         let act = caller.routine("terminal.delete", name, Text(&audience));
         let meant = self.meant(app, audience, String::new()).await?;
         let body = |terminals| CommandBody::DeleteTerminals { app, terminals };
-        let (deleted, _) = self.in_steps(act, &meant, DELETED_AT_ONCE, "deleted", body).await?;
+        let size = StepSize { terminals: DELETED_AT_ONCE, added: 0 };
+        let (deleted, _) = self.in_steps(act, &meant, size, "deleted", body).await?;
         Ok(admin::DeleteTerminalsResponse { deleted })
     }
 
@@ -85,7 +98,7 @@ impl Services {
         &self,
         act: Act,
         meant: &TerminalSet,
-        at_once: usize,
+        size: StepSize,
         done: &str,
         body: impl Fn(TerminalSet) -> CommandBody,
     ) -> Result<(u64, u64), Status> {
@@ -93,7 +106,9 @@ impl Services {
         let mut act = self.kept(Act { what: format!("{} ({} in all)", act.what, meant.len()), ..act });
         let mut from = TerminalNo(0);
         loop {
-            let step: TerminalSet = meant.bitmap().range(from.0..).take(at_once).map(TerminalNo).collect();
+            let next: TerminalSet =
+                meant.bitmap().range(from.0..).take(size.terminals).map(TerminalNo).collect();
+            let step = self.read_long(move |tables| first_that_fit(tables, &next, size.added)).await?;
             let Some(last) = step.bitmap().max() else { return Ok((all_changed, all_full)) };
             let failed = match self.propose(body(step).audited(act.take())).await {
                 Ok(Applied::Changed { changed, full, next }) => {
@@ -117,6 +132,21 @@ impl Services {
             });
         }
     }
+}
+
+/// At least one terminal, if there is one.
+fn first_that_fit(tables: &Tables, terminals: &TerminalSet, added: usize) -> TerminalSet {
+    let mut total = 0;
+    let has_room = |no: &TerminalNo| {
+        let before = total;
+        total += added + tables.terminal_by_no(*no).map_or(0, |terminal| cost(&terminal.tags));
+        before < LABELS_COST_MAX
+    };
+    terminals.iter().take_while(has_room).collect()
+}
+
+fn cost(tags: &[(String, String)]) -> usize {
+    tags.iter().map(|(key, value)| TAG_COST + key.len() + value.len()).sum()
 }
 
 /// Which labels change; not to what, which may tell of people.

@@ -71,8 +71,10 @@ impl Services {
             self.tables.terminal_by_id(app, id).map(|record| record.no).filter(|no| no.is_registered())
         };
         let missing: Vec<_> = ids.iter().filter(|id| known(id).is_none()).cloned().collect();
-        let new = missing.iter().map(|id| NewTerminal { id: id.clone(), tags: None, alias: None }).collect();
-        let (nos, _) = self.register_all(app, new).await?;
+        self.refuse_bridges(app, missing.iter())?;
+        let unlabelled = |id| Ok(NewTerminal { id, tags: None, alias: None });
+        let (nos, _) =
+            self.register_all(app, missing.len(), missing.clone().into_iter().map(unlabelled)).await?;
         let new: std::collections::HashMap<_, _> = missing.into_iter().zip(nos).collect();
         let number = |id: TerminalId| {
             let no = new.get(&id).copied().or_else(|| known(&id)).ok_or_else(|| status::no_terminal(&id))?;

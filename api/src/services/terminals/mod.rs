@@ -2,6 +2,7 @@
 
 mod bulk;
 mod credentials;
+mod encoded;
 mod list;
 mod log_out;
 pub(super) mod owner;
@@ -22,7 +23,7 @@ use raft_store::{CommandBody, tables::TerminalRecord};
 use tonic::{Request, Response, Status, Streaming};
 
 use super::{Services, page, validate};
-use crate::{auth::Caller, status};
+use crate::{auth::Caller, intake::Handover, status};
 
 const DAY_MS: u64 = 24 * 3_600 * 1_000;
 /// A message of a stream ends with the item that brings it to so many bytes. gRPC clients take 4 MiB unless they are told
@@ -39,23 +40,16 @@ impl Terminals for Services {
         request: Request<admin::RegisterRequest>,
     ) -> Result<Response<admin::RegisterResponse>, Status> {
         let caller = self.gate.allow(&request, Scope::Terminals)?;
-        let request = request.into_inner();
-        let name = validate::app_name(&request.app);
-        caller.in_app(name)?;
-        let app = self.app(name).await?;
-        let terminals = validate::terminals(request.terminals)?;
-        let all = terminals.len() as u64;
-        let (_, registered) = self.register_all(app, terminals).await?;
-        let updated = all.saturating_sub(registered);
-        Ok(Response::new(admin::RegisterResponse { registered, updated }))
+        self.register_request(&caller, &Handover::of(&request)?).await.map(Response::new)
     }
 
     async fn register_stream(
         &self,
         request: Request<Streaming<admin::RegisterRequest>>,
     ) -> Result<Response<admin::RegisterStreamResponse>, Status> {
+        let handover = Handover::of(&request)?;
         let (caller, messages) = self.gate.allow_stream(request, Scope::Terminals)?;
-        self.register_from(caller, messages).await.map(Response::new)
+        self.register_from(caller, messages, handover).await.map(Response::new)
     }
 
     async fn update(

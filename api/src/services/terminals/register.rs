@@ -1,7 +1,8 @@
 //! Registering terminals: in commands of bounded size, so that pushes behind them do not wait long.
 
-use std::{collections::VecDeque, pin::Pin};
+use std::pin::Pin;
 
+use bytes::Bytes;
 use cluster_proto::{
     AppId, TerminalNo,
     admin::{self, RegisterStreamResponse, Stop},
@@ -11,12 +12,14 @@ use futures_util::{
     FutureExt as _, StreamExt as _,
     stream::{FuturesOrdered, Stream},
 };
-use raft_store::{Applied, CommandBody};
+use raft_store::{Applied, Command, CommandBody};
 use tonic::Status;
 use tonic_types::ErrorInfo;
 
+use super::encoded::{self, Chunk, EncodedRequest};
 use crate::{
-    auth::LastingCaller,
+    auth::{Caller, LastingCaller},
+    intake::{Handed, Handover, Intake, Reserved},
     reason::{self, Reason},
     services::{
         Services,
@@ -25,31 +28,65 @@ use crate::{
     status,
 };
 
-/// Terminals in one command, and their bytes.
-const CHUNK: usize = 5_000;
-const CHUNK_BYTES: usize = 512 * 1024;
 /// Commands of one stream under way.
 const IN_FLIGHT_MAX: usize = 8;
 /// Most terminals in one message of a stream.
 const MESSAGE_MAX: usize = 100_000;
 
 impl Services {
-    /// Registers in chunks: their numbers in order, and how many are new. Registering is repeatable, so a call
-    /// that was lost half-way is simply made again.
+    /// Checks all terminals before it registers any. Only those of the first command are kept meanwhile; the others are
+    /// decoded again when their turn comes.
+    pub(super) async fn register_request(
+        &self,
+        caller: &Caller,
+        handover: &Handover,
+    ) -> Result<admin::RegisterResponse, Status> {
+        let encoded = handover.take().encoded;
+        let (encoded_len, request) = (encoded.len(), EncodedRequest::read(encoded)?);
+        let (app, _) = self.app_for(caller, &request.app).await?;
+        let (services, all) = (self.clone(), request.terminals);
+        validate::some("terminals", all.len())?;
+        let check = move || Ok((services.check_all(app, &all)?, all));
+        let (first, all) = handover.intake.parse(encoded_len, check).await?;
+        let len = all.len();
+        let rest = all.into_iter().enumerate().skip(first.len()).map(encoded::terminal);
+        let (_, registered) = self.register_all(app, len, first.into_iter().map(Ok).chain(rest)).await?;
+        Ok(admin::RegisterResponse { registered, updated: (len as u64).saturating_sub(registered) })
+    }
+
+    /// Returns the terminals of the first command.
+    fn check_all(&self, app: AppId, all: &[Bytes]) -> Result<Vec<NewTerminal>, Status> {
+        let mut checked =
+            all.iter().cloned().enumerate().map(|terminal| self.checked_terminal(app, terminal));
+        let first = Chunk::next_of(&mut checked)?;
+        checked.try_for_each(|terminal| terminal.map(drop))?;
+        Ok(first)
+    }
+
+    fn checked_terminal(&self, app: AppId, terminal: (usize, Bytes)) -> Result<NewTerminal, Status> {
+        let terminal = encoded::terminal(terminal)?;
+        self.refuse_bridges(app, [&terminal.id].into_iter())?;
+        Ok(terminal)
+    }
+
+    /// Registers `len` terminals in chunks: their numbers in order, and how many are new. Registering is repeatable, so a
+    /// call that was lost half-way is simply made again.
     pub(super) async fn register_all(
         &self,
         app: AppId,
-        terminals: Vec<NewTerminal>,
+        len: usize,
+        mut rest: impl Iterator<Item = Result<NewTerminal, Status>>,
     ) -> Result<(Vec<TerminalNo>, u64), Status> {
         if self.group().disk_full() {
             return Err(status::disk_full());
         }
-        self.refuse_bridges(app, terminals.iter().map(|terminal| &terminal.id))?;
-        let (mut all, mut registered, len) = (Vec::with_capacity(terminals.len()), 0, terminals.len());
-        let mut rest = VecDeque::from(terminals);
-        while !rest.is_empty() {
-            let body = CommandBody::RegisterTerminals { app, terminals: chunk(&mut rest) };
-            let failed = match self.propose(body).await {
+        let (mut all, mut registered) = (Vec::with_capacity(len), 0);
+        loop {
+            let terminals = Chunk::next_of(&mut rest)?;
+            if terminals.is_empty() {
+                return Ok((all, registered));
+            }
+            let failed = match self.propose(CommandBody::RegisterTerminals { app, terminals }).await {
                 Ok(Applied::Registered { nos, new }) => {
                     all.extend(nos);
                     registered += new;
@@ -63,7 +100,6 @@ impl Services {
                 n => status::after(&format!("the first {n} of {len} terminals are registered"), &failed),
             });
         }
-        Ok((all, registered))
     }
 
     /// Registers what a stream brings. Only a wrong beginning is an error: once something is done, the answer says how
@@ -72,23 +108,26 @@ impl Services {
         &self,
         mut caller: LastingCaller,
         mut messages: impl Stream<Item = Result<admin::RegisterRequest, Status>> + Unpin,
+        handover: Handover,
     ) -> Result<RegisterStreamResponse, Status> {
-        let Some(mut message) = caller.next(&mut messages).await? else {
+        let Some(mut message) = read(caller.next(&mut messages).await, &handover)? else {
             let why = "the stream has no message: send the terminals to register";
             return Err(invalid(Reason::FieldMissing, "terminals", why));
         };
-        let name = validate::app_name(&message.app).to_owned();
+        let name = validate::app_name(&message.0.app).to_owned();
         caller.known().in_app(&name)?;
         let app = self.app(&name).await?;
-        let mut run = Run::new(self.clone(), app);
+        let mut run = Run::new(self.clone(), app, handover.intake.clone());
         loop {
-            let added = match check_message(&message, &name) {
-                Ok(()) => run.add(message.terminals).await,
+            let (request, reserved) = message;
+            let added = match check_message(&request, &name) {
+                Ok(()) => run.add(request.terminals).await,
                 Err(wrong) => Err(run.stop_here(&wrong)),
             };
+            drop((request.app, reserved));
             let stopped = match added {
                 Err(stop) => Some(stop),
-                Ok(()) => match caller.next(&mut messages).await {
+                Ok(()) => match read(caller.next(&mut messages).await, &handover) {
                     Ok(None) => None,
                     Ok(Some(next)) => {
                         message = next;
@@ -112,8 +151,17 @@ impl Services {
     }
 }
 
+/// The message that the server has just announced with an empty one, and its memory.
+fn read(
+    announced: Result<Option<admin::RegisterRequest>, Status>,
+    handover: &Handover,
+) -> Result<Option<(EncodedRequest, Reserved)>, Status> {
+    let Handed { encoded, reserved } = handover.take();
+    announced?.map(|_| Ok((EncodedRequest::read(encoded)?, reserved))).transpose()
+}
+
 /// What a message of a stream for the app `name` may be.
-fn check_message(message: &admin::RegisterRequest, name: &str) -> Result<(), Status> {
+fn check_message(message: &EncodedRequest, name: &str) -> Result<(), Status> {
     if !message.app.is_empty() && message.app != name {
         let why = format!("a message is for app {:?}: one stream is for one app, here {name:?}", message.app);
         return Err(invalid(Reason::FieldInvalid, "app", why));
@@ -126,22 +174,6 @@ fn check_message(message: &admin::RegisterRequest, name: &str) -> Result<(), Sta
     }
 }
 
-/// The next command's terminals; at least one, if there is one.
-fn chunk(rest: &mut VecDeque<NewTerminal>) -> Vec<NewTerminal> {
-    let mut bytes = 0;
-    let fits = rest.iter().take(CHUNK).take_while(|new| {
-        bytes += size(new);
-        bytes <= CHUNK_BYTES
-    });
-    let len = fits.count().max(1).min(rest.len());
-    rest.drain(..len).collect()
-}
-
-fn size(new: &NewTerminal) -> usize {
-    let tags = new.tags.iter().flatten().map(|(key, value)| key.len() + value.len()).sum::<usize>();
-    new.id.as_str().len() + tags + new.alias.as_ref().map_or(0, String::len)
-}
-
 /// What became of a command: its first item, how many, and the answer.
 type Answer = (u64, u64, Result<Applied, Status>);
 
@@ -150,8 +182,10 @@ struct Run {
     services: Services,
     app: AppId,
     /// Not proposed yet; less than a command has.
-    gathered: Vec<NewTerminal>,
-    bytes: usize,
+    gathered: Chunk,
+    intake: Intake,
+    /// For `gathered`, while the stream brings nothing.
+    kept: Reserved,
     /// Items taken from the stream.
     items: u64,
     in_flight: FuturesOrdered<Pin<Box<dyn Future<Output = Answer> + Send>>>,
@@ -160,29 +194,32 @@ struct Run {
 }
 
 impl Run {
-    fn new(services: Services, app: AppId) -> Self {
-        let (gathered, in_flight) = (Vec::new(), FuturesOrdered::new());
-        Self { services, app, gathered, bytes: 0, items: 0, in_flight, registered: 0, updated: 0 }
+    fn new(services: Services, app: AppId, intake: Intake) -> Self {
+        let (gathered, kept, in_flight) = Default::default();
+        Self { services, app, gathered, intake, kept, items: 0, in_flight, registered: 0, updated: 0 }
     }
 
-    async fn add(&mut self, terminals: Vec<admin::NewTerminal>) -> Result<(), Box<Stop>> {
+    async fn add(&mut self, terminals: Vec<Bytes>) -> Result<(), Box<Stop>> {
         for terminal in terminals {
             let item = usize::try_from(self.items).unwrap_or(usize::MAX);
-            let terminal = validate::new_terminal(item, terminal).map_err(|wrong| self.stop_here(&wrong))?;
-            self.bytes += size(&terminal);
-            self.gathered.push(terminal);
+            let terminal = self.services.checked_terminal(self.app, (item, terminal));
+            self.gathered.push(terminal.map_err(|wrong| self.stop_here(&wrong))?);
             self.items += 1;
-            if self.gathered.len() >= CHUNK || self.bytes >= CHUNK_BYTES {
+            if self.gathered.is_full() {
                 self.propose_gathered().await?;
             }
+        }
+        self.kept = Reserved::default();
+        match self.intake.reserve_received(self.gathered.cost()) {
+            Ok(kept) => self.kept = kept,
+            Err(_) => self.propose_gathered().await?,
         }
         Ok(())
     }
 
     /// Waits for room: the caller's stream is read no faster than the log takes it.
     async fn propose_gathered(&mut self) -> Result<(), Box<Stop>> {
-        let terminals = std::mem::take(&mut self.gathered);
-        self.bytes = 0;
+        let terminals = std::mem::take(&mut self.gathered).terminals;
         if terminals.is_empty() {
             return Ok(());
         }
@@ -196,12 +233,11 @@ impl Run {
                 self.take(answer)?;
             }
         }
-        let (services, app) = (self.services.clone(), self.app);
-        self.in_flight.push_back(Box::pin(async move {
-            let body = CommandBody::RegisterTerminals { app, terminals };
-            (first, len, services.propose(body).await)
-        }));
-        // The first poll proposes it: the stream may bring nothing for long.
+        // The command is encoded at once, so that no answer holds its terminals.
+        let body = CommandBody::RegisterTerminals { app: self.app, terminals };
+        let proposed = self.services.group().propose_all(&[Command::own(body)]);
+        self.in_flight
+            .push_back(Box::pin(async move { (first, len, proposed.one().await.map_err(status::propose)) }));
         match self.in_flight.next().now_or_never().flatten() {
             Some(answer) => self.take(answer),
             None => Ok(()),

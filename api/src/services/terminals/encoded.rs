@@ -1,0 +1,93 @@
+//! Reads a request to register one terminal at a time, and gathers terminals into commands of bounded size.
+
+use bytes::Bytes;
+use cluster_proto::{admin, command::NewTerminal};
+use prost::{DecodeError, Message as _};
+use tonic::Status;
+
+use crate::{reason::Reason, services::validate};
+
+/// The most in one command: terminals, their bytes, and their tags.
+const CHUNK_TERMINALS: usize = 5_000;
+const CHUNK_BYTES: usize = 512 * 1024;
+const CHUNK_TAGS: usize = 32 * 1024;
+/// Estimated memory of a terminal or a tag, beside its text.
+const ITEM_COST: usize = 96;
+
+/// [`admin::RegisterRequest`] with its terminals still encoded.
+#[derive(prost::Message)]
+pub(super) struct EncodedRequest {
+    #[prost(string, tag = "1")]
+    pub app: String,
+    #[prost(bytes = "bytes", repeated, tag = "2")]
+    pub terminals: Vec<Bytes>,
+}
+
+impl EncodedRequest {
+    pub(super) fn read(encoded: Bytes) -> Result<Self, Status> {
+        Self::decode(encoded).map_err(|error| malformed(&error))
+    }
+}
+
+/// Decodes and checks the terminal at a place of its request or stream.
+pub(super) fn terminal((at, encoded): (usize, Bytes)) -> Result<NewTerminal, Status> {
+    validate::new_terminal(at, admin::NewTerminal::decode(&encoded[..]).map_err(|error| malformed(&error))?)
+}
+
+/// gRPC prescribes this code for a request that cannot be parsed.
+fn malformed(error: &DecodeError) -> Status {
+    Reason::Internal.status(error.to_string())
+}
+
+/// The terminals of one command.
+#[derive(Default)]
+pub(super) struct Chunk {
+    pub terminals: Vec<NewTerminal>,
+    bytes: usize,
+    tags: usize,
+}
+
+impl Chunk {
+    /// The next terminals; none at the end.
+    pub(super) fn next_of(
+        rest: &mut impl Iterator<Item = Result<NewTerminal, Status>>,
+    ) -> Result<Vec<NewTerminal>, Status> {
+        let mut chunk = Self::default();
+        while !chunk.is_full()
+            && let Some(terminal) = rest.next()
+        {
+            chunk.push(terminal?);
+        }
+        Ok(chunk.terminals)
+    }
+
+    pub(super) fn push(&mut self, new: NewTerminal) {
+        let tags = new.tags.as_deref().unwrap_or_default();
+        self.tags += tags.len();
+        self.bytes += tags.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>();
+        self.bytes += new.id.as_str().len() + new.alias.as_ref().map_or(0, String::len);
+        self.terminals.push(new);
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.terminals.len() >= CHUNK_TERMINALS || self.bytes >= CHUNK_BYTES || self.tags >= CHUNK_TAGS
+    }
+
+    /// Its estimated memory.
+    pub(super) fn cost(&self) -> usize {
+        self.bytes + ITEM_COST * (self.terminals.len() + self.tags)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_encoded_request_has_every_field_of_the_request() {
+        let terminal = admin::NewTerminal { id: "tv".to_owned(), ..Default::default() };
+        let whole = admin::RegisterRequest { app: "shop".to_owned(), terminals: vec![terminal] };
+        let encoded = EncodedRequest::read(whole.encode_to_vec().into()).expect("a request");
+        assert_eq!(encoded.encode_to_vec(), whole.encode_to_vec());
+    }
+}
