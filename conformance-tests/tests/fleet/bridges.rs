@@ -132,6 +132,8 @@ fn nobody_else_can_use_or_change_the_terminal_of_a_bridge() {
     for command in ["terminal register", "terminal credential", "terminal revoke", "terminal kick"] {
         assert!(site.refused(&format!("{command} {id}")).contains("reserved"), "{command}");
     }
+    let file = site.file("terminals.csv", &format!("id\n{id}\n"));
+    assert!(site.refused(&format!("terminal register --from-file {file}")).contains("reserved"));
     site.set_user("eve", "pw", &[]);
     site.text("login add passwd --register");
     site.open(EDGE, &device("tv-1", "eve", "pw"));

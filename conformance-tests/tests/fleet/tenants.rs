@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use cluster_proto::admin::{self, apps_client::AppsClient};
+use cluster_proto::admin::{self, access_client::AccessClient, apps_client::AppsClient};
 use tokio::task::JoinSet;
 use tonic::{
     Request,
@@ -22,6 +22,13 @@ fn with_apps(apps: &[&str]) -> Site {
         site.text(&format!("app create {app}"));
     }
     site
+}
+
+fn endpoint(site: &Site) -> Endpoint {
+    let cluster = site.nodes.steady();
+    let tls = ClientTlsConfig::new().ca_certificate(Certificate::from_pem(&cluster.ca));
+    let url = format!("https://127.0.0.1:{}", cluster.nodes[0].ports.api);
+    Endpoint::from_shared(url).unwrap().tls_config(tls).unwrap()
 }
 
 struct Token {
@@ -45,6 +52,19 @@ impl Token {
         site.nodes.run(&["token", "list", "--token", &self.secret]).status.success()
     }
 
+    fn request<T>(&self, message: T) -> Request<T> {
+        let mut request = Request::new(message);
+        request.metadata_mut().insert("authorization", format!("Bearer {}", self.secret).parse().unwrap());
+        request
+    }
+
+    fn lists(&self, site: &Site, after: String, limit: u32) -> admin::ListTokensResponse {
+        let (endpoint, request) =
+            (endpoint(site), self.request(admin::ListTokensRequest { after, limit, ..Default::default() }));
+        let page = async { AccessClient::new(endpoint.connect_lazy()).list_tokens(request).await };
+        Runtime::new().unwrap().block_on(page).unwrap().into_inner()
+    }
+
     /// Issues `count` tokens for `app`, many at once.
     fn issues(&self, site: &Site, app: &str, count: usize) {
         const AT_ONCE: usize = 50;
@@ -54,21 +74,14 @@ impl Token {
             app: app.into(),
             ttl_s: 0,
         };
-        let cluster = site.nodes.steady();
-        let tls = ClientTlsConfig::new().ca_certificate(Certificate::from_pem(&cluster.ca));
-        let url = format!("https://127.0.0.1:{}", cluster.nodes[0].ports.api);
-        drop(cluster);
-        let endpoint = Endpoint::from_shared(url).unwrap().tls_config(tls).unwrap();
+        let endpoint = endpoint(site);
         Runtime::new().unwrap().block_on(async {
             let (channel, mut calls) = (endpoint.connect_lazy(), JoinSet::new());
             for _ in 0..count {
                 if calls.len() == AT_ONCE {
                     calls.join_next().await.unwrap().unwrap();
                 }
-                let (channel, mut request) = (channel.clone(), Request::new(message.clone()));
-                request
-                    .metadata_mut()
-                    .insert("authorization", format!("Bearer {}", self.secret).parse().unwrap());
+                let (channel, request) = (channel.clone(), self.request(message.clone()));
                 calls
                     .spawn(async move { drop(AppsClient::new(channel).issue_token(request).await.unwrap()) });
             }
@@ -132,6 +145,42 @@ fn tokens_are_listed_by_their_issuer_and_revoked_with_it() {
     assert_eq!(validity(), [false, true, true, true]);
     assert_eq!(site.json(&revoke)["issued_still_valid"], 0);
     assert_eq!(validity(), [false, false, false, true]);
+}
+
+#[test]
+fn the_cursor_of_an_apps_tokens_names_no_token_of_another_app() {
+    let site = with_apps(&["a", "b"]);
+    let [own, other] = ["own --app a", "other --app b"].map(|line| admin_token(&site, line));
+    own.issues(&site, "a", 4);
+    other.issues(&site, "b", 40);
+    let (mut listed, mut after) = (Vec::new(), String::new());
+    loop {
+        let page = own.lists(&site, after, 2);
+        listed.extend(page.tokens.into_iter().map(|token| token.id));
+        if page.next.is_empty() {
+            break;
+        }
+        assert_eq!(listed.last(), Some(&page.next));
+        after = page.next;
+    }
+    assert_eq!(listed.len(), 5);
+}
+
+#[test]
+fn apps_that_use_up_the_shared_bytes_of_event_filters_leave_another_its_own() {
+    let site = with_apps(&["last"]);
+    let choose = |app: &str, count: usize, len: usize| {
+        let topics: String = (0..count).map(|n| format!(" --topic {n:0len$}")).collect();
+        format!("events choose --app {app}{topics}")
+    };
+    // With 8 bytes for the app and 2 for each filter, each takes 64 KiB less 56 bytes.
+    for app in (0..16).map(|n| format!("app-{n}")) {
+        site.text(&format!("app create {app}"));
+        site.text(&choose(&app, 64, 1_021));
+    }
+    site.text(&choose("last", 2, 1_000));
+    assert!(site.refused(&choose("last", 3, 1_000)).contains("QUOTA_EXCEEDED"));
+    site.text(&choose("app-0", 63, 1_021));
 }
 
 #[test]
@@ -257,6 +306,15 @@ impl Drop for Trace {
     fn drop(&mut self) {
         let _ = self.child.kill().and_then(|()| self.child.wait());
     }
+}
+
+#[test]
+fn apps_that_use_up_the_shared_traces_leave_another_its_own() {
+    let site = with_apps(&["a", "b", "c", "d", "last"]);
+    let start = |app| Trace::start(&site, app, "tv");
+    let _shared: Vec<_> = ["a", "b", "c", "d"].into_iter().flat_map(|app| [app; 8]).map(start).collect();
+    let _own = ["last"; 2].map(start);
+    assert!(site.refused("trace terminal tv --for 1ms --app last").contains("TOO_MANY_TRACES"));
 }
 
 #[test]

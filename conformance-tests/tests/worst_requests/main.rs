@@ -1,162 +1,43 @@
 //! The worst requests of every method, against a node that may have 1 GiB of data.
 //!
-//! Lists are filled to 1 MiB, which is beyond what a node counts; `WORST_REQUESTS_FULL=1` fills all to the size limit.
+//! Lists are filled to 1 MiB, which is beyond what a node counts. `WORST_REQUESTS_FULL=1` fills all to the size limit, and
+//! lets the largest registration run to its end.
 #![allow(clippy::print_stdout, reason = "the test prints what it measures")]
 
-use std::{
-    fs,
-    io::{Read as _, Write as _},
-    net::TcpStream,
-    process::{Child, Command, Stdio},
-    thread,
-    time::Instant,
-};
+mod expanding;
+mod node;
 
-use chaos_tests::cluster::{Ports, find_binary};
+use std::{io::Write as _, thread};
+
 use cluster_proto::admin::DESCRIPTORS;
-use conformance_tests::{eventually, server::scratch, unique};
 use flate2::{Compression, write::GzEncoder};
 use prost_reflect::{
     DescriptorPool, FieldDescriptor, Kind, MessageDescriptor, MethodDescriptor,
-    bytes::{Buf as _, BufMut as _},
     prost::encoding::{WireType, encode_key, encode_varint},
 };
-use tonic::{
-    Request, Status,
-    codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder},
-    codegen::tokio_stream,
-    transport::Endpoint,
-};
+
+use self::node::Node;
 
 const MIB: usize = 1024 * 1024;
 const FULL: usize = 32 * MIB - 1024;
-const REFUSALS: [&str; 5] =
-    ["SCOPE_MISSING", "FIELD_TOO_LARGE", "REQUEST_MALFORMED", "TOO_MANY_CALLS", "failed to decode"];
-
-struct Node {
-    process: Child,
-    dir: std::path::PathBuf,
-    api: String,
-    admin: String,
-}
-
-impl Node {
-    fn start() -> Self {
-        let (dir, ports) = (scratch(&unique("worst")), Ports::allocate().expect("ports"));
-        let mut command = Command::new("prlimit");
-        command.arg("--data=1073741824").arg(find_binary().expect("the product"));
-        command.args(["dev", "--data-dir"]).arg(dir.join("data"));
-        let Ports { mqtt, ws, api, http, link } = ports;
-        for (flag, port) in
-            [("--mqtt", mqtt), ("--ws", ws), ("--api", api), ("--http", http), ("--link", link)]
-        {
-            command.args([flag, &format!("127.0.0.1:{port}")]);
-        }
-        // Each thread's stack and heap count as data, so the result must not depend on the number of cores.
-        command.env("TOKIO_WORKER_THREADS", "2");
-        let process = command.stdout(Stdio::null()).spawn().expect("prlimit");
-        let mut node = Self { process, dir, api: format!("127.0.0.1:{api}"), admin: String::new() };
-        eventually("the node is ready", || {
-            node.admin =
-                fs::read_to_string(node.dir.join("data/admin.token")).unwrap_or_default().trim().into();
-            node.json(&node.admin, "GET /v1/apps", b"").starts_with("HTTP/1.1 200")
-        });
-        node
-    }
-
-    fn token(&self, app: &str, scope: &str) -> String {
-        let body = format!(r#"{{"name": "test", "app": "{app}", "scopes": ["{scope}"]}}"#);
-        let response = self.json(&self.admin, "POST /v1/tokens", body.as_bytes());
-        response.split("\"token\":\"").nth(1).and_then(|rest| rest.split('"').next()).expect(&response).into()
-    }
-
-    /// The response, or why there is none.
-    fn json(&self, token: &str, route: &str, body: &[u8]) -> String {
-        let call = || {
-            let (mut stream, len, mut response) = (TcpStream::connect(&self.api)?, body.len(), String::new());
-            let headers =
-                format!("authorization: Bearer {token}\r\ncontent-length: {len}\r\nconnection: close");
-            stream.write_all(format!("{route} HTTP/1.1\r\nhost: node\r\n{headers}\r\n\r\n").as_bytes())?;
-            stream.write_all(body)?;
-            stream.read_to_string(&mut response).map(|_| response)
-        };
-        call().unwrap_or_else(|error| error.to_string())
-    }
-
-    fn grpc(&self, token: &str, method: &MethodDescriptor, message: Vec<u8>) -> String {
-        let call = async {
-            let endpoint = Endpoint::from_shared(format!("http://{}", self.api)).expect("an address");
-            let mut client = tonic::client::Grpc::new(endpoint.connect_lazy());
-            client.ready().await.expect("a lazy channel");
-            let mut request = Request::new(tokio_stream::once(message));
-            request.metadata_mut().insert("authorization", format!("Bearer {token}").parse().expect("ASCII"));
-            let path = format!("/{}/{}", method.parent_service().full_name(), method.name());
-            client.streaming(request, path.parse().expect("a path"), Raw).await?.into_inner().message().await
-        };
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
-        match runtime.block_on(call) {
-            Ok(_) => "OK".to_owned(),
-            Err(status) => format!("{} {}", status.message(), String::from_utf8_lossy(status.details())),
-        }
-    }
-
-    fn assert_alive(&self) {
-        assert!(self.json(&self.admin, "GET /v1/apps", b"").starts_with("HTTP/1.1 200"));
-        let status = fs::read_to_string(format!("/proc/{}/status", self.process.id())).expect("status");
-        status
-            .lines()
-            .filter(|line| line.contains("VmHWM") || line.contains("VmData"))
-            .for_each(|line| println!("{line}"));
-    }
-}
-
-impl Drop for Node {
-    fn drop(&mut self) {
-        let _ = (self.process.kill(), self.process.wait(), fs::remove_dir_all(&self.dir));
-    }
-}
-
-/// Sends bytes as they are, and ignores responses.
-struct Raw;
-
-impl Codec for Raw {
-    type Encode = Vec<u8>;
-    type Decode = ();
-    type Encoder = Self;
-    type Decoder = Self;
-
-    fn encoder(&mut self) -> Self {
-        Self
-    }
-
-    fn decoder(&mut self) -> Self {
-        Self
-    }
-}
-
-impl Encoder for Raw {
-    type Item = Vec<u8>;
-    type Error = Status;
-
-    fn encode(&mut self, message: Vec<u8>, into: &mut EncodeBuf<'_>) -> Result<(), Status> {
-        into.put_slice(&message);
-        Ok(())
-    }
-}
-
-impl Decoder for Raw {
-    type Item = ();
-    type Error = Status;
-
-    fn decode(&mut self, from: &mut DecodeBuf<'_>) -> Result<Option<()>, Status> {
-        from.advance(from.remaining());
-        Ok(Some(()))
-    }
-}
+const REFUSALS: [&str; 7] = [
+    "SCOPE_MISSING",
+    "OPERATOR_NEEDED",
+    "APP_NOT_ALLOWED",
+    "FIELD_TOO_LARGE",
+    "REQUEST_MALFORMED",
+    "TOO_MANY_CALLS",
+    "failed to decode",
+];
 
 fn methods() -> Vec<MethodDescriptor> {
     let pool = DescriptorPool::decode(DESCRIPTORS).expect("descriptors");
     pool.services().flat_map(|service| service.methods().collect::<Vec<_>>()).collect()
+}
+
+/// By its service and name: `Pushes.Push`.
+fn method(name: &str) -> MethodDescriptor {
+    methods().into_iter().find(|method| method.full_name() == format!("carillon.v1.{name}")).expect(name)
 }
 
 /// The HTTP method and a path.
@@ -232,13 +113,23 @@ fn gzip(bytes: &[u8]) -> Vec<u8> {
     packed.finish().expect("pack")
 }
 
-fn list_len() -> usize {
-    if std::env::var_os("WORST_REQUESTS_FULL").is_some() { FULL } else { MIB }
+fn is_full() -> bool {
+    std::env::var_os("WORST_REQUESTS_FULL").is_some()
 }
 
-fn assert_refused(what: &str, call: impl FnOnce() -> String) {
-    let (began, response) = (Instant::now(), call());
-    println!("{} ms {what}", began.elapsed().as_millis());
+fn list_len() -> usize {
+    if is_full() { FULL } else { MIB }
+}
+
+/// Prints the CPU time that the node used meanwhile.
+fn measured(node: &Node, what: &str, call: impl FnOnce() -> String) -> String {
+    let (before, response) = (node.cpu_ms(), call());
+    println!("{} ms of CPU: {what}", node.cpu_ms() - before);
+    response
+}
+
+fn assert_refused(node: &Node, what: &str, call: impl FnOnce() -> String) {
+    let response = measured(node, what, call);
     let is_clear = REFUSALS.iter().any(|refusal| response.contains(refusal));
     assert!(is_clear || response.contains("message length too large"), "{what}: {response:.500}");
 }
@@ -249,10 +140,10 @@ fn every_grpc_method_refuses_its_worst_requests() {
     for token in [node.token("default", "read"), node.admin.clone()] {
         for method in methods() {
             let name = method.full_name();
-            assert_refused(name, || node.grpc(&token, &method, deep_protobuf(&method.input())));
+            assert_refused(&node, name, || node.grpc(&token, &method, deep_protobuf(&method.input())));
             for path in lists(&method.input(), &mut Vec::new()) {
                 let message = filled_protobuf(&path, list_len());
-                assert_refused(name, || node.grpc(&token, &method, message));
+                assert_refused(&node, name, || node.grpc(&token, &method, message));
             }
         }
     }
@@ -265,14 +156,41 @@ fn every_json_route_refuses_its_worst_requests() {
     let deep = r#"{"audience":"#.repeat(1_000);
     for token in [node.token("default", "read"), node.admin.clone()] {
         for (route, method) in methods().iter().filter_map(|method| Some((route(method)?, method))) {
-            assert_refused(&route, || node.json(&token, &route, &gzip(deep.as_bytes())));
+            assert_refused(&node, &route, || node.json(&token, &route, &gzip(deep.as_bytes())));
             for path in lists(&method.input(), &mut Vec::new()) {
                 let body = filled_json(&path, list_len());
-                assert_refused(&route, || node.json(&token, &route, &body));
+                assert_refused(&node, &route, || node.json(&token, &route, &body));
             }
         }
     }
     node.assert_alive();
+}
+
+#[test]
+fn traces_and_methods_that_need_a_certificate_check_rights_before_decoding() {
+    let node = Node::start();
+    let reader = node.token("default", "read");
+    for (names, reason) in [
+        ("Diagnosis.Trace Diagnosis.TracePage", "SCOPE_MISSING"),
+        ("ThisNode.Report", "APP_NOT_ALLOWED"),
+        ("Cluster.Init Cluster.AcceptLoss Access.CheckToken", "OPERATOR_NEEDED"),
+        ("ThisNode.Edges ThisNode.Log ThisNode.Record ThisNode.Counted ThisNode.Follow", "OPERATOR_NEEDED"),
+    ] {
+        for name in names.split(' ') {
+            let response = node.grpc(&reader, &method(name), vec![0xff]);
+            assert!(response.contains(reason), "{name}: {response}");
+        }
+    }
+    assert!(node.json(&reader, "GET /v1/trace", b"{").contains("SCOPE_MISSING"));
+    assert!(node.grpc("", &method("ThisNode.Report"), vec![0xff]).contains("TOKEN_"));
+}
+
+#[test]
+fn a_body_that_unpacks_to_nothing_but_byte_order_marks_is_not_read_to_its_end() {
+    let node = Node::start();
+    let line = gzip(format!("{}\n", "\u{feff}".repeat(MIB)).as_bytes());
+    let response = measured(&node, "marks", || node.json(&node.admin, "POST /v1/pushes", &line.repeat(30)));
+    assert!(response.contains("the text is longer"), "{response}");
 }
 
 #[test]
@@ -281,7 +199,7 @@ fn many_requests_of_the_largest_size_are_refused_while_another_app_is_served() {
     node.json(&node.admin, "POST /v1/apps", br#"{"name": "other"}"#);
     let [reader, sender] = ["read", "send"].map(|scope| node.token("default", scope));
     let other = node.token("other", "terminals");
-    let batch = methods().into_iter().find(|method| method.name() == "PushBatch").expect("PushBatch");
+    let batch = method("Pushes.PushBatch");
     let path = &lists(&batch.input(), &mut Vec::new())[0];
     let (message, bomb) = (filled_protobuf(path, FULL), gzip(&filled_json(path, FULL)));
     assert!(node.json(&reader, "POST /v1/pushes:batch", &bomb).contains("SCOPE_MISSING"));
@@ -291,8 +209,10 @@ fn many_requests_of_the_largest_size_are_refused_while_another_app_is_served() {
     let register = format!(r#"{{"app": "other", "terminals": [{}]}}"#, terminals.join(","));
     thread::scope(|threads| {
         for _ in 0..12 {
-            threads.spawn(|| assert_refused("many", || node.grpc(&sender, &batch, message.clone())));
-            threads.spawn(|| assert_refused("bomb", || node.json(&sender, "POST /v1/pushes:batch", &bomb)));
+            threads.spawn(|| assert_refused(&node, "many", || node.grpc(&sender, &batch, message.clone())));
+            threads.spawn(|| {
+                assert_refused(&node, "bomb", || node.json(&sender, "POST /v1/pushes:batch", &bomb))
+            });
         }
         let response = node.json(&other, "POST /v1/terminals", register.as_bytes());
         assert!(response.contains(r#""registered":"5000""#), "{response}");
