@@ -11,7 +11,7 @@ use crate::{AppId, Epoch, Incarnation, Message, NodeId, TerminalId};
 
 /// Most filters of one app: each PUBLISH is compared with them.
 pub const FILTERS_MAX: usize = 64;
-/// Most bytes of the choices of all apps together: edges are sent them whole.
+/// Bytes of choices that all apps share, beside the small share of each. Edges are sent them whole.
 pub const CHOICES_LEN_MAX: usize = 1024 * 1024;
 
 /// Which events an app wants.
