@@ -1,6 +1,9 @@
 //! What docs/moving-from-mosquitto.md says, step by step.
 
 mod faults;
+mod line;
+mod publisher;
+mod queues;
 
 use std::{
     collections::BTreeSet,
@@ -84,7 +87,7 @@ impl Drop for Stop<'_> {
     }
 }
 
-/// Steps 2 and 3.
+/// Step 2.
 fn take_over(site: &Site, old: &Mosquitto) {
     let files = format!("{} {} {}", old.file("passwd"), old.file("acl"), old.save());
     let import = format!("import {files} --only users,rules,retained,terminals");
@@ -96,7 +99,6 @@ fn take_over(site: &Site, old: &Mosquitto) {
         [2, 1, 0]
     );
     site.text("login add passwd");
-    old.bridge(site, "--both #");
 }
 
 #[test]
@@ -110,6 +112,7 @@ fn five_hundred_terminals_move_in_three_slices_and_one_goes_back_and_nothing_ack
     old.open(&office("editor")).retain("news", "from before", 1);
 
     take_over(&site, &old);
+    old.bridge(&site, "--both #");
 
     let stops = AtomicBool::new(false);
     let sent = thread::scope(|scope| {

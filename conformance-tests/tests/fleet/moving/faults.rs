@@ -1,6 +1,19 @@
 //! A move while processes are killed.
+//!
+//! Each process is killed during both imports of a slice. The bridge's line is blocked from before the import's file is
+//! written until after the kill. So the bridge is behind in both directions, and a correct import cannot end too early for
+//! the kill.
 
-use super::*;
+use std::process::Output;
+
+use conformance_tests::nodes::Alone;
+
+use super::{line::Line, publisher::Publisher, *};
+
+/// So many messages for the slice are acknowledged between two steps.
+const BATCH: usize = 5;
+/// So many devices move at a time.
+const AT_ONCE: usize = 10;
 
 /// Only an edge, and never killed: moved devices and the command line use it.
 const STEADY: u64 = 4;
@@ -17,109 +30,216 @@ fn in_an_hour() -> String {
     (jiff::Timestamp::now() + jiff::SignedDuration::from_hours(1)).to_string()
 }
 
+#[derive(Clone, Copy, Debug)]
+enum Victim {
+    EdgeOfBridge,
+    Leader,
+    Mosquitto,
+}
+
 struct Move<'a> {
     site: &'a Site,
+    nodes: Alone<'a>,
     old: Mosquitto,
+    line: Line,
     devices: Vec<Device>,
-    /// Acknowledged messages, by the index of their device.
-    sent: Vec<(usize, String)>,
+    here: &'a Publisher,
+    there: &'a Publisher,
+    /// Imports with a kill so far.
+    kills: usize,
+    /// What mosquitto accepted after its last save and before a kill: the only loss that the page allows.
+    unsaved: BTreeSet<String>,
 }
 
 impl Move<'_> {
-    /// One message to every third device, beginning with `first`.
-    fn send(&mut self, mut sender: Client, first: usize) {
-        for n in (first..DEVICES).step_by(3) {
-            let text = format!("message {}", self.sent.len());
-            assert!(sender.publish(&format!("devices/tv-{n}/down"), &text, 1) < 0x80);
-            self.sent.push((n, text));
-        }
-    }
-
-    fn send_here(&mut self, first: usize) {
-        self.send(self.site.open(STEADY, &device("new-sender", "office", "pw")), first);
-    }
-
-    fn send_there(&mut self, first: usize) {
-        self.send(self.old.open(&device("old-sender", "office", "pw")), first);
-    }
-
-    fn import(&self, slice: &str) -> bool {
-        let output =
-            self.site.nodes.run(&["import", &self.old.save(), "--only", "sessions", "--where", slice]);
-        assert!(output.status.success() || !output.stderr.is_empty(), "a refusal says why");
-        output.status.success()
-    }
-
-    /// Step 4, from the point where the first import has or has not succeeded.
-    fn finish(&mut self, slice: &str, is_imported: bool) {
-        eventually("the first import succeeds", || is_imported || self.import(slice));
-        self.send_there(1);
-        eventually("the second import succeeds", || self.import(slice));
+    /// Step 4.
+    fn slice(&mut self, slice: &str, victim: Victim) {
         let meant = self.site.meant(slice);
-        for device in self.devices.iter_mut().filter(|device| meant.split(' ').any(|id| id == device.id)) {
-            device.move_to(self.site.nodes.mqtt(STEADY));
+        let members: Vec<_> =
+            (0..DEVICES).filter(|n| meant.split(' ').any(|id| id == self.devices[*n].id)).collect();
+        members.iter().filter_map(|n| self.devices[*n].client.take()).for_each(Client::hang_up);
+        for _ in 0..2 {
+            // First, so that the second file has only what the first import has waited for.
+            self.line.block();
+            self.nodes.heal();
+            let output = self.import_and_kill(slice, &members, victim);
+            if !output.status.success() {
+                self.repeat(slice, &String::from_utf8_lossy(&output.stderr));
+            }
+        }
+        self.nodes.heal();
+        let address = self.site.nodes.mqtt(STEADY);
+        let visit = |(n, device): &mut (usize, &mut Device)| match members.contains(n) {
+            true => device.move_to(address),
+            false => device.report(),
+        };
+        let mut devices: Vec<_> = self.devices.iter_mut().enumerate().collect();
+        thread::scope(|scope| {
+            for some in devices.chunks_mut(DEVICES / AT_ONCE) {
+                scope.spawn(|| some.iter_mut().for_each(visit));
+            }
+        });
+        println!("{}: {slice} has moved", jiff::Timestamp::now());
+    }
+
+    fn import_and_kill(&mut self, slice: &str, members: &[usize], victim: Victim) -> Output {
+        let (site, node) = (self.site, self.node_of(victim));
+        let (id, marker) = self.subscribe_to_marker(members[0]);
+        self.wait_for_messages(members);
+        let saved = self.there.acknowledged().len();
+        let file = self.copy();
+        self.wait_for_messages(members);
+        thread::scope(|scope| {
+            let running = scope.spawn(|| import(site, &file, slice));
+            eventually("the import has written sessions", || {
+                let answer = site.nodes.run(&["terminal", "subscriptions", &id]);
+                String::from_utf8_lossy(&answer.stdout).contains(&marker) || running.is_finished()
+            });
+            match node {
+                Some(node) => self.nodes.kill(node),
+                None => self.old.kill(),
+            }
+            assert!(
+                !running.is_finished(),
+                "the import ended before {victim:?} was killed: {:?}",
+                running.join()
+            );
+            println!("{}: {victim:?} was killed during an import of {slice}", jiff::Timestamp::now());
+            self.kills += 1;
+            if node.is_none() {
+                self.restart_mosquitto(saved, members);
+            }
+            self.line.reopen();
+            running.join().unwrap()
+        })
+    }
+
+    /// The leader and the bridge's edge are made two nodes, so that each kill hits one of them.
+    fn node_of(&self, victim: Victim) -> Option<u64> {
+        let leader = || self.site.json("cluster status")["leader"].as_u64().unwrap();
+        let edge = self.site.json("bridge list")["bridges"][0]["edge"].as_u64().unwrap();
+        assert!((1..STEADY).contains(&edge), "node {edge} runs the bridge");
+        if leader() == edge {
+            self.site.text(&format!("cluster transfer-leader {}", edge % 3 + 1));
+        }
+        match victim {
+            Victim::EdgeOfBridge => Some(edge),
+            Victim::Leader => Some(leader()),
+            Victim::Mosquitto => None,
         }
     }
 
-    fn bridge(&self) -> Value {
-        self.site.json("bridge list")["bridges"][0].take()
+    /// Gives a session at mosquitto a new subscription, which shows here when the next import has begun to write.
+    fn subscribe_to_marker(&self, n: usize) -> (String, String) {
+        let id = self.devices[n].id.clone();
+        let (mut client, marker) =
+            (self.old.open(&Device::connect(&id)), format!("devices/{id}/marker-{}", self.kills));
+        client.send(&build::subscribe(V311, 1, &[(&marker, 1)], &[]));
+        // Its messages are not acknowledged, and stay queued.
+        while !matches!(client.receive(), Packet::Suback(_)) {}
+        client.hang_up();
+        (id, marker)
+    }
+
+    fn wait_for_messages(&self, members: &[usize]) {
+        [self.here, self.there].iter().for_each(|publisher| publisher.wait_for(BATCH, members));
+    }
+
+    /// A new file, which no automatic save replaces.
+    fn copy(&self) -> String {
+        let copy = self.old.file("copy.db");
+        fs::copy(self.old.save(), &copy).unwrap();
+        copy
+    }
+
+    /// `saved`: so many of its publisher's messages were acknowledged before it last saved for certain.
+    fn restart_mosquitto(&mut self, saved: usize, members: &[usize]) {
+        self.there.wait_until_disconnected();
+        let file = fs::read(self.old.file("mosquitto.db")).unwrap();
+        let file = String::from_utf8_lossy(&file);
+        let recent = self.there.acknowledged().into_iter().skip(saved).map(|(_, text)| text);
+        self.unsaved.extend(recent.filter(|text| !file.contains(text)));
+        self.here.wait_for(BATCH, members);
+        self.old.start_again();
+    }
+
+    /// What a refusal tells the operator to do.
+    fn repeat(&self, slice: &str, why: &str) {
+        println!("the import of {slice} failed: {why}");
+        assert!(why.contains("Repeat the import") || why.contains("the outcome is unknown"), "{why}");
+        for _ in 0..2 {
+            eventually("the import succeeds", || import(self.site, &self.copy(), slice).status.success());
+        }
+    }
+
+    /// When the publishers have stopped. A last message takes the same way as all others.
+    fn check_devices(&mut self) {
+        assert!(self.old.open(&office("editor")).publish("news", "end", 1) < 0x80);
+        eventually("the bridge is connected", || {
+            self.site.json("bridge list")["bridges"][0]["connected"] == true
+        });
+        for Device { client, got, .. } in &mut self.devices {
+            got.extend(client.as_mut().unwrap().texts_until("end"));
+        }
+        let sent = [self.here.acknowledged(), self.there.acknowledged()].concat();
+        let missing = sent.iter().filter(|(n, text)| !self.devices[*n].got.contains(text));
+        let (unsaved, lost): (Vec<_>, Vec<_>) = missing.partition(|(_, text)| self.unsaved.contains(text));
+        println!("of {} acknowledged messages, mosquitto had not saved {}", sent.len(), unsaved.len());
+        assert!(lost.is_empty(), "{} acknowledged messages are lost, by device: {lost:?}", lost.len());
+    }
+
+    fn check_reports(&self) {
+        assert!(self.site.open(STEADY, &office("editor")).publish("devices/last/up", "end", 1) < 0x80);
+        let got = BTreeSet::from_iter(self.old.open(&office("reports").resume()).texts_until("end"));
+        let said = self.devices.iter().flat_map(|device| &device.said);
+        let lost: Vec<_> = said.filter(|text| !got.contains(*text)).collect();
+        assert!(lost.is_empty(), "acknowledged messages of devices are lost: {lost:?}");
     }
 }
 
+fn import(site: &Site, file: &str, slice: &str) -> Output {
+    site.nodes.run(&["import", file, "--only", "sessions", "--where", slice, "--timeout", "60s"])
+}
+
+fn office(id: &str) -> Connect {
+    device(id, "office", "pw")
+}
+
+/// Step 3.
+fn add_bridge(site: &Site, line: &Line) {
+    let (address, password) = (line.address, site.file("password", "pw"));
+    site.text(&format!("bridge add old mqtt://{address} --user office --password-file {password} --both #"));
+    eventually("the bridge is connected", || site.json("bridge list")["bridges"][0]["connected"] == true);
+}
+
 #[test]
-fn five_hundred_terminals_lose_nothing_while_the_bridges_edge_the_leader_and_mosquitto_are_killed() {
+fn kills_of_the_bridges_edge_the_leader_and_mosquitto_during_imports_lose_only_what_mosquitto_had_not_saved()
+{
     let site = three_control_nodes();
-    let old = Mosquitto::start(&site);
+    let old = Mosquitto::with(&site, "autosave_interval 10\n");
     let devices = (0..DEVICES).map(|n| Device::new(n, &old)).collect();
-    old.open(&device("editor", "office", "pw")).retain("news", "from before", 1);
-    let reports = || old.open(&device("reports", "office", "pw").resume());
+    old.open(&office("editor")).retain("news", "from before", 1);
     take_over(&site, &old);
-    assert_eq!(reports().subscribe("devices/+/up", 1), 1);
-    let mut it = Move { site: &site, old, devices, sent: Vec::new() };
+    let line = Line::to(old.address);
+    add_bridge(&site, &line);
+    assert_eq!(old.open(&office("reports").resume()).subscribe("devices/+/up", 1), 1);
 
-    let mut nodes = site.nodes.alone();
-    nodes.kill(it.bridge()["edge"].as_u64().filter(|edge| *edge != STEADY).unwrap());
-    it.send_here(0);
-    it.send_there(2);
-    it.finish("sample:0-30%", false);
-    nodes.heal();
-
-    it.send_here(1);
-    let leader = site.json("cluster status")["leader"].as_u64().unwrap();
-    let is_imported = thread::scope(|scope| {
-        let file = it.old.save();
-        let site = &site;
-        let import = scope.spawn(move || {
-            site.nodes.run(&["import", &file, "--only", "sessions", "--where", "sample:30-60%"])
-        });
-        nodes.kill(leader);
-        it.send_there(0);
-        import.join().unwrap().status.success()
+    let (here, there) =
+        (&Publisher::new("here", site.nodes.mqtt(STEADY)), &Publisher::new("there", old.address));
+    let (nodes, unsaved) = (site.nodes.alone(), BTreeSet::new());
+    let mut it = Move { site: &site, nodes, old, line, devices, here, there, kills: 0, unsaved };
+    let stops = AtomicBool::new(false);
+    thread::scope(|scope| {
+        let _stop = Stop(&stops);
+        scope.spawn(|| here.run(&stops));
+        scope.spawn(|| there.run(&stops));
+        it.slice("sample:0-30%", Victim::EdgeOfBridge);
+        it.slice("sample:30-60%", Victim::Leader);
+        it.slice("sample:60-100%", Victim::Mosquitto);
     });
-    it.finish("sample:30-60%", is_imported);
-    nodes.heal();
-
-    // mosquitto itself loses what it has accepted since it last saved, so nothing is on its way to it.
-    eventually("nothing waits", || it.bridge()["waiting"] == 0);
-    let file = it.old.save();
-    it.old.kill();
-    it.send_here(2);
-    let why = site.refused(&format!("import {file} --only sessions --where sample:60-100% --timeout 3s"));
-    assert!(why.contains("do not move their devices yet: the bridge \"old\""), "{why}");
-    it.old.start_again();
-    it.finish("sample:60-100%", false);
-
-    for (n, text) in it.sent {
-        let Device { client, got, .. } = &mut it.devices[n];
-        while !got.contains(&text) {
-            got.insert(client.as_mut().unwrap().take().text());
-        }
-    }
-    let mut reports = it.old.open(&device("reports", "office", "pw").resume());
-    let mut missing: BTreeSet<_> = it.devices.into_iter().flat_map(|device| device.said).collect();
-    while !missing.is_empty() {
-        missing.remove(&reports.take().text());
-    }
+    it.check_devices();
+    it.check_reports();
+    assert_eq!(site.json("bridge list")["bridges"][0]["losses"], json!([]));
 }
 
 #[test]

@@ -1,0 +1,44 @@
+//! Imported queues, with and without `--unchecked-queues`.
+
+use super::*;
+
+/// Imports three queued messages of `tv-1`: one of a subscription that it has ended, one of a subscription that the rules
+/// here refuse, and one that is in order. Answers what the import tells, and what the device then receives.
+fn import_queue(options: &str) -> (Value, Vec<String>) {
+    let site = Site::new();
+    let old = Mosquitto::start(&site);
+    let queued = [("devices/tv-1/ended", "ended"), ("devices/tv-1/down", "refused"), ("news", "allowed")];
+    let mut client = old.open(&Device::connect("tv-1"));
+    assert_eq!(queued.map(|(topic, _)| client.subscribe(topic, 1)), [1; 3]);
+    let mut editor = old.open(&device("editor", "office", "pw"));
+    for (topic, text) in queued {
+        assert_eq!((editor.publish(topic, text, 1), client.message().text()), (0, text.to_owned()));
+    }
+    client.unsubscribe(&["devices/tv-1/ended"]);
+    client.bye();
+
+    site.text(&format!("import {}", old.file("passwd")));
+    site.nodes.command(&["login", "rules", "set", "allow subscribe news"]);
+    site.text("login add passwd");
+    let import = format!("import {}{options}", old.save());
+    let told = site.json(&import);
+    assert_eq!(site.json(&import)["queued"]["taken"], 0, "a repeated import pushes nothing again");
+    site.push("terminal:tv-1", "end", &[]);
+    (told, site.open(EDGE, &Device::connect("tv-1")).texts_until("end"))
+}
+
+#[test]
+fn an_imported_queue_needs_a_subscription_that_the_rules_allow() {
+    let (told, received) = import_queue("");
+    assert_eq!(received, ["allowed"]);
+    assert_eq!(told["queued"]["taken"], 2);
+    assert!(told["left_out"].to_string().contains("(see --unchecked-queues) are left out: 1"), "{told}");
+}
+
+#[test]
+fn unchecked_queues_are_delivered_without_a_subscription_and_against_the_rules() {
+    let (told, received) = import_queue(" --unchecked-queues");
+    assert_eq!(received, ["ended", "refused", "allowed"]);
+    assert_eq!(told["queued"]["taken"], 3);
+    assert!(!told["left_out"].to_string().contains("--unchecked-queues"), "{told}");
+}
