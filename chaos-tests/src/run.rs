@@ -9,6 +9,7 @@ use std::{
 };
 
 use anyhow::{Context, Error, Result, anyhow, ensure};
+use cluster_proto::Level;
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use tokio::{task::JoinSet, time::sleep};
 
@@ -17,7 +18,7 @@ use crate::{
     checks,
     cluster::{Cluster, Doors, Node, Setup, wait_until},
     evidence::{Digest, Evidence, FinalStatus, Key, Look, Probe, State, Terminal, now_ms},
-    features::{self, Features},
+    features::{self, Features, Tenants},
     load::{Load, push_to, push_to_online},
     terminal::{Handle, PASSWORD, Profile, retained},
     world::World,
@@ -77,6 +78,7 @@ pub struct Run {
     load: Load,
     seed: u64,
     features: Option<Features>,
+    tenants: Option<Tenants>,
     /// How many receptions and probes there were after the last disturbance.
     told: (usize, usize),
 }
@@ -105,6 +107,7 @@ impl Run {
             load,
             seed,
             features: None,
+            tenants: None,
             told: (0, 0),
         })
     }
@@ -115,6 +118,14 @@ impl Run {
         self.features = Some(
             Box::pin(Features::start(&self.cluster, &self.api, &self.world, &terminals, self.seed)).await?,
         );
+        Ok(())
+    }
+
+    /// Adds owners and a second app, if the cluster has the level for them. The operator's program must have it too.
+    pub(crate) async fn start_tenants(&mut self) -> Result<()> {
+        if self.api.cluster_status().await?.level >= Level::RECOVERY.number() {
+            self.tenants = Some(Box::pin(Tenants::start(&self.cluster, &self.world)).await?);
+        }
         Ok(())
     }
 
@@ -177,6 +188,9 @@ impl Run {
         self.look().await?;
         for node in self.cluster.nodes.iter().filter(|_| self.features.is_some()) {
             features::check_guards(node, &self.world).await?;
+        }
+        if let Some(tenants) = &mut self.tenants {
+            tenants.probe(&self.cluster, &self.world).await?;
         }
         let digests = Api::new(&self.cluster)?.digests().await;
         self.world.evidence().digests.extend(digests);
@@ -255,8 +269,10 @@ impl Run {
         let finals = final_statuses(&api, &self.world).await?;
         self.world.evidence().finals = finals;
         look_for_lost(&api, &self.world).await?;
-        let digests = equal_positions(&self.cluster).await?;
         wait_complete(&self.world).await;
+        // Their logins write to the log, which must stand still for the digests.
+        drop(self.tenants);
+        let digests = equal_positions(&self.cluster).await?;
         if let Some(features) = self.features {
             features.finish(&self.api, &self.world).await?;
         }

@@ -117,6 +117,7 @@ async fn open(run: &mut Run, opening: &Opening, tell: impl FnMut(String)) -> Res
         opening.perform(run, tell).await?;
         run.start_features().await?;
     }
+    run.start_tenants().await?;
     issue_send_token(run).await
 }
 

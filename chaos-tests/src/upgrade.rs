@@ -107,6 +107,8 @@ pub async fn run(options: &Options, mut tell: impl FnMut(String)) -> Result<Repo
         }
     }
     tell(upgrade.wait_raised().await?);
+    upgrade.run.cluster.set_binary(&options.new);
+    upgrade.run.start_tenants().await?;
     tell(upgrade.try_old_release().await?);
     let experience = upgrade.run.api.experience().clone();
     let mut report = upgrade.run.finish().await?;

@@ -13,7 +13,9 @@ pub(super) fn violations(evidence: &Evidence) -> Vec<Violation> {
         record.accepted_wrong_password.iter().map(|id| format!("node {id} accepted a wrong password"));
     let granted =
         record.granted_forbidden.iter().map(|id| format!("node {id} granted a forbidden subscription"));
-    denied.chain(accepted).chain(granted).collect()
+    let subscribers =
+        record.denied_subscribers.iter().map(|(id, at)| format!("the login of {id} was denied at {at}"));
+    denied.chain(subscribers).chain(accepted).chain(granted).collect()
 }
 
 #[cfg(test)]
@@ -25,8 +27,9 @@ mod tests {
     fn each_wrong_answer_is_found() {
         let mut evidence = clean();
         evidence.features.denied.push((ONE, 5));
+        evidence.features.denied_subscribers.push(("worker-1", 5));
         evidence.features.accepted_wrong_password.push(2);
         evidence.features.granted_forbidden.push(3);
-        assert_eq!(violations(&evidence).len(), 3);
+        assert_eq!(violations(&evidence).len(), 4);
     }
 }

@@ -16,6 +16,7 @@ mod retained;
 mod rollbacks;
 mod schedule;
 mod sessions;
+mod tenants;
 
 #[cfg(test)]
 mod made_up;
@@ -34,7 +35,7 @@ const ROLLBACKS: Check = ("only a restore or recovery loses pushes", rollbacks::
 const ONCE: Check = ("a push exists at most once", once::violations);
 
 /// Those that read the evidence without what restores and recoveries lost.
-pub const ALL: [Check; 15] = [
+pub const ALL: [Check; 16] = [
     ("accepted pushes reach everyone", at_least_once::violations),
     ("delivered means acknowledged", acknowledged::violations),
     ("nobody else receives it", audience::violations),
@@ -50,6 +51,7 @@ pub const ALL: [Check; 15] = [
     ("shares, bridges, events and webhooks miss nothing", consumers::violations),
     ("labels find their pushes", labels::violations),
     ("logins and rules hold", logins::violations),
+    ("owners and apps keep what is theirs", tenants::violations),
 ];
 
 /// Every violation of every invariant, with the invariant's name; at most `each` of one kind.
@@ -67,7 +69,9 @@ pub(crate) fn certain(evidence: &Evidence, each: usize) -> Vec<Violation> {
 /// Whether everything accepted and not lost has come to everyone it had to come to.
 pub fn is_complete(evidence: &Evidence) -> bool {
     let surviving = evidence.surviving();
-    at_least_once::is_complete(&surviving) && consumers::missing(&surviving).is_empty()
+    at_least_once::is_complete(&surviving)
+        && consumers::missing(&surviving).is_empty()
+        && tenants::missing(&surviving).is_empty()
 }
 
 fn named((name, check): Check, evidence: &Evidence, each: usize) -> Vec<Violation> {

@@ -36,6 +36,22 @@ pub struct Record {
     pub accepted_wrong_password: Vec<u64>,
     /// Nodes that granted a subscription which the rules forbid.
     pub granted_forbidden: Vec<u64>,
+    /// Client ids of subscribers whose right login was denied, and when.
+    pub denied_subscribers: Vec<(&'static str, u64)>,
+    /// From when there are owners and a second app, ms since the epoch.
+    pub tenants_since_ms: Option<u64>,
+    /// Messages that the terminals of password users received, by client id.
+    pub owned: BTreeMap<&'static str, BTreeSet<Key>>,
+    /// Logins that must be refused and were admitted, and when.
+    pub intrusions: Vec<(&'static str, u64)>,
+    /// How often each of those logins was refused.
+    pub refusals: BTreeMap<&'static str, usize>,
+    /// The pushes of the second app.
+    pub second_pushes: BTreeSet<Key>,
+    /// Messages that the terminals of the second app received, by client id.
+    pub second_received: BTreeMap<&'static str, BTreeSet<Key>>,
+    /// Values of a claim that did not replace the tag of their terminal.
+    pub stale_tags: Vec<u64>,
 }
 
 impl Record {
@@ -44,13 +60,16 @@ impl Record {
         self.since_ms?;
         Some(format!(
             "{} messages shared and {} bridged out, {} events read and {} posted, \
-             receipts of {} pushes posted, {} pushes found by label",
+             receipts of {} pushes posted, {} pushes found by label, \
+             {} intruders refused, {} pushes in a second app",
             self.shared.len(),
             self.bridged.len(),
             self.streamed.len(),
             self.posted.len(),
             self.receipts.len(),
-            self.labelled.len()
+            self.labelled.len(),
+            self.refusals.values().sum::<usize>(),
+            self.second_pushes.len()
         ))
     }
 }

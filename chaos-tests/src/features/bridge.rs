@@ -17,7 +17,7 @@ use tokio::{
     time::sleep,
 };
 
-use super::subscriber::Subscriber;
+use super::{subscriber::Subscriber, user::User};
 use crate::{
     cluster::{Cluster, Ports, READY_LIMIT, wait_until},
     evidence::{Evidence, Key, Origin, Push},
@@ -50,10 +50,11 @@ impl Bridge {
         let (mut subscriber, mut publisher) = (JoinSet::new(), JoinSet::new());
         let listener = Subscriber {
             id: "listener",
-            password: None,
+            users: vec![User("", String::new())],
             addresses: vec![address],
-            filter: CHAT.to_owned(),
-            received: |record| &mut record.bridged,
+            filters: vec![CHAT.to_owned()],
+            stays: Duration::MAX,
+            received: |record, _| &mut record.bridged,
         };
         listener.start(world, &mut subscriber).await?;
         let url = format!("mqtt://{address}");

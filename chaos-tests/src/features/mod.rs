@@ -2,22 +2,27 @@
 //!
 //! What terminals publish to [`CHAT`] goes to a shared subscription, over a bridge to mosquitto, into the event stream
 //! and to a webhook. Messages come in over the same bridge, receipts go to a second webhook, some terminals log in by
-//! password, a rule forbids one topic, and pushes have labels.
+//! password, a rule forbids one topic, and pushes have labels. [`Tenants`] adds owners and a second app.
 
 mod bridge;
 mod events;
+mod intruder;
 mod labels;
 mod logins;
+mod owners;
+mod second_app;
 mod subscriber;
+mod tenants;
+mod user;
 mod webhooks;
 
-use std::{net::Ipv4Addr, sync::Arc};
+use std::{net::Ipv4Addr, sync::Arc, time::Duration};
 
 use anyhow::{Context, Result};
 use tokio::task::JoinSet;
 
-use self::{bridge::Bridge, events::Reader, subscriber::Subscriber, webhooks::Receiver};
-pub(crate) use self::{bridge::wait_passed, logins::check_guards};
+use self::{bridge::Bridge, events::Reader, subscriber::Subscriber, user::User, webhooks::Receiver};
+pub(crate) use self::{bridge::wait_passed, logins::check_guards, tenants::Tenants};
 use crate::{
     api::Api,
     cluster::Cluster,
@@ -57,10 +62,11 @@ impl Features {
         for id in WORKERS {
             let worker = Subscriber {
                 id,
-                password: Some(PASSWORD),
-                addresses: cluster.machines().map(|node| node.at(node.ports.mqtt)).collect(),
-                filter: format!("$share/workers/{CHAT}"),
-                received: |record| &mut record.shared,
+                users: vec![User("", PASSWORD.to_owned())],
+                addresses: user::addresses(cluster),
+                filters: vec![format!("$share/workers/{CHAT}")],
+                stays: Duration::MAX,
+                received: |record, _| &mut record.shared,
             };
             worker.start(world, &mut workers).await?;
         }

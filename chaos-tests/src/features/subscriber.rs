@@ -9,10 +9,11 @@ use tokio::{
     time::{sleep, timeout},
 };
 
+use super::user::User;
 use crate::{
     cluster::READY_LIMIT,
-    evidence::{Key, Record},
-    terminal::connection::{Connection, Incoming, Login},
+    evidence::{Key, Record, now_ms},
+    terminal::connection::{Connection, Incoming, is_denied},
     world::World,
 };
 
@@ -20,12 +21,15 @@ const BETWEEN_CONNECTIONS: Duration = Duration::from_millis(100);
 
 pub(super) struct Subscriber {
     pub(super) id: &'static str,
-    pub(super) password: Option<&'static str>,
+    /// They take turns. One with an empty password is anonymous.
+    pub(super) users: Vec<User>,
     /// Tried in turn.
     pub(super) addresses: Vec<SocketAddrV4>,
-    pub(super) filter: String,
-    /// Where it records.
-    pub(super) received: fn(&mut Record) -> &mut BTreeSet<Key>,
+    pub(super) filters: Vec<String>,
+    /// It hangs up after this, and logs in again.
+    pub(super) stays: Duration,
+    /// Where the client with this id records.
+    pub(super) received: for<'a> fn(&'a mut Record, &'static str) -> &'a mut BTreeSet<Key>,
 }
 
 impl Subscriber {
@@ -33,9 +37,13 @@ impl Subscriber {
     pub(super) async fn start(self, world: &Arc<World>, tasks: &mut JoinSet<()>) -> Result<()> {
         let (id, world, (subscribed, mut is_subscribed)) = (self.id, world.clone(), watch::channel(false));
         tasks.spawn(async move {
-            for address in self.addresses.iter().cycle() {
-                // Faults end connections; the checks look only at what arrived.
-                drop(self.receive(*address, &world, &subscribed).await);
+            for (address, user) in self.addresses.iter().cycle().zip(self.users.iter().cycle()) {
+                let ended =
+                    timeout(self.stays, self.receive(user.connect(id, *address), &world, &subscribed));
+                // Faults end connections, but never deny a login.
+                if ended.await.is_ok_and(|ended| ended.is_err_and(|error| is_denied(&error))) {
+                    world.evidence().features.denied_subscribers.push((id, now_ms()));
+                }
                 sleep(BETWEEN_CONNECTIONS).await;
             }
         });
@@ -46,21 +54,19 @@ impl Subscriber {
 
     async fn receive(
         &self,
-        address: SocketAddrV4,
+        mut connection: Connection,
         world: &World,
         subscribed: &watch::Sender<bool>,
     ) -> Result<()> {
-        let token = self.password.map(str::to_owned);
-        let login = Login { id: self.id.to_owned(), token, address, persistent: true, will: None };
-        let mut connection = Connection::v5(&login);
         if !*subscribed.borrow() {
-            connection.subscribe(std::slice::from_ref(&self.filter))?;
+            connection.subscribe(&self.filters)?;
         }
         loop {
             match connection.next().await? {
                 Incoming::Subscribed => drop(subscribed.send_replace(true)),
                 Incoming::Message { payload, receipt } => {
-                    (self.received)(&mut world.evidence().features).extend(Key::from_payload(&payload));
+                    (self.received)(&mut world.evidence().features, self.id)
+                        .extend(Key::from_payload(&payload));
                     connection.acknowledge(&receipt)?;
                 }
                 _ => {}

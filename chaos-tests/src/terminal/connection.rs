@@ -77,15 +77,19 @@ impl Connection {
         Self::V4(client, Box::new(events))
     }
 
+    /// MQTT 5 needs no user name: a credential names its app.
     pub(crate) fn v5(login: &Login) -> Self {
+        Self::v5_as("", login)
+    }
+
+    pub(crate) fn v5_as(user: &str, login: &Login) -> Self {
         let mut options =
             v5::MqttOptions::new(&login.id, login.address.ip().to_string(), login.address.port());
         options.set_clean_start(!login.persistent).set_outgoing_inflight_upper_limit(IN_FLIGHT);
         options.set_session_expiry_interval(login.persistent.then_some(SESSION_EXPIRY_S));
         options.set_keep_alive(KEEP_ALIVE).set_manual_acks(true).set_connection_timeout(CONNECT_LIMIT_S);
         if let Some(token) = &login.token {
-            // MQTT 5 needs no user name: the credential names its app.
-            options.set_credentials("", token);
+            options.set_credentials(user, token);
         }
         if let Some(Message { topic, payload, retain }) = login.will.clone() {
             let qos = v5::mqttbytes::QoS::AtLeastOnce;

@@ -32,9 +32,9 @@ pub const CHAT: &str = "chat/room";
 /// The topic that comes in over the bridge.
 pub const OUTSIDE: &str = "outside/news";
 /// The topic of wills.
-const WILLS: &str = "wills";
+pub(crate) const WILLS: &str = "wills";
 /// Each terminal that publishes keeps a retained message in a topic below it.
-const KEPT: &str = "kept";
+pub(crate) const KEPT: &str = "kept";
 /// Terminals are registered with this tag; its values are the numbers below [`GROUPS`].
 pub const GROUP: &str = "group";
 /// How many groups there are.
