@@ -80,6 +80,8 @@ pub struct Message {
     pub payload_is_utf8: Option<bool>,
     /// In their order.
     pub user_properties: Vec<(String, String)>,
+    /// In a queue: the broker's number of the message, which is the same in later files.
+    pub stored_as: Option<[u8; 8]>,
 }
 
 /// One who logs in with a password.

@@ -52,6 +52,7 @@ fn a_real_database_gives_retained_messages_sessions_and_queues() {
         correlation_data: Some(b"cd".into()),
         payload_is_utf8: Some(true),
         user_properties: vec![("k".into(), "v".into())],
+        stored_as: None,
     };
     assert_eq!(
         found.retained,

@@ -105,7 +105,7 @@ impl<'a> Db<'a> {
             Chunk::Queued { client_id, id, qos, .. } => {
                 let (session, message) = (self.sessions.get_mut(client_id)?, self.messages.get(&id)?);
                 if !is_sys(&message.topic) {
-                    let copy = || Arc::new(Message { qos, ..message.clone() });
+                    let copy = || Arc::new(Message { qos, stored_as: Some(id), ..message.clone() });
                     session.queued.push(Arc::clone(self.deliveries.entry((id, qos)).or_insert_with(copy)));
                 }
             }

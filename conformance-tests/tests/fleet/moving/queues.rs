@@ -1,4 +1,4 @@
-//! Imported queues, with and without `--unchecked-queues`.
+//! The messages that mosquitto has queued for a session.
 
 use super::*;
 
@@ -41,4 +41,27 @@ fn unchecked_queues_are_delivered_without_a_subscription_and_against_the_rules()
     assert_eq!(received, ["ended", "refused", "allowed"]);
     assert_eq!(told["queued"]["taken"], 3);
     assert!(!told["left_out"].to_string().contains("--unchecked-queues"), "{told}");
+}
+
+#[test]
+fn a_later_import_brings_a_new_message_that_equals_one_of_the_first_file() {
+    let site = Site::new();
+    let mut old = Mosquitto::start(&site);
+    let mut client = old.open(&Device::connect("tv-1"));
+    client.subscribe("news", 1);
+    let mut editor = old.open(&device("editor", "office", "pw"));
+    editor.publish("news", "on", 1);
+    let first = client.message();
+    site.text(&format!("import {}", old.save()));
+
+    client.acknowledge(&first);
+    client.bye();
+    assert_eq!(["off", "on"].map(|text| editor.publish("news", text, 1)), [0, 0]);
+    site.text(&format!("import {}", old.save()));
+    old.stop();
+    old.start_again();
+    assert_eq!(site.json(&format!("import {}", old.save()))["queued"]["taken"], 0, "after a restart");
+
+    site.push("terminal:tv-1", "end", &[]);
+    assert_eq!(site.open(EDGE, &site.terminal("tv-1").resume()).texts_until("end"), ["on", "off", "on"]);
 }

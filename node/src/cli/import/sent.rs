@@ -128,7 +128,8 @@ async fn check_queues<T>(queued: &[(String, Vec<T>)], client: &mut Client) -> Re
     Ok(())
 }
 
-/// The key of each is made of what it says and how often that was said before it, so it is the same in a later file.
+/// The key of each push is the same in a later file. It is made of the content, the broker's number of the message, and
+/// how often both came before. Without that number, a new message would count as an equal one that has left the queue.
 fn pushes(
     app: &str,
     id: &str,
@@ -148,7 +149,9 @@ fn pushes(
             properties,
             ..Default::default()
         };
-        let digest = format!("{:x}", Sha256::digest(push.encode_to_vec()));
+        let number = message.stored_as.as_ref().map_or(&[][..], |number| number);
+        let digest =
+            format!("{:x}", Sha256::new_with_prefix(push.encode_to_vec()).chain_update(number).finalize());
         let times = said.entry(digest.clone()).and_modify(|times| *times += 1).or_default();
         let idempotency_key = format!("import-{digest}-{times}");
         admin::PushRequest { app: app.to_owned(), ttl_ms, idempotency_key, ignore_opt_out: true, ..push }
