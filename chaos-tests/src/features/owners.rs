@@ -5,6 +5,8 @@
 use std::{fs, sync::Arc};
 
 use anyhow::Result;
+use base64::{Engine, prelude::BASE64_STANDARD};
+use ring::digest;
 use tokio::task::JoinSet;
 
 use super::{
@@ -35,12 +37,7 @@ pub(super) async fn start(
     world: &Arc<World>,
     tasks: &mut JoinSet<()>,
 ) -> Result<Vec<Attempt>> {
-    let file = cluster.dir().join("owners");
-    fs::write(
-        &file,
-        [OWNER, INTRUDER, CREW[0], CREW[1]].map(|name| format!("{name}:{PASSWORD}\n")).concat(),
-    )?;
-    cluster.command(&["login", "passwd", "import", &file.to_string_lossy(), "--hash", "plain"]).await?;
+    add_users(cluster).await?;
     for step in STEPS {
         cluster.command(&step.split(' ').collect::<Vec<_>>()).await?;
     }
@@ -64,6 +61,16 @@ pub(super) async fn start(
         Attempt { what: "another user as an owned terminal", id: OWNED, user: user(INTRUDER) },
         Attempt { what: "a user without the prefix as a shared terminal", id: SHARED, user: user(INTRUDER) },
     ])
+}
+
+/// Their hash is a fast one: every edge checks each password again after every restart.
+async fn add_users(cluster: &Cluster) -> Result<()> {
+    let hash = digest::digest(&digest::SHA256, PASSWORD.as_bytes());
+    let hash = BASE64_STANDARD.encode(hash);
+    let lines = [OWNER, INTRUDER, CREW[0], CREW[1]].map(|name| format!("{name}:$sha256-prefix$${hash}\n"));
+    let file = cluster.dir().join("owners");
+    fs::write(&file, lines.concat())?;
+    cluster.command(&["login", "passwd", "import", &file.to_string_lossy()]).await.map(drop)
 }
 
 fn user(name: &'static str) -> User {
