@@ -3,6 +3,7 @@
 //! Each process is killed during both imports of a slice. The bridge's line is blocked from before the import's file is
 //! written until after the kill. So the bridge is behind in both directions, and a correct import cannot end too early for
 //! the kill.
+#![allow(clippy::print_stdout, reason = "the trace of a failed test")]
 
 use std::process::Output;
 
