@@ -143,16 +143,22 @@ fn a_will_that_the_rules_refuse_by_then_is_not_published() {
     site.nodes.command(&["login", "rules", "set", "allow all users/{alias}", "allow subscribe users/+"]);
     let mut watcher = site.open(EDGE, &site.terminal("watcher"));
     assert_eq!(watcher.subscribe("users/+", 1), 1);
-    for (alias, logs_out) in [("ann", true), ("bob", false)] {
+    let connect = |alias| {
         site.text(&format!("terminal register box --alias {alias}"));
-        let topic = format!("users/{alias}");
-        let mut client = site.open(EDGE, &site.terminal("box").will(build::Will::new(&topic, alias)));
-        if logs_out {
-            site.text("terminal logout box");
-            site.push("terminal:box", "after the logout", &[]);
-            client.take();
+        site.open(EDGE, &site.terminal("box").will(build::Will::new(&format!("users/{alias}"), alias)))
+    };
+    // The takeover races with the end of the old connection.
+    for is_taken_over in [false].into_iter().chain([true; 8]) {
+        let mut ann = connect("ann");
+        site.text("terminal logout box");
+        site.push("terminal:box", "after the logout", &[]);
+        ann.take();
+        if is_taken_over {
+            site.open(EDGE, &site.terminal("box")).bye();
+        } else {
+            ann.hang_up();
         }
-        client.hang_up();
     }
+    connect("bob").hang_up();
     assert_eq!(watcher.take().text(), "bob");
 }

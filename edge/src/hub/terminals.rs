@@ -323,7 +323,8 @@ impl Hub {
         }
         let binding = self.bindings.unbind(app, &terminal, conn);
         let asked = self.unbinding.remove(&conn);
-        let is_answered = ended_by_leader || binding.is_none();
+        // Only the Unbind says that the will is discarded, so the next connection must wait for it.
+        let is_answered = (ended_by_leader && will == WillFate::Publish) || binding.is_none();
         let parting = Parting {
             unbound: asked.filter(|_| is_answered).map(|epoch| (epoch, unacknowledged.clone())),
             unbind: binding.map(|Binding { epoch, bind_no, .. }| Unbind {
