@@ -130,7 +130,11 @@ impl Chain {
                 tell(step, Err(why));
                 continue;
             }
-            let patience = if turns.may_put_off(step) { PATIENCE } else { Duration::MAX };
+            let patience = if turns.may_put_off(step) && self.is_contested(ready, attempt) {
+                PATIENCE
+            } else {
+                Duration::MAX
+            };
             let asked = self.ask_unless_slowed(ready, attempt, users, now_s, tally.as_deref_mut());
             let Ok(said) = timeout(patience, asked).await else {
                 turns.put_off(ready);
@@ -165,6 +169,10 @@ impl Chain {
             tally.finish(&all);
         }
         Decision { verdict: all, refusals }
+    }
+
+    fn is_contested(&self, ready: &Ready, attempt: &Attempt) -> bool {
+        matches!(ready.method, Ok(Method::Passwd(app, by_client_id)) if self.hasher.is_contested((app, by_client_id), attempt))
     }
 
     /// Whom a step's proof admits.

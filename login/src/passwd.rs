@@ -68,8 +68,7 @@ pub(crate) async fn check(
     (app, by_client_id): (AppId, bool),
     attempt: &Attempt,
 ) -> Verdict<Proof> {
-    let name = if by_client_id { Some(&attempt.client_id) } else { attempt.user.as_ref() };
-    let (Some(name), Some(password)) = (name, &attempt.password) else {
+    let (Some(name), Some(password)) = (name(attempt, by_client_id), &attempt.password) else {
         return Verdict::Pass("it has no user name or no password".to_owned());
     };
     let row = if name.len() > USER_NAME_LEN_MAX { Ok(None) } else { users.user(app, name).await };
@@ -81,14 +80,29 @@ pub(crate) async fn check(
     let (is_superuser, rules) = (user.is_superuser, user.rules);
     let proof =
         Proof { has_user: !by_client_id, serial: Some(serial), is_superuser, rules, ..Proof::default() };
-    hasher.is_of(app, &user.hash, password.clone()).await.and_then(|is_right| match is_right {
+    hasher.is_of((app, name), &user.hash, password.clone()).await.and_then(|is_right| match is_right {
         true => Verdict::Allow(proof),
         false => Verdict::Wrong("the password is wrong".to_owned()),
     })
 }
 
+fn name(attempt: &Attempt, by_client_id: bool) -> Option<&str> {
+    if by_client_id { Some(&attempt.client_id) } else { attempt.user.as_deref() }
+}
+
 impl Hasher {
-    async fn is_of(self: &Arc<Self>, app: AppId, text: &Secret, password: Bytes) -> Verdict<bool> {
+    /// Whether a slow hash was spent on a wrong password for the attempt's user. Devices of another app may have that name.
+    pub(crate) fn is_contested(&self, (app, by_client_id): (AppId, bool), attempt: &Attempt) -> bool {
+        name(attempt, by_client_id)
+            .is_some_and(|name| self.wrong.get(Some(app), Digest::of(&[name.as_bytes()])).is_some())
+    }
+
+    async fn is_of(
+        self: &Arc<Self>,
+        (app, name): (AppId, &str),
+        text: &Secret,
+        password: Bytes,
+    ) -> Verdict<bool> {
         let key = Digest::of(&[&text.0, &password]);
         if let Some(is_right) = self.known(app, key) {
             return Verdict::Allow(is_right);
@@ -110,11 +124,14 @@ impl Hasher {
         if let Some(is_right) = self.known(app, key) {
             return Verdict::Allow(is_right);
         }
-        let this = Arc::clone(self);
+        let (this, name) = (Arc::clone(self), Digest::of(&[name.as_bytes()]));
         // Remembered there, for the next try of a terminal that cannot wait.
         let check = move || {
             let is_right = hash.is_of(&password);
-            (if is_right { &this.right } else { &this.wrong }).put(Some(app), key, ());
+            match is_right {
+                true => this.right.put(Some(app), key, ()),
+                false => [key, name].into_iter().for_each(|key| this.wrong.put(Some(app), key, ())),
+            }
             drop(thread);
             is_right
         };
@@ -150,7 +167,8 @@ mod tests {
     #[tokio::test]
     async fn an_app_with_no_room_to_wait_gets_only_what_is_remembered_and_keeps_out_no_other() {
         let (hasher, hash) = (Arc::new(Hasher::default()), Secret(of_password(b"right").into()));
-        let ask = async |app, password: &'static str| hasher.is_of(app, &hash, password.into()).await;
+        let ask =
+            async |app, password: &'static str| hasher.is_of((app, "ada"), &hash, password.into()).await;
         let remembered = (Verdict::Allow(true), Verdict::Allow(false));
         assert_eq!((ask(A, "right").await, ask(A, "stale").await), remembered);
         let queue = hasher.queue(A);
@@ -165,7 +183,7 @@ mod tests {
         let (hash, mut checks) = (Secret(of_password(b"right").into()), JoinSet::new());
         for (n, app) in [A; 8].into_iter().chain([B]).enumerate() {
             let (hasher, hash) = (Arc::clone(&hasher), hash.clone());
-            checks.spawn(async move { (app, hasher.is_of(app, &hash, n.to_string().into()).await) });
+            checks.spawn(async move { (app, hasher.is_of((app, "ada"), &hash, n.to_string().into()).await) });
             yield_now().await;
         }
         hasher.threads.add_permits(1);

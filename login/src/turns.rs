@@ -2,10 +2,12 @@
 //!
 //! An app's administrator chooses the hashes of its users, and so how long its `passwd` step takes. Such a step must not use
 //! up the time in which another app would have admitted the device, so it is put off when it is slow.
+//! That happens only for a user name that has had a wrong password there. Otherwise a mere queue of hashes would send a
+//! device that two apps admit to the second.
 
 use std::{collections::VecDeque, time::Duration};
 
-use cluster_proto::login::{LoginMethod, LoginStep};
+use cluster_proto::login::LoginStep;
 
 use crate::account::{Account, account};
 
@@ -28,10 +30,10 @@ impl<'a, T: AsRef<LoginStep>> Turns<'a, T> {
         self.left.pop_front()
     }
 
-    /// Whether a step that was just taken gets only [`PATIENCE`], because one of another app waits for it.
+    /// Whether a step that was just taken can be put off, and one of another app waits for it.
     pub(crate) fn may_put_off(&self, step: &LoginStep) -> bool {
         let own = account(step);
-        matches!(step.method, LoginMethod::Passwd { .. })
+        own.is_some()
             && !self.put_off.contains(&own)
             && self.left.range(..self.movable()).any(|other| account(other.as_ref()) != own)
     }

@@ -39,8 +39,10 @@ async fn outcome(chain: &Chain, attempt: &Attempt, answers_again: bool) -> Resul
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_slow_password_step_is_asked_again_after_the_steps_of_other_apps() {
+async fn a_slow_password_step_is_put_off_once_the_user_has_had_a_wrong_password_there() {
     let chain = chain([passwd(AppId::DEFAULT), passwd(SHOP)]);
+    assert_eq!(outcome(&chain, &attempt("tv", "ada", "two"), false).await, Err("late"));
+    admitted(&chain, &attempt("tv", "ada", "two")).await;
     assert_eq!(outcome(&chain, &attempt("tv", "ada", "two"), false).await, Ok(SHOP));
     assert_eq!(outcome(&chain, &attempt("tv", "ada", "one"), true).await, Ok(AppId::DEFAULT));
 }
@@ -49,6 +51,7 @@ async fn a_slow_password_step_is_asked_again_after_the_steps_of_other_apps() {
 async fn no_step_overtakes_one_that_takes_the_app_from_a_claim() {
     let of_all = LoginStep { app: LoginApp::Claim("app".to_owned()), ..step(LoginMethod::Certificate) };
     let chain = chain([passwd(AppId::DEFAULT), of_all, passwd(SHOP)]);
+    admitted(&chain, &attempt("tv", "ada", "two")).await;
     assert_eq!(outcome(&chain, &attempt("tv", "ada", "two"), false).await, Err("late"));
 }
 
