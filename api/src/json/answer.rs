@@ -38,7 +38,10 @@ pub(super) struct Refusal {
 
 impl From<Status> for Refusal {
     fn from(status: Status) -> Self {
-        Self { http: http_status(status.code()), status: Box::new(status), allow: None }
+        // Clients retry the 429 of its code.
+        let is_too_large = reason::info(&status).reason == Reason::RequestTooLarge.name();
+        let http = if is_too_large { StatusCode::PAYLOAD_TOO_LARGE } else { http_status(status.code()) };
+        Self { http, status: Box::new(status), allow: None }
     }
 }
 
@@ -46,10 +49,6 @@ impl Refusal {
     /// With another HTTP status than that of its code.
     pub(super) fn with(http: StatusCode, status: Status) -> Self {
         Self { http, ..status.into() }
-    }
-
-    pub(super) fn too_large(limit: usize) -> Self {
-        Self::with(StatusCode::PAYLOAD_TOO_LARGE, status::too_large(limit))
     }
 
     pub(super) fn other_methods(methods: &[Method]) -> Self {
@@ -222,4 +221,14 @@ fn error(status: &Status) -> Bytes {
 
 fn http_status(code: Code) -> StatusCode {
     StatusCode::from_u16(status::row(code).2).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_request_that_a_service_finds_too_large_gets_413() {
+        assert_eq!(Refusal::from(status::too_large(1)).http, StatusCode::PAYLOAD_TOO_LARGE);
+    }
 }

@@ -42,7 +42,7 @@ fn malformed_at(field: &str, why: String) -> Status {
 /// A whole body, at most as large as a gRPC request may be.
 pub(super) async fn read(intake: &Intake, body: Body) -> Result<Bytes, Refusal> {
     intake.receive(body).await.map_err(|error| match error {
-        Incomplete::TooLarge => Refusal::too_large(REQUEST_LEN_MAX),
+        Incomplete::TooLarge => status::too_large(REQUEST_LEN_MAX).into(),
         Incomplete::Refused(status) => status.into(),
         Incomplete::Cut => malformed("the body was not sent completely").into(),
     })
