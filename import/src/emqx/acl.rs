@@ -75,7 +75,7 @@ fn parts<'a>(term: &'a Term<'_>) -> Option<(Rule<'a>, Option<Vec<String>>)> {
 }
 
 fn who<'a>(term: &'a Term<'_>) -> Who<'a> {
-    const OTHER: Who<'_> = Who::Other("that choose clients by address, regular expression or several traits");
+    const OTHER: Who<'_> = Who::Other("that choose clients by anything but one name");
     match term {
         Word("all") => Who::All,
         Tuple(parts) => match parts.as_slice() {

@@ -134,11 +134,12 @@ pub(super) async fn run(args: ImportArgs, client: &mut Client, out: &mut Out) ->
     if plan.terminals.iter().any(|terminal| !terminal.user.is_empty()) && !level::has_level_8(client).await? {
         plan.leave_out_owners();
     }
-    let waits = !args.no_bridge_wait && !args.dry_run;
-    let wait = bridges::Wait::prepare(waits, &plan.terminals, client).await?;
+    let wait = bridges::Wait::prepare(!args.no_bridge_wait, &plan.terminals, client).await?;
     plan.left_out.extend(wait.unbridged(&plan.terminals));
     let mut told = sent::send(plan, args.dry_run, client).await?;
-    told.left_out.extend(wait.finish(client).await?);
+    if !args.dry_run {
+        told.left_out.extend(wait.finish(client).await?);
+    }
     out.result(&told, || told.text())
 }
 

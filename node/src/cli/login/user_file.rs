@@ -248,7 +248,7 @@ mod tests {
             let refusal = has_secret(&format!("username,password\nada,{value}"), &UserArgs::default());
             assert!(refusal.unwrap_err().contains("--hash"), "{value}");
         }
-        for null in ["NULL", "\\N"] {
+        for null in ["NULL", "null", "\\N"] {
             assert!(
                 has_secret(&format!("username,password\nada,{null}"), &plain)
                     .unwrap_err()

@@ -25,7 +25,7 @@ const HARMLESS: [&str; 5] = ["id", "_id", "created", "created_at", "updated_at"]
 /// Digits of md5, sha1, sha256, sha384 and sha512 in hex.
 const DIGEST_LENS: [usize; 5] = [32, 40, 64, 96, 128];
 /// How databases export a missing value.
-const SQL_NULLS: [&str; 2] = ["NULL", "\\N"];
+const SQL_NULLS: [&str; 3] = ["NULL", "null", "\\N"];
 
 /// What a file of users does not say about itself.
 #[derive(Debug, Default, Args)]
