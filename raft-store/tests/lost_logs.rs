@@ -209,7 +209,7 @@ async fn a_promotion_whose_caller_went_away_is_finished() {
     assert!(group.promote(THREE).now_or_never().is_none(), "it takes a moment");
     let promoted = async {
         while let Err(error) = group.promote(THREE).await {
-            assert!(matches!(error, MembershipError::InProgress | MembershipError::Behind { .. }), "{error}");
+            assert!(matches!(error, MembershipError::Behind { .. }), "{error}");
             tokio::task::yield_now().await;
         }
     };

@@ -95,14 +95,23 @@ impl ControlGroup {
         }
     }
 
-    /// Makes a learner that has caught up a voter.
+    /// Makes a learner that has caught up a voter, after any change that is under way.
     pub async fn promote(&self, id: NodeId) -> Result<(), MembershipError> {
         let members = membership::members(&self.inner.raft, &*self.inner.transport);
         if let Some(member) = members.into_iter().find(|member| member.id == id && !member.voter) {
             self.check_level(id, &member.addresses).await?;
         }
-        let raft = self.inner.raft.clone();
-        finished(async move { membership::promote(&raft, id).await }).await
+        let until = Instant::now() + membership::CHANGE_MAX;
+        loop {
+            let raft = self.inner.raft.clone();
+            match timeout_at(until, finished(async move { membership::promote(&raft, id).await })).await {
+                // The other change may be the second half of this one, which the leader makes by itself when it is slow.
+                Ok(Err(MembershipError::InProgress)) if Instant::now() + 2 * ASK_AGAIN_AFTER < until => {
+                    sleep(ASK_AGAIN_AFTER).await;
+                }
+                promoted => return promoted.unwrap_or(Err(MembershipError::Unknown)),
+            }
+        }
     }
 
     /// Lets this member vote although it lost its log: for a group that has no majority without it. What only lost members had
