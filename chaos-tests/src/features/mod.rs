@@ -2,7 +2,7 @@
 //!
 //! What terminals publish to [`CHAT`] goes to a shared subscription, over a bridge to mosquitto, into the event stream
 //! and to a webhook. Messages come in over the same bridge, receipts go to a second webhook, some terminals log in by
-//! password, a rule forbids one topic, and pushes have labels. [`Tenants`] adds owners and a second app.
+//! password, a rule forbids one topic, and pushes have labels. `Tenants` adds owners and a second app.
 
 mod bridge;
 mod events;
