@@ -248,7 +248,9 @@ mod tests {
             let refusal = has_secret(&format!("username,password\nada,{value}"), &UserArgs::default());
             assert!(refusal.unwrap_err().contains("--hash"), "{value}");
         }
-        for null in ["NULL", "null", "\\N"] {
+        for null in ["NULL", "null", "Null", "\\N"] {
+            let refusal = has_secret(&format!("user_id,password\nada,{null}"), &UserArgs::default());
+            assert!(refusal.unwrap_err().contains("no password"), "{null}");
             assert!(
                 has_secret(&format!("username,password\nada,{null}"), &plain)
                     .unwrap_err()

@@ -24,8 +24,8 @@ const USED: [&str; 5] = ["password_hash", "password", "salt", "is_superuser", "n
 const HARMLESS: [&str; 5] = ["id", "_id", "created", "created_at", "updated_at"];
 /// Digits of md5, sha1, sha256, sha384 and sha512 in hex.
 const DIGEST_LENS: [usize; 5] = [32, 40, 64, 96, 128];
-/// How databases export a missing value.
-const SQL_NULLS: [&str; 3] = ["NULL", "null", "\\N"];
+/// How databases export a missing value, in any letter case.
+const SQL_NULLS: [&str; 2] = ["NULL", "\\N"];
 
 /// What a file of users does not say about itself.
 #[derive(Debug, Default, Args)]
@@ -108,12 +108,14 @@ impl Row {
     /// The column `password` has clear text in EMQX 5's files, and a hash of any form in SQL tables.
     fn hash(&self, args: &UserArgs) -> Result<String, String> {
         let is_sql = !self.text("username")?.is_empty();
-        let unless_null = |text| if is_sql && SQL_NULLS.contains(&text) { "" } else { text };
+        // Under any header: an export may have renamed its columns, and anybody can guess such a password.
+        let is_null = |text: &str| SQL_NULLS.iter().any(|null| null.eq_ignore_ascii_case(text));
+        let unless_null = |text| if is_null(text) { "" } else { text };
         let (secret, salt) =
             (unless_null(self.one_of(["password_hash", "password"])?), unless_null(self.text("salt")?));
         if secret.is_empty() {
             return Err(
-                "it has no password_hash or password; EMQX's list of users leaves them out".to_owned()
+                "it has no password_hash or password, or NULL in their place; EMQX's list of users leaves them out".to_owned()
             );
         }
         let is_digest =
