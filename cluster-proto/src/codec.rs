@@ -28,6 +28,11 @@ pub enum ValueError {
     LeftOver(usize),
 }
 
+/// The reverse of [`decode_value`].
+pub fn encode_value<T: Serialize>(value: &T) -> Result<Vec<u8>, ValueError> {
+    Ok(postcard::to_extend(value, Vec::new())?)
+}
+
 /// The value that `bytes` are, all of them. Postcard itself ignores what is left over, and a field that is ignored here
 /// and heeded elsewhere makes replicas differ.
 pub fn decode_value<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, ValueError> {

@@ -388,6 +388,17 @@ pub enum CommandBody {
     },
     /// Pauses or resumes a cluster that was restored or recovered. Has no effect on any other.
     Restoration(RestorationChange),
+    /// Gives a QoS 0 message a position among the pushes, and keeps it if it is retained. It has no status.
+    Relay {
+        /// As published.
+        message: Message,
+        /// Milliseconds to live; absent: for ever.
+        ttl_ms: Option<u64>,
+    },
+    /// Uses up a number of its lane. Unlike [`Self::Nothing`], it is not remembered as a refusal.
+    Mark,
+    /// Records which retained messages a session is still to get.
+    RetainedLeft(crate::link::RetainedLeft),
 }
 
 impl CommandBody {
@@ -470,6 +481,7 @@ impl CommandBody {
             Self::SetUnknownIds(..) => Level::RECOVERY,
             Self::SkipWebhookItem { .. } => Level::RECOVERY,
             Self::Restoration(_) => Level::RECOVERY,
+            Self::Relay { .. } | Self::Mark | Self::RetainedLeft(_) => Level::RECOVERY,
         }
     }
 }

@@ -435,6 +435,8 @@ pub enum SessionRequestBody {
     Retained(RetainedAsk),
     /// Ask what a login depends on. Only of a leader that has told [`LeaderControl::Logins`].
     Login(Box<LoginAsk>),
+    /// As [`EdgeControl::Filters`], but no later [`Self::Retained`] overtakes it. Not answered. From [`Level::RECOVERY`] on.
+    Filters(FilterDelta),
 }
 
 /// How far the pushes of a terminal are queued: urgent ones overtake ordinary ones, so each priority has its own last.
@@ -458,6 +460,36 @@ pub struct RetainedAsk {
     pub upto: u64,
     /// Topics after this one; `None`: from the first.
     pub after: Option<String>,
+}
+
+/// The retained messages of one subscription that were not written yet.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RetainedRest {
+    /// As subscribed.
+    pub filter: String,
+    /// As in [`RetainedAsk::upto`].
+    pub upto: u64,
+    /// As in [`RetainedAsk::after`].
+    pub after: Option<String>,
+}
+
+/// See [`PublishBody::RetainedLeft`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RetainedLeft {
+    /// The terminal.
+    pub no: TerminalNo,
+    /// Its connection, as in [`Bind::bind_no`].
+    pub bind_no: u64,
+    /// At most [`crate::limits::SUBSCRIPTIONS_PER_PART_MAX`].
+    pub rest: Vec<RetainedRest>,
+}
+
+impl RetainedLeft {
+    /// About how many bytes it takes.
+    pub fn size(&self) -> usize {
+        let len = |rest: &RetainedRest| 16 + rest.filter.len() + rest.after.as_ref().map_or(0, String::len);
+        32 + self.rest.iter().map(len).sum::<usize>()
+    }
 }
 
 /// CONNECT, as the leader needs it.
@@ -613,6 +645,9 @@ pub enum SessionReplyBody {
     Subscriptions(Vec<Subscription>),
     /// Answers [`SessionRequestBody::Login`].
     Login(Box<LoginAnswer>),
+    /// As [`Self::Bound`], when the will or messages of an earlier connection may still be on their way to subscribers;
+    /// with the retained messages that its session is still to get. From [`Level::RECOVERY`] on.
+    Rebound(Bound, Vec<RetainedRest>),
 }
 
 /// A binding.
@@ -729,6 +764,13 @@ pub enum Deliver {
     Revoke(AppId, Option<TerminalId>, u64),
     /// The same for a [`LeaderControl::Unbind`]; only that one is answered. From [`Level::RECOVERY`] on.
     Close(AppId, TerminalId, Epoch, UnbindReason),
+    /// A QoS 0 message, which must not overtake pushes up to this id; 0 if it may overtake any. From
+    /// [`Level::RECOVERY`] on, when the leader no longer uses the transient stream.
+    Transient(PushId, Transient),
+    /// The answer to [`PublishBody::Relay`], behind all pushes up to this id. From [`Level::RECOVERY`] on.
+    Relayed(PushId, Published),
+    /// A page of retained messages, read after this push and before the next. From [`Level::RECOVERY`] on.
+    Retained(PushId, SessionReply),
 }
 
 /// Where the way of a push began.
@@ -968,6 +1010,21 @@ pub enum PublishBody {
     AppReceipts(AppReceipts),
     /// Only once [`LeaderControl::Events`] has asked for it.
     Event(Witnessed),
+    /// A PUBLISH with QoS 0 that needs a position in the log: it is retained, or follows a message that has one. The leader
+    /// relays it to all edges after its commit. From [`Level::RECOVERY`] on, as the following.
+    Relay {
+        /// What it published.
+        message: Message,
+        /// Milliseconds to live; absent: for ever.
+        ttl_ms: Option<u64>,
+    },
+    /// Does nothing. Its answer says that everything before it is committed.
+    Mark,
+    /// The leader reads on when it has read so many frames of this link's transient stream. It has no sequence, and is
+    /// neither answered nor sent again.
+    Fence(u64),
+    /// A connection ends, and its session is still to get these retained messages. Replaces what was recorded before.
+    RetainedLeft(RetainedLeft),
 }
 
 /// What the application on a terminal reports.
@@ -1062,8 +1119,23 @@ pub struct Transient {
     pub ttl_ms: Option<u64>,
     /// Leader to edge: not for every subscriber there, but for these members of shares.
     pub members: Option<Vec<TerminalNo>>,
-    /// An encoded [`Message`].
+    /// An encoded [`Message`]. On the way to the leader, from [`Level::RECOVERY`] on, see [`Self::append_position`].
     pub body: Bytes,
+}
+
+impl Transient {
+    /// Appends to an encoded message the id of the last push that it must not overtake.
+    pub fn append_position(body: &mut Vec<u8>, after: PushId) {
+        body.extend_from_slice(&after.0.to_be_bytes());
+    }
+
+    /// The reverse of [`Self::append_position`]. `None`: the body is too short.
+    pub fn take_position(&mut self) -> Option<PushId> {
+        let (message, after) = self.body.split_last_chunk()?;
+        let (len, after) = (message.len(), PushId(u64::from_be_bytes(*after)));
+        self.body.truncate(len);
+        Some(after)
+    }
 }
 
 #[cfg(test)]

@@ -368,6 +368,7 @@ impl Actor {
     fn effect(&mut self, now: Now, effect: Effect) {
         let event = match effect {
             Effect::Accepted(push) => Event::Accepted(push),
+            Effect::Relayed(relayed) => Event::Relayed(relayed),
             Effect::Cancelled(push) => Event::Cancelled(push),
             Effect::Revoked { app, terminal, issued_until } => Event::Revoked { app, terminal, issued_until },
             Effect::KeysChanged => {
@@ -474,7 +475,7 @@ fn size(body: &CommandBody) -> usize {
             512 + revocations.len() * 32
         }
         CommandBody::AcceptPush(accept) => accept.message.size(),
-        CommandBody::Retain { message, .. } => message.size(),
+        CommandBody::Retain { message, .. } | CommandBody::Relay { message, .. } => message.size(),
         CommandBody::OpenSession(open) => 256 + open.will.as_ref().map_or(0, |will| will.message.size()),
         CommandBody::RecordReceipts { items, steps } => {
             let sets: usize = items.iter().map(|item| item.terminals.serialized_size()).sum();
@@ -497,6 +498,7 @@ fn size(body: &CommandBody) -> usize {
         }
         CommandBody::ExpirePushes { pushes } => pushes.iter().map(|(_, set)| set.serialized_size()).sum(),
         CommandBody::RecordAppReceipts(receipts) => receipts.size(),
+        CommandBody::RetainedLeft(left) => left.size(),
         CommandBody::Subscribe { subscriptions, .. } => {
             256 + subscriptions.iter().map(|wanted| 16 + wanted.filter.len()).sum::<usize>()
         }
@@ -533,9 +535,9 @@ impl Leading {
                 (link, self.with(link, |l| l.committed.try_send(frame).is_ok()))
             }
             Action::Deliver(link, frame) => (link, self.with(link, |l| l.deliver.try_send(frame).is_ok())),
-            Action::Transient(link, frame) => {
+            Action::Transient(link, frame, after) => {
                 // QoS 0: what does not fit is dropped and counted.
-                if !self.with(link, |l| l.transient.try_send(frame).is_ok()) {
+                if !self.with(link, |l| l.relay(frame, after)) {
                     metrics::counter!("carillon_link_transient_dropped_total").increment(1);
                 }
                 return;

@@ -1,6 +1,9 @@
 //! What the leader has for one edge, until the link has carried it.
 
-use cluster_proto::link::{Committed, Deliver, LeaderControl, Published, SessionReply, Transient};
+use cluster_proto::{
+    Level, PushId,
+    link::{Committed, Deliver, LeaderControl, Published, SessionReply, Transient},
+};
 use tokio::sync::mpsc;
 
 use crate::leader::Caller;
@@ -13,6 +16,8 @@ const DELIVER_QUEUE_MAX: usize = 64 * 1024;
 const PUBLISHED_QUEUE_MAX: usize = 64 * 1024;
 /// QoS 0 messages waiting per link; when full they are dropped and counted.
 const TRANSIENT_QUEUE_MAX: usize = 4 * 1024;
+/// Behind so many deliveries, a QoS 0 message is dropped and counted.
+const TRANSIENT_AMONG_DELIVERIES_MAX: usize = 8 * 1024;
 
 /// The queues of one link towards its edge. Dropping it lets the writers finish what is queued and closes the
 /// link.
@@ -25,6 +30,17 @@ pub(crate) struct LinkSender {
     pub(crate) committed: mpsc::Sender<Committed>,
     pub(crate) deliver: mpsc::Sender<Deliver>,
     pub(crate) transient: mpsc::Sender<Transient>,
+}
+
+impl LinkSender {
+    /// Queues a QoS 0 message, among the deliveries if the edge takes it there. Returns whether there was room.
+    pub(crate) fn relay(&self, transient: Transient, after: PushId) -> bool {
+        if self.caller.level < Level::RECOVERY {
+            return self.transient.try_send(transient).is_ok();
+        }
+        DELIVER_QUEUE_MAX - self.deliver.capacity() < TRANSIENT_AMONG_DELIVERIES_MAX
+            && self.deliver.try_send(Deliver::Transient(after, transient)).is_ok()
+    }
 }
 
 /// The other ends, each for the writer of its stream.

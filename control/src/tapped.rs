@@ -60,6 +60,9 @@ impl Tapped<'_> {
             | Deliver::UsersVoided(_)
             | Deliver::Labels(_)
             | Deliver::Revoke(..)
+            | Deliver::Transient(..)
+            | Deliver::Relayed(..)
+            | Deliver::Retained(..)
             | Deliver::Close(..) => Vec::new(),
         };
         let detail = format!("{how} node {edge}");

@@ -82,6 +82,8 @@ pub struct Limits {
     pub publish_bytes_rate: u64,
     /// Longest keep alive, seconds; 0: any.
     pub keep_alive_s_max: u16,
+    /// See [`fabric_core::mqtt::SessionConfig::strict_receive_maximum`].
+    pub strict_receive_maximum: bool,
     /// A CONNECT waits this long for a leader.
     pub bind_timeout: Duration,
     /// An edge that has heard no control node on another machine for this long sends its terminals elsewhere.
@@ -108,6 +110,7 @@ impl Default for Limits {
             publish_rate: 0,
             publish_bytes_rate: 0,
             keep_alive_s_max: 0,
+            strict_receive_maximum: false,
             bind_timeout: Duration::from_secs(5),
             isolation_grace: Duration::from_secs(60),
             drain_notice: Duration::from_secs(5),

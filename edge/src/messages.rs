@@ -10,7 +10,7 @@ use cluster_proto::{
     AppId, EdgeMs, Epoch, Message, Outcome, PushHead, PushId, TerminalId, TerminalNo, TerminalSet, Will,
     link::{
         After, AppReceipts, Bound, ExchangeStep, FilterUse, Inbound, PublishOutcome, RefuseReason,
-        RetainedAsk, SharedInFlight, Subscription, Unacknowledged, WillFate,
+        RetainedAsk, RetainedLeft, RetainedRest, SharedInFlight, Subscription, Unacknowledged, WillFate,
     },
 };
 use fabric_core::mqtt::{AuthRefusal, Changed, CloseCause, Grant, Kept, Queued, RequestNo};
@@ -38,17 +38,18 @@ pub(crate) enum ToShard {
     Deliver(LinkNo, ShardDelivery),
     /// A payload that deliveries wait for; `None`: it is gone.
     Payload(PushId, Option<Outgoing>),
-    /// A QoS 0 message for whoever subscribes here, and when it expires: from another shard, or relayed by the
-    /// leader.
-    Transient(Outgoing, Option<EdgeMs>),
+    /// A QoS 0 message for whoever subscribes here: from another shard, or relayed by the leader.
+    Transient(Untracked),
     /// The same for these terminals alone: each is the member of a share that was chosen to get it.
-    TransientTo(Outgoing, Option<EdgeMs>, Vec<TerminalNo>),
+    TransientTo(Untracked, Vec<TerminalNo>),
     /// The answer to [`ToHub::Bind`].
     Bound(ConnId, Result<Box<BoundPart>, RefuseReason>),
     /// The answer to [`ToHub::Subscribe`] or [`ToHub::Unsubscribe`].
     Changed(ConnId, RequestNo, Result<Changed, RefuseReason>),
     /// The answer to [`ToHub::Publish`], [`ToHub::AppReceipts`] and [`ToHub::PubRel`].
     Published(ConnId, RequestNo, Result<PublishOutcome, RefuseReason>),
+    /// The answer to [`ToHub::Relay`]: every shard has been sent the pushes up to this one.
+    Relayed(ConnId, RequestNo, PushId),
     /// The answer to [`ToHub::Step`]: it is committed.
     Recorded(ConnId, RequestNo),
     /// The answer to [`ToHub::Retained`].
@@ -85,6 +86,15 @@ pub(crate) enum ToShard {
     Drain,
     /// End the thread.
     Stop,
+}
+
+/// A message without status.
+#[derive(Clone, Debug)]
+pub(crate) struct Untracked {
+    pub(crate) message: Outgoing,
+    pub(crate) expires_at_ms: Option<EdgeMs>,
+    /// The last push that it must not overtake; 0 if its publisher has sent nothing through the log.
+    pub(crate) after: PushId,
 }
 
 /// Why terminals are sent away.
@@ -130,6 +140,10 @@ pub(crate) struct BoundPart {
     pub(crate) bind_no: u64,
     /// For each of `bound.outbound`; where a payload is needed and not here, [`ToShard::Payload`] follows.
     pub(crate) outbound: Vec<Queued<Outgoing>>,
+    /// The will or messages of an earlier connection may be under way.
+    pub(crate) follows: bool,
+    /// What that connection did not get to.
+    pub(crate) retained: Vec<RetainedRest>,
 }
 
 /// Retained messages, by topic.
@@ -138,6 +152,8 @@ pub(crate) struct RetainedPage {
     pub(crate) messages: Vec<Kept<Outgoing>>,
     /// There may be more after this topic.
     pub(crate) next: Option<String>,
+    /// The last push before the page was read; 0 if the leader does not say.
+    pub(crate) after: PushId,
 }
 
 /// See [`cluster_proto::link::PushDelivery`].
@@ -192,14 +208,20 @@ pub(crate) enum ToHub {
     AppReceipts { conn: ConnId, request: Option<RequestNo>, terminal: TerminalId, receipts: Box<AppReceipts> },
     /// PUBREL of an exchange that was named in a Publish.
     PubRel { conn: ConnId, request: RequestNo, terminal: TerminalId, exchange: Inbound },
-    /// A QoS 0 PUBLISH, for other edges, and when it expires.
-    Transient(Outgoing, Option<EdgeMs>),
+    /// A QoS 0 PUBLISH, for other edges.
+    Transient(Untracked),
+    /// A QoS 0 PUBLISH for the log.
+    Relay { conn: ConnId, request: RequestNo, terminal: TerminalId, message: Untracked },
+    /// What follows for the log must not overtake the QoS 0 messages that were sent for other edges.
+    Fence(TerminalId),
     /// A QoS 0 PUBLISH that its app wants as an event.
     Event { conn: ConnId, terminal: TerminalId, message: Outgoing },
-    /// A retained QoS 0 PUBLISH, to be kept, and when it expires. Nobody waits for an answer.
+    /// Below level 8: a retained QoS 0 PUBLISH, to be kept, and when it expires. Nobody waits for an answer.
     Retain { conn: ConnId, terminal: TerminalId, message: Outgoing, expires_at_ms: Option<EdgeMs> },
     /// Retained messages are asked for.
     Retained { conn: ConnId, request: RequestNo, terminal: TerminalId, ask: Box<RetainedAsk> },
+    /// A connection ends before all retained messages are written.
+    RetainedLeft { conn: ConnId, terminal: TerminalId, left: Box<RetainedLeft> },
     /// What became of a push, for a terminal.
     Receipt(PushId, Outcome, TerminalNo),
     /// The same for a share, which leaves for the leader at once.
@@ -246,6 +268,8 @@ pub(crate) struct ClosedPart {
     pub(crate) will: WillFate,
     /// As in [`cluster_proto::link::Unbind::unacknowledged`].
     pub(crate) unacknowledged: Option<Vec<Unacknowledged>>,
+    /// Its will, or the next connection, could overtake its messages.
+    pub(crate) has_messages_under_way: bool,
 }
 
 /// What only a shard knows of its bound terminals.

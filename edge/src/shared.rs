@@ -40,6 +40,7 @@ pub(crate) struct EdgeShared {
     /// Subscriptions that a session may have, of the apps that say; and the most that the cluster keeps.
     subscription_quotas: ArcSwap<HashMap<AppId, u32>>,
     subscriptions_kept: AtomicUsize,
+    keeps_order: AtomicBool,
     /// Which events apps want; and whether any has filters, which is cheaper to ask.
     choices: ArcSwap<Choices>,
     has_filters: AtomicBool,
@@ -103,6 +104,7 @@ impl EdgeShared {
         let session_config = SessionConfig {
             bind_timeout_ms: limits.bind_timeout.as_millis() as u64,
             keep_alive_s_max: limits.keep_alive_s_max,
+            strict_receive_maximum: limits.strict_receive_maximum,
             ..limits.session.clone()
         };
         Self {
@@ -123,6 +125,7 @@ impl EdgeShared {
             subscription_quotas: ArcSwap::default(),
             choices: ArcSwap::default(),
             has_filters: AtomicBool::new(false),
+            keeps_order: AtomicBool::new(false),
             subscriptions_kept: AtomicUsize::new(subscriptions_per_session_max(Level::FIRST)),
             interests: (0..shards).map(|_| Arc::default()).collect(),
             stats: (0..shards).map(|_| ShardStats::default()).collect(),
@@ -207,6 +210,12 @@ impl EdgeShared {
 
     pub(crate) fn set_level(&self, level: Level) {
         self.subscriptions_kept.store(subscriptions_per_session_max(level), Ordering::Relaxed);
+        self.keeps_order.store(level >= Level::RECOVERY, Ordering::Relaxed);
+    }
+
+    /// Whether the cluster's level lets QoS 0 messages go through the log.
+    pub(crate) fn keeps_order(&self) -> bool {
+        self.keeps_order.load(Ordering::Relaxed)
     }
 
     /// What a shard has subscribers for.

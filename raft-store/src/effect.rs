@@ -10,6 +10,8 @@ use cluster_proto::{AppId, LeaderMs, Message, PushHead, PushId, TerminalId, Term
 pub enum Effect {
     /// A push was accepted.
     Accepted(Arc<AcceptedPush>),
+    /// A QoS 0 message has its position among the pushes. No rescan finds it.
+    Relayed(Box<RelayedMessage>),
     /// A push was cancelled: edges that hold it in flight must be asked.
     Cancelled(PushId),
     /// Credentials are void.
@@ -40,6 +42,17 @@ pub enum Effect {
         /// Their credentials issued up to this are void, seconds since the epoch.
         issued_until: u64,
     },
+}
+
+/// A QoS 0 message that went through the log.
+#[derive(Clone, Debug, PartialEq)]
+pub struct RelayedMessage {
+    /// The push id that it has used up.
+    pub position: PushId,
+    /// What to relay.
+    pub message: Message,
+    /// Absent: never.
+    pub expires_at_ms: Option<u64>,
 }
 
 /// An accepted push as the dispatcher needs it.

@@ -12,8 +12,8 @@ use cluster_proto::{
     command::{Holder, OpenSession},
     limits::{FRAME_LEN_MAX, SUBSCRIPTIONS_PER_PART_MAX},
     link::{
-        Bind, Bound, Outbound, OutboundStage, RefuseReason, SessionReplyBody, Subscription, UnbindReason,
-        WillFate,
+        Bind, Bound, Outbound, OutboundStage, RefuseReason, RetainedRest, SessionReplyBody, Subscription,
+        UnbindReason, WillFate,
     },
 };
 use fabric_core::link::{Binding, Handed, Who};
@@ -25,6 +25,7 @@ use super::{
     event::{Answer, LinkId},
     output::{Output, Waiting},
     owners,
+    postponed::Postponed,
     quotas::AppQuotas,
     roster::Roster,
     shares::Shares,
@@ -34,6 +35,7 @@ use super::{
 pub(super) struct Binder<'a> {
     pub(super) cx: &'a mut Context,
     pub(super) queue: &'a mut BindQueue,
+    pub(super) postponed: &'a mut Postponed,
     pub(super) roster: &'a mut Roster,
     pub(super) handed: &'a mut Handed,
     pub(super) shares: &'a mut Shares,
@@ -44,7 +46,9 @@ impl Binder<'_> {
     pub(super) fn bind(&mut self, link: LinkId, request: u64, bind: Bind) {
         let Some((edge, _)) = self.roster.edges.on(link) else { return };
         let key = (bind.app, bind.terminal.clone());
-        let first = self.queue.line_up(&mut self.cx.out, &key, Asked { link, edge, request, bind });
+        let asked = Asked { link, edge, request, bind };
+        let Some(asked) = self.postponed.admit(self.cx, self.roster, &key, asked) else { return };
+        let first = self.queue.line_up(&mut self.cx.out, &key, asked);
         self.begin(&key, first);
     }
 
@@ -174,6 +178,10 @@ impl Binder<'_> {
         let Some((_, edge)) = self.roster.edges.on(job.asked.link) else { return self.begin(key, job.next) };
         let in_parts = edge.speaks(Level::SETTINGS);
         let old = self.bound_while_opening(&job).or_else(|| self.roster.binding_of(key.0, &key.1, numbered));
+        let follows = old.is_some() || job.taken_over.is_some() || matches!(job.stage, Stage::Opening(_));
+        let resumed = numbered.filter(|_| opened.present);
+        let retained = (follows && edge.speaks(Level::RECOVERY))
+            .then(|| resumed.map_or_else(Vec::new, |no| self.cx.tables.retained_left(no)));
         let shut_out = match job.stage {
             Stage::Admitted => None,
             _ => self.shuts_out(&job.asked.bind, old.is_some()),
@@ -184,7 +192,7 @@ impl Binder<'_> {
             Some(reason) => turn_away(&mut self.cx.out, &job.asked, edge.incarnation, &opened, reason),
             None => {
                 let bound = self.replace_binding(&job, old, numbered, opened);
-                answer(&mut self.cx.out, &job.asked, bound, in_parts);
+                answer(&mut self.cx.out, &job.asked, bound, in_parts, retained);
             }
         }
         self.begin(key, job.next);
@@ -287,14 +295,24 @@ fn turn_away(out: &mut Output, asked: &Asked, life: Incarnation, opened: &Opened
     out.refuse(asked.link, asked.request, reason);
 }
 
-/// `in_parts`: the edge takes subscriptions ahead of the answer.
-fn answer(out: &mut Output, asked: &Asked, mut bound: Bound, in_parts: bool) {
+/// `in_parts`: the edge takes subscriptions ahead of the answer. `retained`: see [`SessionReplyBody::Rebound`].
+fn answer(
+    out: &mut Output,
+    asked: &Asked,
+    mut bound: Bound,
+    in_parts: bool,
+    retained: Option<Vec<RetainedRest>>,
+) {
     let subscriptions = &mut bound.subscriptions;
     while in_parts && subscriptions.len() > SUBSCRIPTIONS_PER_PART_MAX {
         let part = subscriptions.split_off(subscriptions.len() - SUBSCRIPTIONS_PER_PART_MAX);
         out.reply(asked.link, asked.request, SessionReplyBody::Subscriptions(part));
     }
-    out.reply(asked.link, asked.request, SessionReplyBody::Bound(bound));
+    let reply = match retained {
+        Some(retained) => SessionReplyBody::Rebound(bound, retained),
+        None => SessionReplyBody::Bound(bound),
+    };
+    out.reply(asked.link, asked.request, reply);
 }
 
 fn holder(asked: &Asked, incarnation: Incarnation) -> Holder {

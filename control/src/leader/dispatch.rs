@@ -1,6 +1,6 @@
 //! Handing accepted pushes to edges, in push-id order.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use cluster_proto::{
     LeaderMs, Level, Message, NodeId, PushId, Qos, TerminalSet,
@@ -8,12 +8,13 @@ use cluster_proto::{
     link::{Deliver, PushDelivery, Timing},
 };
 use fabric_core::link::Handed;
-use raft_store::effect::AcceptedPush;
+use raft_store::effect::{AcceptedPush, RelayedMessage};
 
 use super::{
     collapse,
     context::Context,
     edges::Edges,
+    event::LinkId,
     flight::Flight,
     relay::Relay,
     withheld::{Offer, Withheld},
@@ -30,11 +31,37 @@ pub(super) struct Dispatch {
     waits: bool,
     /// The last push of the tables at the last rescan: by the next one it must have been dispatched.
     rescan_mark: PushId,
+    /// What is sent when dispatch has passed a push, and before the next; by that push. Bounded by what edges may have
+    /// under way in their lanes and as requests.
+    following: VecDeque<(PushId, Following)>,
+}
+
+/// What has a position among the pushes, and is in no table.
+#[derive(Debug)]
+enum Following {
+    Frame(LinkId, Deliver),
+    Relayed(Box<RelayedMessage>),
+    /// A push that only best-effort subscribers get.
+    Shown(Box<AcceptedPush>),
 }
 
 impl Dispatch {
     pub(super) fn after(last: PushId) -> Self {
-        Self { last, waits: false, rescan_mark: last }
+        Self { last, waits: false, rescan_mark: last, following: VecDeque::new() }
+    }
+
+    /// Sends a frame right behind `push`: see [`Dispatcher::send_due`].
+    pub(super) fn send_after(&mut self, push: PushId, link: LinkId, frame: Deliver) {
+        self.follow(push, Following::Frame(link, frame));
+    }
+
+    fn follow(&mut self, push: PushId, following: Following) {
+        let at = self.following.partition_point(|(after, _)| *after <= push);
+        self.following.insert(at, (push, following));
+    }
+
+    pub(super) fn has_following(&self) -> bool {
+        !self.following.is_empty()
     }
 
     pub(super) fn last(&self) -> PushId {
@@ -63,10 +90,7 @@ impl Dispatcher<'_> {
         let is_behind = self.state.waits || push.head.id() <= self.state.last;
         if is_behind && push.pending.is_empty() && push.shown {
             // In no table: no rescan finds it, and nobody but best-effort subscribers gets it.
-            for (node, targets) in self.targets_by_edge(push) {
-                send(self.cx, &self.flight.roster.edges, node, push, targets, Some(&push.message), None);
-            }
-            return;
+            return self.state.follow(before(push.head.id()), Following::Shown(Box::new(push.clone())));
         }
         if push.head.id() <= self.state.last {
             return; // a rescan was faster
@@ -76,6 +100,45 @@ impl Dispatcher<'_> {
         }
         if push.head.id() > self.state.last {
             self.dispatch(push);
+        }
+    }
+
+    /// A QoS 0 message was committed.
+    pub(super) fn relayed(&mut self, relayed: Box<RelayedMessage>) {
+        let position = relayed.position;
+        self.rescan_until(before(position));
+        if self.state.last == before(position) && !self.state.waits && !self.cx.is_delivery_paused {
+            self.state.last = position;
+        }
+        self.state.follow(before(position), Following::Relayed(relayed));
+    }
+
+    /// Sends what has waited for the pushes dispatched so far. While delivery is paused, nothing waits.
+    pub(super) fn send_due(&mut self) {
+        self.send_upto(if self.cx.is_delivery_paused { PushId(u64::MAX) } else { self.state.last });
+    }
+
+    fn send_upto(&mut self, push: PushId) {
+        while let Some((_, following)) = self.state.following.pop_front_if(|(after, _)| *after <= push) {
+            match following {
+                Following::Frame(link, frame) => self.cx.out.deliver(link, frame),
+                Following::Relayed(relayed) => {
+                    self.relay.relay_logged(self.cx, self.flight.roster, self.flight.shares, &relayed);
+                }
+                Following::Shown(push) => {
+                    for (node, targets) in self.targets_by_edge(&push) {
+                        send(
+                            self.cx,
+                            &self.flight.roster.edges,
+                            node,
+                            &push,
+                            targets,
+                            Some(&push.message),
+                            None,
+                        );
+                    }
+                }
+            }
         }
     }
 
@@ -108,6 +171,7 @@ impl Dispatcher<'_> {
         if self.state.waits {
             return;
         }
+        self.send_upto(before(push.head.id()));
         self.state.last = push.head.id();
         let mut handed = TerminalSet::new();
         let mut kept_by = BTreeSet::new();
@@ -119,7 +183,8 @@ impl Dispatcher<'_> {
             if targets.len() != 1 {
                 kept_by.insert(node);
             }
-            send(self.cx, &self.flight.roster.edges, node, push, targets, Some(&push.message), timing);
+            let message = self.inline(push, node);
+            send(self.cx, &self.flight.roster.edges, node, push, targets, message, timing);
         }
         self.flight.handed.add(push.head.id(), &handed);
         self.cx.timings.handed(self.cx.now.wall_ms, dispatching, handed);
@@ -130,6 +195,15 @@ impl Dispatcher<'_> {
         if push.collapses {
             collapse::begin(self.cx, &self.flight, self.withheld, push.of);
         }
+    }
+
+    /// The message, if it travels with its push to this edge. A push without audience is not stored, so nobody could fetch
+    /// it; and best-effort subscribers have no queue that would keep its place meanwhile.
+    fn inline<'p>(&self, push: &'p AcceptedPush, node: NodeId) -> Option<&'p Message> {
+        let Message { app, topic, payload, .. } = &*push.message;
+        let is_shown = || push.shown && self.relay.showing(*app, topic).any(|showing| showing == node);
+        (payload.len() <= INLINE_PAYLOAD_LEN_MAX || push.pending.is_empty() || is_shown())
+            .then_some(&push.message)
     }
 
     /// It is decided whether `push` is taken back. What was not dispatched is, as the tables have it now: a hint may be
@@ -172,6 +246,10 @@ impl Dispatcher<'_> {
     }
 }
 
+fn before(push: PushId) -> PushId {
+    PushId(push.0.saturating_sub(1))
+}
+
 fn send(
     cx: &mut Context,
     edges: &Edges,
@@ -185,12 +263,10 @@ fn send(
     let Some(edge) = edges.get(node) else { return };
     let Some(link) = edge.live_link() else { return };
     let targets_qos0 = &push.qos0 & &targets;
-    // A push without audience is not stored: nobody could fetch it.
-    let inline = message.filter(|m| m.payload.len() <= INLINE_PAYLOAD_LEN_MAX || push.pending.is_empty());
     let delivery = PushDelivery {
         targets_qos0,
         best_effort: message.is_some() && push.shown,
-        message: inline.cloned(),
+        message: message.cloned(),
         ..PushDelivery::new(push.head, targets)
     };
     let frame = match timing.filter(|_| edge.speaks(Level::SETTINGS)) {

@@ -40,6 +40,8 @@ pub(super) const EDGE_LOST_MS: u64 = LEASE_MS + 1_000;
 const STOOD_STILL_MS: u64 = 1_000;
 /// A new leader waits this long for edges it knows from the tables to link again.
 pub(super) const RESUME_GRACE_MS: u64 = LEASE_MS + 5_000;
+/// An edge that runs has a link again within this time: three unanswered heartbeats, and an attempt to reach the old leader.
+const REDIAL_MS: u64 = 3_000;
 
 /// An edge that is not declared ended. Others only read it.
 #[derive(Debug)]
@@ -58,6 +60,8 @@ pub(super) struct Edge {
     pub(super) intake: Intake,
     /// Without a link: declared ended at this monotonic time.
     pub(super) lost_at_ms: u64,
+    /// Until then, in monotonic time, it may still report connections that ended while it had no link.
+    pub(super) reports_until_ms: u64,
     /// When its last control frame came, in monotonic time.
     heard_ms: u64,
     phase: Phase,
@@ -98,6 +102,7 @@ impl Edge {
             draining: false,
             intake: Intake::OPEN,
             lost_at_ms: now.mono_ms,
+            reports_until_ms: 0,
             heard_ms: now.mono_ms,
             phase: Phase::Unlinked,
             told: false,
@@ -153,6 +158,8 @@ pub(super) struct Edges {
     /// Those of rivals too.
     links: BTreeMap<LinkId, NodeId>,
     ticked_ms: u64,
+    /// The latest [`Edge::reports_until_ms`].
+    pub(super) reports_until_ms: u64,
     /// No majority answers: edges are not greeted.
     cut_off: bool,
 }
@@ -161,9 +168,12 @@ impl Edges {
     /// Those the tables know of: they may hold terminals and pushes in flight until they resume or are ended.
     pub(super) fn new(cx: &Context) -> Self {
         let lost_at_ms = cx.now.mono_ms + RESUME_GRACE_MS;
-        let expected = |(node, incarnation)| (node, Edge { lost_at_ms, ..Edge::new(incarnation, cx.now) });
+        let reports_until_ms = cx.now.mono_ms + REDIAL_MS;
+        let expected = |(node, incarnation)| {
+            (node, Edge { lost_at_ms, reports_until_ms, ..Edge::new(incarnation, cx.now) })
+        };
         let edges = cx.tables.edges().into_iter().map(expected).collect();
-        Self { edges, links: BTreeMap::new(), ticked_ms: cx.now.mono_ms, cut_off: false }
+        Self { edges, links: BTreeMap::new(), ticked_ms: cx.now.mono_ms, reports_until_ms, cut_off: false }
     }
 
     pub(super) fn get(&self, node: NodeId) -> Option<&Edge> {
@@ -377,6 +387,10 @@ impl Edges {
         edge.link = None;
         edge.phase = Phase::Unlinked;
         // A draining edge has said good-bye to its terminals and will not resume.
+        if !edge.draining {
+            edge.reports_until_ms = now.mono_ms + REDIAL_MS;
+            self.reports_until_ms = edge.reports_until_ms;
+        }
         edge.lost_at_ms = if edge.draining { now.mono_ms } else { edge.heard_ms + EDGE_LOST_MS };
         Some((node, edge.rival.take()))
     }

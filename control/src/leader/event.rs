@@ -10,7 +10,10 @@ use cluster_proto::{
         SessionRequest, Transient, UnbindReason,
     },
 };
-use raft_store::{Applied, Command, ProposeError, effect::AcceptedPush};
+use raft_store::{
+    Applied, Command, ProposeError,
+    effect::{AcceptedPush, RelayedMessage},
+};
 use tokio::sync::oneshot;
 
 use crate::{BridgePlace, EdgeInfo, Holding, Load, Moves};
@@ -57,12 +60,14 @@ pub(crate) enum Event {
     Publish(LinkId, Publish),
     /// A frame on its receipts stream.
     Receipts(LinkId, Receipts),
-    /// A frame on its transient stream.
-    Transient(LinkId, Transient),
+    /// A frame on its transient stream, and the last push that it must not overtake.
+    Transient(LinkId, Transient, PushId),
     /// The link is gone.
     LinkClosed(LinkId),
     /// A push was applied.
     Accepted(Arc<AcceptedPush>),
+    /// A QoS 0 message was applied.
+    Relayed(Box<RelayedMessage>),
     /// Hints of apply may have been lost: look at the tables.
     Rescan,
     /// A push was cancelled.
@@ -142,8 +147,8 @@ pub(crate) enum Action {
     Committed(LinkId, Committed),
     /// Send on a deliver stream.
     Deliver(LinkId, Deliver),
-    /// Send on a transient stream; dropped when that is full (QoS 0).
-    Transient(LinkId, Transient),
+    /// Send as [`Deliver::Transient`], or to an older edge on its transient stream; dropped when that is full (QoS 0).
+    Transient(LinkId, Transient, PushId),
     /// Propose, in the order of these actions; the answer comes back as [`Event::Applied`].
     Propose(Token, Box<Command>),
     /// Close the link: the edge will resume.

@@ -7,14 +7,15 @@ use cluster_proto::{
     command::{AcceptPush, EventChange, Holder, PushOptions},
     event::Witnessed,
     link::{
-        Committed, Lane, LeaderControl, Origin, Publish, PublishBody, PublishOutcome, Published, Receipts,
-        RefuseReason, Subscribe, Unsubscribe,
+        Committed, Deliver, Lane, LeaderControl, Origin, Publish, PublishBody, PublishOutcome, Published,
+        Receipts, RefuseReason, Subscribe, Unsubscribe,
     },
 };
 use raft_store::{Applied, ClusterSettings, Command, CommandBody, Refusal, Tables};
 
 use super::{
     context::Context,
+    dispatch::Dispatch,
     edges::Edges,
     event::{Action, Answer, LinkId, Now},
     events::Chosen,
@@ -157,6 +158,7 @@ impl Lanes {
             PublishBody::Push { message, .. } => Some((message.app, message.topic.as_str().into())),
             _ => None,
         };
+        let is_relayed = matches!(body, PublishBody::Relay { .. });
         let body = match body {
             // Its number is used up, so that the lane has no gap.
             _ if refused.is_some() => CommandBody::Nothing,
@@ -177,13 +179,18 @@ impl Lanes {
                 }
             }
             PublishBody::Retain { message, ttl_ms } => CommandBody::Retain { message, ttl_ms },
+            PublishBody::Relay { message, ttl_ms } => CommandBody::Relay { message, ttl_ms },
+            PublishBody::Mark => CommandBody::Mark,
+            PublishBody::RetainedLeft(left) => CommandBody::RetainedLeft(left),
+            // The link has waited for it.
+            PublishBody::Fence(_) => return,
             PublishBody::PubRel(exchange) => CommandBody::PubRel(exchange),
             PublishBody::AppReceipts(receipts) => CommandBody::RecordAppReceipts(receipts),
             PublishBody::Event(seen) => CommandBody::Events(EventChange::Record(terminal, seen)),
         };
         cx.out.propose(
             Command { origin: Some(origin), body },
-            Waiting::Published(Publishing { link, seq, refused, topic }),
+            Waiting::Published(Publishing { link, seq, refused, topic, is_relayed }),
         );
     }
 
@@ -197,8 +204,17 @@ impl Lanes {
                 return is_refused.then_some(RefuseReason::Quota);
             }
             PublishBody::Retain { message, .. } if !message.payload.is_empty() => message,
+            PublishBody::Relay { message, .. } if message.retain && !message.payload.is_empty() => message,
+            // It stores nothing, but takes room in the log.
+            PublishBody::Relay { message, .. } if !message.retain => {
+                return self.is_refusing.then_some(RefuseReason::Quota);
+            }
             // App receipts as those of edges are: they are small, and the push is there already.
             PublishBody::Retain { .. }
+            | PublishBody::Relay { .. }
+            | PublishBody::Mark
+            | PublishBody::RetainedLeft(_)
+            | PublishBody::Fence(_)
             | PublishBody::PubRel(_)
             | PublishBody::AppReceipts(_)
             | PublishBody::Event(_) => {
@@ -213,10 +229,15 @@ pub(super) fn published(
     cx: &mut Context,
     edges: &Edges,
     relay: &Relay,
+    dispatch: &mut Dispatch,
     publishing: Publishing,
     result: Answer,
 ) {
-    let Publishing { link, seq, refused, topic } = publishing;
+    let Publishing { link, seq, refused, topic, is_relayed } = publishing;
+    if is_relayed && let Ok(Applied::Accepted { push, .. }) = result {
+        let answer = Published { seq, result: Ok(PublishOutcome::Accepted) };
+        return dispatch.send_after(push, link, Deliver::Relayed(push, answer));
+    }
     // Asked now, as by dispatch: a filter that was subscribed to just before may have come behind the PUBLISH.
     let is_shown = || topic.as_ref().is_some_and(|(app, topic)| relay.showing(*app, topic).next().is_some());
     let result = match (result, refused) {

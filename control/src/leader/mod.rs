@@ -39,6 +39,7 @@ mod logins;
 mod output;
 mod owners;
 mod pace;
+mod postponed;
 mod pull;
 mod quotas;
 mod recall;
@@ -78,6 +79,7 @@ use self::{
     flight::Flight,
     lanes::{Changed, Lanes},
     output::{Change, Waiting},
+    postponed::Postponed,
     pull::{Pull, Pulls},
     quotas::AppQuotas,
     recall::Recaller,
@@ -105,6 +107,7 @@ pub(crate) struct Leader {
     drains: Drains,
     restoring: Option<Restoring>,
     binds: BindQueue,
+    postponed: Postponed,
     // What comes in.
     lanes: Lanes,
     quotas: AppQuotas,
@@ -134,6 +137,7 @@ impl Leader {
             drains: Drains::default(),
             restoring: None,
             binds: BindQueue::default(),
+            postponed: Postponed::default(),
             lanes: Lanes::default(),
             quotas: AppQuotas::new(cx.tables.quotas()),
             dispatch: Dispatch::after(cx.term.inherited),
@@ -162,11 +166,12 @@ impl Leader {
                 self.lanes.publish(cx, edges, &mut self.quotas, self.cluster.settings(), link, publish);
             }
             Event::Receipts(link, receipts) => lanes::receipts(cx, edges, link, receipts),
-            Event::Transient(link, transient) => {
-                self.relay.relay(cx, &self.roster, &mut self.shares, link, transient);
+            Event::Transient(link, transient, after) => {
+                self.relay.relay(cx, &self.roster, &mut self.shares, link, (transient, after));
             }
             Event::LinkClosed(link) => self.link_closed(link),
             Event::Accepted(push) => self.dispatcher().accepted(&push),
+            Event::Relayed(relayed) => self.dispatcher().relayed(relayed),
             Event::Rescan => self.dispatcher().rescan(),
             Event::Cancelled(push) => self.withdraw(push),
             Event::Revoked { app, terminal, issued_until } => {
@@ -193,6 +198,9 @@ impl Leader {
             Event::Confirmed(at_ms) => self.cluster.confirmed(at_ms),
             Event::Ask(question) => self.answer(question),
             Event::Tick => self.tick(),
+        }
+        if self.dispatch.has_following() {
+            self.dispatcher().send_due();
         }
         // While an edge is being taken in, that waits with everything else.
         if self.restoring.is_none() {
@@ -225,10 +233,13 @@ impl Leader {
         for key in self.binds.next_turn() {
             self.binder().advance(&key);
         }
+        for asked in self.postponed.next_turn() {
+            self.binder().bind(asked.link, asked.request, asked.bind);
+        }
         if let Some(pull) = self.pulls.next_turn() {
             self.pull(pull);
         }
-        self.pulls.wants_turn() || self.binds.wants_turn()
+        self.pulls.wants_turn() || self.binds.wants_turn() || self.postponed.wants_turn()
     }
 
     /// Whether new pushes are refused, as when the disk is nearly full. Set with every tick.
@@ -299,7 +310,14 @@ impl Leader {
             SessionRequestBody::Pull { no, epoch, after, max } => {
                 self.pull(Pull::new(link, no, epoch, after, max));
             }
-            SessionRequestBody::Retained(ask) => pull::retained(cx, link, request, &ask),
+            SessionRequestBody::Retained(ask) => {
+                pull::retained(cx, roster, &mut self.dispatch, (link, request), &ask);
+            }
+            SessionRequestBody::Filters(delta) => {
+                if let Some((node, _)) = roster.edges.on(link) {
+                    self.relay.update(cx, &roster.edges, node, delta);
+                }
+            }
             SessionRequestBody::Login(ask) => admission::ask(cx, roster, link, request, *ask),
         }
     }
@@ -319,7 +337,7 @@ impl Leader {
             Waiting::Detached(link, request) => self.unbinder().detached(link, request, &result),
             Waiting::Changed(change) => self.subscriptions_changed(&change, result),
             Waiting::Published(publishing) => {
-                lanes::published(cx, &self.roster.edges, &self.relay, publishing, result);
+                lanes::published(cx, &self.roster.edges, &self.relay, &mut self.dispatch, publishing, result);
             }
             Waiting::Receipts(link, receipts) => {
                 let flight = &mut Flight::new(&self.roster, &mut self.handed, &mut self.shares);
@@ -414,6 +432,7 @@ impl Leader {
         let Self { cx, roster, .. } = self;
         roster.edges.end_lost(cx);
         self.binds.expire_waits(now);
+        self.postponed.tick();
         self.proven.record(cx);
         self.shares.tick(cx, roster);
         // A hint may have been lost, and a snapshot brings none.
@@ -562,8 +581,8 @@ impl Leader {
     // ------------------------------------------------------------ handlers
 
     fn binder(&mut self) -> Binder<'_> {
-        let Self { cx, binds, roster, handed, shares, quotas, .. } = self;
-        Binder { cx, queue: binds, roster, handed, shares, quotas }
+        let Self { cx, binds, postponed, roster, handed, shares, quotas, .. } = self;
+        Binder { cx, queue: binds, postponed, roster, handed, shares, quotas }
     }
 
     fn unbinder(&mut self) -> Unbinder<'_> {

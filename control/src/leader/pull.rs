@@ -3,14 +3,14 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use cluster_proto::{
-    Epoch, PushId, TerminalNo,
+    Epoch, Level, PushId, TerminalNo,
     limits::OWED_PER_PULL_MAX,
-    link::{After, Deliver, Owed, OwedPush, RefuseReason, RetainedAsk, SessionReplyBody},
+    link::{After, Deliver, Owed, OwedPush, RefuseReason, RetainedAsk, SessionReply, SessionReplyBody},
 };
 use fabric_core::link::Handed;
 use raft_store::tables::RetainedPage;
 
-use super::{context::Context, event::LinkId, roster::Roster, withheld::Offer};
+use super::{context::Context, dispatch::Dispatch, event::LinkId, roster::Roster, withheld::Offer};
 
 /// A question for the next page.
 #[derive(Clone, Copy, Debug)]
@@ -102,11 +102,24 @@ impl Pulls {
 }
 
 /// A page of what a new subscription gets. One request reads a bounded number of topics.
-pub(super) fn retained(cx: &mut Context, link: LinkId, request: u64, ask: &RetainedAsk) {
+///
+/// The page takes its place among the deliveries: an older value cannot follow it, and a newer one cannot precede it.
+pub(super) fn retained(
+    cx: &mut Context,
+    roster: &Roster,
+    dispatch: &mut Dispatch,
+    (link, request): (LinkId, u64),
+    ask: &RetainedAsk,
+) {
     if !cx.tables.has_app(ask.app) {
         return cx.out.refuse(link, request, RefuseReason::NotAuthorized);
     }
-    let page = cx.tables.retained(ask.app, &ask.filter, ask.upto, ask.after.as_deref(), cx.now.wall_ms);
-    let RetainedPage { messages, next } = page;
-    cx.out.reply(link, request, SessionReplyBody::Retained { messages, next });
+    let (RetainedPage { messages, next }, position) = cx.tables.retained_at(ask, cx.now.wall_ms);
+    let body = SessionReplyBody::Retained { messages, next };
+    match roster.edges.on(link).is_some_and(|(_, edge)| edge.speaks(Level::RECOVERY)) {
+        true => {
+            dispatch.send_after(position, link, Deliver::Retained(position, SessionReply { request, body }))
+        }
+        false => cx.out.reply(link, request, body),
+    }
 }

@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 
 use cluster_proto::{
-    AppId, NodeId,
-    link::{FilterDelta, FilterUse, LeaderControl, Transient},
+    AppId, Level, NodeId, PushId,
+    link::{Deliver, FilterDelta, FilterUse, LeaderControl, Transient},
 };
 use fabric_core::link::EdgeFilters;
+use raft_store::effect::RelayedMessage;
 
 use super::{
     context::Context,
@@ -70,7 +71,7 @@ impl Relay {
         roster: &Roster,
         shares: &mut Shares,
         from: LinkId,
-        mut transient: Transient,
+        (mut transient, after): (Transient, PushId),
     ) {
         transient.members = None; // the leader chooses
         if roster.edges.on(from).is_none() {
@@ -79,12 +80,50 @@ impl Relay {
         for node in self.filters.matching(transient.app, &transient.topic, FilterUse::Any) {
             let link = roster.edges.link(node);
             if let Some(link) = link.filter(|_| node != transient.origin) {
-                cx.out.push(Action::Transient(link, transient.clone()));
+                cx.out.push(Action::Transient(link, transient.clone(), after));
             }
         }
-        for (link, members) in shares.transient_members(cx, roster, &transient) {
-            let transient = Transient { members: Some(members), ..transient.clone() };
-            cx.out.push(Action::Transient(link, transient));
+        relay_to_shares(cx, roster, shares, &transient, after);
+    }
+
+    /// A QoS 0 message from the log also goes to the edge that it came from. It may be the last value of its topic, so it
+    /// is not dropped to make room.
+    pub(super) fn relay_logged(
+        &self,
+        cx: &mut Context,
+        roster: &Roster,
+        shares: &mut Shares,
+        relayed: &RelayedMessage,
+    ) {
+        let RelayedMessage { position, ref message, expires_at_ms } = *relayed;
+        let body = match cluster_proto::codec::encode_value(message) {
+            Ok(body) => body.into(),
+            Err(error) => return tracing::warn!("a QoS 0 message cannot be relayed: {error}"),
+        };
+        let ttl_ms = expires_at_ms.map(|at_ms| at_ms.saturating_sub(cx.now.wall_ms));
+        let (origin, app, topic) = (cx.term.leader, message.app, message.topic.clone());
+        let transient = Transient { origin, app, topic, ttl_ms, members: None, body };
+        for node in self.filters.matching(app, &transient.topic, FilterUse::Any) {
+            let Some(edge) = roster.edges.get(node) else { continue };
+            let Some(link) = edge.live_link() else { continue };
+            cx.out.push(match edge.speaks(Level::RECOVERY) {
+                true => Action::Deliver(link, Deliver::Transient(position, transient.clone())),
+                false => Action::Transient(link, transient.clone(), position),
+            });
         }
+        relay_to_shares(cx, roster, shares, &transient, position);
+    }
+}
+
+fn relay_to_shares(
+    cx: &mut Context,
+    roster: &Roster,
+    shares: &mut Shares,
+    transient: &Transient,
+    after: PushId,
+) {
+    for (link, members) in shares.transient_members(cx, roster, transient) {
+        let transient = Transient { members: Some(members), ..transient.clone() };
+        cx.out.push(Action::Transient(link, transient, after));
     }
 }

@@ -2,6 +2,7 @@
 //! `quic` and `local` only begin and end it.
 
 pub(crate) mod local;
+mod published;
 pub(crate) mod quic;
 
 use std::{
@@ -68,9 +69,11 @@ impl Link {
         actor.links.send(LinkEvent::Opened(self.id, sender, hello.clone())).await?;
         let mut tasks = JoinSet::new();
         tasks.spawn(self.converse(session, Event::Session, queues.session));
-        tasks.spawn(self.converse(publish, Event::Publish, queues.published));
         tasks.spawn(self.converse(receipts, Event::Receipts, queues.committed));
-        tasks.spawn(self.converse(transient, Event::Transient, queues.transient));
+        let link = (self.id, self.caller.level);
+        tasks.spawn(published::read(link, publish.from_edge, transient.from_edge, actor.work.clone()));
+        tasks.spawn(tell(queues.published, publish.to_edge));
+        tasks.spawn(tell(queues.transient, transient.to_edge));
         let read = move |fetch| read_payload(&tables, fetch);
         tasks
             .spawn_on(async move { carry(payload.from_edge, &mut payload.to_edge, read).await }, &self.reads);

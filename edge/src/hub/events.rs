@@ -1,19 +1,20 @@
 //! Connects and disconnects, for apps that want them as events. They travel with what terminals publish, and none is left out.
 //!
 //! The leader learns of the end of such a connection only when its event is committed. So the terminal's next connection,
-//! wherever it is, comes behind everything that this one said.
+//! wherever it is, comes behind everything that this one said. The end of a connection whose messages are under way waits
+//! in the same way, for a mark in the lane.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, hash_map::Entry};
 
 use cluster_proto::{
     AppId, Epoch, TerminalId,
     event::{Arrival, End, Witnessed},
-    link::{Publish, PublishBody, UnbindReason},
+    link::{Publish, PublishBody, RefuseReason, UnbindReason},
 };
 use fabric_core::mqtt::CloseCause;
 
 use super::{Hub, terminals::Parting};
-use crate::messages::ConnId;
+use crate::messages::{BindAsk, ConnId, ToShard};
 
 /// Events of connections that wait for their commit; beyond, terminals that would add to them are not bound.
 const WAITING_MAX: usize = 64 * 1024;
@@ -26,6 +27,8 @@ pub(super) struct Witness {
     waiting: HashMap<u64, Option<(AppId, TerminalId)>>,
     /// What follows the commit of an end, and the sequence of that.
     partings: HashMap<(AppId, TerminalId), (u64, Parting)>,
+    /// Binds that wait behind one of those.
+    binds: HashMap<(AppId, TerminalId), BindAsk>,
 }
 
 impl Witness {
@@ -63,10 +66,18 @@ impl Hub {
         parting: Parting,
     ) -> Option<Parting> {
         let epoch = if self.witness.begun.is_empty() { None } else { self.witness.begun.remove(&conn) };
-        if epoch.is_none() && (parting.unbind.is_none() || !self.shared.wants_connections(app)) {
+        let is_bound = parting.unbind.is_some();
+        let seq = if epoch.is_some() || (is_bound && self.shared.wants_connections(app)) {
+            self.tell_event(terminal.clone(), Witnessed::Disconnected { app, epoch, end: end(cause) })
+        } else if is_bound && parting.follows_messages && self.shared.keeps_order() {
+            self.link.publish_anyway(|seq| Publish {
+                seq,
+                terminal: terminal.clone(),
+                body: PublishBody::Mark,
+            })
+        } else {
             return Some(parting);
-        }
-        let seq = self.tell_event(terminal.clone(), Witnessed::Disconnected { app, epoch, end: end(cause) });
+        };
         self.witness.waiting.insert(seq, Some((app, terminal.clone())));
         let Some(unbind) = &parting.unbind else { return Some(parting) };
         self.ends.announce(unbind.epoch);
@@ -74,12 +85,38 @@ impl Hub {
     }
 
     /// The terminal is back at this edge, whose lane keeps its events in order. Its Bind must not overtake its Unbind: the
-    /// will that it had discarded would be published.
-    pub(super) fn part_now(&mut self, app: AppId, terminal: &TerminalId) {
-        if !self.witness.partings.is_empty()
-            && let Some((_, parting)) = self.witness.partings.remove(&(app, terminal.clone()))
+    /// will that it had discarded would be published. Returns the Bind unless both have to wait for its messages.
+    pub(super) fn part_before_bind(&mut self, ask: BindAsk) -> Option<BindAsk> {
+        if self.witness.partings.is_empty() {
+            return Some(ask);
+        }
+        let whose = (ask.app, ask.terminal.clone());
+        if !self.witness.partings.get(&whose).is_some_and(|(_, parting)| parting.follows_messages) {
+            self.part_now(&whose);
+            return Some(ask);
+        }
+        if let Some(older) = self.witness.binds.insert(whose, ask) {
+            self.ports.push(older.conn.shard, ToShard::Bound(older.conn, Err(RefuseReason::Stale)));
+        }
+        None
+    }
+
+    /// A connection has ended, perhaps while its Bind waited here.
+    pub(super) fn forget_bind(&mut self, conn: ConnId, app: AppId, terminal: &TerminalId) {
+        if !self.witness.binds.is_empty()
+            && let Entry::Occupied(waiting) = self.witness.binds.entry((app, terminal.clone()))
+            && waiting.get().conn == conn
         {
+            waiting.remove();
+        }
+    }
+
+    fn part_now(&mut self, whose: &(AppId, TerminalId)) {
+        if let Some((_, parting)) = self.witness.partings.remove(whose) {
             self.part(parting);
+        }
+        if let Some(ask) = self.witness.binds.remove(whose) {
+            self.bind(ask, true);
         }
     }
 
@@ -92,7 +129,7 @@ impl Hub {
         if let Some(Some(whose)) = self.witness.waiting.remove(&seq)
             && self.witness.partings.get(&whose).is_some_and(|(awaited, _)| *awaited == seq)
         {
-            self.part_now(whose.0, &whose.1);
+            self.part_now(&whose);
         }
     }
 }

@@ -1,10 +1,10 @@
 //! What comes from the leader.
 
 use cluster_proto::{
-    AppId, EdgeMs, Epoch, Level, Message, Outcome, PushId, TerminalId, TerminalNo, TerminalSet, codec,
+    AppId, Epoch, Level, Message, Outcome, PushId, TerminalId, TerminalSet,
     link::{
         Deliver, Fetch, LeaderControl, Owed, OwedPush, Payload, PushDelivery, SharedDelivery, SharedInFlight,
-        Timing, Transient, UnbindReason,
+        Timing, UnbindReason,
     },
 };
 use fabric_core::mqtt::{CloseCause, MessageHandle as _, Queued, Shared};
@@ -29,7 +29,7 @@ impl Hub {
             FromLeader::Published(published) => self.link.handle_published(published),
             FromLeader::Committed(committed) => self.link.handle_committed(self.now_ms, committed),
             FromLeader::Payload(payload) => self.handle_payload(payload),
-            FromLeader::Transient(transient) => self.handle_transient(transient),
+            FromLeader::Transient(transient) => self.handle_transient(transient, PushId(0)),
             FromLeader::Closed(reason) => {
                 tracing::debug!(reason, "link closed");
                 self.streams = None;
@@ -140,6 +140,15 @@ impl Hub {
                         .push(binding.conn.shard, ToShard::Close(binding.conn, CloseCause::Unbound(reason)));
                 }
             }
+            Deliver::Transient(after, transient) => self.handle_transient(transient, after),
+            Deliver::Relayed(after, answer) => {
+                self.dispatched = self.dispatched.max(after);
+                self.handle_leader(FromLeader::Published(answer));
+            }
+            Deliver::Retained(after, page) => {
+                self.retained.read_after = after;
+                self.handle_leader(FromLeader::Session(page));
+            }
             Deliver::Behind(targets) => {
                 for (shard, part) in (0u16..).zip(self.bindings.split(&targets)) {
                     self.deliver(shard, ShardDelivery::Behind(part));
@@ -150,6 +159,7 @@ impl Hub {
 
     fn deliver_push(&mut self, delivery: PushDelivery, stamp: Option<Stamp>) {
         let head = self.link.leader_clock().edge_head(delivery.head());
+        self.dispatched = self.dispatched.max(head.id());
         let PushDelivery { targets, targets_qos0, best_effort, message, .. } = delivery;
         let message = message.or_else(|| Some(self.cache.get(head.id())?.message().clone()));
         // For one terminal it is needed again only if that loses its connection, and would displace what many need.
@@ -264,47 +274,6 @@ impl Hub {
         let message = message.map(|message| self.keep(push, message, stamp));
         for shard in shards {
             self.ports.push(shard, ToShard::Payload(push, message.clone()));
-        }
-    }
-
-    // ------------------------------------------------------------ QoS 0
-
-    fn handle_transient(&mut self, transient: Transient) {
-        let Ok(message) = codec::decode_value::<Message>(&transient.body) else {
-            // Another edge's mistake must not cost us the link.
-            return tracing::warn!(origin = %transient.origin, "a relayed message is malformed");
-        };
-        let message = Outgoing::new(message);
-        let expires_at_ms = transient.ttl_ms.map(|ttl_ms| self.now_ms.saturating_add(ttl_ms));
-        match transient.members {
-            Some(members) => self.show_members(&message, expires_at_ms, &members),
-            None => {
-                let places = Places::of(message.message());
-                for shard in (0u16..).take(self.ports.len()) {
-                    if self.shared.interest(shard).may_match(places.as_ref()) {
-                        self.show(shard, ToShard::Transient(message.clone(), expires_at_ms));
-                    }
-                }
-            }
-        }
-    }
-
-    /// A member that has gone meanwhile gets nothing, and neither does another in its place: QoS 0.
-    fn show_members(&mut self, message: &Outgoing, expires_at_ms: Option<EdgeMs>, members: &[TerminalNo]) {
-        for shard in (0u16..).take(self.ports.len()) {
-            let is_there = |no: &TerminalNo| self.bindings.shard_of(*no) == Some(shard);
-            let members: Vec<TerminalNo> = members.iter().copied().filter(is_there).collect();
-            if !members.is_empty() {
-                self.show(shard, ToShard::TransientTo(message.clone(), expires_at_ms, members));
-            }
-        }
-    }
-
-    /// The leader is not slowed down by these: a shard that does not keep up misses some.
-    pub(super) fn show(&mut self, shard: u16, message: ToShard) {
-        if !self.ports.push_if_room(shard, message) {
-            counter!(names::TRANSIENT_DROPPED, "reason" => "shard-full").increment(1);
-            self.publishes_dropped += 1;
         }
     }
 }

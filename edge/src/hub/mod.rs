@@ -12,6 +12,7 @@
 //! - [`logins`]: what they are told and ask.
 //! - [`terminals`]: what comes from the shards.
 //! - [`publishes`]: what terminals publish.
+//! - [`transients`]: QoS 0 messages.
 //! - [`retained`]: retained messages for new subscriptions.
 //! - [`sys`]: `$SYS` topics.
 
@@ -27,6 +28,7 @@ mod publishes;
 mod retained;
 mod sys;
 mod terminals;
+mod transients;
 
 use std::{
     collections::{BTreeMap, HashMap, HashSet, VecDeque},
@@ -66,6 +68,7 @@ use self::{
     retained::RetainedAsks,
     sys::Sys,
     terminals::{Ends, PendingBind, PendingChange},
+    transients::Forwarded,
 };
 use super::{
     Readiness,
@@ -150,6 +153,9 @@ pub(crate) struct Hub {
     publishes_len: usize,
     /// QoS 0 messages dropped here.
     publishes_dropped: u64,
+    forwarded: Forwarded,
+    /// The highest push id that has come among the deliveries.
+    dispatched: PushId,
     retains: Retains,
     witness: Witness,
     retained: RetainedAsks,
@@ -261,6 +267,8 @@ impl Hub {
             publishes: HashMap::default(),
             publishes_len: 0,
             publishes_dropped: 0,
+            forwarded: Forwarded::default(),
+            dispatched: PushId(0),
             retains: Retains::default(),
             witness: Witness::default(),
             retained: RetainedAsks::default(),
@@ -405,8 +413,12 @@ impl Hub {
         if self.link.is_live()
             && let Some(delta) = self.filters.take_delta()
         {
-            self.link.filters_changed(delta);
+            match self.streams.as_ref().is_some_and(|streams| streams.level >= Level::RECOVERY) {
+                true => self.link.filters_changed_in_order(delta),
+                false => self.link.filters_changed(delta),
+            }
         }
+        self.ask_more_retained();
         self.link.flush_receipts(self.now_ms);
         self.carry_out();
         self.renew_lease();
@@ -496,6 +508,7 @@ impl Hub {
                 }
                 self.streams = Some(streams);
                 self.link_no.0 += 1;
+                self.forwarded = Forwarded::default();
                 self.link.handle_connected(self.now_ms);
             }
             Err(error) => {
@@ -653,6 +666,7 @@ impl Hub {
         self.changes.clear();
         self.publishes.clear();
         self.publishes_len = 0;
+        self.dispatched = PushId(0);
         self.retains.clear();
         self.retained.clear();
         self.recording.clear();

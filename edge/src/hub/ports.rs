@@ -13,17 +13,22 @@ const GATHERED_MAX: usize = 8 * 1024;
 #[derive(Debug)]
 pub(crate) struct Ports {
     ports: Vec<Port>,
+    /// See [`Ports::push_last`].
+    last: Vec<(u16, ToShard)>,
 }
 
 #[derive(Debug)]
 struct Port {
     inbox: mpsc::Sender<Vec<ToShard>>,
     gathered: Vec<ToShard>,
+    /// [`Ports::last`] waits for what is gathered here.
+    is_awaited: bool,
 }
 
 impl Ports {
     pub(crate) fn new(inboxes: Vec<mpsc::Sender<Vec<ToShard>>>) -> Self {
-        Self { ports: inboxes.into_iter().map(|inbox| Port { inbox, gathered: Vec::new() }).collect() }
+        let port = |inbox| Port { inbox, gathered: Vec::new(), is_awaited: false };
+        Self { ports: inboxes.into_iter().map(port).collect(), last: Vec::new() }
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -32,6 +37,13 @@ impl Ports {
 
     pub(crate) fn push(&mut self, shard: u16, message: ToShard) {
         self.ports[usize::from(shard)].gathered.push(message);
+    }
+
+    /// Sends this only when every shard's inbox has what was pushed before: what the shard then tells another shard cannot
+    /// overtake any of that.
+    pub(crate) fn push_last(&mut self, shard: u16, message: ToShard) {
+        self.ports.iter_mut().for_each(|port| port.is_awaited = !port.gathered.is_empty());
+        self.last.push((shard, message));
     }
 
     /// For QoS 0 messages: where so much waits already, nothing is added, and the answer is `false`.
@@ -55,6 +67,14 @@ impl Ports {
 
     /// Hands each shard all that was gathered for it, in one message.
     pub(crate) fn flush(&mut self) {
+        self.hand_over();
+        if !self.last.is_empty() && !self.ports.iter().any(|port| port.is_awaited) {
+            std::mem::take(&mut self.last).into_iter().for_each(|(shard, message)| self.push(shard, message));
+            self.hand_over();
+        }
+    }
+
+    fn hand_over(&mut self) {
         for port in &mut self.ports {
             if port.gathered.is_empty() {
                 continue;
@@ -65,6 +85,7 @@ impl Ports {
                 // The shard has ended: the edge is going down.
                 Err(mpsc::error::TrySendError::Closed(())) => port.gathered.clear(),
             }
+            port.is_awaited &= !port.gathered.is_empty();
         }
     }
 
@@ -90,6 +111,21 @@ impl Ports {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn what_is_pushed_last_waits_for_a_shard_whose_inbox_is_full() {
+        let ((quick, mut quick_inbox), (slow, mut slow_inbox)) = (mpsc::channel(4), mpsc::channel(1));
+        let mut ports = Ports::new(vec![quick, slow]);
+        ports.push(1, ToShard::LinkLost);
+        ports.flush();
+        ports.push(1, ToShard::Leased);
+        ports.push_last(0, ToShard::Stop);
+        ports.flush();
+        assert!(quick_inbox.try_recv().is_err());
+        slow_inbox.try_recv().unwrap();
+        ports.flush();
+        assert!(matches!(quick_inbox.try_recv().unwrap()[..], [ToShard::Stop]));
+    }
 
     #[test]
     fn qos_0_messages_for_a_shard_that_takes_nothing_are_bounded_and_orders_are_not_lost() {

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use cluster_proto::{
     EdgeMs, Message, TerminalId,
     event::Witnessed,
-    link::{AppReceipts, Inbound, Publish, PublishBody, PublishOutcome, RefuseReason, Transient},
+    link::{AppReceipts, Inbound, Publish, PublishBody, PublishOutcome, RefuseReason, RetainedLeft},
 };
 use fabric_core::mqtt::{MessageHandle as _, RequestNo};
 use metrics::counter;
@@ -13,7 +13,7 @@ use metrics::counter;
 use super::{Hub, PUBLISHES_MAX};
 use crate::{
     codec::Outgoing,
-    messages::{ConnId, ToHub, ToShard},
+    messages::{ConnId, ToHub, ToShard, Untracked},
     metrics as names,
 };
 
@@ -30,16 +30,20 @@ pub(super) struct PendingPublish {
 }
 
 /// What its commit means to the connection.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Debug)]
 enum What {
     /// The session waits for it.
     Asked(RequestNo),
-    /// A retained message with QoS 0: nobody waits, but what comes behind it does.
+    /// A QoS 0 message for the log, which is relayed without it if it is refused.
+    Relay(RequestNo, Box<Untracked>),
+    /// Below level 8, a retained message with QoS 0: nobody waits, but what comes behind it does.
     Retain,
     /// A report of an application, and the request of one that waits.
     AppReceipts(Option<RequestNo>),
     /// A message with QoS 0 that is an event: nobody waits.
     Event,
+    /// What a connection has left of retained messages: nobody waits.
+    RetainedLeft,
 }
 
 /// Connections whose retained QoS 0 messages wait for their commit, and what they sent behind them.
@@ -107,6 +111,16 @@ impl Hub {
         }
     }
 
+    pub(super) fn relay(&mut self, conn: ConnId, request: RequestNo, terminal: TerminalId, shown: Untracked) {
+        let message = shown.message.message().clone();
+        let (size, ttl_ms) =
+            (message.size(), shown.expires_at_ms.map(|expires| expires.ms_since(self.now_ms)));
+        let pending = PendingPublish { conn, what: What::Relay(request, Box::new(shown.clone())), size };
+        if !self.push_publish(pending, terminal, PublishBody::Relay { message, ttl_ms }) {
+            self.relay_unlogged(conn, request, shown);
+        }
+    }
+
     pub(super) fn retain(
         &mut self,
         conn: ConnId,
@@ -142,6 +156,14 @@ impl Hub {
         if let Some(request) = request {
             self.ports.push(conn.shard, ToShard::Published(conn, request, Err(RefuseReason::Quota)));
         }
+    }
+
+    pub(super) fn retained_left(&mut self, conn: ConnId, terminal: TerminalId, left: RetainedLeft) {
+        let size = left.size();
+        let seq =
+            self.link.publish_anyway(|seq| Publish { seq, terminal, body: PublishBody::RetainedLeft(left) });
+        self.publishes_len += size;
+        self.publishes.insert(seq, PendingPublish { conn, what: What::RetainedLeft, size });
     }
 
     /// These leave half of the room to what terminals wait for.
@@ -192,6 +214,9 @@ impl Hub {
         let result = result.unwrap_or(Ok(PublishOutcome::Accepted));
         let request = match what {
             What::Asked(request) => Some(request),
+            What::RetainedLeft => None,
+            What::Relay(request, _) if result.is_ok() => return self.relayed(conn, request),
+            What::Relay(request, message) => return self.relay_unlogged(conn, request, *message),
             What::AppReceipts(request) => {
                 let counted = result == Ok(PublishOutcome::Accepted);
                 counter!(names::APP_RECEIPTS, "result" => if counted { "counted" } else { "ignored" })
@@ -215,33 +240,6 @@ impl Hub {
         if let Some(request) = request {
             self.ports.push(conn.shard, ToShard::Published(conn, request, result));
         }
-    }
-
-    // ------------------------------------------------------------ QoS 0
-
-    pub(super) fn forward(&mut self, message: &Outgoing, expires_at_ms: Option<EdgeMs>) {
-        let ttl_ms = expires_at_ms.map(|expires| expires.ms_since(self.now_ms));
-        if ttl_ms == Some(0) {
-            return;
-        }
-        let Some(streams) = self.streams.as_ref().filter(|_| self.link.is_live()) else {
-            return self.drop_transient("no-leader");
-        };
-        let message = message.message();
-        let body = match postcard::to_allocvec(message) {
-            Ok(body) => body.into(),
-            Err(error) => return tracing::warn!("a QoS 0 message cannot be forwarded: {error}"),
-        };
-        let (origin, app, topic) = (self.shared.node, message.app, message.topic.clone());
-        let transient = Transient { origin, app, topic, ttl_ms, members: None, body };
-        if streams.transient.try_send(transient).is_err() {
-            self.drop_transient("hub-full");
-        }
-    }
-
-    fn drop_transient(&mut self, reason: &'static str) {
-        counter!(names::TRANSIENT_DROPPED, "reason" => reason).increment(1);
-        self.publishes_dropped += 1;
     }
 }
 

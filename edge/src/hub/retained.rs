@@ -3,7 +3,7 @@
 use std::collections::{HashMap, VecDeque};
 
 use cluster_proto::{
-    TerminalId,
+    PushId, TerminalId,
     link::{RefuseReason, RetainedAsk, RetainedMessage, SessionReplyBody, SessionRequestBody},
 };
 use fabric_core::{
@@ -28,6 +28,8 @@ const UNDER_WAY_MAX: usize = 64;
 pub(super) struct RetainedAsks {
     under_way: HashMap<u64, (ConnId, RequestNo)>,
     waiting: VecDeque<Waiting>,
+    /// The last push before the latest page was read.
+    pub(super) read_after: PushId,
 }
 
 #[derive(Debug)]
@@ -54,14 +56,14 @@ impl Hub {
     ) {
         if sys::is_sys(&ask.filter) {
             let messages = self.sys_messages(ask.app, &ask.filter);
-            let page = RetainedPage { messages, next: None };
+            let page = RetainedPage { messages, next: None, after: PushId(0) };
             return self.ports.push(conn.shard, ToShard::Retained(conn, request, Ok(page)));
         }
         self.retained.waiting.push_back(Waiting { conn, request, terminal, ask });
-        self.ask_more_retained();
     }
 
-    fn ask_more_retained(&mut self) {
+    /// Called after the leader was sent the filters: it relays whatever is retained later than a page is read.
+    pub(super) fn ask_more_retained(&mut self) {
         while self.retained.under_way.len() < UNDER_WAY_MAX {
             let Some(Waiting { conn, request, terminal, ask }) = self.retained.waiting.pop_front() else {
                 return;
@@ -86,13 +88,12 @@ impl Hub {
         let page = match answer {
             SessionAnswer::Reply(SessionReplyBody::Retained { messages, next }) => {
                 let messages = messages.into_iter().map(|message| self.retained_part(message)).collect();
-                Ok(RetainedPage { messages, next })
+                Ok(RetainedPage { messages, next, after: self.retained.read_after })
             }
             SessionAnswer::Reply(SessionReplyBody::Refused(reason)) => Err(reason),
             _ => Err(RefuseReason::Unavailable),
         };
         self.ports.push(conn.shard, ToShard::Retained(conn, request, page));
-        self.ask_more_retained();
         None
     }
 

@@ -8,7 +8,10 @@ use fabric_core::{
 };
 
 use super::Hub;
-use crate::{codec::Outgoing, messages::ToShard};
+use crate::{
+    codec::Outgoing,
+    messages::{ToShard, Untracked},
+};
 
 /// When the topics are looked at again. Without it there are none.
 #[derive(Debug)]
@@ -50,7 +53,14 @@ impl Hub {
         for app in self.filters.sys_apps() {
             for message in messages(app, &changed, "$SYS/#") {
                 for shard in (0u16..).take(self.ports.len()) {
-                    self.show(shard, ToShard::Transient(message.clone(), None));
+                    self.show(
+                        shard,
+                        ToShard::Transient(Untracked {
+                            message: message.clone(),
+                            expires_at_ms: None,
+                            after: PushId(0),
+                        }),
+                    );
                 }
             }
         }

@@ -6,8 +6,9 @@ use cluster_proto::{
     AppId, EdgeMs, Epoch, PushHead, Qos, TerminalId,
     event::Arrival,
     link::{
-        Bind, Bound, Outbound, OutboundStage, RefuseReason, SessionReplyBody, SessionRequestBody, Subscribe,
-        Subscription, Unacknowledged, Unbind, UnbindReason, Unsubscribe, WillFate,
+        Bind, Bound, Outbound, OutboundStage, RefuseReason, RetainedRest, SessionReplyBody,
+        SessionRequestBody, Subscribe, Subscription, Unacknowledged, Unbind, UnbindReason, Unsubscribe,
+        WillFate,
     },
 };
 use fabric_core::{
@@ -35,6 +36,9 @@ pub(super) struct PendingBind {
     pub(super) is_over: bool,
     /// The leader has ended bindings up to this already: its Unbind overtook its Bound, on a stream of its own.
     ended_upto: Option<Epoch>,
+    /// See [`BoundPart::follows`].
+    follows: bool,
+    retained: Vec<RetainedRest>,
 }
 
 /// A subscription change that waits for the leader.
@@ -55,6 +59,8 @@ pub(super) struct Parting {
     pub(super) unbind: Option<Unbind>,
     /// The leader waits for Unbound, but it has ended by itself.
     asked: Option<Epoch>,
+    /// See [`ClosedPart::has_messages_under_way`].
+    pub(super) follows_messages: bool,
 }
 
 /// Bindings whose Unbind waits for its answer. As many as the Unbinds that are kept.
@@ -94,7 +100,7 @@ impl Ends {
 impl Hub {
     pub(super) fn handle_shard(&mut self, message: ToHub) {
         match message {
-            ToHub::Bind(ask) => self.bind(*ask),
+            ToHub::Bind(ask) => self.part_before_bind(*ask).into_iter().for_each(|ask| self.bind(ask, false)),
             ToHub::Closed(part) => self.closed(*part),
             ToHub::Reauthenticated { conn, app, terminal, issued_at } => {
                 self.bindings.reauthenticate(app, &terminal, conn, issued_at);
@@ -119,7 +125,10 @@ impl Hub {
                 self.retain(conn, terminal, &message, expires_at_ms);
             }
             ToHub::Event { conn, terminal, message } => self.publish_event(conn, terminal, &message),
-            ToHub::Transient(message, expires_at_ms) => self.forward(&message, expires_at_ms),
+            ToHub::Transient(message) => self.forward(&message),
+            ToHub::Relay { conn, request, terminal, message } => self.relay(conn, request, terminal, message),
+            ToHub::RetainedLeft { conn, terminal, left } => self.retained_left(conn, terminal, *left),
+            ToHub::Fence(terminal) => self.fence(terminal),
             ToHub::Receipt(push, outcome, no) => self.link.receipt(push, outcome, no),
             ToHub::ShareReceipt(push, outcome, share) => self.link.share_receipt(push, outcome, share),
             ToHub::Step { conn, request, step } => {
@@ -164,7 +173,8 @@ impl Hub {
 
     // ------------------------------------------------------------ CONNECT and its end
 
-    fn bind(&mut self, ask: BindAsk) {
+    /// `follows`: see [`BoundPart::follows`].
+    pub(super) fn bind(&mut self, ask: BindAsk, follows: bool) {
         let BindAsk {
             conn,
             app,
@@ -182,7 +192,6 @@ impl Hub {
         if !self.can_witness(app) {
             return self.ports.push(conn.shard, ToShard::Bound(conn, Err(RefuseReason::Unavailable)));
         }
-        self.part_now(app, &terminal);
         self.last_bind_no += 1;
         let bind_no = self.last_bind_no;
         let request = self.link.request(SessionRequestBody::Bind(Bind {
@@ -211,6 +220,8 @@ impl Hub {
                 came,
                 is_over: false,
                 ended_upto: None,
+                follows,
+                retained: Vec::new(),
             },
         );
     }
@@ -233,8 +244,18 @@ impl Hub {
     }
 
     fn bound(&mut self, bind: PendingBind, result: Result<Bound, RefuseReason>) {
-        let PendingBind { conn, bind_no, app, terminal, credential_issued_at, came, is_over, ended_upto } =
-            bind;
+        let PendingBind {
+            conn,
+            bind_no,
+            app,
+            terminal,
+            credential_issued_at,
+            came,
+            is_over,
+            ended_upto,
+            follows,
+            retained,
+        } = bind;
         self.bind_of.remove(&conn);
         let result = match result {
             Ok(bound) if is_over => return self.give_back(app, terminal, bind_no, &bound),
@@ -265,7 +286,7 @@ impl Hub {
                 let outbound =
                     bound.outbound.iter().map(|outbound| self.resumed(conn.shard, &bound, outbound));
                 let outbound = outbound.collect();
-                Ok(Box::new(BoundPart { bound, bind_no, outbound }))
+                Ok(Box::new(BoundPart { bound, bind_no, outbound, follows, retained }))
             }
             Err(_) if is_over => return,
             Err(refused) => Err(refused),
@@ -311,9 +332,19 @@ impl Hub {
     }
 
     fn closed(&mut self, part: ClosedPart) {
-        let ClosedPart { conn, app, terminal, cause, session_expiry_s, will, unacknowledged } = part;
+        let ClosedPart {
+            conn,
+            app,
+            terminal,
+            cause,
+            session_expiry_s,
+            will,
+            unacknowledged,
+            has_messages_under_way,
+        } = part;
         let ended_by_leader = matches!(cause, CloseCause::Unbound(_));
         self.retains.forget(conn);
+        self.forget_bind(conn, app, &terminal);
         if let Some(request) = self.bind_of.remove(&conn) {
             let answer_comes = self.link.give_up_bind(request);
             match self.binds.get_mut(&request) {
@@ -337,13 +368,14 @@ impl Hub {
                 unacknowledged,
             }),
             asked: asked.filter(|_| !is_answered),
+            follows_messages: has_messages_under_way,
         };
         if let Some(parting) = self.witness_end(conn, (app, &terminal), cause, parting) {
             self.part(parting);
         }
     }
 
-    pub(super) fn part(&mut self, Parting { unbound, unbind, asked }: Parting) {
+    pub(super) fn part(&mut self, Parting { unbound, unbind, asked, .. }: Parting) {
         if let Some((epoch, unacknowledged)) = unbound {
             self.link.unbound(epoch, unacknowledged);
         }
@@ -408,6 +440,9 @@ impl Hub {
         if let Some(bind) = self.binds.remove(&request) {
             return match answer {
                 SessionAnswer::Reply(SessionReplyBody::Bound(bound)) => self.bound(bind, Ok(bound)),
+                SessionAnswer::Reply(SessionReplyBody::Rebound(bound, retained)) => {
+                    self.bound(PendingBind { follows: true, retained, ..bind }, Ok(bound));
+                }
                 SessionAnswer::Reply(SessionReplyBody::Refused(reason)) => self.bound(bind, Err(reason)),
                 _ => self.bound(bind, Err(RefuseReason::Unavailable)),
             };

@@ -3,20 +3,18 @@
 use std::borrow::Borrow;
 
 use cluster_proto::{
-    AppId, EdgeMs, Qos, TerminalId, TerminalNo, Will,
-    link::{After, AppReceipts, ExchangeStep, Inbound, RetainedAsk, Step},
+    AppId, TerminalId, TerminalNo, Will,
+    link::{
+        After, AppReceipts, ExchangeStep, Inbound, RetainedAsk, RetainedLeft, RetainedRest, Step,
+        UnbindReason, WillFate,
+    },
 };
-use fabric_core::mqtt::{
-    Action, Close, CloseCause, Delivery, Grant, Incoming, MessageHandle as _, Moment, Packet, RequestNo,
-    Session,
-};
+use fabric_core::mqtt::{Action, Close, CloseCause, Delivery, Grant, Moment, Packet, RequestNo, Session};
 
-use super::{Actions, CLOSING_MS, GATHERED_TRANSIENT_MAX, OUT_LEN_MAX, Shard, fanout::Transient};
+use super::{Actions, CLOSING_MS, GATHERED_TRANSIENT_MAX, Shard};
 use crate::{
     codec::{self, Outgoing},
-    interest::Places,
-    messages::{BindAsk, ClosedPart, ConnId, ToHub, ToShard},
-    notices::Limit,
+    messages::{BindAsk, ClosedPart, ConnId, ToHub},
 };
 
 impl Shard {
@@ -46,12 +44,6 @@ impl Shard {
         }
         self.arm(slot);
         self.mark_dirty(slot);
-        let over = self.connections.get(slot as usize).filter(|c| c.out.len() > OUT_LEN_MAX);
-        if let Some(connection) = over.filter(|c| c.closing_until_ms.is_none()) {
-            let terminal = connection.session.grant().map(|grant| &grant.terminal);
-            self.notices.limited(self.now_ms, Limit::Output, terminal);
-            self.with_session(slot, |session, _, out| session.close(CloseCause::TooSlow, out));
-        }
     }
 
     fn perform_one(&mut self, slot: u32, action: Action<Outgoing>) {
@@ -66,6 +58,8 @@ impl Shard {
             Action::AppReceipts { request, receipts } => self.app_receipts(slot, request, receipts),
             Action::PubRel { request, packet_id } => self.pubrel(slot, request, packet_id),
             Action::Relay { message, expires_at_ms } => self.relay(slot, message, expires_at_ms),
+            Action::RelayInOrder(incoming) => self.relay_in_order(slot, *incoming),
+            Action::Dropped(count) => self.count_dropped(slot, u64::from(count)),
             Action::Subscribe { request, subscriptions } => {
                 self.ask(slot, |conn, app, terminal| ToHub::Subscribe {
                     conn,
@@ -104,6 +98,7 @@ impl Shard {
                     ToHub::Retained { conn, request, terminal, ask }
                 });
             }
+            Action::RetainedLeft(rest) => self.leave_retained(slot, rest),
             Action::Reauthenticate(token) => self.reauthenticate(slot, token),
             Action::Close(close) => self.close(slot, close),
         }
@@ -161,36 +156,26 @@ impl Shard {
         self.tell_hub(build(conn, app, terminal));
     }
 
-    fn accept(&mut self, slot: u32, incoming: Incoming) {
-        let Incoming { request, message, ttl_ms, exchange } = incoming;
-        self.counters.published[message.qos as usize].add(1);
-        let exchange = exchange.and_then(|packet_id| self.inbound(slot, packet_id));
-        self.ask(slot, |conn, _, terminal| ToHub::Publish {
-            conn,
-            request,
-            terminal,
-            message: Box::new(message),
-            ttl_ms,
-            exchange,
-        });
-    }
-
     /// Those with QoS 0 give way when too much waits for the hub, as other QoS 0 messages do.
     fn app_receipts(&mut self, slot: u32, request: Option<RequestNo>, receipts: Option<Box<AppReceipts>>) {
         let has_room = request.is_some() || self.to_hub.len() < GATHERED_TRANSIENT_MAX;
         let Some(receipts) = receipts.filter(|_| has_room) else {
             return self.counters.app_receipts_ignored.increment(1);
         };
+        if request.is_some() {
+            self.await_commit(slot);
+        }
         self.ask(slot, |conn, _, terminal| ToHub::AppReceipts { conn, request, terminal, receipts });
     }
 
     fn pubrel(&mut self, slot: u32, request: RequestNo, packet_id: u16) {
         let Some(exchange) = self.inbound(slot, packet_id) else { return };
+        self.await_commit(slot);
         self.ask(slot, |conn, _, terminal| ToHub::PubRel { conn, request, terminal, exchange });
     }
 
     /// How an inbound exchange is known to the log. A session that outlives its connection has a number.
-    fn inbound(&self, slot: u32, packet_id: u16) -> Option<Inbound> {
+    pub(super) fn inbound(&self, slot: u32, packet_id: u16) -> Option<Inbound> {
         let connection = self.connections.get(slot as usize)?;
         Some(Inbound { no: connection.no?, bind_no: connection.bind_no, packet_id })
     }
@@ -203,49 +188,20 @@ impl Shard {
         self.tell_hub(ToHub::Step { conn, request, step });
     }
 
+    /// The next connection waits for this, as for a message.
+    fn leave_retained(&mut self, slot: u32, rest: Vec<RetainedRest>) {
+        let Some(Inbound { no, bind_no, .. }) = self.inbound(slot, 0) else { return };
+        self.await_commit(slot);
+        let left = Box::new(RetainedLeft { no, bind_no, rest });
+        self.ask(slot, |conn, _, terminal| ToHub::RetainedLeft { conn, terminal, left });
+    }
+
     fn pull(&mut self, slot: u32, after: After, max: u16) {
         let Some(no) = self.no_of(slot) else { return };
         let Some(epoch) = self.connections.get(slot as usize).and_then(|connection| connection.epoch) else {
             return;
         };
         self.tell_hub(ToHub::Pull { no, epoch, after, max });
-    }
-
-    // ------------------------------------------------------------ QoS 0
-
-    /// To the subscribers of this edge without the leader; to other edges if one wants it. A retained message is kept
-    /// besides.
-    fn relay(&mut self, slot: u32, message: Outgoing, expires_at_ms: Option<EdgeMs>) {
-        self.counters.published[Qos::AtMostOnce as usize].add(1);
-        let places = Places::of(message.message());
-        for peer in self.peers.iter_mut().filter(|peer| peer.interest.may_match(places.as_ref())) {
-            peer.messages.push(ToShard::Transient(message.clone(), expires_at_ms));
-        }
-        self.relay_to_hub(slot, &message, expires_at_ms);
-        self.gather(Transient { message, publisher: Some(slot), expires_at_ms });
-    }
-
-    fn relay_to_hub(&mut self, slot: u32, message: &Outgoing, expires_at_ms: Option<EdgeMs>) {
-        if self.to_hub.len() >= GATHERED_TRANSIENT_MAX {
-            let lost = u64::from(self.shared.forwards_transient());
-            self.counters.dropped_hub_full.increment(lost);
-            self.stats.publishes_dropped += lost;
-            self.counters.retain_refused.increment(u64::from(message.message().retain));
-            if self.shared.is_event(message.message()) {
-                metrics::counter!(crate::metrics::EVENTS_DROPPED).increment(1);
-            }
-            return;
-        }
-        if self.shared.is_event(message.message()) {
-            self.ask(slot, |conn, _, terminal| ToHub::Event { conn, terminal, message: message.clone() });
-        }
-        if message.message().retain {
-            let message = message.clone();
-            self.ask(slot, |conn, _, terminal| ToHub::Retain { conn, terminal, message, expires_at_ms });
-        }
-        if self.shared.forwards_transient() {
-            self.tell_hub(ToHub::Transient(message.clone(), expires_at_ms));
-        }
     }
 
     // ------------------------------------------------------------ the index
@@ -269,6 +225,7 @@ impl Shard {
     fn close(&mut self, slot: u32, close: Close) {
         let Close { cause, session_expiry_s, will, unacknowledged, .. } = close;
         self.counters.closed(cause);
+        let has_messages_under_way = self.finish_publishing(slot, cause, will);
         // Bound or not: the hub knows whether a Bind is under way.
         self.ask(slot, |conn, app, terminal| {
             ToHub::Closed(Box::new(ClosedPart {
@@ -279,6 +236,7 @@ impl Shard {
                 session_expiry_s,
                 will,
                 unacknowledged,
+                has_messages_under_way,
             }))
         });
         let now_ms = self.now_ms;
@@ -301,6 +259,19 @@ impl Shard {
         if let Some(no) = connection.no.filter(|no| self.by_no.get(no) == Some(&slot)) {
             self.by_no.remove(&no);
         }
+    }
+
+    /// Returns whether the end of the connection has to wait for its messages.
+    fn finish_publishing(&mut self, slot: u32, cause: CloseCause, will: WillFate) -> bool {
+        let Some(connection) = self.connections.get(slot as usize) else { return false };
+        let is_followed = cause == CloseCause::Unbound(UnbindReason::TakenOver)
+            || (will == WillFate::Publish && connection.session.has_will());
+        let published = connection.published;
+        let waits = published.unanswered > 0 || (published.has_forwarded && is_followed);
+        if waits {
+            self.fence(slot);
+        }
+        waits
     }
 
     fn no_of(&self, slot: u32) -> Option<TerminalNo> {

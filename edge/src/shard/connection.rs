@@ -6,7 +6,7 @@ use bytes::BytesMut;
 use cluster_proto::{EdgeMs, Epoch, TerminalNo};
 use fabric_core::mqtt::Session;
 
-use super::{OUT_PAUSE, meter::Meter, out_buffer::OutBuffer, socket::Socket};
+use super::{OUT_PAUSE, meter::Meter, out_buffer::OutBuffer, publishing::Published, socket::Socket};
 use crate::codec::Outgoing;
 
 /// A terminal's connection. While idle it holds its session and socket, and no buffers.
@@ -30,6 +30,15 @@ pub(crate) struct Connection {
     pub(super) counted: bool,
     /// The socket took less than there was: it is waited for until it takes more.
     pub(super) blocked: bool,
+    /// The last write left output behind.
+    pub(super) is_behind: bool,
+    /// Up to when its output has moved fast enough.
+    pub(super) progress_ms: EdgeMs,
+    /// Packets in `unread` wait until there is less output.
+    pub(super) is_paused_by_output: bool,
+    /// Its last packets are read, whatever its rate and output.
+    pub(super) is_taken_over: bool,
+    pub(super) published: Published,
     /// The terminal hears nothing any more: nothing is written, and the connection ends when everything it said is read.
     pub(super) write_failed: bool,
     /// Its CONNECT has waited through the loss of a link.
@@ -57,12 +66,22 @@ impl Connection {
     /// terminal down. A closing connection is read, and what comes is dropped, to see the end.
     pub(super) fn wants_read(&self) -> bool {
         let may_hang_up = self.outlived_link && self.session.is_binding() && self.unread.is_empty();
-        self.closing_until_ms.is_some() || may_hang_up || (self.may_decode() && self.out.len() < OUT_PAUSE)
+        self.closing_until_ms.is_some() || may_hang_up || self.may_decode()
     }
 
     /// Whether the next packet may be taken.
     pub(super) fn may_decode(&self) -> bool {
-        self.closing_until_ms.is_none() && self.paused_until_ms().is_none() && self.session.may_read()
+        let is_paused = self.paused_until_ms().is_some() || self.is_output_full();
+        self.closing_until_ms.is_none() && (!is_paused || self.is_taken_over) && self.session.may_read()
+    }
+
+    pub(super) fn is_output_full(&self) -> bool {
+        self.out.len() >= OUT_PAUSE
+    }
+
+    /// Whether a live connection is not read from.
+    pub(super) fn is_stalled(&self) -> bool {
+        !self.may_decode() && self.session.is_live()
     }
 
     /// It published too fast, and is not read from until then.

@@ -6,7 +6,7 @@ use fabric_core::mqtt::{Matching, MessageHandle as _, Moment, Queued, Shown};
 use super::{Peer, Shard, TRANSIENT_ROOM};
 use crate::{
     codec::Outgoing,
-    messages::{LinkNo, OwedPart, PushPart, ShardDelivery, ToHub},
+    messages::{LinkNo, OwedPart, PushPart, ShardDelivery, ToHub, Untracked},
 };
 
 /// Messages that are shown together: what is written for one terminal stays in the processor's cache.
@@ -17,20 +17,19 @@ const RUN_PAYLOAD_LEN_MAX: usize = TRANSIENT_ROOM / RUN_LEN_MAX;
 /// A message without status, on its way to the subscribers of this shard.
 #[derive(Debug)]
 pub(super) struct Transient {
-    pub(super) message: Outgoing,
+    pub(super) untracked: Untracked,
     /// The connection it was published over, if that is here.
     pub(super) publisher: Option<u32>,
-    pub(super) expires_at_ms: Option<EdgeMs>,
 }
 
 impl Transient {
     /// One that was not published over a connection of this shard.
-    pub(super) fn from_elsewhere(message: Outgoing, expires_at_ms: Option<EdgeMs>) -> Self {
-        Self { message, publisher: None, expires_at_ms }
+    pub(super) fn from_elsewhere(untracked: Untracked) -> Self {
+        Self { untracked, publisher: None }
     }
 
     fn place(&self) -> (AppId, &str) {
-        let message = self.message.message();
+        let message = self.untracked.message.message();
         (message.app, &message.topic)
     }
 
@@ -65,7 +64,9 @@ impl Shard {
         part.targets.iter().for_each(|no| self.deliver_push_to(no, part));
         if part.best_effort {
             match &part.message {
-                Some(message) => self.show_best_effort(message.clone(), part.head.expires_at_ms()),
+                Some(message) => {
+                    self.show_best_effort(part.head.id(), message.clone(), part.head.expires_at_ms())
+                }
                 None => {
                     self.waiting.entry(part.head.id()).or_default().best_effort =
                         Some(part.head.expires_at_ms())
@@ -159,13 +160,14 @@ impl Shard {
             }
         }
         if let (Some(expires_at_ms), Some(message)) = (waiting.best_effort, message) {
-            self.show_best_effort(message, expires_at_ms);
+            self.show_best_effort(push, message, expires_at_ms);
         }
     }
 
     /// Shows a push to those who are not in its audience, because this edge alone keeps their subscription.
-    fn show_best_effort(&mut self, message: Outgoing, expires_at_ms: EdgeMs) {
-        let shown = Transient::from_elsewhere(message, Some(expires_at_ms));
+    fn show_best_effort(&mut self, push: PushId, message: Outgoing, expires_at_ms: EdgeMs) {
+        let shown =
+            Transient::from_elsewhere(Untracked { message, expires_at_ms: Some(expires_at_ms), after: push });
         self.show_all(&[shown], Matching::BestEffort, |_, _| {});
     }
 
@@ -175,7 +177,7 @@ impl Shard {
     /// on its topic, at most until the end of the batch: see [`Shard::run`].
     pub(super) fn gather(&mut self, message: Transient) {
         let joins = self.run.len() < RUN_LEN_MAX
-            && message.message.message().payload.len() <= RUN_PAYLOAD_LEN_MAX
+            && message.untracked.message.message().payload.len() <= RUN_PAYLOAD_LEN_MAX
             && self.run.first().is_some_and(|first| first.is_on_topic_of(&message));
         if !joins {
             self.show_run();
@@ -230,10 +232,17 @@ impl Shard {
 
     fn show(&mut self, slot: u32, messages: &[Transient], matching: Matching) {
         let mut dropped = 0;
-        for Transient { message, publisher, expires_at_ms } in messages {
+        for Transient { untracked: Untracked { message, expires_at_ms, after }, publisher } in messages {
+            let own = *publisher == Some(slot);
+            if *after != PushId(0) && self.holds_back(slot, *after) {
+                self.with_session(slot, |session, at, out| {
+                    session.show_later(at, message, (own, matching), (*after, *expires_at_ms), out);
+                });
+                continue;
+            }
             let at = Moment { ms: self.now_ms, room: self.room_to_show(slot) };
             let Some(connection) = self.connections.get_mut(slot as usize) else { break };
-            match connection.session.show(at, message, *publisher == Some(slot), matching, *expires_at_ms) {
+            match connection.session.show(at, message, own, matching, *expires_at_ms) {
                 Shown::Deliver(delivery) => {
                     if self.is_tapped {
                         self.tap_shown(slot, &delivery);
@@ -246,11 +255,19 @@ impl Shard {
             }
         }
         if dropped > 0 {
-            self.counters.dropped_slow.increment(dropped);
-            self.stats.publishes_dropped += dropped;
-            if self.is_tapped {
-                self.tap_too_slow(slot, dropped);
-            }
+            self.count_dropped(slot, dropped);
+        }
+    }
+
+    fn holds_back(&self, slot: u32, after: PushId) -> bool {
+        self.connections.get(slot as usize).is_some_and(|connection| connection.session.holds_back(after))
+    }
+
+    pub(super) fn count_dropped(&mut self, slot: u32, dropped: u64) {
+        self.counters.dropped_slow.increment(dropped);
+        self.stats.publishes_dropped += dropped;
+        if self.is_tapped {
+            self.tap_too_slow(slot, dropped);
         }
     }
 

@@ -1,7 +1,7 @@
 //! What the hub and the other shards say.
 
 use cluster_proto::{
-    AppId, TerminalId,
+    AppId, PushId, TerminalId,
     link::{OutboundStage, PublishOutcome, RefuseReason, SharedInFlight, UnbindReason},
 };
 use fabric_core::mqtt::{Changed, CloseCause, RequestNo};
@@ -26,12 +26,11 @@ impl Shard {
         match message {
             ToShard::Deliver(link, delivery) => self.deliver(link, delivery),
             ToShard::Payload(push, message) => self.payload(push, message),
-            ToShard::Transient(message, expires_at_ms) => {
-                self.gather(Transient::from_elsewhere(message, expires_at_ms));
+            ToShard::Transient(message) => self.gather(Transient::from_elsewhere(message)),
+            ToShard::TransientTo(message, members) => {
+                self.show_members(Transient::from_elsewhere(message), &members)
             }
-            ToShard::TransientTo(message, expires_at_ms, members) => {
-                self.show_members(Transient::from_elsewhere(message, expires_at_ms), &members);
-            }
+            ToShard::Relayed(conn, request, after) => self.relayed(conn, request, after),
             ToShard::Bound(conn, result) => self.bound(conn, result),
             ToShard::Changed(conn, request, result) => self.changed(conn, request, result),
             ToShard::Published(conn, request, result) => self.published(conn, request, result),
@@ -72,8 +71,9 @@ impl Shard {
 
     fn bound(&mut self, conn: ConnId, result: Result<Box<BoundPart>, RefuseReason>) {
         let Some(connection) = self.connection(conn.slot, conn.serial) else { return };
-        let result = result.map(|part| *part);
-        if let Ok(BoundPart { bound, bind_no, outbound }) = &result
+        let mut result = result.map(|part| *part);
+        let retained = result.as_mut().map(|part| std::mem::take(&mut part.retained)).unwrap_or_default();
+        if let Ok(BoundPart { bound, bind_no, outbound, .. }) = &result
             && connection.closing_until_ms.is_none()
         {
             connection.epoch = Some(bound.epoch);
@@ -90,15 +90,20 @@ impl Shard {
             }
             self.counters.connects.increment(1);
         }
+        let follows = result.as_ref().is_ok_and(|part| part.follows);
         let result = result.map(|BoundPart { bound, outbound, .. }| (bound, outbound));
         self.with_session(conn.slot, |session, at, out| session.handle_bound(at, result, out));
         if let Some(connection) = self.connection(conn.slot, conn.serial)
             && connection.session.is_live()
         {
+            if follows {
+                connection.session.follow_earlier_connection();
+            }
             connection.counted = true;
             self.stats.connected += 1;
             self.stats.connects += 1;
             self.recheck_labels(conn.slot);
+            self.with_session(conn.slot, |session, at, out| session.resume_retained(at, retained, out));
         }
         self.read_on(conn.slot);
     }
@@ -125,12 +130,23 @@ impl Shard {
         if self.connection(conn.slot, conn.serial).is_none() {
             return;
         }
-        let page = page.map(|RetainedPage { messages, next }| (messages, next));
-        self.with_session(conn.slot, |session, at, out| session.handle_retained(at, request, page, out));
+        let after = page.as_ref().map_or(PushId(0), |page| page.after);
+        let page = page.map(|RetainedPage { messages, next, .. }| (messages, next));
+        self.with_session(conn.slot, |session, at, out| {
+            session.handle_retained_after(at, request, after, page, out)
+        });
+    }
+
+    fn relayed(&mut self, conn: ConnId, request: RequestNo, after: PushId) {
+        if let Some(connection) = self.connection(conn.slot, conn.serial) {
+            connection.published.after = after;
+        }
+        self.published(conn, request, Ok(PublishOutcome::Accepted));
     }
 
     fn published(&mut self, conn: ConnId, request: RequestNo, result: Result<PublishOutcome, RefuseReason>) {
-        if self.connection(conn.slot, conn.serial).is_some() {
+        if let Some(connection) = self.connection(conn.slot, conn.serial) {
+            connection.published.unanswered = connection.published.unanswered.saturating_sub(1);
             self.with_session(conn.slot, |session, at, out| {
                 session.handle_published(at, request, result, out)
             });

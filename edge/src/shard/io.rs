@@ -4,7 +4,7 @@ use std::{io, task::Poll};
 
 use bytes::BytesMut;
 use cluster_proto::{EdgeMs, Qos};
-use fabric_core::mqtt::Packet;
+use fabric_core::mqtt::{Packet, credit};
 
 use super::{OUT_PAUSE, READ_LEN, Shard, connection::Ready, out_buffer::Written};
 use crate::codec;
@@ -30,6 +30,11 @@ impl Shard {
     fn serve_one(&mut self, slot: u32) {
         let Some(connection) = self.connections.get_mut(slot as usize) else { return };
         let serial = connection.serial;
+        if connection.is_paused_by_output && !connection.is_output_full() {
+            connection.is_paused_by_output = false;
+            self.read_on(slot);
+        }
+        let Some(connection) = self.connection(slot, serial) else { return };
         match connection.poll() {
             Poll::Pending => return,
             Poll::Ready(Ready::Read) => self.read_ready(slot, serial),
@@ -56,8 +61,8 @@ impl Shard {
     }
 
     /// Reads once and handles what came; says whether there may be more.
-    fn read_once(&mut self, slot: u32, serial: u64) -> bool {
-        let mut shared = std::mem::take(&mut self.read_buffer);
+    pub(super) fn read_once(&mut self, slot: u32, serial: u64) -> bool {
+        let (mut shared, now_ms) = (std::mem::take(&mut self.read_buffer), self.now_ms);
         let Some(connection) = self.connection(slot, serial) else { return false };
         // A packet that began in an earlier read goes on in the connection's own buffer.
         let own = !connection.unread.is_empty();
@@ -67,6 +72,7 @@ impl Shard {
         let before = buffer.len();
         let result = connection.socket.try_read(&mut buffer, READ_LEN);
         let count = buffer.len() - before;
+        connection.session.handle_progress(now_ms, count.max(connection.socket.take_encrypted()));
         self.counters.bytes_in.add(count as u64);
         self.stats.bytes_received += count as u64;
         self.handle_bytes(slot, serial, &mut buffer);
@@ -100,6 +106,7 @@ impl Shard {
             return buffer.clear();
         }
         if !buffer.is_empty() {
+            connection.is_paused_by_output |= connection.is_output_full();
             // Of a large packet the buffer is taken as it is; of a small one a copy, so that the shared one stays.
             connection.unread = if buffer.len() > READ_LEN / 4 {
                 std::mem::take(buffer)
@@ -111,6 +118,7 @@ impl Shard {
 
     fn decode_one(&mut self, slot: u32, serial: u64, buffer: &mut BytesMut) -> bool {
         let len_max = self.shared.session_config.packet_len_max as usize;
+        let keeps_order = self.shared.keeps_order();
         let Some(connection) = self.connection(slot, serial) else { return false };
         if buffer.is_empty() || !connection.may_decode() {
             return false;
@@ -118,6 +126,7 @@ impl Shard {
         let before = buffer.len();
         match codec::decode(buffer, connection.session.decode_version(), len_max) {
             Ok(Some(packet)) => {
+                connection.session.support_order(keeps_order);
                 self.stats.packets_received += 1;
                 if self.is_tapped {
                     self.tap_packet(slot, &packet);
@@ -164,6 +173,7 @@ impl Shard {
     pub(super) fn read_on(&mut self, slot: u32) {
         let Some(connection) = self.connections.get_mut(slot as usize) else { return };
         if !connection.may_decode() {
+            connection.is_paused_by_output |= connection.is_output_full();
             return;
         }
         // The socket was not waited for meanwhile.
@@ -172,17 +182,6 @@ impl Shard {
             let serial = connection.serial;
             let mut unread = std::mem::take(&mut connection.unread);
             self.handle_bytes(slot, serial, &mut unread);
-        }
-    }
-
-    /// A terminal that is back already may have said its last words here, behind a packet that was put off.
-    pub(super) fn hear_out(&mut self, slot: u32, serial: u64) {
-        if self.connection(slot, serial).is_some()
-            && self.with_session(slot, |session, at, out| session.hurry(at, out)) == Some(true)
-        {
-            self.read_on(slot);
-            self.read_ready(slot, serial);
-            self.show_run();
         }
     }
 
@@ -279,14 +278,28 @@ impl Shard {
         self.counters.bytes_out.add(count as u64);
         self.stats.bytes_sent += count as u64;
         let Some(connection) = self.connections.get_mut(slot as usize) else { return };
+        if connection.is_behind {
+            // The socket was full, so the terminal has read as much.
+            connection.session.handle_progress(self.now_ms, count);
+            connection.progress_ms = credit(connection.progress_ms, self.now_ms, count);
+        } else {
+            connection.progress_ms = self.now_ms;
+        }
         connection.blocked = written == Written::Blocked;
+        connection.is_behind = connection.wants_write();
+        let had_paused = connection.out.len() + count >= OUT_PAUSE && !connection.is_output_full();
+        self.wrote(slot);
+        if had_paused && let Some(connection) = self.connections.get(slot as usize) {
+            // Packets that were read before may wait.
+            connection.call();
+        }
+    }
+
+    fn wrote(&mut self, slot: u32) {
+        let Some(connection) = self.connections.get_mut(slot as usize) else { return };
         if connection.wants_write() {
             // The socket is waited for from here on.
             return connection.call();
-        }
-        if count >= OUT_PAUSE {
-            // It was not read from while so much waited for it.
-            connection.call();
         }
         if connection.closing_until_ms.is_some() {
             return self.said_good_bye(slot);
@@ -326,6 +339,10 @@ impl Shard {
                 self.remove(slot);
                 continue;
             }
+            if connection.is_stalled() {
+                self.look_after_stalled(slot);
+            }
+            let Some(connection) = self.connections.get_mut(slot as usize) else { continue };
             if connection.paused_until_ms().is_some() {
                 let is_over = connection.meter.as_mut().is_some_and(|meter| meter.end_pause(now_ms));
                 if is_over {

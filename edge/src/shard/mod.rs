@@ -7,6 +7,8 @@
 //! - [`ready`]: whose socket can be read or written.
 //! - [`io`]: bytes ⇄ packets, reading and writing sockets.
 //! - [`act`]: carrying out what sessions ask.
+//! - [`publishing`]: what terminals publish.
+//! - [`stalled`]: connections that do not move.
 //! - [`admit`]: who is let in, and with which permissions.
 //! - [`fanout`]: deliveries and QoS 0 messages.
 //! - [`inbox`]: what the hub and other shards say.
@@ -29,9 +31,11 @@ mod meter;
 mod opening;
 mod out_buffer;
 mod proxy;
+mod publishing;
 mod ready;
 mod run;
 mod socket;
+mod stalled;
 mod tapped;
 #[cfg(test)]
 mod tests;
@@ -78,8 +82,6 @@ const TRANSIENT_ROOM: usize = 4 * OUT_ROOM;
 /// Output at which nothing more is read from a connection: it does not read what it is told. Above what deliveries
 /// fill (one packet may go beyond their room).
 const OUT_PAUSE: usize = MQTT_PACKET_LEN_MAX + 2 * TRANSIENT_ROOM;
-/// Output at which a connection is closed. Not reached by what it may have under way when reading pauses.
-const OUT_LEN_MAX: usize = 2 * OUT_PAUSE;
 /// A terminal that was told good-bye has this long to hear it.
 const CLOSING_MS: u64 = 2_000;
 /// Resolution of time-outs.
@@ -226,6 +228,11 @@ impl Shard {
             meter: None,
             counted: false,
             blocked: false,
+            is_behind: false,
+            progress_ms: self.now_ms,
+            is_paused_by_output: false,
+            is_taken_over: false,
+            published: publishing::Published::default(),
             write_failed: false,
             outlived_link: false,
             dirty: false,
@@ -286,7 +293,8 @@ impl Shard {
     /// Has the wheel look at a connection in time.
     fn arm(&mut self, slot: u32) {
         let Some(connection) = self.connections.get_mut(slot as usize) else { return };
-        let deadline = connection.deadline();
+        let deadline =
+            if connection.is_stalled() { Some(self.now_ms + TICK_MS) } else { connection.deadline() };
         let Some(deadline) = deadline.filter(|deadline| *deadline < connection.armed_ms) else { return };
         connection.armed_ms = self.wheel.arm(slot, deadline);
     }

@@ -30,6 +30,15 @@ const READS_MAX: usize = 4;
 pub(super) struct Link {
     tcp: TcpStream,
     tls: Option<Box<ServerConnection>>,
+    reads: Reads,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Reads {
+    /// The kernel is asked even if the runtime has not seen the socket readable.
+    ignores_readiness: bool,
+    /// Bytes of TLS records that have arrived, complete or not.
+    encrypted: u32,
 }
 
 /// What MQTT is spoken over.
@@ -47,14 +56,14 @@ pub(crate) struct Socket {
 
 impl Link {
     pub(super) fn plain(tcp: TcpStream) -> Self {
-        Self { tcp, tls: None }
+        Self { tcp, tls: None, reads: Reads::default() }
     }
 
     /// Begins TLS; [`Link::handshake`] follows.
     pub(super) fn tls(tcp: TcpStream, config: Arc<ServerConfig>) -> io::Result<Self> {
         let mut tls = ServerConnection::new(config).map_err(tls::io_error)?;
         tls.set_buffer_limit(Some(TLS_BUFFER_LEN_MAX));
-        Ok(Self { tcp, tls: Some(Box::new(tls)) })
+        Ok(Self { tcp, tls: Some(Box::new(tls)), reads: Reads::default() })
     }
 
     /// Until bytes of the terminal can be read.
@@ -127,6 +136,13 @@ impl Link {
     /// Appends what can be read at once, up to `len_max` or a little more. `Ok(0)` is the end.
     fn try_read(&mut self, buffer: &mut BytesMut, len_max: usize) -> io::Result<usize> {
         match &mut self.tls {
+            None if self.reads.ignores_readiness => {
+                let start = buffer.len();
+                buffer.resize(start + len_max, 0);
+                let count = (&*socket2::SockRef::from(&self.tcp)).read(&mut buffer[start..]);
+                buffer.truncate(start + count.as_ref().unwrap_or(&0));
+                count
+            }
             None => {
                 buffer.reserve(len_max);
                 // `try_read_buf` would not notice that it took all there was: each read would be followed by one in vain.
@@ -136,7 +152,7 @@ impl Link {
                     Poll::Pending => Err(io::ErrorKind::WouldBlock.into()),
                 }
             }
-            Some(tls) => read_tls(tls, &self.tcp, buffer, len_max),
+            Some(tls) => read_tls(tls, &self.tcp, &mut self.reads, buffer, len_max),
         }
     }
 
@@ -215,6 +231,16 @@ impl Socket {
         };
         self.has_more = count >= len_max && self.link.tls.is_some();
         Ok(count)
+    }
+
+    /// From now on a read finds everything that has arrived, also just now.
+    pub(crate) fn ignore_readiness(&mut self) {
+        self.link.reads.ignores_readiness = true;
+    }
+
+    /// Bytes of TLS records that have arrived since the last call. A slow terminal takes long to complete a record.
+    pub(crate) fn take_encrypted(&mut self) -> usize {
+        std::mem::take(&mut self.link.reads.encrypted) as usize
     }
 
     /// Writes what the socket takes at once. What it does not take has to be given again, before anything else.
@@ -309,6 +335,7 @@ fn read_frames(
 fn read_tls(
     tls: &mut ServerConnection,
     tcp: &TcpStream,
+    reads: &mut Reads,
     buffer: &mut BytesMut,
     len_max: usize,
 ) -> io::Result<usize> {
@@ -320,9 +347,14 @@ fn read_tls(
             Plaintext::End => return Ok(buffer.len() - start),
             _ => {}
         }
-        match tls.read_tls(&mut Nonblocking(tcp)) {
+        let read = match reads.ignores_readiness {
+            true => tls.read_tls(&mut &*socket2::SockRef::from(tcp)),
+            false => tls.read_tls(&mut Nonblocking(tcp)),
+        };
+        match read {
             Ok(0) => return Ok(buffer.len() - start),
-            Ok(_) => {
+            Ok(count) => {
+                reads.encrypted = reads.encrypted.saturating_add(count as u32);
                 let state = tls.process_new_packets();
                 // Handshake answers and alerts leave at once; what does not fit leaves on writability. An error says
                 // nothing of what was received before it: reading comes to its end, too.

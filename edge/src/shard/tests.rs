@@ -62,7 +62,7 @@ async fn join(shard: &mut Shard) -> (TcpStream, u32) {
         outbound: Vec::new(),
         inbound: Vec::new(),
     };
-    let part = BoundPart { bound, bind_no: 1, outbound: Vec::new() };
+    let part = BoundPart { bound, bind_no: 1, outbound: Vec::new(), follows: false, retained: Vec::new() };
     shard.handle(ToShard::Bound(ask.conn, Ok(Box::new(part))));
     shard.finish();
     assert!(shard.connections[slot as usize].session.is_live());
@@ -135,7 +135,11 @@ async fn a_burst_that_is_larger_than_the_room_for_it_is_written_on_its_way() {
     let message = Outgoing::new(message);
     let burst = TRANSIENT_ROOM / 1_000 + 30;
     for _ in 0..burst {
-        shard.gather(Transient::from_elsewhere(message.clone(), None));
+        shard.gather(Transient::from_elsewhere(crate::messages::Untracked {
+            message: message.clone(),
+            expires_at_ms: None,
+            after: PushId(0),
+        }));
     }
     shard.finish();
     assert_eq!((shard.stats.publishes_sent, shard.stats.publishes_dropped), (burst as u64, 0));

@@ -439,6 +439,13 @@ impl EdgeLink {
         }
     }
 
+    /// As [`Self::filters_changed`], on the session stream: no later request for retained messages overtakes it.
+    pub fn filters_changed_in_order(&mut self, delta: FilterDelta) {
+        for part in filter_frames(delta) {
+            self.request(SessionRequestBody::Filters(part));
+        }
+    }
+
     /// Answers [`LeaderControl::Unbind`]: the connection is closed and its receipts are in the outbox;
     /// `unacknowledged` as in [`cluster_proto::link::Unbind::unacknowledged`].
     pub fn unbound(&mut self, epoch: Epoch, unacknowledged: Option<Vec<Unacknowledged>>) {
@@ -713,13 +720,8 @@ impl EdgeLink {
         self.search(now_ms);
     }
 
-    fn tell_filters(&mut self, FilterDelta { added, removed }: FilterDelta) {
-        for removed in chunks(removed, FRAME_ITEMS_MAX) {
-            self.control(EdgeControl::Filters(FilterDelta { added: Vec::new(), removed }));
-        }
-        for added in chunks(added, FRAME_ITEMS_MAX) {
-            self.control(EdgeControl::Filters(FilterDelta { added, removed: Vec::new() }));
-        }
+    fn tell_filters(&mut self, delta: FilterDelta) {
+        filter_frames(delta).for_each(|part| self.control(EdgeControl::Filters(part)));
     }
 
     fn control(&mut self, frame: EdgeControl) {
@@ -734,6 +736,16 @@ impl EdgeLink {
             self.outputs.push_back(EdgeOutput::Publish(publish.clone()));
         }
     }
+}
+
+/// A delta in parts that fit a frame.
+fn filter_frames(FilterDelta { added, removed }: FilterDelta) -> impl Iterator<Item = FilterDelta> {
+    let removed = chunks(removed, FRAME_ITEMS_MAX)
+        .into_iter()
+        .map(|removed| FilterDelta { added: Vec::new(), removed });
+    removed.chain(
+        chunks(added, FRAME_ITEMS_MAX).into_iter().map(|added| FilterDelta { added, removed: Vec::new() }),
+    )
 }
 
 fn chunks<T>(items: Vec<T>, len: usize) -> Vec<Vec<T>> {

@@ -97,7 +97,7 @@ impl Requests {
                 self.subscriptions.append(part);
                 return Ok(None);
             }
-            SessionReplyBody::Bound(bound) => {
+            SessionReplyBody::Bound(bound) | SessionReplyBody::Rebound(bound, _) => {
                 bound.subscriptions.extend(std::mem::take(&mut self.subscriptions))
             }
             _ => {}
@@ -201,7 +201,10 @@ fn end_of(bind: &Bind) -> Unbind {
 pub(super) fn is_kept(body: &SessionRequestBody) -> bool {
     !matches!(
         body,
-        SessionRequestBody::Pull { .. } | SessionRequestBody::Retained(_) | SessionRequestBody::Login(_)
+        SessionRequestBody::Pull { .. }
+            | SessionRequestBody::Retained(_)
+            | SessionRequestBody::Login(_)
+            | SessionRequestBody::Filters(_)
     )
 }
 

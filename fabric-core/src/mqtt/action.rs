@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use cluster_proto::{
     AppId, EdgeMs, Message, Outcome, PushHead, PushId, Qos, TerminalId, TerminalNo, Will,
-    link::{After, AppReceipts, Step, Subscription, Unacknowledged, WillFate},
+    link::{After, AppReceipts, RetainedRest, Step, Subscription, Unacknowledged, WillFate},
     login::TopicRule,
     rows::Labels,
 };
@@ -79,6 +79,10 @@ pub enum Action<M> {
         /// From Message Expiry Interval.
         expires_at_ms: Option<EdgeMs>,
     },
+    /// A QoS 0 PUBLISH that needs a position in the log: have it committed and relayed, then call `handle_published`.
+    RelayInOrder(Box<Incoming>),
+    /// So many messages without status were queued, and are dropped: to be counted.
+    Dropped(u32),
     /// A step of an outbound QoS 2 exchange: have it committed, then call `handle_recorded` if there is a request.
     Step {
         /// For the answer, where something waits for it.
@@ -99,6 +103,8 @@ pub enum Action<M> {
         /// See [`cluster_proto::link::RetainedAsk::after`].
         after: Option<String>,
     },
+    /// The connection ends: have recorded which retained messages the session is still to get.
+    RetainedLeft(Vec<RetainedRest>),
     /// AUTH brought a fresh credential: check it, then call `handle_reauthenticated`.
     Reauthenticate(Bytes),
     /// Have these replicated, then call `handle_changed`.
@@ -271,7 +277,7 @@ pub struct Alias {
     pub known: bool,
 }
 
-/// A QoS 1 or 2 PUBLISH from the terminal.
+/// A PUBLISH from the terminal that goes through the log.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Incoming {
     /// For the answer.

@@ -27,7 +27,7 @@ use cluster_proto::{
     link::After,
 };
 
-use super::{action::Queued, in_flight::Window};
+use super::{action::Queued, held::Matching, in_flight::Window};
 
 /// How the terminal gets to know of pushes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,6 +64,14 @@ pub(super) enum Origin {
     Resumed,
     /// A retained message, with the identifier of its subscription.
     Retained(Option<u32>),
+    /// A message without status that must not overtake what is in front of it.
+    Shown {
+        /// The terminal has published it.
+        own: bool,
+        matching: Matching,
+        /// [`cluster_proto::Message::size`].
+        size: u32,
+    },
 }
 
 impl<M> Waiting<M> {
@@ -110,6 +118,11 @@ pub(super) struct Deliveries<M> {
     pushes: u16,
     /// Of the queue: retained messages, bounded by the page they came in.
     retained: u16,
+    /// Messages without status that follow a push which is still to be pulled; by that push.
+    #[expect(clippy::box_collection, reason = "few sessions have any, and an idle one stays small")]
+    following: Option<Box<VecDeque<(PushId, Waiting<M>)>>>,
+    /// Bytes of [`Origin::Shown`], in the queue and following.
+    shown_len: u32,
     /// A QoS 2 delivery may wait for its packet id.
     pub(super) unbegun: bool,
 }
@@ -120,6 +133,8 @@ const PULL_BELOW: usize = QUEUED_PER_TERMINAL_MAX / 2;
 const PUSHES_MAX: usize = QUEUED_PER_TERMINAL_MAX + URGENT_BEYOND_MAX;
 /// Below this the next page is asked for while urgent pushes are missing: they do not wait for ordinary ones.
 const PULL_URGENT_BELOW: usize = PUSHES_MAX - URGENT_BEYOND_MAX / 2;
+/// Bytes of messages without status that may wait behind pushes; one may go beyond.
+const SHOWN_LEN_MAX: u32 = 1024 * 1024;
 /// Capacity kept while the queue is empty.
 const IDLE_CAPACITY: usize = 2;
 
@@ -134,6 +149,8 @@ impl<M> Deliveries<M> {
             resumed: Vec::new(),
             pushes: 0,
             retained: 0,
+            following: None,
+            shown_len: 0,
             unbegun: false,
         }
     }
@@ -266,11 +283,63 @@ impl<M> Deliveries<M> {
             self.pass(head);
             self.put(waiting);
         }
+        self.release(if live { PushId(u64::MAX) } else { self.after.ordinary });
+    }
+
+    /// Whether a message without status that follows the push `after` would overtake something if it were written now.
+    pub(super) fn holds_back(&self, after: PushId, can_be_owed: bool) -> bool {
+        let is_ahead = |waiting: &Waiting<M>| {
+            let id = waiting.queued.head.id();
+            id.is_retained() || id <= after
+        };
+        let follows = self.following.as_ref().and_then(|all| all.front()).is_some_and(|(id, _)| *id <= after);
+        follows || (can_be_owed && self.may_lack(after)) || self.queue.iter().any(is_ahead)
+    }
+
+    /// Whether a push up to this one may still have to be pulled.
+    fn may_lack(&self, push: PushId) -> bool {
+        !matches!(self.feed, Feed::Live | Feed::Paused) && self.after.ordinary < push
+    }
+
+    pub(super) fn has_room_for_shown(&self) -> bool {
+        self.shown_len < SHOWN_LEN_MAX
+    }
+
+    /// Queues a message without status behind all pushes up to `after`, and before later ones that are not queued yet.
+    pub(super) fn put_after(&mut self, after: PushId, can_be_owed: bool, waiting: Waiting<M>) {
+        self.note(&waiting);
+        if can_be_owed && self.may_lack(after) {
+            let following = self.following.get_or_insert_default();
+            following.insert(following.partition_point(|(id, _)| *id <= after), (after, waiting));
+        } else {
+            self.queue.push_back(waiting);
+        }
+    }
+
+    /// Everything up to `push` is queued, or was not owed.
+    fn release(&mut self, push: PushId) {
+        let Some(following) = &mut self.following else { return };
+        let due = following.partition_point(|(after, _)| *after <= push);
+        self.queue.extend(following.drain(..due).map(|(_, waiting)| waiting));
+        if following.is_empty() {
+            self.following = None;
+        }
+    }
+
+    /// How many messages without status wait, retained ones aside.
+    pub(super) fn shown(&self) -> usize {
+        let following = self.following.iter().flat_map(|all| all.iter().map(|(_, waiting)| waiting));
+        self.queue
+            .iter()
+            .chain(following)
+            .filter(|waiting| matches!(waiting.origin, Origin::Shown { .. }))
+            .count()
     }
 
     /// Puts a push into its place in the queue.
     fn put(&mut self, waiting: Waiting<M>) {
         if !waiting.queued.head.is_urgent() {
+            self.release(PushId(waiting.queued.head.id().0.saturating_sub(1)));
             return self.enqueue(waiting);
         }
         // What is begun holds places of the window: before it, an urgent one could wait for a place for ever.
@@ -295,6 +364,10 @@ impl<M> Deliveries<M> {
         let counter = match origin {
             Origin::Push => &mut self.pushes,
             Origin::Retained(_) => &mut self.retained,
+            Origin::Shown { size, .. } => {
+                self.shown_len = if by > 0 { self.shown_len + size } else { self.shown_len - size };
+                return;
+            }
             Origin::Resumed => return,
         };
         *counter = counter.saturating_add_signed(by);

@@ -8,9 +8,9 @@ use smallvec::SmallVec;
 use super::{action::RequestNo, reason::Reason};
 use crate::subscriptions::{Filter, filter};
 
-/// Answers leave in the order the packets came ([MQTT-4.6.0-2], [MQTT-4.6.0-3]). An MQTT 5 terminal is held to the
-/// Receive Maximum we announce; to others reading stops while so many wait for their commit, and packet ids bound the
-/// rest.
+/// Answers leave in the order the packets came ([MQTT-4.6.0-2], [MQTT-4.6.0-3]). Reading stops while
+/// the Receive Maximum of them wait for their commit, and packet ids bound the rest. A QoS 0 message that goes through the
+/// log waits here too, without packet id and acknowledgement.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Inbound {
     /// PUBACK or PUBREC is owed.
@@ -81,6 +81,11 @@ impl Inbound {
         self.entries.len()
     }
 
+    /// Whether a message waits for its commit, and not only refusals and reports.
+    pub(super) fn has_messages(&self) -> bool {
+        self.entries.iter().any(|entry| !entry.topic.is_empty())
+    }
+
     pub(super) fn seen(&self, packet_id: u16, qos: Qos) -> Seen {
         if let Some(entry) = self.entries.iter().find(|entry| entry.packet_id == packet_id) {
             return if entry.qos == qos { Seen::Waiting } else { Seen::InUse };
@@ -110,7 +115,7 @@ impl Inbound {
         }
         let topic = SmallVec::from_slice(topic.as_bytes());
         self.entries.push_back(Entry { packet_id, qos, request, answer: None, topic });
-        self.used = self.used.saturating_add(1);
+        self.used = self.used.saturating_add(u16::from(qos != Qos::AtMostOnce));
     }
 
     /// Whether a message waits for its answer that a subscription with this filter would get.
@@ -143,7 +148,7 @@ impl Inbound {
         }
         if qos == Qos::ExactlyOnce && !reason.is_error() {
             self.exchanges.get_or_insert_default().taken.insert(packet_id);
-        } else {
+        } else if qos != Qos::AtMostOnce {
             self.used = self.used.saturating_sub(1);
         }
         Some(Answer { packet_id, qos, reason })

@@ -2,6 +2,14 @@
 
 use cluster_proto::EdgeMs;
 
+/// A transfer that is slower than this is no sign of life.
+const BYTES_PER_SECOND_MIN: u64 = 100;
+
+/// Advances the time of a connection's last progress for `bytes` that have moved, at most to now.
+pub fn credit(since_ms: EdgeMs, now_ms: EdgeMs, bytes: usize) -> EdgeMs {
+    since_ms.saturating_add(bytes as u64 * 1_000 / BYTES_PER_SECOND_MIN).min(now_ms)
+}
+
 /// The keep alive of one connection ([MQTT-3.1.2-22]: one and a half times what was agreed).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct KeepAlive {
@@ -19,6 +27,11 @@ impl KeepAlive {
         self.heard_ms = now_ms;
     }
 
+    /// Part of a packet has moved. Each byte counts for the time that it takes at [`BYTES_PER_SECOND_MIN`].
+    pub(super) fn progress(&mut self, now_ms: EdgeMs, bytes: usize) {
+        self.heard_ms = credit(self.heard_ms, now_ms, bytes);
+    }
+
     pub(super) fn deadline(&self) -> Option<EdgeMs> {
         (self.silence_ms_max > 0).then(|| self.heard_ms.saturating_add(self.silence_ms_max))
     }
@@ -27,6 +40,18 @@ impl KeepAlive {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn bytes_extend_the_deadline_only_above_the_minimum_rate() {
+        let alive_after = |bytes_per_second| {
+            let mut keep_alive = KeepAlive::new(5, EdgeMs(0));
+            (1..=60).map(|second| EdgeMs(second * 1_000)).all(|now_ms| {
+                keep_alive.progress(now_ms, bytes_per_second);
+                keep_alive.deadline() > Some(now_ms)
+            })
+        };
+        assert_eq!((alive_after(100), alive_after(50)), (true, false));
+    }
 
     #[test]
     fn silence_is_allowed_for_one_and_a_half_times_the_keep_alive() {

@@ -24,6 +24,7 @@ pub use action::{
     Queued, RequestNo, Shared,
 };
 pub use held::Matching;
+pub use keep_alive::credit;
 pub use packet::{Malformed, Packet, ProtocolVersion};
 pub use permissions::Permissions;
 pub use reason::{AuthRefusal, CloseCause, Reason};

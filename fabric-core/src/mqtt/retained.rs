@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use cluster_proto::Qos;
+use cluster_proto::{Qos, limits::SUBSCRIPTIONS_PER_PART_MAX, link::RetainedRest};
 
 use super::action::{Action, RequestNo};
 
@@ -21,6 +21,12 @@ pub(super) struct Ask {
     pub(super) after: Option<String>,
 }
 
+impl Ask {
+    fn rest(&self) -> RetainedRest {
+        RetainedRest { filter: self.filter.to_string(), upto: self.upto, after: self.after.clone() }
+    }
+}
+
 /// One ask is under way at a time, and the next page is asked for when all of the last one is written: a terminal that
 /// does not read holds one page. Bounded by the subscriptions of the session.
 #[derive(Clone, Debug, Default)]
@@ -32,6 +38,8 @@ pub(super) struct Asks {
     request: Option<Request>,
     /// Refused, for want of a leader: until there is one again.
     parked: bool,
+    /// The page that is being written, and how far.
+    page: Option<RetainedRest>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -84,6 +92,7 @@ impl Asks {
         if !self.ends(request) {
             return None;
         }
+        self.page = self.asks.front().map(Ask::rest);
         match next {
             None => self.pop(),
             Some(_) => {
@@ -92,6 +101,23 @@ impl Asks {
                 Some(ask.clone())
             }
         }
+    }
+
+    /// A message of the last page has left the queue.
+    pub(super) fn written(&mut self, topic: &str) {
+        if let Some(page) = &mut self.page {
+            topic.clone_into(page.after.get_or_insert_default());
+        }
+    }
+
+    /// What another connection has to go on with. `is_writing`: messages of the last page are still queued.
+    pub(super) fn rest(&self, is_writing: bool) -> Vec<RetainedRest> {
+        let page = self.page.clone().filter(|_| is_writing);
+        let begun = page.as_ref().map(|page| page.filter.clone());
+        // An ask without a position is that of a later SUBSCRIBE, and begins anew.
+        let others =
+            self.asks.iter().filter(|ask| Some(&*ask.filter) != begun.as_deref() || ask.after.is_none());
+        page.into_iter().chain(others.map(Ask::rest)).take(SUBSCRIPTIONS_PER_PART_MAX).collect()
     }
 
     /// Not now: asked again when there is a leader.

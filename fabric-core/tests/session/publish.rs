@@ -27,8 +27,8 @@ fn a_qos_0_publish_is_relayed_without_an_answer() {
 }
 
 #[test]
-fn more_publishes_than_the_receive_maximum_close_the_connection() {
-    let mut terminal = Terminal::live(V5);
+fn more_publishes_than_a_strict_receive_maximum_close_the_connection() {
+    let mut terminal = Terminal::strict(bound());
     for packet_id in 1..=128 {
         terminal.send(Packet::Publish(Box::new(publish(QOS1, packet_id, "a"))));
     }
@@ -158,4 +158,40 @@ fn a_retained_publish_says_so_on_its_way() {
             other => panic!("{other:?}"),
         }
     }
+}
+
+fn ordering() -> Terminal {
+    let mut terminal = Terminal::live(V311);
+    terminal.session.support_order(true);
+    terminal
+}
+
+fn in_log(out: &[Out]) -> fabric_core::mqtt::RequestNo {
+    match out {
+        [Action::RelayInOrder(incoming)] => incoming.request,
+        other => panic!("{other:?}"),
+    }
+}
+
+#[test]
+fn qos_0_takes_the_log_behind_qos_1_until_one_of_them_is_answered() {
+    let mut terminal = ordering();
+    assert!(matches!(terminal.publish(publish(QOS0, 0, "a"))[..], [Action::Relay { .. }]));
+    let first = terminal.publish(publish(QOS1, 1, "a"));
+    terminal.accepted(&first);
+    let request = in_log(&terminal.publish(publish(QOS0, 0, "a")));
+    assert_eq!(terminal.published(request, Ok(cluster_proto::link::PublishOutcome::Accepted)), []);
+    assert!(matches!(terminal.publish(publish(QOS0, 0, "a"))[..], [Action::Relay { .. }]));
+}
+
+#[test]
+fn a_steady_stream_of_qos_0_leaves_the_log_again() {
+    let mut terminal = ordering();
+    terminal.session.follow_earlier_connection();
+    let requests: Vec<_> = (0..32).map(|_| in_log(&terminal.publish(publish(QOS0, 0, "a")))).collect();
+    assert!(terminal.publish(publish(QOS0, 0, "a")).is_empty() && !terminal.session.may_read());
+    let accepted = Ok(cluster_proto::link::PublishOutcome::Accepted);
+    let out: Vec<_> =
+        requests.into_iter().flat_map(|request| terminal.published(request, accepted)).collect();
+    assert!(matches!(out[..], [Action::Relay { .. }]) && terminal.session.may_read());
 }

@@ -94,7 +94,7 @@ fn answers_leave_in_the_order_the_packets_came() {
 /// [MQTT-3.3.4-7]: QoS 2 counts until PUBCOMP.
 #[test]
 fn the_receive_maximum_counts_until_pubcomp() {
-    let mut terminal = Terminal::passing(V5);
+    let mut terminal = Terminal::strict(Bound { session_expiry_s: 0, ..bound() });
     (1..=128).for_each(|packet_id| taken(&mut terminal, packet_id));
     terminal.pubrel(1);
     taken(&mut terminal, 129);
@@ -144,7 +144,7 @@ fn a_release_that_cannot_be_committed_lets_the_terminal_come_again() {
 fn receive_maximum_is_that_of_the_connection_and_not_used_up_by_exchanges_of_an_earlier_one() {
     let max = SessionConfig::default().receive_maximum;
     let inbound = (1..=max).collect();
-    let mut terminal = Terminal::live_with(connect(V5), Bound { session_present: true, inbound, ..bound() });
+    let mut terminal = Terminal::strict(Bound { session_present: true, inbound, ..bound() });
     for packet_id in max + 1..=2 * max {
         taken(&mut terminal, packet_id);
     }

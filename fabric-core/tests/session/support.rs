@@ -82,6 +82,17 @@ impl Terminal {
         terminal
     }
 
+    /// A live MQTT 5 terminal that is held to the Receive Maximum.
+    pub(crate) fn strict(bound: Bound) -> Self {
+        let mut terminal =
+            Self::new(SessionConfig { strict_receive_maximum: true, ..SessionConfig::default() });
+        terminal.connect(connect(V5));
+        terminal.answer(|session, at, out| session.handle_authenticated(at, Ok(grant()), out));
+        terminal.bind(bound);
+        terminal.catch_up();
+        terminal
+    }
+
     pub(crate) fn restricted(version: ProtocolVersion, permissions: Permissions) -> Self {
         let mut terminal = Self::opened(connect(version), Grant { permissions, ..grant() });
         terminal.bind(bound());

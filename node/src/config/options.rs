@@ -81,6 +81,7 @@ settings! {
     mqtt.publish_bytes_rate: "Bytes of these per second. 0B: any number.";
     mqtt.receive_max: "PUBLISH packets of QoS 1 and 2 a terminal may have under way.";
     mqtt.inflight_max: "Pushes on their way to one terminal and not acknowledged.";
+    mqtt.strict_receive_maximum: "Disconnect an MQTT 5 terminal that exceeds the Receive Maximum (0x93). Otherwise it is read more slowly.";
     mqtt.topic_alias_max: "Topic aliases of one connection, in each direction. 0: none.";
     mqtt.subscriptions_per_session: "Most subscriptions of one session, unless its app has a quota of them.";
     mqtt.session_expiry_max: "Longest time a session outlives its connection.";

@@ -84,7 +84,7 @@ fn body(txn: &mut Txn<'_>, origin: Option<&Origin>, body: CommandBody) -> Result
     use CommandBody::*;
     match body {
         Audited { act, body } => audited(txn, origin, *act, *body),
-        Nothing => Ok(Applied::Done),
+        Nothing | Mark => Ok(Applied::Done),
         Raise { level, settings } => cluster::raise(txn, level, settings),
         ChangeSettings(change) => cluster::change_settings(txn, &change),
         Drain { node, rate, terminals, relies_on } => drains::drain(txn, node, rate, terminals, &relies_on),
@@ -104,6 +104,7 @@ fn body(txn: &mut Txn<'_>, origin: Option<&Origin>, body: CommandBody) -> Result
         SetSubscriptionQuota { app, most } => quotas::set_subscriptions(txn, app, most),
         SetUnknownIds(app, setting) => app::unknown_ids::set(txn, app, setting),
         Retain { message, ttl_ms } => retained::retain(txn, &message, ttl_ms),
+        Relay { message, ttl_ms } => super::spanning::relay::relay(txn, message, ttl_ms),
         ExpireRetained { limit } => retained::expire(txn, limit),
         UpdateTerminals { app, terminals, change } => registry::change_labels(txn, app, &terminals, &change),
         RecordSeen { day, terminals } => seen::record(txn, day, &terminals),
@@ -115,16 +116,15 @@ fn body(txn: &mut Txn<'_>, origin: Option<&Origin>, body: CommandBody) -> Result
         DetachSession { holder, expiry_s: s, will, unacknowledged: u } => detach(txn, &holder, s, will, u),
         Subscribe { holder, subscriptions } => subscribe::add(txn, &holder, &subscriptions),
         Unsubscribe { holder, filters } => subscribe::remove(txn, &holder, &filters),
+        RetainedLeft(left) => super::session::retained_left::record(txn, origin, &left),
         PubRel(exchange) => exchanges::pubrel(txn, origin, &exchange),
         PublishWills { limit } => wills::publish_due(txn, limit),
         ExpireSessions { limit } => ending::expire(txn, limit),
         RecordReceipts { items, steps } => witnessed::record(txn, origin, &items, &steps),
         RecordAppReceipts(receipts) => reported::record(txn, &receipts),
         PurgeReceipts { before_ms, bytes_max, limit } => deltas::purge(txn, before_ms, bytes_max, limit),
-        SetWebhook { app, webhook, from } => webhooks::set(txn, (app, Feed::Receipts), webhook, from),
-        RemoveWebhook { app } => webhooks::remove(txn, app, Feed::Receipts),
-        AdvanceWebhook { app, generation, place, is_gone } => advance(txn, app, generation, place, is_gone),
-        SkipWebhookItem { app, generation, place, item } => webhooks::skip(txn, app, generation, place, item),
+        SetWebhook { .. } | RemoveWebhook { .. } => webhook(txn, body),
+        AdvanceWebhook { .. } | SkipWebhookItem { .. } => webhook(txn, body),
         AcceptPush(push) => accept_push::accept(txn, origin, push),
         AcceptPushNow(push) => accept_push::accept_on(txn, push, Terms::NOW_OR_NEVER),
         AcceptPushOn(push, terms) => accept_push::accept_on(txn, push, terms),
@@ -137,6 +137,18 @@ fn body(txn: &mut Txn<'_>, origin: Option<&Origin>, body: CommandBody) -> Result
         EdgeStarted { edge, incarnation } => edge_lives::started(txn, edge, incarnation),
         EdgeEnded { edge, incarnation } => edge_lives::ended(txn, edge, incarnation),
         SetTime { ahead_ms, limit } => time::set(txn, ahead_ms, limit),
+    }
+}
+
+/// The commands of webhooks.
+fn webhook(txn: &mut Txn<'_>, body: CommandBody) -> Result<Applied, StoreError> {
+    use CommandBody::*;
+    match body {
+        SetWebhook { app, webhook, from } => webhooks::set(txn, (app, Feed::Receipts), webhook, from),
+        RemoveWebhook { app } => webhooks::remove(txn, app, Feed::Receipts),
+        AdvanceWebhook { app, generation, place, is_gone } => advance(txn, app, generation, place, is_gone),
+        SkipWebhookItem { app, generation, place, item } => webhooks::skip(txn, app, generation, place, item),
+        _ => unreachable!("not a command of a webhook"),
     }
 }
 

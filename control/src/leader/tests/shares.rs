@@ -303,11 +303,11 @@ fn a_transient_message_goes_to_one_live_member_of_each_share_also_at_its_origin(
         members: Some(vec![TerminalNo(77)]),
         body: "x".into(),
     };
-    w.event(Event::Transient(a, transient.clone()));
+    w.event(Event::Transient(a, transient.clone(), PushId(0)));
     let sent = w.take(a);
     let members = Some(vec![clients[0].no()]);
     assert!(matches!(&sent[..], [Sent::Transient(relayed)] if relayed.members == members), "{sent:?}");
-    w.event(Event::Transient(a, Transient { topic: "other".to_owned(), ..transient }));
+    w.event(Event::Transient(a, Transient { topic: "other".to_owned(), ..transient }, PushId(0)));
     assert!(w.take(a).is_empty());
 }
 

@@ -120,6 +120,7 @@ impl World {
         for effect in effects {
             match effect {
                 Effect::Accepted(push) => self.leader.handle(self.now, Event::Accepted(push)),
+                Effect::Relayed(relayed) => self.leader.handle(self.now, Event::Relayed(relayed)),
                 Effect::Cancelled(push) => self.leader.handle(self.now, Event::Cancelled(push)),
                 Effect::AppsChanged => self.leader.handle(self.now, Event::AppsChanged),
                 Effect::AgreementChanged => self.leader.handle(self.now, Event::AgreementChanged),
@@ -161,11 +162,23 @@ impl World {
             for action in actions {
                 match action {
                     Action::Control(link, frame) => self.record(link, Sent::Control(frame)),
-                    Action::Session(link, frame) => self.record(link, Sent::Session(frame)),
+                    // What these add to the plain replies is tested with real edges.
+                    Action::Session(
+                        link,
+                        SessionReply { request, body: SessionReplyBody::Rebound(bound, _) },
+                    ) => {
+                        self.record(
+                            link,
+                            Sent::Session(SessionReply { request, body: SessionReplyBody::Bound(bound) }),
+                        );
+                    }
+                    Action::Deliver(link, Deliver::Retained(_, frame)) | Action::Session(link, frame) => {
+                        self.record(link, Sent::Session(frame))
+                    }
                     Action::Published(link, frame) => self.record(link, Sent::Published(frame)),
                     Action::Committed(link, frame) => self.record(link, Sent::Committed(frame)),
                     Action::Deliver(link, frame) => self.record(link, Sent::Deliver(frame)),
-                    Action::Transient(link, frame) => self.record(link, Sent::Transient(frame)),
+                    Action::Transient(link, frame, _) => self.record(link, Sent::Transient(frame)),
                     Action::Close(link) => self.record(link, Sent::Closed),
                     Action::Propose(token, command) if self.commits => {
                         let applied = self.commit(*command);

@@ -61,7 +61,8 @@ impl Server {
                 let message = self.log().messages.get(&push).cloned();
                 link.payload.send(&Payload { push, message }).await.ok()
             }
-            FromEdge::Transient(transient) => {
+            FromEdge::Transient(mut transient) => {
+                transient.take_position().expect("a position");
                 self.log().transients.push(transient);
                 Some(())
             }
@@ -118,6 +119,10 @@ impl Server {
     async fn session(&self, link: &mut Link, SessionRequest { request, body }: SessionRequest) -> Option<()> {
         let body = match body {
             SessionRequestBody::Login(_) => panic!("this leader has told no logins"),
+            SessionRequestBody::Filters(delta) => {
+                self.log().filters.push(delta);
+                return Some(());
+            }
             SessionRequestBody::Bind(bind) => return self.bind(link, request, bind).await,
             SessionRequestBody::Unbind(unbind) => {
                 let mut log = self.log();
@@ -208,6 +213,9 @@ impl Server {
     }
 
     async fn publish(&self, link: &mut Link, publish: Publish) -> Option<()> {
+        if matches!(publish.body, PublishBody::Fence(_)) {
+            return Some(());
+        }
         let hold = {
             let mut log = self.log();
             if log.takes("publish", publish.seq) {
@@ -257,5 +265,11 @@ fn take(log: &mut Log, terminal: TerminalId, body: PublishBody) {
         PublishBody::Retain { message, .. } => log.retain(&message),
         PublishBody::PubRel(inbound) => log.pubrel(inbound),
         PublishBody::AppReceipts(_) | PublishBody::Event(_) => {}
+        PublishBody::Relay { .. }
+        | PublishBody::Mark
+        | PublishBody::Fence(_)
+        | PublishBody::RetainedLeft(_) => {
+            panic!("this leader has not told its level")
+        }
     }
 }

@@ -1,6 +1,6 @@
 //! Pushes and messages to the terminal.
 
-use cluster_proto::{EdgeMs, Outcome, PushId, Qos, TerminalNo, limits::WITHDRAWN_ACK_WAIT_S};
+use cluster_proto::{EdgeMs, Outcome, PushHead, PushId, Qos, TerminalNo, limits::WITHDRAWN_ACK_WAIT_S};
 
 use super::{
     Live, Session, Shown,
@@ -9,7 +9,7 @@ use super::{
 };
 use crate::mqtt::{
     action::{Action, MessageHandle, Moment, Queued},
-    deliveries::Origin,
+    deliveries::{Origin, Waiting},
     held::Matching,
     in_flight::Phase,
 };
@@ -125,6 +125,36 @@ impl<M: MessageHandle> Session<M> {
             Ok((delivery, _)) => Shown::Deliver(delivery),
             Err(TooLarge) => Shown::Dropped,
         }
+    }
+
+    /// Whether a message without status that follows the push `after` needs [`Self::show_later`].
+    pub fn holds_back(&self, after: PushId) -> bool {
+        self.live().is_some_and(|live| live.deliveries.holds_back(after, live.no.is_some()))
+    }
+
+    /// As [`Self::show`], behind all pushes up to `after`. What does not fit is reported by [`Action::Dropped`].
+    pub fn show_later(
+        &mut self,
+        at: Moment,
+        message: &M,
+        (own, matching): (bool, Matching),
+        (after, expires_at_ms): (PushId, Option<EdgeMs>),
+        out: &mut Vec<Action<M>>,
+    ) {
+        let Some((cx, live)) = self.live_mut() else { return };
+        if live.subscriptions.view_of_shown(message.message(), live.no, own, matching).is_none() {
+            return;
+        }
+        if !live.deliveries.has_room_for_shown() {
+            return out.push(Action::Dropped(1));
+        }
+        // Like a retained message, it has no receipt.
+        let head = PushHead::new(PushId::retained(0), expires_at_ms.unwrap_or(EdgeMs::NEVER));
+        let origin = Origin::Shown { own, matching, size: message.message().size() as u32 };
+        let queued = Queued::new(head, Some(message.clone()));
+        let waiting = Waiting { queued, qos: Qos::AtMostOnce, packet_id: None, origin };
+        live.deliveries.put_after(after, live.no.is_some(), waiting);
+        live.flush(cx, at, out);
     }
 }
 

@@ -6,7 +6,7 @@ use cluster_proto::{DropReason, EdgeMs, Message, Outcome, PushId, PushKind, Qos,
 
 use super::{Context, Live, exchange::push_receipt, order::awaits_suback};
 use crate::mqtt::{
-    action::{Action, Delivery, MessageHandle, Moment, Queued},
+    action::{Action, Delivery, MessageHandle, Moment, Queued, Shared},
     aliases,
     deliveries::{Origin, Waiting},
     held::View,
@@ -109,6 +109,8 @@ impl<M: MessageHandle> Live<M> {
             let Some(waiting) = self.deliveries.pop() else { return };
             if let Some(packet_id) = waiting.packet_id {
                 self.give_up(packet_id, out);
+            } else if matches!(waiting.origin, Origin::Shown { .. }) {
+                out.push(Action::Dropped(1));
             } else if too_large {
                 let too_large = Outcome::Dropped(DropReason::TooLarge);
                 push_receipt(waiting.queued.head.id(), waiting.share(), too_large, out);
@@ -121,16 +123,7 @@ impl<M: MessageHandle> Live<M> {
         let Waiting { queued, qos, packet_id, origin } = waiting;
         let Queued { head, message: Some(message), dup, shared, .. } = queued else { return 0 };
         let (push, expires_at_ms) = (head.id(), head.expires_at_ms().if_ever());
-        let view = match origin {
-            Origin::Retained(identifier) => {
-                View { identifiers: identifier.into_iter().collect(), retain: true }
-            }
-            // A retained message that goes on: as a retained one ([MQTT-3.3.1-8]).
-            Origin::Resumed if push.is_retained() => {
-                View { retain: true, ..self.subscriptions.view_of_push(message.message(), self.no, shared) }
-            }
-            _ => self.subscriptions.view_of_push(message.message(), self.no, shared),
-        };
+        let Some(view) = self.view(message.message(), origin, push, shared) else { return 0 };
         let share = shared.map(|shared| shared.share);
         let tracked = Some(push).filter(|push| !push.is_retained());
         let is_refused = is_ruled_out(cx, message.message());
@@ -155,6 +148,10 @@ impl<M: MessageHandle> Live<M> {
                 }
                 len
             }
+            Err(_) if matches!(origin, Origin::Shown { .. }) => {
+                out.push(Action::Dropped(1));
+                0
+            }
             Err(reason) => {
                 // Another member may have a share's message, unless this one may have got it with QoS 2 before.
                 let is_resumed =
@@ -171,6 +168,30 @@ impl<M: MessageHandle> Live<M> {
                 0
             }
         }
+    }
+
+    /// `None`: it has no status, and its subscription is gone.
+    fn view(
+        &mut self,
+        message: &Message,
+        origin: Origin,
+        push: PushId,
+        shared: Option<Shared>,
+    ) -> Option<View> {
+        Some(match origin {
+            Origin::Retained(identifier) => {
+                self.asks.iter_mut().for_each(|asks| asks.written(&message.topic));
+                View { identifiers: identifier.into_iter().collect(), retain: true }
+            }
+            Origin::Shown { own, matching, .. } => {
+                self.subscriptions.view_of_shown(message, self.no, own, matching)?
+            }
+            // A retained message that goes on: as a retained one ([MQTT-3.3.1-8]).
+            Origin::Resumed if push.is_retained() => {
+                View { retain: true, ..self.subscriptions.view_of_push(message, self.no, shared) }
+            }
+            Origin::Resumed | Origin::Push => self.subscriptions.view_of_push(message, self.no, shared),
+        })
     }
 
     /// The last step of every PUBLISH: its length, its alias, its expiry.

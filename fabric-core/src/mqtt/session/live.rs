@@ -8,6 +8,7 @@ use cluster_proto::{
 use super::{
     Context,
     pending::{Pending, PutOff, REQUESTS_MAX},
+    sequence::Sequence,
 };
 use crate::mqtt::{
     action::{Action, Close, MessageHandle, Moment, RequestNo},
@@ -42,8 +43,11 @@ pub(super) struct Live<M> {
     pub(super) put_off: Option<Box<PutOff>>,
     /// See [`super::Session::hurry`].
     pub(super) hurries: bool,
+    pub(super) sequence: Sequence,
     /// Retained messages that are still to come.
     pub(super) asks: Option<Box<Asks>>,
+    /// The cluster has a record of some, which this connection has to replace.
+    pub(super) has_resumed_retained: bool,
     pub(super) aliases: Option<Box<Aliases>>,
     /// How many topic aliases we may give.
     pub(super) alias_maximum: u16,
@@ -91,7 +95,9 @@ impl<M: MessageHandle> Live<M> {
             pending: Vec::new(),
             put_off: None,
             hurries: false,
+            sequence: Sequence::default(),
             asks: None,
+            has_resumed_retained: false,
             aliases: None,
             alias_maximum: 0,
             asks_for_push: false,
@@ -106,8 +112,9 @@ impl<M: MessageHandle> Live<M> {
     }
 
     pub(super) fn may_read(&self, cx: &Context) -> bool {
-        // An MQTT 5 terminal knows the Receive Maximum, and is held to it instead.
-        let room = cx.version.is_v5() || self.inbound.waiting() < usize::from(cx.config.receive_maximum);
+        // Where the Receive Maximum is enforced, the packet that exceeds it has to be read.
+        let most = usize::from(cx.config.receive_maximum) + usize::from(cx.enforces_receive_maximum());
+        let room = self.hurries || self.inbound.waiting() < most;
         room && self.pending.len() < REQUESTS_MAX && self.put_off.is_none()
     }
 
@@ -185,7 +192,13 @@ impl<M: MessageHandle> Live<M> {
                 out.push(Action::Receipt { push: entry.push, outcome: Outcome::Sent, share: entry.share });
             }
         }
+        if recorded {
+            self.leave_retained(out);
+        }
         let unacknowledged = recorded.then(|| self.unacknowledged());
+        if let shown @ 1.. = self.deliveries.shown() {
+            out.push(Action::Dropped(shown as u32));
+        }
         for waiting in self.deliveries.queue {
             let (share, push) = (waiting.share(), waiting.queued.head.id());
             let qos0 = waiting.queued.message.is_some_and(|message| message.message().qos == Qos::AtMostOnce);

@@ -14,6 +14,7 @@ mod pending;
 mod publish;
 mod resume;
 mod retain;
+mod sequence;
 mod subscribe;
 mod will;
 
@@ -52,6 +53,8 @@ pub struct SessionConfig {
     pub packet_len_max: u32,
     /// QoS 1 and 2 PUBLISH packets of one terminal whose exchange is not over.
     pub receive_maximum: u16,
+    /// An MQTT 5 terminal that exceeds the Receive Maximum is disconnected; otherwise reading pauses.
+    pub strict_receive_maximum: bool,
     /// Pushes handed to one terminal and not acknowledged; its own Receive Maximum lowers it.
     pub inflight_max: u16,
     /// Topic aliases a terminal may use.
@@ -71,6 +74,7 @@ impl Default for SessionConfig {
             session_expiry_s_max: SESSION_EXPIRY_MAX.as_secs() as u32,
             packet_len_max: MQTT_PACKET_LEN_MAX as u32,
             receive_maximum: 128,
+            strict_receive_maximum: false,
             inflight_max: INFLIGHT_PER_TERMINAL_MAX as u16,
             topic_alias_maximum: 32,
             subscriptions_max: SUBSCRIPTIONS_PER_SESSION_DEFAULT,
@@ -192,6 +196,11 @@ impl<M: MessageHandle> Session<M> {
         self.cx.grant.as_deref()
     }
 
+    /// Whether CONNECT had a will (after `Closed` too).
+    pub fn has_will(&self) -> bool {
+        self.cx.will_topic.is_some()
+    }
+
     /// Whether CONNACK was sent and the connection is open.
     pub fn is_live(&self) -> bool {
         matches!(self.stage, Stage::Live(_))
@@ -287,6 +296,13 @@ impl<M: MessageHandle> Session<M> {
     /// From now on it gets no more subscriptions than these. What it has beyond stays.
     pub fn limit_subscriptions(&mut self, most: usize) {
         self.cx.subscriptions_max = u32::try_from(most).unwrap_or(u32::MAX);
+    }
+
+    /// Bytes of a packet that is not complete have arrived, or a full connection has taken bytes.
+    pub fn handle_progress(&mut self, now_ms: EdgeMs, bytes: usize) {
+        if let Stage::Live(live) = &mut self.stage {
+            live.keep_alive.progress(now_ms, bytes);
+        }
     }
 
     /// Bytes came that are no packet.
@@ -435,6 +451,10 @@ impl<'a> Farewell<'a> {
 }
 
 impl Context {
+    fn enforces_receive_maximum(&self) -> bool {
+        self.version.is_v5() && self.config.strict_receive_maximum
+    }
+
     fn credential_expired(&self, now_ms: EdgeMs) -> bool {
         self.grant.as_ref().and_then(|grant| grant.expires_at_ms).is_some_and(|expires| expires <= now_ms)
     }

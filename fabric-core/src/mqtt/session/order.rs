@@ -3,6 +3,9 @@
 //! Publishes and changes of subscriptions reach the leader on ways of their own, and some never leave the edge. So one that
 //! could overtake an earlier one is put off until that is answered, and nothing is read meanwhile. A terminal that waits for
 //! its answers never meets this.
+//!
+//! Messages with QoS 1 and 2 reach subscribers through the log, those with QoS 0 directly. So a QoS 0 message takes the log
+//! too while it could overtake one in the log: see [`super::sequence`].
 
 use cluster_proto::{Message, PushKind};
 
@@ -21,12 +24,25 @@ use crate::mqtt::{
 const COMPARED_MAX: usize = 64 * 1024;
 
 impl<M: MessageHandle> Session<M> {
-    /// Another connection takes over, and no answer will reach this one: nothing waits for one any more. Says whether something
-    /// did. Then the shell reads what was sent behind it, which may be a DISCONNECT, before it closes.
+    /// Says whether the cluster takes [`Action::RelayInOrder`].
+    #[inline]
+    pub fn support_order(&mut self, is_supported: bool) {
+        if let Some((_, live)) = self.live_mut() {
+            live.sequence.is_supported = is_supported;
+        }
+    }
+
+    /// The will or messages of an earlier connection may be under way: this connection's messages follow them.
+    pub fn follow_earlier_connection(&mut self) {
+        if let Some((_, live)) = self.live_mut() {
+            live.sequence.entered_log();
+        }
+    }
+
+    /// Another connection takes over, and no answer will reach this one: nothing waits for one any more. Returns whether the
+    /// session was live. Then the shell reads what has arrived, which may end in a DISCONNECT, before it closes.
     pub fn hurry(&mut self, at: Moment, out: &mut Vec<Action<M>>) -> bool {
-        let Some((cx, live)) = self.live_mut().filter(|(_, live)| live.put_off.is_some()) else {
-            return false;
-        };
+        let Some((cx, live)) = self.live_mut() else { return false };
         live.hurries = true;
         let result = live.go_on(cx, at, out);
         self.end_if_err(result, out);
@@ -42,11 +58,15 @@ impl<M: MessageHandle> Live<M> {
         publish: Box<Publish>,
         out: &mut Vec<Action<M>>,
     ) -> Result<(), CloseCause> {
-        if self.pending.is_empty() || self.hurries {
+        if self.hurries || !self.puts_off(&publish) {
             return self.handle_publish(cx, at, publish, out);
         }
         self.put_off = Some(Box::new(PutOff::Publish(publish)));
         Ok(())
+    }
+
+    fn puts_off(&self, publish: &Publish) -> bool {
+        !self.pending.is_empty() || (self.sequence.puts_off(publish) && self.inbound.waiting() > 0)
     }
 
     pub(super) fn subscribe_in_turn(
@@ -92,13 +112,13 @@ impl<M: MessageHandle> Live<M> {
         at: Moment,
         out: &mut Vec<Action<M>>,
     ) -> Result<(), CloseCause> {
-        let due = self.put_off.take_if(|put_off| match **put_off {
+        let is_due = self.put_off.as_deref().is_some_and(|put_off| match put_off {
             _ if self.hurries => true,
-            PutOff::Publish(_) => self.pending.is_empty(),
+            PutOff::Publish(publish) => !self.puts_off(publish),
             PutOff::Subscribe(..) => self.inbound.waiting() == 0 && self.pending.is_empty(),
             PutOff::Unsubscribe(_) => self.inbound.waiting() == 0,
         });
-        match due.map(|due| *due) {
+        match self.put_off.take_if(|_| is_due).map(|due| *due) {
             Some(PutOff::Publish(publish)) => self.handle_publish(cx, at, publish, out),
             Some(PutOff::Subscribe(subscribe, follows)) => {
                 self.handle_subscribe(cx, at, subscribe, &follows, out)

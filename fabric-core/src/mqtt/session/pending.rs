@@ -77,6 +77,7 @@ impl Pending {
 #[derive(Debug)]
 pub(super) enum PutOff {
     /// For every change of subscriptions: on whatever topic, it may be a request whose response they are made for.
+    /// With QoS 0 also for a run of such messages in the log.
     Publish(Box<Publish>),
     /// For everything before it. With each filter, whether it matches one of those publishes: only the log can tell then what came
     /// before the subscription, so it is replicated.

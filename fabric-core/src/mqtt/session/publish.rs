@@ -66,7 +66,7 @@ impl<M: MessageHandle> Live<M> {
 
     /// A PUBLISH with a packet id that is free.
     fn take(&mut self, cx: &Context, publish: Publish, out: &mut Vec<Action<M>>) -> Result<(), CloseCause> {
-        if cx.version.is_v5() && self.inbound.used() >= cx.config.receive_maximum {
+        if cx.enforces_receive_maximum() && self.inbound.used() >= cx.config.receive_maximum {
             // [MQTT-3.3.4-7].
             return Err(CloseCause::Peer(Reason::RECEIVE_MAXIMUM_EXCEEDED));
         }
@@ -78,6 +78,7 @@ impl<M: MessageHandle> Live<M> {
                 if ignored.is_some() { self.acknowledge(cx, out) } else { Ok(()) }
             }
             None => {
+                self.sequence.entered_log();
                 self.inbound.push_message(packet_id, qos, request, &publish.topic);
                 let ttl_ms = publish.expiry_s.map(|seconds| u64::from(seconds) * 1_000);
                 let exchange = (qos == Qos::ExactlyOnce && self.is_recorded()).then_some(packet_id);
@@ -95,6 +96,18 @@ impl<M: MessageHandle> Live<M> {
     }
 
     fn relay(&mut self, cx: &Context, at: Moment, publish: Publish, out: &mut Vec<Action<M>>) {
+        if self.sequence.takes_log(publish.retain) {
+            let request = self.requests.next();
+            self.inbound.push_message(0, Qos::AtMostOnce, request, &publish.topic);
+            let ttl_ms = publish.expiry_s.map(|seconds| u64::from(seconds) * 1_000);
+            let message = self.message(cx, publish);
+            return out.push(Action::RelayInOrder(Box::new(Incoming {
+                request,
+                message,
+                ttl_ms,
+                exchange: None,
+            })));
+        }
         let expires_at_ms = publish.expiry_s.map(|seconds| at.ms.saturating_add(u64::from(seconds) * 1_000));
         let message = self.message(cx, publish).into();
         out.push(Action::Relay { message, expires_at_ms });
@@ -191,6 +204,12 @@ impl<M: MessageHandle> Live<M> {
 
     fn acknowledge(&mut self, cx: &Context, out: &mut Vec<Action<M>>) -> Result<(), CloseCause> {
         while let Some(Answer { packet_id, qos, reason }) = self.inbound.pop_answered() {
+            if qos == Qos::AtMostOnce {
+                if !self.inbound.has_messages() {
+                    self.sequence.left_log();
+                }
+                continue;
+            }
             if reason.is_error() && !cx.version.is_v5() {
                 // 3.1.1 has no negative PUBACK, and a positive one would be a lie: the terminal keeps the message.
                 return Err(CloseCause::Peer(reason));

@@ -1,6 +1,9 @@
 //! Retained messages for new subscriptions (section 3.3.1.3).
 
-use cluster_proto::{EdgeMs, PushHead, link::RefuseReason};
+use cluster_proto::{
+    EdgeMs, PushHead, PushId,
+    link::{RefuseReason, RetainedRest},
+};
 
 use super::{Live, Session};
 use crate::mqtt::{
@@ -25,13 +28,29 @@ impl<M: MessageHandle> Session<M> {
         result: Result<Page<M>, RefuseReason>,
         out: &mut Vec<Action<M>>,
     ) {
+        self.handle_retained_after(at, request, PushId(0), result, out);
+    }
+
+    /// As [`Self::handle_retained`], of a page that was read after the push `after`: it does not overtake older values.
+    pub fn handle_retained_after(
+        &mut self,
+        at: Moment,
+        request: RequestNo,
+        after: PushId,
+        result: Result<Page<M>, RefuseReason>,
+        out: &mut Vec<Action<M>>,
+    ) {
         let Some((cx, live)) = self.live_mut() else { return };
         let Some(asks) = &mut live.asks else { return };
         match result {
             Ok((messages, next)) => {
                 if let Some(ask) = asks.answered(request, next) {
                     // A bridge that was started anew has lost what it brought.
-                    live.queue_retained(&Ask { no_local: ask.no_local && !cx.is_bridge, ..ask }, messages);
+                    live.queue_retained(
+                        &Ask { no_local: ask.no_local && !cx.is_bridge, ..ask },
+                        after,
+                        messages,
+                    );
                 }
             }
             Err(RefuseReason::Unavailable | RefuseReason::Stale) => asks.park(request),
@@ -39,6 +58,23 @@ impl<M: MessageHandle> Session<M> {
         }
         live.flush(cx, at, out);
     }
+
+    /// Goes on with the retained messages that an earlier connection has reported by [`Action::RetainedLeft`].
+    pub fn resume_retained(&mut self, at: Moment, rest: Vec<RetainedRest>, out: &mut Vec<Action<M>>) {
+        let Some((cx, live)) = self.live_mut().filter(|_| !rest.is_empty()) else { return };
+        live.has_resumed_retained = true;
+        for RetainedRest { filter, upto, after } in rest {
+            if let Some(held) = live.subscriptions.get(&filter) {
+                live.asks.get_or_insert_default().add(Ask { after, ..ask_for(held, upto) });
+            }
+        }
+        live.flush(cx, at, out);
+    }
+}
+
+fn ask_for(held: &Held, upto: u64) -> Ask {
+    let (qos, no_local) = (held.qos, held.options.no_local);
+    Ask { filter: held.filter.clone(), qos, identifier: held.options.identifier, no_local, upto, after: None }
 }
 
 impl<M: MessageHandle> Live<M> {
@@ -53,10 +89,16 @@ impl<M: MessageHandle> Live<M> {
         if !wanted || held.is_shared() {
             return;
         }
-        let (qos, no_local) = (held.qos, held.options.no_local);
-        let (filter, identifier) = (held.filter.clone(), held.options.identifier);
-        let ask = Ask { filter, qos, identifier, no_local, upto, after: None };
-        self.asks.get_or_insert_default().add(ask);
+        self.asks.get_or_insert_default().add(ask_for(held, upto));
+    }
+
+    /// The connection of a session that outlives it ends.
+    pub(super) fn leave_retained(&self, out: &mut Vec<Action<M>>) {
+        let is_writing = !self.deliveries.has_no_retained();
+        let rest = self.asks.as_ref().map_or_else(Vec::new, |asks| asks.rest(is_writing));
+        if self.has_resumed_retained || (self.sequence.is_supported && !rest.is_empty()) {
+            out.push(Action::RetainedLeft(rest));
+        }
     }
 
     pub(super) fn forget_retained(&mut self, filter: &str) {
@@ -68,15 +110,18 @@ impl<M: MessageHandle> Live<M> {
     /// Asks for the next page when all of the last one is written: what a terminal does not read does not pile up here.
     pub(super) fn ask_retained(&mut self, out: &mut Vec<Action<M>>) {
         let Some(asks) = &mut self.asks else { return };
+        if !self.deliveries.has_no_retained() {
+            return;
+        }
         if asks.is_empty() {
             self.asks = None;
-        } else if self.deliveries.has_no_retained() {
+        } else {
             let requests = &mut self.requests;
             out.extend(asks.next(|| requests.next()));
         }
     }
 
-    fn queue_retained(&mut self, ask: &Ask, messages: Vec<Kept<M>>) {
+    fn queue_retained(&mut self, ask: &Ask, after: PushId, messages: Vec<Kept<M>>) {
         for Kept { id, message, expires_at_ms } in messages {
             let kept = message.message();
             if ask.no_local && is_own(kept, self.no) {
@@ -86,7 +131,11 @@ impl<M: MessageHandle> Live<M> {
             let origin = Origin::Retained(ask.identifier);
             let head = PushHead::new(id, expires_at_ms.unwrap_or(EdgeMs::NEVER));
             let queued = Queued::new(head, Some(message));
-            self.deliveries.enqueue(Waiting { queued, qos, packet_id: None, origin });
+            self.deliveries.put_after(
+                after,
+                self.no.is_some(),
+                Waiting { queued, qos, packet_id: None, origin },
+            );
         }
     }
 }

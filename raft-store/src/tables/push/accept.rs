@@ -98,7 +98,7 @@ fn remember(txn: &mut Txn<'_>, call: &IdempotencyKey, push: PushId, row: &PushRo
 }
 
 /// Nobody subscribes to the topic: nothing will ever be asked about it, so nothing is written.
-fn not_kept(txn: &mut Txn<'_>) -> TerminalSet {
+pub(crate) fn not_kept(txn: &mut Txn<'_>) -> TerminalSet {
     if txn.head.oldest_push == txn.head.last_push {
         txn.head.oldest_push += 1;
     }

@@ -1,7 +1,10 @@
 //! The retained messages that match a filter, a page at a time.
 
 use cluster_proto::{
-    AppId, LeaderMs, limits::RETAINED_PAGE_LEN_MAX, link::RetainedMessage, rows::RetainedRow,
+    AppId, LeaderMs, PushId,
+    limits::RETAINED_PAGE_LEN_MAX,
+    link::{RetainedAsk, RetainedMessage},
+    rows::RetainedRow,
 };
 use fabric_core::subscriptions::filter::{self, Filter};
 
@@ -45,6 +48,14 @@ impl Tables {
         now_ms: u64,
     ) -> RetainedPage {
         self.ask(|view| page(view, app, filter, upto, after, now_ms))
+    }
+
+    /// The page that an edge asks for, and the last push of the tables from which it was read.
+    pub fn retained_at(&self, ask: &RetainedAsk, now_ms: u64) -> (RetainedPage, PushId) {
+        let RetainedAsk { app, filter, upto, after } = ask;
+        self.ask(|view| {
+            Ok((page(view, *app, filter, *upto, after.as_deref(), now_ms)?, view.applied().last_push))
+        })
     }
 
     /// How many commands were applied: what `upto` of [`Tables::retained`] counts in.

@@ -116,6 +116,7 @@ fn end_without_wills(txn: &mut Txn<'_>, nos: &[TerminalNo]) -> Result<Vec<Will>,
             ended.extend(subscription::remove(txn, terminal.app, *no, filter)?.emptied);
         }
         exchanges::clear(txn, *no)?;
+        session::retained_left::clear(txn, *no)?;
         imported::take_resubscribe(txn, *no, &row)?;
         wills.extend(wills::take(txn, *no, &mut row)?);
         session::unindex(txn, *no, &row);

@@ -6,6 +6,7 @@ pub(super) mod connect;
 pub(super) mod ending;
 pub(super) mod exchanges;
 pub(super) mod imported;
+pub(super) mod retained_left;
 pub(super) mod subscribe;
 pub(super) mod wills;
 
@@ -39,6 +40,8 @@ pub struct SessionRecord {
     pub expiry_s: u32,
     /// When its connection ended; absent: it has one.
     pub detached_at_ms: Option<u64>,
+    /// Whether its connection has a will.
+    pub has_will: bool,
 }
 
 impl From<SessionRow> for SessionRecord {
@@ -50,6 +53,7 @@ impl From<SessionRow> for SessionRecord {
             bind_no: row.bind_no,
             expiry_s: row.expiry_s,
             detached_at_ms: row.detached_at_ms,
+            has_will: row.will == WillState::Held,
         }
     }
 }

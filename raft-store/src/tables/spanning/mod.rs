@@ -9,6 +9,7 @@ pub(super) mod import;
 pub(super) mod log_out;
 pub(super) mod purge;
 pub(super) mod refound;
+pub(super) mod relay;
 pub(super) mod remove_app;
 pub(super) mod terminals;
 pub(super) mod time;

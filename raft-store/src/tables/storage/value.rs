@@ -94,6 +94,7 @@ stored! {
     WaveRow => "wave",
     OutboundRow => "outbound delivery",
     InboundRow => "inbound exchange",
+    Vec<cluster_proto::link::RetainedRest> => "retained messages left",
     ShareRow => "share",
     RetainedRow => "retained message",
     RetainedCount => "count of retained messages",

@@ -138,6 +138,7 @@ mod tag {
     pub(super) const HANDED_OUT: u8 = 0x2c;
     pub(super) const ORDERS: u8 = 0x2d;
     pub(super) const RESUBSCRIBE: u8 = 0x2e;
+    pub(super) const RETAINED_LEFT: u8 = 0x2f;
 
     pub(super) const PUSH: u8 = 0x30;
     pub(super) const IDEMPOTENCY: u8 = 0x31;

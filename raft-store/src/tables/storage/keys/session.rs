@@ -35,6 +35,11 @@ pub(crate) fn session_expiries() -> Key {
     Builder::new(tag::SESSION_EXPIRY).done()
 }
 
+/// number → the retained messages that its session is still to get.
+pub(crate) fn retained_left(no: TerminalNo) -> Key {
+    Builder::new(tag::RETAINED_LEFT).u32(no.0).done()
+}
+
 /// number → the will of its session.
 pub(crate) fn will(no: TerminalNo) -> Key {
     Builder::new(tag::WILL).u32(no.0).done()

@@ -1,0 +1,80 @@
+//! Binds that wait to hear how the terminal's last connection ended.
+//!
+//! An edge without a link cannot report a DISCONNECT. If the terminal were bound elsewhere meanwhile, the will that it has
+//! discarded would be published. So its Bind waits until that edge has had time to link again.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use cluster_proto::link::RefuseReason;
+
+use super::{
+    bind_queue::{Asked, Key},
+    context::Context,
+    output::Output,
+    roster::Roster,
+};
+
+/// Binds that are retried in one turn.
+const RETRIED_TOGETHER_MAX: usize = 64;
+
+/// At most one for each terminal, and no more than edges may have under way.
+#[derive(Debug, Default)]
+pub(super) struct Postponed {
+    binds: BTreeMap<Key, Asked>,
+    due: VecDeque<Key>,
+}
+
+impl Postponed {
+    /// Returns the Bind if it need not wait. It replaces an older one that waits.
+    pub(super) fn admit(
+        &mut self,
+        cx: &mut Context,
+        roster: &Roster,
+        key: &Key,
+        asked: Asked,
+    ) -> Option<Asked> {
+        self.refuse_older(&mut cx.out, key);
+        if !may_have_disconnected(cx, roster, key, &asked) {
+            return Some(asked);
+        }
+        self.binds.insert(key.clone(), asked);
+        None
+    }
+
+    fn refuse_older(&mut self, out: &mut Output, key: &Key) {
+        if let Some(older) = self.binds.remove(key) {
+            out.refuse(older.link, older.request, RefuseReason::Stale);
+        }
+    }
+
+    pub(super) fn tick(&mut self) {
+        if self.due.is_empty() {
+            self.due.extend(self.binds.keys().cloned());
+        }
+    }
+
+    /// Some of the Binds that are to be retried.
+    pub(super) fn next_turn(&mut self) -> Vec<Asked> {
+        let some = self.due.len().min(RETRIED_TOGETHER_MAX);
+        self.due.drain(..some).filter_map(|key| self.binds.remove(&key)).collect()
+    }
+
+    pub(super) fn wants_turn(&self) -> bool {
+        !self.due.is_empty()
+    }
+}
+
+/// Whether another edge holds the terminal's will, and may not have reported the end of that connection yet.
+fn may_have_disconnected(cx: &Context, roster: &Roster, (app, terminal): &Key, asked: &Asked) -> bool {
+    if cx.now.mono_ms >= roster.edges.reports_until_ms {
+        return false;
+    }
+    let no = cx.tables.terminal_no(*app, terminal);
+    let Some(session) = no.and_then(|no| cx.tables.session(no)) else { return false };
+    let Some(edge) = roster.edges.get(session.edge) else { return false };
+    session.has_will
+        && session.edge != asked.edge
+        && edge.incarnation == session.incarnation
+        && cx.now.mono_ms < edge.reports_until_ms
+        && (!edge.is_live() || roster.binding_of(*app, terminal, no).is_none())
+}

@@ -1,0 +1,42 @@
+//! Reads what terminals publish. An edge sends it on two streams, and the leader gets it in each publisher's order.
+
+use anyhow::{Context as _, Result, bail};
+use cluster_proto::{
+    Level, PushId,
+    link::{Publish, PublishBody, Transient},
+};
+use net::link::Source;
+use tokio::sync::{mpsc, watch};
+
+use crate::leader::{Event, LinkId};
+
+/// Returns when either stream ends.
+pub(super) async fn read(
+    (link, level): (LinkId, Level),
+    mut publishes: Source<Publish>,
+    mut transients: Source<Transient>,
+    work: mpsc::Sender<Event>,
+) -> Result<()> {
+    let (count, mut counted) = watch::channel(0_u64);
+    let read_transients = async {
+        while let Some(mut transient) = transients.recv().await? {
+            let after = match level >= Level::RECOVERY {
+                true => transient.take_position().context("a QoS 0 message lacks its position")?,
+                false => PushId(0),
+            };
+            work.send(Event::Transient(link, transient, after)).await?;
+            count.send_modify(|count| *count += 1);
+        }
+        bail!("the edge hung up")
+    };
+    let read_publishes = async {
+        while let Some(publish) = publishes.recv().await? {
+            match publish.body {
+                PublishBody::Fence(sent) => drop(counted.wait_for(|count| *count >= sent).await?),
+                _ => work.send(Event::Publish(link, publish)).await?,
+            }
+        }
+        bail!("the edge hung up")
+    };
+    tokio::try_join!(read_transients, read_publishes).map(|((), ())| ())
+}

@@ -1,0 +1,109 @@
+//! Passes on what terminals publish: through the log, or with QoS 0 directly to the subscribers.
+
+use cluster_proto::{EdgeMs, PushId, Qos};
+use fabric_core::mqtt::{Incoming, MessageHandle as _};
+
+use super::{GATHERED_TRANSIENT_MAX, Shard, fanout::Transient};
+use crate::{
+    codec::Outgoing,
+    interest::Places,
+    messages::{ToHub, ToShard, Untracked},
+};
+
+/// What keeps the messages of one connection in order, whichever way they take.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Published {
+    /// Its QoS 0 messages must not overtake pushes up to this one.
+    pub(super) after: PushId,
+    /// Its items in the publish lane.
+    pub(super) unanswered: u32,
+    /// A QoS 0 message has gone to other edges since its last message for the log.
+    pub(super) has_forwarded: bool,
+}
+
+impl Shard {
+    pub(super) fn accept(&mut self, slot: u32, incoming: Incoming) {
+        let Incoming { request, message, ttl_ms, exchange } = incoming;
+        self.counters.published[message.qos as usize].add(1);
+        self.fence(slot);
+        self.await_commit(slot);
+        let exchange = exchange.and_then(|packet_id| self.inbound(slot, packet_id));
+        let message = Box::new(message);
+        self.ask(slot, |conn, _, terminal| ToHub::Publish {
+            conn,
+            request,
+            terminal,
+            message,
+            ttl_ms,
+            exchange,
+        });
+    }
+
+    pub(super) fn relay_in_order(&mut self, slot: u32, incoming: Incoming) {
+        let Incoming { request, message, ttl_ms, .. } = incoming;
+        self.counters.published[Qos::AtMostOnce as usize].add(1);
+        self.fence(slot);
+        self.await_commit(slot);
+        let message = Outgoing::new(message);
+        self.record_event(slot, &message);
+        let expires_at_ms = ttl_ms.map(|ttl_ms| self.now_ms.saturating_add(ttl_ms));
+        let message = Untracked { message, expires_at_ms, after: PushId(0) };
+        self.ask(slot, |conn, _, terminal| ToHub::Relay { conn, request, terminal, message });
+    }
+
+    pub(super) fn await_commit(&mut self, slot: u32) {
+        if let Some(connection) = self.connections.get_mut(slot as usize) {
+            connection.published.unanswered += 1;
+        }
+    }
+
+    /// What the connection sends to the log from now on follows the QoS 0 messages that it has sent to other edges.
+    pub(super) fn fence(&mut self, slot: u32) {
+        let connection = self.connections.get_mut(slot as usize);
+        if connection.is_some_and(|connection| std::mem::take(&mut connection.published.has_forwarded)) {
+            self.ask(slot, |_, _, terminal| ToHub::Fence(terminal));
+        }
+    }
+
+    /// To the subscribers of this edge without the leader; to other edges if one wants it.
+    pub(super) fn relay(&mut self, slot: u32, message: Outgoing, expires_at_ms: Option<EdgeMs>) {
+        self.counters.published[Qos::AtMostOnce as usize].add(1);
+        let is_forwarded = self.shared.forwards_transient();
+        let Some(connection) = self.connections.get_mut(slot as usize) else { return };
+        connection.published.has_forwarded |= is_forwarded;
+        let places = Places::of(message.message());
+        let untracked = Untracked { message, expires_at_ms, after: connection.published.after };
+        for peer in self.peers.iter_mut().filter(|peer| peer.interest.may_match(places.as_ref())) {
+            peer.messages.push(ToShard::Transient(untracked.clone()));
+        }
+        self.relay_to_hub(slot, &untracked, is_forwarded);
+        self.gather(Transient { untracked, publisher: Some(slot) });
+    }
+
+    fn relay_to_hub(&mut self, slot: u32, untracked: &Untracked, is_forwarded: bool) {
+        let Untracked { ref message, expires_at_ms, .. } = *untracked;
+        self.record_event(slot, message);
+        if self.to_hub.len() >= GATHERED_TRANSIENT_MAX {
+            self.counters.dropped_hub_full.increment(u64::from(is_forwarded));
+            self.stats.publishes_dropped += u64::from(is_forwarded);
+            return self.counters.retain_refused.increment(u64::from(message.message().retain));
+        }
+        if message.message().retain {
+            let message = message.clone();
+            self.ask(slot, |conn, _, terminal| ToHub::Retain { conn, terminal, message, expires_at_ms });
+        }
+        if is_forwarded {
+            self.tell_hub(ToHub::Transient(untracked.clone()));
+        }
+    }
+
+    fn record_event(&mut self, slot: u32, message: &Outgoing) {
+        if !self.shared.is_event(message.message()) {
+            return;
+        }
+        if self.to_hub.len() >= GATHERED_TRANSIENT_MAX {
+            return metrics::counter!(crate::metrics::EVENTS_DROPPED).increment(1);
+        }
+        self.ask(slot, |conn, _, terminal| ToHub::Event { conn, terminal, message: message.clone() });
+    }
+}

@@ -1,0 +1,44 @@
+//! Decides whether a QoS 0 message goes to its subscribers directly, or through the log.
+
+use cluster_proto::Qos;
+
+use crate::mqtt::packet::Publish;
+
+/// QoS 0 messages in a row that follow another through the log. The next waits for them, and then goes directly.
+const FOLLOWERS_MAX: u8 = 32;
+
+/// Which way a connection's next QoS 0 message takes.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Sequence {
+    /// The cluster can relay QoS 0 messages through the log.
+    pub(super) is_supported: bool,
+    /// A message in the log may not have reached the subscribers' edges yet. Only the answer to a QoS 0 message says that
+    /// it has: that answer travels behind the deliveries.
+    is_in_log: bool,
+    followers: u8,
+}
+
+impl Sequence {
+    /// Decides for a QoS 0 message. A retained one always takes the log: there it is ordered with new subscriptions.
+    pub(super) fn takes_log(&mut self, retain: bool) -> bool {
+        let takes_log = self.is_supported && (retain || self.is_in_log);
+        if takes_log {
+            self.is_in_log = true;
+            self.followers = if retain { 0 } else { self.followers.saturating_add(1) };
+        }
+        takes_log
+    }
+
+    pub(super) fn entered_log(&mut self) {
+        (self.is_in_log, self.followers) = (true, 0);
+    }
+
+    /// The last message in the log had QoS 0, and is answered.
+    pub(super) fn left_log(&mut self) {
+        (self.is_in_log, self.followers) = (false, 0);
+    }
+
+    pub(super) fn puts_off(self, publish: &Publish) -> bool {
+        self.followers >= FOLLOWERS_MAX && publish.qos == Qos::AtMostOnce && !publish.retain
+    }
+}

@@ -1,0 +1,31 @@
+//! A QoS 0 message that goes through the log, to be ordered with pushes and retained messages.
+
+use cluster_proto::Message;
+
+use crate::{
+    Applied, Effect, Refusal,
+    effect::RelayedMessage,
+    tables::{
+        app,
+        push::accept,
+        retained::{self, Live},
+        storage::{error::StoreError, txn::Txn},
+    },
+};
+
+/// Uses up a push id, as a push without audience does. Only a retained message is stored.
+pub(crate) fn relay(txn: &mut Txn<'_>, message: Message, ttl_ms: Option<u64>) -> Result<Applied, StoreError> {
+    if !app::exists(txn, message.app)? {
+        return Ok(Applied::Refused(Refusal::UnknownApp));
+    }
+    if message.retain
+        && let Err(refusal) = retained::keep(txn, &message, ttl_ms, Live::Relay, 0)?
+    {
+        return Ok(Applied::Refused(refusal));
+    }
+    let position = txn.take_push_id();
+    accept::not_kept(txn);
+    let expires_at_ms = ttl_ms.map(|ttl_ms| txn.now_ms().saturating_add(ttl_ms));
+    txn.effects.push(Effect::Relayed(Box::new(RelayedMessage { position, message, expires_at_ms })));
+    Ok(Applied::Accepted { push: position, audience: 0, repeated: false })
+}
