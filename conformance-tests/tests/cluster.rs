@@ -3,6 +3,9 @@
 //! Three control nodes, which serve terminals too, and a fourth that only does that. Tests share them; those that kill
 //! or pause nodes have them alone meanwhile.
 
+#[path = "conformance/devices.rs"]
+mod devices;
+
 use std::{
     collections::BTreeSet,
     net::SocketAddr,
@@ -22,6 +25,13 @@ use conformance_tests::{
 
 /// A killed edge's terminals are lost to the leader once its link is.
 const EDGE_LOST_LIMIT: Duration = Duration::from_secs(30);
+
+/// Where the tests of `devices` connect.
+fn on_edges(test: impl FnOnce(&[SocketAddr])) {
+    let nodes = nodes();
+    let _steady = nodes.steady();
+    test(&(1..=EDGE).map(|id| nodes.mqtt(id)).collect::<Vec<_>>());
+}
 
 fn open(address: SocketAddr, version: Version) -> Client {
     Client::open(address, version)
@@ -475,4 +485,40 @@ fn a_session_ends_when_its_expiry_passes_on_whatever_node() {
     let (_, answer) = Client::open_with(nodes.mqtt(2), &connect);
     assert!(!answer.session_present);
     assert_eq!(answer.properties.number(id::ASSIGNED_CLIENT_ID), None);
+}
+
+#[test]
+fn a_will_that_was_discarded_is_not_published_when_the_client_reconnects_during_a_change_of_leader() {
+    let nodes = nodes();
+    let mut alone = nodes.alone();
+    let leader = number(&nodes.command(&["cluster", "status", "--json"]), "leader");
+    let (topic, other) = (unique("discarded"), leader % 3 + 1);
+    let mut watcher = open(nodes.mqtt(other), V5);
+    watcher.subscribe(&topic, 1);
+    // In both directions, because either edge may be the first to find the new leader.
+    let connects: Vec<_> = (0..12)
+        .map(|n| Connect::new(V5, &unique("tidy")).will(Will::new(&topic, &format!("will {n}")).qos(1)))
+        .collect();
+    let edges = |n: usize| if n.is_multiple_of(2) { (EDGE, other) } else { (other, EDGE) };
+    let first =
+        connects.iter().enumerate().map(|(n, connect)| Client::open_with(nodes.mqtt(edges(n).0), connect).0);
+    let first: Vec<_> = first.collect();
+    alone.kill(leader);
+    first.into_iter().for_each(Client::bye);
+    let mut again: Vec<_> = (0..connects.len()).map(|n| Client::dial(nodes.mqtt(edges(n).1), V5)).collect();
+    again.iter_mut().zip(&connects).for_each(|(client, connect)| client.send(&connect.bytes()));
+    again.iter_mut().for_each(|client| assert!(matches!(client.receive(), Packet::Connack(_))));
+    insist(nodes.mqtt(other), &Connect::new(V5, &unique("last"))).0.publish(&topic, "end", 1);
+    assert_eq!(watcher.texts_until("end"), [""; 0]);
+}
+
+#[test]
+fn pingreq_is_answered_while_a_publish_waits_for_a_leader() {
+    let nodes = nodes();
+    let mut alone = nodes.alone();
+    let (topic, mut client) = (unique("waits"), open(nodes.mqtt(EDGE), V5));
+    (1..EDGE).for_each(|id| alone.pause(id));
+    let (subscribe, publish) = (build::subscribe(V5, 1, &[(&topic, 1)], &[]), Publish::new(&topic, "x"));
+    client.send(&[subscribe, publish.bytes(V5)].concat());
+    client.ping();
 }

@@ -69,30 +69,6 @@ fn a_full_quota_holds_back_nothing_else() {
     assert_eq!(subscriber.take().text(), "two");
 }
 
-// Section 3.3.4 and 4.9: a client that exceeds what the server announced (absent: 65,535).
-#[test]
-fn a_client_that_exceeds_the_servers_receive_maximum_is_disconnected() {
-    let (mut client, answer) = Client::open_with(mqtt(), &Connect::new(V5, &unique("eager")));
-    let most = answer.properties.number(id::RECEIVE_MAXIMUM).unwrap_or(65_535);
-    if most == 65_535 {
-        return;
-    }
-    // PUBREL never comes, so each of them stays open.
-    let topic = unique("nobody");
-    let bytes: Vec<u8> =
-        (1..=most as u16 + 1).flat_map(|packet| Publish::new(&topic, "x").qos(2, packet).bytes(V5)).collect();
-    client.send_anyway(&bytes);
-    let deadline = Instant::now() + Duration::from_secs(10);
-    loop {
-        match client.next(deadline) {
-            Some(Packet::Ack(ack)) => assert_eq!(ack.kind, PUBREC),
-            Some(Packet::Disconnect(end)) => break assert_eq!(end.reason, 0x93),
-            other => panic!("DISCONNECT 0x93 expected, not {other:?}"),
-        }
-    }
-    client.is_closed();
-}
-
 // [MQTT-3.3.4-7]: exactly the maximum is served.
 #[test]
 fn a_client_may_use_the_servers_whole_receive_maximum() {

@@ -6,6 +6,7 @@
 
 mod auth;
 mod connect;
+mod devices;
 mod disconnect;
 mod flow_control;
 mod malformed;
@@ -24,6 +25,11 @@ mod unsubscribe;
 mod utf8;
 mod websocket;
 mod will;
+
+/// Where the tests of `devices` connect.
+fn on_edges(test: impl FnOnce(&[std::net::SocketAddr])) {
+    test(&[prelude::mqtt()]);
+}
 
 /// What the chapters are written with.
 mod prelude {
