@@ -15,7 +15,7 @@ MINUTES ?= 5
 FUZZ_TARGETS := $(notdir $(wildcard fuzz/corpus/*))
 MQTT_FUZZ_TARGETS := decode_v3 decode_v5 session
 
-.PHONY: help setup build package image demo test interop load-test bench bench-wire bench-status bench-growth bench-guard million released cluster cluster-down chaos soak test-upgrade fuzz fuzz-smoke ci fix fmt-check clippy layers deny links check-guide console check-console check-deploy doc
+.PHONY: help setup build package image demo test interop differential load-test bench bench-wire bench-status bench-growth bench-guard million released cluster cluster-down chaos soak test-upgrade fuzz fuzz-smoke ci fix fmt-check clippy layers deny links check-guide console check-console check-deploy doc
 
 help: ## this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -60,6 +60,12 @@ interop: ## paho-mqtt, gmqtt, MQTT.js and clients generated from OpenAPI (instal
 	@scripts/setup.sh --interop
 	@$(CARGO) build --workspace --bin carillon
 	@$(CARGO) test --workspace --test interop -- --ignored --test-threads 1
+
+differential: ## random scripts against Carillon and mosquitto, which must agree: SCRIPTS=2000 SEED=random
+	@$(SETUP)
+	@$(CARGO) build --workspace --bin carillon
+	@export SEED=$(or $(SEED),$$RANDOM$$RANDOM) SCRIPTS=$(or $(SCRIPTS),2000) && echo "SEED=$$SEED" \
+	  && $(CARGO) test --workspace --test differential -- --test-threads 1
 
 chaos: ## faults against a release build: MINUTES=5 SEED=random ONLY=processes,networks,power,disks,clocks,operations
 	@$(SETUP)

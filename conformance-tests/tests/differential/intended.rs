@@ -1,0 +1,70 @@
+//! The one list of intended differences. Each changes only how mosquitto's run is played or read.
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Intended {
+    /// mosquitto's copies are merged.
+    Copies,
+    /// mosquitto's publisher completes a QoS 2 exchange before it sends more.
+    Qos2Order,
+    /// mosquitto's client waits for the end of its old connection before it connects again.
+    ConnectOvertakes,
+    /// mosquitto's client hangs up its old connection first.
+    WillAtTakeover,
+    /// The DISCONNECT is added to what mosquitto's client observed.
+    TakeoverReason,
+}
+
+/// The case, what mosquitto does, and what Carillon does.
+pub(crate) const LIST: [(Intended, [&str; 3]); 5] = [
+    (
+        Intended::Copies,
+        [
+            "a message matches several subscriptions of a client",
+            "a copy for each; for MQTT 3.1.1 without `allow_duplicate_messages`, one copy with the QoS of any of them",
+            "one copy, with the highest QoS",
+        ],
+    ),
+    (
+        Intended::Qos2Order,
+        [
+            "a client publishes more before it has sent PUBREL",
+            "the later messages overtake the QoS 2 message, which is passed on at PUBREL",
+            "all keep their order; the QoS 2 message is passed on at PUBLISH",
+        ],
+    ),
+    (
+        Intended::ConnectOvertakes,
+        [
+            "a client connects again before the broker has read all of its old connection",
+            "the unread packets may be lost",
+            "they take effect first",
+        ],
+    ),
+    (
+        Intended::WillAtTakeover,
+        [
+            "a client resumes a lasting session whose old connection is still open",
+            "the old connection's will is dropped",
+            "the will is published, before the new connection's first message",
+        ],
+    ),
+    (
+        Intended::TakeoverReason,
+        ["an MQTT 5 connection is taken over", "closed without DISCONNECT", "closed after DISCONNECT 0x8E"],
+    ),
+];
+
+#[test]
+fn the_migration_page_shows_exactly_the_intended_differences() {
+    let page = std::fs::read_to_string("../docs/moving-from-mosquitto.md").unwrap();
+    let (_, section) = page.split_once("\n## What clients notice\n").expect("the section");
+    let table =
+        section.lines().skip_while(|line| !line.starts_with('|')).take_while(|line| line.starts_with('|'));
+    let shown: Vec<&str> = table.skip(2).collect();
+    let listed: Vec<String> = LIST.iter().map(|(_, cells)| format!("| {} |", cells.join(" | "))).collect();
+    assert!(
+        shown == listed,
+        "the table in docs/moving-from-mosquitto.md must have these rows:\n{}",
+        listed.join("\n")
+    );
+}
