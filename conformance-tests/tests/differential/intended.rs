@@ -12,10 +12,12 @@ pub(crate) enum Intended {
     WillAtTakeover,
     /// The DISCONNECT is added to what mosquitto's client observed.
     TakeoverReason,
+    /// mosquitto's client unsubscribes first.
+    ChangedOptions,
 }
 
 /// The case, what mosquitto does, and what Carillon does.
-pub(crate) const LIST: [(Intended, [&str; 3]); 5] = [
+pub(crate) const LIST: [(Intended, [&str; 3]); 6] = [
     (
         Intended::Copies,
         [
@@ -51,6 +53,14 @@ pub(crate) const LIST: [(Intended, [&str; 3]); 5] = [
     (
         Intended::TakeoverReason,
         ["an MQTT 5 connection is taken over", "closed without DISCONNECT", "closed after DISCONNECT 0x8E"],
+    ),
+    (
+        Intended::ChangedOptions,
+        [
+            "a client subscribes to a filter again, with No Local changed",
+            "the old option stays",
+            "the new option holds",
+        ],
     ),
 ];
 

@@ -5,6 +5,7 @@
 //! marker of their own, which is retained and subscribed to last. One more client, the witness, waits for wills.
 
 use std::{
+    collections::BTreeMap,
     mem::take,
     net::SocketAddr,
     panic::{AssertUnwindSafe, catch_unwind},
@@ -20,7 +21,7 @@ use crate::{
     connection::Connection,
     intended::Intended,
     observe,
-    script::{Action, End, Login, Message, Profile, Request, Script, Step},
+    script::{Action, End, Filter, Login, Message, Profile, Request, Script, Step},
 };
 
 /// Begins the last observation of a script that could not go on.
@@ -65,6 +66,8 @@ struct Player<'a> {
     prefix: String,
     witness: Connection,
     clients: Vec<Option<Online>>,
+    /// The No Local option of each subscription, by client and filter.
+    no_local: BTreeMap<(usize, &'static str), bool>,
     markers: u32,
     /// Of the current step, as the following.
     lines: Vec<String>,
@@ -84,7 +87,18 @@ impl<'a> Player<'a> {
         witness.complete();
         let clients = script.clients.iter().map(|_| None).collect();
         let (lines, awaited) = (Vec::new(), String::new());
-        Self { script, broker, prefix, witness, clients, markers: 0, lines, will: None, awaited }
+        Self {
+            script,
+            broker,
+            prefix,
+            witness,
+            clients,
+            no_local: BTreeMap::new(),
+            markers: 0,
+            lines,
+            will: None,
+            awaited,
+        }
     }
 
     fn step(&mut self, step: &Step) {
@@ -93,6 +107,7 @@ impl<'a> Player<'a> {
         }
         let client = step.client;
         self.awaited = format!("the answers to c{client}");
+        let step = &self.adjust_subscriptions(step.clone());
         match &step.action {
             Action::Connect(login) => self.connect(step, login),
             Action::Send => self.queue(step),
@@ -113,6 +128,40 @@ impl<'a> Player<'a> {
             let lines = observe::lines(step, will.as_ref(), client, messages, &self.broker.adjusted);
             let lines = take(&mut connection.answers).into_iter().chain(lines);
             self.lines.extend(lines.map(|line| format!("c{client}: {line}")));
+        }
+    }
+
+    /// Makes up for [`Intended::ChangedOptions`].
+    fn adjust_subscriptions(&mut self, mut step: Step) -> Step {
+        if !self.adjusts(Intended::ChangedOptions) {
+            return step;
+        }
+        if let Action::Race(subscriber, filter) = &mut step.action {
+            self.renew(*subscriber, filter);
+        }
+        for request in &mut step.requests {
+            match request {
+                Request::Subscribe(filters) => {
+                    filters.iter_mut().for_each(|filter| self.renew(step.client, filter))
+                }
+                Request::Unsubscribe(filter) => _ = self.no_local.remove(&(step.client, *filter)),
+                Request::Publish(_) => {}
+            }
+        }
+        step
+    }
+
+    /// Removes the subscription if its No Local option is about to change.
+    fn renew(&mut self, client: usize, filter: &mut Filter) {
+        if self.no_local.insert((client, filter.filter), filter.no_local) == Some(!filter.no_local) {
+            let connection = self.connection(client);
+            connection.queue(&Request::Unsubscribe(filter.filter));
+            connection.complete();
+            connection.answers.pop();
+            // The subscription would not have been new.
+            if filter.retain_handling == 1 {
+                filter.retain_handling = 2;
+            }
         }
     }
 
@@ -150,6 +199,7 @@ impl<'a> Player<'a> {
         let is_present = self.connection(client).session_present;
         self.lines.push(format!("c{client}: session present: {is_present}"));
         if !is_present {
+            self.no_local.retain(|(owner, _), _| *owner != client);
             self.subscribe_to_marker(client, "marker");
         }
         self.awaited = format!("the end of the old connection of c{client}");
