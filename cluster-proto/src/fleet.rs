@@ -81,6 +81,8 @@ pub enum FleetChange {
     AddBridgeWith(Box<Bridge>, Protocol),
     /// Records what the edge of a bridge has seen.
     RecordBridge(BridgeReport),
+    /// Merges news into the last connections of terminals. Skips those that are not registered.
+    RecordConnections(Vec<(TerminalNo, crate::last_connection::LastConnection)>),
 }
 
 impl FleetChange {
@@ -97,6 +99,7 @@ impl FleetChange {
             | Self::RemoveBridge(_)
             | Self::Import { .. } => Level::SETTINGS,
             Self::Resubscribe(..) | Self::AddBridgeWith(..) | Self::RecordBridge(_) => Level::RECOVERY,
+            Self::RecordConnections(_) => Level::RECOVERY,
         }
     }
 }

@@ -14,6 +14,7 @@
 //! - [`access`]: what is kept about tokens and keys.
 //! - [`login`]: how terminals log in with what they have, and the rules that hold for them.
 //! - [`owner`]: who may log in as a terminal.
+//! - [`last_connection`]: how a terminal last connected, and why it was last refused.
 //! - [`audit`]: who changed what.
 //! - [`link`]: the conversation between a push edge and the leader.
 //! - [`command`]: what may enter the log, with the [`settings`] of the cluster and the places in streams of [`receipts`].
@@ -45,6 +46,7 @@ pub mod fleet;
 pub mod head;
 pub mod ids;
 mod labels;
+pub mod last_connection;
 pub mod level;
 pub mod limits;
 pub mod link;

@@ -152,6 +152,8 @@ pub enum EdgeControl {
     Bridges(Vec<BridgeState>),
     /// What those bridges have lost; before each [`Self::Bridges`]. From [`Level::RECOVERY`] on.
     BridgeReports(Vec<BridgeReport>),
+    /// Connections and refusals since the last report; not answered. From [`Level::RECOVERY`] on.
+    Connections(crate::last_connection::ConnectionReport),
 }
 
 /// Who is calling.
@@ -684,6 +686,10 @@ pub enum RefuseReason {
     Stale,
     /// Not now: no leader, disk nearly full, a takeover that did not finish.
     Unavailable,
+    /// The client has proven a credential that is revoked. From [`Level::RECOVERY`] on.
+    Revoked,
+    /// The client has proven a credential whose terminal or app is deleted. From [`Level::RECOVERY`] on.
+    Deleted,
 }
 
 // ---------------------------------------------------------------- deliver

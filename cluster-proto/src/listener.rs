@@ -29,6 +29,16 @@ impl ListenerKind {
         }
     }
 
+    /// The URL of such a listener at `host:port`.
+    pub fn url(self, address: &str) -> String {
+        match self {
+            Self::Tcp => format!("mqtt://{address}"),
+            Self::Tls => format!("mqtts://{address}"),
+            Self::Ws => format!("ws://{address}/mqtt"),
+            Self::Wss => format!("wss://{address}/mqtt"),
+        }
+    }
+
     /// Whether TLS is spoken.
     pub fn has_tls(self) -> bool {
         matches!(self, Self::Tls | Self::Wss)

@@ -2,7 +2,11 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use cluster_proto::{AppId, Level, NodeId, PushId, drain::Order, link::NodeAddresses};
+use cluster_proto::{
+    AppId, Level, NodeId, PushId, TerminalId, TerminalNo,
+    drain::Order,
+    link::{ListenerKind, NodeAddresses},
+};
 
 /// What the leader knows of a terminal and a push.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -49,10 +53,32 @@ pub struct EdgeInfo {
     pub takes_terminals: bool,
     /// Where it is reached.
     pub addresses: NodeAddresses,
+    /// Where terminals reach each of its listeners, `host:port`. Edges of version 0.1.0 do not say.
+    pub listeners: Vec<(ListenerKind, String)>,
     /// What its link speaks.
     pub level: Level,
     /// As it said; those of the first version do not.
     pub version: Option<String>,
+}
+
+/// Where a list of connected clients that are not registered continues.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum UnregisteredFrom {
+    /// Among those without a number, after this id.
+    Named(Option<TerminalId>),
+    /// Among those with a lent number, at this one.
+    Lent(TerminalNo),
+}
+
+/// A part of that list; each client with its edge. Some may have been registered since they connected.
+#[derive(Clone, Debug)]
+pub struct UnregisteredPart {
+    /// Clients without a number.
+    pub named: Vec<(TerminalId, NodeId)>,
+    /// Clients with a lent number, ascending.
+    pub lent: Vec<(TerminalNo, NodeId)>,
+    /// Absent at the end.
+    pub next: Option<UnregisteredFrom>,
 }
 
 /// Terminals that are being moved between edges.
@@ -111,7 +137,7 @@ pub struct RebalanceInfo {
 #[derive(Clone, Debug)]
 pub struct BridgePlace {
     /// Of the bridge.
-    pub terminal: cluster_proto::TerminalId,
+    pub terminal: TerminalId,
     /// That is to run it.
     pub edge: NodeId,
     /// Absent: the edge has not told of it yet.

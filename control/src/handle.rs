@@ -8,7 +8,7 @@ use raft_store::{Applied, ControlGroup, Effect, Leadership, ProposeError};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::{
-    EdgeInfo, Holding, Load, Moves,
+    EdgeInfo, Holding, Load, Moves, UnregisteredFrom, UnregisteredPart,
     actor::{Actor, ActorHandle},
     leader::{Question, Settings},
     leadership,
@@ -120,6 +120,16 @@ impl ControlHandle {
     /// How many terminals of an app are connected.
     pub async fn connected_to(&self, app: AppId) -> u64 {
         self.ask(|reply| Question::Connected(app, reply)).await.unwrap_or(0)
+    }
+
+    /// Connected clients that are not registered, if all edges have told whom they hold.
+    pub async fn unregistered(
+        &self,
+        app: AppId,
+        from: UnregisteredFrom,
+        limit: usize,
+    ) -> Option<UnregisteredPart> {
+        self.ask(|reply| Question::Unregistered(app, from, limit, reply)).await.flatten()
     }
 
     /// What the leader has in hand; `None` where this node does not lead.

@@ -21,7 +21,10 @@ pub mod raft;
 mod tapped;
 
 pub use self::{
-    answers::{BridgePlace, DrainInfo, DrainState, EdgeInfo, Holding, Load, Moves, RebalanceInfo},
+    answers::{
+        BridgePlace, DrainInfo, DrainState, EdgeInfo, Holding, Load, Moves, RebalanceInfo, UnregisteredFrom,
+        UnregisteredPart,
+    },
     handle::ControlHandle,
     leader::{ACCESS_UPKEEP_EVERY, LEASE, Settings},
     link::{local::local_links, quic::serve_link},

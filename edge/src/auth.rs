@@ -3,7 +3,7 @@
 use std::{collections::HashMap, num::NonZeroU32};
 
 use cluster_proto::{AppId, EdgeMs, TerminalId, TerminalNo, credential::TerminalClaims};
-use fabric_core::mqtt::{AuthRefusal, Credentials, Grant, Permissions};
+use fabric_core::mqtt::{AuthRefusal, Credentials, Denial, Grant, Permissions};
 use net::{
     tls::Shown,
     tokens::{AuthError, TokenCache},
@@ -83,20 +83,32 @@ impl Authenticator {
             return Err(AuthRefusal::Unavailable);
         }
         let token = std::str::from_utf8(token).map_err(|_| AuthRefusal::BadCredential)?;
-        let (claims, key) = self.tokens.verify_terminal(&shared.keyring, token, wall_s).map_err(|error| {
+        // The expiry is checked below, so that a device that repeats an expired credential is served from the cache.
+        let (claims, key) = self.tokens.verify_terminal(&shared.keyring, token, 0).map_err(|error| {
             tracing::debug!("credential refused: {error}");
             refusal(&error, shared.has_lease(now_ms))
         })?;
+        if claims.exp <= wall_s {
+            tracing::debug!("credential refused: {}", AuthError::Expired(claims.exp));
+            return Err(AuthRefusal::Denied(Denial::Expired));
+        }
         if user_name.is_some_and(|name| name != claims.app) {
             return Err(AuthRefusal::NotAuthorized);
         }
         self.unless_void(grant_of(claims, key, now_ms, wall_s)?)
     }
 
+    /// The terminal that a genuine credential was issued to, even if it has expired or is revoked.
+    pub(crate) fn holder(&mut self, shared: &EdgeShared, token: &[u8]) -> Option<(AppId, TerminalId)> {
+        let (claims, _) =
+            self.tokens.verify_terminal(&shared.keyring, std::str::from_utf8(token).ok()?, 0).ok()?;
+        Some((AppId(claims.app_id), TerminalId::new(claims.sub).ok()?))
+    }
+
     /// Whether what was granted a while ago holds.
     pub(crate) fn still(&self, shared: &EdgeShared, grant: Grant) -> Result<Grant, AuthRefusal> {
         match grant.signed_by {
-            Some(key) if !shared.keyring.marks().contains(&key) => Err(AuthRefusal::NotAuthorized),
+            Some(key) if !shared.keyring.marks().contains(&key) => Err(AuthRefusal::Denied(Denial::Revoked)),
             _ if grant.credential_issued_at == 0 => Ok(grant),
             _ => self.unless_void(grant),
         }
@@ -104,7 +116,7 @@ impl Authenticator {
 
     fn unless_void(&self, grant: Grant) -> Result<Grant, AuthRefusal> {
         if self.revocations.is_void(grant.app, &grant.terminal, grant.credential_issued_at) {
-            return Err(AuthRefusal::NotAuthorized);
+            return Err(AuthRefusal::Denied(Denial::Revoked));
         }
         Ok(grant)
     }
@@ -130,7 +142,7 @@ impl Revocations {
 fn refusal(error: &AuthError, has_lease: bool) -> AuthRefusal {
     match error {
         AuthError::UnknownKey(_) if !has_lease => AuthRefusal::Unavailable,
-        AuthError::Expired(_) => AuthRefusal::NotAuthorized,
+        AuthError::Expired(_) => AuthRefusal::Denied(Denial::Expired),
         _ => AuthRefusal::BadCredential,
     }
 }
@@ -267,7 +279,7 @@ mod tests {
         let grant = fixture.ask(Some("default"), Some(&token), 1_500).expect("granted");
         assert_eq!((grant.terminal.as_str(), grant.no), ("tv-1", Some(TerminalNo(7))));
         assert_eq!(grant.expires_at_ms, Some(EdgeMs(500_050)));
-        assert_eq!(fixture.ask(None, Some(&token), 2_000), Err(AuthRefusal::NotAuthorized));
+        assert_eq!(fixture.ask(None, Some(&token), 2_000), Err(AuthRefusal::Denied(Denial::Expired)));
     }
 
     #[test]
@@ -286,7 +298,7 @@ mod tests {
         fixture.authenticator.revoke(AppId(1), None, 999);
         assert!(fixture.ask(None, Some(&token), 1_500).is_ok());
         fixture.authenticator.revoke(AppId(1), Some(TerminalId::new("tv-1").expect("id")), 1_000);
-        assert_eq!(fixture.ask(None, Some(&token), 1_500), Err(AuthRefusal::NotAuthorized));
+        assert_eq!(fixture.ask(None, Some(&token), 1_500), Err(AuthRefusal::Denied(Denial::Revoked)));
     }
 
     #[test]
@@ -341,7 +353,7 @@ mod tests {
             fixture.authenticator.reauthenticate(&fixture.shared, token.as_bytes(), EdgeMs(50), wall_s)
         };
         assert_eq!(again(&token, 1_500).map(|grant| grant.credential_issued_at), Ok(1_000));
-        assert_eq!(again(&token, 2_000), Err(AuthRefusal::NotAuthorized));
+        assert_eq!(again(&token, 2_000), Err(AuthRefusal::Denied(Denial::Expired)));
         assert_eq!(again("x.y.z", 1_500), Err(AuthRefusal::BadCredential));
     }
 

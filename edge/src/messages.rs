@@ -8,6 +8,7 @@ use std::{
 
 use cluster_proto::{
     AppId, EdgeMs, Epoch, Message, Outcome, PushHead, PushId, TerminalId, TerminalNo, TerminalSet, Will,
+    last_connection::Peer,
     link::{
         After, AppReceipts, Bound, ExchangeStep, FilterUse, Inbound, PublishOutcome, RefuseReason,
         RetainedAsk, SharedInFlight, Subscription, Unacknowledged, WillFate,
@@ -167,6 +168,8 @@ pub(crate) enum ToHub {
     Bind(Box<BindAsk>),
     /// A connection is gone. If it was bound or waited to be, its binding ends.
     Closed(Box<ClosedPart>),
+    /// For the record of a terminal's last connection.
+    Noted(Box<Noted>),
     /// AUTH brought a fresh credential, issued then (seconds since the epoch).
     Reauthenticated { conn: ConnId, app: AppId, terminal: TerminalId, issued_at: u64 },
     /// Replicate.
@@ -233,6 +236,15 @@ pub(crate) struct BindAsk {
     pub(crate) will: Option<Box<Will>>,
     /// For its event: from where it came, and with which protocol level.
     pub(crate) came: (SocketAddr, u8),
+}
+
+/// What a shard has seen of a terminal's connection.
+#[derive(Debug)]
+pub(crate) enum Noted {
+    /// A connection of a registered terminal began, or ended for the cause in `end`.
+    Accepted { app: AppId, no: TerminalNo, epoch: Epoch, peer: Peer, issued_at: u64, end: Option<CloseCause> },
+    /// A CONNECT was refused.
+    Refused { app: AppId, terminal: TerminalId, peer: Peer, cause: CloseCause, is_proven: bool },
 }
 
 /// The end of a connection, as the hub needs it.

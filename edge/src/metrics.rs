@@ -23,6 +23,8 @@ pub(crate) const BRIDGED: &str = "carillon_edge_bridge_messages_total";
 pub(crate) const BRIDGE_CONNECTED: &str = "carillon_edge_bridge_connected";
 /// Messages with QoS 0 that did not become the events they were to be.
 pub(crate) const EVENTS_DROPPED: &str = "carillon_edge_events_dropped_total";
+/// Records of last connections that found no room, by `kind`: `connection`, `refusal`.
+const RECORDS_DROPPED: &str = "carillon_connection_records_dropped_total";
 /// Connections ended, by `reason`.
 pub(crate) const CLOSED: &str = "carillon_edge_closed_total";
 /// PUBLISH packets written to terminals, by `qos`.
@@ -71,6 +73,7 @@ pub(crate) fn describe() {
     );
     describe_counter!(BRIDGED, "messages that bridges have handled, by bridge and outcome");
     describe_gauge!(BRIDGE_CONNECTED, "1 while this edge runs a bridge that is subscribed on both sides");
+    describe_counter!(RECORDS_DROPPED, "records of last connections and refusals that were dropped, by kind");
     describe_counter!(CLOSED, "MQTT connections ended, by reason");
     describe_counter!(DELIVERIES, "PUBLISH packets written to terminals, by QoS");
     describe_counter!(PUBLISHES, "PUBLISH packets received from terminals, by QoS");
@@ -160,7 +163,9 @@ impl ShardCounters {
     /// A connection ended.
     pub(crate) fn closed(&self, cause: CloseCause) {
         counter!(CLOSED, "reason" => close_reason(cause)).increment(1);
-        if let CloseCause::Refused(reason) = cause {
+        if let (CloseCause::Refused(_) | CloseCause::Denied(_), Some(reason)) =
+            (cause, cause.connack_reason())
+        {
             counter!(REFUSED, "reason" => reason.name()).increment(1);
         }
     }
@@ -172,13 +177,18 @@ impl std::fmt::Debug for ShardCounters {
     }
 }
 
+/// A record of a last connection found no room.
+pub(crate) fn record_dropped(kind: &'static str) {
+    counter!(RECORDS_DROPPED, "kind" => kind).increment(1);
+}
+
 /// The label of a close: few values, whatever terminals send.
 fn close_reason(cause: CloseCause) -> &'static str {
     match cause {
         CloseCause::Disconnected => "disconnect",
         CloseCause::ConnectionLost => "connection-lost",
         CloseCause::ConnectTimeout => "connect-timeout",
-        CloseCause::Refused(_) => "refused",
+        CloseCause::Refused(_) | CloseCause::Denied(_) => "refused",
         CloseCause::Peer(_) => "peer",
         CloseCause::KeepAliveTimeout => "keep-alive",
         CloseCause::CredentialExpired => "credential-expired",

@@ -157,7 +157,7 @@ impl Chain {
                 Verdict::Pass(_) => continue,
                 _ => ended.push(step.app.clone()),
             }
-            let is_judged = matches!(verdict, Verdict::Wrong(_) | Verdict::Deny(_));
+            let is_judged = matches!(verdict, Verdict::Wrong(_) | Verdict::Deny(_) | Verdict::Expired(_));
             let why = format!("step {}: {}", step.name, verdict.why());
             refusals.push(StepRefusal { app, terminal, is_judged, why });
             // Whoever might have been let in is to try again.
@@ -185,7 +185,7 @@ impl Chain {
         now_s: u64,
     ) -> Verdict {
         if let Some(at_s) = proof.expires_at.filter(|at_s| *at_s <= now_s) {
-            return Verdict::Deny(format!("it expired {} s ago", now_s - at_s));
+            return Verdict::Expired(format!("it expired {} s ago", now_s - at_s));
         }
         match claims::identity((&ready.step, &ready.options), attempt, &self.apps, proof) {
             Ok(who) if ended.contains(&LoginApp::Fixed(who.app)) => Verdict::Deny(ENDED.to_owned()),

@@ -99,7 +99,7 @@ impl Hook {
                 Duration::from_secs(at_s.saturating_sub(now_s + 1))
             }
             Verdict::Allow(_) => Duration::MAX,
-            Verdict::Pass(_) | Verdict::Wrong(_) | Verdict::Deny(_) => REFUSAL_HOLDS,
+            Verdict::Pass(_) | Verdict::Wrong(_) | Verdict::Deny(_) | Verdict::Expired(_) => REFUSAL_HOLDS,
             Verdict::Failed(_) | Verdict::Busy(_) => Duration::ZERO,
         })
     }

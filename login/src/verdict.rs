@@ -51,6 +51,8 @@ pub enum Verdict<T = Box<Identity>> {
     Wrong(String),
     /// What it shows is genuine, and does not let it in.
     Deny(String),
+    /// What it shows is genuine, and has expired.
+    Expired(String),
     /// The step cannot tell.
     Failed(String),
     /// The step has too much to do.
@@ -124,7 +126,7 @@ impl<T> Verdict<T> {
         match self {
             Self::Allow(_) => "allow",
             Self::Pass(_) => "pass",
-            Self::Wrong(_) | Self::Deny(_) => "deny",
+            Self::Wrong(_) | Self::Deny(_) | Self::Expired(_) => "deny",
             Self::Failed(_) => "failed",
             Self::Busy(_) => "busy",
         }
@@ -134,7 +136,12 @@ impl<T> Verdict<T> {
     pub fn why(&self) -> &str {
         match self {
             Self::Allow(_) => "",
-            Self::Pass(why) | Self::Wrong(why) | Self::Deny(why) | Self::Failed(why) | Self::Busy(why) => why,
+            Self::Pass(why)
+            | Self::Wrong(why)
+            | Self::Deny(why)
+            | Self::Expired(why)
+            | Self::Failed(why)
+            | Self::Busy(why) => why,
         }
     }
 
@@ -144,6 +151,7 @@ impl<T> Verdict<T> {
             Self::Pass(why) => Verdict::Pass(why),
             Self::Wrong(why) => Verdict::Wrong(why),
             Self::Deny(why) => Verdict::Deny(why),
+            Self::Expired(why) => Verdict::Expired(why),
             Self::Failed(why) => Verdict::Failed(why),
             Self::Busy(why) => Verdict::Busy(why),
         }

@@ -71,6 +71,7 @@ const METHODS: &[(&str, Kind, Scope)] = &[
     ("/carillon.v1.Terminals/Get", Kind::Read, Scope::Read),
     ("/carillon.v1.Terminals/List", Kind::Read, Scope::Read),
     ("/carillon.v1.Terminals/ListPage", Kind::Read, Scope::Read),
+    ("/carillon.v1.Terminals/ListUnregistered", Kind::Read, Scope::Read),
     ("/carillon.v1.Terminals/Subscriptions", Kind::Read, Scope::Read),
     ("/carillon.v1.Terminals/Kick", Kind::Write, Scope::Terminals),
     ("/carillon.v1.Terminals/IssueCredentials", Kind::Write, Scope::Terminals),

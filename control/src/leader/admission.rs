@@ -12,6 +12,7 @@ use raft_store::{Applied, Command, CommandBody, Refusal, Tables};
 
 use super::{
     context::Context,
+    denial,
     event::{Answer, LinkId},
     output::{Admission, Waiting},
     roster::Roster,
@@ -23,6 +24,13 @@ pub(super) fn ask(cx: &mut Context, roster: &Roster, link: LinkId, request: u64,
         let admission = Admission { link, request, app, terminal: terminal.clone(), issued_at };
         tables.bridge_with(app, terminal).is_none().then_some(admission)
     };
+    let refuse = |cx: &mut Context, app, terminal: &TerminalId, issued_at: Option<u64>| {
+        // A login without a date is older than any revocation.
+        let shown = denial::Shown { app, terminal, no: None, issued_at: issued_at.unwrap_or(1) };
+        let is_bridge = cx.tables.bridge_with(app, terminal).is_some();
+        let reason = denial::reason(&cx.tables, &roster.edges, link, &shown);
+        cx.out.refuse(link, request, if is_bridge { RefuseReason::NotAuthorized } else { reason });
+    };
     match ask.at(cx.tables.level()) {
         LoginAsk::User(app, name) => reply(cx, link, request, LoginAnswer::User(cx.tables.user(app, &name))),
         LoginAsk::Voided(ordinal) => {
@@ -30,7 +38,7 @@ pub(super) fn ask(cx: &mut Context, roster: &Roster, link: LinkId, request: u64,
         }
         LoginAsk::Admit { app, terminal, issued_at, register } => {
             match admission(&cx.tables, app, &terminal.id, issued_at) {
-                None => cx.out.refuse(link, request, RefuseReason::NotAuthorized),
+                None => refuse(cx, app, &terminal.id, issued_at),
                 Some(admission) if register && labels(&cx.tables, app, &terminal.id).is_none() => {
                     let body = CommandBody::Fleet(FleetChange::RegisterNew(app, terminal));
                     cx.out.propose(Command::own(body), Waiting::Registered(admission));
@@ -40,11 +48,20 @@ pub(super) fn ask(cx: &mut Context, roster: &Roster, link: LinkId, request: u64,
         }
         LoginAsk::AdmitLogin { login, issued_at } => {
             match admission(&cx.tables, login.app, &login.terminal.id, issued_at) {
-                None => cx.out.refuse(link, request, RefuseReason::NotAuthorized),
+                None if is_of_another(&cx.tables, &login) => {
+                    cx.out.refuse(link, request, RefuseReason::NotAuthorized);
+                }
+                None => refuse(cx, login.app, &login.terminal.id, issued_at),
                 Some(admission) => check_owner(cx, roster, admission, login),
             }
         }
     }
+}
+
+/// A user is not told what has become of somebody else's terminal.
+fn is_of_another(tables: &Tables, login: &Login) -> bool {
+    let row = tables.owner(login.app, &login.terminal.id);
+    login.claimant.take(row.as_ref().map(|row| &row.owner)).is_none()
 }
 
 /// Writes to the log only if the login changes something.

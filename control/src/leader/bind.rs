@@ -22,6 +22,7 @@ use raft_store::{Applied, Command, CommandBody, ProposeError, Refusal, Tables, t
 use super::{
     bind_queue::{Asked, BindQueue, Job, Key, Stage},
     context::Context,
+    denial,
     event::{Answer, LinkId},
     output::{Output, Waiting},
     owners,
@@ -53,7 +54,7 @@ impl Binder<'_> {
         let Some(asked) = asked else { return };
         let no = self.cx.tables.terminal_no(key.0, &key.1);
         let old = self.roster.binding_of(key.0, &key.1, no).map(|(_, old)| old);
-        if let Some(reason) = self.shuts_out(&asked.bind, old.is_some()) {
+        if let Some(reason) = self.shuts_out(&asked, old.is_some()) {
             return self.cx.out.refuse(asked.link, asked.request, reason);
         }
         let awaited = match old {
@@ -68,10 +69,12 @@ impl Binder<'_> {
 
     /// Why the connection may not be. Asked again when it is bound: much may have happened meanwhile.
     /// `has_place`: it takes the place of a connection of the same terminal.
-    fn shuts_out(&self, bind: &Bind, has_place: bool) -> Option<RefuseReason> {
+    fn shuts_out(&self, Asked { link, bind, .. }: &Asked, has_place: bool) -> Option<RefuseReason> {
         let standing = self.cx.tables.standing(bind.app, &bind.terminal, bind.credential_issued_at);
         if standing != Standing::Admitted || owners::refuses_anonymous(&self.cx.tables, bind) {
-            return Some(RefuseReason::NotAuthorized);
+            let Bind { app, ref terminal, no, credential_issued_at: issued_at, .. } = *bind;
+            let shown = denial::Shown { app, terminal, no, issued_at };
+            return Some(denial::reason(&self.cx.tables, &self.roster.edges, *link, &shown));
         }
         if self.cx.is_delivery_paused && !bind.clean_start && self.has_deliveries_to_repeat(bind) {
             return Some(RefuseReason::Unavailable);
@@ -176,7 +179,7 @@ impl Binder<'_> {
         let old = self.bound_while_opening(&job).or_else(|| self.roster.binding_of(key.0, &key.1, numbered));
         let shut_out = match job.stage {
             Stage::Admitted => None,
-            _ => self.shuts_out(&job.asked.bind, old.is_some()),
+            _ => self.shuts_out(&job.asked, old.is_some()),
         };
         // The terminal finds its session at an edge that is upgraded.
         let too_long = (!in_parts && !opened.fits_a_frame()).then_some(RefuseReason::Unavailable);

@@ -13,7 +13,7 @@ use cluster_proto::{
 use raft_store::{Applied, Command, ProposeError, effect::AcceptedPush};
 use tokio::sync::oneshot;
 
-use crate::{BridgePlace, EdgeInfo, Holding, Load, Moves};
+use crate::{BridgePlace, EdgeInfo, Holding, Load, Moves, UnregisteredFrom, UnregisteredPart};
 
 /// One link of an edge, never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -119,6 +119,8 @@ pub(crate) enum Question {
     Admit(AppId, oneshot::Sender<Result<(), u64>>),
     /// How many terminals of an app are connected?
     Connected(AppId, oneshot::Sender<u64>),
+    /// Which clients of an app, at most so many, are connected without being registered?
+    Unregistered(AppId, UnregisteredFrom, usize, oneshot::Sender<Option<UnregisteredPart>>),
     /// How much is there to do?
     Load(oneshot::Sender<Load>),
     /// All linked edges.

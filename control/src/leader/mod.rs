@@ -26,6 +26,7 @@ mod chores;
 mod cluster;
 mod collapse;
 mod context;
+mod denial;
 mod dispatch;
 mod drains;
 mod due;
@@ -34,6 +35,7 @@ mod event;
 mod events;
 mod flight;
 mod lanes;
+mod last_connections;
 mod log_out;
 mod logins;
 mod output;
@@ -53,6 +55,7 @@ mod shares;
 mod tests;
 mod timings;
 mod unbind;
+mod unregistered;
 mod upkeep;
 mod withheld;
 
@@ -101,6 +104,7 @@ pub(crate) struct Leader {
     cluster: Cluster,
     logins: logins::Told,
     proven: owners::Proven,
+    unrecorded: last_connections::Unrecorded,
     bridges: bridges::Bridges,
     drains: Drains,
     restoring: Option<Restoring>,
@@ -130,6 +134,7 @@ impl Leader {
             cluster: Cluster::new(&cx.tables),
             logins: logins::Told::new(&cx.tables),
             proven: owners::Proven::default(),
+            unrecorded: last_connections::Unrecorded::default(),
             bridges: bridges::Bridges::default(),
             drains: Drains::default(),
             restoring: None,
@@ -265,6 +270,7 @@ impl Leader {
             }
             EdgeControl::Bridges(states) => self.bridges.reported(node, states),
             EdgeControl::BridgeReports(reports) => self.bridges.record(cx, reports),
+            EdgeControl::Connections(report) => self.unrecorded.reported(cx, report),
             EdgeControl::Filters(delta) => self.relay.update(cx, edges, node, delta),
             EdgeControl::ResumeDone => {
                 let Some(resume) = edges.resume_done(node) else { return cx.out.close(link) };
@@ -343,6 +349,7 @@ impl Leader {
                 true => self.chores.go_on(Chore::RecordSeen),
                 false => self.chores.rest(cx.now, Chore::RecordSeen),
             },
+            Waiting::Connections => self.unrecorded.answered(cx, &result),
             Waiting::Chore(chore) => self.step_answered(chore, &result),
             Waiting::Page(chore) => self.page_answered(chore, &result),
             Waiting::EdgeEnded(..) | Waiting::Offline(_) | Waiting::Nothing => {}
@@ -381,6 +388,9 @@ impl Leader {
             Question::Connected(app, reply) => {
                 let _ = reply.send(roster.presence().connected(app));
             }
+            Question::Unregistered(app, from, limit, reply) => {
+                let _ = reply.send(unregistered::part(roster, app, &from, limit));
+            }
             Question::Load(reply) => {
                 let _ = reply.send(Load {
                     dispatched: self.dispatch.last(),
@@ -415,6 +425,7 @@ impl Leader {
         roster.edges.end_lost(cx);
         self.binds.expire_waits(now);
         self.proven.record(cx);
+        self.unrecorded.tick(cx);
         self.shares.tick(cx, roster);
         // A hint may have been lost, and a snapshot brings none.
         self.cluster.follow_agreement(cx, &roster.edges, &mut self.quotas);

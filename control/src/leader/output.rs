@@ -36,6 +36,8 @@ pub(super) enum Waiting {
     Collapsed(PushId),
     /// Who was seen on this day.
     Seen(u32, TerminalSet),
+    /// Records of last connections.
+    Connections,
     /// Housekeeping of one kind: no second while one is under way.
     Chore(Chore),
     /// The end of what one page of a chore's search has proposed.

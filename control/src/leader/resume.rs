@@ -185,6 +185,9 @@ fn admit(
 ) -> Result<Who, UnbindReason> {
     match tables.standing(report.app, &report.terminal, report.credential_issued_at) {
         Standing::Admitted => {}
+        Standing::Revoked if tables.was_deleted(report.app, &report.terminal, report.no) => {
+            return Err(UnbindReason::Deleted);
+        }
         Standing::Revoked => return Err(UnbindReason::Revoked),
         Standing::NoApp => return Err(UnbindReason::Deleted),
     }

@@ -116,6 +116,7 @@ impl Roster {
             connected: self.presence.at(node),
             takes_terminals: edge.takes_terminals(),
             addresses: edge.addresses.clone(),
+            listeners: edge.listeners.clone().unwrap_or_default(),
             level: edge.caller.level,
             version: edge.version.clone(),
         };

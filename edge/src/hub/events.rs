@@ -97,12 +97,12 @@ impl Hub {
     }
 }
 
-fn end(cause: CloseCause) -> End {
+pub(super) fn end(cause: CloseCause) -> End {
     let reason = match cause {
         CloseCause::Disconnected => "disconnect",
         CloseCause::ConnectionLost | CloseCause::ConnectTimeout => "connection-lost",
         CloseCause::KeepAliveTimeout => "keep-alive",
-        CloseCause::Peer(_) | CloseCause::Refused(_) => "refused",
+        CloseCause::Peer(_) | CloseCause::Refused(_) | CloseCause::Denied(_) => "refused",
         CloseCause::CredentialExpired => "credential-expired",
         CloseCause::Unbound(UnbindReason::TakenOver) => "taken-over",
         CloseCause::Unbound(UnbindReason::Kicked) => "kicked",

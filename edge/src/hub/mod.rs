@@ -7,6 +7,7 @@
 //! - [`cache`]: payloads by push id.
 //! - [`events`]: connects and disconnects, for apps that want them.
 //! - [`filters`]: which filters have subscribers here.
+//! - [`last_connections`]: reports of connections and refusals.
 //! - [`leader`]: what comes from the leader.
 //! - [`leaving`]: terminals leave at a pace.
 //! - [`logins`]: what they are told and ask.
@@ -19,6 +20,7 @@ pub(super) mod bindings;
 pub(super) mod cache;
 mod events;
 pub(super) mod filters;
+mod last_connections;
 mod leader;
 mod leaving;
 mod logins;
@@ -152,6 +154,7 @@ pub(crate) struct Hub {
     publishes_dropped: u64,
     retains: Retains,
     witness: Witness,
+    unreported: last_connections::Unreported,
     retained: RetainedAsks,
     logins: LoginAsks,
     bridges: Bridges,
@@ -263,6 +266,7 @@ impl Hub {
             publishes_dropped: 0,
             retains: Retains::default(),
             witness: Witness::default(),
+            unreported: last_connections::Unreported::default(),
             retained: RetainedAsks::default(),
             logins: LoginAsks::new(parts.questions),
             recording: VecDeque::new(),
@@ -318,6 +322,7 @@ impl Hub {
                 gauges_at = tokio::time::Instant::now();
                 self.set_gauges();
                 self.tell_bridges();
+                self.report_connections();
             }
         }
         self.ports.push_all(|| ToShard::Stop);
@@ -642,6 +647,7 @@ impl Hub {
             self.ending = None;
             self.begin_new_life();
         }
+        self.report_connections();
     }
 
     fn begin_new_life(&mut self) {

@@ -96,6 +96,7 @@ impl Hub {
         match message {
             ToHub::Bind(ask) => self.bind(*ask),
             ToHub::Closed(part) => self.closed(*part),
+            ToHub::Noted(noted) => self.note(*noted),
             ToHub::Reauthenticated { conn, app, terminal, issued_at } => {
                 self.bindings.reauthenticate(app, &terminal, conn, issued_at);
             }

@@ -14,7 +14,7 @@ use cluster_proto::{
     owner::{Claimant, Login, Registration},
     rows::Labels,
 };
-use fabric_core::mqtt::{AuthRefusal, Grant};
+use fabric_core::mqtt::{AuthRefusal, Denial, Grant};
 use login::{Attempt, Decision, Guesses, Identity, Tally, Verdict};
 use metrics::counter;
 use tokio::{
@@ -174,6 +174,7 @@ impl Clerk {
             Verdict::Pass(_) => Ok(None),
             Verdict::Wrong(_) => Err(AuthRefusal::BadCredential),
             Verdict::Deny(_) => Err(AuthRefusal::NotAuthorized),
+            Verdict::Expired(_) => Err(AuthRefusal::Denied(Denial::Expired)),
             Verdict::Failed(_) => Err(AuthRefusal::Unavailable),
             Verdict::Busy(_) => Err(AuthRefusal::Busy),
         }
@@ -207,6 +208,7 @@ impl Clerk {
             }
             Ok(LoginAnswer::Admitted { issued_at, labels }) => Ok((issued_at, labels)),
             Err(RefuseReason::NotAuthorized) => Err(AuthRefusal::NotAuthorized),
+            Err(refused) if let Some(denial) = Denial::of(refused) => Err(AuthRefusal::Denied(denial)),
             Err(RefuseReason::Quota) => Err(AuthRefusal::Quota),
             _ => Err(AuthRefusal::Unavailable),
         }

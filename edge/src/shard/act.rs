@@ -269,6 +269,7 @@ impl Shard {
     fn close(&mut self, slot: u32, close: Close) {
         let Close { cause, session_expiry_s, will, unacknowledged, .. } = close;
         self.counters.closed(cause);
+        self.note_closed(slot, cause);
         // Bound or not: the hub knows whether a Bind is under way.
         self.ask(slot, |conn, app, terminal| {
             ToHub::Closed(Box::new(ClosedPart {

@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, HashSet};
 
 use bytes::Bytes;
 use cluster_proto::{AppId, TerminalNo, link::UnbindReason, rows::Labels};
-use fabric_core::mqtt::{AuthRefusal, CloseCause, Credentials, Grant};
+use fabric_core::mqtt::{AuthRefusal, CloseCause, Credentials, Denial, Grant};
 use login::Attempt;
 use net::tls::Shown;
 use tokio::net::TcpStream;
@@ -44,6 +44,7 @@ impl Shard {
         let certified = shown.filter(|_| self.shared.limits.certificates_let_in);
         let (now_ms, wall_s) = (self.now_ms, clock::wall_s());
         let own = self.authenticator.authenticate(&self.shared, &credentials, certified, now_ms, wall_s);
+        self.note_claim(slot, &credentials, &own);
         let Credentials { client_id, assigned_id, user_name, password } = credentials;
         let id = client_id.as_ref().unwrap_or(&assigned_id).as_str();
         let attempt = self.attempt(slot, &own, id, user_name, password);
@@ -108,9 +109,10 @@ impl Shard {
         let is_bridge = |grant: &Grant| {
             self.shared.bridge_ids.load().iter().any(|(app, id)| *app == grant.app && *id == grant.terminal)
         };
-        if policy.is_revoked(self.shown(slot))
-            || (purpose == Purpose::Connect && own.as_ref().is_ok_and(is_bridge))
-        {
+        if policy.is_revoked(self.shown(slot)) {
+            return self.conclude(slot, purpose, Err(AuthRefusal::Denied(Denial::Revoked)));
+        }
+        if purpose == Purpose::Connect && own.as_ref().is_ok_and(is_bridge) {
             return self.conclude(slot, purpose, Err(AuthRefusal::NotAuthorized));
         }
         if own == Err(AuthRefusal::Unavailable) && !is_told {
@@ -145,6 +147,9 @@ impl Shard {
                 _ if !is_current => self.decide(conn.slot, purpose, attempt, otherwise),
                 _ => {
                     let result = result.and_then(|grant| self.authenticator.still(&self.shared, grant));
+                    if purpose == Purpose::Connect {
+                        self.note_attribution(conn.slot, &attribution, attempt.as_ref(), &result);
+                    }
                     if self.is_tapped && purpose == Purpose::Connect {
                         self.tap_decided(conn.slot, attribution, result.as_ref().err().copied());
                     }
@@ -171,7 +176,7 @@ impl Shard {
             (Purpose::Rules, Ok(grant)) => {
                 self.with_session(slot, |session, _, out| session.set_permissions(grant.permissions, out));
             }
-            (Purpose::Rules, Err(AuthRefusal::NotAuthorized)) => self.shut_out(slot),
+            (Purpose::Rules, Err(AuthRefusal::NotAuthorized | AuthRefusal::Denied(_))) => self.shut_out(slot),
             (Purpose::Rules, Err(_)) => drop(self.unruled.slots.insert(slot)),
         }
     }
@@ -195,7 +200,7 @@ impl Shard {
         Grant { expires_at_ms: grant.expires_at_ms.into_iter().chain(ends_ms).min(), ..grant }
     }
 
-    fn shown(&self, slot: u32) -> Option<&Shown> {
+    pub(super) fn shown(&self, slot: u32) -> Option<&Shown> {
         self.connections.get(slot as usize)?.socket.certificate()
     }
 

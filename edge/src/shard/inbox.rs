@@ -98,6 +98,7 @@ impl Shard {
             connection.counted = true;
             self.stats.connected += 1;
             self.stats.connects += 1;
+            self.note_accepted(conn.slot);
             self.recheck_labels(conn.slot);
         }
         self.read_on(conn.slot);

@@ -12,6 +12,7 @@
 //! - [`inbox`]: what the hub and other shards say.
 //! - [`leaving`]: which terminals are sent away.
 //! - [`meter`]: how fast terminals may publish.
+//! - [`noted`]: what is recorded of connections and refusals.
 //! - [`tapped`]: what those are told who follow a terminal or a push.
 //! - [`run`]: the thread and its tasks.
 //! - [`opening`]: from TCP to the first byte of MQTT: [`proxy`], TLS, [`websocket`].
@@ -26,6 +27,7 @@ mod index;
 mod io;
 mod leaving;
 mod meter;
+mod noted;
 mod opening;
 mod out_buffer;
 mod proxy;
@@ -100,6 +102,8 @@ pub(crate) struct Shard {
     by_no: foldhash::HashMap<TerminalNo, u32>,
     subscriptions: Index,
     authenticator: Authenticator,
+    /// By slot, from CONNECT to CONNACK.
+    claims: foldhash::HashMap<u32, noted::Claim>,
     unruled: admit::Unruled,
     /// Who connections of bridges are, until their CONNECT.
     bridges: Vec<(ConnId, Grant)>,
@@ -176,6 +180,7 @@ impl Shard {
             next_to_leave: 0,
             by_no: HashMap::default(),
             authenticator: Authenticator::new(),
+            claims: foldhash::HashMap::default(),
             unruled: admit::Unruled::default(),
             bridges: Vec::new(),
             wheel: Wheel::new(TICK_MS, now_ms),

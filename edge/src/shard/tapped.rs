@@ -114,8 +114,11 @@ impl Shard {
                     taps.tell(About { push: Some(*push), ..about }, kind, || detail.to_owned());
                 }
                 Action::Close(close) => {
-                    let kind =
-                        if matches!(close.cause, CloseCause::Refused(_)) { "refused" } else { "closed" };
+                    let kind = if matches!(close.cause, CloseCause::Refused(_) | CloseCause::Denied(_)) {
+                        "refused"
+                    } else {
+                        "closed"
+                    };
                     taps.tell(about, kind, || why_closed(close.cause));
                 }
                 _ => {}
@@ -304,6 +307,7 @@ fn granted(code: Reason) -> String {
 fn why_closed(cause: CloseCause) -> String {
     match cause {
         CloseCause::Refused(reason) => return format!("{reason:?}"),
+        CloseCause::Denied(_) => return format!("{:?}", Reason::NOT_AUTHORIZED),
         CloseCause::Peer(reason) => return format!("it broke the protocol or a limit: {reason:?}"),
         CloseCause::Disconnected => "it said DISCONNECT",
         CloseCause::ConnectionLost => "the connection ended without DISCONNECT",

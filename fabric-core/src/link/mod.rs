@@ -14,11 +14,14 @@
 //! - [`edge_filters`]: which edges have subscribers for a topic.
 //! - [`shares`]: which member of a share is to get which push.
 //! - [`pace`]: how many terminals may be sent away, and where to.
+//!
+//! On both sides, [`gathered`] holds records of connections until they are passed on.
 
 pub mod backoff;
 pub mod departure;
 pub mod edge;
 pub mod edge_filters;
+pub mod gathered;
 pub mod handed;
 pub mod lane;
 pub mod leader_clock;

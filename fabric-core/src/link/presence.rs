@@ -31,6 +31,8 @@ pub enum Who {
 
 /// Terminals of one page. Larger ones would cost a small cluster as much as a full one.
 const PAGE_LEN: usize = 1 << 12;
+/// By one call of [`Presence::lent_from`].
+const PAGES_SEARCHED_MAX: usize = 32;
 
 #[derive(Debug)]
 struct Page {
@@ -76,6 +78,45 @@ impl Presence {
         });
         let limit = limit.min(self.connected(app) as usize);
         named.chain(numbered).filter(|(_, binding)| binding.app == app).take(limit).collect()
+    }
+
+    /// The clients of an app that have no number, in the order of their ids.
+    pub fn named_after(
+        &self,
+        app: AppId,
+        after: Option<&TerminalId>,
+        limit: usize,
+    ) -> Vec<(TerminalId, NodeId)> {
+        // Ids have no control characters, so a space is the first of all.
+        let Some(from) = after.cloned().or_else(|| TerminalId::new(" ").ok()) else { return Vec::new() };
+        let own = self.named.range((app, from)..).take_while(|((of, _), _)| *of == app);
+        let later = own.filter(|((_, id), _)| Some(id) != after);
+        later.take(limit).map(|((_, id), binding)| (id.clone(), binding.edge)).collect()
+    }
+
+    /// The clients of an app with a lent number from `from` on, and the number to continue at. All apps share these
+    /// numbers, so one call searches only some pages.
+    pub fn lent_from(
+        &self,
+        app: AppId,
+        from: TerminalNo,
+        limit: usize,
+    ) -> (Vec<(TerminalNo, NodeId)>, Option<TerminalNo>) {
+        let (from, mut found) = (from.max(TerminalNo::UNREGISTERED_FIRST), Vec::new());
+        for (searched, (number, page)) in self.pages.range(page_of(from)..).enumerate() {
+            let first = number * PAGE_LEN as u32;
+            if searched == PAGES_SEARCHED_MAX {
+                return (found, Some(TerminalNo(first)));
+            }
+            for (slot, no) in page.slots.iter().zip((first..=u32::MAX).map(TerminalNo)) {
+                let Some(binding) = slot.filter(|binding| binding.app == app && no >= from) else { continue };
+                if found.len() == limit {
+                    return (found, Some(no));
+                }
+                found.push((no, binding.edge));
+            }
+        }
+        (found, None)
     }
 
     fn count(&mut self, added: Option<Binding>, removed: Option<Binding>) {

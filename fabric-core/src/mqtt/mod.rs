@@ -26,5 +26,5 @@ pub use action::{
 pub use held::Matching;
 pub use packet::{Malformed, Packet, ProtocolVersion};
 pub use permissions::Permissions;
-pub use reason::{AuthRefusal, CloseCause, Reason};
+pub use reason::{AuthRefusal, CloseCause, Denial, Reason};
 pub use session::{AUTH_METHOD, Changed, Session, SessionConfig, Shown};

@@ -120,6 +120,37 @@ impl fmt::Display for Reason {
     }
 }
 
+/// Why a genuine credential no longer lets its holder in. Only a client that has proven the credential is told.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Denial {
+    /// Its time is over.
+    Expired,
+    /// An operator has revoked it.
+    Revoked,
+    /// Its terminal or app is deleted.
+    Deleted,
+}
+
+impl Denial {
+    /// The Reason String. Devices compare these texts, so they never change.
+    pub fn text(self) -> &'static str {
+        match self {
+            Self::Expired => "credential expired",
+            Self::Revoked => "credential revoked",
+            Self::Deleted => "terminal deleted",
+        }
+    }
+
+    /// The denial that the leader's answer stands for, if any.
+    pub fn of(refused: RefuseReason) -> Option<Self> {
+        match refused {
+            RefuseReason::Revoked => Some(Self::Revoked),
+            RefuseReason::Deleted => Some(Self::Deleted),
+            _ => None,
+        }
+    }
+}
+
 /// Why a connection ended or has to end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CloseCause {
@@ -131,6 +162,8 @@ pub enum CloseCause {
     ConnectTimeout,
     /// CONNECT was refused, for this.
     Refused(Reason),
+    /// CONNECT was refused, although its credential is genuine.
+    Denied(Denial),
     /// The terminal broke the protocol or a limit.
     Peer(Reason),
     /// Nothing heard for one and a half times the keep alive ([MQTT-3.1.2-22]).
@@ -152,10 +185,22 @@ pub enum CloseCause {
 }
 
 impl CloseCause {
+    /// What has become of the credential, if that is the cause.
+    pub fn denial(self) -> Option<Denial> {
+        match self {
+            Self::Denied(denial) => Some(denial),
+            Self::CredentialExpired => Some(Denial::Expired),
+            Self::Unbound(UnbindReason::Revoked) => Some(Denial::Revoked),
+            Self::Unbound(UnbindReason::Deleted) => Some(Denial::Deleted),
+            _ => None,
+        }
+    }
+
     /// What MQTT 5 DISCONNECT says; `None`: nothing is sent.
     pub fn disconnect_reason(self) -> Option<Reason> {
         match self {
             Self::Disconnected | Self::ConnectionLost | Self::ConnectTimeout | Self::Refused(_) => None,
+            Self::Denied(_) => None,
             Self::Peer(reason) => Some(reason),
             Self::KeepAliveTimeout => Some(Reason::KEEP_ALIVE_TIMEOUT),
             Self::CredentialExpired | Self::Unbound(UnbindReason::Revoked) => Some(Reason::NOT_AUTHORIZED),
@@ -176,6 +221,7 @@ impl CloseCause {
         match self {
             Self::Disconnected | Self::ConnectionLost | Self::ConnectTimeout => None,
             Self::Refused(reason) | Self::Peer(reason) => Some(reason),
+            Self::Denied(_) => Some(Reason::NOT_AUTHORIZED),
             Self::CredentialExpired | Self::Unbound(UnbindReason::Revoked | UnbindReason::Deleted) => {
                 Some(Reason::NOT_AUTHORIZED)
             }
@@ -196,8 +242,10 @@ impl CloseCause {
 pub enum AuthRefusal {
     /// No credential, or one that cannot be verified.
     BadCredential,
-    /// A genuine credential that does not allow this: expired, revoked, for another terminal or app.
+    /// A genuine credential that does not allow this, such as one for another terminal or app.
     NotAuthorized,
+    /// A genuine credential that is no longer valid.
+    Denied(Denial),
     /// The edge may not accept terminals now: no lease, or draining.
     Unavailable,
     /// Too much is being connected at once.
@@ -211,7 +259,7 @@ impl AuthRefusal {
     pub fn reason(self) -> Reason {
         match self {
             Self::BadCredential => Reason::BAD_USER_NAME_OR_PASSWORD,
-            Self::NotAuthorized => Reason::NOT_AUTHORIZED,
+            Self::NotAuthorized | Self::Denied(_) => Reason::NOT_AUTHORIZED,
             Self::Unavailable => Reason::SERVER_UNAVAILABLE,
             Self::Busy => Reason::SERVER_BUSY,
             Self::Quota => Reason::QUOTA_EXCEEDED,
@@ -222,7 +270,7 @@ impl AuthRefusal {
 /// What CONNACK says when the leader refuses a binding.
 pub fn refused_bind(refused: RefuseReason) -> Reason {
     match refused {
-        RefuseReason::NotAuthorized => Reason::NOT_AUTHORIZED,
+        RefuseReason::NotAuthorized | RefuseReason::Revoked | RefuseReason::Deleted => Reason::NOT_AUTHORIZED,
         RefuseReason::Quota => Reason::QUOTA_EXCEEDED,
         RefuseReason::Stale | RefuseReason::Unavailable => Reason::SERVER_UNAVAILABLE,
     }
@@ -231,7 +279,9 @@ pub fn refused_bind(refused: RefuseReason) -> Reason {
 /// What DISCONNECT says when a fresh credential is refused: it has fewer codes than CONNACK.
 pub fn refused_reauthentication(refused: AuthRefusal) -> Reason {
     match refused {
-        AuthRefusal::BadCredential | AuthRefusal::NotAuthorized => Reason::NOT_AUTHORIZED,
+        AuthRefusal::BadCredential | AuthRefusal::NotAuthorized | AuthRefusal::Denied(_) => {
+            Reason::NOT_AUTHORIZED
+        }
         AuthRefusal::Unavailable | AuthRefusal::Busy => Reason::SERVER_BUSY,
         AuthRefusal::Quota => Reason::QUOTA_EXCEEDED,
     }
@@ -240,7 +290,7 @@ pub fn refused_reauthentication(refused: AuthRefusal) -> Reason {
 /// What SUBACK, UNSUBACK, PUBACK and PUBREC say when the leader refuses.
 pub fn refused_request(refused: RefuseReason) -> Reason {
     match refused {
-        RefuseReason::NotAuthorized => Reason::NOT_AUTHORIZED,
+        RefuseReason::NotAuthorized | RefuseReason::Revoked | RefuseReason::Deleted => Reason::NOT_AUTHORIZED,
         RefuseReason::Quota => Reason::QUOTA_EXCEEDED,
         RefuseReason::Stale | RefuseReason::Unavailable => Reason::IMPLEMENTATION_SPECIFIC,
     }

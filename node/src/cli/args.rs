@@ -442,6 +442,15 @@ pub(super) enum TerminalCommand {
         /// Terminal id
         id: String,
     },
+    /// Clients that are connected and not registered
+    Unregistered {
+        /// Continue where an earlier list ended
+        #[arg(long, value_name = "NEXT", default_value = "")]
+        after: String,
+        /// At most so many; 0: all
+        #[arg(long, value_name = "N", default_value_t = 100)]
+        limit: u32,
+    },
     /// Registered terminals, in the order of their ids; with --where, in the order of registration
     List {
         /// Only those that an expression means, as 'tag:os=tv and not seen:30d'

@@ -19,6 +19,7 @@ mod certs;
 mod client;
 mod cluster;
 mod config;
+mod connections;
 mod counted;
 mod csv;
 mod describe;

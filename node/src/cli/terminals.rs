@@ -11,6 +11,7 @@ use super::{
     args::{OwnerArgs, Permissions, TerminalCommand},
     audiences::written,
     client::{self, Client, Repeat, refused},
+    connections::{self, LastConnection, LastRefusal, unregistered},
     level,
     list::{List, single_values, tag_lists},
     output::{Out, Table, note, table, time},
@@ -53,6 +54,7 @@ pub(super) async fn run(command: TerminalCommand, client: &mut Client, out: &mut
         TerminalCommand::List { meant, after, limit } => {
             list(meant.as_ref(), after, limit, client, out).await
         }
+        TerminalCommand::Unregistered { after, limit } => unregistered(after, limit, client, out).await,
         TerminalCommand::Subscriptions { id } => subscriptions(id, client, out).await,
         TerminalCommand::Kick { id } => kick(id, client, out).await,
         TerminalCommand::Logout { id, alias, everything } => {
@@ -103,7 +105,7 @@ async fn get(id: String, client: &mut Client, out: &mut Out) -> Result<(), Failu
     });
     let terminal = Known::from(answer.await?);
     out.result(&terminal, || {
-        let rows = [
+        let mut rows = vec![
             vec!["terminal".to_owned(), terminal.id.clone()],
             vec!["app".to_owned(), terminal.app.clone()],
             vec!["number".to_owned(), terminal.no.to_string()],
@@ -117,6 +119,7 @@ async fn get(id: String, client: &mut Client, out: &mut Out) -> Result<(), Failu
             vec!["registered".to_owned(), time(terminal.registered_at_ms)],
             vec!["last seen".to_owned(), terminal.last_seen.clone().unwrap_or_else(|| "long ago".to_owned())],
         ];
+        rows.extend(connections::rows(terminal.last_connection.as_ref(), terminal.last_refusal.as_ref()));
         table(&["", ""], &rows).trim_start().to_owned()
     })
 }
@@ -307,6 +310,7 @@ async fn credential(id: String, asked: &Asked, client: &mut Client, out: &mut Ou
         "token": credential.token,
         "expires": credential.expires,
         "edges": credential.edges,
+        "listeners": credential.listeners,
     }))
 }
 
@@ -393,6 +397,8 @@ struct Known {
     registered_at_ms: u64,
     /// The day, UTC; absent: longer ago than is kept.
     last_seen: Option<String>,
+    last_connection: Option<LastConnection>,
+    last_refusal: Option<LastRefusal>,
 }
 
 impl From<admin::Terminal> for Known {
@@ -413,6 +419,8 @@ impl From<admin::Terminal> for Known {
             registered_at_ms: terminal.registered_at_ms,
             last_seen: (terminal.last_seen_ms > 0)
                 .then(|| time(terminal.last_seen_ms).chars().take(10).collect()),
+            last_connection: terminal.last_connection.map(Into::into),
+            last_refusal: terminal.last_refusal.map(Into::into),
         }
     }
 }

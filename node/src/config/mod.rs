@@ -112,6 +112,9 @@ pub struct Cluster {
     pub advertise_link: Option<String>,
     pub advertise_api: Option<String>,
     pub advertise_mqtt: Option<String>,
+    pub advertise_tls: Option<String>,
+    pub advertise_ws: Option<String>,
+    pub advertise_wss: Option<String>,
 }
 
 /// `[link]`.
@@ -288,6 +291,9 @@ impl Default for Cluster {
             advertise_link: None,
             advertise_api: None,
             advertise_mqtt: None,
+            advertise_tls: None,
+            advertise_ws: None,
+            advertise_wss: None,
         }
     }
 }

@@ -44,6 +44,9 @@ settings! {
     cluster.advertise_link: "Where other nodes reach link.address, host:port. Needed when that is 0.0.0.0.";
     cluster.advertise_api: "Where other nodes and clients reach api.address, host:port.";
     cluster.advertise_mqtt: "Where terminals are told to connect to, host:port: mqtt.address, or else the first of the other listeners.";
+    cluster.advertise_tls: "Where terminals reach mqtt.tls_address, host:port. Needed behind a proxy or a mapped port.";
+    cluster.advertise_ws: "Where terminals reach mqtt.ws_address, host:port. Needed behind a proxy or a mapped port.";
+    cluster.advertise_wss: "Where terminals reach mqtt.wss_address, host:port. Needed behind a proxy or a mapped port.";
 
     link.address: "UDP: the link between edges and the leader, and Raft between control nodes (QUIC).";
 

@@ -126,7 +126,7 @@ fn limits(config: &Config) -> Limits {
 
 /// Where terminals of other edges may be sent, by the kind of listener they came to; `mqtt` is told for the first. Others
 /// have that host with their own port. Where ports are mapped on the way, or a proxy stands before a listener, its address
-/// is not known: better none than a wrong one.
+/// is not known unless the listener has its own `cluster.advertise_*`: better none than a wrong one.
 fn reached(config: &Config, mqtt: &str) -> Vec<(Kind, String)> {
     let listeners = listeners(config, None).listeners;
     let (Some(first), Some((host, port))) = (listeners.first(), mqtt.rsplit_once(':')) else {
@@ -136,6 +136,15 @@ fn reached(config: &Config, mqtt: &str) -> Vec<(Kind, String)> {
     let is_mapped = first.proxy_protocol || port.parse() != Ok(first.address.port());
     let address = |listener: &Listener| {
         let ip = listener.address.ip();
+        let own = match listener.kind {
+            Kind::Tcp => &None,
+            Kind::Tls => &config.cluster.advertise_tls,
+            Kind::Ws => &config.cluster.advertise_ws,
+            Kind::Wss => &config.cluster.advertise_wss,
+        };
+        if own.is_some() {
+            return own.clone();
+        }
         if listener.kind == first.kind {
             return (is_named || !first.proxy_protocol).then(|| mqtt.to_owned());
         }

@@ -34,7 +34,7 @@ use super::{
         terminals, time,
     },
     storage::{error::StoreError, position::EntryPosition, txn::Txn},
-    terminal::{opt_out, registry, seen},
+    terminal::{last_connection, opt_out, registry, seen},
 };
 use crate::{Applied, Command, CommandBatch, CommandBody, Refusal};
 
@@ -166,6 +166,7 @@ fn fleet(txn: &mut Txn<'_>, change: FleetChange) -> Result<Applied, StoreError> 
         AddBridge(bridge) => bridges::add(txn, *bridge, Protocol::V5),
         AddBridgeWith(bridge, protocol) => bridges::add(txn, *bridge, protocol),
         RecordBridge(report) => bridge_losses::record(txn, &report),
+        RecordConnections(all) => last_connection::record(txn, all),
         RemoveBridge(name) => bridges::remove(txn, name),
         Import { app, terminals, retained } => import::import(txn, app, terminals, &retained),
         Resubscribe(app, terminals) => super::session::imported::resubscribe(txn, app, &terminals),

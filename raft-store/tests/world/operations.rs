@@ -62,6 +62,7 @@ impl Generator {
                 batch.commands.push(Command::own(super::logins::user_rules(self.index / 16)));
                 batch.commands.push(Command::own(super::logins::owners(self.index / 16)));
                 batch.commands.push(Command::own(super::reach::bridge_of_level_8(self.index / 16)));
+                batch.commands.push(Command::own(super::reach::connections(self.index / 16)));
             }
         }
         (position, batch)

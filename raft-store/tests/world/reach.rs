@@ -86,6 +86,32 @@ pub(super) fn bridge_of_level_8(turn: u64) -> CommandBody {
     })
 }
 
+/// Connections and refusals of some terminals, registered or not.
+pub(super) fn connections(turn: u64) -> CommandBody {
+    use cluster_proto::{
+        Epoch, Incarnation, NodeId,
+        event::End,
+        last_connection::{Connection, LastConnection, Peer, Refusal},
+        link::ListenerKind,
+    };
+    let address = ([192, 0, 2, 1], 50_000).into();
+    let peer = Peer { address, listener: ListenerKind::Tls, protocol_level: 5, edge: NodeId(1) };
+    let why = End { reason: "revoked".to_owned(), code: 0x87 };
+    let connection = Connection {
+        epoch: Epoch { term: 1, counter: turn / 2 },
+        peer,
+        incarnation: Incarnation(1),
+        credential_issued_at: turn,
+        began_at_ms: (turn % 2 == 0).then_some(turn),
+        end: (turn % 2 == 1).then(|| (turn, why.clone())),
+    };
+    let refusal = Refusal { at_ms: turn, peer, why, is_proven: turn % 3 == 0 };
+    let news = LastConnection { connection: Some(connection), refusal: Some(refusal) };
+    CommandBody::Fleet(FleetChange::RecordConnections(
+        (1..9).map(|no| (TerminalNo(no), news.clone())).collect(),
+    ))
+}
+
 fn late_push(round: u64, at_ms: u64) -> CommandBody {
     let release = Some(ReleasePlan { not_before_ms: at_ms + 1_000, pace: Pace::PerSecond(4) });
     let push = accept(message(PushKind::Identity, "a", None), Audience::Saved("new".to_owned()));

@@ -9,7 +9,7 @@ use control::Holding;
 use raft_store::tables::{ReleasePhase, ReleaseRecord};
 use tonic::Status;
 
-use crate::services::Services;
+use crate::services::{Services, terminals::last_connection::Obstacles};
 
 impl Services {
     pub(super) async fn explain_to(
@@ -49,19 +49,19 @@ impl Services {
             }
             _ => explain(&place, &holding, owed_before),
         };
-        if !reported.is_empty() {
-            let reported: Vec<_> = reported.iter().map(|what| what.name()).collect();
-            words = format!("{words}; its application reported it {}", reported.join(" and "));
-        }
+        words += &reported_words(&reported);
         if let (Explanation::Replaced, Some(by)) = (explanation, record.replaced_by) {
             words += &format!("; the newest is push {by}");
         }
+        let obstacles = self.obstacles(app, no, &holding);
         Ok(ExplainResponse {
             push: push.0,
             terminal: id.into(),
             state: place.state().map_or(TargetState::Unspecified, target_state) as i32,
             explanation: explanation as i32,
-            words,
+            words: words + &obstacles.words(self.gate.now_ms()),
+            revoked: obstacles.is_revoked,
+            refusal: obstacles.refusal,
             edge: holding.edge.map_or(0, |edge| edge.0),
             offline_since_ms: offline_since_ms.map_or(0, |at_ms| self.tables.true_ms(at_ms)),
             owed_before: owed_before as u64,
@@ -70,6 +70,11 @@ impl Services {
             displayed: reported.contains(&AppReceipt::Displayed),
             opened: reported.contains(&AppReceipt::Opened),
         })
+    }
+
+    fn obstacles(&self, app: AppId, no: TerminalNo, holding: &Holding) -> Obstacles {
+        let offline = self.tables.terminal_by_no(no).filter(|_| holding.known && holding.edge.is_none());
+        offline.map(|terminal| Obstacles::of(&self.tables, app, &terminal)).unwrap_or_default()
     }
 
     fn place(&self, push: PushId, no: TerminalNo) -> Place {
@@ -137,6 +142,15 @@ fn explain(place: &Place, holding: &Holding, owed_before: usize) -> (Explanation
         State::Dropped(reason) => dropped(*reason),
     };
     (explanation, words.to_owned())
+}
+
+fn reported_words(reported: &[AppReceipt]) -> String {
+    let names: Vec<_> = reported.iter().map(|what| what.name()).collect();
+    if names.is_empty() {
+        String::new()
+    } else {
+        format!("; its application reported it {}", names.join(" and "))
+    }
 }
 
 fn dropped(reason: DropReason) -> (Explanation, &'static str) {

@@ -1,11 +1,14 @@
 //! `Terminals/IssueCredentials`: what terminals show when they connect.
 
+use std::collections::{HashMap, HashSet};
+
 use cluster_proto::{
     AppId, TerminalId, TerminalNo, admin,
     command::NewTerminal,
     credential::{AUDIENCE_TERMINAL, SigningKey, TerminalClaims},
     owner::Owner,
 };
+use control::EdgeInfo;
 use futures_util::stream::{BoxStream, StreamExt as _, unfold};
 use net::tokens;
 use prost::Message as _;
@@ -46,16 +49,14 @@ impl Services {
         self.add_owners(app, numbered.iter().map(|(id, _)| (id.clone(), Owner::Proven)).collect()).await?;
         self.still_leads().await?;
         let key = self.tables.signing_key().ok_or_else(status::not_initialised)?;
-        let edges = self.edges().await;
-        let edges: Vec<_> = edges
-            .into_iter()
-            .filter(|e| e.takes_terminals)
-            .map(|e| e.addresses.mqtt)
-            .filter(|mqtt| !mqtt.is_empty())
-            .collect();
+        let mut edges = self.edges().await;
+        edges.retain(|edge| edge.takes_terminals);
+        let listeners = urls(&edges);
+        let edges =
+            edges.into_iter().map(|edge| edge.addresses.mqtt).filter(|mqtt| !mqtt.is_empty()).collect();
         tracing::info!(app = name, count = numbered.len(), caller = caller.name, "issue credentials");
         let now_s = self.gate.now_ms() / 1_000;
-        let issuer = Issuer { name, app, ttl_s, publish, subscribe, key, edges, now_s };
+        let issuer = Issuer { name, app, ttl_s, publish, subscribe, key, edges, listeners, now_s };
         let issue = Issue { tables: self.tables.clone(), issuer, rest: numbered.into_iter() };
         Ok(unfold(issue, Issue::next).boxed())
     }
@@ -75,13 +76,20 @@ impl Services {
         let unlabelled = |id| Ok(NewTerminal { id, tags: None, alias: None });
         let (nos, _) =
             self.register_all(app, missing.len(), missing.clone().into_iter().map(unlabelled)).await?;
-        let new: std::collections::HashMap<_, _> = missing.into_iter().zip(nos).collect();
+        let new: HashMap<_, _> = missing.into_iter().zip(nos).collect();
         let number = |id: TerminalId| {
             let no = new.get(&id).copied().or_else(|| known(&id)).ok_or_else(|| status::no_terminal(&id))?;
             Ok((id, no))
         };
         ids.into_iter().map(number).collect()
     }
+}
+
+/// The listeners of these edges. Edges behind one load balancer share theirs.
+fn urls(edges: &[EdgeInfo]) -> Vec<String> {
+    let mut seen = HashSet::new();
+    let all = edges.iter().flat_map(|edge| &edge.listeners);
+    all.filter(|listener| seen.insert(*listener)).map(|(kind, address)| kind.url(address)).collect()
 }
 
 /// Whether a filter in the credential of one of these may match topics below `$SYS`, whose counters are of all apps. No
@@ -101,6 +109,7 @@ struct Issuer {
     subscribe: Option<Vec<String>>,
     key: SigningKey,
     edges: Vec<String>,
+    listeners: Vec<String>,
     now_s: u64,
 }
 
@@ -171,6 +180,7 @@ impl Issuer {
             username: claims.app,
             expires: claims.exp,
             edges: self.edges.clone(),
+            listeners: self.listeners.clone(),
         })
     }
 }

@@ -3,10 +3,12 @@
 mod bulk;
 mod credentials;
 mod encoded;
+pub(super) mod last_connection;
 mod list;
 mod log_out;
 pub(super) mod owner;
 mod register;
+mod unregistered;
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -113,6 +115,16 @@ impl Terminals for Services {
         let (terminals, has_more) = page::of(stream, limit, |message| message.terminals).await?;
         let next = terminals.last().filter(|_| has_more).map(|last| last.id.clone()).unwrap_or_default();
         Ok(Response::new(admin::TerminalsPage { terminals, next }))
+    }
+
+    async fn list_unregistered(
+        &self,
+        request: Request<admin::ListUnregisteredRequest>,
+    ) -> Result<Response<admin::UnregisteredPage>, Status> {
+        let caller = self.gate.allow(&request, Scope::Read)?;
+        let request = request.into_inner();
+        let (app, _) = self.app_for(&caller, &request.app).await?;
+        self.unregistered_page(app, request).await.map(Response::new)
     }
 
     async fn subscriptions(
@@ -255,6 +267,7 @@ impl Services {
     ) -> admin::Terminal {
         let edge = self.control.where_is(app, &record.id).await;
         let (tags, tag_lists) = by_key(&record.tags);
+        let last = self.tables.last_connection(record.no);
         admin::Terminal {
             app: name.to_owned(),
             no: record.no.0,
@@ -273,6 +286,8 @@ impl Services {
                 (Some(_), _) => self.gate.now_ms() / DAY_MS * DAY_MS,
                 (None, day) => day.map_or(0, |day| u64::from(*day) * DAY_MS),
             },
+            last_connection: last.connection.map(|it| last_connection::show_connection(&self.tables, it)),
+            last_refusal: last.refusal.map(last_connection::show_refusal),
             id: record.id.into(),
         }
     }

@@ -2,12 +2,12 @@
 
 use bytes::Bytes;
 
-use super::{Context, Live, Session, Stage};
+use super::{Context, Farewell, Live, Session, Stage};
 use crate::mqtt::{
     action::{Action, Grant, MessageHandle, Moment},
     packet::{Auth, Connect, Packet},
     permissions::Permissions,
-    reason::{self, AuthRefusal, CloseCause, Reason},
+    reason::{self, AuthRefusal, CloseCause, Denial, Reason},
 };
 
 /// The one Authentication Method we know: Authentication Data is a terminal credential.
@@ -50,6 +50,10 @@ impl<M: MessageHandle> Session<M> {
         }
         let ended = match result {
             Ok(grant) => self.cx.renew(at, grant),
+            Err(AuthRefusal::Denied(denial)) => {
+                let cause = CloseCause::Peer(Reason::NOT_AUTHORIZED);
+                return self.end_with(cause, Farewell::because(denial.text()), out);
+            }
             Err(refused) => Err(CloseCause::Peer(reason::refused_reauthentication(refused))),
         };
         match ended {
@@ -91,6 +95,13 @@ impl<M: MessageHandle> Live<M> {
 }
 
 impl Context {
+    /// The Reason String that says what has become of the credential. An anonymous client is told nothing.
+    pub(super) fn denial_text(&self, cause: CloseCause) -> Option<&'static str> {
+        let has_proven = matches!(cause, CloseCause::Denied(_))
+            || self.grant.as_ref().is_some_and(|grant| grant.credential_issued_at != 0);
+        cause.denial().filter(|_| has_proven).map(Denial::text)
+    }
+
     /// The fresh credential takes the place of the old one; it has to be of the same terminal.
     fn renew(&mut self, at: Moment, grant: Grant) -> Result<(), CloseCause> {
         let same = self

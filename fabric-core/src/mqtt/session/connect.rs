@@ -10,7 +10,7 @@ use crate::mqtt::{
     action::{Action, Close, Credentials, Grant, MessageHandle, Moment, Queued},
     aliases,
     packet::{Connect, Malformed, Packet, ProtocolVersion, Will},
-    reason::{self, AuthRefusal, CloseCause, Reason},
+    reason::{self, AuthRefusal, CloseCause, Denial, Reason},
     size::PUSH_PROPERTY_ASKED,
 };
 
@@ -97,6 +97,9 @@ impl<M: MessageHandle> Session<M> {
     ) {
         let Stage::Authenticating(opening) = &mut self.stage else { return };
         let packet_len_max = opening.packet_len_max;
+        if let Err(AuthRefusal::Denied(denial)) = result {
+            return self.end(CloseCause::Denied(denial), out);
+        }
         let checked = result.map_err(AuthRefusal::reason).and_then(|grant| {
             if grant.login.is_none() && opening.client_id.as_ref().is_some_and(|id| *id != grant.terminal) {
                 return Err(Reason::NOT_AUTHORIZED);
@@ -111,7 +114,7 @@ impl<M: MessageHandle> Session<M> {
         self.cx.grant = Some(Box::new(grant));
         self.cx.will_topic = will.as_ref().map(|will| will.message.topic.as_str().into());
         if self.cx.credential_expired(at.ms) {
-            return self.refuse(Reason::NOT_AUTHORIZED, Farewell::default(), packet_len_max, out);
+            return self.end(CloseCause::Denied(Denial::Expired), out);
         }
         if let Stage::Authenticating(opening) = std::mem::replace(&mut self.stage, Stage::Closed) {
             let (clean_start, session_expiry_s) = (opening.clean_start, opening.session_expiry_s);
@@ -131,6 +134,9 @@ impl<M: MessageHandle> Session<M> {
         let Stage::Binding(opening) = &self.stage else { return };
         let (bound, outbound) = match result {
             Ok(bound) => bound,
+            Err(refused) if let Some(denial) = Denial::of(refused) => {
+                return self.end(CloseCause::Denied(denial), out);
+            }
             Err(refused) => {
                 let packet_len_max = opening.packet_len_max;
                 let reason = reason::refused_bind(refused);

@@ -386,6 +386,7 @@ impl<M: MessageHandle> Session<M> {
 
     /// Says good-bye as the version has it, settles what has to be, and closes.
     fn end_with(&mut self, cause: CloseCause, farewell: Farewell<'_>, out: &mut Vec<Action<M>>) {
+        let farewell = Farewell { text: farewell.text.or(self.cx.denial_text(cause)), ..farewell };
         match std::mem::replace(&mut self.stage, Stage::Closed) {
             Stage::Closed => {}
             Stage::AwaitConnect { .. } => out.push(Action::Close(Close::unbound(cause, 0))),

@@ -36,6 +36,7 @@ impl<M: MessageHandle> Session<M> {
             }
             Err(RefuseReason::Unavailable | RefuseReason::Stale) => asks.park(request),
             Err(RefuseReason::NotAuthorized | RefuseReason::Quota) => asks.refused(request),
+            Err(RefuseReason::Revoked | RefuseReason::Deleted) => asks.refused(request),
         }
         live.flush(cx, at, out);
     }

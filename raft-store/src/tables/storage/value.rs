@@ -85,6 +85,7 @@ stored! {
     cluster_proto::Message => "message",
     cluster_proto::Will => "will",
     TerminalRow => "terminal",
+    cluster_proto::last_connection::LastConnection => "last connection",
     SessionRow => "session",
     SubscriptionRow => "subscription",
     PushRow => "push",

@@ -1,7 +1,8 @@
 //! Terminals: their [`numbers`], the [`registry`] of those that keep theirs, what audiences find them by ([`labels`],
-//! [`seen`]), and whose credentials are void ([`revocations`]).
+//! [`seen`]), whose credentials are void ([`revocations`]), and each one's [`last_connection`].
 
 pub(super) mod labels;
+pub(crate) mod last_connection;
 pub(super) mod numbers;
 pub(crate) mod opt_out;
 pub(crate) mod owners;

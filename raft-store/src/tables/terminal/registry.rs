@@ -261,6 +261,7 @@ pub(crate) fn remove(
         txn.delete(keys::terminal(*no));
         if txn.level() >= Level::RECOVERY {
             txn.delete(keys::owner(app, &row.id));
+            txn.delete(keys::last_connection(*no));
         }
         removed.push((*no, row.id));
     }

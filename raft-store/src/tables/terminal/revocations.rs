@@ -1,6 +1,6 @@
 //! Until when the credentials of a terminal are void.
 
-use cluster_proto::{AppId, TerminalId};
+use cluster_proto::{AppId, TerminalId, TerminalNo};
 
 use crate::tables::{
     Tables,
@@ -23,6 +23,15 @@ impl Tables {
     /// Credentials of the terminal issued at or before this, seconds since the epoch, are void.
     pub fn revoked_until(&self, app: AppId, id: &TerminalId) -> u64 {
         self.ask(|view| revoked_until(view, app, id))
+    }
+
+    /// Whether a void credential belongs to a terminal that was deleted. `no` is the number in the credential, if any.
+    pub fn was_deleted(&self, app: AppId, id: &TerminalId, no: Option<TerminalNo>) -> bool {
+        let registered = self.terminal_no(app, id).filter(|no| no.is_registered());
+        match no.filter(|no| no.is_registered()) {
+            Some(no) => registered != Some(no),
+            None => registered.is_none() && self.former_no(app, id).is_some(),
+        }
     }
 
     /// Whether a terminal may be connected with a credential issued at this time, seconds since the epoch; 0: it has none.

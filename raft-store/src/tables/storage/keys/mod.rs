@@ -211,6 +211,7 @@ mod tag {
     pub(super) const OWNER: u8 = 0xa7;
     pub(super) const OWNER_CHECK: u8 = 0xa8;
     pub(super) const BRIDGE_RECORD: u8 = 0xa9;
+    pub(super) const LAST_CONNECTION: u8 = 0xae;
 }
 
 struct Builder(Key);
@@ -304,6 +305,7 @@ pub(crate) fn is_read_again(key: &[u8]) -> bool {
                     | tag::PERSONAL
                     | tag::PUSH_LABELS
                     | tag::LABELLED
+                    | tag::LAST_CONNECTION
                     | tag::EVENT
                     | tag::OPEN_AT_EDGE)
             )

@@ -19,6 +19,11 @@ pub(crate) fn terminal(no: TerminalNo) -> Key {
     Builder::new(tag::TERMINAL).u32(no.0).done()
 }
 
+/// number → the terminal's last connection and refusal.
+pub(crate) fn last_connection(no: TerminalNo) -> Key {
+    Builder::new(tag::LAST_CONNECTION).u32(no.0).done()
+}
+
 /// (app, terminal id) → credentials issued up to this are void. By id: it may be revoked before it is registered.
 pub(crate) fn revoked(app: AppId, id: &TerminalId) -> Key {
     Builder::new(tag::REVOKED).u32(app.0).tail(id.as_str())

@@ -134,6 +134,7 @@ fn stored_keys_stay_as_they_are() {
         (in_block(tagged_blocks(AppId(1), "k", "v"), 2), "1600000001000000016b00000001760002"),
         (in_block(aliased_blocks(AppId(1), "u"), 2), "170000000100000001750002"),
         (seen(258, 2), "18000001020002"),
+        (last_connection(TerminalNo(3)), "ae00000003"),
         (app_count(AppId(1)), "0800000001"),
         (push(PushId(258)), "300000000000000102"),
         (owed(false, TerminalNo(3), PushId(4)), "5800000003020000000000000004"),

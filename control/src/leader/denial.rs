@@ -1,0 +1,29 @@
+//! Tells a client with a void credential whether it was revoked, or its terminal or app deleted.
+
+use cluster_proto::{AppId, Level, TerminalId, TerminalNo, link::RefuseReason};
+use raft_store::{Tables, tables::Standing};
+
+use super::{edges::Edges, event::LinkId};
+
+/// A credential that a client has proven.
+pub(super) struct Shown<'a> {
+    pub(super) app: AppId,
+    pub(super) terminal: &'a TerminalId,
+    /// The number in a credential of this cluster.
+    pub(super) no: Option<TerminalNo>,
+    /// Seconds since the epoch; 0 for an anonymous client.
+    pub(super) issued_at: u64,
+}
+
+/// Why a client is not authorized, as exactly as it may be told and as the link can say.
+pub(super) fn reason(tables: &Tables, edges: &Edges, link: LinkId, shown: &Shown<'_>) -> RefuseReason {
+    let Shown { app, terminal, no, issued_at } = *shown;
+    if issued_at == 0 || !edges.on(link).is_some_and(|(_, edge)| edge.speaks(Level::RECOVERY)) {
+        return RefuseReason::NotAuthorized;
+    }
+    match tables.standing(app, terminal, issued_at) {
+        Standing::Admitted => RefuseReason::NotAuthorized,
+        Standing::Revoked if !tables.was_deleted(app, terminal, no) => RefuseReason::Revoked,
+        Standing::Revoked | Standing::NoApp => RefuseReason::Deleted,
+    }
+}

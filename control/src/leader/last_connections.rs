@@ -1,0 +1,110 @@
+//! Gathers the connections and refusals that edges report, and writes them in small commands, one at a time.
+
+use cluster_proto::{
+    Level, TerminalNo,
+    fleet::FleetChange,
+    last_connection::{Connection, ConnectionReport, LastConnection, Refusal},
+};
+use fabric_core::link::gathered::{Bounds, Gathered, Refusals};
+use raft_store::{Command, CommandBody};
+
+use super::{context::Context, event::Answer, output::Waiting};
+
+/// Records in one command. Each may cost apply two reads from disk, which delay the commands behind it.
+const RECORDS_MAX: usize = 256;
+/// Refusals among them, so that they never keep connections out.
+const REFUSALS_MAX: usize = 32;
+/// With 5 ticks a second, this bounds the writes at 5,120 records a second.
+const COMMANDS_PER_TICK_MAX: u32 = 4;
+/// How often the apps' rates are renewed.
+const RENEWED_EVERY_MS: u64 = 1_000;
+
+/// What waits here is lost with the leader.
+#[derive(Debug)]
+pub(super) struct Unrecorded {
+    connections: Gathered<TerminalNo, Connection>,
+    refusals: Refusals<TerminalNo, Refusal>,
+    /// The numbers of connections and refusals in the command that is under way.
+    proposed: Option<(usize, usize)>,
+    commands_left: u32,
+    renew_at_ms: u64,
+}
+
+impl Default for Unrecorded {
+    fn default() -> Self {
+        Self {
+            connections: Gathered::new(Bounds::CONNECTIONS),
+            refusals: Refusals::default(),
+            proposed: None,
+            commands_left: 0,
+            renew_at_ms: 0,
+        }
+    }
+}
+
+impl Unrecorded {
+    pub(super) fn reported(&mut self, cx: &Context, report: ConnectionReport) {
+        if cx.tables.level() < Level::RECOVERY {
+            return;
+        }
+        let now_ms = cx.tables.true_ms(cx.now.wall_ms);
+        let time = |age_ms| now_ms.saturating_sub(age_ms);
+        for (app, no, connection) in report.connections {
+            if !self.connections.add(app, no, connection.map_times(time)) {
+                count_dropped("connection", 1);
+            }
+        }
+        for (app, id, refusal) in report.refusals {
+            let Some(no) = cx.tables.terminal_no(app, &id).filter(|no| no.is_registered()) else { continue };
+            let refusal = Refusal { at_ms: time(refusal.at_ms), ..refusal };
+            if !self.refusals.add(refusal.is_proven, app, no, refusal) {
+                count_dropped("refusal", 1);
+            }
+        }
+    }
+
+    pub(super) fn tick(&mut self, cx: &mut Context) {
+        if cx.now.mono_ms >= self.renew_at_ms {
+            self.renew_at_ms = cx.now.mono_ms + RENEWED_EVERY_MS;
+            self.connections.renew();
+            self.refusals.renew();
+        }
+        self.commands_left = COMMANDS_PER_TICK_MAX;
+        self.propose(cx);
+    }
+
+    /// A command that failed is not repeated: the log has more important work then.
+    pub(super) fn answered(&mut self, cx: &mut Context, result: &Answer) {
+        let (connections, refusals) = self.proposed.take().unwrap_or_default();
+        if result.is_ok() {
+            return self.propose(cx);
+        }
+        count_dropped("connection", connections);
+        count_dropped("refusal", refusals);
+    }
+
+    fn propose(&mut self, cx: &mut Context) {
+        if self.proposed.is_some() || self.commands_left == 0 {
+            return;
+        }
+        let mut records: Vec<_> = std::iter::from_fn(|| self.refusals.pop())
+            .take(REFUSALS_MAX)
+            .map(|(_, no, refusal)| (no, LastConnection { connection: None, refusal: Some(refusal) }))
+            .collect();
+        let refusals = records.len();
+        let connections = std::iter::from_fn(|| self.connections.pop()).take(RECORDS_MAX - refusals);
+        records.extend(
+            connections.map(|(_, no, it)| (no, LastConnection { connection: Some(it), refusal: None })),
+        );
+        if !records.is_empty() {
+            self.commands_left -= 1;
+            self.proposed = Some((records.len() - refusals, refusals));
+            let body = CommandBody::Fleet(FleetChange::RecordConnections(records));
+            cx.out.propose(Command::own(body), Waiting::Connections);
+        }
+    }
+}
+
+fn count_dropped(kind: &'static str, count: usize) {
+    metrics::counter!("carillon_connection_records_dropped_total", "kind" => kind).increment(count as u64);
+}

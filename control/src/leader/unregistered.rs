@@ -1,0 +1,30 @@
+//! Pages of the connected clients that were not registered when they connected.
+
+use cluster_proto::{AppId, TerminalNo};
+
+use super::roster::Roster;
+use crate::{UnregisteredFrom, UnregisteredPart};
+
+/// `None` while some edge has not told whom it holds.
+///
+/// Clients without a number come first. One that is lent a number between two pages is thus listed twice, and not missed.
+pub(super) fn part(
+    roster: &Roster,
+    app: AppId,
+    from: &UnregisteredFrom,
+    limit: usize,
+) -> Option<UnregisteredPart> {
+    let presence = Some(roster.presence()).filter(|_| roster.edges.all_live())?;
+    let (named, first_lent) = match from {
+        UnregisteredFrom::Named(after) => {
+            (presence.named_after(app, after.as_ref(), limit), TerminalNo::UNREGISTERED_FIRST)
+        }
+        UnregisteredFrom::Lent(no) => (Vec::new(), *no),
+    };
+    if named.len() == limit {
+        let next = named.last().map(|(id, _)| UnregisteredFrom::Named(Some(id.clone())));
+        return Some(UnregisteredPart { named, lent: Vec::new(), next });
+    }
+    let (lent, next) = presence.lent_from(app, first_lent, limit - named.len());
+    Some(UnregisteredPart { named, lent, next: next.map(UnregisteredFrom::Lent) })
+}

@@ -1,0 +1,102 @@
+//! Gathers connections and refusals, and reports them to the leader once a second. Nothing waits for a report.
+
+use cluster_proto::{
+    Level, TerminalId, TerminalNo,
+    event::End,
+    last_connection::{Connection, ConnectionReport, Refusal},
+    link::EdgeControl,
+};
+use fabric_core::{
+    link::gathered::{Bounds, Gathered, Refusals},
+    mqtt::{CloseCause, Denial, Reason},
+};
+
+use super::{Hub, events};
+use crate::{messages::Noted, metrics};
+
+/// Connections in one report.
+const CONNECTIONS_MAX: usize = 5_000;
+/// Refusals in one report. The leader looks up each id.
+const REFUSALS_MAX: usize = 500;
+
+/// What is not reported yet, with times by the edge's clock.
+#[derive(Debug)]
+pub(super) struct Unreported {
+    connections: Gathered<TerminalNo, Connection>,
+    refusals: Refusals<TerminalId, Refusal>,
+}
+
+impl Default for Unreported {
+    fn default() -> Self {
+        Self { connections: Gathered::new(Bounds::CONNECTIONS), refusals: Refusals::default() }
+    }
+}
+
+impl Hub {
+    pub(super) fn note(&mut self, noted: Noted) {
+        if self.level.get().is_some_and(|level| level < Level::RECOVERY) {
+            return;
+        }
+        let at_ms = self.now_ms.0;
+        match noted {
+            Noted::Accepted { app, no, epoch, peer, issued_at, end } => {
+                let connection = Connection {
+                    epoch,
+                    peer,
+                    incarnation: self.link.incarnation(),
+                    credential_issued_at: issued_at,
+                    began_at_ms: end.is_none().then_some(at_ms),
+                    end: end.map(|cause| (at_ms, events::end(cause))),
+                };
+                if !self.unreported.connections.add(app, no, connection) {
+                    metrics::record_dropped("connection");
+                }
+            }
+            Noted::Refused { app, terminal, peer, cause, is_proven } => {
+                let refusal = Refusal { at_ms, peer, why: why_refused(cause), is_proven };
+                if !self.unreported.refusals.add(is_proven, app, terminal, refusal) {
+                    metrics::record_dropped("refusal");
+                }
+            }
+        }
+    }
+
+    /// Without a live link the records wait.
+    pub(super) fn report_connections(&mut self) {
+        let Unreported { connections, refusals } = &mut self.unreported;
+        connections.renew();
+        refusals.renew();
+        if !self.link.is_live() || self.streams.as_ref().is_none_or(|streams| streams.level < Level::RECOVERY)
+        {
+            return;
+        }
+        let age = |at_ms| self.now_ms.0.saturating_sub(at_ms);
+        let connections = std::iter::from_fn(|| connections.pop()).take(CONNECTIONS_MAX);
+        let refusals = std::iter::from_fn(|| refusals.pop()).take(REFUSALS_MAX);
+        let report = ConnectionReport {
+            connections: connections.map(|(app, no, it)| (app, no, it.map_times(age))).collect(),
+            refusals: refusals
+                .map(|(app, id, it)| (app, id, Refusal { at_ms: age(it.at_ms), ..it }))
+                .collect(),
+        };
+        if report != ConnectionReport::default() {
+            self.say(EdgeControl::Connections(report));
+        }
+    }
+}
+
+fn why_refused(cause: CloseCause) -> End {
+    let code = cause.connack_reason().unwrap_or(Reason::UNSPECIFIED_ERROR);
+    let reason = match (cause.denial(), code) {
+        (Some(Denial::Expired), _) => "credential-expired",
+        (Some(Denial::Revoked), _) => "revoked",
+        (Some(Denial::Deleted), _) => "deleted",
+        (_, Reason::BAD_USER_NAME_OR_PASSWORD) => "bad-credential",
+        (_, Reason::NOT_AUTHORIZED | Reason::BANNED) => "not-authorized",
+        (_, Reason::QUOTA_EXCEEDED) => "quota",
+        (_, Reason::SERVER_UNAVAILABLE | Reason::SERVER_BUSY) => "unavailable",
+        (_, Reason::USE_ANOTHER_SERVER | Reason::SERVER_MOVED) => "sent-away",
+        _ => "protocol",
+    };
+    End { reason: reason.to_owned(), code: code.0 }
+}

@@ -1,0 +1,144 @@
+//! Tells the hub how terminals connect, leave and are refused, for their [last connection](cluster_proto::last_connection).
+
+use cluster_proto::{AppId, TerminalId, last_connection::Peer};
+use fabric_core::mqtt::{AuthRefusal, CloseCause, Credentials, Grant};
+use login::Attempt;
+
+use super::{GATHERED_TRANSIENT_MAX, Shard};
+use crate::{
+    messages::{Attribution, Noted, ToHub},
+    metrics,
+};
+
+/// The terminal that an unanswered CONNECT is for.
+#[derive(Debug)]
+pub(super) struct Claim {
+    serial: u64,
+    app: AppId,
+    terminal: TerminalId,
+    is_proven: bool,
+}
+
+impl Shard {
+    /// `own` is the shard's verdict, before any login step.
+    pub(super) fn note_claim(
+        &mut self,
+        slot: u32,
+        credentials: &Credentials,
+        own: &Result<Grant, AuthRefusal>,
+    ) {
+        let proven = match (own, &credentials.password) {
+            (Ok(grant), _) => {
+                let whose = Some((grant.app, grant.terminal.clone()));
+                return self.set_claim(slot, whose, grant.credential_issued_at != 0);
+            }
+            (Err(AuthRefusal::Denied(_) | AuthRefusal::NotAuthorized), Some(token)) => {
+                self.authenticator.holder(&self.shared, token)
+            }
+            (Err(AuthRefusal::Denied(_)), None) => {
+                let name = self.shown(slot).and_then(|shown| shown.common_name.as_deref());
+                name.and_then(|name| TerminalId::new(name).ok()).map(|id| (AppId::DEFAULT, id))
+            }
+            (Err(_), _) => None,
+        };
+        let is_proven = proven.is_some();
+        let whose = proven.or_else(|| self.named_app(credentials).zip(credentials.client_id.clone()));
+        self.set_claim(slot, whose, is_proven);
+    }
+
+    /// With login steps, a client without a user name may belong to any app.
+    fn named_app(&self, credentials: &Credentials) -> Option<AppId> {
+        match credentials.user_name.as_deref() {
+            Some("default") => Some(AppId::DEFAULT),
+            None | Some("") => {
+                self.shared.logins.policy().chain.ids().next().is_none().then_some(AppId::DEFAULT)
+            }
+            Some(name) => self.shared.app(name),
+        }
+    }
+
+    /// A refusal by login steps is recorded only if they all belong to one app: no other may learn the address.
+    pub(super) fn note_attribution(
+        &mut self,
+        slot: u32,
+        attribution: &Attribution,
+        attempt: Option<&Attempt>,
+        result: &Result<Grant, AuthRefusal>,
+    ) {
+        let whose = match attribution {
+            Attribution::Unknown => return,
+            Attribution::Identified(app, terminal) => Some((*app, terminal.clone())),
+            Attribution::Refused(refusals) => {
+                let of_one_app = refusals.windows(2).all(|pair| pair[0].app == pair[1].app);
+                refusals.first().filter(|_| of_one_app).and_then(|first| {
+                    let named = || TerminalId::new(&attempt?.client_id).ok();
+                    first.app.zip(first.terminal.clone().or_else(named))
+                })
+            }
+        };
+        self.set_claim(slot, whose, matches!(result, Ok(_) | Err(AuthRefusal::Denied(_))));
+    }
+
+    fn set_claim(&mut self, slot: u32, whose: Option<(AppId, TerminalId)>, is_proven: bool) {
+        match whose.zip(self.conn_id(slot)) {
+            Some(((app, terminal), conn)) => {
+                self.claims.insert(slot, Claim { serial: conn.serial, app, terminal, is_proven })
+            }
+            None => self.claims.remove(&slot),
+        };
+    }
+
+    /// CONNACK has accepted the connection.
+    pub(super) fn note_accepted(&mut self, slot: u32) {
+        self.claims.remove(&slot);
+        self.note(self.accepted(slot, None));
+    }
+
+    /// The connection ends, accepted or not.
+    pub(super) fn note_closed(&mut self, slot: u32, cause: CloseCause) {
+        let claim = self.claims.remove(&slot);
+        let Some(connection) = self.connections.get(slot as usize) else { return };
+        if connection.counted {
+            return self.note(self.accepted(slot, Some(cause)));
+        }
+        let claim =
+            claim.filter(|claim| claim.serial == connection.serial && cause.connack_reason().is_some());
+        let refused = |(Claim { app, terminal, is_proven, .. }, peer)| Noted::Refused {
+            app,
+            terminal,
+            peer,
+            cause,
+            is_proven,
+        };
+        self.note(claim.zip(self.peer_of(slot)).map(refused));
+    }
+
+    /// `None` for a client that is not registered.
+    fn accepted(&self, slot: u32, end: Option<CloseCause>) -> Option<Noted> {
+        let connection = self.connections.get(slot as usize)?;
+        let (no, grant) = (connection.no.filter(|no| no.is_registered())?, connection.session.grant()?);
+        let (epoch, peer) = (connection.epoch?, self.peer_of(slot)?);
+        Some(Noted::Accepted { app: grant.app, no, epoch, peer, issued_at: grant.credential_issued_at, end })
+    }
+
+    fn peer_of(&self, slot: u32) -> Option<Peer> {
+        let connection = self.connections.get(slot as usize)?;
+        Some(Peer {
+            address: connection.socket.peer(),
+            listener: connection.socket.kind(),
+            protocol_level: connection.session.version().level(),
+            edge: self.shared.node,
+        })
+    }
+
+    /// Refusals give way when much waits for the hub. Other notes are bounded by the connections.
+    fn note(&mut self, noted: Option<Noted>) {
+        match noted {
+            Some(Noted::Refused { .. }) if self.to_hub.len() >= GATHERED_TRANSIENT_MAX / 2 => {
+                metrics::record_dropped("refusal");
+            }
+            Some(noted) => self.tell_hub(ToHub::Noted(Box::new(noted))),
+            None => {}
+        }
+    }
+}
