@@ -16,6 +16,7 @@ mod passwords;
 mod rights;
 mod rules;
 mod tenants;
+mod told;
 mod webhooks;
 
 use std::{fs, path::PathBuf, process::Command};

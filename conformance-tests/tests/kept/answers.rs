@@ -12,8 +12,8 @@ use serde_json::{Value, json};
 const LIMIT: Duration = Duration::from_secs(30);
 
 /// Fields that the end of a node changes, and the will that is published then.
-const CHANGED_BY_THE_END: [&str; 6] =
-    ["log_index", "cursor", "offline_since_ms", "connections", "stored_bytes", "lag_ms"];
+const CHANGED_BY_THE_END: [&str; 7] =
+    ["log_index", "cursor", "offline_since_ms", "connections", "stored_bytes", "lag_ms", "last_connection"];
 
 /// Asks by the command line, and keeps question and answer.
 pub(crate) fn ask(node: &Nodes, question: &[&str]) -> Value {
