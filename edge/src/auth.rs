@@ -115,10 +115,10 @@ impl Authenticator {
     }
 
     fn unless_void(&self, grant: Grant) -> Result<Grant, AuthRefusal> {
-        if self.revocations.is_void(grant.app, &grant.terminal, grant.credential_issued_at) {
-            return Err(AuthRefusal::Denied(Denial::Revoked));
+        match self.revocations.void_until(grant.app, &grant.terminal, grant.credential_issued_at) {
+            Some(issued_until) => Err(AuthRefusal::Denied(denial(issued_until))),
+            None => Ok(grant),
         }
-        Ok(grant)
     }
 }
 
@@ -132,10 +132,19 @@ impl Revocations {
         *until = issued_until.max(*until);
     }
 
-    fn is_void(&self, app: AppId, terminal: &TerminalId, issued_at: u64) -> bool {
+    /// The time of the revocation that voids a credential, if one does.
+    fn void_until(&self, app: AppId, terminal: &TerminalId, issued_at: u64) -> Option<u64> {
+        if self.0.is_empty() {
+            return None;
+        }
         let until = |terminal| self.0.get(&(app, terminal)).copied().unwrap_or(0);
-        !self.0.is_empty() && issued_at <= until(None).max(until(Some(terminal.clone())))
+        Some(until(None).max(until(Some(terminal.clone())))).filter(|until| issued_at <= *until)
     }
+}
+
+/// Edges learn that an app is deleted as a revocation of its credentials for all time.
+pub(crate) fn denial(issued_until: u64) -> Denial {
+    if issued_until == u64::MAX { Denial::Deleted } else { Denial::Revoked }
 }
 
 /// Without a lease the edge may have missed a new key.

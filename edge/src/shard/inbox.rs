@@ -202,7 +202,9 @@ impl Shard {
             // Anonymous clients have no credential that could be void.
             let void = grant.credential_issued_at != 0 && grant.credential_issued_at <= issued_until;
             if grant.app == app && named && void {
-                self.shut_out(slot);
+                self.with_session(slot, |session, _, out| {
+                    session.close_void(crate::auth::denial(issued_until), out)
+                });
             }
         }
         self.authenticator.revoke(app, terminal, issued_until);

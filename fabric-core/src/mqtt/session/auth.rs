@@ -1,6 +1,7 @@
 //! Enhanced authentication: a fresh credential without a new connection (MQTT 5, section 4.12).
 
 use bytes::Bytes;
+use cluster_proto::link::UnbindReason;
 
 use super::{Context, Farewell, Live, Session, Stage};
 use crate::mqtt::{
@@ -35,6 +36,11 @@ impl<M: MessageHandle> Session<M> {
         if let Some((cx, live)) = self.live_mut() {
             live.give_up_forbidden(cx, out);
         }
+    }
+
+    /// Ends the connection as revoked, with the Reason String of `denial`.
+    pub fn close_void(&mut self, denial: Denial, out: &mut Vec<Action<M>>) {
+        self.end_with(CloseCause::Unbound(UnbindReason::Revoked), Farewell::because(denial.text()), out);
     }
 
     /// The answer to [`Action::Reauthenticate`].
