@@ -145,7 +145,7 @@ fn a_deleted_terminal_is_disconnected_and_what_its_edge_says_later_harms_nobody(
     w.register(&["tv-1"]);
     let old = Bind { credential_issued_at: w.now.wall_ms / 1_000, no: Some(nos[0]), ..w.bind("tv-1") };
     w.request(a, SessionRequestBody::Bind(old));
-    assert!(matches!(w.reply(a), SessionReplyBody::Refused(RefuseReason::NotAuthorized)));
+    assert!(matches!(w.reply(a), SessionReplyBody::Refused(RefuseReason::Deleted)));
 }
 
 #[test]
