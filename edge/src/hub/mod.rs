@@ -7,6 +7,7 @@
 //! - [`cache`]: payloads by push id.
 //! - [`events`]: connects and disconnects, for apps that want them.
 //! - [`filters`]: which filters have subscribers here.
+//! - [`last_connections`]: reports of connections and refusals.
 //! - [`leader`]: what comes from the leader.
 //! - [`leaving`]: terminals leave at a pace.
 //! - [`logins`]: what they are told and ask.
@@ -20,6 +21,7 @@ pub(super) mod bindings;
 pub(super) mod cache;
 mod events;
 pub(super) mod filters;
+mod last_connections;
 mod leader;
 mod leaving;
 mod logins;
@@ -158,6 +160,7 @@ pub(crate) struct Hub {
     dispatched: PushId,
     retains: Retains,
     witness: Witness,
+    unreported: last_connections::Unreported,
     retained: RetainedAsks,
     logins: LoginAsks,
     bridges: Bridges,
@@ -271,6 +274,7 @@ impl Hub {
             dispatched: PushId(0),
             retains: Retains::default(),
             witness: Witness::default(),
+            unreported: last_connections::Unreported::default(),
             retained: RetainedAsks::default(),
             logins: LoginAsks::new(parts.questions),
             recording: VecDeque::new(),
@@ -326,6 +330,7 @@ impl Hub {
                 gauges_at = tokio::time::Instant::now();
                 self.set_gauges();
                 self.tell_bridges();
+                self.report_connections();
             }
         }
         self.ports.push_all(|| ToShard::Stop);
@@ -655,6 +660,7 @@ impl Hub {
             self.ending = None;
             self.begin_new_life();
         }
+        self.report_connections();
     }
 
     fn begin_new_life(&mut self) {

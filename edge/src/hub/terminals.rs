@@ -102,6 +102,7 @@ impl Hub {
         match message {
             ToHub::Bind(ask) => self.part_before_bind(*ask).into_iter().for_each(|ask| self.bind(ask, false)),
             ToHub::Closed(part) => self.closed(*part),
+            ToHub::Noted(noted) => self.note(*noted),
             ToHub::Reauthenticated { conn, app, terminal, issued_at } => {
                 self.bindings.reauthenticate(app, &terminal, conn, issued_at);
             }

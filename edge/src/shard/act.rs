@@ -226,6 +226,7 @@ impl Shard {
         let Close { cause, session_expiry_s, will, unacknowledged, .. } = close;
         self.counters.closed(cause);
         let has_messages_under_way = self.finish_publishing(slot, cause, will);
+        self.note_closed(slot, cause);
         // Bound or not: the hub knows whether a Bind is under way.
         self.ask(slot, |conn, app, terminal| {
             ToHub::Closed(Box::new(ClosedPart {
