@@ -114,7 +114,9 @@ impl Writer {
         if self.is_v5(client) {
             for filter in &mut filters {
                 filter.no_local = self.rng.random_bool(0.2);
-                filter.retain_handling = self.pick(&[0, 0, 0, 1, 2]);
+                let handling = self.pick(&[0, 0, 0, 1, 2]);
+                // See `Intended::OwnRetained`.
+                filter.retain_handling = if filter.no_local { 2 } else { handling };
             }
         }
         self.add(client, Action::Send, vec![Request::Subscribe(filters)]);

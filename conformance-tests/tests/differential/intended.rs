@@ -1,4 +1,4 @@
-//! The one list of intended differences. Each changes only how mosquitto's run is played or read.
+//! The one list of intended differences. Each but the last changes only how mosquitto's run is played or read.
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Intended {
@@ -14,10 +14,12 @@ pub(crate) enum Intended {
     TakeoverReason,
     /// mosquitto's client unsubscribes first.
     ChangedOptions,
+    /// No script asks for retained messages with No Local.
+    OwnRetained,
 }
 
 /// The case, what mosquitto does, and what Carillon does.
-pub(crate) const LIST: [(Intended, [&str; 3]); 6] = [
+pub(crate) const LIST: [(Intended, [&str; 3]); 7] = [
     (
         Intended::Copies,
         [
@@ -60,6 +62,14 @@ pub(crate) const LIST: [(Intended, [&str; 3]); 6] = [
             "a client subscribes to a filter again, with No Local changed",
             "the old option stays",
             "the new option holds",
+        ],
+    ),
+    (
+        Intended::OwnRetained,
+        [
+            "a client subscribes with No Local to a topic whose retained message is its own",
+            "the message is sent",
+            "it is withheld, if the client had a number when it published: it was registered, or had a session in the cluster",
         ],
     ),
 ];

@@ -1,7 +1,8 @@
 //! Random scripts of several clients, played against Carillon and against a real mosquitto: the clients must observe the
 //! same, except for the differences in `intended.rs`.
 //!
-//! `SEED` is the seed of the first script, and `SCRIPTS` their number. See `docs/testing.md`.
+//! `SEED` is the seed of the first script, and `SCRIPTS` their number. `WITHOUT_ROW` shows one listed difference, counted
+//! from 1. See `docs/testing.md`.
 
 mod compare;
 mod connection;
@@ -58,7 +59,10 @@ fn clients_of_two_mosquittos_observe_the_same() {
 
 fn agrees_with_mosquitto(broker: Broker) {
     let mosquitto = Mosquitto::start();
-    let brokers = [mosquitto.broker(), broker];
+    let mut brokers = [mosquitto.broker(), broker];
+    if let Some(row) = setting("WITHOUT_ROW", 0).checked_sub(1) {
+        brokers[0].adjusted.remove(row as usize);
+    }
     let (first, count) = (setting("SEED", 1), setting("SCRIPTS", 40));
     let (begun, differing) = (AtomicU64::new(0), AtomicUsize::new(0));
     let work = || {

@@ -39,7 +39,7 @@ pub(super) struct Dispatch {
 /// What has a position among the pushes, and is in no table.
 #[derive(Debug)]
 enum Following {
-    Frame(LinkId, Deliver),
+    Frame(LinkId, Box<Deliver>),
     Relayed(Box<RelayedMessage>),
     /// A push that only best-effort subscribers get.
     Shown(Box<AcceptedPush>),
@@ -52,7 +52,7 @@ impl Dispatch {
 
     /// Sends a frame right behind `push`: see [`Dispatcher::send_due`].
     pub(super) fn send_after(&mut self, push: PushId, link: LinkId, frame: Deliver) {
-        self.follow(push, Following::Frame(link, frame));
+        self.follow(push, Following::Frame(link, Box::new(frame)));
     }
 
     fn follow(&mut self, push: PushId, following: Following) {
@@ -121,7 +121,7 @@ impl Dispatcher<'_> {
     fn send_upto(&mut self, push: PushId) {
         while let Some((_, following)) = self.state.following.pop_front_if(|(after, _)| *after <= push) {
             match following {
-                Following::Frame(link, frame) => self.cx.out.deliver(link, frame),
+                Following::Frame(link, frame) => self.cx.out.deliver(link, *frame),
                 Following::Relayed(relayed) => {
                     self.relay.relay_logged(self.cx, self.flight.roster, self.flight.shares, &relayed);
                 }

@@ -101,6 +101,9 @@ impl<M> Waiting<M> {
     }
 }
 
+/// Few sessions have any, so an idle one holds only a pointer.
+type Following<M> = VecDeque<(PushId, Waiting<M>)>;
+
 /// Queue, window and feed of one connection.
 #[derive(Clone, Debug)]
 pub(super) struct Deliveries<M> {
@@ -119,8 +122,7 @@ pub(super) struct Deliveries<M> {
     /// Of the queue: retained messages, bounded by the page they came in.
     retained: u16,
     /// Messages without status that follow a push which is still to be pulled; by that push.
-    #[expect(clippy::box_collection, reason = "few sessions have any, and an idle one stays small")]
-    following: Option<Box<VecDeque<(PushId, Waiting<M>)>>>,
+    following: Option<Box<Following<M>>>,
     /// Bytes of [`Origin::Shown`], in the queue and following.
     shown_len: u32,
     /// A QoS 2 delivery may wait for its packet id.

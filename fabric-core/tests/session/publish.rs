@@ -166,7 +166,7 @@ fn ordering() -> Terminal {
     terminal
 }
 
-fn in_log(out: &[Out]) -> fabric_core::mqtt::RequestNo {
+fn in_log(out: &[Out]) -> RequestNo {
     match out {
         [Action::RelayInOrder(incoming)] => incoming.request,
         other => panic!("{other:?}"),
@@ -180,7 +180,7 @@ fn qos_0_takes_the_log_behind_qos_1_until_one_of_them_is_answered() {
     let first = terminal.publish(publish(QOS1, 1, "a"));
     terminal.accepted(&first);
     let request = in_log(&terminal.publish(publish(QOS0, 0, "a")));
-    assert_eq!(terminal.published(request, Ok(cluster_proto::link::PublishOutcome::Accepted)), []);
+    assert_eq!(terminal.published(request, PublishOutcome::Accepted), []);
     assert!(matches!(terminal.publish(publish(QOS0, 0, "a"))[..], [Action::Relay { .. }]));
 }
 
@@ -190,7 +190,7 @@ fn a_steady_stream_of_qos_0_leaves_the_log_again() {
     terminal.session.follow_earlier_connection();
     let requests: Vec<_> = (0..32).map(|_| in_log(&terminal.publish(publish(QOS0, 0, "a")))).collect();
     assert!(terminal.publish(publish(QOS0, 0, "a")).is_empty() && !terminal.session.may_read());
-    let accepted = Ok(cluster_proto::link::PublishOutcome::Accepted);
+    let accepted = PublishOutcome::Accepted;
     let out: Vec<_> =
         requests.into_iter().flat_map(|request| terminal.published(request, accepted)).collect();
     assert!(matches!(out[..], [Action::Relay { .. }]) && terminal.session.may_read());

@@ -102,10 +102,10 @@ pub(super) fn connections(turn: u64) -> CommandBody {
         peer,
         incarnation: Incarnation(1),
         credential_issued_at: turn,
-        began_at_ms: (turn % 2 == 0).then_some(turn),
+        began_at_ms: turn.is_multiple_of(2).then_some(turn),
         end: (turn % 2 == 1).then(|| (turn, why.clone())),
     };
-    let refusal = Refusal { at_ms: turn, peer, why, is_proven: turn % 3 == 0 };
+    let refusal = Refusal { at_ms: turn, peer, why, is_proven: turn.is_multiple_of(3) };
     let news = LastConnection { connection: Some(connection), refusal: Some(refusal) };
     CommandBody::Fleet(FleetChange::RecordConnections(
         (1..9).map(|no| (TerminalNo(no), news.clone())).collect(),
