@@ -388,6 +388,15 @@ pub enum CommandBody {
     },
     /// Pauses or resumes a cluster that was restored or recovered. Has no effect on any other.
     Restoration(RestorationChange),
+    /// Sets how long a PUBLISH or will without expiry is kept, in milliseconds; 0: as long as the session that is owed it.
+    SetPublishTtl(u64),
+    /// Sets what happens when a terminal of an app publishes to a topic that it may not use.
+    SetDeniedPublish {
+        /// Whose setting.
+        app: AppId,
+        /// The message is dropped and the connection stays.
+        drops: bool,
+    },
 }
 
 impl CommandBody {
@@ -470,6 +479,7 @@ impl CommandBody {
             Self::SetUnknownIds(..) => Level::RECOVERY,
             Self::SkipWebhookItem { .. } => Level::RECOVERY,
             Self::Restoration(_) => Level::RECOVERY,
+            Self::SetPublishTtl(_) | Self::SetDeniedPublish { .. } => Level::RECOVERY,
         }
     }
 }

@@ -79,6 +79,9 @@ pub const WITHDRAWN_ACK_WAIT_S: u32 = 10;
 pub const PUSH_TTL_MAX: Duration = Duration::from_secs(28 * 24 * 3600);
 /// Longest session expiry; a terminal that asks for more (or for ever) gets this, and is told (MQTT 5).
 pub const SESSION_EXPIRY_MAX: Duration = Duration::from_secs(30 * 24 * 3600);
+/// The time to live of a message that is kept as long as its session. Only a terminal that keeps returning and never
+/// acknowledges the message lets it get this old; without a bound, such a terminal would hold disk space for ever.
+pub const SESSION_MESSAGE_TTL: Duration = Duration::from_secs(366 * 24 * 3600);
 /// Most bytes of retained messages in one answer, unless one alone is larger. A subscriber that does not read holds one
 /// answer: no more than what is on its way to its socket.
 pub const RETAINED_PAGE_LEN_MAX: usize = 64 * 1024;

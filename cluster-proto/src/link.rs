@@ -294,6 +294,9 @@ pub enum LeaderControl {
     RecentlyVoided(Vec<u64>),
     /// Takes the place of [`Self::Bridges`] from [`Level::RECOVERY`] on.
     BridgesWithSetup(Vec<(Placed, BridgeSetup)>),
+    /// All apps that drop a denied PUBLISH and keep its connection; now and after every change. From [`Level::RECOVERY`]
+    /// on.
+    DroppingApps(Vec<AppId>),
 }
 
 /// Counters of an edge since it started, or of all linked edges together; what `$SYS` shows.

@@ -2,14 +2,14 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::limits::{OWED_PER_TERMINAL_MAX, PUSH_TTL_DEFAULT};
+use crate::limits::{OWED_PER_TERMINAL_MAX, PUSH_TTL_DEFAULT, PUSH_TTL_MAX, SESSION_MESSAGE_TTL};
 
 /// What the cluster has set. Below [`crate::Level::SETTINGS`] each member takes them from its own options.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterSettings {
     /// Small pushes a terminal may be owed; beyond, it gets dropped(over quota).
     pub owed_per_terminal_max: u64,
-    /// Milliseconds that pushes and wills stay deliverable which do not say.
+    /// Milliseconds that pushes stay deliverable which do not say.
     pub ttl_default_ms: u64,
     /// Messages an app may retain; beyond, it is refused.
     pub retained_max: u64,
@@ -50,6 +50,16 @@ impl ClusterSettings {
             retained_max: change.retained_max.unwrap_or(self.retained_max),
             retained_bytes_max: change.retained_bytes_max.unwrap_or(self.retained_bytes_max),
         }
+    }
+}
+
+/// The time to live of a PUBLISH or will without expiry, given the setting `publish-ttl` (0: as long as the session) and
+/// the node's `push.ttl_max`. The latter limits a session's messages only if the operator has lowered it.
+pub fn publish_lifetime_ms(publish_ttl_ms: u64, ttl_max_ms: u64) -> u64 {
+    match publish_ttl_ms {
+        0 if u128::from(ttl_max_ms) >= PUSH_TTL_MAX.as_millis() => SESSION_MESSAGE_TTL.as_millis() as u64,
+        0 => ttl_max_ms,
+        limit_ms => limit_ms.min(ttl_max_ms),
     }
 }
 

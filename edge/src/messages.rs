@@ -61,6 +61,8 @@ pub(crate) enum ToShard {
     Revoked(AppId, Option<TerminalId>, u64),
     /// A key has left the keyring: what it signed is void.
     KeyRetired,
+    /// Other apps drop denied publishes than before.
+    DroppingAppsChanged,
     /// The connection of a bridge of this edge, and who it is.
     Bridge(std::net::TcpStream, Box<Grant>),
     /// Of the desk.

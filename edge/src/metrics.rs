@@ -29,6 +29,8 @@ pub(crate) const CLOSED: &str = "carillon_edge_closed_total";
 pub(crate) const DELIVERIES: &str = "carillon_edge_deliveries_total";
 /// PUBLISH packets received from terminals, by `qos`.
 pub(crate) const PUBLISHES: &str = "carillon_edge_publishes_total";
+/// Messages for topics that their terminal may not publish to, by the `setting` of the app.
+pub(crate) const PUBLISHES_DENIED: &str = "carillon_edge_publishes_denied_total";
 /// Outcomes put in the outbox.
 pub(crate) const RECEIPTS: &str = "carillon_edge_receipts_total";
 /// QoS 0 messages dropped, by `reason`: `slow-reader`, `shard-full`, `hub-full`, `no-leader`.
@@ -74,6 +76,7 @@ pub(crate) fn describe() {
     describe_counter!(CLOSED, "MQTT connections ended, by reason");
     describe_counter!(DELIVERIES, "PUBLISH packets written to terminals, by QoS");
     describe_counter!(PUBLISHES, "PUBLISH packets received from terminals, by QoS");
+    describe_counter!(PUBLISHES_DENIED, "messages for topics that their terminal may not publish to");
     describe_counter!(RECEIPTS, "outcomes put in the outbox");
     describe_counter!(TRANSIENT_DROPPED, "QoS 0 messages dropped, by reason");
     describe_counter!(RETAIN_REFUSED, "retained QoS 0 messages that could not be kept");

@@ -1,6 +1,7 @@
 //! What is said when a limit is enforced: a metric for each time, and a log line now and then.
 
 use cluster_proto::{EdgeMs, TerminalId};
+use fabric_core::mqtt::Grant;
 use metrics::counter;
 
 use crate::metrics as names;
@@ -21,9 +22,9 @@ pub(crate) enum Limit {
     Output,
 }
 
-/// Log lines of one thread. One place per limit.
+/// Log lines of one thread. One place per limit, and one for denied publishes.
 #[derive(Debug, Default)]
-pub(crate) struct Notices([Notice; 4]);
+pub(crate) struct Notices([Notice; 4], Notice);
 
 /// One limit's log lines.
 #[derive(Debug, Default)]
@@ -52,6 +53,21 @@ impl Limit {
 }
 
 impl Notices {
+    /// A terminal has published to a topic that it may not use; `drops` is the setting of its app.
+    pub(crate) fn publish_denied(&mut self, now_ms: EdgeMs, grant: &Grant, topic: &str, drops: bool) {
+        let setting = if drops { "drop" } else { "disconnect" };
+        counter!(names::PUBLISHES_DENIED, "setting" => setting).increment(1);
+        let Some(silent) = self.1.take(now_ms) else { return };
+        tracing::warn!(
+            app = %grant.app,
+            terminal = grant.terminal.as_str(),
+            topic,
+            setting,
+            silent,
+            "a terminal may not publish to this topic, and nobody gets the message: check its rules or its credential"
+        );
+    }
+
     /// A limit was enforced.
     pub(crate) fn limited(&mut self, now_ms: EdgeMs, limit: Limit, terminal: Option<&TerminalId>) {
         counter!(names::LIMITED, "limit" => limit.name()).increment(1);

@@ -1,7 +1,7 @@
 //! What hub and shards both look at. Written by the hub only, read without locks.
 
 use std::{
-    collections::HashMap,
+    collections::{HashMap, HashSet},
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
@@ -40,6 +40,8 @@ pub(crate) struct EdgeShared {
     /// Subscriptions that a session may have, of the apps that say; and the most that the cluster keeps.
     subscription_quotas: ArcSwap<HashMap<AppId, u32>>,
     subscriptions_kept: AtomicUsize,
+    /// The apps that drop a denied PUBLISH and keep its connection.
+    dropping_apps: ArcSwap<HashSet<AppId>>,
     /// Which events apps want; and whether any has filters, which is cheaper to ask.
     choices: ArcSwap<Choices>,
     has_filters: AtomicBool,
@@ -121,6 +123,7 @@ impl EdgeShared {
             refusing: AtomicBool::new(false),
             apps: ArcSwap::default(),
             subscription_quotas: ArcSwap::default(),
+            dropping_apps: ArcSwap::default(),
             choices: ArcSwap::default(),
             has_filters: AtomicBool::new(false),
             subscriptions_kept: AtomicUsize::new(subscriptions_per_session_max(Level::FIRST)),
@@ -182,6 +185,16 @@ impl EdgeShared {
 
     pub(crate) fn set_subscription_quotas(&self, quotas: Vec<(AppId, u32)>) {
         self.subscription_quotas.store(Arc::new(quotas.into_iter().collect()));
+    }
+
+    pub(crate) fn drops_denied(&self, app: AppId) -> bool {
+        self.dropping_apps.load().contains(&app)
+    }
+
+    /// Returns whether they have changed.
+    pub(crate) fn set_dropping_apps(&self, apps: Vec<AppId>) -> bool {
+        let apps = Arc::new(HashSet::from_iter(apps));
+        self.dropping_apps.swap(apps.clone()) != apps
     }
 
     pub(crate) fn set_choices(&self, choices: Choices) {

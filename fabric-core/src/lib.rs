@@ -24,3 +24,4 @@ pub mod mqtt;
 pub mod subscriptions;
 pub mod sys;
 pub mod token_bucket;
+pub mod unicode;

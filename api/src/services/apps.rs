@@ -33,17 +33,19 @@ impl Apps for Services {
     ) -> Result<Response<admin::App>, Status> {
         let caller = self.gate.allow(&request, Scope::Admin)?;
         caller.everywhere()?;
-        let admin::CreateAppRequest { name, quotas, unknown_ids } = request.into_inner();
+        let admin::CreateAppRequest { name, quotas, unknown_ids, denied_publish } = request.into_inner();
         validate::new_app(&name)?;
-        let unknown_ids = read_unknown_ids(unknown_ids)?;
+        let (unknown_ids, drops) =
+            (read_unknown_ids(unknown_ids)?, self.read_denied_publish(denied_publish)?);
         let subscriptions = subscriptions(quotas)?.filter(|_| self.tables.app_by_name(&name).is_none());
-        let act = caller.act(APP_CREATE, &name, changes_in_words(quotas, unknown_ids));
+        let act = caller.act(APP_CREATE, &name, changes_in_words(quotas, unknown_ids, drops));
         let quotas = Quotas::default().changed(&change(quotas));
         let body = CommandBody::CreateApp { name: name.clone(), quotas };
         match self.propose_as(act, body).await? {
             Applied::App(app) => {
                 self.limit_subscriptions(app, subscriptions).await.map_err(status::done_but)?;
                 self.set_unknown_ids(app, unknown_ids).await.map_err(status::done_but)?;
+                self.set_denied_publish(app, drops).await.map_err(status::done_but)?;
                 self.describe_app(app, name).await.map(Response::new)
             }
             other => Err(status::unexpected(&other)),
@@ -65,14 +67,17 @@ impl Apps for Services {
     ) -> Result<Response<admin::App>, Status> {
         let caller = self.gate.allow(&request, Scope::Admin)?;
         caller.everywhere()?;
-        let admin::UpdateAppRequest { name, quotas, unknown_ids } = request.into_inner();
+        let admin::UpdateAppRequest { name, quotas, unknown_ids, denied_publish } = request.into_inner();
         let name = validate::app_name(&name).to_owned();
         let app = self.app(&name).await?;
         let (subscriptions, unknown_ids) = (subscriptions(quotas)?, read_unknown_ids(unknown_ids)?);
+        let drops = self.read_denied_publish(denied_publish)?;
         let body = CommandBody::SetQuotas { app, change: change(quotas) };
-        self.commit_as(caller.act("app.update", &name, changes_in_words(quotas, unknown_ids)), body).await?;
+        self.commit_as(caller.act("app.update", &name, changes_in_words(quotas, unknown_ids, drops)), body)
+            .await?;
         self.limit_subscriptions(app, subscriptions).await.map_err(status::done_but)?;
         self.set_unknown_ids(app, unknown_ids).await.map_err(status::done_but)?;
+        self.set_denied_publish(app, drops).await.map_err(status::done_but)?;
         self.describe_app(app, name).await.map(Response::new)
     }
 
@@ -185,6 +190,26 @@ impl Services {
         self.commit(CommandBody::SetUnknownIds(app, setting)).await
     }
 
+    /// Whether the app is to drop denied publishes; `None`: no change.
+    fn read_denied_publish(&self, number: i32) -> Result<Option<bool>, Status> {
+        match admin::DeniedPublish::try_from(number) {
+            Ok(admin::DeniedPublish::Unspecified) => Ok(None),
+            Ok(_) if self.tables.level() < Level::RECOVERY => {
+                Err(status::upgrade_unfinished(Level::RECOVERY, ""))
+            }
+            Ok(setting) => Ok(Some(setting == admin::DeniedPublish::Drop)),
+            Err(_) => {
+                let why = format!("denied_publish is {number}: it must be 1 (DISCONNECT) or 2 (DROP)");
+                Err(invalid(Reason::FieldInvalid, "denied_publish", why))
+            }
+        }
+    }
+
+    async fn set_denied_publish(&self, app: AppId, drops: Option<bool>) -> Result<(), Status> {
+        let Some(drops) = drops else { return Ok(()) };
+        self.commit(CommandBody::SetDeniedPublish { app, drops }).await
+    }
+
     async fn describe_app(&self, app: AppId, name: String) -> Result<admin::App, Status> {
         let connections = self.control.connected_to(app).await;
         let AppRecord { quotas, subscriptions_max, terminals, stored_bytes } =
@@ -201,8 +226,21 @@ impl Services {
             UnknownIds::Skip => admin::UnknownIds::Skip,
             UnknownIds::Refuse => admin::UnknownIds::Refuse,
         };
-        let (quotas, unknown_ids) = (Some(quotas), unknown_ids.into());
-        Ok(admin::App { id: app.0, name, quotas, terminals, stored_bytes, connections, unknown_ids })
+        let denied_publish = match self.tables.drops_denied(app) {
+            true => admin::DeniedPublish::Drop,
+            false => admin::DeniedPublish::Disconnect,
+        };
+        let (quotas, unknown_ids, denied_publish) = (Some(quotas), unknown_ids.into(), denied_publish.into());
+        Ok(admin::App {
+            id: app.0,
+            name,
+            quotas,
+            terminals,
+            stored_bytes,
+            connections,
+            unknown_ids,
+            denied_publish,
+        })
     }
 }
 
@@ -239,7 +277,11 @@ fn change(quotas: Option<admin::Quotas>) -> QuotaChange {
     }
 }
 
-fn changes_in_words(quotas: Option<admin::Quotas>, unknown_ids: Option<UnknownIds>) -> String {
+fn changes_in_words(
+    quotas: Option<admin::Quotas>,
+    unknown_ids: Option<UnknownIds>,
+    drops: Option<bool>,
+) -> String {
     let quotas = quotas.unwrap_or_default();
     let quotas = audit::given([
         ("terminals", quotas.terminals),
@@ -254,7 +296,16 @@ fn changes_in_words(quotas: Option<admin::Quotas>, unknown_ids: Option<UnknownId
         Some(UnknownIds::Skip) => "unknown_ids=skip",
         Some(UnknownIds::Refuse) => "unknown_ids=refuse",
     };
-    format!("{quotas} {setting}").trim().to_owned()
+    let denied = match drops {
+        None => "",
+        Some(true) => "denied_publish=drop",
+        Some(false) => "denied_publish=disconnect",
+    };
+    [quotas.as_str(), setting, denied]
+        .into_iter()
+        .filter(|words| !words.is_empty())
+        .collect::<Vec<_>>()
+        .join(" ")
 }
 
 fn claims(request: &admin::IssueTokenRequest, app: Option<AppId>, now_s: u64) -> Result<ApiClaims, Status> {

@@ -35,7 +35,7 @@ impl Services {
         check_size(&asked)?;
         self.upgraded().await?;
         let (mut answer, mut retained) = (admin::ImportResponse::default(), Vec::new());
-        if asked.resubscribe && self.tables.level() < Level::RECOVERY {
+        if (asked.resubscribe || asked.drop_denied_publishes) && self.tables.level() < Level::RECOVERY {
             return Err(status::upgrade_unfinished(Level::RECOVERY, ""));
         }
         for (at, asked) in asked.retained.into_iter().enumerate() {
@@ -47,6 +47,10 @@ impl Services {
         answer.retained = retained.len() as u64;
         answer.has_bridges = Some(self.tables.bridges().iter().flatten().any(|bridge| bridge.app == app));
         let terminals = self.terminals_to_import(app, asked.terminals, asked.dry_run, &mut answer).await?;
+        if asked.drop_denied_publishes && !asked.dry_run && !self.tables.drops_denied(app) {
+            let act = caller.act("app.update", &name, "denied_publish=drop");
+            self.commit_as(act, CommandBody::SetDeniedPublish { app, drops: true }).await?;
+        }
         if asked.dry_run || (terminals.is_empty() && retained.is_empty()) {
             return Ok(answer);
         }

@@ -19,6 +19,7 @@ mod import;
 mod logins;
 mod page;
 pub(crate) mod pushes;
+mod spelling;
 mod terminals;
 pub(crate) mod validate;
 mod webhooks;

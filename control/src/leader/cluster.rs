@@ -6,8 +6,9 @@ use std::collections::BTreeMap;
 use cluster_proto::{
     LeaderMs, Level, NodeId,
     link::{LeaderControl, ListenerKind, Stats},
+    settings::publish_lifetime_ms,
 };
-use raft_store::{ClusterSettings, Tables};
+use raft_store::Tables;
 
 use super::{
     context::Context,
@@ -22,8 +23,8 @@ pub(super) const CONFIRMED_WITHIN_MS: u64 = raft_store::LED_WITHIN.as_millis() a
 
 #[derive(Debug)]
 pub(super) struct Cluster {
-    /// As the tables had them last.
-    agreed: (Level, ClusterSettings),
+    /// The level and the setting `publish-ttl`, as the tables had them last.
+    agreed: (Level, u64),
     /// When this node certainly led, last.
     confirmed_ms: Option<u64>,
     /// Where each edge was told that its terminals may go.
@@ -37,7 +38,7 @@ pub(super) struct Cluster {
 impl Cluster {
     pub(super) fn new(tables: &Tables) -> Self {
         Self {
-            agreed: (tables.level(), tables.settings()),
+            agreed: (tables.level(), tables.publish_ttl_ms()),
             confirmed_ms: None,
             peers: BTreeMap::new(),
             stats: BTreeMap::new(),
@@ -45,8 +46,9 @@ impl Cluster {
         }
     }
 
-    pub(super) fn settings(&self) -> &ClusterSettings {
-        &self.agreed.1
+    /// The time to live of a PUBLISH without expiry, in milliseconds.
+    pub(super) fn publish_ttl(&self, cx: &Context) -> u64 {
+        publish_lifetime_ms(self.agreed.1, cx.term.settings.ttl_max_ms)
     }
 
     /// On a new link an edge has been told nothing.
@@ -68,7 +70,7 @@ impl Cluster {
 
     /// Follows what the control group has agreed on.
     pub(super) fn follow_agreement(&mut self, cx: &mut Context, edges: &Edges, quotas: &mut AppQuotas) {
-        let (level, _) = std::mem::replace(&mut self.agreed, (cx.tables.level(), cx.tables.settings()));
+        let (level, _) = std::mem::replace(&mut self.agreed, (cx.tables.level(), cx.tables.publish_ttl_ms()));
         if level != self.agreed.0 {
             edges.iter().for_each(|(node, _)| self.tell_level(cx, edges, quotas, node));
         }
@@ -80,6 +82,10 @@ impl Cluster {
         cx.out.control(link, LeaderControl::Level(self.agreed.0));
         let frame = quotas.follow_subscriptions(cx, edges);
         cx.out.control(link, frame);
+        if self.agreed.0 >= Level::RECOVERY && edge.is_some_and(|edge| edge.speaks(Level::RECOVERY)) {
+            let frame = quotas.follow_dropping(cx, edges);
+            cx.out.control(link, frame);
+        }
     }
 
     /// Tells each edge where else its terminals may go, if that has changed.

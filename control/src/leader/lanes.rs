@@ -11,7 +11,7 @@ use cluster_proto::{
         RefuseReason, Subscribe, Unsubscribe,
     },
 };
-use raft_store::{Applied, ClusterSettings, Command, CommandBody, Refusal, Tables};
+use raft_store::{Applied, Command, CommandBody, Refusal, Tables};
 
 use super::{
     context::Context,
@@ -146,7 +146,7 @@ impl Lanes {
         cx: &mut Context,
         edges: &Edges,
         quotas: &mut AppQuotas,
-        agreed: &ClusterSettings,
+        default_ttl_ms: u64,
         link: LinkId,
         publish: Publish,
     ) {
@@ -165,7 +165,7 @@ impl Lanes {
                     message,
                     audience: Audience::Topic,
                     online: None,
-                    ttl_ms: ttl_ms.unwrap_or(agreed.ttl_default_ms).min(cx.term.settings.ttl_max_ms),
+                    ttl_ms: ttl_ms.map_or(default_ttl_ms, |asked| asked.min(cx.term.settings.ttl_max_ms)),
                     options: PushOptions::default(),
                     retained_ttl_ms: ttl_ms,
                     exchange,

@@ -159,7 +159,7 @@ impl Leader {
             Event::Session(link, request) => self.session(link, request),
             Event::Publish(link, publish) => {
                 self.lanes.chosen.follow(cx, edges.welcome_links());
-                self.lanes.publish(cx, edges, &mut self.quotas, self.cluster.settings(), link, publish);
+                self.lanes.publish(cx, edges, &mut self.quotas, self.cluster.publish_ttl(cx), link, publish);
             }
             Event::Receipts(link, receipts) => lanes::receipts(cx, edges, link, receipts),
             Event::Transient(link, transient) => {

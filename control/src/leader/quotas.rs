@@ -23,6 +23,8 @@ pub(super) struct AppQuotas {
     rates: BTreeMap<(AppId, Charge), TokenBucket>,
     /// As edges were told last.
     subscriptions: Vec<(AppId, u32)>,
+    /// The apps that drop denied publishes, as edges were told last.
+    dropping: Vec<AppId>,
 }
 
 impl AppQuotas {
@@ -66,6 +68,19 @@ impl AppQuotas {
         self.quotas = cx.tables.quotas();
         self.rates.retain(|(app, _), _| self.quotas.get(app).is_some_and(|quotas| quotas.pushes_per_s > 0));
         self.follow_subscriptions(cx, edges);
+        self.follow_dropping(cx, edges);
+    }
+
+    /// Tells the edges if other apps drop denied publishes than before. Returns the frame that lists these apps.
+    pub(super) fn follow_dropping(&mut self, cx: &mut Context, edges: &Edges) -> LeaderControl {
+        let apps = cx.tables.dropping_apps();
+        let frame = LeaderControl::DroppingApps(apps.clone());
+        if apps != self.dropping {
+            self.dropping = apps;
+            let told = edges.iter().filter(|(_, edge)| edge.speaks(Level::RECOVERY) && !edge.is_starting());
+            told.filter_map(|(_, edge)| edge.link).for_each(|link| cx.out.control(link, frame.clone()));
+        }
+        frame
     }
 
     /// Edges hold sessions to these quotas, filter by filter. Answers what they are.

@@ -82,6 +82,7 @@ impl Hub {
             }
             LeaderControl::PeerListeners(peers) => self.shared.set_peers(peers),
             LeaderControl::SubscriptionQuotas(quotas) => self.shared.set_subscription_quotas(quotas),
+            LeaderControl::DroppingApps(apps) => self.follow_dropping_apps(apps),
             LeaderControl::Level(level) => self.follow_level(level),
             LeaderControl::Drained(is_drained) => self.set_drained(is_drained),
             LeaderControl::SendAway(order) => self.send_away(order),
@@ -93,6 +94,12 @@ impl Hub {
             | LeaderControl::LifeOver(_)
             | LeaderControl::Resumed
             | LeaderControl::HeartbeatAck { .. } => {}
+        }
+    }
+
+    fn follow_dropping_apps(&mut self, apps: Vec<AppId>) {
+        if self.shared.set_dropping_apps(apps) {
+            self.ports.push_all(|| ToShard::DroppingAppsChanged);
         }
     }
 

@@ -64,6 +64,7 @@ impl Shard {
             Action::Deliver(delivery) => self.put_delivery(slot, &delivery),
             Action::Accept(incoming) => self.accept(slot, *incoming),
             Action::AppReceipts { request, receipts } => self.app_receipts(slot, request, receipts),
+            Action::PublishDenied { topic } => self.publish_denied(slot, &topic),
             Action::PubRel { request, packet_id } => self.pubrel(slot, request, packet_id),
             Action::Relay { message, expires_at_ms } => self.relay(slot, message, expires_at_ms),
             Action::Subscribe { request, subscriptions } => {

@@ -165,7 +165,11 @@ impl Shard {
             // Where the other edges are is told only to those who may use them.
             (Purpose::Connect, Ok(_)) if self.shared.is_refusing() => self.send_away(slot),
             (Purpose::Connect, result) => {
-                self.with_session(slot, |session, at, out| session.handle_authenticated(at, result, out));
+                let drops = result.as_ref().is_ok_and(|grant| self.shared.drops_denied(grant.app));
+                self.with_session(slot, |session, at, out| {
+                    session.drop_denied_publishes(drops);
+                    session.handle_authenticated(at, result, out);
+                });
             }
             (Purpose::Renew, result) => self.renewed(slot, result),
             (Purpose::Rules, Ok(grant)) => {

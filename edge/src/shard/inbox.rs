@@ -52,6 +52,7 @@ impl Shard {
             ToShard::UsersVoided(serials) => self.users_voided(serials.as_deref()),
             ToShard::Labels(no, labels) => self.labels_changed(no, &labels),
             ToShard::KeyRetired => self.key_retired(),
+            ToShard::DroppingAppsChanged => self.follow_dropping_apps(),
             ToShard::Revoked(app, terminal, issued_until) => self.revoked(app, terminal, issued_until),
             ToShard::Report(link) => self.report(link),
             ToShard::LinkLive(link) => self.link_live(link),

@@ -20,6 +20,7 @@
 mod act;
 mod admit;
 mod connection;
+mod denied;
 mod fanout;
 mod inbox;
 mod index;

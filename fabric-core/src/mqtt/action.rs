@@ -72,6 +72,11 @@ pub enum Action<M> {
         /// `None`: a report that means nothing, to be counted.
         receipts: Option<Box<AppReceipts>>,
     },
+    /// The terminal may not publish to the topic of a PUBLISH or of its will: count and log that.
+    PublishDenied {
+        /// Valid.
+        topic: Box<str>,
+    },
     /// A QoS 0 PUBLISH: show it to whoever subscribes, without an answer; a retained one is kept besides.
     Relay {
         /// Checked.

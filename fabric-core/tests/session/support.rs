@@ -98,6 +98,8 @@ impl Terminal {
     ) -> Vec<Out> {
         let (at, mut out) = (self.at(), Vec::new());
         input(&mut self.session, at, &mut out);
+        // It is only counted and logged.
+        out.retain(|action| !matches!(action, Action::PublishDenied { .. }));
         out
     }
 

@@ -5,16 +5,19 @@ use serde_json::json;
 
 use super::{
     Failure,
-    args::{AppCommand, QuotaArgs, UnknownIds},
+    args::{AppCommand, DeniedPublish, QuotaArgs, UnknownIds},
     client::{self, Client, Repeat},
+    level,
     output::{Out, table},
 };
 
 pub(super) async fn run(command: AppCommand, client: &mut Client, out: &mut Out) -> Result<(), Failure> {
     match command {
-        AppCommand::Create { name, quotas, unknown_ids } => {
-            let unknown_ids = to_proto(unknown_ids);
-            let request = admin::CreateAppRequest { name, quotas: Some(quotas.into()), unknown_ids };
+        AppCommand::Create { name, quotas, unknown_ids, denied_publish } => {
+            let (unknown_ids, denied_publish) =
+                (to_proto(unknown_ids), checked(denied_publish, client).await?);
+            let quotas = Some(quotas.into());
+            let request = admin::CreateAppRequest { name, quotas, unknown_ids, denied_publish };
             let app = client.call(Repeat::Same, request, |channel, request| async move {
                 client::apps(channel).create(request).await
             });
@@ -28,9 +31,11 @@ pub(super) async fn run(command: AppCommand, client: &mut Client, out: &mut Out)
             });
             show(&app.await?, out)
         }
-        AppCommand::Update { name, quotas, unknown_ids } => {
-            let unknown_ids = to_proto(unknown_ids);
-            let request = admin::UpdateAppRequest { name, quotas: Some(quotas.into()), unknown_ids };
+        AppCommand::Update { name, quotas, unknown_ids, denied_publish } => {
+            let (unknown_ids, denied_publish) =
+                (to_proto(unknown_ids), checked(denied_publish, client).await?);
+            let quotas = Some(quotas.into());
+            let request = admin::UpdateAppRequest { name, quotas, unknown_ids, denied_publish };
             let app = client.call(Repeat::Same, request, |channel, request| async move {
                 client::apps(channel).update(request).await
             });
@@ -47,19 +52,21 @@ pub(super) async fn run(command: AppCommand, client: &mut Client, out: &mut Out)
                 format!("app {name} is deleted; its name is free when everything of it is removed")
             })
         }
-        AppCommand::List => {
-            let request = admin::ListAppsRequest::default();
-            let answer = client.call(Repeat::Read, request, |channel, request| async move {
-                client::apps(channel).list(request).await
-            });
-            let apps = answer.await?.apps;
-            let json: Vec<_> = apps.iter().map(json).collect();
-            out.result(&json!({ "apps": json }), || {
-                let rows: Vec<_> = apps.iter().map(row).collect();
-                table(&["ID", "NAME", "TERMINALS", "CONNECTED", "STORED BYTES"], &rows)
-            })
-        }
+        AppCommand::List => list(client, out).await,
     }
+}
+
+async fn list(client: &mut Client, out: &mut Out) -> Result<(), Failure> {
+    let request = admin::ListAppsRequest::default();
+    let answer = client.call(Repeat::Read, request, |channel, request| async move {
+        client::apps(channel).list(request).await
+    });
+    let apps = answer.await?.apps;
+    let json: Vec<_> = apps.iter().map(json).collect();
+    out.result(&json!({ "apps": json }), || {
+        let rows: Vec<_> = apps.iter().map(row).collect();
+        table(&["ID", "NAME", "TERMINALS", "CONNECTED", "STORED BYTES"], &rows)
+    })
 }
 
 impl From<QuotaArgs> for admin::Quotas {
@@ -77,6 +84,21 @@ fn to_proto(setting: Option<UnknownIds>) -> i32 {
         Some(UnknownIds::Refuse) => admin::UnknownIds::Refuse,
     };
     setting.into()
+}
+
+/// The value for a request, unless the cluster would ignore it.
+async fn checked(setting: Option<DeniedPublish>, client: &mut Client) -> Result<i32, Failure> {
+    level::require_level_8(&[("--denied-publish", setting.is_some())], client).await?;
+    let setting = match setting {
+        None => admin::DeniedPublish::Unspecified,
+        Some(DeniedPublish::Disconnect) => admin::DeniedPublish::Disconnect,
+        Some(DeniedPublish::Drop) => admin::DeniedPublish::Drop,
+    };
+    Ok(setting.into())
+}
+
+fn denied_publish(app: &admin::App) -> &'static str {
+    if app.denied_publish() == admin::DeniedPublish::Drop { "drop" } else { "disconnect" }
 }
 
 /// A node older than 0.3.0 ignores the setting, and returns the app without it.
@@ -107,6 +129,7 @@ fn json(app: &admin::App) -> serde_json::Value {
         "connections": app.connections,
         "stored_bytes": app.stored_bytes,
         "unknown_ids": unknown_ids(app),
+        "denied_publish": denied_publish(app),
         "quotas": {
             "terminals": quotas.terminals(),
             "connections": quotas.connections(),
@@ -137,6 +160,9 @@ fn show(app: &admin::App, out: &mut Out) -> Result<(), Failure> {
             of("subscriptions a session", String::new(), quotas.subscriptions().into()),
         ];
         let setting = unknown_ids(app).map(|setting| format!("\nunknown ids: {setting}")).unwrap_or_default();
-        table(&[&app.name.to_uppercase(), "HAS", "MAY HAVE"], &rows) + &setting
+        table(&[&app.name.to_uppercase(), "HAS", "MAY HAVE"], &rows)
+            + &setting
+            + "\ndenied publish: "
+            + denied_publish(app)
     })
 }

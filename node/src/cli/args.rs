@@ -357,9 +357,12 @@ pub(super) struct SettingsArgs {
     /// Most pushes kept for one terminal; further ones are dropped (over-quota)
     #[arg(long, value_name = "N")]
     pub owed_per_terminal_max: Option<u64>,
-    /// How long pushes and wills stay deliverable that do not say
+    /// How long pushes stay deliverable that do not say
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     pub ttl_default: Option<Duration>,
+    /// How long a PUBLISH or will without expiry is kept; session: as long as the session that is owed it
+    #[arg(long, value_name = "DURATION|session", value_parser = super::settings::parse_publish_ttl)]
+    pub publish_ttl: Option<Duration>,
     /// Most retained messages of one app; 0: none
     #[arg(long, value_name = "N")]
     pub retained_max: Option<u64>,
@@ -771,6 +774,14 @@ pub(super) enum UnknownIds {
     Refuse,
 }
 
+#[derive(Clone, Copy, Debug, ValueEnum)]
+pub(super) enum DeniedPublish {
+    /// End the connection, unless MQTT 5 can refuse the message
+    Disconnect,
+    /// Drop the message and keep the connection, as mosquitto does
+    Drop,
+}
+
 #[derive(Debug, Subcommand)]
 pub(super) enum AppCommand {
     /// Adds an app
@@ -782,6 +793,9 @@ pub(super) enum AppCommand {
         /// What a push to a list does if some of its ids are not registered
         #[arg(long, value_name = "skip|refuse")]
         unknown_ids: Option<UnknownIds>,
+        /// What happens when a terminal publishes to a topic that it may not use
+        #[arg(long, value_name = "disconnect|drop")]
+        denied_publish: Option<DeniedPublish>,
     },
     /// What an app has, and how much it may have
     Get {
@@ -797,6 +811,9 @@ pub(super) enum AppCommand {
         /// What a push to a list does if some of its ids are not registered
         #[arg(long, value_name = "skip|refuse")]
         unknown_ids: Option<UnknownIds>,
+        /// What happens when a terminal publishes to a topic that it may not use
+        #[arg(long, value_name = "disconnect|drop")]
+        denied_publish: Option<DeniedPublish>,
     },
     /// Deletes an app and everything of it
     Delete {

@@ -87,6 +87,11 @@ pub(super) fn note(text: &str) {
     let _ = writeln!(io::stderr().lock(), "{}", harmless(text));
 }
 
+/// Shows the warnings of an answer beside the output.
+pub(super) fn warn(warnings: &[String]) {
+    warnings.iter().for_each(|warning| note(&format!("warning: {warning}")));
+}
+
 /// Whether a character commands a screen, or cannot be seen on it.
 pub(super) fn is_hidden(character: char) -> bool {
     character.is_control()

@@ -51,6 +51,7 @@ pub(super) async fn push(args: PushArgs, client: &mut Client, out: &mut Out) -> 
         skip_unknown: args.skip_unknown,
         ignore_opt_out: args.ignore_opt_out,
         late_audience: args.late_audience,
+        published: false,
         labels: labels(args.labels).map_err(Failure::Usage)?,
     };
     level::check_pushes([&request], client).await?;
@@ -64,6 +65,7 @@ pub(super) async fn push(args: PushArgs, client: &mut Client, out: &mut Out) -> 
         )),
         other => other,
     })?;
+    super::output::warn(&answer.warnings);
     let json = Pushed {
         push: answer.push,
         audience: answer.audience,
@@ -95,7 +97,8 @@ async fn dry_run(args: PushArgs, client: &mut Client, out: &mut Out) -> Result<(
     let answer = client.call(Repeat::Read, request, |channel, request| async move {
         client::pushes(channel).dry_run(request).await
     });
-    let admin::DryRunResponse { audience, sample, unknown, opted_out } = answer.await?;
+    let admin::DryRunResponse { audience, sample, unknown, opted_out, warnings } = answer.await?;
+    super::output::warn(&warnings);
     out.result(
         &json!({ "audience": audience, "sample": sample, "unknown": unknown, "opted_out": opted_out }),
         || {

@@ -40,7 +40,8 @@ pub(super) async fn register_all(
             let request = Request::from_parts(metadata, extensions, messages);
             client::terminals(channel).register_stream(request).await
         });
-    let admin::RegisterStreamResponse { registered, updated, stopped } = answer.await?;
+    let admin::RegisterStreamResponse { registered, updated, stopped, warnings } = answer.await?;
+    super::output::warn(&warnings);
     let stop = stopped.map(|admin::Stop { item, code, message, reason, .. }| {
         format!(
             "stopped at terminal {} of {total}: {}; those before it are registered, {registered} of them new, {updated} \

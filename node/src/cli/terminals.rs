@@ -90,6 +90,7 @@ async fn register(terminal: admin::NewTerminal, client: &mut Client, out: &mut O
         client::terminals(channel).register(request).await
     });
     let answer = answer.await?;
+    super::output::warn(&answer.warnings);
     out.result(&json!({ "terminal": id, "registered": answer.registered, "updated": answer.updated }), || {
         let what = if answer.registered == 1 { "is registered" } else { "was registered before" };
         format!("terminal {id} {what}")
@@ -133,7 +134,8 @@ async fn update(
     let answer = client.call(Repeat::Never, request, |channel, request| async move {
         client::terminals(channel).update(request).await
     });
-    let admin::UpdateTerminalsResponse { changed, left } = answer.await?;
+    let admin::UpdateTerminalsResponse { changed, left, warnings } = answer.await?;
+    super::output::warn(&warnings);
     out.result(&json!({ "changed": changed, "left": left }), || match left {
         0 => format!("{changed} terminals are changed"),
         left => format!("{changed} terminals are changed; {left} are not: they would have more than 64 tags"),

@@ -112,7 +112,7 @@ settings! {
     raft.snapshot_every: "Log entries between snapshots.";
     raft.log_keep: "Log entries kept behind a snapshot, so that a slow follower needs no snapshot; fewer if the log outgrows the tables or the disk is tight.";
 
-    push.ttl_default: "How long pushes and wills stay deliverable that do not say. The cluster begins with the leader's; then `carillon cluster settings` changes it.";
+    push.ttl_default: "How long pushes stay deliverable that do not say. The cluster begins with the leader's; then `carillon cluster settings` changes it.";
     push.ttl_max: "The longest a push may ask for.";
     push.owed_per_terminal_max: "Most pushes kept for one terminal; more are settled as dropped(over-quota). As ttl_default, a setting of the cluster.";
     push.retention: "How long the status of a settled push is kept.";

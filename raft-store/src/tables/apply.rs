@@ -30,7 +30,7 @@ use super::{
         ending, exchanges, subscribe, wills,
     },
     spanning::{
-        accept_push, admit, bridge_losses, bridges, edge_lives, import, log_out, purge, remove_app,
+        accept_push, admit, bridge_losses, bridges, edge_lives, import, log_out, purge, raise, remove_app,
         terminals, time,
     },
     storage::{error::StoreError, position::EntryPosition, txn::Txn},
@@ -85,7 +85,7 @@ fn body(txn: &mut Txn<'_>, origin: Option<&Origin>, body: CommandBody) -> Result
     match body {
         Audited { act, body } => audited(txn, origin, *act, *body),
         Nothing => Ok(Applied::Done),
-        Raise { level, settings } => cluster::raise(txn, level, settings),
+        Raise { level, settings } => raise::raise(txn, level, settings),
         ChangeSettings(change) => cluster::change_settings(txn, &change),
         Drain { node, rate, terminals, relies_on } => drains::drain(txn, node, rate, terminals, &relies_on),
         Undrain { node } => drains::undrain(txn, node),
@@ -103,6 +103,8 @@ fn body(txn: &mut Txn<'_>, origin: Option<&Origin>, body: CommandBody) -> Result
         SetQuotas { app, change } => quotas::set(txn, app, &change),
         SetSubscriptionQuota { app, most } => quotas::set_subscriptions(txn, app, most),
         SetUnknownIds(app, setting) => app::unknown_ids::set(txn, app, setting),
+        SetDeniedPublish { app, drops } => app::denied_publish::set(txn, app, drops),
+        SetPublishTtl(ttl_ms) => cluster::publish_ttl::set(txn, ttl_ms),
         Retain { message, ttl_ms } => retained::retain(txn, &message, ttl_ms),
         ExpireRetained { limit } => retained::expire(txn, limit),
         UpdateTerminals { app, terminals, change } => registry::change_labels(txn, app, &terminals, &change),

@@ -6,7 +6,7 @@ use cluster_proto::{
     Level, admin,
     limits::{OWED_PER_TERMINAL_MAX, PUSH_TTL_MAX},
 };
-use raft_store::{ClusterSettings, CommandBody, SettingsChange};
+use raft_store::{CommandBody, SettingsChange, Tables};
 use tonic::Status;
 
 use super::members::unfinished;
@@ -20,7 +20,7 @@ use crate::{
 impl Services {
     pub(super) async fn cluster_settings(&self) -> Result<admin::ClusterSettings, Status> {
         self.linearize().await?;
-        Ok(told(self.tables.settings()))
+        Ok(told(&self.tables))
     }
 
     pub(super) async fn change_settings(
@@ -28,30 +28,37 @@ impl Services {
         caller: &Caller,
         asked: admin::ClusterSettings,
     ) -> Result<admin::ClusterSettings, Status> {
-        if self.tables.level() < Level::SETTINGS {
+        let needed = if asked.publish_ttl_ms.is_some() { Level::RECOVERY } else { Level::SETTINGS };
+        if self.tables.level() < needed {
             let (members, replicas) = (self.group().members(), self.group().replicas());
             let waits_for = unfinished(self.tables.level(), &members, &replicas.borrow());
-            return Err(status::upgrade_unfinished(Level::SETTINGS, &waits_for));
+            return Err(status::upgrade_unfinished(needed, &waits_for));
         }
         let change = checked(&asked, self.ttl_max)?;
-        tracing::info!(?change, "change settings of the cluster");
+        tracing::info!(?change, asked.publish_ttl_ms, "change settings of the cluster");
         let what = audit::given([
             ("owed_per_terminal_max", change.owed_per_terminal_max),
             ("ttl_default_ms", change.ttl_default_ms),
             ("retained_max", change.retained_max),
             ("retained_bytes_max", change.retained_bytes_max),
+            ("publish_ttl_ms", asked.publish_ttl_ms),
         ]);
         self.commit_as(caller.act("cluster.settings", "", what), CommandBody::ChangeSettings(change)).await?;
-        Ok(told(self.tables.settings()))
+        if let Some(ttl_ms) = asked.publish_ttl_ms {
+            self.commit(CommandBody::SetPublishTtl(ttl_ms)).await.map_err(status::done_but)?;
+        }
+        Ok(told(&self.tables))
     }
 }
 
-fn told(settings: ClusterSettings) -> admin::ClusterSettings {
+fn told(tables: &Tables) -> admin::ClusterSettings {
+    let settings = tables.settings();
     admin::ClusterSettings {
         owed_per_terminal_max: Some(settings.owed_per_terminal_max),
         ttl_default_ms: Some(settings.ttl_default_ms),
         retained_max: Some(settings.retained_max),
         retained_bytes_max: Some(settings.retained_bytes_max),
+        publish_ttl_ms: Some(tables.publish_ttl_ms()),
     }
 }
 
@@ -65,6 +72,12 @@ fn checked(asked: &admin::ClusterSettings, ttl_max: Duration) -> Result<Settings
     let most = ttl_max.min(PUSH_TTL_MAX).as_millis();
     if asked.ttl_default_ms.is_some_and(|ms| ms == 0 || u128::from(ms) > most) {
         return invalid("ttl_default_ms", format!("must be 1 to {most} (push.ttl_max)"));
+    }
+    if asked.publish_ttl_ms.is_some_and(|ms| u128::from(ms) > most) {
+        return invalid(
+            "publish_ttl_ms",
+            format!("must be 1 to {most} (push.ttl_max), or 0 for as long as the session"),
+        );
     }
     Ok(SettingsChange {
         owed_per_terminal_max: asked.owed_per_terminal_max,

@@ -8,11 +8,13 @@ use std::{
 };
 
 use cluster_proto::{
-    AppId, Audience, PushId, Qos, TerminalSet,
+    AppId, Audience, PushId, PushKind, Qos, TerminalSet,
     admin::{self, PushResult},
     campaign::PushLabels,
     command::{AcceptPush, Terms},
     credential::Scope,
+    limits::SESSION_EXPIRY_MAX,
+    settings::publish_lifetime_ms,
 };
 use futures_util::{
     future::{MaybeDone, maybe_done},
@@ -41,7 +43,7 @@ use crate::{
     auth::{Caller, LastingCaller},
     intake::Handover,
     reason::{self, Reason},
-    services::{Services, audience, validate},
+    services::{Services, audience, spelling, validate},
     status,
 };
 
@@ -67,6 +69,7 @@ struct Accepting {
     qos: Qos,
     now_or_never: bool,
     named: Named,
+    warnings: Vec<String>,
     trace: PushTrace,
     commit: Option<Box<Span>>,
 }
@@ -120,7 +123,11 @@ impl Services {
         let unknown_ids = unknown::requested(request.refuse_unknown, request.skip_unknown)?;
         let is_late = request::terms(&request).is_late;
         let (labels, asked) = (request::labels(&request)?, Asked::of(&request));
+        let takes_publish_ttl = request.published && request.ttl_ms == 0 && !request.now_or_never;
         let mut accept = request::push(request, app, self.push_limits(qos_default), self.gate.now_ms())?;
+        if takes_publish_ttl {
+            accept.ttl_ms = self.publish_ttl_ms(accept.message.kind);
+        }
         self.reconcile(&asked, &mut accept).await?;
         if let Some(plan) = &mut accept.options.release {
             release::for_level(plan, self.tables.level());
@@ -148,6 +155,16 @@ impl Services {
         let Some(call) = &accept.idempotency else { return Err(conflict) };
         self.linearize().await?;
         if self.tables.knows_key(accept.message.app, &call.key) { Ok(()) } else { Err(conflict) }
+    }
+
+    /// The time to live of a push that passes on a PUBLISH without expiry.
+    fn publish_ttl_ms(&self, kind: PushKind) -> u64 {
+        let ttl_ms = publish_lifetime_ms(self.tables.publish_ttl_ms(), self.ttl_max.as_millis() as u64);
+        match kind {
+            PushKind::Topic => ttl_ms,
+            // It is owed to a terminal, and would outlive the session.
+            PushKind::Identity => ttl_ms.min(SESSION_EXPIRY_MAX.as_millis() as u64),
+        }
     }
 
     fn push_limits(&self, qos_default: Qos) -> PushLimits {
@@ -187,6 +204,7 @@ impl Services {
         let Checked { accept, terms, labels, trace } = checked;
         let (app, qos, commit) = (accept.message.app, accept.message.qos, trace.commit());
         let (named, now_or_never) = (Named::by(&accept.audience), terms.is_now_or_never);
+        let warnings = spelling::of_push(&self.tables, app, &accept.audience, &labels);
         let command = match terms {
             _ if !labels.0.is_empty() => CommandBody::AcceptLabelled(Box::new(accept), terms, labels),
             _ if terms.ignores_opt_out || terms.is_late => CommandBody::AcceptPushOn(accept, terms),
@@ -194,11 +212,11 @@ impl Services {
             _ => CommandBody::AcceptPush(accept),
         };
         let proposed = self.group().propose_all(&[Command::own(command)]);
-        Accepting { proposed, app, qos, now_or_never, named, trace, commit }
+        Accepting { proposed, app, qos, now_or_never, named, warnings, trace, commit }
     }
 
     async fn accepted(&self, caller: &Caller, push: Accepting) -> Result<admin::PushResponse, Status> {
-        let Accepting { proposed, app, qos, now_or_never, named, trace, commit } = push;
+        let Accepting { proposed, app, qos, now_or_never, named, warnings, trace, commit } = push;
         let answer = proposed.one().await.map_err(status::propose).and_then(|applied| {
             let Applied::Accepted { push, audience, repeated } = applied else {
                 return Err(status::unexpected(&applied));
@@ -208,7 +226,14 @@ impl Services {
             let qos =
                 repeated.then(|| self.tables.push(push)).flatten().map_or(qos, |first| first.message.qos);
             let online_only = now_or_never || qos == Qos::AtMostOnce;
-            Ok(admin::PushResponse { push: push.0, audience, repeated, online_only, unknown: Vec::new() })
+            Ok(admin::PushResponse {
+                push: push.0,
+                audience,
+                repeated,
+                online_only,
+                unknown: Vec::new(),
+                warnings,
+            })
         });
         commit.into_iter().for_each(|span| span.finish());
         trace.answered(answer.as_ref());

@@ -77,10 +77,12 @@ impl Pushes for Services {
         let mut trial = request::trial(request)?;
         unknown::apply_setting(&self.tables, app, unknown_ids, &mut trial.audience);
         let (named, kind) = (Named::by(&trial.audience), trial.audience.kind());
+        let warnings = super::spelling::of_push(&self.tables, app, &trial.audience, &Default::default());
         let meant = self.meant(app, trial.audience, trial.topic).await?;
         let answer = self.read_long(move |tables| admin::DryRunResponse {
             audience: meant.len(),
             sample: shown(tables, &spread(&meant, trial.sample).collect::<Vec<_>>()),
+            warnings,
             unknown: named.unknown(tables, app, None),
             opted_out: if kind == PushKind::Identity { tables.opted_out(app, &meant).len() } else { 0 },
         });

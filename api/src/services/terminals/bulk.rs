@@ -14,7 +14,7 @@ use tonic::Status;
 use crate::{
     auth::Caller,
     reason::Reason,
-    services::{Services, audience, validate},
+    services::{Services, audience, spelling, validate},
     status,
 };
 
@@ -48,6 +48,7 @@ impl Services {
             name,
             format_args!("{} of {}", labels(&change, &values), Text(&audience)),
         );
+        let warnings = spelling::of_update(&self.tables, app, &audience, &change, &values);
         let meant = self.meant(app, audience, String::new()).await?;
         let body = |terminals| {
             let change = LabelChange::clone(&change);
@@ -63,7 +64,7 @@ impl Services {
         };
         let size = StepSize { terminals: UPDATED_AT_ONCE, added: cost(&change.set) + cost(&values.add) };
         let (changed, left) = self.in_steps(act, &meant, size, "changed", body).await?;
-        Ok(admin::UpdateTerminalsResponse { changed, left })
+        Ok(admin::UpdateTerminalsResponse { changed, left, warnings })
     }
 
     pub(super) async fn delete_terminals(

@@ -22,7 +22,7 @@ use crate::{
     intake::{Handed, Handover, Intake, Reserved},
     reason::{self, Reason},
     services::{
-        Services,
+        Services, spelling,
         validate::{self, invalid, too_much},
     },
     status,
@@ -47,20 +47,25 @@ impl Services {
         let (services, all) = (self.clone(), request.terminals);
         validate::some("terminals", all.len())?;
         let check = move || Ok((services.check_all(app, &all)?, all));
-        let (first, all) = handover.intake.parse(encoded_len, check).await?;
+        let ((first, warning), all) = handover.intake.parse(encoded_len, check).await?;
         let len = all.len();
         let rest = all.into_iter().enumerate().skip(first.len()).map(encoded::terminal);
         let (_, registered) = self.register_all(app, len, first.into_iter().map(Ok).chain(rest)).await?;
-        Ok(admin::RegisterResponse { registered, updated: (len as u64).saturating_sub(registered) })
+        let updated = (len as u64).saturating_sub(registered);
+        Ok(admin::RegisterResponse { registered, updated, warnings: warning.into_iter().collect() })
     }
 
-    /// Returns the terminals of the first command.
-    fn check_all(&self, app: AppId, all: &[Bytes]) -> Result<Vec<NewTerminal>, Status> {
-        let mut checked =
-            all.iter().cloned().enumerate().map(|terminal| self.checked_terminal(app, terminal));
+    /// Returns the terminals of the first command, and the first warning.
+    fn check_all(&self, app: AppId, all: &[Bytes]) -> Result<(Vec<NewTerminal>, Option<String>), Status> {
+        let mut warning = None;
+        let mut checked = all.iter().cloned().enumerate().map(|terminal| {
+            let terminal = self.checked_terminal(app, terminal)?;
+            warning = warning.take().or_else(|| spelling::of_terminal(&terminal));
+            Ok::<_, Status>(terminal)
+        });
         let first = Chunk::next_of(&mut checked)?;
         checked.try_for_each(|terminal| terminal.map(drop))?;
-        Ok(first)
+        Ok((first, warning))
     }
 
     fn checked_terminal(&self, app: AppId, terminal: (usize, Bytes)) -> Result<NewTerminal, Status> {
@@ -137,7 +142,7 @@ impl Services {
                 },
             };
             let answer = run.finish(stopped).await;
-            let RegisterStreamResponse { registered, updated, ref stopped } = answer;
+            let RegisterStreamResponse { registered, updated, ref stopped, .. } = answer;
             tracing::info!(
                 app = name,
                 registered,
@@ -191,12 +196,25 @@ struct Run {
     in_flight: FuturesOrdered<Pin<Box<dyn Future<Output = Answer> + Send>>>,
     registered: u64,
     updated: u64,
+    /// The first one.
+    warning: Option<String>,
 }
 
 impl Run {
     fn new(services: Services, app: AppId, intake: Intake) -> Self {
         let (gathered, kept, in_flight) = Default::default();
-        Self { services, app, gathered, intake, kept, items: 0, in_flight, registered: 0, updated: 0 }
+        Self {
+            services,
+            app,
+            gathered,
+            intake,
+            kept,
+            items: 0,
+            in_flight,
+            registered: 0,
+            updated: 0,
+            warning: None,
+        }
     }
 
     async fn add(&mut self, terminals: Vec<Bytes>) -> Result<(), Box<Stop>> {
@@ -233,6 +251,7 @@ impl Run {
                 self.take(answer)?;
             }
         }
+        self.warning = self.warning.take().or_else(|| terminals.iter().find_map(spelling::of_terminal));
         // The command is encoded at once, so that no answer holds its terminals.
         let body = CommandBody::RegisterTerminals { app: self.app, terminals };
         let proposed = self.services.group().propose_all(&[Command::own(body)]);
@@ -271,7 +290,8 @@ impl Run {
             stops.extend(self.take(answer).err());
         }
         let stopped = stops.into_iter().min_by_key(|stop| stop.item).map(|stop| *stop);
-        RegisterStreamResponse { registered: self.registered, updated: self.updated, stopped }
+        let warnings = self.warning.take().into_iter().collect();
+        RegisterStreamResponse { registered: self.registered, updated: self.updated, stopped, warnings }
     }
 }
 

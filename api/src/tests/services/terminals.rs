@@ -230,7 +230,7 @@ async fn a_stream_of_terminals_is_registered_whole_and_a_repeated_one_updates() 
     let mut client = TerminalsClient::new(node.channel().await);
     for expected in [(5_678, 0), (0, 5_678)] {
         let answer = client.register_stream(streamed(&node, stream(5_678))).await.expect("register");
-        let admin::RegisterStreamResponse { registered, updated, stopped } = answer.into_inner();
+        let admin::RegisterStreamResponse { registered, updated, stopped, .. } = answer.into_inner();
         assert_eq!(((registered, updated), stopped), (expected, None));
     }
     assert_eq!(code(client.register_stream(streamed(&node, Vec::new())).await), Code::InvalidArgument);

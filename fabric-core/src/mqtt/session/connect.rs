@@ -101,6 +101,11 @@ impl<M: MessageHandle> Session<M> {
             if grant.login.is_none() && opening.client_id.as_ref().is_some_and(|id| *id != grant.terminal) {
                 return Err(Reason::NOT_AUTHORIZED);
             }
+            if self.cx.drops_denied
+                && let Some(will) = opening.will.take_if(|will| will::is_denied(will, &grant))
+            {
+                out.push(Action::PublishDenied { topic: will.topic.into() });
+            }
             let will = opening.will.take().map(|will| will::keep(*will, &grant)).transpose()?;
             Ok((grant, will.map(Box::new)))
         });

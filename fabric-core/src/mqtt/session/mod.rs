@@ -142,6 +142,8 @@ struct Context {
     problem_information: bool,
     /// It is another broker: see [`bridge`].
     is_bridge: bool,
+    /// See [`Session::drop_denied_publishes`].
+    drops_denied: bool,
     subscriptions_max: u32,
 }
 
@@ -165,6 +167,7 @@ impl<M: MessageHandle> Session<M> {
         let cx = Context {
             subscriptions_max: u32::try_from(config.subscriptions_max).unwrap_or(u32::MAX),
             is_bridge: false,
+            drops_denied: false,
             will_topic: None,
             config,
             version: ProtocolVersion::V311,
@@ -287,6 +290,11 @@ impl<M: MessageHandle> Session<M> {
     /// From now on it gets no more subscriptions than these. What it has beyond stays.
     pub fn limit_subscriptions(&mut self, most: usize) {
         self.cx.subscriptions_max = u32::try_from(most).unwrap_or(u32::MAX);
+    }
+
+    /// Whether from now on a PUBLISH or will that the terminal may not publish is dropped without ending the connection.
+    pub fn drop_denied_publishes(&mut self, drops: bool) {
+        self.cx.drops_denied = drops;
     }
 
     /// Bytes came that are no packet.

@@ -29,7 +29,7 @@ impl<M: MessageHandle> Live<M> {
         if publish.qos == Qos::AtMostOnce {
             // Neither version can refuse a QoS 0 PUBLISH: accepting it in silence would be a lie ([MQTT-3.3.5-2]
             // allows to close).
-            if let Some(reason) = refusal(cx, &publish) {
+            if let Some(reason) = reported_refusal(cx, &publish, out) {
                 return if reason.is_error() { Err(CloseCause::Peer(reason)) } else { Ok(()) };
             }
             match app_receipt::of_topic(&publish.topic) {
@@ -71,7 +71,7 @@ impl<M: MessageHandle> Live<M> {
             return Err(CloseCause::Peer(Reason::RECEIVE_MAXIMUM_EXCEEDED));
         }
         let (packet_id, qos, request) = (publish.packet_id, publish.qos, self.requests.next());
-        match refusal(cx, &publish) {
+        match reported_refusal(cx, &publish, out) {
             None if let Some(what) = app_receipt::of_topic(&publish.topic) => {
                 let ignored = self.report(cx, what, &publish, Some(request), out);
                 self.inbound.push(packet_id, qos, request, ignored);
@@ -230,6 +230,21 @@ fn check(publish: &Publish) -> Result<(), Reason> {
 
 fn check_topic(topic: &str) -> Result<(), Reason> {
     filter::validate_topic(topic).map_err(|_| Reason::TOPIC_NAME_INVALID)
+}
+
+/// As [`refusal`], and reports a denied topic. An app that drops such messages answers as mosquitto does: with success,
+/// unless MQTT 5 can be told in PUBACK or PUBREC.
+fn reported_refusal<M>(cx: &Context, publish: &Publish, out: &mut Vec<Action<M>>) -> Option<Reason> {
+    let reason = refusal(cx, publish)?;
+    if reason != Reason::NOT_AUTHORIZED && !filter::is_share_topic(&publish.topic) {
+        return Some(reason);
+    }
+    out.push(Action::PublishDenied { topic: publish.topic.as_str().into() });
+    Some(match cx.drops_denied {
+        false => reason,
+        true if cx.version.is_v5() && publish.qos != Qos::AtMostOnce => Reason::NOT_AUTHORIZED,
+        true => Reason::SUCCESS,
+    })
 }
 
 /// Why a PUBLISH goes no further: what MQTT 5 is told in PUBACK or PUBREC.

@@ -28,12 +28,16 @@ pub(super) fn check(will: &Will) -> Result<(), Reason> {
     Ok(())
 }
 
-/// The will as it is kept with the session; `Err`: this terminal may not publish it.
-pub(super) fn keep(will: Will, grant: &Grant) -> Result<Kept, Reason> {
-    if filter::is_sys_topic(&will.topic)
+/// Whether this terminal may not publish to the will's topic.
+pub(super) fn is_denied(will: &Will, grant: &Grant) -> bool {
+    filter::is_sys_topic(&will.topic)
         || filter::is_own_topic(&will.topic)
         || !grant.permissions.may_publish(&will.topic)
-    {
+}
+
+/// The will as it is kept with the session; `Err`: this terminal may not publish it.
+pub(super) fn keep(will: Will, grant: &Grant) -> Result<Kept, Reason> {
+    if is_denied(&will, grant) {
         return Err(Reason::NOT_AUTHORIZED);
     }
     let ttl_ms = will.expiry_s.map(|seconds| u64::from(seconds) * 1_000);

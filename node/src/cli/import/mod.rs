@@ -87,6 +87,9 @@ struct Told {
     terminals: Count,
     sessions: Count,
     queued: Count,
+    /// What the app's setting is changed to, because rules are imported.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    denied_publish: Option<&'static str>,
     left_out: Vec<String>,
 }
 
@@ -168,6 +171,13 @@ impl Told {
         };
         let taken = if self.dry_run { "WOULD BE TAKEN" } else { "TAKEN" };
         let mut lines = vec![table(&["", "FOUND", taken], &parts.map(row)).trim_end().to_owned()];
+        lines.extend(self.denied_publish.map(|setting| {
+            let gets = if self.dry_run { "would get" } else { "now has" };
+            format!(
+                "- The app {gets} --denied-publish {setting}: a device that publishes to a denied topic stays connected, \
+                 as at the old broker."
+            )
+        }));
         lines.extend(self.left_out.iter().map(|sentence| format!("- {sentence}")));
         lines.join("\n")
     }

@@ -16,6 +16,7 @@ use crate::cli::{
     Failure,
     audiences::written,
     client::{self, Client, Repeat, refused},
+    level,
 };
 
 /// Of one call, as the cluster takes them.
@@ -54,6 +55,10 @@ pub(super) async fn send(plan: Plan, dry_run: bool, client: &mut Client) -> Resu
     let Plan { access, retained, terminals, mut queued, left_out, now_s, sessions: options, .. } = plan;
     let mut told = Told { dry_run, left_out, ..Told::default() };
     check_queues(&queued, client).await?;
+    if !access.rules.is_empty() {
+        // Before the rules, so that these disconnect nobody.
+        drop_denied_publishes(&mut told, client).await?;
+    }
     access.send(&mut told, client).await?;
     let sessions = terminals.iter().filter(|terminal| terminal.session_expiry_s > 0).count();
     let found = [terminals.len(), sessions, retained.len()];
@@ -88,6 +93,22 @@ pub(super) async fn send(plan: Plan, dry_run: bool, client: &mut Client) -> Resu
         told.queued.taken = if dry_run { None } else { Some(push_all(pushes, client).await?) };
     }
     Ok(told)
+}
+
+/// mosquitto and EMQX keep the connection of a device that publishes what their rules deny, and devices rely on that.
+async fn drop_denied_publishes(told: &mut Told, client: &mut Client) -> Result<(), Failure> {
+    if !level::has_level_8(client).await? {
+        let sentence = "A device that publishes to a denied topic is disconnected. Once every control node has 0.3.0, \
+                        run `carillon app update NAME --denied-publish drop`.";
+        told.left_out.push(sentence.to_owned());
+        return Ok(());
+    }
+    let (app, dry_run) = (client.app.clone(), told.dry_run);
+    let request = admin::ImportRequest { app, dry_run, drop_denied_publishes: true, ..Default::default() };
+    let import = |channel, request| async move { client::apps(channel).import(request).await };
+    client.call(Repeat::Same, request, import).await?;
+    told.denied_publish = Some("drop");
+    Ok(())
 }
 
 /// Sentences about the terminals that have moved, that another user owns, and that are closed to users.
@@ -154,7 +175,14 @@ fn pushes(
             format!("{:x}", Sha256::new_with_prefix(push.encode_to_vec()).chain_update(number).finalize());
         let times = said.entry(digest.clone()).and_modify(|times| *times += 1).or_default();
         let idempotency_key = format!("import-{digest}-{times}");
-        admin::PushRequest { app: app.to_owned(), ttl_ms, idempotency_key, ignore_opt_out: true, ..push }
+        admin::PushRequest {
+            app: app.to_owned(),
+            ttl_ms,
+            idempotency_key,
+            ignore_opt_out: true,
+            published: true,
+            ..push
+        }
     };
     messages.iter().map(push).collect()
 }

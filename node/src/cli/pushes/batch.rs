@@ -240,7 +240,10 @@ impl Tally {
         let line = asked.line;
         if let Some(answer) = result.response.as_ref().filter(|_| code == Code::Ok) {
             self.accepted += 1;
-            let admin::PushResponse { push, audience, repeated, online_only, unknown } = answer;
+            let admin::PushResponse { push, audience, repeated, online_only, unknown, warnings } = answer;
+            warnings
+                .iter()
+                .for_each(|warning| crate::cli::output::note(&format!("line {line}: warning: {warning}")));
             let json = json!({ "line": line, "push": push, "audience": audience, "repeated": repeated, "online_only": online_only, "unknown": unknown });
             let only = if *online_only { ", if online" } else { "" };
             return out.result(&json, || {
@@ -323,6 +326,7 @@ fn of_line(line: Line, app: &str) -> Result<admin::PushRequest, String> {
         labels: line.labels.read()?,
         refuse_unknown: line.refuse_unknown,
         skip_unknown: line.skip_unknown,
+        published: false,
         ignore_opt_out: line.ignore_opt_out,
         topic: line.topic,
         payload: line.payload.into_bytes(),

@@ -1,5 +1,6 @@
 //! Apps: created, found and deleted.
 
+pub(super) mod denied_publish;
 pub(super) mod quotas;
 pub(super) mod unknown_ids;
 

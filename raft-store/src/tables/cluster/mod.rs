@@ -6,6 +6,7 @@ mod audit_pages;
 pub(super) mod drains;
 pub(super) mod edges;
 mod issuers;
+pub(super) mod publish_ttl;
 pub(super) mod refusals;
 pub(super) mod restoration;
 pub(super) mod revocations;
@@ -96,6 +97,9 @@ pub(super) fn change_settings(txn: &mut Txn<'_>, change: &SettingsChange) -> Res
     debug_assert!(txn.level() >= Level::SETTINGS, "no leader proposes it before");
     txn.effects.push(Effect::AgreementChanged);
     set(txn, txn.settings().changed(change));
+    if change.ttl_default_ms.is_some() && txn.level() >= Level::RECOVERY {
+        txn.put(keys::ttl_default_is_set(), &());
+    }
     Ok(Applied::Done)
 }
 

@@ -11,7 +11,6 @@
 use cluster_proto::{
     AppId, Level, TerminalId, TerminalNo, Will,
     command::PushOptions,
-    limits::PUSH_TTL_MAX,
     rows::{SessionRow, WillState},
 };
 
@@ -21,6 +20,7 @@ use crate::{
         Tables, app,
         audience::{self, About},
         backlog::{ROWS_PER_STEP_MAX, rows_of_push},
+        cluster::publish_ttl,
         push::accept,
         retained::{self, Live},
         storage::{db::Read as _, error::StoreError, keys, txn::Txn},
@@ -159,7 +159,7 @@ pub(super) fn publish(txn: &mut Txn<'_>, wills: impl IntoIterator<Item = Will>) 
         {
             tracing::warn!(app = %message.app, topic = message.topic, %refusal, "a will is not retained");
         }
-        let ttl_ms = ttl_ms.unwrap_or(txn.settings().ttl_default_ms).min(PUSH_TTL_MAX.as_millis() as u64);
+        let ttl_ms = publish_ttl::of_will(txn, ttl_ms)?;
         accept::push(txn, message, audience, ttl_ms, PushOptions::default(), accept::Call::default())?;
     }
     Ok(rows)

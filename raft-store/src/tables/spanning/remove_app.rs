@@ -159,7 +159,8 @@ fn remove_rest(txn: &mut Txn<'_>, app: AppId, limit: usize) -> Result<bool, Stor
         [keys::revocations(app), keys::former_nos(app), keys::receipts_of(app), keys::events_of(app)];
     let by_name =
         [keys::user(app, ""), keys::readmissions(app), keys::saved_audience(app, ""), keys::opt_outs(app)];
-    for all in of_terminals.into_iter().chain(by_name).chain([keys::owners(app), keys::owner_checks(app)]) {
+    let of_level_8 = [keys::owners(app), keys::owner_checks(app), keys::mixed_opt_outs(app)];
+    for all in of_terminals.into_iter().chain(by_name).chain(of_level_8) {
         let some = txn.keys(&all, left)?;
         left -= some.len();
         some.into_iter().for_each(|key| txn.delete(key));
@@ -179,6 +180,7 @@ fn finish(txn: &mut Txn<'_>, app: AppId, name: &str) -> Result<Applied, StoreErr
     }
     if txn.level() >= Level::RECOVERY {
         txn.delete(keys::unknown_ids(app));
+        txn.delete(keys::dropping_app(app));
         revocations::forget_app(txn, app)?;
     }
     txn.delete(keys::app_count(app));

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use cluster_proto::{AppId, TerminalNo, rows::Labels};
 use roaring::RoaringBitmap;
 
+use super::spellings;
 use crate::tables::{
     Tables,
     storage::{
@@ -52,6 +53,7 @@ pub(super) fn follow(
     before: &Labels,
     after: &Labels,
 ) -> Result<(), StoreError> {
+    spellings::follow_alias(txn, app, no, before.alias.as_deref(), after.alias.as_deref());
     let (before, after) = (rows(app, no, before), rows(app, no, after));
     for key in before.iter().filter(|key| !after.contains(key)) {
         txn.set_mut(key.clone())?.remove(no.0);

@@ -8,3 +8,4 @@ pub(crate) mod owners;
 pub(crate) mod registry;
 pub(super) mod revocations;
 pub(super) mod seen;
+mod spellings;

@@ -1,9 +1,13 @@
 //! The opt-out list of an app: names, which outlive terminals, and an index of the terminals that they mean now.
+//! From level 8 on, an alias on the list means all its [spellings].
+
+use std::collections::BTreeSet;
 
 use cluster_proto::{AppId, TerminalId, TerminalNo, TerminalSet, audience::OptOut, rows::TerminalRow};
+use fabric_core::unicode;
 use roaring::RoaringBitmap;
 
-use super::{labels, numbers};
+use super::{labels, numbers, spellings};
 use crate::{
     Applied, Refusal,
     tables::{
@@ -71,7 +75,7 @@ pub(crate) fn set(
         return Ok(Applied::Refused(Refusal::UnknownApp));
     }
     let (mut changed, mut concerned) = (0, RoaringBitmap::new());
-    for name in names {
+    for name in &if is_out { names.to_vec() } else { with_spellings(txn, app, names)? } {
         let key = keys::opt_out(app, name);
         match (txn.get(&key)?.is_some(), is_out) {
             (false, true) => txn.put(key, &()),
@@ -79,20 +83,16 @@ pub(crate) fn set(
             _ => continue,
         }
         changed += 1;
+        spellings::follow_opt_out(txn, app, name, is_out);
         match name {
             OptOut::Terminal(id) => {
                 concerned.extend(numbers::find(txn, app, id)?.filter(|no| no.is_registered()).map(|no| no.0));
             }
-            OptOut::Alias(alias) => {
-                let parts = labels::aliased(txn, app, std::slice::from_ref(alias))?;
-                parts.into_values().for_each(|part| concerned |= part);
-            }
+            OptOut::Alias(alias) => concerned |= aliased(txn, app, alias)?,
         }
     }
     if is_out {
-        for (block, part) in by_block(&std::mem::take(&mut concerned)) {
-            *txn.set_mut(keys::opted_out(app, block))? |= part;
-        }
+        add_to_index(txn, app, &std::mem::take(&mut concerned))?;
     }
     // Each may be on the list by its other name too.
     for no in concerned.iter().map(TerminalNo) {
@@ -106,6 +106,58 @@ pub(crate) fn set(
         count => txn.put(keys::opt_out_count(app), &count),
     }
     Ok(Applied::Changed { changed, full: 0, next: None })
+}
+
+/// The names, and every other spelling of their aliases that may be on the list.
+fn with_spellings(txn: &Txn<'_>, app: AppId, names: &[OptOut]) -> Result<Vec<OptOut>, StoreError> {
+    let (mut all, mut seen) = (Vec::new(), BTreeSet::new());
+    for name in names {
+        let OptOut::Alias(alias) = name else {
+            all.push(name.clone());
+            continue;
+        };
+        all.extend(spellings::computed(txn, alias).into_iter().map(OptOut::Alias));
+        if seen.insert(unicode::composed(alias)) {
+            all.extend(
+                spellings::mixed_opt_outs(txn, app, alias, usize::MAX)?.into_iter().map(OptOut::Alias),
+            );
+        }
+    }
+    Ok(all)
+}
+
+/// The terminals that have an alias, in any spelling.
+fn aliased(txn: &Txn<'_>, app: AppId, alias: &str) -> Result<RoaringBitmap, StoreError> {
+    let parts = labels::aliased(txn, app, &spellings::computed(txn, alias))?;
+    Ok(parts.into_values().fold(spellings::mixed_terminals(txn, app, alias)?, |all, part| all | part))
+}
+
+fn add_to_index(txn: &mut Txn<'_>, app: AppId, terminals: &RoaringBitmap) -> Result<(), StoreError> {
+    for (block, part) in by_block(terminals) {
+        *txn.set_mut(keys::opted_out(app, block))? |= part;
+    }
+    Ok(())
+}
+
+/// The cluster has reached level 8: the aliases that are on a list already get their other spellings.
+pub(crate) fn index_spellings(txn: &mut Txn<'_>) -> Result<(), StoreError> {
+    for app in txn.keys(&keys::apps(), usize::MAX)?.iter().filter_map(|key| keys::app_of(key)) {
+        let mut aliases = Vec::new();
+        txn.scan_prefix(&keys::opt_out(app, &OptOut::Alias(String::new())), &mut |key, _| {
+            if let Some(OptOut::Alias(alias)) = keys::opt_out_of(key)
+                && !alias.is_ascii()
+            {
+                aliases.push(alias);
+            }
+            Ok(true)
+        })?;
+        for alias in aliases {
+            let terminals = aliased(txn, app, &alias)?;
+            add_to_index(txn, app, &terminals)?;
+            spellings::follow_opt_out(txn, app, &OptOut::Alias(alias), true);
+        }
+    }
+    Ok(())
 }
 
 /// The id and alias that a terminal has from now on; absent: it is deleted.
@@ -124,7 +176,12 @@ pub(super) fn follow(
 fn index(txn: &mut Txn<'_>, app: AppId, no: TerminalNo, names: Names<'_>) -> Result<(), StoreError> {
     let mut is_out = false;
     if let Some((id, alias)) = names {
-        for name in [OptOut::Terminal(id.clone())].into_iter().chain(alias.cloned().map(OptOut::Alias)) {
+        let mut aliases = Vec::new();
+        if let Some(alias) = alias {
+            aliases = spellings::computed(txn, alias);
+            is_out = !spellings::mixed_opt_outs(txn, app, alias, 1)?.is_empty();
+        }
+        for name in aliases.into_iter().map(OptOut::Alias).chain([OptOut::Terminal(id.clone())]) {
             is_out |= txn.get(&keys::opt_out(app, &name))?.is_some();
         }
     }

@@ -44,6 +44,16 @@ pub(crate) fn unknown_ids_default() -> Key {
     Builder::new(tag::UNKNOWN_IDS).done()
 }
 
+/// app: it drops denied publishes.
+pub(crate) fn dropping_app(app: AppId) -> Key {
+    Builder(dropping_apps()).u32(app.0).done()
+}
+
+/// All of them.
+pub(crate) fn dropping_apps() -> Key {
+    Builder::new(tag::DROPS_DENIED).done()
+}
+
 /// name → app.
 pub(crate) fn app_name(name: &str) -> Key {
     Builder::new(tag::APP_NAME).tail(name)

@@ -1,6 +1,6 @@
 //! Keys of what decides whom pushes reach.
 
-use cluster_proto::{AppId, PushId, TerminalId, audience::OptOut, campaign::PushLabel};
+use cluster_proto::{AppId, PushId, TerminalId, TerminalNo, audience::OptOut, campaign::PushLabel};
 
 use super::{Builder, Key, tag};
 
@@ -44,6 +44,26 @@ pub(crate) fn opt_out_count(app: AppId) -> Key {
 /// (app, block) → the registered terminals that the list means.
 pub(crate) fn opted_out(app: AppId, block: u16) -> Key {
     Builder::new(tag::OPTED_OUT).u32(app.0).u16(block).done()
+}
+
+/// (app, composed alias, no): the terminal has this alias in a mixed spelling.
+pub(crate) fn mixed_alias(app: AppId, composed: &str, no: TerminalNo) -> Key {
+    Builder(mixed_aliases(app, composed)).u32(no.0).done()
+}
+
+/// All of one alias.
+pub(crate) fn mixed_aliases(app: AppId, composed: &str) -> Key {
+    Builder::new(tag::MIXED_ALIAS).u32(app.0).text(composed).done()
+}
+
+/// (app, composed alias, spelling): the opt-out list has this mixed spelling. An empty one gives the prefix of all.
+pub(crate) fn mixed_opt_out(app: AppId, composed: &str, spelling: &str) -> Key {
+    Builder(mixed_opt_outs(app)).text(composed).tail(spelling)
+}
+
+/// All of an app.
+pub(crate) fn mixed_opt_outs(app: AppId) -> Key {
+    Builder::new(tag::MIXED_OPT_OUT).u32(app.0).done()
 }
 
 /// app: all its tags.

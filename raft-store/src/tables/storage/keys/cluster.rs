@@ -83,3 +83,13 @@ pub(crate) fn edge_refused(edge: NodeId, lane: u8) -> Key {
 pub(crate) fn edge_of(key: &[u8]) -> Option<NodeId> {
     time_of(key).map(NodeId)
 }
+
+/// The setting `publish-ttl`, once it is set.
+pub(crate) fn publish_ttl() -> Key {
+    Builder::new(tag::PUBLISH_TTL).u8(0).done()
+}
+
+/// An operator has set `ttl-default`.
+pub(crate) fn ttl_default_is_set() -> Key {
+    Builder::new(tag::PUBLISH_TTL).u8(1).done()
+}

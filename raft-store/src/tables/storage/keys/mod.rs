@@ -211,6 +211,10 @@ mod tag {
     pub(super) const OWNER: u8 = 0xa7;
     pub(super) const OWNER_CHECK: u8 = 0xa8;
     pub(super) const BRIDGE_RECORD: u8 = 0xa9;
+    pub(super) const PUBLISH_TTL: u8 = 0xaa;
+    pub(super) const DROPS_DENIED: u8 = 0xab;
+    pub(super) const MIXED_ALIAS: u8 = 0xac;
+    pub(super) const MIXED_OPT_OUT: u8 = 0xad;
 }
 
 struct Builder(Key);

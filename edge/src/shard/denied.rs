@@ -1,0 +1,20 @@
+//! Messages for topics that their terminal may not publish to.
+
+use super::Shard;
+
+impl Shard {
+    /// Gives every connection the present setting of its app. New connections get it when they are authenticated.
+    pub(super) fn follow_dropping_apps(&mut self) {
+        for (_, connection) in &mut self.connections {
+            let drops = connection.session.grant().is_some_and(|grant| self.shared.drops_denied(grant.app));
+            connection.session.drop_denied_publishes(drops);
+        }
+    }
+
+    pub(super) fn publish_denied(&mut self, slot: u32, topic: &str) {
+        let connection = self.connections.get(slot as usize);
+        if let Some(grant) = connection.and_then(|connection| connection.session.grant()) {
+            self.notices.publish_denied(self.now_ms, grant, topic, self.shared.drops_denied(grant.app));
+        }
+    }
+}

@@ -1,0 +1,25 @@
+//! Raising the level, with the indexes that the new level needs.
+
+use cluster_proto::{Level, settings::ClusterSettings};
+
+use crate::{
+    Applied,
+    tables::{
+        cluster,
+        storage::{error::StoreError, txn::Txn},
+        terminal::opt_out,
+    },
+};
+
+pub(crate) fn raise(
+    txn: &mut Txn<'_>,
+    level: Level,
+    settings: ClusterSettings,
+) -> Result<Applied, StoreError> {
+    let before = txn.level();
+    let answer = cluster::raise(txn, level, settings)?;
+    if before < Level::RECOVERY && level >= Level::RECOVERY {
+        opt_out::index_spellings(txn)?;
+    }
+    Ok(answer)
+}
