@@ -4,7 +4,10 @@
 mod support;
 mod world;
 
-use cluster_proto::{Level, NodeId, credential::SigningKey, settings::UnknownIds};
+use cluster_proto::{
+    AppId, Level, NodeId, audience::OptOut, command::NewTerminal, credential::SigningKey, fleet::FleetChange,
+    settings::UnknownIds,
+};
 use raft_store::{
     Applied, ClusterSettings, Command, CommandBody, Effect, MembershipError, Options, ProposeError,
     SettingsChange,
@@ -144,4 +147,55 @@ fn the_setting_for_unknown_ids_belongs_to_one_app_and_is_removed_with_it() {
         store.apply(CommandBody::RemoveApp { app, limit: 100 });
     }
     assert_eq!(store.tables.rows_by_tag().unwrap()[&0x9b], 1, "only the default is left");
+}
+
+#[test]
+fn a_publish_outlives_the_default_time_to_live_from_level_8_unless_that_was_changed() {
+    let usual = ClusterSettings::default();
+    for (settings, at_level_8) in [(usual, 0), (OWN, OWN.ttl_default_ms)] {
+        let mut store = Store::with(settings);
+        store.apply(raise(settings));
+        assert_eq!(store.tables.publish_ttl_ms(), settings.ttl_default_ms);
+        store.apply(CommandBody::Raise { level: Level::RECOVERY, settings });
+        assert_eq!(store.tables.publish_ttl_ms(), at_level_8);
+        store.apply(CommandBody::SetPublishTtl(5));
+        assert_eq!(store.reopened().tables.publish_ttl_ms(), 5);
+    }
+}
+
+#[test]
+fn an_opt_out_of_level_7_holds_for_the_other_spelling_from_level_8() {
+    let (mut store, app) = (raised_through(&[Level::SETTINGS], false), AppId::DEFAULT);
+    let terminal =
+        |(n, alias): (u32, &str)| NewTerminal { id: world::id(n), tags: None, alias: Some(alias.into()) };
+    let terminals = (0..).zip(["Zo\u{eb}", "Zoe\u{308}", "Zoe"]).map(terminal).collect();
+    store.apply(CommandBody::RegisterTerminals { app, terminals });
+    let names = vec![OptOut::Alias("Zo\u{eb}".to_owned())];
+    store.apply(CommandBody::Fleet(FleetChange::SetOptOuts { app, names, is_out: true }));
+    let all = world::store::set(0..9);
+    assert_eq!(store.tables.opted_out(app, &all).len(), 1, "as a member of 0.2.0 applies it");
+    store.apply(CommandBody::Raise { level: Level::RECOVERY, settings: OWN });
+    assert_eq!(store.tables.opted_out(app, &all).len(), 2);
+}
+
+#[test]
+fn a_deleted_app_leaves_no_setting_for_denied_publishes_and_no_spellings() {
+    let mut store = raised_through(&[Level::RECOVERY], false);
+    let (app, mixed) = (store.tables.app_by_name("late").unwrap(), "\u{ea}\u{323}".to_owned());
+    let terminals = vec![NewTerminal { id: world::id(1), tags: None, alias: Some(mixed.clone()) }];
+    store.apply(CommandBody::RegisterTerminals { app, terminals });
+    store.apply(CommandBody::Fleet(FleetChange::SetOptOuts {
+        app,
+        names: vec![OptOut::Alias(mixed)],
+        is_out: true,
+    }));
+    store.apply(CommandBody::SetDeniedPublish { app, drops: true });
+    let has_rows =
+        |store: &Store| [0xab, 0xac, 0xad].map(|tag| store.tables.rows_by_tag().unwrap().contains_key(&tag));
+    assert_eq!((store.tables.dropping_apps(), has_rows(&store)), (vec![app], [true; 3]));
+    store.apply(CommandBody::DeleteApp { app });
+    while !store.tables.apps_being_removed().is_empty() {
+        store.apply(CommandBody::RemoveApp { app, limit: 100 });
+    }
+    assert_eq!(has_rows(&store), [false; 3]);
 }

@@ -6,6 +6,7 @@ mod bridge_tls;
 mod bridges;
 mod certificates;
 mod events;
+mod habits;
 mod imported_rules;
 mod leaving;
 mod mosquitto;

@@ -59,6 +59,8 @@ impl Generator {
                 };
                 let bodies = [CommandBody::SetUnknownIds(app, setting), CommandBody::Restoration(change)];
                 batch.commands.extend(bodies.map(Command::own));
+                let drops = self.index.is_multiple_of(32);
+                batch.commands.push(Command::own(CommandBody::SetDeniedPublish { app, drops }));
                 batch.commands.push(Command::own(super::logins::user_rules(self.index / 16)));
                 batch.commands.push(Command::own(super::logins::owners(self.index / 16)));
                 batch.commands.push(Command::own(super::reach::bridge_of_level_8(self.index / 16)));
