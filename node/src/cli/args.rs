@@ -361,7 +361,7 @@ pub(super) struct SettingsArgs {
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     pub ttl_default: Option<Duration>,
     /// How long a PUBLISH or will without expiry is kept; session: as long as the session that is owed it
-    #[arg(long, value_name = "DURATION|session", value_parser = super::settings::parse_publish_ttl)]
+    #[arg(long, value_name = "DURATION|session", value_parser = parse_publish_ttl)]
     pub publish_ttl: Option<Duration>,
     /// Most retained messages of one app; 0: none
     #[arg(long, value_name = "N")]
@@ -369,6 +369,19 @@ pub(super) struct SettingsArgs {
     /// Most bytes of these
     #[arg(long, value_name = "SIZE", value_parser = parse_size)]
     pub retained_bytes_max: Option<u64>,
+}
+
+/// Zero stands for `session`, as in the API.
+fn parse_publish_ttl(text: &str) -> Result<Duration, String> {
+    if text == "session" {
+        return Ok(Duration::ZERO);
+    }
+    match parse_duration(text) {
+        Ok(Duration::ZERO) => {
+            Err("nothing could be delivered in no time: give a longer one, or session".to_owned())
+        }
+        parsed => parsed.map_err(|why| format!("{why}; or session")),
+    }
 }
 
 /// What a credential allows.

@@ -12,7 +12,7 @@ use super::{
     level,
     output::{Out, table},
 };
-use crate::config::{parse_duration, print_duration, print_size};
+use crate::config::{print_duration, print_size};
 
 /// Shows them; with values, changes these first.
 pub(super) async fn run(args: SettingsArgs, client: &mut Client, out: &mut Out) -> Result<(), Failure> {
@@ -31,19 +31,6 @@ pub(super) async fn run(args: SettingsArgs, client: &mut Client, out: &mut Out) 
         answer.await?
     };
     show(&settings, out)
-}
-
-/// Zero stands for `session`, as in the API.
-pub(super) fn parse_publish_ttl(text: &str) -> Result<Duration, String> {
-    if text == "session" {
-        return Ok(Duration::ZERO);
-    }
-    match parse_duration(text) {
-        Ok(Duration::ZERO) => {
-            Err("nothing could be delivered in no time: give a longer one, or session".to_owned())
-        }
-        parsed => parsed.map_err(|why| format!("{why}; or session")),
-    }
 }
 
 impl SettingsArgs {

@@ -101,9 +101,7 @@ fn body(txn: &mut Txn<'_>, origin: Option<&Origin>, body: CommandBody) -> Result
         CreateApp { name, quotas } => app::create(txn, name, quotas),
         DeleteApp { app } => app::delete(txn, app),
         SetQuotas { app, change } => quotas::set(txn, app, &change),
-        SetSubscriptionQuota { app, most } => quotas::set_subscriptions(txn, app, most),
-        SetUnknownIds(app, setting) => app::unknown_ids::set(txn, app, setting),
-        SetDeniedPublish { app, drops } => app::denied_publish::set(txn, app, drops),
+        SetSubscriptionQuota { .. } | SetUnknownIds(..) | SetDeniedPublish { .. } => app_setting(txn, body),
         SetPublishTtl(ttl_ms) => cluster::publish_ttl::set(txn, ttl_ms),
         Retain { message, ttl_ms } => retained::retain(txn, &message, ttl_ms),
         ExpireRetained { limit } => retained::expire(txn, limit),
@@ -139,6 +137,17 @@ fn body(txn: &mut Txn<'_>, origin: Option<&Origin>, body: CommandBody) -> Result
         EdgeStarted { edge, incarnation } => edge_lives::started(txn, edge, incarnation),
         EdgeEnded { edge, incarnation } => edge_lives::ended(txn, edge, incarnation),
         SetTime { ahead_ms, limit } => time::set(txn, ahead_ms, limit),
+    }
+}
+
+/// The commands that change one setting of an app.
+fn app_setting(txn: &mut Txn<'_>, body: CommandBody) -> Result<Applied, StoreError> {
+    use CommandBody::*;
+    match body {
+        SetSubscriptionQuota { app, most } => quotas::set_subscriptions(txn, app, most),
+        SetUnknownIds(app, setting) => app::unknown_ids::set(txn, app, setting),
+        SetDeniedPublish { app, drops } => app::denied_publish::set(txn, app, drops),
+        _ => unreachable!("only these three commands are passed here"),
     }
 }
 
