@@ -399,6 +399,15 @@ pub enum CommandBody {
     Mark,
     /// Records which retained messages a session is still to get.
     RetainedLeft(crate::link::RetainedLeft),
+    /// Sets how long a PUBLISH or will without expiry is kept, in milliseconds; 0: as long as the session that is owed it.
+    SetPublishTtl(u64),
+    /// Sets what happens when a terminal of an app publishes to a topic that it may not use.
+    SetDeniedPublish {
+        /// Whose setting.
+        app: AppId,
+        /// The message is dropped and the connection stays.
+        drops: bool,
+    },
 }
 
 impl CommandBody {
@@ -478,10 +487,9 @@ impl CommandBody {
             Self::Events(_) => Level::SETTINGS,
             Self::AcceptPushNow(_) | Self::AcceptPushOn(..) | Self::AcceptLabelled(..) => Level::SETTINGS,
             Self::SetTime { .. } | Self::ReleaseReached(_) => Level::SETTINGS,
-            Self::SetUnknownIds(..) => Level::RECOVERY,
-            Self::SkipWebhookItem { .. } => Level::RECOVERY,
-            Self::Restoration(_) => Level::RECOVERY,
+            Self::SetUnknownIds(..) | Self::SkipWebhookItem { .. } | Self::Restoration(_) => Level::RECOVERY,
             Self::Relay { .. } | Self::Mark | Self::RetainedLeft(_) => Level::RECOVERY,
+            Self::SetPublishTtl(_) | Self::SetDeniedPublish { .. } => Level::RECOVERY,
         }
     }
 }

@@ -30,7 +30,7 @@ use super::{
         ending, exchanges, subscribe, wills,
     },
     spanning::{
-        accept_push, admit, bridge_losses, bridges, edge_lives, import, log_out, purge, remove_app,
+        accept_push, admit, bridge_losses, bridges, edge_lives, import, log_out, purge, raise, remove_app,
         terminals, time,
     },
     storage::{error::StoreError, position::EntryPosition, txn::Txn},
@@ -85,7 +85,7 @@ fn body(txn: &mut Txn<'_>, origin: Option<&Origin>, body: CommandBody) -> Result
     match body {
         Audited { act, body } => audited(txn, origin, *act, *body),
         Nothing | Mark => Ok(Applied::Done),
-        Raise { level, settings } => cluster::raise(txn, level, settings),
+        Raise { level, settings } => raise::raise(txn, level, settings),
         ChangeSettings(change) => cluster::change_settings(txn, &change),
         Drain { node, rate, terminals, relies_on } => drains::drain(txn, node, rate, terminals, &relies_on),
         Undrain { node } => drains::undrain(txn, node),
@@ -101,8 +101,8 @@ fn body(txn: &mut Txn<'_>, origin: Option<&Origin>, body: CommandBody) -> Result
         CreateApp { name, quotas } => app::create(txn, name, quotas),
         DeleteApp { app } => app::delete(txn, app),
         SetQuotas { app, change } => quotas::set(txn, app, &change),
-        SetSubscriptionQuota { app, most } => quotas::set_subscriptions(txn, app, most),
-        SetUnknownIds(app, setting) => app::unknown_ids::set(txn, app, setting),
+        SetSubscriptionQuota { .. } | SetUnknownIds(..) | SetDeniedPublish { .. } => app_setting(txn, body),
+        SetPublishTtl(ttl_ms) => cluster::publish_ttl::set(txn, ttl_ms),
         Retain { message, ttl_ms } => retained::retain(txn, &message, ttl_ms),
         Relay { message, ttl_ms } => super::spanning::relay::relay(txn, message, ttl_ms),
         ExpireRetained { limit } => retained::expire(txn, limit),
@@ -149,6 +149,17 @@ fn webhook(txn: &mut Txn<'_>, body: CommandBody) -> Result<Applied, StoreError> 
         AdvanceWebhook { app, generation, place, is_gone } => advance(txn, app, generation, place, is_gone),
         SkipWebhookItem { app, generation, place, item } => webhooks::skip(txn, app, generation, place, item),
         _ => unreachable!("not a command of a webhook"),
+    }
+}
+
+/// The commands that change one setting of an app.
+fn app_setting(txn: &mut Txn<'_>, body: CommandBody) -> Result<Applied, StoreError> {
+    use CommandBody::*;
+    match body {
+        SetSubscriptionQuota { app, most } => quotas::set_subscriptions(txn, app, most),
+        SetUnknownIds(app, setting) => app::unknown_ids::set(txn, app, setting),
+        SetDeniedPublish { app, drops } => app::denied_publish::set(txn, app, drops),
+        _ => unreachable!("only these three commands are passed here"),
     }
 }
 

@@ -146,6 +146,8 @@ struct Context {
     problem_information: bool,
     /// It is another broker: see [`bridge`].
     is_bridge: bool,
+    /// See [`Session::drop_denied_publishes`].
+    drops_denied: bool,
     subscriptions_max: u32,
 }
 
@@ -169,6 +171,7 @@ impl<M: MessageHandle> Session<M> {
         let cx = Context {
             subscriptions_max: u32::try_from(config.subscriptions_max).unwrap_or(u32::MAX),
             is_bridge: false,
+            drops_denied: false,
             will_topic: None,
             config,
             version: ProtocolVersion::V311,
@@ -303,6 +306,11 @@ impl<M: MessageHandle> Session<M> {
         if let Stage::Live(live) = &mut self.stage {
             live.keep_alive.progress(now_ms, bytes);
         }
+    }
+
+    /// Whether from now on a PUBLISH or will that the terminal may not publish is dropped without ending the connection.
+    pub fn drop_denied_publishes(&mut self, drops: bool) {
+        self.cx.drops_denied = drops;
     }
 
     /// Bytes came that are no packet.
