@@ -54,6 +54,8 @@ missing_packages() {
   command -v openssl >/dev/null || echo openssl
   command -v mosquitto_sub >/dev/null || echo mosquitto-clients
   command -v mosquitto_passwd >/dev/null || echo mosquitto
+  PATH=$PATH:/usr/sbin command -v haproxy >/dev/null || echo haproxy
+  [ -f /usr/include/bearssl.h ] || [ -f /usr/include/bearssl/bearssl.h ] || echo libbearssl-dev
   command -v curl          >/dev/null || echo curl
   command -v jq            >/dev/null || echo jq
   command -v python3       >/dev/null || echo python3
@@ -97,7 +99,7 @@ install_packages() {
     || fail "apt-get install failed for: ${packages[*]}"
   for package in "${packages[@]}"; do
     case $package in
-      flashmq | mosquitto | nats-server | nginx | prometheus | prosody) stop_service "$package" "${as_root[@]}" ;;
+      flashmq | haproxy | mosquitto | nats-server | nginx | prometheus | prosody) stop_service "$package" "${as_root[@]}" ;;
     esac
   done
 }

@@ -277,7 +277,7 @@ pub(crate) fn chain(error: &dyn std::error::Error) -> String {
         text = format!("{text}: {error}");
         cause = error.source();
     }
-    text
+    net::tls::plain(&text)
 }
 
 #[cfg(test)]

@@ -47,7 +47,7 @@ impl CertificateFiles {
 
     pub(crate) fn load(&self) -> anyhow::Result<Loaded> {
         let (tls, certificates) = self.read()?;
-        Ok(Loaded { config: config(&tls)?, certificates })
+        Ok(Loaded { config: config(&tls)?, certificates, terminals: None })
     }
 }
 
@@ -72,7 +72,7 @@ impl std::fmt::Debug for ServerTls {
 
 /// Certificates that cannot be used: which, and why.
 #[derive(Debug, thiserror::Error)]
-#[error("the {0} cannot be used: {1}; `carillon certs` makes certificates that can")]
+#[error("the {0} cannot be used: {why}; `carillon certs` makes certificates that can", why = net::tls::plain(.1))]
 pub(crate) struct TlsError(&'static str, String);
 
 /// Client certificates are optional: nodes and operators have one, back-ends have tokens.

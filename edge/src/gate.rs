@@ -22,8 +22,13 @@ use std::{
 use cluster_proto::EdgeMs;
 use fabric_core::token_bucket::{Rate, TokenBucket};
 use metrics::counter;
+use net::tls::{Cause, Failure};
 
-use crate::{listener::Kind, metrics::TURNED_AWAY, notices::Notice};
+use crate::{
+    listener::Kind,
+    metrics::{TLS_FAILURES, TURNED_AWAY},
+    notices::Notice,
+};
 
 /// Addresses remembered. Beyond, new ones share the rate of one address.
 const ADDRESSES_MAX: usize = 64 * 1024;
@@ -80,7 +85,7 @@ pub(crate) enum Turned {
 
 impl Turned {
     /// The label of the metric.
-    fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::ConnectRate => "connect-rate",
             Self::Handshakes => "handshakes",
@@ -114,6 +119,7 @@ struct State {
     listeners: [Option<TokenBucket>; Kind::COUNT],
     addresses: Addresses,
     notices: HashMap<(Kind, Turned), Notice>,
+    tls_notices: HashMap<(Kind, Cause), Notice>,
 }
 
 /// A connection on its way through its handshakes. Dropped when they are done.
@@ -176,6 +182,18 @@ impl Gate {
         } else {
             tracing::info!(listener, reason, peer, silent, "a connection fails before CONNECT");
         }
+    }
+
+    /// Counts a failed TLS handshake. Each cause has its own rate of log lines, so that scanners hide no device.
+    pub(crate) fn tls_failed(&self, listener: Kind, failure: &Failure, peer: IpAddr, now_ms: EdgeMs) {
+        let notice = self.state().tls_notices.entry((listener, failure.cause)).or_default().take(now_ms);
+        let (listener, reason, cause) = (listener.name(), Turned::Tls.name(), failure.cause.name());
+        if let Some(silent) = notice {
+            let (why, offered) = (failure.to_string(), failure.hello.as_ref().map(ToString::to_string));
+            tracing::info!(listener, reason, cause, %peer, silent, why, offered, "a connection fails before CONNECT");
+        }
+        counter!(TURNED_AWAY, "listener" => listener, "reason" => reason).increment(1);
+        counter!(TLS_FAILURES, "listener" => listener, "cause" => cause).increment(1);
     }
 
     fn state(&self) -> MutexGuard<'_, State> {

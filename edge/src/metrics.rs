@@ -13,6 +13,8 @@ pub(crate) const WRITTEN_SECONDS: &str = "carillon_push_written_seconds";
 pub(crate) const CONNECTS: &str = "carillon_edge_connects_total";
 /// Connections closed before CONNECT, by `listener` and `reason`.
 pub(crate) const TURNED_AWAY: &str = "carillon_edge_turned_away_total";
+/// Failed TLS handshakes, by `listener` and `cause`.
+pub(crate) const TLS_FAILURES: &str = "carillon_edge_tls_failures_total";
 /// CONNECTs refused, by `reason`.
 pub(crate) const REFUSED: &str = "carillon_edge_connects_refused_total";
 /// What login steps said, by `step` and `outcome`.
@@ -63,6 +65,7 @@ pub(crate) fn describe() {
     describe_gauge!(BINDINGS, "terminals whose CONNECT was accepted, and that are still here");
     describe_counter!(CONNECTS, "CONNECTs accepted");
     describe_counter!(TURNED_AWAY, "connections closed before CONNECT, by listener and reason");
+    describe_counter!(TLS_FAILURES, "failed TLS handshakes of terminals, by listener and cause");
     describe_counter!(REFUSED, "CONNECTs refused, by reason");
     describe_counter!(LOGINS, "what login steps said, by step and outcome");
     describe_counter!(

@@ -1,13 +1,12 @@
 //! The step that goes by the certificate of the TLS handshake, and the lists of revoked ones.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use cluster_proto::login::RevocationList;
-use net::tls::revocation_mark;
+use net::tls::{ClientCheck, plain, revocation_mark};
 use rustls::{
     RootCertStore,
     pki_types::{CertificateDer, UnixTime, pem::PemObject as _},
-    server::{WebPkiClientVerifier, danger::ClientCertVerifier},
 };
 use serde_json::json;
 use x509_parser::{
@@ -15,10 +14,7 @@ use x509_parser::{
         OID_X509_EXT_AUTHORITY_KEY_IDENTIFIER, OID_X509_EXT_DELTA_CRL_INDICATOR,
         OID_X509_EXT_ISSUER_DISTRIBUTION_POINT,
     },
-    prelude::{
-        AttributeTypeAndValue, CertificateRevocationList, FromDer as _, GeneralName, X509Certificate,
-        X509Version,
-    },
+    prelude::{AttributeTypeAndValue, CertificateRevocationList, FromDer as _, GeneralName, X509Certificate},
 };
 
 use crate::{Attempt, Verdict, claims::Proof};
@@ -29,23 +25,23 @@ pub const CLAIMS: [&str; 7] = ["cn", "o", "ou", "subject", "dns", "uri", "email"
 #[derive(Debug)]
 pub(crate) struct Certificate {
     /// Absent: any that the listener trusts.
-    authorities: Option<Arc<dyn ClientCertVerifier>>,
+    authorities: Option<ClientCheck>,
 }
 
 impl Certificate {
     pub(crate) fn new(trust: &str) -> Result<Self, String> {
-        let verifier =
-            |roots| WebPkiClientVerifier::builder_with_provider(Arc::new(roots), net::provider()).build();
+        // Whether version 1 is allowed is the listener's decision, which comes first.
+        let verifier = |roots| ClientCheck::new(roots, true, true);
         let roots = Some(authorities(trust)?).filter(|roots| !roots.is_empty());
         Ok(Self { authorities: roots.map(verifier).transpose().map_err(|error| error.to_string())? })
     }
 
     pub(crate) fn check(&self, attempt: &Attempt, now_s: u64) -> Verdict<Proof> {
-        let Some((own, above)) = attempt.certificates.split_first() else {
+        let Some(own) = attempt.certificates.first() else {
             return Verdict::Pass("it has shown no certificate".to_owned());
         };
         let now = UnixTime::since_unix_epoch(Duration::from_secs(now_s));
-        if let Some(Err(error)) = self.authorities.as_ref().map(|it| it.verify_client_cert(own, above, now)) {
+        if let Some(Err(error)) = self.authorities.as_ref().map(|it| it.check(&attempt.certificates, now)) {
             return Verdict::Pass(format!("the step's authorities do not vouch for it: {error}"));
         }
         proof(own).map_or_else(|| Verdict::Pass("its certificate cannot be read".to_owned()), Verdict::Allow)
@@ -79,19 +75,6 @@ pub(crate) fn proof(certificate: &CertificateDer<'_>) -> Option<Proof> {
     Some(Proof { claims, issued_at: Some(from_s), expires_at: Some(until_s + 1), ..Proof::default() })
 }
 
-/// Why no handshake takes it as a terminal's own, whoever has signed it.
-pub fn flaw(certificate: &CertificateDer<'_>) -> Option<&'static str> {
-    let (_, certificate) = X509Certificate::from_der(certificate).ok()?;
-    if certificate.version() != X509Version::V3 {
-        return Some(
-            "no handshake takes its certificate, which is not of X.509 version 3: issue one with an extension",
-        );
-    }
-    certificate
-        .is_ca()
-        .then_some("no handshake takes its certificate, which is an authority's: issue one with CA:FALSE")
-}
-
 /// The certificates of a PEM text: at least one, unless it is empty.
 pub fn read(pem: &str) -> Result<Vec<CertificateDer<'static>>, String> {
     match CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<Vec<_>, _>>() {
@@ -103,7 +86,9 @@ pub fn read(pem: &str) -> Result<Vec<CertificateDer<'static>>, String> {
 pub(crate) fn authorities(pem: &str) -> Result<RootCertStore, String> {
     let mut roots = RootCertStore::empty();
     for certificate in read(pem).map_err(|why| format!("what it trusts: {why}"))? {
-        roots.add(certificate).map_err(|error| format!("what it trusts cannot be an authority: {error}"))?;
+        roots
+            .add(certificate)
+            .map_err(|error| plain(&format!("what it trusts cannot be an authority: {error}")))?;
     }
     Ok(roots)
 }

@@ -72,5 +72,5 @@ impl Remote {
 
 fn causes(error: &(dyn std::error::Error + 'static)) -> String {
     let all = std::iter::successors(Some(error), |error| error.source());
-    all.map(ToString::to_string).collect::<Vec<_>>().join(": ")
+    net::tls::plain(&all.map(ToString::to_string).collect::<Vec<_>>().join(": "))
 }

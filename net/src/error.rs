@@ -82,6 +82,6 @@ pub enum BindError {
     #[error("the authority certificate is not usable: {0}")]
     Authority(#[from] VerifierBuilderError),
     /// Key and certificate do not belong together, or are of a kind TLS does not know.
-    #[error("the node certificate is not usable: {0}")]
+    #[error("the node certificate is not usable: {}", crate::wording::plain(&.0.to_string()))]
     Tls(#[from] rustls::Error),
 }

@@ -75,5 +75,7 @@ pub fn config_from_pem(trust: &str, identity: &[u8]) -> Result<ClientConfig, Str
     let key = PrivateKeyDer::from_pem_slice(identity)
         .map_err(|_| "it has no PRIVATE KEY in PEM that is not encrypted")?;
     let config = builder.with_client_auth_cert(certificates(identity), key);
-    config.map_err(|error| format!("it needs a certificate of X.509 version 3, and the key of that: {error}"))
+    config.map_err(|error| {
+        crate::tls::plain(&format!("it needs a certificate of X.509 version 3, and the key of that: {error}"))
+    })
 }

@@ -35,6 +35,7 @@ pub mod tls;
 pub mod tokens;
 mod validity;
 pub mod version;
+mod wording;
 
 #[cfg(test)]
 mod tests;

@@ -9,7 +9,7 @@ use rustls::{
 };
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
-use crate::{error::CertsError, provider, validity::Validity};
+use crate::{error::CertsError, provider, validity::Validity, wording::plain};
 
 /// Far more than the bundle of a system has.
 const LEN_MAX: usize = 16 * 1024 * 1024;
@@ -45,8 +45,9 @@ impl Authorities {
         let text = text(path)?;
         let (certificates, mut roots) = (certificates(path, &text)?, RootCertStore::empty());
         for (number, certificate) in (1..).zip(&certificates) {
-            let no_authority =
-                |error| unusable(path, format!("certificate {number} cannot be an authority: {error}"));
+            let no_authority = |error| {
+                unusable(path, plain(&format!("certificate {number} cannot be an authority: {error}")))
+            };
             roots.add(certificate.clone()).map_err(no_authority)?;
         }
         Ok(Self { text, certificates, roots })
@@ -86,9 +87,9 @@ impl Pair {
         }
         let validity = Validity::of(cert, &chain)?;
         let certified = CertifiedKey::new(chain, signs);
-        certified
-            .keys_match()
-            .map_err(|error| unusable(cert, format!("its first certificate is not taken: {error}")))?;
+        certified.keys_match().map_err(|error| {
+            unusable(cert, plain(&format!("its first certificate is not taken: {error}")))
+        })?;
         Ok(Self { cert_text, key_text, key: private, certified: Arc::new(certified), validity })
     }
 }

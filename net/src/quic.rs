@@ -130,7 +130,7 @@ pub enum ConnectError {
         source: io::Error,
     },
     /// Resolved, but none of the addresses let us through; the last failure.
-    #[error("connect to {address}: {reason}")]
+    #[error("connect to {address}: {}", crate::wording::plain(&.reason.to_string()))]
     Failed {
         /// The address.
         address: SocketAddr,
@@ -390,7 +390,7 @@ impl Alert {
         (code == TransportErrorCode::crypto(alert)).then(|| Self {
             description: alert.into(),
             is_theirs,
-            words,
+            words: crate::wording::plain(&words),
         })
     }
 

@@ -1,6 +1,13 @@
 //! TLS over TCP towards clients out there: certificates by name, client certificates, and reading all of it again
 //! while the node runs. What nodes speak with each other (`setup`) is none of this.
 
+mod accept;
+mod clients;
+mod failure;
+mod hello;
+mod hidden_name;
+mod version1;
+
 use std::{
     collections::HashMap,
     fmt, io,
@@ -9,28 +16,31 @@ use std::{
     time::Duration,
 };
 
-use arc_swap::ArcSwap;
+use arc_swap::{ArcSwap, ArcSwapOption};
 use metrics::{describe_gauge, gauge};
 use rustls::{
     ServerConfig,
     crypto::ring::Ticketer,
-    pki_types::CertificateDer,
-    server::{
-        ClientHello, NoServerSessionStorage, ResolvesServerCert, WebPkiClientVerifier,
-        danger::ClientCertVerifier,
-    },
+    pki_types::{CertificateDer, UnixTime},
+    server::{ClientHello, NoServerSessionStorage, ResolvesServerCert},
     sign::CertifiedKey,
 };
 use sha2::{Digest as _, Sha256};
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
-pub use crate::validity::Validity;
+pub use self::{
+    accept::Terminals,
+    clients::ClientCheck,
+    failure::{Cause, Failure},
+    hello::{Hello, HelloReader, NoHello},
+};
 use crate::{
     certs::CertsError,
     pem::{Authorities, Pair},
     provider,
     validity::now_s,
 };
+pub use crate::{validity::Validity, wording::plain};
 
 /// When a certificate expires, Unix seconds. Labels: `listener` (`mqtt`, `api`, `link`, `http`), `file`.
 const EXPIRES: &str = "carillon_certificate_expires_timestamp";
@@ -54,6 +64,11 @@ pub trait Reload: fmt::Debug + Send + Sync {
     fn authorities(&self) -> Vec<Validity> {
         Vec::new()
     }
+
+    /// What a terminal's handshake with this chain would come to. `None`: terminals are not asked for certificates here.
+    fn check_terminal(&self, _chain: &[CertificateDer<'_>]) -> Option<Result<(), Failure>> {
+        None
+    }
 }
 
 /// What was read from files.
@@ -63,6 +78,8 @@ pub struct Loaded {
     pub config: ServerConfig,
     /// The certificates in it.
     pub certificates: Vec<Validity>,
+    /// Present for the listeners of terminals.
+    pub terminals: Option<Arc<Terminals>>,
 }
 
 type Load = dyn Fn() -> anyhow::Result<Loaded> + Send + Sync;
@@ -72,6 +89,7 @@ pub struct TlsSlot {
     listener: &'static str,
     current: ArcSwap<ServerConfig>,
     in_use: ArcSwap<Vec<Validity>>,
+    terminals: ArcSwapOption<Terminals>,
     load: Box<Load>,
 }
 
@@ -92,12 +110,18 @@ impl TlsSlot {
         tell(listener, &loaded.certificates, now_s);
         let current = ArcSwap::from_pointee(loaded.config);
         let in_use = ArcSwap::from_pointee(loaded.certificates);
-        Ok(Arc::new(Self { listener, current, in_use, load: Box::new(load) }))
+        let terminals = ArcSwapOption::new(loaded.terminals);
+        Ok(Arc::new(Self { listener, current, in_use, terminals, load: Box::new(load) }))
     }
 
     /// For a connection that begins now.
     pub fn current(&self) -> Arc<ServerConfig> {
         self.current.load_full()
+    }
+
+    /// For a terminal's connection that begins now.
+    pub fn terminals(&self) -> Option<Arc<Terminals>> {
+        self.terminals.load_full()
     }
 
     /// Reads everything again. What cannot be used changes nothing: the error says what and where.
@@ -107,6 +131,7 @@ impl TlsSlot {
         loaded.certificates.iter().try_for_each(|validity| validity.check(now_s))?;
         tell(self.listener, &loaded.certificates, now_s);
         self.current.store(Arc::new(loaded.config));
+        self.terminals.store(loaded.terminals);
         self.in_use.store(Arc::new(loaded.certificates));
         Ok(())
     }
@@ -123,6 +148,10 @@ impl Reload for TlsSlot {
 
     fn in_use(&self) -> Vec<Validity> {
         Vec::clone(&self.in_use.load())
+    }
+
+    fn check_terminal(&self, chain: &[CertificateDer<'_>]) -> Option<Result<(), Failure>> {
+        Some(self.terminals()?.clients.as_ref()?.check(chain, UnixTime::now()))
     }
 }
 
@@ -164,6 +193,8 @@ pub struct Clients {
     pub ca: PathBuf,
     /// Without one the handshake fails.
     pub required: bool,
+    /// Certificates of X.509 version 1 are accepted too.
+    pub allow_v1: bool,
 }
 
 impl TerminalTls {
@@ -185,11 +216,13 @@ impl TerminalTls {
         }
         let builder =
             ServerConfig::builder_with_provider(provider()).with_safe_default_protocol_versions()?;
-        let builder = match &self.clients {
+        let clients = self.clients.as_ref().map(verifier).transpose()?;
+        let builder = match clients.clone() {
             None => builder.with_no_client_auth(),
-            Some(clients) => builder.with_client_cert_verifier(verifier(clients)?),
+            Some(check) => builder.with_client_cert_verifier(check),
         };
-        let mut config = builder.with_cert_resolver(Arc::new(resolver));
+        let by_name = Arc::new(resolver);
+        let mut config = builder.with_cert_resolver(Arc::<ByName>::clone(&by_name));
         if self.clients.is_some() {
             // Every connection proves its certificate anew: an expired one must not live on in tickets.
             config.session_storage = Arc::new(NoServerSessionStorage {});
@@ -198,15 +231,14 @@ impl TerminalTls {
             // A reconnect storm costs no signature for who has been here. Keys of tickets end with the config.
             config.ticketer = Ticketer::new()?;
         }
-        Ok(Loaded { config, certificates })
+        let terminals = Terminals { config: Arc::new(config.clone()), names: by_name, clients };
+        Ok(Loaded { config, certificates, terminals: Some(Arc::new(terminals)) })
     }
 }
 
-fn verifier(clients: &Clients) -> anyhow::Result<Arc<dyn ClientCertVerifier>> {
+fn verifier(clients: &Clients) -> anyhow::Result<Arc<ClientCheck>> {
     let roots = Authorities::read(&clients.ca)?.roots;
-    let builder = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider());
-    let builder = if clients.required { builder } else { builder.allow_unauthenticated() };
-    Ok(builder.build()?)
+    Ok(Arc::new(ClientCheck::new(roots, clients.required, clients.allow_v1)?))
 }
 
 /// The certificate for the name that a client asks for (SNI).

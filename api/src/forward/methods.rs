@@ -137,6 +137,7 @@ const METHODS: &[(&str, Kind, Scope)] = &[
     ("/carillon.v1.ThisNode/Record", Kind::Local, Scope::Read),
     ("/carillon.v1.ThisNode/Counted", Kind::Local, Scope::Read),
     ("/carillon.v1.ThisNode/Follow", Kind::Local, Scope::Read),
+    ("/carillon.v1.ThisNode/CheckCertificate", Kind::Local, Scope::Read),
     // Repeatable until it has answered.
     ("/carillon.v1.Cluster/Init", Kind::Read, Scope::Read),
     ("/carillon.v1.Cluster/Status", Kind::View, Scope::Read),

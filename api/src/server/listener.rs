@@ -42,7 +42,9 @@ pub(super) fn tls(
                 match tokio::time::timeout(HANDSHAKE_WITHIN, handshake(acceptor, stream)).await {
                     // The server is gone when nobody takes it: so is the client.
                     Ok(Ok(stream)) => drop(ready.send(Ok(stream)).await),
-                    Ok(Err(error)) => tracing::debug!(%error, "TLS handshake"),
+                    Ok(Err(error)) => {
+                        tracing::debug!(error = net::tls::plain(&error.to_string()), "TLS handshake")
+                    }
                     Err(_) => tracing::debug!("TLS handshake took too long"),
                 }
                 drop(permit);

@@ -119,7 +119,8 @@ impl Server {
                 tasks.spawn(webhooks.clone().run(control.clone()));
                 tasks.spawn(follow(control.clone(), target));
                 let older = Older::Read(control.group().tables());
-                (Some(Services::new(control, gate.clone(), ttl_max, webhooks)), older)
+                let services = Services::new(control, gate.clone(), ttl_max, webhooks);
+                (Some(services.asking(Arc::clone(&options.machine), channels.clone())), older)
             }
             Role::Edge { control_api, level } => {
                 target.send_replace(Target::Any(control_api.into_iter().map(|api| Remote { api }).collect()));

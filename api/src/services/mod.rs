@@ -57,9 +57,20 @@ pub(crate) struct Services {
     keys_change: Arc<tokio::sync::Mutex<()>>,
     /// Its record has to wait for a leader.
     loss_accepted: watch::Sender<Option<Act>>,
+    /// For `login test`. Absent where no server runs.
+    listeners: Option<logins::listeners::Listeners>,
 }
 
 impl Services {
+    /// With the means to ask the listeners of this node and of the edges.
+    pub(crate) fn asking(
+        self,
+        here: Arc<dyn diagnosis::Machine>,
+        channels: crate::forward::channels::Channels,
+    ) -> Self {
+        Self { listeners: Some(logins::listeners::Listeners { here, channels }), ..self }
+    }
+
     /// Services over this group.
     pub(crate) fn new(
         control: ControlHandle,
@@ -70,6 +81,7 @@ impl Services {
         let tables = control.group().tables();
         let gate = gate.knowing_apps(tables.clone());
         Self {
+            listeners: None,
             control,
             tables,
             gate,

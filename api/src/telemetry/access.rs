@@ -61,7 +61,7 @@ fn load(cert: &Path, key: &Path) -> anyhow::Result<Loaded> {
         .with_no_client_auth()
         .with_cert_resolver(Arc::new(SingleCertAndKey::from(certified)));
     config.alpn_protocols = vec![b"http/1.1".to_vec()];
-    Ok(Loaded { config, certificates: vec![validity] })
+    Ok(Loaded { config, certificates: vec![validity], terminals: None })
 }
 
 /// Digests are compared, so the time that it takes tells nothing of a token.

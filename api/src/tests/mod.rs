@@ -175,7 +175,8 @@ impl Node {
 }
 
 fn slot(tls: ServerTls) -> Arc<TlsSlot> {
-    let load = move || Ok(Loaded { config: crate::tls::config(&tls)?, certificates: Vec::new() });
+    let load =
+        move || Ok(Loaded { config: crate::tls::config(&tls)?, certificates: Vec::new(), terminals: None });
     TlsSlot::new("api", load).expect("certificates")
 }
 

@@ -139,7 +139,10 @@ impl Wire {
         let Some(tls) = &remote.tls else { return Ok(Self::over(tcp)) };
         let config = net::https::config_from_pem(&tls.trust, &tls.identity.0).map_err(io::Error::other)?;
         let name = remote.host.clone().try_into().map_err(io::Error::other)?;
-        TlsConnector::from(Arc::new(config)).connect(name, tcp).await.map(Self::over)
+        let connected = TlsConnector::from(Arc::new(config)).connect(name, tcp).await;
+        connected
+            .map(Self::over)
+            .map_err(|error| io::Error::new(error.kind(), net::tls::plain(&error.to_string())))
     }
 
     /// Past the listeners, which may ask for what a bridge does not have.

@@ -35,6 +35,7 @@ mod socket;
 mod tapped;
 #[cfg(test)]
 mod tests;
+mod tls_handshake;
 mod websocket;
 mod wheel;
 

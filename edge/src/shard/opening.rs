@@ -9,12 +9,13 @@ use std::{cell::RefCell, net::SocketAddr, rc::Rc, sync::Arc, time::Duration};
 
 use bytes::BytesMut;
 use cluster_proto::EdgeMs;
-use net::tls::TlsSlot;
+use net::tls::{Failure, TlsSlot};
 use tokio::{net::TcpStream, task::spawn_local, time::timeout};
 
 use super::{
     Shard, proxy,
     socket::{Link, Socket},
+    tls_handshake,
     websocket::Request,
 };
 use crate::{
@@ -37,6 +38,19 @@ pub(super) struct Entrance {
     pub(super) kind: Kind,
     pub(super) proxy_protocol: bool,
     pub(super) tls: Option<Arc<TlsSlot>>,
+}
+
+/// Why a connection ends before MQTT begins.
+enum Stopped {
+    Turned(Turned),
+    /// With the client's address, as a proxy tells it.
+    Tls(Failure, SocketAddr),
+}
+
+impl From<Turned> for Stopped {
+    fn from(why: Turned) -> Self {
+        Self::Turned(why)
+    }
 }
 
 impl Entrance {
@@ -69,16 +83,22 @@ impl Entrance {
 
     async fn open(self, tcp: TcpStream, peer: SocketAddr, since_ms: EdgeMs, handshake: Handshake) {
         let within = Duration::from_millis(self.shared.session_config.connect_timeout_ms);
-        let opened = timeout(within, self.handshakes(tcp, peer)).await.unwrap_or(Err(Turned::TimedOut));
+        let opened =
+            timeout(within, self.handshakes(tcp, peer)).await.unwrap_or(Err(Turned::TimedOut.into()));
         drop(handshake);
-        if let Err(why) = opened.and_then(|socket| self.seat(socket, since_ms)) {
-            self.turned(why, peer);
+        match opened.and_then(|socket| Ok(self.seat(socket, since_ms)?)) {
+            Ok(()) => {}
+            Err(Stopped::Turned(why)) => self.turned(why, peer),
+            Err(Stopped::Tls(failure, peer)) => {
+                tracing::debug!(listener = self.kind.name(), %peer, "TLS: {failure}");
+                self.shared.gate.tls_failed(self.kind, &failure, peer.ip(), clock::now_ms());
+            }
         }
     }
 
-    async fn handshakes(&self, mut tcp: TcpStream, peer: SocketAddr) -> Result<Socket, Turned> {
-        let failed = |why, error: &dyn std::fmt::Display| {
-            tracing::debug!(listener = self.kind.name(), %peer, "{why:?}: {error}");
+    async fn handshakes(&self, mut tcp: TcpStream, peer: SocketAddr) -> Result<Socket, Stopped> {
+        let failed = |why: Turned, error: &dyn std::fmt::Display| {
+            tracing::debug!(listener = self.kind.name(), %peer, "{}: {error}", why.name());
             why
         };
         let peer = match self.proxy_protocol {
@@ -87,10 +107,12 @@ impl Entrance {
         };
         let place = self.shared.gate.enter(peer, clock::now_ms())?;
         let mut link = match &self.tls {
-            Some(tls) => Link::tls(tcp, tls.current()).map_err(|e| failed(Turned::Tls, &e))?,
+            Some(tls) => {
+                let terminals = tls.terminals().ok_or(Turned::Tls)?;
+                tls_handshake::accept(tcp, &terminals).await.map_err(|failure| Stopped::Tls(failure, peer))?
+            }
             None => Link::plain(tcp),
         };
-        link.handshake().await.map_err(|e| failed(Turned::Tls, &e))?;
         if !self.kind.is_websocket() {
             return Ok(Socket::new(link, place, None));
         }

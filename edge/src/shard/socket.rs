@@ -6,13 +6,12 @@ use std::{
     io::{self, IoSlice, Read, Write},
     net::{Shutdown, SocketAddr},
     pin::pin,
-    sync::Arc,
     task::{Context, Poll, Waker, ready},
 };
 
 use bytes::BytesMut;
 use net::tls;
-use rustls::{ServerConfig, ServerConnection, pki_types::CertificateDer};
+use rustls::{ServerConnection, pki_types::CertificateDer};
 use tokio::{io::AsyncReadExt as _, net::TcpStream, task::coop};
 use tungstenite::protocol::frame::coding::CloseCode;
 
@@ -50,40 +49,10 @@ impl Link {
         Self { tcp, tls: None }
     }
 
-    /// Begins TLS; [`Link::handshake`] follows.
-    pub(super) fn tls(tcp: TcpStream, config: Arc<ServerConfig>) -> io::Result<Self> {
-        let mut tls = ServerConnection::new(config).map_err(tls::io_error)?;
+    /// `tls` has finished its handshake.
+    pub(super) fn tls(tcp: TcpStream, mut tls: Box<ServerConnection>) -> Self {
         tls.set_buffer_limit(Some(TLS_BUFFER_LEN_MAX));
-        Ok(Self { tcp, tls: Some(Box::new(tls)) })
-    }
-
-    /// Until bytes of the terminal can be read.
-    pub(super) async fn handshake(&mut self) -> io::Result<()> {
-        let Some(tls) = &mut self.tls else { return Ok(()) };
-        while tls.is_handshaking() {
-            if tls.wants_write() {
-                match flush_tls(tls, &self.tcp) {
-                    Err(e) if e.kind() == io::ErrorKind::WouldBlock => self.tcp.writable().await?,
-                    result => result?,
-                }
-                continue;
-            }
-            self.tcp.readable().await?;
-            match tls.read_tls(&mut Nonblocking(&self.tcp)) {
-                Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
-                Ok(_) => {
-                    let state = tls.process_new_packets();
-                    // An alert says why; a peer that does not read does not hear it.
-                    if state.is_err() {
-                        let _ = flush_tls(tls, &self.tcp);
-                    }
-                    state.map_err(tls::io_error)?;
-                }
-                Err(e) if matches!(e.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted) => {}
-                Err(e) => return Err(e),
-            }
-        }
-        Ok(())
+        Self { tcp, tls: Some(tls) }
     }
 
     /// Appends what comes next, up to `len_max` or a little more. Nothing is the end.
@@ -374,7 +343,7 @@ fn write_tls(tls: &mut ServerConnection, tcp: &TcpStream, head: &[u8], bytes: &[
     }
 }
 
-fn flush_tls(tls: &mut ServerConnection, tcp: &TcpStream) -> io::Result<()> {
+pub(super) fn flush_tls(tls: &mut ServerConnection, tcp: &TcpStream) -> io::Result<()> {
     while tls.wants_write() {
         if tls.write_tls(&mut Nonblocking(tcp))? == 0 {
             return Err(io::ErrorKind::WriteZero.into());
@@ -383,7 +352,7 @@ fn flush_tls(tls: &mut ServerConnection, tcp: &TcpStream) -> io::Result<()> {
     Ok(())
 }
 
-struct Nonblocking<'a>(&'a TcpStream);
+pub(super) struct Nonblocking<'a>(pub(super) &'a TcpStream);
 
 impl Read for Nonblocking<'_> {
     fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
@@ -394,6 +363,11 @@ impl Read for Nonblocking<'_> {
 impl Write for Nonblocking<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.0.try_write(bytes)
+    }
+
+    /// Small records leave together, in one system call.
+    fn write_vectored(&mut self, records: &[IoSlice<'_>]) -> io::Result<usize> {
+        self.0.try_write_vectored(records)
     }
 
     fn flush(&mut self) -> io::Result<()> {

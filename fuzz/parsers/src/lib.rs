@@ -11,6 +11,7 @@
 mod audience;
 mod backup;
 mod cli;
+mod client_hello;
 mod imports;
 mod json_request;
 mod logins;
@@ -21,10 +22,11 @@ mod shard;
 pub type Target = fn(&[u8]) -> bool;
 
 /// Every target, by name.
-pub const TARGETS: [(&str, Target); 12] = [
+pub const TARGETS: [(&str, Target); 13] = [
     ("acl_file", imports::acl_file),
     ("audience", audience::check),
     ("backup", backup::check),
+    ("client_hello", client_hello::check),
     ("emqx_json", imports::emqx_json),
     ("erlang_terms", imports::erlang_terms),
     ("hook_response", logins::hook_response),

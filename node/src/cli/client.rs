@@ -420,7 +420,7 @@ fn causes(error: &dyn std::error::Error) -> String {
     // The transport's errors say the same at every level, and first of all that they are of the transport.
     texts.retain(|text| text != "transport error");
     texts.dedup();
-    texts.join(": ")
+    net::tls::plain(&texts.join(": "))
 }
 
 macro_rules! clients {

@@ -63,6 +63,7 @@ settings! {
     mqtt.tls_certs_by_name: "More certificates, each \"CERT.pem:KEY.pem\", for terminals that ask for one of their names (SNI).";
     mqtt.tls_client_ca: "Authorities (PEM) of the certificates that terminals show. Empty: they are asked for none.";
     mqtt.tls_client_auth: "With tls_client_ca: \"required\" refuses terminals without a certificate, \"optional\" those with a bad one.";
+    mqtt.tls_client_allow_v1: "With tls_client_ca: also accept certificates of X.509 version 1, which `openssl x509 -req` makes without extensions.";
     mqtt.tls_client_identity: "\"none\": a client certificate lets nobody in by itself. \"common-name\": it does, as the terminal of that name in the app `default`.";
     mqtt.proxy_protocol: "Listeners behind a proxy that sends the PROXY protocol (v1 or v2): true, false, or some of [\"tcp\", \"tls\", \"ws\", \"wss\"].";
     mqtt.anonymous: "Let clients in without credentials. For trials only.";

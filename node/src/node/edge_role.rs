@@ -179,7 +179,7 @@ pub(super) fn terminal_tls(config: &Config) -> anyhow::Result<Option<TerminalTls
     let default = own.or_else(|| config.tls.cert.clone().zip(config.tls.key.clone()));
     let clients = mqtt.tls_client_ca.clone().map(|ca| {
         let required = mqtt.tls_client_auth == ClientAuth::Required;
-        Clients { ca, required }
+        Clients { ca, required, allow_v1: mqtt.tls_client_allow_v1 }
     });
     let tls = TerminalTls {
         default: default.context("MQTT over TLS needs mqtt.tls_cert or tls.cert")?,

@@ -15,6 +15,7 @@ use net::{
 };
 use raft_store::ClusterSettings;
 use rustix::process::{Resource, getrlimit};
+use rustls::pki_types::CertificateDer;
 
 use super::{certificates, cluster_settings};
 use crate::{
@@ -115,6 +116,17 @@ impl ThisMachine {
 impl Machine for ThisMachine {
     fn id(&self) -> NodeId {
         self.config.node_id()
+    }
+
+    fn check_certificate(&self, chain: &[CertificateDer<'_>]) -> admin::CheckCertificateResponse {
+        let checked = self
+            .started
+            .get()
+            .and_then(|started| started.tls.iter().find_map(|slot| slot.check_terminal(chain)));
+        admin::CheckCertificateResponse {
+            is_checked: checked.is_some(),
+            refusal: checked.and_then(Result::err).map(|failure| failure.to_string()).unwrap_or_default(),
+        }
     }
 
     fn taps(&self) -> &Taps {

@@ -26,6 +26,7 @@ use cluster_proto::{
 use futures_util::{StreamExt as _, future::join_all, stream::BoxStream};
 use net::taps::Taps;
 use raft_store::ClusterSettings;
+use rustls::pki_types::CertificateDer;
 use tokio::task::JoinSet;
 use tonic::{Request, Response, Status, service::Routes};
 
@@ -52,6 +53,9 @@ pub trait Machine: Debug + Send + Sync {
 
     /// Its roles, certificates, disk, files and settings; `cluster`: those that hold for all nodes. May block.
     fn report(&self, cluster: Option<ClusterSettings>) -> admin::NodeReport;
+
+    /// What its listeners for terminals make of a client's certificates.
+    fn check_certificate(&self, chain: &[CertificateDer<'_>]) -> admin::CheckCertificateResponse;
 
     /// What it logs.
     fn log(&self) -> admin::NodeLogLevel;

@@ -175,7 +175,7 @@ pub(super) fn why(status: &Status) -> String {
         return "its release does not know this call: upgrade it".to_owned();
     }
     let causes = std::iter::successors(std::error::Error::source(status), |error| error.source());
-    causes.last().map_or_else(|| status.message().to_owned(), ToString::to_string)
+    net::tls::plain(&causes.last().map_or_else(|| status.message().to_owned(), ToString::to_string))
 }
 
 fn silent() -> Status {

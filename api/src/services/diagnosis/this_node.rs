@@ -196,6 +196,15 @@ impl this_node_server::ThisNode for ThisNode {
         self.own_report().await.map(Response::new)
     }
 
+    async fn check_certificate(
+        &self,
+        request: Request<admin::CheckCertificateRequest>,
+    ) -> Result<Response<admin::CheckCertificateResponse>, Status> {
+        let chain = login::certificate::read(&self.control_node(request)?.certificate)
+            .map_err(|why| validate::wrong(Reason::FieldInvalid, "certificate", why))?;
+        Ok(Response::new(self.machine.check_certificate(&chain)))
+    }
+
     async fn edges(
         &self,
         request: Request<admin::EdgesRequest>,

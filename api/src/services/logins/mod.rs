@@ -3,6 +3,7 @@
 //! All but users is for administrators of the whole cluster: a step sees the passwords of every app, and has edges call the
 //! servers that it names.
 
+pub(crate) mod listeners;
 mod options;
 mod steps;
 mod trial;

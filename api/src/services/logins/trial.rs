@@ -39,14 +39,15 @@ impl Services {
         &self,
         request: admin::TestLoginRequest,
     ) -> Result<admin::TestLoginResponse, Status> {
+        let pem = request.certificate.clone();
         let (attempt, (logins, options)) = (attempt(request)?, self.tables.logins_in_force());
         let now_s = self.gate.now_ms() / 1_000;
         let shown = Shown::of_chain(&attempt.certificates);
         if shown.is_some_and(|shown| certificate::is_revoked(&logins.revoked, &shown.marks)) {
             return Ok(said("deny", "its certificate is on a revocation list"));
         }
-        if let Some(why) = attempt.certificates.first().and_then(certificate::flaw) {
-            return Ok(said("deny", why));
+        if let Some(why) = self.handshake_refusal(&pem, &attempt.certificates).await {
+            return Ok(said("deny", &why));
         }
         if let Some(answer) = self.as_own_credential(&attempt, now_s) {
             return Ok(answer);

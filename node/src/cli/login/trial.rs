@@ -28,7 +28,7 @@ pub(in crate::cli) struct TestArgs {
     /// The same from a file, where other users of this machine do not see it
     #[arg(long, value_name = "FILE", conflicts_with = "password")]
     password_file: Option<PathBuf>,
-    /// Its certificate (PEM), taken as if the handshake had verified it
+    /// Its certificate (PEM), then any intermediate ones; the edges check it as in a handshake
     #[arg(long, value_name = "FILE")]
     certificate: Option<PathBuf>,
     /// Where it comes in [default: tls with a certificate, else tcp]

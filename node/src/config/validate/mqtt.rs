@@ -81,6 +81,10 @@ impl Check {
             "`mqtt.tls_client_identity` needs `mqtt.tls_client_ca`: whose certificates are believed"
                 .to_owned()
         });
+        self.that(mqtt.tls_client_ca.is_some() || !mqtt.tls_client_allow_v1, || {
+            "`mqtt.tls_client_allow_v1` needs `mqtt.tls_client_ca`: name the authority of those certificates"
+                .to_owned()
+        });
         self.that(mqtt.tls_certs_by_name.len() <= CERTIFICATES_MAX, || {
             format!("`mqtt.tls_certs_by_name` has too many: the most is {CERTIFICATES_MAX}")
         });
