@@ -57,7 +57,7 @@ ours chaos-sys
 ours chaos-tests cluster-proto chaos-sys
 ours conformance-tests chaos-tests
 ours load-test   cluster-proto carillon-text
-ours fuzz-parsers api import login raft-store fabric-core cluster-proto carillon-text
+ours fuzz-parsers api import login net raft-store fabric-core cluster-proto carillon-text
 free fabric-core tokio quinn tonic rustls socket2 rand openraft rocksdb
 free edge        openraft rocksdb tonic
 free control     rumqttd tonic
