@@ -42,6 +42,7 @@ mod stalled;
 mod tapped;
 #[cfg(test)]
 mod tests;
+mod tls_handshake;
 mod websocket;
 mod wheel;
 
