@@ -521,4 +521,5 @@ fn pingreq_is_answered_while_a_publish_waits_for_a_leader() {
     let (subscribe, publish) = (build::subscribe(V5, 1, &[(&topic, 1)], &[]), Publish::new(&topic, "x"));
     client.send(&[subscribe, publish.bytes(V5)].concat());
     client.ping();
+    client.ping();
 }

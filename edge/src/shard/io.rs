@@ -114,6 +114,10 @@ impl Shard {
                 BytesMut::from(&buffer[..])
             };
         }
+        // A packet that is put off causes no action, which would have set the timer.
+        if connection.is_stalled() {
+            self.arm(slot);
+        }
     }
 
     fn decode_one(&mut self, slot: u32, serial: u64, buffer: &mut BytesMut) -> bool {
