@@ -16,6 +16,7 @@ mod passwords;
 mod rights;
 mod rules;
 mod tenants;
+mod tls_stacks;
 mod webhooks;
 
 use std::{fs, path::PathBuf, process::Command};
@@ -66,7 +67,12 @@ impl Site {
             dir.join("certs/ca.pem")
         );
         fs::write(&file, fs::read_to_string(&file).unwrap().replace("[mqtt]", &tls)).unwrap();
-        runtime.block_on(cluster.begin(&setup.binary)).unwrap();
+        Self::begin(runtime, cluster, dir, tls_port)
+    }
+
+    /// Starts a cluster whose configuration is written.
+    fn begin(runtime: Runtime, mut cluster: Cluster, dir: PathBuf, tls_port: u16) -> Self {
+        runtime.block_on(cluster.begin(&find_binary().unwrap())).unwrap();
         let site = Self { nodes: Nodes::of(runtime, cluster, dir.clone()), dir, tls_port };
         eventually("the cluster has its level", || site.nodes.run(&["login", "list"]).status.success());
         site
