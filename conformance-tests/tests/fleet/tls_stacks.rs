@@ -138,6 +138,26 @@ fn the_documented_suites_and_groups_are_served() {
 }
 
 #[test]
+fn the_documented_client_keys_and_hashes_are_accepted() {
+    let bench = bench();
+    for (name, key, hash) in [
+        ("p256", "ec -pkeyopt ec_paramgen_curve:P-256", "-sha256"),
+        ("p384", "ec -pkeyopt ec_paramgen_curve:P-384", "-sha384"),
+        ("ed25519", "ed25519", "-sha512"),
+    ] {
+        let (dir, issuer) = (&bench.site.dir, "-CA fleet.pem -CAkey fleet.key -set_serial 8");
+        bench::openssl(
+            dir,
+            &format!("req -newkey {key} -nodes -keyout {name}.key -out {name}.csr -subj /CN=a"),
+        );
+        bench::openssl(dir, &format!("x509 -req -in {name}.csr {issuer} {hash} -out {name}.pem"));
+        for version in VERSIONS {
+            bench.is_served(bench.tls_port(LENIENT), &format!("{version} -cert {name}.pem -key {name}.key"));
+        }
+    }
+}
+
+#[test]
 fn a_failed_handshake_is_counted_and_logged_with_its_cause() {
     let bench = bench();
     for (options, cause, offered) in [
