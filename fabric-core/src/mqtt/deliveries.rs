@@ -69,8 +69,8 @@ pub(super) enum Origin {
         /// The terminal has published it.
         own: bool,
         matching: Matching,
-        /// [`cluster_proto::Message::size`].
-        size: u32,
+        /// Its size, in units of [`BLOCK_LEN`].
+        blocks: u16,
     },
 }
 
@@ -137,6 +137,8 @@ const PUSHES_MAX: usize = QUEUED_PER_TERMINAL_MAX + URGENT_BEYOND_MAX;
 const PULL_URGENT_BELOW: usize = PUSHES_MAX - URGENT_BEYOND_MAX / 2;
 /// Bytes of messages without status that may wait behind pushes; one may go beyond.
 const SHOWN_LEN_MAX: u32 = 1024 * 1024;
+/// In such units the size of any message fits 16 bits, which keeps a place in the queue small.
+pub(super) const BLOCK_LEN: usize = 32;
 /// Capacity kept while the queue is empty.
 const IDLE_CAPACITY: usize = 2;
 
@@ -366,8 +368,9 @@ impl<M> Deliveries<M> {
         let counter = match origin {
             Origin::Push => &mut self.pushes,
             Origin::Retained(_) => &mut self.retained,
-            Origin::Shown { size, .. } => {
-                self.shown_len = if by > 0 { self.shown_len + size } else { self.shown_len - size };
+            Origin::Shown { blocks, .. } => {
+                let len = i32::from(blocks) * BLOCK_LEN as i32;
+                self.shown_len = self.shown_len.saturating_add_signed(len * i32::from(by));
                 return;
             }
             Origin::Resumed => return,

@@ -9,7 +9,7 @@ use super::{
 };
 use crate::mqtt::{
     action::{Action, MessageHandle, Moment, Queued},
-    deliveries::{Origin, Waiting},
+    deliveries::{BLOCK_LEN, Origin, Waiting},
     held::Matching,
     in_flight::Phase,
 };
@@ -150,7 +150,8 @@ impl<M: MessageHandle> Session<M> {
         }
         // Like a retained message, it has no receipt.
         let head = PushHead::new(PushId::retained(0), expires_at_ms.unwrap_or(EdgeMs::NEVER));
-        let origin = Origin::Shown { own, matching, size: message.message().size() as u32 };
+        let blocks = u16::try_from(message.message().size().div_ceil(BLOCK_LEN)).unwrap_or(u16::MAX);
+        let origin = Origin::Shown { own, matching, blocks };
         let queued = Queued::new(head, Some(message.clone()));
         let waiting = Waiting { queued, qos: Qos::AtMostOnce, packet_id: None, origin };
         live.deliveries.put_after(after, live.no.is_some(), waiting);
