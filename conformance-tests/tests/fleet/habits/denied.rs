@@ -11,7 +11,8 @@ const VERSIONS: [Version; 3] = [Version::V31, V311, V5];
 const TOPICS: [&str; 3] = ["discovery", "$SYS/x", "$share/a/b"];
 
 pub(super) fn check(site: &Site, edge: u64) {
-    let old = Mosquitto::start(site);
+    // With a limit of 0, mosquitto takes every denied message for an exceeded quota, and disconnects.
+    let old = Mosquitto::with(site, "max_queued_messages 1000\n");
     site.text(&format!("import {}", old.file("passwd")));
     site.nodes.command(&["login", "rules", "set", "allow all devices/{terminal}/#"]);
     site.text("login add passwd");

@@ -46,7 +46,7 @@ fn kept_days(site: &Site, edge: u64) -> [u64; 3] {
 
 fn an_imported_message_lasts_as_long(site: &Site) {
     let old = Mosquitto::start(site);
-    let mut client = old.open(&device("tv-1", "fleet", "pw").lasting());
+    let mut client = old.open(&device("tv-1", "fleet", "pw").resume());
     client.subscribe("devices/tv-1/down", 1);
     client.bye();
     old.open(&device("editor", "office", "pw")).publish("devices/tv-1/down", "on", 1);
@@ -55,8 +55,8 @@ fn an_imported_message_lasts_as_long(site: &Site) {
 }
 
 fn last_push(site: &Site) -> u64 {
-    let listed = site.json("pushes");
-    listed["pushes"].as_array().unwrap().iter().filter_map(|it| it["push"].as_u64()).max().unwrap_or(0)
+    let newest = site.text("pushes --limit 1 --json");
+    newest.lines().next().map_or(0, |line| conformance_tests::answer::number(line, "push"))
 }
 
 /// To the nearest day.

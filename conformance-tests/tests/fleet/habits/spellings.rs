@@ -10,9 +10,9 @@ const ALL: [&str; 3] = [COMPOSED, DECOMPOSED, MIXED];
 
 pub(super) fn check(site: &Site) {
     let register = |id: &str, alias| warnings(site, &format!("terminal register {id} --alias {alias}"));
-    let opted_out = || site.json("push --dry-run --to all")["opted_out"].as_u64().unwrap();
+    let opted_out = || site.json("push --dry-run --topic news --to all")["opted_out"].as_u64().unwrap();
     assert_eq!(register("composed", COMPOSED), "");
-    assert_eq!(warnings(site, &format!("push --dry-run --to alias:{COMPOSED}")), "");
+    assert_eq!(warnings(site, &format!("push --dry-run --topic news --to alias:{COMPOSED}")), "");
     assert!(register("decomposed", DECOMPOSED).contains(r#"alias "Vie\u{323}\u{302}t" is not in"#));
     assert!(register("mixed", MIXED).contains("NFC"));
     register("other", "Viet");
@@ -45,7 +45,7 @@ fn others_are_warned_of(site: &Site) {
     }
     for line in [
         format!("push --to alias:{COMPOSED} --topic news"),
-        format!("push --dry-run --to tag:city={COMPOSED}"),
+        format!("push --dry-run --topic news --to tag:city={COMPOSED}"),
         format!("push --to all --topic news --label land={COMPOSED}"),
     ] {
         assert!(warnings(site, &line).contains("stored in another Unicode spelling"), "{line}");
