@@ -99,7 +99,7 @@ async fn keep(mut link: LinkStreams, binds: mpsc::UnboundedSender<Epoch>) -> any
             Some(frame) = link.heard.recv() => if let FromLeader::Control(LeaderControl::Welcome(_)) = frame {
                 link.control.send(EdgeControl::ResumeDone)?;
             },
-            Some(FromLeader::Session(reply)) = link.frames.recv() => if let SessionReplyBody::Bound(bound) = reply.body {
+            Some(FromLeader::Session(reply)) = link.frames.recv() => if let SessionReplyBody::Bound(bound) | SessionReplyBody::Rebound(bound, _) = reply.body {
                 binds.send(bound.epoch)?;
             },
         }

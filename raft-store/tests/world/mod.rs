@@ -126,6 +126,7 @@ impl Generator {
                 let ttl_ms = self.retained_ttl_ms();
                 CommandBody::Retain { message: self.retained(), ttl_ms }
             }
+            96 if self.tables.level() >= cluster_proto::Level::RECOVERY => self.retained_left(),
             95 | 96 => CommandBody::PubRel(self.inbound()),
             97 | 98 => CommandBody::RecordReceipts { items: Vec::new(), steps: self.steps() },
             99..107 => CommandBody::ReleasePushes { limit: self.rng.random_range(0..4) },

@@ -51,6 +51,15 @@ impl Generator {
         Inbound { no, bind_no, packet_id: self.rng.random_range(1..3) }
     }
 
+    /// Of the connection that holds a session; sometimes nothing is left.
+    pub(super) fn retained_left(&mut self) -> cluster_proto::command::CommandBody {
+        use cluster_proto::link::{RetainedLeft, RetainedRest};
+        let Inbound { no, bind_no, packet_id } = self.inbound();
+        let rest =
+            vec![RetainedRest { filter: "a/#".to_owned(), upto: 1, after: None }; usize::from(packet_id) - 1];
+        cluster_proto::command::CommandBody::RetainedLeft(RetainedLeft { no, bind_no, rest })
+    }
+
     /// From the edge that holds the session, in the lane of receipts.
     pub(super) fn steps(&mut self) -> Vec<ExchangeStep> {
         let holder = self.session_holder();

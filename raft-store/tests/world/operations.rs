@@ -67,6 +67,8 @@ impl Generator {
                 batch.commands.push(Command::own(super::reach::connections(self.index / 16)));
                 let (message, ttl_ms) = (self.retained(), self.retained_ttl_ms());
                 batch.commands.push(Command::own(CommandBody::Relay { message, ttl_ms }));
+                let ttl = CommandBody::SetPublishTtl(if drops { 0 } else { 5_000 });
+                batch.commands.extend([ttl, CommandBody::Mark].map(Command::own));
             }
         }
         (position, batch)

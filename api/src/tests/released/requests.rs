@@ -18,7 +18,7 @@ use crate::{
 };
 
 /// Together they have every field that a push can have.
-const REQUESTS: [&str; 13] = [
+const REQUESTS: [&str; 14] = [
     r#"{"audience":{"all":{}},"topic":"news","payload":"aGk="}"#,
     r#"{"audience":{"all":{}},"topic":"news","text":"hi"}"#,
     r#"{"app":"shop","audience":{"topic":{}},"topic":"news","qos":2,"ttlMs":"60000","priority":"URGENT","collapseKey":"score"}"#,
@@ -32,6 +32,7 @@ const REQUESTS: [&str; 13] = [
     r#"{"audience":{"or":{"members":[{"displayed":{"push":"1"}},{"opened":{"push":"1"}},{"saved":"beta"},{"compared":{"key":"fw","relation":"<","bound":"2"}}]}},"topic":"news","refuseUnknown":true,"ignoreOptOut":true,"lateAudience":true}"#,
     r#"{"audience":{"campaign":{"label":"campaign=sale","state":"PENDING"}},"topic":"news","labels":{"b":"2","a":"1"}}"#,
     r#"{"audience":{"terminals":{"ids":["tv-1","tv-2"]}},"topic":"news","skipUnknown":true}"#,
+    r#"{"audience":{"terminals":{"ids":["tv-1"]}},"topic":"news","published":true}"#,
 ];
 
 #[test]
