@@ -1118,6 +1118,23 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/terminals:unregistered": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** @description One page of the clients that are connected and not registered. */
+        get: operations["Terminals_ListUnregistered"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/terminals:update": {
         parameters: {
             query?: never;
@@ -1281,6 +1298,13 @@ export interface components {
              * @description as far as edges have told a new leader
              */
             connections?: string;
+            /**
+             * @description DENIED_PUBLISH_UNSPECIFIED: in a request: no change
+             *     DISCONNECT: the default: the connection ends if MQTT has no way to refuse the message
+             *     DROP: the connection stays, and MQTT 3 gets its usual acknowledgement
+             * @enum {string}
+             */
+            deniedPublish?: "DENIED_PUBLISH_UNSPECIFIED" | "DISCONNECT" | "DROP";
             /** Format: int64 */
             id?: number;
             name?: string;
@@ -1606,6 +1630,14 @@ export interface components {
             upgrade?: string;
         };
         CreateAppRequest: {
+            /**
+             * @description likewise
+             *     DENIED_PUBLISH_UNSPECIFIED: in a request: no change
+             *     DISCONNECT: the default: the connection ends if MQTT has no way to refuse the message
+             *     DROP: the connection stays, and MQTT 3 gets its usual acknowledgement
+             * @enum {string}
+             */
+            deniedPublish?: "DENIED_PUBLISH_UNSPECIFIED" | "DISCONNECT" | "DROP";
             name?: string;
             /** @description of an app that is there already they stay as they are */
             quotas?: components["schemas"]["Quotas"];
@@ -1626,6 +1658,8 @@ export interface components {
              * @description seconds since the epoch
              */
             expires?: string;
+            /** @description the URL of every listener of those edges: mqtt://, mqtts://, ws://, wss:// */
+            listeners?: string[];
             /** @description MQTT client id */
             terminal?: string;
             /** @description MQTT password */
@@ -1705,6 +1739,8 @@ export interface components {
             sample?: string[];
             /** @description as in PushResponse */
             unknown?: string[];
+            /** @description as in PushResponse */
+            warnings?: string[];
         };
         Error: {
             error: {
@@ -1860,6 +1896,10 @@ export interface components {
             owedBefore?: string;
             /** Format: uint64 */
             push?: string;
+            /** @description set if it is not connected, and its last CONNECT was refused */
+            refusal?: components["schemas"]["LastRefusal"];
+            /** @description not connected, and the credential that it last used is void */
+            revoked?: boolean;
             /**
              * @description unspecified: not in the audience
              *     DISPLAYED: no states: what applications reported
@@ -2099,6 +2139,56 @@ export interface components {
         };
         KickResponse: {
             wasOnline?: boolean;
+        };
+        /** @description The newest connection of a terminal. It is recorded a few seconds late, and a crash may lose it. */
+        LastConnection: {
+            /** @description of the client, ip:port */
+            address?: string;
+            /**
+             * Format: uint64
+             * @description 0: not recorded
+             */
+            connectedAtMs?: string;
+            /** Format: uint64 */
+            edge?: string;
+            /**
+             * Format: int64
+             * @description the edge's MQTT 5 reason code; 0: none
+             */
+            endCode?: number;
+            /** @description as in a `disconnected` event; empty: no end is recorded */
+            endReason?: string;
+            /**
+             * Format: uint64
+             * @description 0: not recorded
+             */
+            endedAtMs?: string;
+            /** @description tcp, tls, ws or wss */
+            listener?: string;
+            /** @description 3.1, 3.1.1 or 5 */
+            protocol?: string;
+        };
+        /** @description The newest CONNECT for a terminal that was refused. */
+        LastRefusal: {
+            /** @description of the client, ip:port */
+            address?: string;
+            /** Format: uint64 */
+            atMs?: string;
+            /**
+             * Format: int64
+             * @description the MQTT 5 reason code
+             */
+            code?: number;
+            /** Format: uint64 */
+            edge?: string;
+            /** @description tcp, tls, ws or wss */
+            listener?: string;
+            /** @description 3.1, 3.1.1 or 5 */
+            protocol?: string;
+            /** @description the client showed a genuine credential; otherwise it only claimed the id */
+            proven?: boolean;
+            /** @description credential-expired, revoked, deleted, bad-credential and others */
+            reason?: string;
         };
         ListAppsResponse: {
             apps?: components["schemas"]["App"][];
@@ -2461,6 +2551,8 @@ export interface components {
              */
             priority?: "NORMAL" | "URGENT";
             properties?: components["schemas"]["Properties"];
+            /** @description It passes on a terminal's PUBLISH, as an import does: a ttl_ms of 0 then means the cluster's publish_ttl_ms. */
+            published?: boolean;
             /**
              * Format: int64
              * @description 0, 1 or 2. SAY 1 UNLESS YOU MEAN 0: with 0 the push is dropped for whoever is not connected, and over gRPC a push that
@@ -2497,6 +2589,8 @@ export interface components {
             repeated?: boolean;
             /** @description all terminals that are named, not registered, and left out */
             unknown?: string[];
+            /** @description for people: an alias, tag or label may have another Unicode spelling */
+            warnings?: string[];
         };
         PushResult: {
             /**
@@ -2670,6 +2764,8 @@ export interface components {
              * @description already there; tags and alias replaced where given
              */
             updated?: string;
+            /** @description as in PushResponse */
+            warnings?: string[];
         };
         /** @description When, and in which parts, a push is handed out. Its time to live begins at `at`, and is that of all parts. */
         Release: {
@@ -3019,6 +3115,10 @@ export interface components {
              */
             edge?: string;
             id?: string;
+            /** @description absent: none is recorded */
+            lastConnection?: components["schemas"]["LastConnection"];
+            /** @description absent: none is recorded */
+            lastRefusal?: components["schemas"]["LastRefusal"];
             /**
              * Format: uint64
              * @description begin of the last day (UTC) it was connected or registered on; 0: over 90 days ago
@@ -3059,7 +3159,7 @@ export interface components {
         TestLoginRequest: {
             /** @description IP address; empty: 127.0.0.1 */
             address?: string;
-            /** @description PEM, its own first; taken as if the handshake had verified it */
+            /** @description PEM, its own first; the edges check it as in a handshake */
             certificate?: string;
             clientId?: string;
             /** @description empty: tls with a certificate, else tcp */
@@ -3162,6 +3262,21 @@ export interface components {
         TraceResponse: {
             events?: components["schemas"]["TraceEvent"][];
         };
+        UnregisteredClient: {
+            /**
+             * Format: uint64
+             * @description the node it is connected to
+             */
+            edge?: string;
+            id?: string;
+            /** @description it has a session that outlives its connection */
+            session?: boolean;
+        };
+        UnregisteredPage: {
+            clients?: components["schemas"]["UnregisteredClient"][];
+            /** @description empty: this is the last page. Other pages may be short, or empty */
+            next?: string;
+        };
         UpdateTerminalsRequest: {
             /** @description given to tags beside the values they have */
             addValues?: {
@@ -3191,6 +3306,8 @@ export interface components {
              * @description would have more than 64 tags: not changed
              */
             left?: string;
+            /** @description as in PushResponse */
+            warnings?: string[];
         };
         User: {
             /** @description in a form of docs/login.md; in lists, only the name of its method */
@@ -3341,6 +3458,8 @@ export interface operations {
         requestBody?: {
             content: {
                 "application/json": {
+                    /** @description sets the app's denied_publish to DROP */
+                    dropDeniedPublishes?: boolean;
                     /** @description answers the same, and changes nothing */
                     dryRun?: boolean;
                     /** @description the first CONNECT of each session is told that no session is present */
@@ -3454,6 +3573,13 @@ export interface operations {
         requestBody?: {
             content: {
                 "application/json": {
+                    /**
+                     * @description DENIED_PUBLISH_UNSPECIFIED: in a request: no change
+                     *     DISCONNECT: the default: the connection ends if MQTT has no way to refuse the message
+                     *     DROP: the connection stays, and MQTT 3 gets its usual acknowledgement
+                     * @enum {string}
+                     */
+                    deniedPublish?: "DENIED_PUBLISH_UNSPECIFIED" | "DISCONNECT" | "DROP";
                     quotas?: components["schemas"]["Quotas"];
                     /**
                      * @description UNKNOWN_IDS_UNSPECIFIED: in a request: no change
@@ -6146,6 +6272,43 @@ export interface operations {
                 };
                 content: {
                     "application/json": components["schemas"]["TerminalsPage"];
+                };
+            };
+            /** @description The call failed. */
+            default: {
+                headers: {
+                    /** @description Seconds after which the same call is worth another try. */
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Error"];
+                };
+            };
+        };
+    };
+    Terminals_ListUnregistered: {
+        parameters: {
+            query?: {
+                app?: string;
+                /** @description `next` of the page before */
+                after?: string;
+                /** @description at most 1,000; 0 means that many */
+                limit?: number;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The answer. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["UnregisteredPage"];
                 };
             };
             /** @description The call failed. */
