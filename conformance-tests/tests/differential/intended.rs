@@ -1,4 +1,4 @@
-//! The one list of intended differences. Each but the last changes only how mosquitto's run is played or read.
+//! The one list of intended differences. Each but the last two changes only how mosquitto's run is played or read.
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Intended {
@@ -16,10 +16,12 @@ pub(crate) enum Intended {
     ChangedOptions,
     /// No script asks for retained messages with No Local.
     OwnRetained,
+    /// What a resumed session sends with QoS 0 is not compared.
+    KeptForQos0,
 }
 
 /// The case, what mosquitto does, and what Carillon does.
-pub(crate) const LIST: [(Intended, [&str; 3]); 7] = [
+pub(crate) const LIST: [(Intended, [&str; 3]); 8] = [
     (
         Intended::Copies,
         [
@@ -70,6 +72,14 @@ pub(crate) const LIST: [(Intended, [&str; 3]); 7] = [
             "a client subscribes with No Local to a topic whose retained message is its own",
             "the message is sent",
             "it is withheld, if the client had a number when it published: it was registered, or had a session in the cluster",
+        ],
+    ),
+    (
+        Intended::KeptForQos0,
+        [
+            "a message with QoS 1 or 2 matches only QoS 0 subscriptions of an absent session",
+            "it is dropped",
+            "it is kept, and sent with QoS 0",
         ],
     ),
 ];

@@ -27,6 +27,9 @@ pub(crate) fn lines(
     // A step has one publisher, so its messages have one order. A session's queue has the order of the earlier steps.
     let (mut live, mut earlier): (Vec<_>, Vec<_>) =
         received.into_iter().partition(|message| is_will(message) || position(step, message).is_some());
+    let resumes = client == step.client && matches!(step.action, Action::Connect(_));
+    // See `Intended::KeptForQos0`.
+    earlier.retain(|message| !resumes || subscribes || message.qos > 0);
     let merges = adjusted.contains(&Intended::Copies);
     merge_copies(&mut live, merges);
     if subscribes {
@@ -35,7 +38,6 @@ pub(crate) fn lines(
     } else {
         merge_copies(&mut earlier, merges);
     }
-    let resumes = client == step.client && matches!(step.action, Action::Connect(_));
     let source = match (subscribes, resumes) {
         (true, _) => "on subscribing",
         (_, true) => "from its session",
