@@ -15,6 +15,7 @@ mod running;
 mod start;
 
 use std::{
+    collections::BTreeSet,
     fmt,
     path::PathBuf,
     sync::{
@@ -266,7 +267,21 @@ impl ControlGroup {
             return Err(MembershipError::DiskFull(to));
         }
         let unfit = if to.is_some() { self.inner.replicas.unfit() } else { self.passed_over() };
-        membership::transfer_leader(&self.inner.raft, to, &unfit).await
+        self.transfer_when_idle(to, &unfit).await
+    }
+
+    /// A planned transfer leaves no caller with an unknown outcome.
+    async fn transfer_when_idle(
+        &self,
+        to: Option<NodeId>,
+        unfit: &BTreeSet<NodeId>,
+    ) -> Result<(), MembershipError> {
+        let proposer = lock(&self.inner.proposer).clone();
+        let _paused = match &proposer {
+            Some(proposer) => Some(proposer.pause().await),
+            None => None,
+        };
+        membership::transfer_leader(&self.inner.raft, to, unfit).await
     }
 
     /// What the log of this member counts for.
@@ -328,7 +343,7 @@ impl ControlGroup {
         if timeout(CATCH_UP_BEFORE_TRANSFER_MAX, caught_up).await.is_err() && !self.has_successor() {
             return false;
         }
-        let handed_over = membership::transfer_leader(&self.inner.raft, None, &unfit).await;
+        let handed_over = self.transfer_when_idle(None, &unfit).await;
         handed_over.inspect_err(|error| tracing::info!(%error, "leadership was not handed over")).is_ok()
     }
 }

@@ -22,7 +22,7 @@ use cluster_proto::{Level, NodeId, limits::PROPOSAL_BATCH_LEN_MAX};
 use futures_util::future::BoxFuture;
 use tokio::{
     sync::{mpsc, oneshot},
-    time::{Instant, sleep},
+    time::{Instant, sleep, timeout},
 };
 
 use crate::{
@@ -40,6 +40,8 @@ const IN_FLIGHT_MAX: usize = 2;
 /// A leader whose lease lapsed for a moment (just elected, or starved of CPU) refuses writes; it is asked again.
 const RETRY_EVERY: Duration = Duration::from_millis(15);
 const RETRY_FOR: Duration = Duration::from_secs(2);
+/// How long a pause waits for the entries in flight. A leader that takes longer is better replaced.
+const DRAIN_MAX: Duration = Duration::from_secs(1);
 
 /// Why a command was not (or perhaps not) done.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -108,6 +110,18 @@ pub(crate) trait Log: Send + Sync + 'static {
 pub(crate) struct Proposer {
     queue: mpsc::Sender<Request>,
     queued_bytes: Arc<AtomicUsize>,
+    pauses: mpsc::Sender<Pause>,
+}
+
+/// Nothing is proposed until this is dropped.
+#[must_use = "the proposer goes on at once"]
+pub(crate) struct Paused {
+    _resume: oneshot::Sender<()>,
+}
+
+struct Pause {
+    drained: oneshot::Sender<()>,
+    resumed: oneshot::Receiver<()>,
 }
 
 struct Request {
@@ -170,15 +184,29 @@ impl Proposer {
     /// Makes the handle and the task, which ends when all handles are gone.
     pub(crate) fn new(log: impl Log) -> (Self, impl Future<Output = ()> + Send) {
         let (queue, requests) = mpsc::channel(QUEUE_LEN_MAX);
+        let (pause, pauses) = mpsc::channel(1);
         let task = Task {
             log,
             requests,
+            pauses,
             in_flight: VecDeque::new(),
             retry: VecDeque::new(),
             spill: None,
             last_ms: 0,
         };
-        (Self { queue, queued_bytes: Arc::default() }, task.run())
+        (Self { queue, queued_bytes: Arc::default(), pauses: pause }, task.run())
+    }
+
+    /// Stops proposing, and returns when the entries in flight are answered. Their outcome would be unknown after a transfer
+    /// of leadership, whereas commands that are still queued are refused and can be retried at the new leader.
+    pub(crate) async fn pause(&self) -> Paused {
+        let ((drained, is_drained), (resume, resumed)) = (oneshot::channel(), oneshot::channel());
+        let drain = async {
+            self.pauses.send(Pause { drained, resumed }).await.ok()?;
+            is_drained.await.ok()
+        };
+        let _ = timeout(DRAIN_MAX, drain).await;
+        Paused { _resume: resume }
     }
 
     /// Queues `commands` now, for one entry, in order.
@@ -212,6 +240,7 @@ impl Proposer {
 struct Task<L> {
     log: L,
     requests: mpsc::Receiver<Request>,
+    pauses: mpsc::Receiver<Pause>,
     in_flight: VecDeque<InFlight>,
     /// Refused for now. While there are any, nothing newer is proposed.
     retry: VecDeque<Batch>,
@@ -246,6 +275,7 @@ impl<L: Log> Task<L> {
             tokio::select! {
                 biased;
                 outcome = first_outcome(&mut self.in_flight), if !self.in_flight.is_empty() => self.finish(outcome),
+                Some(pause) = self.pauses.recv() => self.pause(pause).await,
                 request = self.requests.recv(), if may_submit => match request {
                     Some(first) => self.submit_with(first).await,
                     None if self.in_flight.is_empty() => return,
@@ -257,6 +287,17 @@ impl<L: Log> Task<L> {
                 },
             }
         }
+    }
+
+    async fn pause(&mut self, Pause { drained, mut resumed }: Pause) {
+        while !self.in_flight.is_empty() {
+            tokio::select! {
+                outcome = first_outcome(&mut self.in_flight) => self.finish(outcome),
+                _ = &mut resumed => return,
+            }
+        }
+        let _ = drained.send(());
+        let _ = resumed.await;
     }
 
     /// Proposes `first` and what else waits and fits.

@@ -276,3 +276,22 @@ async fn a_caller_that_gave_up_in_the_queue_is_not_proposed() {
     assert_eq!(world.next().await.names, ["4"]);
     drop((entry2, first, second, fourth));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_pause_begins_when_entries_in_flight_are_answered_and_holds_back_later_ones() {
+    let mut world = World::new();
+    let first = world.propose(&["a"]);
+    let in_flight = world.next().await;
+    let proposer = world.proposer.clone();
+    let pause = tokio::spawn(async move { proposer.pause().await });
+    World::settle().await;
+    let _second = world.propose(&["b"]);
+    World::settle().await;
+    assert!(!pause.is_finished());
+    in_flight.apply();
+    let paused = pause.await.expect("paused");
+    assert!(first.await.expect("answered").is_ok());
+    assert!(world.log.try_recv().is_err(), "nothing is proposed during the pause");
+    drop(paused);
+    assert_eq!(world.next().await.names, ["b"]);
+}
