@@ -280,7 +280,7 @@ pub enum LeaderControl {
     /// are any. From [`Level::SETTINGS`] on.
     RevokedTokens(Vec<Revocation>),
     /// How terminals log in, and all apps; on a new link before [`Self::Keys`], unless none of it was ever set, and after
-    /// every change. From [`Level::SETTINGS`] on.
+    /// every change unless [`Deliver::Logins`] is known. From [`Level::SETTINGS`] on.
     Logins(Box<Logins>, Vec<(AppId, String)>),
     /// [`crate::login::LoginCounts::voided`]; told as [`Self::Logins`] is.
     UsersVoided(u64),
@@ -780,6 +780,8 @@ pub enum Deliver {
     Relayed(PushId, Published),
     /// A page of retained messages, read after this push and before the next. From [`Level::RECOVERY`] on.
     Retained(PushId, SessionReply),
+    /// A change of [`LeaderControl::Logins`], which no later push overtakes. From [`Level::RECOVERY`] on.
+    Logins(Box<(Logins, OptionsByStep)>, Vec<(AppId, String)>),
 }
 
 /// Where the way of a push began.

@@ -59,6 +59,7 @@ impl Tapped<'_> {
             | Deliver::Wave { .. }
             | Deliver::UsersVoided(_)
             | Deliver::Labels(_)
+            | Deliver::Logins(..)
             | Deliver::Revoke(..)
             | Deliver::Transient(..)
             | Deliver::Relayed(..)

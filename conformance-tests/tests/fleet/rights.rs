@@ -101,14 +101,37 @@ fn a_user_who_is_locked_out_while_its_edge_is_paused_gets_no_later_push() {
         let mut client = site.open(EDGE, &device(&id, &id, "pw"));
         site.push(&format!("terminal:{id}"), "early", &[]);
         client.take();
-        let mut nodes = site.nodes.alone();
-        let api = format!("--api 127.0.0.1:{}", nodes.node(CONTROL).ports.api);
-        nodes.pause(EDGE);
-        site.text(&format!("{} {api}", command.replace("ID", &id)));
-        site.text(&format!("push --to terminal:{id} --topic news --payload late {api}"));
-        drop(nodes);
+        let lines = [command, "push --to terminal:ID --topic news --payload late"]
+            .map(|line| line.replace("ID", &id));
+        let [lock_out, push] = lines.each_ref().map(|line| line.split(' ').collect::<Vec<_>>());
+        while_the_edge_is_paused(&site, &[&lock_out, &push]);
         // On a slow machine the leader has declared the edge dead meanwhile.
         client.ends(&[NOT_AUTHORIZED, ADMINISTRATIVE_ACTION, UNAVAILABLE]);
+    }
+}
+
+fn while_the_edge_is_paused(site: &Site, commands: &[&[&str]]) {
+    let mut nodes = site.nodes.alone();
+    let api = format!("127.0.0.1:{}", nodes.node(CONTROL).ports.api);
+    nodes.pause(EDGE);
+    commands.iter().for_each(|command| drop(site.nodes.command(&[command, &["--api", &api][..]].concat())));
+}
+
+#[test]
+fn a_push_that_follows_new_rules_is_checked_against_them_at_a_paused_edge() {
+    let site = Site::new();
+    site.text("terminal register box --alias ann");
+    let connect = site.terminal("box");
+    // A rule with a label makes the edge ask the leader first.
+    for rule in ["allow subscribe news", "allow subscribe users/{alias}"].repeat(3) {
+        site.text("login rules clear");
+        eventually("the edge has no rules", || site.open(EDGE, &connect).subscribe("secret", 0) == 0);
+        let mut client = site.open(EDGE, &connect);
+        assert_eq!(client.subscribe("secret", 1), 1);
+        let late = ["push", "--to", "topic", "--topic", "secret", "--payload", "late"];
+        while_the_edge_is_paused(&site, &[&["login", "rules", "set", rule], &late]);
+        site.push("terminal:box", "end", &[]);
+        assert_eq!(client.take().text(), "end");
     }
 }
 

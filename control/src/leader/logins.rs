@@ -40,7 +40,10 @@ impl Told {
                 != (self.counts.changes, &self.apps, self.is_paused);
         let serials = voided_since(&cx.tables, before.counts.voided, self.counts.voided);
         for (link, level) in links.filter(|(_, level)| *level >= Level::SETTINGS) {
-            if has_changed {
+            if has_changed && level >= Level::RECOVERY {
+                let logins = Box::new(cx.tables.logins_in_force());
+                cx.out.deliver(link, Deliver::Logins(logins, cx.tables.apps()));
+            } else if has_changed {
                 tell_logins(cx, link, level);
             }
             if before.counts.voided != self.counts.voided {

@@ -135,6 +135,7 @@ impl Hub {
             Deliver::WithdrawShared(held) => self.withdraw_shared(held),
             Deliver::Wave { wave, of } => self.shared.taps.wave(wave, of),
             Deliver::UsersVoided(serials) => self.users_voided(serials),
+            Deliver::Logins(logins, apps) => self.logins_changed(*logins, apps),
             Deliver::Labels(all) => self.labels_changed(all),
             Deliver::Revoke(app, terminal, issued_until) => {
                 self.handle_leader_control(LeaderControl::Revoke { app, terminal, issued_until });

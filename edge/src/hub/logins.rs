@@ -39,22 +39,30 @@ impl LoginAsks {
 
 impl Hub {
     pub(super) fn logins_told(&mut self, logins: Logins, apps: Vec<(AppId, String)>) {
+        let options = std::mem::take(&mut self.logins.options);
+        self.logins_changed((logins, options), apps);
+    }
+
+    pub(super) fn logins_changed(
+        &mut self,
+        (logins, options): (Logins, OptionsByStep),
+        apps: Vec<(AppId, String)>,
+    ) {
         self.logins.are_told = true;
         self.shared.set_apps(apps.clone());
-        self.follow_logins(logins, apps);
+        self.follow_logins(logins, &options, apps);
     }
 
     /// Keys come after the logins, of a cluster that has any.
     pub(super) fn keys_told(&mut self) {
         if !self.logins.are_told {
-            self.follow_logins(Logins::default(), Vec::new());
+            self.follow_logins(Logins::default(), &OptionsByStep::default(), Vec::new());
             self.shared.logins.follow_voided(0);
         }
     }
 
-    fn follow_logins(&mut self, logins: Logins, apps: Vec<(AppId, String)>) {
-        let options = std::mem::take(&mut self.logins.options);
-        if let Some(ruled_anew) = self.shared.logins.follow(logins, &options, apps).map(Arc::new) {
+    fn follow_logins(&mut self, logins: Logins, options: &OptionsByStep, apps: Vec<(AppId, String)>) {
+        if let Some(ruled_anew) = self.shared.logins.follow(logins, options, apps).map(Arc::new) {
             self.ports.push_all(|| ToShard::LoginsChanged(Arc::clone(&ruled_anew)));
         }
     }

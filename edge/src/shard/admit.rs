@@ -178,7 +178,9 @@ impl Shard {
             }
             (Purpose::Renew, result) => self.renewed(slot, result),
             (Purpose::Rules, Ok(grant)) => {
-                self.with_session(slot, |session, _, out| session.set_permissions(grant.permissions, out));
+                self.with_session(slot, |session, at, out| {
+                    session.set_permissions(at, grant.permissions, out)
+                });
             }
             (Purpose::Rules, Err(AuthRefusal::NotAuthorized | AuthRefusal::Denied(_))) => self.shut_out(slot),
             (Purpose::Rules, Err(_)) => drop(self.unruled.slots.insert(slot)),
@@ -219,6 +221,7 @@ impl Shard {
             if has_lost_step || policy.is_revoked(self.shown(slot)) {
                 self.shut_out(slot);
             } else if ruled_anew.contains(&grant.app) && grant.permissions.follows_rules() {
+                self.with_session(slot, |session, _, _| session.await_permissions());
                 self.unruled.slots.insert(slot);
             }
         }

@@ -232,12 +232,11 @@ impl Shard {
 
     fn show(&mut self, slot: u32, messages: &[Transient], matching: Matching) {
         let mut dropped = 0;
-        for Transient { untracked: Untracked { message, expires_at_ms, after }, publisher } in messages {
+        for transient in messages {
+            let Transient { untracked: Untracked { message, expires_at_ms, after }, publisher } = transient;
             let own = *publisher == Some(slot);
             if *after != PushId(0) && self.holds_back(slot, *after) {
-                self.with_session(slot, |session, at, out| {
-                    session.show_later(at, message, (own, matching), (*after, *expires_at_ms), out);
-                });
+                self.show_later(slot, transient, matching);
                 continue;
             }
             let at = Moment { ms: self.now_ms, room: self.room_to_show(slot) };
@@ -252,11 +251,20 @@ impl Shard {
                 }
                 Shown::Dropped => dropped += 1,
                 Shown::NotWanted => {}
+                Shown::Later => self.show_later(slot, transient, matching),
             }
         }
         if dropped > 0 {
             self.count_dropped(slot, dropped);
         }
+    }
+
+    fn show_later(&mut self, slot: u32, Transient { untracked, publisher }: &Transient, matching: Matching) {
+        let Untracked { message, expires_at_ms, after } = untracked;
+        let own = *publisher == Some(slot);
+        self.with_session(slot, |session, at, out| {
+            session.show_later(at, message, (own, matching), (*after, *expires_at_ms), out);
+        });
     }
 
     fn holds_back(&self, slot: u32, after: PushId) -> bool {

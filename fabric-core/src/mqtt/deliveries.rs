@@ -125,6 +125,8 @@ pub(super) struct Deliveries<M> {
     following: Option<Box<Following<M>>>,
     /// Bytes of [`Origin::Shown`], in the queue and following.
     shown_len: u32,
+    /// One of those follows no push, so the next of its publisher would not ask [`Self::holds_back`].
+    has_unordered_shown: bool,
     /// A QoS 2 delivery may wait for its packet id.
     pub(super) unbegun: bool,
 }
@@ -155,6 +157,7 @@ impl<M> Deliveries<M> {
             retained: 0,
             following: None,
             shown_len: 0,
+            has_unordered_shown: false,
             unbegun: false,
         }
     }
@@ -305,6 +308,10 @@ impl<M> Deliveries<M> {
         !matches!(self.feed, Feed::Live | Feed::Paused) && self.after.ordinary < push
     }
 
+    pub(super) fn has_unordered_shown(&self) -> bool {
+        self.has_unordered_shown
+    }
+
     pub(super) fn has_room_for_shown(&self) -> bool {
         self.shown_len < SHOWN_LEN_MAX
     }
@@ -312,6 +319,7 @@ impl<M> Deliveries<M> {
     /// Queues a message without status behind all pushes up to `after`, and before later ones that are not queued yet.
     pub(super) fn put_after(&mut self, after: PushId, can_be_owed: bool, waiting: Waiting<M>) {
         self.note(&waiting);
+        self.has_unordered_shown |= after == PushId(0) && matches!(waiting.origin, Origin::Shown { .. });
         if can_be_owed && self.may_lack(after) {
             let following = self.following.get_or_insert_default();
             following.insert(following.partition_point(|(id, _)| *id <= after), (after, waiting));
@@ -371,6 +379,7 @@ impl<M> Deliveries<M> {
             Origin::Shown { blocks, .. } => {
                 let len = i32::from(blocks) * BLOCK_LEN as i32;
                 self.shown_len = self.shown_len.saturating_add_signed(len * i32::from(by));
+                self.has_unordered_shown &= self.shown_len > 0;
                 return;
             }
             Origin::Resumed => return,

@@ -29,12 +29,19 @@ pub(super) fn credential(connect: &mut Connect) -> Result<Option<Bytes>, Reason>
 }
 
 impl<M: MessageHandle> Session<M> {
-    /// The rules have changed: it loses the subscriptions that it may not have any more.
-    pub fn set_permissions(&mut self, permissions: Permissions, out: &mut Vec<Action<M>>) {
+    /// The rules have changed. Nothing is delivered until [`Self::set_permissions`] says what they allow.
+    pub fn await_permissions(&mut self) {
+        self.cx.awaits_permissions = true;
+    }
+
+    /// The session loses the subscriptions that these permissions refuse.
+    pub fn set_permissions(&mut self, at: Moment, permissions: Permissions, out: &mut Vec<Action<M>>) {
         let Some(grant) = &mut self.cx.grant else { return };
         grant.permissions = permissions;
+        self.cx.awaits_permissions = false;
         if let Some((cx, live)) = self.live_mut() {
             live.give_up_forbidden(cx, out);
+            live.flush(cx, at, out);
         }
     }
 

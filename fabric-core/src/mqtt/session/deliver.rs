@@ -113,6 +113,9 @@ impl<M: MessageHandle> Session<M> {
         let Some(view) = live.subscriptions.view_of_shown(message.message(), live.no, own, matching) else {
             return Shown::NotWanted;
         };
+        if cx.awaits_permissions || live.deliveries.has_unordered_shown() {
+            return Shown::Later;
+        }
         if at.room == 0
             || is_ruled_out(cx, message.message())
             || expires_at_ms.is_some_and(|expires| expires <= at.ms)

@@ -51,7 +51,7 @@ impl<M: MessageHandle> Live<M> {
     pub(super) fn flush(&mut self, cx: &Context, at: Moment, out: &mut Vec<Action<M>>) {
         self.drop_front(cx, at, out);
         self.begin_ahead(cx, at, out);
-        let mut room = at.room;
+        let mut room = if cx.awaits_permissions { 0 } else { at.room };
         while room > 0 && self.has_waiting() {
             let Some(waiting) = self.deliveries.pop() else { break };
             room = room.saturating_sub(self.write(cx, at, waiting, out));

@@ -103,6 +103,8 @@ pub enum Shown<'a, M> {
     Dropped,
     /// No subscription wants it (No Local, or it has just been given up).
     NotWanted,
+    /// It has to wait: pass it to [`Session::show_later`].
+    Later,
 }
 
 /// The MQTT session machine of one connection of one terminal. Pure: see the contract of a core in the crate's
@@ -148,6 +150,8 @@ struct Context {
     is_bridge: bool,
     /// See [`Session::drop_denied_publishes`].
     drops_denied: bool,
+    /// See [`Session::await_permissions`].
+    awaits_permissions: bool,
     subscriptions_max: u32,
 }
 
@@ -172,6 +176,7 @@ impl<M: MessageHandle> Session<M> {
             subscriptions_max: u32::try_from(config.subscriptions_max).unwrap_or(u32::MAX),
             is_bridge: false,
             drops_denied: false,
+            awaits_permissions: false,
             will_topic: None,
             config,
             version: ProtocolVersion::V311,
@@ -230,7 +235,7 @@ impl<M: MessageHandle> Session<M> {
 
     /// Whether deliveries wait for room in the connection.
     pub fn has_waiting(&self) -> bool {
-        self.live().is_some_and(Live::has_waiting)
+        !self.cx.awaits_permissions && self.live().is_some_and(Live::has_waiting)
     }
 
     /// The terminal's number, once it has one.
