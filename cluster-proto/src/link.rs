@@ -838,8 +838,10 @@ pub struct PushDelivery {
     pub push: PushId,
     /// Terminals here that are in the audience: see [`Deliver::Push`].
     pub targets: TerminalSet,
-    /// Those of them whose subscription granted QoS 0 only.
-    pub targets_qos0: TerminalSet,
+    /// Those of them that the push marks. In a topic push, their subscriptions granted QoS 0 only. In an identity push,
+    /// they are in the audience only because they subscribe, so they need permission; that is from [`Level::RECOVERY`] on.
+    #[serde(rename = "targets_qos0")]
+    pub targets_marked: TerminalSet,
     /// Also show it, once and without status, to local best-effort subscriptions that match.
     pub best_effort: bool,
     /// From then on it is not handed out any more. A time, and not the rest of one: a frame may wait in a socket for
@@ -858,7 +860,7 @@ impl PushDelivery {
         Self {
             push: head.id(),
             targets,
-            targets_qos0: TerminalSet::new(),
+            targets_marked: TerminalSet::new(),
             best_effort: false,
             expires_at_ms: head.expires_at_ms(),
             message: None,
@@ -894,8 +896,9 @@ pub struct OwedPush {
     pub push: PushId,
     /// As in [`PushDelivery::expires_at_ms`].
     pub expires_at_ms: LeaderMs,
-    /// Its subscription granted QoS 0 only.
-    pub qos0: bool,
+    /// See [`PushDelivery::targets_marked`].
+    #[serde(rename = "qos0")]
+    pub marked: bool,
     /// It may have been sent before: DUP is set.
     pub dup: bool,
     /// It overtakes ordinary ones.
@@ -909,7 +912,7 @@ impl OwedPush {
         Self {
             push: head.id(),
             expires_at_ms: head.expires_at_ms(),
-            qos0: false,
+            marked: false,
             dup: false,
             urgent: head.is_urgent(),
         }

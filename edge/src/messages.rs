@@ -164,7 +164,7 @@ pub(crate) struct RetainedPage {
 pub(crate) struct PushPart {
     pub(crate) head: PushHead<EdgeMs>,
     pub(crate) targets: TerminalSet,
-    pub(crate) qos0: TerminalSet,
+    pub(crate) marked: TerminalSet,
     pub(crate) best_effort: bool,
     /// `None`: [`ToShard::Payload`] follows.
     pub(crate) message: Option<Outgoing>,
@@ -174,7 +174,7 @@ pub(crate) struct PushPart {
 #[derive(Debug)]
 pub(crate) struct OwedPart {
     pub(crate) head: PushHead<EdgeMs>,
-    pub(crate) qos0: bool,
+    pub(crate) marked: bool,
     pub(crate) dup: bool,
     pub(crate) message: Option<Outgoing>,
 }

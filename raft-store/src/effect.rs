@@ -71,7 +71,7 @@ pub struct AcceptedPush {
     /// It is for everyone who subscribes to its topic: those with best-effort subscriptions are shown it too.
     pub shown: bool,
     /// Those of the audience whose subscription granted QoS 0 only.
-    pub qos0: TerminalSet,
+    pub marked: TerminalSet,
     /// There are older ones with its collapse key to be replaced.
     pub collapses: bool,
 }

@@ -203,7 +203,7 @@ impl World {
             (Ok(push), expected) => {
                 let expected = expected.unwrap();
                 assert_eq!(hash(&self.store.tables.audience(push).unwrap()), expected, "{audience:?}");
-                let qos0 = self.store.tables.audience_qos0(push);
+                let qos0 = self.store.tables.marked(push);
                 let is_qos0 = |no: &u32| self.subscribers.get(no) == Some(&true);
                 let expected_qos0: BTreeSet<_> = match audience.kind() {
                     PushKind::Topic => expected.iter().copied().filter(is_qos0).collect(),

@@ -143,7 +143,8 @@ pub enum AudienceRow {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SmallTarget {
     pub no: u32,
-    pub qos0: bool,
+    #[serde(rename = "qos0")]
+    pub marked: bool,
     /// [`State::code`].
     pub state: u8,
     /// A bit for each [`crate::AppReceipt`], in the order of `ALL`.
@@ -166,7 +167,7 @@ pub struct OwedValue {
     /// Of a broad push: some of the block are being collapsed. Of a small one it is withdrawn for them.
     pub collapsing: bool,
     /// Of one terminal only; a block has a set.
-    pub qos0: bool,
+    pub marked: bool,
     /// Not released yet. Of one terminal only; in a block the waves say.
     pub held: bool,
     pub expires_at_ms: u64,
@@ -187,7 +188,7 @@ pub struct CollapseRow {
 pub const KIND_AUDIENCE: u8 = 0;
 
 /// Those granted QoS 0 only. What applications report is keyed by [`crate::AppReceipt::code`].
-pub const KIND_QOS0: u8 = 0xff;
+pub const KIND_MARKED: u8 = 0xff;
 
 /// What the waves of a push go by, where that is not the usual.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -185,3 +185,21 @@ fn a_will_that_the_rules_refuse_by_then_is_not_published() {
     connect("bob").hang_up();
     assert_eq!(watcher.take().text(), "bob");
 }
+
+#[test]
+fn a_refused_subscription_brings_no_push_that_is_for_subscribers_or_others() {
+    let site = Site::new();
+    let connects = ["subscriber", "named", "permitted"].map(|id| site.terminal(id).resume());
+    for connect in &connects {
+        let mut client = site.open(EDGE, connect);
+        client.subscribe("secret", 0);
+        client.bye();
+    }
+    site.text("terminal register permitted --alias secret");
+    site.nodes.command(&["login", "rules", "set", "allow subscribe {alias}"]);
+    site.nodes.push("topic or terminal:named", &["--topic", "secret", "--payload", "secret"]);
+    site.push("all", "end", &[]);
+    let first = connects.map(|connect| site.open(EDGE, &connect).take());
+    let first = first.each_ref().map(|message| (message.text(), message.qos));
+    assert_eq!(first, ["end", "secret", "secret"].map(|text| (text.to_owned(), 1)));
+}

@@ -262,9 +262,12 @@ fn send(
     // Without a link, Resume will find what is missing.
     let Some(edge) = edges.get(node) else { return };
     let Some(link) = edge.live_link() else { return };
-    let targets_qos0 = &push.qos0 & &targets;
+    let targets_marked = match edge.knows_marks(|| Some(push.message.kind)) {
+        true => &push.marked & &targets,
+        false => TerminalSet::new(),
+    };
     let delivery = PushDelivery {
-        targets_qos0,
+        targets_marked,
         best_effort: message.is_some() && push.shown,
         message: message.cloned(),
         ..PushDelivery::new(push.head, targets)
@@ -294,7 +297,7 @@ pub(super) fn send_again(
         message: record.message,
         pending: TerminalSet::new(),
         shown: false,
-        qos0: cx.tables.audience_qos0(push),
+        marked: cx.tables.marked(push),
         collapses: false,
     };
     let dispatching = cx.timings.begin(cx.now.wall_ms, &again);

@@ -10,7 +10,7 @@
 use std::collections::BTreeMap;
 
 use cluster_proto::{
-    Incarnation, LeaderMs, Level, NodeId, PushId, TerminalSet,
+    Incarnation, LeaderMs, Level, NodeId, PushId, PushKind, TerminalSet,
     drain::Intake,
     link::{
         BindingReport, EdgeControl, Lane, LeaderControl, ListenerKind, NodeAddresses, SharedInFlight, Welcome,
@@ -141,6 +141,11 @@ impl Edge {
     /// The sender decides: an edge is told nothing that its link has no word for.
     pub(super) fn speaks(&self, level: Level) -> bool {
         self.caller.level >= level
+    }
+
+    /// Whether the edge understands the marks in a push of this kind. An older one takes every mark for QoS 0.
+    pub(super) fn knows_marks(&self, kind: impl FnOnce() -> Option<PushKind>) -> bool {
+        self.speaks(Level::RECOVERY) || kind() == Some(PushKind::Topic)
     }
 
     /// Whether the process that is linked may still run. Two cannot speak from the same address.

@@ -51,7 +51,7 @@ impl Pulls {
         pull: Pull,
     ) -> Option<(TerminalNo, bool)> {
         let Pull { link, no, epoch, after, max, turn } = pull;
-        let (edge, _) = roster.edges.on(link)?;
+        let (edge, linked) = roster.edges.on(link)?;
         if roster.presence().numbered(no).is_none_or(|b| b.epoch != epoch || b.edge != edge) {
             return None; // an old binding's question
         }
@@ -74,7 +74,9 @@ impl Pulls {
         let mut pushes = Vec::with_capacity(rows.len());
         for row in rows {
             let dup = handed.add_one(row.head.id(), no);
-            pushes.push(OwedPush { qos0: row.qos0, dup, ..OwedPush::new(row.head) });
+            let marked =
+                row.marked && linked.knows_marks(|| cx.tables.push(row.of).map(|it| it.message.kind));
+            pushes.push(OwedPush { marked, dup, ..OwedPush::new(row.head) });
         }
         roster.set_live(no, epoch, live);
         cx.out.deliver(link, Deliver::Owed(Owed { no, epoch, pushes, live }));

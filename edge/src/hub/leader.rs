@@ -168,7 +168,7 @@ impl Hub {
     fn deliver_push(&mut self, delivery: PushDelivery, stamp: Option<Stamp>) {
         let head = self.link.leader_clock().edge_head(delivery.head());
         self.dispatched = self.dispatched.max(head.id());
-        let PushDelivery { targets, targets_qos0, best_effort, message, .. } = delivery;
+        let PushDelivery { targets, targets_marked, best_effort, message, .. } = delivery;
         let message = message.or_else(|| Some(self.cache.get(head.id())?.message().clone()));
         // For one terminal it is needed again only if that loses its connection, and would displace what many need.
         let message = message.map(|message| match targets.len() {
@@ -186,8 +186,8 @@ impl Hub {
                 self.await_payload(head.id(), shard);
                 self.stamps.extend(stamp.clone().map(|stamp| (head.id(), stamp)));
             }
-            let qos0 = &targets_qos0 & &targets;
-            let part = PushPart { head, targets, qos0, best_effort, message: message.clone() };
+            let marked = &targets_marked & &targets;
+            let part = PushPart { head, targets, marked, best_effort, message: message.clone() };
             self.deliver(shard, ShardDelivery::Push(part));
         }
     }
@@ -202,7 +202,7 @@ impl Hub {
 
     fn owed_part(&mut self, shard: u16, owed: OwedPush) -> OwedPart {
         let head = self.link.leader_clock().edge_head(owed.head());
-        OwedPart { head, qos0: owed.qos0, dup: owed.dup, message: self.message(head.id(), shard) }
+        OwedPart { head, marked: owed.marked, dup: owed.dup, message: self.message(head.id(), shard) }
     }
 
     fn deliver_withdraw(&mut self, push: PushId, targets: &TerminalSet) {

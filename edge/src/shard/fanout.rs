@@ -80,7 +80,8 @@ impl Shard {
         if part.message.is_none() {
             self.await_payload(part.head.id(), slot);
         }
-        let queued = Queued { qos0: part.qos0.contains(no), ..Queued::new(part.head, part.message.clone()) };
+        let queued =
+            Queued { marked: part.marked.contains(no), ..Queued::new(part.head, part.message.clone()) };
         self.with_session(slot, |session, at, out| session.handle_push(at, queued, out));
     }
 
@@ -94,7 +95,7 @@ impl Shard {
             self.await_payload(owed.head.id(), slot);
         }
         let queued = pushes.into_iter().map(|owed| Queued {
-            qos0: owed.qos0,
+            marked: owed.marked,
             dup: owed.dup,
             ..Queued::new(owed.head, owed.message)
         });

@@ -313,8 +313,8 @@ pub struct Queued<M> {
     pub head: PushHead<EdgeMs>,
     /// `None`: not here yet, `handle_payload` follows. What is queued behind it waits, so that order holds.
     pub message: Option<M>,
-    /// Its subscription granted QoS 0 only.
-    pub qos0: bool,
+    /// See [`cluster_proto::link::PushDelivery::targets_marked`].
+    pub marked: bool,
     /// May have been sent before.
     pub dup: bool,
     /// The terminal gets it as a member of a share.
@@ -325,7 +325,7 @@ impl<M> Queued<M> {
     /// For the terminal itself, not sent before, and with the push's own QoS.
     #[inline]
     pub fn new(head: PushHead<EdgeMs>, message: Option<M>) -> Self {
-        Self { head, message, qos0: false, dup: false, shared: None }
+        Self { head, message, marked: false, dup: false, shared: None }
     }
 }
 

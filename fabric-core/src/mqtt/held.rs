@@ -211,18 +211,18 @@ impl Subscriptions {
     }
 
     /// The QoS a push is delivered with: at most its own and what was granted ([MQTT-3.8.4-8]), the highest of the
-    /// subscriptions that match ([MQTT-3.3.4-2]). `qos0`: none granted more than 0.
+    /// subscriptions that match ([MQTT-3.3.4-2]). `marked`: see [`super::Queued::marked`].
     pub(super) fn effective_qos(
         &self,
         message: &Message,
         no: Option<TerminalNo>,
-        qos0: bool,
+        marked: bool,
         shared: Option<Shared>,
     ) -> Qos {
         if let Some(shared) = shared {
             return message.qos.min(shared.granted);
         }
-        if qos0 {
+        if marked && message.kind == PushKind::Topic {
             return Qos::AtMostOnce;
         }
         if message.qos < Qos::ExactlyOnce || message.kind == PushKind::Identity {

@@ -13,7 +13,7 @@ use std::{
 };
 
 use cluster_proto::{
-    AppId, AppReceipt, Audience, Message, PushId, PushKind, Sample, State, TerminalId, TerminalNo,
+    AppId, AppReceipt, Audience, Level, Message, PushId, PushKind, Sample, State, TerminalId, TerminalNo,
     TerminalSet,
     compare::{Comparison, Relation},
     limits::COMPARED_ROWS_MAX,
@@ -93,6 +93,11 @@ pub(crate) trait Source: Read {
 
     /// All that subscribe with a filter.
     fn subscribers(&mut self, app: AppId, filter: &str) -> Result<Subscribers, StoreError>;
+
+    /// Whether an identity push marks the terminals that only their subscription chooses.
+    fn marks_subscribers(&self) -> bool {
+        false
+    }
 }
 
 impl Source for Txn<'_> {
@@ -102,6 +107,10 @@ impl Source for Txn<'_> {
 
     fn subscribers(&mut self, app: AppId, filter: &str) -> Result<Subscribers, StoreError> {
         filters::subscribers(self, app, filter)
+    }
+
+    fn marks_subscribers(&self) -> bool {
+        self.level() >= Level::RECOVERY
     }
 }
 
@@ -183,9 +192,16 @@ fn planned(source: &mut impl Source, audience: &Audience, about: &About<'_>) -> 
     let resolved = match about.kind {
         PushKind::Topic => {
             let any = plan.among_subscribers(source, &given)?.into();
-            Resolved { qos0: &mentioned.qos0 & &any, any, ..Resolved::default() }
+            Resolved { marked: &mentioned.marked & &any, any, ..Resolved::default() }
         }
-        PushKind::Identity => Resolved::of(plan.among_registered(source, &given)?.into()),
+        PushKind::Identity => {
+            let mut resolved = Resolved::of(plan.among_registered(source, &given)?.into());
+            if !given.subscribers.is_empty() && source.marks_subscribers() {
+                let given = Given { subscribers: BTreeMap::new(), ..given };
+                resolved.marked = resolved.any.clone() - &plan.among_registered(source, &given)?.into();
+            }
+            resolved
+        }
     };
     let personal = by_alias(source, about.app, audience, &resolved.any)?;
     Ok(Resolved { personal, ..resolved })
@@ -223,7 +239,7 @@ pub(super) fn subscribers(source: &mut impl Source, about: &About<'_>) -> Result
         any |= &these;
         granted |= &(these - &qos0);
     }
-    Ok(Resolved { qos0: any.clone() - &granted, any, shown: true, ..Resolved::default() })
+    Ok(Resolved { marked: any.clone() - &granted, any, shown: true, ..Resolved::default() })
 }
 
 /// What was read once for the whole expression.

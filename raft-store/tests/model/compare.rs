@@ -92,7 +92,7 @@ impl Model {
                 let count = counts.by_state.iter().find(|(s, _)| *s == state).map_or(0, |(_, count)| *count);
                 assert_eq!(count, expected.len() as u64);
             }
-            let qos0: BTreeSet<_> = tables.audience_qos0(*id).iter().map(|no| no.0).collect();
+            let qos0: BTreeSet<_> = tables.marked(*id).iter().map(|no| no.0).collect();
             assert_eq!(qos0, push.qos0);
         }
         for (id, wave) in &self.pushes.waves {

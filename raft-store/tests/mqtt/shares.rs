@@ -80,7 +80,7 @@ fn the_share_is_owed_with_whatever_qos_its_members_are_granted() {
     let (holders, share) = share(&mut store, 1..3);
     store.subscribe_with(&holders[0], "$share/g/a/+", Qos::AtMostOnce);
     let push = store.publish("a/b");
-    assert!(store.tables.audience_qos0(push).is_empty());
+    assert!(store.tables.marked(push).is_empty());
     let members = store.tables.share_members(share);
     assert_eq!(members.iter().map(|(_, qos)| *qos).collect::<Vec<_>>(), [Qos::AtMostOnce, Qos::ExactlyOnce]);
     let record = store.tables.subscriptions(store.no(&holders[0]));

@@ -117,7 +117,7 @@ impl<M: MessageHandle> Session<M> {
             return Shown::Later;
         }
         if at.room == 0
-            || is_ruled_out(cx, message.message())
+            || is_ruled_out(cx, message.message(), false)
             || expires_at_ms.is_some_and(|expires| expires <= at.ms)
         {
             return Shown::Dropped;

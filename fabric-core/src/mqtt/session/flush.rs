@@ -121,12 +121,12 @@ impl<M: MessageHandle> Live<M> {
     /// Writes one delivery; says how many bytes it took.
     fn write(&mut self, cx: &Context, at: Moment, waiting: Waiting<M>, out: &mut Vec<Action<M>>) -> usize {
         let Waiting { queued, qos, packet_id, origin } = waiting;
-        let Queued { head, message: Some(message), dup, shared, .. } = queued else { return 0 };
+        let Queued { head, message: Some(message), dup, shared, marked } = queued else { return 0 };
         let (push, expires_at_ms) = (head.id(), head.expires_at_ms().if_ever());
         let Some(view) = self.view(message.message(), origin, push, shared) else { return 0 };
         let share = shared.map(|shared| shared.share);
         let tracked = Some(push).filter(|push| !push.is_retained());
-        let is_refused = is_ruled_out(cx, message.message());
+        let is_refused = is_ruled_out(cx, message.message(), marked);
         let outgoing = Outgoing { push: tracked, message, qos, dup, expires_at_ms, view };
         let (deliveries, recorded) = (&mut self.deliveries, packet_id.is_some());
         let given = match (qos, packet_id) {
@@ -235,14 +235,15 @@ impl<M: MessageHandle> Live<M> {
     pub(super) fn qos_of(&self, queued: &Queued<M>) -> Qos {
         debug_assert!(!queued.head.id().is_retained(), "retained messages are queued with their QoS");
         let Some(message) = &queued.message else { return Qos::AtMostOnce };
-        self.subscriptions.effective_qos(message.message(), self.no, queued.qos0, queued.shared)
+        self.subscriptions.effective_qos(message.message(), self.no, queued.marked, queued.shared)
     }
 }
 
 /// Every path to the terminal asks this: a subscription may be older than the present rules or credential.
+/// `marked`: see [`Queued::marked`].
 #[inline]
-pub(super) fn is_ruled_out(cx: &Context, message: &Message) -> bool {
-    message.kind == PushKind::Topic
+pub(super) fn is_ruled_out(cx: &Context, message: &Message, marked: bool) -> bool {
+    (message.kind == PushKind::Topic || marked)
         && cx.grant.as_ref().is_some_and(|grant| !grant.permissions.may_receive(&message.topic))
 }
 

@@ -65,13 +65,13 @@ impl Index {
         self,
         tables: &impl Read,
         pending: &RoaringBitmap,
-        qos0: &RoaringBitmap,
+        marked: &RoaringBitmap,
         value: OwedValue,
     ) -> Result<Vec<(Key, OwedValue)>, StoreError> {
         let row = |no| {
             let (key, wave) = self.of_terminal(tables, TerminalNo(no))?;
             let held = self.is_planned && wave.is_none();
-            Ok((key, OwedValue { qos0: qos0.contains(no), held, wave, ..value }))
+            Ok((key, OwedValue { marked: marked.contains(no), held, wave, ..value }))
         };
         pending.iter().map(row).collect()
     }
@@ -84,16 +84,16 @@ pub(super) fn accept(
     audience: &Resolved,
     value: OwedValue,
 ) -> Result<Vec<(u8, u64)>, StoreError> {
-    let (len, all_qos0) = (audience.len(), audience.qos0.bitmap());
+    let (len, all_marked) = (audience.len(), audience.marked.bitmap());
     for (block, any) in by_block(&audience.any.bitmap()) {
-        let qos0 = &any & &*all_qos0;
+        let marked = &any & &*all_marked;
         if is_sparse(any.len(), any.len()) {
-            let rows = index.of_terminals(txn, &any, &qos0, value)?;
+            let rows = index.of_terminals(txn, &any, &marked, value)?;
             rows.into_iter().for_each(|(key, row)| txn.insert(key, &row));
         } else {
             txn.insert(index.of_block(block), &value);
         }
-        txn.insert_block(index.push, block, any, qos0);
+        txn.insert_block(index.push, block, any, marked);
     }
     Ok(vec![(State::Pending.code(), len)])
 }
@@ -144,7 +144,7 @@ fn follow_owed(
         }
     } else if is_sparse(audience, pending) {
         txn.delete(index.of_block(block));
-        let rows = index.of_terminals(txn, &sets.pending, &sets.qos0, value)?;
+        let rows = index.of_terminals(txn, &sets.pending, &sets.marked, value)?;
         rows.into_iter().for_each(|(key, row)| txn.insert(key, &row));
     }
     Ok(())
@@ -164,7 +164,7 @@ pub(super) fn follow_wave(
         for no in pending {
             txn.delete(keys::owed_broad(index.urgent, TerminalNo(no), index.push));
         }
-        let rows = index.of_terminals(txn, pending, &sets.qos0, value)?;
+        let rows = index.of_terminals(txn, pending, &sets.marked, value)?;
         rows.into_iter().for_each(|(key, row)| txn.insert(key, &row));
     }
     Ok(())
@@ -181,7 +181,7 @@ pub(super) fn mark_owed(
 ) -> Result<(), StoreError> {
     let sets = txn.block(index.push, block)?;
     if is_sparse(sets.audience.len(), sets.pending.len()) {
-        let rows = index.of_terminals(txn, pending, &sets.qos0, value)?;
+        let rows = index.of_terminals(txn, pending, &sets.marked, value)?;
         rows.into_iter().for_each(|(key, row)| txn.put(key, &row));
     } else {
         txn.put(index.of_block(block), &value);

@@ -151,7 +151,7 @@ fn accepted_push(view: &View, id: PushId) -> Result<Option<Arc<AcceptedPush>>, S
         // Whoever is asked whether it has it is handed it no more.
         pending: TerminalSet::from(push.in_state(view, State::Pending)? - push.collapsing(view)?),
         shown,
-        qos0: TerminalSet::from(push.qos0(view)?),
+        marked: TerminalSet::from(push.marked(view)?),
         collapses: read::<CollapseRow>(view, &keys::collapse(push.id))?.is_some(),
     })))
 }

@@ -30,8 +30,8 @@ pub struct OwedRow {
     pub head: PushHead<LeaderMs>,
     /// The push itself.
     pub of: PushId,
-    /// Its subscription granted QoS 0 only.
-    pub qos0: bool,
+    /// See [`cluster_proto::link::PushDelivery::targets_marked`].
+    pub marked: bool,
 }
 
 impl OwedRow {
@@ -39,7 +39,7 @@ impl OwedRow {
         Self {
             head: PushHead::new(id, LeaderMs(value.expires_at_ms)).with_urgency(urgent),
             of,
-            qos0: value.qos0,
+            marked: value.marked,
         }
     }
 }
@@ -252,7 +252,7 @@ impl<'a> Rows<'a> {
             let (push, value) = (keys::push_in(key)?, OwedValue::decode(key, bytes)?);
             if is_live(&value, now_ms) && !is_replaced(view, &value, push, no)? {
                 owed.push(OwedRow {
-                    qos0: sets.qos0.contains(no.0),
+                    marked: sets.marked.contains(no.0),
                     ..OwedRow::new(push, push, urgent, value)
                 });
             }
@@ -278,7 +278,7 @@ impl<'a> Rows<'a> {
                 && !is_replaced(view, &value, of, no)?
             {
                 owed.push(OwedRow {
-                    qos0: sets.qos0.contains(no.0),
+                    marked: sets.marked.contains(no.0),
                     ..OwedRow::new(push, of, urgent, value)
                 });
             }

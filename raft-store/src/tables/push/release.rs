@@ -442,7 +442,7 @@ fn release_wave(
     if collapses {
         collapse_keys::mark_again(txn, sets.id, sets.row.release.map_or(0, |release| release.released));
     }
-    let qos0 = slice.of(&sets.qos0(txn)?);
+    let marked = slice.of(&sets.marked(txn)?);
     if let Some(message) = txn.read::<Message>(&keys::payload(sets.id))? {
         txn.effects.push(Effect::Accepted(Arc::new(AcceptedPush {
             head: sets.row.options.head(wave, sets.row.expires_at_ms),
@@ -451,7 +451,7 @@ fn release_wave(
             message: Arc::new(message),
             pending: TerminalSet::from(pending),
             shown: sets.row.shown && is_first,
-            qos0: TerminalSet::from(qos0),
+            marked: TerminalSet::from(marked),
             collapses,
         })));
     }

@@ -7,8 +7,8 @@ use cluster_proto::TerminalSet;
 pub(crate) struct Resolved {
     /// Everyone.
     pub(crate) any: TerminalSet,
-    /// Those whose matching subscriptions all granted QoS 0.
-    pub(crate) qos0: TerminalSet,
+    /// See [`cluster_proto::link::PushDelivery::targets_marked`].
+    pub(crate) marked: TerminalSet,
     /// It is all subscribers of the topic, as the expression `topic` says.
     pub(crate) shown: bool,
     /// Those who are named by their alias.

@@ -134,7 +134,7 @@ impl PushSets {
             AudienceRow::Small(targets) => {
                 for target in targets.iter().filter(|target| pending.contains(target.no)) {
                     small::remove_owed(txn, urgent, TerminalNo(target.no), self.id);
-                    let value = OwedValue { qos0: target.qos0, wave: Some(wave), ..value };
+                    let value = OwedValue { marked: target.marked, wave: Some(wave), ..value };
                     small::insert_owed(txn, urgent, TerminalNo(target.no), id, value);
                 }
             }
@@ -295,7 +295,7 @@ impl PushSets {
         if let AudienceRow::Small(targets) = &self.row.audience {
             for target in targets.iter().filter(|target| pending.contains(target.no)) {
                 let (id, wave) = waves.of_terminal(self.id, target.no);
-                let value = OwedValue { qos0: target.qos0, wave, ..value };
+                let value = OwedValue { marked: target.marked, wave, ..value };
                 txn.put(keys::owed(self.row.options.urgent, TerminalNo(target.no), id), &value);
             }
             return Ok(());
@@ -436,10 +436,10 @@ impl PushSets {
         }
     }
 
-    pub(crate) fn qos0(&self, tables: &impl Read) -> Result<RoaringBitmap, StoreError> {
+    pub(crate) fn marked(&self, tables: &impl Read) -> Result<RoaringBitmap, StoreError> {
         match &self.row.audience {
-            AudienceRow::Small(targets) => Ok(targets.iter().filter(|t| t.qos0).map(|t| t.no).collect()),
-            AudienceRow::Broad(_) => broad::union(tables, self.id, |block| block.qos0.clone()),
+            AudienceRow::Small(targets) => Ok(targets.iter().filter(|t| t.marked).map(|t| t.no).collect()),
+            AudienceRow::Broad(_) => broad::union(tables, self.id, |block| block.marked.clone()),
         }
     }
 
@@ -498,7 +498,7 @@ impl PushSets {
             topic: self.row.kind == PushKind::Topic,
             withdrawn: self.row.withdrawn.is_some(),
             collapsing: self.row.collapsing,
-            qos0: false,
+            marked: false,
             held: false,
             expires_at_ms: self.row.expires_at_ms,
             wave: None,

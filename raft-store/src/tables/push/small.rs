@@ -31,13 +31,13 @@ pub(super) fn accept(
 ) -> Result<Vec<SmallTarget>, StoreError> {
     let mut targets = Vec::with_capacity(audience.len() as usize);
     for terminal in audience.any.iter() {
-        let qos0 = audience.qos0.contains(terminal);
+        let marked = audience.marked.contains(terminal);
         let state = if is_over_quota(txn, terminal)? { OVER_QUOTA } else { State::Pending };
         if state == State::Pending {
-            insert_owed(txn, urgent, terminal, push, OwedValue { qos0, ..value });
+            insert_owed(txn, urgent, terminal, push, OwedValue { marked, ..value });
             keyed.into_iter().for_each(|keyed| keyed.insert(txn, terminal, push));
         }
-        targets.push(SmallTarget { no: terminal.0, qos0, state: state.code(), reported: 0 });
+        targets.push(SmallTarget { no: terminal.0, marked, state: state.code(), reported: 0 });
     }
     Ok(targets)
 }

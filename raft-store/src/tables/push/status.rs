@@ -108,8 +108,8 @@ impl Tables {
     }
 
     /// Those of them whose subscription granted QoS 0 only.
-    pub fn audience_qos0(&self, push: PushId) -> TerminalSet {
-        self.ask_push(push, |view, push| Ok(TerminalSet::from(push.qos0(view)?))).unwrap_or_default()
+    pub fn marked(&self, push: PushId) -> TerminalSet {
+        self.ask_push(push, |view, push| Ok(TerminalSet::from(push.marked(view)?))).unwrap_or_default()
     }
 
     /// Whether the terminal must still get the push.

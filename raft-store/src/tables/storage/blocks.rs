@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use cluster_proto::{
     AppReceipt, State,
-    rows::{KIND_AUDIENCE, KIND_QOS0},
+    rows::{KIND_AUDIENCE, KIND_MARKED},
 };
 use roaring::RoaringBitmap;
 use rocksdb::DBRawIterator;
@@ -15,7 +15,7 @@ use super::{error::StoreError, keys, value};
 #[derive(Clone, Debug, Default)]
 pub(crate) struct BlockSets {
     pub(crate) audience: RoaringBitmap,
-    pub(crate) qos0: RoaringBitmap,
+    pub(crate) marked: RoaringBitmap,
     /// Not stored: what the final states leave of the audience.
     pub(crate) pending: RoaringBitmap,
     /// By state code.
@@ -45,8 +45,8 @@ pub(crate) struct Settled {
 }
 
 impl BlockSets {
-    pub(crate) fn new(audience: RoaringBitmap, qos0: RoaringBitmap) -> Self {
-        Self { pending: audience.clone(), audience, qos0, ..Self::default() }
+    pub(crate) fn new(audience: RoaringBitmap, marked: RoaringBitmap) -> Self {
+        Self { pending: audience.clone(), audience, marked, ..Self::default() }
     }
 
     /// Reads the committed sets of a block from its rows, [`keys::set_block`].
@@ -56,7 +56,7 @@ impl BlockSets {
             let set = value::decode_set(key, bytes)?;
             match keys::block_and_kind_of(key) {
                 Some((_, KIND_AUDIENCE)) => sets.audience = set,
-                Some((_, KIND_QOS0)) => sets.qos0 = set,
+                Some((_, KIND_MARKED)) => sets.marked = set,
                 Some((_, kind)) if let Some(what) = app_receipt(kind) => sets.reported[what as usize] = set,
                 Some((_, state)) => drop(sets.settled.insert(state, set)),
                 None => return Err(StoreError::damaged("set", key)),
@@ -116,7 +116,7 @@ impl BlockSets {
 
     /// Memory this takes, roughly: what the cache is bounded by.
     pub(crate) fn size(&self) -> usize {
-        let fixed = [&self.audience, &self.qos0, &self.pending, &self.late];
+        let fixed = [&self.audience, &self.marked, &self.pending, &self.late];
         let sets = fixed.into_iter().chain(self.settled.values()).chain(&self.reported);
         128 + sets.map(|set| 64 + set.serialized_size()).sum::<usize>()
     }

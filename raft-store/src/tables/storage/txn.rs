@@ -13,7 +13,7 @@ use std::{
 use cluster_proto::{
     AppId, AppReceipt, Level, Partition, PushId, State, TerminalSet,
     raft_rpc::ClusterId,
-    rows::{FilterChunk, Head, KIND_AUDIENCE, KIND_QOS0, TimeRow, encode_set},
+    rows::{FilterChunk, Head, KIND_AUDIENCE, KIND_MARKED, TimeRow, encode_set},
     settings::ClusterSettings,
 };
 use roaring::RoaringBitmap;
@@ -239,13 +239,13 @@ impl<'a> Txn<'a> {
         push: PushId,
         block: u16,
         mut audience: RoaringBitmap,
-        mut qos0: RoaringBitmap,
+        mut marked: RoaringBitmap,
     ) {
         self.insert_bytes(keys::set(push, block, KIND_AUDIENCE), encode_set(&mut audience));
-        if !qos0.is_empty() {
-            self.insert_bytes(keys::set(push, block, KIND_QOS0), encode_set(&mut qos0));
+        if !marked.is_empty() {
+            self.insert_bytes(keys::set(push, block, KIND_MARKED), encode_set(&mut marked));
         }
-        self.blocks.get_mut().insert((push, block), Arc::new(BlockSets::new(audience, qos0)));
+        self.blocks.get_mut().insert((push, block), Arc::new(BlockSets::new(audience, marked)));
     }
 
     /// Settles terminals of one block; says what changed.

@@ -247,7 +247,7 @@ mod tests {
             replaced_by: Some(PushId(9)),
             collapsing: true,
             release: None,
-            audience: AudienceRow::Small(vec![SmallTarget { no: 7, qos0: true, state: 17, reported: 2 }]),
+            audience: AudienceRow::Small(vec![SmallTarget { no: 7, marked: true, state: 17, reported: 2 }]),
         };
         let broad = PushRow { audience: AudienceRow::Broad(vec![(0, 200)]), ..push.clone() };
         let stages = vec![Stage { upto: 500, wait_ms: 2, delivered_min: 3 }];
@@ -265,7 +265,7 @@ mod tests {
             topic: true,
             withdrawn: false,
             collapsing: false,
-            qos0: true,
+            marked: true,
             held: false,
             expires_at_ms: 300,
             wave: None,
