@@ -20,7 +20,7 @@ use crate::{
     event::{Choice, Witnessed},
     fleet::FleetChange,
     link::{AppReceipts, ExchangeStep, Inbound, Origin, Receipt, Subscription, Unacknowledged, WillFate},
-    login::LoginChange,
+    login::{LoginChange, OwnRules},
     receipts::{Feed, StreamCursor},
     restoration::RestorationChange,
     settings::{ClusterSettings, SettingsChange, UnknownIds},
@@ -408,6 +408,8 @@ pub enum CommandBody {
         /// The message is dropped and the connection stays.
         drops: bool,
     },
+    /// As [`Self::OpenSession`]; the will is published only if the rules allow it then.
+    OpenSessionWithRules(OpenSession, Box<OwnRules>),
 }
 
 impl CommandBody {
@@ -490,6 +492,7 @@ impl CommandBody {
             Self::SetUnknownIds(..) | Self::SkipWebhookItem { .. } | Self::Restoration(_) => Level::RECOVERY,
             Self::Relay { .. } | Self::Mark | Self::RetainedLeft(_) => Level::RECOVERY,
             Self::SetPublishTtl(_) | Self::SetDeniedPublish { .. } => Level::RECOVERY,
+            Self::OpenSessionWithRules(..) => Level::RECOVERY,
         }
     }
 }

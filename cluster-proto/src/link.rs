@@ -40,7 +40,7 @@ use crate::{
     credential::PublicKey,
     drain::{Intake, SendAway},
     event::{Choices, Witnessed},
-    login::{LoginAnswer, LoginAsk, Logins, OptionsByStep},
+    login::{LoginAnswer, LoginAsk, Logins, OptionsByStep, OwnRules},
     rows::Labels,
     trace::TraceContext,
 };
@@ -442,6 +442,18 @@ pub enum SessionRequestBody {
     Login(Box<LoginAsk>),
     /// As [`EdgeControl::Filters`], but no later [`Self::Retained`] overtakes it. Not answered. From [`Level::RECOVERY`] on.
     Filters(FilterDelta),
+    /// As [`Self::Bind`], with a will that is subject to the rules. Only in a cluster of [`Level::RECOVERY`] or later.
+    BindWithRules(Bind, Box<OwnRules>),
+}
+
+impl SessionRequestBody {
+    /// The CONNECT, if this is one.
+    pub fn bind(&self) -> Option<&Bind> {
+        match self {
+            Self::Bind(bind) | Self::BindWithRules(bind, _) => Some(bind),
+            _ => None,
+        }
+    }
 }
 
 /// How far the pushes of a terminal are queued: urgent ones overtake ordinary ones, so each priority has its own last.

@@ -229,6 +229,23 @@ pub struct TopicRule {
     pub filter: String,
 }
 
+/// What a login adds to the rules of its app. Kept with its will, which may be published when the rules are others.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OwnRules {
+    /// What `{user}` stands for.
+    pub user: Option<String>,
+    /// They come before the app's.
+    pub rules: Vec<TopicRule>,
+}
+
+impl OwnRules {
+    /// About how many bytes it takes.
+    pub fn size(&self) -> usize {
+        self.user.as_ref().map_or(0, String::len)
+            + self.rules.iter().map(|rule| 4 + rule.filter.len()).sum::<usize>()
+    }
+}
+
 /// What is done with a topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TopicAction {

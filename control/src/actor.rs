@@ -477,6 +477,9 @@ fn size(body: &CommandBody) -> usize {
         CommandBody::AcceptPush(accept) => accept.message.size(),
         CommandBody::Retain { message, .. } | CommandBody::Relay { message, .. } => message.size(),
         CommandBody::OpenSession(open) => 256 + open.will.as_ref().map_or(0, |will| will.message.size()),
+        CommandBody::OpenSessionWithRules(open, own_rules) => {
+            256 + open.will.as_ref().map_or(0, |will| will.message.size()) + own_rules.size()
+        }
         CommandBody::RecordReceipts { items, steps } => {
             let sets: usize = items.iter().map(|item| item.terminals.serialized_size()).sum();
             sets + steps.len() * 32

@@ -23,7 +23,7 @@ enum Whom<'a> {
 
 impl Tapped<'_> {
     pub(crate) fn asked(&self, edge: NodeId, request: &SessionRequestBody) {
-        if let SessionRequestBody::Bind(bind) = request {
+        if let Some(bind) = request.bind() {
             self.taps.tell(about(bind.app, &bind.terminal), "bind", || format!("node {edge} asks for it"));
         }
     }

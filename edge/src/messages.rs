@@ -13,6 +13,7 @@ use cluster_proto::{
         After, AppReceipts, Bound, ExchangeStep, FilterUse, Inbound, PublishOutcome, RefuseReason,
         RetainedAsk, RetainedLeft, RetainedRest, SharedInFlight, Subscription, Unacknowledged, WillFate,
     },
+    login::OwnRules,
 };
 use fabric_core::mqtt::{AuthRefusal, Changed, CloseCause, Grant, Kept, Queued, RequestNo};
 use login::Attempt;
@@ -258,6 +259,8 @@ pub(crate) struct BindAsk {
     pub(crate) clean_start: bool,
     pub(crate) session_expiry_s: u32,
     pub(crate) will: Option<Box<Will>>,
+    /// Of a will that is subject to rules.
+    pub(crate) own_rules: Option<Box<OwnRules>>,
     /// For its event: from where it came, and with which protocol level.
     pub(crate) came: (SocketAddr, u8),
 }

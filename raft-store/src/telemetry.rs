@@ -31,6 +31,8 @@ pub const PUSH_APPLIED_SECONDS: &str = "carillon_push_applied_seconds";
 pub const PUSHES_ACCEPTED_TOTAL: &str = "carillon_pushes_accepted_total";
 /// Hints for the leader's work that found its queue full; a rescan finds what they were about.
 pub const EFFECTS_DROPPED_TOTAL: &str = "carillon_effects_dropped_total";
+/// Wills that the rules refused when they were due. Every control node counts the same.
+pub const WILLS_REFUSED_TOTAL: &str = "carillon_wills_refused_total";
 /// 1 while the tables of this node are known to differ from those of others.
 pub const REPLICA_DIFFERS: &str = "carillon_replica_differs";
 /// Times tables that differed were replaced.
@@ -51,6 +53,7 @@ pub(crate) fn describe() {
     describe_histogram!(APPLY_SECONDS, Unit::Seconds, "one slice of entries applied");
     describe_counter!(PUSHES_ACCEPTED_TOTAL, "new pushes that this node accepted as leader");
     describe_counter!(EFFECTS_DROPPED_TOTAL, "hints that found the leader's queue full");
+    describe_counter!(WILLS_REFUSED_TOTAL, "wills that the rules refused when they were due");
     describe_gauge!(REPLICA_DIFFERS, "1 while this node's tables are known to differ from those of others");
     describe_gauge!(
         CLOCK_AHEAD_SECONDS,
@@ -106,6 +109,10 @@ pub(crate) fn pushes_applied(pushes: usize, accepted: usize, took: Duration) {
 
 pub(crate) fn effect_dropped() {
     counter!(EFFECTS_DROPPED_TOTAL).increment(1);
+}
+
+pub(crate) fn will_refused() {
+    counter!(WILLS_REFUSED_TOTAL).increment(1);
 }
 
 pub(crate) fn replica_differs(differs: bool) {

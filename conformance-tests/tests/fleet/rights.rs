@@ -203,3 +203,24 @@ fn a_refused_subscription_brings_no_push_that_is_for_subscribers_or_others() {
     let first = first.each_ref().map(|message| (message.text(), message.qos));
     assert_eq!(first, ["end", "secret", "secret"].map(|text| (text.to_owned(), 1)));
 }
+
+#[test]
+fn the_wills_of_a_lost_edge_are_checked_against_the_rules_of_that_moment() {
+    let site = Site::with_edges(2);
+    site.set_user("ann", "pw", &[]);
+    site.set_user("bob", "pw", &["--rule", "allow publish gone/{user}"]);
+    site.text("login add passwd");
+    let mut watcher = site.open(EDGE + 1, &site.terminal("watcher"));
+    watcher.subscribe("gone/+", 1);
+    let _connected = ["ann", "bob"].map(|user| {
+        site.open(EDGE, &device(user, user, "pw").will(build::Will::new(&format!("gone/{user}"), user)))
+    });
+    let mut nodes = site.nodes.alone();
+    let api = format!("127.0.0.1:{}", nodes.node(CONTROL).ports.api);
+    nodes.kill(EDGE);
+    site.nodes.command(&["login", "rules", "set", "allow subscribe gone/+", "--api", &api]);
+    drop(nodes);
+    assert_eq!(watcher.take().text(), "bob");
+    publish(&site, "gone/end", "end");
+    assert_eq!(watcher.take().text(), "end");
+}

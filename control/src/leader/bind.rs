@@ -15,6 +15,7 @@ use cluster_proto::{
         Bind, Bound, Outbound, OutboundStage, RefuseReason, RetainedRest, SessionReplyBody, Subscription,
         UnbindReason, WillFate,
     },
+    login::OwnRules,
 };
 use fabric_core::link::{Binding, Handed, Who};
 use raft_store::{Applied, Command, CommandBody, ProposeError, Refusal, Tables, tables::Standing};
@@ -44,10 +45,10 @@ pub(super) struct Binder<'a> {
 }
 
 impl Binder<'_> {
-    pub(super) fn bind(&mut self, link: LinkId, request: u64, bind: Bind) {
+    pub(super) fn bind(&mut self, link: LinkId, request: u64, bind: Bind, own_rules: Option<Box<OwnRules>>) {
         let Some((edge, _)) = self.roster.edges.on(link) else { return };
         let key = (bind.app, bind.terminal.clone());
-        let asked = Asked { link, edge, request, bind };
+        let asked = Asked { link, edge, request, bind, own_rules };
         let Some(asked) = self.postponed.admit(self.cx, self.roster, &key, asked) else { return };
         let first = self.queue.line_up(&mut self.cx.out, &key, asked);
         self.begin(&key, first);
@@ -134,9 +135,7 @@ impl Binder<'_> {
         };
         let bound = self.roster.binding_of(key.0, &key.1, no).map(|(who, binding)| (who, binding.epoch));
         self.queue.opening(key, bound);
-        self.cx
-            .out
-            .propose(Command::own(CommandBody::OpenSession(open)), Waiting::Bind(key.0, key.1.clone()));
+        self.cx.out.propose(Command::own(open), Waiting::Bind(key.0, key.1.clone()));
     }
 
     pub(super) fn committed(&mut self, key: &Key, result: Answer) {
@@ -275,13 +274,19 @@ fn session_change(
     job: &Job,
     life: Incarnation,
     no: Option<TerminalNo>,
-) -> Option<OpenSession> {
+) -> Option<CommandBody> {
     let Bind { clean_start, session_expiry_s: expiry_s, ref will, .. } = job.asked.bind;
     if expiry_s == 0 && will.is_none() && no.and_then(|no| tables.session(no)).is_none() {
         return None;
     }
     let (will, unacknowledged) = (will.clone(), job.unacknowledged.clone());
-    Some(OpenSession { holder: holder(&job.asked, life), clean_start, expiry_s, will, unacknowledged })
+    let open = OpenSession { holder: holder(&job.asked, life), clean_start, expiry_s, will, unacknowledged };
+    Some(match job.asked.own_rules.clone() {
+        Some(own_rules) if tables.level() >= Level::RECOVERY => {
+            CommandBody::OpenSessionWithRules(open, own_rules)
+        }
+        _ => CommandBody::OpenSession(open),
+    })
 }
 
 /// A connection that is refused after its session was opened: as if it had ended at once.

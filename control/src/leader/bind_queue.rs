@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, VecDeque};
 use cluster_proto::{
     AppId, Epoch, NodeId, TerminalId,
     link::{Bind, RefuseReason, Unacknowledged},
+    login::OwnRules,
 };
 use fabric_core::link::{Binding, Who};
 
@@ -32,6 +33,8 @@ pub(super) struct Asked {
     pub(super) edge: NodeId,
     pub(super) request: u64,
     pub(super) bind: Bind,
+    /// If its will is subject to the rules.
+    pub(super) own_rules: Option<Box<OwnRules>>,
 }
 
 impl Asked {

@@ -302,7 +302,11 @@ impl Leader {
         match body {
             SessionRequestBody::Bind(bind) => {
                 self.proven.note(cx, &bind);
-                self.binder().bind(link, request, bind);
+                self.binder().bind(link, request, bind, None);
+            }
+            SessionRequestBody::BindWithRules(bind, own_rules) => {
+                self.proven.note(cx, &bind);
+                self.binder().bind(link, request, bind, Some(own_rules));
             }
             SessionRequestBody::Unbind(unbind) => {
                 let key = (unbind.app, unbind.terminal.clone());

@@ -3,7 +3,7 @@
 use std::{collections::HashMap, net::SocketAddr};
 
 use cluster_proto::{
-    AppId, EdgeMs, Epoch, PushHead, Qos, TerminalId,
+    AppId, EdgeMs, Epoch, Level, PushHead, Qos, TerminalId,
     event::Arrival,
     link::{
         Bind, Bound, Outbound, OutboundStage, RefuseReason, RetainedRest, SessionReplyBody,
@@ -185,6 +185,7 @@ impl Hub {
             clean_start,
             session_expiry_s,
             will,
+            own_rules,
             came,
         } = ask;
         if !self.has_place(app, &terminal) {
@@ -195,7 +196,7 @@ impl Hub {
         }
         self.last_bind_no += 1;
         let bind_no = self.last_bind_no;
-        let request = self.link.request(SessionRequestBody::Bind(Bind {
+        let bind = Bind {
             app,
             terminal: terminal.clone(),
             no,
@@ -205,7 +206,12 @@ impl Hub {
             bind_no,
             after_receipts: self.link.receipts_seq(),
             will: will.map(|will| *will),
-        }));
+        };
+        let request =
+            self.link.request(match own_rules.filter(|_| self.level.get() >= Some(Level::RECOVERY)) {
+                Some(own_rules) => SessionRequestBody::BindWithRules(bind, own_rules),
+                None => SessionRequestBody::Bind(bind),
+            });
         let Some(request) = request else {
             return self.ports.push(conn.shard, ToShard::Bound(conn, Err(RefuseReason::Unavailable)));
         };

@@ -136,6 +136,7 @@ impl Shard {
             credential_issued_at: grant.credential_issued_at,
             clean_start,
             session_expiry_s,
+            own_rules: will.as_ref().and_then(|_| grant.own_rules()).map(Box::new),
             will,
             came: (connection.socket.peer(), connection.session.version().level()),
         };

@@ -513,7 +513,7 @@ impl EdgeLink {
         }
         let may_drop = may_drop_pushes(&body);
         // Before a terminal is handed anything on its next connection, the leader must know what it acknowledged.
-        if may_drop || matches!(body, SessionRequestBody::Bind(_) | SessionRequestBody::Unbind(_)) {
+        if may_drop || body.bind().is_some() || matches!(body, SessionRequestBody::Unbind(_)) {
             self.outbox.hurry();
         }
         let request = self.requests.push(body)?;

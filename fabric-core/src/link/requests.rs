@@ -155,7 +155,7 @@ impl Requests {
     /// elsewhere by now. But the session may be with its connection: so its end is told, which is void in every other case.
     fn end_instead(&mut self, request: u64) {
         if let Some(body) = self.kept.get_mut(&request)
-            && let SessionRequestBody::Bind(bind) = body
+            && let Some(bind) = body.bind()
         {
             *body = SessionRequestBody::Unbind(end_of(bind));
         }

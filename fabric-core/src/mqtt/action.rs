@@ -4,7 +4,7 @@ use bytes::Bytes;
 use cluster_proto::{
     AppId, EdgeMs, Message, Outcome, PushHead, PushId, Qos, TerminalId, TerminalNo, Will,
     link::{After, AppReceipts, RetainedRest, Step, Subscription, Unacknowledged, WillFate},
-    login::TopicRule,
+    login::{OwnRules, TopicRule},
     rows::Labels,
 };
 
@@ -212,6 +212,18 @@ impl Grant {
     /// The rules that hold for it, in their order, in an app with these.
     pub fn rules<'a>(&'a self, of_app: &'a [TopicRule]) -> [&'a [TopicRule]; 2] {
         rules(self.login.as_deref(), of_app)
+    }
+
+    /// What else decides whether it may publish, besides the rules of its app. `None`: no rules do.
+    pub fn own_rules(&self) -> Option<OwnRules> {
+        match self.login.as_deref() {
+            _ if !self.permissions.publishes_by_rules() => None,
+            Some(LoggedIn { is_superuser: true, .. }) => None,
+            Some(LoggedIn { user, rules, .. }) => {
+                Some(OwnRules { user: user.as_deref().map(str::to_owned), rules: rules.to_vec() })
+            }
+            None => Some(OwnRules::default()),
+        }
     }
 
     /// They hold from now on.

@@ -50,6 +50,11 @@ impl Permissions {
         self.publish.is_none() || self.subscribe.is_none()
     }
 
+    /// Whether rules decide what it may publish.
+    pub fn publishes_by_rules(&self) -> bool {
+        self.publish.is_none()
+    }
+
     /// These rules hold in place of those before. The first that matches decides; where none does, it is refused.
     pub fn set_rules<'a>(&mut self, all: impl IntoIterator<Item = &'a TopicRule>, subject: &Subject<'_>) {
         let mut all = all.into_iter().peekable();

@@ -113,6 +113,7 @@ fn body(txn: &mut Txn<'_>, origin: Option<&Origin>, body: CommandBody) -> Result
         ExpirePushes { pushes } => withdraw::expire(txn, &pushes),
         CancelPush { app, push, in_flight } => withdraw::cancel(txn, app, push, &in_flight),
         OpenSession(open) => connect::open(txn, &open),
+        OpenSessionWithRules(open, own_rules) => connect::open_with_rules(txn, &open, &own_rules),
         DetachSession { holder, expiry_s: s, will, unacknowledged: u } => detach(txn, &holder, s, will, u),
         Subscribe { holder, subscriptions } => subscribe::add(txn, &holder, &subscriptions),
         Unsubscribe { holder, filters } => subscribe::remove(txn, &holder, &filters),

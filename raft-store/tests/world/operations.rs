@@ -263,7 +263,10 @@ impl Generator {
             will.message.app = app;
             let (will, expiry_s, unacknowledged) = (Some(will), self.rng.random_range(0..4), None);
             let open = OpenSession { holder, clean_start: false, expiry_s, will, unacknowledged };
-            return CommandBody::OpenSession(open);
+            return match self.tables.level() >= cluster_proto::Level::RECOVERY && expiry_s > 1 {
+                true => CommandBody::OpenSessionWithRules(open, Box::default()),
+                false => CommandBody::OpenSession(open),
+            };
         }
         let (qos, options) = (Qos::AtLeastOnce, SubscriptionOptions::default());
         CommandBody::Subscribe {

@@ -123,7 +123,9 @@ impl Server {
                 self.log().filters.push(delta);
                 return Some(());
             }
-            SessionRequestBody::Bind(bind) => return self.bind(link, request, bind).await,
+            SessionRequestBody::Bind(bind) | SessionRequestBody::BindWithRules(bind, _) => {
+                return self.bind(link, request, bind).await;
+            }
             SessionRequestBody::Unbind(unbind) => {
                 let mut log = self.log();
                 log.unbind(unbind);

@@ -4,10 +4,11 @@ use cluster_proto::{
     TerminalNo,
     command::{Holder, OpenSession},
     link::{Unacknowledged, WillFate},
+    login::OwnRules,
     rows::SessionRow,
 };
 
-use super::{Found, answers, ending, exchanges, imported, wills};
+use super::{Found, answers, ending, exchanges, imported, will_rules, wills};
 use crate::{
     Applied,
     tables::{
@@ -43,6 +44,18 @@ pub(crate) fn open(txn: &mut Txn<'_>, open: &OpenSession) -> Result<Applied, Sto
             Ok(answers::changed(txn, no, &row))
         }
     }
+}
+
+pub(crate) fn open_with_rules(
+    txn: &mut Txn<'_>,
+    request: &OpenSession,
+    own_rules: &OwnRules,
+) -> Result<Applied, StoreError> {
+    let applied = open(txn, request)?;
+    if let (Applied::Session { no: Some(no), .. }, Some(_)) = (&applied, &request.will) {
+        will_rules::set(txn, *no, own_rules);
+    }
+    Ok(applied)
 }
 
 /// The connection holds the session from now on: the same CONNECT again, or another one.

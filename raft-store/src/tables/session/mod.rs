@@ -8,6 +8,7 @@ pub(super) mod exchanges;
 pub(super) mod imported;
 pub(super) mod retained_left;
 pub(super) mod subscribe;
+mod will_rules;
 pub(super) mod wills;
 
 use cluster_proto::{

@@ -14,6 +14,7 @@ use cluster_proto::{
     rows::{SessionRow, WillState},
 };
 
+use super::will_rules;
 use crate::{
     Applied,
     tables::{
@@ -57,11 +58,12 @@ pub(super) fn discard(txn: &mut Txn<'_>, no: TerminalNo, session: &mut SessionRo
     }
     if session.will != WillState::None {
         txn.delete(keys::will(no));
+        will_rules::remove(txn, no);
         session.will = WillState::None;
     }
 }
 
-/// Takes the will out, to publish it. The caller writes the session's row.
+/// Takes the will out, and returns it if it may be published. The caller writes the session's row.
 pub(super) fn take(
     txn: &mut Txn<'_>,
     no: TerminalNo,
@@ -70,7 +72,7 @@ pub(super) fn take(
     if session.will == WillState::None {
         return Ok(None);
     }
-    let will = txn.read(&keys::will(no))?;
+    let will = txn.read(&keys::will(no))?.map(|will| will_rules::check(txn, no, will)).transpose()?.flatten();
     discard(txn, no, session);
     Ok(will)
 }
@@ -90,8 +92,9 @@ pub(super) fn lost(
     let Some(will) = txn.read::<Will>(&keys::will(no))? else { return Ok(None) };
     let delay_s = will.delay_s.min(expiry_s);
     if delay_s == 0 && may_publish {
+        let will = will_rules::check(txn, no, will)?;
         discard(txn, no, session);
-        return Ok(Some(will));
+        return Ok(will);
     }
     let at_ms = txn.now_ms().saturating_add(u64::from(delay_s) * 1000);
     txn.put(keys::will_due(at_ms, no), &());

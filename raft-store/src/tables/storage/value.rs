@@ -95,6 +95,7 @@ stored! {
     WaveRow => "wave",
     OutboundRow => "outbound delivery",
     InboundRow => "inbound exchange",
+    cluster_proto::login::OwnRules => "rules of a will",
     Vec<cluster_proto::link::RetainedRest> => "retained messages left",
     ShareRow => "share",
     RetainedRow => "retained message",

@@ -1,7 +1,9 @@
 //! What apply keeps in memory because asking the tables each time would cost too much. Everything here is derived
 //! from the tables, so forgetting any of it changes no result.
 
-use cluster_proto::{AppId, TerminalNo, TerminalSet};
+use std::sync::Arc;
+
+use cluster_proto::{AppId, TerminalNo, TerminalSet, login::Logins};
 use foldhash::HashMap;
 
 use super::wildcards::Wildcards;
@@ -34,6 +36,8 @@ pub(crate) struct Subscribers {
 pub(crate) struct Memory {
     /// All filters with wildcards that have a subscriber.
     pub(crate) wildcards: Wildcards,
+    /// As of this number of their changes.
+    pub(crate) logins: Option<(u64, Arc<Logins>)>,
     owed: HashMap<TerminalNo, u32>,
     /// By the prefix of the filter's keys. Spares a publish to few the search in the database.
     filters: std::collections::HashMap<Key, Subscribers>,

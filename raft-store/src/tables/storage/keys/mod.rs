@@ -217,6 +217,7 @@ mod tag {
     pub(super) const MIXED_ALIAS: u8 = 0xac;
     pub(super) const MIXED_OPT_OUT: u8 = 0xad;
     pub(super) const LAST_CONNECTION: u8 = 0xae;
+    pub(super) const WILL_RULES: u8 = 0xaf;
 }
 
 struct Builder(Key);

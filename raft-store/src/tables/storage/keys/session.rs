@@ -40,6 +40,11 @@ pub(crate) fn retained_left(no: TerminalNo) -> Key {
     Builder::new(tag::RETAINED_LEFT).u32(no.0).done()
 }
 
+/// number → what its login adds to the rules that its will is checked against.
+pub(crate) fn will_rules(no: TerminalNo) -> Key {
+    Builder::new(tag::WILL_RULES).u32(no.0).done()
+}
+
 /// number → the will of its session.
 pub(crate) fn will(no: TerminalNo) -> Key {
     Builder::new(tag::WILL).u32(no.0).done()

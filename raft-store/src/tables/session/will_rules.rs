@@ -1,0 +1,54 @@
+//! Checks a will against the rules that hold when it is published. No edge can, if the terminal is offline or its edge is
+//! lost.
+
+use std::sync::Arc;
+
+use cluster_proto::{
+    Level, TerminalNo, Will,
+    login::{LoginCounts, Logins, OwnRules},
+    rows::TerminalRow,
+};
+use fabric_core::mqtt::{Permissions, rules::Subject};
+
+use crate::{
+    tables::storage::{db::Read as _, error::StoreError, keys, txn::Txn},
+    telemetry,
+};
+
+pub(super) fn set(txn: &mut Txn<'_>, no: TerminalNo, own_rules: &OwnRules) {
+    txn.put(keys::will_rules(no), own_rules);
+}
+
+pub(super) fn remove(txn: &mut Txn<'_>, no: TerminalNo) {
+    if txn.level() >= Level::RECOVERY {
+        txn.delete(keys::will_rules(no));
+    }
+}
+
+/// Returns the will unless the rules refuse it.
+pub(super) fn check(txn: &mut Txn<'_>, no: TerminalNo, will: Will) -> Result<Option<Will>, StoreError> {
+    let Some(OwnRules { user, rules }) = txn.read(&keys::will_rules(no))? else { return Ok(Some(will)) };
+    let Some(TerminalRow { app, id, labels, .. }) = txn.read(&keys::terminal(no))? else {
+        return Ok(Some(will));
+    };
+    let subject = Subject { terminal: id.as_str(), user: user.as_deref(), labels: &labels };
+    let mut permissions = Permissions::everything();
+    permissions.set_rules(rules.iter().chain(logins(txn)?.rules_of(app)), &subject);
+    if permissions.may_publish(&will.message.topic) {
+        return Ok(Some(will));
+    }
+    telemetry::will_refused();
+    tracing::debug!(%app, terminal = id.as_str(), topic = will.message.topic, "the rules refuse a will");
+    Ok(None)
+}
+
+/// The row can have megabytes, and a lost edge a million wills.
+fn logins(txn: &mut Txn<'_>) -> Result<Arc<Logins>, StoreError> {
+    let changes = txn.read::<LoginCounts>(&keys::login_counts())?.unwrap_or_default().changes;
+    if let Some((_, logins)) = txn.memory.logins.as_ref().filter(|(known, _)| *known == changes) {
+        return Ok(Arc::clone(logins));
+    }
+    let logins = Arc::new(txn.read::<Logins>(&keys::logins())?.unwrap_or_default());
+    txn.memory.logins = Some((changes, Arc::clone(&logins)));
+    Ok(logins)
+}
