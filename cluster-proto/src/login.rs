@@ -403,6 +403,8 @@ pub enum LoginAsk {
         /// As in [`Self::Admit`].
         issued_at: Option<u64>,
     },
+    /// Whether the first terminal is unknown while one of the others is known. From [`Level::RECOVERY`] on.
+    KnownElsewhere((AppId, TerminalId), Vec<(AppId, TerminalId)>),
 }
 
 impl LoginAsk {
@@ -435,4 +437,6 @@ pub enum LoginAnswer {
     Voided(Option<VoidedUsers>),
     /// Refuses [`LoginAsk::AdmitLogin`]: the terminal has another owner.
     OtherOwner,
+    /// Answers [`LoginAsk::KnownElsewhere`].
+    KnownElsewhere(bool),
 }

@@ -130,11 +130,8 @@ impl Chain {
                 tell(step, Err(why));
                 continue;
             }
-            let patience = if turns.may_put_off(step) && self.is_contested(ready, attempt) {
-                PATIENCE
-            } else {
-                Duration::MAX
-            };
+            let may_put_off = turns.may_put_off(step) && self.is_contested(ready, attempt);
+            let patience = if may_put_off { PATIENCE } else { Duration::MAX };
             let asked = self.ask_unless_slowed(ready, attempt, users, now_s, tally.as_deref_mut());
             let Ok(said) = timeout(patience, asked).await else {
                 turns.put_off(ready);
@@ -168,7 +165,8 @@ impl Chain {
         if let Some(tally) = tally {
             tally.finish(&all);
         }
-        Decision { verdict: all, refusals }
+        let unable = refusals.iter().filter(|refusal| !refusal.is_judged).filter_map(|refusal| refusal.app);
+        Decision { verdict: all, undecided: unable.chain(turns.overtaken()).collect(), refusals }
     }
 
     fn is_contested(&self, ready: &Ready, attempt: &Attempt) -> bool {

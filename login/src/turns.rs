@@ -7,7 +7,7 @@
 
 use std::{collections::VecDeque, time::Duration};
 
-use cluster_proto::login::LoginStep;
+use cluster_proto::{AppId, login::LoginStep};
 
 use crate::account::{Account, account};
 
@@ -45,6 +45,12 @@ impl<'a, T: AsRef<LoginStep>> Turns<'a, T> {
         self.left.push_front(slow);
         let movable = self.movable();
         self.left.make_contiguous()[..movable].sort_by_key(|step| account(step.as_ref()) == own);
+    }
+
+    /// The apps that were put off and still have steps to be asked.
+    pub(crate) fn overtaken(&self) -> impl Iterator<Item = AppId> {
+        let is_left = |own: &&Account| self.left.iter().any(|step| account(step.as_ref()) == **own);
+        self.put_off.iter().filter(is_left).flatten().copied()
     }
 
     /// A step that takes the app from a claim can deny for every app, so none overtakes it, and it overtakes none.

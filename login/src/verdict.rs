@@ -66,6 +66,8 @@ pub struct Decision {
     pub verdict: Verdict,
     /// The steps that ended the login for their app, in their order.
     pub refusals: Vec<StepRefusal>,
+    /// Apps whose steps come before the yes, and were too slow or unable to answer.
+    pub undecided: Vec<AppId>,
 }
 
 /// Why one step refused a login. A step that does not know the device refuses nothing.

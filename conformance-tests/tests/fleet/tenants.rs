@@ -352,3 +352,18 @@ fn a_trace_shows_a_wrong_password_only_with_the_reason_of_its_own_app() {
     of_b.shows(&[("connect", "from 127.0.0.1"), ("bound", "")]);
     of_a.shows_no_more(&site, "a", "meter-1");
 }
+
+#[test]
+fn a_device_does_not_move_to_a_later_app_while_its_own_cannot_decide() {
+    let site = with_apps(&["own", "later"]);
+    let (url, serving) = serve(1, &json!({ "result": "allow" }));
+    site.text(&format!("login add hook {url} --app own --register"));
+    site.open(EDGE, &device("tv", "ann", "old")).bye();
+    serving.join().unwrap();
+    site.set_user("ann", "pw", &["--app", "later"]);
+    site.text("login add passwd --app later");
+    site.open(EDGE, &device("stranger", "ann", "pw")).bye();
+    assert_eq!(site.answer(&device("tv", "ann", "pw")), BUSY);
+    site.text("terminal register tv --app later");
+    assert_eq!(site.answer(&device("tv", "ann", "pw")), 0);
+}

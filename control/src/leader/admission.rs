@@ -36,6 +36,11 @@ pub(super) fn ask(cx: &mut Context, roster: &Roster, link: LinkId, request: u64,
         LoginAsk::Voided(ordinal) => {
             reply(cx, link, request, LoginAnswer::Voided(cx.tables.voided_users(ordinal)))
         }
+        LoginAsk::KnownElsewhere(here, others) => {
+            let is_elsewhere =
+                !is_known(&cx.tables, &here) && others.iter().any(|it| is_known(&cx.tables, it));
+            reply(cx, link, request, LoginAnswer::KnownElsewhere(is_elsewhere));
+        }
         LoginAsk::Admit { app, terminal, issued_at, register } => {
             match admission(&cx.tables, app, &terminal.id, issued_at) {
                 None => refuse(cx, app, &terminal.id, issued_at),
@@ -56,6 +61,10 @@ pub(super) fn ask(cx: &mut Context, roster: &Roster, link: LinkId, request: u64,
             }
         }
     }
+}
+
+fn is_known(tables: &Tables, (app, id): &(AppId, TerminalId)) -> bool {
+    tables.terminal_no(*app, id).is_some() || tables.owner(*app, id).is_some()
 }
 
 /// A user is not told what has become of somebody else's terminal.

@@ -3,9 +3,9 @@
 use std::{collections::HashMap, sync::Arc};
 
 use cluster_proto::{
-    AppId, TerminalNo,
+    AppId, Level, TerminalNo,
     link::{RefuseReason, SessionReplyBody, SessionRequestBody},
-    login::{LoginAnswer, Logins, OptionsByStep},
+    login::{LoginAnswer, LoginAsk, Logins, OptionsByStep},
     rows::Labels,
 };
 use fabric_core::link::SessionAnswer;
@@ -82,8 +82,10 @@ impl Hub {
     }
 
     pub(super) fn ask_login(&mut self, Question { ask, answer }: Question) {
-        if self.logins.are_told
-            && let Some(level) = self.streams.as_ref().map(|streams| streams.level)
+        let Some(level) = self.streams.as_ref().map(|streams| streams.level) else { return };
+        if level < Level::RECOVERY && matches!(ask, LoginAsk::KnownElsewhere(..)) {
+            let _ = answer.send(Ok(LoginAnswer::KnownElsewhere(false)));
+        } else if self.logins.are_told
             && let Some(request) = self.link.request(SessionRequestBody::Login(Box::new(ask.at(level))))
         {
             self.logins.under_way.insert(request, answer);

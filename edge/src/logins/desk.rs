@@ -8,6 +8,7 @@ use std::{
 };
 
 use cluster_proto::{
+    AppId, TerminalId,
     command::NewTerminal,
     link::RefuseReason,
     login::{LoginAnswer, LoginAsk, LoginStep},
@@ -159,7 +160,7 @@ impl Clerk {
             }
         };
         let mut tally = Tally::new(&self.guesses, attempt, || clock::now_ms().0);
-        let Decision { verdict, refusals } =
+        let Decision { verdict, refusals, undecided } =
             policy.chain.decide_counted(attempt, &self.leader, clock::wall_s(), Some(&mut tally), tell).await;
         if tally.was_slowed() && !matches!(verdict, Verdict::Allow(_)) {
             self.note_slowed(attempt);
@@ -170,13 +171,35 @@ impl Clerk {
             _ => Attribution::Refused(refusals),
         };
         match verdict {
-            Verdict::Allow(identity) => Ok(Some(identity)),
+            Verdict::Allow(identity) => {
+                self.wait_for_own_app(&identity, attempt, &undecided).await.map(|()| Some(identity))
+            }
             Verdict::Pass(_) => Ok(None),
             Verdict::Wrong(_) => Err(AuthRefusal::BadCredential),
             Verdict::Deny(_) => Err(AuthRefusal::NotAuthorized),
             Verdict::Expired(_) => Err(AuthRefusal::Denied(Denial::Expired)),
             Verdict::Failed(_) => Err(AuthRefusal::Unavailable),
             Verdict::Busy(_) => Err(AuthRefusal::Busy),
+        }
+    }
+
+    /// A device of an app that could not decide must not end up in a later app that happens to admit it too.
+    async fn wait_for_own_app(
+        &self,
+        Identity { app, terminal, .. }: &Identity,
+        attempt: &Attempt,
+        undecided: &[AppId],
+    ) -> Result<(), AuthRefusal> {
+        if undecided.is_empty() {
+            return Ok(());
+        }
+        let client_id = TerminalId::new(attempt.client_id.clone()).ok().filter(|id| *id != terminal.id);
+        let ids = || client_id.iter().chain([&terminal.id]).cloned();
+        let others = undecided.iter().flat_map(|app| ids().map(|id| (*app, id))).collect();
+        match self.leader.ask(LoginAsk::KnownElsewhere((*app, terminal.id.clone()), others)).await {
+            Ok(LoginAnswer::KnownElsewhere(false)) => Ok(()),
+            Ok(_) => Err(AuthRefusal::Busy),
+            Err(_) => Err(AuthRefusal::Unavailable),
         }
     }
 
