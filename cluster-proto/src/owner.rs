@@ -15,6 +15,9 @@ pub const OWNERS_PER_CHANGE_MAX: usize = 1_000;
 /// How long the owner of an id is kept after a login, if the id is neither registered nor has a session.
 pub const UNUSED_OWNER_KEPT_MS: u64 = 3_600_000;
 
+/// The realm of all `passwd` steps.
+pub const PASSWD_REALM: &str = "passwd";
+
 /// Who may log in as a terminal.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Owner {
@@ -22,7 +25,7 @@ pub enum Owner {
     Proven,
     /// One user, and logins that prove the id.
     User {
-        /// Where the name is valid: see [`Claimant::User`]. Absent: in every realm.
+        /// Where the name is valid: see [`Claimant::User`]. Absent: in that of the next login.
         realm: Option<String>,
         /// The user's name.
         name: String,
@@ -119,12 +122,10 @@ impl Claimant {
             }
             (Self::User { sharing: IdSharing::App, .. }, Some(owner)) => Some(owner.clone()),
             (Self::User { .. }, Some(Owner::Proven)) => None,
-            (
-                Self::User { realm, name, sharing },
-                Some(owner @ Owner::User { realm: its_realm, name: its_name }),
-            ) => {
+            (Self::User { realm, name, sharing }, Some(Owner::User { realm: its_realm, name: its_name })) => {
                 let is_same_realm = its_realm.as_ref().is_none_or(|its_realm| its_realm == realm);
-                (is_same_realm && (name == its_name || *sharing == IdSharing::Step)).then(|| owner.clone())
+                (is_same_realm && (name == its_name || *sharing == IdSharing::Step))
+                    .then(|| Owner::User { realm: Some(realm.clone()), name: its_name.clone() })
             }
         }
     }

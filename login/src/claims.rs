@@ -11,7 +11,7 @@ use cluster_proto::{
         CLIENT_ID, JwtKeys, LabelClaims, LoginApp, LoginMethod, LoginStep, StepOptions, TopicRule, USER_NAME,
         USER_NAME_LEN_MAX,
     },
-    owner::Claimant,
+    owner::{Claimant, PASSWD_REALM},
 };
 use fabric_core::mqtt::LoggedIn;
 use serde_json::Value;
@@ -108,7 +108,7 @@ fn is_required_of_a_claim(options: &StepOptions, field: &str) -> bool {
 /// Steps of one realm have the same users. A step's id would not do: it changes when the step is added again.
 fn realm(step: &LoginStep) -> &str {
     match &step.method {
-        LoginMethod::Passwd { .. } => "passwd",
+        LoginMethod::Passwd { .. } => PASSWD_REALM,
         LoginMethod::Jwt { issuer, .. } if !issuer.is_empty() => issuer,
         // A secret is changed by adding a second step. No step's name has a space.
         LoginMethod::Jwt { keys: JwtKeys::Shared(_), .. } => "tokens with a secret",

@@ -89,7 +89,9 @@ impl Services {
         let (mut checked, mut terminals) = (Vec::new(), Vec::new());
         for (at, mut asked) in asked.into_iter().enumerate() {
             let user = Some(std::mem::take(&mut asked.user)).filter(|user| !user.is_empty());
-            let owner = user.map(|user| owner::user(&format!("terminals[{at}].user"), user)).transpose()?;
+            let owner = user
+                .map(|user| owner::user(&self.tables, app, &format!("terminals[{at}].user"), user))
+                .transpose()?;
             let (id, session) = self.terminal(&format!("terminals[{at}]"), asked)?;
             self.refuse_bridges(app, [&id].into_iter())?;
             let here = self.tables.terminal_no(app, &id).and_then(|no| self.tables.session(no));

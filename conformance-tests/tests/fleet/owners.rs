@@ -115,7 +115,7 @@ fn a_revoked_credential_does_not_displace_a_user() {
     let ann = device("tv", "ann", "pw");
     site.open(EDGE, &ann).bye();
     assert_eq!([&revoked, &ann].map(|connect| site.answer(connect)), [NOT_AUTHORIZED, 0]);
-    assert_eq!(site.json("terminal get tv")["owner"], "user \"ann\"");
+    assert_eq!(site.json("terminal get tv")["owner"], "user \"ann\" of passwd");
 }
 
 #[test]
@@ -250,4 +250,25 @@ fn an_import_reports_a_terminal_that_its_credential_closes_to_the_old_user() {
     site.terminal("phone");
     let told = site.json(&format!("import {}", old.save()));
     assert!(told["left_out"].to_string().contains("refuse their old user: 1"), "{told}");
+}
+
+#[test]
+fn an_owner_that_is_set_by_name_is_not_shared_with_its_namesake_in_another_step() {
+    let site = with_ann_and_eve("");
+    let sign = issuer(&site, "--terminal mqtt:client-id");
+    let by_token = |id, user| device(id, "", &sign(json!({ "sub": user })));
+    site.open(EDGE, &by_token("other", "ann")).bye();
+    for (id, user) in [("tv", "ann"), ("box", "anna")] {
+        site.text(&format!("terminal register {id}"));
+        site.text(&format!("terminal owner {id} --user {user}"));
+    }
+    assert_eq!(
+        [by_token("tv", "ann"), device("tv", "ann", "pw")].map(|it| site.answer(&it)),
+        [NOT_AUTHORIZED, 0]
+    );
+    site.set_user("anna", "pw", &[]);
+    assert_eq!(
+        [by_token("box", "anna"), device("box", "anna", "pw")].map(|it| site.answer(&it)),
+        [0, NOT_AUTHORIZED]
+    );
 }

@@ -4,9 +4,9 @@ use cluster_proto::{
     AppId, Level, TerminalId, admin,
     link::UnbindReason,
     login::{LoginChange, USER_NAME_LEN_MAX},
-    owner::{OWNERS_PER_CHANGE_MAX, Owner},
+    owner::{OWNERS_PER_CHANGE_MAX, Owner, PASSWD_REALM},
 };
-use raft_store::CommandBody;
+use raft_store::{CommandBody, Tables};
 use tonic::Status;
 
 use crate::{
@@ -24,8 +24,9 @@ impl Services {
     ) -> Result<(), Status> {
         let (app, name) = self.app_for(caller, &asked.app).await?;
         let id = validate::id("id", asked.id)?;
+        self.linearize().await?;
         let owner = match (asked.user.is_empty(), asked.shared, asked.release) {
-            (false, false, false) => Some(user("user", asked.user)?),
+            (false, false, false) => Some(user(&self.tables, app, "user", asked.user)?),
             (true, true, false) => Some(Owner::Shared),
             (true, false, true) => None,
             _ => {
@@ -36,7 +37,6 @@ impl Services {
                 ));
             }
         };
-        self.linearize().await?;
         if self.tables.level() < Level::RECOVERY {
             return Err(status::upgrade_unfinished(Level::RECOVERY, ""));
         }
@@ -71,10 +71,15 @@ impl Services {
     }
 }
 
-/// The user of this name, at whichever step it logs in.
-pub(in crate::services) fn user(field: &str, name: String) -> Result<Owner, Status> {
+/// The app's password user of this name. If there is none, the first user of any step who logs in with this name.
+pub(in crate::services) fn user(
+    tables: &Tables,
+    app: AppId,
+    field: &str,
+    name: String,
+) -> Result<Owner, Status> {
     if name.len() > USER_NAME_LEN_MAX {
         return Err(validate::too_much(field, name.len(), USER_NAME_LEN_MAX, "bytes"));
     }
-    Ok(Owner::User { realm: None, name })
+    Ok(Owner::User { realm: tables.user(app, &name).map(|_| PASSWD_REALM.to_owned()), name })
 }
