@@ -31,8 +31,12 @@ impl Wait {
         terminals: &[admin::ImportedTerminal],
         client: &mut Client,
     ) -> Result<Self, Failure> {
-        if !is_wanted || terminals.iter().all(|terminal| terminal.session_expiry_s == 0) {
+        if terminals.iter().all(|terminal| terminal.session_expiry_s == 0) {
             return Ok(Self(None));
+        }
+        if !is_wanted {
+            // Only for the report: the import has said so if this token cannot list bridges.
+            return Ok(Self(list(client).await.ok()));
         }
         // The administrator of one app cannot list bridges, but may ask this.
         let request = admin::ImportRequest { app: client.app.clone(), dry_run: true, ..Default::default() };

@@ -140,7 +140,7 @@ pub(super) async fn run(args: ImportArgs, client: &mut Client, out: &mut Out) ->
     let wait = bridges::Wait::prepare(!args.no_bridge_wait, &plan.terminals, client).await?;
     plan.left_out.extend(wait.unbridged(&plan.terminals));
     let mut told = sent::send(plan, args.dry_run, client).await?;
-    if !args.dry_run {
+    if !args.dry_run && !args.no_bridge_wait {
         told.left_out.extend(wait.finish(client).await?);
     }
     out.result(&told, || told.text())
