@@ -440,7 +440,7 @@ pub enum SessionRequestBody {
     Retained(RetainedAsk),
     /// Ask what a login depends on. Only of a leader that has told [`LeaderControl::Logins`].
     Login(Box<LoginAsk>),
-    /// As [`EdgeControl::Filters`], but no later [`Self::Retained`] overtakes it. Not answered. From [`Level::RECOVERY`] on.
+    /// As [`EdgeControl::Filters`], but no later request overtakes it. Not answered. From [`Level::RECOVERY`] on.
     Filters(FilterDelta),
     /// As [`Self::Bind`], with a will that is subject to the rules. Only in a cluster of [`Level::RECOVERY`] or later.
     BindWithRules(Bind, Box<OwnRules>),
@@ -790,8 +790,9 @@ pub enum Deliver {
     Transient(PushId, Transient),
     /// The answer to [`PublishBody::Relay`], behind all pushes up to this id. From [`Level::RECOVERY`] on.
     Relayed(PushId, Published),
-    /// A page of retained messages, read after this push and before the next. From [`Level::RECOVERY`] on.
-    Retained(PushId, SessionReply),
+    /// A page of retained messages that was read, or a change of subscriptions that took effect, after this push and
+    /// before the next. From [`Level::RECOVERY`] on.
+    Reply(PushId, SessionReply),
     /// A change of [`LeaderControl::Logins`], which no later push overtakes. From [`Level::RECOVERY`] on.
     Logins(Box<(Logins, OptionsByStep)>, Vec<(AppId, String)>),
 }

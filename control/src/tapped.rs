@@ -63,7 +63,7 @@ impl Tapped<'_> {
             | Deliver::Revoke(..)
             | Deliver::Transient(..)
             | Deliver::Relayed(..)
-            | Deliver::Retained(..)
+            | Deliver::Reply(..)
             | Deliver::Close(..) => Vec::new(),
         };
         let detail = format!("{how} node {edge}");

@@ -52,6 +52,8 @@ pub enum Applied {
         /// one entry holds many commands. What was retained at or before it is not sent live to a subscription made
         /// by it; see [`crate::Tables::retained`].
         index: u64,
+        /// The last push before this command.
+        last_push: PushId,
     },
     /// A push, committed.
     Accepted {

@@ -81,6 +81,29 @@ fn a_new_subscriber_ends_with_the_last_retained_value_and_never_goes_back() {
 }
 
 #[test]
+fn a_value_that_is_set_and_cleared_during_a_subscribe_does_not_stay() {
+    on_edges(|edges| {
+        for n in 0..4 * TRIES {
+            let ((here, there), topic) = (pair(edges, n), unique("cleared"));
+            let (mut publisher, mut subscriber) = (Client::open(here, V311), Client::open(there, V311));
+            let set_qos = u8::from(n % 2 == 0);
+            let set = Publish::new(&topic, "set").qos(set_qos, 1).retain().bytes(V311);
+            let clear = Publish::new(&topic, "").qos(1 - set_qos, 1).retain().bytes(V311);
+            subscriber.send(&build::subscribe(V311, 1, &[(&topic, 1)], &[]));
+            publisher.send(&[set, clear].concat());
+            publisher.ack(PUBACK, 1);
+            let mut values = Vec::new();
+            while let Packet::Publish(message) = subscriber.receive() {
+                values.push(message.text());
+            }
+            publisher.publish(&topic, "end", 1);
+            values.extend(subscriber.texts_until("end"));
+            assert!(values.last().is_none_or(String::is_empty), "try {n}: {values:?}");
+        }
+    });
+}
+
+#[test]
 fn a_retained_value_does_not_overtake_older_ones_that_a_session_is_owed() {
     on_edges(|edges| {
         let ((here, there), topic) = (pair(edges, 1), unique("owed"));

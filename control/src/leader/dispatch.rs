@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use cluster_proto::{
     LeaderMs, Level, Message, NodeId, PushId, Qos, TerminalSet,
     limits::{INLINE_PAYLOAD_LEN_MAX, SMALL_AUDIENCE_MAX},
-    link::{Deliver, PushDelivery, Timing},
+    link::{Deliver, PushDelivery, SessionReply, Timing},
 };
 use fabric_core::link::Handed;
 use raft_store::effect::{AcceptedPush, RelayedMessage};
@@ -53,6 +53,21 @@ impl Dispatch {
     /// Sends a frame right behind `push`: see [`Dispatcher::send_due`].
     pub(super) fn send_after(&mut self, push: PushId, link: LinkId, frame: Deliver) {
         self.follow(push, Following::Frame(link, Box::new(frame)));
+    }
+
+    /// Sends a reply right behind `push`, or at once to an edge that takes none among its deliveries.
+    pub(super) fn reply_after(
+        &mut self,
+        cx: &mut Context,
+        edges: &Edges,
+        push: PushId,
+        link: LinkId,
+        reply: SessionReply,
+    ) {
+        match edges.on(link).is_some_and(|(_, edge)| edge.speaks(Level::RECOVERY)) {
+            true => self.send_after(push, link, Deliver::Reply(push, reply)),
+            false => cx.out.reply(link, reply.request, reply.body),
+        }
     }
 
     fn follow(&mut self, push: PushId, following: Following) {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use cluster_proto::{
-    AppId, Audience, Epoch, NodeId, SessionId, TerminalId, TerminalNo,
+    AppId, Audience, Epoch, NodeId, PushId, SessionId, TerminalId, TerminalNo,
     command::{AcceptPush, EventChange, Holder, PushOptions},
     event::Witnessed,
     link::{
@@ -32,6 +32,8 @@ pub(super) struct Changed {
     pub(super) no: TerminalNo,
     pub(super) session: SessionId,
     pub(super) index: u64,
+    /// The last push before the change.
+    pub(super) last_push: PushId,
     /// It was not committed before.
     pub(super) is_new: bool,
 }
@@ -115,8 +117,8 @@ impl Lanes {
         let Change { link, request, seq, app, ref terminal } = *change;
         self.change_answered(app, terminal);
         let changed = match result {
-            Ok(Applied::Session { no: Some(no), session: Some(session), index, .. }) => {
-                Ok(Changed { no, session, index, is_new: true })
+            Ok(Applied::Session { no: Some(no), session: Some(session), index, last_push, .. }) => {
+                Ok(Changed { no, session, index, last_push, is_new: true })
             }
             Ok(Applied::Duplicate) if was_refused(cx, edges, link, Lane::Session, seq) => {
                 Err(RefuseReason::Quota)
@@ -309,7 +311,13 @@ fn give_up_link(cx: &mut Context, link: LinkId, result: &Answer) {
 /// not known any more: a later one may bring a message twice, as retained and live, and none is missed.
 fn changed_before(tables: &Tables, app: AppId, terminal: &TerminalId) -> Option<Changed> {
     let no = tables.terminal_no(app, terminal)?;
-    Some(Changed { no, session: tables.session(no)?.session, index: tables.command_index(), is_new: false })
+    Some(Changed {
+        no,
+        session: tables.session(no)?.session,
+        index: tables.command_index(),
+        last_push: tables.applied().last_push,
+        is_new: false,
+    })
 }
 
 /// Whether a command that was proposed before was refused then.

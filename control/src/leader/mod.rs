@@ -62,7 +62,7 @@ mod withheld;
 
 use cluster_proto::{
     Incarnation, Level, NodeId, PushId,
-    link::{EdgeControl, SessionReplyBody, SessionRequest, SessionRequestBody},
+    link::{EdgeControl, SessionReply, SessionReplyBody, SessionRequest, SessionRequestBody},
 };
 use fabric_core::link::Handed;
 use raft_store::Tables;
@@ -529,13 +529,15 @@ impl Leader {
     fn subscriptions_changed(&mut self, change: &Change, result: Answer) {
         let Self { cx, roster, .. } = self;
         let changed = self.lanes.changed(cx, &roster.edges, change, result);
-        let Some(Changed { no, session, index, is_new }) = changed else { return };
+        let Some(Changed { no, session, index, last_push, is_new }) = changed else { return };
         roster.give_number(change.app, &change.terminal, no);
         self.shares.refresh_member(cx, roster, &mut self.handed, no);
         if is_new {
             self.relay.tell_who_forwards(cx, &roster.edges);
         }
-        cx.out.reply(change.link, change.request, SessionReplyBody::Changed { no, session, index });
+        let reply =
+            SessionReply { request: change.request, body: SessionReplyBody::Changed { no, session, index } };
+        self.dispatch.reply_after(cx, &roster.edges, last_push, change.link, reply);
     }
 
     fn pull(&mut self, pull: Pull) {

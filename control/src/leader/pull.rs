@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use cluster_proto::{
-    Epoch, Level, PushId, TerminalNo,
+    Epoch, PushId, TerminalNo,
     limits::OWED_PER_PULL_MAX,
     link::{After, Deliver, Owed, OwedPush, RefuseReason, RetainedAsk, SessionReply, SessionReplyBody},
 };
@@ -118,10 +118,5 @@ pub(super) fn retained(
     }
     let (RetainedPage { messages, next }, position) = cx.tables.retained_at(ask, cx.now.wall_ms);
     let body = SessionReplyBody::Retained { messages, next };
-    match roster.edges.on(link).is_some_and(|(_, edge)| edge.speaks(Level::RECOVERY)) {
-        true => {
-            dispatch.send_after(position, link, Deliver::Retained(position, SessionReply { request, body }))
-        }
-        false => cx.out.reply(link, request, body),
-    }
+    dispatch.reply_after(cx, &roster.edges, position, link, SessionReply { request, body });
 }

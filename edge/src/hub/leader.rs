@@ -153,9 +153,9 @@ impl Hub {
                 self.dispatched = self.dispatched.max(after);
                 self.handle_leader(FromLeader::Published(answer));
             }
-            Deliver::Retained(after, page) => {
-                self.retained.read_after = after;
-                self.handle_leader(FromLeader::Session(page));
+            Deliver::Reply(after, reply) => {
+                self.replied_after = after;
+                self.handle_leader(FromLeader::Session(reply));
             }
             Deliver::Behind(targets) => {
                 for (shard, part) in (0u16..).zip(self.bindings.split(&targets)) {

@@ -158,6 +158,8 @@ pub(crate) struct Hub {
     forwarded: Forwarded,
     /// The highest push id that has come among the deliveries.
     dispatched: PushId,
+    /// The last push before the latest reply that came among the deliveries of this link.
+    replied_after: PushId,
     retains: Retains,
     witness: Witness,
     unreported: last_connections::Unreported,
@@ -272,6 +274,7 @@ impl Hub {
             publishes_dropped: 0,
             forwarded: Forwarded::default(),
             dispatched: PushId(0),
+            replied_after: PushId(0),
             retains: Retains::default(),
             witness: Witness::default(),
             unreported: last_connections::Unreported::default(),
@@ -413,7 +416,7 @@ impl Hub {
         }
     }
 
-    fn finish_batch(&mut self) {
+    fn tell_filters(&mut self) {
         // Until the link is live, changes wait: a Resume being put together has taken the filters already.
         if self.link.is_live()
             && let Some(delta) = self.filters.take_delta()
@@ -423,6 +426,10 @@ impl Hub {
                 false => self.link.filters_changed(delta),
             }
         }
+    }
+
+    fn finish_batch(&mut self) {
+        self.tell_filters();
         self.ask_more_retained();
         self.link.flush_receipts(self.now_ms);
         self.carry_out();
@@ -606,6 +613,7 @@ impl Hub {
         self.streams = None;
         self.gathering = None;
         self.retained.clear();
+        self.replied_after = PushId(0);
         self.logins.link_lost();
         self.shared.set_lease(EdgeMs::PAST);
         self.shared.set_forward_transient(false);
@@ -675,6 +683,7 @@ impl Hub {
         self.dispatched = PushId(0);
         self.retains.clear();
         self.retained.clear();
+        self.replied_after = PushId(0);
         self.recording.clear();
         self.unbinding.clear();
         self.ends = Ends::default();

@@ -28,8 +28,6 @@ const UNDER_WAY_MAX: usize = 64;
 pub(super) struct RetainedAsks {
     under_way: HashMap<u64, (ConnId, RequestNo)>,
     waiting: VecDeque<Waiting>,
-    /// The last push before the latest page was read.
-    pub(super) read_after: PushId,
 }
 
 #[derive(Debug)]
@@ -88,7 +86,7 @@ impl Hub {
         let page = match answer {
             SessionAnswer::Reply(SessionReplyBody::Retained { messages, next }) => {
                 let messages = messages.into_iter().map(|message| self.retained_part(message)).collect();
-                Ok(RetainedPage { messages, next, after: self.retained.read_after })
+                Ok(RetainedPage { messages, next, after: self.replied_after })
             }
             SessionAnswer::Reply(SessionReplyBody::Refused(reason)) => Err(reason),
             _ => Err(RefuseReason::Unavailable),

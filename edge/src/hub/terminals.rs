@@ -406,6 +406,8 @@ impl Hub {
             bind_no,
             subscriptions,
         });
+        // The leader must relay to these filters from the commit on.
+        self.tell_filters();
         self.change(change, body);
     }
 
@@ -463,7 +465,7 @@ impl Hub {
         let Some(change) = self.changes.remove(&request) else { return };
         match answer {
             SessionAnswer::Reply(SessionReplyBody::Changed { no, session, index }) => {
-                self.changed(change, Ok(Changed { no, session, index }))
+                self.changed(change, Ok(Changed { no, session, index, after: self.replied_after }))
             }
             SessionAnswer::Reply(SessionReplyBody::Refused(reason)) => self.changed(change, Err(reason)),
             SessionAnswer::Reply(_) => self.changed(change, Err(RefuseReason::Unavailable)),

@@ -11,7 +11,7 @@ use cluster_proto::{
 };
 use fabric_core::mqtt::{Action, Close, CloseCause, Delivery, Grant, Moment, Packet, RequestNo, Session};
 
-use super::{Actions, CLOSING_MS, GATHERED_TRANSIENT_MAX, Shard};
+use super::{Actions, CLOSING_MS, GATHERED_TRANSIENT_MAX, Shard, index::Index};
 use crate::{
     codec::{self, Outgoing},
     messages::{BindAsk, ClosedPart, ConnId, ToHub},
@@ -81,6 +81,8 @@ impl Shard {
             }
             Action::Subscribed { filter, best_effort } => self.index(slot, &filter, best_effort, true),
             Action::Unsubscribed { filter, best_effort } => self.index(slot, &filter, best_effort, false),
+            Action::Subscribing(filter) => self.index_pending(slot, &filter, Index::add),
+            Action::SubscribingEnded(filter) => self.index_pending(slot, &filter, Index::remove),
             Action::Receipt { push, outcome, share } => {
                 let of_share = share.map(|share| ToHub::ShareReceipt(push, outcome, share));
                 // Of a terminal without a number nothing is ever tracked.
@@ -220,6 +222,17 @@ impl Shard {
         if self.to_hub.len() > before {
             self.hub_news.notify_one();
         }
+    }
+
+    fn index_pending(
+        &mut self,
+        slot: u32,
+        filter: &str,
+        change: fn(&mut Index, AppId, &str, u32, bool, &mut Vec<ToHub>),
+    ) {
+        let Some(app) = self.grant_of(slot).map(|grant| grant.app) else { return };
+        change(&mut self.subscribing, app, filter, slot, false, &mut self.to_hub);
+        self.hub_news.notify_one();
     }
 
     // ------------------------------------------------------------ the end

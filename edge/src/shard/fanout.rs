@@ -202,6 +202,9 @@ impl Shard {
             return;
         }
         let mut run = std::mem::take(&mut self.run);
+        if self.subscribing.subscriptions() > 0 {
+            self.show_to_pending(&run);
+        }
         self.show_all(&run, Matching::Any, then);
         run.clear();
         debug_assert!(self.run.is_empty(), "being shown something makes no session publish");
@@ -217,6 +220,18 @@ impl Shard {
         for slot in slots.drain(..) {
             self.show(slot, messages, matching);
             then(self, slot);
+        }
+        self.spare_slots = slots;
+    }
+
+    /// Queues messages on one topic for the subscriptions that are being committed. Only one with a position can be known
+    /// to follow a commit.
+    fn show_to_pending(&mut self, messages: &[Transient]) {
+        let mut slots = std::mem::take(&mut self.spare_slots);
+        for message in messages.iter().filter(|message| message.untracked.after != PushId(0)) {
+            let (app, topic) = message.place();
+            self.subscribing.matching(app, topic, Matching::Pending, &mut slots);
+            slots.drain(..).for_each(|slot| self.show_later(slot, message, Matching::Pending));
         }
         self.spare_slots = slots;
     }

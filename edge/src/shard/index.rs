@@ -15,7 +15,7 @@ pub(crate) struct Index {
     subscriptions: u64,
 }
 
-/// Slots of connections; in both lists none twice.
+/// Slots of connections. One is there twice only while two of its SUBSCRIBE packets with this filter are being committed.
 #[derive(Debug, Default)]
 struct Subscribers {
     replicated: Vec<u32>,
@@ -46,9 +46,7 @@ impl Index {
         if best_effort && subscribers.best_effort.is_empty() {
             news.push(ToHub::FilterAdded(app, filter.into(), FilterUse::BestEffort));
         }
-        let list = subscribers.list(best_effort);
-        debug_assert!(!list.contains(&slot), "a session subscribes to a filter once");
-        list.push(slot);
+        subscribers.list(best_effort).push(slot);
         self.subscriptions += 1;
     }
 
@@ -94,11 +92,11 @@ impl Index {
         tree.for_each_match(topic, |subscribers| {
             filters += 1;
             slots.extend_from_slice(&subscribers.best_effort);
-            if matching == Matching::Any {
+            if matching != Matching::BestEffort {
                 slots.extend_from_slice(&subscribers.replicated);
             }
         });
-        if filters > 1 {
+        if filters > 1 || matching == Matching::Pending {
             slots.sort_unstable();
             slots.dedup();
         }

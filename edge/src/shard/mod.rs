@@ -105,6 +105,8 @@ pub(crate) struct Shard {
     next_to_leave: usize,
     by_no: foldhash::HashMap<TerminalNo, u32>,
     subscriptions: Index,
+    /// Subscriptions that are being committed.
+    subscribing: Index,
     authenticator: Authenticator,
     /// By slot, from CONNECT to CONNACK.
     claims: foldhash::HashMap<u32, noted::Claim>,
@@ -178,6 +180,7 @@ impl Shard {
             index,
             rates: Rates::new(&shared.limits),
             subscriptions: Index::new(Arc::clone(shared.interest(index))),
+            subscribing: Index::new(Arc::clone(shared.interest(index))),
             shared,
             connections: Slab::new(),
             last_serial: 0,

@@ -86,6 +86,10 @@ pub enum Action<M> {
     },
     /// A QoS 0 PUBLISH that needs a position in the log: have it committed and relayed, then call `handle_published`.
     RelayInOrder(Box<Incoming>),
+    /// A subscription is being committed: show QoS 0 messages that match it as [`super::Matching::Pending`].
+    Subscribing(Box<str>),
+    /// Ends one [`Self::Subscribing`] of this filter.
+    SubscribingEnded(Box<str>),
     /// So many messages without status were queued, and are dropped: to be counted.
     Dropped(u32),
     /// A step of an outbound QoS 2 exchange: have it committed, then call `handle_recorded` if there is a request.

@@ -80,6 +80,11 @@ impl<M> Waiting<M> {
         self.queued.message.is_some()
     }
 
+    /// Whether it waits for a SUBSCRIBE to be answered: see [`Matching::Pending`]. Then its id counts as its position does.
+    pub(super) fn is_early(&self) -> bool {
+        matches!(self.origin, Origin::Shown { matching: Matching::Pending, .. })
+    }
+
     pub(super) fn share(&self) -> Option<TerminalNo> {
         self.queued.shared.map(|shared| shared.share)
     }
@@ -321,11 +326,40 @@ impl<M> Deliveries<M> {
         self.note(&waiting);
         self.has_unordered_shown |= after == PushId(0) && matches!(waiting.origin, Origin::Shown { .. });
         if can_be_owed && self.may_lack(after) {
-            let following = self.following.get_or_insert_default();
-            following.insert(following.partition_point(|(id, _)| *id <= after), (after, waiting));
+            self.follow(after, waiting);
         } else {
             self.queue.push_back(waiting);
         }
+    }
+
+    /// Lets `keep` change each message that waits for a SUBSCRIBE, and removes those for which it returns `None`. Otherwise it
+    /// returns the push that the message follows, which a terminal that has just got its number may have to pull first.
+    pub(super) fn retain_early(
+        &mut self,
+        can_be_owed: bool,
+        mut keep: impl FnMut(&mut Waiting<M>) -> Option<PushId>,
+    ) {
+        let following = self.following.take().into_iter().flat_map(|all| *all);
+        let queued = std::mem::take(&mut self.queue).into_iter().map(|waiting| (None, waiting));
+        for (place, mut waiting) in queued.chain(following.map(|(after, waiting)| (Some(after), waiting))) {
+            let place = match waiting.is_early().then(|| keep(&mut waiting)) {
+                None => place,
+                Some(Some(after)) => (can_be_owed && self.may_lack(after)).then_some(after).or(place),
+                Some(None) => {
+                    self.count(waiting.origin, -1);
+                    continue;
+                }
+            };
+            match place {
+                Some(after) => self.follow(after, waiting),
+                None => self.queue.push_back(waiting),
+            }
+        }
+    }
+
+    fn follow(&mut self, after: PushId, waiting: Waiting<M>) {
+        let following = self.following.get_or_insert_default();
+        following.insert(following.partition_point(|(id, _)| *id <= after), (after, waiting));
     }
 
     /// Everything up to `push` is queued, or was not owed.

@@ -73,6 +73,8 @@ pub enum Matching {
     BestEffort,
     /// Shared ones: a QoS 0 message of which this terminal was chosen as the member that gets it.
     Shared,
+    /// Those that are being committed, if none that is in effect matches: a QoS 0 message that may follow the commit.
+    Pending,
 }
 
 /// What its subscriptions make of a message.
@@ -264,6 +266,7 @@ impl Subscriptions {
                 let mut members = self.held.iter().filter(|held| held.is_shared());
                 members.find(|held| held.matches(&message.topic)).map(|held| view(message, [held]))
             }
+            Matching::Pending => (!self.wants(message, own)).then(View::default),
             _ if !self.look_at_each => Some(View::default()),
             Matching::Any => {
                 let mut wanted = self.plain_matching(message, own).peekable();
@@ -278,6 +281,11 @@ impl Subscriptions {
                 Some(view(message, wanted))
             }
         }
+    }
+
+    /// Whether a subscription that is not shared wants a message.
+    pub(super) fn wants(&self, message: &Message, own: bool) -> bool {
+        self.plain_matching(message, own).next().is_some()
     }
 
     /// [MQTT-3.8.3-3]: No Local leaves out what this terminal published itself.

@@ -389,7 +389,7 @@ impl World {
                 session.handle_retained(at, request, page, out);
             }
             Action::Subscribe { request, .. } | Action::Unsubscribe { request, .. } => {
-                let changed = Changed { no: NO, session: SessionId(1), index: 1 };
+                let changed = Changed { no: NO, session: SessionId(1), index: 1, after: PushId(0) };
                 let result = if ok { Ok(changed) } else { Err(RefuseReason::Quota) };
                 session.handle_changed(at, request, result, out);
             }

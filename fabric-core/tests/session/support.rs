@@ -225,7 +225,7 @@ pub(crate) fn ack(packet_id: u16) -> Ack {
 }
 
 pub(crate) fn changed() -> Changed {
-    Changed { no: TerminalNo(1 << 31), session: SessionId(9), index: 40 }
+    Changed { no: TerminalNo(1 << 31), session: SessionId(9), index: 40, after: PushId(0) }
 }
 
 pub(crate) fn receipt(push: u64, outcome: Outcome) -> Out {

@@ -274,6 +274,7 @@ impl Model {
             outbound,
             inbound: session.inbound.keys().copied().collect(),
             index: self.commands,
+            last_push: cluster_proto::PushId(self.pushes.last),
         }
     }
 
@@ -288,6 +289,7 @@ impl Model {
             outbound: Vec::new(),
             inbound: Vec::new(),
             index: self.commands,
+            last_push: cluster_proto::PushId(self.pushes.last),
         }
     }
 
@@ -301,6 +303,7 @@ impl Model {
             outbound: Vec::new(),
             inbound: Vec::new(),
             index: self.commands,
+            last_push: cluster_proto::PushId(self.pushes.last),
         }
     }
 }

@@ -172,7 +172,7 @@ impl World {
                             Sent::Session(SessionReply { request, body: SessionReplyBody::Bound(bound) }),
                         );
                     }
-                    Action::Deliver(link, Deliver::Retained(_, frame)) | Action::Session(link, frame) => {
+                    Action::Deliver(link, Deliver::Reply(_, frame)) | Action::Session(link, frame) => {
                         self.record(link, Sent::Session(frame))
                     }
                     Action::Published(link, frame) => self.record(link, Sent::Published(frame)),

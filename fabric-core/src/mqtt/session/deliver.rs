@@ -152,7 +152,8 @@ impl<M: MessageHandle> Session<M> {
             return out.push(Action::Dropped(1));
         }
         // Like a retained message, it has no receipt.
-        let head = PushHead::new(PushId::retained(0), expires_at_ms.unwrap_or(EdgeMs::NEVER));
+        let position = if matching == Matching::Pending { after.counter() } else { 0 };
+        let head = PushHead::new(PushId::retained(position), expires_at_ms.unwrap_or(EdgeMs::NEVER));
         let blocks = u16::try_from(message.message().size().div_ceil(BLOCK_LEN)).unwrap_or(u16::MAX);
         let origin = Origin::Shown { own, matching, blocks };
         let queued = Queued::new(head, Some(message.clone()));

@@ -213,6 +213,7 @@ impl<M: MessageHandle> Live<M> {
             };
             out.push(Action::Receipt { push, outcome, share });
         }
+        self.pending.iter().filter_map(Pending::adding).for_each(|adding| adding.end_announcement(out));
         self.subscriptions.remove_all(out);
         // Who is locked out has no last word.
         let will =

@@ -6,6 +6,7 @@ mod bridge;
 mod connack;
 mod connect;
 mod deliver;
+mod early;
 mod exchange;
 mod flush;
 mod live;
@@ -92,6 +93,8 @@ pub struct Changed {
     pub session: SessionId,
     /// Pushes and retained messages from this place in the log on reach the new subscriptions live.
     pub index: u64,
+    /// The last push before that place; 0 if the leader does not say.
+    pub after: PushId,
 }
 
 /// What became of a message without status.

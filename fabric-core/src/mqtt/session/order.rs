@@ -147,7 +147,7 @@ pub(super) fn awaits_suback<M: MessageHandle>(waiting: &Waiting<M>, pending: &[P
         message.kind == PushKind::Topic && pending.iter().any(|pending| pending.matches(&message.topic))
     };
     !pending.is_empty()
-        && is_undecided(waiting)
+        && (is_undecided(waiting) || waiting.is_early())
         && waiting.queued.message.as_ref().is_some_and(|message| is_asked_for(message.message()))
 }
 

@@ -34,6 +34,8 @@ pub(super) struct Adding {
     pub(super) filters: BTreeSet<Box<str>>,
     /// How many of them take a place that the session did not use.
     pub(super) new: usize,
+    /// They are announced by [`crate::mqtt::Action::Subscribing`].
+    pub(super) is_announced: bool,
 }
 
 impl Pending {

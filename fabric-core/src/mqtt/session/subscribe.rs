@@ -69,6 +69,9 @@ impl<M: MessageHandle> Live<M> {
         }
         let request = self.requests.next();
         let subscriptions = adding.held.iter().map(|(_, held)| held.subscription()).collect();
+        if self.sequence.is_supported {
+            adding.announce(out);
+        }
         self.pending.push(Pending { request, answer, change: Change::Subscribe(adding) });
         out.push(Action::Subscribe { request, subscriptions });
         Ok(())
@@ -207,6 +210,7 @@ impl<M: MessageHandle> Live<M> {
         if self.pending.is_empty() {
             self.pending = Vec::new();
         }
+        let after = result.as_ref().ok().map(|changed| changed.after);
         match result {
             Ok(changed) => {
                 self.apply(&pending.change, changed.index, out);
@@ -231,6 +235,7 @@ impl<M: MessageHandle> Live<M> {
             }
             Err(refused) => pending.refuse(reason::refused_request(refused)),
         }
+        self.decide_early(&pending, after, out);
         out.push(Action::Send(pending.answered()));
         self.flush(cx, at, out);
         Ok(())

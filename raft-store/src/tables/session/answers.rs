@@ -22,6 +22,7 @@ pub(super) fn opened(txn: &Txn<'_>, no: TerminalNo, row: &SessionRow) -> Result<
         outbound: exchanges::outbound(txn, no)?,
         inbound: exchanges::inbound(txn, no)?,
         index: txn.head.commands,
+        last_push: txn.push_id(txn.head.last_push),
     })
 }
 
@@ -36,6 +37,7 @@ pub(super) fn changed(txn: &Txn<'_>, no: TerminalNo, row: &SessionRow) -> Applie
         outbound: Vec::new(),
         inbound: Vec::new(),
         index: txn.head.commands,
+        last_push: txn.push_id(txn.head.last_push),
     }
 }
 
@@ -50,5 +52,6 @@ pub(super) fn no_session(txn: &Txn<'_>, no: Option<TerminalNo>) -> Applied {
         outbound: Vec::new(),
         inbound: Vec::new(),
         index: txn.head.commands,
+        last_push: txn.push_id(txn.head.last_push),
     }
 }

@@ -1,0 +1,64 @@
+//! QoS 0 messages that arrive while a SUBSCRIBE is being committed.
+//!
+//! Pushes reach a subscription from its commit on, and the session learns of the commit later. If it missed the QoS 0
+//! messages in between, it could get a retained value and not the message that clears it. So those wait in the queue, and
+//! the answer says which of them came after the commit.
+
+use cluster_proto::PushId;
+
+use super::{
+    Live,
+    pending::{Adding, Pending},
+};
+use crate::{
+    mqtt::{
+        action::{Action, MessageHandle},
+        deliveries::Origin,
+        held::{Matching, is_own},
+    },
+    subscriptions::{Filter, filter::validate_filter},
+};
+
+impl Adding {
+    pub(super) fn announce<M>(&mut self, out: &mut Vec<Action<M>>) {
+        self.is_announced = true;
+        out.extend(self.announced().map(Action::Subscribing));
+    }
+
+    pub(super) fn end_announcement<M>(&self, out: &mut Vec<Action<M>>) {
+        out.extend(self.announced().map(Action::SubscribingEnded));
+    }
+
+    /// The leader chooses the members of shares.
+    fn announced(&self) -> impl Iterator<Item = Box<str>> {
+        let is_plain = |filter: &&Box<str>| matches!(validate_filter(filter), Ok(Filter::Plain(_)));
+        self.filters.iter().filter(|_| self.is_announced).filter(is_plain).cloned()
+    }
+}
+
+impl<M: MessageHandle> Live<M> {
+    /// A request is answered, and has taken effect after the push `committed`, if at all.
+    pub(super) fn decide_early(
+        &mut self,
+        answered: &Pending,
+        committed: Option<PushId>,
+        out: &mut Vec<Action<M>>,
+    ) {
+        let Some(adding) = answered.adding().filter(|adding| adding.is_announced) else { return };
+        adding.end_announcement(out);
+        let Self { deliveries, subscriptions, pending, no, .. } = self;
+        deliveries.retain_early(no.is_some(), |waiting| {
+            let Origin::Shown { own, matching, .. } = &mut waiting.origin else { return None };
+            let message = waiting.queued.message.as_ref()?.message();
+            let after =
+                PushId::new(committed.unwrap_or_default().partition(), waiting.queued.head.id().counter());
+            if committed.is_some_and(|committed| committed < after)
+                && subscriptions.wants(message, *own || is_own(message, *no))
+            {
+                *matching = Matching::Any;
+                return Some(after);
+            }
+            pending.iter().any(|pending| pending.matches(&message.topic)).then_some(after)
+        });
+    }
+}
