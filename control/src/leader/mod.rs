@@ -239,7 +239,7 @@ impl Leader {
             self.binder().advance(&key);
         }
         for asked in self.postponed.next_turn() {
-            self.binder().bind(asked.link, asked.request, asked.bind);
+            self.binder().bind(asked.link, asked.request, asked.bind, asked.own_rules);
         }
         if let Some(pull) = self.pulls.next_turn() {
             self.pull(pull);

@@ -11,7 +11,7 @@ use cluster_proto::{
 use fabric_core::mqtt::{Permissions, rules::Subject};
 
 use crate::{
-    tables::storage::{db::Read as _, error::StoreError, keys, txn::Txn},
+    tables::storage::{error::StoreError, keys, txn::Txn},
     telemetry,
 };
 
