@@ -76,7 +76,8 @@ async fn finish(tls: &mut ServerConnection, tcp: &TcpStream) -> io::Result<()> {
             Err(error) => return Err(error),
         }
     }
-    Ok(())
+    // In TLS 1.2 the server has the last word, and the client sends nothing before it.
+    flush(tls, tcp).await
 }
 
 fn process(tls: &mut ServerConnection, tcp: &TcpStream) -> io::Result<()> {
