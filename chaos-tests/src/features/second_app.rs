@@ -15,9 +15,12 @@ use super::{
     user::{STAYS, User, addresses, log_in},
 };
 use crate::{
-    cluster::Cluster,
+    cluster::{Cluster, Node, READY_LIMIT, wait_until},
     evidence::Key,
-    terminal::{CHAT, KEPT, OUTSIDE, WILLS},
+    terminal::{
+        CHAT, KEPT, OUTSIDE, WILLS,
+        connection::{Connection, Incoming, Login, Message},
+    },
     world::World,
 };
 
@@ -73,6 +76,7 @@ async fn configure(cluster: &Cluster, filters: &[String]) -> Result<()> {
     let file = cluster.dir().join("second-secret");
     fs::write(&file, SECRET)?;
     cluster.command(&["app", "create", APP]).await?;
+    cluster.command(&["app", "update", APP, "--denied-publish", "drop"]).await?;
     let filters = filters.iter().map(String::as_str).chain(["users/{user}"]);
     let rules: Vec<_> = filters.map(|filter| format!("allow subscribe {filter}")).collect();
     command(cluster, ["login", "rules", "set"].into_iter().chain(rules.iter().map(String::as_str))).await?;
@@ -90,10 +94,30 @@ pub(super) async fn probe(cluster: &Cluster, world: &World, round: u64) -> Resul
         .features
         .stale_tags
         .extend((listed["terminals"][0]["id"] != RELABELLED).then_some(round));
+    publish_denied(node, round).await?;
     let key = Key(FIRST_KEY + round);
     world.evidence().features.second_pushes.insert(key);
     let (payload, to) = (String::from_utf8(key.payload())?, if round % 2 == 1 { "topic" } else { "all" });
     command(cluster, ["push", "--to", to, "--topic", CHAT, "--payload", &payload]).await.map(drop)
+}
+
+/// The app drops what its rules forbid, so MQTT 3.1.1 gets a PUBACK. A terminal that receives the message is reported.
+async fn publish_denied(node: &Node, round: u64) -> Result<()> {
+    let User(name, token) = user(OWNER, FLEET, round);
+    let (id, address) = (RELABELLED.to_owned(), node.at(node.ports.mqtt));
+    let login = Login { id, token: Some(token), address, persistent: true, will: None };
+    let message = Message { topic: CHAT.to_owned(), payload: Key(FIRST_KEY - 1).payload(), retain: false };
+    wait_until("a forbidden PUBLISH is acknowledged", READY_LIMIT, async || {
+        let mut connection = Connection::v4_as(name, &login);
+        connection.publish(message.clone())?;
+        while let Ok(incoming) = connection.next().await {
+            if matches!(incoming, Incoming::Published) {
+                return Ok(Some(()));
+            }
+        }
+        Ok(None)
+    })
+    .await
 }
 
 async fn command<'a>(cluster: &Cluster, arguments: impl IntoIterator<Item = &'a str>) -> Result<Value> {

@@ -61,11 +61,15 @@ pub(crate) enum Connection {
 
 impl Connection {
     pub(crate) fn v4(login: &Login) -> Self {
+        Self::v4_as("default", login)
+    }
+
+    pub(crate) fn v4_as(user: &str, login: &Login) -> Self {
         let mut options =
             rumqttc::MqttOptions::new(&login.id, login.address.ip().to_string(), login.address.port());
         options.set_clean_session(!login.persistent).set_keep_alive(KEEP_ALIVE).set_manual_acks(true);
         if let Some(token) = &login.token {
-            options.set_credentials("default", token);
+            options.set_credentials(user, token);
         }
         if let Some(Message { topic, payload, retain }) = login.will.clone() {
             options.set_last_will(rumqttc::LastWill::new(topic, payload, QoS::AtLeastOnce, retain));
