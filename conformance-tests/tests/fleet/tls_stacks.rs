@@ -105,6 +105,26 @@ fn a_version_1_certificate_needs_the_setting_and_is_fully_verified() {
 }
 
 #[test]
+fn a_revoked_version_1_certificate_is_refused() {
+    let bench = bench();
+    let (site, issuer) = (&bench.site, "-CA fleet.pem -CAkey fleet.key -set_serial 8");
+    bench::openssl(&site.dir, &format!("x509 -req -in device.csr {issuer} -out stolen.pem"));
+    site.file("index", "");
+    site.file("ca.cnf", "[ca]\ndefault_ca = fleet\n[fleet]\ndatabase = index\ndefault_md = sha256\n");
+    for action in ["-revoke stolen.pem", "-gencrl -crldays 1 -out fleet.crl"] {
+        bench::openssl(&site.dir, &format!("ca -config ca.cnf -cert fleet.pem -keyfile fleet.key {action}"));
+    }
+    let answer = || {
+        let mut program = bench.s_client(bench.tls_port(LENIENT), "-cert stolen.pem -key device.key");
+        program.client.login(&Connect::new(V5, &unique("tv"))).reason
+    };
+    assert_eq!(answer(), 0);
+    site.text(&format!("login crl {}", site.dir.join("fleet.crl").display()));
+    eventually("the certificate is refused", || answer() == NOT_AUTHORIZED);
+    bench.is_served(bench.tls_port(LENIENT), "-cert v1.pem -key device.key");
+}
+
+#[test]
 fn a_server_name_with_a_port_selects_the_certificate_of_its_host() {
     let bench = bench();
     let name = "-servername mqtt.example.org:8883 -verify_hostname mqtt.example.org";
