@@ -49,7 +49,7 @@ pub(crate) const LIST: [(Intended, [&str; 3]); 8] = [
     (
         Intended::WillAtTakeover,
         [
-            "a client resumes a lasting session whose old connection is still open",
+            "a client resumes a persistent session whose old connection is still open",
             "the old connection's will is dropped",
             "the will is published, before the new connection's first message",
         ],
