@@ -632,12 +632,8 @@ fn answer(
                     session.handle_published(at, incoming.request, Ok(PublishOutcome::Accepted), out);
                 }
                 Action::Subscribe { request, .. } | Action::Unsubscribe { request, .. } => {
-                    let changed = Changed {
-                        no: TerminalNo(1),
-                        session: SessionId(1),
-                        index: 1,
-                        after: cluster_proto::PushId(0),
-                    };
+                    let changed =
+                        Changed { no: TerminalNo(1), session: SessionId(1), index: 1, after: PushId(0) };
                     session.handle_changed(at, request, Ok(changed), out);
                 }
                 Action::PubRel { request, .. } => {

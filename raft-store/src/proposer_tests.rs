@@ -58,10 +58,7 @@ impl World {
     }
 
     async fn next(&mut self) -> Submitted {
-        tokio::time::timeout(Duration::from_secs(5), self.log.recv())
-            .await
-            .expect("a proposal in time")
-            .expect("open")
+        timeout(Duration::from_secs(5), self.log.recv()).await.expect("a proposal in time").expect("open")
     }
 
     async fn settle() {

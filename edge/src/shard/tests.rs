@@ -173,7 +173,7 @@ async fn what_was_queued_without_a_lease_is_handed_out_when_there_is_one() {
     shard.connections[slot as usize].out.tail(&mut shard.pool).resize(OUT_ROOM, 0);
     let push = OwedPart {
         head: PushHead::new(PushId(1), EdgeMs::NEVER),
-        qos0: false,
+        marked: false,
         dup: false,
         message: Some(Outgoing::new(message("t", b"late"))),
     };

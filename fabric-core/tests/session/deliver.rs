@@ -51,7 +51,7 @@ fn a_push_at_qos_0_is_sent_and_waits_for_nothing() {
     let out = terminal.queue(queued(1, message(QOS0)));
     assert_eq!((packet_ids(&out), out.last()), (vec![0], Some(&receipt(1, Outcome::Sent))));
     let mut lowered = queued(2, message(QOS1));
-    (lowered.qos0, lowered.dup) = (true, true);
+    (lowered.marked, lowered.dup) = (true, true);
     let out = terminal.queue(lowered);
     assert_eq!(deliveries(&out)[0].qos, QOS0);
     assert!(!deliveries(&out)[0].dup, "DUP is 0 with QoS 0");

@@ -136,7 +136,7 @@ fn a_topic_push_is_delivered_with_what_was_granted() {
     assert_eq!(deliveries(&out)[0].qos, QOS2);
     let out = terminal.queue(queued(2, message_on("news/old", QOS2)));
     assert_eq!(deliveries(&out)[0].qos, QOS1);
-    let out = terminal.queue(Queued { qos0: true, ..queued(3, message(QOS2)) });
+    let out = terminal.queue(Queued { marked: true, ..queued(3, message(QOS2)) });
     assert_eq!(deliveries(&out)[0].qos, QOS0);
 }
 

@@ -177,7 +177,7 @@ impl Model {
         expected.sort_unstable();
         let found = tables.owed(no, PushId(0), PushId(u64::MAX), self.at_ms, usize::MAX);
         let found: Vec<_> =
-            found.into_iter().map(|row| (row.head.id(), row.qos0, row.head.expires_at_ms().0)).collect();
+            found.into_iter().map(|row| (row.head.id(), row.marked, row.head.expires_at_ms().0)).collect();
         assert_eq!(found, expected, "owed to {no}");
         self.compare_owed_pages(tables, no, expected.iter().map(|row| row.0).collect());
         if let Some((middle, ..)) = expected.get(expected.len() / 2) {

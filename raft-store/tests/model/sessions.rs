@@ -274,7 +274,7 @@ impl Model {
             outbound,
             inbound: session.inbound.keys().copied().collect(),
             index: self.commands,
-            last_push: cluster_proto::PushId(self.pushes.last),
+            last_push: PushId(self.pushes.last),
         }
     }
 
@@ -289,7 +289,7 @@ impl Model {
             outbound: Vec::new(),
             inbound: Vec::new(),
             index: self.commands,
-            last_push: cluster_proto::PushId(self.pushes.last),
+            last_push: PushId(self.pushes.last),
         }
     }
 
@@ -303,7 +303,7 @@ impl Model {
             outbound: Vec::new(),
             inbound: Vec::new(),
             index: self.commands,
-            last_push: cluster_proto::PushId(self.pushes.last),
+            last_push: PushId(self.pushes.last),
         }
     }
 }

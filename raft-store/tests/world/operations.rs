@@ -263,7 +263,7 @@ impl Generator {
             will.message.app = app;
             let (will, expiry_s, unacknowledged) = (Some(will), self.rng.random_range(0..4), None);
             let open = OpenSession { holder, clean_start: false, expiry_s, will, unacknowledged };
-            return match self.tables.level() >= cluster_proto::Level::RECOVERY && expiry_s > 1 {
+            return match self.tables.level() >= Level::RECOVERY && expiry_s > 1 {
                 true => CommandBody::OpenSessionWithRules(open, Box::default()),
                 false => CommandBody::OpenSession(open),
             };

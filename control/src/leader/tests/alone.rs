@@ -105,7 +105,7 @@ fn asked(request: u64) -> Asked {
         after_receipts: 0,
         will: None,
     };
-    Asked { link: LINK, edge: EDGE, request, bind }
+    Asked { link: LINK, edge: EDGE, request, bind, own_rules: None }
 }
 
 fn subscribe(filter: &str, seq: u64) -> Subscribe {

@@ -31,8 +31,8 @@ impl Adding {
 
     /// The leader chooses the members of shares.
     fn announced(&self) -> impl Iterator<Item = Box<str>> {
-        let is_plain = |filter: &&Box<str>| matches!(validate_filter(filter), Ok(Filter::Plain(_)));
-        self.filters.iter().filter(|_| self.is_announced).filter(is_plain).cloned()
+        let is_plain = |filter: &str| matches!(validate_filter(filter), Ok(Filter::Plain(_)));
+        self.filters.iter().filter(move |filter| self.is_announced && is_plain(filter)).cloned()
     }
 }
 
