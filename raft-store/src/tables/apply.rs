@@ -87,11 +87,9 @@ fn body(txn: &mut Txn<'_>, origin: Option<&Origin>, body: CommandBody) -> Result
         Nothing | Mark => Ok(Applied::Done),
         Raise { level, settings } => raise::raise(txn, level, settings),
         ChangeSettings(change) => cluster::change_settings(txn, &change),
-        Drain { node, rate, terminals, relies_on } => drains::drain(txn, node, rate, terminals, &relies_on),
-        Undrain { node } => drains::undrain(txn, node),
-        Rebalance { rate, terminals } => drains::rebalance(txn, rate, terminals),
-        AbortRebalance => drains::end_rebalance(txn, None),
-        Rebalanced { since_ms } => drains::end_rebalance(txn, Some(since_ms)),
+        Drain { .. } | Undrain { .. } | Rebalance { .. } | AbortRebalance | Rebalanced { .. } => {
+            drain(txn, body)
+        }
         Restoration(change) => restoration::change(txn, change),
         InstallKey(key) => signing::install_key(txn, &key),
         Access(change) => access::change(txn, change),
@@ -138,6 +136,19 @@ fn body(txn: &mut Txn<'_>, origin: Option<&Origin>, body: CommandBody) -> Result
         EdgeStarted { edge, incarnation } => edge_lives::started(txn, edge, incarnation),
         EdgeEnded { edge, incarnation } => edge_lives::ended(txn, edge, incarnation),
         SetTime { ahead_ms, limit } => time::set(txn, ahead_ms, limit),
+    }
+}
+
+/// The commands that move terminals between edges.
+fn drain(txn: &mut Txn<'_>, body: CommandBody) -> Result<Applied, StoreError> {
+    use CommandBody::*;
+    match body {
+        Drain { node, rate, terminals, relies_on } => drains::drain(txn, node, rate, terminals, &relies_on),
+        Undrain { node } => drains::undrain(txn, node),
+        Rebalance { rate, terminals } => drains::rebalance(txn, rate, terminals),
+        AbortRebalance => drains::end_rebalance(txn, None),
+        Rebalanced { since_ms } => drains::end_rebalance(txn, Some(since_ms)),
+        _ => unreachable!("only these five commands are passed here"),
     }
 }
 
