@@ -25,7 +25,7 @@ pub enum Owner {
     Proven,
     /// One user, and logins that prove the id.
     User {
-        /// Where the name is valid: see [`Claimant::User`]. Absent: in that of the next login.
+        /// Where the name is valid: see [`Claimant::User`]. Absent: in that of the first login with this name.
         realm: Option<String>,
         /// The user's name.
         name: String,
@@ -123,7 +123,8 @@ impl Claimant {
             (Self::User { sharing: IdSharing::App, .. }, Some(owner)) => Some(owner.clone()),
             (Self::User { .. }, Some(Owner::Proven)) => None,
             (Self::User { realm, name, sharing }, Some(Owner::User { realm: its_realm, name: its_name })) => {
-                let is_same_realm = its_realm.as_ref().is_none_or(|its_realm| its_realm == realm);
+                let is_same_realm =
+                    its_realm.as_ref().map_or(name == its_name, |its_realm| its_realm == realm);
                 (is_same_realm && (name == its_name || *sharing == IdSharing::Step))
                     .then(|| Owner::User { realm: Some(realm.clone()), name: its_name.clone() })
             }
@@ -162,6 +163,14 @@ mod tests {
         assert_eq!(admits(user("passwd", "eve", IdSharing::Step)), [true, false, true]);
         assert_eq!(admits(user("hook", "eve", IdSharing::Step)), [false, false, true]);
         assert_eq!(admits(user("hook", "eve", IdSharing::App)), [true; 3]);
+    }
+
+    #[test]
+    fn an_owner_without_a_realm_gets_that_of_the_first_login_with_its_name() {
+        let ann = Owner::User { realm: None, name: "ann".to_owned() };
+        assert_eq!(user("passwd", "eve", IdSharing::Step).take(Some(&ann)), None);
+        let of_hook = user("hook", "ann", IdSharing::None);
+        assert_eq!(of_hook.take(Some(&ann)), of_hook.take(None));
     }
 
     #[test]
