@@ -167,6 +167,7 @@ pub struct OwedValue {
     /// Of a broad push: some of the block are being collapsed. Of a small one it is withdrawn for them.
     pub collapsing: bool,
     /// Of one terminal only; a block has a set.
+    #[serde(rename = "qos0")]
     pub marked: bool,
     /// Not released yet. Of one terminal only; in a block the waves say.
     pub held: bool,
