@@ -116,11 +116,11 @@ fn a_revoked_version_1_certificate_is_refused() {
     }
     let answer = || {
         let mut program = bench.s_client(bench.tls_port(LENIENT), "-cert stolen.pem -key device.key");
-        program.client.login(&Connect::new(V5, &unique("tv"))).reason
+        program.client.login(&Connect::new(V311, &unique("tv"))).reason
     };
     assert_eq!(answer(), 0);
     site.text(&format!("login crl {}", site.dir.join("fleet.crl").display()));
-    eventually("the certificate is refused", || answer() == NOT_AUTHORIZED);
+    eventually("the certificate is refused", || answer() == 5);
     bench.is_served(bench.tls_port(LENIENT), "-cert v1.pem -key device.key");
 }
 
