@@ -107,7 +107,7 @@ fn a_version_1_certificate_needs_the_setting_and_is_fully_verified() {
 #[test]
 fn a_revoked_version_1_certificate_is_refused() {
     let bench = bench();
-    let (site, issuer) = (&bench.site, "-CA fleet.pem -CAkey fleet.key -set_serial 8");
+    let (site, issuer) = (&bench.site, "-CA fleet.pem -CAkey fleet.key -set_serial 666");
     bench::openssl(&site.dir, &format!("x509 -req -in device.csr {issuer} -out stolen.pem"));
     site.file("index", "");
     site.file("ca.cnf", "[ca]\ndefault_ca = fleet\n[fleet]\ndatabase = index\ndefault_md = sha256\n");
