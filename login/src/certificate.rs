@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use cluster_proto::login::RevocationList;
-use net::tls::{ClientCheck, plain, revocation_mark};
+use net::tls::{ClientCheck, attribute_text, plain, revocation_mark};
 use rustls::{
     RootCertStore,
     pki_types::{CertificateDer, UnixTime, pem::PemObject as _},
@@ -52,7 +52,7 @@ impl Certificate {
 pub(crate) fn proof(certificate: &CertificateDer<'_>) -> Option<Proof> {
     let (_, certificate) = X509Certificate::from_der(certificate).ok()?;
     let subject = certificate.subject();
-    let text = |part: Option<&AttributeTypeAndValue<'_>>| Some(part?.as_str().ok()?.to_owned());
+    let text = |part: Option<&AttributeTypeAndValue<'_>>| attribute_text(part?);
     let mut claims = json!({
         "cn": text(subject.iter_common_name().next()),
         "o": text(subject.iter_organization().next()),

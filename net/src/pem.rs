@@ -57,6 +57,15 @@ impl Authorities {
 impl Pair {
     /// Reads them, from two files or twice the same.
     pub fn read(cert: &Path, key: &Path) -> Result<Self, CertsError> {
+        let pair = Self::read_any_version(cert, key)?;
+        pair.certified.keys_match().map_err(|error| {
+            unusable(cert, plain(&format!("its first certificate is not taken: {error}")))
+        })?;
+        Ok(pair)
+    }
+
+    /// As [`Self::read`], but also takes a certificate of X.509 version 1, which devices accept and rustls clients do not.
+    pub fn read_any_version(cert: &Path, key: &Path) -> Result<Self, CertsError> {
         let (cert_text, key_text) = (text(cert)?, text(key)?);
         let (chain, private) = (certificates(cert, &cert_text)?, private_key(key, &key_text)?);
         let signs = provider().key_provider.load_private_key(private.clone_key()).map_err(|_| {
@@ -87,9 +96,6 @@ impl Pair {
         }
         let validity = Validity::of(cert, &chain)?;
         let certified = CertifiedKey::new(chain, signs);
-        certified.keys_match().map_err(|error| {
-            unusable(cert, plain(&format!("its first certificate is not taken: {error}")))
-        })?;
         Ok(Self { cert_text, key_text, key: private, certified: Arc::new(certified), validity })
     }
 }

@@ -202,7 +202,7 @@ impl TerminalTls {
     pub fn load(&self) -> anyhow::Result<Loaded> {
         let mut certificates = Vec::new();
         let mut certified = |(cert, key): &(PathBuf, PathBuf)| -> Result<_, CertsError> {
-            let Pair { certified, validity, .. } = Pair::read(cert, key)?;
+            let Pair { certified, validity, .. } = Pair::read_any_version(cert, key)?;
             certificates.push(validity);
             Ok(certified)
         };
@@ -309,7 +309,7 @@ impl Shown {
         let validity = certificate.validity();
         let [from_s, until_s] = [validity.not_before, validity.not_after]
             .map(|time| u64::try_from(time.timestamp()).unwrap_or(0));
-        let common_name = name.and_then(|name| name.as_str().ok()).map(Into::into);
+        let common_name = name.and_then(attribute_text).map(Into::into);
         let mark = revocation_mark(&certificate.issuer().to_string(), certificate.raw_serial());
         Some(Self { common_name, from_s, until_s, marks: [mark].into() })
     }
@@ -319,6 +319,20 @@ impl Shown {
         let own = Self::of(chain.first()?)?;
         let above = chain[1..].iter().filter_map(Self::of).flat_map(|shown| shown.marks);
         Some(Self { marks: own.marks.iter().copied().chain(above).collect(), ..own })
+    }
+}
+
+/// The value of a part of a name. Old tools write it as T61String, which OpenSSL reads as Latin-1, or as BMPString.
+pub fn attribute_text(attribute: &x509_parser::x509::AttributeTypeAndValue<'_>) -> Option<String> {
+    use x509_parser::asn1_rs::Tag;
+
+    let value = attribute.attr_value();
+    match (value.tag(), value.data.as_chunks()) {
+        (Tag::T61String, _) => Some(value.data.iter().copied().map(char::from).collect()),
+        (Tag::BmpString, (units, [])) => {
+            char::decode_utf16(units.iter().copied().map(u16::from_be_bytes)).map(Result::ok).collect()
+        }
+        _ => attribute.as_str().ok().map(str::to_owned),
     }
 }
 

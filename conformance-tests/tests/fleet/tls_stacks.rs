@@ -138,7 +138,13 @@ fn a_server_name_with_a_port_selects_the_certificate_of_its_host() {
         let foreign = format!("{name} {handshake} -cert v3-foreign.pem -key device.key");
         bench.is_refused(EDGE, &foreign, "certificate-issuer");
     }
-    bench.is_served(bench.tls_port(EDGE), "-tls1_3 -groups P-521:P-256");
+    for options in [
+        "-tls1_3 -groups P-521:P-256",
+        "-servername mqtt.example.org.:8883 -verify_hostname mqtt.example.org",
+        "-servername [::1]",
+    ] {
+        bench.is_served(bench.tls_port(EDGE), options);
+    }
 }
 
 #[test]
@@ -240,4 +246,42 @@ fn the_documented_haproxy_serves_tls_1_0_with_cbc_and_rsa_key_exchange() {
     for version in ["-tls1", "-tls1_1", "-tls1_2"] {
         bench.is_served(port, &format!("{version} -cipher AES128-SHA:@SECLEVEL=0"));
     }
+}
+
+#[test]
+fn a_listener_serves_a_version_1_certificate_and_reads_the_names_of_old_tools() {
+    let (runtime, dir) = (Runtime::new().unwrap(), scratch(&unique("tls")));
+    let setup =
+        Setup { binary: find_binary().unwrap(), control: 1, edges: 1, doors: Doors::default(), settings: "" };
+    let mut cluster = runtime.block_on(Cluster::prepare(&dir, &setup)).unwrap();
+    bench::make_certificates(&dir);
+    let (file, port) =
+        (cluster.node(EDGE).data_dir().with_file_name("carillon.toml"), cluster.node(EDGE).ports.ws);
+    let section = format!(
+        "[mqtt]\ntls_address = \"127.0.0.1:{port}\"\ntls_cert = \"{0}/v1.pem\"\ntls_key = \"{0}/device.key\"\n\
+         tls_client_ca = \"{0}/fleet.pem\"\ntls_client_allow_v1 = true",
+        dir.display()
+    );
+    fs::write(&file, fs::read_to_string(&file).unwrap().replace("[mqtt]", &section)).unwrap();
+    let bench = Bench::of(Site::begin(runtime, cluster, dir, port));
+    bench.site.text("login add certificate --register");
+    // T61String and BMPString.
+    for (name, mask) in [("meter_1", "0x4"), ("meter_2", "0x800")] {
+        bench
+            .site
+            .file("old.cnf", &format!("[req]\ndistinguished_name = dn\nstring_mask = MASK:{mask}\n[dn]\n"));
+        bench::openssl(
+            &bench.site.dir,
+            &format!("req -new -config old.cnf -key device.key -subj /CN={name} -out old.csr"),
+        );
+        bench::openssl(
+            &bench.site.dir,
+            "x509 -req -in old.csr -CA fleet.pem -CAkey fleet.key -set_serial 9 -out old.pem",
+        );
+        eventually("the device is admitted", || {
+            let mut program = bench.s_client(port, "-cert old.pem -key device.key");
+            program.client.login(&Connect::new(V311, "any")).reason == 0
+        });
+    }
+    assert_eq!(bench.site.meant("all"), "meter_1 meter_2");
 }

@@ -151,10 +151,14 @@ impl Hello {
         self.fragment_len
     }
 
-    /// The host, if the server name is `host:port`.
+    /// The host, if the server name is `host:port`, or an IPv6 address in brackets.
     pub(super) fn host_before_port(&self) -> Option<&str> {
-        let (host, port) = std::str::from_utf8(self.server_name.as_ref()?).ok()?.rsplit_once(':')?;
-        port.parse::<u16>().is_ok().then_some(host)
+        let name = std::str::from_utf8(self.server_name.as_ref()?).ok()?;
+        if name.starts_with('[') && name.ends_with(']') {
+            return Some(name);
+        }
+        let (host, port) = name.rsplit_once(':')?;
+        port.parse::<u16>().is_ok().then_some(host.strip_suffix('.').unwrap_or(host))
     }
 }
 

@@ -49,6 +49,10 @@ impl Bench {
         let tls_port = cluster.node(EDGE).ports.ws;
         let site = Site::begin(runtime, cluster, dir, tls_port);
         site.open(LENIENT, &Connect::new(V311, "first")).bye();
+        Self::of(site)
+    }
+
+    pub(super) fn of(site: Site) -> Self {
         Self { site, runtime: Runtime::new().unwrap() }
     }
 
@@ -81,7 +85,7 @@ pub(super) fn openssl(dir: &Path, line: &str) {
 }
 
 /// Without extensions, OpenSSL before 3.2 makes version 1.
-fn make_certificates(dir: &Path) {
+pub(super) fn make_certificates(dir: &Path) {
     for (name, subject) in [("fleet", "fleet"), ("namesake", "fleet"), ("foreign", "foreign")] {
         let key = if name == "foreign" { "ec -pkeyopt ec_paramgen_curve:P-256" } else { "rsa:2048" };
         openssl(
