@@ -128,8 +128,8 @@ impl Link {
     /// Writes what the socket takes at once, of both together.
     fn try_write(&mut self, head: &[u8], bytes: &[u8]) -> io::Result<usize> {
         match &mut self.tls {
-            None if head.is_empty() => self.tcp.try_write(bytes),
-            None => self.tcp.try_write_vectored(&[IoSlice::new(head), IoSlice::new(bytes)]),
+            None if head.is_empty() => Nonblocking(&self.tcp).write(bytes),
+            None => Nonblocking(&self.tcp).write_vectored(&[IoSlice::new(head), IoSlice::new(bytes)]),
             Some(tls) => write_tls(tls, &self.tcp, head, bytes),
         }
     }
@@ -392,14 +392,24 @@ impl Read for Nonblocking<'_> {
     }
 }
 
+/// A full socket is reported writable only when a third of its buffer is free, which takes a slow reader minutes. It takes
+/// bytes much earlier, so the kernel is asked whatever the runtime has seen.
 impl Write for Nonblocking<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.0.try_write(bytes)
+        match self.0.try_write(bytes) {
+            Err(e) if e.kind() == io::ErrorKind::WouldBlock => socket2::SockRef::from(self.0).send(bytes),
+            result => result,
+        }
     }
 
     /// Small records leave together, in one system call.
     fn write_vectored(&mut self, records: &[IoSlice<'_>]) -> io::Result<usize> {
-        self.0.try_write_vectored(records)
+        match self.0.try_write_vectored(records) {
+            Err(e) if e.kind() == io::ErrorKind::WouldBlock => {
+                socket2::SockRef::from(self.0).send_vectored(records)
+            }
+            result => result,
+        }
     }
 
     fn flush(&mut self) -> io::Result<()> {

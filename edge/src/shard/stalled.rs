@@ -22,6 +22,10 @@ impl Shard {
         if !connection.is_output_full() {
             return self.answer_pings(slot);
         }
+        // The socket takes bytes long before it is reported writable, and that shows the terminal's progress.
+        (connection.blocked, connection.dirty) = (false, true);
+        self.write(slot);
+        let Some(connection) = self.connections.get(slot as usize) else { return };
         if now_ms.ms_since(connection.progress_ms) >= NO_PROGRESS_MS {
             let terminal = connection.session.grant().map(|grant| &grant.terminal);
             self.notices.limited(now_ms, Limit::Output, terminal);

@@ -207,6 +207,29 @@ async fn who_was_not_read_from_while_too_much_waited_for_it_is_looked_at_when_th
 }
 
 #[tokio::test]
+async fn a_terminal_whose_output_is_full_is_closed_only_when_it_stops_reading() {
+    let mut shard = shard(Limits::default());
+    let (mut client, slot) = join(&mut shard).await;
+    shard.connections[slot as usize].out.tail(&mut shard.pool).resize(16 * OUT_PAUSE, 0);
+    let mut is_closed_after_reading = async |len| {
+        client.read_exact(&mut vec![0; len]).expect("read");
+        settle().await;
+        shard.now_ms = shard.now_ms.saturating_add(10_000);
+        shard.look_after_stalled(slot);
+        closed(&mut shard).is_some_and(|part| part.cause == fabric_core::mqtt::CloseCause::TooSlow)
+    };
+    assert!(!is_closed_after_reading(0).await);
+    for _ in 0..6 {
+        assert!(!is_closed_after_reading(150_000).await);
+    }
+    let mut is_closed = false;
+    for _ in 0..8 {
+        is_closed |= is_closed_after_reading(0).await;
+    }
+    assert!(is_closed);
+}
+
+#[tokio::test]
 async fn pings_without_end_do_not_hold_up_others_and_what_follows_them_is_read() {
     let (mut client, mut socket) = open(Some(1 << 20)).await;
     let ping = [0x89, 0x80, 0, 0, 0, 0];
