@@ -1,9 +1,13 @@
 //! The steps of a cluster, asked in their order.
 
-use std::{collections::HashMap, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeSet, HashMap},
+    sync::Arc,
+    time::Duration,
+};
 
 use cluster_proto::{
-    AppId,
+    AppId, TerminalId,
     link::ListenerKind,
     login::{LoginApp, LoginMethod, LoginStep, OptionsByStep, StepOptions},
 };
@@ -166,7 +170,22 @@ impl Chain {
             tally.finish(&all);
         }
         let unable = refusals.iter().filter(|refusal| !refusal.is_judged).filter_map(|refusal| refusal.app);
-        Decision { verdict: all, undecided: unable.chain(turns.overtaken()).collect(), refusals }
+        let undecided =
+            unable.chain(turns.overtaken()).flat_map(|app| self.ids_in(app, attempt, &all)).collect();
+        Decision { verdict: all, undecided, refusals }
+    }
+
+    /// The ids that an admitted device may have in another app, as far as they are known without the proof of a step.
+    fn ids_in(&self, app: AppId, attempt: &Attempt, verdict: &Verdict) -> BTreeSet<(AppId, TerminalId)> {
+        let Verdict::Allow(admitted) = verdict else { return BTreeSet::new() };
+        let steps = self
+            .steps
+            .iter()
+            .filter(|ready| ready.step.app == LoginApp::Fixed(app) && ready.skips(attempt).is_none());
+        let named =
+            steps.filter_map(|ready| claims::named(&ready.step, attempt, &self.apps, &Proof::default()).1);
+        let client_id = TerminalId::new(attempt.client_id.clone()).ok();
+        named.chain(client_id).chain([admitted.terminal.id.clone()]).map(|id| (app, id)).collect()
     }
 
     fn is_contested(&self, ready: &Ready, attempt: &Attempt) -> bool {

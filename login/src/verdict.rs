@@ -66,8 +66,9 @@ pub struct Decision {
     pub verdict: Verdict,
     /// The steps that ended the login for their app, in their order.
     pub refusals: Vec<StepRefusal>,
-    /// Apps whose steps come before the yes, and were too slow or unable to answer.
-    pub undecided: Vec<AppId>,
+    /// After a yes, who the device may be in the apps whose steps come before it, and were too slow or unable to answer.
+    /// The device must not move to a later app just because that admits it too.
+    pub undecided: Vec<(AppId, TerminalId)>,
 }
 
 /// Why one step refused a login. A step that does not know the device refuses nothing.

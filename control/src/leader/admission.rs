@@ -37,8 +37,7 @@ pub(super) fn ask(cx: &mut Context, roster: &Roster, link: LinkId, request: u64,
             reply(cx, link, request, LoginAnswer::Voided(cx.tables.voided_users(ordinal)))
         }
         LoginAsk::KnownElsewhere(here, others) => {
-            let is_elsewhere =
-                !is_known(&cx.tables, &here) && others.iter().any(|it| is_known(&cx.tables, it));
+            let is_elsewhere = cx.tables.is_known_elsewhere(&here, &others);
             reply(cx, link, request, LoginAnswer::KnownElsewhere(is_elsewhere));
         }
         LoginAsk::Admit { app, terminal, issued_at, register } => {
@@ -61,10 +60,6 @@ pub(super) fn ask(cx: &mut Context, roster: &Roster, link: LinkId, request: u64,
             }
         }
     }
-}
-
-fn is_known(tables: &Tables, (app, id): &(AppId, TerminalId)) -> bool {
-    tables.terminal_no(*app, id).is_some() || tables.owner(*app, id).is_some()
 }
 
 /// A user is not told what has become of somebody else's terminal.

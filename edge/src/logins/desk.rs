@@ -172,7 +172,7 @@ impl Clerk {
         };
         match verdict {
             Verdict::Allow(identity) => {
-                self.wait_for_own_app(&identity, attempt, &undecided).await.map(|()| Some(identity))
+                self.wait_for_own_app(&identity, undecided).await.map(|()| Some(identity))
             }
             Verdict::Pass(_) => Ok(None),
             Verdict::Wrong(_) => Err(AuthRefusal::BadCredential),
@@ -187,16 +187,12 @@ impl Clerk {
     async fn wait_for_own_app(
         &self,
         Identity { app, terminal, .. }: &Identity,
-        attempt: &Attempt,
-        undecided: &[AppId],
+        undecided: Vec<(AppId, TerminalId)>,
     ) -> Result<(), AuthRefusal> {
         if undecided.is_empty() {
             return Ok(());
         }
-        let client_id = TerminalId::new(attempt.client_id.clone()).ok().filter(|id| *id != terminal.id);
-        let ids = || client_id.iter().chain([&terminal.id]).cloned();
-        let others = undecided.iter().flat_map(|app| ids().map(|id| (*app, id))).collect();
-        match self.leader.ask(LoginAsk::KnownElsewhere((*app, terminal.id.clone()), others)).await {
+        match self.leader.ask(LoginAsk::KnownElsewhere((*app, terminal.id.clone()), undecided)).await {
             Ok(LoginAnswer::KnownElsewhere(false)) => Ok(()),
             Ok(_) => Err(AuthRefusal::Busy),
             Err(_) => Err(AuthRefusal::Unavailable),

@@ -42,6 +42,14 @@ impl Tables {
         (logins, options.unwrap_or_default())
     }
 
+    /// Whether the first terminal is unknown while one of the others is known: registered, owned, or with a session.
+    pub fn is_known_elsewhere(&self, here: &(AppId, TerminalId), others: &[(AppId, TerminalId)]) -> bool {
+        let is_known = |(app, id): &(AppId, TerminalId)| {
+            self.terminal_no(*app, id).is_some() || self.owner(*app, id).is_some()
+        };
+        !is_known(here) && others.iter().any(is_known)
+    }
+
     /// Cheap to ask for.
     pub fn login_counts(&self) -> LoginCounts {
         self.ask(|view| read(view, &keys::login_counts())).unwrap_or_default()

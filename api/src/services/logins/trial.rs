@@ -12,7 +12,7 @@ use cluster_proto::{
     rows::Labels,
 };
 use fabric_core::mqtt::Grant;
-use login::{Attempt, Chain, Identity, Users, Verdict, certificate};
+use login::{Attempt, Chain, Decision, Identity, Users, Verdict, certificate};
 use net::{tls::Shown, tokens::AuthError};
 use raft_store::Tables;
 use tonic::Status;
@@ -63,7 +63,14 @@ impl Services {
             });
         };
         let chain = Chain::default().with(logins.steps.clone(), &options, self.tables.apps());
-        let answer = match chain.decide(&attempt, &Kept(&self.tables), now_s, tell).await {
+        let Decision { verdict, undecided, .. } =
+            chain.decide_counted(&attempt, &Kept(&self.tables), now_s, None, tell).await;
+        let answer = match verdict {
+            Verdict::Allow(who)
+                if self.tables.is_known_elsewhere(&(who.app, who.terminal.id.clone()), &undecided) =>
+            {
+                said("busy", "an earlier app knows the terminal, and its step cannot decide now")
+            }
             Verdict::Allow(identity) => self.admitted(&logins, &identity),
             verdict => said(verdict.name(), verdict.why()),
         };
