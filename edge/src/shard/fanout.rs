@@ -251,12 +251,12 @@ impl Shard {
         for transient in messages {
             let Transient { untracked: Untracked { message, expires_at_ms, after }, publisher } = transient;
             let own = *publisher == Some(slot);
-            if *after != PushId(0) && self.holds_back(slot, *after) {
+            let at = Moment { ms: self.now_ms, room: self.room_to_show(slot) };
+            let Some(connection) = self.connections.get_mut(slot as usize) else { break };
+            if *after != PushId(0) && connection.session.holds_back(at, message.message(), *after) {
                 self.show_later(slot, transient, matching);
                 continue;
             }
-            let at = Moment { ms: self.now_ms, room: self.room_to_show(slot) };
-            let Some(connection) = self.connections.get_mut(slot as usize) else { break };
             match connection.session.show(at, message, own, matching, *expires_at_ms) {
                 Shown::Deliver(delivery) => {
                     if self.is_tapped {
@@ -281,10 +281,6 @@ impl Shard {
         self.with_session(slot, |session, at, out| {
             session.show_later(at, message, (own, matching), (*after, *expires_at_ms), out);
         });
-    }
-
-    fn holds_back(&self, slot: u32, after: PushId) -> bool {
-        self.connections.get(slot as usize).is_some_and(|connection| connection.session.holds_back(after))
     }
 
     pub(super) fn count_dropped(&mut self, slot: u32, dropped: u64) {

@@ -69,6 +69,8 @@ pub(super) enum Origin {
         /// The terminal has published it.
         own: bool,
         matching: Matching,
+        /// It waits for the answer to a SUBSCRIBE that matches it. Then its id counts as its position does.
+        is_early: bool,
         /// Its size, in units of [`BLOCK_LEN`].
         blocks: u16,
     },
@@ -80,9 +82,9 @@ impl<M> Waiting<M> {
         self.queued.message.is_some()
     }
 
-    /// Whether it waits for a SUBSCRIBE to be answered: see [`Matching::Pending`]. Then its id counts as its position does.
+    /// Whether it is a message without status that waits for the answer to a SUBSCRIBE.
     pub(super) fn is_early(&self) -> bool {
-        matches!(self.origin, Origin::Shown { matching: Matching::Pending, .. })
+        matches!(self.origin, Origin::Shown { is_early: true, .. })
     }
 
     pub(super) fn share(&self) -> Option<TerminalNo> {

@@ -274,7 +274,7 @@ impl Subscriptions {
                 Some(view(message, wanted))
             }
             // It comes with its status where a replicated subscription matches too.
-            Matching::BestEffort if self.plain_matching(message, own).any(|held| !held.best_effort) => None,
+            Matching::BestEffort if self.wants_with_status(message, own) => None,
             Matching::BestEffort => {
                 let mut wanted = self.plain_matching(message, own).peekable();
                 wanted.peek()?;
@@ -286,6 +286,11 @@ impl Subscriptions {
     /// Whether a subscription that is not shared wants a message.
     pub(super) fn wants(&self, message: &Message, own: bool) -> bool {
         self.plain_matching(message, own).next().is_some()
+    }
+
+    /// Whether one of those is replicated, which puts the terminal into the audience of a push.
+    pub(super) fn wants_with_status(&self, message: &Message, own: bool) -> bool {
+        self.plain_matching(message, own).any(|held| !held.best_effort)
     }
 
     /// [MQTT-3.8.3-3]: No Local leaves out what this terminal published itself.

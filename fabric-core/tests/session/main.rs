@@ -8,6 +8,7 @@ mod auth;
 mod connect;
 mod deliver;
 mod disconnect;
+mod early;
 mod exactly_once;
 mod publish;
 mod qos2_in;

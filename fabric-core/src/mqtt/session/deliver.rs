@@ -1,6 +1,8 @@
 //! Pushes and messages to the terminal.
 
-use cluster_proto::{EdgeMs, Outcome, PushHead, PushId, Qos, TerminalNo, limits::WITHDRAWN_ACK_WAIT_S};
+use cluster_proto::{
+    EdgeMs, Message, Outcome, PushHead, PushId, Qos, TerminalNo, limits::WITHDRAWN_ACK_WAIT_S,
+};
 
 use super::{
     Live, Session, Shown,
@@ -130,9 +132,14 @@ impl<M: MessageHandle> Session<M> {
         }
     }
 
-    /// Whether a message without status that follows the push `after` needs [`Self::show_later`].
-    pub fn holds_back(&self, after: PushId) -> bool {
-        self.live().is_some_and(|live| live.deliveries.holds_back(after, live.no.is_some()))
+    /// Whether a message without status that follows the push `after` needs [`Self::show_later`]. A retained one waits for
+    /// room, because it may be the last value of its topic.
+    pub fn holds_back(&self, at: Moment, message: &Message, after: PushId) -> bool {
+        self.live().is_some_and(|live| {
+            (message.retain && at.room == 0)
+                || live.is_subscribing_to(&message.topic)
+                || live.deliveries.holds_back(after, live.no.is_some())
+        })
     }
 
     /// As [`Self::show`], behind all pushes up to `after`. What does not fit is reported by [`Action::Dropped`].
@@ -151,11 +158,18 @@ impl<M: MessageHandle> Session<M> {
         if !live.deliveries.has_room_for_shown() {
             return out.push(Action::Dropped(1));
         }
+        let is_early = match matching {
+            Matching::Pending => true,
+            Matching::Shared => false,
+            Matching::Any | Matching::BestEffort => {
+                after != PushId(0) && live.is_subscribing_to(&message.message().topic)
+            }
+        };
         // Like a retained message, it has no receipt.
-        let position = if matching == Matching::Pending { after.counter() } else { 0 };
+        let position = if is_early { after.counter() } else { 0 };
         let head = PushHead::new(PushId::retained(position), expires_at_ms.unwrap_or(EdgeMs::NEVER));
         let blocks = u16::try_from(message.message().size().div_ceil(BLOCK_LEN)).unwrap_or(u16::MAX);
-        let origin = Origin::Shown { own, matching, blocks };
+        let origin = Origin::Shown { own, matching, is_early, blocks };
         let queued = Queued::new(head, Some(message.clone()));
         let waiting = Waiting { queued, qos: Qos::AtMostOnce, packet_id: None, origin };
         live.deliveries.put_after(after, live.no.is_some(), waiting);

@@ -1,8 +1,9 @@
-//! QoS 0 messages that arrive while a SUBSCRIBE is being committed.
+//! Messages without status that arrive while a SUBSCRIBE is being committed.
 //!
 //! Pushes reach a subscription from its commit on, and the session learns of the commit later. If it missed the QoS 0
 //! messages in between, it could get a retained value and not the message that clears it. So those wait in the queue, and
-//! the answer says which of them came after the commit.
+//! the answer says which of them came after the commit. The same goes for what an older best-effort subscription brings: a
+//! push from after the commit comes with its status, and the QoS 0 messages that follow that push have to wait for it.
 
 use cluster_proto::PushId;
 
@@ -37,6 +38,10 @@ impl Adding {
 }
 
 impl<M: MessageHandle> Live<M> {
+    pub(super) fn is_subscribing_to(&self, topic: &str) -> bool {
+        self.sequence.is_supported && self.pending.iter().any(|pending| pending.matches(topic))
+    }
+
     /// A request is answered, and has taken effect after the push `committed`, if at all.
     pub(super) fn decide_early(
         &mut self,
@@ -48,17 +53,26 @@ impl<M: MessageHandle> Live<M> {
         adding.end_announcement(out);
         let Self { deliveries, subscriptions, pending, no, .. } = self;
         deliveries.retain_early(no.is_some(), |waiting| {
-            let Origin::Shown { own, matching, .. } = &mut waiting.origin else { return None };
+            let Origin::Shown { own, matching, is_early, .. } = &mut waiting.origin else { return None };
             let message = waiting.queued.message.as_ref()?.message();
             let after =
                 PushId::new(committed.unwrap_or_default().partition(), waiting.queued.head.id().counter());
-            if committed.is_some_and(|committed| committed < after)
-                && subscriptions.wants(message, *own || is_own(message, *no))
-            {
-                *matching = Matching::Any;
-                return Some(after);
+            let is_later = committed.is_some_and(|committed| committed < after);
+            let own = *own || is_own(message, *no);
+            *is_early = pending.iter().any(|pending| pending.matches(&message.topic));
+            match matching {
+                Matching::Pending if is_later && subscriptions.wants(message, own) => {
+                    *matching = Matching::Any
+                }
+                Matching::Pending if !*is_early => return None,
+                Matching::BestEffort if is_later && subscriptions.wants_with_status(message, own) => {
+                    return None;
+                }
+                // It is shown although a replicated subscription matches by now.
+                Matching::BestEffort if !*is_early => *matching = Matching::Any,
+                _ => {}
             }
-            pending.iter().any(|pending| pending.matches(&message.topic)).then_some(after)
+            Some(after)
         });
     }
 }
