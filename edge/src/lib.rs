@@ -84,6 +84,8 @@ pub struct Limits {
     pub keep_alive_s_max: u16,
     /// See [`fabric_core::mqtt::SessionConfig::strict_receive_maximum`].
     pub strict_receive_maximum: bool,
+    /// See [`fabric_core::mqtt::SessionConfig::ordered_qos0`].
+    pub ordered_qos0: bool,
     /// A CONNECT waits this long for a leader.
     pub bind_timeout: Duration,
     /// An edge that has heard no control node on another machine for this long sends its terminals elsewhere.
@@ -111,6 +113,7 @@ impl Default for Limits {
             publish_bytes_rate: 0,
             keep_alive_s_max: 0,
             strict_receive_maximum: false,
+            ordered_qos0: true,
             bind_timeout: Duration::from_secs(5),
             isolation_grace: Duration::from_secs(60),
             drain_notice: Duration::from_secs(5),

@@ -107,6 +107,7 @@ impl EdgeShared {
             bind_timeout_ms: limits.bind_timeout.as_millis() as u64,
             keep_alive_s_max: limits.keep_alive_s_max,
             strict_receive_maximum: limits.strict_receive_maximum,
+            ordered_qos0: limits.ordered_qos0,
             ..limits.session.clone()
         };
         Self {

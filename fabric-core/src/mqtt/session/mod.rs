@@ -56,6 +56,8 @@ pub struct SessionConfig {
     pub receive_maximum: u16,
     /// An MQTT 5 terminal that exceeds the Receive Maximum is disconnected; otherwise reading pauses.
     pub strict_receive_maximum: bool,
+    /// A QoS 0 message takes the log where its order needs that; otherwise it is always delivered at once.
+    pub ordered_qos0: bool,
     /// Pushes handed to one terminal and not acknowledged; its own Receive Maximum lowers it.
     pub inflight_max: u16,
     /// Topic aliases a terminal may use.
@@ -76,6 +78,7 @@ impl Default for SessionConfig {
             packet_len_max: MQTT_PACKET_LEN_MAX as u32,
             receive_maximum: 128,
             strict_receive_maximum: false,
+            ordered_qos0: true,
             inflight_max: INFLIGHT_PER_TERMINAL_MAX as u16,
             topic_alias_maximum: 32,
             subscriptions_max: SUBSCRIPTIONS_PER_SESSION_DEFAULT,

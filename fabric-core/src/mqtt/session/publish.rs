@@ -96,7 +96,7 @@ impl<M: MessageHandle> Live<M> {
     }
 
     fn relay(&mut self, cx: &Context, at: Moment, publish: Publish, out: &mut Vec<Action<M>>) {
-        if self.sequence.takes_log(publish.retain) {
+        if cx.config.ordered_qos0 && self.sequence.takes_log(publish.retain) {
             let request = self.requests.next();
             self.inbound.push_message(0, Qos::AtMostOnce, request, &publish.topic);
             let ttl_ms = publish.expiry_s.map(|seconds| u64::from(seconds) * 1_000);
