@@ -394,6 +394,8 @@ pub enum CommandBody {
         message: Message,
         /// Milliseconds to live; absent: for ever.
         ttl_ms: Option<u64>,
+        /// The app publishes faster than it may, so a retained message is not kept.
+        is_over_rate: bool,
     },
     /// Uses up a number of its lane. Unlike [`Self::Nothing`], it is not remembered as a refusal.
     Mark,
@@ -410,6 +412,8 @@ pub enum CommandBody {
     },
     /// As [`Self::OpenSession`]; the will is published only if the rules allow it then.
     OpenSessionWithRules(OpenSession, Box<OwnRules>),
+    /// Replaces what the will of a connection is checked against.
+    RenewWill(Box<crate::link::WillRenewal>),
 }
 
 impl CommandBody {
@@ -492,7 +496,7 @@ impl CommandBody {
             Self::SetUnknownIds(..) | Self::SkipWebhookItem { .. } | Self::Restoration(_) => Level::RECOVERY,
             Self::Relay { .. } | Self::Mark | Self::RetainedLeft(_) => Level::RECOVERY,
             Self::SetPublishTtl(_) | Self::SetDeniedPublish { .. } => Level::RECOVERY,
-            Self::OpenSessionWithRules(..) => Level::RECOVERY,
+            Self::OpenSessionWithRules(..) | Self::RenewWill(_) => Level::RECOVERY,
         }
     }
 }

@@ -236,14 +236,32 @@ pub struct OwnRules {
     pub user: Option<String>,
     /// They come before the app's.
     pub rules: Vec<TopicRule>,
+    /// No rules hold for it.
+    pub is_superuser: bool,
+    /// The id of the step that admitted it. The will is discarded if the step is removed.
+    pub step: Option<u64>,
+    /// Name and [`UserRow::serial`] of a password user. The will is discarded if the user is changed or removed.
+    pub account: Option<(String, u64)>,
 }
 
 impl OwnRules {
     /// About how many bytes it takes.
     pub fn size(&self) -> usize {
         self.user.as_ref().map_or(0, String::len)
+            + self.account.as_ref().map_or(0, |(name, _)| name.len())
             + self.rules.iter().map(|rule| 4 + rule.filter.len()).sum::<usize>()
     }
+}
+
+/// What a credential says about the will of its connection.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum WillRight {
+    /// The credential's own filters allow it.
+    Allowed,
+    /// It is discarded.
+    Refused,
+    /// The rules decide when it is due.
+    ByRules(OwnRules),
 }
 
 /// What is done with a topic.

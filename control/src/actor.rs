@@ -502,6 +502,7 @@ fn size(body: &CommandBody) -> usize {
         CommandBody::ExpirePushes { pushes } => pushes.iter().map(|(_, set)| set.serialized_size()).sum(),
         CommandBody::RecordAppReceipts(receipts) => receipts.size(),
         CommandBody::RetainedLeft(left) => left.size(),
+        CommandBody::RenewWill(renewal) => renewal.size(),
         CommandBody::Subscribe { subscriptions, .. } => {
             256 + subscriptions.iter().map(|wanted| 16 + wanted.filter.len()).sum::<usize>()
         }

@@ -12,6 +12,7 @@ use cluster_proto::{
     link::{
         After, AppReceipts, Bound, ExchangeStep, FilterUse, Inbound, PublishOutcome, RefuseReason,
         RetainedAsk, RetainedLeft, RetainedRest, SharedInFlight, Subscription, Unacknowledged, WillFate,
+        WillRenewal,
     },
     login::OwnRules,
 };
@@ -48,6 +49,8 @@ pub(crate) enum ToShard {
     Bound(ConnId, Result<Box<BoundPart>, RefuseReason>),
     /// The answer to [`ToHub::Subscribe`] or [`ToHub::Unsubscribe`].
     Changed(ConnId, RequestNo, Result<Changed, RefuseReason>),
+    /// The answer to [`ToHub::RenewWill`].
+    WillRenewed(ConnId),
     /// The answer to [`ToHub::Publish`], [`ToHub::AppReceipts`] and [`ToHub::PubRel`].
     Published(ConnId, RequestNo, Result<PublishOutcome, RefuseReason>),
     /// The answer to [`ToHub::Relay`]: every shard has been sent the pushes up to this one.
@@ -226,6 +229,8 @@ pub(crate) enum ToHub {
     Retain { conn: ConnId, terminal: TerminalId, message: Outgoing, expires_at_ms: Option<EdgeMs> },
     /// Retained messages are asked for.
     Retained { conn: ConnId, request: RequestNo, terminal: TerminalId, ask: Box<RetainedAsk> },
+    /// AUTH has changed the rights of a will.
+    RenewWill { conn: ConnId, terminal: TerminalId, renewal: Box<WillRenewal> },
     /// A connection ends before all retained messages are written.
     RetainedLeft { conn: ConnId, terminal: TerminalId, left: Box<RetainedLeft> },
     /// What became of a push, for a terminal.

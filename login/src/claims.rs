@@ -77,7 +77,9 @@ pub(crate) fn identity(
     // An id that the edge made up never comes again.
     let register =
         step.register.is_some() && !(attempt.is_id_assigned && terminal.id.as_str() == attempt.client_id);
-    let login = LoggedIn { step: step.id, user, said, serial, is_superuser, rules: rules.into() };
+    let is_by_client_id = step.method == LoginMethod::Passwd { by_client_id: true };
+    let login =
+        LoggedIn { step: step.id, user, said, serial, is_by_client_id, is_superuser, rules: rules.into() };
     Ok(Identity { app, terminal, register, relabels, claimant, issued_at, expires_at, login })
 }
 

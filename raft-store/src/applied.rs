@@ -64,6 +64,13 @@ pub enum Applied {
         /// The idempotency key, or the packet id of a QoS 2 PUBLISH, was known: this is the first answer.
         repeated: bool,
     },
+    /// A QoS 0 message has its place among the pushes.
+    Relayed {
+        /// The push id that it has used up.
+        position: PushId,
+        /// It was to be retained, and a quota has refused that.
+        is_refused: bool,
+    },
     /// Refused; nothing changed.
     Refused(Refusal),
     /// Terminals or users were changed or deleted.

@@ -54,7 +54,8 @@ pub enum Deliver {
     /// A QoS 0 message, which must not overtake pushes up to this id; 0 if it may overtake any. From
     /// [`crate::Level::RECOVERY`] on, when the leader no longer uses the transient stream.
     Transient(PushId, Transient),
-    /// The answer to [`super::PublishBody::Relay`], behind all pushes up to this id. From [`crate::Level::RECOVERY`] on.
+    /// The answer to [`super::PublishBody::Relay`], behind all pushes up to this id. An error says that the message was
+    /// relayed, but not retained. From [`crate::Level::RECOVERY`] on.
     Relayed(PushId, Published),
     /// A page of retained messages that was read, or a change of subscriptions that took effect, after this push and
     /// before the next. From [`crate::Level::RECOVERY`] on.

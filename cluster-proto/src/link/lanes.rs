@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::{RefuseReason, RetainedLeft};
+use super::{RefuseReason, RetainedLeft, WillRenewal};
 use crate::{
     AppId, AppReceipt, Message, NodeId, Outcome, PushId, TerminalId, TerminalNo, TerminalSet,
     event::Witnessed,
@@ -121,6 +121,8 @@ pub enum PublishBody {
     Fence(u64),
     /// A connection ends, and its session is still to get these retained messages. Replaces what was recorded before.
     RetainedLeft(RetainedLeft),
+    /// AUTH has brought a credential with other rights for the connection's will.
+    RenewWill(Box<WillRenewal>),
 }
 
 /// What the application on a terminal reports.

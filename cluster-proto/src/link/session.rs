@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::{FilterDelta, Unacknowledged};
 use crate::{
     AppId, Epoch, LeaderMs, Message, PushId, Qos, SessionId, TerminalId, TerminalNo, Will,
-    login::{LoginAnswer, LoginAsk, OwnRules},
+    login::{LoginAnswer, LoginAsk, OwnRules, WillRight},
 };
 
 /// Edge to leader: about one terminal's session. `request` numbers are the edge's own, answered in any order.
@@ -109,6 +109,27 @@ impl RetainedLeft {
     pub fn size(&self) -> usize {
         let len = |rest: &RetainedRest| 16 + rest.filter.len() + rest.after.as_ref().map_or(0, String::len);
         32 + self.rest.iter().map(len).sum::<usize>()
+    }
+}
+
+/// See [`super::PublishBody::RenewWill`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WillRenewal {
+    /// The terminal.
+    pub no: TerminalNo,
+    /// Its connection, as in [`Bind::bind_no`].
+    pub bind_no: u64,
+    /// By the new credential.
+    pub right: WillRight,
+}
+
+impl WillRenewal {
+    /// About how many bytes it takes.
+    pub fn size(&self) -> usize {
+        match &self.right {
+            WillRight::ByRules(own_rules) => 64 + own_rules.size(),
+            WillRight::Allowed | WillRight::Refused => 32,
+        }
     }
 }
 
@@ -265,9 +286,18 @@ pub enum SessionReplyBody {
     Subscriptions(Vec<Subscription>),
     /// Answers [`SessionRequestBody::Login`].
     Login(Box<LoginAnswer>),
-    /// As [`Self::Bound`], when the will or messages of an earlier connection may still be on their way to subscribers;
-    /// with the retained messages that its session is still to get. From [`crate::Level::RECOVERY`] on.
-    Rebound(Bound, Vec<RetainedRest>),
+    /// As [`Self::Bound`], when the will or messages of an earlier connection may still be on their way to subscribers.
+    /// From [`crate::Level::RECOVERY`] on.
+    Rebound(Bound, Leftovers),
+}
+
+/// What a session goes on with, besides what [`Bound`] says.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Leftovers {
+    /// The retained messages that it is still to get.
+    pub retained: Vec<RetainedRest>,
+    /// Those of [`Bound::outbound`] in which it is marked: see [`super::PushDelivery::targets_marked`].
+    pub marked: Vec<PushId>,
 }
 
 /// A binding.

@@ -12,7 +12,7 @@ use cluster_proto::{
     command::{Holder, OpenSession},
     limits::{FRAME_LEN_MAX, SUBSCRIPTIONS_PER_PART_MAX},
     link::{
-        Bind, Bound, Outbound, OutboundStage, RefuseReason, RetainedRest, SessionReplyBody, Subscription,
+        Bind, Bound, Leftovers, Outbound, OutboundStage, RefuseReason, SessionReplyBody, Subscription,
         UnbindReason, WillFate,
     },
     login::OwnRules,
@@ -182,8 +182,8 @@ impl Binder<'_> {
         let old = self.bound_while_opening(&job).or_else(|| self.roster.binding_of(key.0, &key.1, numbered));
         let follows = old.is_some() || job.taken_over.is_some() || matches!(job.stage, Stage::Opening(_));
         let resumed = numbered.filter(|_| opened.present);
-        let retained = (follows && edge.speaks(Level::RECOVERY))
-            .then(|| resumed.map_or_else(Vec::new, |no| self.cx.tables.retained_left(no)));
+        let leftovers = (follows && edge.speaks(Level::RECOVERY))
+            .then(|| resumed.map(|no| leftovers(&self.cx.tables, no, &opened.outbound)).unwrap_or_default());
         let shut_out = match job.stage {
             Stage::Admitted => None,
             _ => self.shuts_out(&job.asked, old.is_some()),
@@ -194,7 +194,7 @@ impl Binder<'_> {
             Some(reason) => turn_away(&mut self.cx.out, &job.asked, edge.incarnation, &opened, reason),
             None => {
                 let bound = self.replace_binding(&job, old, numbered, opened);
-                answer(&mut self.cx.out, &job.asked, bound, in_parts, retained);
+                answer(&mut self.cx.out, &job.asked, bound, in_parts, leftovers);
             }
         }
         self.begin(key, job.next);
@@ -289,6 +289,12 @@ fn session_change(
     })
 }
 
+fn leftovers(tables: &Tables, no: TerminalNo, outbound: &[Outbound]) -> Leftovers {
+    let pushes = outbound.iter().filter(|it| it.target == no && !it.push.is_retained()).map(|it| it.push);
+    let marked = pushes.filter(|push| tables.is_marked(*push, no)).collect();
+    Leftovers { retained: tables.retained_left(no), marked }
+}
+
 /// A connection that is refused after its session was opened: as if it had ended at once.
 fn turn_away(out: &mut Output, asked: &Asked, life: Incarnation, opened: &Opened, reason: RefuseReason) {
     if opened.session.is_some() {
@@ -303,21 +309,15 @@ fn turn_away(out: &mut Output, asked: &Asked, life: Incarnation, opened: &Opened
     out.refuse(asked.link, asked.request, reason);
 }
 
-/// `in_parts`: the edge takes subscriptions ahead of the answer. `retained`: see [`SessionReplyBody::Rebound`].
-fn answer(
-    out: &mut Output,
-    asked: &Asked,
-    mut bound: Bound,
-    in_parts: bool,
-    retained: Option<Vec<RetainedRest>>,
-) {
+/// `in_parts`: the edge takes subscriptions ahead of the answer. `leftovers`: see [`SessionReplyBody::Rebound`].
+fn answer(out: &mut Output, asked: &Asked, mut bound: Bound, in_parts: bool, leftovers: Option<Leftovers>) {
     let subscriptions = &mut bound.subscriptions;
     while in_parts && subscriptions.len() > SUBSCRIPTIONS_PER_PART_MAX {
         let part = subscriptions.split_off(subscriptions.len() - SUBSCRIPTIONS_PER_PART_MAX);
         out.reply(asked.link, asked.request, SessionReplyBody::Subscriptions(part));
     }
-    let reply = match retained {
-        Some(retained) => SessionReplyBody::Rebound(bound, retained),
+    let reply = match leftovers {
+        Some(leftovers) => SessionReplyBody::Rebound(bound, leftovers),
         None => SessionReplyBody::Bound(bound),
     };
     out.reply(asked.link, asked.request, reply);

@@ -64,6 +64,8 @@ pub(super) struct Edge {
     pub(super) reports_until_ms: u64,
     /// When its last control frame came, in monotonic time.
     heard_ms: u64,
+    /// When it last resumed, in monotonic time.
+    resumed_ms: u64,
     phase: Phase,
     /// It has told this leader whom it holds, or began anew since.
     pub(super) told: bool,
@@ -104,6 +106,7 @@ impl Edge {
             lost_at_ms: now.mono_ms,
             reports_until_ms: 0,
             heard_ms: now.mono_ms,
+            resumed_ms: now.mono_ms,
             phase: Phase::Unlinked,
             told: false,
             rival: Rival::default(),
@@ -116,6 +119,11 @@ impl Edge {
 
     pub(super) fn is_live(&self) -> bool {
         self.phase == Phase::Live
+    }
+
+    /// Whether its lanes may still bring what it has read while it had no link.
+    pub(super) fn has_just_resumed(&self, now: Now) -> bool {
+        now.mono_ms < self.resumed_ms + LEASE_MS
     }
 
     /// Its process is not about to end.
@@ -359,10 +367,11 @@ impl Edges {
     }
 
     /// The edge has told everything. `None`: it was not resuming.
-    pub(super) fn resume_done(&mut self, node: NodeId) -> Option<Resume> {
+    pub(super) fn resume_done(&mut self, now: Now, node: NodeId) -> Option<Resume> {
         let edge = self.edges.get_mut(&node)?;
         let Phase::Resuming(resume) = std::mem::replace(&mut edge.phase, Phase::Live) else { return None };
         edge.told = true;
+        edge.resumed_ms = now.mono_ms;
         Some(resume)
     }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use cluster_proto::{
-    AppId, Audience, Epoch, NodeId, PushId, SessionId, TerminalId, TerminalNo,
+    AppId, Audience, Epoch, Level, Message, NodeId, PushId, SessionId, TerminalId, TerminalNo,
     command::{AcceptPush, EventChange, Holder, PushOptions},
     event::Witnessed,
     link::{
@@ -147,20 +147,22 @@ impl Lanes {
     pub(super) fn publish(
         &self,
         cx: &mut Context,
-        edges: &Edges,
+        roster: &Roster,
         quotas: &mut AppQuotas,
         default_ttl_ms: u64,
         link: LinkId,
         publish: Publish,
     ) {
         let Publish { seq, terminal, body } = publish;
-        let Some(origin) = origin(edges, link, Lane::Publish, seq) else { return };
-        let refused = self.refuses(cx.now, quotas, &body);
+        let Some(origin) = origin(&roster.edges, link, Lane::Publish, seq) else { return };
+        let refused = match is_superseded(cx, roster, origin.edge, &terminal, &body) {
+            true => Some(RefuseReason::Stale),
+            false => self.refuses(cx.now, quotas, &body),
+        };
         let topic = match &body {
             PublishBody::Push { message, .. } => Some((message.app, message.topic.as_str().into())),
             _ => None,
         };
-        let is_relayed = matches!(body, PublishBody::Relay { .. });
         let body = match body {
             // Its number is used up, so that the lane has no gap.
             _ if refused.is_some() => CommandBody::Nothing,
@@ -181,7 +183,11 @@ impl Lanes {
                 }
             }
             PublishBody::Retain { message, ttl_ms } => CommandBody::Retain { message, ttl_ms },
-            PublishBody::Relay { message, ttl_ms } => CommandBody::Relay { message, ttl_ms },
+            PublishBody::Relay { message, ttl_ms } => {
+                let is_over_rate = is_stored(&message) && quotas.admit(message.app, cx.now.mono_ms).is_err();
+                CommandBody::Relay { message, ttl_ms, is_over_rate }
+            }
+            PublishBody::RenewWill(renewal) => CommandBody::RenewWill(renewal),
             PublishBody::Mark => CommandBody::Mark,
             PublishBody::RetainedLeft(left) => CommandBody::RetainedLeft(left),
             // The link has waited for it.
@@ -192,7 +198,7 @@ impl Lanes {
         };
         cx.out.propose(
             Command { origin: Some(origin), body },
-            Waiting::Published(Publishing { link, seq, refused, topic, is_relayed }),
+            Waiting::Published(Publishing { link, seq, refused, topic }),
         );
     }
 
@@ -206,9 +212,8 @@ impl Lanes {
                 return is_refused.then_some(RefuseReason::Quota);
             }
             PublishBody::Retain { message, .. } if !message.payload.is_empty() => message,
-            PublishBody::Relay { message, .. } if message.retain && !message.payload.is_empty() => message,
-            // It stores nothing, but takes room in the log.
-            PublishBody::Relay { message, .. } if !message.retain => {
+            // Over the rate it is still relayed, but it takes room in the log.
+            PublishBody::Relay { message, .. } if is_stored(message) || !message.retain => {
                 return self.is_refusing.then_some(RefuseReason::Quota);
             }
             // App receipts as those of edges are: they are small, and the push is there already.
@@ -216,6 +221,7 @@ impl Lanes {
             | PublishBody::Relay { .. }
             | PublishBody::Mark
             | PublishBody::RetainedLeft(_)
+            | PublishBody::RenewWill(_)
             | PublishBody::Fence(_)
             | PublishBody::PubRel(_)
             | PublishBody::AppReceipts(_)
@@ -227,6 +233,26 @@ impl Lanes {
     }
 }
 
+fn is_stored(message: &Message) -> bool {
+    message.retain && !message.payload.is_empty()
+}
+
+/// Whether a message is from a connection that was taken over while its edge had no link. It would follow that connection's
+/// will and the messages of the next. It was never acknowledged.
+fn is_superseded(
+    cx: &Context,
+    roster: &Roster,
+    from: NodeId,
+    terminal: &TerminalId,
+    body: &PublishBody,
+) -> bool {
+    let (PublishBody::Push { message, .. } | PublishBody::Relay { message, .. }) = body else { return false };
+    // An older edge does not wait for the messages of a connection before it reports the end.
+    roster.edges.get(from).is_some_and(|edge| edge.has_just_resumed(cx.now) && edge.speaks(Level::RECOVERY))
+        && cx.tables.level() >= Level::RECOVERY
+        && roster.bound_as(&cx.tables, message.app, terminal).is_some_and(|(_, bound)| bound.edge != from)
+}
+
 pub(super) fn published(
     cx: &mut Context,
     edges: &Edges,
@@ -235,10 +261,10 @@ pub(super) fn published(
     publishing: Publishing,
     result: Answer,
 ) {
-    let Publishing { link, seq, refused, topic, is_relayed } = publishing;
-    if is_relayed && let Ok(Applied::Accepted { push, .. }) = result {
-        let answer = Published { seq, result: Ok(PublishOutcome::Accepted) };
-        return dispatch.send_after(push, link, Deliver::Relayed(push, answer));
+    let Publishing { link, seq, refused, topic } = publishing;
+    if let Ok(Applied::Relayed { position, is_refused }) = result {
+        let result = if is_refused { Err(RefuseReason::Quota) } else { Ok(PublishOutcome::Accepted) };
+        return dispatch.send_after(position, link, Deliver::Relayed(position, Published { seq, result }));
     }
     // Asked now, as by dispatch: a filter that was subscribed to just before may have come behind the PUBLISH.
     let is_shown = || topic.as_ref().is_some_and(|(app, topic)| relay.showing(*app, topic).next().is_some());

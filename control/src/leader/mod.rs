@@ -51,6 +51,7 @@ mod rival;
 mod roster;
 mod seen;
 mod settle;
+mod share_followers;
 mod shares;
 #[cfg(test)]
 mod tests;
@@ -168,7 +169,8 @@ impl Leader {
             Event::Session(link, request) => self.session(link, request),
             Event::Publish(link, publish) => {
                 self.lanes.chosen.follow(cx, edges.welcome_links());
-                self.lanes.publish(cx, edges, &mut self.quotas, self.cluster.publish_ttl(cx), link, publish);
+                let ttl_ms = self.cluster.publish_ttl(cx);
+                self.lanes.publish(cx, &self.roster, &mut self.quotas, ttl_ms, link, publish);
             }
             Event::Receipts(link, receipts) => lanes::receipts(cx, edges, link, receipts),
             Event::Transient(link, transient, after) => {
@@ -284,7 +286,7 @@ impl Leader {
             EdgeControl::Connections(report) => self.unrecorded.reported(cx, report),
             EdgeControl::Filters(delta) => self.relay.update(cx, edges, node, delta),
             EdgeControl::ResumeDone => {
-                let Some(resume) = edges.resume_done(node) else { return cx.out.close(link) };
+                let Some(resume) = edges.resume_done(cx.now, node) else { return cx.out.close(link) };
                 self.restoring =
                     Some(Restoring::new(cx.now, &mut self.roster, &mut self.handed, node, link, resume));
             }

@@ -83,8 +83,6 @@ pub(super) struct Publishing {
     pub(super) refused: Option<RefuseReason>,
     /// Of a push.
     pub(super) topic: Option<(AppId, Box<str>)>,
-    /// A QoS 0 message, which is answered among the deliveries.
-    pub(super) is_relayed: bool,
 }
 
 #[derive(Debug, Default)]

@@ -83,7 +83,7 @@ impl Relay {
                 cx.out.push(Action::Transient(link, transient.clone(), after));
             }
         }
-        relay_to_shares(cx, roster, shares, &transient, after);
+        shares.relay(cx, roster, &transient, after);
     }
 
     /// A QoS 0 message from the log also goes to the edge that it came from. It may be the last value of its topic, so it
@@ -111,19 +111,6 @@ impl Relay {
                 false => Action::Transient(link, transient.clone(), position),
             });
         }
-        relay_to_shares(cx, roster, shares, &transient, position);
-    }
-}
-
-fn relay_to_shares(
-    cx: &mut Context,
-    roster: &Roster,
-    shares: &mut Shares,
-    transient: &Transient,
-    after: PushId,
-) {
-    for (link, members) in shares.transient_members(cx, roster, transient) {
-        let transient = Transient { members: Some(members), ..transient.clone() };
-        cx.out.push(Action::Transient(link, transient, after));
+        shares.relay(cx, roster, &transient, position);
     }
 }

@@ -19,9 +19,10 @@ use raft_store::{effect::AcceptedPush, tables::OwedRow};
 use super::{
     context::Context,
     edges::Edge,
-    event::{LinkId, Now},
+    event::{Action, LinkId, Now},
     output::Waiting,
     roster::Roster,
+    share_followers::{Follower, Followers},
     withheld::Offer,
 };
 
@@ -45,6 +46,7 @@ pub(super) struct Shares {
     turns: ShareTurns,
     /// Members whose connection ended, and who hold something.
     leaving: BTreeMap<TerminalNo, Leaving>,
+    followers: Followers,
 }
 
 impl Shares {
@@ -82,6 +84,7 @@ impl Shares {
     pub(super) fn serve(&mut self, cx: &mut Context, roster: &Roster, handed: &mut Handed, offer: Offer<'_>) {
         for share in self.turns.take_ready() {
             self.serve_share(cx, roster, handed, offer, share);
+            self.send_followers(cx, roster, share, PushId(0));
         }
     }
 
@@ -130,6 +133,7 @@ impl Shares {
         share: TerminalNo,
         row: &OwedRow,
     ) {
+        self.send_followers(cx, roster, share, row.head.id());
         if let Some(given) = self.turns.give(share, row.head.id()) {
             self.send(cx, roster, handed, delivery(share, row, given), None);
         }
@@ -174,21 +178,52 @@ impl Shares {
         cx.out.deliver(link, Deliver::Shared(delivery));
     }
 
-    /// A QoS 0 message goes to one live member of each share it matches, by edge.
-    pub(super) fn transient_members(
-        &mut self,
-        cx: &Context,
-        roster: &Roster,
-        transient: &Transient,
-    ) -> BTreeMap<LinkId, Vec<TerminalNo>> {
+    /// A QoS 0 message goes to one live member of each share it matches, behind the share's pushes up to `after`.
+    pub(super) fn relay(&mut self, cx: &mut Context, roster: &Roster, transient: &Transient, after: PushId) {
         let mut members: BTreeMap<LinkId, Vec<TerminalNo>> = BTreeMap::new();
         for share in cx.tables.shares_matching(transient.app, &transient.topic) {
-            let Some(member) = self.turns.pick_live(share) else { continue };
-            if let Some(link) = roster.link_of(member) {
+            if self.turns.has_backlog(share, after)
+                || self.followers.first(share).is_some_and(|it| it <= after)
+            {
+                let follower = Follower { after, transient: transient.clone(), since_ms: cx.now.mono_ms };
+                if !self.followers.push(share, follower) {
+                    count_dropped();
+                }
+            } else if let Some((link, member)) = self.pick_linked(roster, share) {
                 members.entry(link).or_default().push(member);
             }
         }
-        members
+        for (link, members) in members {
+            cx.out.push(Action::Transient(
+                link,
+                Transient { members: Some(members), ..transient.clone() },
+                after,
+            ));
+        }
+    }
+
+    /// Sends the QoS 0 messages that wait for nothing any more, or only for pushes before `next`.
+    fn send_followers(&mut self, cx: &mut Context, roster: &Roster, share: TerminalNo, next: PushId) {
+        while let Some(Follower { after, transient, since_ms }) =
+            self.followers.pop_if(share, |after| after < next || !self.turns.has_backlog(share, after))
+        {
+            let Some((link, member)) = self.pick_linked(roster, share) else {
+                count_dropped();
+                continue;
+            };
+            let ttl_ms =
+                transient.ttl_ms.map(|ms| ms.saturating_sub(cx.now.mono_ms.saturating_sub(since_ms)));
+            cx.out.push(Action::Transient(
+                link,
+                Transient { members: Some(vec![member]), ttl_ms, ..transient },
+                after,
+            ));
+        }
+    }
+
+    fn pick_linked(&mut self, roster: &Roster, share: TerminalNo) -> Option<(LinkId, TerminalNo)> {
+        let member = self.turns.pick_live(share)?;
+        Some((roster.link_of(member)?, member))
     }
 
     // ------------------------------------------------------------ members
@@ -366,6 +401,10 @@ impl Shares {
             self.member_left(cx, roster, no, leaving);
         }
         self.turns.unpause();
+        // A share may have lost its last member.
+        for share in self.followers.shares() {
+            self.send_followers(cx, roster, share, PushId(0));
+        }
     }
 
     /// What a member that left still holds, its edge had written: what it had not, it has said. With QoS 2 it goes to
@@ -488,6 +527,10 @@ fn settle(cx: &mut Context, held: Vec<(PushId, TerminalNo)>, outcome: Outcome) {
         .map(|(push, share)| Receipt { push, outcome, terminals: TerminalSet::one(share) })
         .collect();
     cx.out.settle(items, Waiting::Nothing);
+}
+
+fn count_dropped() {
+    metrics::counter!("carillon_link_transient_dropped_total").increment(1);
 }
 
 fn delivery(share: TerminalNo, row: &OwedRow, Given { member, granted, dup }: Given) -> SharedDelivery {

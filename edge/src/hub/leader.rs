@@ -3,8 +3,8 @@
 use cluster_proto::{
     AppId, Epoch, Level, Message, Outcome, PushId, TerminalId, TerminalSet,
     link::{
-        Deliver, Fetch, LeaderControl, Owed, OwedPush, Payload, PushDelivery, SharedDelivery, SharedInFlight,
-        Timing, UnbindReason,
+        Deliver, Fetch, LeaderControl, Owed, OwedPush, Payload, PublishOutcome, Published, PushDelivery,
+        SharedDelivery, SharedInFlight, Timing, UnbindReason,
     },
 };
 use fabric_core::mqtt::{CloseCause, MessageHandle as _, Queued, Shared};
@@ -151,7 +151,9 @@ impl Hub {
             Deliver::Transient(after, transient) => self.handle_transient(transient, after),
             Deliver::Relayed(after, answer) => {
                 self.dispatched = self.dispatched.max(after);
-                self.handle_leader(FromLeader::Published(answer));
+                counter!(names::RETAIN_REFUSED).increment(u64::from(answer.result.is_err()));
+                let relayed = Published { result: Ok(PublishOutcome::Accepted), ..answer };
+                self.handle_leader(FromLeader::Published(relayed));
             }
             Deliver::Reply(after, reply) => {
                 self.replied_after = after;

@@ -5,7 +5,9 @@ use std::collections::HashMap;
 use cluster_proto::{
     EdgeMs, Message, TerminalId,
     event::Witnessed,
-    link::{AppReceipts, Inbound, Publish, PublishBody, PublishOutcome, RefuseReason, RetainedLeft},
+    link::{
+        AppReceipts, Inbound, Publish, PublishBody, PublishOutcome, RefuseReason, RetainedLeft, WillRenewal,
+    },
 };
 use fabric_core::mqtt::{MessageHandle as _, RequestNo};
 use metrics::counter;
@@ -44,6 +46,8 @@ enum What {
     Event,
     /// What a connection has left of retained messages: nobody waits.
     RetainedLeft,
+    /// New rights of a will: the answer to AUTH waits.
+    RenewWill,
 }
 
 /// Connections whose retained QoS 0 messages wait for their commit, and what they sent behind them.
@@ -159,11 +163,20 @@ impl Hub {
     }
 
     pub(super) fn retained_left(&mut self, conn: ConnId, terminal: TerminalId, left: RetainedLeft) {
-        let size = left.size();
-        let seq =
-            self.link.publish_anyway(|seq| Publish { seq, terminal, body: PublishBody::RetainedLeft(left) });
-        self.publishes_len += size;
-        self.publishes.insert(seq, PendingPublish { conn, what: What::RetainedLeft, size });
+        let pending = PendingPublish { conn, what: What::RetainedLeft, size: left.size() };
+        self.push_anyway(pending, terminal, PublishBody::RetainedLeft(left));
+    }
+
+    pub(super) fn renew_will(&mut self, conn: ConnId, terminal: TerminalId, renewal: Box<WillRenewal>) {
+        let pending = PendingPublish { conn, what: What::RenewWill, size: renewal.size() };
+        self.push_anyway(pending, terminal, PublishBody::RenewWill(renewal));
+    }
+
+    /// For what must not be refused, and is bounded by its connection.
+    fn push_anyway(&mut self, pending: PendingPublish, terminal: TerminalId, body: PublishBody) {
+        let seq = self.link.publish_anyway(|seq| Publish { seq, terminal, body });
+        self.publishes_len += pending.size;
+        self.publishes.insert(seq, pending);
     }
 
     /// These leave half of the room to what terminals wait for.
@@ -200,9 +213,8 @@ impl Hub {
         terminal: TerminalId,
         exchange: Inbound,
     ) {
-        let body = PublishBody::PubRel(exchange);
-        let seq = self.link.publish_anyway(|seq| Publish { seq, terminal, body });
-        self.publishes.insert(seq, PendingPublish { conn, what: What::Asked(request), size: 0 });
+        let pending = PendingPublish { conn, what: What::Asked(request), size: 0 };
+        self.push_anyway(pending, terminal, PublishBody::PubRel(exchange));
     }
 
     pub(super) fn answer_publish(&mut self, seq: u64, result: Option<Result<PublishOutcome, RefuseReason>>) {
@@ -215,6 +227,11 @@ impl Hub {
         let request = match what {
             What::Asked(request) => Some(request),
             What::RetainedLeft => None,
+            What::RenewWill => return self.ports.push(conn.shard, ToShard::WillRenewed(conn)),
+            What::Relay(request, _) if result == Err(RefuseReason::Stale) => {
+                self.drop_transient("taken-over");
+                return self.relayed(conn, request);
+            }
             What::Relay(request, _) if result.is_ok() => return self.relayed(conn, request),
             What::Relay(request, message) => return self.relay_unlogged(conn, request, *message),
             What::AppReceipts(request) => {

@@ -3,12 +3,11 @@
 use std::{collections::HashMap, net::SocketAddr};
 
 use cluster_proto::{
-    AppId, EdgeMs, Epoch, Level, PushHead, Qos, TerminalId,
+    AppId, EdgeMs, Epoch, Level, PushHead, PushId, Qos, TerminalId,
     event::Arrival,
     link::{
-        Bind, Bound, Outbound, OutboundStage, RefuseReason, RetainedRest, SessionReplyBody,
-        SessionRequestBody, Subscribe, Subscription, Unacknowledged, Unbind, UnbindReason, Unsubscribe,
-        WillFate,
+        Bind, Bound, Leftovers, Outbound, OutboundStage, RefuseReason, SessionReplyBody, SessionRequestBody,
+        Subscribe, Subscription, Unacknowledged, Unbind, UnbindReason, Unsubscribe, WillFate,
     },
 };
 use fabric_core::{
@@ -38,7 +37,7 @@ pub(super) struct PendingBind {
     ended_upto: Option<Epoch>,
     /// See [`BoundPart::follows`].
     follows: bool,
-    retained: Vec<RetainedRest>,
+    leftovers: Leftovers,
 }
 
 /// A subscription change that waits for the leader.
@@ -129,6 +128,7 @@ impl Hub {
             ToHub::Transient(message) => self.forward(&message),
             ToHub::Relay { conn, request, terminal, message } => self.relay(conn, request, terminal, message),
             ToHub::RetainedLeft { conn, terminal, left } => self.retained_left(conn, terminal, *left),
+            ToHub::RenewWill { conn, terminal, renewal } => self.renew_will(conn, terminal, renewal),
             ToHub::Fence(terminal) => self.fence(terminal),
             ToHub::Receipt(push, outcome, no) => self.link.receipt(push, outcome, no),
             ToHub::ShareReceipt(push, outcome, share) => self.link.share_receipt(push, outcome, share),
@@ -228,7 +228,7 @@ impl Hub {
                 is_over: false,
                 ended_upto: None,
                 follows,
-                retained: Vec::new(),
+                leftovers: Leftovers::default(),
             },
         );
     }
@@ -261,7 +261,7 @@ impl Hub {
             is_over,
             ended_upto,
             follows,
-            retained,
+            leftovers: Leftovers { retained, marked },
         } = bind;
         self.bind_of.remove(&conn);
         let result = match result {
@@ -291,8 +291,7 @@ impl Hub {
                     self.ports.push(old.conn.shard, ToShard::Close(old.conn, cause));
                 }
                 let outbound =
-                    bound.outbound.iter().map(|outbound| self.resumed(conn.shard, &bound, outbound));
-                let outbound = outbound.collect();
+                    bound.outbound.iter().map(|it| self.resumed(conn.shard, &bound, it, &marked)).collect();
                 Ok(Box::new(BoundPart { bound, bind_no, outbound, follows, retained }))
             }
             Err(_) if is_over => return,
@@ -302,7 +301,13 @@ impl Hub {
     }
 
     /// A delivery that an earlier connection began.
-    fn resumed(&mut self, shard: u16, bound: &Bound, outbound: &Outbound) -> Queued<Outgoing> {
+    fn resumed(
+        &mut self,
+        shard: u16,
+        bound: &Bound,
+        outbound: &Outbound,
+        marked: &[PushId],
+    ) -> Queued<Outgoing> {
         let Outbound { push, target, stage, expires_at_ms, .. } = *outbound;
         let (granted, message) = match stage {
             OutboundStage::Sent => (Qos::AtLeastOnce, self.message(push, shard)),
@@ -314,7 +319,7 @@ impl Hub {
         let expires_at_ms = expires_at_ms.map(|expires| self.link.leader_clock().edge_ms(expires));
         // Urgent or not, what was begun has its place already.
         let head = PushHead::new(push, expires_at_ms.unwrap_or(EdgeMs::NEVER));
-        Queued { dup: true, shared, ..Queued::new(head, message) }
+        Queued { dup: true, shared, marked: marked.contains(&push), ..Queued::new(head, message) }
     }
 
     /// Nobody wants this binding. CONNACK was never sent, so there is no will to publish.
@@ -449,8 +454,8 @@ impl Hub {
         if let Some(bind) = self.binds.remove(&request) {
             return match answer {
                 SessionAnswer::Reply(SessionReplyBody::Bound(bound)) => self.bound(bind, Ok(bound)),
-                SessionAnswer::Reply(SessionReplyBody::Rebound(bound, retained)) => {
-                    self.bound(PendingBind { follows: true, retained, ..bind }, Ok(bound));
+                SessionAnswer::Reply(SessionReplyBody::Rebound(bound, leftovers)) => {
+                    self.bound(PendingBind { follows: true, leftovers, ..bind }, Ok(bound));
                 }
                 SessionAnswer::Reply(SessionReplyBody::Refused(reason)) => self.bound(bind, Err(reason)),
                 _ => self.bound(bind, Err(RefuseReason::Unavailable)),

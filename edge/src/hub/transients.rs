@@ -116,7 +116,7 @@ impl Hub {
         }
     }
 
-    fn drop_transient(&mut self, reason: &'static str) {
+    pub(super) fn drop_transient(&mut self, reason: &'static str) {
         counter!(names::TRANSIENT_DROPPED, "reason" => reason).increment(1);
         self.publishes_dropped += 1;
     }

@@ -6,8 +6,9 @@ use cluster_proto::{
     AppId, TerminalId, TerminalNo, Will,
     link::{
         After, AppReceipts, ExchangeStep, Inbound, RetainedAsk, RetainedLeft, RetainedRest, Step,
-        UnbindReason, WillFate,
+        UnbindReason, WillFate, WillRenewal,
     },
+    login::WillRight,
 };
 use fabric_core::mqtt::{Action, Close, CloseCause, Delivery, Grant, Moment, Packet, RequestNo, Session};
 
@@ -101,6 +102,7 @@ impl Shard {
             }
             Action::RetainedLeft(rest) => self.leave_retained(slot, rest),
             Action::Reauthenticate(token) => self.reauthenticate(slot, token),
+            Action::RenewWill(right) => self.renew_will(slot, *right),
             Action::Close(close) => self.close(slot, close),
         }
     }
@@ -196,6 +198,14 @@ impl Shard {
         self.await_commit(slot);
         let left = Box::new(RetainedLeft { no, bind_no, rest });
         self.ask(slot, |conn, _, terminal| ToHub::RetainedLeft { conn, terminal, left });
+    }
+
+    /// The end of the connection waits for this, as for a message.
+    fn renew_will(&mut self, slot: u32, right: WillRight) {
+        let Some(Inbound { no, bind_no, .. }) = self.inbound(slot, 0) else { return };
+        self.await_commit(slot);
+        let renewal = Box::new(WillRenewal { no, bind_no, right });
+        self.ask(slot, |conn, _, terminal| ToHub::RenewWill { conn, terminal, renewal });
     }
 
     fn pull(&mut self, slot: u32, after: After, max: u16) {

@@ -34,6 +34,7 @@ impl Shard {
             ToShard::Bound(conn, result) => self.bound(conn, result),
             ToShard::Changed(conn, request, result) => self.changed(conn, request, result),
             ToShard::Published(conn, request, result) => self.published(conn, request, result),
+            ToShard::WillRenewed(conn) => self.will_renewed(conn),
             ToShard::Recorded(conn, request) => self.recorded(conn, request),
             ToShard::Retained(conn, request, page) => self.retained(conn, request, page),
             ToShard::Close(conn, cause) => {
@@ -120,6 +121,13 @@ impl Shard {
         }
         self.with_session(conn.slot, |session, at, out| session.handle_changed(at, request, result, out));
         self.read_on(conn.slot);
+    }
+
+    fn will_renewed(&mut self, conn: ConnId) {
+        if let Some(connection) = self.connection(conn.slot, conn.serial) {
+            connection.published.unanswered = connection.published.unanswered.saturating_sub(1);
+            self.with_session(conn.slot, |session, _, out| session.handle_will_renewed(out));
+        }
     }
 
     fn recorded(&mut self, conn: ConnId, request: RequestNo) {

@@ -357,6 +357,14 @@ impl ShareTurns {
         }
     }
 
+    /// Whether a push up to `upto` may still wait for a connected member to have room.
+    pub fn has_backlog(&self, share: TerminalNo, upto: PushId) -> bool {
+        let Some(s) = self.shares.get(&share).filter(|s| self.is_whole && !s.members.is_empty()) else {
+            return false;
+        };
+        (s.behind && s.after < upto) || s.returned.keys().next().is_some_and(|push| *push <= upto)
+    }
+
     /// The next live member in turn, for a message nobody keeps.
     pub fn pick_live(&mut self, share: TerminalNo) -> Option<TerminalNo> {
         let s = self.shares.get_mut(&share)?;

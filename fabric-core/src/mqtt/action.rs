@@ -4,7 +4,7 @@ use bytes::Bytes;
 use cluster_proto::{
     AppId, EdgeMs, Message, Outcome, PushHead, PushId, Qos, TerminalId, TerminalNo, Will,
     link::{After, AppReceipts, RetainedRest, Step, Subscription, Unacknowledged, WillFate},
-    login::{OwnRules, TopicRule},
+    login::{OwnRules, TopicRule, WillRight},
     rows::Labels,
 };
 
@@ -116,6 +116,8 @@ pub enum Action<M> {
     RetainedLeft(Vec<RetainedRest>),
     /// AUTH brought a fresh credential: check it, then call `handle_reauthenticated`.
     Reauthenticate(Bytes),
+    /// The fresh credential has other rights for the will: have them committed, then call `handle_will_renewed`.
+    RenewWill(Box<WillRight>),
     /// Have these replicated, then call `handle_changed`.
     Subscribe {
         /// For the answer.
@@ -220,14 +222,8 @@ impl Grant {
 
     /// What else decides whether it may publish, besides the rules of its app. `None`: no rules do.
     pub fn own_rules(&self) -> Option<OwnRules> {
-        match self.login.as_deref() {
-            _ if !self.permissions.publishes_by_rules() => None,
-            Some(LoggedIn { is_superuser: true, .. }) => None,
-            Some(LoggedIn { user, rules, .. }) => {
-                Some(OwnRules { user: user.as_deref().map(str::to_owned), rules: rules.to_vec() })
-            }
-            None => Some(OwnRules::default()),
-        }
+        let own_rules = || self.login.as_deref().map(LoggedIn::own_rules).unwrap_or_default();
+        self.permissions.publishes_by_rules().then(own_rules)
     }
 
     /// They hold from now on.
@@ -258,10 +254,26 @@ pub struct LoggedIn {
     pub said: (Box<str>, Option<Box<str>>),
     /// [`cluster_proto::login::UserRow::serial`], if it is one of those users.
     pub serial: Option<u64>,
+    /// That user is named by the client id.
+    pub is_by_client_id: bool,
     /// No rules hold for it.
     pub is_superuser: bool,
     /// Its own, which come before the app's.
     pub rules: Box<[TopicRule]>,
+}
+
+impl LoggedIn {
+    fn own_rules(&self) -> OwnRules {
+        let (client_id, user_name) = &self.said;
+        let name = if self.is_by_client_id { Some(client_id) } else { user_name.as_ref() };
+        OwnRules {
+            user: self.user.as_deref().map(str::to_owned),
+            rules: self.rules.to_vec(),
+            is_superuser: self.is_superuser,
+            step: Some(self.step),
+            account: name.map(ToString::to_string).zip(self.serial),
+        }
+    }
 }
 
 /// A PUBLISH to the terminal.

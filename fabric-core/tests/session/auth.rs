@@ -76,7 +76,7 @@ fn a_fresh_credential_that_allows_less_ends_what_it_does_not_allow() {
     let less = Grant { permissions: permissions(&[], &["b"]), ..grant() };
     let out = reauthenticated(&mut terminal, Ok(less));
     let filters = vec!["a".to_owned()];
-    assert_eq!(out.last(), Some(&Action::Unsubscribe { request: request(&out), filters }));
+    assert!(out.contains(&Action::Unsubscribe { request: request(&out), filters }), "{out:?}");
     assert_eq!(terminal.session.subscriptions().collect::<Vec<_>>(), [("b", false)]);
 }
 

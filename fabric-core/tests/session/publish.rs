@@ -195,3 +195,14 @@ fn a_steady_stream_of_qos_0_leaves_the_log_again() {
         requests.into_iter().flat_map(|request| terminal.published(request, accepted)).collect();
     assert!(matches!(out[..], [Action::Relay { .. }]) && terminal.session.may_read());
 }
+
+#[test]
+fn a_connection_that_is_taken_over_is_read_up_to_a_bound() {
+    let mut terminal = ordering();
+    terminal.answer(|session, at, out| assert!(session.hurry(at, out)));
+    for packet_id in 1..=4_096 {
+        assert!(terminal.session.may_read());
+        terminal.publish(publish(QOS1, packet_id, "a"));
+    }
+    assert!(!terminal.session.may_read());
+}

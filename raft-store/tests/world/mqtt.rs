@@ -51,13 +51,29 @@ impl Generator {
         Inbound { no, bind_no, packet_id: self.rng.random_range(1..3) }
     }
 
-    /// Of the connection that holds a session; sometimes nothing is left.
-    pub(super) fn retained_left(&mut self) -> cluster_proto::command::CommandBody {
+    /// What the connection that holds a session reports from level 8 on.
+    pub(super) fn of_holder(&mut self) -> cluster_proto::command::CommandBody {
+        if self.rng.random() { self.retained_left() } else { self.renew_will() }
+    }
+
+    /// Sometimes nothing is left.
+    fn retained_left(&mut self) -> cluster_proto::command::CommandBody {
         use cluster_proto::link::{RetainedLeft, RetainedRest};
         let Inbound { no, bind_no, packet_id } = self.inbound();
         let rest =
             vec![RetainedRest { filter: "a/#".to_owned(), upto: 1, after: None }; usize::from(packet_id) - 1];
         cluster_proto::command::CommandBody::RetainedLeft(RetainedLeft { no, bind_no, rest })
+    }
+
+    fn renew_will(&mut self) -> cluster_proto::command::CommandBody {
+        use cluster_proto::{link::WillRenewal, login::WillRight};
+        let Inbound { no, bind_no, .. } = self.inbound();
+        let right = match self.rng.random_range(0..3) {
+            0 => WillRight::Allowed,
+            1 => WillRight::Refused,
+            _ => WillRight::ByRules(Default::default()),
+        };
+        cluster_proto::command::CommandBody::RenewWill(Box::new(WillRenewal { no, bind_no, right }))
     }
 
     /// From the edge that holds the session, in the lane of receipts.

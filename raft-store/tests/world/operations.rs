@@ -66,7 +66,11 @@ impl Generator {
                 batch.commands.push(Command::own(super::reach::bridge_of_level_8(self.index / 16)));
                 batch.commands.push(Command::own(super::reach::connections(self.index / 16)));
                 let (message, ttl_ms) = (self.retained(), self.retained_ttl_ms());
-                batch.commands.push(Command::own(CommandBody::Relay { message, ttl_ms }));
+                batch.commands.push(Command::own(CommandBody::Relay {
+                    message,
+                    ttl_ms,
+                    is_over_rate: drops,
+                }));
                 let ttl = CommandBody::SetPublishTtl(if drops { 0 } else { 5_000 });
                 batch.commands.extend([ttl, CommandBody::Mark].map(Command::own));
             }

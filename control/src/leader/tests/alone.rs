@@ -36,7 +36,7 @@ impl Bench {
         let mut roster = Roster::new(&cx);
         roster.edges.greet(&mut cx, process(LINK, 1));
         roster.edges.welcome(&mut cx, EDGE, LINK);
-        roster.edges.resume_done(EDGE);
+        roster.edges.resume_done(cx.now, EDGE);
         let mut bench = Self { cx, roster, handed: Handed::default(), withheld: Withheld::default(), log };
         bench.apply(CommandBody::CreateApp { name: "default".to_owned(), quotas: Quotas::default() });
         bench.commit_proposals();

@@ -270,6 +270,7 @@ fn take(log: &mut Log, terminal: TerminalId, body: PublishBody) {
         PublishBody::Relay { .. }
         | PublishBody::Mark
         | PublishBody::Fence(_)
+        | PublishBody::RenewWill(_)
         | PublishBody::RetainedLeft(_) => {
             panic!("this leader has not told its level")
         }

@@ -1,9 +1,12 @@
 //! Enhanced authentication: a fresh credential without a new connection (MQTT 5, section 4.12).
 
 use bytes::Bytes;
-use cluster_proto::link::UnbindReason;
+use cluster_proto::{
+    link::{UnbindReason, WillFate},
+    login::WillRight,
+};
 
-use super::{Context, Farewell, Live, Session, Stage};
+use super::{Context, Farewell, Live, Session, Stage, live::Renewal};
 use crate::mqtt::{
     action::{Action, Grant, MessageHandle, Moment},
     packet::{Auth, Connect, Packet},
@@ -58,9 +61,10 @@ impl<M: MessageHandle> Session<M> {
         out: &mut Vec<Action<M>>,
     ) {
         let Stage::Live(live) = &mut self.stage else { return };
-        if !std::mem::take(&mut live.reauthenticating) {
+        if live.renewal != Renewal::Checking {
             return;
         }
+        let before = live.will_right(&self.cx);
         let ended = match result {
             Ok(grant) => self.cx.renew(at, grant),
             Err(AuthRefusal::Denied(denial)) => {
@@ -69,19 +73,39 @@ impl<M: MessageHandle> Session<M> {
             }
             Err(refused) => Err(CloseCause::Peer(reason::refused_reauthentication(refused))),
         };
-        match ended {
-            Ok(()) => {
-                let method = Some(AUTH_METHOD.to_owned());
-                let auth = Auth { reason: Reason::SUCCESS, method, ..Auth::default() };
-                out.push(Action::Send(Packet::Auth(Box::new(auth))));
-                live.give_up_forbidden(&self.cx, out);
-            }
-            Err(cause) => self.end(cause, out),
+        if let Err(cause) = ended {
+            return self.end(cause, out);
+        }
+        live.give_up_forbidden(&self.cx, out);
+        live.renewal = Renewal::Committing;
+        let right = live.will_right(&self.cx);
+        match right.filter(|right| live.sequence.is_supported && before.as_ref() != Some(right)) {
+            Some(right) => out.push(Action::RenewWill(Box::new(right))),
+            None => self.handle_will_renewed(out),
+        }
+    }
+
+    /// The answer to [`Action::RenewWill`].
+    pub fn handle_will_renewed(&mut self, out: &mut Vec<Action<M>>) {
+        if let Some((_, live)) = self.live_mut().filter(|(_, live)| live.renewal == Renewal::Committing) {
+            live.renewal = Renewal::None;
+            let method = Some(AUTH_METHOD.to_owned());
+            let auth = Auth { reason: Reason::SUCCESS, method, ..Auth::default() };
+            out.push(Action::Send(Packet::Auth(Box::new(auth))));
         }
     }
 }
 
 impl<M: MessageHandle> Live<M> {
+    /// `None`: CONNECT had no will.
+    fn will_right(&self, cx: &Context) -> Option<WillRight> {
+        let grant = cx.will_topic.as_ref().and(cx.grant.as_ref())?;
+        Some(match self.will {
+            WillFate::Discard => WillRight::Refused,
+            WillFate::Publish => grant.own_rules().map_or(WillRight::Allowed, WillRight::ByRules),
+        })
+    }
+
     pub(super) fn handle_auth(
         &mut self,
         cx: &Context,
@@ -89,7 +113,7 @@ impl<M: MessageHandle> Live<M> {
         out: &mut Vec<Action<M>>,
     ) -> Result<(), CloseCause> {
         // [MQTT-4.12.0-7], [MQTT-4.12.1-1]: only with the method of CONNECT, and only this begins anything.
-        if !cx.enhanced || auth.reason != Reason::REAUTHENTICATE || self.reauthenticating {
+        if !cx.enhanced || auth.reason != Reason::REAUTHENTICATE || self.renewal != Renewal::None {
             return Err(CloseCause::Peer(Reason::PROTOCOL_ERROR));
         }
         match (auth.method.as_deref(), auth.data) {
@@ -99,7 +123,7 @@ impl<M: MessageHandle> Live<M> {
             }
             (Some(_), None) => Err(CloseCause::Peer(Reason::NOT_AUTHORIZED)),
             (Some(_), Some(data)) => {
-                self.reauthenticating = true;
+                self.renewal = Renewal::Checking;
                 out.push(Action::Reauthenticate(data));
                 Ok(())
             }

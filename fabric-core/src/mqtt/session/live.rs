@@ -23,6 +23,9 @@ use crate::mqtt::{
     retained::Asks,
 };
 
+/// Messages for the log that are read from a connection that is taken over. The rest is never acknowledged.
+const LAST_PUBLISHES_MAX: usize = 4_096;
+
 /// A session whose CONNACK was sent. An idle one holds no heap memory but its subscriptions.
 #[derive(Debug)]
 pub(super) struct Live<M> {
@@ -53,9 +56,18 @@ pub(super) struct Live<M> {
     pub(super) alias_maximum: u16,
     /// The terminal wants to be told push ids.
     pub(super) asks_for_push: bool,
-    /// AUTH came, and its credential is being checked.
-    pub(super) reauthenticating: bool,
+    pub(super) renewal: Renewal,
     pub(super) requests: Requests,
+}
+
+/// How far the answer to an AUTH packet is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Renewal {
+    None,
+    /// Its credential is being checked.
+    Checking,
+    /// The new rights of the will are being committed.
+    Committing,
 }
 
 /// Numbers requests.
@@ -101,7 +113,7 @@ impl<M: MessageHandle> Live<M> {
             aliases: None,
             alias_maximum: 0,
             asks_for_push: false,
-            reauthenticating: false,
+            renewal: Renewal::None,
             requests: Requests::default(),
         }
     }
@@ -114,7 +126,7 @@ impl<M: MessageHandle> Live<M> {
     pub(super) fn may_read(&self, cx: &Context) -> bool {
         // Where the Receive Maximum is enforced, the packet that exceeds it has to be read.
         let most = usize::from(cx.config.receive_maximum) + usize::from(cx.enforces_receive_maximum());
-        let room = self.hurries || self.inbound.waiting() < most;
+        let room = self.inbound.waiting() < if self.hurries { most.max(LAST_PUBLISHES_MAX) } else { most };
         room && self.pending.len() < REQUESTS_MAX && self.put_off.is_none()
     }
 

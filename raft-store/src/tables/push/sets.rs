@@ -443,6 +443,13 @@ impl PushSets {
         }
     }
 
+    pub(crate) fn is_marked(&self, tables: &impl Read, no: TerminalNo) -> Result<bool, StoreError> {
+        match &self.row.audience {
+            AudienceRow::Small(targets) => Ok(targets.iter().any(|t| t.no == no.0 && t.marked)),
+            AudienceRow::Broad(_) => Ok(tables.block(self.id, no.block())?.marked.contains(no.0)),
+        }
+    }
+
     pub(crate) fn is_pending(&self, tables: &impl Read, no: TerminalNo) -> Result<bool, StoreError> {
         if !self.part.contains(no.0) {
             return Ok(false);

@@ -112,6 +112,11 @@ impl Tables {
         self.ask_push(push, |view, push| Ok(TerminalSet::from(push.marked(view)?))).unwrap_or_default()
     }
 
+    /// Whether the terminal is one of [`Self::marked`].
+    pub fn is_marked(&self, push: PushId, no: TerminalNo) -> bool {
+        self.ask_push(push, |view, push| push.is_marked(view, no)).unwrap_or_default()
+    }
+
     /// Whether the terminal must still get the push.
     pub fn is_pending(&self, push: PushId, no: TerminalNo) -> bool {
         self.ask_push(push, |view, push| push.is_pending(view, no)).unwrap_or_default()

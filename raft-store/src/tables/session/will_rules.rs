@@ -4,8 +4,8 @@
 use std::sync::Arc;
 
 use cluster_proto::{
-    Level, TerminalNo, Will,
-    login::{LoginCounts, Logins, OwnRules},
+    AppId, Level, TerminalNo, Will,
+    login::{LoginCounts, Logins, OwnRules, UserRow},
     rows::TerminalRow,
 };
 use fabric_core::mqtt::{Permissions, rules::Subject};
@@ -27,19 +27,31 @@ pub(super) fn remove(txn: &mut Txn<'_>, no: TerminalNo) {
 
 /// Returns the will unless the rules refuse it.
 pub(super) fn check(txn: &mut Txn<'_>, no: TerminalNo, will: Will) -> Result<Option<Will>, StoreError> {
-    let Some(OwnRules { user, rules }) = txn.read(&keys::will_rules(no))? else { return Ok(Some(will)) };
+    let Some(own) = txn.read::<OwnRules>(&keys::will_rules(no))? else { return Ok(Some(will)) };
     let Some(TerminalRow { app, id, labels, .. }) = txn.read(&keys::terminal(no))? else {
         return Ok(Some(will));
     };
-    let subject = Subject { terminal: id.as_str(), user: user.as_deref(), labels: &labels };
+    let logins = logins(txn)?;
     let mut permissions = Permissions::everything();
-    permissions.set_rules(rules.iter().chain(logins(txn)?.rules_of(app)), &subject);
-    if permissions.may_publish(&will.message.topic) {
+    if !own.is_superuser {
+        let subject = Subject { terminal: id.as_str(), user: own.user.as_deref(), labels: &labels };
+        permissions.set_rules(own.rules.iter().chain(logins.rules_of(app)), &subject);
+    }
+    if permissions.may_publish(&will.message.topic) && !is_locked_out(txn, &logins, app, &own)? {
         return Ok(Some(will));
     }
     telemetry::will_refused();
     tracing::debug!(%app, terminal = id.as_str(), topic = will.message.topic, "the rules refuse a will");
     Ok(None)
+}
+
+/// Whether the step or the password user of a login is gone, or the user has changed.
+fn is_locked_out(txn: &Txn<'_>, logins: &Logins, app: AppId, own: &OwnRules) -> Result<bool, StoreError> {
+    if own.step.is_some_and(|id| logins.steps.iter().all(|step| step.id != id)) {
+        return Ok(true);
+    }
+    let Some((name, serial)) = &own.account else { return Ok(false) };
+    Ok(txn.read::<UserRow>(&keys::user(app, name))?.is_none_or(|row| row.serial != *serial))
 }
 
 /// The row can have megabytes, and a lost edge a million wills.

@@ -11,10 +11,12 @@
 use cluster_proto::{
     AppId, Level, TerminalId, TerminalNo, Will,
     command::PushOptions,
+    link::{Origin, WillRenewal},
+    login::WillRight,
     rows::{SessionRow, WillState},
 };
 
-use super::will_rules;
+use super::{held, will_rules};
 use crate::{
     Applied,
     tables::{
@@ -61,6 +63,25 @@ pub(super) fn discard(txn: &mut Txn<'_>, no: TerminalNo, session: &mut SessionRo
         will_rules::remove(txn, no);
         session.will = WillState::None;
     }
+}
+
+/// Has no effect unless the connection still holds the session, with a will.
+pub(crate) fn renew(
+    txn: &mut Txn<'_>,
+    origin: Option<&Origin>,
+    &WillRenewal { no, bind_no, ref right }: &WillRenewal,
+) -> Result<Applied, StoreError> {
+    let session = origin.map(|origin| held(txn, no, origin, bind_no)).transpose()?.flatten();
+    let Some(mut session) = session.filter(|it| it.will != WillState::None) else { return Ok(Applied::Done) };
+    match right {
+        WillRight::Allowed => will_rules::remove(txn, no),
+        WillRight::ByRules(own_rules) => will_rules::set(txn, no, own_rules),
+        WillRight::Refused => {
+            discard(txn, no, &mut session);
+            txn.put(keys::session(no), &session);
+        }
+    }
+    Ok(Applied::Done)
 }
 
 /// Takes the will out, and returns it if it may be published. The caller writes the session's row.

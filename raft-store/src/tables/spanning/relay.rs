@@ -13,19 +13,22 @@ use crate::{
     },
 };
 
-/// Uses up a push id, as a push without audience does. Only a retained message is stored.
-pub(crate) fn relay(txn: &mut Txn<'_>, message: Message, ttl_ms: Option<u64>) -> Result<Applied, StoreError> {
+/// Uses up a push id, as a push without audience does. Only a retained message is stored; one that a quota refuses
+/// is still relayed in its turn.
+pub(crate) fn relay(
+    txn: &mut Txn<'_>,
+    message: Message,
+    ttl_ms: Option<u64>,
+    is_over_rate: bool,
+) -> Result<Applied, StoreError> {
     if !app::exists(txn, message.app)? {
         return Ok(Applied::Refused(Refusal::UnknownApp));
     }
-    if message.retain
-        && let Err(refusal) = retained::keep(txn, &message, ttl_ms, Live::Relay, 0)?
-    {
-        return Ok(Applied::Refused(refusal));
-    }
+    let is_refused =
+        message.retain && (is_over_rate || retained::keep(txn, &message, ttl_ms, Live::Relay, 0)?.is_err());
     let position = txn.take_push_id();
     accept::not_kept(txn);
     let expires_at_ms = ttl_ms.map(|ttl_ms| txn.now_ms().saturating_add(ttl_ms));
     txn.effects.push(Effect::Relayed(Box::new(RelayedMessage { position, message, expires_at_ms })));
-    Ok(Applied::Accepted { push: position, audience: 0, repeated: false })
+    Ok(Applied::Relayed { position, is_refused })
 }
