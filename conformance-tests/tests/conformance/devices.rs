@@ -104,6 +104,52 @@ fn a_value_that_is_set_and_cleared_during_a_subscribe_does_not_stay() {
 }
 
 #[test]
+fn a_subscription_that_is_added_beside_one_with_qos_0_repeats_and_misses_nothing() {
+    on_edges(|edges| {
+        for n in 0..2 * TRIES {
+            let ((here, there), prefix) = (pair(edges, n), unique("beside"));
+            let (topic, mut subscriber) = (format!("{prefix}/state"), watcher(there, here, &prefix, 0));
+            let mut publisher = Client::open(here, V311);
+            let message =
+                |at: u16| Publish::new(&topic, &at.to_string()).qos(u8::from(at.is_multiple_of(2)), at + 1);
+            subscriber.send(&build::subscribe(V5, 9, &[(&topic, 1)], &[]));
+            publisher.send(&(0..7).flat_map(|at| message(at).bytes(V311)).collect::<Vec<_>>());
+            assert_eq!(texts(&mut subscriber, &topic, 7), numbers(7), "try {n}");
+        }
+    });
+}
+
+#[test]
+fn the_only_member_of_a_share_gets_one_publishers_messages_in_order() {
+    on_edges(|edges| {
+        let ((here, there), topic) = (pair(edges, 1), unique("shared"));
+        let (mut member, mut publisher) = (Client::open(there, V5), Client::open(here, V311));
+        member.subscribe(&format!("$share/workers/{topic}"), 1);
+        publisher.publish(&topic, "ready", 1);
+        member.take();
+        // More than a member may hold, so that the rest waits at the leader.
+        let count = 400;
+        let message = |at: u16| Publish::new(&topic, &at.to_string()).qos(u8::from(at % 4 != 3), at + 1);
+        publisher.send(&(0..count).flat_map(|at| message(at).bytes(V311)).collect::<Vec<_>>());
+        (0..count).filter(|at| at % 4 != 3).for_each(|at| drop(publisher.ack(PUBACK, at + 1)));
+        assert_eq!(texts(&mut member, &topic, count.into()), numbers(count.into()));
+    });
+}
+
+#[test]
+fn a_subscriber_whose_socket_is_full_still_gets_a_retained_value() {
+    on_edges(|edges| {
+        let (edge, prefix) = (edges[edges.len() - 1], unique("full"));
+        let (mut subscriber, mut publisher) = (watcher(edge, edge, &prefix, 0), Client::open(edge, V311));
+        let filler = Publish::new(&format!("{prefix}/filler"), &"x".repeat(50_000)).bytes(V311);
+        (0..400).for_each(|_| publisher.send(&filler));
+        publisher.retain(&format!("{prefix}/state"), "last", 0);
+        publisher.publish(&unique("other"), "", 1);
+        assert_eq!(texts(&mut subscriber, &format!("{prefix}/state"), 1), ["last"]);
+    });
+}
+
+#[test]
 fn a_retained_value_does_not_overtake_older_ones_that_a_session_is_owed() {
     on_edges(|edges| {
         let ((here, there), topic) = (pair(edges, 1), unique("owed"));

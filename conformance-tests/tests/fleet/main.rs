@@ -11,6 +11,7 @@ mod imported_rules;
 mod leaving;
 mod mosquitto;
 mod moving;
+mod order;
 mod others;
 mod owners;
 mod passwords;
@@ -20,6 +21,7 @@ mod tenants;
 mod tls_stacks;
 mod told;
 mod webhooks;
+mod wills;
 
 use std::{fs, path::PathBuf, process::Command};
 
@@ -59,13 +61,18 @@ impl Site {
     }
 
     fn start(edges: u64, doors: Doors, settings: &'static str) -> Self {
+        Self::start_with_mqtt(edges, doors, settings, "")
+    }
+
+    /// `mqtt`: more lines for that section at [`EDGE`].
+    fn start_with_mqtt(edges: u64, doors: Doors, settings: &'static str, mqtt: &str) -> Self {
         let (runtime, dir) = (Runtime::new().unwrap(), scratch(&unique("login")));
         let setup = Setup { binary: find_binary().unwrap(), control: 1, edges, doors, settings };
         let mut cluster = runtime.block_on(Cluster::prepare(&dir, &setup)).unwrap();
         let (file, tls_port) =
             (cluster.node(EDGE).data_dir().with_file_name("carillon.toml"), cluster.node(EDGE).ports.ws);
         let tls = format!(
-            "[mqtt]\ntls_address = \"127.0.0.1:{tls_port}\"\ntls_client_ca = {:?}",
+            "[mqtt]\n{mqtt}\ntls_address = \"127.0.0.1:{tls_port}\"\ntls_client_ca = {:?}",
             dir.join("certs/ca.pem")
         );
         fs::write(&file, fs::read_to_string(&file).unwrap().replace("[mqtt]", &tls)).unwrap();

@@ -224,3 +224,21 @@ fn the_wills_of_a_lost_edge_are_checked_against_the_rules_of_that_moment() {
     publish(&site, "gone/end", "end");
     assert_eq!(watcher.take().text(), "end");
 }
+
+#[test]
+fn an_unacknowledged_push_is_not_sent_again_through_a_subscription_that_is_refused_by_then() {
+    let site = Site::new();
+    let connects = ["subscriber", "named"].map(|id| site.terminal(id).resume());
+    let mut clients = connects.each_ref().map(|connect| site.open(EDGE, connect));
+    clients.iter_mut().for_each(|client| assert_eq!(client.subscribe("secret", 1), 1));
+    site.nodes.push("topic or terminal:named", &["--topic", "secret", "--payload", "secret"]);
+    for mut client in clients {
+        client.message();
+        client.bye();
+    }
+    site.nodes.command(&["login", "rules", "set", "allow subscribe news"]);
+    site.push("all", "end", &[]);
+    let other = site.terminal("other");
+    eventually("the edge has the rules", || site.open(EDGE, &other).subscribe("secret", 0) == NOT_AUTHORIZED);
+    assert_eq!(connects.map(|connect| site.open(EDGE, &connect).take().text()), ["end", "secret"]);
+}
