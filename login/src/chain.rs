@@ -182,8 +182,7 @@ impl Chain {
             .steps
             .iter()
             .filter(|ready| ready.step.app == LoginApp::Fixed(app) && ready.skips(attempt).is_none());
-        let named =
-            steps.filter_map(|ready| claims::named(&ready.step, attempt, &self.apps, &Proof::default()).1);
+        let named = steps.filter_map(|ready| claims::unproven_id((&ready.step, &ready.options), attempt));
         let client_id = TerminalId::new(attempt.client_id.clone()).ok();
         named.chain(client_id).chain([admitted.terminal.id.clone()]).map(|id| (app, id)).collect()
     }

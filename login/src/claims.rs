@@ -98,6 +98,18 @@ pub(crate) fn named(
     (app, claims.needed(&step.terminal).ok().and_then(|id| TerminalId::new(id).ok()))
 }
 
+/// The terminal id that a step would give, if that follows from CONNECT alone.
+pub(crate) fn unproven_id(
+    (step, options): (&LoginStep, &StepOptions),
+    attempt: &Attempt,
+) -> Option<TerminalId> {
+    let id = Claims(&Value::Null, attempt).needed(&step.terminal).ok().or_else(|| {
+        let (_, value) = options.required.iter().find(|(claim, _)| *claim == step.terminal)?;
+        required::expand(value, attempt).ok()
+    });
+    TerminalId::new(id?).ok()
+}
+
 /// Whether a claim that the step verifies must equal this field of CONNECT.
 fn is_required_of_a_claim(options: &StepOptions, field: &str) -> bool {
     let is_verified = |claim: &str| ![CLIENT_ID, USER_NAME].contains(&claim);

@@ -370,15 +370,17 @@ fn a_device_does_not_move_to_a_later_app_while_its_own_cannot_decide() {
 
 #[test]
 fn neither_does_one_whose_terminal_is_its_user_name_and_login_test_says_so() {
-    let site = with_apps(&["own", "later"]);
-    let (url, serving) = serve(1, &json!({ "result": "allow" }));
-    site.text(&format!("login add hook {url} --app own --register --terminal mqtt:user"));
-    site.open(EDGE, &device("first", "ann", "old")).bye();
-    serving.join().unwrap();
-    ["ann", "bob"].iter().for_each(|user| site.set_user(user, "pw", &["--app", "later"]));
-    site.text("login add passwd --app later");
-    site.open(EDGE, &device("stranger", "bob", "pw")).bye();
-    assert_eq!(site.answer(&device("second", "ann", "pw")), BUSY);
-    let refusal = site.refused("login test --client-id second --user ann --password pw");
-    assert!(refusal.contains("an earlier app knows the terminal"), "{refusal}");
+    for options in ["--terminal mqtt:user", "--terminal name --require name={mqtt:user}"] {
+        let site = with_apps(&["own", "later"]);
+        let (url, serving) = serve(1, &json!({ "result": "allow", "client_attrs": { "name": "ann" } }));
+        site.text(&format!("login add hook {url} --app own --register {options}"));
+        site.open(EDGE, &device("first", "ann", "old")).bye();
+        serving.join().unwrap();
+        ["ann", "bob"].iter().for_each(|user| site.set_user(user, "pw", &["--app", "later"]));
+        site.text("login add passwd --app later");
+        site.open(EDGE, &device("stranger", "bob", "pw")).bye();
+        assert_eq!(site.answer(&device("second", "ann", "pw")), BUSY);
+        let refusal = site.refused("login test --client-id second --user ann --password pw");
+        assert!(refusal.contains("an earlier app knows the terminal"), "{refusal}");
+    }
 }

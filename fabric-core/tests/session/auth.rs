@@ -115,3 +115,24 @@ fn auth_needs_the_method_of_connect_and_begins_nothing_else() {
     terminal.send(fresh());
     assert_eq!(disconnected(&terminal.send(fresh())).0, Some(protocol), "one at a time");
 }
+
+#[test]
+fn auth_is_answered_after_the_commit_of_a_will_that_the_rules_had_refused_before() {
+    let will = Will {
+        topic: "gone".to_owned(),
+        payload: Bytes::new(),
+        qos: QOS0,
+        retain: false,
+        delay_s: 0,
+        expiry_s: None,
+        properties: MessageProperties::default(),
+    };
+    let mut terminal = Terminal::live_with(Connect { will: Some(Box::new(will)), ..enhanced() }, bound());
+    terminal.session.support_order(true);
+    terminal.answer(|session, at, out| session.set_permissions(at, permissions(&[], &[]), out));
+    terminal.send(fresh());
+    let out = reauthenticated(&mut terminal, Ok(Grant { permissions: permissions(&[], &[]), ..grant() }));
+    assert_eq!(out, [Action::RenewWill(Box::new(cluster_proto::login::WillRight::Refused))]);
+    let out = terminal.answer(|session, _, out| session.handle_will_renewed(out));
+    assert!(matches!(sent(&out)[..], [Packet::Auth(_)]));
+}

@@ -143,7 +143,7 @@ async fn list(client: &mut Client) -> Result<admin::BridgesResponse, Failure> {
     let mut listed = client.call(Repeat::Read, admin::ListBridgesRequest {}, list).await?.ok_or_else(|| {
         Failure::Refused(
             "an import of sessions waits for the app's bridges, and this token may not list them: use a token with the scope \
-             admin in all apps, or --no-bridge-wait if the app has no bridge"
+             admin in all apps, or --no-bridge-wait to import without these checks"
                 .to_owned(),
         )
     })?;
