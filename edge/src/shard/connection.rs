@@ -36,8 +36,8 @@ pub(crate) struct Connection {
     pub(super) progress_ms: EdgeMs,
     /// Packets in `unread` wait until there is less output.
     pub(super) is_paused_by_output: bool,
-    /// Its last packets are read, whatever its rate and output.
-    pub(super) is_taken_over: bool,
+    /// It is taken over, and is read so many more times, whatever its rate and output.
+    pub(super) last_reads: Option<u8>,
     pub(super) published: Published,
     /// The terminal hears nothing any more: nothing is written, and the connection ends when everything it said is read.
     pub(super) write_failed: bool,
@@ -72,7 +72,9 @@ impl Connection {
     /// Whether the next packet may be taken.
     pub(super) fn may_decode(&self) -> bool {
         let is_paused = self.paused_until_ms().is_some() || self.is_output_full();
-        self.closing_until_ms.is_none() && (!is_paused || self.is_taken_over) && self.session.may_read()
+        self.closing_until_ms.is_none()
+            && (!is_paused || self.last_reads.is_some())
+            && self.session.may_read()
     }
 
     pub(super) fn is_output_full(&self) -> bool {

@@ -37,10 +37,10 @@ impl Shard {
             ToShard::WillRenewed(conn) => self.will_renewed(conn),
             ToShard::Recorded(conn, request) => self.recorded(conn, request),
             ToShard::Retained(conn, request, page) => self.retained(conn, request, page),
+            ToShard::Close(conn, CloseCause::Unbound(UnbindReason::TakenOver)) => {
+                self.take_over(conn.slot, conn.serial)
+            }
             ToShard::Close(conn, cause) => {
-                if cause == CloseCause::Unbound(UnbindReason::TakenOver) {
-                    self.hear_out(conn.slot, conn.serial);
-                }
                 if self.connection(conn.slot, conn.serial).is_some() {
                     self.with_session(conn.slot, |session, _, out| session.close(cause, out));
                 }

@@ -30,6 +30,9 @@ impl Shard {
     fn serve_one(&mut self, slot: u32) {
         let Some(connection) = self.connections.get_mut(slot as usize) else { return };
         let serial = connection.serial;
+        if connection.last_reads.is_some() && connection.session.is_live() {
+            return self.hear_out(slot, serial);
+        }
         if connection.is_paused_by_output && !connection.is_output_full() {
             connection.is_paused_by_output = false;
             self.read_on(slot);

@@ -241,7 +241,7 @@ impl Shard {
             is_behind: false,
             progress_ms: self.now_ms,
             is_paused_by_output: false,
-            is_taken_over: false,
+            last_reads: None,
             published: publishing::Published::default(),
             write_failed: false,
             outlived_link: false,

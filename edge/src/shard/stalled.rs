@@ -1,6 +1,7 @@
 //! Connections that do not move: their packets wait for the leader, or their terminal does not read.
 
 use bytes::BytesMut;
+use cluster_proto::link::UnbindReason;
 use fabric_core::mqtt::{CloseCause, Packet};
 
 use super::{READ_LEN, Shard};
@@ -11,7 +12,7 @@ const READ_AHEAD_MAX: usize = 4 * READ_LEN;
 /// A connection whose output is full is closed after so long without progress.
 const NO_PROGRESS_MS: u64 = 30_000;
 /// Reads of a connection that is taken over: more than the buffers of a socket hold.
-const LAST_READS_MAX: usize = 256;
+const LAST_READS_MAX: u8 = u8::MAX;
 const PINGREQ: [u8; 2] = [0xc0, 0];
 
 impl Shard {
@@ -56,22 +57,39 @@ impl Shard {
     }
 
     /// The terminal has connected again. What it sent here before takes effect first: that may end in a DISCONNECT.
+    /// A second order means that the next connection waits no longer.
+    pub(super) fn take_over(&mut self, slot: u32, serial: u64) {
+        let Some(connection) = self.connection(slot, serial) else { return };
+        let is_first = connection.last_reads.replace(LAST_READS_MAX).is_none();
+        connection.socket.ignore_readiness();
+        if is_first && self.with_session(slot, |session, at, out| session.hurry(at, out)) == Some(true) {
+            self.read_on(slot);
+            self.hear_out(slot, serial);
+        } else {
+            self.close_taken_over(slot, serial);
+        }
+    }
+
+    /// Reads once, so that other connections get their turn; closes the connection when nothing is left.
     pub(super) fn hear_out(&mut self, slot: u32, serial: u64) {
         let Some(connection) = self.connection(slot, serial) else { return };
-        connection.is_taken_over = true;
-        if self.with_session(slot, |session, at, out| session.hurry(at, out)) != Some(true) {
-            return;
+        let left =
+            connection.last_reads.and_then(|left| left.checked_sub(1)).filter(|_| connection.may_decode());
+        connection.last_reads = left.or(Some(0));
+        let before = self.stats.bytes_received;
+        let goes_on = left.is_some() && (self.read_once(slot, serial) || self.stats.bytes_received > before);
+        match self.connection(slot, serial) {
+            Some(connection) if goes_on => connection.call(),
+            _ => self.close_taken_over(slot, serial),
         }
-        self.read_on(slot);
-        for _ in 0..LAST_READS_MAX {
-            let Some(connection) = self.connection(slot, serial).filter(|it| it.may_decode()) else { break };
-            connection.socket.ignore_readiness();
-            let before = self.stats.bytes_received;
-            if !self.read_once(slot, serial) && self.stats.bytes_received == before {
-                break;
-            }
-        }
+    }
+
+    fn close_taken_over(&mut self, slot: u32, serial: u64) {
         self.show_run();
+        if self.connection(slot, serial).is_some() {
+            let cause = CloseCause::Unbound(UnbindReason::TakenOver);
+            self.with_session(slot, |session, _, out| session.close(cause, out));
+        }
     }
 }
 

@@ -23,8 +23,10 @@ use crate::mqtt::{
     retained::Asks,
 };
 
-/// Messages for the log that are read from a connection that is taken over. The rest is never acknowledged.
-const LAST_PUBLISHES_MAX: usize = 4_096;
+/// Messages for the log that are read from a connection that is taken over: half of what its edge may have uncommitted.
+const LAST_MESSAGES_MAX: usize = 32 * 1024;
+/// Of those, with QoS 1 or 2: each is compared with all before it. The rest is never acknowledged.
+const LAST_EXCHANGES_MAX: u16 = 4_096;
 
 /// A session whose CONNACK was sent. An idle one holds no heap memory but its subscriptions.
 #[derive(Debug)]
@@ -126,7 +128,9 @@ impl<M: MessageHandle> Live<M> {
     pub(super) fn may_read(&self, cx: &Context) -> bool {
         // Where the Receive Maximum is enforced, the packet that exceeds it has to be read.
         let most = usize::from(cx.config.receive_maximum) + usize::from(cx.enforces_receive_maximum());
-        let room = self.inbound.waiting() < if self.hurries { most.max(LAST_PUBLISHES_MAX) } else { most };
+        let has_last_room =
+            || self.inbound.waiting() < LAST_MESSAGES_MAX && self.inbound.used() < LAST_EXCHANGES_MAX;
+        let room = self.inbound.waiting() < most || (self.hurries && has_last_room());
         room && self.pending.len() < REQUESTS_MAX && self.put_off.is_none()
     }
 
