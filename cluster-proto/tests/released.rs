@@ -38,6 +38,7 @@ fn link() -> String {
         .with::<owner::IdSharing>()
         .with::<owner::Claimant>()
         .with::<owner::Registration>()
+        .with::<login::WillRight>()
         .with::<login::LoginAsk>()
         .with::<login::LoginAnswer>()
         .with::<link::FilterUse>()

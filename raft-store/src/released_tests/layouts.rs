@@ -91,6 +91,7 @@ fn commands() -> String {
         .with::<Claimant>()
         .with::<Owner>()
         .with::<Registration>()
+        .with::<cluster_proto::login::WillRight>()
         .with::<LoginChange>()
         .with::<FleetChange>()
         .with::<Witnessed>()
