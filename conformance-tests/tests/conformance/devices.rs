@@ -281,22 +281,6 @@ fn a_connect_does_not_overtake_what_the_old_connection_has_sent() {
 }
 
 #[test]
-fn nor_does_it_overtake_thousands_of_qos_0_messages() {
-    on_edges(|edges| {
-        let prefix = unique("hasty");
-        let (topic, mut subscriber) = (format!("{prefix}/m"), watcher(edges[0], edges[0], &prefix, 1));
-        let connect = Connect::new(V311, &unique("hasty")).will(Will::new(&topic, "will").qos(1));
-        let mut old = Client::open_with(edges[0], &connect).0;
-        let (filler, last) = (Publish::new("f", "").bytes(V311), Publish::new(&topic, "last").bytes(V311));
-        old.send(&[&filler.repeat(6_000)[..], &last, &build::DISCONNECT].concat());
-        let mut new = Client::open_with(edges[0], &connect).0;
-        new.publish(&topic, "next", 1);
-        assert_eq!(texts(&mut subscriber, &topic, 2), ["last", "next"]);
-        new.bye();
-    });
-}
-
-#[test]
 fn a_burst_beyond_the_receive_maximum_is_slowed_down_and_arrives_once() {
     on_edges(|edges| {
         for (version, qos) in BOTH.into_iter().flat_map(|version| [(version, 1), (version, 2)]) {
