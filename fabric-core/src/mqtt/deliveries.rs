@@ -69,8 +69,6 @@ pub(super) enum Origin {
         /// The terminal has published it.
         own: bool,
         matching: Matching,
-        /// It waits for the answer to a SUBSCRIBE that matches it. Then its id counts as its position does.
-        is_early: bool,
         /// Its size, in units of [`BLOCK_LEN`].
         blocks: u16,
     },
@@ -82,9 +80,15 @@ impl<M> Waiting<M> {
         self.queued.message.is_some()
     }
 
-    /// Whether it is a message without status that waits for the answer to a SUBSCRIBE.
+    /// Whether it is a message without status that waits for the answer to a SUBSCRIBE. Then its id counts as its position
+    /// does; that of the others counts 0.
     pub(super) fn is_early(&self) -> bool {
-        matches!(self.origin, Origin::Shown { is_early: true, .. })
+        matches!(self.origin, Origin::Shown { .. }) && self.queued.head.id().counter() != 0
+    }
+
+    /// It waits for no SUBSCRIBE any more.
+    pub(super) fn end_early(&mut self) {
+        self.queued.head = PushHead::new(PushId::retained(0), self.queued.head.expires_at_ms());
     }
 
     pub(super) fn share(&self) -> Option<TerminalNo> {

@@ -169,7 +169,7 @@ impl<M: MessageHandle> Session<M> {
         let position = if is_early { after.counter() } else { 0 };
         let head = PushHead::new(PushId::retained(position), expires_at_ms.unwrap_or(EdgeMs::NEVER));
         let blocks = u16::try_from(message.message().size().div_ceil(BLOCK_LEN)).unwrap_or(u16::MAX);
-        let origin = Origin::Shown { own, matching, is_early, blocks };
+        let origin = Origin::Shown { own, matching, blocks };
         let queued = Queued::new(head, Some(message.clone()));
         let waiting = Waiting { queued, qos: Qos::AtMostOnce, packet_id: None, origin };
         live.deliveries.put_after(after, live.no.is_some(), waiting);

@@ -53,24 +53,27 @@ impl<M: MessageHandle> Live<M> {
         adding.end_announcement(out);
         let Self { deliveries, subscriptions, pending, no, .. } = self;
         deliveries.retain_early(no.is_some(), |waiting| {
-            let Origin::Shown { own, matching, is_early, .. } = &mut waiting.origin else { return None };
+            let Origin::Shown { own, matching, .. } = &mut waiting.origin else { return None };
             let message = waiting.queued.message.as_ref()?.message();
             let after =
                 PushId::new(committed.unwrap_or_default().partition(), waiting.queued.head.id().counter());
             let is_later = committed.is_some_and(|committed| committed < after);
             let own = *own || is_own(message, *no);
-            *is_early = pending.iter().any(|pending| pending.matches(&message.topic));
+            let is_early = pending.iter().any(|pending| pending.matches(&message.topic));
             match matching {
                 Matching::Pending if is_later && subscriptions.wants(message, own) => {
                     *matching = Matching::Any
                 }
-                Matching::Pending if !*is_early => return None,
+                Matching::Pending if !is_early => return None,
                 Matching::BestEffort if is_later && subscriptions.wants_with_status(message, own) => {
                     return None;
                 }
                 // It is shown although a replicated subscription matches by now.
-                Matching::BestEffort if !*is_early => *matching = Matching::Any,
+                Matching::BestEffort if !is_early => *matching = Matching::Any,
                 _ => {}
+            }
+            if !is_early {
+                waiting.end_early();
             }
             Some(after)
         });
