@@ -7,7 +7,7 @@
 //! Messages with QoS 1 and 2 reach subscribers through the log, those with QoS 0 directly. So a QoS 0 message takes the log
 //! too while it could overtake one in the log: see [`super::sequence`].
 
-use cluster_proto::{Message, PushKind};
+use cluster_proto::{Message, PushId, PushKind};
 
 use super::{
     Context, Live, Session,
@@ -16,6 +16,7 @@ use super::{
 use crate::mqtt::{
     action::{Action, MessageHandle, Moment},
     deliveries::{Origin, Waiting},
+    held::is_own,
     packet::{Publish, Subscribe, Unsubscribe},
     reason::CloseCause,
 };
@@ -128,14 +129,23 @@ impl<M: MessageHandle> Live<M> {
         }
     }
 
+    /// The places in the queue of pushes that may come from subscriptions which took effect after the push `committed`, and
+    /// are not held yet. An earlier push keeps the QoS of the subscription that brought it.
+    pub(super) fn places_to_decide(&self, committed: PushId) -> Vec<usize> {
+        let is_of_older = |waiting: &Waiting<M>| {
+            let message = waiting.queued.message.as_ref().map(M::message);
+            waiting.queued.head.id() <= committed
+                && message.is_some_and(|it| self.subscriptions.wants_with_status(it, is_own(it, self.no)))
+        };
+        let places = self.deliveries.queue.iter().enumerate();
+        places.filter(|(_, it)| is_undecided(it) && !is_of_older(it)).map(|(place, _)| place).collect()
+    }
+
     /// Subscriptions came into effect: what waited for them gets the QoS they grant ([MQTT-3.8.4-8]).
-    pub(super) fn decide_again(&mut self) {
-        for place in 0..self.deliveries.queue.len() {
-            let waiting = &self.deliveries.queue[place];
-            if is_undecided(waiting) {
-                self.deliveries.queue[place] = self.waiting(waiting.queued.clone());
-                self.deliveries.unbegun = true;
-            }
+    pub(super) fn decide_again(&mut self, places: Vec<usize>) {
+        for place in places {
+            self.deliveries.queue[place] = self.waiting(self.deliveries.queue[place].queued.clone());
+            self.deliveries.unbegun = true;
         }
     }
 }

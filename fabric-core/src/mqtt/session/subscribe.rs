@@ -213,11 +213,10 @@ impl<M: MessageHandle> Live<M> {
         let after = result.as_ref().ok().map(|changed| changed.after);
         match result {
             Ok(changed) => {
+                let undecided = pending.adding().map(|_| self.places_to_decide(changed.after));
                 self.apply(&pending.change, changed.index, out);
                 self.adopt(changed);
-                if pending.adding().is_some() {
-                    self.decide_again();
-                }
+                self.decide_again(undecided.unwrap_or_default());
                 // The rules may have changed while the leader was asked.
                 let is_forbidden = |held: &Held| {
                     cx.grant.as_ref().is_some_and(|grant| !grant.permissions.may_subscribe(held.plain()))
