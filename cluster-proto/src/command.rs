@@ -390,6 +390,8 @@ pub enum CommandBody {
     Restoration(RestorationChange),
     /// Gives a QoS 0 message a position among the pushes, and keeps it if it is retained. It has no status.
     Relay {
+        /// Who published it.
+        publisher: TerminalId,
         /// As published.
         message: Message,
         /// Milliseconds to live; absent: for ever.

@@ -1,8 +1,8 @@
 //! What the leader has for one edge, until the link has carried it.
 
 use cluster_proto::{
-    Level, PushId,
-    link::{Committed, Deliver, LeaderControl, Published, SessionReply, Transient},
+    Level,
+    link::{Committed, Deliver, LeaderControl, Order, Published, SessionReply, Transient},
 };
 use tokio::sync::mpsc;
 
@@ -34,12 +34,12 @@ pub(crate) struct LinkSender {
 
 impl LinkSender {
     /// Queues a QoS 0 message, among the deliveries if the edge takes it there. Returns whether there was room.
-    pub(crate) fn relay(&self, transient: Transient, after: PushId) -> bool {
+    pub(crate) fn relay(&self, transient: Transient, order: Order) -> bool {
         if self.caller.level < Level::RECOVERY {
             return self.transient.try_send(transient).is_ok();
         }
         DELIVER_QUEUE_MAX - self.deliver.capacity() < TRANSIENT_AMONG_DELIVERIES_MAX
-            && self.deliver.try_send(Deliver::Transient(after, transient)).is_ok()
+            && self.deliver.try_send(Deliver::Transient(order, transient)).is_ok()
     }
 }
 

@@ -10,7 +10,7 @@ use cluster_proto::{
     AppId, EdgeMs, Epoch, Message, Outcome, PushHead, PushId, TerminalId, TerminalNo, TerminalSet, Will,
     last_connection::Peer,
     link::{
-        After, AppReceipts, Bound, ExchangeStep, FilterUse, Inbound, PublishOutcome, RefuseReason,
+        After, AppReceipts, Bound, ExchangeStep, FilterUse, Inbound, Order, PublishOutcome, RefuseReason,
         RetainedAsk, RetainedLeft, RetainedRest, SharedInFlight, Subscription, Unacknowledged, WillFate,
         WillRenewal,
     },
@@ -54,7 +54,7 @@ pub(crate) enum ToShard {
     /// The answer to [`ToHub::Publish`], [`ToHub::AppReceipts`] and [`ToHub::PubRel`].
     Published(ConnId, RequestNo, Result<PublishOutcome, RefuseReason>),
     /// The answer to [`ToHub::Relay`]: every shard has been sent the pushes up to this one.
-    Relayed(ConnId, RequestNo, PushId),
+    Relayed(ConnId, RequestNo, Order),
     /// The answer to [`ToHub::Step`]: it is committed.
     Recorded(ConnId, RequestNo),
     /// The answer to [`ToHub::Retained`].
@@ -100,8 +100,7 @@ pub(crate) enum ToShard {
 pub(crate) struct Untracked {
     pub(crate) message: Outgoing,
     pub(crate) expires_at_ms: Option<EdgeMs>,
-    /// The last push that it must not overtake; 0 if its publisher has sent nothing through the log.
-    pub(crate) after: PushId,
+    pub(crate) order: Order,
 }
 
 /// Why terminals are sent away.

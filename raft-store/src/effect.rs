@@ -49,6 +49,8 @@ pub enum Effect {
 pub struct RelayedMessage {
     /// The push id that it has used up.
     pub position: PushId,
+    /// Who published it.
+    pub publisher: TerminalId,
     /// What to relay.
     pub message: Message,
     /// Absent: never.
@@ -74,4 +76,6 @@ pub struct AcceptedPush {
     pub marked: TerminalSet,
     /// There are older ones with its collapse key to be replaced.
     pub collapses: bool,
+    /// The terminal whose will it is. Not stored, so absent in a push that is read from the tables.
+    pub will_of: Option<TerminalId>,
 }

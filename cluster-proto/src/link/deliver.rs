@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Published, SessionReply, SharedInFlight, Transient, UnbindReason};
+use super::{Order, Published, SessionReply, SharedInFlight, Transient, UnbindReason};
 use crate::{
     AppId, Epoch, LeaderMs, Message, PushHead, PushId, Qos, TerminalId, TerminalNo, TerminalSet,
     login::{Logins, OptionsByStep},
@@ -51,12 +51,11 @@ pub enum Deliver {
     Revoke(AppId, Option<TerminalId>, u64),
     /// The same for a [`super::LeaderControl::Unbind`]; only that one is answered. From [`crate::Level::RECOVERY`] on.
     Close(AppId, TerminalId, Epoch, UnbindReason),
-    /// A QoS 0 message, which must not overtake pushes up to this id; 0 if it may overtake any. From
-    /// [`crate::Level::RECOVERY`] on, when the leader no longer uses the transient stream.
-    Transient(PushId, Transient),
-    /// The answer to [`super::PublishBody::Relay`], behind all pushes up to this id. An error says that the message was
-    /// relayed, but not retained. From [`crate::Level::RECOVERY`] on.
-    Relayed(PushId, Published),
+    /// A QoS 0 message. From [`crate::Level::RECOVERY`] on, when the leader no longer uses the transient stream.
+    Transient(Order, Transient),
+    /// The answer to [`super::PublishBody::Relay`], behind all pushes up to its position. An error says that the message
+    /// was relayed, but not retained. From [`crate::Level::RECOVERY`] on.
+    Relayed(Order, Published),
     /// A page of retained messages that was read, or a change of subscriptions that took effect, after this push and
     /// before the next. From [`crate::Level::RECOVERY`] on.
     Reply(PushId, SessionReply),

@@ -217,21 +217,45 @@ pub struct Transient {
     pub ttl_ms: Option<u64>,
     /// Leader to edge: not for every subscriber there, but for these members of shares.
     pub members: Option<Vec<TerminalNo>>,
-    /// An encoded [`Message`]. On the way to the leader, from [`crate::Level::RECOVERY`] on, see [`Self::append_position`].
+    /// An encoded [`Message`]. On the way to the leader, from [`crate::Level::RECOVERY`] on, see [`Self::append_order`].
     pub body: Bytes,
 }
 
+/// Where a QoS 0 message stands among the pushes. Both are 0 while its publisher has not used the log.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Order {
+    /// It was published at this position or later, so a subscription committed before that gets it.
+    pub position: PushId,
+    /// The last push that it must not overtake. Not above `position`.
+    pub after: PushId,
+}
+
+impl Order {
+    /// Behind everything up to `position`.
+    pub fn behind(position: PushId) -> Self {
+        Self { position, after: position }
+    }
+
+    /// Whether it has a position.
+    #[inline]
+    pub fn is_set(self) -> bool {
+        self.position != PushId(0)
+    }
+}
+
 impl Transient {
-    /// Appends to an encoded message the id of the last push that it must not overtake.
-    pub fn append_position(body: &mut Vec<u8>, after: PushId) {
+    /// Appends the order to an encoded message.
+    pub fn append_order(body: &mut Vec<u8>, Order { position, after }: Order) {
+        body.extend_from_slice(&position.0.to_be_bytes());
         body.extend_from_slice(&after.0.to_be_bytes());
     }
 
-    /// The reverse of [`Self::append_position`]. `None`: the body is too short.
-    pub fn take_position(&mut self) -> Option<PushId> {
-        let (message, after) = self.body.split_last_chunk()?;
-        let (len, after) = (message.len(), PushId(u64::from_be_bytes(*after)));
-        self.body.truncate(len);
-        Some(after)
+    /// The reverse of [`Self::append_order`]. `None`: the body is too short.
+    pub fn take_order(&mut self) -> Option<Order> {
+        let (rest, after) = self.body.split_last_chunk()?;
+        let (message, position) = rest.split_last_chunk()?;
+        let [position, after] = [position, after].map(|bytes| PushId(u64::from_be_bytes(*bytes)));
+        self.body.truncate(message.len());
+        Some(Order { position, after })
     }
 }

@@ -3,6 +3,7 @@
 use conformance_tests::{
     build::{Publish, Will},
     packet::PUBACK,
+    property::{self, id},
 };
 
 use super::*;
@@ -40,6 +41,62 @@ fn what_a_paused_edge_reads_late_does_not_follow_the_will_and_the_next_connectio
     old.raw_until_closed();
     site.open(EDGE, &site.terminal("last")).publish("state", "end", 1);
     assert_eq!(watcher.texts_until("end"), ["death", "birth"]);
+}
+
+/// A subscriber with a full window, for which the pushes `1` and `2` wait.
+fn stalled(site: &Site, filter: &str) -> (Client, conformance_tests::packet::Publish) {
+    let mut subscriber = site.open(EDGE, &site.terminal("slow").with(property::two(id::RECEIVE_MAXIMUM, 1)));
+    subscriber.subscribe(filter, 1);
+    let mut other = site.open(EDGE + 1, &site.terminal("other"));
+    other.publish("jobs/a", "0", 1);
+    other.publish("jobs/a", "1", 1);
+    other.retain("jobs/b", "2", 1);
+    let first = subscriber.message();
+    (subscriber, first)
+}
+
+#[test]
+fn a_client_that_sends_only_qos_0_does_not_wait_behind_the_pushes_of_others() {
+    for filter in ["jobs/#", "$share/g/jobs/#"] {
+        let site = Site::with_edges(2);
+        let (mut subscriber, _) = stalled(&site, filter);
+        let connect = site.terminal("sensor").lasting().will(Will::new("jobs/will", "gone"));
+        let mut sensor = site.open(EDGE + 1, &connect);
+        for (n, retain) in [false, false, true, false].into_iter().enumerate() {
+            let message = Publish::new("jobs/sensor", &n.to_string());
+            sensor.send(&if retain { message.retain() } else { message }.bytes(V5));
+            assert_eq!(subscriber.message().text(), n.to_string(), "{filter}");
+        }
+    }
+}
+
+#[test]
+fn a_retained_value_waits_for_the_one_it_replaces_and_so_do_later_messages_of_its_publisher() {
+    let site = Site::with_edges(2);
+    let (mut subscriber, first) = stalled(&site, "jobs/#");
+    let mut sensor = site.open(EDGE + 1, &site.terminal("sensor"));
+    sensor.retain("jobs/b", "3", 0);
+    // Returns after the message before it has been relayed.
+    sensor.subscribe("jobs/b", 1);
+    sensor.publish("jobs/a", "4", 0);
+    site.open(EDGE + 1, &site.terminal("third")).retain("jobs/b", "5", 0);
+    subscriber.acknowledge(&first);
+    let mut texts: Vec<_> = (0..5).map(|_| subscriber.take().text()).collect();
+    texts[3..].sort();
+    assert_eq!(texts, ["1", "2", "3", "4", "5"]);
+}
+
+#[test]
+fn a_will_that_waits_for_a_slow_subscriber_precedes_the_qos_0_of_the_next_connection() {
+    let site = Site::with_edges(2);
+    let (mut subscriber, first) = stalled(&site, "jobs/#");
+    let connect = site.terminal("node").will(Will::new("jobs/node", "death").qos(1));
+    let _old = site.open(EDGE, &connect);
+    let mut new = site.open(EDGE + 1, &connect);
+    new.publish("jobs/node", "birth", 0);
+    new.publish("other", "committed", 1);
+    subscriber.acknowledge(&first);
+    assert_eq!(subscriber.texts_until("birth"), ["1", "2", "death"]);
 }
 
 #[test]

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use cluster_proto::{
     LeaderMs, Level, Message, NodeId, PushId, Qos, TerminalSet,
     limits::{INLINE_PAYLOAD_LEN_MAX, SMALL_AUDIENCE_MAX},
-    link::{Deliver, PushDelivery, SessionReply, Timing},
+    link::{Deliver, Published, PushDelivery, SessionReply, Timing},
 };
 use fabric_core::link::Handed;
 use raft_store::effect::{AcceptedPush, RelayedMessage};
@@ -16,6 +16,7 @@ use super::{
     edges::Edges,
     event::LinkId,
     flight::Flight,
+    precedence::{Precedence, Slot},
     relay::Relay,
     withheld::{Offer, Withheld},
 };
@@ -34,6 +35,7 @@ pub(super) struct Dispatch {
     /// What is sent when dispatch has passed a push, and before the next; by that push. Bounded by what edges may have
     /// under way in their lanes and as requests.
     following: VecDeque<(PushId, Following)>,
+    pub(super) precedence: Precedence,
 }
 
 /// What has a position among the pushes, and is in no table.
@@ -41,18 +43,37 @@ pub(super) struct Dispatch {
 enum Following {
     Frame(LinkId, Box<Deliver>),
     Relayed(Box<RelayedMessage>),
+    /// The answer to a QoS 0 message of this publisher.
+    Answer(LinkId, Slot, Published),
     /// A push that only best-effort subscribers get.
     Shown(Box<AcceptedPush>),
 }
 
 impl Dispatch {
     pub(super) fn after(last: PushId) -> Self {
-        Self { last, waits: false, rescan_mark: last, following: VecDeque::new() }
+        Self {
+            last,
+            waits: false,
+            rescan_mark: last,
+            following: VecDeque::new(),
+            precedence: Precedence::after(last),
+        }
     }
 
     /// Sends a frame right behind `push`: see [`Dispatcher::send_due`].
     pub(super) fn send_after(&mut self, push: PushId, link: LinkId, frame: Deliver) {
         self.follow(push, Following::Frame(link, Box::new(frame)));
+    }
+
+    /// Answers a QoS 0 message right behind its position.
+    pub(super) fn answer_relay(
+        &mut self,
+        position: PushId,
+        link: LinkId,
+        publisher: Slot,
+        answer: Published,
+    ) {
+        self.follow(position, Following::Answer(link, publisher, answer));
     }
 
     /// Sends a reply right behind `push`, or at once to an edge that takes none among its deliveries.
@@ -99,6 +120,7 @@ pub(super) struct Dispatcher<'a> {
 
 impl Dispatcher<'_> {
     pub(super) fn accepted(&mut self, push: &AcceptedPush) {
+        self.state.precedence.accepted(push);
         if self.cx.is_delivery_paused {
             return; // a rescan finds it
         }
@@ -134,11 +156,17 @@ impl Dispatcher<'_> {
     }
 
     fn send_upto(&mut self, push: PushId) {
-        while let Some((_, following)) = self.state.following.pop_front_if(|(after, _)| *after <= push) {
+        while let Some((after, following)) = self.state.following.pop_front_if(|(after, _)| *after <= push) {
             match following {
                 Following::Frame(link, frame) => self.cx.out.deliver(link, *frame),
                 Following::Relayed(relayed) => {
-                    self.relay.relay_logged(self.cx, self.flight.roster, self.flight.shares, &relayed);
+                    let publisher = Slot::of_publisher(relayed.message.app, &relayed.publisher);
+                    let order = self.state.precedence.order_of(publisher, &relayed.message, relayed.position);
+                    self.relay.relay_logged(self.cx, self.flight.roster, self.flight.shares, &relayed, order);
+                }
+                Following::Answer(link, publisher, answer) => {
+                    let order = self.state.precedence.order_of_next(publisher, after);
+                    self.cx.out.deliver(link, Deliver::Relayed(order, answer));
                 }
                 Following::Shown(push) => {
                     for (node, targets) in self.targets_by_edge(&push) {
@@ -172,7 +200,10 @@ impl Dispatcher<'_> {
     fn rescan_until(&mut self, last: PushId) {
         while self.state.last < last && !self.state.waits && !self.cx.is_delivery_paused {
             let (pushes, looked_upto) = self.cx.tables.accepted_after(self.state.last, last, RESCAN_MAX);
-            pushes.iter().for_each(|push| self.dispatch(push));
+            for push in &pushes {
+                self.state.precedence.rescanned(push.head.id());
+                self.dispatch(push);
+            }
             if !self.state.waits {
                 // What is not in the tables had no audience, or is purged already.
                 self.state.last = self.state.last.max(looked_upto);
@@ -314,6 +345,7 @@ pub(super) fn send_again(
         shown: false,
         marked: cx.tables.marked(push),
         collapses: false,
+        will_of: None,
     };
     let dispatching = cx.timings.begin(cx.now.wall_ms, &again);
     // The edge may well have the payload cached; it asks if not. Best-effort subscribers were shown it once.

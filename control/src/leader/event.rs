@@ -6,8 +6,8 @@ use cluster_proto::{
     AppId, Level, NodeId, PushId, TerminalId, TerminalNo, TerminalSet,
     audit::Act,
     link::{
-        Committed, Deliver, EdgeControl, Hello, LeaderControl, Publish, Published, Receipts, SessionReply,
-        SessionRequest, Transient, UnbindReason,
+        Committed, Deliver, EdgeControl, Hello, LeaderControl, Order, Publish, Published, Receipts,
+        SessionReply, SessionRequest, Transient, UnbindReason,
     },
 };
 use raft_store::{
@@ -61,7 +61,7 @@ pub(crate) enum Event {
     /// A frame on its receipts stream.
     Receipts(LinkId, Receipts),
     /// A frame on its transient stream, and the last push that it must not overtake.
-    Transient(LinkId, Transient, PushId),
+    Transient(LinkId, Transient, Order),
     /// The link is gone.
     LinkClosed(LinkId),
     /// A push was applied.
@@ -150,7 +150,7 @@ pub(crate) enum Action {
     /// Send on a deliver stream.
     Deliver(LinkId, Deliver),
     /// Send as [`Deliver::Transient`], or to an older edge on its transient stream; dropped when that is full (QoS 0).
-    Transient(LinkId, Transient, PushId),
+    Transient(LinkId, Transient, Order),
     /// Propose, in the order of these actions; the answer comes back as [`Event::Applied`].
     Propose(Token, Box<Command>),
     /// Close the link: the edge will resume.

@@ -7,8 +7,8 @@ use cluster_proto::{
     command::{AcceptPush, EventChange, Holder, PushOptions},
     event::Witnessed,
     link::{
-        Committed, Deliver, Lane, LeaderControl, Origin, Publish, PublishBody, PublishOutcome, Published,
-        Receipts, RefuseReason, Subscribe, Unsubscribe,
+        Committed, Lane, LeaderControl, Origin, Publish, PublishBody, PublishOutcome, Published, Receipts,
+        RefuseReason, Subscribe, Unsubscribe,
     },
 };
 use raft_store::{Applied, Command, CommandBody, Refusal, Tables};
@@ -21,6 +21,7 @@ use super::{
     events::Chosen,
     flight::Flight,
     output::{Change, Publishing, Waiting},
+    precedence::{Precedence, Slot},
     quotas::AppQuotas,
     relay::Relay,
     roster::Roster,
@@ -148,7 +149,7 @@ impl Lanes {
         &self,
         cx: &mut Context,
         roster: &Roster,
-        quotas: &mut AppQuotas,
+        (quotas, precedence): (&mut AppQuotas, &mut Precedence),
         default_ttl_ms: u64,
         link: LinkId,
         publish: Publish,
@@ -159,10 +160,7 @@ impl Lanes {
             true => Some(RefuseReason::Stale),
             false => self.refuses(cx.now, quotas, &body),
         };
-        let topic = match &body {
-            PublishBody::Push { message, .. } => Some((message.app, message.topic.as_str().into())),
-            _ => None,
-        };
+        let publishing = begin_publishing(precedence, (link, seq), &terminal, &body, refused);
         let body = match body {
             // Its number is used up, so that the lane has no gap.
             _ if refused.is_some() => CommandBody::Nothing,
@@ -185,7 +183,7 @@ impl Lanes {
             PublishBody::Retain { message, ttl_ms } => CommandBody::Retain { message, ttl_ms },
             PublishBody::Relay { message, ttl_ms } => {
                 let is_over_rate = is_stored(&message) && quotas.admit(message.app, cx.now.mono_ms).is_err();
-                CommandBody::Relay { message, ttl_ms, is_over_rate }
+                CommandBody::Relay { publisher: terminal, message, ttl_ms, is_over_rate }
             }
             PublishBody::RenewWill(renewal) => CommandBody::RenewWill(renewal),
             PublishBody::Mark => CommandBody::Mark,
@@ -196,10 +194,7 @@ impl Lanes {
             PublishBody::AppReceipts(receipts) => CommandBody::RecordAppReceipts(receipts),
             PublishBody::Event(seen) => CommandBody::Events(EventChange::Record(terminal, seen)),
         };
-        cx.out.propose(
-            Command { origin: Some(origin), body },
-            Waiting::Published(Publishing { link, seq, refused, topic }),
-        );
+        cx.out.propose(Command { origin: Some(origin), body }, Waiting::Published(publishing));
     }
 
     /// Why this is not proposed: the disk is nearly full, or its app publishes faster than it may. What only frees
@@ -233,6 +228,25 @@ impl Lanes {
     }
 }
 
+fn begin_publishing(
+    precedence: &mut Precedence,
+    (link, seq): (LinkId, u64),
+    terminal: &TerminalId,
+    body: &PublishBody,
+    refused: Option<RefuseReason>,
+) -> Publishing {
+    let (publisher, topic) = match body {
+        PublishBody::Push { message, .. } => {
+            let publisher = Slot::of_publisher(message.app, terminal);
+            precedence.proposed(publisher);
+            (Some(publisher), Some((message.app, message.topic.as_str().into())))
+        }
+        PublishBody::Relay { message, .. } => (Some(Slot::of_publisher(message.app, terminal)), None),
+        _ => (None, None),
+    };
+    Publishing { link, seq, refused, topic, publisher }
+}
+
 fn is_stored(message: &Message) -> bool {
     message.retain && !message.payload.is_empty()
 }
@@ -261,10 +275,21 @@ pub(super) fn published(
     publishing: Publishing,
     result: Answer,
 ) {
-    let Publishing { link, seq, refused, topic } = publishing;
-    if let Ok(Applied::Relayed { position, is_refused }) = result {
-        let result = if is_refused { Err(RefuseReason::Quota) } else { Ok(PublishOutcome::Accepted) };
-        return dispatch.send_after(position, link, Deliver::Relayed(position, Published { seq, result }));
+    let Publishing { link, seq, refused, topic, publisher } = publishing;
+    match (publisher, &result) {
+        (Some(publisher), &Ok(Applied::Relayed { position, is_refused })) => {
+            let result = if is_refused { Err(RefuseReason::Quota) } else { Ok(PublishOutcome::Accepted) };
+            return dispatch.answer_relay(position, link, publisher, Published { seq, result });
+        }
+        (Some(publisher), &Ok(Applied::Accepted { push, .. })) => {
+            dispatch.precedence.answered(publisher, push)
+        }
+        (Some(publisher), _) if topic.is_some() => {
+            dispatch.precedence.answered(publisher, cx.tables.applied().last_push);
+        }
+        // Without a position, the edge puts the next QoS 0 messages behind all pushes that it has seen.
+        (Some(publisher), _) => dispatch.precedence.raise(publisher, cx.tables.applied().last_push),
+        (None, _) => {}
     }
     // Asked now, as by dispatch: a filter that was subscribed to just before may have come behind the PUBLISH.
     let is_shown = || topic.as_ref().is_some_and(|(app, topic)| relay.showing(*app, topic).next().is_some());

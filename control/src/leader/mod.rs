@@ -42,6 +42,7 @@ mod output;
 mod owners;
 mod pace;
 mod postponed;
+mod precedence;
 mod pull;
 mod quotas;
 mod recall;
@@ -51,7 +52,7 @@ mod rival;
 mod roster;
 mod seen;
 mod settle;
-mod share_followers;
+mod share_queues;
 mod shares;
 #[cfg(test)]
 mod tests;
@@ -63,7 +64,7 @@ mod withheld;
 
 use cluster_proto::{
     Incarnation, Level, NodeId, PushId,
-    link::{EdgeControl, SessionReply, SessionReplyBody, SessionRequest, SessionRequestBody},
+    link::{EdgeControl, Publish, SessionReply, SessionReplyBody, SessionRequest, SessionRequestBody},
 };
 use fabric_core::link::Handed;
 use raft_store::Tables;
@@ -167,14 +168,10 @@ impl Leader {
             Event::Opened(link, caller, hello) => self.hello(Process { link, caller, hello, version: None }),
             Event::Control(link, frame) => self.control(link, frame),
             Event::Session(link, request) => self.session(link, request),
-            Event::Publish(link, publish) => {
-                self.lanes.chosen.follow(cx, edges.welcome_links());
-                let ttl_ms = self.cluster.publish_ttl(cx);
-                self.lanes.publish(cx, &self.roster, &mut self.quotas, ttl_ms, link, publish);
-            }
+            Event::Publish(link, publish) => self.publish(link, publish),
             Event::Receipts(link, receipts) => lanes::receipts(cx, edges, link, receipts),
-            Event::Transient(link, transient, after) => {
-                self.relay.relay(cx, &self.roster, &mut self.shares, link, (transient, after));
+            Event::Transient(link, transient, order) => {
+                self.relay.relay(cx, &self.roster, &mut self.shares, link, (transient, order));
             }
             Event::LinkClosed(link) => self.link_closed(link),
             Event::Accepted(push) => self.dispatcher().accepted(&push),
@@ -332,6 +329,14 @@ impl Leader {
             }
             SessionRequestBody::Login(ask) => admission::ask(cx, roster, link, request, *ask),
         }
+    }
+
+    fn publish(&mut self, link: LinkId, publish: Publish) {
+        let (cx, edges) = (&mut self.cx, &self.roster.edges);
+        self.lanes.chosen.follow(cx, edges.welcome_links());
+        let ttl_ms = self.cluster.publish_ttl(cx);
+        let precedence = &mut self.dispatch.precedence;
+        self.lanes.publish(cx, &self.roster, (&mut self.quotas, precedence), ttl_ms, link, publish);
     }
 
     fn applied(&mut self, token: Token, result: Answer) {

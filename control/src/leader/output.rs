@@ -12,6 +12,7 @@ use tokio::sync::oneshot;
 use super::{
     chores::Chore,
     event::{Action, Answer, LinkId, Token},
+    precedence::Slot,
 };
 
 /// What waits for a proposal.
@@ -83,6 +84,8 @@ pub(super) struct Publishing {
     pub(super) refused: Option<RefuseReason>,
     /// Of a push.
     pub(super) topic: Option<(AppId, Box<str>)>,
+    /// Of a push, or a QoS 0 message.
+    pub(super) publisher: Option<Slot>,
 }
 
 #[derive(Debug, Default)]

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use cluster_proto::{
-    AppId, Level, NodeId, PushId,
-    link::{Deliver, FilterDelta, FilterUse, LeaderControl, Transient},
+    AppId, Level, NodeId,
+    link::{Deliver, FilterDelta, FilterUse, LeaderControl, Order, Transient},
 };
 use fabric_core::link::EdgeFilters;
 use raft_store::effect::RelayedMessage;
@@ -71,7 +71,7 @@ impl Relay {
         roster: &Roster,
         shares: &mut Shares,
         from: LinkId,
-        (mut transient, after): (Transient, PushId),
+        (mut transient, order): (Transient, Order),
     ) {
         transient.members = None; // the leader chooses
         if roster.edges.on(from).is_none() {
@@ -80,10 +80,10 @@ impl Relay {
         for node in self.filters.matching(transient.app, &transient.topic, FilterUse::Any) {
             let link = roster.edges.link(node);
             if let Some(link) = link.filter(|_| node != transient.origin) {
-                cx.out.push(Action::Transient(link, transient.clone(), after));
+                cx.out.push(Action::Transient(link, transient.clone(), order));
             }
         }
-        shares.relay(cx, roster, &transient, after);
+        shares.relay(cx, roster, &transient, order);
     }
 
     /// A QoS 0 message from the log also goes to the edge that it came from. It may be the last value of its topic, so it
@@ -94,8 +94,9 @@ impl Relay {
         roster: &Roster,
         shares: &mut Shares,
         relayed: &RelayedMessage,
+        order: Order,
     ) {
-        let RelayedMessage { position, ref message, expires_at_ms } = *relayed;
+        let RelayedMessage { ref message, expires_at_ms, .. } = *relayed;
         let body = match cluster_proto::codec::encode_value(message) {
             Ok(body) => body.into(),
             Err(error) => return tracing::warn!("a QoS 0 message cannot be relayed: {error}"),
@@ -107,10 +108,10 @@ impl Relay {
             let Some(edge) = roster.edges.get(node) else { continue };
             let Some(link) = edge.live_link() else { continue };
             cx.out.push(match edge.speaks(Level::RECOVERY) {
-                true => Action::Deliver(link, Deliver::Transient(position, transient.clone())),
-                false => Action::Transient(link, transient.clone(), position),
+                true => Action::Deliver(link, Deliver::Transient(order, transient.clone())),
+                false => Action::Transient(link, transient.clone(), order),
             });
         }
-        shares.relay(cx, roster, &transient, position);
+        shares.relay(cx, roster, &transient, order);
     }
 }

@@ -8,7 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use cluster_proto::{
     DropReason, Message, NodeId, Outcome, PushId, Qos, TerminalNo, TerminalSet,
     limits::INLINE_PAYLOAD_LEN_MAX,
-    link::{Deliver, OutboundStage, Receipt, Receipts, SharedDelivery, SharedInFlight, Step, Transient},
+    link::{
+        Deliver, Order, OutboundStage, Receipt, Receipts, SharedDelivery, SharedInFlight, Step, Transient,
+    },
 };
 use fabric_core::link::{
     Handed, ShareTurns,
@@ -22,7 +24,7 @@ use super::{
     event::{Action, LinkId, Now},
     output::Waiting,
     roster::Roster,
-    share_followers::{Follower, Followers},
+    share_queues::{Queued, ShareQueues},
     withheld::Offer,
 };
 
@@ -46,7 +48,7 @@ pub(super) struct Shares {
     turns: ShareTurns,
     /// Members whose connection ended, and who hold something.
     leaving: BTreeMap<TerminalNo, Leaving>,
-    followers: Followers,
+    queues: ShareQueues,
 }
 
 impl Shares {
@@ -84,7 +86,7 @@ impl Shares {
     pub(super) fn serve(&mut self, cx: &mut Context, roster: &Roster, handed: &mut Handed, offer: Offer<'_>) {
         for share in self.turns.take_ready() {
             self.serve_share(cx, roster, handed, offer, share);
-            self.send_followers(cx, roster, share, PushId(0));
+            self.send_queued(cx, roster, share, PushId(0));
         }
     }
 
@@ -133,7 +135,7 @@ impl Shares {
         share: TerminalNo,
         row: &OwedRow,
     ) {
-        self.send_followers(cx, roster, share, row.head.id());
+        self.send_queued(cx, roster, share, row.head.id());
         if let Some(given) = self.turns.give(share, row.head.id()) {
             self.send(cx, roster, handed, delivery(share, row, given), None);
         }
@@ -178,15 +180,15 @@ impl Shares {
         cx.out.deliver(link, Deliver::Shared(delivery));
     }
 
-    /// A QoS 0 message goes to one live member of each share it matches, behind the share's pushes up to `after`.
-    pub(super) fn relay(&mut self, cx: &mut Context, roster: &Roster, transient: &Transient, after: PushId) {
+    /// A QoS 0 message goes to one live member of each share it matches, behind the share's pushes that it follows.
+    pub(super) fn relay(&mut self, cx: &mut Context, roster: &Roster, transient: &Transient, order: Order) {
         let mut members: BTreeMap<LinkId, Vec<TerminalNo>> = BTreeMap::new();
         for share in cx.tables.shares_matching(transient.app, &transient.topic) {
-            if self.turns.has_backlog(share, after)
-                || self.followers.first(share).is_some_and(|it| it <= after)
+            if self.turns.has_backlog(share, order.after)
+                || self.queues.first(share).is_some_and(|first| first <= order.after)
             {
-                let follower = Follower { after, transient: transient.clone(), since_ms: cx.now.mono_ms };
-                if !self.followers.push(share, follower) {
+                let queued = Queued { order, transient: transient.clone(), since_ms: cx.now.mono_ms };
+                if !self.queues.push(share, queued) {
                     count_dropped();
                 }
             } else if let Some((link, member)) = self.pick_linked(roster, share) {
@@ -197,15 +199,15 @@ impl Shares {
             cx.out.push(Action::Transient(
                 link,
                 Transient { members: Some(members), ..transient.clone() },
-                after,
+                order,
             ));
         }
     }
 
     /// Sends the QoS 0 messages that wait for nothing any more, or only for pushes before `next`.
-    fn send_followers(&mut self, cx: &mut Context, roster: &Roster, share: TerminalNo, next: PushId) {
-        while let Some(Follower { after, transient, since_ms }) =
-            self.followers.pop_if(share, |after| after < next || !self.turns.has_backlog(share, after))
+    fn send_queued(&mut self, cx: &mut Context, roster: &Roster, share: TerminalNo, next: PushId) {
+        while let Some(Queued { order, transient, since_ms }) =
+            self.queues.pop_if(share, |after| after < next || !self.turns.has_backlog(share, after))
         {
             let Some((link, member)) = self.pick_linked(roster, share) else {
                 count_dropped();
@@ -216,7 +218,7 @@ impl Shares {
             cx.out.push(Action::Transient(
                 link,
                 Transient { members: Some(vec![member]), ttl_ms, ..transient },
-                after,
+                order,
             ));
         }
     }
@@ -402,8 +404,8 @@ impl Shares {
         }
         self.turns.unpause();
         // A share may have lost its last member.
-        for share in self.followers.shares() {
-            self.send_followers(cx, roster, share, PushId(0));
+        for share in self.queues.shares() {
+            self.send_queued(cx, roster, share, PushId(0));
         }
     }
 

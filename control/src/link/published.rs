@@ -2,8 +2,8 @@
 
 use anyhow::{Context as _, Result, bail};
 use cluster_proto::{
-    Level, PushId,
-    link::{Publish, PublishBody, Transient},
+    Level,
+    link::{Order, Publish, PublishBody, Transient},
 };
 use net::link::Source;
 use tokio::sync::{mpsc, watch};
@@ -20,11 +20,11 @@ pub(super) async fn read(
     let (count, mut counted) = watch::channel(0_u64);
     let read_transients = async {
         while let Some(mut transient) = transients.recv().await? {
-            let after = match level >= Level::RECOVERY {
-                true => transient.take_position().context("a QoS 0 message lacks its position")?,
-                false => PushId(0),
+            let order = match level >= Level::RECOVERY {
+                true => transient.take_order().context("a QoS 0 message lacks its position")?,
+                false => Order::default(),
             };
-            work.send(Event::Transient(link, transient, after)).await?;
+            work.send(Event::Transient(link, transient, order)).await?;
             count.send_modify(|count| *count += 1);
         }
         bail!("the edge hung up")

@@ -3,8 +3,8 @@
 use cluster_proto::{
     AppId, Epoch, Level, Message, Outcome, PushId, TerminalId, TerminalSet,
     link::{
-        Deliver, Fetch, LeaderControl, Owed, OwedPush, Payload, PublishOutcome, Published, PushDelivery,
-        SharedDelivery, SharedInFlight, Timing, UnbindReason,
+        Deliver, Fetch, LeaderControl, Order, Owed, OwedPush, Payload, PublishOutcome, Published,
+        PushDelivery, SharedDelivery, SharedInFlight, Timing, UnbindReason,
     },
 };
 use fabric_core::mqtt::{CloseCause, MessageHandle as _, Queued, Shared};
@@ -29,7 +29,7 @@ impl Hub {
             FromLeader::Published(published) => self.link.handle_published(published),
             FromLeader::Committed(committed) => self.link.handle_committed(self.now_ms, committed),
             FromLeader::Payload(payload) => self.handle_payload(payload),
-            FromLeader::Transient(transient) => self.handle_transient(transient, PushId(0)),
+            FromLeader::Transient(transient) => self.handle_transient(transient, Order::default()),
             FromLeader::Closed(reason) => {
                 tracing::debug!(reason, "link closed");
                 self.streams = None;
@@ -148,9 +148,10 @@ impl Hub {
                         .push(binding.conn.shard, ToShard::Close(binding.conn, CloseCause::Unbound(reason)));
                 }
             }
-            Deliver::Transient(after, transient) => self.handle_transient(transient, after),
-            Deliver::Relayed(after, answer) => {
-                self.dispatched = self.dispatched.max(after);
+            Deliver::Transient(order, transient) => self.handle_transient(transient, order),
+            Deliver::Relayed(order, answer) => {
+                self.dispatched = self.dispatched.max(order.position);
+                self.set_relayed_order(answer.seq, order);
                 counter!(names::RETAIN_REFUSED).increment(u64::from(answer.result.is_err()));
                 let relayed = Published { result: Ok(PublishOutcome::Accepted), ..answer };
                 self.handle_leader(FromLeader::Published(relayed));

@@ -6,7 +6,8 @@ use cluster_proto::{
     EdgeMs, Message, TerminalId,
     event::Witnessed,
     link::{
-        AppReceipts, Inbound, Publish, PublishBody, PublishOutcome, RefuseReason, RetainedLeft, WillRenewal,
+        AppReceipts, Inbound, Order, Publish, PublishBody, PublishOutcome, RefuseReason, RetainedLeft,
+        WillRenewal,
     },
 };
 use fabric_core::mqtt::{MessageHandle as _, RequestNo};
@@ -217,6 +218,13 @@ impl Hub {
         self.push_anyway(pending, terminal, PublishBody::PubRel(exchange));
     }
 
+    /// The leader has relayed a QoS 0 message; its answer follows.
+    pub(super) fn set_relayed_order(&mut self, seq: u64, order: Order) {
+        if let Some(PendingPublish { what: What::Relay(_, message), .. }) = self.publishes.get_mut(&seq) {
+            message.order = order;
+        }
+    }
+
     pub(super) fn answer_publish(&mut self, seq: u64, result: Option<Result<PublishOutcome, RefuseReason>>) {
         let Some(PendingPublish { conn, what, size }) = self.publishes.remove(&seq) else {
             return self.witnessed(seq);
@@ -228,11 +236,13 @@ impl Hub {
             What::Asked(request) => Some(request),
             What::RetainedLeft => None,
             What::RenewWill => return self.ports.push(conn.shard, ToShard::WillRenewed(conn)),
-            What::Relay(request, _) if result == Err(RefuseReason::Stale) => {
+            What::Relay(request, message) if result == Err(RefuseReason::Stale) => {
                 self.drop_transient("taken-over");
-                return self.relayed(conn, request);
+                return self.relayed(conn, request, message.order);
             }
-            What::Relay(request, _) if result.is_ok() => return self.relayed(conn, request),
+            What::Relay(request, message) if result.is_ok() => {
+                return self.relayed(conn, request, message.order);
+            }
             What::Relay(request, message) => return self.relay_unlogged(conn, request, *message),
             What::AppReceipts(request) => {
                 let counted = result == Ok(PublishOutcome::Accepted);

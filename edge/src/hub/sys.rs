@@ -1,6 +1,9 @@
 //! The `$SYS` topics: made here, for the terminals of this edge, and never sent to the leader.
 
-use cluster_proto::{AppId, EdgeMs, Message, MessageProperties, PushId, PushKind, Qos, link::Stats};
+use cluster_proto::{
+    AppId, EdgeMs, Message, MessageProperties, PushId, PushKind, Qos,
+    link::{Order, Stats},
+};
 use fabric_core::{
     mqtt::Kept,
     subscriptions::filter,
@@ -58,7 +61,7 @@ impl Hub {
                         ToShard::Transient(Untracked {
                             message: message.clone(),
                             expires_at_ms: None,
-                            after: PushId(0),
+                            order: Order::default(),
                         }),
                     );
                 }

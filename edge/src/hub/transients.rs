@@ -4,8 +4,8 @@
 //! log goes in the publish lane, and comes back from the leader as it does to every other edge.
 
 use cluster_proto::{
-    Level, Message, PushId, TerminalId, TerminalNo, codec,
-    link::{Publish, PublishBody, Transient},
+    Level, Message, TerminalId, TerminalNo, codec,
+    link::{Order, Publish, PublishBody, Transient},
 };
 use fabric_core::mqtt::{MessageHandle as _, RequestNo};
 use metrics::counter;
@@ -27,7 +27,7 @@ pub(super) struct Forwarded {
 }
 
 impl Hub {
-    pub(super) fn forward(&mut self, Untracked { message, expires_at_ms, after }: &Untracked) {
+    pub(super) fn forward(&mut self, Untracked { message, expires_at_ms, order }: &Untracked) {
         let ttl_ms = expires_at_ms.map(|expires| expires.ms_since(self.now_ms));
         if ttl_ms == Some(0) {
             return;
@@ -41,7 +41,7 @@ impl Hub {
             Err(error) => return tracing::warn!("a QoS 0 message cannot be forwarded: {error}"),
         };
         if streams.level >= Level::RECOVERY {
-            Transient::append_position(&mut body, *after);
+            Transient::append_order(&mut body, *order);
         }
         let (origin, app, topic) = (self.shared.node, message.app, message.topic.clone());
         let transient = Transient { origin, app, topic, ttl_ms, members: None, body: body.into() };
@@ -64,25 +64,27 @@ impl Hub {
     /// The log has not taken a QoS 0 message. Subscribers still get it, but it is not retained.
     pub(super) fn relay_unlogged(&mut self, conn: ConnId, request: RequestNo, mut message: Untracked) {
         counter!(names::RETAIN_REFUSED).increment(u64::from(message.message.message().retain));
-        message.after = self.dispatched;
+        message.order = Order::behind(self.dispatched);
         if self.shared.forwards_transient() {
             self.forward(&message);
         }
         self.show_everywhere(&message);
-        self.relayed(conn, request);
+        self.relayed(conn, request, message.order);
     }
 
-    pub(super) fn relayed(&mut self, conn: ConnId, request: RequestNo) {
-        self.ports.push_last(conn.shard, ToShard::Relayed(conn, request, self.dispatched));
+    /// `order`: not set if the leader has not said it.
+    pub(super) fn relayed(&mut self, conn: ConnId, request: RequestNo, order: Order) {
+        let order = if order.is_set() { order } else { Order::behind(self.dispatched) };
+        self.ports.push_last(conn.shard, ToShard::Relayed(conn, request, order));
     }
 
-    pub(super) fn handle_transient(&mut self, transient: Transient, after: PushId) {
+    pub(super) fn handle_transient(&mut self, transient: Transient, order: Order) {
         let Ok(message) = codec::decode_value::<Message>(&transient.body) else {
             // Another edge's mistake must not cost us the link.
             return tracing::warn!(origin = %transient.origin, "a relayed message is malformed");
         };
         let expires_at_ms = transient.ttl_ms.map(|ttl_ms| self.now_ms.saturating_add(ttl_ms));
-        let message = Untracked { message: Outgoing::new(message), expires_at_ms, after };
+        let message = Untracked { message: Outgoing::new(message), expires_at_ms, order };
         match transient.members {
             Some(members) => self.show_members(&message, &members),
             None => self.show_everywhere(&message),

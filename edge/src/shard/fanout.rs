@@ -1,6 +1,9 @@
 //! Deliveries from the leader, and QoS 0 messages.
 
-use cluster_proto::{AppId, EdgeMs, Epoch, Outcome, PushId, TerminalNo, TerminalSet, link::SharedInFlight};
+use cluster_proto::{
+    AppId, EdgeMs, Epoch, Outcome, PushId, TerminalNo, TerminalSet,
+    link::{Order, SharedInFlight},
+};
 use fabric_core::mqtt::{Matching, MessageHandle as _, Moment, Queued, Shown};
 
 use super::{Peer, Shard, TRANSIENT_ROOM};
@@ -167,8 +170,8 @@ impl Shard {
 
     /// Shows a push to those who are not in its audience, because this edge alone keeps their subscription.
     fn show_best_effort(&mut self, push: PushId, message: Outgoing, expires_at_ms: EdgeMs) {
-        let shown =
-            Transient::from_elsewhere(Untracked { message, expires_at_ms: Some(expires_at_ms), after: push });
+        let (expires_at_ms, order) = (Some(expires_at_ms), Order::behind(push));
+        let shown = Transient::from_elsewhere(Untracked { message, expires_at_ms, order });
         self.show_all(&[shown], Matching::BestEffort, |_, _| {});
     }
 
@@ -228,7 +231,7 @@ impl Shard {
     /// to follow a commit.
     fn show_to_pending(&mut self, messages: &[Transient]) {
         let mut slots = std::mem::take(&mut self.spare_slots);
-        for message in messages.iter().filter(|message| message.untracked.after != PushId(0)) {
+        for message in messages.iter().filter(|message| message.untracked.order.is_set()) {
             let (app, topic) = message.place();
             self.subscribing.matching(app, topic, Matching::Pending, &mut slots);
             slots.drain(..).for_each(|slot| self.show_later(slot, message, Matching::Pending));
@@ -249,11 +252,11 @@ impl Shard {
     fn show(&mut self, slot: u32, messages: &[Transient], matching: Matching) {
         let mut dropped = 0;
         for transient in messages {
-            let Transient { untracked: Untracked { message, expires_at_ms, after }, publisher } = transient;
+            let Transient { untracked: Untracked { message, expires_at_ms, order }, publisher } = transient;
             let own = *publisher == Some(slot);
             let at = Moment { ms: self.now_ms, room: self.room_to_show(slot) };
             let Some(connection) = self.connections.get_mut(slot as usize) else { break };
-            if *after != PushId(0) && connection.session.holds_back(at, message.message(), *after) {
+            if order.is_set() && connection.session.holds_back(at, message.message(), order.after) {
                 self.show_later(slot, transient, matching);
                 continue;
             }
@@ -276,10 +279,10 @@ impl Shard {
     }
 
     fn show_later(&mut self, slot: u32, Transient { untracked, publisher }: &Transient, matching: Matching) {
-        let Untracked { message, expires_at_ms, after } = untracked;
+        let Untracked { message, expires_at_ms, order } = untracked;
         let own = *publisher == Some(slot);
         self.with_session(slot, |session, at, out| {
-            session.show_later(at, message, (own, matching), (*after, *expires_at_ms), out);
+            session.show_later(at, message, (own, matching), (*order, *expires_at_ms), out);
         });
     }
 

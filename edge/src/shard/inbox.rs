@@ -2,7 +2,7 @@
 
 use cluster_proto::{
     AppId, PushId, TerminalId,
-    link::{OutboundStage, PublishOutcome, RefuseReason, SharedInFlight, UnbindReason},
+    link::{Order, OutboundStage, PublishOutcome, RefuseReason, SharedInFlight, UnbindReason},
 };
 use fabric_core::mqtt::{Changed, CloseCause, RequestNo};
 
@@ -30,7 +30,7 @@ impl Shard {
             ToShard::TransientTo(message, members) => {
                 self.show_members(Transient::from_elsewhere(message), &members)
             }
-            ToShard::Relayed(conn, request, after) => self.relayed(conn, request, after),
+            ToShard::Relayed(conn, request, order) => self.relayed(conn, request, order),
             ToShard::Bound(conn, result) => self.bound(conn, result),
             ToShard::Changed(conn, request, result) => self.changed(conn, request, result),
             ToShard::Published(conn, request, result) => self.published(conn, request, result),
@@ -147,9 +147,9 @@ impl Shard {
         });
     }
 
-    fn relayed(&mut self, conn: ConnId, request: RequestNo, after: PushId) {
+    fn relayed(&mut self, conn: ConnId, request: RequestNo, order: Order) {
         if let Some(connection) = self.connection(conn.slot, conn.serial) {
-            connection.published.after = after;
+            connection.published.order = order;
         }
         self.published(conn, request, Ok(PublishOutcome::Accepted));
     }

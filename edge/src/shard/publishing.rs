@@ -1,6 +1,6 @@
 //! Passes on what terminals publish: through the log, or with QoS 0 directly to the subscribers.
 
-use cluster_proto::{EdgeMs, PushId, Qos};
+use cluster_proto::{EdgeMs, Qos, link::Order};
 use fabric_core::mqtt::{Incoming, MessageHandle as _};
 
 use super::{GATHERED_TRANSIENT_MAX, Shard, fanout::Transient};
@@ -13,8 +13,8 @@ use crate::{
 /// What keeps the messages of one connection in order, whichever way they take.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Published {
-    /// Its QoS 0 messages must not overtake pushes up to this one.
-    pub(super) after: PushId,
+    /// Of the QoS 0 messages that it sends directly.
+    pub(super) order: Order,
     /// Its items in the publish lane.
     pub(super) unanswered: u32,
     /// A QoS 0 message has gone to other edges since its last message for the log.
@@ -47,7 +47,7 @@ impl Shard {
         let message = Outgoing::new(message);
         self.record_event(slot, &message);
         let expires_at_ms = ttl_ms.map(|ttl_ms| self.now_ms.saturating_add(ttl_ms));
-        let message = Untracked { message, expires_at_ms, after: PushId(0) };
+        let message = Untracked { message, expires_at_ms, order: Order::default() };
         self.ask(slot, |conn, _, terminal| ToHub::Relay { conn, request, terminal, message });
     }
 
@@ -72,7 +72,7 @@ impl Shard {
         let Some(connection) = self.connections.get_mut(slot as usize) else { return };
         connection.published.has_forwarded |= is_forwarded;
         let places = Places::of(message.message());
-        let untracked = Untracked { message, expires_at_ms, after: connection.published.after };
+        let untracked = Untracked { message, expires_at_ms, order: connection.published.order };
         for peer in self.peers.iter_mut().filter(|peer| peer.interest.may_match(places.as_ref())) {
             peer.messages.push(ToShard::Transient(untracked.clone()));
         }

@@ -138,7 +138,7 @@ async fn a_burst_that_is_larger_than_the_room_for_it_is_written_on_its_way() {
         shard.gather(Transient::from_elsewhere(crate::messages::Untracked {
             message: message.clone(),
             expires_at_ms: None,
-            after: PushId(0),
+            order: cluster_proto::link::Order::default(),
         }));
     }
     shard.finish();

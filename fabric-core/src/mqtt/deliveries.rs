@@ -24,7 +24,7 @@ use std::collections::VecDeque;
 use cluster_proto::{
     EdgeMs, PushHead, PushId, Qos, TerminalNo,
     limits::{OWED_PER_PULL_MAX, QUEUED_PER_TERMINAL_MAX, URGENT_BEYOND_MAX},
-    link::After,
+    link::{After, Order},
 };
 
 use super::{action::Queued, held::Matching, in_flight::Window};
@@ -136,7 +136,9 @@ pub(super) struct Deliveries<M> {
     following: Option<Box<Following<M>>>,
     /// Bytes of [`Origin::Shown`], in the queue and following.
     shown_len: u32,
-    /// One of those follows no push, so the next of its publisher would not ask [`Self::holds_back`].
+    /// None of those follows an earlier push than this.
+    shown_after: PushId,
+    /// One of those has no position, so the next of its publisher would not ask [`Self::holds_back`].
     has_unordered_shown: bool,
     /// A QoS 2 delivery may wait for its packet id.
     pub(super) unbegun: bool,
@@ -150,6 +152,8 @@ const PUSHES_MAX: usize = QUEUED_PER_TERMINAL_MAX + URGENT_BEYOND_MAX;
 const PULL_URGENT_BELOW: usize = PUSHES_MAX - URGENT_BEYOND_MAX / 2;
 /// Bytes of messages without status that may wait behind pushes; one may go beyond.
 const SHOWN_LEN_MAX: u32 = 1024 * 1024;
+/// Further bytes for those that are retained: each may be the last value of its topic.
+const RETAINED_BEYOND_MAX: u32 = 1024 * 1024;
 /// In such units the size of any message fits 16 bits, which keeps a place in the queue small.
 pub(super) const BLOCK_LEN: usize = 32;
 /// Capacity kept while the queue is empty.
@@ -168,6 +172,7 @@ impl<M> Deliveries<M> {
             retained: 0,
             following: None,
             shown_len: 0,
+            shown_after: PushId(0),
             has_unordered_shown: false,
             unbegun: false,
         }
@@ -308,10 +313,12 @@ impl<M> Deliveries<M> {
     pub(super) fn holds_back(&self, after: PushId, can_be_owed: bool) -> bool {
         let is_ahead = |waiting: &Waiting<M>| {
             let id = waiting.queued.head.id();
-            id.is_retained() || id <= after
+            !matches!(waiting.origin, Origin::Shown { .. }) && (id.is_retained() || id <= after)
         };
-        let follows = self.following.as_ref().and_then(|all| all.front()).is_some_and(|(id, _)| *id <= after);
-        follows || (can_be_owed && self.may_lack(after)) || self.queue.iter().any(is_ahead)
+        self.retained > 0
+            || (self.shown_len > 0 && self.shown_after <= after)
+            || (can_be_owed && self.may_lack(after))
+            || self.queue.iter().any(is_ahead)
     }
 
     /// Whether a push up to this one may still have to be pulled.
@@ -323,14 +330,26 @@ impl<M> Deliveries<M> {
         self.has_unordered_shown
     }
 
-    pub(super) fn has_room_for_shown(&self) -> bool {
-        self.shown_len < SHOWN_LEN_MAX
+    pub(super) fn has_room_for_shown(&self, is_retained: bool) -> bool {
+        self.shown_len < SHOWN_LEN_MAX + if is_retained { RETAINED_BEYOND_MAX } else { 0 }
     }
 
-    /// Queues a message without status behind all pushes up to `after`, and before later ones that are not queued yet.
+    /// Queues a message without status behind the pushes that it follows, and behind all such messages.
+    pub(super) fn put_shown(&mut self, order: Order, can_be_owed: bool, waiting: Waiting<M>) {
+        self.shown_after = if self.shown_len > 0 { self.shown_after.min(order.after) } else { order.after };
+        self.has_unordered_shown |= !order.is_set();
+        match self.following.as_ref().and_then(|all| all.back()) {
+            Some(&(last, _)) => {
+                self.note(&waiting);
+                self.follow(last.max(order.after), waiting);
+            }
+            None => self.put_after(order.after, can_be_owed, waiting),
+        }
+    }
+
+    /// Queues something behind all pushes up to `after`, and before later ones that are not queued yet.
     pub(super) fn put_after(&mut self, after: PushId, can_be_owed: bool, waiting: Waiting<M>) {
         self.note(&waiting);
-        self.has_unordered_shown |= after == PushId(0) && matches!(waiting.origin, Origin::Shown { .. });
         if can_be_owed && self.may_lack(after) {
             self.follow(after, waiting);
         } else {

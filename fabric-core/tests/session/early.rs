@@ -1,5 +1,9 @@
 //! Messages without status that arrive while a SUBSCRIBE is being committed.
 
+use std::sync::Arc;
+
+use cluster_proto::link::Order;
+
 use super::support::*;
 
 /// The topics that are written when the commit follows push 5, and the messages at 5 and 6 have arrived before its answer.
@@ -15,7 +19,7 @@ fn written(has_best_effort: bool, matching: Matching) -> Vec<String> {
         let (message, after) = (message_on(&format!("news/{position}"), QOS0), PushId(position));
         assert!(terminal.session.holds_back(terminal.at(), &message, after));
         let out = terminal.answer(|session, at, out| {
-            session.show_later(at, &message, (false, matching), (after, None), out)
+            session.show_later(at, &message, (false, matching), (Order::behind(after), None), out)
         });
         assert_eq!(out, []);
     }
@@ -38,4 +42,37 @@ fn an_older_subscription_keeps_all_its_qos_0_messages() {
 #[test]
 fn a_push_from_after_the_commit_is_left_to_come_with_its_status() {
     assert_eq!(written(true, Matching::BestEffort), ["news/5"]);
+}
+
+#[test]
+fn a_later_subscription_raises_the_qos_only_of_pushes_from_after_its_commit() {
+    let mut terminal = Terminal::live_with(connect(V311), bound_clean());
+    let asked = terminal.send(subscribe(1, &[("news/#", QOS1)]));
+    terminal.changed(&asked);
+    terminal.catch_up();
+    let request = request(&terminal.send(subscribe(2, &[("news/+", QOS2)])));
+    for id in [5, 6] {
+        assert_eq!(terminal.queue(queued(id, message_on("news/a", QOS2))), []);
+    }
+    let changed = Changed { after: PushId(5), ..changed() };
+    let out = terminal.answer(|session, at, out| session.handle_changed(at, request, Ok(changed), out));
+    assert_eq!(deliveries(&out).iter().map(|delivery| delivery.qos).collect::<Vec<_>>(), [QOS1, QOS2]);
+}
+
+#[test]
+fn a_retained_value_finds_room_after_other_qos_0_messages_have_filled_the_queue() {
+    let mut terminal = Terminal::live_with(connect(V311), bound_clean());
+    terminal.session.support_order(true);
+    terminal.send(subscribe(1, &[("news/+", QOS1)]));
+    let mut is_dropped = |retain| {
+        let message =
+            Message { retain, payload: vec![0; 600_000].into(), ..(*message_on("news/a", QOS0)).clone() };
+        let (message, order) = (Arc::new(message), Order::behind(PushId(5)));
+        let out = terminal.answer(|session, at, out| {
+            session.show_later(at, &message, (false, Matching::Pending), (order, None), out)
+        });
+        out == [Action::Dropped(1)]
+    };
+    let dropped = [false, false, false, true, true, true].map(&mut is_dropped);
+    assert_eq!(dropped, [false, false, true, false, false, true]);
 }

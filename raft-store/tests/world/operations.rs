@@ -67,6 +67,7 @@ impl Generator {
                 batch.commands.push(Command::own(super::reach::connections(self.index / 16)));
                 let (message, ttl_ms) = (self.retained(), self.retained_ttl_ms());
                 batch.commands.push(Command::own(CommandBody::Relay {
+                    publisher: cluster_proto::TerminalId::new("publisher").expect("an id"),
                     message,
                     ttl_ms,
                     is_over_rate: drops,

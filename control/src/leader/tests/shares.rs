@@ -1,5 +1,7 @@
 use cluster_proto::DropReason;
 
+use cluster_proto::link::Order;
+
 use super::*;
 
 const SHARED: &str = "$share/g/news";
@@ -303,11 +305,11 @@ fn a_transient_message_goes_to_one_live_member_of_each_share_also_at_its_origin(
         members: Some(vec![TerminalNo(77)]),
         body: "x".into(),
     };
-    w.event(Event::Transient(a, transient.clone(), PushId(0)));
+    w.event(Event::Transient(a, transient.clone(), Order::default()));
     let sent = w.take(a);
     let members = Some(vec![clients[0].no()]);
     assert!(matches!(&sent[..], [Sent::Transient(relayed)] if relayed.members == members), "{sent:?}");
-    w.event(Event::Transient(a, Transient { topic: "other".to_owned(), ..transient }, PushId(0)));
+    w.event(Event::Transient(a, Transient { topic: "other".to_owned(), ..transient }, Order::default()));
     assert!(w.take(a).is_empty());
 }
 

@@ -62,7 +62,7 @@ impl Server {
                 link.payload.send(&Payload { push, message }).await.ok()
             }
             FromEdge::Transient(mut transient) => {
-                transient.take_position().expect("a position");
+                transient.take_order().expect("an order");
                 self.log().transients.push(transient);
                 Some(())
             }

@@ -1,7 +1,7 @@
 //! Pushes and messages to the terminal.
 
 use cluster_proto::{
-    EdgeMs, Message, Outcome, PushHead, PushId, Qos, TerminalNo, limits::WITHDRAWN_ACK_WAIT_S,
+    EdgeMs, Message, Outcome, PushHead, PushId, Qos, TerminalNo, limits::WITHDRAWN_ACK_WAIT_S, link::Order,
 };
 
 use super::{
@@ -142,37 +142,37 @@ impl<M: MessageHandle> Session<M> {
         })
     }
 
-    /// As [`Self::show`], behind all pushes up to `after`. What does not fit is reported by [`Action::Dropped`].
+    /// As [`Self::show`], behind the pushes that it follows. What does not fit is reported by [`Action::Dropped`].
     pub fn show_later(
         &mut self,
         at: Moment,
         message: &M,
         (own, matching): (bool, Matching),
-        (after, expires_at_ms): (PushId, Option<EdgeMs>),
+        (order, expires_at_ms): (Order, Option<EdgeMs>),
         out: &mut Vec<Action<M>>,
     ) {
         let Some((cx, live)) = self.live_mut() else { return };
         if live.subscriptions.view_of_shown(message.message(), live.no, own, matching).is_none() {
             return;
         }
-        if !live.deliveries.has_room_for_shown() {
+        if !live.deliveries.has_room_for_shown(message.message().retain) {
             return out.push(Action::Dropped(1));
         }
         let is_early = match matching {
             Matching::Pending => true,
             Matching::Shared => false,
             Matching::Any | Matching::BestEffort => {
-                after != PushId(0) && live.is_subscribing_to(&message.message().topic)
+                order.is_set() && live.is_subscribing_to(&message.message().topic)
             }
         };
         // Like a retained message, it has no receipt.
-        let position = if is_early { after.counter() } else { 0 };
+        let position = if is_early { order.position.counter() } else { 0 };
         let head = PushHead::new(PushId::retained(position), expires_at_ms.unwrap_or(EdgeMs::NEVER));
         let blocks = u16::try_from(message.message().size().div_ceil(BLOCK_LEN)).unwrap_or(u16::MAX);
         let origin = Origin::Shown { own, matching, blocks };
         let queued = Queued::new(head, Some(message.clone()));
         let waiting = Waiting { queued, qos: Qos::AtMostOnce, packet_id: None, origin };
-        live.deliveries.put_after(after, live.no.is_some(), waiting);
+        live.deliveries.put_shown(order, live.no.is_some(), waiting);
         live.flush(cx, at, out);
     }
 }

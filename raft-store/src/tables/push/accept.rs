@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use cluster_proto::{
-    LeaderMs, Message, PushId, PushKind, TerminalSet,
+    LeaderMs, Message, PushId, PushKind, TerminalId, TerminalSet,
     command::{IdempotencyKey, PushOptions},
     rows::{AudienceRow, IdempotencyRow, PushRow, Slice, TermsRow},
 };
@@ -24,12 +24,13 @@ pub(crate) fn is_kept(message: &Message, audience: u64, by_back_end: bool) -> bo
     audience > 0 || message.kind == PushKind::Identity || by_back_end
 }
 
-/// What only a back-end says of a push.
+/// Where a push comes from, and what only a back-end says of it.
 #[derive(Debug, Default)]
 pub(crate) struct Call<'a> {
     pub(crate) idempotency: Option<&'a IdempotencyKey>,
     pub(crate) by_back_end: bool,
     pub(crate) terms: TermsRow,
+    pub(crate) will_of: Option<TerminalId>,
 }
 
 /// Accepts a push for everyone in `audience`; answers its id.
@@ -39,7 +40,7 @@ pub(crate) fn push(
     audience: Resolved,
     ttl_ms: u64,
     options: PushOptions,
-    Call { idempotency, by_back_end, terms }: Call<'_>,
+    Call { idempotency, by_back_end, terms, will_of }: Call<'_>,
 ) -> Result<PushId, StoreError> {
     let push = txn.take_push_id();
     let release = options.release.as_ref().and_then(|plan| release::begin(txn, plan));
@@ -87,6 +88,7 @@ pub(crate) fn push(
         shown,
         marked,
         collapses,
+        will_of,
     })));
     Ok(push)
 }

@@ -153,5 +153,6 @@ fn accepted_push(view: &View, id: PushId) -> Result<Option<Arc<AcceptedPush>>, S
         shown,
         marked: TerminalSet::from(push.marked(view)?),
         collapses: read::<CollapseRow>(view, &keys::collapse(push.id))?.is_some(),
+        will_of: None,
     })))
 }

@@ -453,6 +453,7 @@ fn release_wave(
             shown: sets.row.shown && is_first,
             marked: TerminalSet::from(marked),
             collapses,
+            will_of: None,
         })));
     }
     Ok(())

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use cluster_proto::{
-    AppId, DropReason, Incarnation, Level, NodeId, State, TerminalId, TerminalNo, Will,
+    AppId, DropReason, Incarnation, Level, NodeId, State, TerminalId, TerminalNo,
     rows::{SessionRow, TerminalRow},
 };
 use roaring::RoaringBitmap;
@@ -106,7 +106,7 @@ pub(crate) fn end_in_silence(txn: &mut Txn<'_>, nos: &[TerminalNo]) -> Result<()
     end_without_wills(txn, nos).map(drop)
 }
 
-fn end_without_wills(txn: &mut Txn<'_>, nos: &[TerminalNo]) -> Result<Vec<Will>, StoreError> {
+fn end_without_wills(txn: &mut Txn<'_>, nos: &[TerminalNo]) -> Result<Vec<wills::DueWill>, StoreError> {
     let (mut ended, mut wills) = (Vec::new(), Vec::new());
     for no in nos {
         let Some(mut row) = txn.read::<SessionRow>(&keys::session(*no))? else { continue };

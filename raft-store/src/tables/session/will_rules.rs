@@ -10,6 +10,7 @@ use cluster_proto::{
 };
 use fabric_core::mqtt::{Permissions, rules::Subject};
 
+use super::wills::DueWill;
 use crate::{
     tables::storage::{error::StoreError, keys, txn::Txn},
     telemetry,
@@ -26,10 +27,12 @@ pub(super) fn remove(txn: &mut Txn<'_>, no: TerminalNo) {
 }
 
 /// Returns the will unless the rules refuse it.
-pub(super) fn check(txn: &mut Txn<'_>, no: TerminalNo, will: Will) -> Result<Option<Will>, StoreError> {
-    let Some(own) = txn.read::<OwnRules>(&keys::will_rules(no))? else { return Ok(Some(will)) };
+pub(super) fn check(txn: &mut Txn<'_>, no: TerminalNo, will: Will) -> Result<Option<DueWill>, StoreError> {
     let Some(TerminalRow { app, id, labels, .. }) = txn.read(&keys::terminal(no))? else {
-        return Ok(Some(will));
+        return Ok(Some(DueWill { will, terminal: None }));
+    };
+    let Some(own) = txn.read::<OwnRules>(&keys::will_rules(no))? else {
+        return Ok(Some(DueWill { will, terminal: Some(id) }));
     };
     let logins = logins(txn)?;
     let mut permissions = Permissions::everything();
@@ -38,7 +41,7 @@ pub(super) fn check(txn: &mut Txn<'_>, no: TerminalNo, will: Will) -> Result<Opt
         permissions.set_rules(own.rules.iter().chain(logins.rules_of(app)), &subject);
     }
     if permissions.may_publish(&will.message.topic) && !is_locked_out(txn, &logins, app, &own)? {
-        return Ok(Some(will));
+        return Ok(Some(DueWill { will, terminal: Some(id) }));
     }
     telemetry::will_refused();
     tracing::debug!(%app, terminal = id.as_str(), topic = will.message.topic, "the rules refuse a will");

@@ -31,6 +31,13 @@ use crate::{
     },
 };
 
+/// A will that is to be published.
+pub(super) struct DueWill {
+    pub(super) will: Will,
+    /// Absent if the terminal is gone.
+    pub(super) terminal: Option<TerminalId>,
+}
+
 impl Tables {
     /// Whether a will has to be published at `now_ms`.
     pub fn wills_due(&self, now_ms: u64) -> bool {
@@ -89,7 +96,7 @@ pub(super) fn take(
     txn: &mut Txn<'_>,
     no: TerminalNo,
     session: &mut SessionRow,
-) -> Result<Option<Will>, StoreError> {
+) -> Result<Option<DueWill>, StoreError> {
     if session.will == WillState::None {
         return Ok(None);
     }
@@ -106,7 +113,7 @@ pub(super) fn lost(
     session: &mut SessionRow,
     expiry_s: u32,
     may_publish: bool,
-) -> Result<Option<Will>, StoreError> {
+) -> Result<Option<DueWill>, StoreError> {
     if session.will != WillState::Held {
         return Ok(None);
     }
@@ -129,7 +136,7 @@ pub(super) fn replaced(
     txn: &mut Txn<'_>,
     no: TerminalNo,
     session: &mut SessionRow,
-) -> Result<Option<Will>, StoreError> {
+) -> Result<Option<DueWill>, StoreError> {
     let now_ms = txn.now_ms();
     let is_due = match session.will {
         WillState::None => false,
@@ -170,9 +177,12 @@ pub(crate) fn publish_due(txn: &mut Txn<'_>, limit: u32) -> Result<Applied, Stor
 
 /// Publishes wills: pushes to whoever subscribes to their topics. One that cannot be retained, for the app retains the
 /// most it may, is published all the same. Returns roughly how many rows that took.
-pub(super) fn publish(txn: &mut Txn<'_>, wills: impl IntoIterator<Item = Will>) -> Result<u64, StoreError> {
+pub(super) fn publish(
+    txn: &mut Txn<'_>,
+    wills: impl IntoIterator<Item = DueWill>,
+) -> Result<u64, StoreError> {
     let mut rows = 0;
-    for Will { message, ttl_ms, .. } in wills {
+    for DueWill { will: Will { message, ttl_ms, .. }, terminal } in wills {
         if app::find(txn, message.app)?.is_none() {
             continue;
         }
@@ -184,7 +194,8 @@ pub(super) fn publish(txn: &mut Txn<'_>, wills: impl IntoIterator<Item = Will>) 
             tracing::warn!(app = %message.app, topic = message.topic, %refusal, "a will is not retained");
         }
         let ttl_ms = publish_ttl::of_will(txn, ttl_ms)?;
-        accept::push(txn, message, audience, ttl_ms, PushOptions::default(), accept::Call::default())?;
+        let call = accept::Call { will_of: terminal, ..accept::Call::default() };
+        accept::push(txn, message, audience, ttl_ms, PushOptions::default(), call)?;
     }
     Ok(rows)
 }

@@ -124,7 +124,7 @@ fn accept_as(
     {
         return Ok(Applied::Refused(refusal));
     }
-    let call = Call { idempotency: idempotency.as_ref(), by_back_end, terms };
+    let call = Call { idempotency: idempotency.as_ref(), by_back_end, terms, will_of: None };
     let push = accept::push(txn, message, audience, ttl_ms, options, call)?;
     if let Some(exchange) = &exchange {
         exchanges::accept(txn, exchange, &InboundRow { push, audience: len });

@@ -1,6 +1,6 @@
 //! A QoS 0 message that goes through the log, to be ordered with pushes and retained messages.
 
-use cluster_proto::Message;
+use cluster_proto::{Message, TerminalId};
 
 use crate::{
     Applied, Effect, Refusal,
@@ -17,6 +17,7 @@ use crate::{
 /// is still relayed in its turn.
 pub(crate) fn relay(
     txn: &mut Txn<'_>,
+    publisher: TerminalId,
     message: Message,
     ttl_ms: Option<u64>,
     is_over_rate: bool,
@@ -29,6 +30,11 @@ pub(crate) fn relay(
     let position = txn.take_push_id();
     accept::not_kept(txn);
     let expires_at_ms = ttl_ms.map(|ttl_ms| txn.now_ms().saturating_add(ttl_ms));
-    txn.effects.push(Effect::Relayed(Box::new(RelayedMessage { position, message, expires_at_ms })));
+    txn.effects.push(Effect::Relayed(Box::new(RelayedMessage {
+        position,
+        publisher,
+        message,
+        expires_at_ms,
+    })));
     Ok(Applied::Relayed { position, is_refused })
 }

@@ -1,0 +1,94 @@
+//! Which pushes a QoS 0 message from the log must not overtake: those of its publisher and, if it is retained, the earlier
+//! retained ones of its topic.
+//!
+//! Publishers and topics are hashed into a table of fixed size. If two share a slot, a message waits for more pushes than
+//! it has to, never for fewer.
+
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, Hash};
+
+use cluster_proto::{AppId, Message, PushId, TerminalId, link::Order};
+use raft_store::effect::AcceptedPush;
+
+const SLOTS: usize = 256 * 1024;
+
+/// The place of a publisher or topic in the table.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Slot(usize);
+
+impl Slot {
+    pub(super) fn of_publisher(app: AppId, terminal: &TerminalId) -> Self {
+        Self::of((app, true, terminal.as_str()))
+    }
+
+    fn of_topic(message: &Message) -> Self {
+        Self::of((message.app, false, message.topic.as_str()))
+    }
+
+    fn of(key: impl Hash) -> Self {
+        Self(BuildHasherDefault::<DefaultHasher>::new().hash_one(key) as usize % SLOTS)
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Precedence {
+    /// The last push whose publisher this leader does not know.
+    unknown: PushId,
+    /// The last push of each slot.
+    last: Vec<u64>,
+    /// Pushes of each slot that are proposed and not answered, so that their ids are not known.
+    unanswered: Vec<u32>,
+}
+
+impl Precedence {
+    pub(super) fn after(inherited: PushId) -> Self {
+        Self { unknown: inherited, last: vec![0; SLOTS], unanswered: vec![0; SLOTS] }
+    }
+
+    pub(super) fn proposed(&mut self, publisher: Slot) {
+        self.unanswered[publisher.0] += 1;
+    }
+
+    /// The counterpart of [`Self::proposed`]. `push`: its id, or a later one.
+    pub(super) fn answered(&mut self, publisher: Slot, push: PushId) {
+        self.unanswered[publisher.0] -= 1;
+        self.raise(publisher, push);
+    }
+
+    pub(super) fn accepted(&mut self, push: &AcceptedPush) {
+        if let Some(terminal) = &push.will_of {
+            self.raise(Slot::of_publisher(push.message.app, terminal), push.head.id());
+        }
+        if push.message.retain {
+            self.raise(Slot::of_topic(&push.message), push.head.id());
+        }
+    }
+
+    /// A push was read from the tables, which do not say whose will it is.
+    pub(super) fn rescanned(&mut self, push: PushId) {
+        self.unknown = self.unknown.max(push);
+    }
+
+    /// Decides for a message at `position`. Later messages of its publisher and topic follow at least the same pushes.
+    pub(super) fn order_of(&mut self, publisher: Slot, message: &Message, position: PushId) -> Order {
+        if !message.retain {
+            return self.order_of_next(publisher, position);
+        }
+        let topic = Slot::of_topic(message);
+        self.raise(publisher, PushId(self.last[topic.0]).min(position));
+        let order = self.order_of_next(publisher, position);
+        self.raise(topic, order.after);
+        order
+    }
+
+    /// Decides for messages that a publisher sends directly after the one at `position`.
+    pub(super) fn order_of_next(&mut self, publisher: Slot, position: PushId) -> Order {
+        if self.unanswered[publisher.0] > 0 {
+            self.raise(publisher, position);
+        }
+        Order { position, after: PushId(self.last[publisher.0]).max(self.unknown).min(position) }
+    }
+
+    pub(super) fn raise(&mut self, slot: Slot, push: PushId) {
+        self.last[slot.0] = self.last[slot.0].max(push.0);
+    }
+}
