@@ -19,6 +19,9 @@ use super::{
 
 /// A takeover waits this long for the old edge's answer and receipts.
 const TAKEOVER_WAIT_MS: u64 = 2_000;
+/// The wait goes on while the old edge's publishes are being committed, because the old connection's last messages, will
+/// and DISCONNECT may be behind them; but no longer than this.
+const TAKEOVER_DRAIN_MAX_MS: u64 = 60_000;
 /// Binds that go on in one turn. The loss of an edge may end the waits of thousands at once, and no heartbeat is answered
 /// during a turn.
 const ADVANCED_TOGETHER_MAX: usize = 64;
@@ -54,6 +57,7 @@ pub(super) struct Job {
     pub(super) unacknowledged: Option<Vec<Unacknowledged>>,
     /// The binding that its edge has let go of for this one.
     pub(super) taken_over: Option<Epoch>,
+    began_ms: u64,
     deadline_ms: u64,
 }
 
@@ -70,12 +74,27 @@ pub(super) enum Stage {
     Opening(Option<(Who, Epoch)>),
 }
 
-/// The receipts of one edge.
+/// The receipts and publishes of one edge.
 #[derive(Debug, Default)]
 struct Progress {
     applied: u64,
     /// Binds that wait for more of them, by the last one they need.
     awaited: BTreeMap<u64, Vec<Key>>,
+    publishes: PublishLane,
+}
+
+#[derive(Debug, Default)]
+struct PublishLane {
+    received: u64,
+    answered: u64,
+    answered_at_ms: Option<u64>,
+}
+
+impl PublishLane {
+    fn is_busy(&self, now: Now) -> bool {
+        self.answered < self.received
+            || self.answered_at_ms.is_some_and(|at_ms| now.mono_ms < at_ms + TAKEOVER_WAIT_MS)
+    }
 }
 
 #[derive(Debug, Default)]
@@ -118,8 +137,9 @@ impl BindQueue {
             None => Stage::AwaitingReceipts(vec![(edge, seq)]),
         };
         let is_admitted = stage == Stage::Admitted;
-        let deadline_ms = now.mono_ms + TAKEOVER_WAIT_MS;
-        let job = Job { asked, next: None, stage, unacknowledged: None, taken_over: None, deadline_ms };
+        let (began_ms, deadline_ms) = (now.mono_ms, now.mono_ms + TAKEOVER_WAIT_MS);
+        let job =
+            Job { asked, next: None, stage, unacknowledged: None, taken_over: None, began_ms, deadline_ms };
         self.jobs.insert(key.clone(), job);
         is_admitted
     }
@@ -196,6 +216,14 @@ impl BindQueue {
                 continue;
             }
             match &job.stage {
+                Stage::TakingOver { from, .. }
+                    if now.mono_ms < job.began_ms + TAKEOVER_DRAIN_MAX_MS
+                        && self.receipts.get(from).is_some_and(|edge| edge.publishes.is_busy(now)) =>
+                {
+                    // Leaves time for the receipts.
+                    job.deadline_ms = now.mono_ms + TAKEOVER_WAIT_MS / 2;
+                    continue;
+                }
                 Stage::TakingOver { epoch, .. } => drop(self.taking_over.remove(epoch)),
                 Stage::AwaitingReceipts(waits) if !waits.is_empty() => {}
                 _ => continue,
@@ -213,8 +241,21 @@ impl BindQueue {
 
     /// `applied` may be less than before: in a new life an edge numbers its receipts anew.
     pub(super) fn edge_welcomed(&mut self, node: NodeId, applied: u64) {
-        self.receipts.entry(node).or_default().applied = applied;
+        let progress = self.receipts.entry(node).or_default();
+        (progress.applied, progress.publishes) = (applied, PublishLane::default());
         self.receipts_applied(node, applied);
+    }
+
+    pub(super) fn publish_received(&mut self, node: NodeId, seq: u64) {
+        if let Some(Progress { publishes, .. }) = self.receipts.get_mut(&node) {
+            publishes.received = publishes.received.max(seq);
+        }
+    }
+
+    pub(super) fn publish_answered(&mut self, now: Now, node: NodeId, seq: u64) {
+        if let Some(Progress { publishes, .. }) = self.receipts.get_mut(&node) {
+            (publishes.answered, publishes.answered_at_ms) = (seq, Some(now.mono_ms));
+        }
     }
 
     /// Receipts of an edge were applied up to here: some binds may go on.

@@ -334,6 +334,9 @@ impl Leader {
     fn publish(&mut self, link: LinkId, publish: Publish) {
         let (cx, edges) = (&mut self.cx, &self.roster.edges);
         self.lanes.chosen.follow(cx, edges.welcome_links());
+        if let Some(node) = edges.node_of(link) {
+            self.binds.publish_received(node, publish.seq);
+        }
         let ttl_ms = self.cluster.publish_ttl(cx);
         let precedence = &mut self.dispatch.precedence;
         self.lanes.publish(cx, &self.roster, (&mut self.quotas, precedence), ttl_ms, link, publish);
@@ -354,6 +357,9 @@ impl Leader {
             Waiting::Detached(link, request) => self.unbinder().detached(link, request, &result),
             Waiting::Changed(change) => self.subscriptions_changed(&change, result),
             Waiting::Published(publishing) => {
+                if let Some(node) = self.roster.edges.node_of(publishing.link) {
+                    self.binds.publish_answered(cx.now, node, publishing.seq);
+                }
                 lanes::published(cx, &self.roster.edges, &self.relay, &mut self.dispatch, publishing, result);
             }
             Waiting::Receipts(link, receipts) => {

@@ -51,6 +51,28 @@ fn a_takeover_from_an_edge_that_does_not_answer_is_bounded() {
 }
 
 #[test]
+fn a_takeover_waits_up_to_a_minute_while_the_old_edge_publishes() {
+    for (busy_s, bound_after_s) in [(10, 10..=13), (100, 60..=62)] {
+        let mut w = World::new();
+        w.register(&["tv-1"]);
+        let (a, b) = (w.link_edge(1), w.link_edge(2));
+        w.online(a, "tv-1");
+        w.bind_request(b, "tv-1", 0);
+        let bound_after = (1..).find(|second| {
+            if *second <= busy_s {
+                assert!(w.publish(a, PublishBody::Mark).is_ok());
+            }
+            for link in [a, b] {
+                w.event(Event::Control(link, EdgeControl::Heartbeat { nonce: 0, stats: Stats::default() }));
+            }
+            w.pass(1_000);
+            w.bound(b).is_some()
+        });
+        assert!(bound_after.is_some_and(|second| bound_after_s.contains(&second)), "{bound_after:?}");
+    }
+}
+
+#[test]
 fn an_edge_that_tells_again_of_a_terminal_that_went_elsewhere_is_asked_again_to_let_go() {
     let mut w = World::new();
     w.register(&["tv-1"]);
