@@ -86,6 +86,8 @@ pub struct Limits {
     pub strict_receive_maximum: bool,
     /// See [`fabric_core::mqtt::SessionConfig::ordered_qos0`].
     pub ordered_qos0: bool,
+    /// A connection whose output is full is closed even if its terminal reads.
+    pub disconnect_on_full_output: bool,
     /// A CONNECT waits this long for a leader.
     pub bind_timeout: Duration,
     /// An edge that has heard no control node on another machine for this long sends its terminals elsewhere.
@@ -114,6 +116,7 @@ impl Default for Limits {
             keep_alive_s_max: 0,
             strict_receive_maximum: false,
             ordered_qos0: true,
+            disconnect_on_full_output: false,
             bind_timeout: Duration::from_secs(5),
             isolation_grace: Duration::from_secs(60),
             drain_notice: Duration::from_secs(5),

@@ -27,7 +27,8 @@ impl Shard {
         (connection.blocked, connection.dirty) = (false, true);
         self.write(slot);
         let Some(connection) = self.connections.get(slot as usize) else { return };
-        if now_ms.ms_since(connection.progress_ms) >= NO_PROGRESS_MS {
+        let is_strict = self.shared.limits.disconnect_on_full_output && connection.is_output_full();
+        if is_strict || now_ms.ms_since(connection.progress_ms) >= NO_PROGRESS_MS {
             let terminal = connection.session.grant().map(|grant| &grant.terminal);
             self.notices.limited(now_ms, Limit::Output, terminal);
             self.with_session(slot, |session, _, out| session.close(CloseCause::TooSlow, out));

@@ -230,6 +230,16 @@ async fn a_terminal_whose_output_is_full_is_closed_only_when_it_stops_reading() 
 }
 
 #[tokio::test]
+async fn with_disconnect_on_full_output_a_terminal_is_closed_at_the_first_look() {
+    let mut shard = shard(Limits { disconnect_on_full_output: true, ..Limits::default() });
+    let (_client, slot) = join(&mut shard).await;
+    shard.connections[slot as usize].out.tail(&mut shard.pool).resize(16 * OUT_PAUSE, 0);
+    shard.look_after_stalled(slot);
+    settle().await;
+    assert!(closed(&mut shard).is_some_and(|part| part.cause == fabric_core::mqtt::CloseCause::TooSlow));
+}
+
+#[tokio::test]
 async fn pings_without_end_do_not_hold_up_others_and_what_follows_them_is_read() {
     let (mut client, mut socket) = open(Some(1 << 20)).await;
     let ping = [0x89, 0x80, 0, 0, 0, 0];

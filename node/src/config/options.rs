@@ -87,6 +87,7 @@ settings! {
     mqtt.inflight_max: "Pushes on their way to one terminal and not acknowledged.";
     mqtt.strict_receive_maximum: "Disconnect an MQTT 5 terminal that exceeds the Receive Maximum (0x93). Otherwise it is read more slowly.";
     mqtt.ordered_qos0: "A QoS 0 message that is retained, or could overtake one with QoS 1 or 2, waits for a commit. Otherwise it is delivered at once, out of order.";
+    mqtt.disconnect_on_full_output: "Disconnect a terminal whose output is full. Otherwise it stays while it reads.";
     mqtt.topic_alias_max: "Topic aliases of one connection, in each direction. 0: none.";
     mqtt.subscriptions_per_session: "Most subscriptions of one session, unless its app has a quota of them.";
     mqtt.session_expiry_max: "Longest time a session outlives its connection.";
