@@ -14,7 +14,7 @@ use super::{
     CertificatePaths, Clients, Fixture, KINDS, Setting, TerminalTls, certificate, default_tls,
     wire::{
         PING, PONG, SUBACK, TlsClient, connect, connect_v5, expect, expect_end, join, next_packet, open,
-        publish, subscribe,
+        publish, subscribe, websocket,
     },
 };
 
@@ -92,6 +92,9 @@ async fn both_versions_of_tls_are_spoken() {
             let mut tls = client.connect(fixture.address(Kind::Tls)).expect("TLS");
             assert_eq!(tls.conn.protocol_version(), Some(version.version));
             join(&mut tls, "versioned");
+            let tls = client.connect(fixture.address(Kind::Wss)).expect("TLS");
+            assert_eq!(tls.conn.protocol_version(), Some(version.version));
+            join(&mut websocket(tls), "browser");
         }
     });
 }
