@@ -106,18 +106,9 @@ impl Chain {
     ///
     /// A no ends the steps of its app only: no app can keep out the terminals of another. A step that takes the app from
     /// a claim is one of every app.
+    ///
+    /// With a `tally`, guesses are counted, and the steps of an app that had too many are busy.
     pub async fn decide(
-        &self,
-        attempt: &Attempt,
-        users: &impl Users,
-        now_s: u64,
-        tell: impl FnMut(&LoginStep, Result<&Verdict, &str>) + Send,
-    ) -> Verdict {
-        self.decide_counted(attempt, users, now_s, None, tell).await.verdict
-    }
-
-    /// As [`Self::decide`]. With a `tally`, guesses are counted, and the steps of an app that had too many are busy.
-    pub async fn decide_counted(
         &self,
         attempt: &Attempt,
         users: &impl Users,

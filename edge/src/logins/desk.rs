@@ -161,7 +161,7 @@ impl Clerk {
         };
         let mut tally = Tally::new(&self.guesses, attempt, || clock::now_ms().0);
         let Decision { verdict, refusals, undecided } =
-            policy.chain.decide_counted(attempt, &self.leader, clock::wall_s(), Some(&mut tally), tell).await;
+            policy.chain.decide(attempt, &self.leader, clock::wall_s(), Some(&mut tally), tell).await;
         if tally.was_slowed() && !matches!(verdict, Verdict::Allow(_)) {
             self.note_slowed(attempt);
         }

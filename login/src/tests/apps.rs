@@ -31,7 +31,10 @@ impl Users for Stalled {
 /// The app that admits the attempt within the five seconds of an edge, or else what the chain says.
 async fn outcome(chain: &Chain, attempt: &Attempt, answers_again: bool) -> Result<AppId, &'static str> {
     let users = Stalled { answers_again, was_asked: AtomicBool::new(false) };
-    match timeout(Duration::from_secs(5), chain.decide(attempt, &users, NOW_S, |_, _| {})).await {
+    match timeout(Duration::from_secs(5), chain.decide(attempt, &users, NOW_S, None, |_, _| {}))
+        .await
+        .map(|it| it.verdict)
+    {
         Ok(Verdict::Allow(who)) => Ok(who.app),
         Ok(other) => Err(other.name()),
         Err(_) => Err("late"),

@@ -72,7 +72,7 @@ impl Users for Ada {
 }
 
 async fn decide(chain: &Chain, attempt: &Attempt) -> Verdict {
-    chain.decide(attempt, &Ada, NOW_S, |_, _| {}).await
+    chain.decide(attempt, &Ada, NOW_S, None, |_, _| {}).await.verdict
 }
 
 async fn admitted(chain: &Chain, attempt: &Attempt) -> Identity {
@@ -84,7 +84,9 @@ async fn admitted(chain: &Chain, attempt: &Attempt) -> Identity {
 
 async fn told(chain: &Chain, attempt: &Attempt) -> Vec<&'static str> {
     let mut told = Vec::new();
-    chain.decide(attempt, &Ada, NOW_S, |_, said| told.push(said.map_or("skipped", Verdict::name))).await;
+    chain
+        .decide(attempt, &Ada, NOW_S, None, |_, said| told.push(said.map_or("skipped", Verdict::name)))
+        .await;
     told
 }
 

@@ -64,7 +64,7 @@ impl Services {
         };
         let chain = Chain::default().with(logins.steps.clone(), &options, self.tables.apps());
         let Decision { verdict, undecided, .. } =
-            chain.decide_counted(&attempt, &Kept(&self.tables), now_s, None, tell).await;
+            chain.decide(&attempt, &Kept(&self.tables), now_s, None, tell).await;
         let answer = match verdict {
             Verdict::Allow(who)
                 if self.tables.is_known_elsewhere(&(who.app, who.terminal.id.clone()), &undecided) =>
