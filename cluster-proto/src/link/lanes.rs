@@ -113,6 +113,8 @@ pub enum PublishBody {
         message: Message,
         /// Milliseconds to live; absent: for ever.
         ttl_ms: Option<u64>,
+        /// The push that the earlier QoS 0 messages of its connection have followed.
+        after: PushId,
     },
     /// Does nothing. Its answer says that everything before it is committed.
     Mark,

@@ -57,7 +57,6 @@ pub(super) struct Job {
     pub(super) unacknowledged: Option<Vec<Unacknowledged>>,
     /// The binding that its edge has let go of for this one.
     pub(super) taken_over: Option<Epoch>,
-    began_ms: u64,
     deadline_ms: u64,
 }
 
@@ -137,9 +136,8 @@ impl BindQueue {
             None => Stage::AwaitingReceipts(vec![(edge, seq)]),
         };
         let is_admitted = stage == Stage::Admitted;
-        let (began_ms, deadline_ms) = (now.mono_ms, now.mono_ms + TAKEOVER_WAIT_MS);
-        let job =
-            Job { asked, next: None, stage, unacknowledged: None, taken_over: None, began_ms, deadline_ms };
+        let deadline_ms = now.mono_ms + TAKEOVER_WAIT_MS;
+        let job = Job { asked, next: None, stage, unacknowledged: None, taken_over: None, deadline_ms };
         self.jobs.insert(key.clone(), job);
         is_admitted
     }
@@ -155,6 +153,7 @@ impl BindQueue {
     /// An edge closed the connection of a binding that was taken over, kicked or revoked. Answers who waited for that.
     pub(super) fn unbound(
         &mut self,
+        now: Now,
         edge: NodeId,
         epoch: Epoch,
         receipts_seq: u64,
@@ -166,6 +165,8 @@ impl BindQueue {
         job.stage = Stage::AwaitingReceipts(vec![(edge, receipts_seq), job.asked.own_receipts()]);
         job.unacknowledged = unacknowledged;
         job.taken_over = Some(epoch);
+        // A late answer still leaves time for the receipts.
+        job.deadline_ms = job.deadline_ms.max(now.mono_ms + TAKEOVER_WAIT_MS / 2);
         Some(key)
     }
 
@@ -217,11 +218,9 @@ impl BindQueue {
             }
             match &job.stage {
                 Stage::TakingOver { from, .. }
-                    if now.mono_ms < job.began_ms + TAKEOVER_DRAIN_MAX_MS
+                    if now.mono_ms < job.deadline_ms + TAKEOVER_DRAIN_MAX_MS - TAKEOVER_WAIT_MS
                         && self.receipts.get(from).is_some_and(|edge| edge.publishes.is_busy(now)) =>
                 {
-                    // Leaves time for the receipts.
-                    job.deadline_ms = now.mono_ms + TAKEOVER_WAIT_MS / 2;
                     continue;
                 }
                 Stage::TakingOver { epoch, .. } => drop(self.taking_over.remove(epoch)),

@@ -181,7 +181,7 @@ impl Lanes {
                 }
             }
             PublishBody::Retain { message, ttl_ms } => CommandBody::Retain { message, ttl_ms },
-            PublishBody::Relay { message, ttl_ms } => {
+            PublishBody::Relay { message, ttl_ms, .. } => {
                 let is_over_rate = is_stored(&message) && quotas.admit(message.app, cx.now.mono_ms).is_err();
                 CommandBody::Relay { publisher: terminal, message, ttl_ms, is_over_rate }
             }
@@ -241,7 +241,11 @@ fn begin_publishing(
             precedence.proposed(publisher);
             (Some(publisher), Some((message.app, message.topic.as_str().into())))
         }
-        PublishBody::Relay { message, .. } => (Some(Slot::of_publisher(message.app, terminal)), None),
+        PublishBody::Relay { message, after, .. } => {
+            let publisher = Slot::of_publisher(message.app, terminal);
+            precedence.raise(publisher, *after);
+            (Some(publisher), None)
+        }
         _ => (None, None),
     };
     Publishing { link, seq, refused, topic, publisher }

@@ -289,7 +289,8 @@ impl Leader {
             }
             EdgeControl::Heartbeat { nonce, stats } => self.cluster.heartbeat(cx, node, link, nonce, stats),
             EdgeControl::Unbound { epoch, receipts_seq, unacknowledged } => {
-                if let Some(key) = self.binds.unbound(node, epoch, receipts_seq, unacknowledged) {
+                if let Some(key) = self.binds.unbound(self.cx.now, node, epoch, receipts_seq, unacknowledged)
+                {
                     self.binder().advance(&key);
                 }
             }

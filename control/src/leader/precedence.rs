@@ -88,6 +88,7 @@ impl Precedence {
         Order { position, after: PushId(self.last[publisher.0]).max(self.unknown).min(position) }
     }
 
+    /// Later messages of this slot follow `push`.
     pub(super) fn raise(&mut self, slot: Slot, push: PushId) {
         self.last[slot.0] = self.last[slot.0].max(push.0);
     }

@@ -121,7 +121,8 @@ impl Hub {
         let (size, ttl_ms) =
             (message.size(), shown.expires_at_ms.map(|expires| expires.ms_since(self.now_ms)));
         let pending = PendingPublish { conn, what: What::Relay(request, Box::new(shown.clone())), size };
-        if !self.push_publish(pending, terminal, PublishBody::Relay { message, ttl_ms }) {
+        let body = PublishBody::Relay { message, ttl_ms, after: shown.order.after };
+        if !self.push_publish(pending, terminal, body) {
             self.relay_unlogged(conn, request, shown);
         }
     }

@@ -149,7 +149,8 @@ impl Shard {
 
     fn relayed(&mut self, conn: ConnId, request: RequestNo, order: Order) {
         if let Some(connection) = self.connection(conn.slot, conn.serial) {
-            connection.published.order = order;
+            let after = order.after.max(connection.published.order.after).min(order.position);
+            connection.published.order = Order { after, ..order };
         }
         self.published(conn, request, Ok(PublishOutcome::Accepted));
     }

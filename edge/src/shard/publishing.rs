@@ -47,7 +47,10 @@ impl Shard {
         let message = Outgoing::new(message);
         self.record_event(slot, &message);
         let expires_at_ms = ttl_ms.map(|ttl_ms| self.now_ms.saturating_add(ttl_ms));
-        let message = Untracked { message, expires_at_ms, order: Order::default() };
+        let Some(connection) = self.connections.get(slot as usize) else { return };
+        // The leader gives it its position.
+        let order = Order { after: connection.published.order.after, ..Order::default() };
+        let message = Untracked { message, expires_at_ms, order };
         self.ask(slot, |conn, _, terminal| ToHub::Relay { conn, request, terminal, message });
     }
 

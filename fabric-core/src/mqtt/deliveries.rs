@@ -366,16 +366,22 @@ impl<M> Deliveries<M> {
     ) {
         let following = self.following.take().into_iter().flat_map(|all| *all);
         let queued = std::mem::take(&mut self.queue).into_iter().map(|waiting| (None, waiting));
+        // No message without status overtakes an earlier one.
+        let mut last_shown = None;
         for (place, mut waiting) in queued.chain(following.map(|(after, waiting)| (Some(after), waiting))) {
             let place = match waiting.is_early().then(|| keep(&mut waiting)) {
                 None => place,
-                Some(Some(after)) => (can_be_owed && self.may_lack(after)).then_some(after).or(place),
+                Some(Some(after)) => (can_be_owed && self.may_lack(after)).then_some(after).max(place),
                 Some(None) => {
                     self.count(waiting.origin, -1);
                     continue;
                 }
             };
-            match place {
+            let is_shown = matches!(waiting.origin, Origin::Shown { .. });
+            if is_shown {
+                last_shown = last_shown.max(place);
+            }
+            match if is_shown { last_shown } else { place } {
                 Some(after) => self.follow(after, waiting),
                 None => self.queue.push_back(waiting),
             }

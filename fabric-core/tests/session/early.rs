@@ -76,3 +76,22 @@ fn a_retained_value_finds_room_after_other_qos_0_messages_have_filled_the_queue(
     let dropped = [false, false, false, true, true, true].map(&mut is_dropped);
     assert_eq!(dropped, [false, false, true, false, false, true]);
 }
+
+#[test]
+fn a_message_that_waits_for_a_pull_after_the_answer_is_not_overtaken_by_the_next() {
+    let mut terminal = Terminal::live_with(connect(V311), bound_clean());
+    terminal.session.support_order(true);
+    terminal.send(subscribe(1, &[("b", QOS0)]));
+    let request = request(&terminal.send(subscribe(2, &[("a", QOS1)])));
+    for (topic, matching) in [("a", Matching::Pending), ("b", Matching::Any)] {
+        let (message, order) = (message_on(topic, QOS0), Order { position: PushId(50), after: PushId(0) });
+        assert!(terminal.session.holds_back(terminal.at(), &message, order.after));
+        terminal.answer(|session, at, out| {
+            session.show_later(at, &message, (false, matching), (order, None), out)
+        });
+    }
+    let changed = Changed { after: PushId(5), ..changed() };
+    let mut out = terminal.answer(|session, at, out| session.handle_changed(at, request, Ok(changed), out));
+    out.extend(terminal.catch_up());
+    assert_eq!(deliveries(&out).iter().map(|it| it.message.topic.as_str()).collect::<Vec<_>>(), ["a", "b"]);
+}

@@ -166,7 +166,7 @@ fn a_queued_takeover_gets_its_turn_with_the_last_receipt_of_the_old_edge() {
     queue.edge_greeted(old);
     assert!(!queue.begin(START, &key, asked(1), Some(Binding { edge: old, ..BINDING })));
     assert!(!queue.advance(&key), "the old edge has not answered");
-    assert_eq!(queue.unbound(old, EPOCH, 7, None).as_ref(), Some(&key));
+    assert_eq!(queue.unbound(START, old, EPOCH, 7, None).as_ref(), Some(&key));
     assert!(!queue.advance(&key));
     queue.receipts_applied(old, 6);
     assert!(!queue.wants_turn());

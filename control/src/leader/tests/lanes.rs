@@ -235,3 +235,25 @@ fn an_edge_whose_commands_the_log_has_lost_must_begin_a_new_incarnation() {
     );
     assert!(is_ended, "{sent:?}");
 }
+
+#[test]
+fn a_relayed_message_follows_its_publishers_last_push_and_what_its_connection_has_followed() {
+    let mut w = World::new();
+    w.register(&["tv-1"]);
+    let a = w.link_edge(1);
+    let follows = |w: &mut World, after| {
+        let body = PublishBody::Relay { message: published("news", Qos::AtMostOnce), ttl_ms: None, after };
+        let seq = w.next_seq(a, Lane::Publish);
+        w.event(Event::Publish(a, Publish { seq, terminal: terminal("publisher"), body }));
+        let Some(Sent::Deliver(Deliver::Relayed(order, _))) = w.take(a).pop() else { panic!("no answer") };
+        order.after
+    };
+    let others = w.push_to(&["tv-1"]);
+    assert_eq!(follows(&mut w, PushId(0)), PushId(0));
+    assert_eq!(follows(&mut w, others), others);
+    assert_eq!(follows(&mut w, PushId(0)), others);
+    let message = published("news", Qos::AtLeastOnce);
+    assert!(w.publish(a, PublishBody::Push { message, ttl_ms: None, exchange: None }).is_ok());
+    let later = w.push_to(&["tv-1"]);
+    assert_eq!(follows(&mut w, PushId(0)), PushId(later.0 - 1));
+}
