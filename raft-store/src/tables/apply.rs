@@ -102,9 +102,7 @@ fn body(txn: &mut Txn<'_>, origin: Option<&Origin>, body: CommandBody) -> Result
         SetSubscriptionQuota { .. } | SetUnknownIds(..) | SetDeniedPublish { .. } => app_setting(txn, body),
         SetPublishTtl(ttl_ms) => cluster::publish_ttl::set(txn, ttl_ms),
         Retain { message, ttl_ms } => retained::retain(txn, &message, ttl_ms),
-        Relay { publisher: by, message, ttl_ms, is_over_rate: is } => {
-            relay::relay(txn, by, message, ttl_ms, is)
-        }
+        Relay { publisher: p, message: m, ttl_ms: t, is_over_rate: o } => relay::relay(txn, p, m, t, o),
         ExpireRetained { limit } => retained::expire(txn, limit),
         UpdateTerminals { app, terminals, change } => registry::change_labels(txn, app, &terminals, &change),
         RecordSeen { day, terminals } => seen::record(txn, day, &terminals),

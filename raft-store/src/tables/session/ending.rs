@@ -106,7 +106,10 @@ pub(crate) fn end_in_silence(txn: &mut Txn<'_>, nos: &[TerminalNo]) -> Result<()
     end_without_wills(txn, nos).map(drop)
 }
 
-fn end_without_wills(txn: &mut Txn<'_>, nos: &[TerminalNo]) -> Result<Vec<wills::DueWill>, StoreError> {
+fn end_without_wills(
+    txn: &mut Txn<'_>,
+    nos: &[TerminalNo],
+) -> Result<Vec<super::will_rules::DueWill>, StoreError> {
     let (mut ended, mut wills) = (Vec::new(), Vec::new());
     for no in nos {
         let Some(mut row) = txn.read::<SessionRow>(&keys::session(*no))? else { continue };

@@ -4,17 +4,23 @@
 use std::sync::Arc;
 
 use cluster_proto::{
-    AppId, Level, TerminalNo, Will,
+    AppId, Level, TerminalId, TerminalNo, Will,
     login::{LoginCounts, Logins, OwnRules, UserRow},
     rows::TerminalRow,
 };
 use fabric_core::mqtt::{Permissions, rules::Subject};
 
-use super::wills::DueWill;
 use crate::{
     tables::storage::{error::StoreError, keys, txn::Txn},
     telemetry,
 };
+
+/// A will that is to be published.
+pub(super) struct DueWill {
+    pub(super) will: Will,
+    /// Absent if the terminal is gone.
+    pub(super) terminal: Option<TerminalId>,
+}
 
 pub(super) fn set(txn: &mut Txn<'_>, no: TerminalNo, own_rules: &OwnRules) {
     txn.put(keys::will_rules(no), own_rules);

@@ -16,7 +16,10 @@ use cluster_proto::{
     rows::{SessionRow, WillState},
 };
 
-use super::{held, will_rules};
+use super::{
+    held,
+    will_rules::{self, DueWill},
+};
 use crate::{
     Applied,
     tables::{
@@ -30,13 +33,6 @@ use crate::{
         terminal::numbers,
     },
 };
-
-/// A will that is to be published.
-pub(super) struct DueWill {
-    pub(super) will: Will,
-    /// Absent if the terminal is gone.
-    pub(super) terminal: Option<TerminalId>,
-}
 
 impl Tables {
     /// Whether a will has to be published at `now_ms`.
