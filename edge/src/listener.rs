@@ -106,21 +106,27 @@ fn bind_all(address: SocketAddr, shards: usize) -> Result<(Vec<TcpListener>, Soc
     let address = first.local_addr().map_err(failed)?;
     let mut sockets = vec![first];
     while sockets.len() < shards {
-        sockets.push(bind(address, true).map_err(|source| ListenError::Bind { address, source })?);
+        sockets.push(listen(address).map_err(|source| ListenError::Bind { address, source })?);
     }
     Ok((sockets, address))
 }
 
 /// Sockets that share a port do not notice each other, not even those of another process. So the port is taken once
-/// without sharing, to see that it is free.
+/// without sharing, to see that it is free. That probe does not listen: a client that reached it would be reset.
 fn bind_first(address: SocketAddr) -> io::Result<TcpListener> {
-    let probe = bind(address, false)?;
+    let probe = TcpListener::from(bind(address, false)?);
     let address = probe.local_addr()?;
     drop(probe);
-    bind(address, true)
+    listen(address)
 }
 
-fn bind(address: SocketAddr, share: bool) -> io::Result<TcpListener> {
+fn listen(address: SocketAddr) -> io::Result<TcpListener> {
+    let socket = bind(address, true)?;
+    socket.listen(BACKLOG)?;
+    Ok(socket.into())
+}
+
+fn bind(address: SocketAddr, share: bool) -> io::Result<Socket> {
     let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
     socket.set_reuse_address(true)?;
     socket.set_reuse_port(share)?;
@@ -128,8 +134,7 @@ fn bind(address: SocketAddr, share: bool) -> io::Result<TcpListener> {
     // Small answers must not wait for more. Connections inherit it.
     socket.set_tcp_nodelay(true)?;
     socket.bind(&address.into())?;
-    socket.listen(BACKLOG)?;
-    Ok(socket.into())
+    Ok(socket)
 }
 
 #[cfg(test)]
@@ -151,6 +156,13 @@ mod tests {
         let port = |bound: &Vec<Bound>| bound[0].socket.local_addr().expect("address").port();
         let ports: Vec<u16> = by_shard.iter().map(port).collect();
         assert_eq!(ports, [addresses[0].1.port(); 3]);
+    }
+
+    #[test]
+    fn the_probe_for_a_free_port_accepts_no_client() {
+        let probe = TcpListener::from(bind(localhost(), false).expect("bind"));
+        let connected = std::net::TcpStream::connect(probe.local_addr().expect("an address"));
+        assert_eq!(connected.expect_err("refused").kind(), io::ErrorKind::ConnectionRefused);
     }
 
     #[test]
