@@ -53,6 +53,13 @@ pub fn mqtt() -> SocketAddr {
     server().mqtt
 }
 
+/// The server is dropped only if it did not start.
+impl Drop for Server {
+    fn drop(&mut self) {
+        eprintln!("the server's log:\n{}", self.log());
+    }
+}
+
 impl Server {
     fn start() -> Self {
         let binary = find_binary().expect("the product");
@@ -84,7 +91,7 @@ impl Server {
     fn wait(&self) {
         let deadline = Instant::now() + START_LIMIT;
         while TcpStream::connect(self.mqtt).is_err() {
-            assert!(Instant::now() < deadline, "no server after {START_LIMIT:?}: {}", self.log());
+            assert!(Instant::now() < deadline, "no server after {START_LIMIT:?}");
             std::thread::sleep(Duration::from_millis(50));
         }
         loop {
@@ -93,7 +100,7 @@ impl Server {
             if answer.reason == 0 && self.dir.join("data/admin.token").exists() {
                 return;
             }
-            assert!(Instant::now() < deadline, "no leader after {START_LIMIT:?}: {}", self.log());
+            assert!(Instant::now() < deadline, "no leader after {START_LIMIT:?}");
             std::thread::sleep(Duration::from_millis(50));
         }
     }

@@ -2,12 +2,13 @@
 //! its own still free.
 
 use std::{
-    net::{Ipv4Addr, TcpListener, UdpSocket},
+    net::{Ipv4Addr, SocketAddr, UdpSocket},
     ops::Range,
     sync::atomic::{AtomicU16, Ordering},
 };
 
 use anyhow::{Context, Result};
+use tokio::net::TcpSocket;
 
 const RANGE: Range<u16> = 23_000..32_000;
 
@@ -44,14 +45,23 @@ fn next() -> u16 {
     RANGE.start + (start + step) % span
 }
 
+/// The probe does not listen. A child that another thread starts meanwhile keeps a copy of it until `exec`, and that copy
+/// would accept connections meant for the server.
 fn is_free(port: u16) -> bool {
-    let address = (Ipv4Addr::LOCALHOST, port);
-    TcpListener::bind(address).is_ok() && UdpSocket::bind(address).is_ok()
+    let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
+    let tcp = TcpSocket::new_v4().and_then(|socket| socket.set_reuseaddr(true).and(socket.bind(address)));
+    tcp.is_ok() && UdpSocket::bind(address).is_ok()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_port_with_a_listener_is_not_free() {
+        let listener = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+        assert!(!is_free(listener.local_addr().unwrap().port()));
+    }
 
     #[test]
     fn no_port_is_given_twice() {
