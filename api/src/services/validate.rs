@@ -6,7 +6,7 @@ use cluster_proto::{
     TerminalId, admin,
     audience::{check_alias, check_tag_key, check_tag_value},
     campaign::PushLabel,
-    command::{LabelChange, NewTerminal, ValueChange},
+    command::{LabelChange, ValueChange},
     limits::{TAGS_MAX, TERMINALS_PER_CALL_MAX},
 };
 use fabric_core::subscriptions::{Filter, filter::validate_filter};
@@ -135,27 +135,15 @@ fn pairs(
     Ok(pairs)
 }
 
-/// One terminal to register; `at` is its place, for messages.
-pub(crate) fn new_terminal(at: usize, asked: admin::NewTerminal) -> Result<NewTerminal, Status> {
-    let wrong =
-        |reason, field, error: &dyn Display| wrong(reason, &format!("terminals[{at}].{field}"), error);
-    let id = TerminalId::new(asked.id).map_err(|error| wrong(Reason::TerminalIdInvalid, "id", &error))?;
-    let mut tags = pairs(format_args!("terminals[{at}].tag_lists"), asked.tag_lists)?;
-    tags.extend(asked.tags);
-    tags.sort();
-    tags.dedup();
-    check_tags(format_args!("terminals[{at}].tags"), &tags)?;
-    if let Some(alias) = asked.alias.as_ref().filter(|alias| !alias.is_empty()) {
-        check_alias(alias).map_err(|error| wrong(Reason::LabelInvalid, "alias", &error))?;
-    }
-    Ok(NewTerminal { id, tags: Some(tags).filter(|tags| !tags.is_empty()), alias: asked.alias })
-}
-
-fn check_tags(field: impl Display, tags: &[(String, String)]) -> Result<(), Status> {
+pub(super) fn check_tags(
+    field: impl Display,
+    tags: &[(impl AsRef<str>, impl AsRef<str>)],
+) -> Result<(), Status> {
     if tags.len() > TAGS_MAX {
         return Err(too_much(&field.to_string(), tags.len(), TAGS_MAX, "tags"));
     }
     for (key, value) in tags {
+        let (key, value) = (key.as_ref(), value.as_ref());
         check_tag_key(key)
             .and_then(|()| check_tag_value(value))
             .map_err(|error| wrong_tag(&field, key, error))?;
@@ -245,7 +233,6 @@ pub(crate) fn too_much(field: &str, len: usize, max: usize, unit: &str) -> Statu
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::reason;
 
     #[test]
     fn permissions_are_filters_with_a_place_for_the_terminal() {
@@ -260,33 +247,5 @@ mod tests {
             assert!(asked(&[wrong]).expect_err("refused").message().starts_with("publish: "));
         }
         assert!(asked(&["a"; PERMISSIONS_MAX + 1]).is_err());
-    }
-
-    #[test]
-    fn labels_of_terminals_are_checked() {
-        let register = |tag: (&str, &str), alias: &str| {
-            let new = admin::NewTerminal {
-                tag_lists: HashMap::new(),
-                id: "tv-1".to_owned(),
-                tags: [(tag.0.to_owned(), tag.1.to_owned())].into(),
-                alias: Some(alias.to_owned()),
-            };
-            new_terminal(0, new)
-        };
-        assert_eq!(register(("os", "tv"), "").expect("valid").alias.as_deref(), Some(""), "removes it");
-        for (tag, alias, place) in [
-            (("", "x"), "u", "terminals[0].tags: \"\": tag key is empty"),
-            (("a=b", "x"), "u", "terminals[0].tags: \"a=b\": tag key has a `=`"),
-            (("os", "\n"), "u", "terminals[0].tags: \"os\": tag value has a control character"),
-            (("os", "tv"), "\t", "terminals[0].alias: alias has a control character"),
-        ] {
-            let said = register(tag, alias).expect_err("refused");
-            assert!(said.message().starts_with(place), "{}", said.message());
-        }
-        let tags = (0..=TAGS_MAX).map(|n| (n.to_string(), String::new())).collect();
-        let new = admin::NewTerminal { id: "tv-1".to_owned(), tags, alias: None, ..Default::default() };
-        let refused = reason::info(&new_terminal(0, new).expect_err("refused"));
-        assert_eq!(refused.reason, "FIELD_TOO_LARGE");
-        assert_eq!((&*refused.metadata["field"], &*refused.metadata["max"]), ("terminals[0].tags", "64"));
     }
 }

@@ -88,6 +88,13 @@ fn lists_of_values_whose_long_key_is_copied_for_each_are_read_within_the_cap() {
 }
 
 #[test]
+fn the_largest_registration_with_a_fault_in_its_last_byte_is_refused_within_the_cap() {
+    let mut request = with_most_tags();
+    *request.last_mut().unwrap() = b'\n';
+    assert_answered(&Node::start(), "Terminals.Register", &request, 1, "LABEL_INVALID");
+}
+
+#[test]
 fn a_fault_in_the_last_terminal_registers_none_and_without_it_all_are_registered() {
     let node = Node::start();
     let terminals: String = (0..5_001).map(|n| format!(r#"{{"id": "t{n}"}},"#)).collect();

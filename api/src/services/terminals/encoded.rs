@@ -1,11 +1,11 @@
 //! Reads a request to register one terminal at a time, and gathers terminals into commands of bounded size.
 
 use bytes::Bytes;
-use cluster_proto::{admin, command::NewTerminal};
-use prost::{DecodeError, Message as _};
+use cluster_proto::command::NewTerminal;
+use prost::Message as _;
 use tonic::Status;
 
-use crate::{reason::Reason, services::validate};
+use crate::reason::Reason;
 
 /// The most in one command: terminals, their bytes, and their tags.
 const CHUNK_TERMINALS: usize = 5_000;
@@ -14,7 +14,7 @@ const CHUNK_TAGS: usize = 32 * 1024;
 /// Estimated memory of a terminal or a tag, beside its text.
 const ITEM_COST: usize = 96;
 
-/// [`admin::RegisterRequest`] with its terminals still encoded.
+/// [`cluster_proto::admin::RegisterRequest`] with its terminals still encoded.
 #[derive(prost::Message)]
 pub(super) struct EncodedRequest {
     #[prost(string, tag = "1")]
@@ -25,18 +25,9 @@ pub(super) struct EncodedRequest {
 
 impl EncodedRequest {
     pub(super) fn read(encoded: Bytes) -> Result<Self, Status> {
-        Self::decode(encoded).map_err(|error| malformed(&error))
+        // gRPC prescribes this code for a request that cannot be parsed.
+        Self::decode(encoded).map_err(|error| Reason::Internal.status(error.to_string()))
     }
-}
-
-/// Decodes and checks the terminal at a place of its request or stream.
-pub(super) fn terminal((at, encoded): (usize, Bytes)) -> Result<NewTerminal, Status> {
-    validate::new_terminal(at, admin::NewTerminal::decode(&encoded[..]).map_err(|error| malformed(&error))?)
-}
-
-/// gRPC prescribes this code for a request that cannot be parsed.
-fn malformed(error: &DecodeError) -> Status {
-    Reason::Internal.status(error.to_string())
 }
 
 /// The terminals of one command.
@@ -81,6 +72,8 @@ impl Chunk {
 
 #[cfg(test)]
 mod tests {
+    use cluster_proto::admin;
+
     use super::*;
 
     #[test]

@@ -8,6 +8,7 @@ mod list;
 mod log_out;
 pub(super) mod owner;
 mod register;
+mod requested;
 mod unregistered;
 
 use std::collections::{BTreeMap, HashMap};

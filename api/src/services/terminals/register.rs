@@ -16,7 +16,10 @@ use raft_store::{Applied, Command, CommandBody};
 use tonic::Status;
 use tonic_types::ErrorInfo;
 
-use super::encoded::{self, Chunk, EncodedRequest};
+use super::{
+    encoded::{Chunk, EncodedRequest},
+    requested::Requested,
+};
 use crate::{
     auth::{Caller, LastingCaller},
     intake::{Handed, Handover, Intake, Reserved},
@@ -34,8 +37,7 @@ const IN_FLIGHT_MAX: usize = 8;
 const MESSAGE_MAX: usize = 100_000;
 
 impl Services {
-    /// Checks all terminals before it registers any. Only those of the first command are kept meanwhile; the others are
-    /// decoded again when their turn comes.
+    /// Checks all terminals before it registers any. Each is read again when its turn comes.
     pub(super) async fn register_request(
         &self,
         caller: &Caller,
@@ -46,30 +48,30 @@ impl Services {
         let (app, _) = self.app_for(caller, &request.app).await?;
         let (services, all) = (self.clone(), request.terminals);
         validate::some("terminals", all.len())?;
-        let check = move || Ok((services.check_all(app, &all)?, all));
-        let ((first, warning), all) = handover.intake.parse(encoded_len, check).await?;
-        let len = all.len();
-        let rest = all.into_iter().enumerate().skip(first.len()).map(encoded::terminal);
-        let (_, registered) = self.register_all(app, len, first.into_iter().map(Ok).chain(rest)).await?;
-        let updated = (len as u64).saturating_sub(registered);
+        let check = move || services.check_all(app, &all).map(|()| all);
+        let all = handover.intake.parse(encoded_len, check).await?;
+        let mut warning = None;
+        let terminals = all.iter().enumerate().map(|(at, encoded)| {
+            let terminal = Requested::read(at, encoded)?.into_owned();
+            warning = warning.take().or_else(|| spelling::of_terminal(&terminal));
+            Ok(terminal)
+        });
+        let (_, registered) = self.register_all(app, all.len(), terminals).await?;
+        let updated = (all.len() as u64).saturating_sub(registered);
         Ok(admin::RegisterResponse { registered, updated, warnings: warning.into_iter().collect() })
     }
 
-    /// Returns the terminals of the first command, and the first warning.
-    fn check_all(&self, app: AppId, all: &[Bytes]) -> Result<(Vec<NewTerminal>, Option<String>), Status> {
-        let mut warning = None;
-        let mut checked = all.iter().cloned().enumerate().map(|terminal| {
-            let terminal = self.checked_terminal(app, terminal)?;
-            warning = warning.take().or_else(|| spelling::of_terminal(&terminal));
-            Ok::<_, Status>(terminal)
-        });
-        let first = Chunk::next_of(&mut checked)?;
-        checked.try_for_each(|terminal| terminal.map(drop))?;
-        Ok((first, warning))
+    fn check_all(&self, app: AppId, all: &[Bytes]) -> Result<(), Status> {
+        all.iter().enumerate().try_for_each(|(at, encoded)| self.checked_terminal(app, at, encoded).map(drop))
     }
 
-    fn checked_terminal(&self, app: AppId, terminal: (usize, Bytes)) -> Result<NewTerminal, Status> {
-        let terminal = encoded::terminal(terminal)?;
+    fn checked_terminal<'a>(
+        &self,
+        app: AppId,
+        at: usize,
+        encoded: &'a [u8],
+    ) -> Result<Requested<'a>, Status> {
+        let terminal = Requested::read(at, encoded)?;
         self.refuse_bridges(app, [&terminal.id].into_iter())?;
         Ok(terminal)
     }
@@ -220,7 +222,8 @@ impl Run {
     async fn add(&mut self, terminals: Vec<Bytes>) -> Result<(), Box<Stop>> {
         for terminal in terminals {
             let item = usize::try_from(self.items).unwrap_or(usize::MAX);
-            let terminal = self.services.checked_terminal(self.app, (item, terminal));
+            let terminal =
+                self.services.checked_terminal(self.app, item, &terminal).map(Requested::into_owned);
             self.gathered.push(terminal.map_err(|wrong| self.stop_here(&wrong))?);
             self.items += 1;
             if self.gathered.is_full() {
