@@ -53,7 +53,7 @@ pub(crate) enum ToShard {
     WillRenewed(ConnId),
     /// The answer to [`ToHub::Publish`], [`ToHub::AppReceipts`] and [`ToHub::PubRel`].
     Published(ConnId, RequestNo, Result<PublishOutcome, RefuseReason>),
-    /// The answer to [`ToHub::Relay`]: every shard has been sent the pushes up to this one.
+    /// The answer to [`ToHub::Relay`]: every shard has been sent the pushes up to its position.
     Relayed(ConnId, RequestNo, Order),
     /// The answer to [`ToHub::Step`]: it is committed.
     Recorded(ConnId, RequestNo),

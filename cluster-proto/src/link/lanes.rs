@@ -228,7 +228,7 @@ pub struct Transient {
 pub struct Order {
     /// It was published at this position or later, so a subscription committed before that gets it.
     pub position: PushId,
-    /// The last push that it must not overtake. Not above `position`.
+    /// The last push that it must not overtake. Not above `position`, if that is set.
     pub after: PushId,
 }
 

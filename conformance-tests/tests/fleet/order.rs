@@ -100,6 +100,20 @@ fn a_will_that_waits_for_a_slow_subscriber_precedes_the_qos_0_of_the_next_connec
 }
 
 #[test]
+fn qos_0_after_a_connect_without_will_or_session_follows_the_ended_connection() {
+    let site = Site::with_edges(2);
+    let (mut subscriber, first) = stalled(&site, "jobs/#");
+    let mut witness = site.open(EDGE, &site.terminal("witness"));
+    witness.subscribe("jobs/node", 1);
+    drop(site.open(EDGE, &site.terminal("node").will(Will::new("jobs/node", "death").qos(1))));
+    assert_eq!(witness.take().text(), "death");
+    site.open(EDGE + 1, &site.terminal("node")).publish("jobs/node", "birth", 0);
+    assert_eq!(witness.take().text(), "birth");
+    subscriber.acknowledge(&first);
+    assert_eq!(subscriber.texts_until("birth"), ["1", "2", "death"]);
+}
+
+#[test]
 fn without_ordered_qos0_a_retained_message_needs_no_leader() {
     let site = Site::start_with_mqtt(1, Doors::default(), "", "ordered_qos0 = false");
     let [mut subscriber, mut publisher] = ["a", "b"].map(|id| site.open(EDGE, &site.terminal(id)));

@@ -28,6 +28,7 @@ use super::{
     output::{Output, Waiting},
     owners,
     postponed::Postponed,
+    precedence::{Precedence, Slot},
     quotas::AppQuotas,
     roster::Roster,
     shares::Shares,
@@ -42,6 +43,7 @@ pub(super) struct Binder<'a> {
     pub(super) handed: &'a mut Handed,
     pub(super) shares: &'a mut Shares,
     pub(super) quotas: &'a AppQuotas,
+    pub(super) precedence: &'a Precedence,
 }
 
 impl Binder<'_> {
@@ -180,7 +182,10 @@ impl Binder<'_> {
         let Some((_, edge)) = self.roster.edges.on(job.asked.link) else { return self.begin(key, job.next) };
         let in_parts = edge.speaks(Level::SETTINGS);
         let old = self.bound_while_opening(&job).or_else(|| self.roster.binding_of(key.0, &key.1, numbered));
-        let follows = old.is_some() || job.taken_over.is_some() || matches!(job.stage, Stage::Opening(_));
+        let follows = old.is_some()
+            || job.taken_over.is_some()
+            || matches!(job.stage, Stage::Opening(_))
+            || self.precedence.has_push_of(Slot::of_publisher(key.0, &key.1));
         let resumed = numbered.filter(|_| opened.present);
         let leftovers = (follows && edge.speaks(Level::RECOVERY))
             .then(|| resumed.map(|no| leftovers(&self.cx.tables, no, &opened.outbound)).unwrap_or_default());

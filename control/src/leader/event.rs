@@ -60,7 +60,7 @@ pub(crate) enum Event {
     Publish(LinkId, Publish),
     /// A frame on its receipts stream.
     Receipts(LinkId, Receipts),
-    /// A frame on its transient stream, and the last push that it must not overtake.
+    /// A frame on its transient stream, and its place among the pushes.
     Transient(LinkId, Transient, Order),
     /// The link is gone.
     LinkClosed(LinkId),

@@ -612,8 +612,9 @@ impl Leader {
     // ------------------------------------------------------------ handlers
 
     fn binder(&mut self) -> Binder<'_> {
-        let Self { cx, binds, postponed, roster, handed, shares, quotas, .. } = self;
-        Binder { cx, queue: binds, postponed, roster, handed, shares, quotas }
+        let Self { cx, binds, postponed, roster, handed, shares, quotas, dispatch, .. } = self;
+        let precedence = &dispatch.precedence;
+        Binder { cx, queue: binds, postponed, roster, handed, shares, quotas, precedence }
     }
 
     fn unbinder(&mut self) -> Unbinder<'_> {

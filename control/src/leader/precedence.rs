@@ -88,6 +88,11 @@ impl Precedence {
         Order { position, after: PushId(self.last[publisher.0]).max(self.unknown).min(position) }
     }
 
+    /// Whether messages of this publisher have to follow a push of this term.
+    pub(super) fn has_push_of(&self, publisher: Slot) -> bool {
+        self.last[publisher.0] > 0 || self.unanswered[publisher.0] > 0
+    }
+
     /// Later messages of this slot follow `push`.
     pub(super) fn raise(&mut self, slot: Slot, push: PushId) {
         self.last[slot.0] = self.last[slot.0].max(push.0);
