@@ -55,6 +55,7 @@ pub fn mqtt() -> SocketAddr {
 
 /// The server is dropped only if it did not start.
 impl Drop for Server {
+    #[expect(clippy::print_stderr, reason = "the test harness shows it with the failure")]
     fn drop(&mut self) {
         eprintln!("the server's log:\n{}", self.log());
     }
