@@ -73,7 +73,7 @@ impl Services {
         };
         let missing: Vec<_> = ids.iter().filter(|id| known(id).is_none()).cloned().collect();
         self.refuse_bridges(app, missing.iter())?;
-        let unlabelled = |id| Ok(NewTerminal { id, tags: None, alias: None });
+        let unlabelled = |id| Ok((NewTerminal { id, tags: None, alias: None }, 0));
         let (nos, _) =
             self.register_all(app, missing.len(), missing.clone().into_iter().map(unlabelled)).await?;
         let new: HashMap<_, _> = missing.into_iter().zip(nos).collect();

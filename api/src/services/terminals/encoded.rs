@@ -7,10 +7,11 @@ use tonic::Status;
 
 use crate::reason::Reason;
 
-/// The most in one command: terminals, their bytes, and their tags.
+/// The most in one command: terminals, their bytes, their tags, and their bytes in the request.
 const CHUNK_TERMINALS: usize = 5_000;
 const CHUNK_BYTES: usize = 512 * 1024;
 const CHUNK_TAGS: usize = 32 * 1024;
+const CHUNK_READ_BYTES: usize = 2 * CHUNK_BYTES;
 /// Estimated memory of a terminal or a tag, beside its text.
 const ITEM_COST: usize = 96;
 
@@ -36,23 +37,27 @@ pub(super) struct Chunk {
     pub terminals: Vec<NewTerminal>,
     bytes: usize,
     tags: usize,
+    /// Of the request. Reading them blocks the runtime, and repeated tags make them far more than `bytes`.
+    read_bytes: usize,
 }
 
 impl Chunk {
-    /// The next terminals; none at the end.
+    /// The next terminals, each given with its encoded length; none at the end.
     pub(super) fn next_of(
-        rest: &mut impl Iterator<Item = Result<NewTerminal, Status>>,
+        rest: &mut impl Iterator<Item = Result<(NewTerminal, usize), Status>>,
     ) -> Result<Vec<NewTerminal>, Status> {
         let mut chunk = Self::default();
         while !chunk.is_full()
             && let Some(terminal) = rest.next()
         {
-            chunk.push(terminal?);
+            let (terminal, encoded_len) = terminal?;
+            chunk.push(terminal, encoded_len);
         }
         Ok(chunk.terminals)
     }
 
-    pub(super) fn push(&mut self, new: NewTerminal) {
+    pub(super) fn push(&mut self, new: NewTerminal, encoded_len: usize) {
+        self.read_bytes += encoded_len;
         let tags = new.tags.as_deref().unwrap_or_default();
         self.tags += tags.len();
         self.bytes += tags.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>();
@@ -61,7 +66,10 @@ impl Chunk {
     }
 
     pub(super) fn is_full(&self) -> bool {
-        self.terminals.len() >= CHUNK_TERMINALS || self.bytes >= CHUNK_BYTES || self.tags >= CHUNK_TAGS
+        self.terminals.len() >= CHUNK_TERMINALS
+            || self.bytes >= CHUNK_BYTES
+            || self.tags >= CHUNK_TAGS
+            || self.read_bytes >= CHUNK_READ_BYTES
     }
 
     /// Its estimated memory.
@@ -72,9 +80,16 @@ impl Chunk {
 
 #[cfg(test)]
 mod tests {
-    use cluster_proto::admin;
+    use cluster_proto::{TerminalId, admin};
 
     use super::*;
+
+    #[test]
+    fn small_terminals_with_a_long_encoding_fill_a_chunk() {
+        let terminal = NewTerminal { id: TerminalId::new("tv").expect("an id"), tags: None, alias: None };
+        let mut all = std::iter::repeat_n(Ok((terminal, CHUNK_READ_BYTES / 2)), 5);
+        assert_eq!(Chunk::next_of(&mut all).expect("valid").len(), 2);
+    }
 
     #[test]
     fn an_encoded_request_has_every_field_of_the_request() {

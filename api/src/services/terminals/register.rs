@@ -54,7 +54,7 @@ impl Services {
         let terminals = all.iter().enumerate().map(|(at, encoded)| {
             let terminal = Requested::read(at, encoded)?.into_owned();
             warning = warning.take().or_else(|| spelling::of_terminal(&terminal));
-            Ok(terminal)
+            Ok((terminal, encoded.len()))
         });
         let (_, registered) = self.register_all(app, all.len(), terminals).await?;
         let updated = (all.len() as u64).saturating_sub(registered);
@@ -82,7 +82,7 @@ impl Services {
         &self,
         app: AppId,
         len: usize,
-        mut rest: impl Iterator<Item = Result<NewTerminal, Status>>,
+        mut rest: impl Iterator<Item = Result<(NewTerminal, usize), Status>>,
     ) -> Result<(Vec<TerminalNo>, u64), Status> {
         if self.group().disk_full() {
             return Err(status::disk_full());
@@ -220,11 +220,11 @@ impl Run {
     }
 
     async fn add(&mut self, terminals: Vec<Bytes>) -> Result<(), Box<Stop>> {
-        for terminal in terminals {
+        for encoded in terminals {
             let item = usize::try_from(self.items).unwrap_or(usize::MAX);
             let terminal =
-                self.services.checked_terminal(self.app, item, &terminal).map(Requested::into_owned);
-            self.gathered.push(terminal.map_err(|wrong| self.stop_here(&wrong))?);
+                self.services.checked_terminal(self.app, item, &encoded).map(Requested::into_owned);
+            self.gathered.push(terminal.map_err(|wrong| self.stop_here(&wrong))?, encoded.len());
             self.items += 1;
             if self.gathered.is_full() {
                 self.propose_gathered().await?;

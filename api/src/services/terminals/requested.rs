@@ -27,10 +27,7 @@ pub(super) struct Requested<'a> {
 impl<'a> Requested<'a> {
     /// `at`: its place in the request or stream, for messages.
     pub(super) fn read(at: usize, encoded: &'a [u8]) -> Result<Self, Status> {
-        // gRPC prescribes this code for a request that cannot be parsed.
-        let malformed =
-            || Reason::Internal.status(format!("failed to decode Protobuf message: terminals[{at}]"));
-        let Fields { id, mut tags, alias, listed } = Fields::decode(encoded).ok_or_else(malformed)?;
+        let Fields { id, mut tags, alias, listed } = Fields::decode(encoded).ok_or_else(|| malformed(at))?;
         let wrong =
             |reason, field, error: &dyn Display| wrong(reason, &format!("terminals[{at}].{field}"), error);
         let id = TerminalId::new(id).map_err(|error| wrong(Reason::TerminalIdInvalid, "id", &error))?;
@@ -58,6 +55,12 @@ impl<'a> Requested<'a> {
             alias: self.alias.map(str::to_owned),
         }
     }
+}
+
+/// gRPC prescribes this code for a request that cannot be parsed.
+fn malformed(at: usize) -> Status {
+    let why = "a string is not UTF-8, or a field is incomplete or has the wrong wire type";
+    Reason::Internal.status(format!("failed to decode Protobuf message: terminals[{at}]: {why}"))
 }
 
 /// The fields of [`cluster_proto::admin::NewTerminal`].
