@@ -220,7 +220,7 @@ impl Actor {
                     if self.group.take_credentials_unknown() {
                         self.handle(Event::CredentialsUnknown);
                     }
-                    self.handle(Event::Rescan);
+                    self.rescan();
                     self.handle(Event::Tick);
                 }
             }
@@ -362,6 +362,15 @@ impl Actor {
             // The links run on this thread, and take what was dispatched while the processor's cache has it.
             self.carry_out();
             yield_now().await;
+        }
+    }
+
+    /// Not needed while hints are queued: the next hint of a push shows whether earlier ones were lost.
+    fn rescan(&mut self) {
+        // Read first, so that an empty queue means that all hints up to this push were taken.
+        let hinted = self.group.last_hinted_push();
+        if self.effects.is_empty() {
+            self.handle(Event::Rescan(hinted));
         }
     }
 

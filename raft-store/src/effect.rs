@@ -4,6 +4,23 @@
 use std::sync::Arc;
 
 use cluster_proto::{AppId, LeaderMs, Message, PushHead, PushId, TerminalId, TerminalNo, TerminalSet};
+use tokio::sync::mpsc;
+
+/// Hints waiting for the leader. Further ones are dropped, and found by its rescan (I7).
+const EFFECTS_MAX: usize = 16 * 1024;
+/// Further room for QoS 0 messages, which no rescan finds. Each also holds a place in the publish lane of its edge.
+const RELAYED_BEYOND_MAX: usize = 1024 * 1024;
+
+/// The queue from apply to the leader.
+pub(crate) fn channel() -> (mpsc::Sender<Effect>, mpsc::Receiver<Effect>) {
+    mpsc::channel(EFFECTS_MAX + RELAYED_BEYOND_MAX)
+}
+
+/// Returns whether there was room.
+pub(crate) fn try_send(queue: &mpsc::Sender<Effect>, effect: Effect) -> bool {
+    let has_room = matches!(effect, Effect::Relayed(_)) || queue.capacity() > RELAYED_BEYOND_MAX;
+    has_room && queue.try_send(effect).is_ok()
+}
 
 /// Something apply did that the leader may act upon.
 #[derive(Clone, Debug)]
@@ -78,4 +95,31 @@ pub struct AcceptedPush {
     pub collapses: bool,
     /// The terminal whose will it is. Not stored, so absent in a push that is read from the tables.
     pub will_of: Option<TerminalId>,
+}
+
+#[cfg(test)]
+mod tests {
+    use cluster_proto::{MessageProperties, PushKind, Qos};
+
+    use super::*;
+
+    #[test]
+    fn a_full_queue_still_takes_qos_0_messages() {
+        let (queue, _receiver) = channel();
+        assert_eq!((0..).take_while(|_| try_send(&queue, Effect::AppsChanged)).count(), EFFECTS_MAX);
+        let message = Message {
+            app: AppId(1),
+            kind: PushKind::Topic,
+            topic: "door".to_owned(),
+            qos: Qos::AtMostOnce,
+            payload: "closed".into(),
+            properties: MessageProperties::default(),
+            retain: true,
+            tells_expiry: false,
+            publisher: None,
+        };
+        let publisher = TerminalId::new("door").expect("an id");
+        let relayed = RelayedMessage { position: PushId(1), publisher, message, expires_at_ms: None };
+        assert!(try_send(&queue, Effect::Relayed(Box::new(relayed))));
+    }
 }

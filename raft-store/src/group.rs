@@ -26,7 +26,7 @@ use std::{
 };
 
 use cluster_proto::{
-    Level, NodeId,
+    Level, NodeId, PushId,
     link::NodeAddresses,
     raft_rpc::{Clocks, Part},
 };
@@ -58,8 +58,6 @@ use crate::{
     transport::Transport,
 };
 
-/// Hints for the leader's work. When full, further hints are dropped, and found by the leader's rescan (I7).
-const EFFECTS_MAX: usize = 16 * 1024;
 /// Somebody waits for the status of the cluster.
 const ASK_MEMBER_MAX: Duration = Duration::from_secs(1);
 const CATCH_UP_BEFORE_TRANSFER_MAX: Duration = Duration::from_secs(1);
@@ -115,7 +113,7 @@ impl ControlGroup {
         transport: Arc<dyn Transport>,
     ) -> Result<(Self, mpsc::Receiver<Effect>), OpenError> {
         telemetry::describe();
-        let (effects, effect_receiver) = mpsc::channel(EFFECTS_MAX);
+        let (effects, effect_receiver) = crate::effect::channel();
         let (mut running, tables) = Running::open(options.clone(), effects).await?;
         match Inner::start(&options, &running, tables, transport).await {
             Ok(inner) => {
@@ -313,6 +311,11 @@ impl ControlGroup {
     /// for want of room.
     pub fn take_credentials_unknown(&self) -> bool {
         self.inner.progress.take_credentials_unknown()
+    }
+
+    /// The last push whose hints apply has queued or dropped.
+    pub fn last_hinted_push(&self) -> PushId {
+        self.inner.progress.last_hinted_push()
     }
 
     /// Hands leadership over if it can, stops Raft, joins the threads, flushes and closes the databases. Calls on

@@ -30,8 +30,11 @@ pub(super) struct Dispatch {
     last: PushId,
     /// The next push is being taken back: dispatch goes on when that is decided.
     waits: bool,
-    /// The last push of the tables at the last rescan: by the next one it must have been dispatched.
-    rescan_mark: PushId,
+    /// Every hint up to this push has arrived or is lost. A rescan stops here: later pushes would overtake the QoS 0
+    /// messages between them, which are in no table.
+    hinted: PushId,
+    /// Hints up to this push may name terminals from which it was taken back since.
+    outdated: PushId,
     /// What is sent when dispatch has passed a push, and before the next; by that push. Bounded by what edges may have
     /// under way in their lanes and as requests.
     following: VecDeque<(PushId, Following)>,
@@ -54,7 +57,8 @@ impl Dispatch {
         Self {
             last,
             waits: false,
-            rescan_mark: last,
+            hinted: last,
+            outdated: last,
             following: VecDeque::new(),
             precedence: Precedence::after(last),
         }
@@ -121,6 +125,7 @@ pub(super) struct Dispatcher<'a> {
 impl Dispatcher<'_> {
     pub(super) fn accepted(&mut self, push: &AcceptedPush) {
         self.state.precedence.accepted(push);
+        self.state.hinted = self.state.hinted.max(push.head.id());
         if self.cx.is_delivery_paused {
             return; // a rescan finds it
         }
@@ -131,6 +136,9 @@ impl Dispatcher<'_> {
         }
         if push.head.id() <= self.state.last {
             return; // a rescan was faster
+        }
+        if push.head.id() <= self.state.outdated && !push.pending.is_empty() {
+            return self.catch_up();
         }
         if push.head.id().0 > self.state.last.0 + 1 {
             self.rescan_until(PushId(push.head.id().0 - 1));
@@ -143,6 +151,7 @@ impl Dispatcher<'_> {
     /// A QoS 0 message was committed.
     pub(super) fn relayed(&mut self, relayed: Box<RelayedMessage>) {
         let position = relayed.position;
+        self.state.hinted = self.state.hinted.max(position);
         self.rescan_until(before(position));
         if self.state.last == before(position) && !self.state.waits && !self.cx.is_delivery_paused {
             self.state.last = position;
@@ -185,15 +194,15 @@ impl Dispatcher<'_> {
         }
     }
 
-    /// Dispatches what the tables hold beyond the last dispatched push: hints may be lost (I7).
-    pub(super) fn rescan(&mut self) {
-        let last = std::mem::replace(&mut self.state.rescan_mark, self.cx.tables.applied().last_push);
-        self.rescan_until(last);
+    /// No more hints will arrive for pushes up to `hinted`: those that were lost are read from the tables (I7).
+    pub(super) fn rescan(&mut self, hinted: PushId) {
+        self.state.hinted = self.state.hinted.max(hinted);
+        self.catch_up();
     }
 
-    /// Dispatches everything that was accepted while delivery was paused.
+    /// Dispatches from the tables the pushes whose hints were lost or passed over.
     pub(super) fn catch_up(&mut self) {
-        self.rescan_until(self.cx.tables.applied().last_push);
+        self.rescan_until(self.state.hinted);
     }
 
     /// Ends early at a push that is being taken back.
@@ -257,7 +266,8 @@ impl Dispatcher<'_> {
     pub(super) fn decided(&mut self, push: PushId) {
         let is_ahead = self.cx.tables.dispatched_as(push).iter().any(|id| *id > self.state.last);
         if std::mem::take(&mut self.state.waits) || is_ahead {
-            self.rescan_until(self.cx.tables.applied().last_push);
+            self.state.outdated = self.cx.tables.applied().last_push;
+            self.catch_up();
         }
     }
 

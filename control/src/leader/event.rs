@@ -68,8 +68,8 @@ pub(crate) enum Event {
     Accepted(Arc<AcceptedPush>),
     /// A QoS 0 message was applied.
     Relayed(Box<RelayedMessage>),
-    /// Hints of apply may have been lost: look at the tables.
-    Rescan,
+    /// Every hint up to this push has arrived or is lost.
+    Rescan(PushId),
     /// A push was cancelled.
     Cancelled(PushId),
     /// Credentials are void.

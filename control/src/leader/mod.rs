@@ -176,7 +176,7 @@ impl Leader {
             Event::LinkClosed(link) => self.link_closed(link),
             Event::Accepted(push) => self.dispatcher().accepted(&push),
             Event::Relayed(relayed) => self.dispatcher().relayed(relayed),
-            Event::Rescan => self.dispatcher().rescan(),
+            Event::Rescan(hinted) => self.dispatcher().rescan(hinted),
             Event::Cancelled(push) => self.withdraw(push),
             Event::Revoked { app, terminal, issued_until } => {
                 self.roster.revoke(cx, app, terminal, issued_until);

@@ -14,11 +14,11 @@ use std::{
     time::{Duration, Instant},
 };
 
-use cluster_proto::codec::decode_value;
+use cluster_proto::{PushId, codec::decode_value};
 use tokio::sync::{mpsc::Sender as EffectSender, oneshot};
 
 use crate::{
-    Applied, Effect,
+    Applied, Effect, effect,
     snapshot::{SnapshotDir, SnapshotStore, Stored},
     tables::{EntryPosition, Flusher, StateMachine},
     telemetry,
@@ -58,6 +58,8 @@ pub(crate) struct ApplyProgress {
     busy_since: Arc<Mutex<Option<Instant>>>,
     /// A hint was dropped that no rescan of the tables finds.
     credentials_unknown: Arc<AtomicBool>,
+    /// The last push whose hints are queued or dropped.
+    hinted: Arc<AtomicU64>,
 }
 
 impl ApplyProgress {
@@ -69,6 +71,10 @@ impl ApplyProgress {
     /// Whether hints of credentials or keys were dropped since this was asked last.
     pub(crate) fn take_credentials_unknown(&self) -> bool {
         self.credentials_unknown.swap(false, Ordering::Relaxed)
+    }
+
+    pub(crate) fn last_hinted_push(&self) -> PushId {
+        PushId(self.hinted.load(Ordering::Acquire))
     }
 
     fn set_busy(&self, since: Option<Instant>) {
@@ -226,13 +232,14 @@ impl Thread {
                     | Effect::KeysChanged
                     | Effect::LabelsChanged(_)
             );
-            if self.effects.try_send(hint).is_err() {
+            if !effect::try_send(&self.effects, hint) {
                 telemetry::effect_dropped();
                 if !is_found {
                     self.progress.credentials_unknown.store(true, Ordering::Relaxed);
                 }
             }
         }
+        self.progress.hinted.store(self.machine.last_push().0, Ordering::Release);
     }
 
     fn applied_state(&self) -> io::Result<(Option<LogId>, StoredMembership)> {

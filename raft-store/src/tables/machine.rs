@@ -112,6 +112,11 @@ impl StateMachine {
         self.tables.view().position()
     }
 
+    /// The last push id that was used.
+    pub(crate) fn last_push(&self) -> PushId {
+        self.tables.applied().last_push
+    }
+
     /// The membership last applied.
     pub fn membership(&self) -> Result<Option<Vec<u8>>, StoreError> {
         self.tables.view().db.get(&keys::membership())

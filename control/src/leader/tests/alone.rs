@@ -200,9 +200,9 @@ fn dispatch_stops_at_a_withheld_push_and_goes_on_in_order() {
     let flight = Flight::new(&b.roster, &mut b.handed, &mut shares);
     let mut dispatcher =
         Dispatcher { cx: &mut b.cx, state, flight, withheld: &mut b.withheld, relay: &relay };
-    dispatcher.rescan();
+    dispatcher.catch_up();
     assert_eq!(handed_out(&mut dispatcher.cx.out), [], "their hints may still come");
-    dispatcher.rescan();
+    dispatcher.rescan(pushes[2]);
     assert_eq!(handed_out(&mut dispatcher.cx.out), pushes[..1]);
     dispatcher.withheld.end_recall(pushes[1], false);
     dispatcher.decided(pushes[1]);

@@ -141,7 +141,34 @@ fn a_lost_hint_is_made_up_for_by_a_rescan() {
     w.online(a, "tv-1");
     let accept = accept(Audience::All, Qos::AtLeastOnce);
     w.commit_unseen(Command::own(CommandBody::AcceptPush(accept)));
-    w.event(Event::Rescan);
-    w.event(Event::Rescan);
+    w.event(Event::Rescan(w.tables.applied().last_push));
     assert_eq!(deliveries(&w.take(a)).len(), 1);
+}
+
+#[test]
+fn no_push_overtakes_a_qos_0_message_whose_hint_is_late() {
+    let mut w = World::new();
+    w.register(&["tv-1"]);
+    let a = w.link_edge(1);
+    w.online(a, "tv-1");
+    let added = vec![(APP, "news".to_owned(), FilterUse::Any)];
+    w.event(Event::Control(a, EdgeControl::Filters(FilterDelta { added, removed: Vec::new() })));
+    let before = w.tables.applied().last_push;
+    let push = || CommandBody::AcceptPush(accept(Audience::All, Qos::AtLeastOnce));
+    let message = published("news", Qos::AtMostOnce);
+    let relay = CommandBody::Relay { publisher: terminal("p"), message, ttl_ms: None, is_over_rate: false };
+    let late = [push(), relay, push()].map(|body| w.commit_unseen(Command::own(body)).1);
+    w.take(a);
+
+    w.event(Event::Rescan(before));
+    w.event(Event::Ask(Question::Cancel(APP, PushId(before.0 + 1), None, oneshot::channel().0)));
+    late.into_iter().for_each(|effects| w.hint(effects));
+    w.run();
+
+    let position = |sent: &Sent| match sent {
+        Sent::Deliver(Deliver::Transient(order, _)) => Some(order.position),
+        sent => deliveries(std::slice::from_ref(sent)).first().map(|delivery| delivery.push),
+    };
+    let positions: Vec<_> = w.take(a).iter().filter_map(position).map(|id| id.0 - before.0).collect();
+    assert_eq!(positions, [2, 3], "the first push was cancelled");
 }

@@ -117,6 +117,11 @@ impl World {
 
     pub(super) fn commit(&mut self, command: Command) -> Applied {
         let (applied, effects) = self.commit_unseen(command);
+        self.hint(effects);
+        applied
+    }
+
+    pub(super) fn hint(&mut self, effects: Vec<Effect>) {
         for effect in effects {
             match effect {
                 Effect::Accepted(push) => self.leader.handle(self.now, Event::Accepted(push)),
@@ -130,7 +135,6 @@ impl World {
                 _ => {}
             }
         }
-        applied
     }
 
     /// Applies a command whose hints are lost.
