@@ -142,11 +142,14 @@ pub(super) fn check_tags(
     if tags.len() > TAGS_MAX {
         return Err(too_much(&field.to_string(), tags.len(), TAGS_MAX, "tags"));
     }
+    let mut last_key = None;
     for (key, value) in tags {
         let (key, value) = (key.as_ref(), value.as_ref());
-        check_tag_key(key)
-            .and_then(|()| check_tag_value(value))
-            .map_err(|error| wrong_tag(&field, key, error))?;
+        // The values of a list share their key, which is sent once.
+        if last_key.replace(key) != Some(key) {
+            check_tag_key(key).map_err(|error| wrong_tag(&field, key, error))?;
+        }
+        check_tag_value(value).map_err(|error| wrong_tag(&field, key, error))?;
     }
     Ok(())
 }
