@@ -1,4 +1,4 @@
-//! Hints from apply to whoever acts as leader. The tables are the truth: a lost hint costs a rescan, never work
+//! Hints from apply to whoever acts as leader. The tables are the truth: a lost hint of a stored push costs a rescan
 //! (I7). Push ids are consecutive, so a gap in [`Effect::Accepted`] shows what to read from the tables.
 
 use std::sync::Arc;
@@ -6,20 +6,24 @@ use std::sync::Arc;
 use cluster_proto::{AppId, LeaderMs, Message, PushHead, PushId, TerminalId, TerminalNo, TerminalSet};
 use tokio::sync::mpsc;
 
-/// Hints waiting for the leader. Further ones are dropped, and found by its rescan (I7).
+/// Hints waiting for the leader. Further ones are dropped and counted.
 const EFFECTS_MAX: usize = 16 * 1024;
-/// Further room for QoS 0 messages, which no rescan finds. Each also holds a place in the publish lane of its edge.
-const RELAYED_BEYOND_MAX: usize = 1024 * 1024;
+/// Further room for messages that are in no table, so that no rescan finds them: the full publish lanes of four edges.
+const UNSTORED_BEYOND_MAX: usize = 256 * 1024;
 
 /// The queue from apply to the leader.
 pub(crate) fn channel() -> (mpsc::Sender<Effect>, mpsc::Receiver<Effect>) {
-    mpsc::channel(EFFECTS_MAX + RELAYED_BEYOND_MAX)
+    mpsc::channel(EFFECTS_MAX + UNSTORED_BEYOND_MAX)
 }
 
 /// Returns whether there was room.
 pub(crate) fn try_send(queue: &mpsc::Sender<Effect>, effect: Effect) -> bool {
-    let has_room = matches!(effect, Effect::Relayed(_)) || queue.capacity() > RELAYED_BEYOND_MAX;
-    has_room && queue.try_send(effect).is_ok()
+    let is_unstored = match &effect {
+        Effect::Relayed(_) => true,
+        Effect::Accepted(push) => push.is_best_effort_only(),
+        _ => false,
+    };
+    (is_unstored || queue.capacity() > UNSTORED_BEYOND_MAX) && queue.try_send(effect).is_ok()
 }
 
 /// Something apply did that the leader may act upon.
@@ -97,6 +101,13 @@ pub struct AcceptedPush {
     pub will_of: Option<TerminalId>,
 }
 
+impl AcceptedPush {
+    /// Whether only best-effort subscribers get it. Then it is in no table, and no rescan finds it.
+    pub fn is_best_effort_only(&self) -> bool {
+        self.shown && self.pending.is_empty()
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use cluster_proto::{MessageProperties, PushKind, Qos};
@@ -104,7 +115,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_full_queue_still_takes_qos_0_messages() {
+    fn a_full_queue_takes_only_messages_that_are_in_no_table() {
         let (queue, _receiver) = channel();
         assert_eq!((0..).take_while(|_| try_send(&queue, Effect::AppsChanged)).count(), EFFECTS_MAX);
         let message = Message {
@@ -118,6 +129,21 @@ mod tests {
             tells_expiry: false,
             publisher: None,
         };
+        let push = |pending| {
+            Effect::Accepted(Arc::new(AcceptedPush {
+                head: PushHead::new(PushId(1), LeaderMs(0)),
+                of: PushId(1),
+                accepted_at_ms: None,
+                message: Arc::new(message.clone()),
+                pending,
+                shown: true,
+                marked: TerminalSet::new(),
+                collapses: false,
+                will_of: None,
+            }))
+        };
+        assert!(!try_send(&queue, push([TerminalNo(1)].into_iter().collect())));
+        assert!(try_send(&queue, push(TerminalSet::new())));
         let publisher = TerminalId::new("door").expect("an id");
         let relayed = RelayedMessage { position: PushId(1), publisher, message, expires_at_ms: None };
         assert!(try_send(&queue, Effect::Relayed(Box::new(relayed))));

@@ -29,7 +29,7 @@ pub const PUSH_ON_DISK_SECONDS: &str = "carillon_push_on_disk_seconds";
 pub const PUSH_APPLIED_SECONDS: &str = "carillon_push_applied_seconds";
 /// New pushes that this node accepted as leader: neither refused nor repeated.
 pub const PUSHES_ACCEPTED_TOTAL: &str = "carillon_pushes_accepted_total";
-/// Hints for the leader's work that found its queue full; a rescan finds what they were about.
+/// Hints for the leader's work that found its queue full; a rescan finds the stored pushes among them.
 pub const EFFECTS_DROPPED_TOTAL: &str = "carillon_effects_dropped_total";
 /// Wills that the rules refused when they were due. Every control node counts the same.
 pub const WILLS_REFUSED_TOTAL: &str = "carillon_wills_refused_total";

@@ -129,9 +129,9 @@ impl Dispatcher<'_> {
         if self.cx.is_delivery_paused {
             return; // a rescan finds it
         }
+        self.rescan_until(before(push.head.id()));
         let is_behind = self.state.waits || push.head.id() <= self.state.last;
-        if is_behind && push.pending.is_empty() && push.shown {
-            // In no table: no rescan finds it, and nobody but best-effort subscribers gets it.
+        if is_behind && push.is_best_effort_only() {
             return self.state.follow(before(push.head.id()), Following::Shown(Box::new(push.clone())));
         }
         if push.head.id() <= self.state.last {
@@ -140,12 +140,7 @@ impl Dispatcher<'_> {
         if push.head.id() <= self.state.outdated && !push.pending.is_empty() {
             return self.catch_up();
         }
-        if push.head.id().0 > self.state.last.0 + 1 {
-            self.rescan_until(PushId(push.head.id().0 - 1));
-        }
-        if push.head.id() > self.state.last {
-            self.dispatch(push);
-        }
+        self.dispatch(push);
     }
 
     /// A QoS 0 message was committed.

@@ -172,3 +172,18 @@ fn no_push_overtakes_a_qos_0_message_whose_hint_is_late() {
     let positions: Vec<_> = w.take(a).iter().filter_map(position).map(|id| id.0 - before.0).collect();
     assert_eq!(positions, [2, 3], "the first push was cancelled");
 }
+
+#[test]
+fn a_best_effort_push_behind_a_lost_hint_of_a_push_being_cancelled_is_shown() {
+    let mut w = World::new();
+    w.register(&["tv-1"]);
+    let a = w.link_edge(1);
+    let added = vec![(APP, "news".to_owned(), FilterUse::BestEffort)];
+    w.event(Event::Control(a, EdgeControl::Filters(FilterDelta { added, removed: Vec::new() })));
+    w.commit_unseen(Command::own(CommandBody::AcceptPush(accept(Audience::All, Qos::AtLeastOnce))));
+    w.commits = false;
+    w.event(Event::Ask(Question::Cancel(APP, w.tables.applied().last_push, None, oneshot::channel().0)));
+    let shown = w.push_news(Qos::AtLeastOnce);
+    w.commit_held();
+    assert_eq!(deliveries(&w.take(a)).iter().map(|delivery| delivery.push).collect::<Vec<_>>(), [shown]);
+}
