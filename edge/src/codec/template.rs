@@ -270,6 +270,7 @@ fn put_head(
 }
 
 /// Ends the PUBLISH that begins at `start`.
+#[inline]
 fn put_rest(buffer: &mut BytesMut, start: usize, payload: &[u8], own: Own<'_>) {
     buffer.put_slice(payload);
     buffer[start] |= u8::from(own.dup) << 3 | u8::from(own.retain);

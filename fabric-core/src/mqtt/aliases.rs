@@ -55,6 +55,7 @@ pub(super) fn find(aliases: Option<&Aliases>, topic: &str, maximum: u16) -> Opti
 }
 
 /// `topic` was sent with `alias`.
+#[inline]
 pub(super) fn give(aliases: &mut Option<Box<Aliases>>, alias: Option<Alias>, topic: &str) {
     if alias.is_some_and(|alias| !alias.known) {
         aliases.get_or_insert_default().given.push(topic.into());

@@ -253,6 +253,7 @@ impl Subscriptions {
     }
 
     /// What those subscriptions make of a message without status that are to be shown it; `None` if none wants it.
+    #[inline]
     pub(super) fn view_of_shown(
         &self,
         message: &Message,
@@ -260,14 +261,21 @@ impl Subscriptions {
         own: bool,
         matching: Matching,
     ) -> Option<View> {
-        let own = own || is_own(message, no);
+        // A fan-out asks once per subscriber and message: the usual case must stay in registers.
+        let is_plain = !self.look_at_each && matches!(matching, Matching::Any | Matching::BestEffort);
+        Some(match is_plain {
+            true => View::default(),
+            false => self.view_of_matching(message, own || is_own(message, no), matching)?,
+        })
+    }
+
+    fn view_of_matching(&self, message: &Message, own: bool, matching: Matching) -> Option<View> {
         match matching {
             Matching::Shared => {
                 let mut members = self.held.iter().filter(|held| held.is_shared());
                 members.find(|held| held.matches(&message.topic)).map(|held| view(message, [held]))
             }
             Matching::Pending => (!self.wants(message, own)).then(View::default),
-            _ if !self.look_at_each => Some(View::default()),
             Matching::Any => {
                 let mut wanted = self.plain_matching(message, own).peekable();
                 wanted.peek()?;

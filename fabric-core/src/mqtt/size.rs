@@ -44,6 +44,7 @@ impl OwnProperties<'_> {
 }
 
 /// Bytes of a PUBLISH, fixed header included.
+#[inline]
 pub fn publish_len(
     message: &Message,
     version: ProtocolVersion,
