@@ -102,6 +102,16 @@ fn a_publish_behind_its_unsubscribe_does_not_come() {
 }
 
 #[test]
+fn a_publish_before_its_unsubscribe_comes() {
+    for (granted, qos) in [(0, 0), (0, 1), (0, 2), (1, 1)].repeat(TRIES) {
+        let (topic, mut client) = (unique("last"), open(V5));
+        client.subscribe(&topic, granted);
+        let packets = [publish(&topic, qos).bytes(V5), build::unsubscribe(V5, 201, &[&topic])];
+        assert_eq!(outcome(&mut client, &packets).0.len(), 1, "granted {granted}, QoS {qos}");
+    }
+}
+
+#[test]
 fn a_publish_before_its_subscribe_comes_once_if_it_is_retained_and_otherwise_not() {
     for (qos, retain) in [(1, true), (2, true), (1, false)].repeat(TRIES) {
         let (topic, mut another) = (unique("before"), open(V5));

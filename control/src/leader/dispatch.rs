@@ -46,7 +46,7 @@ pub(super) struct Dispatch {
 enum Following {
     Frame(LinkId, Box<Deliver>),
     Relayed(Box<RelayedMessage>),
-    /// The answer to a QoS 0 message of this publisher.
+    /// The answer to a message of this publisher.
     Answer(LinkId, Slot, Published),
     /// A push that only best-effort subscribers get.
     Shown(Box<AcceptedPush>),
@@ -69,8 +69,8 @@ impl Dispatch {
         self.follow(push, Following::Frame(link, Box::new(frame)));
     }
 
-    /// Answers a QoS 0 message right behind its position.
-    pub(super) fn answer_relay(
+    /// Answers a publish right behind its position.
+    pub(super) fn answer_after(
         &mut self,
         position: PushId,
         link: LinkId,

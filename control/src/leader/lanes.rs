@@ -280,13 +280,21 @@ pub(super) fn published(
     result: Answer,
 ) {
     let Publishing { link, seq, refused, topic, publisher } = publishing;
+    // Asked now, as by dispatch: a filter that was subscribed to just before may have come behind the PUBLISH.
+    let showing = || topic.iter().flat_map(|(app, topic)| relay.showing(*app, topic));
     match (publisher, &result) {
         (Some(publisher), &Ok(Applied::Relayed { position, is_refused })) => {
             let result = if is_refused { Err(RefuseReason::Quota) } else { Ok(PublishOutcome::Accepted) };
-            return dispatch.answer_relay(position, link, publisher, Published { seq, result });
+            return dispatch.answer_after(position, link, publisher, Published { seq, result });
         }
         (Some(publisher), &Ok(Applied::Accepted { push, .. })) => {
-            dispatch.precedence.answered(publisher, push)
+            dispatch.precedence.answered(publisher, push);
+            // The publisher may change a best-effort subscription once it is answered, which its edge does alone.
+            let own = edges.on(link).filter(|(_, edge)| edge.speaks(Level::RECOVERY));
+            if own.is_some_and(|(own, _)| showing().any(|node| node == own)) {
+                let answer = Published { seq, result: Ok(PublishOutcome::Accepted) };
+                return dispatch.answer_after(push, link, publisher, answer);
+            }
         }
         (Some(publisher), _) if topic.is_some() => {
             dispatch.precedence.answered(publisher, cx.tables.applied().last_push);
@@ -295,15 +303,13 @@ pub(super) fn published(
         (Some(publisher), _) => dispatch.precedence.raise(publisher, cx.tables.applied().last_push),
         (None, _) => {}
     }
-    // Asked now, as by dispatch: a filter that was subscribed to just before may have come behind the PUBLISH.
-    let is_shown = || topic.as_ref().is_some_and(|(app, topic)| relay.showing(*app, topic).next().is_some());
     let result = match (result, refused) {
         // Proposed before: whether it was refused then, the tables remember.
         (Ok(Applied::Duplicate), reason) if was_refused(cx, edges, link, Lane::Publish, seq) => {
             Err(reason.unwrap_or(RefuseReason::Quota))
         }
         (Ok(Applied::Done), Some(reason)) => Err(reason),
-        (Ok(Applied::Accepted { audience: 0, repeated: false, .. }), _) if !is_shown() => {
+        (Ok(Applied::Accepted { audience: 0, repeated: false, .. }), _) if showing().next().is_none() => {
             Ok(PublishOutcome::NoSubscribers)
         }
         (Ok(Applied::Reported { known: 0 }), _) => Ok(PublishOutcome::NoSubscribers),

@@ -94,8 +94,30 @@ fn a_publish_says_whether_anybody_subscribes() {
     assert_eq!(w.publish(a, body()), Ok(PublishOutcome::NoSubscribers));
     // Whom the edge alone knows is in no audience, and gets it all the same.
     let added = vec![(APP, "news".to_owned(), FilterUse::BestEffort)];
-    w.event(Event::Control(a, EdgeControl::Filters(FilterDelta { added, removed: Vec::new() })));
+    let b = w.link_edge(2);
+    w.event(Event::Control(b, EdgeControl::Filters(FilterDelta { added, removed: Vec::new() })));
     assert_eq!(w.publish(a, body()), Ok(PublishOutcome::Accepted));
+}
+
+#[test]
+fn a_publish_is_answered_behind_its_delivery_to_best_effort_subscribers_of_its_own_edge() {
+    let mut w = World::new();
+    let a = w.link_edge(1);
+    let added = vec![(APP, "news".to_owned(), FilterUse::BestEffort)];
+    w.event(Event::Control(a, EdgeControl::Filters(FilterDelta { added, removed: Vec::new() })));
+    w.commits = false;
+    let (seq, body) = (w.next_seq(a, Lane::Publish), push_of(published("news", Qos::AtLeastOnce)));
+    w.event(Event::Publish(a, Publish { seq, terminal: terminal("publisher"), body }));
+    w.take(a);
+    let (token, command) = w.held.pop().expect("a proposal");
+    let (applied, effects) = w.commit_unseen(command);
+    w.event(Event::Applied(token, Ok(applied)));
+    assert!(w.take(a).is_empty());
+    w.hint(effects);
+    w.run();
+    let sent = w.take(a);
+    assert_eq!(deliveries(&sent[..1]).len(), 1);
+    assert!(matches!(&sent[1..], [Sent::Deliver(Deliver::Relayed(_, answer))] if answer.seq == seq));
 }
 
 #[test]
