@@ -8,7 +8,7 @@ use tokio::sync::mpsc;
 
 /// Hints waiting for the leader. Further ones are dropped and counted.
 const EFFECTS_MAX: usize = 16 * 1024;
-/// Further room for messages that are in no table, so that no rescan finds them: the full publish lanes of four edges.
+/// Further room for messages that no rescan finds: the full publish lanes of four edges.
 const UNSTORED_BEYOND_MAX: usize = 256 * 1024;
 
 /// The queue from apply to the leader.
@@ -102,7 +102,7 @@ pub struct AcceptedPush {
 }
 
 impl AcceptedPush {
-    /// Whether only best-effort subscribers get it. Then it is in no table, and no rescan finds it.
+    /// Whether only best-effort subscribers get it. Then no rescan finds it.
     pub fn is_best_effort_only(&self) -> bool {
         self.shown && self.pending.is_empty()
     }
@@ -115,7 +115,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_full_queue_takes_only_messages_that_are_in_no_table() {
+    fn a_full_queue_takes_only_messages_that_no_rescan_finds() {
         let (queue, _receiver) = channel();
         assert_eq!((0..).take_while(|_| try_send(&queue, Effect::AppsChanged)).count(), EFFECTS_MAX);
         let message = Message {

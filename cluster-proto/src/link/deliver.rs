@@ -54,8 +54,8 @@ pub enum Deliver {
     /// A QoS 0 message. From [`crate::Level::RECOVERY`] on, when the leader no longer uses the transient stream.
     Transient(Order, Transient),
     /// The answer to [`super::PublishBody::Relay`], behind all pushes up to its position. An error says that the message
-    /// was relayed, but not retained. Also the answer to a push that has best-effort subscribers at its publisher's edge.
-    /// From [`crate::Level::RECOVERY`] on.
+    /// was relayed, but not retained. Also the answer, never an error, to an accepted push that has best-effort
+    /// subscribers at its publisher's edge. From [`crate::Level::RECOVERY`] on.
     Relayed(Order, Published),
     /// A page of retained messages that was read, or a change of subscriptions that took effect, after this push and
     /// before the next. From [`crate::Level::RECOVERY`] on.

@@ -127,7 +127,7 @@ impl Dispatcher<'_> {
         self.state.precedence.accepted(push);
         self.state.hinted = self.state.hinted.max(push.head.id());
         if self.cx.is_delivery_paused {
-            return; // a rescan finds it
+            return; // a rescan finds it for its audience
         }
         self.rescan_until(before(push.head.id()));
         let is_behind = self.state.waits || push.head.id() <= self.state.last;

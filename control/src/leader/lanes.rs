@@ -289,7 +289,8 @@ pub(super) fn published(
         }
         (Some(publisher), &Ok(Applied::Accepted { push, .. })) => {
             dispatch.precedence.answered(publisher, push);
-            // The publisher may change a best-effort subscription once it is answered, which its edge does alone.
+            // Once this is answered, the edge may remove a best-effort subscription of the publisher without asking.
+            // So the answer must follow the delivery.
             let own = edges.on(link).filter(|(_, edge)| edge.speaks(Level::RECOVERY));
             if own.is_some_and(|(own, _)| showing().any(|node| node == own)) {
                 let answer = Published { seq, result: Ok(PublishOutcome::Accepted) };

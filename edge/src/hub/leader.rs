@@ -123,6 +123,9 @@ impl Hub {
     // ------------------------------------------------------------ deliveries
 
     pub(super) fn handle_deliver(&mut self, frame: Deliver) {
+        if self.is_stopping() && !matches!(frame, Deliver::Relayed(..) | Deliver::Reply(..)) {
+            return; // its terminals are being closed, and pull what they are owed elsewhere
+        }
         match frame {
             Deliver::Push(delivery) => self.deliver_push(delivery, None),
             Deliver::Timed(delivery, Timing { accepted_at_ms, trace }) => {

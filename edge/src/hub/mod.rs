@@ -446,9 +446,14 @@ impl Hub {
     }
 
     /// Deliveries wait on their stream while there is no lease (the answer to a heartbeat may be on its way), while a
-    /// shard has no room, and while everything is being closed.
+    /// shard has no room, and while everything is being closed. An edge that stops reads on, for the answers among them.
     fn may_deliver(&self) -> bool {
-        self.link.may_act(clock::now_ms()) && self.ports.have_room() && self.ending.is_none()
+        let is_open = self.ending.is_none() || self.is_stopping();
+        self.link.may_act(clock::now_ms()) && self.ports.have_room() && is_open
+    }
+
+    fn is_stopping(&self) -> bool {
+        self.ending.as_ref().is_some_and(|ending| ending.drained.is_some())
     }
 
     // ------------------------------------------------------------ the link machine's outputs

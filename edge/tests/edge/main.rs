@@ -528,6 +528,19 @@ async fn a_drained_edge_says_good_bye_and_leaves_nothing_uncommitted() {
     assert!(tokio::net::TcpStream::connect(fixture.mqtt).await.is_err());
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_draining_edge_reads_the_answers_among_its_deliveries() {
+    let fixture = Fixture::new().await;
+    let mut client = fixture.join("tv").await;
+    fixture.leader.with(|log| log.hold_publishes = true);
+    client.publish("a/b", "x", 1, 9).await;
+    fixture.leader.until("the publish", |log| log.published.len() == 1).await;
+    let drained = tokio::spawn(fixture.edge.drain(Duration::MAX));
+    fixture.leader.until("the drain", |log| log.draining).await;
+    fixture.leader.commit_publish_among_deliveries(1);
+    tokio::time::timeout(Duration::from_secs(30), drained).await.expect("drained").unwrap();
+}
+
 /// A link can be live before its first heartbeat is answered.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_waits_for_a_lease_is_delivered_when_it_comes() {

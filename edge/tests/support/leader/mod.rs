@@ -172,6 +172,11 @@ impl FakeLeader {
         self.order(Order::Published(Published { seq, result: Ok(PublishOutcome::Accepted) }));
     }
 
+    pub(crate) fn commit_publish_among_deliveries(&self, seq: u64) {
+        let answer = Published { seq, result: Ok(PublishOutcome::Accepted) };
+        self.order(Order::Deliver(Deliver::Relayed(Default::default(), answer)));
+    }
+
     /// Everything that was received in lane Receipts is committed, and what comes from now on.
     pub(crate) fn commit_receipts(&self) {
         let seq = self.with(|log| {
