@@ -6,18 +6,24 @@
 //! An entry is stored as one byte for the level that it needs, followed by postcard. Add variants only at the end of an
 //! enum, and give each its level in [`CommandBody::since`].
 
+mod app;
 mod domains;
 pub mod legacy;
+mod push;
+mod session;
 
-use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-pub use self::domains::{AudienceChange, BridgeChange, ImportChange, ImportedSession, TerminalChange};
 use self::legacy::{FleetChange, Terms};
+pub use self::{
+    app::{OldSecret, QuotaChange, Quotas, Webhook},
+    domains::{AudienceChange, BridgeChange, ImportChange, ImportedSession, TerminalChange},
+    push::{AcceptOption, AcceptPush, IdempotencyKey, OnLow, Pace, PushOptions, ReleasePlan, Stage},
+    session::{Holder, OpenSession},
+};
 pub use crate::attributes::{AttributeChange, NewTerminal, ValueChange};
 use crate::{
-    AppId, Audience, Incarnation, LeaderMs, Level, Message, NodeId, PushHead, PushId, TerminalId, TerminalNo,
-    TerminalSet, Will,
+    AppId, Incarnation, Level, Message, NodeId, PushId, TerminalId, TerminalNo, TerminalSet,
     access::AccessChange,
     audit::Act,
     campaign::PushLabels,
@@ -568,269 +574,4 @@ pub enum EventChange {
 fn level_of_tags(terminals: &[NewTerminal]) -> Level {
     let mut pairs = terminals.iter().flat_map(|terminal| &terminal.tags).flat_map(|tags| tags.windows(2));
     if pairs.any(|two| two[0].0 == two[1].0) { Level::V0_2 } else { Level::V0_1 }
-}
-
-/// The configuration of a webhook, which receives an app's receipt or event stream.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Webhook {
-    /// The receiver's `http` or `https` URL.
-    pub url: String,
-    /// The key that signs requests. It is replicated within the control group, is returned only to the caller that sets
-    /// it, and is never logged.
-    pub secret: Bytes,
-    /// Whether to send terminal ids instead of sets of terminal numbers.
-    pub expand: bool,
-    /// The [codes](crate::receipts::ReceiptKind::code) of the receipt kinds to send, ascending. If empty, all kinds are
-    /// sent.
-    pub kinds: Vec<u8>,
-}
-
-impl std::fmt::Debug for Webhook {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let Self { url, expand, kinds, .. } = self;
-        let mut debug = f.debug_struct("Webhook");
-        debug.field("url", url).field("expand", expand).field("kinds", kinds).finish_non_exhaustive()
-    }
-}
-
-/// A replaced webhook secret, which signs requests alongside the new one for a while. It is as confidential as
-/// [`Webhook::secret`].
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct OldSecret {
-    /// The replaced secret.
-    pub secret: Bytes,
-    /// When the secret stops signing, in milliseconds of log time.
-    pub until_ms: u64,
-}
-
-impl std::fmt::Debug for OldSecret {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("OldSecret").field("until_ms", &self.until_ms).finish_non_exhaustive()
-    }
-}
-
-/// The quotas of an app. 0 means unlimited.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Quotas {
-    /// The maximum number of registered terminals.
-    pub terminals: u64,
-    /// The maximum number of connections in the whole cluster.
-    pub connections: u64,
-    /// The maximum number of pushes accepted per second, including PUBLISH packets with QoS 1 or 2.
-    pub pushes_per_s: u64,
-    /// The number of pushes accepted in a burst before the rate limit applies; 0 means one second's worth.
-    pub pushes_burst: u64,
-    /// The maximum number of bytes in retained messages and in the messages of unpurged pushes.
-    pub stored_bytes: u64,
-}
-
-/// A change to an app's [`Quotas`]. `None` leaves a quota unchanged, and 0 removes it.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct QuotaChange {
-    /// The new [`Quotas::terminals`].
-    pub terminals: Option<u64>,
-    /// The new [`Quotas::connections`].
-    pub connections: Option<u64>,
-    /// The new [`Quotas::pushes_per_s`].
-    pub pushes_per_s: Option<u64>,
-    /// The new [`Quotas::pushes_burst`].
-    pub pushes_burst: Option<u64>,
-    /// The new [`Quotas::stored_bytes`].
-    pub stored_bytes: Option<u64>,
-}
-
-impl Quotas {
-    /// Returns these quotas with the change applied.
-    pub fn changed(self, change: &QuotaChange) -> Self {
-        Self {
-            terminals: change.terminals.unwrap_or(self.terminals),
-            connections: change.connections.unwrap_or(self.connections),
-            pushes_per_s: change.pushes_per_s.unwrap_or(self.pushes_per_s),
-            pushes_burst: change.pushes_burst.unwrap_or(self.pushes_burst),
-            stored_bytes: change.stored_bytes.unwrap_or(self.stored_bytes),
-        }
-    }
-}
-
-/// Opens the session for a CONNECT that has a session expiry or a will, or that starts clean over an existing session.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct OpenSession {
-    /// The new connection.
-    pub holder: Holder,
-    /// Whether to end the existing session first.
-    pub clean_start: bool,
-    /// The session expiry interval, in seconds. With 0 and no will, the command only ends the existing session.
-    pub expiry_s: u32,
-    /// The will, which is stored with the session while the connection holds it. The will of the replaced connection is
-    /// published if its session ends or it has no delay, and is discarded otherwise ([MQTT-3.1.3-9]).
-    pub will: Option<Will>,
-    /// The unacknowledged deliveries of the replaced connection, as in [`crate::link::Unbind::unacknowledged`].
-    pub unacknowledged: Option<Vec<Unacknowledged>>,
-}
-
-/// The terminal and connection that a session command refers to.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Holder {
-    /// The terminal's app.
-    pub app: AppId,
-    /// The terminal's id.
-    pub terminal: TerminalId,
-    /// The edge that serves the connection.
-    pub edge: NodeId,
-    /// That edge's incarnation.
-    pub incarnation: Incarnation,
-    /// The connection's number, unique within the incarnation.
-    #[serde(rename = "connection")]
-    pub bind_no: u64,
-}
-
-/// A push to accept.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct AcceptPush {
-    /// The message to deliver.
-    pub message: Message,
-    /// The recipients. [`Audience::kind`] equals the message's kind.
-    pub audience: Audience,
-    /// The terminals with a number, of any app, that are connected when the push is proposed. The leader knows them,
-    /// but apply does not. Set only if the push depends on them.
-    pub online: Option<TerminalSet>,
-    /// How long the push stays deliverable, in milliseconds.
-    pub ttl_ms: u64,
-    /// The priority, collapse key and release plan.
-    pub options: PushOptions,
-    /// If `message.retain` is set, how long the message is retained, in milliseconds: its Message Expiry Interval.
-    /// `None` means no expiry, regardless of the default for `ttl_ms`.
-    pub retained_ttl_ms: Option<u64>,
-    /// Set for a QoS 2 PUBLISH in a persistent session. Until the PUBREL arrives, a repeated PUBLISH is acknowledged
-    /// but not accepted again ([MQTT-4.3.3-10]).
-    pub exchange: Option<Inbound>,
-    /// The caller's idempotency key. A repeated call returns the first result, and reusing the key for a different
-    /// request is refused.
-    pub idempotency: Option<IdempotencyKey>,
-}
-
-impl AcceptPush {
-    fn since(&self) -> Level {
-        match self.options.release.as_ref().map(|plan| &plan.pace) {
-            None | Some(Pace::AtOnce | Pace::PerSecond(_) | Pace::Over(_) | Pace::Stages { .. }) => {
-                self.audience.since()
-            }
-            Some(Pace::StagesOfReached { .. }) => Level::V0_2,
-        }
-    }
-}
-
-/// An option of [`CommandBody::AcceptPushWith`]. A new option is a new variant at the end, and needs no new command.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum AcceptOption {
-    /// Terminals that are not in [`AcceptPush::online`] are dropped at once, as offline.
-    NowOrNever,
-    /// Terminals on the opt-out list get the push too.
-    IgnoreOptOut,
-    /// The audience is resolved when the release begins, and later waves drop terminals that have left it.
-    LateAudience,
-    /// The labels of the push. At most once in a command.
-    Labels(PushLabels),
-}
-
-impl AcceptOption {
-    /// Returns the labels among these options.
-    pub fn labels(options: &[Self]) -> Option<&PushLabels> {
-        options.iter().find_map(|option| match option {
-            Self::Labels(labels) => Some(labels),
-            _ => None,
-        })
-    }
-
-    fn since(&self) -> Level {
-        match self {
-            Self::NowOrNever | Self::IgnoreOptOut | Self::LateAudience | Self::Labels(_) => Level::V0_3,
-        }
-    }
-}
-
-/// Options for dispatching a push. The default is an ordinary push that is released to its whole audience at once.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PushOptions {
-    /// Whether the push overtakes ordinary pushes that wait for the same terminal.
-    pub urgent: bool,
-    /// The app's newest push with this key replaces older ones that were not handed out. The key has 1 to 128 bytes.
-    pub collapse_key: Option<String>,
-    /// The release plan; `None` releases the push to its whole audience at once.
-    pub release: Option<ReleasePlan>,
-}
-
-impl PushOptions {
-    /// Returns the head of a push with these options. `id` may be the id of one of its waves.
-    #[inline]
-    pub fn head(&self, id: PushId, expires_at_ms: u64) -> PushHead<LeaderMs> {
-        PushHead::new(id, LeaderMs(expires_at_ms)).with_urgency(self.urgent)
-    }
-}
-
-/// When, and in which waves, a push is released: handed to connected terminals and made available to the others.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ReleasePlan {
-    /// The earliest release time, in milliseconds since the Unix epoch; 0 means at once. The push's time to live starts
-    /// then.
-    pub not_before_ms: u64,
-    /// How the release is spread over time.
-    pub pace: Pace,
-}
-
-/// How the release of a push is spread over time.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Pace {
-    /// The whole audience in one wave.
-    AtOnce,
-    /// This many terminals per second.
-    PerSecond(u32),
-    /// Evenly over this many milliseconds.
-    Over(u64),
-    /// In stages. Each stage follows only if enough terminals have acknowledged so far.
-    Stages {
-        /// The stages in ascending order, at most [`crate::limits::STAGES_MAX`]. The last covers the whole audience.
-        stages: Vec<Stage>,
-        /// What happens if too few terminals acknowledge.
-        on_low: OnLow,
-    },
-    /// Like [`Self::Stages`], but [`Stage::delivered_min`] is a fraction of the terminals that could have received the
-    /// push, not of all that it was released to.
-    StagesOfReached {
-        /// The stages, as in [`Self::Stages`].
-        stages: Vec<Stage>,
-        /// What happens if too few terminals acknowledge.
-        on_low: OnLow,
-    },
-}
-
-/// One stage of a staged release.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Stage {
-    /// The stage releases the push to the audience's terminals in the [buckets](crate::Sample) below this number, in
-    /// hundredths of a percent.
-    pub upto: u16,
-    /// How long to wait before checking the acknowledgement rate, in milliseconds.
-    pub wait_ms: u64,
-    /// The fraction of all released terminals that must have acknowledged for the next stage to follow, in hundredths
-    /// of a percent.
-    pub delivered_min: u16,
-}
-
-/// What happens to a staged release when too few terminals acknowledge.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum OnLow {
-    /// The release is held until a caller resumes or recalls the push.
-    Hold,
-    /// The push is recalled.
-    Halt,
-}
-
-/// A key that makes a push call safe to retry.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct IdempotencyKey {
-    /// The key that the caller chose, at most 128 bytes.
-    pub key: String,
-    /// A digest of the whole request, which reveals reuse of the key for a different request.
-    pub digest: u128,
 }

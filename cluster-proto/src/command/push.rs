@@ -1,0 +1,158 @@
+//! The command that accepts a push, with its options and its release plan.
+
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    Audience, LeaderMs, Level, Message, PushHead, PushId, TerminalSet, campaign::PushLabels, link::Inbound,
+};
+
+/// A push to accept.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct AcceptPush {
+    /// The message to deliver.
+    pub message: Message,
+    /// The recipients. [`Audience::kind`] equals the message's kind.
+    pub audience: Audience,
+    /// The terminals with a number, of any app, that are connected when the push is proposed. The leader knows them,
+    /// but apply does not. Set only if the push depends on them.
+    pub online: Option<TerminalSet>,
+    /// How long the push stays deliverable, in milliseconds.
+    pub ttl_ms: u64,
+    /// The priority, collapse key and release plan.
+    pub options: PushOptions,
+    /// If `message.retain` is set, how long the message is retained, in milliseconds: its Message Expiry Interval.
+    /// `None` means no expiry, regardless of the default for `ttl_ms`.
+    pub retained_ttl_ms: Option<u64>,
+    /// Set for a QoS 2 PUBLISH in a persistent session. Until the PUBREL arrives, a repeated PUBLISH is acknowledged
+    /// but not accepted again ([MQTT-4.3.3-10]).
+    pub exchange: Option<Inbound>,
+    /// The caller's idempotency key. A repeated call returns the first result, and reusing the key for a different
+    /// request is refused.
+    pub idempotency: Option<IdempotencyKey>,
+}
+
+impl AcceptPush {
+    pub(super) fn since(&self) -> Level {
+        match self.options.release.as_ref().map(|plan| &plan.pace) {
+            None | Some(Pace::AtOnce | Pace::PerSecond(_) | Pace::Over(_) | Pace::Stages { .. }) => {
+                self.audience.since()
+            }
+            Some(Pace::StagesOfReached { .. }) => Level::V0_2,
+        }
+    }
+}
+
+/// An option of [`super::CommandBody::AcceptPushWith`]. A new option is a new variant at the end, and needs no new command.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum AcceptOption {
+    /// Terminals that are not in [`AcceptPush::online`] are dropped at once, as offline.
+    NowOrNever,
+    /// Terminals on the opt-out list get the push too.
+    IgnoreOptOut,
+    /// The audience is resolved when the release begins, and later waves drop terminals that have left it.
+    LateAudience,
+    /// The labels of the push. At most once in a command.
+    Labels(PushLabels),
+}
+
+impl AcceptOption {
+    /// Returns the labels among these options.
+    pub fn labels(options: &[Self]) -> Option<&PushLabels> {
+        options.iter().find_map(|option| match option {
+            Self::Labels(labels) => Some(labels),
+            _ => None,
+        })
+    }
+
+    pub(super) fn since(&self) -> Level {
+        match self {
+            Self::NowOrNever | Self::IgnoreOptOut | Self::LateAudience | Self::Labels(_) => Level::V0_3,
+        }
+    }
+}
+
+/// Options for dispatching a push. The default is an ordinary push that is released to its whole audience at once.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PushOptions {
+    /// Whether the push overtakes ordinary pushes that wait for the same terminal.
+    pub urgent: bool,
+    /// The app's newest push with this key replaces older ones that were not handed out. The key has 1 to 128 bytes.
+    pub collapse_key: Option<String>,
+    /// The release plan; `None` releases the push to its whole audience at once.
+    pub release: Option<ReleasePlan>,
+}
+
+impl PushOptions {
+    /// Returns the head of a push with these options. `id` may be the id of one of its waves.
+    #[inline]
+    pub fn head(&self, id: PushId, expires_at_ms: u64) -> PushHead<LeaderMs> {
+        PushHead::new(id, LeaderMs(expires_at_ms)).with_urgency(self.urgent)
+    }
+}
+
+/// When, and in which waves, a push is released: handed to connected terminals and made available to the others.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReleasePlan {
+    /// The earliest release time, in milliseconds since the Unix epoch; 0 means at once. The push's time to live starts
+    /// then.
+    pub not_before_ms: u64,
+    /// How the release is spread over time.
+    pub pace: Pace,
+}
+
+/// How the release of a push is spread over time.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Pace {
+    /// The whole audience in one wave.
+    AtOnce,
+    /// This many terminals per second.
+    PerSecond(u32),
+    /// Evenly over this many milliseconds.
+    Over(u64),
+    /// In stages. Each stage follows only if enough terminals have acknowledged so far.
+    Stages {
+        /// The stages in ascending order, at most [`crate::limits::STAGES_MAX`]. The last covers the whole audience.
+        stages: Vec<Stage>,
+        /// What happens if too few terminals acknowledge.
+        on_low: OnLow,
+    },
+    /// Like [`Self::Stages`], but [`Stage::delivered_min`] is a fraction of the terminals that could have received the
+    /// push, not of all that it was released to.
+    StagesOfReached {
+        /// The stages, as in [`Self::Stages`].
+        stages: Vec<Stage>,
+        /// What happens if too few terminals acknowledge.
+        on_low: OnLow,
+    },
+}
+
+/// One stage of a staged release.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Stage {
+    /// The stage releases the push to the audience's terminals in the [buckets](crate::Sample) below this number, in
+    /// hundredths of a percent.
+    pub upto: u16,
+    /// How long to wait before checking the acknowledgement rate, in milliseconds.
+    pub wait_ms: u64,
+    /// The fraction of all released terminals that must have acknowledged for the next stage to follow, in hundredths
+    /// of a percent.
+    pub delivered_min: u16,
+}
+
+/// What happens to a staged release when too few terminals acknowledge.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum OnLow {
+    /// The release is held until a caller resumes or recalls the push.
+    Hold,
+    /// The push is recalled.
+    Halt,
+}
+
+/// A key that makes a push call safe to retry.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct IdempotencyKey {
+    /// The key that the caller chose, at most 128 bytes.
+    pub key: String,
+    /// A digest of the whole request, which reveals reuse of the key for a different request.
+    pub digest: u128,
+}
