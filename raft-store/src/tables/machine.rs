@@ -100,7 +100,7 @@ impl StateMachine {
 
     /// Converts the tables to those of a new cluster after a restore or recovery, in one atomic write that is in no
     /// log. Returns the pushes whose release was put on hold.
-    pub(crate) fn refound(&mut self, new: &Recovery, membership: Vec<u8>) -> Result<Vec<PushId>, StoreError> {
+    pub(crate) fn recover(&mut self, new: &Recovery, membership: Vec<u8>) -> Result<Vec<PushId>, StoreError> {
         let view = self.tables.view();
         let mut effects = Vec::new();
         let caches = (&view.cache, &view.owed);
