@@ -26,22 +26,18 @@ use std::{
     convert::Infallible,
     future::Future,
     pin::Pin,
-    sync::Arc,
+    sync::{Arc, OnceLock},
     task::{Context, Poll},
 };
 
 use bytes::Bytes;
-use cluster_proto::{
-    admin::DESCRIPTORS,
-    trace::{TRACEPARENT, TRACESTATE},
-};
+use cluster_proto::trace::{TRACEPARENT, TRACESTATE};
 use http::{
     HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Version,
     header::{AUTHORIZATION, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_TYPE, TE, X_CONTENT_TYPE_OPTIONS},
     request::Parts,
 };
 use http_body_util::Full;
-use prost_reflect::DescriptorPool;
 use tonic::{Status, body::Body};
 use tower::{Layer, Service, ServiceExt as _};
 
@@ -80,17 +76,15 @@ pub(crate) struct Serves {
 #[derive(Debug)]
 struct Api {
     routes: Routes,
-    /// The OpenAPI document.
-    document: Bytes,
+    /// The OpenAPI document, generated on the first request: most nodes are never asked for it.
+    document: OnceLock<Bytes>,
 }
 
 impl Json {
     /// From the descriptors in this binary; an error says what is wrong with them.
     pub(crate) fn new(forward: Forward, serves: Serves) -> Result<Self, String> {
-        let pool = DescriptorPool::decode(DESCRIPTORS).map_err(|error| error.to_string())?;
-        let routes = Routes::of(&pool)?;
-        let document = openapi::document(&routes).to_string().into();
-        Ok(Self { api: Arc::new(Api { routes, document }), forward, serves })
+        let routes = Routes::of(methods::own_api().ok_or("the descriptors of the API do not decode")?)?;
+        Ok(Self { api: Arc::new(Api { routes, document: OnceLock::new() }), forward, serves })
     }
 
     /// The same for another port.
@@ -157,7 +151,8 @@ impl Json {
             return Err(unsupported("gRPC needs HTTP/2; over HTTP/1.1 send application/json"));
         }
         if parts.method == Method::GET && parts.uri.path() == DOCUMENT {
-            return Ok(answer::json(StatusCode::OK, self.api.document.clone()));
+            let generate = || openapi::document(&self.api.routes).to_string().into();
+            return Ok(answer::json(StatusCode::OK, self.api.document.get_or_init(generate).clone()));
         }
         if let Some(file) = self.serves.console.then(|| console::answer(&parts)).flatten() {
             return Ok(file);
