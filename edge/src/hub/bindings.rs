@@ -6,13 +6,18 @@
 //!   only after the response.
 //! - If a connection that is taken over had already ended, `Unbound` waits for the response to its own `Unbind`, which
 //!   decides what happens to the will and the session.
+//! - If a connection ends after the terminal's next connection has requested its Bind, Resume still reports the old
+//!   binding. The leader then takes it over, and so waits for its `Unbind`.
 //! - Later requests wait behind an `Unbind` or `Unsubscribe` that is held back, except `Pull`, `Retained` and `Login`.
 
 use std::collections::HashMap;
 
-use cluster_proto::{AppId, Epoch, SessionId, TerminalId, TerminalNo, TerminalSet, link::Bound};
+use cluster_proto::{
+    AppId, Epoch, SessionId, TerminalId, TerminalNo, TerminalSet,
+    link::{BindingReport, Bound},
+};
 
-use crate::messages::ConnId;
+use crate::messages::{ConnId, FeedReport};
 
 /// One binding the leader gave to this edge.
 #[derive(Clone, Debug)]
@@ -24,6 +29,16 @@ pub(crate) struct Binding {
     pub(crate) epoch: Epoch,
     pub(crate) session: Option<SessionId>,
     pub(crate) credential_issued_at: u64,
+    /// A later connection of the terminal at this edge has requested a Bind.
+    pub(crate) has_successor: bool,
+}
+
+impl Binding {
+    /// Returns this binding as Resume reports it.
+    pub(crate) fn report(&self, app: AppId, terminal: TerminalId, feed: FeedReport) -> BindingReport {
+        let Self { no, epoch, credential_issued_at, .. } = *self;
+        BindingReport { app, terminal, no, epoch, after: feed.after, live: feed.live, credential_issued_at }
+    }
 }
 
 /// All bindings. A number is in the set of exactly the shard its terminal is on, so that splitting a Deliver is a
@@ -83,7 +98,8 @@ impl Bindings {
         bound: &Bound,
     ) -> Option<Binding> {
         let Bound { no, epoch, session, .. } = *bound;
-        let binding = Binding { conn, bind_no, no, epoch, session, credential_issued_at };
+        let binding =
+            Binding { conn, bind_no, no, epoch, session, credential_issued_at, has_successor: false };
         let old = self.by_terminal.insert((app, terminal), binding);
         match &old {
             Some(old) => old.no.into_iter().for_each(|old_no| self.remove_no(old_no)),
@@ -93,6 +109,13 @@ impl Bindings {
             self.insert_no(no, conn.shard);
         }
         old
+    }
+
+    /// Records that another connection of the terminal has requested a Bind.
+    pub(crate) fn note_successor(&mut self, app: AppId, terminal: &TerminalId) {
+        if let Some(binding) = self.by_terminal.get_mut(&(app, terminal.clone())) {
+            binding.has_successor = true;
+        }
     }
 
     /// A terminal was given a temporary number, or its session changed.

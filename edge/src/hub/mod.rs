@@ -574,18 +574,11 @@ impl Hub {
     fn binding_reports(&self, terminals: &HashMap<ConnId, FeedReport>) -> Vec<BindingReport> {
         let report = |((app, terminal), binding): (&(AppId, TerminalId), &Binding)| {
             // Bound by the last word of the old link, it is in no report, and pulls.
-            let FeedReport { after, live } = terminals.get(&binding.conn).copied().unwrap_or_default();
-            BindingReport {
-                app: *app,
-                terminal: terminal.clone(),
-                no: binding.no,
-                epoch: binding.epoch,
-                after,
-                live,
-                credential_issued_at: binding.credential_issued_at,
-            }
+            binding.report(*app, terminal.clone(), terminals.get(&binding.conn).copied().unwrap_or_default())
         };
-        self.bindings.iter().map(report).collect()
+        let is_replaced = |old: &&BindingReport| self.bindings.get(old.app, &old.terminal).is_some();
+        let overtaken = self.ends.overtaken.values().filter(|old| !is_replaced(old)).cloned();
+        self.bindings.iter().map(report).chain(overtaken).collect()
     }
 
     fn go_live(&mut self) {

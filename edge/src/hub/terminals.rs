@@ -1,14 +1,18 @@
 //! Handles the shards' requests about terminals and sessions (bind, unbind, subscribe, unsubscribe), and returns the
 //! leader's responses to them.
 
-use std::{collections::HashMap, net::SocketAddr};
+use std::{
+    collections::{BTreeMap, HashMap},
+    net::SocketAddr,
+};
 
 use cluster_proto::{
     AppId, EdgeMs, Epoch, Level, PushHead, PushId, Qos, TerminalId,
     event::Arrival,
     link::{
-        Bind, Bound, Leftovers, Outbound, OutboundStage, RefuseReason, SessionReplyBody, SessionRequestBody,
-        Subscribe, Subscription, Unacknowledged, Unbind, UnbindReason, Unsubscribe, WillFate,
+        Bind, BindingReport, Bound, Leftovers, Outbound, OutboundStage, RefuseReason, SessionReplyBody,
+        SessionRequestBody, Subscribe, Subscription, Unacknowledged, Unbind, UnbindReason, Unsubscribe,
+        WillFate,
     },
 };
 use fabric_core::{
@@ -20,7 +24,7 @@ use super::{Hub, bindings::Binding};
 use crate::{
     codec::Outgoing,
     log_limiter::Limit,
-    messages::{BindAsk, BoundPart, ClosedPart, ConnId, ToHub, ToShard},
+    messages::{BindAsk, BoundPart, ClosedPart, ConnId, FeedReport, ToHub, ToShard},
 };
 
 /// A Bind that waits for the leader.
@@ -72,6 +76,8 @@ pub(super) struct Ends {
     requests: HashMap<u64, Epoch>,
     /// Whether the leader waits for Unbound.
     asked: HashMap<Epoch, bool>,
+    /// The bindings whose Unbind is behind the Bind of the terminal's next connection.
+    pub(super) overtaken: BTreeMap<Epoch, BindingReport>,
 }
 
 impl Ends {
@@ -93,6 +99,7 @@ impl Ends {
     /// The Unbind was answered: the binding, if the leader waits for its Unbound.
     fn answered(&mut self, request: u64) -> Option<Epoch> {
         let epoch = self.requests.remove(&request)?;
+        self.overtaken.remove(&epoch);
         self.asked.remove(&epoch).filter(|asked| *asked).map(|_| epoch)
     }
 }
@@ -215,6 +222,7 @@ impl Hub {
         let Some(request) = request else {
             return self.ports.push(conn.shard, ToShard::Bound(conn, Err(RefuseReason::Unavailable)));
         };
+        self.bindings.note_successor(app, &terminal);
         self.bind_of.insert(conn, request);
         self.binds.insert(
             request,
@@ -365,6 +373,10 @@ impl Hub {
             }
         }
         let binding = self.bindings.unbind(app, &terminal, conn);
+        if let Some(binding) = binding.as_ref().filter(|binding| binding.has_successor) {
+            let report = binding.report(app, terminal.clone(), FeedReport::default());
+            self.ends.overtaken.insert(binding.epoch, report);
+        }
         let asked = self.unbinding.remove(&conn);
         // Only the Unbind says that the will is discarded, so the next connection must wait for it.
         let is_answered = (ended_by_leader && will == WillFate::Publish) || binding.is_none();

@@ -184,6 +184,28 @@ fn a_terminal_that_leaves_and_comes_back_while_nobody_leads_keeps_its_order_and_
     assert!(!watcher.texts_until("end").contains(&"stays".to_owned()));
 }
 
+#[test]
+fn a_disconnect_that_follows_the_next_connect_at_the_same_edge_discards_the_will_while_nobody_leads() {
+    let site = Site::with_edges(1);
+    let mut watcher = site.open(EDGE, &site.terminal("watcher"));
+    watcher.subscribe("wills", 1);
+    let connect = site.terminal("phone");
+    let mut old = site.open(EDGE, &connect.clone().will(build::Will::new("wills", "gone")));
+    let mut alone = site.nodes.alone();
+    alone.kill(CONTROL);
+    let mut new = Client::dial(site.nodes.mqtt(EDGE), V5);
+    new.send(&connect.bytes());
+    // The edge reads the CONNECT during these round trips.
+    (0..20).for_each(|_| old.ping());
+    old.bye();
+    drop(alone);
+    if !matches!(new.receive(), Packet::Connack(answer) if answer.reason == 0) {
+        new = site.open(EDGE, &connect);
+    }
+    new.publish("wills", "end", 1);
+    assert!(!watcher.texts_until("end").contains(&"gone".to_owned()));
+}
+
 /// Answers posts with these statuses in turn; their ids and bodies.
 fn receive(listener: &TcpListener, statuses: &[u16]) -> Vec<(String, Value)> {
     let answer = |status| {
