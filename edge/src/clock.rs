@@ -5,6 +5,20 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use cluster_proto::EdgeMs;
 use rustix::time::{ClockId, clock_gettime};
 
+/// A reading of both clocks, which the hub and the shards take as an argument.
+#[derive(Clone, Copy, Debug)]
+pub struct Now {
+    /// The monotonic time.
+    pub ms: EdgeMs,
+    /// Milliseconds since the Unix epoch.
+    pub wall_ms: u64,
+}
+
+pub(crate) fn now() -> Now {
+    let wall_ms = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64);
+    Now { ms: now_ms(), wall_ms }
+}
+
 /// Milliseconds since boot, suspended time included: a lease must run out while the machine sleeps.
 pub(crate) fn now_ms() -> EdgeMs {
     let time = clock_gettime(ClockId::Boottime);
@@ -13,7 +27,7 @@ pub(crate) fn now_ms() -> EdgeMs {
 
 /// Seconds since the epoch: what credentials are dated with.
 pub(crate) fn wall_s() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs())
+    now().wall_ms / 1_000
 }
 
 #[cfg(test)]

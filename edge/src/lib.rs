@@ -7,6 +7,7 @@
 //! ```
 //! - `shard`: one thread each, with its own listeners, connections, sessions and subscriptions.
 //! - `hub`: one task, which owns the link's state machine, the bindings, the payload cache and the receipts.
+//! - [`stepped`]: the same hub and shards without threads or sockets, for the simulation.
 //! - [`codec`]: decodes and encodes MQTT packets.
 //! - `messages`: the messages between hub and shards; `shared`: the state that both read.
 //! - `interest`: which topics a shard may have subscribers for.
@@ -37,6 +38,7 @@ mod metrics;
 mod peers;
 mod shard;
 mod shared;
+pub mod stepped;
 mod timing;
 
 use std::{net::SocketAddr, sync::Arc, thread, time::Duration};
@@ -52,16 +54,19 @@ use tokio::{
     time::timeout,
 };
 
+use self::{
+    bridges::Bridges,
+    hub::{
+        Hub, HubOptions,
+        run::{Order, Surroundings},
+    },
+    listener::Open,
+    shard::ShardParts,
+    shared::EdgeShared,
+};
 pub use self::{
     connection_limiter::ConnectionLimits,
     listener::{Kind, ListenError, Listener, Listeners},
-};
-use self::{
-    hub::{Hub, HubParts, Order},
-    listener::Open,
-    messages::ToShard,
-    shard::{Peer, ShardParts},
-    shared::EdgeShared,
 };
 
 /// Batches in a shard's inbox. When full, the hub gathers, and then stops taking deliveries from the leader; other
@@ -69,6 +74,8 @@ use self::{
 const INBOX_MAX: usize = 1_024;
 /// Batches of all shards that the hub has not taken. When full, shards gather.
 const HUB_INBOX_MAX: usize = 1_024;
+/// Connections of bridges that the first shard has not taken. When full, bridges wait.
+const SEATS_MAX: usize = 16;
 
 /// What an operator may lower.
 #[derive(Clone, Debug)]
@@ -200,6 +207,8 @@ pub async fn start(
     let (inboxes, receivers): (Vec<_>, Vec<_>) = (0..shards).map(|_| mpsc::channel(INBOX_MAX)).unzip();
     let (hub_inbox, from_shards) = mpsc::channel(HUB_INBOX_MAX);
     let questions = logins::LoginWorker::open(&shared.logins, inboxes.clone(), options.limits.bind_timeout)?;
+    let (seats, bridges) = mpsc::channel(SEATS_MAX);
+    let mut bridges = Some(bridges);
     let mut threads = Vec::new();
     for ((index, listeners), inbox) in (0u16..).zip(by_shard).zip(receivers) {
         threads.push(shard::spawn(ShardParts {
@@ -208,7 +217,8 @@ pub async fn start(
             listeners,
             inbox,
             hub: hub_inbox.clone(),
-            peers: peers_of(index, &inboxes, &shared),
+            inboxes: inboxes.clone(),
+            bridges: bridges.take(),
         })?);
     }
     let mut addresses = options.addresses;
@@ -218,21 +228,18 @@ pub async fn start(
     let (orders, orders_rx) = mpsc::channel(4);
     let (ready_tx, ready) = watch::channel(Err(hub::NO_LINK.to_owned()));
     let (drained_tx, drained) = watch::channel(false);
-    let hub = Hub::new(HubParts {
-        shared: Arc::clone(&shared),
+    let EdgeOptions { reached, control_seeds, level, .. } = options;
+    let hub = HubOptions { shared: Arc::clone(&shared), shards, addresses, reached, control_seeds, level };
+    let around = Surroundings {
         dialler: dialler.into(),
-        addresses,
-        reached: options.reached,
-        control_seeds: options.control_seeds,
+        bridges: Bridges::new(Arc::clone(&shared), seats),
         inboxes,
-        from_shards,
         questions,
         orders: orders_rx,
         ready: ready_tx,
         drained: drained_tx,
-        level: options.level,
-    });
-    let hub = hub_runtime.spawn(hub.run());
+    };
+    let hub = hub_runtime.spawn(hub::run::run(Hub::new(hub, clock::now()), from_shards, around));
     for (kind, address) in &listeners {
         tracing::info!(listener = kind.name(), %address, shards, "the edge is listening for MQTT");
     }
@@ -300,9 +307,4 @@ impl EdgeHandle {
 fn shard_count(wanted: usize) -> usize {
     let processors = || thread::available_parallelism().map_or(1, std::num::NonZero::get);
     if wanted == 0 { processors() } else { wanted }.clamp(1, 1_024)
-}
-
-fn peers_of(index: u16, inboxes: &[mpsc::Sender<Vec<ToShard>>], shared: &EdgeShared) -> Vec<Peer> {
-    let others = (0u16..).zip(inboxes).filter(|(peer, _)| *peer != index);
-    others.map(|(peer, inbox)| Peer::new(inbox.clone(), Arc::clone(shared.interest(peer)))).collect()
 }

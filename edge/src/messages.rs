@@ -69,8 +69,6 @@ pub(crate) enum ToShard {
     KeyRetired,
     /// Other apps drop denied publishes than before.
     DroppingAppsChanged,
-    /// The connection of a bridge of this edge, and who it is.
-    Bridge(std::net::TcpStream, Box<Grant>),
     /// The result of a login, from the login worker.
     Decided(Box<Decided>),
     /// A login step is gone, certificates are revoked, or these apps have other rules.

@@ -236,6 +236,10 @@ impl EdgeShared {
         self.keeps_order.load(Ordering::Relaxed)
     }
 
+    pub(crate) fn shards(&self) -> usize {
+        self.interests.len()
+    }
+
     /// What a shard has subscribers for.
     pub(crate) fn interest(&self, shard: u16) -> &Arc<Interest> {
         &self.interests[usize::from(shard)]

@@ -14,7 +14,7 @@ use std::{
 use cluster_proto::{EdgeMs, trace::TraceContext};
 use net::spans::{self, Span};
 
-use crate::{clock, metrics::WRITTEN_SECONDS};
+use crate::metrics::WRITTEN_SECONDS;
 
 /// Of one dispatch on one edge, however many terminals and turns it takes.
 const SPANS_MAX: u8 = 16;
@@ -77,12 +77,12 @@ impl Written {
         }
     }
 
-    /// The turn is over.
-    pub(crate) fn tell(&mut self) {
+    /// Records the latencies of this turn. The clock is read only if there are any.
+    pub(crate) fn tell(&mut self, clock: impl FnOnce() -> EdgeMs) {
         if self.runs.is_empty() {
             return;
         }
-        let now_ms = clock::now_ms();
+        let now_ms = clock();
         for (accepted_ms, count) in self.runs.drain(..) {
             self.histogram.record_many(Duration::from_millis(now_ms.ms_since(accepted_ms)), count);
         }
@@ -123,7 +123,7 @@ mod tests {
         for _ in 0..1_000 {
             written.add(&stamp);
             spans += written.traced.len();
-            written.tell();
+            written.tell(|| EdgeMs(8));
         }
         assert_eq!(spans, usize::from(SPANS_MAX));
     }

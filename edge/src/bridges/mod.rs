@@ -20,13 +20,17 @@ use cluster_proto::{
     TerminalId,
     bridge::{Bridge, BridgeReport, BridgeSetup, BridgeState, Placed},
 };
+use fabric_core::mqtt::Grant;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::{
     runtime,
     sync::{mpsc, oneshot},
 };
 
-use crate::{messages::ToShard, shared::EdgeShared};
+use crate::shared::EdgeShared;
+
+/// The edge's end of a bridge's connection, and who the bridge is.
+pub(crate) type Seat = (std::net::TcpStream, Box<Grant>);
 
 #[derive(Debug)]
 pub(crate) struct Bridges {
@@ -38,7 +42,7 @@ pub(crate) struct Bridges {
 #[derive(Clone, Debug)]
 struct Home {
     shared: Arc<EdgeShared>,
-    shard: mpsc::Sender<Vec<ToShard>>,
+    shard: mpsc::Sender<Seat>,
 }
 
 /// Its sessions are to end. A bridge whose sender is only dropped leaves them to the next edge.
@@ -59,7 +63,7 @@ impl State {
 }
 
 impl Bridges {
-    pub(crate) fn new(shared: Arc<EdgeShared>, shard: mpsc::Sender<Vec<ToShard>>) -> Self {
+    pub(crate) fn new(shared: Arc<EdgeShared>, shard: mpsc::Sender<Seat>) -> Self {
         Self { home: Home { shared, shard }, running: HashMap::new() }
     }
 

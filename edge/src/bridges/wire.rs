@@ -16,7 +16,6 @@ use tokio::{
 use tokio_rustls::TlsConnector;
 
 use super::{Home, v311};
-use crate::messages::ToShard;
 
 pub(super) const KEEP_ALIVE_S: u16 = 30;
 /// A broker drops what is larger, by MQTT's rules. Above what this cluster takes, so that a little too much is counted.
@@ -167,8 +166,8 @@ impl Wire {
             permissions: Permissions::new(&bridge.terminal, Some(&bridge.inward), Some(&bridge.outward)),
             login: None,
         };
-        let message = ToShard::Bridge(theirs.into_std()?, Box::new(grant));
-        home.shard.send(vec![message]).await.map_err(|_| io::Error::other("the edge is shutting down"))?;
+        let seat = (theirs.into_std()?, Box::new(grant));
+        home.shard.send(seat).await.map_err(|_| io::Error::other("the edge is shutting down"))?;
         Ok(Self::over(ours))
     }
 

@@ -1,14 +1,4 @@
 //! Records which connection of this edge each terminal is bound to, and splits the targets of a delivery by shard.
-//!
-//! The end of a binding must reach the leader in order. [`super::terminals`] and [`super::events`] ensure that:
-//!
-//! - If a connection ends while its messages are uncommitted, the edge sends `Mark`, and sends `Unbind` or `Unbound`
-//!   only after the response.
-//! - If a connection that is taken over had already ended, `Unbound` waits for the response to its own `Unbind`, which
-//!   decides what happens to the will and the session.
-//! - If a connection ends after the terminal's next connection has requested its Bind, Resume still reports the old
-//!   binding. The leader then takes it over, and so waits for its `Unbind`.
-//! - Later requests wait behind an `Unbind` or `Unsubscribe` that is held back, except `Pull`, `Retained` and `Login`.
 
 use std::collections::HashMap;
 

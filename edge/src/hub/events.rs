@@ -10,129 +10,134 @@ use std::collections::{HashMap, hash_map::Entry};
 use cluster_proto::{
     AppId, Epoch, TerminalId,
     event::{Arrival, End, Witnessed},
-    link::{Publish, PublishBody, RefuseReason, UnbindReason},
+    link::{Publish, PublishBody, UnbindReason},
 };
-use fabric_core::mqtt::CloseCause;
+use fabric_core::{link::EdgeLink, mqtt::CloseCause};
 
-use super::{Hub, terminals::Parting};
-use crate::messages::{BindAsk, ConnId, ToShard};
+use super::{
+    context::Context,
+    ends::{Ends, Parting},
+};
+use crate::messages::{BindAsk, ConnId};
 
-/// Events of connections that wait for their commit; beyond, terminals that would add to them are not bound.
+/// The maximum number of uncommitted events. Beyond it, terminals that would add more are refused.
 const WAITING_MAX: usize = 64 * 1024;
 
 #[derive(Debug, Default)]
-pub(super) struct Witness {
-    /// Connections whose beginning is an event: so is their end, whatever their app wants by then.
+pub(super) struct Events {
+    /// The connections that have a connect event. They get a disconnect event even if their app turns events off.
     begun: HashMap<ConnId, Epoch>,
-    /// By sequence; an end, with whose it is.
+    /// The uncommitted items by sequence number. The end of a connection has its terminal.
     waiting: HashMap<u64, Option<(AppId, TerminalId)>>,
-    /// What follows the commit of an end, and the sequence of that.
+    /// What follows the commit of an end, with the sequence number of that end.
     partings: HashMap<(AppId, TerminalId), (u64, Parting)>,
-    /// Binds that wait behind one of those.
+    /// The Binds that wait behind one of those.
     binds: HashMap<(AppId, TerminalId), BindAsk>,
 }
 
-impl Witness {
-    /// How many places of the lane they take.
+/// What to do about a new Bind, in this order.
+#[derive(Default)]
+pub(super) struct Admission {
+    /// An older connection whose Bind waited, and must be refused.
+    pub(super) displaced: Option<ConnId>,
+    /// The end of the terminal's previous connection, to be sent now.
+    pub(super) parting: Option<Parting>,
+    /// The Bind, unless it waits for the commit of the previous connection's messages.
+    pub(super) ask: Option<BindAsk>,
+}
+
+impl Events {
+    /// Returns the number of uncommitted items in the publish lane.
     pub(super) fn len(&self) -> usize {
         self.waiting.len()
     }
-}
 
-impl Hub {
-    pub(super) fn can_witness(&self, app: AppId) -> bool {
-        self.witness.len() < WAITING_MAX || !self.shared.wants_connections(app)
+    pub(super) fn has_room(&self, cx: &Context, app: AppId) -> bool {
+        self.len() < WAITING_MAX || !cx.shared.wants_connections(app)
     }
 
-    pub(super) fn witness_beginning(
+    pub(super) fn connected(
         &mut self,
+        cx: &Context,
+        link: &mut EdgeLink,
         conn: ConnId,
         (app, terminal): (AppId, &TerminalId),
         epoch: Epoch,
         arrival: Arrival,
     ) {
-        if self.shared.wants_connections(app) {
-            self.witness.begun.insert(conn, epoch);
-            let seq = self.tell_event(terminal.clone(), Witnessed::Connected { app, epoch, arrival });
-            self.witness.waiting.insert(seq, None);
+        if cx.shared.wants_connections(app) {
+            self.begun.insert(conn, epoch);
+            let seq = send(link, terminal, PublishBody::Event(Witnessed::Connected { app, epoch, arrival }));
+            self.waiting.insert(seq, None);
         }
     }
 
-    /// Gives the parting back if it need not wait.
-    pub(super) fn witness_end(
+    /// Returns a parting that need not wait: the given one, or an earlier one that it replaces.
+    pub(super) fn disconnected(
         &mut self,
+        cx: &Context,
+        (link, ends): (&mut EdgeLink, &mut Ends),
         conn: ConnId,
         (app, terminal): (AppId, &TerminalId),
         cause: CloseCause,
         parting: Parting,
     ) -> Option<Parting> {
-        let epoch = if self.witness.begun.is_empty() { None } else { self.witness.begun.remove(&conn) };
+        let epoch = if self.begun.is_empty() { None } else { self.begun.remove(&conn) };
         let is_bound = parting.unbind.is_some();
-        let seq = if epoch.is_some() || (is_bound && self.shared.wants_connections(app)) {
-            self.tell_event(terminal.clone(), Witnessed::Disconnected { app, epoch, end: end(cause) })
-        } else if is_bound && parting.follows_messages && self.shared.keeps_order() {
-            self.link.publish_anyway(|seq| Publish {
-                seq,
-                terminal: terminal.clone(),
-                body: PublishBody::Mark,
-            })
+        let body = if epoch.is_some() || (is_bound && cx.shared.wants_connections(app)) {
+            PublishBody::Event(Witnessed::Disconnected { app, epoch, end: end(cause) })
+        } else if is_bound && parting.follows_messages && cx.shared.keeps_order() {
+            PublishBody::Mark
         } else {
             return Some(parting);
         };
-        self.witness.waiting.insert(seq, Some((app, terminal.clone())));
+        let seq = send(link, terminal, body);
+        self.waiting.insert(seq, Some((app, terminal.clone())));
         let Some(unbind) = &parting.unbind else { return Some(parting) };
-        self.ends.announce(unbind.epoch);
-        self.witness.partings.insert((app, terminal.clone()), (seq, parting)).map(|(_, earlier)| earlier)
+        ends.announce(unbind.epoch);
+        self.partings.insert((app, terminal.clone()), (seq, parting)).map(|(_, earlier)| earlier)
     }
 
-    /// The terminal is back at this edge, whose lane keeps its events in order. Its Bind must not overtake its Unbind: the
-    /// will that it had discarded would be published. Returns the Bind unless both have to wait for its messages.
-    pub(super) fn part_before_bind(&mut self, ask: BindAsk) -> Option<BindAsk> {
-        if self.witness.partings.is_empty() {
-            return Some(ask);
+    /// The lane keeps the events of a terminal that returns to this edge in order. But its Bind must not overtake its
+    /// Unbind, or a discarded will would be published.
+    pub(super) fn admit(&mut self, ask: BindAsk) -> Admission {
+        if self.partings.is_empty() {
+            return Admission { ask: Some(ask), ..Admission::default() };
         }
         let whose = (ask.app, ask.terminal.clone());
-        if !self.witness.partings.get(&whose).is_some_and(|(_, parting)| parting.follows_messages) {
-            self.part_now(&whose);
-            return Some(ask);
+        let displaced = self.binds.remove(&whose).map(|older| older.conn);
+        if self.partings.get(&whose).is_some_and(|(_, parting)| parting.follows_messages) {
+            self.binds.insert(whose, ask);
+            return Admission { displaced, ..Admission::default() };
         }
-        if let Some(older) = self.witness.binds.insert(whose, ask) {
-            self.ports.push(older.conn.shard, ToShard::Bound(older.conn, Err(RefuseReason::Stale)));
+        Admission {
+            displaced,
+            parting: self.partings.remove(&whose).map(|(_, parting)| parting),
+            ask: Some(ask),
         }
-        None
     }
 
-    /// A connection has ended, perhaps while its Bind waited here.
+    /// Forgets the waiting Bind of a connection that has ended.
     pub(super) fn forget_bind(&mut self, conn: ConnId, app: AppId, terminal: &TerminalId) {
-        if !self.witness.binds.is_empty()
-            && let Entry::Occupied(waiting) = self.witness.binds.entry((app, terminal.clone()))
+        if !self.binds.is_empty()
+            && let Entry::Occupied(waiting) = self.binds.entry((app, terminal.clone()))
             && waiting.get().conn == conn
         {
             waiting.remove();
         }
     }
 
-    fn part_now(&mut self, whose: &(AppId, TerminalId)) {
-        if let Some((_, parting)) = self.witness.partings.remove(whose) {
-            self.part(parting);
-        }
-        if let Some(ask) = self.witness.binds.remove(whose) {
-            self.bind(ask, true);
-        }
+    /// Returns what waited for the commit of this item of the lane: an end, and the Bind behind it.
+    pub(super) fn committed(&mut self, seq: u64) -> Option<(Parting, Option<BindAsk>)> {
+        let whose = self.waiting.remove(&seq)??;
+        self.partings.get(&whose).filter(|(awaited, _)| *awaited == seq)?;
+        let (_, parting) = self.partings.remove(&whose)?;
+        Some((parting, self.binds.remove(&whose)))
     }
+}
 
-    fn tell_event(&mut self, terminal: TerminalId, seen: Witnessed) -> u64 {
-        self.link.publish_anyway(|seq| Publish { seq, terminal, body: PublishBody::Event(seen) })
-    }
-
-    /// Something of the lane is committed.
-    pub(super) fn witnessed(&mut self, seq: u64) {
-        if let Some(Some(whose)) = self.witness.waiting.remove(&seq)
-            && self.witness.partings.get(&whose).is_some_and(|(awaited, _)| *awaited == seq)
-        {
-            self.part_now(&whose);
-        }
-    }
+fn send(link: &mut EdgeLink, terminal: &TerminalId, body: PublishBody) -> u64 {
+    link.publish_anyway(|seq| Publish { seq, terminal: terminal.clone(), body })
 }
 
 pub(super) fn end(cause: CloseCause) -> End {

@@ -1,13 +1,15 @@
 //! Counts, for each topic filter, the shards that have subscribers to it, and collects the changes to report to the
 //! leader.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 
 use cluster_proto::{
-    AppId,
+    AppId, Level,
     link::{FilterDelta, FilterUse},
 };
 use fabric_core::{link::PerUse, sys};
+
+use super::link::Link;
 
 /// Shards by filter, and what the leader has not been told yet. Bounded by the subscriptions of the edge's
 /// terminals.
@@ -15,9 +17,9 @@ use fabric_core::{link::PerUse, sys};
 pub(crate) struct FilterCounts {
     shards: HashMap<(AppId, Box<str>), PerUse<u16>>,
     /// `true`: added since the last delta. A filter that came and went in between is not mentioned.
-    changed: HashMap<(AppId, Box<str>, FilterUse), bool>,
+    changed: BTreeMap<(AppId, Box<str>, FilterUse), bool>,
     /// Filters for `$SYS` topics, by app: for most there are none.
-    sys: HashMap<AppId, usize>,
+    sys: BTreeMap<AppId, usize>,
 }
 
 impl FilterCounts {
@@ -52,13 +54,25 @@ impl FilterCounts {
         self.sys.keys().copied().collect()
     }
 
+    /// Sends the changes to the leader. They wait until the link is live, because Resume has a copy of the filters.
+    pub(super) fn send_changes(&mut self, link: &mut Link) {
+        if link.machine.is_live()
+            && let Some(delta) = self.take_delta()
+        {
+            match link.speaks(Level::V0_3) {
+                true => link.machine.filters_changed_in_order(delta),
+                false => link.machine.filters_changed(delta),
+            }
+        }
+    }
+
     /// What changed since the last call.
-    pub(crate) fn take_delta(&mut self) -> Option<FilterDelta> {
+    fn take_delta(&mut self) -> Option<FilterDelta> {
         if self.changed.is_empty() {
             return None;
         }
         let mut delta = FilterDelta::default();
-        for ((app, filter, used_for), added) in self.changed.drain() {
+        for ((app, filter, used_for), added) in std::mem::take(&mut self.changed) {
             let list = if added { &mut delta.added } else { &mut delta.removed };
             list.push((app, filter.into_string(), used_for));
         }
@@ -73,7 +87,10 @@ impl FilterCounts {
             uses.filter(move |used_for| shards[*used_for] > 0)
                 .map(move |used_for| (*app, filter.to_string(), used_for))
         });
-        FilterDelta { added: added.collect(), removed: Vec::new() }
+        let mut added: Vec<_> = added.collect();
+        // Frames must not depend on hash order, or a simulated run could not be replayed.
+        added.sort_unstable();
+        FilterDelta { added, removed: Vec::new() }
     }
 
     fn remove_sys(&mut self, app: AppId, filter: &str) {

@@ -11,7 +11,7 @@ use fabric_core::{
     mqtt::{CloseCause, Denial, Reason},
 };
 
-use super::{Hub, events};
+use super::{context::Context, events, link::Link};
 use crate::{messages::Noted, metrics};
 
 /// Connections in one report.
@@ -32,29 +32,29 @@ impl Default for Unreported {
     }
 }
 
-impl Hub {
-    pub(super) fn note(&mut self, noted: Noted) {
-        if self.level.get().is_some_and(|level| level < Level::V0_3) {
+impl Unreported {
+    pub(super) fn note(&mut self, cx: &Context, link: &Link, noted: Noted) {
+        if cx.level.get().is_some_and(|level| level < Level::V0_3) {
             return;
         }
-        let at_ms = self.now_ms.0;
+        let at_ms = cx.now_ms.0;
         match noted {
             Noted::Accepted { app, no, epoch, peer, issued_at, end } => {
                 let connection = Connection {
                     epoch,
                     peer,
-                    incarnation: self.link.incarnation(),
+                    incarnation: link.machine.incarnation(),
                     credential_issued_at: issued_at,
                     began_at_ms: end.is_none().then_some(at_ms),
                     end: end.map(|cause| (at_ms, events::end(cause))),
                 };
-                if !self.unreported.connections.add(app, no, connection) {
+                if !self.connections.add(app, no, connection) {
                     metrics::record_dropped("connection");
                 }
             }
             Noted::Refused { app, terminal, peer, cause, is_proven } => {
                 let refusal = Refusal { at_ms, peer, why: why_refused(cause), is_proven };
-                if !self.unreported.refusals.add(is_proven, app, terminal, refusal) {
+                if !self.refusals.add(is_proven, app, terminal, refusal) {
                     metrics::record_dropped("refusal");
                 }
             }
@@ -62,14 +62,14 @@ impl Hub {
     }
 
     /// Without a live link the records wait.
-    pub(super) fn report_connections(&mut self) {
-        let Unreported { connections, refusals } = &mut self.unreported;
+    pub(super) fn report(&mut self, cx: &mut Context, link: &Link) {
+        let Self { connections, refusals } = self;
         connections.renew();
         refusals.renew();
-        if !self.link.is_live() || self.streams.as_ref().is_none_or(|streams| streams.level < Level::V0_3) {
+        if !link.machine.is_live() || !link.speaks(Level::V0_3) {
             return;
         }
-        let age = |at_ms| self.now_ms.0.saturating_sub(at_ms);
+        let age = |at_ms| cx.now_ms.0.saturating_sub(at_ms);
         let connections = std::iter::from_fn(|| connections.pop()).take(CONNECTIONS_MAX);
         let refusals = std::iter::from_fn(|| refusals.pop()).take(REFUSALS_MAX);
         let report = ConnectionReport {
@@ -79,7 +79,7 @@ impl Hub {
                 .collect(),
         };
         if report != ConnectionReport::default() {
-            self.say(EdgeControl::Connections(report));
+            link.send_control(cx, EdgeControl::Connections(report));
         }
     }
 }

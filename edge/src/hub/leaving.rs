@@ -8,94 +8,122 @@ use cluster_proto::{
     drain::{Intake, SendAway},
     link::EdgeControl,
 };
-use fabric_core::link::{EdgeState, departure::Guidance};
-use tokio::sync::oneshot;
+use fabric_core::link::{
+    EdgeState,
+    departure::{Departure, Guidance},
+};
 
-use super::Hub;
-use crate::messages::{Leave, ToShard};
+use super::{context::Context, event::Action, link::Link};
+use crate::{
+    Limits,
+    messages::{Leave, ToShard},
+};
 
-impl Hub {
-    /// The process is to end. Answered when what is left may be closed at once.
-    pub(super) fn leave(&mut self, within_ms: u64, done: oneshot::Sender<()>) {
-        self.departure.stop(self.now_ms, within_ms);
-        self.left = Some(done);
+#[derive(Debug)]
+pub(super) struct Leaving {
+    pub(super) departure: Departure,
+    /// What the current leader was told.
+    told_intake: Option<Intake>,
+    is_isolated: bool,
+    is_drained: bool,
+    /// Whether the driver waits for [`Action::Left`].
+    is_awaited: bool,
+}
+
+impl Leaving {
+    pub(super) fn new(limits: &Limits) -> Self {
+        let departure = Departure::new(limits.connections_max as u64, limits.drain_notice.as_millis() as u64);
+        Self { departure, told_intake: None, is_isolated: false, is_drained: false, is_awaited: false }
     }
 
-    pub(super) fn set_drained(&mut self, is_drained: bool) {
-        if self.drained.send_replace(is_drained) != is_drained {
-            tracing::info!(
-                is_drained,
-                terminals = self.bindings.len(),
-                "the drain state of this edge changed"
+    /// Begins to shut down.
+    pub(super) fn stop(&mut self, cx: &Context, within_ms: u64) {
+        self.departure.stop(cx.now_ms, within_ms);
+        self.is_awaited = true;
+    }
+
+    pub(super) fn leader_changed(&mut self) {
+        self.told_intake = None;
+    }
+
+    pub(super) fn set_drained(&mut self, cx: &mut Context, is_drained: bool, terminals: usize) {
+        if std::mem::replace(&mut self.is_drained, is_drained) != is_drained {
+            tracing::info!(is_drained, terminals, "the drain state of this edge changed");
+        }
+        cx.actions.push(Action::Drained(is_drained));
+        self.departure.set_drained(cx.now_ms, is_drained);
+    }
+
+    /// An edge keeps its terminals during an election. But if it hears no control node for long, they do better on
+    /// another edge.
+    pub(super) fn notice_isolation(&mut self, cx: &Context, link: &Link) {
+        let silent_ms = cx.now_ms.ms_since(link.machine.last_contact_ms());
+        let is_isolated = silent_ms >= cx.shared.limits.isolation_grace.as_millis() as u64;
+        if is_isolated && !self.is_isolated {
+            tracing::warn!(
+                silent_ms,
+                "no control node on another machine is reachable; disconnecting the terminals gradually"
             );
         }
-        self.departure.set_drained(self.now_ms, is_drained);
-        // Before the link is live, and the edge would take terminals.
-        self.follow_departure();
+        self.is_isolated = is_isolated;
     }
 
-    pub(super) fn send_away(&mut self, SendAway { count, to }: SendAway) {
-        self.shared.peers.set(to);
-        self.spread(u64::from(count), Leave::Elsewhere);
-    }
-
-    /// In every turn.
-    pub(super) fn follow_departure(&mut self) {
-        let terminals = self.bindings.len() as u64;
-        let guidance = self.guidance();
-        let count = self.departure.poll(self.now_ms, terminals, guidance);
-        self.spread(count, if self.is_isolated { Leave::CutOff } else { Leave::Elsewhere });
+    /// Disconnects the terminals that are due. Called in every turn.
+    pub(super) fn advance(&mut self, cx: &mut Context, link: &mut Link, terminals: usize) {
+        let guidance = self.guidance(link);
+        let count = self.departure.poll(cx.now_ms, terminals as u64, guidance);
+        spread(cx, count, if self.is_isolated { Leave::CutOff } else { Leave::Elsewhere });
         let intake = self.departure.intake();
-        if self.told_intake != Some(intake) {
-            self.shared.set_refusing(intake.refuses);
-            self.tell_intake(intake, guidance);
+        if self.told_intake.replace(intake) != Some(intake) {
+            cx.shared.set_refusing(intake.refuses);
+            match guidance {
+                Guidance::Led => link.send_control(cx, EdgeControl::Intake(intake)),
+                // A leader of version 0.1.0 understands only this.
+                Guidance::Unled if intake.stops => link.machine.drain(),
+                // The next leader is told after its Welcome.
+                _ => {}
+            }
         }
-        if intake.stops && guidance == Guidance::Unled && self.shared.peers.is_empty() {
+        if intake.stops && guidance == Guidance::Unled && cx.shared.peers.is_empty() {
             self.departure.set_alone();
         }
-        if self.departure.is_over(self.now_ms, terminals)
-            && let Some(done) = self.left.take()
-        {
-            // Nobody waits any more: a second signal came.
-            let _ = done.send(());
+        if self.departure.is_over(cx.now_ms, terminals as u64) && std::mem::take(&mut self.is_awaited) {
+            cx.actions.push(Action::Left);
         }
     }
 
-    fn tell_intake(&mut self, intake: Intake, guidance: Guidance) {
-        self.told_intake = Some(intake);
-        match guidance {
-            Guidance::Led => self.say(EdgeControl::Intake(intake)),
-            // Its only word for it.
-            Guidance::Unled if intake.stops => self.link.drain(),
-            // The next leader is told with its Welcome.
-            _ => {}
+    fn guidance(&self, link: &Link) -> Guidance {
+        let is_welcome = link.is_welcome() || link.machine.state() == EdgeState::Draining;
+        if self.is_isolated {
+            Guidance::CutOff
+        } else if is_welcome && link.speaks(Level::V0_2) {
+            Guidance::Led
+        } else if link.is_open() && link.machine.is_live() {
+            Guidance::Unled
+        } else {
+            Guidance::Searching
         }
     }
+}
 
-    fn guidance(&self) -> Guidance {
-        let is_welcome =
-            matches!(self.link.state(), EdgeState::Resuming | EdgeState::Live | EdgeState::Draining);
-        match &self.streams {
-            _ if self.is_isolated => Guidance::CutOff,
-            Some(streams) if is_welcome && streams.level >= Level::V0_2 => Guidance::Led,
-            Some(_) if self.link.is_live() => Guidance::Unled,
-            _ => Guidance::Searching,
-        }
+/// Carries out the leader's order to redirect terminals.
+pub(super) fn send_away(cx: &mut Context, SendAway { count, to }: SendAway) {
+    cx.shared.peers.set(to);
+    spread(cx, u64::from(count), Leave::Elsewhere);
+}
+
+/// Has each shard disconnect its share of `count` terminals.
+fn spread(cx: &mut Context, mut count: u64, leave: Leave) {
+    if count == 0 {
+        return;
     }
-
-    /// Each shard gives its part.
-    fn spread(&mut self, mut count: u64, leave: Leave) {
-        if count == 0 {
-            return;
-        }
-        let connected = self.shared.connected_by_shard();
-        let mut all: u64 = connected.iter().sum();
-        for (shard, here) in (0u16..).zip(connected) {
-            let part = (count * here + all / 2).checked_div(all).unwrap_or(0).min(count);
-            (count, all) = (count - part, all - here);
-            if part > 0 {
-                self.ports.push(shard, ToShard::SendAway(part as usize, leave));
-            }
+    let connected = cx.shared.connected_by_shard();
+    let mut all: u64 = connected.iter().sum();
+    for (shard, here) in (0u16..).zip(connected) {
+        let part = (count * here + all / 2).checked_div(all).unwrap_or(0).min(count);
+        (count, all) = (count - part, all - here);
+        if part > 0 {
+            cx.ports.push(shard, ToShard::SendAway(part as usize, leave));
         }
     }
 }

@@ -3,99 +3,68 @@
 use std::{collections::HashMap, sync::Arc};
 
 use cluster_proto::{
-    AppId, Level, TerminalNo,
+    AppId, Level,
     link::{RefuseReason, SessionReplyBody, SessionRequestBody},
     login::{LoginAnswer, LoginAsk, Logins, OptionsByStep},
-    rows::Attributes,
 };
 use fabric_core::link::SessionAnswer;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::oneshot;
 
-use super::Hub;
+use super::{context::Context, link::Link};
 use crate::{logins::Question, messages::ToShard};
 
-#[derive(Debug)]
+/// The login state of one connection to the leader. It is reset when the link is lost.
+#[derive(Debug, Default)]
 pub(super) struct LoginAsks {
-    pub(super) questions: mpsc::Receiver<Question>,
-    /// By request, until the link is lost.
+    /// By request.
     under_way: HashMap<u64, oneshot::Sender<Result<LoginAnswer, RefuseReason>>>,
-    /// By the leader of this link, which can be asked then.
-    are_told: bool,
-    /// Of the logins that the leader tells next.
+    /// Whether the leader has sent a policy. Only then can it be asked.
+    has_policy: bool,
+    /// The options of the policy that the leader sends next.
     pub(super) options: OptionsByStep,
 }
 
 impl LoginAsks {
-    pub(super) fn new(questions: mpsc::Receiver<Question>) -> Self {
-        Self { questions, under_way: HashMap::new(), are_told: false, options: OptionsByStep::default() }
+    /// Applies a policy whose options came in the previous frame.
+    pub(super) fn told(&mut self, cx: &mut Context, logins: Logins, apps: Vec<(AppId, String)>) {
+        let options = std::mem::take(&mut self.options);
+        self.changed(cx, (logins, options), apps);
     }
 
-    pub(super) fn link_lost(&mut self) {
-        self.under_way.clear();
-        self.are_told = false;
-        self.options = OptionsByStep::default();
-    }
-}
-
-impl Hub {
-    pub(super) fn logins_told(&mut self, logins: Logins, apps: Vec<(AppId, String)>) {
-        let options = std::mem::take(&mut self.logins.options);
-        self.logins_changed((logins, options), apps);
-    }
-
-    pub(super) fn logins_changed(
+    pub(super) fn changed(
         &mut self,
+        cx: &mut Context,
         (logins, options): (Logins, OptionsByStep),
         apps: Vec<(AppId, String)>,
     ) {
-        self.logins.are_told = true;
-        self.shared.set_apps(apps.clone());
-        self.follow_logins(logins, &options, apps);
+        self.has_policy = true;
+        cx.shared.set_apps(apps.clone());
+        apply(cx, logins, &options, apps);
     }
 
-    /// Keys come after the logins, of a cluster that has any.
-    pub(super) fn keys_told(&mut self) {
-        if !self.logins.are_told {
-            self.follow_logins(Logins::default(), &OptionsByStep::default(), Vec::new());
-            self.shared.logins.follow_voided(0);
+    /// The keys follow the policy. If there was none, the cluster has no login steps or rules.
+    pub(super) fn keys_told(&self, cx: &mut Context) {
+        if !self.has_policy {
+            apply(cx, Logins::default(), &OptionsByStep::default(), Vec::new());
+            cx.shared.logins.follow_voided(0);
         }
     }
 
-    fn follow_logins(&mut self, logins: Logins, options: &OptionsByStep, apps: Vec<(AppId, String)>) {
-        if let Some(ruled_anew) = self.shared.logins.follow(logins, options, apps).map(Arc::new) {
-            self.ports.push_all(|| ToShard::LoginsChanged(Arc::clone(&ruled_anew)));
-        }
-    }
-
-    /// Ends these users' connections before anything that follows is delivered.
-    pub(super) fn users_voided(&mut self, serials: Vec<u64>) {
-        let serials = Arc::new(serials.into_iter().collect());
-        self.ports.push_all(|| ToShard::UsersVoided(Some(Arc::clone(&serials))));
-    }
-
-    pub(super) fn attributes_changed(&mut self, all: Vec<(TerminalNo, Attributes)>) {
-        for (no, attributes) in all {
-            if let Some(shard) = self.bindings.shard_of(no) {
-                self.ports.push(shard, ToShard::Attributes(no, Box::new(attributes)));
-            }
-        }
-    }
-
-    pub(super) fn ask_login(&mut self, Question { ask, answer }: Question) {
-        let Some(level) = self.streams.as_ref().map(|streams| streams.level) else { return };
+    pub(super) fn ask(&mut self, link: &mut Link, Question { ask, answer }: Question) {
+        let Some(level) = link.level() else { return };
         if level < Level::V0_3 && matches!(ask, LoginAsk::KnownElsewhere(..)) {
             let _ = answer.send(Ok(LoginAnswer::KnownElsewhere(false)));
-        } else if self.logins.are_told
-            && let Some(request) = self.link.request(SessionRequestBody::Login(Box::new(ask.at(level))))
+        } else if self.has_policy
+            && let Some(request) = link.machine.request(SessionRequestBody::Login(Box::new(ask.at(level))))
         {
-            self.logins.under_way.insert(request, answer);
+            self.under_way.insert(request, answer);
         }
     }
 
-    /// Gives the answer back if it is not one to this.
-    pub(super) fn answer_login(&mut self, request: u64, answer: SessionAnswer) -> Option<SessionAnswer> {
-        let Some(asker) = self.logins.under_way.remove(&request) else { return Some(answer) };
-        // It may have given up.
+    /// Returns the response if it is to another kind of request.
+    pub(super) fn answered(&mut self, request: u64, answer: SessionAnswer) -> Option<SessionAnswer> {
+        let Some(asker) = self.under_way.remove(&request) else { return Some(answer) };
+        // The login may have timed out.
         let _ = asker.send(match answer {
             SessionAnswer::Reply(SessionReplyBody::Login(answer)) => Ok(*answer),
             SessionAnswer::Reply(SessionReplyBody::Refused(reason)) => Err(reason),
@@ -103,4 +72,16 @@ impl Hub {
         });
         None
     }
+}
+
+fn apply(cx: &mut Context, logins: Logins, options: &OptionsByStep, apps: Vec<(AppId, String)>) {
+    if let Some(ruled_anew) = cx.shared.logins.follow(logins, options, apps).map(Arc::new) {
+        cx.ports.push_all(|| ToShard::LoginsChanged(Arc::clone(&ruled_anew)));
+    }
+}
+
+/// Closes the connections of these users before any later delivery.
+pub(super) fn void_users(cx: &mut Context, serials: Vec<u64>) {
+    let serials = Arc::new(serials.into_iter().collect());
+    cx.ports.push_all(|| ToShard::UsersVoided(Some(Arc::clone(&serials))));
 }

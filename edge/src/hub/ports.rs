@@ -1,7 +1,5 @@
 //! The hub's queues to the shards. Messages are batched, and the hub never waits for a shard.
 
-use tokio::sync::mpsc;
-
 use crate::messages::ToShard;
 
 /// Messages gathered for a shard whose inbox is full, before the hub stops taking deliveries from the leader, and drops
@@ -17,18 +15,16 @@ pub(crate) struct Ports {
     last: Vec<(u16, ToShard)>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Port {
-    inbox: mpsc::Sender<Vec<ToShard>>,
     gathered: Vec<ToShard>,
     /// [`Ports::last`] waits for what is gathered here.
     is_awaited: bool,
 }
 
 impl Ports {
-    pub(crate) fn new(inboxes: Vec<mpsc::Sender<Vec<ToShard>>>) -> Self {
-        let port = |inbox| Port { inbox, gathered: Vec::new(), is_awaited: false };
-        Self { ports: inboxes.into_iter().map(port).collect(), last: Vec::new() }
+    pub(crate) fn new(shards: usize) -> Self {
+        Self { ports: (0..shards).map(|_| Port::default()).collect(), last: Vec::new() }
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -65,46 +61,26 @@ impl Ports {
         self.ports.iter().all(|port| port.gathered.len() < GATHERED_MAX)
     }
 
-    /// Hands each shard all that was gathered for it, in one message.
-    pub(crate) fn flush(&mut self) {
-        self.hand_over();
+    /// Offers each shard all that was gathered for it, as one batch. `offer` takes the batch out of the vector if the
+    /// shard's inbox has room.
+    pub(crate) fn flush(&mut self, mut offer: impl FnMut(u16, &mut Vec<ToShard>)) {
+        self.hand_over(&mut offer);
         if !self.last.is_empty() && !self.ports.iter().any(|port| port.is_awaited) {
             std::mem::take(&mut self.last).into_iter().for_each(|(shard, message)| self.push(shard, message));
-            self.hand_over();
+            self.hand_over(&mut offer);
         }
     }
 
-    fn hand_over(&mut self) {
-        for port in &mut self.ports {
-            if port.gathered.is_empty() {
-                continue;
-            }
-            match port.inbox.try_reserve() {
-                Ok(permit) => permit.send(std::mem::take(&mut port.gathered)),
-                Err(mpsc::error::TrySendError::Full(())) => {}
-                // The shard has ended: the edge is going down.
-                Err(mpsc::error::TrySendError::Closed(())) => port.gathered.clear(),
-            }
+    fn hand_over(&mut self, offer: &mut impl FnMut(u16, &mut Vec<ToShard>)) {
+        for (shard, port) in (0u16..).zip(&mut self.ports).filter(|(_, port)| !port.gathered.is_empty()) {
+            offer(shard, &mut port.gathered);
             port.is_awaited &= !port.gathered.is_empty();
         }
     }
 
-    /// Hands over what was gathered, however long shards take.
-    pub(crate) async fn finish(&mut self) {
-        self.flush();
-        while self.ports.iter().any(|port| !port.gathered.is_empty()) {
-            self.room().await;
-            self.flush();
-        }
-    }
-
-    /// Waits until a shard with gathered messages takes them; for ever if there is none.
-    pub(crate) async fn room(&self) {
-        match self.ports.iter().find(|port| !port.gathered.is_empty()) {
-            // An error is a shard that ended: `flush` deals with it.
-            Some(port) => drop(port.inbox.reserve().await),
-            None => std::future::pending().await,
-        }
+    /// Returns a shard whose inbox had no room for its batch.
+    pub(crate) fn blocked(&self) -> Option<usize> {
+        self.ports.iter().position(|port| !port.gathered.is_empty())
     }
 }
 
@@ -112,32 +88,35 @@ impl Ports {
 mod tests {
     use super::*;
 
+    /// Flushes to the shards that have room, and returns what shard 0 received.
+    fn flush(ports: &mut Ports, with_room: &[u16]) -> Vec<ToShard> {
+        let mut received = [Vec::new(), Vec::new()];
+        ports.flush(|shard, batch| {
+            if with_room.contains(&shard) {
+                received[usize::from(shard)].append(batch);
+            }
+        });
+        std::mem::take(&mut received[0])
+    }
+
     #[test]
     fn what_is_pushed_last_waits_for_a_shard_whose_inbox_is_full() {
-        let ((quick, mut quick_inbox), (slow, mut slow_inbox)) = (mpsc::channel(4), mpsc::channel(1));
-        let mut ports = Ports::new(vec![quick, slow]);
-        ports.push(1, ToShard::LinkLost);
-        ports.flush();
+        let mut ports = Ports::new(2);
         ports.push(1, ToShard::Leased);
         ports.push_last(0, ToShard::Stop);
-        ports.flush();
-        assert!(quick_inbox.try_recv().is_err());
-        slow_inbox.try_recv().unwrap();
-        ports.flush();
-        assert!(matches!(quick_inbox.try_recv().unwrap()[..], [ToShard::Stop]));
+        assert!(flush(&mut ports, &[0]).is_empty());
+        assert_eq!(ports.blocked(), Some(1));
+        assert!(matches!(flush(&mut ports, &[0, 1])[..], [ToShard::Stop]));
     }
 
     #[test]
     fn qos_0_messages_for_a_shard_that_takes_nothing_are_bounded_and_orders_are_not_lost() {
-        let (inbox, _taken) = mpsc::channel(1);
-        let mut ports = Ports::new(vec![inbox]);
-        ports.push(0, ToShard::LinkLost);
-        ports.flush(); // the inbox is full from here on
+        let mut ports = Ports::new(1);
         let taken = (0..2 * GATHERED_MAX).filter(|_| ports.push_if_room(0, ToShard::LinkLost)).count();
         assert_eq!(taken, GATHERED_MAX);
-        ports.flush();
+        flush(&mut ports, &[]);
         assert!(!ports.have_room() && !ports.push_if_room(0, ToShard::LinkLost));
         ports.push(0, ToShard::Stop);
-        assert!(matches!(ports.ports[0].gathered[..], [.., ToShard::Stop]));
+        assert!(matches!(flush(&mut ports, &[0])[..], [.., ToShard::Stop]));
     }
 }

@@ -13,20 +13,31 @@ use cluster_proto::{
 use fabric_core::mqtt::{MessageHandle as _, RequestNo};
 use metrics::counter;
 
-use super::{Hub, PUBLISHES_MAX};
+use super::{context::Context, link::Link, transients::Transients};
 use crate::{
     codec::Outgoing,
     messages::{ConnId, ToHub, ToShard, Untracked},
     metrics as names,
 };
 
+/// Publishes kept while they wait for their commit; beyond, PUBLISH is refused (quota exceeded).
+pub(super) const PUBLISHES_MAX: usize = 64 * 1024;
 /// Bytes of publishes that wait for their commit; beyond, PUBLISH is refused (quota exceeded), and a retained one with
 /// QoS 0 is not kept.
 const PUBLISHES_LEN_MAX: usize = 256 * 1024 * 1024;
 
+/// The publishes that wait for their commit.
+#[derive(Debug, Default)]
+pub(super) struct Publishes {
+    /// By sequence number.
+    pending: foldhash::HashMap<u64, PendingPublish>,
+    bytes: usize,
+    pub(super) retains: Retains,
+}
+
 /// A publish that waits for its commit.
 #[derive(Debug)]
-pub(super) struct PendingPublish {
+struct PendingPublish {
     conn: ConnId,
     what: What,
     size: usize,
@@ -92,13 +103,32 @@ impl Retains {
     pub(super) fn forget(&mut self, conn: ConnId) {
         self.0.remove(&conn);
     }
+}
 
-    pub(super) fn clear(&mut self) {
-        self.0.clear();
+impl Publishes {
+    pub(super) fn len(&self) -> usize {
+        self.pending.len() + self.retains.0.len()
+    }
+
+    /// Records the position that the leader gave to a QoS 0 message. The response follows.
+    pub(super) fn set_relayed_order(&mut self, seq: u64, order: Order) {
+        if let Some(PendingPublish { what: What::Relay(_, message), .. }) = self.pending.get_mut(&seq) {
+            message.order = order;
+        }
     }
 }
 
-impl Hub {
+/// What a publish reads and changes.
+pub(super) struct Publisher<'a> {
+    pub(super) cx: &'a mut Context,
+    pub(super) link: &'a mut Link,
+    pub(super) state: &'a mut Publishes,
+    pub(super) transients: &'a mut Transients,
+    /// Whether the lane also holds connect or disconnect events.
+    pub(super) has_events: bool,
+}
+
+impl Publisher<'_> {
     pub(super) fn publish(
         &mut self,
         conn: ConnId,
@@ -112,18 +142,18 @@ impl Hub {
         let body = PublishBody::Push { message, ttl_ms, exchange };
         if !self.push_publish(PendingPublish { conn, what: What::Asked(request), size }, terminal, body) {
             let refused = Err(RefuseReason::Quota);
-            self.ports.push(conn.shard, ToShard::Published(conn, request, refused));
+            self.cx.respond(conn, ToShard::Published(conn, request, refused));
         }
     }
 
     pub(super) fn relay(&mut self, conn: ConnId, request: RequestNo, terminal: TerminalId, shown: Untracked) {
         let message = shown.message.message().clone();
         let size = message.size();
-        let ttl_ms = shown.expires_at_ms.map(|expires| expires.ms_since(self.now_ms));
+        let ttl_ms = shown.expires_at_ms.map(|expires| expires.ms_since(self.cx.now_ms));
         let pending = PendingPublish { conn, what: What::Relay(request, Box::new(shown.clone())), size };
         let body = PublishBody::Relay { message, ttl_ms, after: shown.order.after };
         if !self.push_publish(pending, terminal, body) {
-            self.relay_unlogged(conn, request, shown);
+            self.transients.relay_unlogged(self.cx, self.link, conn, request, shown);
         }
     }
 
@@ -137,10 +167,10 @@ impl Hub {
         let message = message.message().clone();
         let size = message.size();
         // One that has expired already still replaces what was kept before it.
-        let ttl_ms = expires_at_ms.map(|expires| expires.ms_since(self.now_ms));
+        let ttl_ms = expires_at_ms.map(|expires| expires.ms_since(self.cx.now_ms));
         let body = PublishBody::Retain { message, ttl_ms };
         if self.push_publish(PendingPublish { conn, what: What::Retain, size }, terminal, body) {
-            self.retains.begin(conn);
+            self.state.retains.begin(conn);
         } else {
             counter!(names::RETAIN_REFUSED).increment(1);
         }
@@ -160,7 +190,7 @@ impl Hub {
         }
         counter!(names::APP_RECEIPTS, "result" => "ignored").increment(1);
         if let Some(request) = request {
-            self.ports.push(conn.shard, ToShard::Published(conn, request, Err(RefuseReason::Quota)));
+            self.cx.respond(conn, ToShard::Published(conn, request, Err(RefuseReason::Quota)));
         }
     }
 
@@ -176,14 +206,15 @@ impl Hub {
 
     /// For what must not be refused, and is bounded by its connection.
     fn push_anyway(&mut self, pending: PendingPublish, terminal: TerminalId, body: PublishBody) {
-        let seq = self.link.publish_anyway(|seq| Publish { seq, terminal, body });
-        self.publishes_len += pending.size;
-        self.publishes.insert(seq, pending);
+        let seq = self.link.machine.publish_anyway(|seq| Publish { seq, terminal, body });
+        self.state.bytes += pending.size;
+        self.state.pending.insert(seq, pending);
     }
 
     /// These leave half of the room to what terminals wait for.
-    pub(super) fn publish_event(&mut self, conn: ConnId, terminal: TerminalId, message: &Outgoing) {
-        let has_room = self.publishes.len() < PUBLISHES_MAX / 2 && self.publishes_len < PUBLISHES_LEN_MAX / 2;
+    pub(super) fn event(&mut self, conn: ConnId, terminal: TerminalId, message: &Outgoing) {
+        let has_room =
+            self.state.pending.len() < PUBLISHES_MAX / 2 && self.state.bytes < PUBLISHES_LEN_MAX / 2;
         let pending = PendingPublish { conn, what: What::Event, size: message.message().size() };
         let body = || PublishBody::Event(Witnessed::Published(message.message().clone()));
         if !(has_room && self.push_publish(pending, terminal, body())) {
@@ -193,18 +224,18 @@ impl Hub {
 
     /// Says whether there is room.
     fn push_publish(&mut self, pending: PendingPublish, terminal: TerminalId, body: PublishBody) -> bool {
-        if self.publishes_len + pending.size > PUBLISHES_LEN_MAX {
+        if self.state.bytes + pending.size > PUBLISHES_LEN_MAX {
             return false;
         }
         let publish = |seq| Publish { seq, terminal, body };
         // When many terminals leave at once, their events take no room from those that stay.
-        let seq = match self.witness.len() > 0 && self.publishes.len() < PUBLISHES_MAX {
-            true => Some(self.link.publish_anyway(publish)),
-            false => self.link.publish(publish),
+        let seq = match self.has_events && self.state.pending.len() < PUBLISHES_MAX {
+            true => Some(self.link.machine.publish_anyway(publish)),
+            false => self.link.machine.publish(publish),
         };
         let Some(seq) = seq else { return false };
-        self.publishes_len += pending.size;
-        self.publishes.insert(seq, pending);
+        self.state.bytes += pending.size;
+        self.state.pending.insert(seq, pending);
         true
     }
 
@@ -219,55 +250,47 @@ impl Hub {
         self.push_anyway(pending, terminal, PublishBody::PubRel(exchange));
     }
 
-    /// The leader has relayed a QoS 0 message; its answer follows.
-    pub(super) fn set_relayed_order(&mut self, seq: u64, order: Order) {
-        if let Some(PendingPublish { what: What::Relay(_, message), .. }) = self.publishes.get_mut(&seq) {
-            message.order = order;
-        }
-    }
-
-    pub(super) fn answer_publish(&mut self, seq: u64, result: Option<Result<PublishOutcome, RefuseReason>>) {
-        let Some(PendingPublish { conn, what, size }) = self.publishes.remove(&seq) else {
-            return self.witnessed(seq);
-        };
-        self.publishes_len -= size;
+    /// Handles the response to an item of the lane. Returns the requests that it held back, or `None` if the item was
+    /// not a publish.
+    pub(super) fn answered(
+        &mut self,
+        seq: u64,
+        result: Option<Result<PublishOutcome, RefuseReason>>,
+    ) -> Option<Vec<ToHub>> {
+        let PendingPublish { conn, what, size } = self.state.pending.remove(&seq)?;
+        self.state.bytes -= size;
         // Committed before the leader changed: whether anybody subscribes is not known any more.
         let result = result.unwrap_or(Ok(PublishOutcome::Accepted));
-        let request = match what {
-            What::Asked(request) => Some(request),
-            What::RetainedLeft => None,
-            What::RenewWill => return self.ports.push(conn.shard, ToShard::WillRenewed(conn)),
-            What::Relay(request, message) if result == Err(RefuseReason::Stale) => {
-                self.drop_transient("taken-over");
-                return self.relayed(conn, request, message.order);
-            }
-            What::Relay(request, message) if result.is_ok() => {
-                return self.relayed(conn, request, message.order);
-            }
-            What::Relay(request, message) => return self.relay_unlogged(conn, request, *message),
+        match what {
+            What::Asked(request) => self.cx.respond(conn, ToShard::Published(conn, request, result)),
+            What::RetainedLeft => {}
+            What::RenewWill => self.cx.respond(conn, ToShard::WillRenewed(conn)),
+            What::Relay(request, message) => match result {
+                Ok(_) => self.transients.relayed(self.cx, conn, request, message.order),
+                Err(RefuseReason::Stale) => {
+                    self.cx.count_dropped("taken-over");
+                    self.transients.relayed(self.cx, conn, request, message.order);
+                }
+                Err(_) => self.transients.relay_unlogged(self.cx, self.link, conn, request, *message),
+            },
             What::AppReceipts(request) => {
                 let counted = result == Ok(PublishOutcome::Accepted);
                 counter!(names::APP_RECEIPTS, "result" => if counted { "counted" } else { "ignored" })
                     .increment(1);
-                request
-            }
-            What::Event => {
-                if result.is_err() {
-                    counter!(names::EVENTS_DROPPED).increment(1);
+                if let Some(request) = request {
+                    self.cx.respond(conn, ToShard::Published(conn, request, result));
                 }
-                None
             }
+            What::Event if result.is_err() => counter!(names::EVENTS_DROPPED).increment(1),
+            What::Event => {}
             What::Retain => {
                 if result.is_err() {
                     counter!(names::RETAIN_REFUSED).increment(1);
                 }
-                self.retains.end(conn).into_iter().for_each(|message| self.handle_ordered(message));
-                None
+                return Some(self.state.retains.end(conn));
             }
-        };
-        if let Some(request) = request {
-            self.ports.push(conn.shard, ToShard::Published(conn, request, result));
         }
+        Some(Vec::new())
     }
 }
 

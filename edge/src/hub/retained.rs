@@ -7,12 +7,11 @@ use cluster_proto::{
     link::{RefuseReason, RetainedAsk, RetainedMessage, SessionReplyBody, SessionRequestBody},
 };
 use fabric_core::{
-    link::SessionAnswer,
+    link::{EdgeLink, SessionAnswer},
     mqtt::{Kept, RequestNo},
-    sys,
 };
 
-use super::Hub;
+use super::{bindings::Bindings, context::Context};
 use crate::{
     codec::Outgoing,
     messages::{ConnId, RetainedPage, ToShard},
@@ -39,65 +38,59 @@ struct Waiting {
 }
 
 impl RetainedAsks {
-    pub(super) fn clear(&mut self) {
-        *self = Self::default();
+    pub(super) fn len(&self) -> usize {
+        self.under_way.len() + self.waiting.len()
     }
-}
 
-impl Hub {
-    pub(super) fn ask_retained(
-        &mut self,
-        conn: ConnId,
-        request: RequestNo,
-        terminal: TerminalId,
-        ask: RetainedAsk,
-    ) {
-        if sys::is_sys(&ask.filter) {
-            let messages = self.sys_messages(ask.app, &ask.filter);
-            let page = RetainedPage { messages, next: None, after: PushId(0) };
-            return self.ports.push(conn.shard, ToShard::Retained(conn, request, Ok(page)));
-        }
-        self.retained.waiting.push_back(Waiting { conn, request, terminal, ask });
+    pub(super) fn ask(&mut self, conn: ConnId, request: RequestNo, terminal: TerminalId, ask: RetainedAsk) {
+        self.waiting.push_back(Waiting { conn, request, terminal, ask });
     }
 
     /// Called after the leader was sent the filters: it relays whatever is retained later than a page is read.
-    pub(super) fn ask_more_retained(&mut self) {
-        while self.retained.under_way.len() < UNDER_WAY_MAX {
-            let Some(Waiting { conn, request, terminal, ask }) = self.retained.waiting.pop_front() else {
+    pub(super) fn send(&mut self, cx: &mut Context, link: &mut EdgeLink, bindings: &Bindings) {
+        while self.under_way.len() < UNDER_WAY_MAX {
+            let Some(Waiting { conn, request, terminal, ask }) = self.waiting.pop_front() else {
                 return;
             };
-            let is_here = self.bindings.get(ask.app, &terminal).is_some_and(|binding| binding.conn == conn);
+            let is_here = bindings.get(ask.app, &terminal).is_some_and(|binding| binding.conn == conn);
             if !is_here {
                 continue; // it left while it waited
             }
-            match self.link.request(SessionRequestBody::Retained(ask)) {
-                Some(number) => drop(self.retained.under_way.insert(number, (conn, request))),
+            match link.request(SessionRequestBody::Retained(ask)) {
+                Some(number) => drop(self.under_way.insert(number, (conn, request))),
                 None => {
                     let refused = Err(RefuseReason::Unavailable);
-                    self.ports.push(conn.shard, ToShard::Retained(conn, request, refused));
+                    cx.respond(conn, ToShard::Retained(conn, request, refused));
                 }
             }
         }
     }
 
-    /// Gives the answer back if it is not one to this.
-    pub(super) fn answer_retained(&mut self, number: u64, answer: SessionAnswer) -> Option<SessionAnswer> {
-        let Some((conn, request)) = self.retained.under_way.remove(&number) else { return Some(answer) };
+    /// Returns the response if it is to another kind of request. `after`: see [`RetainedPage::after`].
+    pub(super) fn answered(
+        &mut self,
+        cx: &mut Context,
+        link: &EdgeLink,
+        number: u64,
+        answer: SessionAnswer,
+        after: PushId,
+    ) -> Option<SessionAnswer> {
+        let Some((conn, request)) = self.under_way.remove(&number) else { return Some(answer) };
         let page = match answer {
             SessionAnswer::Reply(SessionReplyBody::Retained { messages, next }) => {
-                let messages = messages.into_iter().map(|message| self.retained_part(message)).collect();
-                Ok(RetainedPage { messages, next, after: self.replied_after })
+                let messages = messages.into_iter().map(|message| kept(link, message)).collect();
+                Ok(RetainedPage { messages, next, after })
             }
             SessionAnswer::Reply(SessionReplyBody::Refused(reason)) => Err(reason),
             _ => Err(RefuseReason::Unavailable),
         };
-        self.ports.push(conn.shard, ToShard::Retained(conn, request, page));
+        cx.respond(conn, ToShard::Retained(conn, request, page));
         None
     }
+}
 
-    fn retained_part(&self, retained: RetainedMessage) -> Kept<Outgoing> {
-        let RetainedMessage { id, message, expires_at_ms } = retained;
-        let expires_at_ms = expires_at_ms.map(|expires| self.link.leader_clock().edge_ms(expires));
-        Kept { id, message: Outgoing::new(message), expires_at_ms }
-    }
+fn kept(link: &EdgeLink, retained: RetainedMessage) -> Kept<Outgoing> {
+    let RetainedMessage { id, message, expires_at_ms } = retained;
+    let expires_at_ms = expires_at_ms.map(|expires| link.leader_clock().edge_ms(expires));
+    Kept { id, message: Outgoing::new(message), expires_at_ms }
 }

@@ -10,7 +10,7 @@ use fabric_core::{
     sys::{SysTopics, Values},
 };
 
-use super::Hub;
+use super::context::Context;
 use crate::{
     codec::Outgoing,
     messages::{ToShard, Untracked},
@@ -25,59 +25,45 @@ pub(super) struct Sys {
 }
 
 impl Sys {
-    pub(super) fn new(
-        node: cluster_proto::NodeId,
-        interval: std::time::Duration,
-        now_ms: EdgeMs,
-    ) -> Option<Self> {
-        let interval_ms = interval.as_millis() as u64;
-        let topics = SysTopics::new(node, env!("CARGO_PKG_VERSION"), now_ms);
-        (interval_ms > 0).then_some(Self { topics, interval_ms, next_ms: now_ms + interval_ms })
-    }
-}
-
-impl Hub {
-    /// Of this edge.
-    pub(super) fn stats(&self) -> Stats {
-        let mut stats = self.shared.stats();
-        stats.publishes_dropped += self.publishes_dropped;
-        stats
+    /// Returns `None` if the topics are turned off.
+    pub(super) fn new(cx: &Context) -> Option<Self> {
+        let interval_ms = cx.shared.limits.sys_interval.as_millis() as u64;
+        let topics = SysTopics::new(cx.shared.node, env!("CARGO_PKG_VERSION"), cx.now_ms);
+        (interval_ms > 0).then_some(Self { topics, interval_ms, next_ms: cx.now_ms + interval_ms })
     }
 
-    /// Shows what has changed to whoever subscribes. Nothing is encoded where nobody does.
-    pub(super) fn show_sys(&mut self) {
-        if self.sys.as_ref().is_none_or(|sys| self.now_ms < sys.next_ms) {
-            return;
-        }
-        let own = self.stats();
-        let cluster = self.link.cluster_stats();
-        let Some(sys) = &mut self.sys else { return };
-        sys.next_ms = self.now_ms + sys.interval_ms;
-        let changed = sys.topics.sample(self.now_ms, own, cluster);
-        for app in self.filters.sys_apps() {
-            for message in messages(app, &changed, "$SYS/#") {
-                for shard in (0u16..).take(self.ports.len()) {
-                    self.show(
-                        shard,
-                        ToShard::Transient(Untracked {
-                            message: message.clone(),
-                            expires_at_ms: None,
-                            order: Order::default(),
-                        }),
-                    );
-                }
+    /// Publishes the values that have changed to these apps, which have subscribers.
+    pub(super) fn publish(&mut self, cx: &mut Context, cluster: Stats, apps: Vec<AppId>) {
+        self.next_ms = cx.now_ms + self.interval_ms;
+        let changed = self.topics.sample(cx.now_ms, own_stats(cx), cluster);
+        for message in apps.into_iter().flat_map(|app| messages(app, &changed, "$SYS/#")) {
+            let message = Untracked { message, expires_at_ms: None, order: Order::default() };
+            for shard in (0u16..).take(cx.ports.len()) {
+                cx.show(shard, ToShard::Transient(message.clone()));
             }
         }
     }
 
-    /// What a new subscription is shown at once.
-    pub(super) fn sys_messages(&self, app: AppId, filter: &str) -> Vec<Kept<Outgoing>> {
-        let Some(sys) = &self.sys else { return Vec::new() };
-        let values = sys.topics.values(self.now_ms, self.stats(), self.link.cluster_stats());
-        // Of QoS 0: nothing goes on with one.
+    /// Returns the messages that a new subscription receives at once.
+    pub(super) fn current(
+        &self,
+        cx: &Context,
+        cluster: Stats,
+        app: AppId,
+        filter: &str,
+    ) -> Vec<Kept<Outgoing>> {
+        let values = self.topics.values(cx.now_ms, own_stats(cx), cluster);
+        // They have QoS 0, so no session resumes them by their id.
         let kept = |message| Kept { id: PushId::retained(0), message, expires_at_ms: None };
         messages(app, &values, filter).map(kept).collect()
     }
+}
+
+/// Returns the counters of this edge.
+pub(super) fn own_stats(cx: &Context) -> Stats {
+    let mut stats = cx.shared.stats();
+    stats.publishes_dropped += cx.dropped;
+    stats
 }
 
 fn messages<'a>(app: AppId, values: &'a Values, filter: &'a str) -> impl Iterator<Item = Outgoing> + 'a {

@@ -13,13 +13,13 @@ use cluster_proto::{
 };
 use fabric_core::mqtt::{Action, Close, CloseCause, Delivery, Grant, Moment, Packet, RequestNo, Session};
 
-use super::{Actions, CLOSING_MS, GATHERED_TRANSIENT_MAX, Shard, index::Index};
+use super::{Actions, CLOSING_MS, GATHERED_TRANSIENT_MAX, Shard, Transport, index::Index};
 use crate::{
     codec::{self, Outgoing},
     messages::{BindAsk, ClosedPart, ConnId, ToHub},
 };
 
-impl Shard {
+impl<T: Transport> Shard<T> {
     /// Lets the session of `slot` take something in, and does what it asks.
     pub(super) fn with_session<R>(
         &mut self,
@@ -223,16 +223,12 @@ impl Shard {
 
     fn index(&mut self, slot: u32, filter: &str, best_effort: bool, add: bool) {
         let Some(app) = self.grant_of(slot).map(|grant| grant.app) else { return };
-        let before = self.to_hub.len();
         if add {
             self.subscriptions.add(app, filter, slot, best_effort, &mut self.to_hub);
         } else {
             self.subscriptions.remove(app, filter, slot, best_effort, &mut self.to_hub);
         }
         self.stats.subscriptions = self.subscriptions.subscriptions();
-        if self.to_hub.len() > before {
-            self.hub_news.notify_one();
-        }
     }
 
     fn index_pending(
@@ -243,7 +239,6 @@ impl Shard {
     ) {
         let Some(app) = self.grant_of(slot).map(|grant| grant.app) else { return };
         change(&mut self.subscribing, app, filter, slot, false, &mut self.to_hub);
-        self.hub_news.notify_one();
     }
 
     // ------------------------------------------------------------ the end
@@ -306,9 +301,6 @@ impl Shard {
     }
 
     pub(super) fn tell_hub(&mut self, message: ToHub) {
-        if self.to_hub.is_empty() {
-            self.hub_news.notify_one();
-        }
         self.to_hub.push(message);
     }
 }

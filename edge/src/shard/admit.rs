@@ -8,15 +8,10 @@ use cluster_proto::{AppId, TerminalNo, link::UnbindReason, rows::Attributes};
 use fabric_core::mqtt::{AuthRefusal, CloseCause, Credentials, Denial, Grant};
 use login::Attempt;
 use net::tls::Shown;
-use tokio::net::TcpStream;
 
-use super::{
-    Shard,
-    socket::{Link, Socket},
-};
+use super::{Shard, Transport};
 use crate::{
-    clock,
-    connection_limiter::Place,
+    clock::Now,
     messages::{Decided, Job, Purpose, ToHub},
 };
 
@@ -30,7 +25,7 @@ pub(super) struct Unruled {
     under_way: usize,
 }
 
-impl Shard {
+impl<T: Transport> Shard<T> {
     pub(super) fn authenticate(&mut self, slot: u32, credentials: Credentials) {
         if self.shared.is_draining() {
             return self.send_away(slot);
@@ -44,7 +39,7 @@ impl Shard {
             self.connections.get(slot as usize).and_then(|connection| connection.socket.certificate());
         let certified = shown.filter(|_| self.shared.limits.certificates_let_in);
         let now_ms = self.now_ms;
-        let wall_s = clock::wall_s();
+        let wall_s = self.wall_s;
         let own = self.authenticator.authenticate(&self.shared, &credentials, certified, now_ms, wall_s);
         self.note_claim(slot, &credentials, &own);
         let Credentials { client_id, assigned_id, user_name, password } = credentials;
@@ -55,15 +50,14 @@ impl Shard {
     }
 
     /// A bridge finds out by the end of its connection if there is no seat for it.
-    pub(super) fn seat_bridge(&mut self, tcp: std::net::TcpStream, grant: Grant) {
-        let (Ok(peer), Ok(tcp)) = (tcp.peer_addr(), TcpStream::from_std(tcp)) else { return };
-        let slot = self.insert(Socket::new(Link::plain(tcp), Place::uncounted(peer), None), self.now_ms);
+    pub(super) fn seat_bridge(&mut self, now: Now, socket: T, grant: Grant) {
+        let slot = self.insert(now, socket, now.ms);
         self.bridges.retain(|(_, other)| other.terminal != grant.terminal);
         self.bridges.extend(slot.and_then(|slot| self.conn_id(slot)).map(|conn| (conn, grant)));
     }
 
     pub(super) fn reauthenticate(&mut self, slot: u32, token: Bytes) {
-        let own = self.authenticator.reauthenticate(&self.shared, &token, self.now_ms, clock::wall_s());
+        let own = self.authenticator.reauthenticate(&self.shared, &token, self.now_ms, self.wall_s);
         let Some(grant) = self.grant_of(slot) else { return };
         let (client_id, user) = match grant.login.as_ref().map(|login| &login.said) {
             Some((client_id, user)) => (&**client_id, user.as_deref().map(str::to_owned)),
@@ -204,7 +198,7 @@ impl Shard {
 
     /// No connection outlives the certificate it has shown.
     fn within_certificate(&self, slot: u32, grant: Grant) -> Grant {
-        let left_s = self.shown(slot).map(|shown| (shown.until_s + 1).saturating_sub(clock::wall_s()));
+        let left_s = self.shown(slot).map(|shown| (shown.until_s + 1).saturating_sub(self.wall_s));
         let ends_ms = left_s.map(|left_s| self.now_ms.saturating_add(left_s.saturating_mul(1_000)));
         Grant { expires_at_ms: grant.expires_at_ms.into_iter().chain(ends_ms).min(), ..grant }
     }

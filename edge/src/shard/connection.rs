@@ -6,15 +6,15 @@ use bytes::BytesMut;
 use cluster_proto::{EdgeMs, Epoch, TerminalNo};
 use fabric_core::mqtt::Session;
 
-use super::{OUT_PAUSE, meter::Meter, out_buffer::OutBuffer, publishing::Published, socket::Socket};
+use super::{OUT_PAUSE, meter::Meter, out_buffer::OutBuffer, publishing::Published, transport::Transport};
 use crate::codec::Outgoing;
 
 /// A terminal's connection. While idle it holds its session and socket, and no buffers.
 #[derive(Debug)]
-pub(crate) struct Connection {
+pub(crate) struct Connection<T> {
     /// Never given twice: tells this connection from a later one in the same slot.
     pub(super) serial: u64,
-    pub(super) socket: Socket,
+    pub(super) socket: T,
     pub(super) session: Session<Outgoing>,
     pub(super) epoch: Option<Epoch>,
     /// What the leader knows it by (`Bind::bind_no`), once it is bound.
@@ -60,7 +60,7 @@ pub(super) enum Ready {
     Write,
 }
 
-impl Connection {
+impl<T: Transport> Connection<T> {
     /// Whether bytes may be taken from the socket. Not while packets have to wait for the leader or because the terminal
     /// publishes too fast, nor while so many answers are unread that more would only pile up: then TCP slows the
     /// terminal down. A closing connection is read, and what comes is dropped, to see the end.

@@ -1,9 +1,9 @@
 //! Reports a PUBLISH to a topic that the terminal may not use, and applies the app's setting to drop it or to
 //! disconnect.
 
-use super::Shard;
+use super::{Shard, Transport};
 
-impl Shard {
+impl<T: Transport> Shard<T> {
     /// Gives every connection the present setting of its app. New connections get it when they are authenticated.
     pub(super) fn follow_dropping_apps(&mut self) {
         for (_, connection) in &mut self.connections {

@@ -6,10 +6,10 @@ use cluster_proto::{
 };
 use fabric_core::mqtt::{Matching, MessageHandle as _, Moment, Queued, Shown};
 
-use super::{Peer, Shard, TRANSIENT_ROOM};
+use super::{Peer, Shard, TRANSIENT_ROOM, Transport};
 use crate::{
     codec::Outgoing,
-    messages::{LinkNo, OwedPart, PushPart, ShardDelivery, ToHub, Untracked},
+    messages::{LinkNo, OwedPart, PushPart, ShardDelivery, ToHub, ToShard, Untracked},
 };
 
 /// Messages that are shown together: what is written for one terminal stays in the processor's cache.
@@ -41,7 +41,7 @@ impl Transient {
     }
 }
 
-impl Shard {
+impl<T: Transport> Shard<T> {
     /// Takes a delivery, if it is of the present link and the lease still holds: it may have waited in the inbox while
     /// the process was stopped.
     pub(super) fn deliver(&mut self, link: LinkNo, delivery: ShardDelivery) {
@@ -306,11 +306,11 @@ impl Shard {
         }
     }
 
-    /// Hands the other shards the QoS 0 messages of this batch.
-    pub(super) fn send_to_peers(&mut self) {
-        for Peer { inbox, messages, .. } in self.peers.iter_mut().filter(|peer| !peer.messages.is_empty()) {
+    /// Sends the other shards the QoS 0 messages of the last batch. `send` returns whether a shard's inbox had room.
+    pub(crate) fn send_to_peers(&mut self, mut send: impl FnMut(u16, Vec<ToShard>) -> bool) {
+        for Peer { index, messages, .. } in self.peers.iter_mut().filter(|peer| !peer.messages.is_empty()) {
             let len = messages.len() as u64;
-            if inbox.try_send(std::mem::take(messages)).is_err() {
+            if !send(*index, std::mem::take(messages)) {
                 self.counters.dropped_shard_full.increment(len);
                 self.stats.publishes_dropped += len;
             }

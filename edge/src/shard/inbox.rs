@@ -6,19 +6,36 @@ use cluster_proto::{
 };
 use fabric_core::mqtt::{Changed, CloseCause, RequestNo};
 
-use super::{Shard, fanout::Transient};
-use crate::messages::{BoundPart, ConnId, FeedReport, LinkNo, RetainedPage, ShardReport, ToHub, ToShard};
+use super::{Shard, Transport, fanout::Transient};
+use crate::{
+    clock::Now,
+    messages::{BoundPart, ConnId, FeedReport, LinkNo, RetainedPage, ShardReport, ToHub, ToShard},
+};
 
 /// Whether the shard goes on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Flow {
+pub(crate) enum Flow {
     Continue,
     /// Take no more connections.
     StopListening,
     Stop,
 }
 
-impl Shard {
+impl<T: Transport> Shard<T> {
+    /// Handles batches from the inbox, and then writes each socket once.
+    pub(crate) fn receive(&mut self, now: Now, batches: impl Iterator<Item = Vec<ToShard>>) -> Flow {
+        self.begin(now);
+        let mut flow = Flow::Continue;
+        for message in batches.flatten() {
+            let wanted = self.handle(message);
+            if wanted != Flow::Continue {
+                flow = wanted;
+            }
+        }
+        self.finish();
+        flow
+    }
+
     pub(super) fn handle(&mut self, message: ToShard) -> Flow {
         if !matches!(message, ToShard::Transient(..)) {
             self.show_run();
@@ -46,7 +63,6 @@ impl Shard {
                 }
             }
             ToShard::CloseAll(cause) => self.close_all(cause),
-            ToShard::Bridge(tcp, grant) => self.seat_bridge(tcp, *grant),
             ToShard::Decided(decided) => self.decided(*decided),
             ToShard::LoginsChanged(ruled_anew) => self.logins_changed(&ruled_anew),
             ToShard::UsersVoided(serials) => self.users_voided(serials.as_deref()),

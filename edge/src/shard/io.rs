@@ -7,21 +7,32 @@ use bytes::BytesMut;
 use cluster_proto::{EdgeMs, Qos};
 use fabric_core::mqtt::{Packet, credit};
 
-use super::{OUT_PAUSE, READ_LEN, Shard, connection::Ready, out_buffer::Written};
-use crate::codec;
+use super::{OUT_PAUSE, READ_LEN, Shard, Transport, connection::Ready, out_buffer::Written};
+use crate::{clock::Now, codec};
 
+/// Connections that are read from before sockets are written.
+const SERVED_TOGETHER_MAX: usize = 64;
 /// Reads from one socket in a row before others get their turn.
 const READS_MAX: usize = 4;
 /// Rounds of writing what sessions hand out because there was room again.
 const ROUNDS_MAX: usize = 8;
 
-impl Shard {
+impl<T: Transport> Shard<T> {
     // ------------------------------------------------------------ reading
+
+    /// Serves some of the connections in the ready list.
+    pub(crate) fn serve_ready(&mut self, now: Now) {
+        let mut slots = std::mem::take(&mut self.spare_ready);
+        self.ready.take(SERVED_TOGETHER_MAX, &mut slots);
+        self.serve(now, &slots);
+        slots.clear();
+        self.spare_ready = slots;
+    }
 
     /// Reads and writes the connections in `slots` as far as their sockets are ready. What all of them bring for one
     /// terminal leaves in one write, and what for another shard in one message.
-    pub(super) fn serve(&mut self, slots: &[u32]) {
-        self.begin();
+    pub(super) fn serve(&mut self, now: Now, slots: &[u32]) {
+        self.begin(now);
         for slot in slots {
             self.serve_one(*slot);
         }
@@ -226,7 +237,7 @@ impl Shard {
         }
     }
 
-    /// Ends a batch of work: each socket that got something is written once, and the other threads get their news.
+    /// Ends a batch of work: each socket that got something is written once.
     pub(super) fn finish(&mut self) {
         self.show_last_run();
         for _ in 0..ROUNDS_MAX {
@@ -245,10 +256,8 @@ impl Shard {
                 connection.call();
             }
         }
-        self.send_to_peers();
         self.shared.set_stats(self.index, &self.stats);
         self.counters.tell();
-        self.written.tell();
     }
 
     /// Writes what waits for a terminal, if there is anything new.
@@ -334,8 +343,8 @@ impl Shard {
     // ------------------------------------------------------------ time
 
     /// Looks at the connections whose time may have come.
-    pub(super) fn tick(&mut self) {
-        self.begin();
+    pub(crate) fn tick(&mut self, now: Now) {
+        self.begin(now);
         self.rule_some();
         for slot in self.wheel.advance(self.now_ms) {
             let now_ms = self.now_ms;

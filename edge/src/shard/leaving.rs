@@ -2,13 +2,13 @@
 
 use fabric_core::mqtt::CloseCause;
 
-use super::Shard;
+use super::{Shard, Transport};
 use crate::messages::Leave;
 
 /// So many terminals are looked at for each that is to leave.
 const CHOICE: usize = 4;
 
-impl Shard {
+impl<T: Transport> Shard<T> {
     /// Those go first to which no push is on its way: they get nothing twice, and wait for nothing.
     pub(super) fn send_some_away(&mut self, count: usize, leave: Leave) {
         let mut slots = self.next_live(count * CHOICE);

@@ -10,8 +10,8 @@ use fabric_core::mqtt::{
 use login::StepRefusal;
 use net::live_trace::{About, Target};
 
-use super::Shard;
-use crate::{clock, codec::Outgoing, messages::Attribution};
+use super::{Shard, Transport};
+use crate::{codec::Outgoing, messages::Attribution};
 
 /// Characters of a topic or a filter that are told.
 const TEXT_LEN_MAX: usize = 256;
@@ -43,7 +43,7 @@ pub(super) struct HeldConnect {
 /// Stands for the credential in the `connect` event of a login that a step has judged.
 const BY_STEP: &str = "checked by a login step";
 
-impl Shard {
+impl<T: Transport> Shard<T> {
     /// A packet came, and its session is about to get it.
     #[cold]
     pub(super) fn trace_packet(&mut self, slot: u32, packet: &Packet) {
@@ -193,8 +193,8 @@ impl Shard {
         let credential = match &claims {
             None => "no credential".to_owned(),
             Some(Err(error)) => format!("an invalid credential ({})", shortened(&error.to_string())),
-            Some(Ok(claims)) if claims.exp <= clock::wall_s() => {
-                format!("a credential that expired {} s ago", clock::wall_s().saturating_sub(claims.exp))
+            Some(Ok(claims)) if claims.exp <= self.wall_s => {
+                format!("a credential that expired {} s ago", self.wall_s.saturating_sub(claims.exp))
             }
             Some(Ok(claims)) if Some(claims.sub.as_str()) != named => {
                 format!("the credential of {:?}", claims.sub)

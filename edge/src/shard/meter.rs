@@ -4,7 +4,7 @@
 use cluster_proto::EdgeMs;
 use fabric_core::token_bucket::{Rate, TokenBucket};
 
-use super::Shard;
+use super::{Shard, Transport};
 use crate::{Limits, log_limiter::Limit};
 
 /// Seconds of its rate that a terminal may publish at once. Two, because pauses are as coarse as the wheel: a burst of
@@ -72,7 +72,7 @@ fn take(bucket: &mut Option<TokenBucket>, rate: Option<Rate>, now_ms: EdgeMs, co
     bucket.wait_ms(rate, now_ms.0)
 }
 
-impl Shard {
+impl<T: Transport> Shard<T> {
     /// Counts a PUBLISH of `len` bytes against the limits of its connection.
     pub(super) fn meter(&mut self, slot: u32, len: usize) {
         if !self.rates.any() {

@@ -1,7 +1,8 @@
-//! A shard: one thread that owns a set of connections, with their sessions and subscriptions.
+//! A shard: the state machine for a set of connections, with their sessions and subscriptions.
 //!
-//! All code here runs on the shard's thread and shares one [`Shard`] in a `RefCell` that is never borrowed across an
-//! await, so it needs no locks. Other threads are reached through bounded channels, in batches.
+//! [`Shard`] takes the time as an argument, reaches terminals only through a [`Transport`], and gathers its messages for
+//! the hub and the other shards in batches. [`run`] drives it on a thread of its own, so it needs no locks.
+//! [`crate::stepped`] drives it one step at a time.
 //!
 //! - [`connection`]: the state of one terminal's connection.
 //! - [`ready`]: the list of connections whose socket is ready.
@@ -18,7 +19,7 @@
 //! - [`live_trace`]: emits the events of live traces.
 //! - [`run`]: the thread and its tasks.
 //! - [`opening`]: the handshakes before MQTT: [`proxy`], TLS and [`websocket`].
-//! - [`socket`]: the transport that carries MQTT.
+//! - [`socket`]: the [`Transport`] of real connections.
 
 mod act;
 mod admit;
@@ -43,16 +44,17 @@ mod stalled;
 #[cfg(test)]
 mod tests;
 mod tls_handshake;
+pub(crate) mod transport;
 mod websocket;
 mod wheel;
 
-use std::{collections::HashMap, rc::Rc, sync::Arc};
+use std::{collections::HashMap, sync::Arc};
 
 use bytes::BytesMut;
 use cluster_proto::{EdgeMs, PushId, TerminalNo, limits::MQTT_PACKET_LEN_MAX, link::Stats};
 use fabric_core::mqtt::{Action, Grant, Moment, Session};
+use rand::{Rng as _, rngs::StdRng};
 use slab::Slab;
-use tokio::sync::{Notify, mpsc};
 
 pub(crate) use self::run::{ShardParts, spawn};
 use self::{
@@ -62,12 +64,12 @@ use self::{
     meter::Rates,
     out_buffer::{BufferPool, OutBuffer},
     ready::ReadyList,
-    socket::Socket,
+    transport::Transport,
     wheel::Wheel,
 };
 use super::{
     auth::Authenticator,
-    clock,
+    clock::Now,
     codec::Outgoing,
     interest::Interest,
     log_limiter::Notices,
@@ -96,10 +98,10 @@ const GATHERED_TRANSIENT_MAX: usize = 16 * 1024;
 type Actions = Vec<Action<Outgoing>>;
 
 /// The state of one shard thread: its connections, its subscription index, and the messages that it has to send.
-pub(crate) struct Shard {
+pub(crate) struct Shard<T> {
     index: u16,
     shared: Arc<EdgeShared>,
-    connections: Slab<Connection>,
+    connections: Slab<Connection<T>>,
     last_serial: u64,
     /// The slot from which on terminals are looked for that are to leave.
     next_to_leave: usize,
@@ -119,6 +121,10 @@ pub(crate) struct Shard {
     /// Deliveries of this link are taken; of any other they are void.
     link: LinkNo,
     now_ms: EdgeMs,
+    /// The wall-clock time in seconds, for credentials and certificates.
+    wall_s: u64,
+    /// For assigned client ids, which must not be guessable.
+    random: StdRng,
 
     /// QoS 0 messages on one topic that came one behind the other. Each of its subscribers is looked at once for all of
     /// them, at the end of the batch at the latest.
@@ -132,11 +138,11 @@ pub(crate) struct Shard {
     /// Emptied vectors, kept for reuse.
     spare_actions: Vec<Actions>,
     spare_slots: Vec<u32>,
+    spare_ready: Vec<u32>,
 
     /// For the hub. Not bounded by itself: every connection has a bounded number of requests and receipts under way,
     /// and QoS 0 messages are dropped beyond [`GATHERED_TRANSIENT_MAX`].
     to_hub: Vec<ToHub>,
-    hub_news: Rc<Notify>,
     peers: Vec<Peer>,
     counters: ShardCounters,
     written: Written,
@@ -152,17 +158,11 @@ pub(crate) struct Shard {
 }
 
 /// Another shard.
-pub(crate) struct Peer {
-    inbox: mpsc::Sender<Vec<ToShard>>,
+struct Peer {
+    index: u16,
     interest: Arc<Interest>,
     /// QoS 0 messages that it may have subscribers for, sent at the end of a batch. A full inbox drops them (counted).
     messages: Vec<ToShard>,
-}
-
-impl Peer {
-    pub(crate) fn new(inbox: mpsc::Sender<Vec<ToShard>>, interest: Arc<Interest>) -> Self {
-        Self { inbox, interest, messages: Vec::new() }
-    }
 }
 
 /// Who waits for a payload.
@@ -173,9 +173,11 @@ struct Waiting {
     best_effort: Option<EdgeMs>,
 }
 
-impl Shard {
-    fn new(index: u16, shared: Arc<EdgeShared>, peers: Vec<Peer>, hub_news: Rc<Notify>) -> Self {
-        let now_ms = clock::now_ms();
+impl<T: Transport> Shard<T> {
+    pub(crate) fn new(index: u16, shared: Arc<EdgeShared>, random: StdRng, now: Now) -> Self {
+        let now_ms = now.ms;
+        let peer = |index| Peer { index, interest: Arc::clone(shared.interest(index)), messages: Vec::new() };
+        let peers = (0u16..).take(shared.shards()).filter(|other| *other != index).map(peer).collect();
         Self {
             index,
             rates: Rates::new(&shared.limits),
@@ -194,6 +196,8 @@ impl Shard {
             waiting: HashMap::new(),
             link: LinkNo::default(),
             now_ms,
+            wall_s: now.wall_ms / 1_000,
+            random,
             run: Vec::new(),
             dirty: Vec::new(),
             ready: Arc::default(),
@@ -201,8 +205,8 @@ impl Shard {
             pool: BufferPool::default(),
             spare_actions: Vec::new(),
             spare_slots: Vec::new(),
+            spare_ready: Vec::new(),
             to_hub: Vec::new(),
-            hub_news,
             peers,
             counters: ShardCounters::new(),
             written: Written::new(),
@@ -215,15 +219,15 @@ impl Shard {
     }
 
     /// Takes in a connection that was accepted at `since_ms`; answers its slot. `None`: the edge is full.
-    fn insert(&mut self, socket: Socket, since_ms: EdgeMs) -> Option<u32> {
+    pub(crate) fn insert(&mut self, now: Now, socket: T, since_ms: EdgeMs) -> Option<u32> {
         if self.shared.is_draining() || !self.shared.enter() {
             return None;
         }
-        self.begin();
+        self.begin(now);
         self.last_serial += 1;
         // Unique over all shards: each counts in its own residue class.
         let serial = self.last_serial * (u64::from(u16::MAX) + 1) + u64::from(self.index);
-        let session = Session::new(Arc::clone(&self.shared.session_config), since_ms, rand::random());
+        let session = Session::new(Arc::clone(&self.shared.session_config), since_ms, self.random.random());
         let entry = self.connections.vacant_entry();
         let slot = entry.key() as u32;
         let connection = entry.insert(Connection {
@@ -266,7 +270,7 @@ impl Shard {
         self.counters.connections.decrement(1.0);
     }
 
-    fn connection(&mut self, slot: u32, serial: u64) -> Option<&mut Connection> {
+    fn connection(&mut self, slot: u32, serial: u64) -> Option<&mut Connection<T>> {
         self.connections.get_mut(slot as usize).filter(|connection| connection.serial == serial)
     }
 
@@ -275,9 +279,27 @@ impl Shard {
         Some(ConnId { shard: self.index, slot, serial: connection.serial })
     }
 
-    /// Every batch of work begins with a look at the clock and ends with [`Shard::finish`].
-    fn begin(&mut self) {
-        self.now_ms = clock::now_ms();
+    pub(crate) fn ready(&self) -> &Arc<ReadyList> {
+        &self.ready
+    }
+
+    pub(crate) fn has_news_for_hub(&self) -> bool {
+        !self.to_hub.is_empty()
+    }
+
+    /// Returns all that was gathered for the hub, as one batch.
+    pub(crate) fn take_for_hub(&mut self) -> Option<Vec<ToHub>> {
+        self.has_news_for_hub().then(|| std::mem::take(&mut self.to_hub))
+    }
+
+    /// Records how long the pushes of the last batch took to be written. Called after every batch.
+    pub(crate) fn record_latencies(&mut self, clock: impl FnOnce() -> EdgeMs) {
+        self.written.tell(clock);
+    }
+
+    /// Starts a batch of work, which [`Shard::finish`] ends.
+    fn begin(&mut self, now: Now) {
+        (self.now_ms, self.wall_s) = (now.ms, now.wall_ms / 1_000);
         self.is_traced = self.shared.live_traces.is_any();
         if !self.is_traced && !self.held_connects.is_empty() {
             self.held_connects.clear();

@@ -5,7 +5,7 @@ use cluster_proto::{AppId, TerminalId, last_connection::Peer};
 use fabric_core::mqtt::{AuthRefusal, CloseCause, Credentials, Grant};
 use login::Attempt;
 
-use super::{GATHERED_TRANSIENT_MAX, Shard};
+use super::{GATHERED_TRANSIENT_MAX, Shard, Transport};
 use crate::{
     messages::{Attribution, Noted, ToHub},
     metrics,
@@ -20,7 +20,7 @@ pub(super) struct Claim {
     is_proven: bool,
 }
 
-impl Shard {
+impl<T: Transport> Shard<T> {
     /// `own` is the shard's verdict, before any login step.
     pub(super) fn note_claim(
         &mut self,

@@ -33,7 +33,7 @@ const FRAME_LEN_MIN: u64 = 64 * 1024;
 /// The way of a listener's connections into a shard.
 #[derive(Clone)]
 pub(super) struct Entrance {
-    pub(super) shard: Rc<RefCell<Shard>>,
+    pub(super) shard: Rc<RefCell<Shard<Socket>>>,
     pub(super) shared: Arc<EdgeShared>,
     pub(super) kind: Kind,
     pub(super) proxy_protocol: bool,
@@ -123,7 +123,7 @@ impl Entrance {
 
     /// Hands it to the shard; its session waits for CONNECT from here on.
     fn seat(&self, socket: Socket, since_ms: EdgeMs) -> Result<(), Turned> {
-        self.shard.borrow_mut().insert(socket, since_ms).map(|_| ()).ok_or(Turned::Full)
+        self.shard.borrow_mut().insert(clock::now(), socket, since_ms).map(|_| ()).ok_or(Turned::Full)
     }
 
     fn turned(&self, why: Turned, peer: SocketAddr) {

@@ -3,7 +3,7 @@
 use cluster_proto::{EdgeMs, Qos, link::Order};
 use fabric_core::mqtt::{Incoming, MessageHandle as _};
 
-use super::{GATHERED_TRANSIENT_MAX, Shard, fanout::Transient};
+use super::{GATHERED_TRANSIENT_MAX, Shard, Transport, fanout::Transient};
 use crate::{
     codec::Outgoing,
     interest::Places,
@@ -21,7 +21,7 @@ pub(super) struct Published {
     pub(super) has_forwarded: bool,
 }
 
-impl Shard {
+impl<T: Transport> Shard<T> {
     pub(super) fn accept(&mut self, slot: u32, incoming: Incoming) {
         let Incoming { request, message, ttl_ms, exchange } = incoming;
         self.counters.published[message.qos as usize].add(1);

@@ -13,7 +13,7 @@ use tokio::sync::Notify;
 ///
 /// One task serves them all: a task for each would cost every connection another 256 bytes.
 #[derive(Debug, Default)]
-pub(super) struct ReadyList {
+pub(crate) struct ReadyList {
     calls: Mutex<Calls>,
     news: Notify,
 }
@@ -37,22 +37,21 @@ impl ReadyList {
         Waker::from(Arc::new(Call { slot, list: Arc::clone(self) }))
     }
 
-    /// Moves up to `most` of them into `slots`, which is empty, as soon as there is one.
-    pub(super) async fn take(&self, most: usize, slots: &mut Vec<u32>) {
-        loop {
-            {
-                let Calls { slots: called, listed } = &mut *self.calls();
-                slots.extend(called.drain(..called.len().min(most)));
-                slots.iter().for_each(|slot| listed[*slot as usize] = false);
-            }
-            if !slots.is_empty() {
-                return;
-            }
+    /// Moves up to `most` slots into `slots`, which is empty.
+    pub(super) fn take(&self, most: usize, slots: &mut Vec<u32>) {
+        let Calls { slots: called, listed } = &mut *self.calls();
+        slots.extend(called.drain(..called.len().min(most)));
+        slots.iter().for_each(|slot| listed[*slot as usize] = false);
+    }
+
+    /// Waits until the list is not empty.
+    pub(super) async fn wait(&self) {
+        while self.is_empty() {
             self.news.notified().await;
         }
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.calls().slots.is_empty()
     }
 
@@ -92,7 +91,8 @@ mod tests {
 
     async fn taken(list: &ReadyList, most: usize) -> Vec<u32> {
         let mut slots = Vec::new();
-        list.take(most, &mut slots).await;
+        list.wait().await;
+        list.take(most, &mut slots);
         slots
     }
 

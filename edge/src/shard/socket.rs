@@ -15,7 +15,7 @@ use rustls::{ServerConnection, pki_types::CertificateDer};
 use tokio::{io::AsyncReadExt as _, net::TcpStream, task::coop};
 use tungstenite::protocol::frame::coding::CloseCode;
 
-use super::websocket::WebSocket;
+use super::{transport::Transport, websocket::WebSocket};
 use crate::{connection_limiter::Place, listener::Kind};
 
 /// Plaintext rustls may hold for a socket that takes no more; the rest stays in our own, bounded, buffer.
@@ -164,9 +164,10 @@ impl Socket {
         let has_more = link.tls.is_some();
         Self { link, websocket, has_more, certificate, place }
     }
+}
 
-    /// Of the listener it came to.
-    pub(crate) fn kind(&self) -> Kind {
+impl Transport for Socket {
+    fn kind(&self) -> Kind {
         match (self.link.tls.is_some(), self.websocket.is_some()) {
             (false, false) => Kind::Tcp,
             (true, false) => Kind::Tls,
@@ -175,18 +176,15 @@ impl Socket {
         }
     }
 
-    /// Where it comes from.
-    pub(crate) fn peer(&self) -> SocketAddr {
+    fn peer(&self) -> SocketAddr {
         self.place.peer()
     }
 
-    /// The terminal's certificate, verified in the handshake.
-    pub(crate) fn certificate(&self) -> Option<&tls::Shown> {
+    fn certificate(&self) -> Option<&tls::Shown> {
         self.certificate.as_deref()
     }
 
-    /// Appends what can be read at once, up to `len_max` or a little more. `Ok(0)` is the end.
-    pub(crate) fn try_read(&mut self, buffer: &mut BytesMut, len_max: usize) -> io::Result<usize> {
+    fn try_read(&mut self, buffer: &mut BytesMut, len_max: usize) -> io::Result<usize> {
         self.has_more = false;
         let count = match &mut self.websocket {
             None => self.link.try_read(buffer, len_max)?,
@@ -202,18 +200,15 @@ impl Socket {
         Ok(count)
     }
 
-    /// From now on a read finds everything that has arrived, also just now.
-    pub(crate) fn ignore_readiness(&mut self) {
+    fn ignore_readiness(&mut self) {
         self.link.reads.ignores_readiness = true;
     }
 
-    /// Bytes of TLS records that have arrived since the last call. A slow terminal takes long to complete a record.
-    pub(crate) fn take_encrypted(&mut self) -> usize {
+    fn take_encrypted(&mut self) -> usize {
         std::mem::take(&mut self.link.reads.encrypted) as usize
     }
 
-    /// Writes what the socket takes at once. What it does not take has to be given again, before anything else.
-    pub(crate) fn try_write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+    fn try_write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let link = &mut self.link;
         match &mut self.websocket {
             None => link.try_write(&[], bytes),
@@ -221,8 +216,7 @@ impl Socket {
         }
     }
 
-    /// Writes what is held back here. `WouldBlock` when some is left.
-    pub(crate) fn try_flush(&mut self) -> io::Result<()> {
+    fn try_flush(&mut self) -> io::Result<()> {
         let link = &mut self.link;
         if let Some(websocket) = &mut self.websocket {
             websocket.flush(|head| link.try_write(&[], head))?;
@@ -230,8 +224,7 @@ impl Socket {
         link.try_flush()
     }
 
-    /// Says good-bye where there is one. Best effort.
-    pub(crate) fn close(&mut self) {
+    fn close(&mut self) {
         if let Some(websocket) = &mut self.websocket {
             websocket.close(CloseCode::Normal);
             let _ = self.try_flush();
@@ -239,29 +232,25 @@ impl Socket {
         self.link.close();
     }
 
-    /// All that the terminal showed, its own first.
-    pub(crate) fn certificates(&self) -> &[CertificateDer<'static>] {
+    fn certificates(&self) -> &[CertificateDer<'static>] {
         self.link.certificates()
     }
 
-    /// Whether there is no good-bye to say: neither TLS nor WebSocket.
-    pub(crate) fn is_plain(&self) -> bool {
+    fn is_plain(&self) -> bool {
         self.link.tls.is_none() && self.websocket.is_none()
     }
 
-    /// Ends our direction, after everything was written.
-    pub(crate) fn shutdown(&mut self) {
+    fn shutdown(&mut self) {
         self.close();
         // Fails where the peer has closed already.
         let _ = socket2::SockRef::from(&self.link.tcp).shutdown(Shutdown::Write);
     }
 
-    /// Whether bytes are held back here that must be written when the socket takes more.
-    pub(crate) fn wants_write(&self) -> bool {
+    fn wants_write(&self) -> bool {
         self.link.wants_write() || self.websocket.as_ref().is_some_and(|websocket| websocket.wants_write())
     }
 
-    pub(crate) fn poll_readable(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+    fn poll_readable(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         if self.has_more || self.websocket.as_ref().is_some_and(|websocket| websocket.has_ended()) {
             // Not TCP's to tell. The budget keeps one busy connection from holding up the others.
             ready!(coop::poll_proceed(cx)).made_progress();
@@ -270,7 +259,7 @@ impl Socket {
         self.link.tcp.poll_read_ready(cx)
     }
 
-    pub(crate) fn poll_writable(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+    fn poll_writable(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         self.link.tcp.poll_write_ready(cx)
     }
 }

@@ -5,7 +5,7 @@ use bytes::BytesMut;
 use cluster_proto::link::UnbindReason;
 use fabric_core::mqtt::{CloseCause, Packet};
 
-use super::{READ_LEN, Shard};
+use super::{READ_LEN, Shard, Transport};
 use crate::log_limiter::Limit;
 
 /// How far a stalled connection is read in search of PINGREQ.
@@ -16,7 +16,7 @@ const NO_PROGRESS_MS: u64 = 30_000;
 const LAST_READS_MAX: u8 = u8::MAX;
 const PINGREQ: [u8; 2] = [0xc0, 0];
 
-impl Shard {
+impl<T: Transport> Shard<T> {
     /// Called once a second while the connection is stalled.
     pub(super) fn look_after_stalled(&mut self, slot: u32) {
         let now_ms = self.now_ms;

@@ -10,11 +10,17 @@ use cluster_proto::{
     AppId, EdgeMs, Epoch, Message, MessageProperties, NodeId, PushHead, PushKind, Qos,
     link::{Bound, WillFate},
 };
+use rand::SeedableRng as _;
 use tokio::time::sleep;
 
-use super::{fanout::Transient, out_buffer::Written, socket::Link, *};
+use super::{
+    fanout::Transient,
+    out_buffer::Written,
+    socket::{Link, Socket},
+    *,
+};
 use crate::{
-    Limits,
+    Limits, clock,
     connection_limiter::Place,
     messages::{BoundPart, ClosedPart, OwedPart, ShardDelivery},
 };
@@ -25,10 +31,10 @@ const CONNECT: &[u8] = b"\x10\x16\x00\x04MQTT\x04\x06\x0e\x10\x00\x02tv\x00\x01w
 const NO: TerminalNo = TerminalNo(1);
 const EPOCH: Epoch = Epoch { term: 1, counter: 1 };
 
-fn shard(limits: Limits) -> Shard {
+fn shard(limits: Limits) -> Shard<Socket> {
     let shared = EdgeShared::new(NodeId(1), true, Arc::default(), limits, 1);
     shared.logins.follow(Default::default(), &Default::default(), Vec::new());
-    Shard::new(0, Arc::new(shared), Vec::new(), Rc::default())
+    Shard::new(0, Arc::new(shared), StdRng::seed_from_u64(1), clock::now())
 }
 
 /// Long enough for what one end of a local socket does to be seen by the other.
@@ -45,12 +51,12 @@ async fn open(frame_len_max: Option<u64>) -> (TcpStream, Socket) {
 }
 
 /// A terminal with number 1 that has its CONNACK, and its place in the shard.
-async fn join(shard: &mut Shard) -> (TcpStream, u32) {
+async fn join(shard: &mut Shard<Socket>) -> (TcpStream, u32) {
     let (mut client, socket) = open(None).await;
-    let slot = shard.insert(socket, clock::now_ms()).expect("room");
+    let slot = shard.insert(clock::now(), socket, clock::now_ms()).expect("room");
     client.write_all(CONNECT).expect("write");
     settle().await;
-    shard.serve(&[slot]);
+    shard.serve(clock::now(), &[slot]);
     let Some(ToHub::Bind(ask)) = shard.to_hub.pop() else { panic!("no CONNECT") };
     let bound = Bound {
         no: Some(NO),
@@ -83,7 +89,7 @@ fn message(topic: &str, payload: &[u8]) -> Message {
     }
 }
 
-fn closed(shard: &mut Shard) -> Option<ClosedPart> {
+fn closed(shard: &mut Shard<Socket>) -> Option<ClosedPart> {
     shard.to_hub.drain(..).find_map(|message| match message {
         ToHub::Closed(part) => Some(*part),
         _ => None,
@@ -104,9 +110,9 @@ async fn a_disconnect_that_came_before_a_failed_write_discards_the_will() {
     shard.finish();
     let connection = shard.connections.get(slot as usize).expect("it is read first");
     assert!(connection.write_failed && !connection.wants_write() && connection.out.len() == 0);
-    shard.serve(&[slot]);
+    shard.serve(clock::now(), &[slot]);
     assert_eq!(closed(&mut shard).map(|part| part.will), Some(WillFate::Discard));
-    shard.serve(&[slot]);
+    shard.serve(clock::now(), &[slot]);
     assert!(shard.connections.is_empty(), "read to its end");
 }
 
@@ -119,7 +125,7 @@ async fn however_often_a_connection_was_armed_a_look_at_it_arms_it_once() {
         shard.connections[slot as usize].armed_ms = shard.wheel.arm(slot, EdgeMs(0));
     }
     sleep(Duration::from_millis(TICK_MS)).await;
-    shard.tick();
+    shard.tick(clock::now());
     assert_eq!(shard.wheel.len(), before + 1);
 }
 
@@ -129,7 +135,7 @@ async fn a_burst_that_is_larger_than_the_room_for_it_is_written_on_its_way() {
     let (mut client, slot) = join(&mut shard).await;
     client.write_all(b"\x82\x06\x00\x01\x00\x01t\x00").expect("write");
     settle().await;
-    shard.serve(&[slot]);
+    shard.serve(clock::now(), &[slot]);
     let mut message = message("t", &[0; 1_000]);
     (message.kind, message.qos) = (PushKind::Topic, Qos::AtMostOnce);
     let message = Outgoing::new(message);
@@ -151,11 +157,11 @@ async fn what_a_terminal_publishes_comes_back_in_order_and_before_the_answer_to_
     let (mut client, slot) = join(&mut shard).await;
     client.write_all(b"\x82\x06\x00\x01\x00\x01#\x00").expect("SUBSCRIBE");
     settle().await;
-    shard.serve(&[slot]);
+    shard.serve(clock::now(), &[slot]);
     let publishes = b"\x30\x04\x00\x01a1\x30\x04\x00\x01a2\x30\x04\x00\x01b3\x30\x04\x00\x01a4";
     client.write_all(&[&publishes[..], b"\xc0\x00"].concat()).expect("PUBLISH and PINGREQ");
     settle().await;
-    shard.serve(&[slot]);
+    shard.serve(clock::now(), &[slot]);
     let mut received = vec![0; 4 + 5 + publishes.len() + 2];
     client.read_exact(&mut received).expect("CONNACK, SUBACK, PUBLISH and PINGRESP");
     assert_eq!(received[9..], [&publishes[..], b"\xd0\x00"].concat());
@@ -199,7 +205,7 @@ async fn what_was_queued_without_a_lease_is_handed_out_when_there_is_one() {
 async fn who_was_not_read_from_while_too_much_waited_for_it_is_looked_at_when_that_is_written() {
     let mut shard = shard(Limits::default());
     let (_client, slot) = join(&mut shard).await;
-    shard.ready.take(1, &mut Vec::new()).await;
+    shard.ready.take(1, &mut Vec::new());
     shard.written(slot, Written::All, OUT_PAUSE - 1);
     assert!(shard.ready.is_empty());
     shard.written(slot, Written::All, OUT_PAUSE);
@@ -261,10 +267,10 @@ async fn pings_without_end_do_not_hold_up_others_and_what_follows_them_is_read()
 async fn who_gave_up_waiting_for_its_connack_is_not_bound_by_the_next_leader() {
     let mut shard = shard(Limits::default());
     let (mut client, socket) = open(None).await;
-    let slot = shard.insert(socket, clock::now_ms()).expect("room");
+    let slot = shard.insert(clock::now(), socket, clock::now_ms()).expect("room");
     client.write_all(CONNECT).expect("write");
     settle().await;
-    shard.serve(&[slot]);
+    shard.serve(clock::now(), &[slot]);
     shard.handle(ToShard::Report(Default::default()));
     assert!(closed(&mut shard).is_none(), "it still waits");
     drop(client);
@@ -276,11 +282,11 @@ async fn who_gave_up_waiting_for_its_connack_is_not_bound_by_the_next_leader() {
 #[tokio::test]
 async fn nobody_is_bound_before_a_leader_has_told_how_terminals_log_in() {
     let shared = EdgeShared::new(NodeId(1), true, Arc::default(), Limits::default(), 1);
-    let mut shard = Shard::new(0, Arc::new(shared), Vec::new(), Rc::default());
+    let mut shard = Shard::new(0, Arc::new(shared), StdRng::seed_from_u64(1), clock::now());
     let (mut client, socket) = open(None).await;
-    let slot = shard.insert(socket, clock::now_ms()).expect("room");
+    let slot = shard.insert(clock::now(), socket, clock::now_ms()).expect("room");
     client.write_all(CONNECT).expect("write");
     settle().await;
-    shard.serve(&[slot]);
+    shard.serve(clock::now(), &[slot]);
     assert!(!shard.to_hub.iter().any(|told| matches!(told, ToHub::Bind(_))), "{:?}", shard.to_hub);
 }

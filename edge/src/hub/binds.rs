@@ -1,0 +1,333 @@
+//! Takes a connection from its CONNECT to its end: requests its binding, passes the response to its shard, closes it
+//! when the leader says so, and gives the binding back. [`super::ends`] explains the order of an end.
+
+use std::{collections::HashMap, net::SocketAddr};
+
+use cluster_proto::{
+    AppId, EdgeMs, Epoch, Level, PushHead, PushId, Qos, TerminalId,
+    event::Arrival,
+    link::{
+        Bind, Bound, Leftovers, Outbound, OutboundStage, RefuseReason, SessionReplyBody, SessionRequestBody,
+        Unbind, UnbindReason, WillFate,
+    },
+};
+use fabric_core::{
+    link::SessionAnswer,
+    mqtt::{CloseCause, Queued, Shared},
+};
+
+use super::{
+    bindings::{Binding, Bindings},
+    context::Context,
+    ends::{Ends, Parting},
+    events::{Admission, Events},
+    link::Link,
+    payloads::Payloads,
+};
+use crate::{
+    codec::Outgoing,
+    log_limiter::Limit,
+    messages::{BindAsk, BoundPart, ClosedPart, ConnId, FeedReport, ToShard},
+};
+
+/// The connections whose binding is about to begin or to end.
+#[derive(Debug, Default)]
+pub(super) struct Binds {
+    /// By request.
+    pending: HashMap<u64, PendingBind>,
+    requests: HashMap<ConnId, u64>,
+    /// The last `Bind::bind_no`. A later Bind takes a session over, so the numbers are assigned across all shards.
+    last_no: u64,
+    /// The connections that are closing on the leader's order, which expects Unbound.
+    unbinding: HashMap<ConnId, Epoch>,
+}
+
+/// A Bind that waits for the leader.
+#[derive(Debug)]
+pub(super) struct PendingBind {
+    conn: ConnId,
+    bind_no: u64,
+    app: AppId,
+    terminal: TerminalId,
+    credential_issued_at: u64,
+    came: (SocketAddr, u8),
+    /// The connection has ended, so the binding must be given back.
+    is_over: bool,
+    /// The leader has already ended the bindings up to this epoch: its Unbind overtook its Bound on another stream.
+    ended_upto: Option<Epoch>,
+    /// See [`BoundPart::follows`].
+    follows: bool,
+}
+
+impl Binds {
+    pub(super) fn len(&self) -> usize {
+        self.pending.len() + self.unbinding.len()
+    }
+
+    /// Returns the Bind that this request was for, if any.
+    pub(super) fn take(&mut self, request: u64) -> Option<PendingBind> {
+        self.pending.remove(&request)
+    }
+
+    /// Forgets the Binds of connections that have ended. A new link reports their end instead of repeating them.
+    pub(super) fn forget_abandoned(&mut self) {
+        self.pending.retain(|_, bind| !bind.is_over);
+    }
+}
+
+/// What the beginning and the end of a connection read and change.
+pub(super) struct Binder<'a> {
+    pub(super) cx: &'a mut Context,
+    pub(super) link: &'a mut Link,
+    pub(super) binds: &'a mut Binds,
+    pub(super) bindings: &'a mut Bindings,
+    pub(super) ends: &'a mut Ends,
+    pub(super) events: &'a mut Events,
+    pub(super) payloads: &'a mut Payloads,
+}
+
+impl Binder<'_> {
+    /// Handles an authenticated CONNECT.
+    pub(super) fn connect(&mut self, ask: BindAsk) {
+        let Admission { displaced, parting, ask } = self.events.admit(ask);
+        if let Some(conn) = displaced {
+            self.refuse(conn, RefuseReason::Stale);
+        }
+        self.part(parting);
+        if let Some(ask) = ask {
+            self.bind(ask, false);
+        }
+    }
+
+    /// Continues with what waited for the commit of an event or a `Mark`.
+    pub(super) fn event_committed(&mut self, seq: u64) {
+        let Some((parting, next)) = self.events.committed(seq) else { return };
+        self.part(Some(parting));
+        if let Some(ask) = next {
+            self.bind(ask, true);
+        }
+    }
+
+    fn part(&mut self, parting: Option<Parting>) {
+        if let Some(parting) = parting {
+            self.ends.part(&mut self.link.machine, parting);
+        }
+    }
+
+    fn refuse(&mut self, conn: ConnId, reason: RefuseReason) {
+        self.cx.respond(conn, ToShard::Bound(conn, Err(reason)));
+    }
+
+    /// `follows`: see [`BoundPart::follows`].
+    fn bind(&mut self, ask: BindAsk, follows: bool) {
+        let BindAsk { conn, app, terminal, credential_issued_at, came, .. } = ask;
+        if !self.has_place(app, &terminal) {
+            return self.refuse(conn, RefuseReason::Quota);
+        }
+        if !self.events.has_room(self.cx, app) {
+            return self.refuse(conn, RefuseReason::Unavailable);
+        }
+        self.binds.last_no += 1;
+        let bind_no = self.binds.last_no;
+        let bind = Bind {
+            app,
+            terminal: terminal.clone(),
+            no: ask.no,
+            credential_issued_at,
+            clean_start: ask.clean_start,
+            session_expiry_s: ask.session_expiry_s,
+            bind_no,
+            after_receipts: self.link.machine.receipts_seq(),
+            will: ask.will.map(|will| *will),
+        };
+        let body = match ask.own_rules.filter(|_| self.cx.level.get() >= Some(Level::V0_3)) {
+            Some(own_rules) => SessionRequestBody::BindWithRules(bind, own_rules),
+            None => SessionRequestBody::Bind(bind),
+        };
+        let Some(request) = self.link.machine.request(body) else {
+            return self.refuse(conn, RefuseReason::Unavailable);
+        };
+        self.bindings.note_successor(app, &terminal);
+        self.binds.requests.insert(conn, request);
+        let (is_over, ended_upto) = (false, None);
+        let pending = PendingBind {
+            conn,
+            bind_no,
+            app,
+            terminal,
+            credential_issued_at,
+            came,
+            is_over,
+            ended_upto,
+            follows,
+        };
+        self.binds.pending.insert(request, pending);
+    }
+
+    /// Returns whether the app may have one more terminal on this edge. A terminal that is here keeps its place.
+    fn has_place(&mut self, app: AppId, terminal: &TerminalId) -> bool {
+        let max = self.cx.shared.limits.connections_per_app;
+        let full = max > 0 && self.bindings.len_of(app) >= max && self.bindings.get(app, terminal).is_none();
+        if full {
+            self.cx.notices.limited(self.cx.now_ms, Limit::ConnectionsPerApp, Some(terminal));
+        }
+        !full
+    }
+
+    pub(super) fn answered(&mut self, mut bind: PendingBind, answer: SessionAnswer) {
+        let conn = bind.conn;
+        self.binds.requests.remove(&conn);
+        let (bound, leftovers) = match answer {
+            SessionAnswer::Reply(SessionReplyBody::Bound(bound)) => (bound, Leftovers::default()),
+            SessionAnswer::Reply(SessionReplyBody::Rebound(bound, leftovers)) => {
+                bind.follows = true;
+                (bound, leftovers)
+            }
+            _ if bind.is_over => return,
+            SessionAnswer::Reply(SessionReplyBody::Refused(reason)) => return self.refuse(conn, reason),
+            _ => return self.refuse(conn, RefuseReason::Unavailable),
+        };
+        if bind.is_over {
+            self.give_back(bind, &bound);
+        } else if Some(bound.epoch) <= bind.ended_upto {
+            // The terminal was kicked or has connected elsewhere, but this connection may still hold its session.
+            self.give_back(bind, &bound);
+            self.refuse(conn, RefuseReason::Stale);
+        } else if !self.has_place(bind.app, &bind.terminal) {
+            self.give_back(bind, &bound);
+            self.refuse(conn, RefuseReason::Quota);
+        } else {
+            self.bound(bind, bound, leftovers);
+        }
+    }
+
+    fn bound(&mut self, bind: PendingBind, bound: Bound, Leftovers { retained, marked }: Leftovers) {
+        let PendingBind { conn, bind_no, app, terminal, credential_issued_at, came, follows, .. } = bind;
+        let arrival =
+            Arrival { address: came.0, protocol_level: came.1, session_present: bound.session_present };
+        self.events.connected(self.cx, &mut self.link.machine, conn, (app, &terminal), bound.epoch, arrival);
+        // The leader has ordered an older connection on this edge to close, and has stopped waiting for it.
+        if let Some(old) = self.bindings.bind(app, terminal, (conn, bind_no), credential_issued_at, &bound) {
+            self.close(old.conn, UnbindReason::TakenOver);
+        }
+        let outbound =
+            bound.outbound.iter().map(|it| self.resumed(conn.shard, &bound, it, &marked)).collect();
+        let part = BoundPart { bound, bind_no, outbound, follows, retained };
+        self.cx.respond(conn, ToShard::Bound(conn, Ok(Box::new(part))));
+    }
+
+    /// Returns a delivery that an earlier connection began.
+    fn resumed(
+        &mut self,
+        shard: u16,
+        bound: &Bound,
+        outbound: &Outbound,
+        marked: &[PushId],
+    ) -> Queued<Outgoing> {
+        let Outbound { push, target, stage, expires_at_ms, .. } = *outbound;
+        let mut payload = || self.payloads.get(self.cx, self.link, push, shard);
+        let (granted, message) = match stage {
+            OutboundStage::Sent => (Qos::AtLeastOnce, payload()),
+            OutboundStage::Begun => (Qos::ExactlyOnce, payload()),
+            // Only PUBREL is left to be sent.
+            OutboundStage::Received => (Qos::ExactlyOnce, None),
+        };
+        let shared = (bound.no != Some(target)).then_some(Shared { share: target, granted });
+        let expires_at_ms = expires_at_ms.map(|expires| self.link.machine.leader_clock().edge_ms(expires));
+        // A delivery that was begun keeps its position, even if the push is urgent.
+        let head = PushHead::new(push, expires_at_ms.unwrap_or(EdgeMs::NEVER));
+        Queued { dup: true, shared, marked: marked.contains(&push), ..Queued::new(head, message) }
+    }
+
+    /// Ends a binding that no connection uses. CONNACK was never sent, so there is no will to publish.
+    fn give_back(&mut self, PendingBind { app, terminal, bind_no, .. }: PendingBind, bound: &Bound) {
+        let unbind = Unbind {
+            app,
+            terminal,
+            epoch: bound.epoch,
+            bind_no,
+            session_expiry_s: bound.session_expiry_s,
+            will: WillFate::Discard,
+            unacknowledged: None,
+        };
+        self.ends.unbind(&mut self.link.machine, unbind);
+    }
+
+    /// Closes the connection of a binding, and returns it if it is still on this edge.
+    pub(super) fn close_binding(
+        &mut self,
+        (app, terminal): (AppId, &TerminalId),
+        epoch: Epoch,
+        reason: UnbindReason,
+    ) -> Option<ConnId> {
+        let conn = self.bindings.get(app, terminal).filter(|binding| binding.epoch == epoch)?.conn;
+        self.close(conn, reason);
+        Some(conn)
+    }
+
+    fn close(&mut self, conn: ConnId, reason: UnbindReason) {
+        self.cx.respond(conn, ToShard::Close(conn, CloseCause::Unbound(reason)));
+    }
+
+    /// Handles the leader's order to end a binding, which is answered with Unbound.
+    pub(super) fn unbind(
+        &mut self,
+        (app, terminal): (AppId, &TerminalId),
+        epoch: Epoch,
+        reason: UnbindReason,
+    ) {
+        if let Some(conn) = self.close_binding((app, terminal), epoch, reason) {
+            self.binds.unbinding.insert(conn, epoch);
+            return;
+        }
+        // The Bound of this binding may still be on its way.
+        for bind in
+            self.binds.pending.values_mut().filter(|bind| bind.app == app && bind.terminal == *terminal)
+        {
+            bind.ended_upto = bind.ended_upto.max(Some(epoch));
+        }
+        // The unacknowledged deliveries were reported in the connection's own Unbind.
+        if !self.ends.ask(epoch) {
+            self.link.machine.unbound(epoch, None);
+        }
+    }
+
+    /// Handles the end of a connection, whether or not it was bound.
+    pub(super) fn closed(&mut self, part: ClosedPart) {
+        let ClosedPart { conn, app, terminal, cause, session_expiry_s, will, unacknowledged, .. } = part;
+        self.events.forget_bind(conn, app, &terminal);
+        if let Some(request) = self.binds.requests.remove(&conn) {
+            let answer_comes = self.link.machine.give_up_bind(request);
+            match self.binds.pending.get_mut(&request) {
+                Some(bind) if answer_comes => bind.is_over = true,
+                _ => drop(self.binds.pending.remove(&request)),
+            }
+        }
+        let binding = self.bindings.unbind(app, &terminal, conn);
+        if let Some(binding) = binding.as_ref().filter(|binding| binding.has_successor) {
+            self.ends.note_overtaken(binding.report(app, terminal.clone(), FeedReport::default()));
+        }
+        let asked = self.binds.unbinding.remove(&conn);
+        // Only the Unbind says that the will is discarded, so the next connection must wait for it.
+        let ended_by_leader = matches!(cause, CloseCause::Unbound(_));
+        let is_answered = (ended_by_leader && will == WillFate::Publish) || binding.is_none();
+        let parting = Parting {
+            unbound: asked.filter(|_| is_answered).map(|epoch| (epoch, unacknowledged.clone())),
+            unbind: binding.map(|Binding { epoch, bind_no, .. }| Unbind {
+                app,
+                terminal: terminal.clone(),
+                epoch,
+                bind_no,
+                session_expiry_s,
+                will,
+                unacknowledged,
+            }),
+            asked: asked.filter(|_| !is_answered),
+            follows_messages: part.has_messages_under_way,
+        };
+        let link = &mut self.link.machine;
+        let parting =
+            self.events.disconnected(self.cx, (link, self.ends), conn, (app, &terminal), cause, parting);
+        self.part(parting);
+    }
+}

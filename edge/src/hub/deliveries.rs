@@ -1,0 +1,106 @@
+//! Splits the leader's deliveries and withdrawals among the shards, and converts their times to the edge's clock.
+
+use cluster_proto::{
+    Outcome, PushId, TerminalSet,
+    link::{Owed, OwedPush, PushDelivery, SharedDelivery, SharedInFlight, Timing},
+};
+use fabric_core::mqtt::{MessageHandle as _, Queued, Shared};
+
+use super::{bindings::Bindings, context::Context, link::Link, payloads::Payloads};
+use crate::{
+    codec::Outgoing,
+    interest::Places,
+    messages::{OwedPart, PushPart, ShardDelivery, ToShard},
+    timing::Stamp,
+};
+
+/// What a delivery reads and changes.
+pub(super) struct Deliverer<'a> {
+    pub(super) cx: &'a mut Context,
+    pub(super) link: &'a mut Link,
+    pub(super) bindings: &'a Bindings,
+    pub(super) payloads: &'a mut Payloads,
+}
+
+impl Deliverer<'_> {
+    pub(super) fn push(&mut self, delivery: PushDelivery, timing: Option<Timing>) {
+        let clock = self.link.machine.leader_clock();
+        let head = clock.edge_head(delivery.head());
+        let stamp = timing.map(|timing| Stamp::new(clock.edge_ms(timing.accepted_at_ms), timing.trace));
+        let PushDelivery { targets, targets_marked, best_effort, message, .. } = delivery;
+        let message = message.or_else(|| Some(self.payloads.cache.get(head.id())?.message().clone()));
+        // A push to one terminal is needed again only after a reconnect, and would evict payloads that many need.
+        let message = message.map(|message| match targets.len() {
+            1 => Outgoing::stamped(message, stamp.clone()),
+            _ => self.payloads.keep(head.id(), message, stamp.clone()),
+        });
+        let places = message.as_ref().and_then(|message| Places::of(message.message()));
+        for (shard, targets) in (0u16..).zip(self.bindings.split(&targets)) {
+            let may_match = || self.cx.shared.interest(shard).may_match(places.as_ref());
+            if targets.is_empty() && !(best_effort && may_match()) {
+                continue;
+            }
+            if message.is_none() {
+                self.payloads.fetch(self.cx, self.link, head.id(), shard, stamp.clone());
+            }
+            let marked = &targets_marked & &targets;
+            let part = PushPart { head, targets, marked, best_effort, message: message.clone() };
+            self.send(shard, ShardDelivery::Push(part));
+        }
+    }
+
+    pub(super) fn owed(&mut self, Owed { no, epoch, pushes, live }: Owed) {
+        // A terminal that has disconnected pulls the same pushes on its next connection.
+        let Some(shard) = self.bindings.shard_of(no) else { return };
+        let pushes = pushes.into_iter().map(|owed| self.owed_part(shard, &owed)).collect();
+        self.send(shard, ShardDelivery::Owed { no, epoch, pushes, live });
+    }
+
+    fn owed_part(&mut self, shard: u16, owed: &OwedPush) -> OwedPart {
+        let head = self.link.machine.leader_clock().edge_head(owed.head());
+        let message = self.payloads.get(self.cx, self.link, head.id(), shard);
+        OwedPart { head, marked: owed.marked, dup: owed.dup, message }
+    }
+
+    /// Makes these terminals pull what they are owed.
+    pub(super) fn behind(&mut self, targets: &TerminalSet) {
+        for (shard, part) in (0u16..).zip(self.bindings.split(targets)) {
+            self.send(shard, ShardDelivery::Behind(part));
+        }
+    }
+
+    pub(super) fn withdraw(&mut self, push: PushId, targets: &TerminalSet) {
+        for no in self.bindings.absent(targets).iter() {
+            self.link.machine.receipt(push, Outcome::NotWritten, no);
+        }
+        for (shard, part) in (0u16..).zip(self.bindings.split(targets)) {
+            if !part.is_empty() {
+                self.send(shard, ShardDelivery::Withdraw(push, part));
+            }
+        }
+    }
+
+    pub(super) fn shared(&mut self, delivery: SharedDelivery) {
+        let head = self.link.machine.leader_clock().edge_head(delivery.head());
+        let SharedDelivery { to, granted, dup, message, .. } = delivery;
+        let message = message.map(|message| self.payloads.keep(to.push, message, None));
+        let Some(shard) = self.bindings.shard_of(to.member) else {
+            return self.link.machine.share_receipt(to.push, Outcome::NotWritten, to.share);
+        };
+        let message = message.or_else(|| self.payloads.get(self.cx, self.link, to.push, shard));
+        let shared = Some(Shared { share: to.share, granted });
+        let queued = Queued { dup, shared, ..Queued::new(head, message) };
+        self.send(shard, ShardDelivery::Shared(to.member, queued));
+    }
+
+    pub(super) fn withdraw_shared(&mut self, held: SharedInFlight) {
+        match self.bindings.shard_of(held.member) {
+            Some(shard) => self.send(shard, ShardDelivery::WithdrawShared(held)),
+            None => self.link.machine.share_receipt(held.push, Outcome::NotWritten, held.share),
+        }
+    }
+
+    fn send(&mut self, shard: u16, delivery: ShardDelivery) {
+        self.cx.ports.push(shard, ToShard::Deliver(self.link.no(), delivery));
+    }
+}

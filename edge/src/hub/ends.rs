@@ -1,0 +1,96 @@
+//! Reports the end of a binding to the leader, and tracks it until the leader has responded.
+//!
+//! The end must reach the leader in order. This module, [`super::binds`] and [`super::events`] ensure that:
+//!
+//! - If a connection ends while its messages are uncommitted, the edge sends `Mark`, and sends `Unbind` or `Unbound`
+//!   only after the response.
+//! - If a connection that is taken over had already ended, `Unbound` waits for the response to its own `Unbind`, which
+//!   decides what happens to the will and the session. The two frames travel on different streams.
+//! - If a connection ends after the terminal's next connection has requested its Bind, Resume still reports the old
+//!   binding. The leader then takes it over, and so waits for its `Unbind`.
+//! - Later requests wait behind an `Unbind` or `Unsubscribe` that is held back, except `Pull`, `Retained` and `Login`.
+
+use std::collections::{BTreeMap, HashMap};
+
+use cluster_proto::{
+    Epoch,
+    link::{BindingReport, SessionRequestBody, Unacknowledged, Unbind},
+};
+use fabric_core::link::EdgeLink;
+
+/// What the leader must be told about a connection that has ended.
+#[derive(Debug)]
+pub(super) struct Parting {
+    /// Sent at once, if the leader had the connection closed and waits for that.
+    pub(super) unbound: Option<(Epoch, Option<Vec<Unacknowledged>>)>,
+    /// `None` if another connection of this edge has taken the binding, or there never was one.
+    pub(super) unbind: Option<Unbind>,
+    /// Set if the leader waits for Unbound, but the connection ended by itself.
+    pub(super) asked: Option<Epoch>,
+    /// See [`crate::messages::ClosedPart::has_messages_under_way`].
+    pub(super) follows_messages: bool,
+}
+
+/// The bindings whose Unbind has no response yet.
+#[derive(Debug, Default)]
+pub(super) struct Ends {
+    requests: HashMap<u64, Epoch>,
+    /// Whether the leader waits for Unbound.
+    asked: HashMap<Epoch, bool>,
+    /// The bindings whose Unbind is behind the Bind of the terminal's next connection.
+    overtaken: BTreeMap<Epoch, BindingReport>,
+}
+
+impl Ends {
+    pub(super) fn len(&self) -> usize {
+        self.asked.len() + self.overtaken.len()
+    }
+
+    /// Records that the Unbind of this binding will follow.
+    pub(super) fn announce(&mut self, epoch: Epoch) {
+        self.asked.entry(epoch).or_insert(false);
+    }
+
+    pub(super) fn note_overtaken(&mut self, binding: BindingReport) {
+        self.overtaken.insert(binding.epoch, binding);
+    }
+
+    pub(super) fn overtaken(&self) -> impl Iterator<Item = &BindingReport> {
+        self.overtaken.values()
+    }
+
+    /// Records that the leader waits for Unbound. Returns `false` if no Unbind has to come first.
+    pub(super) fn ask(&mut self, epoch: Epoch) -> bool {
+        self.asked.get_mut(&epoch).map(|asked| *asked = true).is_some()
+    }
+
+    pub(super) fn part(&mut self, link: &mut EdgeLink, Parting { unbound, unbind, asked, .. }: Parting) {
+        if let Some((epoch, unacknowledged)) = unbound {
+            link.unbound(epoch, unacknowledged);
+        }
+        if let Some(unbind) = unbind {
+            self.unbind(link, unbind);
+        }
+        if let Some(epoch) = asked {
+            self.ask(epoch);
+        }
+    }
+
+    pub(super) fn unbind(&mut self, link: &mut EdgeLink, unbind: Unbind) {
+        let epoch = unbind.epoch;
+        // The link never refuses an Unbind.
+        if let Some(request) = link.request(SessionRequestBody::Unbind(unbind)) {
+            self.requests.insert(request, epoch);
+            self.announce(epoch);
+        }
+    }
+
+    /// Handles the response to a request, if that was an Unbind.
+    pub(super) fn answered(&mut self, link: &mut EdgeLink, request: u64) {
+        let Some(epoch) = self.requests.remove(&request) else { return };
+        self.overtaken.remove(&epoch);
+        if self.asked.remove(&epoch) == Some(true) {
+            link.unbound(epoch, None);
+        }
+    }
+}

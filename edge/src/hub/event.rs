@@ -1,0 +1,86 @@
+//! The hub's inputs and outputs: the events that it handles, and the actions that it requests from its driver.
+
+use cluster_proto::{
+    Level,
+    bridge::{BridgeSetup, Placed},
+    link::{Deliver, EdgeControl, Fetch, Publish, Receipts, SessionRequest, Transient},
+};
+use net::link::FromLeader;
+
+use crate::{Readiness, logins::Question, messages::ToHub};
+
+/// The event that starts a turn of the hub.
+#[derive(Debug)]
+pub(crate) enum Event {
+    /// A batch from a shard.
+    Shards(Vec<ToHub>),
+    /// A frame on the control stream.
+    Control(FromLeader),
+    /// A frame on any other stream but that of deliveries.
+    Frame(FromLeader),
+    Deliver(Deliver),
+    /// The result of [`Action::Dial`]: the level of the new link, or `None` if dialling failed.
+    Dialled(Option<Level>),
+    Login(Question),
+    /// Redirect the terminals within so many milliseconds, and then request [`Action::Left`].
+    Leave(u64),
+    /// Close all connections, wait for the commit of their receipts, and then request [`Action::Exit`].
+    Drain,
+    /// A timeout has passed, a queue has input, or a shard has room again.
+    Wake,
+}
+
+/// The queues from which the hub takes what has arrived since the start of a turn. No method waits.
+pub(crate) trait Queues {
+    /// Returns the next batch from any shard.
+    fn shards(&mut self) -> Option<Vec<ToHub>>;
+    /// Returns the next frame of the control stream.
+    fn control(&mut self) -> Option<FromLeader>;
+    /// Returns the next frame of the streams other than control and deliveries.
+    fn frame(&mut self) -> Option<FromLeader>;
+    fn delivery(&mut self) -> Option<Deliver>;
+    /// Returns how many more [`ToLeader::Transient`] frames the link can queue.
+    fn transient_room(&self) -> usize;
+}
+
+/// A frame for the leader. Each variant has a stream of its own.
+#[derive(Debug)]
+pub enum ToLeader {
+    /// Heartbeats, Resume and reports.
+    Control(EdgeControl),
+    /// Binds, subscriptions and pulls.
+    Session(SessionRequest),
+    /// The publish lane.
+    Publish(Publish),
+    /// The receipts lane.
+    Receipts(Receipts),
+    /// A request for a payload.
+    Fetch(Fetch),
+    /// A QoS 0 message that bypasses the log.
+    Transient(Transient),
+}
+
+/// What the hub's driver must do, in order.
+#[derive(Debug)]
+pub enum Action {
+    /// Open a link to the control node at this address.
+    Dial(String),
+    /// Close the link, or stop dialling, and discard its unread frames.
+    Hangup,
+    /// Send a frame on the link.
+    Send(ToLeader),
+    /// Publish the edge's readiness.
+    Ready(Readiness),
+    /// Publish whether an operator has drained the edge.
+    Drained(bool),
+    /// Run those of the bridges that are assigned to this edge, and stop the others.
+    RunBridges(Vec<(Placed, BridgeSetup)>),
+    /// Stop all bridges, but keep their sessions.
+    StopBridges,
+    /// Pass the states and counters of the bridges to the hub.
+    ReportBridges,
+    /// The edge has redirected its terminals, and may close the remaining connections at once.
+    Left,
+    /// The edge has drained, and its threads may end.
+    Exit,
+}

@@ -1,0 +1,70 @@
+//! The hub's end of a link: the protocol's state machine, and the connection that currently carries it.
+
+use cluster_proto::{Level, link::EdgeControl};
+use fabric_core::link::{EdgeLink, EdgeState};
+
+use super::{
+    context::Context,
+    event::{Action, ToLeader},
+};
+use crate::messages::LinkNo;
+
+#[derive(Debug)]
+pub(super) struct Link {
+    pub(super) machine: EdgeLink,
+    /// The number of the current or last connection.
+    no: LinkNo,
+    /// The level of the open connection.
+    level: Option<Level>,
+}
+
+impl Link {
+    pub(super) fn new(machine: EdgeLink) -> Self {
+        Self { machine, no: LinkNo::default(), level: None }
+    }
+
+    pub(super) fn no(&self) -> LinkNo {
+        self.no
+    }
+
+    /// Returns the level of the connection, or `None` if there is no connection.
+    pub(super) fn level(&self) -> Option<Level> {
+        self.level
+    }
+
+    pub(super) fn is_open(&self) -> bool {
+        self.level.is_some()
+    }
+
+    /// Returns whether a connection is open and has at least this level.
+    pub(super) fn speaks(&self, level: Level) -> bool {
+        self.level >= Some(level)
+    }
+
+    /// Returns whether the leader has sent Welcome, and the edge is not shutting down.
+    pub(super) fn is_welcome(&self) -> bool {
+        matches!(self.machine.state(), EdgeState::Resuming | EdgeState::Live)
+    }
+
+    pub(super) fn open(&mut self, cx: &Context, level: Level) {
+        self.level = Some(level);
+        self.no.0 += 1;
+        self.machine.handle_connected(cx.now_ms);
+    }
+
+    pub(super) fn hang_up(&mut self, cx: &mut Context) {
+        self.level = None;
+        cx.actions.push(Action::Hangup);
+    }
+
+    /// Sends a frame if a connection is open. The state machine resends what the next connection needs.
+    pub(super) fn send(&self, cx: &mut Context, frame: ToLeader) {
+        if self.is_open() {
+            cx.actions.push(Action::Send(frame));
+        }
+    }
+
+    pub(super) fn send_control(&self, cx: &mut Context, frame: EdgeControl) {
+        self.send(cx, ToLeader::Control(frame));
+    }
+}

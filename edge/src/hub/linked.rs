@@ -1,0 +1,379 @@
+//! [`Linked`] is everything that belongs to one link: its terminals, and the requests that wait for its leader.
+//!
+//! It only routes. Its parts own their state, and borrow the [`Context`] and each other: as arguments or, for a job of
+//! many steps, through a handler such as [`Binder`].
+
+use std::collections::VecDeque;
+
+use cluster_proto::{
+    Incarnation, PushId,
+    link::{Deliver, LeaderControl, Order, PublishOutcome, Published, RefuseReason, SessionRequestBody},
+};
+use fabric_core::{
+    link::{EdgeLink, SessionAnswer},
+    mqtt::RequestNo,
+};
+use metrics::counter;
+use net::link::FromLeader;
+
+use super::{
+    bindings::Bindings,
+    binds::{Binder, Binds},
+    changes::{Changer, Changes, PendingChange},
+    context::Context,
+    deliveries::Deliverer,
+    ends::Ends,
+    events::Events,
+    filters::FilterCounts,
+    last_connections::Unreported,
+    link::Link,
+    logins::{self, LoginAsks},
+    payloads::Payloads,
+    publishes::{Publisher, Publishes},
+    resume::Resume,
+    retained::RetainedAsks,
+    transients::{self, Transients},
+};
+use crate::{
+    messages::{ConnId, ShardReport, ToHub, ToShard},
+    metrics as names,
+};
+
+#[derive(Debug)]
+pub(super) struct Linked {
+    pub(super) link: Link,
+    pub(super) filters: FilterCounts,
+    pub(super) payloads: Payloads,
+    pub(super) unreported: Unreported,
+    // Reset by a new incarnation.
+    pub(super) bindings: Bindings,
+    binds: Binds,
+    ends: Ends,
+    events: Events,
+    changes: Changes,
+    publishes: Publishes,
+    pub(super) transients: Transients,
+    /// The QoS 2 steps that sessions wait for, by the sequence number that covers them. Bounded by their windows.
+    recording: VecDeque<(u64, ConnId, RequestNo)>,
+    // Reset when the link is lost.
+    resume: Option<Resume>,
+    retained: RetainedAsks,
+    pub(super) logins: LoginAsks,
+    /// The last push before the latest response that arrived among the deliveries.
+    replied_after: PushId,
+}
+
+impl Linked {
+    pub(super) fn new(cx: &Context, machine: EdgeLink) -> Self {
+        Self {
+            link: Link::new(machine),
+            filters: FilterCounts::default(),
+            payloads: Payloads::new(cx.shared.limits.payload_cache_bytes),
+            unreported: Unreported::default(),
+            bindings: Bindings::new(cx.ports.len()),
+            binds: Binds::default(),
+            ends: Ends::default(),
+            events: Events::default(),
+            changes: Changes::default(),
+            publishes: Publishes::default(),
+            transients: Transients::default(),
+            recording: VecDeque::new(),
+            resume: None,
+            retained: RetainedAsks::default(),
+            logins: LoginAsks::default(),
+            replied_after: PushId(0),
+        }
+    }
+
+    /// Returns how many items of each kind wait for the leader.
+    pub(super) fn waiting(&self) -> [(&'static str, usize); 11] {
+        let (publishes, receipts, requests) = self.link.machine.waiting();
+        [
+            ("publish lane", publishes),
+            ("receipts lane", receipts),
+            ("session requests", requests),
+            ("binds", self.binds.len()),
+            ("unbinds", self.ends.len()),
+            ("events", self.events.len()),
+            ("subscription changes", self.changes.len()),
+            ("publishes", self.publishes.len()),
+            ("QoS 2 steps", self.recording.len()),
+            ("retained pages", self.retained.len()),
+            ("payloads", self.payloads.len()),
+        ]
+    }
+
+    // ------------------------------------------------------------ the state of the link
+
+    /// Asks the shards for their parts of Resume.
+    pub(super) fn welcomed(&mut self, cx: &mut Context) {
+        self.binds.forget_abandoned();
+        self.resume = Some(Resume::new(cx.ports.len()));
+        cx.ports.push_all(|| ToShard::Report(self.link.no()));
+    }
+
+    fn reported(&mut self, report: ShardReport) {
+        if self.resume.as_mut().is_some_and(|resume| resume.add(report))
+            && let Some(resume) = self.resume.take()
+        {
+            resume.send(&mut self.link.machine, &self.bindings, &self.ends, self.filters.all());
+        }
+    }
+
+    pub(super) fn went_live(&mut self, cx: &mut Context) {
+        // Before anything of this link is delivered.
+        cx.shared.set_lease(self.link.machine.lease_until_ms());
+        cx.ports.push_all(|| ToShard::LinkLive(self.link.no()));
+        self.payloads.fetch_again(cx, &self.link);
+    }
+
+    pub(super) fn lost(&mut self, cx: &mut Context) {
+        self.resume = None;
+        self.retained = RetainedAsks::default();
+        self.logins = LoginAsks::default();
+        self.replied_after = PushId(0);
+        cx.ports.push_all(|| ToShard::LinkLost);
+    }
+
+    /// Forgets everything of the old incarnation, whose connections are all closed.
+    pub(super) fn reincarnate(&mut self, cx: &Context, incarnation: Incarnation) {
+        self.bindings.clear();
+        self.binds = Binds::default();
+        self.ends = Ends::default();
+        self.events = Events::default();
+        self.changes.clear();
+        self.publishes = Publishes::default();
+        self.transients = Transients::default();
+        self.recording.clear();
+        self.retained = RetainedAsks::default();
+        self.link.machine.start_new_life(cx.now_ms, incarnation);
+    }
+
+    /// Sends what has accumulated during a turn.
+    pub(super) fn flush(&mut self, cx: &mut Context) {
+        self.filters.send_changes(&mut self.link);
+        self.retained.send(cx, &mut self.link.machine, &self.bindings);
+        self.link.machine.flush_receipts(cx.now_ms);
+    }
+
+    // ------------------------------------------------------------ from the shards
+
+    pub(super) fn handle_shard(&mut self, cx: &mut Context, message: ToHub) {
+        match message {
+            ToHub::Bind(ask) => self.binder(cx).connect(*ask),
+            ToHub::Closed(part) => {
+                self.publishes.retains.forget(part.conn);
+                self.binder(cx).closed(*part);
+            }
+            ToHub::Noted(noted) => self.unreported.note(cx, &self.link, *noted),
+            ToHub::Reauthenticated { conn, app, terminal, issued_at } => {
+                self.bindings.reauthenticate(app, &terminal, conn, issued_at);
+            }
+            ToHub::Subscribe { conn, .. }
+            | ToHub::Unsubscribe { conn, .. }
+            | ToHub::Retained { conn, .. } => {
+                if let Some(message) = self.publishes.retains.hold(conn, message) {
+                    self.handle_ordered(cx, message);
+                }
+            }
+            ToHub::Publish { conn, request, terminal, message, ttl_ms, exchange } => {
+                self.publisher(cx).publish(conn, request, terminal, *message, ttl_ms, exchange);
+            }
+            ToHub::AppReceipts { conn, request, terminal, receipts } => {
+                self.publisher(cx).app_receipts(conn, request, terminal, *receipts);
+            }
+            ToHub::PubRel { conn, request, terminal, exchange } => {
+                self.publisher(cx).pubrel(conn, request, terminal, exchange);
+            }
+            ToHub::Retain { conn, terminal, message, expires_at_ms } => {
+                self.publisher(cx).retain(conn, terminal, &message, expires_at_ms);
+            }
+            ToHub::Event { conn, terminal, message } => self.publisher(cx).event(conn, terminal, &message),
+            ToHub::Relay { conn, request, terminal, message } => {
+                self.publisher(cx).relay(conn, request, terminal, message);
+            }
+            ToHub::RetainedLeft { conn, terminal, left } => {
+                self.publisher(cx).retained_left(conn, terminal, *left)
+            }
+            ToHub::RenewWill { conn, terminal, renewal } => {
+                self.publisher(cx).renew_will(conn, terminal, renewal)
+            }
+            ToHub::Transient(message) => self.transients.forward(cx, &self.link, &message),
+            ToHub::Fence(terminal) => self.transients.fence(cx, &self.link, terminal),
+            ToHub::Receipt(push, outcome, no) => self.link.machine.receipt(push, outcome, no),
+            ToHub::ShareReceipt(push, outcome, share) => {
+                self.link.machine.share_receipt(push, outcome, share)
+            }
+            ToHub::Step { conn, request, step } => {
+                let seq = self.link.machine.step(step);
+                self.recording.extend(request.map(|request| (seq, conn, request)));
+            }
+            ToHub::Pull { no, epoch, after, max } => {
+                // Without a live link this is dropped, and the session pulls again on the next one.
+                self.link.machine.request(SessionRequestBody::Pull { no, epoch, after, max });
+            }
+            ToHub::FilterAdded(app, filter, used_for) => self.filters.add(app, filter, used_for),
+            ToHub::FilterRemoved(app, filter, used_for) => self.filters.remove(app, filter, used_for),
+            ToHub::Report(no, report) if no == self.link.no() => self.reported(*report),
+            ToHub::LeaseMissed(no) if no == self.link.no() => self.link.machine.restart(cx.now_ms),
+            // Of an earlier connection, or for the hub itself.
+            ToHub::Report(..) | ToHub::LeaseMissed(_) | ToHub::AllClosed => {}
+        }
+    }
+
+    /// Handles what must not overtake a connection's own retained messages: see [`super::publishes::Retains`].
+    fn handle_ordered(&mut self, cx: &mut Context, message: ToHub) {
+        match message {
+            ToHub::Subscribe { conn, request, app, terminal, subscriptions } => {
+                self.changer(cx).subscribe(PendingChange { conn, request, app, terminal }, subscriptions);
+            }
+            ToHub::Unsubscribe { conn, request, app, terminal, filters } => {
+                self.changer(cx).unsubscribe(PendingChange { conn, request, app, terminal }, filters);
+            }
+            ToHub::Retained { conn, request, terminal, ask } => {
+                self.retained.ask(conn, request, terminal, *ask)
+            }
+            other => self.handle_shard(cx, other),
+        }
+    }
+
+    // ------------------------------------------------------------ from the leader
+
+    pub(super) fn handle_frame(&mut self, cx: &mut Context, frame: FromLeader) {
+        let machine = &mut self.link.machine;
+        match frame {
+            FromLeader::Control(frame) => machine.handle_control(cx.now_ms, frame),
+            FromLeader::Session(reply) => machine.handle_session_reply(cx.now_ms, reply),
+            FromLeader::Published(published) => machine.handle_published(published),
+            FromLeader::Committed(committed) => machine.handle_committed(cx.now_ms, committed),
+            FromLeader::Payload(payload) => self.payloads.fetched(cx, payload),
+            FromLeader::Transient(transient) => {
+                transients::receive(cx, &self.bindings, transient, Order::default())
+            }
+            FromLeader::Closed(reason) => {
+                tracing::debug!(reason, "link closed");
+                machine.handle_disconnected(cx.now_ms);
+                self.link.hang_up(cx);
+            }
+        }
+    }
+
+    pub(super) fn handle_deliver(&mut self, cx: &mut Context, frame: Deliver) {
+        match frame {
+            Deliver::Push(delivery) => {
+                self.transients.note_dispatched(delivery.head().id());
+                self.deliverer(cx).push(delivery, None);
+            }
+            Deliver::Timed(delivery, timing) => {
+                self.transients.note_dispatched(delivery.head().id());
+                self.deliverer(cx).push(delivery, Some(timing));
+            }
+            Deliver::Owed(owed) => self.deliverer(cx).owed(owed),
+            Deliver::Behind(targets) => self.deliverer(cx).behind(&targets),
+            Deliver::Withdraw { push, targets } => self.deliverer(cx).withdraw(push, &targets),
+            Deliver::Shared(delivery) => self.deliverer(cx).shared(delivery),
+            Deliver::WithdrawShared(held) => self.deliverer(cx).withdraw_shared(held),
+            Deliver::Wave { wave, of } => cx.shared.live_traces.wave(wave, of),
+            Deliver::UsersVoided(serials) => logins::void_users(cx, serials),
+            Deliver::Logins(logins, apps) => self.logins.changed(cx, *logins, apps),
+            Deliver::Attributes(all) => {
+                for (no, attributes) in all {
+                    if let Some(shard) = self.bindings.shard_of(no) {
+                        cx.ports.push(shard, ToShard::Attributes(no, Box::new(attributes)));
+                    }
+                }
+            }
+            Deliver::Revoke(app, terminal, until) => {
+                cx.ports.push_all(|| ToShard::Revoked(app, terminal.clone(), until));
+            }
+            Deliver::Close(app, terminal, epoch, reason) => {
+                self.binder(cx).close_binding((app, &terminal), epoch, reason);
+            }
+            Deliver::Transient(order, transient) => transients::receive(cx, &self.bindings, transient, order),
+            Deliver::Relayed(order, answer) => {
+                self.transients.note_dispatched(order.position);
+                self.publishes.set_relayed_order(answer.seq, order);
+                counter!(names::RETAIN_REFUSED).increment(u64::from(answer.result.is_err()));
+                self.link
+                    .machine
+                    .handle_published(Published { result: Ok(PublishOutcome::Accepted), ..answer });
+            }
+            Deliver::Reply(after, reply) => {
+                self.replied_after = after;
+                self.link.machine.handle_session_reply(cx.now_ms, reply);
+            }
+        }
+    }
+
+    /// Handles a control frame that concerns this link's terminals or logins, and returns any other.
+    pub(super) fn handle_control(&mut self, cx: &mut Context, frame: LeaderControl) -> Option<LeaderControl> {
+        match frame {
+            LeaderControl::Unbind { terminal, app, epoch, reason } => {
+                self.binder(cx).unbind((app, &terminal), epoch, reason);
+            }
+            LeaderControl::Revoke { app, terminal, issued_until } => {
+                self.handle_deliver(cx, Deliver::Revoke(app, terminal, issued_until));
+            }
+            LeaderControl::Logins(logins, apps) => self.logins.told(cx, *logins, apps),
+            LeaderControl::StepOptions(options) => self.logins.options = options,
+            LeaderControl::RecentlyVoided(serials) => logins::void_users(cx, serials),
+            LeaderControl::UsersVoided(count) => cx.shared.logins.follow_voided(count),
+            other => return Some(other),
+        }
+        None
+    }
+
+    /// Receipts and QoS 2 steps are committed up to `seq`.
+    pub(super) fn recorded(&mut self, cx: &mut Context, seq: u64) {
+        while let Some((_, conn, request)) = self.recording.pop_front_if(|(covering, ..)| *covering <= seq) {
+            cx.respond(conn, ToShard::Recorded(conn, request));
+        }
+    }
+
+    pub(super) fn publish_answered(
+        &mut self,
+        cx: &mut Context,
+        seq: u64,
+        result: Option<Result<PublishOutcome, RefuseReason>>,
+    ) {
+        match self.publisher(cx).answered(seq, result) {
+            Some(held) => held.into_iter().for_each(|message| self.handle_ordered(cx, message)),
+            None => self.binder(cx).event_committed(seq),
+        }
+    }
+
+    pub(super) fn session_answered(&mut self, cx: &mut Context, request: u64, answer: SessionAnswer) {
+        if let Some(bind) = self.binds.take(request) {
+            return self.binder(cx).answered(bind, answer);
+        }
+        let after = self.replied_after;
+        self.ends.answered(&mut self.link.machine, request);
+        let Some(answer) = self.retained.answered(cx, &self.link.machine, request, answer, after) else {
+            return;
+        };
+        let Some(answer) = self.logins.answered(request, answer) else { return };
+        self.changer(cx).answered(request, &answer, after);
+    }
+
+    // ------------------------------------------------------------ handlers
+
+    fn binder<'a>(&'a mut self, cx: &'a mut Context) -> Binder<'a> {
+        let Self { link, binds, bindings, ends, events, payloads, .. } = self;
+        Binder { cx, link, binds, bindings, ends, events, payloads }
+    }
+
+    fn changer<'a>(&'a mut self, cx: &'a mut Context) -> Changer<'a> {
+        let Self { link, changes, bindings, filters, .. } = self;
+        Changer { cx, link, changes, bindings, filters }
+    }
+
+    fn publisher<'a>(&'a mut self, cx: &'a mut Context) -> Publisher<'a> {
+        let Self { link, publishes, transients, events, .. } = self;
+        Publisher { cx, link, state: publishes, transients, has_events: events.len() > 0 }
+    }
+
+    fn deliverer<'a>(&'a mut self, cx: &'a mut Context) -> Deliverer<'a> {
+        let Self { link, bindings, payloads, .. } = self;
+        Deliverer { cx, link, bindings, payloads }
+    }
+}

@@ -1,0 +1,49 @@
+//! Collects the reports of all shards for Resume, which tells a new leader what this edge holds.
+
+use std::collections::{BTreeMap, HashMap};
+
+use cluster_proto::{
+    PushId, TerminalSet,
+    link::{BindingReport, FilterDelta, SharedInFlight},
+};
+use fabric_core::link::EdgeLink;
+
+use super::{bindings::Bindings, ends::Ends};
+use crate::messages::{ConnId, FeedReport, ShardReport};
+
+#[derive(Debug, Default)]
+pub(super) struct Resume {
+    /// The number of shards that have not reported.
+    awaited: usize,
+    terminals: HashMap<ConnId, FeedReport>,
+    in_flight: BTreeMap<PushId, TerminalSet>,
+    shared: Vec<SharedInFlight>,
+}
+
+impl Resume {
+    pub(super) fn new(shards: usize) -> Self {
+        Self { awaited: shards, ..Self::default() }
+    }
+
+    /// Returns whether all shards have reported.
+    pub(super) fn add(&mut self, report: ShardReport) -> bool {
+        self.terminals.extend(report.terminals);
+        for (push, set) in report.in_flight {
+            *self.in_flight.entry(push).or_default() |= &set;
+        }
+        self.shared.extend(report.shared);
+        self.awaited -= 1;
+        self.awaited == 0
+    }
+
+    pub(super) fn send(self, link: &mut EdgeLink, bindings: &Bindings, ends: &Ends, filters: FilterDelta) {
+        // A connection that the last frame of the old link has bound is in no report, and pulls.
+        let feed = |conn| self.terminals.get(conn).copied().unwrap_or_default();
+        let bound = bindings.iter().map(|((app, id), it)| it.report(*app, id.clone(), feed(&it.conn)));
+        let overtaken = ends.overtaken().filter(|old| bindings.get(old.app, &old.terminal).is_none());
+        let mut reports: Vec<BindingReport> = bound.chain(overtaken.cloned()).collect();
+        // Frames must not depend on hash order, or a simulated run could not be replayed. The leader needs this order.
+        reports.sort_unstable_by_key(|report| (report.no, report.epoch));
+        link.resume(reports, filters, self.in_flight, self.shared);
+    }
+}

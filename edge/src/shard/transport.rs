@@ -1,0 +1,74 @@
+//! [`Transport`], the byte stream over which a shard talks to one terminal.
+
+use std::{
+    io,
+    net::SocketAddr,
+    task::{Context, Poll},
+};
+
+use bytes::BytesMut;
+use net::tls::Shown;
+use rustls::pki_types::CertificateDer;
+
+use crate::listener::Kind;
+
+/// A connection whose handshakes are done. No method blocks: after `WouldBlock`, the shard polls for readiness. The
+/// provided methods are right for plain TCP. Dropping the transport closes it.
+pub trait Transport {
+    /// Returns the kind of the listener that accepted the connection.
+    fn kind(&self) -> Kind;
+
+    /// Returns the terminal's address.
+    fn peer(&self) -> SocketAddr;
+
+    /// Appends what has arrived, up to `len_max` bytes or a little more. `Ok(0)` is the end of the stream.
+    fn try_read(&mut self, buffer: &mut BytesMut, len_max: usize) -> io::Result<usize>;
+
+    /// Writes what fits. The caller must offer the rest again before anything else.
+    fn try_write(&mut self, bytes: &[u8]) -> io::Result<usize>;
+
+    /// Ends the direction towards the terminal, after everything was written.
+    fn shutdown(&mut self);
+
+    /// Returns whether a read would make progress, or else wakes `cx` when it would.
+    fn poll_readable(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>>;
+
+    /// Returns whether a write would make progress, or else wakes `cx` when it would.
+    fn poll_writable(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>>;
+
+    /// Returns the terminal's verified certificate.
+    fn certificate(&self) -> Option<&Shown> {
+        None
+    }
+
+    /// Returns the chain that the terminal presented, its own certificate first.
+    fn certificates(&self) -> &[CertificateDer<'static>] {
+        &[]
+    }
+
+    /// Makes later reads find everything that has arrived, even if no readiness was reported yet.
+    fn ignore_readiness(&mut self) {}
+
+    /// Returns the bytes of TLS records that have arrived since the last call. A slow terminal takes long to complete one.
+    fn take_encrypted(&mut self) -> usize {
+        0
+    }
+
+    /// Returns whether the transport has buffered bytes that it must write when there is room.
+    fn wants_write(&self) -> bool {
+        false
+    }
+
+    /// Writes those bytes. Returns `WouldBlock` if some are left.
+    fn try_flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+
+    /// Sends the closing message of TLS or WebSocket, if there is room.
+    fn close(&mut self) {}
+
+    /// Returns whether there is no such closing message.
+    fn is_plain(&self) -> bool {
+        true
+    }
+}
