@@ -382,23 +382,10 @@ impl Actor {
     }
 
     fn effect(&mut self, now: Now, effect: Effect) {
-        let event = match effect {
-            Effect::Accepted(push) => Event::Accepted(push),
-            Effect::Relayed(relayed) => Event::Relayed(relayed),
-            Effect::Cancelled(push) => Event::Cancelled(push),
-            Effect::Revoked { app, terminal, issued_until } => Event::Revoked { app, terminal, issued_until },
-            Effect::KeysChanged => {
-                self.follow_keys();
-                Event::KeysChanged
-            }
-            // Edges learn new apps with their next Welcome; credentials carry the app's number.
-            Effect::AppsChanged => Event::AppsChanged,
-            Effect::LoginsChanged => Event::LoginsChanged,
-            Effect::AttributesChanged(nos) => Event::AttributesChanged(nos),
-            Effect::AgreementChanged => Event::AgreementChanged,
-            Effect::Deleted { app, terminals, .. } => Event::Deleted(app, terminals),
-        };
-        self.handle_at(now, event);
+        if matches!(effect, Effect::KeysChanged) {
+            self.follow_keys();
+        }
+        self.handle_at(now, effect.into());
     }
 
     fn handle(&mut self, event: Event) {

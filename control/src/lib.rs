@@ -22,6 +22,14 @@ mod live_trace;
 mod queues;
 pub mod raft;
 
+/// The leader's state machine without its task and links, for the simulation.
+pub mod machine {
+    pub use crate::{
+        leader::{Action, Answer, Caller, Event, Leader, LinkId, Now, Question, TICK_MS, Token},
+        link::read_payload,
+    };
+}
+
 pub use self::{
     answers::{
         BridgePlace, DrainInfo, DrainState, EdgeInfo, Holding, Load, Moves, RebalanceInfo, UnregisteredFrom,

@@ -11,7 +11,7 @@ use cluster_proto::{
     },
 };
 use raft_store::{
-    Applied, Command, ProposeError,
+    Applied, Command, Effect, ProposeError,
     effect::{AcceptedPush, RelayedMessage},
 };
 use tokio::sync::oneshot;
@@ -20,36 +20,36 @@ use crate::{BridgePlace, EdgeInfo, Holding, Load, Moves, UnregisteredFrom, Unreg
 
 /// One link of an edge, never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) struct LinkId(pub(crate) u64);
+pub struct LinkId(pub u64);
 
 /// Who opened a link, as its QUIC connection tells.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Caller {
+pub struct Caller {
     /// What the link speaks.
-    pub(crate) level: Level,
+    pub level: Level,
     /// Where it runs; `None`: in this process.
-    pub(crate) address: Option<SocketAddr>,
+    pub address: Option<SocketAddr>,
 }
 
 /// Connects an applied command with what waited for it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Token(pub(super) u64);
+pub struct Token(pub(super) u64);
 
 /// What became of a proposal.
-pub(crate) type Answer = Result<Applied, ProposeError>;
+pub type Answer = Result<Applied, ProposeError>;
 
 /// The time, twice: one for waits, one that all nodes share for expiry. Neither jumps.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Now {
+pub struct Now {
     /// Milliseconds since some start, monotonic.
-    pub(crate) mono_ms: u64,
+    pub mono_ms: u64,
     /// The time of the log, in which the tables have everything.
-    pub(crate) wall_ms: u64,
+    pub wall_ms: u64,
 }
 
 /// What the leader is told.
 #[derive(Debug)]
-pub(crate) enum Event {
+pub enum Event {
     /// An edge said Hello on a new link.
     Opened(LinkId, Caller, Hello),
     /// Another frame on an edge's control stream.
@@ -105,9 +105,27 @@ pub(crate) enum Event {
     Tick,
 }
 
+impl From<Effect> for Event {
+    fn from(effect: Effect) -> Self {
+        match effect {
+            Effect::Accepted(push) => Self::Accepted(push),
+            Effect::Relayed(relayed) => Self::Relayed(relayed),
+            Effect::Cancelled(push) => Self::Cancelled(push),
+            Effect::Revoked { app, terminal, issued_until } => Self::Revoked { app, terminal, issued_until },
+            Effect::KeysChanged => Self::KeysChanged,
+            // Edges learn new apps with their next Welcome; credentials carry the app's number.
+            Effect::AppsChanged => Self::AppsChanged,
+            Effect::LoginsChanged => Self::LoginsChanged,
+            Effect::AttributesChanged(nos) => Self::AttributesChanged(nos),
+            Effect::AgreementChanged => Self::AgreementChanged,
+            Effect::Deleted { app, terminals, .. } => Self::Deleted(app, terminals),
+        }
+    }
+}
+
 /// What the API asks.
 #[derive(Debug)]
-pub(crate) enum Question {
+pub enum Question {
     /// Where is this terminal?
     Presence(AppId, TerminalId, oneshot::Sender<Option<NodeId>>),
     /// Which numbered terminals are bound to any edge? `None` while some edge has not told.
@@ -138,7 +156,7 @@ pub(crate) enum Question {
 
 /// What the leader wants done.
 #[derive(Debug)]
-pub(crate) enum Action {
+pub enum Action {
     /// Send on a control stream.
     Control(LinkId, LeaderControl),
     /// Send on a session stream.
@@ -158,4 +176,4 @@ pub(crate) enum Action {
 }
 
 /// How often [`Event::Tick`] comes.
-pub(crate) const TICK_MS: u64 = 200;
+pub const TICK_MS: u64 = 200;

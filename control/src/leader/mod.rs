@@ -68,10 +68,10 @@ use cluster_proto::{
     Incarnation, Level, NodeId, PushId,
     link::{EdgeControl, Publish, SessionReply, SessionReplyBody, SessionRequest, SessionRequestBody},
 };
-use fabric_core::link::Handed;
+use fabric_core::link::{Binding, Handed, Who};
 use raft_store::Tables;
 
-pub(crate) use self::event::{Action, Caller, Event, LinkId, Now, Question, TICK_MS, Token};
+pub use self::event::{Action, Answer, Caller, Event, LinkId, Now, Question, TICK_MS, Token};
 pub use self::{backlog::ACCESS_UPKEEP_EVERY, context::Settings, edges::LEASE};
 use self::{
     backlog::Backlog,
@@ -82,7 +82,6 @@ use self::{
     dispatch::{Dispatch, Dispatcher},
     drains::Drains,
     duplicate_edge::Process,
-    event::Answer,
     in_flight::InFlightPushes,
     lanes::{Changed, Lanes},
     output::{Change, Waiting},
@@ -103,7 +102,7 @@ use crate::Load;
 
 /// The leader's state for one term. It routes each event to the state machines that it owns.
 #[derive(Debug)]
-pub(crate) struct Leader {
+pub struct Leader {
     cx: Context,
     // Edges and their terminals.
     roster: Roster,
@@ -134,7 +133,7 @@ pub(crate) struct Leader {
 
 impl Leader {
     /// A leader of `term` on node `me`, whose tables hold everything committed before.
-    pub(crate) fn new(me: NodeId, term: u64, tables: Tables, settings: Settings, now: Now) -> Self {
+    pub fn new(me: NodeId, term: u64, tables: Tables, settings: Settings, now: Now) -> Self {
         let cx = Context::new(me, term, tables, settings, now);
         Self {
             roster: Roster::new(&cx),
@@ -163,7 +162,7 @@ impl Leader {
     }
 
     /// Takes in one event; what to do about it is then in [`Leader::take_actions`].
-    pub(crate) fn handle(&mut self, now: Now, event: Event) {
+    pub fn handle(&mut self, now: Now, event: Event) {
         self.cx.now = now;
         let cx = &mut self.cx;
         let edges = &self.roster.edges;
@@ -217,7 +216,7 @@ impl Leader {
 
     /// Takes in some more terminals of the edge that resumes; returns whether there is one. Until it is done, only
     /// heartbeats may be handled: for everything else an edge resumes at once.
-    pub(crate) fn restore(&mut self, now: Now) -> bool {
+    pub fn restore(&mut self, now: Now) -> bool {
         let Some(mut edge) = self.restoring.take() else { return false };
         self.cx.now = now;
         let offer = self.dispatch.offer(&self.withheld);
@@ -236,7 +235,7 @@ impl Leader {
 
     /// Some of the binds that may have nothing more to wait for go on, and a pull that takes long; returns whether there
     /// are others.
-    pub(crate) fn advance_binds(&mut self, now: Now) -> bool {
+    pub fn advance_binds(&mut self, now: Now) -> bool {
         self.cx.now = now;
         for key in self.binds.next_turn() {
             self.binder().advance(&key);
@@ -251,18 +250,23 @@ impl Leader {
     }
 
     /// Whether new pushes are refused, as when the disk is nearly full. Set with every tick.
-    pub(crate) fn set_refusing(&mut self, is_refusing: bool) {
+    pub fn set_refusing(&mut self, is_refusing: bool) {
         self.lanes.set_refusing(is_refusing);
     }
 
     /// No majority answers this leader, or one does again: asked for with every tick.
-    pub(crate) fn set_cut_off(&mut self, cut_off: bool) {
+    pub fn set_cut_off(&mut self, cut_off: bool) {
         self.roster.edges.set_cut_off(cut_off);
     }
 
     /// What is to be done, in order. Call after every event.
-    pub(crate) fn take_actions(&mut self) -> Vec<Action> {
+    pub fn take_actions(&mut self) -> Vec<Action> {
         self.cx.out.take()
+    }
+
+    /// Returns the binding that this leader has for a terminal.
+    pub fn binding(&self, who: &Who) -> Option<Binding> {
+        self.roster.presence().get(who).copied()
     }
 
     // ------------------------------------------------------------ who is told what

@@ -172,8 +172,8 @@ fn may_be_of_old_cluster(group: &ControlGroup, hello: &Hello) -> bool {
         && !members.any(|(id, addresses)| id == hello.edge && addresses.link == hello.addresses.link)
 }
 
-/// Reads from disk where the caches have nothing.
-fn read_payload(tables: &Tables, Fetch { push }: Fetch) -> Payload {
+/// Returns the payload that an edge has requested. This reads from disk if the caches do not have it.
+pub fn read_payload(tables: &Tables, Fetch { push }: Fetch) -> Payload {
     let message = if push.is_retained() {
         tables.retained_by_id(push).map(|kept| kept.message)
     } else {
