@@ -12,6 +12,8 @@ pub mod legacy;
 mod push;
 mod session;
 
+use std::borrow::Cow;
+
 use serde::{Deserialize, Serialize};
 
 use self::legacy::{FleetChange, Terms};
@@ -60,6 +62,25 @@ impl Command {
     #[inline]
     pub fn own(body: CommandBody) -> Self {
         Self { origin: None, body }
+    }
+
+    /// Returns the commands in a form that every member of a cluster can apply, or the level that one of them needs.
+    /// `level` returns the cluster's level, and is called only if a command needs more than the first.
+    pub fn for_level(commands: &[Self], level: impl FnOnce() -> Level) -> Result<Cow<'_, [Self]>, Level> {
+        let needed_by = |commands: &[Self]| {
+            commands.iter().map(|command| command.body.since()).max().unwrap_or(Level::V0_1)
+        };
+        let needed = needed_by(commands);
+        let level = if needed == Level::V0_1 { needed } else { level() };
+        if needed <= level {
+            return Ok(Cow::Borrowed(commands));
+        }
+        let convert = |command: &Self| Self { origin: command.origin, body: command.body.to_level_7() };
+        let converted: Vec<_> = commands.iter().map(convert).collect();
+        match needed_by(&converted) {
+            needed if needed <= level => Ok(Cow::Owned(converted)),
+            needed => Err(needed),
+        }
     }
 }
 

@@ -23,7 +23,6 @@ mod running;
 mod start;
 
 use std::{
-    borrow::Cow,
     collections::BTreeSet,
     fmt,
     path::PathBuf,
@@ -35,7 +34,7 @@ use std::{
 };
 
 use cluster_proto::{
-    Level, NodeId, PushId,
+    NodeId, PushId,
     link::NodeAddresses,
     raft_rpc::{Clocks, LogTrust},
 };
@@ -181,31 +180,11 @@ impl ControlGroup {
         {
             return Err(refusal);
         }
-        let commands = self.for_cluster_level(commands)?;
+        // Reading the level waits for a running commit, so the usual commands avoid it.
+        let commands =
+            Command::for_level(commands, || self.inner.tables.level()).map_err(ProposeError::Level)?;
         let proposer = self.inner.proposer.lock().clone().ok_or(ProposeError::Stopped)?;
         Ok(proposer.propose(&commands))
-    }
-
-    /// Returns the commands in a form that every member can apply, or the level that one of them needs.
-    fn for_cluster_level<'a>(&self, commands: &'a [Command]) -> Result<Cow<'a, [Command]>, ProposeError> {
-        let needed_by = |commands: &[Command]| {
-            commands.iter().map(|command| command.body.since()).max().unwrap_or(Level::V0_1)
-        };
-        let needed = needed_by(commands);
-        // Reading the level waits for a running commit, so the usual commands avoid it.
-        if needed == Level::V0_1 {
-            return Ok(Cow::Borrowed(commands));
-        }
-        let level = self.inner.tables.level();
-        if needed <= level {
-            return Ok(Cow::Borrowed(commands));
-        }
-        let convert = |command: &Command| Command { origin: command.origin, body: command.body.to_level_7() };
-        let converted: Vec<_> = commands.iter().map(convert).collect();
-        match needed_by(&converted) {
-            needed if needed <= level => Ok(Cow::Owned(converted)),
-            needed => Err(ProposeError::Level(needed)),
-        }
     }
 
     /// Waits until this node's tables contain everything that was committed before this call.
