@@ -4,7 +4,7 @@
 //!
 //! Tolerance: `dropped` is allowed only for a topic push to a terminal whose session may have ended. `expired` and `sent`
 //! are allowed for a push with a short time to live. `collapsed` and `sent` are allowed if a newer push with the same
-//! collapse key is for the terminal.
+//! collapse key is for the terminal. Any final state is allowed for a terminal that the push has excused.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -32,8 +32,9 @@ fn missing(evidence: &Evidence) -> impl Iterator<Item = (Key, &Push, Terminal)> 
     let newest = Newest::of(evidence);
     let seen: BTreeSet<(Key, Terminal)> = evidence.receptions.iter().map(|r| (r.key, r.terminal)).collect();
     let lasting = evidence.pushes.iter().filter(|(_, push)| push.accepted && push.expires_at_ms.is_none());
-    let promised =
-        lasting.flat_map(|(key, push)| push.promised.iter().map(move |terminal| (*key, push, *terminal)));
+    let promised = lasting.flat_map(|(key, push)| {
+        push.promised.difference(&push.excused).map(move |terminal| (*key, push, *terminal))
+    });
     promised.filter(move |(key, push, terminal)| {
         !seen.contains(&(*key, *terminal)) && !newest.replaced(push, *terminal)
     })
@@ -68,7 +69,9 @@ fn wrong(evidence: &Evidence, newest: &Newest, key: Key, push: &Push) -> Vec<Vio
         for terminal in terminals {
             let allowed = match state {
                 State::Delivered => true,
-                State::Pending | State::Cancelled => false,
+                State::Pending => false,
+                _ if push.excused.contains(terminal) => true,
+                State::Cancelled => false,
                 State::Collapsed => newest.replaced(push, *terminal),
                 State::Expired => push.expires_at_ms.is_some(),
                 State::Sent => push.expires_at_ms.is_some() || newest.replaced(push, *terminal),
@@ -131,6 +134,17 @@ mod tests {
         assert_eq!(violations(&evidence).len(), 0);
         evidence.finals.insert(SECOND, status(&[(State::Dropped, &[ONE])]));
         assert_eq!(violations(&evidence).len(), 1);
+    }
+
+    #[test]
+    fn an_excused_terminal_may_lack_the_push_but_may_not_stay_pending() {
+        let mut evidence = clean();
+        evidence.receptions.retain(|r| r.terminal != TWO);
+        evidence.pushes.get_mut(&FIRST).unwrap().excused = [TWO].into();
+        for (state, found) in [(State::Cancelled, 0), (State::Pending, 1)] {
+            evidence.finals.insert(FIRST, status(&[(State::Delivered, &[ONE]), (state, &[TWO])]));
+            assert_eq!(violations(&evidence).len(), found, "{state:?}");
+        }
     }
 
     #[test]

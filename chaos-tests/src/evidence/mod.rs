@@ -119,6 +119,8 @@ pub struct Push {
     pub confirmed_at_ms: u64,
     /// Terminals that must be in its audience.
     pub promised: BTreeSet<Terminal>,
+    /// Terminals that need not receive it although it does not expire: for example, it has QoS 0 or was recalled.
+    pub excused: BTreeSet<Terminal>,
     /// Nobody may receive it for the first time after this moment, ms since the epoch.
     pub expires_at_ms: Option<u64>,
     /// A newer push with the same one replaces it for whoever was not handed it.
@@ -139,6 +141,7 @@ impl Push {
             proposed_at_ms: now_ms(),
             confirmed_at_ms: 0,
             promised,
+            excused: BTreeSet::new(),
             expires_at_ms: None,
             collapse_key: None,
             released_from_ms: None,
