@@ -62,6 +62,10 @@ pub enum ToLeader {
 
 /// What the hub's driver must do, in order.
 #[derive(Debug)]
+#[allow(
+    clippy::large_enum_variant,
+    reason = "nearly every action is a frame, and a box would allocate for each"
+)]
 pub enum Action {
     /// Open a link to the control node at this address.
     Dial(String),
