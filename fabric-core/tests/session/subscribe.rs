@@ -99,17 +99,28 @@ fn unsubscribe_tells_what_existed_and_keeps_it_until_the_commit() {
 }
 
 #[test]
+fn changes_take_effect_in_their_order_whatever_the_order_of_the_responses() {
+    let mut terminal = Terminal::live(V5);
+    let subscribed = terminal.send(subscribe(1, &[("a", QOS1)]));
+    let unsubscribed = terminal.send(unsubscribe(2, &["a"]));
+    assert_eq!(terminal.changed(&unsubscribed), []);
+    let out = terminal.changed(&subscribed);
+    assert!(matches!(out.last(), Some(Action::Send(Packet::UnsubAck(_)))), "{out:?}");
+    assert_eq!(terminal.session.subscriptions().count(), 0);
+}
+
+#[test]
 fn too_many_requests_at_a_time_stop_reading_and_the_keep_alive_with_it() {
     let mut terminal = Terminal::live(V311);
-    let mut last = Vec::new();
-    let mut packet_id = 0;
+    let first = terminal.send(subscribe(1, &[("a/1", QOS1)]));
+    let mut packet_id = 1;
     while terminal.session.may_read() {
         packet_id += 1;
-        last = terminal.send(subscribe(packet_id, &[(&format!("a/{packet_id}"), QOS1)]));
+        terminal.send(subscribe(packet_id, &[(&format!("a/{packet_id}"), QOS1)]));
     }
     assert_eq!(terminal.session.deadline(), None, "we do not read: silence is not the terminal's");
     terminal.now = EdgeMs(500_000);
-    let request = request(&last);
+    let request = request(&first);
     terminal.answer(|session, at, out| session.handle_changed(at, request, Ok(changed()), out));
     assert!(terminal.session.may_read());
     assert_eq!(terminal.session.deadline(), Some(EdgeMs(590_000)));

@@ -2,6 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use cluster_proto::link::RefuseReason;
+
+use super::Changed;
 use crate::mqtt::{
     action::RequestNo,
     held::{Held, SEARCHED_MAX},
@@ -18,6 +21,8 @@ pub(super) struct Pending {
     pub(super) request: RequestNo,
     pub(super) answer: Codes,
     pub(super) change: Change,
+    /// The leader's response, while that of an earlier packet is missing.
+    pub(super) result: Option<Result<Changed, RefuseReason>>,
 }
 
 /// What the leader is asked for, with the place of each filter in the answer.

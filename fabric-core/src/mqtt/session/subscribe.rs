@@ -72,7 +72,7 @@ impl<M: MessageHandle> Live<M> {
         if self.sequence.is_supported {
             adding.announce(out);
         }
-        self.pending.push(Pending { request, answer, change: Change::Subscribe(adding) });
+        self.pending.push(Pending { request, answer, change: Change::Subscribe(adding), result: None });
         out.push(Action::Subscribe { request, subscriptions });
         Ok(())
     }
@@ -189,11 +189,12 @@ impl<M: MessageHandle> Live<M> {
         }
         let request = self.requests.next();
         let filters = replicated.iter().map(|(_, filter)| filter.to_string()).collect();
-        self.pending.push(Pending { request, answer, change: Change::Unsubscribe(replicated) });
+        self.pending.push(Pending { request, answer, change: Change::Unsubscribe(replicated), result: None });
         out.push(Action::Unsubscribe { request, filters });
         Ok(())
     }
 
+    /// Changes take effect in the order of their packets, as in the log. After a lost link the responses may not.
     pub(super) fn handle_changed(
         &mut self,
         cx: &Context,
@@ -202,13 +203,26 @@ impl<M: MessageHandle> Live<M> {
         result: Result<Changed, RefuseReason>,
         out: &mut Vec<Action<M>>,
     ) -> Result<(), CloseCause> {
-        let Some(place) = self.pending.iter().position(|pending| pending.request == request) else {
-            return Ok(());
-        };
+        if let Some(pending) = self.pending.iter_mut().find(|pending| pending.request == request) {
+            pending.result = Some(result);
+        }
+        while let Some(result) = self.pending.first_mut().and_then(|first| first.result.take()) {
+            self.finish_first_change(cx, at, result, out)?;
+        }
+        Ok(())
+    }
+
+    fn finish_first_change(
+        &mut self,
+        cx: &Context,
+        at: Moment,
+        result: Result<Changed, RefuseReason>,
+        out: &mut Vec<Action<M>>,
+    ) -> Result<(), CloseCause> {
         if !self.may_read(cx) {
             self.keep_alive.heard(at.ms);
         }
-        let mut pending = self.pending.remove(place);
+        let mut pending = self.pending.remove(0);
         if self.pending.is_empty() {
             self.pending = Vec::new();
         }
