@@ -102,7 +102,8 @@ fn a_payload_that_is_gone_ends_its_exchange() {
             (outbound(2, 2, OutboundStage::Sent), missing(2)),
         ],
     );
-    assert_eq!(terminal.payload(1, None), [Action::Send(Packet::PubRel(ack(1)))]);
+    let received = step(&terminal.payload(1, None));
+    assert_eq!(terminal.recorded(received), [Action::Send(Packet::PubRel(ack(1)))]);
     assert_eq!(terminal.payload(2, None), []);
     assert_eq!(steps(&terminal.pubcomp(1)), [(1, Step::Complete, None)]);
     assert_eq!(closed(&terminal.lose()).unacknowledged, Some(Vec::new()));
@@ -119,7 +120,8 @@ fn what_was_recalled_meanwhile_is_not_sent_again() {
         ],
     );
     let out = terminal.withdraw(1);
-    assert_eq!((sent(&out), receipts(&out)), (vec![&Packet::PubRel(ack(1))], vec![(1, Outcome::Sent, None)]));
+    assert_eq!((sent(&out), receipts(&out)), (vec![], vec![(1, Outcome::Sent, None)]));
+    assert_eq!(terminal.recorded(step(&out)), [Action::Send(Packet::PubRel(ack(1)))]);
     assert_eq!(terminal.withdraw(2), [receipt(2, Outcome::Sent)]);
 }
 

@@ -186,7 +186,8 @@ fn a_retained_message_that_was_replaced_meanwhile_is_not_sent_again() {
     let missing = Queued { message: None, ..queued(id, message(QOS2)) };
     let outbound = vec![in_flight(3, OutboundStage::Begun)];
     terminal.resume(Bound { outbound, ..bound() }, vec![missing]);
-    let out = terminal.payload(id, None);
+    let received = step(&terminal.payload(id, None));
+    let out = terminal.recorded(received);
     assert!(matches!(sent(&out)[..], [Packet::PubRel(Ack { packet_id: 3, .. })]), "{out:?}");
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use cluster_proto::{
-    LeaderMs, PushId,
+    DropReason, LeaderMs, PushId, State,
     link::{ExchangeStep, Inbound, Origin, Outbound, OutboundStage, Step, Unacknowledged},
 };
 use raft_store::{Applied, Refusal, tables::Withdrawn};
@@ -68,14 +68,15 @@ impl Model {
     pub(crate) fn outbound(&self, session: &Session) -> Vec<Outbound> {
         let mut rows: Vec<_> = session.outbound.iter().collect();
         rows.sort_by_key(|(_, (.., order))| *order);
-        let is_recalled = |push: &PushId| {
-            self.pushes
-                .kept
-                .get(&self.whole(*push))
-                .is_some_and(|push| push.withdrawn == Some(Withdrawn::Cancelled))
+        let is_over = |(push, target, ..): &Delivery| {
+            self.pushes.kept.get(&self.whole(*push)).is_some_and(|push| match push.states.get(target) {
+                _ if push.withdrawn == Some(Withdrawn::Cancelled) => true,
+                Some(State::Dropped(reason)) => *reason != DropReason::SessionGone,
+                state => matches!(state, Some(State::Expired | State::Cancelled | State::Collapsed)),
+            })
         };
         let now = |row: &Delivery| match row.2 {
-            OutboundStage::Begun if is_recalled(&row.0) => OutboundStage::Received,
+            OutboundStage::Begun if is_over(row) => OutboundStage::Received,
             stage => stage,
         };
         let of = |stage: OutboundStage| {

@@ -133,13 +133,11 @@ impl<M: MessageHandle> Live<M> {
     }
 
     /// The payload of a delivery that an earlier connection began is gone, or nobody wants it any more: the exchange is
-    /// ended without it.
+    /// ended without it, as if PUBREC had come. After PUBREL the terminal would take a repeated PUBLISH for a new message,
+    /// so that is recorded first.
     pub(super) fn end_exchange(&mut self, packet_id: u16, out: &mut Vec<Action<M>>) {
-        match self.deliveries.window.get_mut(packet_id) {
-            Some(entry) if entry.qos == Qos::ExactlyOnce && entry.resumed => {
-                entry.phase = Phase::PubRelSent;
-                out.push(pubrel(packet_id));
-            }
+        match self.deliveries.window.get(packet_id) {
+            Some(entry) if entry.qos == Qos::ExactlyOnce && entry.resumed => self.receive(packet_id, out),
             _ => self.give_up(packet_id, out),
         }
     }

@@ -3,7 +3,7 @@
 //! A CONNECT may be proposed twice around a leader change, so opening a session must be idempotent.
 
 use cluster_proto::{
-    TerminalNo,
+    Level, TerminalNo,
     command::{Holder, OpenSession},
     link::{Unacknowledged, WillFate},
     login::OwnRules,
@@ -73,7 +73,13 @@ fn go_on(
     if let Some(unacknowledged) = open.unacknowledged.as_deref().filter(|_| row.present) {
         exchanges::hand_on(txn, no, unacknowledged, is_own)?;
     }
-    answers::opened(txn, no, &row)
+    let opened = answers::opened(txn, no, &row)?;
+    if let Applied::Session { outbound, .. } = &opened
+        && txn.level() >= Level::V0_3
+    {
+        exchanges::end_recalled(txn, no, outbound)?;
+    }
+    Ok(opened)
 }
 
 pub(crate) fn detach(

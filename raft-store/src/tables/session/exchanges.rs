@@ -17,7 +17,7 @@
 //! session is newer than any step that can still arrive.
 
 use cluster_proto::{
-    LeaderMs, PushId, State, TerminalNo,
+    DropReason, LeaderMs, PushId, State, TerminalNo,
     link::{ExchangeStep, Inbound, Origin, Outbound, OutboundStage, Step, Unacknowledged},
     rows::{InboundRow, OutboundRow, Withdrawn},
 };
@@ -101,10 +101,31 @@ pub(crate) fn end_taken(
     no: TerminalNo,
     taken: &[(PushId, bool)],
 ) -> Result<(), StoreError> {
-    for Outbound { packet_id, push, target, stage, .. } in outbound(txn, no)? {
-        let is_taken = |sets: PushSets| taken.iter().any(|(push, _)| *push == sets.id);
-        if stage == OutboundStage::Begun && target == no && PushSets::open(txn, push)?.is_some_and(is_taken) {
+    for (packet_id, OutboundRow { push, target, stage, .. }) in rows(txn, no)? {
+        if stage == OutboundStage::Begun
+            && target == no
+            && !push.is_retained()
+            && let Some(sets) = PushSets::open(txn, push)?
+            && taken.iter().any(|(push, _)| *push == sets.id)
+            && !is_recalled(txn, &sets, target)?
+        {
             put(txn, no, packet_id, push, target, OutboundStage::Received)?;
+        }
+    }
+    Ok(())
+}
+
+/// Records the end of the exchanges that a session resumes with PUBREL because their push was recalled. What [`is_recalled`]
+/// returns may change, and a PUBLISH after PUBREL would be a new message.
+pub(super) fn end_recalled(
+    txn: &mut Txn<'_>,
+    no: TerminalNo,
+    resumed: &[Outbound],
+) -> Result<(), StoreError> {
+    for &Outbound { packet_id, push, target, stage, .. } in resumed {
+        if stage == OutboundStage::Received && row(txn, no, packet_id)?.is_some_and(|row| row.stage != stage)
+        {
+            put(txn, no, packet_id, push, target, stage)?;
         }
     }
     Ok(())
@@ -140,8 +161,8 @@ fn delete(txn: &mut Txn<'_>, no: TerminalNo, packet_id: u16, row: &OutboundRow) 
     }
 }
 
-/// Outbound deliveries a session goes on with, as [`crate::Applied::Session`] orders them.
-pub(super) fn outbound(tables: &impl Read, no: TerminalNo) -> Result<Vec<Outbound>, StoreError> {
+/// Returns the outbound rows of a session by packet id, in the order in which they were written.
+fn rows(tables: &impl Read, no: TerminalNo) -> Result<Vec<(u16, OutboundRow)>, StoreError> {
     let mut rows = Vec::new();
     tables.scan_prefix(&keys::outbounds(no), &mut |key, bytes| {
         let packet_id = packet_id_of(key)?;
@@ -149,10 +170,15 @@ pub(super) fn outbound(tables: &impl Read, no: TerminalNo) -> Result<Vec<Outboun
         Ok(true)
     })?;
     rows.sort_unstable_by_key(|(_, row)| row.order);
+    Ok(rows)
+}
+
+/// Outbound deliveries a session goes on with, as [`crate::Applied::Session`] orders them.
+pub(super) fn outbound(tables: &impl Read, no: TerminalNo) -> Result<Vec<Outbound>, StoreError> {
     let mut received = Vec::new();
     let mut sent = Vec::new();
     let mut begun = Vec::new();
-    for (packet_id, row) in rows {
+    for (packet_id, row) in rows(tables, no)? {
         if row.push.is_retained() {
             let OutboundRow { push, target, stage, .. } = row;
             let kept = retained::by_id(tables, push)?;
@@ -171,7 +197,9 @@ pub(super) fn outbound(tables: &impl Read, no: TerminalNo) -> Result<Vec<Outboun
         let OutboundRow { push: id, target, stage, .. } = row;
         // Recalled: its exchange ends without it, as if PUBREC had come.
         let recalled = match &push {
-            Some(push) if stage == OutboundStage::Begun => is_recalled(tables, push, target)?,
+            Some(push) if stage == OutboundStage::Begun => {
+                is_recalled(tables, push, target)? || is_settled_unsent(tables, push, target)?
+            }
             _ => false,
         };
         let stage = if recalled { OutboundStage::Received } else { stage };
@@ -199,6 +227,16 @@ fn is_recalled(tables: &impl Read, push: &PushSets, target: TerminalNo) -> Resul
     Ok(match push.row.withdrawn {
         Some(withdrawn) => withdrawn == Withdrawn::Cancelled,
         None => push.row.replaced_by.is_none() && push.state_of(tables, target)? == Some(State::Sent),
+    })
+}
+
+/// Whether the status says that the target never gets the push. A closed connection's Begin may be committed after that.
+/// A share that has lost its last member does not count: the exchange is completed ([MQTT-4.8.2-4]).
+fn is_settled_unsent(tables: &impl Read, push: &PushSets, target: TerminalNo) -> Result<bool, StoreError> {
+    Ok(match push.state_of(tables, target)? {
+        Some(State::Dropped(DropReason::SessionGone) | State::Pending | State::Sent | State::Delivered)
+        | None => false,
+        Some(State::Expired | State::Cancelled | State::Collapsed | State::Dropped(_)) => true,
     })
 }
 
