@@ -4,6 +4,7 @@
 //! ```text
 //!  Bind ─► take over the old binding (Unbind ─► Unbound, bounded)
 //!       ─► receipts of both edges applied (so that nothing acknowledged is owed again)
+//!       ─► a DISCONNECT that discards a will applied
 //!       ─► OpenSession committed, where the session changes
 //!       ─► Bound (new epoch)
 //! ```
@@ -27,14 +28,17 @@ use super::{
     bind_queue::{Asked, BindQueue, Job, Key, Stage},
     context::Context,
     denial,
+    dispatch::Dispatch,
     event::{Answer, LinkId},
     output::{Output, Waiting},
     owners,
     postponed::Postponed,
-    precedence::{Precedence, Slot},
+    precedence::Slot,
     quotas::AppQuotas,
+    resumed_order,
     roster::Roster,
     shares::Shares,
+    withheld::Withheld,
 };
 
 /// Takes a Bind through its steps; between them it waits in the queue.
@@ -46,7 +50,8 @@ pub(super) struct Binder<'a> {
     pub(super) handed: &'a mut Handed,
     pub(super) shares: &'a mut Shares,
     pub(super) quotas: &'a AppQuotas,
-    pub(super) precedence: &'a Precedence,
+    pub(super) dispatch: &'a mut Dispatch,
+    pub(super) withheld: &'a Withheld,
 }
 
 impl Binder<'_> {
@@ -146,10 +151,20 @@ impl Binder<'_> {
     pub(super) fn committed(&mut self, key: &Key, result: Answer) {
         match result {
             Ok(Applied::Session {
-                no, session, present, expiry_s, subscriptions, outbound, inbound, ..
+                no,
+                session,
+                present,
+                expiry_s,
+                subscriptions,
+                mut outbound,
+                inbound,
+                ..
             }) => {
-                let opened = Opened { session, present, expiry_s, subscriptions, outbound, inbound };
                 let numbered = no.or_else(|| self.cx.tables.terminal_no(key.0, &key.1));
+                if let Some(no) = numbered {
+                    resumed_order::restore(self.cx, self.withheld, no, &mut outbound);
+                }
+                let opened = Opened { session, present, expiry_s, subscriptions, outbound, inbound };
                 self.finish(key, numbered, opened);
             }
             Ok(Applied::Refused(Refusal::Stale)) => self.refuse(key, RefuseReason::Stale),
@@ -188,7 +203,7 @@ impl Binder<'_> {
         let follows = old.is_some()
             || job.taken_over.is_some()
             || matches!(job.stage, Stage::Opening(_))
-            || self.precedence.has_push_of(Slot::of_publisher(key.0, &key.1));
+            || self.dispatch.precedence.has_push_of(Slot::of_publisher(key.0, &key.1));
         let resumed = numbered.filter(|_| opened.present);
         let leftovers = (follows && edge.speaks(Level::V0_3))
             .then(|| resumed.map(|no| leftovers(&self.cx.tables, no, &opened.outbound)).unwrap_or_default());
@@ -243,6 +258,7 @@ impl Binder<'_> {
         });
         self.roster.bind(who, Binding { app, edge: job.asked.edge, epoch, live: false });
         if let Some(no) = no {
+            self.dispatch.bound(no, self.cx.tables.applied().last_push);
             self.shares.refresh_member(self.cx, self.roster, self.handed, no);
         }
         Bound {

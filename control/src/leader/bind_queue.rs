@@ -105,6 +105,9 @@ pub(super) struct BindQueue {
     going_on: VecDeque<Key>,
     /// Of the edges that were greeted and have not ended.
     receipts: BTreeMap<NodeId, Progress>,
+    /// The number of proposals under way that discard a will, by terminal. Its Bind waits for them: if one failed and
+    /// the Bind did not, the will would be published.
+    discarding: BTreeMap<Key, u32>,
     epoch_counter: u64,
 }
 
@@ -130,7 +133,9 @@ impl BindQueue {
                 self.taking_over.insert(old.epoch, key.clone());
                 Stage::TakingOver { from: old.edge, epoch: old.epoch }
             }
-            None if self.receipts.get(&edge).is_some_and(|receipts| receipts.applied >= seq) => {
+            None if self.receipts.get(&edge).is_some_and(|receipts| receipts.applied >= seq)
+                && !self.discarding.contains_key(key) =>
+            {
                 Stage::Admitted
             }
             None => Stage::AwaitingReceipts(vec![(edge, seq)]),
@@ -170,7 +175,7 @@ impl BindQueue {
         Some(key)
     }
 
-    /// Returns whether the wait of a Bind is over. If it lacks receipts, it gets another turn when they are applied.
+    /// Returns whether the wait of a Bind is over. If not, it gets another turn when what it lacks is applied.
     pub(super) fn advance(&mut self, key: &Key) -> bool {
         let Some(Job { stage: Stage::AwaitingReceipts(waits), .. }) = self.jobs.get(key) else {
             return false;
@@ -181,7 +186,19 @@ impl BindQueue {
                 return false;
             }
         }
-        true
+        !self.discarding.contains_key(key)
+    }
+
+    pub(super) fn begin_discard(&mut self, key: Key) {
+        *self.discarding.entry(key).or_default() += 1;
+    }
+
+    pub(super) fn end_discard(&mut self, key: Key) {
+        if let Some(proposals @ 2..) = self.discarding.get_mut(&key) {
+            *proposals -= 1;
+        } else if self.discarding.remove(&key).is_some() && self.jobs.contains_key(&key) {
+            self.going_on.push_back(key);
+        }
     }
 
     /// See [`Stage::Opening`].

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use cluster_proto::{
-    LeaderMs, Level, Message, NodeId, PushId, Qos, TerminalSet,
+    LeaderMs, Level, Message, NodeId, PushId, Qos, TerminalNo, TerminalSet,
     limits::{INLINE_PAYLOAD_LEN_MAX, SMALL_AUDIENCE_MAX},
     link::{Deliver, Published, PushDelivery, SessionReply, Timing},
 };
@@ -39,6 +39,9 @@ pub(super) struct Dispatch {
     hinted: PushId,
     /// Hints up to this push may name terminals from which it was taken back since.
     outdated: PushId,
+    /// Terminals that were bound while the hints up to this push were on their way. Their old session may have ended
+    /// since those hints were made.
+    bound_early: Option<(PushId, TerminalSet)>,
     /// What is sent when dispatch has passed a push, and before the next; by that push. Bounded by what edges may have
     /// under way in their lanes and as requests.
     following: VecDeque<(PushId, Following)>,
@@ -63,9 +66,26 @@ impl Dispatch {
             waits: false,
             hinted: last,
             outdated: last,
+            bound_early: None,
             following: VecDeque::new(),
             precedence: Precedence::after(last),
         }
+    }
+
+    /// Notes that a terminal is bound when the tables have the pushes up to `last_push`.
+    pub(super) fn bound(&mut self, no: TerminalNo, last_push: PushId) {
+        if last_push > self.last {
+            let (upto, nos) = self.bound_early.get_or_insert_default();
+            *upto = last_push;
+            nos.insert(no);
+        }
+    }
+
+    /// Returns whether a hint may name a terminal for which the push is not pending any more.
+    fn is_outdated(&mut self, push: &AcceptedPush) -> bool {
+        self.bound_early.take_if(|(upto, _)| *upto < push.head.id());
+        (push.head.id() <= self.outdated && !push.pending.is_empty())
+            || self.bound_early.as_ref().is_some_and(|(_, nos)| nos.intersection_len(&push.pending) > 0)
     }
 
     /// Sends a frame right behind `push`: see [`Dispatcher::send_due`].
@@ -141,7 +161,7 @@ impl Dispatcher<'_> {
         if push.head.id() <= self.state.last {
             return; // a rescan was faster
         }
-        if push.head.id() <= self.state.outdated && !push.pending.is_empty() {
+        if self.state.is_outdated(push) {
             return self.catch_up();
         }
         self.dispatch(push);
@@ -244,7 +264,7 @@ impl Dispatcher<'_> {
         self.cx.timings.handed(self.cx.now.wall_ms, dispatching, handed);
         self.flight.shares.dispatch(self.cx, self.flight.roster, self.flight.handed, push, kept_by);
         if push.message.qos == Qos::AtMostOnce {
-            self.flight.settle_offline(self.cx, push.head.id(), &push.pending);
+            self.flight.settle_offline(self.cx, self.withheld, push.head.id(), &push.pending);
         }
         if push.collapses {
             collapse::begin(self.cx, &self.flight, self.withheld, push.of);

@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 
 use cluster_proto::{
-    AppId, DropReason, NodeId, Outcome, PushId, TerminalId, TerminalNo, TerminalSet,
+    AppId, NodeId, Outcome, PushId, TerminalId, TerminalNo, TerminalSet,
     link::{Deliver, Receipt},
 };
 use fabric_core::link::{Handed, Who};
@@ -16,9 +16,11 @@ use raft_store::Tables;
 
 use super::{
     context::{Context, Term},
+    drops,
     output::Waiting,
     roster::Roster,
     shares::Shares,
+    withheld::Withheld,
 };
 use crate::Holding;
 
@@ -128,13 +130,17 @@ impl<'a> InFlightPushes<'a> {
     }
 
     /// A QoS 0 push is for those online; the others are settled at once.
-    pub(super) fn settle_offline(&self, cx: &mut Context, push: PushId, pending: &TerminalSet) {
+    pub(super) fn settle_offline(
+        &self,
+        cx: &mut Context,
+        withheld: &mut Withheld,
+        push: PushId,
+        pending: &TerminalSet,
+    ) {
         let offline: TerminalSet = pending.iter().filter(|no| !self.is_online(&cx.tables, *no)).collect();
-        if offline.is_empty() {
-            return;
+        if !offline.is_empty() {
+            drops::propose(cx, withheld, vec![Receipt { push, outcome: drops::OFFLINE, terminals: offline }]);
         }
-        let outcome = Outcome::Dropped(DropReason::Offline);
-        cx.out.settle(vec![Receipt { push, outcome, terminals: offline }], Waiting::Offline(push));
     }
 
     /// Whether a QoS 0 push may still reach it: a terminal that is bound, or a share with a member that is.

@@ -17,6 +17,7 @@ use raft_store::{Applied, Command, CommandBody, Refusal, Tables};
 use super::{
     context::Context,
     dispatch::Dispatch,
+    drops,
     edges::Edges,
     event::{Action, Answer, LinkId, Now},
     events::Chosen,
@@ -26,6 +27,7 @@ use super::{
     quotas::AppQuotas,
     relay::Relay,
     roster::Roster,
+    withheld::Withheld,
 };
 
 /// The session in which a change of subscriptions is committed.
@@ -325,8 +327,15 @@ pub(super) fn published(
     cx.out.push(Action::Published(link, Published { seq, result }));
 }
 
-pub(super) fn receipts(cx: &mut Context, edges: &Edges, link: LinkId, receipts: Receipts) {
-    let Some(origin) = origin(edges, link, Lane::Receipts, receipts.seq) else { return };
+pub(super) fn receipts(
+    cx: &mut Context,
+    roster: &Roster,
+    withheld: &mut Withheld,
+    link: LinkId,
+    mut receipts: Receipts,
+) {
+    let Some(origin) = origin(&roster.edges, link, Lane::Receipts, receipts.seq) else { return };
+    drops::screen(roster, withheld, origin.edge, &mut receipts.items);
     cx.timings.heard(cx.now.wall_ms, &receipts.items);
     let items = receipts.items.clone();
     let steps = receipts.steps.clone();

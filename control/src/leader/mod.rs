@@ -30,6 +30,7 @@ mod context;
 mod denial;
 mod dispatch;
 mod drains;
+mod drops;
 mod due;
 mod duplicate_edge;
 mod edges;
@@ -51,6 +52,7 @@ mod quotas;
 mod recall;
 mod relay;
 mod resume;
+mod resumed_order;
 mod roster;
 mod seen;
 mod settle;
@@ -66,10 +68,12 @@ mod withheld;
 
 use cluster_proto::{
     Incarnation, Level, NodeId, PushId,
-    link::{EdgeControl, Publish, SessionReply, SessionReplyBody, SessionRequest, SessionRequestBody},
+    link::{
+        EdgeControl, Publish, Receipt, SessionReply, SessionReplyBody, SessionRequest, SessionRequestBody,
+    },
 };
 use fabric_core::link::{Binding, Handed, Who};
-use raft_store::Tables;
+use raft_store::{Applied, Tables};
 
 pub use self::event::{Action, Answer, Caller, Event, LinkId, Now, Question, TICK_MS, Token};
 pub use self::{backlog::ACCESS_UPKEEP_EVERY, context::Settings, edges::LEASE};
@@ -171,7 +175,9 @@ impl Leader {
             Event::Control(link, frame) => self.control(link, frame),
             Event::Session(link, request) => self.session(link, request),
             Event::Publish(link, publish) => self.publish(link, publish),
-            Event::Receipts(link, receipts) => lanes::receipts(cx, edges, link, receipts),
+            Event::Receipts(link, receipts) => {
+                lanes::receipts(cx, &self.roster, &mut self.withheld, link, receipts)
+            }
             Event::Transient(link, transient, order) => {
                 self.relay.relay(cx, &self.roster, &mut self.shares, link, (transient, order));
             }
@@ -365,7 +371,14 @@ impl Leader {
             Waiting::EdgeEnded(node, life) if result.is_ok() => self.edge_ended(node, life),
             Waiting::Bind(app, terminal) => self.binder().committed(&(app, terminal), result),
             Waiting::Registered(admission) => admission::committed(cx, &admission, &result),
-            Waiting::Detached(link, request) => self.unbinder().detached(link, request, &result),
+            Waiting::Detached { link, request, discards } => {
+                discards.into_iter().for_each(|key| self.binds.end_discard(key));
+                match result {
+                    Ok(_) => cx.out.reply(link, request, SessionReplyBody::Unbound),
+                    // The connection still holds its session: the edge resumes, and repeats its requests in order.
+                    Err(_) => self.close(link),
+                }
+            }
             Waiting::Changed(change) => self.subscriptions_changed(&change, result),
             Waiting::Published(publishing) => {
                 if let Some(node) = self.roster.edges.node_of(publishing.link) {
@@ -377,6 +390,9 @@ impl Leader {
                 let flight = &mut InFlightPushes::new(&self.roster, &mut self.handed, &mut self.shares);
                 if let Some(node) = lanes::receipts_committed(cx, flight, link, &receipts, &result) {
                     self.binds.receipts_applied(node, receipts.seq);
+                }
+                for drop in receipts.items.into_iter().filter(|item| item.outcome == drops::OFFLINE) {
+                    self.dropped(drop, matches!(result, Ok(Applied::Done | Applied::Duplicate)));
                 }
             }
             Waiting::Expired(pushes) => self.expired(&pushes, &result),
@@ -390,7 +406,7 @@ impl Leader {
                 self.recaller().logged_out(out, result).into_iter().for_each(|push| self.decided(push));
             }
             Waiting::Collapsed(by) => self.collapsed(by, &result),
-            Waiting::Offline(push) if result.is_err() => self.settling.settle_offline_again(push),
+            Waiting::Dropped(drops) => drops.into_iter().for_each(|drop| self.dropped(drop, result.is_ok())),
             Waiting::Seen(day, terminals) => match self.roster.seen.recorded(day, terminals, &result) {
                 true => self.periodic_tasks.go_on(PeriodicTask::RecordSeen),
                 false => self.periodic_tasks.rest(cx.now, PeriodicTask::RecordSeen),
@@ -398,7 +414,7 @@ impl Leader {
             Waiting::Connections => self.unrecorded.answered(cx, &result),
             Waiting::PeriodicTask(task) => self.step_answered(task, &result),
             Waiting::Page(task) => self.page_answered(task, &result),
-            Waiting::EdgeEnded(..) | Waiting::Offline(_) | Waiting::Nothing => {}
+            Waiting::EdgeEnded(..) | Waiting::Nothing => {}
         }
     }
 
@@ -463,8 +479,7 @@ impl Leader {
         let now = self.cx.now;
         for (edge, link) in self.roster.edges.silent(now) {
             tracing::info!(%edge, "the edge stopped sending heartbeats; closing its link");
-            self.cx.out.close(link);
-            self.link_closed(link);
+            self.close(link);
         }
         self.follow_pause();
         let Self { cx, roster, .. } = self;
@@ -512,6 +527,12 @@ impl Leader {
         self.relay.edge_welcomed(node);
         self.binds.edge_welcomed(node, receipts);
         self.cluster.edge_welcomed(&mut self.cx, &self.roster.edges, &mut self.quotas, node);
+    }
+
+    /// Closes a link, and takes nothing more from it.
+    fn close(&mut self, link: LinkId) {
+        self.cx.out.close(link);
+        self.link_closed(link);
     }
 
     fn link_closed(&mut self, link: LinkId) {
@@ -583,6 +604,9 @@ impl Leader {
     }
 
     fn serve_shares(&mut self) {
+        if let Some(drops) = self.shares.take_drops() {
+            drops::propose(&mut self.cx, &mut self.withheld, drops);
+        }
         if self.cx.is_delivery_paused {
             return;
         }
@@ -615,6 +639,18 @@ impl Leader {
     /// It is decided whether `push` is taken back: whoever stopped at it goes on.
     fn decided(&mut self, push: PushId) {
         self.dispatcher().decided(push);
+        self.continue_pulls(push);
+    }
+
+    fn dropped(&mut self, drop: Receipt, is_committed: bool) {
+        if !is_committed {
+            return self.settling.retry(drop);
+        }
+        self.withheld.end_drop(&drop);
+        self.continue_pulls(drop.push);
+    }
+
+    fn continue_pulls(&mut self, push: PushId) {
         for pull in self.pulls.decided(push) {
             self.pull(pull);
         }
@@ -623,14 +659,13 @@ impl Leader {
     // ------------------------------------------------------------ handlers
 
     fn binder(&mut self) -> Binder<'_> {
-        let Self { cx, binds, postponed, roster, handed, shares, quotas, dispatch, .. } = self;
-        let precedence = &dispatch.precedence;
-        Binder { cx, queue: binds, postponed, roster, handed, shares, quotas, precedence }
+        let Self { cx, binds, postponed, roster, handed, shares, quotas, dispatch, withheld, .. } = self;
+        Binder { cx, queue: binds, postponed, roster, handed, shares, quotas, dispatch, withheld }
     }
 
     fn unbinder(&mut self) -> Unbinder<'_> {
-        let Self { cx, roster, shares, .. } = self;
-        Unbinder { cx, roster, shares }
+        let Self { cx, binds, roster, shares, .. } = self;
+        Unbinder { cx, binds, roster, shares }
     }
 
     fn dispatcher(&mut self) -> Dispatcher<'_> {

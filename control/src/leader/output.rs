@@ -22,13 +22,17 @@ pub(super) enum Waiting {
     EdgeEnded(NodeId, Incarnation),
     Bind(AppId, TerminalId),
     Registered(Admission),
-    Detached(LinkId, u64),
+    Detached {
+        link: LinkId,
+        request: u64,
+        /// The terminal, if this may discard its will.
+        discards: Option<(AppId, TerminalId)>,
+    },
     Changed(Change),
     Published(Publishing),
     Receipts(LinkId, Receipts),
     Expired(Vec<PushId>),
-    /// A QoS 0 push is settled for those who are not online.
-    Offline(PushId),
+    Dropped(Vec<Receipt>),
     Cancelled(PushId, oneshot::Sender<Answer>),
     /// A recall for which nobody waits.
     Recalled(PushId),

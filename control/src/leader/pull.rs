@@ -1,7 +1,7 @@
 //! Serves paged reads from the tables: the pending pushes of a terminal that is catching up, and the retained messages
 //! for a new subscription.
 //!
-//! A pull waits at a push whose recall or replacement is being committed.
+//! A pull waits at a push that is [withheld](super::withheld).
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -65,8 +65,8 @@ impl Pulls {
         };
         // Passed over, a push could not come later on this connection: where it is not certain yet that it is taken back,
         // the page ends before it, and the next begins when that is decided.
-        let undecided = rows.iter().enumerate().find(|(_, row)| offer.withheld.is_from(row.of, no));
-        let undecided = undecided.map(|(at, row)| (at, row.of));
+        let undecided =
+            rows.iter().enumerate().find_map(|(at, row)| Some((at, offer.withheld.awaited_by(row, no)?)));
         if let Some((0, push)) = undecided {
             self.waiting.insert((push, no), pull);
             return None;

@@ -146,7 +146,7 @@ impl Restoring {
         let has = |row: &&OwedRow| self.in_flight.get(&row.head.id()).is_some_and(|set| set.contains(no));
         let lacks: Vec<_> = rows.iter().filter(|row| !has(row)).map(|row| row.head.id()).collect();
         let more = lacks.iter().filter(|push| !self.missing.contains_key(push)).count();
-        let is_decided = !rows.iter().any(|row| offer.withheld.is_from(row.of, no));
+        let is_decided = rows.iter().all(|row| offer.withheld.awaited_by(row, no).is_none());
         if rows.len() >= OWED_PER_PULL_MAX || !is_decided || self.missing.len() + more > SENT_AGAIN_MAX {
             self.behind.insert(no);
             return false;

@@ -4,11 +4,15 @@
 //! A new leader reads all stored pushes once, in steps, to find unsettled QoS 0 pushes. The leader may consider a push in
 //! flight until about a second after it is settled for everyone.
 
-use cluster_proto::{PushId, State};
+use std::collections::VecDeque;
+
+use cluster_proto::{PushId, State, link::Receipt};
 use fabric_core::link::Handed;
 use raft_store::{Tables, tables::Counts};
 
-use super::{collapse, context::Context, in_flight::InFlightPushes, periodic_tasks::Round};
+use super::{
+    collapse, context::Context, drops, in_flight::InFlightPushes, periodic_tasks::Round, withheld::Withheld,
+};
 
 /// Where each search goes on. A search reads one page of `limit` pushes, and returns whether the next should follow at once.
 #[derive(Debug, Default)]
@@ -19,6 +23,8 @@ pub(super) struct Settling {
     /// QoS 0 pushes after this one, up to the next, may not have been settled for those who are not online.
     offline_from: PushId,
     offline_upto: PushId,
+    /// Drops that are to be proposed again.
+    failed_drops: VecDeque<Receipt>,
 }
 
 impl Settling {
@@ -75,31 +81,36 @@ impl Settling {
         handed.len() < before && self.handed.has_more()
     }
 
-    /// QoS 0 pushes that an earlier leader accepted, or whose settling failed: for those who are not online, once it is
-    /// known who is.
+    /// Retries the drops that failed. Drops the QoS 0 pushes of earlier leaders for the terminals that are offline, once
+    /// it is known who is.
     pub(super) fn settle_offline(
         &mut self,
         cx: &mut Context,
         flight: &InFlightPushes<'_>,
+        withheld: &mut Withheld,
         limit: usize,
     ) -> bool {
-        let Some(from) = self.offline_position().filter(|_| flight.is_known()) else { return false };
-        let (pushes, next) = cx.tables.pending_qos0(from, self.offline_upto, limit);
-        self.offline_from = next;
-        for push in pushes {
-            let Some(pending) = cx.tables.targets(push, State::Pending) else { continue };
-            flight.settle_offline(cx, push, &pending);
+        for drop in self.failed_drops.drain(..limit.min(self.failed_drops.len())) {
+            drops::propose(cx, withheld, vec![drop]);
         }
-        self.offline_position().is_some()
+        if self.offline_from < self.offline_upto && flight.is_known() {
+            let (pushes, next) = cx.tables.pending_qos0(self.offline_from, self.offline_upto, limit);
+            self.offline_from = next;
+            for push in pushes {
+                let Some(pending) = cx.tables.targets(push, State::Pending) else { continue };
+                flight.settle_offline(cx, withheld, push, &pending);
+            }
+        }
+        self.offline_position().is_some() && flight.is_known()
     }
 
-    /// The push after which that search continues, unless it is finished.
+    /// The push after which that work continues, unless it is finished.
     pub(super) fn offline_position(&self) -> Option<PushId> {
-        (self.offline_from < self.offline_upto).then_some(self.offline_from)
+        let inherited = (self.offline_from < self.offline_upto).then_some(self.offline_from);
+        inherited.or_else(|| self.failed_drops.front().map(|drop| PushId(drop.push.0.saturating_sub(1))))
     }
 
-    pub(super) fn settle_offline_again(&mut self, push: PushId) {
-        self.offline_from = self.offline_from.min(PushId(push.0.saturating_sub(1)));
-        self.offline_upto = self.offline_upto.max(push);
+    pub(super) fn retry(&mut self, drop: Receipt) {
+        self.failed_drops.push_back(drop);
     }
 }

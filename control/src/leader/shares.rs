@@ -54,6 +54,8 @@ pub(super) struct Shares {
     /// Members whose connection ended, and who hold something.
     leaving: BTreeMap<TerminalNo, Leaving>,
     queues: ShareQueues,
+    /// See [`Self::take_drops`].
+    drops: Vec<Receipt>,
 }
 
 impl Shares {
@@ -109,7 +111,7 @@ impl Shares {
                 Want::Again(push) => {
                     let before = PushId(push.0.saturating_sub(1));
                     match cx.tables.owed(share, before, push, cx.now.wall_ms, 1).first() {
-                        Some(row) if !offer.withheld.is_from(row.of, share) => {
+                        Some(row) if offer.withheld.awaited_by(row, share).is_none() => {
                             self.give(cx, roster, handed, share, row)
                         }
                         _ => self.turns.drop_returned(share, push),
@@ -117,15 +119,19 @@ impl Shares {
                 }
                 Want::Page { after, max } => {
                     let rows = cx.tables.owed(share, after, offer.upto, cx.now.wall_ms, max);
-                    let is_last = rows.len() < max;
-                    let last = rows.last().map(|row| row.head.id());
+                    let (mut is_last, mut upto) = (rows.len() < max, after);
                     for row in rows {
-                        if !offer.withheld.is_from(row.of, share) {
+                        // A member whose edge turns out to have no link takes its room with it.
+                        if !self.turns.has_room(share) {
+                            is_last = false;
+                            break;
+                        }
+                        if offer.withheld.awaited_by(&row, share).is_none() {
                             self.give(cx, roster, handed, share, &row);
                         }
+                        upto = row.head.id();
                     }
-                    let upto = last.filter(|_| !is_last).unwrap_or(offer.upto);
-                    self.turns.has_read(share, upto, is_last);
+                    self.turns.has_read(share, if is_last { offer.upto } else { upto }, is_last);
                 }
             }
         }
@@ -425,7 +431,8 @@ impl Shares {
             for (push, share) in &written {
                 self.turns.settled(*share, *push);
             }
-            settle(cx, written, Outcome::Sent);
+            let items = receipts(cx, written, Outcome::Sent);
+            cx.out.settle(items, Waiting::Nothing);
         }
         self.turns.gone(no);
     }
@@ -451,7 +458,12 @@ impl Shares {
     /// [MQTT-4.8.2-5]: what it had begun goes to nobody else.
     fn member_session_ended(&mut self, cx: &mut Context, member: TerminalNo) {
         let begun = self.turns.session_ended(member);
-        settle(cx, begun, Outcome::Dropped(DropReason::SessionGone));
+        self.drops.extend(receipts(cx, begun, Outcome::Dropped(DropReason::SessionGone)));
+    }
+
+    /// Returns the drops that must be proposed before the shares are served again.
+    pub(super) fn take_drops(&mut self) -> Option<Vec<Receipt>> {
+        (!self.drops.is_empty()).then(|| std::mem::take(&mut self.drops))
     }
 
     // ------------------------------------------------------------ receipts
@@ -527,13 +539,11 @@ impl Shares {
 }
 
 /// `held`: as (push, share).
-fn settle(cx: &mut Context, held: Vec<(PushId, TerminalNo)>, outcome: Outcome) {
-    let items: Vec<_> = held
-        .into_iter()
+fn receipts(cx: &Context, held: Vec<(PushId, TerminalNo)>, outcome: Outcome) -> Vec<Receipt> {
+    held.into_iter()
         .filter(|(push, share)| cx.tables.is_pending(*push, *share))
         .map(|(push, share)| Receipt { push, outcome, terminals: TerminalSet::one(share) })
-        .collect();
-    cx.out.settle(items, Waiting::Nothing);
+        .collect()
 }
 
 fn count_dropped() {

@@ -3,17 +3,13 @@
 use cluster_proto::{
     AppId, TerminalId, TerminalNo,
     command::Holder,
-    link::{SessionReplyBody, Unbind, UnbindReason},
+    link::{SessionReplyBody, Unbind, UnbindReason, WillFate},
 };
 use fabric_core::link::{Binding, Who};
 use raft_store::{Command, CommandBody};
 
 use super::{
-    context::Context,
-    edges::Edge,
-    event::{Answer, LinkId},
-    output::Waiting,
-    roster::Roster,
+    bind_queue::BindQueue, context::Context, edges::Edge, event::LinkId, output::Waiting, roster::Roster,
     shares::Shares,
 };
 
@@ -23,6 +19,7 @@ const UNBOUND_PER_STEP: usize = 1_000;
 /// What the end of a connection changes.
 pub(super) struct Unbinder<'a> {
     pub(super) cx: &'a mut Context,
+    pub(super) binds: &'a mut BindQueue,
     pub(super) roster: &'a mut Roster,
     pub(super) shares: &'a mut Shares,
 }
@@ -41,20 +38,16 @@ impl Unbinder<'_> {
         {
             self.shares.member_disconnected(self.cx.now, no, edge, session_expiry_s > 0);
         }
-        if !is_under_way && no.and_then(|no| tables.session(no)).is_none() {
+        let session = no.and_then(|no| tables.session(no));
+        if !is_under_way && session.is_none() {
             return self.cx.out.reply(link, request, SessionReplyBody::Unbound);
         }
+        let may_have_will = is_under_way || session.is_some_and(|session| session.has_will);
+        let discards = (may_have_will && will == WillFate::Discard).then(|| (app, terminal.clone()));
+        discards.iter().for_each(|key| self.binds.begin_discard(key.clone()));
         let holder = Holder { app, terminal, edge, incarnation, bind_no };
         let body = CommandBody::DetachSession { holder, expiry_s: session_expiry_s, will, unacknowledged };
-        self.cx.out.propose(Command::own(body), Waiting::Detached(link, request));
-    }
-
-    pub(super) fn detached(&mut self, link: LinkId, request: u64, result: &Answer) {
-        match result {
-            Ok(_) => self.cx.out.reply(link, request, SessionReplyBody::Unbound),
-            // Its session still has it: the edge resumes, and asks again.
-            Err(_) => self.cx.out.close(link),
-        }
+        self.cx.out.propose(Command::own(body), Waiting::Detached { link, request, discards });
     }
 
     /// Terminals were deleted: whoever of them is connected goes.

@@ -88,7 +88,9 @@ impl Leader {
                 paged(collapse::begin_marked(cx, flight, &mut self.withheld, dispatched, page))
             }
             PeriodicTask::SettleLost => paged(self.settling.settle_lost(cx, flight, page)),
-            PeriodicTask::SettleOffline => paged(self.settling.settle_offline(cx, flight, page)),
+            PeriodicTask::SettleOffline => {
+                paged(self.settling.settle_offline(cx, flight, &mut self.withheld, page))
+            }
             PeriodicTask::ForgetHanded => {
                 paged(self.settling.forget_handed(&cx.tables, flight.handed, dispatched, page))
             }

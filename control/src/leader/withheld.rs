@@ -1,11 +1,13 @@
-//! Tracks the pushes that must not be sent while a recall, a collapse or a logout is being committed.
+//! Tracks the pushes that must not be sent while a command that settles them is being committed: a recall, a collapse, a
+//! logout or a [drop](super::drops).
 //!
-//! Such a command lists the terminals that have the push in flight. The list stays correct only if no other terminal gets
-//! the push between proposing the command and learning its outcome.
+//! Such a command depends on which terminals have the push in flight. It stays correct only if no other terminal gets the
+//! push between proposing the command and learning its outcome.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cluster_proto::{PushId, TerminalNo, TerminalSet};
+use cluster_proto::{PushId, TerminalNo, TerminalSet, link::Receipt};
+use raft_store::tables::OwedRow;
 
 /// Older pushes, and from whom a newer one takes each back.
 pub(super) type Replaced = Vec<(PushId, TerminalSet)>;
@@ -25,9 +27,19 @@ pub(super) struct Withheld {
     /// By the push that replaces.
     collapses: BTreeMap<PushId, Replaced>,
     log_outs: BTreeMap<TerminalNo, BTreeSet<PushId>>,
+    /// By the id under which the push was dispatched.
+    drops: BTreeMap<PushId, TerminalSet>,
 }
 
 impl Withheld {
+    /// Returns the push whose outcome must be known before `no` may be handed this row.
+    pub(super) fn awaited_by(&self, row: &OwedRow, no: TerminalNo) -> Option<PushId> {
+        if self.is_from(row.of, no) {
+            return Some(row.of);
+        }
+        Some(row.head.id()).filter(|push| self.drops.get(push).is_some_and(|nos| nos.contains(no)))
+    }
+
     /// Whether `push` is taken back from `no` by what is being committed.
     pub(super) fn is_from(&self, push: PushId, no: TerminalNo) -> bool {
         let of = |(old, nos): &(PushId, TerminalSet)| *old == push && nos.contains(no);
@@ -70,6 +82,20 @@ impl Withheld {
 
     pub(super) fn end_log_out(&mut self, no: TerminalNo) {
         self.log_outs.remove(&no);
+    }
+
+    pub(super) fn begin_drop(&mut self, drop: &Receipt) {
+        if !drop.terminals.is_empty() {
+            *self.drops.entry(drop.push).or_default() |= &drop.terminals;
+        }
+    }
+
+    pub(super) fn end_drop(&mut self, drop: &Receipt) {
+        let Some(nos) = self.drops.get_mut(&drop.push) else { return };
+        *nos -= &drop.terminals;
+        if nos.is_empty() {
+            self.drops.remove(&drop.push);
+        }
     }
 
     pub(super) fn is_collapsing(&self, by: PushId) -> bool {

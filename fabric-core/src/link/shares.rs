@@ -323,6 +323,11 @@ impl ShareTurns {
         }
     }
 
+    /// Returns whether some member may be given a push.
+    pub fn has_room(&self, share: TerminalNo) -> bool {
+        self.shares.get(&share).is_some_and(|share| !share.open.is_empty())
+    }
+
     /// Gives a push to the next member in turn; `None` if somebody holds it, or nobody has room.
     pub fn give(&mut self, share: TerminalNo, push: PushId) -> Option<Given> {
         let s = self.shares.get_mut(&share).filter(|s| !s.held.contains_key(&push))?;

@@ -69,6 +69,17 @@ fn commits_overlap_and_the_order_stays() {
     assert_eq!(order, [QOS2, QOS1, QOS2, QOS0]);
 }
 
+#[test]
+fn no_delivery_is_begun_before_an_earlier_qos_0_push_is_written() {
+    let mut terminal = Terminal::live(V311);
+    terminal.room = 0;
+    assert_eq!(terminal.queue(identity(1, QOS0)), []);
+    assert_eq!(terminal.queue(identity(2, QOS2)), []);
+    terminal.room = ROOM;
+    let out = terminal.answer(|session, at, out| session.handle_writable(at, out));
+    assert_eq!((deliveries(&out).len(), steps(&out)[0].1), (1, begin(2)));
+}
+
 /// [MQTT-3.3.4-9], section 4.9: QoS 2 counts until PUBCOMP, and what is begun ahead counts too.
 #[test]
 fn no_more_are_begun_than_the_terminal_takes() {

@@ -241,16 +241,16 @@ fn a_collapse_withholds_the_older_push_from_those_who_cannot_have_it() {
 #[test]
 fn an_inherited_qos_0_push_is_settled_once_unless_that_fails() {
     let (mut b, mut shares) = (Bench::new(), Shares::default());
-    b.register(1);
+    let terminals = TerminalSet::one(b.register(1)[0]);
     let push = b.push(Audience::All, Qos::AtMostOnce);
     let mut settling = Settling::new(push);
     let flight = InFlightPushes::new(&b.roster, &mut b.handed, &mut shares);
     let mut proposals = |settling: &mut Settling| {
-        settling.settle_offline(&mut b.cx, &flight, 256);
+        settling.settle_offline(&mut b.cx, &flight, &mut b.withheld, 256);
         b.cx.out.take().len()
     };
     assert_eq!([proposals(&mut settling), proposals(&mut settling)], [1, 0]);
-    settling.settle_offline_again(push);
+    settling.retry(Receipt { push, outcome: drops::OFFLINE, terminals });
     assert_eq!(proposals(&mut settling), 1);
 }
 

@@ -291,3 +291,47 @@ fn a_kicked_terminal_is_offline_once_its_connection_is_closed() {
     w.event(Event::Ask(Question::Presence(APP, terminal("tv-1"), reply)));
     assert_eq!(answer.try_recv(), Ok(None));
 }
+
+#[test]
+fn a_resumed_qos_2_delivery_follows_the_earlier_pushes_of_its_priority() {
+    let mut w = World::new();
+    let no = w.register(&["tv-1"])[0];
+    let a = w.link_edge(1);
+    let client = w.connect(a, w.lasting("tv-1"));
+    let (written, queued) = (w.push_to(&["tv-1"]), w.push_to(&["tv-1"]));
+    let begun = w.push(terminals(&["tv-1"]), Qos::ExactlyOnce);
+    let mut urgent = accept(terminals(&["tv-1"]), Qos::AtLeastOnce);
+    urgent.options.urgent = true;
+    w.apply(CommandBody::AcceptPush(urgent));
+    let urgent = w.tables.applied().last_push;
+    w.push_to(&["tv-1"]);
+    let step = Step::Begin { push: begun, target: no };
+    w.step(a, ExchangeStep { no, bind_no: client.bind_no, packet_id: 1, step });
+    let held = vec![unacknowledged(2, urgent, no), unacknowledged(3, written, no)];
+    w.unbind_with(&client, LASTS, WillFate::Discard, held);
+    w.request(a, SessionRequestBody::Bind(w.lasting("tv-1")));
+    let resumed: Vec<_> =
+        w.bound(a).expect("bound").outbound.iter().map(|it| (it.packet_id, it.push)).collect();
+    assert_eq!(resumed, [(3, written), (2, urgent), (4, queued), (1, begun)]);
+}
+
+#[test]
+fn a_bind_waits_until_the_disconnect_before_it_has_discarded_the_will() {
+    for is_committed in [true, false] {
+        let mut w = World::new();
+        let a = w.link_edge(1);
+        let will = Will { message: published("wills", Qos::AtLeastOnce), delay_s: 0, ttl_ms: None };
+        let client = w.connect(a, Bind { will: Some(will), ..w.lasting("tv-1") });
+        w.commits = false;
+        w.unbind_with(&client, LASTS, WillFate::Discard, Vec::new());
+        w.request(a, SessionRequestBody::Bind(w.lasting("tv-1")));
+        assert_eq!(w.held.len(), 1, "only the end of the old connection");
+        if is_committed {
+            w.commit_held();
+        } else {
+            let (token, _) = w.held.remove(0);
+            w.event(Event::Applied(token, Err(ProposeError::Full)));
+        }
+        assert_eq!(w.held.len(), usize::from(is_committed), "OpenSession would publish a will that is left");
+    }
+}

@@ -147,3 +147,47 @@ fn a_push_whose_recall_failed_before_it_was_dispatched_comes_before_later_ones()
     let sent = deliveries(&w.take(a));
     assert_eq!(sent.iter().map(|push| push.push).collect::<Vec<_>>(), [first, second]);
 }
+
+#[test]
+fn a_qos_0_push_that_is_being_dropped_is_not_pulled() {
+    let mut w = World::new();
+    let no = w.register(&["tv-1"])[0];
+    let a = w.link_edge(1);
+    w.commits = false;
+    w.push(terminals(&["tv-1"]), Qos::AtMostOnce);
+    w.bind_request(a, "tv-1", 0);
+    let epoch = w.bound(a).expect("bound").epoch;
+    w.ask_for_page(a, no, epoch, PushId(0));
+    assert_eq!(owed(w.page(a)), None);
+    w.commit_held();
+    assert_eq!(owed(w.page(a)), Some(Vec::new()));
+}
+
+#[test]
+fn an_edge_cannot_drop_a_qos_0_push_for_a_terminal_that_has_moved_to_another() {
+    let mut w = World::new();
+    let no = w.register(&["tv-1"])[0];
+    let (a, b) = (w.link_edge(1), w.link_edge(2));
+    let client = w.connect(a, w.bind("tv-1"));
+    let push = w.push(terminals(&["tv-1"]), Qos::AtMostOnce);
+    w.unbind(&client, 0);
+    w.online(b, "tv-1");
+    w.answer(a, push, no, Outcome::Dropped(cluster_proto::DropReason::Offline));
+    assert!(w.state_has(push, State::Pending, no));
+}
+
+#[test]
+fn a_late_hint_does_not_bring_a_push_of_an_ended_session_to_the_next_one() {
+    let mut w = World::new();
+    w.register(&["tv-1"]);
+    let a = w.link_edge(1);
+    let mut client = w.connect(a, w.bind("tv-1"));
+    w.subscribe(&mut client, "news", Qos::AtLeastOnce);
+    let push = Command::own(CommandBody::AcceptPush(accept(Audience::Topic, Qos::AtLeastOnce)));
+    let (_, late) = w.commit_unseen(push);
+    w.unbind(&client, 0);
+    w.online(a, "tv-1");
+    w.hint(late);
+    w.run();
+    assert_eq!(deliveries(&w.take(a)), []);
+}

@@ -64,7 +64,8 @@ impl<M: MessageHandle> Live<M> {
     }
 
     /// Gets the QoS 2 deliveries recorded that the window takes in their turn, ahead of writing them, so that commits
-    /// overlap. Those of QoS 1 in front of them keep their place in the window.
+    /// overlap. Those of QoS 1 in front of them keep their place in the window. Any other push in front of them is
+    /// settled first, because the leader resumes an unrecorded one with QoS 1 (I12).
     #[inline]
     fn begin_ahead(&mut self, cx: &Context, at: Moment, out: &mut Vec<Action<M>>) {
         if self.deliveries.unbegun && self.is_recorded() {
@@ -84,13 +85,19 @@ impl<M: MessageHandle> Live<M> {
                 return;
             }
             let Some(message) = &waiting.queued.message else { return };
-            if waiting.packet_id.is_some() || waiting.qos == Qos::AtMostOnce || waiting.is_expired(at.ms) {
+            if waiting.packet_id.is_some() {
                 continue;
             }
+            let takes_no_place = waiting.qos == Qos::AtMostOnce
+                || waiting.is_expired(at.ms)
+                || (waiting.qos == Qos::ExactlyOnce
+                    && len_min(cx, message, waiting) > self.packet_len_max as usize);
+            match waiting.origin {
+                Origin::Push if takes_no_place => return,
+                _ if takes_no_place => continue,
+                _ => {}
+            }
             if waiting.qos == Qos::ExactlyOnce {
-                if len_min(cx, message, waiting) > self.packet_len_max as usize {
-                    continue;
-                }
                 let push = waiting.queued.head.id();
                 let share = waiting.share();
                 let request = requests.next();

@@ -72,6 +72,11 @@ impl Tables {
         })
     }
 
+    /// Returns whether a push exists and is urgent.
+    pub fn is_urgent(&self, push: PushId) -> bool {
+        self.ask_push(push, |_, push| Ok(push.row.options.urgent)).unwrap_or(false)
+    }
+
     /// The app of a push, and its own id, if it was asked for by that of a wave.
     pub fn whole_push(&self, push: PushId) -> Option<(AppId, PushId)> {
         self.ask_push(push, |_, push| Ok((push.row.app, push.id)))

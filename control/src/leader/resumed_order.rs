@@ -1,0 +1,65 @@
+//! Puts the deliveries that a resumed session repeats into dispatch order (I12).
+//!
+//! A QoS 2 delivery is recorded before it is written. A QoS 1 delivery is recorded only if its connection ends in order
+//! after it was written. A session repeats what is recorded before it pulls the rest, so a QoS 2 delivery would overtake
+//! the unrecorded ones in front of it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cluster_proto::{
+    PushId, Qos, TerminalNo,
+    link::{After, Outbound, OutboundStage},
+};
+use raft_store::tables::OwedRow;
+
+use super::{context::Context, withheld::Withheld};
+
+/// The most pushes of one priority that are read. They were all in the window or the queue of one connection.
+const READ_MAX: usize = 4_096;
+
+/// Adds the pushes that are still owed and come before a recorded QoS 2 delivery of their priority, and sorts each
+/// priority. The added ones have QoS 1, because an edge settles every other push before it begins a later QoS 2 delivery.
+pub(super) fn restore(cx: &Context, withheld: &Withheld, no: TerminalNo, outbound: &mut Vec<Outbound>) {
+    let is_own = |it: &Outbound| it.target == no && !it.push.is_retained();
+    let is_open = |it: &Outbound| is_own(it) && it.stage != OutboundStage::Received;
+    let is_begun = |it: &Outbound| is_own(it) && it.stage == OutboundStage::Begun;
+    if !outbound.iter().any(is_begun) {
+        return;
+    }
+    let mut is_urgent: BTreeMap<PushId, bool> =
+        outbound.iter().filter(|it| is_own(it)).map(|it| (it.push, cx.tables.is_urgent(it.push))).collect();
+    let last_begun = |urgent| {
+        let begun = outbound.iter().filter(|it| is_begun(it) && is_urgent[&it.push] == urgent);
+        begun.map(|it| it.push).max().unwrap_or_default()
+    };
+    let mut missing = owed_upto(cx, no, After { ordinary: last_begun(false), urgent: last_begun(true) });
+    missing.retain(|row| {
+        !is_urgent.contains_key(&row.head.id())
+            && withheld.awaited_by(row, no).is_none()
+            && cx.tables.push(row.of).is_some_and(|push| push.message.qos != Qos::AtMostOnce)
+    });
+    let used: BTreeSet<u16> = outbound.iter().map(|it| it.packet_id).collect();
+    for (row, packet_id) in missing.iter().zip((1..=u16::MAX).filter(|id| !used.contains(id))) {
+        let (push, expires_at_ms) = (row.head.id(), Some(row.head.expires_at_ms()));
+        is_urgent.insert(push, row.head.is_urgent());
+        outbound.push(Outbound { packet_id, push, target: no, stage: OutboundStage::Sent, expires_at_ms });
+    }
+    for urgent in [false, true] {
+        sort_in_their_places(outbound, |it| is_open(it) && is_urgent[&it.push] == urgent);
+    }
+}
+
+/// Returns what the terminal is owed up to a push of each priority.
+fn owed_upto(cx: &Context, no: TerminalNo, last: After) -> Vec<OwedRow> {
+    let page = |after, upto| cx.tables.owed_page(no, after, upto, cx.now.wall_ms, READ_MAX, usize::MAX);
+    let urgent = page(After { ordinary: last.urgent, urgent: PushId(0) }, last.urgent);
+    let ordinary = page(After { ordinary: PushId(0), urgent: last.ordinary }, last.ordinary);
+    urgent.into_iter().chain(ordinary).flatten().collect()
+}
+
+/// Sorts the chosen deliveries by push id, and leaves the others where they are.
+fn sort_in_their_places(outbound: &mut [Outbound], is_chosen: impl Fn(&Outbound) -> bool) {
+    let mut sorted: Vec<_> = outbound.iter().copied().filter(&is_chosen).collect();
+    sorted.sort_unstable_by_key(|it| it.push);
+    outbound.iter_mut().filter(|it| is_chosen(it)).zip(sorted).for_each(|(place, it)| *place = it);
+}
