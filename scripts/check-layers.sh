@@ -56,6 +56,7 @@ ours carillon    api control edge import login net raft-store fabric-core cluste
 ours chaos-sys
 ours harness     cluster-proto chaos-sys
 ours chaos-tests cluster-proto harness
+ours simulation  chaos-tests harness control edge net raft-store fabric-core cluster-proto
 ours load-test   cluster-proto carillon-text
 ours fuzz-parsers api import login net raft-store fabric-core cluster-proto carillon-text
 free fabric-core tokio quinn tonic rustls socket2 rand openraft rocksdb

@@ -1,0 +1,282 @@
+//! A back-end, together with the API that would turn its calls into commands and questions to the leader. It retries
+//! each call until there is a result, as the manual tells users to.
+
+use bytes::Bytes;
+use cluster_proto::{
+    AppId, Audience, Level, Message, MessageProperties, PushId, TerminalNo,
+    command::{
+        AcceptOption, AcceptPush, EventChange, IdempotencyKey, NewTerminal, OnLow, Pace, PushOptions, Quotas,
+        ReleasePlan, Stage, TerminalChange,
+    },
+    credential::SigningKey,
+    event::Choice,
+    link::UnbindReason,
+    login::LoginChange,
+};
+use control::machine::{Answer, Question};
+use fabric_core::mqtt::rules;
+use raft_store::{Applied, ClusterSettings, CommandBody, ProposeError};
+use tokio::sync::oneshot;
+
+use crate::{
+    context::Context,
+    control::Control,
+    event::Event,
+    links::Links,
+    message::{self, INBOX, Key, SECRET},
+    plan::{
+        operation::{BackEndOp, Manner, Push, Target},
+        profile::Profile,
+    },
+    scheduler::{MS, Micros, SECOND},
+};
+
+const APP: AppId = AppId::DEFAULT;
+const TAG: &str = "parity";
+/// The time to live of a push that is not meant to expire.
+const LASTING_MS: u64 = 3_600_000;
+const RETRY_AFTER: Micros = 700 * MS;
+/// Shorter than the retention of pushes, within which their idempotency keys are remembered.
+const GIVE_UP_AFTER: Micros = 10 * SECOND;
+
+#[derive(Debug, Default)]
+pub(crate) struct BackEnd {
+    /// `None` once a call is over.
+    calls: Vec<Option<Call>>,
+    accepted: Vec<PushId>,
+}
+
+#[derive(Debug)]
+struct Call {
+    request: Request,
+    began_at: Micros,
+    /// The leader's response to the last attempt, if that was a question.
+    response: Option<oneshot::Receiver<Answer>>,
+}
+
+#[derive(Debug)]
+enum Request {
+    Push(Key, Box<AcceptPush>, Vec<AcceptOption>),
+    Recall(PushId),
+    /// The first step of a logout.
+    ClearAlias {
+        terminal: usize,
+        no: TerminalNo,
+        everything: bool,
+    },
+    /// The second step: drops the pushes up to `last`.
+    LogOut {
+        terminal: usize,
+        no: TerminalNo,
+        everything: bool,
+        last: PushId,
+    },
+    Kick(usize),
+    Command(Box<CommandBody>),
+}
+
+/// Returns the commands that bootstrap the cluster and register its terminals.
+pub(crate) fn setup(profile: &Profile, key: SigningKey) -> Vec<CommandBody> {
+    let registered = (0..profile.terminals.len()).filter(|index| profile.terminals[*index].is_registered);
+    let mut bodies = vec![
+        CommandBody::InstallKey(key),
+        CommandBody::CreateApp { name: "default".to_owned(), quotas: Quotas::default() },
+        register(registered),
+    ];
+    bodies.extend(
+        Level::all()
+            .filter(|level| (Level::V0_2..=profile.level).contains(level))
+            .map(|it| raise(profile, it)),
+    );
+    if profile.has_events && profile.level >= Level::V0_2 {
+        let choice = Choice { connections: true, filters: vec!["news/#".to_owned()] };
+        bodies.push(CommandBody::Events(EventChange::Choose(APP, choice)));
+    }
+    bodies
+}
+
+fn register(terminals: impl Iterator<Item = usize>) -> CommandBody {
+    let new = |index: usize| NewTerminal {
+        id: message::id(index),
+        tags: Some(vec![(TAG.to_owned(), (index % 2).to_string())]),
+        alias: Some(alias(index)),
+    };
+    CommandBody::RegisterTerminals { app: APP, terminals: terminals.map(new).collect() }
+}
+
+fn raise(profile: &Profile, level: Level) -> CommandBody {
+    let settings =
+        ClusterSettings { owed_per_terminal_max: profile.limits.owed_per_terminal, ..Default::default() };
+    CommandBody::Raise { level, settings }
+}
+
+fn alias(terminal: usize) -> String {
+    format!("user-{terminal}")
+}
+
+impl BackEnd {
+    pub(crate) fn is_idle(&self) -> bool {
+        self.calls.iter().all(Option::is_none)
+    }
+
+    pub(crate) fn perform(&mut self, cx: &mut Context, number: usize, operation: BackEndOp) {
+        let command = |body| Some(Request::Command(Box::new(body)));
+        let request = match operation {
+            BackEndOp::Push(push) => {
+                return (0..push.count)
+                    .for_each(|nth| self.push(cx, message::key(number, nth, push.is_urgent), &push));
+            }
+            BackEndOp::Recall { back } => {
+                self.accepted.iter().rev().nth(back).map(|push| Request::Recall(*push))
+            }
+            BackEndOp::LogOut { terminal, everything } => {
+                cx.oracle.number_of(terminal).map(|no| Request::ClearAlias { terminal, no, everything })
+            }
+            BackEndOp::Kick { terminal } => Some(Request::Kick(terminal)),
+            BackEndOp::Revoke { terminal } => cx.oracle.number_of(terminal).and_then(|_| {
+                let issued_until = (cx.time.wall_ms() / 1_000).max(cx.oracle.revoked_until(terminal) + 1);
+                command(CommandBody::Revoke { app: APP, terminal: Some(message::id(terminal)), issued_until })
+            }),
+            BackEndOp::Rules { deny } => {
+                let texts = [
+                    format!("{} subscribe {SECRET}", if deny { "deny" } else { "allow" }),
+                    "allow all #".to_owned(),
+                ];
+                let rules = texts.iter().map(|text| rules::parse(text).expect("a valid rule")).collect();
+                command(CommandBody::Login(LoginChange::SetRules(APP, rules)))
+            }
+            BackEndOp::RaiseLevel => command(raise(&cx.profile, Level::NEWEST)),
+        };
+        request.into_iter().for_each(|request| self.call(cx, request));
+    }
+
+    pub(crate) fn push(&mut self, cx: &mut Context, key: Key, push: &Push) {
+        let (audience, topic) = match push.to {
+            Target::Terminal(terminal) if cx.oracle.number_of(terminal).is_none() => return,
+            Target::Terminal(terminal) => (Audience::Terminals(vec![message::id(terminal)]), INBOX),
+            Target::Alias(terminal) => (Audience::Aliases(vec![alias(terminal)]), INBOX),
+            Target::Tag => (Audience::Tag { key: TAG.to_owned(), value: "0".to_owned() }, INBOX),
+            Target::All => (Audience::All, INBOX),
+            Target::Online => (Audience::Online, INBOX),
+            Target::Topic(topic) => (Audience::Topic, topic),
+        };
+        let (options, more) = options(push, cx.time.wall_ms());
+        cx.oracle.pushed(key, push, topic, options.release.as_ref().map(|plan| plan.not_before_ms));
+        let message = Message {
+            app: APP,
+            kind: audience.kind(),
+            topic: topic.to_owned(),
+            qos: push.qos,
+            payload: Bytes::from(message::payload(key, push.padding)),
+            properties: MessageProperties::default(),
+            publisher: None,
+            retain: false,
+            tells_expiry: push.ttl_ms.is_some(),
+        };
+        let accept = AcceptPush {
+            message,
+            audience,
+            online: None,
+            ttl_ms: push.ttl_ms.unwrap_or(LASTING_MS),
+            options,
+            retained_ttl_ms: None,
+            exchange: None,
+            idempotency: Some(IdempotencyKey { key: key.0.to_string(), digest: key.0.into() }),
+        };
+        self.call(cx, Request::Push(key, Box::new(accept), more));
+    }
+
+    fn call(&mut self, cx: &mut Context, request: Request) {
+        self.calls.push(Some(Call { request, began_at: cx.now(), response: None }));
+        cx.time.after(0, Event::Call(self.calls.len() - 1));
+    }
+
+    /// Attempts a call, unless its last attempt has a result.
+    pub(crate) fn attempt(&mut self, cx: &mut Context, control: &mut Control, links: &mut Links, id: usize) {
+        let response = self.calls[id].as_mut().and_then(|call| call.response.take()?.try_recv().ok());
+        response.into_iter().for_each(|answer| self.answered(cx, id, &answer));
+        self.calls[id].take_if(|call| call.began_at + GIVE_UP_AFTER <= cx.now());
+        let Some(call) = &mut self.calls[id] else { return };
+        cx.time.after(RETRY_AFTER, Event::Call(id));
+        let Some((_, tables)) = control.leader(cx.now()) else { return };
+        let (reply, response) = oneshot::channel();
+        call.response = Some(response);
+        match &call.request {
+            Request::Push(_, accept, options) => {
+                let mut accept = (**accept).clone();
+                if accept.audience.mentions_online() || options.contains(&AcceptOption::NowOrNever) {
+                    let (reply, mut online) = oneshot::channel();
+                    control.ask(cx, links, Question::Online(reply));
+                    let Ok(Some(online)) = online.try_recv() else { return };
+                    accept.online = Some(online);
+                }
+                control.propose(cx, CommandBody::accept_push(accept, options.clone()), id);
+            }
+            Request::Recall(push) => control.ask(cx, links, Question::Cancel(APP, *push, None, reply)),
+            Request::ClearAlias { no, .. } => {
+                control.propose(
+                    cx,
+                    CommandBody::Terminal(TerminalChange::ClearAlias { app: APP, no: *no, only: None }),
+                    id,
+                );
+            }
+            Request::LogOut { no, everything, last, .. } => {
+                let pushes =
+                    tables.pending_for(*no, *everything).into_iter().filter(|push| push <= last).collect();
+                control.ask(cx, links, Question::LogOut(*no, pushes, reply));
+            }
+            Request::Kick(terminal) => {
+                control.ask(
+                    cx,
+                    links,
+                    Question::Kick(APP, message::id(*terminal), UnbindReason::Kicked, oneshot::channel().0),
+                );
+                self.calls[id] = None;
+            }
+            Request::Command(body) => control.propose(cx, (**body).clone(), id),
+        }
+    }
+
+    pub(crate) fn answered(&mut self, cx: &mut Context, id: usize, answer: &Answer) {
+        let is_final = matches!(answer, Ok(_) | Err(ProposeError::Level(_)));
+        let Some(Call { request, .. }) = self.calls[id].take_if(|_| is_final) else { return };
+        match (request, answer) {
+            (Request::Push(key, ..), Ok(Applied::Accepted { push, .. })) => {
+                cx.oracle.confirmed(key);
+                self.accepted.push(*push);
+            }
+            (Request::Push(key, ..), Ok(other)) => {
+                cx.oracle.fail("API", format!("{key:?} was refused: {other:?}"))
+            }
+            (Request::ClearAlias { terminal, no, everything }, Ok(Applied::LastPush(last))) => {
+                self.call(cx, Request::LogOut { terminal, no, everything, last: *last });
+            }
+            // The next user signs in.
+            (Request::LogOut { terminal, .. }, _) => {
+                self.call(cx, Request::Command(Box::new(register([terminal].into_iter()))))
+            }
+            _ => {}
+        }
+    }
+}
+
+fn options(push: &Push, now_ms: u64) -> (PushOptions, Vec<AcceptOption>) {
+    let mut options = PushOptions { urgent: push.is_urgent, ..PushOptions::default() };
+    let mut more = Vec::new();
+    let plan = |not_before_ms, pace| Some(ReleasePlan { not_before_ms, pace });
+    match push.manner {
+        Manner::Plain => {}
+        Manner::Collapse(key) => options.collapse_key = Some(key.to_string()),
+        Manner::NowOrNever => more.push(AcceptOption::NowOrNever),
+        Manner::Scheduled { after_ms, late_audience } => {
+            options.release = plan(now_ms + after_ms, Pace::AtOnce);
+            more.extend(late_audience.then_some(AcceptOption::LateAudience));
+        }
+        Manner::Paced { over_ms } => options.release = plan(0, Pace::Over(over_ms)),
+        Manner::Staged => {
+            let stages = [5_000, 10_000].map(|upto| Stage { upto, wait_ms: 1_000, delivered_min: 10_000 });
+            options.release = plan(0, Pace::Stages { stages: stages.to_vec(), on_low: OnLow::Halt });
+        }
+    }
+    (options, more)
+}

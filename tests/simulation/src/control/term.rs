@@ -1,0 +1,315 @@
+//! One leader, from its election until it is gone. This does for the product's [`Leader`] what its task does in a real
+//! node: it passes events in, and carries actions out.
+
+use std::collections::VecDeque;
+
+use cluster_proto::{
+    Level, NodeId, PushId,
+    link::{Deliver, EdgeControl, PublishBody},
+};
+use control::{
+    Settings,
+    machine::{self, Action, Answer, Caller, Leader, LinkId, Now, TICK_MS, Token, read_payload},
+};
+use edge::stepped::ToLeader;
+use net::link::FromLeader;
+use raft_store::{Command, Effect, LED_WITHIN, ProposeError, Tables};
+
+use crate::{
+    context::Context,
+    coverage::Branch,
+    event::{ControlEvent, Event, TermEvent, ToEdge},
+    links::Links,
+    scheduler::{Clock, Fifo, MS, Micros},
+};
+
+/// The longest time that a PUBLISH stays deliverable.
+const TTL_MAX_MS: u64 = 86_400_000;
+
+#[derive(Debug)]
+pub(super) struct Term {
+    pub(super) number: u64,
+    pub(super) node: usize,
+    leader: Leader,
+    tables: Tables,
+    clock: Clock,
+    /// The proposals that are not committed yet, in order.
+    pub(super) proposals: VecDeque<Proposal>,
+    is_commit_scheduled: bool,
+    /// From when until when no quorum responds.
+    pub(super) without_quorum: (Micros, Micros),
+    /// The number of coming proposals that are refused, and of those whose response is lost.
+    pub(super) to_refuse: u32,
+    pub(super) responses_to_lose: u32,
+    hints: Fifo,
+    answers: Fifo,
+    hints_queued: usize,
+    /// As in `ControlGroup::last_hinted_push` and `ControlGroup::take_credentials_unknown`.
+    hinted: PushId,
+    are_credentials_unknown: bool,
+}
+
+/// Commands that enter the log together or not at all.
+#[derive(Debug)]
+pub(super) struct Proposal {
+    pub(super) at_ms: u64,
+    pub(super) commands: Vec<Command>,
+    /// Who waits for each result. Empty once they were told that the outcome is unknown.
+    pub(super) callers: Vec<Proposer>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Proposer {
+    Leader(Token),
+    BackEnd(usize),
+}
+
+impl Term {
+    pub(super) fn begin(cx: &mut Context, number: u64, node: usize, tables: Tables) -> Self {
+        let retention_ms = cx.profile.limits.retention_ms;
+        let settings = Settings {
+            ttl_max_ms: TTL_MAX_MS,
+            retention_ms,
+            receipts_retention_ms: retention_ms,
+            receipts_bytes_max: 1 << 20,
+        };
+        let clock = cx.clock(("node", node));
+        let term = Self {
+            number,
+            node,
+            leader: Leader::new(NodeId(node as u64 + 1), number, tables.clone(), settings, now(cx, clock)),
+            hinted: tables.applied().last_push,
+            tables,
+            clock,
+            proposals: VecDeque::new(),
+            is_commit_scheduled: false,
+            without_quorum: (0, 0),
+            to_refuse: 0,
+            responses_to_lose: 0,
+            hints: Fifo::default(),
+            answers: Fifo::default(),
+            hints_queued: 0,
+            are_credentials_unknown: false,
+        };
+        cx.time.after(cx.time.below(TICK_MS * MS, "first tick"), term.event(TermEvent::Tick));
+        term
+    }
+
+    pub(super) fn event(&self, event: TermEvent) -> Event {
+        Event::Control(ControlEvent::Term(self.number, event))
+    }
+
+    pub(super) fn leader(&self) -> &Leader {
+        &self.leader
+    }
+
+    pub(super) fn has_quorum(&self, now: Micros) -> bool {
+        self.without_quorum.1 <= now
+    }
+
+    /// Returns when a quorum last confirmed this leader.
+    fn confirmed_at(&self, now: Micros) -> Micros {
+        if self.has_quorum(now) { now } else { self.without_quorum.0 }
+    }
+
+    /// Returns whether the node has recent evidence that it leads, and so accepts edges and calls.
+    pub(super) fn is_confirmed(&self, now: Micros) -> bool {
+        now - self.confirmed_at(now) < LED_WITHIN.as_micros() as Micros
+    }
+
+    // ------------------------------------------------------------ events
+
+    /// Passes an event to the leader, and carries out its actions.
+    pub(super) fn handle(&mut self, cx: &mut Context, links: &mut Links, event: machine::Event) {
+        let now = now(cx, self.clock);
+        self.leader.handle(now, event);
+        while self.leader.restore(now) {}
+        while self.leader.advance_binds(now) {}
+        cx.oracle.check_bindings(self.number, &self.leader);
+        let (mut commands, mut callers) = (Vec::new(), Vec::new());
+        for action in self.leader.take_actions() {
+            let (link, frame) = match action {
+                Action::Control(link, frame) => (link, ToEdge::Frame(FromLeader::Control(frame))),
+                Action::Session(link, frame) => (link, ToEdge::Frame(FromLeader::Session(frame))),
+                Action::Published(link, frame) => (link, ToEdge::Frame(FromLeader::Published(frame))),
+                Action::Committed(link, frame) => (link, ToEdge::Frame(FromLeader::Committed(frame))),
+                Action::Deliver(link, frame) => (link, ToEdge::Deliver(frame)),
+                Action::Transient(link, frame, order) => {
+                    (link, ToEdge::Deliver(Deliver::Transient(order, frame)))
+                }
+                Action::Close(link) => {
+                    links.close(cx, link);
+                    continue;
+                }
+                Action::Propose(token, command) => {
+                    commands.push(*command);
+                    callers.push(Proposer::Leader(token));
+                    continue;
+                }
+            };
+            links.send_down(cx, link, frame);
+        }
+        if !commands.is_empty() {
+            self.propose(cx, &commands, callers);
+        }
+    }
+
+    pub(super) fn receive(&mut self, cx: &mut Context, links: &mut Links, id: LinkId, frame: ToLeader) {
+        let link = links.get(id);
+        cx.oracle.leader_received(cx.time.now(), link.edge, &frame);
+        let event = match frame {
+            ToLeader::Control(EdgeControl::Hello(hello)) => {
+                link.term = Some(self.number);
+                let address = Some(([10, 0, 0, link.edge as u8], 7_000).into());
+                machine::Event::Opened(id, Caller { level: Level::NEWEST, address }, hello)
+            }
+            ToLeader::Control(frame @ EdgeControl::Heartbeat { .. }) => {
+                let confirmed = machine::Event::Confirmed(self.clock.ms(self.confirmed_at(cx.now())));
+                self.handle(cx, links, confirmed);
+                machine::Event::Control(id, frame)
+            }
+            ToLeader::Control(frame) => machine::Event::Control(id, frame),
+            ToLeader::Session(frame) => machine::Event::Session(id, frame),
+            ToLeader::Receipts(frame) => machine::Event::Receipts(id, frame),
+            ToLeader::Fetch(fetch) => {
+                return links.send_down(
+                    cx,
+                    id,
+                    ToEdge::Frame(FromLeader::Payload(read_payload(&self.tables, fetch))),
+                );
+            }
+            ToLeader::Publish(frame) => {
+                link.publishes.push_back(frame);
+                return self.read_publishes(cx, links, id);
+            }
+            ToLeader::Transient(mut frame) => {
+                link.transients += 1;
+                let order = frame.take_order().expect("an edge of this version sends the order");
+                self.handle(cx, links, machine::Event::Transient(id, frame, order));
+                return self.read_publishes(cx, links, id);
+            }
+        };
+        self.handle(cx, links, event);
+    }
+
+    /// Reads the publish stream up to a fence that waits for QoS 0 frames.
+    fn read_publishes(&mut self, cx: &mut Context, links: &mut Links, id: LinkId) {
+        while let Some(publish) = links.get(id).publishes.pop_front() {
+            match publish.body {
+                PublishBody::Fence(sent) if links.get(id).transients < sent => {
+                    cx.reach(Branch::Fence);
+                    return links.get(id).publishes.push_front(publish);
+                }
+                PublishBody::Fence(_) => {}
+                _ => self.handle(cx, links, machine::Event::Publish(id, publish)),
+            }
+        }
+    }
+
+    pub(super) fn tick(&mut self, cx: &mut Context, links: &mut Links) {
+        if std::mem::take(&mut self.are_credentials_unknown) {
+            self.handle(cx, links, machine::Event::CredentialsUnknown);
+        }
+        if self.hints_queued == 0 {
+            self.handle(cx, links, machine::Event::Rescan(self.hinted));
+        }
+        self.leader.set_cut_off(!self.is_confirmed(cx.now()));
+        self.handle(cx, links, machine::Event::Tick);
+        cx.time.after(TICK_MS * MS, self.event(TermEvent::Tick));
+    }
+
+    pub(super) fn hint(&mut self, cx: &mut Context, links: &mut Links, hint: Effect) {
+        self.hints_queued -= 1;
+        self.handle(cx, links, hint.into());
+    }
+
+    // ------------------------------------------------------------ proposals
+
+    pub(super) fn propose(&mut self, cx: &mut Context, commands: &[Command], callers: Vec<Proposer>) {
+        let commands = match Command::for_level(commands, || self.tables.level()) {
+            Ok(_) if use_up(&mut self.to_refuse, cx) => return self.fail(cx, callers, &ProposeError::Full),
+            Ok(commands) => commands.into_owned(),
+            Err(level) => return self.fail(cx, callers, &ProposeError::Level(level)),
+        };
+        let mut proposal = Proposal { at_ms: cx.time.wall_ms(), commands, callers };
+        if use_up(&mut self.responses_to_lose, cx) {
+            self.fail(cx, std::mem::take(&mut proposal.callers), &ProposeError::Unknown);
+        }
+        self.proposals.push_back(proposal);
+        self.schedule_commit(cx);
+    }
+
+    pub(super) fn schedule_commit(&mut self, cx: &mut Context) {
+        if !self.proposals.is_empty() && !std::mem::replace(&mut self.is_commit_scheduled, true) {
+            cx.time.after(cx.delay(cx.profile.timing.commit, "commit"), self.event(TermEvent::Commit));
+        }
+    }
+
+    /// Removes the proposals of the next entry. Without a quorum there are none, and old proposals time out.
+    pub(super) fn take_entry(&mut self, cx: &mut Context) -> Vec<Proposal> {
+        const TIMEOUT_MS: u64 = 5_000;
+        if self.has_quorum(cx.now()) {
+            self.is_commit_scheduled = false;
+            let len = self.proposals.len();
+            // The first proposal may have been on its way already when the others came.
+            return self
+                .proposals
+                .drain(..if cx.time.below(3, "entry") == 0 { len.min(1) } else { len })
+                .collect();
+        }
+        let late =
+            self.proposals.iter_mut().filter(|proposal| proposal.at_ms + TIMEOUT_MS <= cx.time.wall_ms());
+        let callers = late.flat_map(|proposal| std::mem::take(&mut proposal.callers)).collect();
+        self.fail(cx, callers, &ProposeError::Unknown);
+        cx.time.after(100 * MS, self.event(TermEvent::Commit));
+        Vec::new()
+    }
+
+    fn fail(&mut self, cx: &mut Context, callers: Vec<Proposer>, error: &ProposeError) {
+        if !callers.is_empty() {
+            cx.note(|| format!("a proposal fails: {error}"));
+        }
+        callers.into_iter().for_each(|caller| self.answer(cx, caller, Err(error.clone())));
+    }
+
+    pub(super) fn answer(&mut self, cx: &mut Context, caller: Proposer, answer: Answer) {
+        let event = match caller {
+            Proposer::Leader(token) => self.event(TermEvent::Answer(token, answer)),
+            Proposer::BackEnd(call) => Event::Response(call, answer),
+        };
+        let delay = cx.thread_delay("answer");
+        cx.time.send(&mut self.answers, delay, event);
+    }
+
+    /// Queues the hints of an entry. If the queue `is_full`, it takes only those that no rescan would find.
+    pub(super) fn pass_on(&mut self, cx: &mut Context, hints: Vec<Effect>, is_full: bool) {
+        for hint in hints {
+            match &hint {
+                Effect::Accepted(push) if is_full && !push.is_best_effort_only() => {
+                    cx.reach(Branch::LostHint)
+                }
+                Effect::Revoked { .. } | Effect::AttributesChanged(_) if is_full => {
+                    self.are_credentials_unknown = true
+                }
+                Effect::Cancelled(_) | Effect::LoginsChanged | Effect::AgreementChanged if is_full => {}
+                _ => {
+                    self.hints_queued += 1;
+                    let (delay, event) = (cx.thread_delay("hint"), self.event(TermEvent::Hint(hint)));
+                    cx.time.send(&mut self.hints, delay, event);
+                }
+            }
+        }
+        self.hinted = self.tables.applied().last_push;
+    }
+}
+
+/// Returns whether a fault applies to one more proposal.
+fn use_up(count: &mut u32, cx: &Context) -> bool {
+    let applies = *count > 0 && !cx.is_calm;
+    *count -= u32::from(applies);
+    applies
+}
+
+fn now(cx: &Context, clock: Clock) -> Now {
+    Now { mono_ms: clock.ms(cx.now()), wall_ms: cx.time.wall_ms() }
+}

@@ -1,0 +1,89 @@
+//! Counts how often runs reach the rare branches of the product. They are recognised from outside, by the frames and
+//! log entries that only they produce.
+
+use std::{fmt, ops::AddAssign};
+
+macro_rules! branches {
+    ($($name:ident: $text:literal,)*) => {
+        /// A rare situation that a long search must reach.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub enum Branch {
+            $(#[doc = $text] $name,)*
+        }
+
+        impl Branch {
+            const ALL: &[(Self, &str)] = &[$((Self::$name, $text),)*];
+        }
+    };
+}
+
+branches! {
+    Takeover: "a connection was taken over",
+    TakeoverDuringResume: "a connection was taken over while its edge resumed",
+    AbandonedBind: "a Bind was given up on a lost link",
+    RepeatedCommand: "an edge repeated a command that was applied",
+    LaneGap: "a command followed a gap in its lane",
+    RepeatedPush: "a back-end repeated a push that was accepted",
+    UnknownOutcome: "a proposal was committed without a response",
+    LostProposal: "a proposal was lost with its leader",
+    ExpiredLease: "a lease expired on a live link",
+    EdgeDeclaredDead: "the leader declared an edge dead",
+    NewIncarnation: "a running edge had to start a new incarnation",
+    EdgeDrained: "an edge shut down after its drain",
+    DeposedLeader: "a deposed leader received a frame",
+    LostHint: "the hint of a push was lost",
+    ColdReplica: "a replica restarted with cold caches",
+    LevelRaised: "the level was raised during the run",
+    PayloadFetched: "an edge fetched a payload",
+    FellBehind: "a live terminal had to pull after a resume",
+    BackPressure: "a socket was full",
+    Withdrawal: "a push in flight was withdrawn",
+    SharedWithdrawal: "a push was withdrawn from a member of a share",
+    Qos2Resumed: "a QoS 2 delivery continued on another connection",
+    Qos2Repeated: "a terminal repeated a QoS 2 PUBLISH",
+    Fence: "a PUBLISH waited for earlier QoS 0 messages",
+    Mark: "the end of a connection waited for its messages",
+    WillPublished: "a will was published",
+    Expired: "a push expired",
+    Cancelled: "a push was cancelled",
+    Collapsed: "a push was collapsed",
+    LoggedOut: "a logout dropped a push",
+    OverQuota: "a push was over a terminal's quota",
+    SessionGone: "a push was dropped with its session",
+    RefusedByRule: "a rule dropped a push",
+    LateAcknowledgement: "an acknowledgement turned sent into delivered",
+    Revoked: "a revoked credential was refused",
+}
+
+/// How often each [`Branch`] was reached.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Coverage([u64; Branch::ALL.len()]);
+
+impl Coverage {
+    pub(crate) fn reach(&mut self, branch: Branch) {
+        self.0[branch as usize] += 1;
+    }
+
+    /// Returns the branches that were never reached.
+    pub fn missed(&self) -> Vec<Branch> {
+        Branch::ALL.iter().map(|(branch, _)| *branch).filter(|branch| self.0[*branch as usize] == 0).collect()
+    }
+}
+
+impl Default for Coverage {
+    fn default() -> Self {
+        Self([0; Branch::ALL.len()])
+    }
+}
+
+impl AddAssign<&Self> for Coverage {
+    fn add_assign(&mut self, other: &Self) {
+        self.0.iter_mut().zip(other.0).for_each(|(sum, count)| *sum += count);
+    }
+}
+
+impl fmt::Display for Coverage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        Branch::ALL.iter().zip(self.0).try_for_each(|((_, text), count)| writeln!(f, "{count:>10}  {text}"))
+    }
+}

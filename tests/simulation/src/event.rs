@@ -1,0 +1,108 @@
+//! The events that the scheduler orders. Each belongs to the part of the world that handles it.
+
+use cluster_proto::link::Deliver;
+use control::machine::{Answer, LinkId, Token};
+use edge::stepped::{Cause, Task, ToLeader};
+use harness::packet::Packet;
+use net::link::FromLeader;
+use raft_store::Effect;
+
+use crate::{plan::Step, scheduler::Micros};
+
+/// A terminal's connection, by its position among all connections of the run.
+pub(crate) type Conn = usize;
+
+/// The earliest and the latest time at which a session can have handed out a packet. They differ behind a full socket.
+pub(crate) type Handed = (Micros, Micros);
+
+#[derive(Debug)]
+pub(crate) enum Event {
+    Step(Step),
+    /// The faults stop.
+    Calm,
+    /// Checks whether the run has settled.
+    Inspect,
+    /// A frame arrives at a control node.
+    Up(LinkId, ToLeader),
+    /// A frame arrives at an edge.
+    Down(LinkId, ToEdge),
+    /// A control node notices that a link has ended.
+    LinkClosed(LinkId),
+    Edge(usize, EdgeEvent),
+    /// Something from a terminal arrives at its edge.
+    ToSocket(Conn, Segment),
+    Terminal(usize, TerminalEvent),
+    Control(ControlEvent),
+    /// A back-end attempts a call, or looks for its response.
+    Call(usize),
+    /// The result of a back-end's proposal.
+    Response(usize, Answer),
+}
+
+#[derive(Debug)]
+pub(crate) enum ToEdge {
+    Frame(FromLeader),
+    Deliver(Deliver),
+}
+
+#[derive(Debug)]
+pub(crate) enum EdgeEvent {
+    Start,
+    /// Work for the process with this number. It is void if that process has ended.
+    Run(u32, Work),
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Work {
+    /// The turn of the hub that has this number. It is void if another was scheduled since.
+    Wake(u64),
+    Hub(Cause),
+    /// The result of dialling.
+    Dialled(LinkId, bool),
+    Shard(u16, Task),
+    Accept(Conn),
+}
+
+#[derive(Debug)]
+pub(crate) enum Segment {
+    Open,
+    Bytes(Vec<u8>),
+    /// The terminal has read so many bytes.
+    Read(usize),
+    End,
+}
+
+#[derive(Debug)]
+pub(crate) enum TerminalEvent {
+    Arrival(Conn, Arrival),
+    /// Reconnects, pings, reads and acknowledges, as far as that is due.
+    Wake,
+    /// The same, once a second.
+    Tick,
+}
+
+/// What a terminal reads from its connection.
+#[derive(Debug)]
+pub(crate) enum Arrival {
+    Packet { packet: Packet, len: usize, handed: Handed },
+    End,
+}
+
+#[derive(Debug)]
+pub(crate) enum ControlEvent {
+    /// For the leader of this term. It is void if that leader is gone.
+    Term(u64, TermEvent),
+    Elect,
+    /// A follower applies some entries.
+    Apply(usize),
+}
+
+#[derive(Debug)]
+pub(crate) enum TermEvent {
+    Tick,
+    Commit,
+    Hint(Effect),
+    Answer(Token, Answer),
+    /// A partitioned leader learns that it was deposed.
+    StepDown,
+}

@@ -1,0 +1,37 @@
+//! Deterministic simulation of the push path: `docs/internals/simulation.md`.
+//!
+//! ```text
+//!  terminal ══ sockets ══ edges ══ links ══ control ── back_end
+//!  (simulated)          (product)          (product, over a scripted log)
+//! ```
+//!
+//! A seed draws a [`Plan`]: a profile, and a list of timed operations. [`run`] executes it in one thread. The parts of
+//! the world affect each other only through the events of one scheduler, and report what they see to the oracle, which
+//! checks the invariants.
+
+mod back_end;
+mod context;
+mod control;
+mod coverage;
+mod edges;
+mod event;
+mod links;
+mod message;
+mod oracle;
+mod plan;
+mod scheduler;
+mod search;
+mod shrink;
+mod sockets;
+mod terminal;
+mod trace;
+mod world;
+
+pub use self::{
+    coverage::{Branch, Coverage},
+    oracle::Violation,
+    plan::Plan,
+    search::{Summary, search},
+    shrink::shrink,
+    world::{Report, run},
+};

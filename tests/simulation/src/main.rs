@@ -1,0 +1,110 @@
+//! `carillon-simulate`: replays one seed of the simulation, or searches for a seed that fails.
+
+#![allow(clippy::print_stdout)]
+
+use std::{
+    num::NonZero,
+    process::ExitCode,
+    thread,
+    time::{Duration, Instant, SystemTime},
+};
+
+use clap::Parser;
+use simulation::{Plan, Summary, run, search, shrink};
+
+/// A search that is at least this long must reach every rare branch.
+const LONG_SEARCH: Duration = Duration::from_secs(300);
+
+/// Simulates terminals, edges and leaders under faults: docs/internals/simulation.md.
+#[derive(Debug, Parser)]
+enum Command {
+    /// Runs one seed, and prints its last events.
+    Replay {
+        seed: u64,
+        /// Runs only the operations with these numbers.
+        #[arg(long, value_delimiter = ',', value_name = "N,N")]
+        keep: Option<Vec<usize>>,
+        /// Shrinks the plan first, if it fails.
+        #[arg(long)]
+        shrink: bool,
+        /// How many of the last events to print.
+        #[arg(long, default_value_t = 60)]
+        events: usize,
+    },
+    /// Runs seeds until one fails, and shrinks that.
+    Search {
+        #[arg(long, value_parser = minutes)]
+        minutes: Duration,
+        /// The first seed; by default one that depends on the time.
+        #[arg(long)]
+        from: Option<u64>,
+        /// Lists the failing seeds instead of shrinking one.
+        #[arg(long)]
+        no_shrink: bool,
+        /// Continues after a failure; implies --no-shrink.
+        #[arg(long)]
+        all: bool,
+    },
+}
+
+fn minutes(text: &str) -> Result<Duration, String> {
+    let minutes =
+        text.parse::<f64>().ok().and_then(|minutes| Duration::try_from_secs_f64(60.0 * minutes).ok());
+    minutes.ok_or_else(|| "expected a number of minutes, such as 5 or 0.5".to_owned())
+}
+
+fn main() -> ExitCode {
+    let has_passed = match Command::parse() {
+        Command::Replay { seed, keep, shrink, events } => {
+            let whole = Plan::draw(seed);
+            replay(&keep.map_or_else(|| whole.clone(), |numbers| whole.keep(&numbers)), shrink, events)
+        }
+        Command::Search { minutes, from, no_shrink, all } => {
+            let by_time = || SystemTime::UNIX_EPOCH.elapsed().map_or(0, |since| since.as_millis() as u64);
+            search_for(minutes, from.unwrap_or_else(by_time), all, !(no_shrink || all))
+        }
+    };
+    if has_passed { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
+fn replay(plan: &Plan, must_shrink: bool, events: usize) -> bool {
+    let report = run(plan, true);
+    if let Some(violation) = report.violation.as_ref().filter(|_| must_shrink) {
+        println!("seed {} fails, {violation}\nshrinking {} operations", plan.seed(), plan.numbers().len());
+        let short = shrink(plan, violation.check);
+        println!("\n{short}");
+        let has_passed = replay(&short, false, events);
+        let numbers: Vec<_> = short.numbers().iter().map(usize::to_string).collect();
+        println!("replay it with: make simulate SEED={} KEEP={} EVENTS=500", plan.seed(), numbers.join(","));
+        return has_passed;
+    }
+    report.lines[report.lines.len().saturating_sub(events)..].iter().for_each(|line| println!("{line}"));
+    let verdict = report.violation.as_ref().map_or_else(|| "passed".to_owned(), |it| format!("FAILED, {it}"));
+    let (seed, seconds) = (plan.seed(), report.duration.as_secs_f64());
+    println!(
+        "\nseed {seed}: {seconds:.1} simulated seconds, {} events, trace {:016x}\n{verdict}",
+        report.events, report.hash
+    );
+    report.violation.is_none()
+}
+
+fn search_for(duration: Duration, first: u64, lists_all: bool, must_shrink: bool) -> bool {
+    let threads = thread::available_parallelism().map_or(1, NonZero::get);
+    println!("searching from seed {first} on {threads} threads");
+    let began = Instant::now();
+    let goes_on =
+        |summary: &Summary| began.elapsed() < duration && (lists_all || summary.failures.is_empty());
+    let Summary { runs, duration: simulated, events, coverage, failures } = search(first, threads, goes_on);
+    let (seconds, hours) = (began.elapsed().as_secs_f64(), simulated.as_secs_f64() / 3_600.0);
+    println!("{coverage}\n{runs} seeds, {events} events and {hours:.1} simulated hours in {seconds:.0} s");
+    if let Some((seed, _)) = failures.first().filter(|_| must_shrink) {
+        return replay(&Plan::draw(*seed), true, 60);
+    }
+    failures.iter().for_each(|(seed, violation)| println!("seed {seed} fails, {violation}"));
+    let missed = coverage.missed();
+    let is_incomplete = duration >= LONG_SEARCH && !missed.is_empty();
+    if is_incomplete {
+        println!("FAILED, no seed reached {missed:?}: extend the workload in tests/simulation/src/plan");
+    }
+    failures.is_empty() && !is_incomplete
+}

@@ -1,0 +1,74 @@
+//! The names and topics of the workload, and the payloads by which every message can be recognised.
+
+pub(crate) use chaos_tests::evidence::Key;
+
+/// Fills a payload to its length.
+pub(crate) const PADDING: char = '~';
+/// The topic of pushes that name their terminals.
+pub(crate) const INBOX: &str = "inbox";
+/// The topic of the shared subscription, and its filter.
+pub(crate) const JOBS: &str = "jobs";
+pub(crate) const SHARE: &str = "$share/workers/jobs";
+/// The topic that ACL rules allow and deny in turn.
+pub(crate) const SECRET: &str = "secret";
+/// The filters of the retained messages and the wills, of which each terminal has its own topic.
+pub(crate) const STATES: &str = "state/#";
+pub(crate) const WILLS: &str = "wills/#";
+/// The ordinary topics, and filters that overlap on them.
+pub(crate) const NEWS: [&str; 2] = ["news/0", "news/1"];
+pub(crate) const NEWS_FILTERS: [&str; 3] = ["news/0", "news/+", "news/#"];
+
+/// The most messages that one operation sends.
+pub(crate) const BURST_MAX: u64 = 100;
+
+/// Returns the key of a message of an operation. Keys ascend with the plan, and survive its shrinking.
+pub(crate) fn key(operation: usize, nth: u64, is_urgent: bool) -> Key {
+    // See `Key::is_urgent`.
+    Key((operation as u64 * BURST_MAX + nth) * 10 + if is_urgent { 2 } else { 0 })
+}
+
+/// Returns the key of a connection's will.
+pub(crate) fn will_key(connection: usize) -> Key {
+    Key(connection as u64 * 10 + 1)
+}
+
+pub(crate) fn payload(key: Key, padding: usize) -> Vec<u8> {
+    let mut payload = key.payload();
+    payload.resize(payload.len() + padding, PADDING as u8);
+    payload
+}
+
+pub(crate) fn key_of(payload: &[u8]) -> Option<Key> {
+    Key::from_payload(payload.split(|byte| *byte == PADDING as u8).next()?)
+}
+
+/// Returns the terminal id of the terminal with this index.
+pub(crate) fn name(terminal: usize) -> String {
+    chaos_tests::evidence::Terminal(terminal as u32).to_string()
+}
+
+pub(crate) fn id(terminal: usize) -> cluster_proto::TerminalId {
+    cluster_proto::TerminalId::new(name(terminal)).expect("a valid id")
+}
+
+/// Returns the node id of the edge with this index.
+pub(crate) fn edge_id(edge: usize) -> cluster_proto::NodeId {
+    cluster_proto::NodeId(100 + edge as u64)
+}
+
+pub(crate) fn index_of(id: &cluster_proto::TerminalId) -> Option<usize> {
+    chaos_tests::evidence::Terminal::from_id(id.as_str()).map(|terminal| terminal.0 as usize)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_padded_payload_keeps_its_key_and_its_urgency() {
+        for is_urgent in [false, true] {
+            let key = key(7, 3, is_urgent);
+            assert_eq!((key_of(&payload(key, 50)), key.is_urgent()), (Some(key), is_urgent));
+        }
+    }
+}

@@ -1,0 +1,166 @@
+//! What is known about the terminals: their connections, credentials and subscriptions, and the rules that apply.
+
+use std::collections::BTreeSet;
+
+use cluster_proto::{Level, TerminalNo, command::TerminalChange, login::LoginChange};
+use fabric_core::subscriptions::filter;
+use raft_store::{Applied, CommandBody};
+
+use super::violation::{Checked, ensure};
+use crate::{
+    event::Conn,
+    message::{self, JOBS, SHARE},
+    plan::profile::{Profile, TerminalKind},
+};
+
+#[derive(Debug)]
+pub(super) struct Clients {
+    pub(super) terminals: Vec<Client>,
+    pub(super) connections: Vec<Connection>,
+    /// The entry since which the rules deny the secret topic, and edges are told so in order.
+    pub(super) denied_since: Option<u64>,
+    /// The level at the start of the run.
+    pub(super) level: Level,
+}
+
+#[derive(Debug)]
+pub(super) struct Client {
+    pub(super) kind: TerminalKind,
+    /// Set once it is registered.
+    pub(super) no: Option<TerminalNo>,
+    pub(super) has_alias: bool,
+    has_session: bool,
+    /// Every filter that it has ever sent.
+    requested: BTreeSet<&'static str>,
+    /// The filters that a durable terminal certainly holds with QoS 1 or 2.
+    pub(super) held: BTreeSet<&'static str>,
+    pub(super) revoked_until: u64,
+    /// Each revocation of which edges are told in order, with its entry.
+    revocations: Vec<(u64, u64)>,
+}
+
+#[derive(Debug)]
+pub(super) struct Connection {
+    pub(super) terminal: usize,
+    pub(super) edge: usize,
+    issued_at: Option<u64>,
+    /// Its credential was revoked before it was opened.
+    pub(super) must_be_refused: bool,
+    pub(super) is_accepted: bool,
+    /// Credentials of its terminal, its own or older ones, were revoked after it was opened. That discards its will.
+    pub(super) is_of_revoked_terminal: bool,
+    /// Set when the terminal has left it: whether with a DISCONNECT.
+    pub(super) disconnected: Option<bool>,
+}
+
+impl Clients {
+    pub(super) fn new(profile: &Profile) -> Self {
+        let new = |kind: &TerminalKind| Client {
+            kind: *kind,
+            no: None,
+            has_alias: false,
+            has_session: false,
+            requested: BTreeSet::new(),
+            held: BTreeSet::new(),
+            revoked_until: 0,
+            revocations: Vec::new(),
+        };
+        Self {
+            terminals: profile.terminals.iter().map(new).collect(),
+            connections: Vec::new(),
+            denied_since: None,
+            level: profile.level,
+        }
+    }
+
+    /// Follows a command. `entry` is `None` if its hint is lost, so that edges learn of it late.
+    pub(super) fn applied(&mut self, entry: Option<u64>, body: &CommandBody, result: &Applied) {
+        match (body, result) {
+            (CommandBody::RegisterTerminals { terminals, .. }, Applied::Registered { nos, .. }) => {
+                for (index, no) in terminals.iter().filter_map(|it| message::index_of(&it.id)).zip(nos) {
+                    (self.terminals[index].no, self.terminals[index].has_alias) = (Some(*no), true);
+                }
+            }
+            (CommandBody::Terminal(TerminalChange::ClearAlias { no, .. }), _) => {
+                self.terminals.iter_mut().filter(|it| it.no == Some(*no)).for_each(|it| it.has_alias = false);
+            }
+            (CommandBody::Revoke { terminal: Some(id), issued_until, .. }, _) => {
+                let Some(terminal) = message::index_of(id) else { return };
+                self.connections
+                    .iter_mut()
+                    .for_each(|it| it.is_of_revoked_terminal |= it.terminal == terminal);
+                let client = &mut self.terminals[terminal];
+                if *issued_until > client.revoked_until {
+                    client.revoked_until = *issued_until;
+                    client.revocations.extend(entry.map(|entry| (*issued_until, entry)));
+                }
+            }
+            (CommandBody::Login(LoginChange::SetRules(_, rules)), _) => {
+                self.denied_since = if rules[0].allows { None } else { self.denied_since.or(entry) };
+            }
+            _ => {}
+        }
+    }
+
+    pub(super) fn connecting(&mut self, terminal: usize, edge: usize, issued_at: Option<u64>) {
+        let must_be_refused = issued_at.is_some_and(|at| at <= self.terminals[terminal].revoked_until);
+        self.connections.push(Connection {
+            terminal,
+            edge,
+            issued_at,
+            must_be_refused,
+            is_accepted: false,
+            is_of_revoked_terminal: false,
+            disconnected: None,
+        });
+    }
+
+    pub(super) fn connected(&mut self, conn: Conn, is_present: bool) -> Checked {
+        let connection = &mut self.connections[conn];
+        let client = &mut self.terminals[connection.terminal];
+        connection.is_accepted = true;
+        let had_session = std::mem::replace(&mut client.has_session, client.kind.is_durable);
+        ensure(!connection.must_be_refused, "revocation", || {
+            format!("connection {conn} was accepted with a revoked credential")
+        })?;
+        ensure(is_present || !had_session, "sessions", || {
+            format!("connection {conn} did not find its persistent session")
+        })
+    }
+
+    pub(super) fn refused(&self, conn: Conn) -> Checked {
+        ensure(self.is_revoked(conn), "revocation", || {
+            format!("the valid credential of connection {conn} was refused")
+        })
+    }
+
+    fn is_revoked(&self, conn: Conn) -> bool {
+        let Connection { terminal, issued_at, .. } = self.connections[conn];
+        issued_at.is_some_and(|at| at <= self.terminals[terminal].revoked_until)
+    }
+
+    /// Returns whether a connection's credential was revoked before this entry.
+    pub(super) fn was_revoked_before(&self, conn: Conn, entry: u64) -> bool {
+        let Connection { terminal, issued_at, .. } = self.connections[conn];
+        let mut revocations = self.terminals[terminal].revocations.iter();
+        issued_at.is_some_and(|at| revocations.any(|(until, revoked_in)| at <= *until && *revoked_in < entry))
+    }
+}
+
+impl Client {
+    pub(super) fn note_requested(&mut self, filter: &'static str) {
+        self.requested.insert(filter);
+    }
+
+    pub(super) fn may_subscribe_to(&self, topic: &str) -> bool {
+        self.requested.iter().any(|filter| matches(topic, filter))
+    }
+
+    pub(super) fn certainly_subscribes_to(&self, topic: &str) -> bool {
+        self.held.iter().any(|filter| matches(topic, filter))
+    }
+}
+
+pub(super) fn matches(topic: &str, filter: &str) -> bool {
+    filter::matches(topic, if filter == SHARE { JOBS } else { filter })
+}

@@ -1,0 +1,122 @@
+//! Turns what the oracle has recorded into the evidence of a chaos run, and runs that run's checks on it.
+
+use std::collections::BTreeSet;
+
+use chaos_tests::{
+    checks,
+    evidence::{Counts, Evidence, FinalStatus, Look, Origin, Probe, Push, Reception, State, Terminal},
+};
+
+use super::{
+    clients::Clients,
+    ledger::{Ledger, Logged, Sent},
+    receptions::Receptions,
+    violation::{Checked, ensure},
+};
+use crate::{
+    message::{JOBS, Key},
+    plan::operation::Manner,
+    scheduler::wall_ms,
+};
+
+/// `probe`: a push to all registered terminals after the run had settled. The last terminal has then read the retained
+/// messages.
+pub(super) fn check(clients: &Clients, ledger: &Ledger, receptions: &Receptions, probe: Key) -> Checked {
+    let mut evidence = Evidence::default();
+    for (key, sent) in &ledger.messages {
+        let logged = sent.logged.as_ref().filter(|logged| logged.id.is_some() && !sent.is_ambiguous);
+        if sent.topic == JOBS {
+            logged.map_or(Ok(()), |logged| check_share(*key, sent, logged))?;
+            continue;
+        }
+        evidence.pushes.insert(*key, push(sent, logged));
+        evidence.finals.extend(logged.map(|logged| (*key, status(logged))));
+    }
+    for &(connection, key, (earliest, latest)) in
+        receptions.tracked.iter().filter(|(_, key, _)| evidence.finals.contains_key(key))
+    {
+        let terminal = clients.connections[connection].terminal;
+        // The expiry is checked against the earliest possible time, and the schedule against the latest.
+        let released_ms = ledger.messages[&key].not_before_ms.unwrap_or(0).min(wall_ms(latest));
+        evidence.receptions.push(Reception {
+            terminal: Terminal(terminal as u32),
+            connection: connection as u64,
+            key,
+            at_ms: wall_ms(earliest).max(released_ms),
+            acknowledged: ledger.acknowledged.contains(&(key, terminal)),
+        });
+    }
+    let (accepted_at_ms, connected) =
+        (evidence.pushes[&probe].confirmed_at_ms, evidence.pushes[&probe].promised.clone());
+    evidence.probes.push(Probe { key: probe, accepted_at_ms, connected });
+    let found = receptions.retained.iter().filter(|(terminal, _)| *terminal == clients.terminals.len() - 1);
+    evidence.looks.push(Look { kept: evidence.retained(), found: found.map(|(_, key)| *key).collect() });
+    checks::ALL.into_iter().try_for_each(|(name, check)| {
+        let found = check(&evidence);
+        ensure(found.is_empty(), name, || found[0].clone())
+    })
+}
+
+fn push(sent: &Sent, logged: Option<&Logged>) -> Push {
+    let Some(logged) = logged else { return Push::new(sent.origin, BTreeSet::new()) };
+    let terminals = |indexes: &BTreeSet<usize>| {
+        indexes.iter().map(|index| Terminal(*index as u32)).collect::<BTreeSet<_>>()
+    };
+    let listed: BTreeSet<usize> = logged.members.values().filter_map(|member| member.terminal).collect();
+    let accepted_at_ms = wall_ms(logged.at);
+    let options = sent.push.map(|push| (push.ttl_ms, push.manner));
+    Push {
+        ids: logged.id.iter().map(|id| id.0).collect(),
+        // A terminal's message that had no PUBACK may have been overtaken by its next connection.
+        accepted: sent.is_confirmed || !matches!(sent.origin, Origin::Publish(_) | Origin::Retain(_)),
+        proposed_at_ms: accepted_at_ms,
+        confirmed_at_ms: accepted_at_ms,
+        excused: terminals(&(&logged.excused | &(&listed - &logged.promised))),
+        expires_at_ms: options
+            .and_then(|(ttl_ms, _)| Some(accepted_at_ms.max(sent.not_before_ms.unwrap_or(0)) + ttl_ms?)),
+        collapse_key: options
+            .and_then(|(_, manner)| if let Manner::Collapse(key) = manner { Some(key) } else { None }),
+        released_from_ms: sent.not_before_ms,
+        ..Push::new(sent.origin, terminals(&logged.promised))
+    }
+}
+
+fn status(logged: &Logged) -> FinalStatus {
+    use cluster_proto::State as Stored;
+    let mut status = FinalStatus { counts: Counts::default(), ..FinalStatus::default() };
+    for member in logged.members.values() {
+        let Some(terminal) = member.terminal else { continue };
+        let state = match member.state {
+            Stored::Pending => State::Pending,
+            Stored::Delivered => State::Delivered,
+            Stored::Sent => State::Sent,
+            Stored::Expired => State::Expired,
+            Stored::Cancelled => State::Cancelled,
+            Stored::Collapsed => State::Collapsed,
+            Stored::Dropped(_) => State::Dropped,
+        };
+        status.terminals.entry(state).or_default().insert(Terminal(terminal as u32));
+        *status.counts.by_state.entry(state).or_default() += 1;
+        status.counts.audience += 1;
+    }
+    status
+}
+
+/// A message for a share that has a durable member is delivered to some member. The chaos run's check of shares also
+/// needs a bridge and webhooks.
+fn check_share(key: Key, sent: &Sent, logged: &Logged) -> Checked {
+    use cluster_proto::{DropReason, Qos, State as Stored};
+    let is_owed =
+        !logged.promised.is_subset(&logged.excused) && sent.push.is_none_or(|push| push.ttl_ms.is_none());
+    let is_done = |state| match state {
+        // A member with a QoS 0 subscription does not acknowledge.
+        Stored::Delivered | Stored::Sent | Stored::Dropped(DropReason::OverQuota) => true,
+        // No other member may get what one has begun ([MQTT-4.8.2-5]).
+        Stored::Dropped(DropReason::SessionGone) => sent.qos == Qos::ExactlyOnce,
+        _ => false,
+    };
+    let states: Vec<_> = logged.members.values().map(|member| member.state).collect();
+    ensure(!is_owed || states.iter().any(|state| is_done(*state)), "shares", || {
+        format!("{key:?} ended as {states:?}")
+    })
+}

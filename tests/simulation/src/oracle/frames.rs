@@ -1,0 +1,127 @@
+//! Watches the links and the leaders: bindings never go back to an older epoch (I6), and every receipt that an edge has
+//! sent is committed while that edge lives (I9). It also recognises rare branches by their frames.
+
+use std::collections::BTreeMap;
+
+use cluster_proto::{
+    Epoch, Incarnation, TerminalNo,
+    link::{
+        Deliver, EdgeControl, Lane, LeaderControl, Origin, OutboundStage, PublishBody, SessionReplyBody,
+        SessionRequestBody,
+    },
+};
+use control::machine::Leader;
+use edge::stepped::ToLeader;
+use fabric_core::link::{Binding, Who};
+use net::link::FromLeader;
+
+use super::violation::{Checked, ensure};
+use crate::{
+    coverage::{Branch, Coverage},
+    event::ToEdge,
+    message,
+};
+
+#[derive(Debug, Default)]
+pub(super) struct Frames {
+    /// By edge, while its incarnation lives.
+    receipts: BTreeMap<usize, Receipts>,
+    /// By term, as of the leader's last event.
+    bindings: BTreeMap<(u64, TerminalNo), Binding>,
+}
+
+/// The last batch of receipts that an incarnation has sent, and the last that is committed.
+#[derive(Debug)]
+struct Receipts {
+    incarnation: Incarnation,
+    sent: u64,
+    committed: u64,
+}
+
+impl Frames {
+    /// Returns whether the frame begins a new incarnation.
+    pub(super) fn edge_sent(&mut self, edge: usize, frame: &ToLeader, coverage: &mut Coverage) -> bool {
+        match (frame, self.receipts.get_mut(&edge)) {
+            (ToLeader::Control(EdgeControl::Hello(hello)), known)
+                if known.as_ref().is_none_or(|it| it.incarnation != hello.incarnation) =>
+            {
+                self.receipts
+                    .insert(edge, Receipts { incarnation: hello.incarnation, sent: 0, committed: 0 });
+                return true;
+            }
+            (ToLeader::Receipts(batch), Some(receipts)) => receipts.sent = receipts.sent.max(batch.seq),
+            (ToLeader::Fetch(_), _) => coverage.reach(Branch::PayloadFetched),
+            (ToLeader::Publish(publish), _) if publish.body == PublishBody::Mark => {
+                coverage.reach(Branch::Mark)
+            }
+            (ToLeader::Session(request), _) => {
+                if matches!(&request.body, SessionRequestBody::Unbind(unbind) if unbind.epoch == Epoch::default())
+                {
+                    coverage.reach(Branch::AbandonedBind);
+                }
+            }
+            _ => {}
+        }
+        false
+    }
+
+    pub(super) fn edge_ended(&mut self, edge: usize) {
+        self.receipts.remove(&edge);
+    }
+
+    pub(super) fn committed(&mut self, origin: &Origin) {
+        let of_origin = |(edge, it): &(&usize, &mut Receipts)| {
+            message::edge_id(**edge) == origin.edge && it.incarnation == origin.incarnation
+        };
+        if let Some((_, receipts)) =
+            self.receipts.iter_mut().find(of_origin).filter(|_| origin.lane == Lane::Receipts)
+        {
+            receipts.committed = receipts.committed.max(origin.seq);
+        }
+    }
+
+    /// Called when no edge has anything left to send.
+    pub(super) fn check_receipts(&self) -> Checked {
+        self.receipts.iter().try_for_each(|(edge, Receipts { sent, committed, .. })| {
+            ensure(sent <= committed, "I9", || {
+                format!("edge {edge} has dropped batch {sent} of its receipts before its commit")
+            })
+        })
+    }
+
+    pub(super) fn check_binding(&mut self, term: u64, leader: &Leader, no: TerminalNo) -> Checked {
+        let Some(now) = leader.binding(&Who::Numbered(no)) else {
+            self.bindings.remove(&(term, no));
+            return Ok(());
+        };
+        // An edge that has missed a Bound rightly reports the binding before it.
+        let before = self.bindings.insert((term, no), now).filter(|before| before.edge != now.edge);
+        ensure(before.is_none_or(|before| before.epoch < now.epoch), "I6", || {
+            format!("{now:?} replaced {before:?} for {no}")
+        })
+    }
+}
+
+pub(super) fn edge_received(frame: &ToEdge, coverage: &mut Coverage) -> Checked {
+    match frame {
+        ToEdge::Deliver(Deliver::Withdraw { .. }) => coverage.reach(Branch::Withdrawal),
+        ToEdge::Deliver(Deliver::WithdrawShared(_)) => coverage.reach(Branch::SharedWithdrawal),
+        ToEdge::Deliver(Deliver::Behind(_)) => coverage.reach(Branch::FellBehind),
+        ToEdge::Frame(FromLeader::Control(LeaderControl::LifeOver(_))) => {
+            coverage.reach(Branch::NewIncarnation)
+        }
+        // The scripted log loses nothing, so a gap on an open link means that the edge has dropped a command.
+        ToEdge::Frame(FromLeader::Control(LeaderControl::Refused { reason, incarnation_over: true })) => {
+            return ensure(false, "I9", || format!("the leader refused an edge: {reason}"));
+        }
+        ToEdge::Frame(FromLeader::Session(reply)) => {
+            if let SessionReplyBody::Bound(bound) | SessionReplyBody::Rebound(bound, _) = &reply.body
+                && bound.outbound.iter().any(|it| it.stage != OutboundStage::Sent)
+            {
+                coverage.reach(Branch::Qos2Resumed);
+            }
+        }
+        _ => {}
+    }
+    Ok(())
+}

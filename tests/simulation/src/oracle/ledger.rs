@@ -1,0 +1,293 @@
+//! The ledger of all messages: who sent each, when the log accepted it, and its status in the tables after every entry.
+//!
+//! It checks that a message is confirmed only after its commit (I1) and accepted once (I13), that delivered means
+//! acknowledged (I2), that final states stay (I4), and that the states add up to the audience (I5).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use chaos_tests::evidence::Origin;
+use cluster_proto::{DropReason, PushId, Qos, State, TerminalNo};
+use raft_store::{Tables, tables::Counts};
+
+use super::{
+    clients::Clients,
+    violation::{Checked, ensure},
+};
+use crate::{
+    coverage::{Branch, Coverage},
+    event::Conn,
+    message::{self, Key, SECRET},
+    plan::operation::{Manner, Push, Target},
+    scheduler::Micros,
+};
+
+#[derive(Debug, Default)]
+pub(super) struct Ledger {
+    pub(super) messages: BTreeMap<Key, Sent>,
+    /// The pushes whose status may still change.
+    watched: BTreeSet<Key>,
+    /// Who has acknowledged what.
+    pub(super) acknowledged: BTreeSet<(Key, usize)>,
+}
+
+#[derive(Debug)]
+pub(super) struct Sent {
+    pub(super) origin: Origin,
+    pub(super) topic: String,
+    pub(super) qos: Qos,
+    /// Set for a back-end's push.
+    pub(super) push: Option<Push>,
+    /// The wall-clock time of its release, if it has a plan; 0 for at once.
+    pub(super) not_before_ms: Option<u64>,
+    /// The connection that published it.
+    pub(super) publisher: Option<Conn>,
+    pub(super) is_confirmed: bool,
+    /// It may exist twice: its publisher has repeated it in a session that may not remember it, or it is the will of a
+    /// repeated Bind.
+    pub(super) is_ambiguous: bool,
+    pub(super) logged: Option<Logged>,
+}
+
+#[derive(Debug)]
+pub(super) struct Logged {
+    /// `None` for a QoS 0 message without status.
+    pub(super) id: Option<PushId>,
+    pub(super) entry: u64,
+    pub(super) at: Micros,
+    /// The terminals that must be in its audience, and those of them that need not receive it.
+    pub(super) promised: BTreeSet<usize>,
+    pub(super) excused: BTreeSet<usize>,
+    /// How often it was assigned to a member of a share.
+    pub(super) assignments: u32,
+    /// When it was dropped because the member that had begun it lost its session.
+    pub(super) abandoned_at: Option<Micros>,
+    pub(super) counts: Option<Counts>,
+    pub(super) members: BTreeMap<TerminalNo, Member>,
+}
+
+/// A terminal or share in the audience of a push.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Member {
+    /// `None` for a share.
+    pub(super) terminal: Option<usize>,
+    pub(super) state: State,
+    pub(super) since: Micros,
+}
+
+impl Sent {
+    pub(super) fn new(origin: Origin, topic: &str, qos: Qos) -> Self {
+        Self {
+            origin,
+            topic: topic.to_owned(),
+            qos,
+            push: None,
+            not_before_ms: None,
+            publisher: None,
+            is_confirmed: false,
+            is_ambiguous: false,
+            logged: None,
+        }
+    }
+
+    pub(super) fn has_late_audience(&self) -> bool {
+        matches!(self.push, Some(Push { manner: Manner::Scheduled { late_audience: true, .. }, .. }))
+    }
+
+    fn promised(&self, clients: &Clients) -> BTreeSet<usize> {
+        let is_promised = |index: &usize| {
+            let client = &clients.terminals[*index];
+            match self.push.map(|push| push.to) {
+                _ if self.has_late_audience() || self.topic == SECRET => false,
+                Some(Target::Terminal(terminal)) => terminal == *index,
+                Some(Target::Alias(terminal)) => terminal == *index && client.has_alias,
+                Some(Target::Tag) => client.no.is_some() && index.is_multiple_of(2),
+                Some(Target::All) => client.no.is_some(),
+                Some(Target::Online) => false,
+                Some(Target::Topic(_)) | None => client.certainly_subscribes_to(&self.topic),
+            }
+        };
+        (0..clients.terminals.len()).filter(is_promised).collect()
+    }
+}
+
+impl Ledger {
+    pub(super) fn confirm(&mut self, key: Key) -> Checked {
+        let sent = self.messages.get_mut(&key).expect("only sent messages are confirmed");
+        sent.is_confirmed = true;
+        ensure(sent.logged.is_some(), "I1", || {
+            format!("{key:?} was confirmed, but is not in the committed log")
+        })
+    }
+
+    /// Records that an entry has accepted a message.
+    pub(super) fn accept(
+        &mut self,
+        key: Key,
+        id: Option<PushId>,
+        (entry, at): (u64, Micros),
+        clients: &Clients,
+    ) -> Checked {
+        let sent = self.messages.get_mut(&key).expect("the log has only messages that were sent");
+        if let Some(first) = &sent.logged {
+            return ensure(sent.is_ambiguous, "I13", || {
+                format!("{key:?} was accepted by entries {} and {entry}", first.entry)
+            });
+        }
+        let promised = if id.is_some() { sent.promised(clients) } else { BTreeSet::new() };
+        let may_skip = sent.qos == Qos::AtMostOnce
+            || sent.push.is_some_and(|push| matches!(push.manner, Manner::NowOrNever | Manner::Staged));
+        let excused = if may_skip { promised.clone() } else { BTreeSet::new() };
+        sent.logged = Some(Logged {
+            id,
+            entry,
+            at,
+            promised,
+            excused,
+            assignments: 0,
+            abandoned_at: None,
+            counts: None,
+            members: BTreeMap::new(),
+        });
+        self.watched.extend(id.map(|_| key));
+        Ok(())
+    }
+
+    pub(super) fn logged_mut(&mut self, push: PushId) -> Option<&mut Logged> {
+        self.messages.values_mut().filter_map(|sent| sent.logged.as_mut()).find(|it| it.id == Some(push))
+    }
+
+    /// Excuses terminals from the open pushes for which `applies` holds.
+    pub(super) fn excuse(
+        &mut self,
+        terminals: impl Iterator<Item = usize> + Clone,
+        applies: impl Fn(PushId, &str) -> bool,
+    ) {
+        for key in &self.watched {
+            if let Some(Sent { logged: Some(logged), topic, .. }) = self.messages.get_mut(key)
+                && logged.id.is_some_and(|id| applies(id, topic))
+            {
+                logged.excused.extend(terminals.clone());
+            }
+        }
+    }
+
+    /// Reads the status of the pushes that may have changed, or of all.
+    pub(super) fn follow(
+        &mut self,
+        now: Micros,
+        tables: &Tables,
+        all: bool,
+        coverage: &mut Coverage,
+    ) -> Checked {
+        let keys: Vec<Key> = if all {
+            self.messages.keys().copied().collect()
+        } else {
+            self.watched.iter().copied().collect()
+        };
+        for key in keys {
+            let Some(sent) = self.messages.get_mut(&key) else { continue };
+            let (may_grow, may_be_acknowledged) = (sent.has_late_audience(), sent.qos != Qos::AtMostOnce);
+            let Some(logged @ Logged { id: Some(_), .. }) = &mut sent.logged else { continue };
+            let is_acknowledged = |terminal: Option<usize>| match terminal {
+                Some(terminal) => self.acknowledged.contains(&(key, terminal)),
+                None => self.acknowledged.range((key, 0)..=(key, usize::MAX)).next().is_some(),
+            };
+            let exists = logged.follow(now, tables, may_grow, is_acknowledged, coverage)?;
+            let may_change =
+                |it: &Member| it.state == State::Pending || (it.state == State::Sent && may_be_acknowledged);
+            if !(exists && (may_grow || logged.members.values().any(may_change))) {
+                self.watched.remove(&key);
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns a push that is still owed, if there is one.
+    pub(super) fn pending(&self) -> Option<String> {
+        self.watched.iter().find_map(|key| {
+            let logged = self.messages.get(key)?.logged.as_ref()?;
+            let (no, member) = logged.members.iter().find(|(_, member)| member.state == State::Pending)?;
+            let whom = member.terminal.map_or_else(|| format!("share {no}"), message::name);
+            Some(format!("push {} ({key:?}) is pending for {whom}", logged.id?))
+        })
+    }
+}
+
+impl Logged {
+    pub(super) fn member(&self, terminal: usize) -> Option<&Member> {
+        self.members.values().find(|member| member.terminal == Some(terminal))
+    }
+
+    /// Returns whether the tables have the push.
+    fn follow(
+        &mut self,
+        now: Micros,
+        tables: &Tables,
+        may_grow: bool,
+        is_acknowledged: impl Fn(Option<usize>) -> bool,
+        coverage: &mut Coverage,
+    ) -> Result<bool, super::Violation> {
+        let id = self.id.expect("only pushes have a status");
+        let Some(counts) = tables.counts(id) else {
+            let is_settled = self.members.values().all(|member| member.state != State::Pending);
+            return ensure(is_settled, "I1", || format!("push {id} was removed while it was pending"))
+                .map(|()| false);
+        };
+        if self.counts.as_ref() == Some(&counts) {
+            return Ok(true);
+        }
+        let audience = tables.audience(id).unwrap_or_default();
+        let mut listed = BTreeMap::from([(State::Pending, 0)]);
+        for no in audience.iter() {
+            let state = tables.state_of(id, no).unwrap_or(State::Pending);
+            *listed.entry(state).or_default() += 1;
+            let terminal = || {
+                tables.terminal_ids(&[no])[0]
+                    .as_ref()
+                    .filter(|_| !tables.is_share(no))
+                    .and_then(message::index_of)
+            };
+            let member = self.members.entry(no).or_insert_with(|| Member {
+                terminal: terminal(),
+                state: State::Pending,
+                since: now,
+            });
+            if member.state == state {
+                continue;
+            }
+            let (before, terminal) = (member.state, member.terminal);
+            let may_change = before == State::Pending || (before, state) == (State::Sent, State::Delivered);
+            ensure(may_change, "I4", || format!("push {id} changed from {before:?} to {state:?} for {no}"))?;
+            let is_true = state != State::Delivered || is_acknowledged(terminal);
+            ensure(is_true, "I2", || {
+                format!("push {id} is delivered to {no}, which has not acknowledged it")
+            })?;
+            (member.state, member.since) = (state, now);
+            branch(before, state).into_iter().for_each(|branch| coverage.reach(branch));
+            self.excused.extend(terminal.filter(|_| state == State::Dropped(DropReason::OverQuota)));
+        }
+        let is_fixed =
+            may_grow || self.counts.as_ref().is_none_or(|before| before.audience == counts.audience);
+        let adds_up = counts.audience == audience.len()
+            && counts.by_state.iter().copied().collect::<BTreeMap<_, _>>() == listed;
+        ensure(is_fixed && adds_up, "I5", || {
+            format!("push {id} has {counts:?}, but its terminals are {listed:?}")
+        })?;
+        self.counts = Some(counts);
+        Ok(true)
+    }
+}
+
+fn branch(before: State, now: State) -> Option<Branch> {
+    Some(match now {
+        State::Delivered if before == State::Sent => Branch::LateAcknowledgement,
+        State::Expired => Branch::Expired,
+        State::Cancelled => Branch::Cancelled,
+        State::Collapsed => Branch::Collapsed,
+        State::Dropped(DropReason::LoggedOut) => Branch::LoggedOut,
+        State::Dropped(DropReason::OverQuota) => Branch::OverQuota,
+        State::Dropped(DropReason::SessionGone) => Branch::SessionGone,
+        State::Dropped(DropReason::Refused) => Branch::RefusedByRule,
+        _ => return None,
+    })
+}

@@ -1,0 +1,335 @@
+//! The oracle. The parts of the world tell it what they see, and it keeps the first violation of an invariant.
+//!
+//! It reads the product's tables and frames, but shares none of its logic.
+
+mod clients;
+mod evidence;
+mod frames;
+mod ledger;
+mod receptions;
+mod violation;
+mod wills;
+
+use chaos_tests::evidence::{Origin, Terminal};
+use cluster_proto::{
+    DropReason, Message, Outcome, Qos, TerminalNo,
+    command::{EventChange, OpenSession, TerminalChange},
+    link::{Deliver, SessionRequestBody},
+};
+use control::machine::Leader;
+use edge::stepped::ToLeader;
+use harness::packet::Publish;
+use raft_store::{Applied, Command, CommandBody, Effect, Tables};
+
+pub use self::violation::Violation;
+use self::{
+    clients::Clients,
+    frames::Frames,
+    ledger::{Ledger, Sent},
+    receptions::Receptions,
+    violation::Checked,
+    wills::Wills,
+};
+use crate::{
+    coverage::{Branch, Coverage},
+    event::{Conn, Handed, ToEdge},
+    message::{self, Key},
+    plan::{
+        operation::{Push, Target, Will},
+        profile::Profile,
+    },
+    scheduler::Micros,
+};
+
+#[derive(Debug)]
+pub(crate) struct Oracle {
+    pub(crate) violation: Option<Violation>,
+    pub(crate) coverage: Coverage,
+    /// Whether the leader will miss the hints of the next entry.
+    pub(crate) are_hints_lost: bool,
+    entries: u64,
+    clients: Clients,
+    ledger: Ledger,
+    receptions: Receptions,
+    wills: Wills,
+    frames: Frames,
+}
+
+impl Oracle {
+    pub(crate) fn new(profile: &Profile) -> Self {
+        Self {
+            violation: None,
+            coverage: Coverage::default(),
+            are_hints_lost: false,
+            entries: 0,
+            clients: Clients::new(profile),
+            ledger: Ledger::default(),
+            receptions: Receptions::default(),
+            wills: Wills::default(),
+            frames: Frames::default(),
+        }
+    }
+
+    pub(crate) fn fail(&mut self, check: &'static str, text: String) {
+        self.violation.get_or_insert(Violation { check, text });
+    }
+
+    fn check(&mut self, check: impl FnOnce(&mut Self) -> Checked) {
+        if let Err(Violation { check, text }) = check(self) {
+            self.fail(check, text);
+        }
+    }
+
+    /// Returns the number of a registered terminal.
+    pub(crate) fn number_of(&self, terminal: usize) -> Option<TerminalNo> {
+        self.clients.terminals[terminal].no
+    }
+
+    pub(crate) fn revoked_until(&self, terminal: usize) -> u64 {
+        self.clients.terminals[terminal].revoked_until
+    }
+
+    // ------------------------------------------------------------ what back-ends and terminals do
+
+    pub(crate) fn pushed(&mut self, key: Key, push: &Push, topic: &str, not_before_ms: Option<u64>) {
+        let mut sent =
+            Sent { push: Some(*push), not_before_ms, ..Sent::new(Origin::Identity, topic, push.qos) };
+        sent.origin = match push.to {
+            Target::Topic(_) => Origin::Topic,
+            _ if matches!(push.to, Target::Online) || sent.has_late_audience() => Origin::Online,
+            _ => Origin::Identity,
+        };
+        self.ledger.messages.insert(key, sent);
+    }
+
+    pub(crate) fn publishing(&mut self, key: Key, conn: Conn, topic: &str, qos: Qos, retain: bool) {
+        let terminal = Terminal(self.clients.connections[conn].terminal as u32);
+        let origin = if retain { Origin::Retain(terminal) } else { Origin::Publish(terminal) };
+        self.ledger.messages.insert(key, Sent { publisher: Some(conn), ..Sent::new(origin, topic, qos) });
+    }
+
+    /// A terminal sends a QoS 2 message again, in a session that is certainly the same or not.
+    pub(crate) fn repeated(&mut self, key: Key, is_same_session: bool) {
+        self.ledger.messages.entry(key).and_modify(|sent| sent.is_ambiguous |= !is_same_session);
+    }
+
+    /// The sender was told that the message is accepted.
+    pub(crate) fn confirmed(&mut self, key: Key) {
+        self.check(|it| it.ledger.confirm(key));
+    }
+
+    pub(crate) fn connecting(
+        &mut self,
+        conn: Conn,
+        terminal: usize,
+        edge: usize,
+        issued_at: Option<u64>,
+        will: Option<Will>,
+    ) {
+        self.clients.connecting(terminal, edge, issued_at);
+        if let Some(will) = will {
+            let topic = format!("wills/{}", message::name(terminal));
+            let sent = Sent::new(Origin::Will(Terminal(terminal as u32)), &topic, will.qos);
+            self.ledger.messages.insert(message::will_key(conn), sent);
+            self.wills.add(conn, will);
+        }
+    }
+
+    pub(crate) fn connected(&mut self, conn: Conn, is_session_present: bool) {
+        self.check(|it| it.clients.connected(conn, is_session_present));
+    }
+
+    /// The credential of a connection was refused.
+    pub(crate) fn refused(&mut self, conn: Conn) {
+        self.check(|it| it.clients.refused(conn));
+    }
+
+    pub(crate) fn left(&mut self, conn: Conn, with_disconnect: bool) {
+        self.clients.connections[conn].disconnected = Some(with_disconnect);
+    }
+
+    pub(crate) fn subscribing(&mut self, terminal: usize, filter: &'static str, qos: Qos) {
+        self.clients.terminals[terminal].note_requested(filter);
+        if qos == Qos::AtMostOnce {
+            self.unsubscribing(terminal, filter);
+        }
+    }
+
+    /// A subscription with QoS 1 or 2 is granted, and no later request concerns its filter.
+    pub(crate) fn subscribed(&mut self, terminal: usize, filter: &'static str) {
+        let client = &mut self.clients.terminals[terminal];
+        client.held.extend(Some(filter).filter(|_| client.kind.is_durable));
+    }
+
+    pub(crate) fn unsubscribing(&mut self, terminal: usize, filter: &'static str) {
+        if self.clients.terminals[terminal].held.remove(filter) {
+            self.ledger.excuse([terminal].into_iter(), |_, topic| clients::matches(topic, filter));
+        }
+    }
+
+    pub(crate) fn received(&mut self, conn: Conn, key: Key, publish: &Publish, handed: Handed) {
+        self.check(|it| {
+            it.receptions.add(&it.clients, (conn, handed), (key, &it.ledger.messages[&key]), publish)
+        });
+    }
+
+    pub(crate) fn acknowledged(&mut self, terminal: usize, key: Key) {
+        self.ledger.acknowledged.insert((key, terminal));
+    }
+
+    // ------------------------------------------------------------ what edges and leaders do
+
+    pub(crate) fn edge_sent(&mut self, edge: usize, frame: &ToLeader) {
+        if self.frames.edge_sent(edge, frame, &mut self.coverage) {
+            self.wills.edge_started(edge);
+        }
+        if let ToLeader::Session(request) = frame
+            && let SessionRequestBody::Unbind(unbind) = &request.body
+        {
+            self.check(|it| it.wills.unbind_sent(&it.clients, edge, unbind));
+        }
+    }
+
+    pub(crate) fn edge_received(&mut self, frame: &ToEdge) {
+        if let ToEdge::Deliver(Deliver::Shared(delivery)) = frame
+            && let Some(logged) = self.ledger.logged_mut(delivery.to.push)
+        {
+            logged.assignments += 1;
+        }
+        self.check(|it| frames::edge_received(frame, &mut it.coverage));
+    }
+
+    pub(crate) fn edge_ended(&mut self, edge: usize) {
+        self.frames.edge_ended(edge);
+    }
+
+    pub(crate) fn leader_received(&mut self, now: Micros, edge: usize, frame: &ToLeader) {
+        if let ToLeader::Session(request) = frame
+            && let Some(bind) = request.body.bind()
+        {
+            self.wills.bind_received(now, edge, bind);
+        }
+    }
+
+    /// A leader that was replaced has received a frame. Until it notices, it admits credentials that its successor revokes.
+    pub(crate) fn deposed_leader_received(&mut self, frame: &ToLeader) {
+        self.coverage.reach(Branch::DeposedLeader);
+        if let ToLeader::Session(request) = frame
+            && let Some(terminal) = request.body.bind().and_then(|bind| message::index_of(&bind.terminal))
+        {
+            self.clients.connections.iter_mut().for_each(|it| it.must_be_refused &= it.terminal != terminal);
+        }
+    }
+
+    pub(crate) fn check_bindings(&mut self, term: u64, leader: &Leader) {
+        self.check(|it| {
+            let mut nos = it.clients.terminals.iter().filter_map(|client| client.no);
+            nos.try_for_each(|no| it.frames.check_binding(term, leader, no))
+        });
+    }
+
+    /// An entry was applied for the first time.
+    pub(crate) fn applied(
+        &mut self,
+        now: Micros,
+        tables: &Tables,
+        commands: &[Command],
+        results: &[Applied],
+        hints: &[Effect],
+    ) {
+        self.entries += 1;
+        let bodies: Vec<_> = commands.iter().map(|command| command.body.clone().into_current()).collect();
+        self.check(|it| {
+            for ((command, body), result) in commands.iter().zip(&bodies).zip(results) {
+                it.follow_command(now, body, result)?;
+                command
+                    .origin
+                    .iter()
+                    .filter(|_| *result == Applied::Done)
+                    .for_each(|origin| it.frames.committed(origin));
+            }
+            it.follow_wills(now, &bodies, hints)?;
+            it.ledger.follow(now, tables, false, &mut it.coverage)
+        });
+    }
+
+    fn follow_command(&mut self, now: Micros, body: &CommandBody, result: &Applied) -> Checked {
+        let entry = self.entries;
+        self.clients.applied(Some(entry).filter(|_| !self.are_hints_lost), body, result);
+        let mut accept = |message: &Message, id| {
+            let key = message::key_of(&message.payload).expect("the log has only messages that were sent");
+            self.ledger.accept(key, id, (entry, now), &self.clients)
+        };
+        match (body, result) {
+            (_, Applied::Duplicate) => self.coverage.reach(Branch::RepeatedCommand),
+            (_, Applied::Gap(_)) => self.coverage.reach(Branch::LaneGap),
+            (_, Applied::Accepted { repeated: true, .. }) => self.coverage.reach(Branch::RepeatedPush),
+            (
+                CommandBody::AcceptPush(it) | CommandBody::AcceptPushWith(it, _),
+                Applied::Accepted { push, .. },
+            ) => {
+                return accept(&it.message, Some(*push));
+            }
+            (CommandBody::Events(EventChange::Publish(_, it)), Applied::Accepted { push, .. }) => {
+                return accept(&it.message, Some(*push));
+            }
+            (CommandBody::Relay { message, .. }, Applied::Relayed { .. }) => return accept(message, None),
+            (CommandBody::CancelPush { push, .. }, _) => {
+                self.ledger.excuse(0..self.clients.terminals.len(), |id, _| id == *push)
+            }
+            (CommandBody::Terminal(TerminalChange::LogOut { no, pushes }), _) => {
+                let terminal = self.clients.terminals.iter().position(|client| client.no == Some(*no));
+                self.ledger.excuse(terminal.into_iter(), |id, _| pushes.iter().any(|(push, _)| *push == id));
+            }
+            (CommandBody::RecordReceipts { items, .. }, _) => {
+                for item in items.iter().filter(|it| it.outcome == Outcome::Dropped(DropReason::SessionGone))
+                {
+                    self.ledger.logged_mut(item.push).into_iter().for_each(|it| it.abandoned_at = Some(now));
+                }
+            }
+            (CommandBody::EdgeEnded { .. }, _) => self.coverage.reach(Branch::EdgeDeclaredDead),
+            (CommandBody::Raise { .. }, _) if now > 0 => self.coverage.reach(Branch::LevelRaised),
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn follow_wills(&mut self, now: Micros, bodies: &[CommandBody], hints: &[Effect]) -> Checked {
+        let opened: Vec<&OpenSession> = bodies
+            .iter()
+            .filter_map(|body| match body {
+                CommandBody::OpenSession(open) | CommandBody::OpenSessionWithRules(open, _) => Some(open),
+                _ => None,
+            })
+            .collect();
+        for key in opened.iter().filter_map(|open| self.wills.stored(open)) {
+            self.ledger.messages.entry(key).and_modify(|sent| sent.is_ambiguous = true);
+        }
+        for hint in hints {
+            if let Effect::Accepted(push) = hint
+                && let Some(key) = push.will_of.as_ref().and(message::key_of(&push.message.payload))
+            {
+                self.coverage.reach(Branch::WillPublished);
+                self.ledger.accept(key, Some(push.of), (self.entries, now), &self.clients)?;
+                self.wills.published(&self.clients, now, key, &opened)?;
+            }
+        }
+        Ok(())
+    }
+
+    // ------------------------------------------------------------ the end
+
+    /// Returns something that is still owed, if there is anything.
+    pub(crate) fn unsettled(&self) -> Option<String> {
+        self.ledger.pending().or_else(|| self.wills.overdue(&self.clients, &self.ledger))
+    }
+
+    /// Runs the checks that need the whole run. `probe`: a push to everybody after the run had settled.
+    pub(crate) fn finish(&mut self, now: Micros, tables: &Tables, probe: Key) {
+        self.check(|it| {
+            it.frames.check_receipts()?;
+            it.ledger.follow(now, tables, true, &mut it.coverage)?;
+            evidence::check(&it.clients, &it.ledger, &it.receptions, probe)
+        });
+    }
+}

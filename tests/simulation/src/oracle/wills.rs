@@ -1,0 +1,124 @@
+//! Checks that a will is published when its connection is lost, and not after a DISCONNECT.
+//!
+//! The architecture page lists when a will is published despite a DISCONNECT: if a takeover times out, or the edge that
+//! holds the will has no link. Neither applies to a prompt takeover on the same edge, so that case is checked.
+
+use std::collections::BTreeMap;
+
+use cluster_proto::{
+    command::OpenSession,
+    link::{Bind, Unbind, WillFate},
+};
+
+use super::{
+    clients::Clients,
+    ledger::Ledger,
+    violation::{Checked, ensure},
+};
+use crate::{
+    event::Conn,
+    message::{self, Key},
+    plan::operation::Will,
+    scheduler::{MS, Micros},
+};
+
+/// A takeover that is committed within this time has not timed out.
+const PROMPT: Micros = 1_900 * MS;
+
+#[derive(Debug, Default)]
+pub(super) struct Wills {
+    wills: BTreeMap<Key, Fate>,
+    /// By edge and `Bind::bind_no`: the will, and when the leader last received the Bind.
+    binds: BTreeMap<(usize, u64), (Option<Key>, Micros)>,
+}
+
+#[derive(Debug)]
+struct Fate {
+    conn: Conn,
+    is_delayed: bool,
+    /// Its edge has told the leader to discard it.
+    is_discarded: bool,
+    is_published_by_takeover: bool,
+    is_stored: bool,
+}
+
+impl Wills {
+    pub(super) fn add(&mut self, conn: Conn, will: Will) {
+        let fate = Fate {
+            conn,
+            is_delayed: will.delay_s > 0,
+            is_discarded: false,
+            is_published_by_takeover: false,
+            is_stored: false,
+        };
+        self.wills.insert(message::will_key(conn), fate);
+    }
+
+    /// The edge numbers its Binds from the start again.
+    pub(super) fn edge_started(&mut self, edge: usize) {
+        self.binds.retain(|(other, _), _| *other != edge);
+    }
+
+    pub(super) fn bind_received(&mut self, now: Micros, edge: usize, bind: &Bind) {
+        let will = bind.will.as_ref().and_then(|will| message::key_of(&will.message.payload));
+        self.binds.insert((edge, bind.bind_no), (will, now));
+    }
+
+    pub(super) fn unbind_sent(&mut self, clients: &Clients, edge: usize, unbind: &Unbind) -> Checked {
+        let key = self.binds.get(&(edge, unbind.bind_no)).and_then(|(key, _)| *key);
+        let Some(fate) = key.and_then(|key| self.wills.get_mut(&key)) else { return Ok(()) };
+        fate.is_discarded |= unbind.will == WillFate::Discard;
+        fate.check(clients)
+    }
+
+    /// Notes that an entry has stored a will. Returns its key if an earlier entry had too, for a repeated Bind.
+    pub(super) fn stored(&mut self, open: &OpenSession) -> Option<Key> {
+        let key = message::key_of(&open.will.as_ref()?.message.payload)?;
+        std::mem::replace(&mut self.wills.get_mut(&key)?.is_stored, true).then_some(key)
+    }
+
+    /// `opened`: the sessions that the same entry has opened.
+    pub(super) fn published(
+        &mut self,
+        clients: &Clients,
+        now: Micros,
+        key: Key,
+        opened: &[&OpenSession],
+    ) -> Checked {
+        let Some(fate) = self.wills.get_mut(&key) else { return Ok(()) };
+        let connection = &clients.connections[fate.conn];
+        let has_bind = self.binds.values().any(|(will, _)| *will == Some(key));
+        let is_prompt = |open: &&OpenSession| {
+            open.holder.edge == message::edge_id(connection.edge)
+                && open.holder.terminal == message::id(connection.terminal)
+                && self
+                    .binds
+                    .get(&(connection.edge, open.holder.bind_no))
+                    .is_some_and(|(_, at)| now < at + PROMPT)
+        };
+        fate.is_published_by_takeover = has_bind && opened.iter().any(is_prompt);
+        fate.check(clients)
+    }
+
+    /// Returns a will that is due and not published, if there is one.
+    pub(super) fn overdue(&self, clients: &Clients, ledger: &Ledger) -> Option<String> {
+        let (key, fate) = self.wills.iter().find(|(key, fate)| {
+            let connection = &clients.connections[fate.conn];
+            let is_due = connection.is_accepted && connection.disconnected == Some(false) && !fate.is_delayed;
+            is_due && !connection.is_of_revoked_terminal && ledger.messages[key].logged.is_none()
+        })?;
+        Some(format!("the will {key:?} of connection {} is not published", fate.conn))
+    }
+}
+
+impl Fate {
+    fn check(&self, clients: &Clients) -> Checked {
+        let connection = &clients.connections[self.conn];
+        // At level 6 a revocation leaves the will to the edge, and the next connection does not wait for that.
+        let has_disconnected = connection.disconnected == Some(true) && !connection.is_of_revoked_terminal;
+        let is_wrong = has_disconnected && self.is_discarded && self.is_published_by_takeover;
+        ensure(!is_wrong, "wills", || {
+            format!("the will of connection {} was published despite its DISCONNECT", self.conn)
+        })
+    }
+}

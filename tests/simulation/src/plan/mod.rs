@@ -1,0 +1,68 @@
+//! A [`Plan`] is all that a seed decides in advance: the [`Profile`] of the world, and a list of timed operations.
+
+mod draw;
+pub(crate) mod operation;
+pub(crate) mod profile;
+
+use std::fmt;
+
+use rand::{SeedableRng as _, rngs::StdRng};
+
+use self::{operation::Operation, profile::Profile};
+use crate::scheduler::{Micros, SECOND};
+
+/// What a run does. The same plan gives the same run.
+#[derive(Clone, Debug)]
+pub struct Plan {
+    pub(crate) seed: u64,
+    pub(crate) profile: Profile,
+    pub(crate) steps: Vec<Step>,
+    /// When the faults stop.
+    pub(crate) calm_at: Micros,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Step {
+    /// The position in the whole plan of the seed.
+    pub(crate) number: usize,
+    pub(crate) at: Micros,
+    pub(crate) operation: Operation,
+}
+
+impl Plan {
+    /// Draws the plan of a seed.
+    pub fn draw(seed: u64) -> Self {
+        let random = &mut StdRng::seed_from_u64(seed);
+        let profile = Profile::draw(random);
+        let steps = draw::steps(random, &profile);
+        let calm_at = steps.last().map_or(0, |step| step.at) + 2 * SECOND;
+        Self { seed, profile, steps, calm_at }
+    }
+
+    /// Returns the seed.
+    pub fn seed(&self) -> u64 {
+        self.seed
+    }
+
+    /// Returns the numbers of the plan's operations.
+    pub fn numbers(&self) -> Vec<usize> {
+        self.steps.iter().map(|step| step.number).collect()
+    }
+
+    /// Returns this plan with only the operations that have these numbers.
+    #[must_use]
+    pub fn keep(&self, numbers: &[usize]) -> Self {
+        let steps = self.steps.iter().filter(|step| numbers.contains(&step.number)).cloned().collect();
+        Self { steps, profile: self.profile.clone(), ..*self }
+    }
+}
+
+impl fmt::Display for Plan {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}", self.profile)?;
+        for Step { number, at, operation } in &self.steps {
+            writeln!(f, "{:>3}.{:06}  #{number} {operation:?}", at / SECOND, at % SECOND)?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,140 @@
+//! The profile of a run: the size of the world, its latencies and limits, and the kinds of its terminals.
+
+use std::fmt;
+
+use cluster_proto::Level;
+use harness::Version;
+use rand::{Rng as _, rngs::StdRng, seq::IndexedRandom as _};
+
+use crate::scheduler::{MS, Micros};
+
+#[derive(Clone, Debug)]
+pub(crate) struct Profile {
+    pub(crate) edges: usize,
+    pub(crate) shards: u16,
+    /// The level at the start.
+    pub(crate) level: Level,
+    /// Whether connects, disconnects and publishes are recorded as events.
+    pub(crate) has_events: bool,
+    pub(crate) timing: Timing,
+    pub(crate) limits: Limits,
+    /// The last one only reads the retained messages at the end.
+    pub(crate) terminals: Vec<TerminalKind>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Timing {
+    /// The usual delay of a frame or packet is below this.
+    pub(crate) network: Micros,
+    /// The same for a commit.
+    pub(crate) commit: Micros,
+    /// The same for a message between two threads.
+    pub(crate) thread: Micros,
+    /// One in so many delays is a stall; 0 for none.
+    pub(crate) stall_every: u64,
+    pub(crate) stall_max: Micros,
+    /// The most that a clock gains or loses, in parts per million.
+    pub(crate) drift: u64,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Limits {
+    pub(crate) in_flight: u16,
+    pub(crate) receive_maximum: u16,
+    pub(crate) payload_cache_bytes: usize,
+    pub(crate) shard_inbox: usize,
+    pub(crate) socket_bytes: usize,
+    pub(crate) owed_per_terminal: u64,
+    pub(crate) table_cache_bytes: usize,
+    pub(crate) retention_ms: u64,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct TerminalKind {
+    pub(crate) version: Version,
+    /// Otherwise it is anonymous.
+    pub(crate) is_registered: bool,
+    /// A durable terminal always resumes its session, and is promised the topics that it subscribes to. Any other
+    /// mixes clean and short-lived sessions.
+    pub(crate) is_durable: bool,
+    /// Its Receive Maximum in MQTT 5.
+    pub(crate) window: u16,
+    pub(crate) ack_delay: Micros,
+}
+
+/// Returns one of the options.
+pub(super) fn one_of<T: Copy>(random: &mut StdRng, options: &[T]) -> T {
+    *options.choose(random).expect("at least one option")
+}
+
+impl Profile {
+    pub(super) fn draw(random: &mut StdRng) -> Self {
+        let count = random.random_range(2..=6);
+        let mut terminals: Vec<_> = (0..count).map(|index| TerminalKind::draw(random, index == 0)).collect();
+        let (version, window) = (Version::V5, u16::MAX);
+        terminals.push(TerminalKind {
+            version,
+            is_registered: true,
+            is_durable: false,
+            window,
+            ack_delay: 0,
+        });
+        Self {
+            edges: one_of(random, &[1, 2, 2, 3]),
+            shards: one_of(random, &[1, 2, 2, 3]),
+            level: one_of(
+                random,
+                &[Level::V0_1, Level::V0_2, Level::V0_3, Level::V0_3, Level::V0_3, Level::V0_3],
+            ),
+            has_events: random.random_ratio(1, 3),
+            timing: Timing {
+                network: one_of(random, &[200, 2 * MS, 30 * MS]),
+                commit: one_of(random, &[MS, 5 * MS, 60 * MS]),
+                thread: one_of(random, &[20, 300, 3 * MS]),
+                stall_every: one_of(random, &[0, 1_000, 100, 20]),
+                stall_max: one_of(random, &[20 * MS, 200 * MS, 1_200 * MS]),
+                drift: one_of(random, &[0, 500, 10_000]),
+            },
+            limits: Limits {
+                in_flight: one_of(random, &[1, 2, 8, 64]),
+                receive_maximum: one_of(random, &[1, 4, 128]),
+                payload_cache_bytes: one_of(random, &[0, 2_000, 64 << 20]),
+                shard_inbox: one_of(random, &[1, 4, 1_024]),
+                socket_bytes: one_of(random, &[32 << 10, 1 << 20]),
+                owed_per_terminal: one_of(random, &[4, 10_000, 10_000, 10_000]),
+                table_cache_bytes: one_of(random, &[0, 1 << 20]),
+                retention_ms: one_of(random, &[25_000, 3_600_000]),
+            },
+            terminals,
+        }
+    }
+
+    /// Returns the number of terminals that operations use, which is also the index of the reader.
+    pub(crate) fn active(&self) -> usize {
+        self.terminals.len() - 1
+    }
+}
+
+impl TerminalKind {
+    fn draw(random: &mut StdRng, must_register: bool) -> Self {
+        Self {
+            version: one_of(random, &[Version::V311, Version::V5]),
+            is_registered: must_register || random.random_ratio(3, 4),
+            is_durable: random.random_ratio(3, 5),
+            window: one_of(random, &[1, 3, u16::MAX]),
+            ack_delay: one_of(random, &[0, 0, 5 * MS, 80 * MS]),
+        }
+    }
+}
+
+impl fmt::Display for Profile {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { edges, shards, level, has_events, timing, limits, .. } = self;
+        writeln!(
+            f,
+            "{edges} edges of {shards} shards, level {level}, events: {has_events}\n{timing:?}\n{limits:?}"
+        )?;
+        let mut kinds = self.terminals.iter().take(self.active()).enumerate();
+        kinds.try_for_each(|(index, kind)| writeln!(f, "terminal-{index}: {kind:?}"))
+    }
+}

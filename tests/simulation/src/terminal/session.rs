@@ -1,0 +1,238 @@
+//! The client's side of an MQTT session: subscriptions, and the QoS 1 and 2 exchanges in both directions.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use cluster_proto::Qos;
+use harness::{
+    Version, build,
+    packet::{Ack, PUBACK, PUBCOMP, PUBREC, PUBREL, Packet, Publish, Suback},
+};
+
+use crate::{
+    context::Context,
+    coverage::Branch,
+    event::{Conn, Event, Handed, Segment, TerminalEvent},
+    message::{self, Key},
+    plan::{operation::TerminalOp, profile::TerminalKind},
+    scheduler::Micros,
+    sockets::Sockets,
+};
+
+/// The lowest reason code that reports a failure.
+const FAILURE: u8 = 0x80;
+
+#[derive(Debug)]
+pub(super) struct Session {
+    terminal: usize,
+    kind: TerminalKind,
+    last_id: u16,
+    /// By packet id, which is never reused.
+    requests: BTreeMap<u16, Request>,
+    /// The packet ids of QoS 2 messages that were received and not released.
+    received: BTreeSet<u16>,
+    /// The packet ids that the edge may count as in flight on this connection.
+    in_flight: BTreeSet<u16>,
+    acknowledgements: VecDeque<Acknowledgement>,
+    pub(super) acknowledges_from: Micros,
+}
+
+#[derive(Debug)]
+enum Request {
+    Subscribe(&'static str),
+    Unsubscribe(&'static str),
+    Publish(Key, build::Publish),
+    Release,
+}
+
+#[derive(Debug)]
+struct Acknowledgement {
+    due_at: Micros,
+    kind: u8,
+    id: u16,
+    /// The message that this acknowledges.
+    key: Option<Key>,
+}
+
+/// The current connection.
+pub(super) struct Wire<'a> {
+    pub(super) cx: &'a mut Context,
+    pub(super) sockets: &'a mut Sockets,
+    pub(super) conn: Conn,
+}
+
+impl Wire<'_> {
+    pub(super) fn send(&mut self, bytes: Vec<u8>) {
+        self.sockets.send(self.cx, self.conn, 0, Segment::Bytes(bytes));
+    }
+}
+
+impl Session {
+    pub(super) fn new(terminal: usize, kind: TerminalKind) -> Self {
+        Self {
+            terminal,
+            kind,
+            last_id: 0,
+            requests: BTreeMap::new(),
+            received: BTreeSet::new(),
+            in_flight: BTreeSet::new(),
+            acknowledgements: VecDeque::new(),
+            acknowledges_from: 0,
+        }
+    }
+
+    pub(super) fn unfinished(&self) -> Option<String> {
+        let request = self.requests.keys().next().map(|id| format!("the response to its packet {id}"));
+        request.or_else(|| self.in_flight.first().map(|id| format!("the end of the edge's exchange {id}")))
+    }
+
+    /// Continues the QoS 2 exchanges if the session is present. A QoS 1 message is not sent again, so that any duplicate
+    /// is the product's.
+    pub(super) fn connected(&mut self, wire: &mut Wire<'_>, is_present: bool) {
+        self.in_flight.clear();
+        self.acknowledgements.clear();
+        // Unless the terminal is durable, the session may be one that an attempt without a CONNACK has created.
+        if !(is_present && self.kind.is_durable) {
+            self.received.clear();
+        }
+        self.requests.retain(|id, request| match request {
+            Request::Publish(key, publish) if is_present && publish.qos == 2 => {
+                wire.cx.reach(Branch::Qos2Repeated);
+                wire.cx.oracle.repeated(*key, self.kind.is_durable);
+                wire.send(publish.clone().dup().bytes(self.kind.version));
+                true
+            }
+            Request::Release if is_present => {
+                wire.send(build::ack(PUBREL, *id));
+                true
+            }
+            _ => false,
+        });
+    }
+
+    pub(super) fn perform(&mut self, wire: &mut Wire<'_>, number: usize, operation: TerminalOp) {
+        let (terminal, version) = (self.terminal, self.kind.version);
+        wire.cx.note(|| format!("{} sends #{number} on connection {}", message::name(terminal), wire.conn));
+        match operation {
+            TerminalOp::Subscribe { filter, qos } => {
+                wire.cx.oracle.subscribing(terminal, filter, qos);
+                let id = self.request(Request::Subscribe(filter));
+                wire.send(build::subscribe(version, id, &[(filter, qos as u8)], &[]));
+            }
+            TerminalOp::Unsubscribe { filter } => {
+                wire.cx.oracle.unsubscribing(terminal, filter);
+                let id = self.request(Request::Unsubscribe(filter));
+                wire.send(build::unsubscribe(version, id, &[filter]));
+            }
+            TerminalOp::Publish { topic, qos, count, padding } => {
+                (0..count).for_each(|nth| {
+                    self.publish(wire, message::key(number, nth, false), topic, qos, padding)
+                });
+            }
+            _ => unreachable!("{operation:?} needs no connection"),
+        }
+    }
+
+    fn publish(&mut self, wire: &mut Wire<'_>, key: Key, topic: Option<&str>, qos: Qos, padding: usize) {
+        let retain = topic.is_none();
+        let topic = topic.map_or_else(|| format!("state/{}", message::name(self.terminal)), str::to_owned);
+        wire.cx.oracle.publishing(key, wire.conn, &topic, qos, retain);
+        let payload = message::payload(key, padding);
+        let publish = build::Publish { retain, payload, ..build::Publish::new(&topic, "") }
+            .qos(qos as u8, self.last_id + 1);
+        wire.send(publish.bytes(self.kind.version));
+        if qos != Qos::AtMostOnce {
+            self.request(Request::Publish(key, publish));
+        }
+    }
+
+    fn request(&mut self, request: Request) -> u16 {
+        self.last_id += 1;
+        self.requests.insert(self.last_id, request);
+        self.last_id
+    }
+
+    pub(super) fn receive(&mut self, wire: &mut Wire<'_>, packet: &Packet, handed: Handed) {
+        match *packet {
+            Packet::Publish(ref publish) => self.receive_publish(wire, publish, handed),
+            Packet::Ack(Ack { kind: PUBREL, id, .. }) => {
+                self.received.remove(&id);
+                self.owe(wire, PUBCOMP, id, None);
+            }
+            Packet::Ack(Ack { kind, id, reason, .. }) => match (kind, self.requests.remove(&id)) {
+                (PUBACK | PUBREC, Some(Request::Publish(..))) if reason >= FAILURE => {}
+                (PUBACK, Some(Request::Publish(key, _))) => wire.cx.oracle.confirmed(key),
+                (PUBREC, Some(Request::Publish(key, _))) => {
+                    wire.cx.oracle.confirmed(key);
+                    self.requests.insert(id, Request::Release);
+                    wire.send(build::ack(PUBREL, id));
+                }
+                (PUBCOMP, Some(Request::Release)) => {}
+                _ => wire.cx.oracle.fail("MQTT", format!("{packet:?} responds to nothing")),
+            },
+            Packet::Suback(Suback { id, ref reasons, .. }) => match self.requests.remove(&id) {
+                Some(Request::Subscribe(filter)) => {
+                    let is_about = |it: &Request| matches!(it, Request::Subscribe(f) | Request::Unsubscribe(f) if *f == filter);
+                    if (1..=2).contains(&reasons[0]) && !self.requests.values().any(is_about) {
+                        wire.cx.oracle.subscribed(self.terminal, filter);
+                    }
+                }
+                Some(Request::Unsubscribe(_)) => {}
+                _ => wire.cx.oracle.fail("MQTT", format!("{packet:?} responds to nothing")),
+            },
+            _ => {}
+        }
+    }
+
+    fn receive_publish(&mut self, wire: &mut Wire<'_>, publish: &Publish, handed: Handed) {
+        let Some(key) = message::key_of(&publish.payload) else {
+            return wire
+                .cx
+                .oracle
+                .fail("I3", format!("a terminal received a message that nobody sent: {publish:?}"));
+        };
+        if publish.qos < 2 || self.received.insert(publish.id) {
+            wire.cx.oracle.received(wire.conn, key, publish, handed);
+        }
+        if publish.qos == 0 {
+            return;
+        }
+        let own_window = if self.kind.version == Version::V5 { self.kind.window } else { u16::MAX };
+        let window = usize::from(own_window.min(wire.cx.profile.limits.in_flight));
+        if !self.in_flight.insert(publish.id) {
+            wire.cx
+                .oracle
+                .fail("MQTT", format!("packet id {} is used twice on connection {}", publish.id, wire.conn));
+        } else if self.in_flight.len() > window {
+            wire.cx
+                .oracle
+                .fail("I10", format!("connection {} has more than {window} messages in flight", wire.conn));
+        }
+        self.owe(wire, if publish.qos == 1 { PUBACK } else { PUBREC }, publish.id, Some(key));
+    }
+
+    fn owe(&mut self, wire: &mut Wire<'_>, kind: u8, id: u16, key: Option<Key>) {
+        let due_at = wire.cx.now() + self.kind.ack_delay;
+        self.acknowledgements.push_back(Acknowledgement { due_at, kind, id, key });
+        if self.kind.ack_delay > 0 {
+            wire.cx.time.at(due_at, Event::Terminal(self.terminal, TerminalEvent::Wake));
+        }
+    }
+
+    /// Sends the acknowledgements that are due.
+    pub(super) fn acknowledge(&mut self, wire: &mut Wire<'_>) {
+        let (now, from) = (wire.cx.now(), self.acknowledges_from);
+        while let Some(Acknowledgement { kind, id, key, .. }) =
+            self.acknowledgements.pop_front_if(|it| it.due_at.max(from) <= now)
+        {
+            let name = ["PUBACK", "PUBREC", "PUBREL", "PUBCOMP"][usize::from(kind - PUBACK)];
+            wire.cx.note(|| {
+                format!("{} sends {name} {id} on connection {}", message::name(self.terminal), wire.conn)
+            });
+            key.into_iter().for_each(|key| wire.cx.oracle.acknowledged(self.terminal, key));
+            if kind != PUBREC {
+                self.in_flight.remove(&id);
+            }
+            wire.send(build::ack(kind, id));
+        }
+    }
+}

@@ -1,0 +1,266 @@
+//! Runs a plan: routes each event to its part of the world, stops the faults, and waits until everything has settled.
+
+use std::{
+    panic::{self, AssertUnwindSafe},
+    time::Duration,
+};
+
+use cluster_proto::{Qos, credential::SigningKey};
+use control::machine::Question;
+use fabric_core::link::Who;
+use rand::{SeedableRng as _, rngs::StdRng};
+use tokio::sync::oneshot;
+
+use crate::{
+    back_end::{self, BackEnd},
+    context::Context,
+    control::Control,
+    coverage::Coverage,
+    edges::{self, Edge},
+    event::{EdgeEvent, Event, Segment},
+    links::Links,
+    message::{self, Key, STATES},
+    oracle::{Oracle, Violation},
+    plan::{
+        Plan, Step,
+        operation::{Manner, Operation, Push, Target, TerminalOp},
+    },
+    scheduler::{MS, Micros, SECOND, Scheduler},
+    sockets::Sockets,
+    terminal::{self, Terminal},
+    trace::Trace,
+};
+
+/// Everything must settle within this time after the faults stop. The longest fault in progress takes 18 s more, and
+/// the longest chain of timeouts after it about 30 s.
+const SETTLES_WITHIN: Micros = 90 * SECOND;
+const INSPECT_EVERY: Micros = 500 * MS;
+/// The probe and the retained messages have so long to arrive (I11).
+const PROBE_TIME: Micros = 2 * SECOND;
+/// The number of the probe among the operations, above that of any plan.
+const PROBE: usize = 1_000;
+/// A run with more events does not make progress.
+const EVENTS_MAX: u64 = 5_000_000;
+
+/// The result of a run.
+#[derive(Clone, Debug)]
+pub struct Report {
+    /// The first broken promise, at which the run stopped.
+    pub violation: Option<Violation>,
+    /// A hash of every frame, packet and log entry, and of their times.
+    pub hash: u64,
+    /// The simulated time.
+    pub duration: Duration,
+    /// The number of events.
+    pub events: u64,
+    /// The rare branches that the run reached.
+    pub coverage: Coverage,
+    /// A line for each event of note, if the run was recorded.
+    pub lines: Vec<String>,
+}
+
+struct World {
+    cx: Context,
+    control: Control,
+    links: Links,
+    edges: Vec<Edge>,
+    sockets: Sockets,
+    terminals: Vec<Terminal>,
+    back_end: BackEnd,
+    key: SigningKey,
+    settle_by: Micros,
+    /// Set once the run has settled for the first time.
+    probe: Option<Key>,
+    is_over: bool,
+}
+
+/// Runs a plan until it has settled or an invariant is broken. A panic of the product counts as a violation.
+pub fn run(plan: &Plan, is_recorded: bool) -> Report {
+    let mut world = World::new(plan, is_recorded);
+    let mut events = 0;
+    let ran = panic::catch_unwind(AssertUnwindSafe(|| {
+        while !world.is_over && world.cx.oracle.violation.is_none() {
+            events += 1;
+            match world.cx.time.pop().filter(|_| events <= EVENTS_MAX) {
+                Some(event) => world.handle(event),
+                None => world
+                    .cx
+                    .oracle
+                    .fail("progress", format!("the run does not end within {EVENTS_MAX} events")),
+            }
+        }
+    }));
+    if let Err(panic) = ran {
+        let text = panic
+            .downcast_ref::<String>()
+            .map(String::as_str)
+            .or_else(|| panic.downcast_ref::<&str>().copied());
+        world.cx.oracle.fail("panic", text.unwrap_or_default().to_owned());
+    }
+    let Context { time, trace, oracle, .. } = world.cx;
+    Report {
+        violation: oracle.violation,
+        hash: trace.hash,
+        duration: Duration::from_micros(time.now()),
+        events,
+        coverage: oracle.coverage,
+        lines: trace.lines.unwrap_or_default(),
+    }
+}
+
+impl World {
+    fn new(plan: &Plan, is_recorded: bool) -> Self {
+        let profile = &plan.profile;
+        let mut cx = Context {
+            time: Scheduler::new(plan.seed),
+            profile: profile.clone(),
+            trace: Trace { hash: 0, lines: is_recorded.then(Vec::new) },
+            oracle: Oracle::new(profile),
+            is_calm: false,
+        };
+        let key = net::tokens::generate_key(&mut StdRng::seed_from_u64(plan.seed));
+        let control = Control::bootstrap(&mut cx, back_end::setup(profile, key.clone()));
+        (0..profile.edges).for_each(|edge| cx.time.after(MS, Event::Edge(edge, EdgeEvent::Start)));
+        plan.steps.iter().for_each(|step| cx.time.at(step.at, Event::Step(step.clone())));
+        cx.time.at(plan.calm_at, Event::Calm);
+        Self {
+            control,
+            links: Links::new(profile.edges),
+            edges: (0..profile.edges).map(Edge::new).collect(),
+            sockets: Sockets::default(),
+            terminals: (0..profile.terminals.len()).map(|index| Terminal::new(&mut cx, index)).collect(),
+            back_end: BackEnd::default(),
+            key,
+            settle_by: plan.calm_at + SETTLES_WITHIN,
+            probe: None,
+            is_over: false,
+            cx,
+        }
+    }
+
+    fn handle(&mut self, event: Event) {
+        let Self { cx, control, links, .. } = self;
+        match event {
+            Event::Step(step) => self.perform(&step),
+            Event::Calm => {
+                cx.note(|| "the faults stop".to_owned());
+                cx.is_calm = true;
+                cx.time.after(INSPECT_EVERY, Event::Inspect);
+                (0..self.terminals.len()).for_each(|index| self.terminal(index, Terminal::calm));
+            }
+            Event::Inspect => self.inspect(),
+            Event::Up(link, frame) if links.arrives_up(cx, link, &frame) => {
+                control.receive(cx, links, link, frame)
+            }
+            Event::Down(link, frame) if links.arrives_down(cx, link, &frame) => {
+                self.edges[links.get(link).edge].receive(cx, link, frame);
+            }
+            Event::Up(..) | Event::Down(..) => {}
+            Event::LinkClosed(link) => control.link_closed(cx, links, link),
+            Event::Edge(index, event) => self.edge(index, |edge, around| edge.handle(around, event)),
+            Event::ToSocket(conn, Segment::Open) => {
+                self.edge(self.sockets.edge_of(conn), |edge, around| edge.connect(around, conn));
+            }
+            Event::ToSocket(conn, segment) => {
+                self.sockets.arrive(conn, segment);
+                self.edges[self.sockets.edge_of(conn)].schedule_work(cx);
+            }
+            Event::Terminal(index, event) => {
+                self.terminal(index, |terminal, around| terminal.handle(around, event))
+            }
+            Event::Control(event) => control.handle(cx, links, event),
+            Event::Call(call) => self.back_end.attempt(cx, control, links, call),
+            Event::Response(call, answer) => self.back_end.answered(cx, call, &answer),
+        }
+    }
+
+    fn perform(&mut self, &Step { number, operation, .. }: &Step) {
+        self.cx.note(|| format!("#{number} {operation:?}"));
+        match operation {
+            Operation::Terminal(index, op) => {
+                self.terminal(index, |terminal, around| terminal.perform(around, number, op))
+            }
+            Operation::BackEnd(op) => self.back_end.perform(&mut self.cx, number, op),
+            Operation::Edge(index, fault) => self.edge(index, |edge, around| edge.inject(around, fault)),
+            Operation::Control(fault) => self.control.inject(&mut self.cx, &mut self.links, fault),
+        }
+    }
+
+    fn edge(&mut self, index: usize, act: impl FnOnce(&mut Edge, &mut edges::Around<'_>)) {
+        let Self { cx, links, sockets, .. } = self;
+        let nodes = self.control.nodes(cx.now());
+        act(&mut self.edges[index], &mut edges::Around { cx, links, sockets, nodes });
+    }
+
+    fn terminal(&mut self, index: usize, act: impl FnOnce(&mut Terminal, &mut terminal::Around<'_>)) {
+        let Self { cx, sockets, key, .. } = self;
+        act(&mut self.terminals[index], &mut terminal::Around { cx, sockets, key });
+    }
+
+    /// When the run has settled, sends a probe and reads the retained messages. When it has settled again, ends it.
+    fn inspect(&mut self) {
+        match (self.unsettled(), self.probe) {
+            (Some(why), _) if self.settle_by <= self.cx.now() => {
+                self.cx.oracle.fail(
+                    "progress",
+                    format!("{} s after the faults stopped, {why}", SETTLES_WITHIN / SECOND),
+                );
+            }
+            (Some(_), _) => self.cx.time.after(INSPECT_EVERY, Event::Inspect),
+            (None, None) => {
+                self.cx.note(|| "everything has settled; sending the probe".to_owned());
+                let (key, qos) = (message::key(PROBE, 0, false), Qos::AtLeastOnce);
+                let push = Push {
+                    to: Target::All,
+                    qos,
+                    count: 1,
+                    padding: 0,
+                    is_urgent: false,
+                    ttl_ms: None,
+                    manner: Manner::Plain,
+                };
+                self.back_end.push(&mut self.cx, key, &push);
+                let subscribe = TerminalOp::Subscribe { filter: STATES, qos };
+                self.terminal(self.cx.profile.active(), |reader, around| {
+                    reader.perform(around, PROBE, subscribe)
+                });
+                self.probe = Some(key);
+                self.cx.time.after(PROBE_TIME, Event::Inspect);
+            }
+            (None, Some(probe)) => {
+                if let Some((_, tables)) = self.control.leader(self.cx.now()) {
+                    self.cx.oracle.finish(self.cx.time.now(), tables, probe);
+                }
+                self.control.compare_replicas(&mut self.cx);
+                self.is_over = true;
+            }
+        }
+    }
+
+    /// Returns something that has not settled, if there is anything.
+    fn unsettled(&mut self) -> Option<String> {
+        let now = self.cx.now();
+        let Some((leader, _)) = self.control.leader(now) else {
+            return Some("there is no leader".to_owned());
+        };
+        let is_misplaced = |(index, terminal): (usize, &Terminal)| {
+            let edge = message::edge_id(self.sockets.edge_of(terminal.accepted()?));
+            let bound = leader.binding(&Who::Numbered(self.cx.oracle.number_of(index)?));
+            let name = message::name(index);
+            bound
+                .is_none_or(|it| it.edge != edge || !it.live)
+                .then(|| format!("{name} is at edge {edge}, but bound as {bound:?}"))
+        };
+        let why = (self.edges.iter().find_map(|edge| edge.unsettled(now)))
+            .or_else(|| self.terminals.iter().find_map(Terminal::unsettled))
+            .or_else(|| self.terminals.iter().enumerate().find_map(is_misplaced))
+            .or_else(|| (!self.back_end.is_idle()).then(|| "a call has no result".to_owned()))
+            .or_else(|| self.cx.oracle.unsettled());
+        why.or_else(|| {
+            let (reply, mut load) = oneshot::channel();
+            self.control.ask(&mut self.cx, &mut self.links, Question::Load(reply));
+            let count = load.try_recv().ok()?.pushes_in_flight;
+            (count > 0).then(|| format!("the leader counts {count} pushes as in flight"))
+        })
+    }
+}

@@ -1,0 +1,51 @@
+//! Runs the simulation on fixed seeds, on fresh ones, and on the seeds that once found a fault.
+
+use std::time::SystemTime;
+
+use simulation::{Plan, run, search};
+
+/// The seeds that found a fault in the product.
+const KEPT: [(u64, &str); 11] = [
+    (6, "a resumed QoS 2 delivery overtook an earlier QoS 1 push"),
+    (1723, "an urgent push upset the order of the resumed deliveries"),
+    (29, "a will was published because its DISCONNECT failed to commit and the next CONNECT did not"),
+    (33, "a QoS 0 push was pulled while its drop was being committed"),
+    (968, "an edge dropped a QoS 0 push for a terminal that had moved to another edge"),
+    (2000, "a share's QoS 2 message went to another member while its drop was being committed"),
+    (41, "a late hint brought a push of an ended session to the next session"),
+    (5874, "a QoS 2 message was sent again after a PUBREL that was not recorded"),
+    (8045, "a QoS 2 delivery that was recorded after its push had expired was sent"),
+    (8041, "a share skipped the rest of a page when its last member with room had no link"),
+    (2111, "a SUBSCRIBE took effect at the edge after the UNSUBSCRIBE that followed it"),
+];
+
+fn assert_passes(first: u64, count: u64) {
+    let failures = search(first, 1, |summary| summary.runs < count).failures;
+    assert!(failures.is_empty(), "replay with `make simulate SEED=N SHRINK=1`: {failures:#?}");
+}
+
+#[test]
+fn the_first_seeds_keep_every_invariant() {
+    assert_passes(0, 20);
+}
+
+#[test]
+fn fresh_seeds_keep_every_invariant() {
+    assert_passes(SystemTime::UNIX_EPOCH.elapsed().unwrap().as_millis() as u64, 10);
+}
+
+#[test]
+fn no_fault_that_a_seed_has_found_is_back() {
+    for (seed, fault) in KEPT {
+        let violation = run(&Plan::draw(seed), false).violation;
+        assert!(violation.is_none(), "seed {seed}, where {fault}: {violation:?}");
+    }
+}
+
+#[test]
+fn a_seed_gives_the_same_trace_every_time_whether_or_not_it_is_recorded() {
+    let hashes = |is_recorded| [100, 101, 102].map(|seed| run(&Plan::draw(seed), is_recorded).hash);
+    let first = hashes(false);
+    assert_eq!(first, hashes(true));
+    assert!(first[0] != first[1] && first[1] != first[2]);
+}
