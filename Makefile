@@ -23,7 +23,7 @@ MINUTES ?= 5
 FUZZ_TARGETS := $(notdir $(wildcard tests/fuzz/corpus/*))
 MQTT_FUZZ_TARGETS := decode_v3 decode_v5 session
 
-.PHONY: help setup build package image demo test interop differential load-test bench bench-wire bench-status bench-growth bench-guard million released cluster cluster-down chaos soak test-upgrade fuzz fuzz-smoke ci fix fmt-check clippy layers deny lint-scripts docs reference links check-guide console check-console check-deploy doc
+.PHONY: help setup build package image demo test interop differential load-test bench bench-wire bench-status bench-growth bench-guard million released cluster cluster-down simulate simulate-bugs chaos soak test-upgrade fuzz fuzz-smoke ci fix fmt-check clippy layers deny lint-scripts docs reference links check-guide console check-console check-deploy doc
 
 help: ## this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -72,6 +72,17 @@ differential: ## random scripts against Carillon and mosquitto, which must agree
 	@$(DEBUG)
 	@export SEED=$(or $(SEED),$$RANDOM$$RANDOM) SCRIPTS=$(or $(SCRIPTS),2000) && echo "SEED=$$SEED" \
 	  && $(CARGO) test --workspace --test mqtt differential:: -- --test-threads 1
+
+# The dev profile shares its build with `make test`, and has assertions on.
+simulate: ## the deterministic simulation: search for MINUTES=5 [FROM=seed], or replay SEED=N [SHRINK=1 KEEP=n,n EVENTS=60]; RELEASE_BUILD=1
+	@$(SETUP)
+	@$(if $(RELEASE_BUILD),$(RELEASE),$(CARGO) build --workspace --test simulation) --bin carillon-simulate
+	@. scripts/env.sh && "$$CARGO_TARGET_DIR/$(if $(RELEASE_BUILD),release,debug)/carillon-simulate" \
+	  $(if $(SEED),replay $(SEED) $(if $(SHRINK),--shrink) $(if $(KEEP),--keep $(KEEP)) $(if $(EVENTS),--events $(EVENTS)),search --minutes $(MINUTES) $(if $(FROM),--from $(FROM)))
+
+simulate-bugs: ## check that the simulation finds each deliberate bug within a minute; patches the sources while it compiles
+	@$(SETUP)
+	@scripts/simulate-bugs.sh
 
 chaos: ## faults against a release build: MINUTES=5 SEED=random ONLY=processes,networks,power,disks,clocks,operations
 	@$(SETUP)
@@ -163,6 +174,7 @@ reference: ## regenerate the references of commands, settings, API, errors and m
 links:
 	@scripts/check-docs.sh
 	@scripts/check-conformance.sh
+	@scripts/simulate-bugs.sh --check
 
 check-guide: ## the commands of docs/start/quickstart.md, as printed, against a fresh `carillon dev`
 	@$(SETUP)
