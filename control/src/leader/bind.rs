@@ -125,6 +125,17 @@ impl Binder<'_> {
         }
     }
 
+    /// A DISCONNECT failed to commit. The Binds that waited for it are [postponed](Postponed) until its edge repeats it.
+    pub(super) fn start_over(&mut self, key: &Key) {
+        if self.queue.get(key).is_none_or(|job| matches!(job.stage, Stage::Opening(_))) {
+            return;
+        }
+        for asked in self.queue.finish(key).into_iter().flat_map(|job| [Some(job.asked), job.next]).flatten()
+        {
+            self.bind(asked.link, asked.request, asked.bind, asked.own_rules);
+        }
+    }
+
     /// The Bind goes on, if it has nothing more to wait for.
     pub(super) fn advance(&mut self, key: &Key) {
         if self.queue.advance(key) {

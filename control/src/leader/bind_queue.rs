@@ -193,11 +193,11 @@ impl BindQueue {
         *self.discarding.entry(key).or_default() += 1;
     }
 
-    pub(super) fn end_discard(&mut self, key: Key) {
-        if let Some(proposals @ 2..) = self.discarding.get_mut(&key) {
+    pub(super) fn end_discard(&mut self, key: &Key) {
+        if let Some(proposals @ 2..) = self.discarding.get_mut(key) {
             *proposals -= 1;
-        } else if self.discarding.remove(&key).is_some() && self.jobs.contains_key(&key) {
-            self.going_on.push_back(key);
+        } else if self.discarding.remove(key).is_some() && self.jobs.contains_key(key) {
+            self.going_on.push_back(key.clone());
         }
     }
 

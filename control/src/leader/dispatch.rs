@@ -39,9 +39,9 @@ pub(super) struct Dispatch {
     hinted: PushId,
     /// Hints up to this push may name terminals from which it was taken back since.
     outdated: PushId,
-    /// Terminals that were bound while the hints up to this push were on their way. Their old session may have ended
-    /// since those hints were made.
-    bound_early: Option<(PushId, TerminalSet)>,
+    /// Terminals that were bound while the hints up to a push were on their way. Their old session may have ended since
+    /// those hints were made. Only the second set grows, so that the first is forgotten even under steady load.
+    bound_early: [(PushId, TerminalSet); 2],
     /// What is sent when dispatch has passed a push, and before the next; by that push. Bounded by what edges may have
     /// under way in their lanes and as requests.
     following: VecDeque<(PushId, Following)>,
@@ -66,7 +66,7 @@ impl Dispatch {
             waits: false,
             hinted: last,
             outdated: last,
-            bound_early: None,
+            bound_early: Default::default(),
             following: VecDeque::new(),
             precedence: Precedence::after(last),
         }
@@ -75,7 +75,7 @@ impl Dispatch {
     /// Notes that a terminal is bound when the tables have the pushes up to `last_push`.
     pub(super) fn bound(&mut self, no: TerminalNo, last_push: PushId) {
         if last_push > self.last {
-            let (upto, nos) = self.bound_early.get_or_insert_default();
+            let [_, (upto, nos)] = &mut self.bound_early;
             *upto = last_push;
             nos.insert(no);
         }
@@ -83,9 +83,14 @@ impl Dispatch {
 
     /// Returns whether a hint may name a terminal for which the push is not pending any more.
     fn is_outdated(&mut self, push: &AcceptedPush) -> bool {
-        self.bound_early.take_if(|(upto, _)| *upto < push.head.id());
-        (push.head.id() <= self.outdated && !push.pending.is_empty())
-            || self.bound_early.as_ref().is_some_and(|(_, nos)| nos.intersection_len(&push.pending) > 0)
+        let [older, newer] = &mut self.bound_early;
+        if older.0 < push.head.id() {
+            *older = std::mem::take(newer);
+        }
+        let is_bound = |(upto, nos): &(PushId, TerminalSet)| {
+            push.head.id() <= *upto && nos.intersection_len(&push.pending) > 0
+        };
+        (push.head.id() <= self.outdated && !push.pending.is_empty()) || self.bound_early.iter().any(is_bound)
     }
 
     /// Sends a frame right behind `push`: see [`Dispatcher::send_due`].

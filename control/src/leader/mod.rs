@@ -80,7 +80,7 @@ pub use self::{backlog::ACCESS_UPKEEP_EVERY, context::Settings, edges::LEASE};
 use self::{
     backlog::Backlog,
     bind::Binder,
-    bind_queue::BindQueue,
+    bind_queue::{BindQueue, Key},
     cluster::Cluster,
     context::Context,
     dispatch::{Dispatch, Dispatcher},
@@ -371,14 +371,7 @@ impl Leader {
             Waiting::EdgeEnded(node, life) if result.is_ok() => self.edge_ended(node, life),
             Waiting::Bind(app, terminal) => self.binder().committed(&(app, terminal), result),
             Waiting::Registered(admission) => admission::committed(cx, &admission, &result),
-            Waiting::Detached { link, request, discards } => {
-                discards.into_iter().for_each(|key| self.binds.end_discard(key));
-                match result {
-                    Ok(_) => cx.out.reply(link, request, SessionReplyBody::Unbound),
-                    // The connection still holds its session: the edge resumes, and repeats its requests in order.
-                    Err(_) => self.close(link),
-                }
-            }
+            Waiting::Detached { link, request, discards } => self.detached(link, request, discards, &result),
             Waiting::Changed(change) => self.subscriptions_changed(&change, result),
             Waiting::Published(publishing) => {
                 if let Some(node) = self.roster.edges.node_of(publishing.link) {
@@ -568,6 +561,18 @@ impl Leader {
         if edges.all_live() {
             self.shares.set_whole();
         }
+    }
+
+    // ------------------------------------------------------------ a connection has ended
+
+    fn detached(&mut self, link: LinkId, request: u64, discards: Option<Key>, result: &Answer) {
+        discards.iter().for_each(|key| self.binds.end_discard(key));
+        if result.is_ok() {
+            return self.cx.out.reply(link, request, SessionReplyBody::Unbound);
+        }
+        // The connection still holds its session: the edge resumes, and repeats its requests in order.
+        self.close(link);
+        discards.iter().for_each(|key| self.binder().start_over(key));
     }
 
     // ------------------------------------------------------------ a terminal may get more

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_proto::{
-    PushId, Qos, TerminalNo,
+    Message, PushId, PushKind, Qos, TerminalNo,
     link::{After, Outbound, OutboundStage},
 };
 use raft_store::tables::OwedRow;
@@ -36,7 +36,7 @@ pub(super) fn restore(cx: &Context, withheld: &Withheld, no: TerminalNo, outboun
     missing.retain(|row| {
         !is_urgent.contains_key(&row.head.id())
             && withheld.awaited_by(row, no).is_none()
-            && cx.tables.push(row.of).is_some_and(|push| push.message.qos != Qos::AtMostOnce)
+            && cx.tables.push(row.of).is_some_and(|push| !has_qos_0(&push.message, row))
     });
     let used: BTreeSet<u16> = outbound.iter().map(|it| it.packet_id).collect();
     for (row, packet_id) in missing.iter().zip((1..=u16::MAX).filter(|id| !used.contains(id))) {
@@ -47,6 +47,11 @@ pub(super) fn restore(cx: &Context, withheld: &Withheld, no: TerminalNo, outboun
     for urgent in [false, true] {
         sort_in_their_places(outbound, |it| is_open(it) && is_urgent[&it.push] == urgent);
     }
+}
+
+/// An edge of 0.2.0 or earlier may leave such a push in front of a QoS 2 delivery. It is pulled later.
+fn has_qos_0(message: &Message, row: &OwedRow) -> bool {
+    message.qos == Qos::AtMostOnce || (row.marked && message.kind == PushKind::Topic)
 }
 
 /// Returns what the terminal is owed up to a push of each priority.

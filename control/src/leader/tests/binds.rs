@@ -317,14 +317,14 @@ fn a_resumed_qos_2_delivery_follows_the_earlier_pushes_of_its_priority() {
 
 #[test]
 fn a_bind_waits_until_the_disconnect_before_it_has_discarded_the_will() {
-    for is_committed in [true, false] {
+    for (is_committed, is_same_edge) in [(true, true), (true, false), (false, true), (false, false)] {
         let mut w = World::new();
-        let a = w.link_edge(1);
+        let (a, b) = (w.link_edge(1), w.link_edge(2));
         let will = Will { message: published("wills", Qos::AtLeastOnce), delay_s: 0, ttl_ms: None };
         let client = w.connect(a, Bind { will: Some(will), ..w.lasting("tv-1") });
         w.commits = false;
         w.unbind_with(&client, LASTS, WillFate::Discard, Vec::new());
-        w.request(a, SessionRequestBody::Bind(w.lasting("tv-1")));
+        w.request(if is_same_edge { a } else { b }, SessionRequestBody::Bind(w.lasting("tv-1")));
         assert_eq!(w.held.len(), 1, "only the end of the old connection");
         if is_committed {
             w.commit_held();
