@@ -100,6 +100,8 @@ pub(crate) enum ControlEvent {
 #[derive(Debug)]
 pub(crate) enum TermEvent {
     Tick,
+    /// The Binds that waited go on.
+    Turn,
     Commit,
     Hint(Effect),
     Answer(Token, Answer),

@@ -1,8 +1,7 @@
 //! `carillon-simulate`: replays one seed of the simulation, or searches for a seed that fails.
 
-#![allow(clippy::print_stdout)]
-
 use std::{
+    io::{self, Write as _},
     num::NonZero,
     process::ExitCode,
     thread,
@@ -11,6 +10,11 @@ use std::{
 
 use clap::Parser;
 use simulation::{Plan, Summary, run, search, shrink};
+
+/// Prints a line. Unlike `println`, it does not panic when the reader has closed the pipe.
+macro_rules! say {
+    ($($text:tt)*) => { drop(writeln!(io::stdout(), $($text)*)) };
+}
 
 /// A search that is at least this long must reach every rare branch.
 const LONG_SEARCH: Duration = Duration::from_secs(300);
@@ -70,41 +74,42 @@ fn main() -> ExitCode {
 fn replay(plan: &Plan, must_shrink: bool, events: usize) -> bool {
     let report = run(plan, true);
     if let Some(violation) = report.violation.as_ref().filter(|_| must_shrink) {
-        println!("seed {} fails, {violation}\nshrinking {} operations", plan.seed(), plan.numbers().len());
+        say!("seed {} fails, {violation}\nshrinking {} operations", plan.seed(), plan.numbers().len());
         let short = shrink(plan, violation.check);
-        println!("\n{short}");
+        say!("\n{short}");
         let has_passed = replay(&short, false, events);
         let numbers: Vec<_> = short.numbers().iter().map(usize::to_string).collect();
-        println!("replay it with: make simulate SEED={} KEEP={} EVENTS=500", plan.seed(), numbers.join(","));
+        say!("replay it with: make simulate SEED={} KEEP={} EVENTS=500", plan.seed(), numbers.join(","));
         return has_passed;
     }
-    report.lines[report.lines.len().saturating_sub(events)..].iter().for_each(|line| println!("{line}"));
+    report.lines[report.lines.len().saturating_sub(events)..].iter().for_each(|line| say!("{line}"));
     let verdict = report.violation.as_ref().map_or_else(|| "passed".to_owned(), |it| format!("FAILED, {it}"));
     let (seed, seconds) = (plan.seed(), report.duration.as_secs_f64());
-    println!(
+    say!(
         "\nseed {seed}: {seconds:.1} simulated seconds, {} events, trace {:016x}\n{verdict}",
-        report.events, report.hash
+        report.events,
+        report.hash
     );
     report.violation.is_none()
 }
 
 fn search_for(duration: Duration, first: u64, lists_all: bool, must_shrink: bool) -> bool {
     let threads = thread::available_parallelism().map_or(1, NonZero::get);
-    println!("searching from seed {first} on {threads} threads");
+    say!("searching from seed {first} on {threads} threads");
     let began = Instant::now();
     let goes_on =
         |summary: &Summary| began.elapsed() < duration && (lists_all || summary.failures.is_empty());
     let Summary { runs, duration: simulated, events, coverage, failures } = search(first, threads, goes_on);
     let (seconds, hours) = (began.elapsed().as_secs_f64(), simulated.as_secs_f64() / 3_600.0);
-    println!("{coverage}\n{runs} seeds, {events} events and {hours:.1} simulated hours in {seconds:.0} s");
+    say!("{coverage}\n{runs} seeds, {events} events and {hours:.1} simulated hours in {seconds:.0} s");
     if let Some((seed, _)) = failures.first().filter(|_| must_shrink) {
         return replay(&Plan::draw(*seed), true, 60);
     }
-    failures.iter().for_each(|(seed, violation)| println!("seed {seed} fails, {violation}"));
+    failures.iter().for_each(|(seed, violation)| say!("seed {seed} fails, {violation}"));
     let missed = coverage.missed();
     let is_incomplete = duration >= LONG_SEARCH && !missed.is_empty();
     if is_incomplete {
-        println!("FAILED, no seed reached {missed:?}: extend the workload in tests/simulation/src/plan");
+        say!("FAILED, no seed reached {missed:?}: extend the workload in tests/simulation/src/plan");
     }
     failures.is_empty() && !is_incomplete
 }

@@ -119,9 +119,8 @@ impl Control {
             false => Some(term.number) == served_by,
         };
         if let Some(term) = self.terms.values_mut().find(serves) {
-            if term.number != self.last_term.0 {
-                cx.oracle.deposed_leader_received(&frame);
-            }
+            let is_deposed = term.number != self.last_term.0;
+            cx.oracle.leader_received(cx.time.now(), links.get(id).edge, &frame, is_deposed);
             term.receive(cx, links, id, frame);
         } else if is_hello && self.down[node].0 <= cx.now() {
             let redirect = LeaderControl::Redirect { leader: leader.map(address) };
@@ -152,6 +151,7 @@ impl Control {
                 let Some(term) = self.terms.get_mut(&number) else { return };
                 match event {
                     TermEvent::Tick => term.tick(cx, links),
+                    TermEvent::Turn => term.take_turn(cx, links),
                     TermEvent::Hint(hint) => term.hint(cx, links, hint),
                     TermEvent::Answer(token, answer) => {
                         term.handle(cx, links, machine::Event::Applied(token, answer))

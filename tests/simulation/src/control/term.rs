@@ -36,6 +36,7 @@ pub(super) struct Term {
     /// The proposals that are not committed yet, in order.
     pub(super) proposals: VecDeque<Proposal>,
     is_commit_scheduled: bool,
+    is_turn_scheduled: bool,
     /// From when until when no quorum responds.
     pub(super) without_quorum: (Micros, Micros),
     /// The number of coming proposals that are refused, and of those whose response is lost.
@@ -83,6 +84,7 @@ impl Term {
             clock,
             proposals: VecDeque::new(),
             is_commit_scheduled: false,
+            is_turn_scheduled: false,
             without_quorum: (0, 0),
             to_refuse: 0,
             responses_to_lose: 0,
@@ -124,7 +126,34 @@ impl Term {
         let now = now(cx, self.clock);
         self.leader.handle(now, event);
         while self.leader.restore(now) {}
-        while self.leader.advance_binds(now) {}
+        // A real leader handles a batch of events before the Binds go on.
+        if cx.time.below(4, "turn") == 0 {
+            self.schedule_turn(cx);
+            self.carry_out(cx, links);
+        } else {
+            self.advance_binds(cx, links);
+        }
+    }
+
+    fn schedule_turn(&mut self, cx: &mut Context) {
+        if !std::mem::replace(&mut self.is_turn_scheduled, true) {
+            cx.time.after(cx.time.below(cx.profile.timing.thread, "turn delay"), self.event(TermEvent::Turn));
+        }
+    }
+
+    pub(super) fn take_turn(&mut self, cx: &mut Context, links: &mut Links) {
+        self.is_turn_scheduled = false;
+        self.advance_binds(cx, links);
+    }
+
+    fn advance_binds(&mut self, cx: &mut Context, links: &mut Links) {
+        if self.leader.advance_binds(now(cx, self.clock)) {
+            self.schedule_turn(cx);
+        }
+        self.carry_out(cx, links);
+    }
+
+    fn carry_out(&mut self, cx: &mut Context, links: &mut Links) {
         cx.oracle.check_bindings(self.number, &self.leader);
         let (mut commands, mut callers) = (Vec::new(), Vec::new());
         for action in self.leader.take_actions() {
@@ -156,7 +185,6 @@ impl Term {
 
     pub(super) fn receive(&mut self, cx: &mut Context, links: &mut Links, id: LinkId, frame: ToLeader) {
         let link = links.get(id);
-        cx.oracle.leader_received(cx.time.now(), link.edge, &frame);
         let event = match frame {
             ToLeader::Control(EdgeControl::Hello(hello)) => {
                 link.term = Some(self.number);

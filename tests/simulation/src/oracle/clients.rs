@@ -1,8 +1,8 @@
 //! What is known about the terminals: their connections, credentials and subscriptions, and the rules that apply.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use cluster_proto::{Level, TerminalNo, command::TerminalChange, login::LoginChange};
+use cluster_proto::{Level, Qos, TerminalNo, command::TerminalChange, login::LoginChange};
 use fabric_core::subscriptions::filter;
 use raft_store::{Applied, CommandBody};
 
@@ -31,12 +31,19 @@ pub(super) struct Client {
     pub(super) has_alias: bool,
     has_session: bool,
     /// Every filter that it has ever sent.
-    requested: BTreeSet<&'static str>,
+    requested: BTreeMap<&'static str, Requested>,
     /// The filters that a durable terminal certainly holds with QoS 1 or 2.
     pub(super) held: BTreeSet<&'static str>,
     pub(super) revoked_until: u64,
     /// Each revocation of which edges are told in order, with its entry.
     revocations: Vec<(u64, u64)>,
+}
+
+#[derive(Debug, Default)]
+struct Requested {
+    qos_max: Qos,
+    /// How many messages had been sent when the subscription had certainly ended.
+    ended_at: Option<usize>,
 }
 
 #[derive(Debug)]
@@ -60,7 +67,7 @@ impl Clients {
             no: None,
             has_alias: false,
             has_session: false,
-            requested: BTreeSet::new(),
+            requested: BTreeMap::new(),
             held: BTreeSet::new(),
             revoked_until: 0,
             revocations: Vec::new(),
@@ -115,13 +122,16 @@ impl Clients {
         });
     }
 
-    pub(super) fn connected(&mut self, conn: Conn, is_present: bool) -> Checked {
+    pub(super) fn connected(&mut self, conn: Conn, is_clean: bool, is_present: bool) -> Checked {
         let connection = &mut self.connections[conn];
         let client = &mut self.terminals[connection.terminal];
         connection.is_accepted = true;
         let had_session = std::mem::replace(&mut client.has_session, client.kind.is_durable);
         ensure(!connection.must_be_refused, "revocation", || {
             format!("connection {conn} was accepted with a revoked credential")
+        })?;
+        ensure(!(is_clean && is_present), "sessions", || {
+            format!("the clean start of connection {conn} found a session")
         })?;
         ensure(is_present || !had_session, "sessions", || {
             format!("connection {conn} did not find its persistent session")
@@ -148,12 +158,24 @@ impl Clients {
 }
 
 impl Client {
-    pub(super) fn note_requested(&mut self, filter: &'static str) {
-        self.requested.insert(filter);
+    pub(super) fn note_requested(&mut self, filter: &'static str, qos: Qos) {
+        let requested = self.requested.entry(filter).or_default();
+        *requested = Requested { qos_max: requested.qos_max.max(qos), ended_at: None };
     }
 
-    pub(super) fn may_subscribe_to(&self, topic: &str) -> bool {
-        self.requested.iter().any(|filter| matches(topic, filter))
+    /// Notes that a subscription has ended, or all have, after `sent` messages.
+    pub(super) fn note_ended(&mut self, filter: Option<&str>, sent: usize) {
+        for (_, requested) in
+            self.requested.iter_mut().filter(|(it, _)| filter.is_none_or(|filter| filter == **it))
+        {
+            requested.ended_at.get_or_insert(sent);
+        }
+    }
+
+    /// Returns the highest QoS with which it may subscribe to the topic of the `nth` message of the run.
+    pub(super) fn subscribed_qos(&self, topic: &str, nth: usize) -> Option<Qos> {
+        let matching = self.requested.iter().filter(|(filter, _)| matches(topic, filter));
+        matching.filter(|(_, it)| it.ended_at.is_none_or(|sent| nth < sent)).map(|(_, it)| it.qos_max).max()
     }
 
     pub(super) fn certainly_subscribes_to(&self, topic: &str) -> bool {

@@ -32,6 +32,8 @@ pub(super) struct Ledger {
 
 #[derive(Debug)]
 pub(super) struct Sent {
+    /// How many messages were sent before it.
+    pub(super) nth: usize,
     pub(super) origin: Origin,
     pub(super) topic: String,
     pub(super) qos: Qos,
@@ -77,6 +79,7 @@ pub(super) struct Member {
 impl Sent {
     pub(super) fn new(origin: Origin, topic: &str, qos: Qos) -> Self {
         Self {
+            nth: 0,
             origin,
             topic: topic.to_owned(),
             qos,
@@ -111,6 +114,10 @@ impl Sent {
 }
 
 impl Ledger {
+    pub(super) fn add(&mut self, key: Key, sent: Sent) {
+        self.messages.insert(key, Sent { nth: self.messages.len(), ..sent });
+    }
+
     pub(super) fn confirm(&mut self, key: Key) -> Checked {
         let sent = self.messages.get_mut(&key).expect("only sent messages are confirmed");
         sent.is_confirmed = true;

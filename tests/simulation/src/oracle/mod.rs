@@ -99,13 +99,13 @@ impl Oracle {
             _ if matches!(push.to, Target::Online) || sent.has_late_audience() => Origin::Online,
             _ => Origin::Identity,
         };
-        self.ledger.messages.insert(key, sent);
+        self.ledger.add(key, sent);
     }
 
     pub(crate) fn publishing(&mut self, key: Key, conn: Conn, topic: &str, qos: Qos, retain: bool) {
         let terminal = Terminal(self.clients.connections[conn].terminal as u32);
         let origin = if retain { Origin::Retain(terminal) } else { Origin::Publish(terminal) };
-        self.ledger.messages.insert(key, Sent { publisher: Some(conn), ..Sent::new(origin, topic, qos) });
+        self.ledger.add(key, Sent { publisher: Some(conn), ..Sent::new(origin, topic, qos) });
     }
 
     /// A terminal sends a QoS 2 message again, in a session that is certainly the same or not.
@@ -130,13 +130,17 @@ impl Oracle {
         if let Some(will) = will {
             let topic = format!("wills/{}", message::name(terminal));
             let sent = Sent::new(Origin::Will(Terminal(terminal as u32)), &topic, will.qos);
-            self.ledger.messages.insert(message::will_key(conn), sent);
+            self.ledger.add(message::will_key(conn), sent);
             self.wills.add(conn, will);
         }
     }
 
-    pub(crate) fn connected(&mut self, conn: Conn, is_session_present: bool) {
-        self.check(|it| it.clients.connected(conn, is_session_present));
+    pub(crate) fn connected(&mut self, conn: Conn, is_clean: bool, is_session_present: bool) {
+        self.check(|it| it.clients.connected(conn, is_clean, is_session_present));
+        if !is_session_present {
+            let terminal = self.clients.connections[conn].terminal;
+            self.clients.terminals[terminal].note_ended(None, self.ledger.messages.len());
+        }
     }
 
     /// The credential of a connection was refused.
@@ -149,7 +153,7 @@ impl Oracle {
     }
 
     pub(crate) fn subscribing(&mut self, terminal: usize, filter: &'static str, qos: Qos) {
-        self.clients.terminals[terminal].note_requested(filter);
+        self.clients.terminals[terminal].note_requested(filter, qos);
         if qos == Qos::AtMostOnce {
             self.unsubscribing(terminal, filter);
         }
@@ -165,6 +169,11 @@ impl Oracle {
         if self.clients.terminals[terminal].held.remove(filter) {
             self.ledger.excuse([terminal].into_iter(), |_, topic| clients::matches(topic, filter));
         }
+    }
+
+    /// An UNSUBSCRIBE has succeeded, and no later request concerns its filter.
+    pub(crate) fn unsubscribed(&mut self, terminal: usize, filter: &'static str) {
+        self.clients.terminals[terminal].note_ended(Some(filter), self.ledger.messages.len());
     }
 
     pub(crate) fn received(&mut self, conn: Conn, key: Key, publish: &Publish, handed: Handed) {
@@ -203,20 +212,20 @@ impl Oracle {
         self.frames.edge_ended(edge);
     }
 
-    pub(crate) fn leader_received(&mut self, now: Micros, edge: usize, frame: &ToLeader) {
-        if let ToLeader::Session(request) = frame
-            && let Some(bind) = request.body.bind()
-        {
-            self.wills.bind_received(now, edge, bind);
+    pub(crate) fn leader_received(&mut self, now: Micros, edge: usize, frame: &ToLeader, is_deposed: bool) {
+        if is_deposed {
+            self.coverage.reach(Branch::DeposedLeader);
         }
-    }
-
-    /// A leader that was replaced has received a frame. Until it notices, it admits credentials that its successor revokes.
-    pub(crate) fn deposed_leader_received(&mut self, frame: &ToLeader) {
-        self.coverage.reach(Branch::DeposedLeader);
-        if let ToLeader::Session(request) = frame
-            && let Some(terminal) = request.body.bind().and_then(|bind| message::index_of(&bind.terminal))
+        let ToLeader::Session(request) = frame else { return };
+        if let SessionRequestBody::Unbind(unbind) = &request.body
+            && !is_deposed
         {
+            self.wills.unbind_received(now, edge, unbind);
+        }
+        let Some(bind) = request.body.bind() else { return };
+        self.wills.bind_received(now, edge, bind);
+        // Until a leader notices that it was deposed, it admits credentials that its successor revokes.
+        if let Some(terminal) = message::index_of(&bind.terminal).filter(|_| is_deposed) {
             self.clients.connections.iter_mut().for_each(|it| it.must_be_refused &= it.terminal != terminal);
         }
     }

@@ -10,11 +10,12 @@ use harness::packet::Publish;
 use super::{
     clients::Clients,
     ledger::{Logged, Member, Sent},
-    violation::{Checked, ensure},
+    violation::{Checked, Violation, ensure},
 };
 use crate::{
     event::{Conn, Handed},
-    message::{self, Key, SECRET},
+    message::{self, JOBS, Key, SECRET},
+    scheduler::Micros,
 };
 
 #[derive(Debug, Default)]
@@ -23,14 +24,26 @@ pub(super) struct Receptions {
     pub(super) tracked: Vec<(Conn, Key, Handed)>,
     /// The retained messages that each terminal has received.
     pub(super) retained: BTreeSet<(usize, Key)>,
-    /// By connection and message: whether it may have come without status.
-    on_connection: BTreeMap<(Conn, Key), bool>,
+    /// By connection and message: how often it came, and whether once perhaps without status.
+    on_connection: BTreeMap<(Conn, Key), (u32, bool)>,
     /// By message and terminal: whether it came with QoS 2.
     by_terminal: BTreeMap<(Key, usize), bool>,
     /// By terminal and urgency: the latest push that came for the first time.
     last_push: BTreeMap<(usize, bool), PushId>,
     /// By receiving connection, publishing connection, topic and QoS: the latest message.
     last_published: BTreeMap<(Conn, Conn, String, u8), Key>,
+}
+
+/// A message as one connection has received it.
+struct Reception<'a> {
+    clients: &'a Clients,
+    conn: Conn,
+    terminal: usize,
+    key: Key,
+    sent: &'a Sent,
+    publish: &'a Publish,
+    /// The terminal's place in the audience.
+    member: Option<&'a Member>,
 }
 
 impl Receptions {
@@ -42,76 +55,133 @@ impl Receptions {
         publish: &Publish,
     ) -> Checked {
         let terminal = clients.connections[conn].terminal;
-        let what = || format!("{} received {key:?} on connection {conn}", message::name(terminal));
-        let member =
-            sent.logged.as_ref().and_then(|logged| logged.member(terminal)).filter(|_| !publish.retain);
-        let is_subscribed = !matches!(sent.origin, Origin::Identity | Origin::Online)
-            && clients.terminals[terminal].may_subscribe_to(&sent.topic);
-        let is_meant = publish.topic == sent.topic && (member.is_some() || is_subscribed);
-        ensure(is_meant, "I3", || format!("{}, but is not in its audience", what()))?;
+        let member = sent.logged.as_ref().and_then(|logged| logged.member(terminal));
+        let it = Reception { clients, conn, terminal, key, sent, publish, member };
+        it.check_audience()?;
         if publish.retain {
             self.retained.insert((terminal, key));
             return Ok(());
         }
-        if sent.is_ambiguous {
+        if sent.is_ambiguous || self.is_copy(&it)? {
             return Ok(());
         }
-        // Only a non-persistent session has QoS 0 subscriptions that receive messages without status.
-        let may_lack_status =
-            is_subscribed && publish.qos == 0 && !clients.terminals[terminal].kind.is_durable;
-        let before = self.on_connection.insert((conn, key), may_lack_status);
-        // Below level 8, such a subscription and one that is being committed may each bring a copy.
-        let may_repeat = (clients.level < Level::V0_3 && (may_lack_status || before == Some(true)))
-            || sent.logged.as_ref().is_some_and(|logged| logged.assignments > 1);
-        ensure(before.is_none() || may_repeat, "once", || format!("{} twice", what()))?;
-        if before.is_some() {
-            return Ok(());
-        }
-        let before = self.by_terminal.insert((key, terminal), publish.qos == 2);
-        let is_twice =
-            before == Some(true) && clients.terminals[terminal].kind.is_durable && member.is_some();
-        // Below level 8, the exchange that a logout ends is not recorded as ended.
-        let may_be_logged_out = clients.level < Level::V0_3
-            && sent.logged.as_ref().is_some_and(|it| it.excused.contains(&terminal));
-        ensure(!is_twice || may_be_logged_out, "once", || {
-            format!("{}, which it had received with QoS 2 before", what())
-        })?;
+        let is_first = self.is_first(&it)?;
         if let Some(logged) = &sent.logged {
-            check_rights(clients, conn, sent, logged)
-                .map_err(|it| super::Violation { text: format!("{}, {}", what(), it.text), ..it })?;
-        }
-        let is_gone =
-            sent.logged.as_ref().and_then(|logged| logged.abandoned_at).is_some_and(|at| at < earliest);
-        ensure(!is_gone, "I3", || format!("{} after it was dropped with another member's session", what()))?;
-        if let (Some(logged), Some(Member { state, since, .. })) = (&sent.logged, member) {
-            let is_off = match state {
-                State::Dropped(DropReason::OverQuota | DropReason::SessionGone) => !may_lack_status,
-                State::Expired | State::Cancelled | State::Collapsed | State::Dropped(_) => true,
-                State::Pending | State::Sent | State::Delivered => false,
-            };
-            ensure(!(is_off && *since < earliest), "I3", || {
-                format!("{} after its status was {state:?}", what())
-            })?;
+            it.check_rights(logged)?;
+            it.check_status(logged, earliest)?;
             // A QoS 2 exchange continues after its message has expired ([MQTT-4.3.3-7]).
             let began = if publish.dup && publish.qos == 2 { logged.at } else { earliest.max(logged.at) };
-            self.tracked.push((conn, key, (began, latest)));
-            if let Some(id) = logged.id.filter(|_| before.is_none() && sent.not_before_ms.is_none()) {
-                let last = self.last_push.entry((terminal, key.is_urgent())).or_default();
-                ensure(*last < id, "I12", || format!("{}: push {id} after push {last}", what()))?;
-                *last = id;
-            }
+            self.tracked.extend(member.map(|_| (conn, key, (began, latest))));
+        }
+        self.check_order(&it, is_first)
+    }
+
+    /// Returns whether the connection has received the message before, if that is allowed.
+    fn is_copy(&mut self, it: &Reception<'_>) -> Result<bool, Violation> {
+        let (count, lacked_status) = self.on_connection.entry((it.conn, it.key)).or_default();
+        *count += 1;
+        *lacked_status |= it.may_lack_status();
+        // Below level 8, a subscription without status and one that is being committed may each bring a copy.
+        let extra = u32::from(*lacked_status && it.clients.level < Level::V0_3);
+        let assignments = it.sent.logged.as_ref().map_or(0, |logged| logged.assignments);
+        it.ensure(*count <= assignments.max(1) + extra, "once", || "twice".to_owned())?;
+        Ok(*count > 1)
+    }
+
+    /// Returns whether the terminal receives the message for the first time. After QoS 2 there is no second time.
+    fn is_first(&mut self, it: &Reception<'_>) -> Result<bool, Violation> {
+        let before = self.by_terminal.insert((it.key, it.terminal), it.publish.qos == 2);
+        let is_twice = before == Some(true) && it.is_durable() && it.member.is_some();
+        // Below level 8, the exchange that a logout ends is not recorded as ended.
+        let may_be_logged_out = it.clients.level < Level::V0_3
+            && it.sent.logged.as_ref().is_some_and(|logged| logged.excused.contains(&it.terminal));
+        it.ensure(!is_twice || may_be_logged_out, "once", || {
+            "after it had received that with QoS 2".to_owned()
+        })?;
+        Ok(before.is_none())
+    }
+
+    fn check_order(&mut self, it: &Reception<'_>, is_first: bool) -> Checked {
+        let Reception { conn, terminal, key, sent, member, .. } = *it;
+        let is_ordered = is_first && member.is_some() && sent.not_before_ms.is_none();
+        if let Some(id) = sent.logged.as_ref().and_then(|logged| logged.id).filter(|_| is_ordered) {
+            let last = self.last_push.entry((terminal, key.is_urgent())).or_default();
+            it.ensure(*last < id, "I12", || format!("as push {id}, after push {last}"))?;
+            *last = id;
         }
         // A share may hand a message to another member after that has received later ones.
-        let Some(publisher) = sent.publisher.filter(|_| sent.topic != message::JOBS) else { return Ok(()) };
+        let Some(publisher) = sent.publisher.filter(|_| sent.topic != JOBS) else { return Ok(()) };
         let last = self.last_published.insert((conn, publisher, sent.topic.clone(), sent.qos as u8), key);
-        ensure(last < Some(key), "I12", || format!("{} after {last:?} of the same publisher", what()))
+        it.ensure(last < Some(key), "I12", || format!("after {last:?} of the same publisher"))
     }
 }
 
-/// No message that is accepted after a revocation or a rule reaches a connection that it excludes.
-fn check_rights(clients: &Clients, conn: Conn, sent: &Sent, logged: &Logged) -> Checked {
-    let is_revoked = clients.was_revoked_before(conn, logged.entry);
-    ensure(!is_revoked, "revocation", || "whose credential was revoked before the push".to_owned())?;
-    let is_denied = sent.topic == SECRET && clients.denied_since.is_some_and(|entry| entry < logged.entry);
-    ensure(!is_denied, "rules", || "although a rule denied the topic before the push".to_owned())
+impl Reception<'_> {
+    fn ensure(&self, holds: bool, check: &'static str, how: impl FnOnce() -> String) -> Checked {
+        let Self { terminal, key, conn, .. } = self;
+        ensure(holds, check, || {
+            format!("{} received {key:?} on connection {conn} {}", message::name(*terminal), how())
+        })
+    }
+
+    fn is_durable(&self) -> bool {
+        self.clients.terminals[self.terminal].kind.is_durable
+    }
+
+    fn is_by_identity(&self) -> bool {
+        matches!(self.sent.origin, Origin::Identity | Origin::Online)
+    }
+
+    /// Only a non-persistent session has QoS 0 subscriptions that receive messages without status.
+    fn may_lack_status(&self) -> bool {
+        !self.is_by_identity() && self.publish.qos == 0 && !self.is_durable()
+    }
+
+    fn check_audience(&self) -> Checked {
+        let Self { sent, publish, .. } = self;
+        let allowed = match self.is_by_identity() {
+            true => self.member.map(|_| sent.qos as u8..=sent.qos as u8),
+            false => self.clients.terminals[self.terminal]
+                .subscribed_qos(&sent.topic, sent.nth)
+                .map(|qos| 0..=qos.min(sent.qos) as u8),
+        };
+        self.ensure(publish.topic == sent.topic && allowed.is_some(), "I3", || {
+            "although it is not in the audience".to_owned()
+        })?;
+        self.ensure(allowed.is_some_and(|qos| qos.contains(&publish.qos)), "MQTT", || {
+            format!("with QoS {}", publish.qos)
+        })
+    }
+
+    /// The edge did not hand the message out after its status said that nobody gets it. `handed_at`: the earliest time.
+    fn check_status(&self, logged: &Logged, handed_at: Micros) -> Checked {
+        self.ensure(logged.abandoned_at.is_none_or(|at| handed_at <= at), "I3", || {
+            "after it was dropped with another member's session".to_owned()
+        })?;
+        let is_share = self.sent.topic == JOBS;
+        let member = if is_share { logged.members.values().next() } else { self.member };
+        let Some(Member { state, .. }) = member.filter(|member| member.since < handed_at) else {
+            return Ok(());
+        };
+        let is_off = match state {
+            // What a member has queued is still written when its share ends ([MQTT-3.10.4-3]).
+            State::Dropped(DropReason::OverQuota | DropReason::SessionGone) => {
+                !is_share && !self.may_lack_status()
+            }
+            State::Expired | State::Cancelled | State::Collapsed | State::Dropped(_) => true,
+            State::Pending | State::Sent | State::Delivered => false,
+        };
+        self.ensure(!is_off, "I3", || format!("after its status was {state:?}"))
+    }
+
+    /// No message that is accepted after a revocation or a rule reaches a connection that it excludes.
+    fn check_rights(&self, logged: &Logged) -> Checked {
+        let is_revoked = self.clients.was_revoked_before(self.conn, logged.entry);
+        self.ensure(!is_revoked, "revocation", || {
+            "although its credential was revoked before the push".to_owned()
+        })?;
+        let is_denied =
+            self.sent.topic == SECRET && self.clients.denied_since.is_some_and(|entry| entry < logged.entry);
+        self.ensure(!is_denied, "rules", || "although a rule denied the topic before the push".to_owned())
+    }
 }

@@ -1,7 +1,9 @@
 //! Checks that a will is published when its connection is lost, and not after a DISCONNECT.
 //!
 //! The architecture page lists when a will is published despite a DISCONNECT: if a takeover times out, or the edge that
-//! holds the will has no link. Neither applies to a prompt takeover on the same edge, so that case is checked.
+//! holds the will has no link. Neither applies to a prompt takeover on the same edge, or just after the leader has
+//! received the DISCONNECT, so those cases are checked. Whether the edge has read the DISCONNECT in time cannot be
+//! seen from outside, and the time of a delayed will is not checked.
 
 use std::collections::BTreeMap;
 
@@ -38,6 +40,8 @@ struct Fate {
     is_delayed: bool,
     /// Its edge has told the leader to discard it.
     is_discarded: bool,
+    /// When the leader last received that.
+    discard_received_at: Option<Micros>,
     is_published_by_takeover: bool,
     is_stored: bool,
 }
@@ -48,6 +52,7 @@ impl Wills {
             conn,
             is_delayed: will.delay_s > 0,
             is_discarded: false,
+            discard_received_at: None,
             is_published_by_takeover: false,
             is_stored: false,
         };
@@ -64,11 +69,20 @@ impl Wills {
         self.binds.insert((edge, bind.bind_no), (will, now));
     }
 
+    fn fate_of(&mut self, edge: usize, unbind: &Unbind) -> Option<&mut Fate> {
+        self.wills.get_mut(&self.binds.get(&(edge, unbind.bind_no))?.0?)
+    }
+
     pub(super) fn unbind_sent(&mut self, clients: &Clients, edge: usize, unbind: &Unbind) -> Checked {
-        let key = self.binds.get(&(edge, unbind.bind_no)).and_then(|(key, _)| *key);
-        let Some(fate) = key.and_then(|key| self.wills.get_mut(&key)) else { return Ok(()) };
+        let Some(fate) = self.fate_of(edge, unbind) else { return Ok(()) };
         fate.is_discarded |= unbind.will == WillFate::Discard;
         fate.check(clients)
+    }
+
+    pub(super) fn unbind_received(&mut self, now: Micros, edge: usize, unbind: &Unbind) {
+        if let Some(fate) = self.fate_of(edge, unbind).filter(|_| unbind.will == WillFate::Discard) {
+            fate.discard_received_at = Some(now);
+        }
     }
 
     /// Notes that an entry has stored a will. Returns its key if an earlier entry had too, for a repeated Bind.
@@ -89,12 +103,16 @@ impl Wills {
         let connection = &clients.connections[fate.conn];
         let has_bind = self.binds.values().any(|(will, _)| *will == Some(key));
         let is_prompt = |open: &&OpenSession| {
-            open.holder.edge == message::edge_id(connection.edge)
-                && open.holder.terminal == message::id(connection.terminal)
-                && self
-                    .binds
-                    .get(&(connection.edge, open.holder.bind_no))
-                    .is_some_and(|(_, at)| now < at + PROMPT)
+            let bind = self.binds.iter().find(|((edge, bind_no), _)| {
+                (message::edge_id(*edge), *bind_no) == (open.holder.edge, open.holder.bind_no)
+            });
+            let Some((&(edge, _), &(_, bind_at))) = bind else { return false };
+            let since = match edge == connection.edge {
+                true => Some(bind_at),
+                false => fate.discard_received_at.filter(|at| *at <= bind_at),
+            };
+            open.holder.terminal == message::id(connection.terminal)
+                && since.is_some_and(|at| now < at + PROMPT)
         };
         fate.is_published_by_takeover = has_bind && opened.iter().any(is_prompt);
         fate.check(clients)

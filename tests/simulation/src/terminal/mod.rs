@@ -55,6 +55,7 @@ pub(crate) struct Terminal {
 #[derive(Debug)]
 struct Connection {
     conn: Conn,
+    is_clean: bool,
     is_accepted: bool,
     unread: VecDeque<Arrival>,
     heard_at: Micros,
@@ -186,7 +187,7 @@ impl Terminal {
         match packet {
             Packet::Connack(Connack { reason: 0, session_present, .. }) => {
                 connection.is_accepted = true;
-                wire.cx.oracle.connected(conn, session_present);
+                wire.cx.oracle.connected(conn, connection.is_clean, session_present);
                 self.session.connected(wire, session_present);
             }
             Packet::Connack(Connack { reason, .. }) => {
@@ -259,6 +260,7 @@ impl Terminal {
         let now = cx.now();
         self.connection = Some(Connection {
             conn,
+            is_clean,
             is_accepted: false,
             unread: VecDeque::new(),
             heard_at: now,

@@ -1,6 +1,6 @@
 //! The client's side of an MQTT session: subscriptions, and the QoS 1 and 2 exchanges in both directions.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 
 use cluster_proto::Qos;
 use harness::{
@@ -26,8 +26,8 @@ pub(super) struct Session {
     terminal: usize,
     kind: TerminalKind,
     last_id: u16,
-    /// By packet id, which is never reused.
-    requests: BTreeMap<u16, Request>,
+    /// By packet id, in the order in which they were sent.
+    requests: Vec<(u16, Request)>,
     /// The packet ids of QoS 2 messages that were received and not released.
     received: BTreeSet<u16>,
     /// The packet ids that the edge may count as in flight on this connection.
@@ -72,7 +72,7 @@ impl Session {
             terminal,
             kind,
             last_id: 0,
-            requests: BTreeMap::new(),
+            requests: Vec::new(),
             received: BTreeSet::new(),
             in_flight: BTreeSet::new(),
             acknowledgements: VecDeque::new(),
@@ -81,7 +81,7 @@ impl Session {
     }
 
     pub(super) fn unfinished(&self) -> Option<String> {
-        let request = self.requests.keys().next().map(|id| format!("the response to its packet {id}"));
+        let request = self.requests.first().map(|(id, _)| format!("the response to its packet {id}"));
         request.or_else(|| self.in_flight.first().map(|id| format!("the end of the edge's exchange {id}")))
     }
 
@@ -94,7 +94,7 @@ impl Session {
         if !(is_present && self.kind.is_durable) {
             self.received.clear();
         }
-        self.requests.retain(|id, request| match request {
+        self.requests.retain(|(id, request)| match request {
             Request::Publish(key, publish) if is_present && publish.qos == 2 => {
                 wire.cx.reach(Branch::Qos2Repeated);
                 wire.cx.oracle.repeated(*key, self.kind.is_durable);
@@ -138,7 +138,7 @@ impl Session {
         wire.cx.oracle.publishing(key, wire.conn, &topic, qos, retain);
         let payload = message::payload(key, padding);
         let publish = build::Publish { retain, payload, ..build::Publish::new(&topic, "") }
-            .qos(qos as u8, self.last_id + 1);
+            .qos(qos as u8, self.next_id());
         wire.send(publish.bytes(self.kind.version));
         if qos != Qos::AtMostOnce {
             self.request(Request::Publish(key, publish));
@@ -146,9 +146,21 @@ impl Session {
     }
 
     fn request(&mut self, request: Request) -> u16 {
-        self.last_id += 1;
-        self.requests.insert(self.last_id, request);
+        self.last_id = self.next_id();
+        self.requests.push((self.last_id, request));
         self.last_id
+    }
+
+    /// Every second terminal reuses a packet id as soon as it may.
+    fn next_id(&self) -> u16 {
+        let first = if self.terminal.is_multiple_of(2) { self.last_id + 1 } else { 1 };
+        let used: BTreeSet<u16> = self.requests.iter().map(|(id, _)| *id).collect();
+        (first..=u16::MAX).find(|id| !used.contains(id)).expect("a free packet id")
+    }
+
+    fn take_request(&mut self, id: u16) -> Option<Request> {
+        let at = self.requests.iter().position(|(other, _)| *other == id)?;
+        Some(self.requests.remove(at).1)
     }
 
     pub(super) fn receive(&mut self, wire: &mut Wire<'_>, packet: &Packet, handed: Handed) {
@@ -158,29 +170,37 @@ impl Session {
                 self.received.remove(&id);
                 self.owe(wire, PUBCOMP, id, None);
             }
-            Packet::Ack(Ack { kind, id, reason, .. }) => match (kind, self.requests.remove(&id)) {
+            Packet::Ack(Ack { kind, id, reason, .. }) => match (kind, self.take_request(id)) {
                 (PUBACK | PUBREC, Some(Request::Publish(..))) if reason >= FAILURE => {}
                 (PUBACK, Some(Request::Publish(key, _))) => wire.cx.oracle.confirmed(key),
                 (PUBREC, Some(Request::Publish(key, _))) => {
                     wire.cx.oracle.confirmed(key);
-                    self.requests.insert(id, Request::Release);
+                    self.requests.push((id, Request::Release));
                     wire.send(build::ack(PUBREL, id));
                 }
                 (PUBCOMP, Some(Request::Release)) => {}
                 _ => wire.cx.oracle.fail("MQTT", format!("{packet:?} responds to nothing")),
             },
-            Packet::Suback(Suback { id, ref reasons, .. }) => match self.requests.remove(&id) {
-                Some(Request::Subscribe(filter)) => {
-                    let is_about = |it: &Request| matches!(it, Request::Subscribe(f) | Request::Unsubscribe(f) if *f == filter);
-                    if (1..=2).contains(&reasons[0]) && !self.requests.values().any(is_about) {
-                        wire.cx.oracle.subscribed(self.terminal, filter);
-                    }
+            Packet::Suback(Suback { id, ref reasons, .. }) => match self.take_request(id) {
+                Some(Request::Subscribe(filter) | Request::Unsubscribe(filter))
+                    if self.is_changing(filter) => {}
+                Some(Request::Subscribe(filter)) if (1..=2).contains(&reasons[0]) => {
+                    wire.cx.oracle.subscribed(self.terminal, filter)
                 }
-                Some(Request::Unsubscribe(_)) => {}
+                Some(Request::Unsubscribe(filter)) if reasons.iter().all(|reason| *reason < FAILURE) => {
+                    wire.cx.oracle.unsubscribed(self.terminal, filter)
+                }
+                Some(Request::Subscribe(_) | Request::Unsubscribe(_)) => {}
                 _ => wire.cx.oracle.fail("MQTT", format!("{packet:?} responds to nothing")),
             },
             _ => {}
         }
+    }
+
+    fn is_changing(&self, filter: &str) -> bool {
+        self.requests
+            .iter()
+            .any(|(_, it)| matches!(it, Request::Subscribe(f) | Request::Unsubscribe(f) if *f == filter))
     }
 
     fn receive_publish(&mut self, wire: &mut Wire<'_>, publish: &Publish, handed: Handed) {
