@@ -9,7 +9,7 @@ const KEPT: [(u64, &str); 11] = [
     (6, "a resumed QoS 2 delivery overtook an earlier QoS 1 push"),
     (1723, "an urgent push upset the order of the resumed deliveries"),
     (29, "a will was published because its DISCONNECT failed to commit and the next CONNECT did not"),
-    (33, "a QoS 0 push was pulled while its drop was being committed"),
+    (72, "a QoS 0 push was pulled while its drop was being committed"),
     (968, "an edge dropped a QoS 0 push for a terminal that had moved to another edge"),
     (2000, "a share's QoS 2 message went to another member while its drop was being committed"),
     (41, "a late hint brought a push of an ended session to the next session"),
