@@ -30,7 +30,8 @@ trap 'rm -rf "$scratch"' EXIT
 )
 
 missed=()
-for bug in $(sed -nE 's/^\+.*"CARILLON_BUG".* == "([^"]+)".*/\1/p' "$patch" | sort -uV); do
+mapfile -t bugs < <(sed -nE 's/^\+.*"CARILLON_BUG".* == "([^"]+)".*/\1/p' "$patch" | sort -uV)
+for bug in "${bugs[@]}"; do
   SECONDS=0
   found=$(CARILLON_BUG=$bug "$scratch/carillon-simulate" search --minutes 1 --from 0 --no-shrink 2>/dev/null |
     grep '^seed .* fails' || true)
