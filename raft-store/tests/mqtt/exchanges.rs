@@ -1,7 +1,7 @@
 //! Tests the deliveries and exchanges that a session resumes after a reconnect (MQTT sections 4.3.3 and 4.4).
 
 use cluster_proto::{
-    AppId, Incarnation, LeaderMs, Message, NodeId, Outcome, PushId, PushKind, State, TerminalNo,
+    AppId, Incarnation, LeaderMs, Level, Message, NodeId, Outcome, PushId, PushKind, State, TerminalNo,
     command::{Holder, OpenSession},
     link::{Lane, OutboundStage, Step, Unacknowledged, WillFate},
 };
@@ -204,6 +204,37 @@ fn a_recalled_push_is_not_handed_out_again_and_its_exchange_ends() {
     store.lose(&holder, 60);
     store.apply(CommandBody::CancelPush { app: AppId::DEFAULT, push, in_flight: set([]) });
     assert_eq!(resume(&mut store, 1).outbound, [(1, push, OutboundStage::Received)]);
+}
+
+#[test]
+fn an_exchange_that_is_recorded_after_its_push_has_expired_ends_without_publish() {
+    let mut store = Store::new();
+    let (holder, no) = subscriber(&mut store);
+    let push = store.publish("a");
+    store.apply(CommandBody::ExpirePushes { pushes: vec![(push, set([]))] });
+    store.steps(&holder, &[(1, begin(push, no))]);
+    store.lose(&holder, 60);
+    assert_eq!(resume(&mut store, 1).outbound, [(1, push, OutboundStage::Received)]);
+}
+
+#[test]
+fn from_level_8_an_exchange_that_was_resumed_with_pubrel_never_goes_back_to_publish() {
+    let mut store = Store::new();
+    for level in [Level::V0_2, Level::V0_3] {
+        store.apply(CommandBody::Raise { level, settings: Default::default() });
+    }
+    let (holder, no) = subscriber(&mut store);
+    let other = connection(2, 1, 2);
+    store.connect(open(&other, 60));
+    store.subscribe(&other, "a");
+    let push = store.publish("a");
+    store.steps(&holder, &[(1, begin(push, no))]);
+    // As after a logout.
+    store.receipt(push, Outcome::Sent, set([no.0]));
+    store.lose(&holder, 60);
+    assert_eq!(resume(&mut store, 1).outbound, [(1, push, OutboundStage::Received)]);
+    store.apply(CommandBody::ExpirePushes { pushes: vec![(push, set([]))] });
+    assert_eq!(resume(&mut store, 2).outbound, [(1, push, OutboundStage::Received)]);
 }
 
 #[test]
