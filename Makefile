@@ -78,7 +78,7 @@ simulate: ## the deterministic simulation: search for MINUTES=5 [FROM=seed], or 
 	@$(SETUP)
 	@$(if $(RELEASE_BUILD),$(RELEASE),$(CARGO) build --workspace --test simulation) --bin carillon-simulate
 	@. scripts/env.sh && "$$CARGO_TARGET_DIR/$(if $(RELEASE_BUILD),release,debug)/carillon-simulate" \
-	  $(if $(SEED),replay $(SEED) $(if $(SHRINK),--shrink) $(if $(KEEP),--keep $(KEEP)) $(if $(EVENTS),--events $(EVENTS)),search --minutes $(MINUTES) $(if $(FROM),--from $(FROM)))
+	  $(if $(SEED),replay $(SEED) $(if $(filter-out 0,$(SHRINK)),--shrink) $(if $(KEEP),--keep $(KEEP)) $(if $(EVENTS),--events $(EVENTS)),search --minutes $(MINUTES) $(if $(FROM),--from $(FROM)))
 
 simulate-bugs: ## check that the simulation finds each deliberate bug within a minute; patches the sources while it compiles
 	@$(SETUP)

@@ -20,6 +20,7 @@ mod message;
 mod oracle;
 mod plan;
 mod scheduler;
+mod scratch;
 mod search;
 mod shrink;
 mod sockets;
@@ -31,6 +32,7 @@ pub use self::{
     coverage::{Branch, Coverage},
     oracle::Violation,
     plan::Plan,
+    scratch::remove_leftovers,
     search::{Summary, search},
     shrink::shrink,
     world::{Report, run},

@@ -8,8 +8,8 @@ use std::{
     time::{Duration, Instant, SystemTime},
 };
 
-use clap::Parser;
-use simulation::{Plan, Summary, run, search, shrink};
+use clap::{CommandFactory as _, Parser, error::ErrorKind};
+use simulation::{Plan, Summary, remove_leftovers, run, search, shrink};
 
 /// Prints a line. Unlike `println`, it does not panic when the reader has closed the pipe.
 macro_rules! say {
@@ -21,6 +21,7 @@ const LONG_SEARCH: Duration = Duration::from_secs(300);
 
 /// Simulates terminals, edges and leaders under faults: docs/internals/simulation.md.
 #[derive(Debug, Parser)]
+#[command(name = "carillon-simulate")]
 enum Command {
     /// Runs one seed, and prints its last events.
     Replay {
@@ -54,13 +55,23 @@ enum Command {
 fn minutes(text: &str) -> Result<Duration, String> {
     let minutes =
         text.parse::<f64>().ok().and_then(|minutes| Duration::try_from_secs_f64(60.0 * minutes).ok());
-    minutes.ok_or_else(|| "expected a number of minutes, such as 5 or 0.5".to_owned())
+    minutes
+        .filter(|it| !it.is_zero())
+        .ok_or_else(|| "expected a positive number of minutes, such as 5 or 0.5".to_owned())
 }
 
 fn main() -> ExitCode {
+    remove_leftovers();
     let has_passed = match Command::parse() {
         Command::Replay { seed, keep, shrink, events } => {
             let whole = Plan::draw(seed);
+            let count = whole.numbers().len();
+            if let Some(number) = keep.iter().flatten().find(|number| !whole.numbers().contains(number)) {
+                let text = format!(
+                    "seed {seed} has no operation #{number}, only {count} from #0 on; shrink it again for a new list"
+                );
+                Command::command().error(ErrorKind::InvalidValue, text).exit();
+            }
             replay(&keep.map_or_else(|| whole.clone(), |numbers| whole.keep(&numbers)), shrink, events)
         }
         Command::Search { minutes, from, no_shrink, all } => {
@@ -81,6 +92,9 @@ fn replay(plan: &Plan, must_shrink: bool, events: usize) -> bool {
         let numbers: Vec<_> = short.numbers().iter().map(usize::to_string).collect();
         say!("replay it with: make simulate SEED={} KEEP={} EVENTS=500", plan.seed(), numbers.join(","));
         return has_passed;
+    }
+    if must_shrink {
+        say!("seed {} does not fail, so there is nothing to shrink\n", plan.seed());
     }
     report.lines[report.lines.len().saturating_sub(events)..].iter().for_each(|line| say!("{line}"));
     let verdict = report.violation.as_ref().map_or_else(|| "passed".to_owned(), |it| format!("FAILED, {it}"));
@@ -111,5 +125,9 @@ fn search_for(duration: Duration, first: u64, lists_all: bool, must_shrink: bool
     if is_incomplete {
         say!("FAILED, no seed reached {missed:?}: extend the workload in tests/simulation/src/plan");
     }
-    failures.is_empty() && !is_incomplete
+    let has_passed = failures.is_empty() && !is_incomplete;
+    if has_passed {
+        say!("passed");
+    }
+    has_passed
 }

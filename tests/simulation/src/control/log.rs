@@ -11,7 +11,7 @@ use raft_store::{
 };
 use tempfile::TempDir;
 
-use crate::{context::Context, coverage::Branch, trace::brief};
+use crate::{context::Context, coverage::Branch, scratch, trace::brief};
 
 pub(crate) const REPLICAS: usize = 3;
 /// The most entries that a follower applies at once.
@@ -42,9 +42,7 @@ struct Replica {
 
 impl Log {
     pub(super) fn new(cx: &Context) -> Self {
-        // Nothing here has to survive, so memory is preferred to a disk's fsyncs.
-        let directory =
-            tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).expect("a temporary directory");
+        let directory = scratch::create();
         let limits = &cx.profile.limits;
         let settings =
             ClusterSettings { owed_per_terminal_max: limits.owed_per_terminal, ..Default::default() };

@@ -10,11 +10,11 @@ use cluster_proto::{
 };
 use harness::{
     Version, build,
-    packet::{Connack, Packet},
+    packet::{Ack, Connack, Packet, Publish},
     property::{self, id},
 };
 
-use self::session::{Session, Wire};
+use self::session::{Session, Wire, ack_name};
 use crate::{
     context::Context,
     coverage::Branch,
@@ -288,7 +288,20 @@ fn issue(around: &Around<'_>, terminal: usize) -> Option<(String, u64)> {
 }
 
 fn describe(packet: &Packet) -> String {
-    let Packet::Publish(publish) = packet else { return brief(packet) };
+    match packet {
+        Packet::Publish(publish) => describe_publish(publish),
+        Packet::Ack(Ack { kind, id, reason: 0, .. }) => format!("{} {id}", ack_name(*kind)),
+        Packet::Ack(Ack { kind, id, reason, .. }) => {
+            format!("{} {id}, reason {reason:#04x}", ack_name(*kind))
+        }
+        Packet::Connack(Connack { session_present, reason, .. }) => {
+            format!("CONNACK, reason {reason:#04x}, session present: {session_present}")
+        }
+        _ => brief(packet),
+    }
+}
+
+fn describe_publish(publish: &Publish) -> String {
     let flags = [(publish.dup, " dup"), (publish.retain, " retained")]
         .map(|(is_set, text)| if is_set { text } else { "" });
     let text = publish.text().replace(message::PADDING, "");

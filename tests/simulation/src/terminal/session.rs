@@ -111,7 +111,9 @@ impl Session {
 
     pub(super) fn perform(&mut self, wire: &mut Wire<'_>, number: usize, operation: TerminalOp) {
         let (terminal, version) = (self.terminal, self.kind.version);
-        wire.cx.note(|| format!("{} sends #{number} on connection {}", message::name(terminal), wire.conn));
+        wire.cx.note(|| {
+            format!("{} sends #{number} {operation:?} on connection {}", message::name(terminal), wire.conn)
+        });
         match operation {
             TerminalOp::Subscribe { filter, qos } => {
                 wire.cx.oracle.subscribing(terminal, filter, qos);
@@ -244,7 +246,7 @@ impl Session {
         while let Some(Acknowledgement { kind, id, key, .. }) =
             self.acknowledgements.pop_front_if(|it| it.due_at.max(from) <= now)
         {
-            let name = ["PUBACK", "PUBREC", "PUBREL", "PUBCOMP"][usize::from(kind - PUBACK)];
+            let name = ack_name(kind);
             wire.cx.note(|| {
                 format!("{} sends {name} {id} on connection {}", message::name(self.terminal), wire.conn)
             });
@@ -255,4 +257,8 @@ impl Session {
             wire.send(build::ack(kind, id));
         }
     }
+}
+
+pub(super) fn ack_name(kind: u8) -> &'static str {
+    ["PUBACK", "PUBREC", "PUBREL", "PUBCOMP"][usize::from(kind - PUBACK)]
 }
