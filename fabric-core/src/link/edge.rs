@@ -40,6 +40,9 @@ const BACKOFF_MS: (u64, u64) = (50, 1_000);
 /// The delay before a refused edge retries, because the process that has its node id may have ended. It is long, so
 /// that after a leader change that process links first.
 const REFUSED_PAUSE_MS: u64 = 5_000;
+/// For so long after it last heard from a leader, the edge avoids leaders of earlier terms. They were deposed, and step down
+/// well within this time. After it, an earlier term is that of a cluster that has replaced the edge's.
+const DEPOSED_WITHIN_MS: u64 = 10_000;
 /// Redirects followed at once. More in a row means that control nodes disagree about who leads: wait instead.
 const REDIRECTS_MAX: u32 = 3;
 /// Heartbeats without an answer before the leader counts as lost.
@@ -180,6 +183,8 @@ pub struct EdgeLink {
     next_heartbeat_ms: EdgeMs,
     live_since_ms: EdgeMs,
     last_contact_ms: EdgeMs,
+    /// The term of the last leader, and when that leader last responded.
+    term: (u64, EdgeMs),
     /// The address of this link, or attempt.
     dialled: String,
     lease: Lease,
@@ -213,6 +218,7 @@ impl EdgeLink {
             next_heartbeat_ms: EdgeMs::NEVER,
             live_since_ms: EdgeMs::PAST,
             last_contact_ms: now_ms,
+            term: (0, now_ms),
             dialled: String::new(),
             lease: Lease::default(),
             greeted_ms: now_ms,
@@ -375,6 +381,7 @@ impl EdgeLink {
             }
             (_, LeaderControl::HeartbeatAck { nonce, now_ms: leader_ms, cluster }) => {
                 self.cluster_stats = cluster;
+                self.term.1 = now_ms;
                 self.heartbeat_answered(nonce, leader_ms);
                 if self.state == EdgeState::Resuming {
                     self.deadline_ms = now_ms + RESUMING_TIMEOUT_MS;
@@ -627,6 +634,12 @@ impl EdgeLink {
     // ------------------------------------------------------------ being linked
 
     fn welcome(&mut self, now_ms: EdgeMs, welcome: Welcome) {
+        // A deposed leader lacks the latest commits, so it would report payloads as purged and terminals as deleted.
+        let (term, heard_ms) = self.term;
+        if welcome.term < term && now_ms < heard_ms + DEPOSED_WITHIN_MS {
+            return self.hang_up(now_ms);
+        }
+        self.term = (welcome.term, now_ms);
         // Push ids may then be reused, and sessions would skip those as duplicates.
         let committed = self.outbox.committed_seq();
         if welcome.applied.iter().any(|(lane, seq)| *lane == LaneName::Receipts && *seq < committed) {

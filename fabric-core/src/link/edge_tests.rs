@@ -398,6 +398,22 @@ fn an_edge_begins_a_new_incarnation_if_the_log_has_lost_its_committed_receipts()
 }
 
 #[test]
+fn a_leader_of_an_earlier_term_is_avoided_until_a_deposed_one_would_have_stepped_down() {
+    let mut link = live_link();
+    let mut welcomes = |at_ms, term| {
+        let LeaderControl::Welcome(welcome) = welcome(Vec::new()) else { unreachable!() };
+        link.handle_disconnected(EdgeMs(at_ms - 2_000));
+        link.handle_timeout(EdgeMs(at_ms));
+        link.handle_connected(EdgeMs(at_ms));
+        link.handle_control(EdgeMs(at_ms), LeaderControl::Welcome(Welcome { term, ..welcome }));
+        link.state() == EdgeState::Resuming
+    };
+    assert!(welcomes(2_000, 3));
+    assert!(!welcomes(4_000, 2));
+    assert!(welcomes(2_000 + DEPOSED_WITHIN_MS, 2));
+}
+
+#[test]
 fn a_life_begun_while_the_clock_was_ahead_keeps_no_later_one_out() {
     let mut link = live_link();
     assert_eq!(link.next_life(1_000), Incarnation(1_000));
