@@ -8,6 +8,14 @@ use super::support::*;
 
 /// The topics that are written when the commit follows push 5, and the messages at 5 and 6 have arrived before its answer.
 fn written(has_best_effort: bool, matching: Matching) -> Vec<String> {
+    topics(&committed(has_best_effort, matching, |_| {}))
+}
+
+fn topics(out: &[Out]) -> Vec<String> {
+    deliveries(out).iter().map(|delivery| delivery.message.topic.clone()).collect()
+}
+
+fn committed(has_best_effort: bool, matching: Matching, meanwhile: fn(&mut Terminal)) -> Vec<Out> {
     let mut terminal = Terminal::live_with(connect(V311), bound_clean());
     terminal.session.support_order(true);
     if has_best_effort {
@@ -15,6 +23,7 @@ fn written(has_best_effort: bool, matching: Matching) -> Vec<String> {
     }
     let asked = terminal.send(subscribe(2, &[("news/+", QOS1)]));
     let Some(&Action::Subscribe { request, .. }) = asked.last() else { panic!("{asked:?}") };
+    meanwhile(&mut terminal);
     for position in [5, 6] {
         let (message, after) = (message_on(&format!("news/{position}"), QOS0), PushId(position));
         assert!(terminal.session.holds_back(terminal.at(), &message, after));
@@ -26,7 +35,16 @@ fn written(has_best_effort: bool, matching: Matching) -> Vec<String> {
     let changed = Changed { after: PushId(5), ..changed() };
     let mut out = terminal.answer(|session, at, out| session.handle_changed(at, request, Ok(changed), out));
     out.extend(terminal.catch_up());
-    deliveries(&out).iter().map(|delivery| delivery.message.topic.clone()).collect()
+    out
+}
+
+#[test]
+fn a_push_is_not_delivered_both_tracked_and_untracked_after_a_lost_link() {
+    let out = committed(true, Matching::BestEffort, |terminal| {
+        terminal.session.link_lost();
+        terminal.answer(|session, at, out| session.link_ready(at, out));
+    });
+    assert!(topics(&out).is_empty() && out.contains(&Action::Dropped(1)), "{out:?}");
 }
 
 #[test]

@@ -86,6 +86,7 @@ impl<M: MessageHandle> Session<M> {
     pub fn link_lost(&mut self) {
         if let Some((_, live)) = self.live_mut() {
             live.deliveries.link_lost();
+            live.pending.iter_mut().for_each(|pending| pending.is_repeated = true);
         }
     }
 

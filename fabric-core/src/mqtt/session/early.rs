@@ -54,6 +54,8 @@ impl<M: MessageHandle> Live<M> {
         let Some(adding) = answered.adding().filter(|adding| adding.is_announced) else { return };
         adding.end_announcement(out);
         let Self { deliveries, subscriptions, pending, no, .. } = self;
+        let is_uncertain = answered.is_repeated && committed.is_some();
+        let mut dropped = 0;
         deliveries.retain_early(no.is_some(), |waiting| {
             let Origin::Shown { own, matching, .. } = &mut waiting.origin else { return None };
             let message = waiting.queued.message.as_ref()?.message();
@@ -70,6 +72,11 @@ impl<M: MessageHandle> Live<M> {
                 Matching::BestEffort if is_later && subscriptions.wants_with_status(message, own) => {
                     return None;
                 }
+                // The message may also arrive as a tracked push. QoS 0 allows a loss, but not a duplicate.
+                Matching::BestEffort if is_uncertain && subscriptions.wants_with_status(message, own) => {
+                    dropped += 1;
+                    return None;
+                }
                 // It is shown although a replicated subscription matches by now.
                 Matching::BestEffort if !is_early => *matching = Matching::Any,
                 _ => {}
@@ -79,5 +86,6 @@ impl<M: MessageHandle> Live<M> {
             }
             Some(after)
         });
+        out.extend((dropped > 0).then_some(Action::Dropped(dropped)));
     }
 }

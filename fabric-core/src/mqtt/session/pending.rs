@@ -23,6 +23,8 @@ pub(super) struct Pending {
     pub(super) change: Change,
     /// The leader's response, while that of an earlier packet is missing.
     pub(super) result: Option<Result<Changed, RefuseReason>>,
+    /// The link was lost meanwhile, so the change may have taken effect earlier than the response says.
+    pub(super) is_repeated: bool,
 }
 
 /// What the leader is asked for, with the place of each filter in the answer.
@@ -44,6 +46,10 @@ pub(super) struct Adding {
 }
 
 impl Pending {
+    pub(super) fn new(request: RequestNo, answer: Codes, change: Change) -> Self {
+        Self { request, answer, change, result: None, is_repeated: false }
+    }
+
     pub(super) fn adding(&self) -> Option<&Adding> {
         match &self.change {
             Change::Subscribe(adding) => Some(adding),

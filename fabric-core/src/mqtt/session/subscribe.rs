@@ -72,7 +72,7 @@ impl<M: MessageHandle> Live<M> {
         if self.sequence.is_supported {
             adding.announce(out);
         }
-        self.pending.push(Pending { request, answer, change: Change::Subscribe(adding), result: None });
+        self.pending.push(Pending::new(request, answer, Change::Subscribe(adding)));
         out.push(Action::Subscribe { request, subscriptions });
         Ok(())
     }
@@ -189,7 +189,7 @@ impl<M: MessageHandle> Live<M> {
         }
         let request = self.requests.next();
         let filters = replicated.iter().map(|(_, filter)| filter.to_string()).collect();
-        self.pending.push(Pending { request, answer, change: Change::Unsubscribe(replicated), result: None });
+        self.pending.push(Pending::new(request, answer, Change::Unsubscribe(replicated)));
         out.push(Action::Unsubscribe { request, filters });
         Ok(())
     }
