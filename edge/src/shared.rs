@@ -34,7 +34,7 @@ pub(crate) struct EdgeShared {
     pub(crate) logins: Arc<Logins>,
     /// The terminal ids of all bridges, which no client may use.
     pub(crate) bridge_ids: ArcSwap<Vec<(AppId, TerminalId)>>,
-    lease_until_ms: AtomicU64,
+    pub(crate) lease: Arc<SharedLease>,
     forward_transient: AtomicBool,
     draining: AtomicBool,
     /// CONNECT is answered with where else to go.
@@ -99,6 +99,18 @@ impl ShardStats {
     }
 }
 
+/// The lease of a link, which the hub renews and the shards read.
+#[derive(Debug, Default)]
+pub(crate) struct SharedLease {
+    until_ms: AtomicU64,
+}
+
+impl SharedLease {
+    pub(crate) fn is_valid(&self, now_ms: EdgeMs) -> bool {
+        now_ms < EdgeMs(self.until_ms.load(Ordering::Acquire))
+    }
+}
+
 impl EdgeShared {
     pub(crate) fn new(
         node: NodeId,
@@ -124,7 +136,7 @@ impl EdgeShared {
             live_traces: LiveTraces::default(),
             logins: Arc::default(),
             bridge_ids: ArcSwap::default(),
-            lease_until_ms: AtomicU64::new(0),
+            lease: Arc::default(),
             forward_transient: AtomicBool::new(false),
             draining: AtomicBool::new(false),
             refusing: AtomicBool::new(false),
@@ -144,11 +156,11 @@ impl EdgeShared {
     }
 
     pub(crate) fn has_lease(&self, now_ms: EdgeMs) -> bool {
-        now_ms < EdgeMs(self.lease_until_ms.load(Ordering::Acquire))
+        self.lease.is_valid(now_ms)
     }
 
     pub(crate) fn set_lease(&self, until_ms: EdgeMs) {
-        self.lease_until_ms.store(until_ms.0, Ordering::Release);
+        self.lease.until_ms.store(until_ms.0, Ordering::Release);
     }
 
     pub(crate) fn forwards_transient(&self) -> bool {

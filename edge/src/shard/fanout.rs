@@ -45,12 +45,12 @@ impl<T: Transport> Shard<T> {
     /// Takes a delivery, if it is of the present link and the lease still holds: it may have waited in the inbox while
     /// the process was stopped.
     pub(super) fn deliver(&mut self, link: LinkNo, delivery: ShardDelivery) {
-        if link != self.link {
+        if link != self.linked.no {
             return;
         }
-        if !self.shared.has_lease(self.now_ms) {
+        if !self.linked.lease.is_valid(self.now_ms) {
             // From here on nothing of this link is taken: what is dropped now comes again, in order, after Resume.
-            self.link = LinkNo::default();
+            self.linked.no = LinkNo::default();
             return self.tell_hub(ToHub::LeaseMissed(link));
         }
         match delivery {
@@ -71,7 +71,7 @@ impl<T: Transport> Shard<T> {
                     self.show_best_effort(part.head.id(), message.clone(), part.head.expires_at_ms())
                 }
                 None => {
-                    self.waiting.entry(part.head.id()).or_default().best_effort =
+                    self.linked.waiting.entry(part.head.id()).or_default().best_effort =
                         Some(part.head.expires_at_ms())
                 }
             }
@@ -79,7 +79,7 @@ impl<T: Transport> Shard<T> {
     }
 
     fn deliver_push_to(&mut self, no: TerminalNo, part: &PushPart) {
-        let Some(slot) = self.by_no.get(&no).copied() else { return };
+        let Some(slot) = self.linked.by_no.get(&no).copied() else { return };
         if part.message.is_none() {
             self.await_payload(part.head.id(), slot);
         }
@@ -89,7 +89,7 @@ impl<T: Transport> Shard<T> {
     }
 
     fn deliver_owed(&mut self, no: TerminalNo, epoch: Epoch, pushes: Vec<OwedPart>, live: bool) {
-        let Some(slot) = self.by_no.get(&no).copied() else { return };
+        let Some(slot) = self.linked.by_no.get(&no).copied() else { return };
         let current = self.connections.get(slot as usize).and_then(|connection| connection.epoch);
         if current != Some(epoch) {
             return; // asked for by an earlier connection
@@ -107,14 +107,14 @@ impl<T: Transport> Shard<T> {
 
     /// As after a page that is not the last, and brings nothing.
     fn fall_behind(&mut self, no: TerminalNo) {
-        if let Some(slot) = self.by_no.get(&no).copied() {
+        if let Some(slot) = self.linked.by_no.get(&no).copied() {
             self.with_session(slot, |session, at, out| session.handle_owed(at, [], false, out));
         }
     }
 
     fn withdraw(&mut self, push: PushId, targets: &TerminalSet) {
         for no in targets.iter() {
-            match self.by_no.get(&no).copied() {
+            match self.linked.by_no.get(&no).copied() {
                 Some(slot) => {
                     self.with_session(slot, |session, at, out| session.withdraw(at, push, None, out));
                 }
@@ -124,11 +124,11 @@ impl<T: Transport> Shard<T> {
         }
     }
 
-    /// The session answers NotWritten if it cannot take it.
+    /// The session returns the push if it cannot take it.
     fn deliver_shared(&mut self, member: TerminalNo, queued: Queued<Outgoing>) {
-        let Some(slot) = self.by_no.get(&member).copied() else {
-            let target = queued.shared.map_or(member, |shared| shared.share);
-            return self.tell_hub(ToHub::ShareReceipt(queued.head.id(), Outcome::NotWritten, target));
+        let Some(slot) = self.linked.by_no.get(&member).copied() else {
+            let Some(shared) = queued.shared else { return };
+            return self.tell_hub(ToHub::ShareReceipt(queued.head.id(), shared.returned(), shared.share));
         };
         if queued.message.is_none() {
             self.await_payload(queued.head.id(), slot);
@@ -136,13 +136,15 @@ impl<T: Transport> Shard<T> {
         self.with_session(slot, |session, at, out| session.handle_push(at, queued, out));
     }
 
-    fn withdraw_shared(&mut self, held: SharedInFlight) {
+    fn withdraw_shared(&mut self, held: SharedInFlight, assignment: Option<Assignment>) {
         let SharedInFlight { push, share, member } = held;
-        match self.by_no.get(&member).copied() {
+        match self.linked.by_no.get(&member).copied() {
             Some(slot) => {
-                self.with_session(slot, |session, at, out| session.withdraw(at, push, Some(share), out));
+                self.with_session(slot, |session, at, out| {
+                    session.withdraw_assigned(at, push, Some(share), assignment, out)
+                });
             }
-            None => self.tell_hub(ToHub::ShareReceipt(push, Outcome::NotWritten, share)),
+            None => self.tell_hub(ToHub::ShareReceipt(push, Outcome::returned(assignment), share)),
         }
     }
 
@@ -152,11 +154,11 @@ impl<T: Transport> Shard<T> {
         let Some(serial) = self.connections.get(slot as usize).map(|connection| connection.serial) else {
             return;
         };
-        self.waiting.entry(push).or_default().connections.push((slot, serial));
+        self.linked.waiting.entry(push).or_default().connections.push((slot, serial));
     }
 
     pub(super) fn payload(&mut self, push: PushId, message: Option<Outgoing>) {
-        let Some(waiting) = self.waiting.remove(&push) else { return };
+        let Some(waiting) = self.linked.waiting.remove(&push) else { return };
         for (slot, serial) in waiting.connections {
             if self.connection(slot, serial).is_some() {
                 let message = message.clone();
@@ -244,7 +246,7 @@ impl<T: Transport> Shard<T> {
     pub(super) fn show_members(&mut self, message: Transient, members: &[TerminalNo]) {
         let message = [message];
         for no in members {
-            if let Some(slot) = self.by_no.get(no).copied() {
+            if let Some(slot) = self.linked.by_no.get(no).copied() {
                 self.show(slot, &message, Matching::Shared);
             }
         }

@@ -98,7 +98,7 @@ impl<T: Transport> Shard<T> {
             connection.bind_no = *bind_no;
             connection.no = bound.no;
             if let Some(no) = bound.no {
-                self.by_no.insert(no, conn.slot);
+                self.linked.by_no.insert(no, conn.slot);
             }
             let stages = bound.outbound.iter().map(|outbound| outbound.stage);
             for (queued, stage) in outbound.iter().zip(stages) {
@@ -133,7 +133,7 @@ impl<T: Transport> Shard<T> {
             && connection.closing_until_ms.is_none()
         {
             connection.no = Some(no);
-            self.by_no.insert(no, conn.slot);
+            self.linked.by_no.insert(no, conn.slot);
         }
         self.with_session(conn.slot, |session, at, out| session.handle_changed(at, request, result, out));
         self.read_on(conn.slot);
@@ -202,8 +202,12 @@ impl<T: Transport> Shard<T> {
         self.tell_hub(ToHub::Report(link, Box::new(report)));
     }
 
+    pub(crate) fn most_pushes_held(&self) -> usize {
+        self.connections.iter().map(|(_, it)| it.session.in_flight().count()).max().unwrap_or(0)
+    }
+
     fn link_live(&mut self, link: LinkNo) {
-        self.link = link;
+        self.linked.no = link;
         for slot in self.slots() {
             self.with_session(slot, |session, at, out| session.link_ready(at, out));
             self.recheck_attributes(slot);
@@ -221,7 +225,7 @@ impl<T: Transport> Shard<T> {
     }
 
     fn link_lost(&mut self) {
-        self.link = LinkNo::default();
+        self.linked.no = LinkNo::default();
         for (_, connection) in &mut self.connections {
             connection.session.link_lost();
         }

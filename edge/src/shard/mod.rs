@@ -30,6 +30,7 @@ mod inbox;
 mod index;
 mod io;
 mod leaving;
+mod linked;
 mod live_trace;
 mod meter;
 mod noted;
@@ -51,7 +52,7 @@ mod wheel;
 use std::{collections::HashMap, sync::Arc};
 
 use bytes::BytesMut;
-use cluster_proto::{EdgeMs, PushId, TerminalNo, limits::MQTT_PACKET_LEN_MAX, link::Stats};
+use cluster_proto::{EdgeMs, limits::MQTT_PACKET_LEN_MAX, link::Stats};
 use fabric_core::mqtt::{Action, Grant, Moment, Session};
 use rand::{Rng as _, rngs::StdRng};
 use slab::Slab;
@@ -73,7 +74,7 @@ use super::{
     codec::Outgoing,
     interest::Interest,
     log_limiter::Notices,
-    messages::{ConnId, LinkNo, ToHub, ToShard},
+    messages::{ConnId, ToHub, ToShard},
     metrics::ShardCounters,
     shared::EdgeShared,
     timing::Written,
@@ -105,7 +106,7 @@ pub(crate) struct Shard<T> {
     last_serial: u64,
     /// The slot from which on terminals are looked for that are to leave.
     next_to_leave: usize,
-    by_no: foldhash::HashMap<TerminalNo, u32>,
+    linked: linked::Linked,
     subscriptions: Index,
     /// Subscriptions that are being committed.
     subscribing: Index,
@@ -116,10 +117,6 @@ pub(crate) struct Shard<T> {
     /// Who connections of bridges are, until their CONNECT.
     bridges: Vec<(ConnId, Grant)>,
     wheel: Wheel<u32>,
-    /// Deliveries that wait for a payload.
-    waiting: HashMap<PushId, Waiting>,
-    /// Deliveries of this link are taken; of any other they are void.
-    link: LinkNo,
     now_ms: EdgeMs,
     /// The wall-clock time in seconds, for credentials and certificates.
     wall_s: u64,
@@ -165,14 +162,6 @@ struct Peer {
     messages: Vec<ToShard>,
 }
 
-/// Who waits for a payload.
-#[derive(Debug, Default)]
-struct Waiting {
-    connections: Vec<(u32, u64)>,
-    /// Also to be shown to best-effort subscribers, until this time.
-    best_effort: Option<EdgeMs>,
-}
-
 impl<T: Transport> Shard<T> {
     pub(crate) fn new(index: u16, shared: Arc<EdgeShared>, random: StdRng, now: Now) -> Self {
         let now_ms = now.ms;
@@ -183,18 +172,16 @@ impl<T: Transport> Shard<T> {
             rates: Rates::new(&shared.limits),
             subscriptions: Index::new(Arc::clone(shared.interest(index))),
             subscribing: Index::new(Arc::clone(shared.interest(index))),
+            linked: linked::Linked::new(Arc::clone(&shared.lease)),
             shared,
             connections: Slab::new(),
             last_serial: 0,
             next_to_leave: 0,
-            by_no: HashMap::default(),
             authenticator: Authenticator::new(),
             claims: foldhash::HashMap::default(),
             unruled: admit::Unruled::default(),
             bridges: Vec::new(),
             wheel: Wheel::new(TICK_MS, now_ms),
-            waiting: HashMap::new(),
-            link: LinkNo::default(),
             now_ms,
             wall_s: now.wall_ms / 1_000,
             random,
@@ -308,7 +295,7 @@ impl<T: Transport> Shard<T> {
 
     /// What a session may do now. Deliveries need the lease; without it they are queued.
     fn moment(&self, slot: u32) -> Moment {
-        let room = if self.shared.has_lease(self.now_ms) { self.room(slot) } else { 0 };
+        let room = if self.linked.lease.is_valid(self.now_ms) { self.room(slot) } else { 0 };
         Moment { ms: self.now_ms, room }
     }
 
