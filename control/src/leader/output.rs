@@ -25,7 +25,7 @@ pub(super) enum Waiting {
     Detached {
         link: LinkId,
         request: u64,
-        /// The terminal, if this may discard its will.
+        /// The terminal, if the command may discard its will.
         discards: Option<(AppId, TerminalId)>,
     },
     Changed(Change),

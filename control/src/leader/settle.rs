@@ -82,7 +82,7 @@ impl Settling {
     }
 
     /// Retries the drops that failed. Drops the QoS 0 pushes of earlier leaders for the terminals that are offline, once
-    /// it is known who is.
+    /// all edges have reported their terminals.
     pub(super) fn settle_offline(
         &mut self,
         cx: &mut Context,

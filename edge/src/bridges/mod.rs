@@ -29,7 +29,7 @@ use tokio::{
 
 use crate::shared::EdgeShared;
 
-/// The edge's end of a bridge's connection, and who the bridge is.
+/// The edge's end of a bridge's connection, and the bridge's identity.
 pub(crate) type Seat = (std::net::TcpStream, Box<Grant>);
 
 #[derive(Debug)]

@@ -18,7 +18,7 @@ use cluster_proto::{
 };
 use fabric_core::link::EdgeLink;
 
-/// What the leader must be told about a connection that has ended.
+/// What the edge reports to the leader about a connection that has ended.
 #[derive(Debug)]
 pub(super) struct Parting {
     /// Sent at once, if the leader had the connection closed and waits for that.

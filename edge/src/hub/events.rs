@@ -27,11 +27,11 @@ const WAITING_MAX: usize = 64 * 1024;
 pub(super) struct Events {
     /// The connections that have a connect event. They get a disconnect event even if their app turns events off.
     begun: HashMap<ConnId, Epoch>,
-    /// The uncommitted items by sequence number. The end of a connection has its terminal.
+    /// The uncommitted items by sequence number. A disconnect event stores its terminal.
     waiting: HashMap<u64, Option<(AppId, TerminalId)>>,
     /// What follows the commit of an end, with the sequence number of that end.
     partings: HashMap<(AppId, TerminalId), (u64, Parting)>,
-    /// The Binds that wait behind one of those.
+    /// The Binds that wait behind an uncommitted disconnect event.
     binds: HashMap<(AppId, TerminalId), BindAsk>,
 }
 
@@ -72,7 +72,7 @@ impl Events {
         }
     }
 
-    /// Returns a parting that need not wait: the given one, or an earlier one that it replaces.
+    /// Returns a disconnect that need not wait: the given one, or an earlier one that it replaces.
     pub(super) fn disconnected(
         &mut self,
         cx: &Context,

@@ -22,7 +22,7 @@ use crate::{
 #[derive(Debug)]
 pub(super) struct Leaving {
     pub(super) departure: Departure,
-    /// What the current leader was told.
+    /// What was reported to the current leader.
     told_intake: Option<Intake>,
     is_isolated: bool,
     is_drained: bool,
@@ -54,7 +54,7 @@ impl Leaving {
         self.departure.set_drained(cx.now_ms, is_drained);
     }
 
-    /// An edge keeps its terminals during an election. But if it hears no control node for long, they do better on
+    /// An edge keeps its terminals during an election. But if it reaches no control node for long, it redirects them to
     /// another edge.
     pub(super) fn notice_isolation(&mut self, cx: &Context, link: &Link) {
         let silent_ms = cx.now_ms.ms_since(link.machine.last_contact_ms());
@@ -80,7 +80,7 @@ impl Leaving {
                 Guidance::Led => link.send_control(cx, EdgeControl::Intake(intake)),
                 // A leader of version 0.1.0 understands only this.
                 Guidance::Unled if intake.stops => link.machine.drain(),
-                // The next leader is told after its Welcome.
+                // The next leader gets the report after its Welcome.
                 _ => {}
             }
         }

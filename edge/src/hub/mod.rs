@@ -235,7 +235,7 @@ impl Hub {
         let cx = &mut self.cx;
         match event {
             Event::Shards(batch) => batch.into_iter().for_each(|message| self.handle_shard(message)),
-            // The link was given up in this turn. Its last frame would reach the shards after the news of the loss.
+            // The link was given up in this turn. Its last frame would reach the shards after `LinkLost`.
             Event::Control(_) | Event::Frame(_) | Event::Deliver(_) if !self.linked.link.is_open() => {}
             Event::Control(frame) | Event::Frame(frame) => self.linked.handle_frame(cx, frame),
             Event::Deliver(frame @ (Deliver::Relayed(..) | Deliver::Reply(..))) => {
@@ -282,7 +282,7 @@ impl Hub {
         self.follow_link();
         self.renew_lease();
         let machine = &self.linked.link.machine;
-        // Every connection is closed, and the leader has committed what they left, or there is no leader.
+        // Every connection is closed, and the leader has committed their last receipts, or there is no leader.
         if matches!(self.ending, Some(Ending { awaited: 0, is_stopping: true }))
             && (!machine.is_live() || machine.is_idle())
         {

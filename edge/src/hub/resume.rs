@@ -37,7 +37,7 @@ impl Resume {
     }
 
     pub(super) fn send(self, link: &mut EdgeLink, bindings: &Bindings, ends: &Ends, filters: FilterDelta) {
-        // A connection that the last frame of the old link has bound is in no report, and pulls.
+        // A connection that the last frame of the old link has bound is not reported, so it pulls its pending pushes.
         let feed = |conn| self.terminals.get(conn).copied().unwrap_or_default();
         let bound = bindings.iter().map(|((app, id), it)| it.report(*app, id.clone(), feed(&it.conn)));
         let overtaken = ends.overtaken().filter(|old| bindings.get(old.app, &old.terminal).is_none());

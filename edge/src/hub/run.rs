@@ -130,7 +130,7 @@ impl Driver {
         }
     }
 
-    /// Carries out the hub's actions, and returns whether the hub goes on.
+    /// Carries out the hub's actions, and returns whether the hub keeps running.
     fn carry_out(&mut self) -> bool {
         let mut actions = std::mem::take(&mut self.actions);
         let mut goes_on = true;

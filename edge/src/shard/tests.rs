@@ -7,7 +7,7 @@ use std::{
 };
 
 use cluster_proto::{
-    AppId, EdgeMs, Epoch, Message, MessageProperties, NodeId, PushHead, PushKind, Qos,
+    AppId, EdgeMs, Epoch, Message, MessageProperties, NodeId, PushHead, PushId, PushKind, Qos, TerminalNo,
     link::{Bound, WillFate},
 };
 use rand::SeedableRng as _;
@@ -22,7 +22,7 @@ use super::{
 use crate::{
     Limits, clock,
     connection_limiter::Place,
-    messages::{BoundPart, ClosedPart, OwedPart, ShardDelivery},
+    messages::{BoundPart, ClosedPart, LinkNo, OwedPart, ShardDelivery},
 };
 
 /// A 3.1.1 CONNECT of `tv`, with a keep-alive of an hour and a will of QoS 0.
