@@ -1,6 +1,6 @@
 //! Identifiers. Each is a newtype, so that two ids of the same integer type cannot be mixed up.
 
-use std::{fmt, sync::Arc};
+use std::{fmt, num::NonZeroU16, sync::Arc};
 
 use serde::{
     Deserialize, Deserializer, Serialize, Serializer,
@@ -222,6 +222,24 @@ impl fmt::Display for TerminalId {
 impl fmt::Debug for TerminalId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "TerminalId({:?})", self.0)
+    }
+}
+
+/// Identifies one assignment of a share's push to a member. The same push may be assigned again while the edge's response
+/// to the earlier assignment is on its way. Only assignments of one push are compared, so the number may wrap.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct Assignment(NonZeroU16);
+
+impl Assignment {
+    /// Returns a leader's first assignment. Consecutive terms start far apart.
+    pub fn first_of(term: u64) -> Self {
+        Self(NonZeroU16::MIN.saturating_add((term as u16) << 12))
+    }
+
+    /// Returns the assignment after this one.
+    #[must_use]
+    pub fn next(self) -> Self {
+        Self(self.0.checked_add(1).unwrap_or(NonZeroU16::MIN))
     }
 }
 

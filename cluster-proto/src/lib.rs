@@ -71,7 +71,9 @@ pub mod admin;
 
 pub use audience::{Audience, Sample};
 pub use head::PushHead;
-pub use ids::{AppId, Epoch, Incarnation, NodeId, Partition, PushId, SessionId, TerminalId, TerminalNo};
+pub use ids::{
+    AppId, Assignment, Epoch, Incarnation, NodeId, Partition, PushId, SessionId, TerminalId, TerminalNo,
+};
 pub use level::Level;
 pub use message::{Message, MessageProperties, PushKind, Qos, Will};
 pub use set::TerminalSet;

@@ -14,6 +14,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::Assignment;
+
 /// The delivery state of one push for one terminal. Each terminal of an audience is in exactly one state, so the states
 /// always add up to the audience (the conservation law).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -199,9 +201,17 @@ pub enum Outcome {
     Dropped(DropReason),
     /// The leader withdrew the push before it was written. The final state depends on why it was withdrawn.
     NotWritten,
+    /// [`Self::NotWritten`] for a share's push that came with this assignment. The leader logs it as that, or ignores it
+    /// if the push has been assigned again. Needs [`crate::Level::V0_3`].
+    Returned(Assignment),
 }
 
 impl Outcome {
+    /// Returns the outcome of a share's push that its member has not written.
+    pub fn returned(assignment: Option<Assignment>) -> Self {
+        assignment.map_or(Self::NotWritten, Self::Returned)
+    }
+
     /// Returns the resulting state, or `None` if that depends on the push.
     #[inline]
     pub fn state(self) -> Option<State> {
@@ -209,7 +219,7 @@ impl Outcome {
             Self::Delivered => Some(State::Delivered),
             Self::Sent => Some(State::Sent),
             Self::Dropped(reason) => Some(State::Dropped(reason)),
-            Self::NotWritten => None,
+            Self::NotWritten | Self::Returned(_) => None,
         }
     }
 }

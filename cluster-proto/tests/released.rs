@@ -25,6 +25,7 @@ fn link() -> String {
         .with::<Qos>()
         .with::<PushKind>()
         .with::<DropReason>()
+        .with_value(&cluster_proto::Assignment::first_of(1))
         .with::<Outcome>()
         .with::<AppReceipt>()
         .with::<Revocation>()

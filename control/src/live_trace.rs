@@ -48,7 +48,7 @@ impl LeaderTracer<'_> {
         let (kind, how) = match frame {
             Deliver::Push(_) | Deliver::Timed(..) => ("dispatched", "to"),
             Deliver::Owed(_) => ("dispatched", "as owed, to"),
-            Deliver::Shared(_) => ("dispatched", "for a shared subscription, to"),
+            Deliver::Shared(_) | Deliver::Assigned(..) => ("dispatched", "for a shared subscription, to"),
             _ => ("withdrawn", "from"),
         };
         let pushes = match frame {
@@ -56,9 +56,13 @@ impl LeaderTracer<'_> {
                 vec![(delivery.push, Whom::Many(&delivery.targets))]
             }
             Deliver::Owed(owed) => owed.pushes.iter().map(|one| (one.push, Whom::One(owed.no))).collect(),
-            Deliver::Shared(delivery) => vec![(delivery.to.push, Whom::One(delivery.to.member))],
+            Deliver::Shared(delivery) | Deliver::Assigned(delivery, _) => {
+                vec![(delivery.to.push, Whom::One(delivery.to.member))]
+            }
             Deliver::Withdraw { push, targets } => vec![(*push, Whom::Many(targets))],
-            Deliver::WithdrawShared(held) => vec![(held.push, Whom::One(held.member))],
+            Deliver::WithdrawShared(held) | Deliver::WithdrawAssigned(held, _) => {
+                vec![(held.push, Whom::One(held.member))]
+            }
             Deliver::Behind(_)
             | Deliver::Wave { .. }
             | Deliver::UsersVoided(_)

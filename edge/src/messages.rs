@@ -7,7 +7,8 @@ use std::{
 };
 
 use cluster_proto::{
-    AppId, EdgeMs, Epoch, Message, Outcome, PushHead, PushId, TerminalId, TerminalNo, TerminalSet, Will,
+    AppId, Assignment, EdgeMs, Epoch, Message, Outcome, PushHead, PushId, TerminalId, TerminalNo,
+    TerminalSet, Will,
     last_connection::Peer,
     link::{
         After, AppReceipts, Bound, ExchangeStep, FilterUse, Inbound, Order, PublishOutcome, RefuseReason,
@@ -131,7 +132,7 @@ pub(crate) enum ShardDelivery {
     /// A push for a share, for this member.
     Shared(TerminalNo, Queued<Outgoing>),
     /// Take back what a member holds for its share.
-    WithdrawShared(SharedInFlight),
+    WithdrawShared(SharedInFlight, Option<Assignment>),
     /// Terminals that have to pull.
     Behind(TerminalSet),
 }

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Order, Published, SessionReply, SharedInFlight, Transient, UnbindReason};
 use crate::{
-    AppId, Epoch, LeaderMs, Message, PushHead, PushId, Qos, TerminalId, TerminalNo, TerminalSet,
+    AppId, Assignment, Epoch, LeaderMs, Message, PushHead, PushId, Qos, TerminalId, TerminalNo, TerminalSet,
     login::{Logins, OptionsByStep},
     rows::Attributes,
     trace::TraceContext,
@@ -67,6 +67,11 @@ pub enum Deliver {
     /// An update of [`super::LeaderControl::Logins`], sent here so that no later push overtakes it. Needs
     /// [`crate::Level::V0_3`].
     Logins(Box<(Logins, OptionsByStep)>, Vec<(AppId, String)>),
+    /// Like [`Self::Shared`], but until this link ends the edge returns the push with [`crate::Outcome::Returned`]. Needs
+    /// [`crate::Level::V0_3`].
+    Assigned(SharedDelivery, Assignment),
+    /// Like [`Self::WithdrawShared`], for a push that came in [`Self::Assigned`]. Needs [`crate::Level::V0_3`].
+    WithdrawAssigned(SharedInFlight, Assignment),
 }
 
 /// The start time and trace context of a push.

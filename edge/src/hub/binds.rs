@@ -232,7 +232,7 @@ impl Binder<'_> {
             // Only PUBREL is left to be sent.
             OutboundStage::Received => (Qos::ExactlyOnce, None),
         };
-        let shared = (bound.no != Some(target)).then_some(Shared { share: target, granted });
+        let shared = (bound.no != Some(target)).then_some(Shared::new(target, granted));
         let expires_at_ms = expires_at_ms.map(|expires| self.link.machine.leader_clock().edge_ms(expires));
         // A delivery that was begun keeps its position, even if the push is urgent.
         let head = PushHead::new(push, expires_at_ms.unwrap_or(EdgeMs::NEVER));

@@ -1,7 +1,7 @@
 //! Splits the leader's deliveries and withdrawals among the shards, and converts their times to the edge's clock.
 
 use cluster_proto::{
-    Outcome, PushId, TerminalSet,
+    Assignment, Outcome, PushId, TerminalSet,
     link::{Owed, OwedPush, PushDelivery, SharedDelivery, SharedInFlight, Timing},
 };
 use fabric_core::mqtt::{MessageHandle as _, Queued, Shared};
@@ -80,23 +80,24 @@ impl Deliverer<'_> {
         }
     }
 
-    pub(super) fn shared(&mut self, delivery: SharedDelivery) {
+    pub(super) fn shared(&mut self, delivery: SharedDelivery, assignment: Option<Assignment>) {
         let head = self.link.machine.leader_clock().edge_head(delivery.head());
         let SharedDelivery { to, granted, dup, message, .. } = delivery;
         let message = message.map(|message| self.payloads.keep(to.push, message, None));
         let Some(shard) = self.bindings.shard_of(to.member) else {
-            return self.link.machine.share_receipt(to.push, Outcome::NotWritten, to.share);
+            return self.link.machine.share_receipt(to.push, Outcome::returned(assignment), to.share);
         };
         let message = message.or_else(|| self.payloads.get(self.cx, self.link, to.push, shard));
-        let shared = Some(Shared { share: to.share, granted });
+        let shared = Some(Shared { share: to.share, granted, assignment });
         let queued = Queued { dup, shared, ..Queued::new(head, message) };
         self.send(shard, ShardDelivery::Shared(to.member, queued));
     }
 
-    pub(super) fn withdraw_shared(&mut self, held: SharedInFlight) {
-        match self.bindings.shard_of(held.member) {
-            Some(shard) => self.send(shard, ShardDelivery::WithdrawShared(held)),
-            None => self.link.machine.share_receipt(held.push, Outcome::NotWritten, held.share),
+    /// There is no response for a member that has left, because it may have written the push. The leader takes the push back
+    /// when it learns that the connection has ended.
+    pub(super) fn withdraw_shared(&mut self, held: SharedInFlight, assignment: Option<Assignment>) {
+        if let Some(shard) = self.bindings.shard_of(held.member) {
+            self.send(shard, ShardDelivery::WithdrawShared(held, assignment));
         }
     }
 

@@ -216,7 +216,7 @@ impl Linked {
             ToHub::FilterRemoved(app, filter, used_for) => self.filters.remove(app, filter, used_for),
             ToHub::Report(no, report) if no == self.link.no() => self.reported(*report),
             ToHub::LeaseMissed(no) if no == self.link.no() => self.link.machine.restart(cx.now_ms),
-            // Of an earlier connection, or for the hub itself.
+            // These concern an earlier link, or the hub itself.
             ToHub::Report(..) | ToHub::LeaseMissed(_) | ToHub::AllClosed => {}
         }
     }
@@ -271,8 +271,12 @@ impl Linked {
             Deliver::Owed(owed) => self.deliverer(cx).owed(owed),
             Deliver::Behind(targets) => self.deliverer(cx).behind(&targets),
             Deliver::Withdraw { push, targets } => self.deliverer(cx).withdraw(push, &targets),
-            Deliver::Shared(delivery) => self.deliverer(cx).shared(delivery),
-            Deliver::WithdrawShared(held) => self.deliverer(cx).withdraw_shared(held),
+            Deliver::Shared(delivery) => self.deliverer(cx).shared(delivery, None),
+            Deliver::Assigned(delivery, assignment) => self.deliverer(cx).shared(delivery, Some(assignment)),
+            Deliver::WithdrawShared(held) => self.deliverer(cx).withdraw_shared(held, None),
+            Deliver::WithdrawAssigned(held, assignment) => {
+                self.deliverer(cx).withdraw_shared(held, Some(assignment))
+            }
             Deliver::Wave { wave, of } => cx.shared.live_traces.wave(wave, of),
             Deliver::UsersVoided(serials) => logins::void_users(cx, serials),
             Deliver::Logins(logins, apps) => self.logins.changed(cx, *logins, apps),

@@ -1,7 +1,7 @@
 //! Passes the leader's deliveries, and QoS 0 messages, to the sessions of this shard.
 
 use cluster_proto::{
-    AppId, EdgeMs, Epoch, Outcome, PushId, TerminalNo, TerminalSet,
+    AppId, Assignment, EdgeMs, Epoch, Outcome, PushId, TerminalNo, TerminalSet,
     link::{Order, SharedInFlight},
 };
 use fabric_core::mqtt::{Matching, MessageHandle as _, Moment, Queued, Shown};
@@ -58,7 +58,7 @@ impl<T: Transport> Shard<T> {
             ShardDelivery::Owed { no, epoch, pushes, live } => self.deliver_owed(no, epoch, pushes, live),
             ShardDelivery::Withdraw(push, targets) => self.withdraw(push, &targets),
             ShardDelivery::Shared(member, queued) => self.deliver_shared(member, queued),
-            ShardDelivery::WithdrawShared(held) => self.withdraw_shared(held),
+            ShardDelivery::WithdrawShared(held, assignment) => self.withdraw_shared(held, assignment),
             ShardDelivery::Behind(targets) => targets.iter().for_each(|no| self.fall_behind(no)),
         }
     }
@@ -138,13 +138,10 @@ impl<T: Transport> Shard<T> {
 
     fn withdraw_shared(&mut self, held: SharedInFlight, assignment: Option<Assignment>) {
         let SharedInFlight { push, share, member } = held;
-        match self.linked.by_no.get(&member).copied() {
-            Some(slot) => {
-                self.with_session(slot, |session, at, out| {
-                    session.withdraw_assigned(at, push, Some(share), assignment, out)
-                });
-            }
-            None => self.tell_hub(ToHub::ShareReceipt(push, Outcome::returned(assignment), share)),
+        if let Some(slot) = self.linked.by_no.get(&member).copied() {
+            self.with_session(slot, |session, at, out| {
+                session.withdraw_assigned(at, push, Some(share), assignment, out)
+            });
         }
     }
 

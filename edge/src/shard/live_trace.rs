@@ -110,7 +110,9 @@ impl<T: Transport> Shard<T> {
                     let (kind, detail) = match outcome {
                         Outcome::Delivered => ("acknowledged", ""),
                         Outcome::Dropped(reason) => ("dropped", reason.name()),
-                        Outcome::NotWritten => ("not-written", "returned to the leader"),
+                        Outcome::NotWritten | Outcome::Returned(_) => {
+                            ("not-written", "returned to the leader")
+                        }
                         Outcome::Sent => continue,
                     };
                     live_traces.tell(About { push: Some(*push), ..about }, kind, || detail.to_owned());

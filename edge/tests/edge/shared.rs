@@ -87,3 +87,19 @@ async fn a_qos_0_message_for_members_reaches_them_alone() {
     other.ping().await;
     member.ping().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_push_that_a_member_got_before_it_left_is_not_reported_as_not_written() {
+    let fixture = Fixture::new().await;
+    let mut member = fixture.join_live("member").await;
+    member.subscribe("$share/g/news", 1).await;
+    let no = fixture.leader.no("member");
+    fixture.leader.share(held(500, no), message("news", "x"));
+    member.next_publish().await;
+    drop(member);
+    fixture.leader.until("the unbind", |log| log.unbinds.len() == 1).await;
+    fixture.leader.withdraw_shared(held(500, no));
+    fixture.leader.share(held(501, no), message("news", "x"));
+    fixture.answered(501, Outcome::NotWritten).await;
+    assert!(fixture.leader.with(|log| log.receipts.iter().all(|(push, ..)| *push != PushId(500))));
+}

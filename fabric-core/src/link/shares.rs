@@ -25,7 +25,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
 use cluster_proto::{
-    PushId, Qos, TerminalNo, TerminalSet,
+    Assignment, Outcome, PushId, Qos, TerminalNo, TerminalSet,
     limits::{OWED_PER_PULL_MAX, QUEUED_PER_TERMINAL_MAX},
 };
 
@@ -75,6 +75,16 @@ struct Held {
     begun: bool,
     /// Another member may have got it before.
     dup: bool,
+    awaited: Awaited,
+}
+
+/// Which receipt returns a held push. Any other that says "not written" is about an earlier assignment.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Awaited {
+    /// The receipt with this assignment number, or without one if `None`.
+    Naming(Option<Assignment>),
+    /// Any: the edge has resumed without the push, but with an uncommitted receipt for it.
+    Any,
 }
 
 #[derive(Debug, Default)]
@@ -245,6 +255,13 @@ impl ShareTurns {
         m.held.iter().filter(is_meant).copied().collect()
     }
 
+    /// Lets the share itself hold a push in place of its member, whose number a new connection needs.
+    pub fn hold_in_place(&mut self, share: TerminalNo, push: PushId) {
+        if let Some(held) = self.unhold(share, push) {
+            self.hold(share, push, Held { member: share, ..held });
+        }
+    }
+
     /// Its session has ended: answers what it had begun, as (push, share), which nobody else may get
     /// ([MQTT-4.8.2-5]).
     pub fn session_ended(&mut self, member: TerminalNo) -> Vec<(PushId, TerminalNo)> {
@@ -335,7 +352,7 @@ impl ShareTurns {
         let granted = *s.members.get(&member)?;
         let dup = s.returned.remove(&push).unwrap_or(false);
         s.last = member;
-        self.hold(share, push, Held { member, granted, begun: false, dup });
+        self.hold(share, push, Held { member, granted, begun: false, dup, awaited: Awaited::Naming(None) });
         Some(Given { member, granted, dup })
     }
 
@@ -389,6 +406,30 @@ impl ShareTurns {
         Some(self.shares.get(&share)?.held.get(&push)?.member)
     }
 
+    /// Sets which receipt returns a push that is held.
+    pub fn set_awaited(&mut self, share: TerminalNo, push: PushId, awaited: Awaited) {
+        if let Some(held) = self.shares.get_mut(&share).and_then(|s| s.held.get_mut(&push)) {
+            held.awaited = awaited;
+        }
+    }
+
+    /// Returns the assignment with which a push is held, if it is numbered.
+    pub fn assignment(&self, share: TerminalNo, push: PushId) -> Option<Assignment> {
+        match self.shares.get(&share)?.held.get(&push)?.awaited {
+            Awaited::Naming(assignment) => assignment,
+            Awaited::Any => None,
+        }
+    }
+
+    /// Returns whether an outcome that says "not written" is about an assignment that has ended.
+    pub fn is_outdated(&self, share: TerminalNo, push: PushId, outcome: Outcome) -> bool {
+        let held = self.shares.get(&share).and_then(|s| s.held.get(&push));
+        match held.map_or(Awaited::Naming(None), |held| held.awaited) {
+            Awaited::Naming(assignment) => outcome != Outcome::returned(assignment),
+            Awaited::Any => false,
+        }
+    }
+
     /// Whether `push` waits for another member, and no member has written it.
     pub fn is_unwritten(&self, share: TerminalNo, push: PushId) -> bool {
         self.shares.get(&share).is_some_and(|s| s.returned.get(&push) == Some(&false))
@@ -404,7 +445,7 @@ impl ShareTurns {
         }
         s.returned.remove(&push);
         let granted = s.members.get(&member).copied().unwrap_or_default();
-        self.hold(share, push, Held { member, granted, begun, dup: true });
+        self.hold(share, push, Held { member, granted, begun, dup: true, awaited: Awaited::Naming(None) });
         true
     }
 

@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use cluster_proto::{
-    AppId, EdgeMs, Message, Outcome, PushHead, PushId, Qos, TerminalId, TerminalNo, Will,
+    AppId, Assignment, EdgeMs, Message, Outcome, PushHead, PushId, Qos, TerminalId, TerminalNo, Will,
     link::{After, AppReceipts, RetainedRest, Step, Subscription, Unacknowledged, WillFate},
     login::{OwnRules, TopicRule, WillRight},
     rows::Attributes,
@@ -365,6 +365,20 @@ pub struct Shared {
     pub share: TerminalNo,
     /// Granted to this member.
     pub granted: Qos,
+    /// Set if the leader on the current link has numbered this assignment.
+    pub assignment: Option<Assignment>,
+}
+
+impl Shared {
+    /// Creates one without an assignment.
+    pub fn new(share: TerminalNo, granted: Qos) -> Self {
+        Self { share, granted, assignment: None }
+    }
+
+    /// Returns the outcome that gives the push back to the leader.
+    pub fn returned(self) -> Outcome {
+        Outcome::returned(self.assignment)
+    }
 }
 
 /// How a connection ends.

@@ -210,8 +210,12 @@ impl<M> Deliveries<M> {
         }
     }
 
-    /// The link to the leader is lost: nothing comes as it is dispatched.
+    /// The link to the leader is lost: live delivery stops. The next leader may not know this link's
+    /// assignments.
     pub(super) fn link_lost(&mut self) {
+        for shared in self.queue.iter_mut().filter_map(|waiting| waiting.queued.shared.as_mut()) {
+            shared.assignment = None;
+        }
         self.feed = if matches!(self.feed, Feed::Live | Feed::Paused) { Feed::Paused } else { Feed::Off };
         self.urgent_live = false;
     }
@@ -272,7 +276,11 @@ impl<M> Deliveries<M> {
     pub(super) fn push_shared(&mut self, waiting: Waiting<M>) -> bool {
         let push = waiting.queued.head.id();
         let share = waiting.share();
-        if self.window.holds(push, share) || self.queue.iter().any(|queued| queued.is(push, share)) {
+        if let Some(queued) = self.queue.iter_mut().find(|queued| queued.is(push, share)) {
+            queued.queued.shared = waiting.queued.shared;
+            return true;
+        }
+        if self.window.holds(push, share) {
             return true;
         }
         if self.feed != Feed::Live || !self.has_room(waiting.queued.head) {

@@ -395,7 +395,7 @@ mod tests {
     }
 
     fn identifiers(subscriptions: &mut Subscriptions, topic: &str, share: u32) -> Vec<u32> {
-        let shared = Shared { share: TerminalNo(share), granted: Qos::AtLeastOnce };
+        let shared = Shared::new(TerminalNo(share), Qos::AtLeastOnce);
         subscriptions.view_of_push(&message(topic), None, Some(shared)).identifiers.into()
     }
 

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use cluster_proto::Assignment;
+
 use super::support::*;
 
 fn options(identifier: u32) -> SubscriptionOptions {
@@ -58,7 +60,7 @@ fn the_permission_is_that_of_the_plain_filter() {
 #[test]
 fn a_delivery_is_that_of_its_subscription() {
     let mut terminal = member(5);
-    let granted = |granted| Some(Shared { share: SHARE, granted });
+    let granted = |granted| Some(Shared::new(SHARE, granted));
     let out = terminal.queue(Queued { shared: granted(QOS1), ..queued(1, message(QOS2)) });
     let delivery = deliveries(&out)[0];
     assert_eq!((delivery.qos, &*delivery.subscription_ids), (QOS1, &[5][..]));
@@ -148,4 +150,21 @@ fn a_qos_0_message_is_shown_to_the_member_that_was_chosen() {
     assert_eq!(show(&other, Matching::Shared), Shown::NotWanted);
     let plain = shown(show(&news, Matching::Any));
     assert_eq!(*plain.subscription_ids, [99], "and to plain subscriptions without the share");
+}
+
+#[test]
+fn a_push_is_returned_with_its_latest_assignment_on_the_same_link() {
+    let (first, second) = (Assignment::first_of(1), Assignment::first_of(1).next());
+    let returned = |meanwhile: fn(&mut Terminal)| {
+        let mut terminal = Terminal::live(V5);
+        terminal.room = 0;
+        for assignment in [first, second] {
+            let numbered = Shared { assignment: Some(assignment), ..Shared::new(SHARE, QOS1) };
+            terminal.queue(Queued { shared: Some(numbered), ..shared(1, QOS1) });
+        }
+        meanwhile(&mut terminal);
+        receipts(&terminal.lose())
+    };
+    assert_eq!(returned(|_| {}), [(1, Outcome::Returned(second), Some(SHARE))]);
+    assert_eq!(returned(|terminal| terminal.session.link_lost()), [(1, Outcome::NotWritten, Some(SHARE))]);
 }

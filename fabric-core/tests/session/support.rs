@@ -332,7 +332,7 @@ pub(crate) fn identity(id: u64, qos: Qos) -> Queued<Arc<Message>> {
 
 /// A push for the share, given to this member.
 pub(crate) fn shared(id: u64, qos: Qos) -> Queued<Arc<Message>> {
-    Queued { shared: Some(Shared { share: SHARE, granted: QOS2 }), ..queued(id, message(qos)) }
+    Queued { shared: Some(Shared::new(SHARE, QOS2)), ..queued(id, message(qos)) }
 }
 
 pub(crate) fn publish(qos: Qos, packet_id: u16, topic: &str) -> Publish {

@@ -78,6 +78,7 @@ fn commands() -> String {
         .with::<Qos>()
         .with::<PushKind>()
         .with::<DropReason>()
+        .with_value(&cluster_proto::Assignment::first_of(1))
         .with::<Outcome>()
         .with::<Lane>()
         .with::<WillFate>()

@@ -314,7 +314,7 @@ impl Model {
             Outcome::Delivered => Some(State::Delivered),
             Outcome::Sent => Some(State::Sent),
             Outcome::Dropped(reason) => Some(State::Dropped(reason)),
-            Outcome::NotWritten => {
+            Outcome::NotWritten | Outcome::Returned(_) => {
                 let replaced = push.collapsing();
                 let here = item.terminals.iter().map(|no| no.0);
                 let (replaced, others): (Vec<_>, Vec<_>) = here.partition(|no| replaced.contains(no));

@@ -83,7 +83,7 @@ fn a_push_for_a_share_is_taken_while_live_and_once() {
 
     let shared = |id| {
         let mut waiting = push(id);
-        waiting.queued.shared = Some(Shared { share: TerminalNo(9), granted: Qos::AtLeastOnce });
+        waiting.queued.shared = Some(Shared::new(TerminalNo(9), Qos::AtLeastOnce));
         waiting
     };
     let mut deliveries = live();

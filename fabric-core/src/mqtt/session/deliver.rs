@@ -1,7 +1,8 @@
 //! Takes the pushes and QoS 0 messages that are to be delivered to the terminal.
 
 use cluster_proto::{
-    EdgeMs, Message, Outcome, PushHead, PushId, Qos, TerminalNo, limits::WITHDRAWN_ACK_WAIT_S, link::Order,
+    Assignment, EdgeMs, Message, Outcome, PushHead, PushId, Qos, TerminalNo, limits::WITHDRAWN_ACK_WAIT_S,
+    link::Order,
 };
 
 use super::{
@@ -18,7 +19,7 @@ use crate::mqtt::{
 
 impl<M: MessageHandle> Session<M> {
     /// A push was dispatched. Skipped if the terminal is not live: it will find it in what it is owed. One for a
-    /// share is then answered with NotWritten.
+    /// share is then returned to the leader.
     pub fn handle_push(&mut self, at: Moment, queued: Queued<M>, out: &mut Vec<Action<M>>) {
         let Some((cx, live)) = self.live_mut() else { return };
         let push = queued.head.id();
@@ -28,7 +29,7 @@ impl<M: MessageHandle> Session<M> {
             None => live.deliveries.push_live(waiting),
             Some(shared) => {
                 if !live.deliveries.push_shared(waiting) {
-                    push_receipt(push, Some(shared.share), Outcome::NotWritten, out);
+                    push_receipt(push, Some(shared.share), shared.returned(), out);
                 }
             }
         }
@@ -73,11 +74,23 @@ impl<M: MessageHandle> Session<M> {
         share: Option<TerminalNo>,
         out: &mut Vec<Action<M>>,
     ) {
+        self.withdraw_assigned(at, push, share, None, out);
+    }
+
+    /// Like [`Self::withdraw`]. A receipt for a push that was not written names `assignment`.
+    pub fn withdraw_assigned(
+        &mut self,
+        at: Moment,
+        push: PushId,
+        share: Option<TerminalNo>,
+        assignment: Option<Assignment>,
+        out: &mut Vec<Action<M>>,
+    ) {
         let Some((cx, live)) = self.live_mut() else { return };
         if push.is_retained() {
             return; // only pushes are asked for
         }
-        live.withdraw(at.ms, push, share, out);
+        live.withdraw(at.ms, push, share, assignment, out);
         // It may have held up what was queued behind it.
         live.flush(cx, at, out);
     }
@@ -214,9 +227,11 @@ impl<M: MessageHandle> Live<M> {
         now_ms: EdgeMs,
         push: PushId,
         share: Option<TerminalNo>,
+        assignment: Option<Assignment>,
         out: &mut Vec<Action<M>>,
     ) {
-        let not_written = |out: &mut Vec<Action<M>>| push_receipt(push, share, Outcome::NotWritten, out);
+        let not_written =
+            |out: &mut Vec<Action<M>>| push_receipt(push, share, Outcome::returned(assignment), out);
         let Some(entry) = self.deliveries.window.find(push, share) else {
             self.deliveries.unqueue(push, share);
             return not_written(out);

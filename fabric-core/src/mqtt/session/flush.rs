@@ -174,15 +174,14 @@ impl<M: MessageHandle> Live<M> {
                 // Another member may have a share's message, unless this one may have got it with QoS 2 before.
                 let is_resumed =
                     recorded && self.deliveries.window.get_mut(given).is_some_and(|entry| entry.resumed);
-                let is_for_another = is_refused && share.is_some() && !is_resumed;
+                let returned = shared.filter(|_| is_refused && !is_resumed).map(Shared::returned);
                 if recorded {
                     self.end_exchange(given, out);
                 } else if given != 0 {
                     self.deliveries.window.remove(given);
                 }
                 // [MQTT-3.1.2-25]: treated as if it were sent.
-                let outcome = if is_for_another { Outcome::NotWritten } else { Outcome::Dropped(reason) };
-                push_receipt(push, share, outcome, out);
+                push_receipt(push, share, returned.unwrap_or(Outcome::Dropped(reason)), out);
                 0
             }
         }

@@ -219,11 +219,11 @@ impl<M: MessageHandle> Live<M> {
             let share = waiting.share();
             let push = waiting.queued.head.id();
             let qos0 = waiting.queued.message.is_some_and(|message| message.message().qos == Qos::AtMostOnce);
-            let outcome = match share {
+            let outcome = match waiting.queued.shared {
                 _ if push.is_retained() => continue,
                 // Recorded, it stays with this member ([MQTT-4.8.2-4]).
                 Some(_) if recorded && waiting.packet_id.is_some() => continue,
-                Some(_) => Outcome::NotWritten,
+                Some(shared) => shared.returned(),
                 // A QoS 0 push is for those online.
                 None if qos0 => Outcome::Dropped(DropReason::Offline),
                 None => continue,
