@@ -5,7 +5,20 @@
 use cluster_proto::{PushId, TerminalNo};
 use roaring::RoaringBitmap;
 
-use crate::tables::storage::{db::Read, error::StoreError, keys, txn::Txn};
+use crate::tables::{
+    Tables,
+    storage::{db::Read, error::StoreError, keys, txn::Txn},
+};
+
+impl Tables {
+    /// Returns the member whose session has begun the QoS 2 delivery of a share's push.
+    pub fn begun_by(&self, push: PushId, share: TerminalNo) -> Option<TerminalNo> {
+        self.ask(|view| {
+            let keys = view.keys(&keys::handed_out_for(push, share), 1)?;
+            Ok(keys.first().and_then(|key| keys::handed_out_no_of(key)))
+        })
+    }
+}
 
 /// The session of `no` goes on with a delivery for `target`: itself, or its share.
 pub(crate) fn insert(txn: &mut Txn<'_>, push: PushId, target: TerminalNo, no: TerminalNo, packet_id: u16) {

@@ -26,7 +26,7 @@ pub(crate) fn holder(
 }
 
 /// The edge of a session that no connection has held. No node has this id.
-const NOWHERE: NodeId = NodeId(0);
+pub(super) const NOWHERE: NodeId = NodeId(0);
 
 impl session::SessionRecord {
     /// Whether no connection has held it yet.

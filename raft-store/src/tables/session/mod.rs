@@ -14,7 +14,7 @@ mod will_rules;
 pub(super) mod wills;
 
 use cluster_proto::{
-    Incarnation, NodeId, SessionId, TerminalNo,
+    Incarnation, NodeId, SessionId, TerminalNo, TerminalSet,
     command::Holder,
     link::Origin,
     rows::{SessionRow, WillState},
@@ -23,7 +23,7 @@ use cluster_proto::{
 use super::{
     Tables, app,
     cluster::edges,
-    storage::{db::read, error::StoreError, keys, txn::Txn},
+    storage::{db::read, error::StoreError, keys, txn::Txn, value::Stored as _},
     terminal::numbers,
 };
 use crate::Refusal;
@@ -65,6 +65,32 @@ impl Tables {
     /// The session of a terminal.
     pub fn session(&self, no: TerminalNo) -> Option<SessionRecord> {
         self.ask(|view| Ok(read::<SessionRow>(view, &keys::session(no))?.map(SessionRecord::from)))
+    }
+
+    /// Returns those of these terminals, which must be ascending, whose session was last connected at another edge or in
+    /// another incarnation. Nearby rows are read in one pass.
+    pub fn connected_elsewhere(
+        &self,
+        nos: &[TerminalNo],
+        edge: NodeId,
+        incarnation: Incarnation,
+    ) -> TerminalSet {
+        let (Some(first), Some(last)) = (nos.first(), nos.last()) else { return TerminalSet::new() };
+        self.ask(|view| {
+            let mut rows = view.db.steps(&keys::session(*first), keys::after(keys::session(*last)))?;
+            let mut elsewhere = TerminalSet::new();
+            for no in nos {
+                let key = keys::session(*no);
+                let Some(row) = rows.get(&key)?.map(|bytes| SessionRow::decode(&key, bytes)).transpose()?
+                else {
+                    continue;
+                };
+                if (row.edge, row.incarnation) != (edge, incarnation) && row.edge != imported::NOWHERE {
+                    elsewhere.insert(*no);
+                }
+            }
+            Ok(elsewhere)
+        })
     }
 
     /// How many sessions there are, with or without a connection.

@@ -141,9 +141,19 @@ pub(crate) fn all_handed_out(push: PushId) -> Key {
     Builder::new(tag::HANDED_OUT).u64(push.0).done()
 }
 
+/// The prefix of those for one target.
+pub(crate) fn handed_out_for(push: PushId, target: TerminalNo) -> Key {
+    Builder::new(tag::HANDED_OUT).u64(push.0).u32(target.0).done()
+}
+
 /// Returns the target in a [`handed_out`] key.
 pub(crate) fn handed_out_target_of(key: &[u8]) -> Option<TerminalNo> {
     key.get(9..)?.first_chunk().map(|bytes| TerminalNo(u32::from_be_bytes(*bytes)))
+}
+
+/// Returns the session's number in a [`handed_out`] key.
+pub(crate) fn handed_out_no_of(key: &[u8]) -> Option<TerminalNo> {
+    key.get(13..)?.first_chunk().map(|bytes| TerminalNo(u32::from_be_bytes(*bytes)))
 }
 
 /// (push, block, kind) → bitmap. The block precedes the kind, so that one short scan reads all sets of a block, which
