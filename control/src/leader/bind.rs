@@ -12,7 +12,7 @@
 //! As in a takeover, a Bind also waits for the edge of a connection whose disconnect event is not committed yet.
 
 use cluster_proto::{
-    AppId, Incarnation, Level, NodeId, SessionId, TerminalId, TerminalNo,
+    AppId, Incarnation, Level, NodeId, SessionId, State, TerminalId, TerminalNo,
     command::{Holder, OpenSession},
     limits::{FRAME_LEN_MAX, SUBSCRIPTIONS_PER_PART_MAX},
     link::{
@@ -30,6 +30,7 @@ use super::{
     denial,
     dispatch::Dispatch,
     event::{Answer, LinkId},
+    lanes::Lanes,
     output::{Output, Waiting},
     owners,
     postponed::Postponed,
@@ -49,6 +50,7 @@ pub(super) struct Binder<'a> {
     pub(super) roster: &'a mut Roster,
     pub(super) handed: &'a mut Handed,
     pub(super) shares: &'a mut Shares,
+    pub(super) lanes: &'a Lanes,
     pub(super) quotas: &'a AppQuotas,
     pub(super) dispatch: &'a mut Dispatch,
     pub(super) withheld: &'a Withheld,
@@ -125,20 +127,27 @@ impl Binder<'_> {
         }
     }
 
-    /// A DISCONNECT failed to commit. The Binds that waited for it are [postponed](Postponed) until its edge repeats it.
+    /// A DISCONNECT failed to commit, or may have been lost with its link. The Binds that waited for it are
+    /// [postponed](Postponed) until its edge repeats it.
     pub(super) fn start_over(&mut self, key: &Key) {
         if self.queue.get(key).is_none_or(|job| matches!(job.stage, Stage::Opening(_))) {
             return;
         }
+        let has_newer = self.postponed.has(key);
         for asked in self.queue.finish(key).into_iter().flat_map(|job| [Some(job.asked), job.next]).flatten()
         {
-            self.bind(asked.link, asked.request, asked.bind, asked.own_rules);
+            match has_newer {
+                true => self.cx.out.refuse(asked.link, asked.request, RefuseReason::Stale),
+                false => self.bind(asked.link, asked.request, asked.bind, asked.own_rules),
+            }
         }
     }
 
     /// The Bind goes on, if it has nothing more to wait for.
     pub(super) fn advance(&mut self, key: &Key) {
-        if self.queue.advance(key) {
+        if self.queue.get(key).is_some_and(|job| job.stage == Stage::Interrupted) {
+            self.start_over(key);
+        } else if self.queue.advance(key) {
             self.open(key, self.cx.tables.terminal_no(key.0, &key.1));
         }
     }
@@ -151,7 +160,10 @@ impl Binder<'_> {
             let next = self.queue.finish(key).and_then(|job| job.next);
             return self.begin(key, next);
         };
-        let Some(open) = session_change(&self.cx.tables, job, edge.incarnation, no) else {
+        // The last connection's SUBSCRIBE may be creating a session.
+        let has_session =
+            self.lanes.is_changing(key) || no.and_then(|no| self.cx.tables.session(no)).is_some();
+        let Some(open) = session_change(&self.cx.tables, job, edge.incarnation, has_session) else {
             return self.finish(key, no, Opened::default());
         };
         let bound = self.roster.binding_of(key.0, &key.1, no).map(|(who, binding)| (who, binding.epoch));
@@ -263,12 +275,16 @@ impl Binder<'_> {
         {
             self.shares.member_rebound(self.cx, temporary, false);
         }
-        let outbound = no.map_or_else(Vec::new, |no| {
+        // Also without a session: the client's next session gets the temporary number of its last.
+        if let Some(no) = numbered {
             self.shares.member_rebound(self.cx, no, opened.present);
-            self.go_on(no, opened.outbound)
-        });
+        }
+        let outbound = no.map_or_else(Vec::new, |no| self.resume_deliveries(no, opened.outbound));
         self.roster.bind(who, Binding { app, edge: job.asked.edge, epoch, live: false });
         if let Some(no) = no {
+            if job.overlaps {
+                self.roster.note_overlap(self.cx.now, job.asked.edge, no);
+            }
             self.dispatch.bound(no, self.cx.tables.applied().last_push);
             self.shares.refresh_member(self.cx, self.roster, self.handed, no);
         }
@@ -284,34 +300,32 @@ impl Binder<'_> {
         }
     }
 
-    /// A session goes on with these deliveries, on a connection that is just being bound: they are in flight.
-    /// Returns them without those that another member of a share has been given meanwhile.
-    fn go_on(&mut self, no: TerminalNo, outbound: Vec<Outbound>) -> Vec<Outbound> {
-        let goes_on = |delivery: &Outbound| {
-            let Outbound { push, target, stage, .. } = *delivery;
-            if stage == OutboundStage::Received {
-                return true; // delivered: only the packet id is still to be given back
-            }
-            if target == no && !push.is_retained() {
-                self.handed.add_one(push, no);
+    /// Notes the deliveries that a session resumes as in flight, and returns those that its connection is to repeat.
+    fn resume_deliveries(&mut self, no: TerminalNo, mut outbound: Vec<Outbound>) -> Vec<Outbound> {
+        outbound.retain_mut(|Outbound { push, target, stage, .. }| {
+            if *stage == OutboundStage::Received || push.is_retained() {
                 return true;
             }
-            let begun = stage == OutboundStage::Begun;
-            push.is_retained() || self.shares.claim(self.cx, self.handed, target, push, no, begun) || begun
-        };
-        outbound.into_iter().filter(goes_on).collect()
+            if *target == no {
+                self.handed.add_one(*push, no);
+                return true;
+            }
+            let is_begun = *stage == OutboundStage::Begun;
+            let is_own = self.shares.claim(self.cx, self.handed, *target, *push, no, is_begun);
+            // Its Begin was committed after the push had gone to another member: the exchange ends without PUBLISH.
+            if is_begun && (!is_own || self.cx.tables.state_of(*push, *target) == Some(State::Delivered)) {
+                *stage = OutboundStage::Received;
+            }
+            is_own || is_begun
+        });
+        outbound
     }
 }
 
 /// What must be committed for this CONNECT: nothing, for a clean session without a will over none.
-fn session_change(
-    tables: &Tables,
-    job: &Job,
-    life: Incarnation,
-    no: Option<TerminalNo>,
-) -> Option<CommandBody> {
+fn session_change(tables: &Tables, job: &Job, life: Incarnation, has_session: bool) -> Option<CommandBody> {
     let Bind { clean_start, session_expiry_s: expiry_s, ref will, .. } = job.asked.bind;
-    if expiry_s == 0 && will.is_none() && no.and_then(|no| tables.session(no)).is_none() {
+    if expiry_s == 0 && will.is_none() && !has_session {
         return None;
     }
     let will = will.clone();

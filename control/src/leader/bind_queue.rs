@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use cluster_proto::{
-    AppId, Epoch, NodeId, TerminalId,
+    AppId, Epoch, NodeId, TerminalId, TerminalNo,
     link::{Bind, RefuseReason, Unacknowledged},
     login::OwnRules,
 };
@@ -57,6 +57,8 @@ pub(super) struct Job {
     pub(super) unacknowledged: Option<Vec<Unacknowledged>>,
     /// The binding that its edge has let go of for this one.
     pub(super) taken_over: Option<Epoch>,
+    /// Its wait has timed out while receipts of the last connection may still come from its own edge.
+    pub(super) overlaps: bool,
     deadline_ms: u64,
 }
 
@@ -66,6 +68,8 @@ pub(super) enum Stage {
     Admitted,
     /// The old edge was asked to close this binding.
     TakingOver { from: NodeId, epoch: Epoch },
+    /// The old edge lost its link before it responded. The Bind starts over, because it may have to be postponed.
+    Interrupted,
     /// Receipts of these edges must be applied up to here.
     AwaitingReceipts(Vec<(NodeId, u64)>),
     /// OpenSession is being committed. The previous binding is kept here, because a temporary number may be freed with
@@ -116,6 +120,11 @@ impl BindQueue {
         self.jobs.get(key)
     }
 
+    /// Returns whether the session of a terminal's next connection is being committed.
+    pub(super) fn is_opening(&self, key: &Key) -> bool {
+        self.jobs.get(key).is_some_and(|job| matches!(job.stage, Stage::Opening(_)))
+    }
+
     /// Returns the Bind if it may begin; otherwise it waits behind the one under way.
     pub(super) fn line_up(&mut self, out: &mut Output, key: &Key, asked: Asked) -> Option<Asked> {
         let Some(job) = self.jobs.get_mut(key) else { return Some(asked) };
@@ -142,7 +151,15 @@ impl BindQueue {
         };
         let is_admitted = stage == Stage::Admitted;
         let deadline_ms = now.mono_ms + TAKEOVER_WAIT_MS;
-        let job = Job { asked, next: None, stage, unacknowledged: None, taken_over: None, deadline_ms };
+        let job = Job {
+            asked,
+            next: None,
+            stage,
+            unacknowledged: None,
+            taken_over: None,
+            overlaps: false,
+            deadline_ms,
+        };
         self.jobs.insert(key.clone(), job);
         is_admitted
     }
@@ -175,7 +192,7 @@ impl BindQueue {
         Some(key)
     }
 
-    /// Returns whether the wait of a Bind is over. If not, it gets another turn when what it lacks is applied.
+    /// Returns whether the wait of a Bind is over. If not, it gets another turn when the awaited commands are applied.
     pub(super) fn advance(&mut self, key: &Key) -> bool {
         let Some(Job { stage: Stage::AwaitingReceipts(waits), .. }) = self.jobs.get(key) else {
             return false;
@@ -208,8 +225,19 @@ impl BindQueue {
         }
     }
 
+    /// The binding that a Bind is replacing has got a temporary number.
+    pub(super) fn numbered(&mut self, key: &Key, no: TerminalNo) {
+        if let Some(Job { stage: Stage::Opening(Some((who, _))), .. }) = self.jobs.get_mut(key) {
+            *who = Who::Numbered(no);
+        }
+    }
+
     pub(super) fn finish(&mut self, key: &Key) -> Option<Job> {
-        self.jobs.remove(key)
+        let job = self.jobs.remove(key)?;
+        if let Stage::TakingOver { epoch, .. } = job.stage {
+            self.taking_over.remove(&epoch);
+        }
+        Some(job)
     }
 
     pub(super) fn next_epoch(&mut self, term: u64) -> Epoch {
@@ -233,17 +261,24 @@ impl BindQueue {
             if job.deadline_ms > now.mono_ms {
                 continue;
             }
-            match &job.stage {
+            let own = job.asked.edge;
+            let lacks = |&(edge, seq): &(NodeId, u64)| {
+                edge == own && self.receipts.get(&own).is_some_and(|it| it.applied < seq)
+            };
+            job.overlaps = match &job.stage {
                 Stage::TakingOver { from, .. }
                     if now.mono_ms < job.deadline_ms + TAKEOVER_DRAIN_MAX_MS - TAKEOVER_WAIT_MS
                         && self.receipts.get(from).is_some_and(|edge| edge.publishes.is_busy(now)) =>
                 {
                     continue;
                 }
-                Stage::TakingOver { epoch, .. } => drop(self.taking_over.remove(epoch)),
-                Stage::AwaitingReceipts(waits) if !waits.is_empty() => {}
+                Stage::TakingOver { from, epoch } => {
+                    self.taking_over.remove(epoch);
+                    *from == own
+                }
+                Stage::AwaitingReceipts(waits) if !waits.is_empty() => waits.iter().any(lacks),
                 _ => continue,
-            }
+            };
             job.stage = Stage::AwaitingReceipts(Vec::new());
             self.going_on.push_back(key.clone());
         }
@@ -288,7 +323,7 @@ impl BindQueue {
             match &mut job.stage {
                 Stage::TakingOver { from, epoch } if *from == lost => {
                     self.taking_over.remove(epoch);
-                    job.stage = Stage::AwaitingReceipts(vec![job.asked.own_receipts()]);
+                    job.stage = Stage::Interrupted;
                 }
                 Stage::AwaitingReceipts(waits) if waits.iter().any(|(edge, _)| *edge == lost) => {
                     waits.retain(|(edge, _)| *edge != lost);

@@ -1,12 +1,12 @@
 //! Drops a push for terminals that it would otherwise still be owed to: a QoS 0 push for those that are offline, and a
-//! share's QoS 2 message whose holder has lost its session.
+//! share's QoS 2 message whose holder has lost its session (as sent, if its edge had written it).
 //!
 //! From the decision until its commit the push is [withheld](Withheld) from them, so that nobody receives what the status
 //! calls dropped. A drop that fails is retried.
 
 use cluster_proto::{DropReason, NodeId, Outcome, link::Receipt};
 
-use super::{context::Context, output::Waiting, roster::Roster, withheld::Withheld};
+use super::{context::Context, event::Now, output::Waiting, roster::Roster, withheld::Withheld};
 
 /// The outcome of a QoS 0 push for a terminal without a connection.
 pub(super) const OFFLINE: Outcome = Outcome::Dropped(DropReason::Offline);
@@ -17,14 +17,20 @@ pub(super) fn propose(cx: &mut Context, withheld: &mut Withheld, drops: Vec<Rece
 }
 
 /// Prepares the receipts of an edge, which drops the QoS 0 pushes that were queued for a closed connection. A terminal
-/// that is bound to another edge by now is not offline, and may have the push there.
-pub(super) fn screen(roster: &Roster, withheld: &mut Withheld, edge: NodeId, items: &mut Vec<Receipt>) {
+/// that has reconnected by now is not offline, and may have the push on its new connection.
+pub(super) fn screen(
+    now: Now,
+    roster: &Roster,
+    withheld: &mut Withheld,
+    edge: NodeId,
+    items: &mut Vec<Receipt>,
+) {
     items.retain_mut(|item| {
         if item.outcome != OFFLINE {
             return true;
         }
         item.terminals =
-            item.terminals.iter().filter(|no| roster.edge_of(*no).is_none_or(|at| at == edge)).collect();
+            item.terminals.iter().filter(|no| !roster.may_have_reconnected(now, edge, *no)).collect();
         withheld.begin_drop(item);
         !item.terminals.is_empty()
     });

@@ -15,6 +15,7 @@ use cluster_proto::{
 use raft_store::{Applied, Command, CommandBody, Refusal, Tables};
 
 use super::{
+    bind_queue::BindQueue,
     context::Context,
     dispatch::Dispatch,
     drops,
@@ -27,6 +28,7 @@ use super::{
     quotas::AppQuotas,
     relay::Relay,
     roster::Roster,
+    shares::Shares,
     withheld::Withheld,
 };
 
@@ -63,7 +65,7 @@ impl Lanes {
     pub(super) fn subscribe(
         &mut self,
         cx: &mut Context,
-        roster: &Roster,
+        (roster, binds): (&Roster, &BindQueue),
         link: LinkId,
         request: u64,
         subscribe: Subscribe,
@@ -72,13 +74,20 @@ impl Lanes {
         let Some(origin) = origin(&roster.edges, link, Lane::Session, seq) else { return };
         let holder = holder(&origin, app, &terminal, bind_no);
         let body = CommandBody::Subscribe { holder, subscriptions };
-        self.propose_change(cx, roster, Change { link, request, seq, app, terminal }, origin, epoch, body);
+        self.propose_change(
+            cx,
+            (roster, binds),
+            Change { link, request, seq, app, terminal },
+            origin,
+            epoch,
+            body,
+        );
     }
 
     pub(super) fn unsubscribe(
         &mut self,
         cx: &mut Context,
-        roster: &Roster,
+        (roster, binds): (&Roster, &BindQueue),
         link: LinkId,
         request: u64,
         unsubscribe: Unsubscribe,
@@ -87,13 +96,20 @@ impl Lanes {
         let Some(origin) = origin(&roster.edges, link, Lane::Session, seq) else { return };
         let holder = holder(&origin, app, &terminal, bind_no);
         let body = CommandBody::Unsubscribe { holder, filters };
-        self.propose_change(cx, roster, Change { link, request, seq, app, terminal }, origin, epoch, body);
+        self.propose_change(
+            cx,
+            (roster, binds),
+            Change { link, request, seq, app, terminal },
+            origin,
+            epoch,
+            body,
+        );
     }
 
     fn propose_change(
         &mut self,
         cx: &mut Context,
-        roster: &Roster,
+        (roster, binds): (&Roster, &BindQueue),
         change: Change,
         origin: Origin,
         epoch: Epoch,
@@ -101,12 +117,13 @@ impl Lanes {
     ) {
         let bound = roster.bound_as(&cx.tables, change.app, &change.terminal);
         let is_bound = bound.is_some_and(|(_, b)| b.epoch == epoch && b.edge == origin.edge);
-        if !is_bound {
-            // A late word of a connection that is over must not end the session of the one that replaced it. Its
-            // number is used up, so that the lane has no gap.
+        let key = (change.app, change.terminal.clone());
+        if !is_bound || binds.is_opening(&key) {
+            // A late request of a replaced connection must not end the session of the next one. Its number is used up, so
+            // that the lane has no gap.
             body = CommandBody::Nothing;
         }
-        *self.changing.entry((change.app, change.terminal.clone())).or_default() += 1;
+        *self.changing.entry(key).or_default() += 1;
         cx.out.propose(Command { origin: Some(origin), body }, Waiting::Changed(change));
     }
 
@@ -330,14 +347,16 @@ pub(super) fn published(
 pub(super) fn receipts(
     cx: &mut Context,
     roster: &Roster,
+    shares: &Shares,
     withheld: &mut Withheld,
     link: LinkId,
     mut receipts: Receipts,
 ) {
     let Some(origin) = origin(&roster.edges, link, Lane::Receipts, receipts.seq) else { return };
-    drops::screen(roster, withheld, origin.edge, &mut receipts.items);
+    drops::screen(cx.now, roster, withheld, origin.edge, &mut receipts.items);
     cx.timings.heard(cx.now.wall_ms, &receipts.items);
-    let items = receipts.items.clone();
+    let mut items = receipts.items.clone();
+    shares.screen(&mut items);
     let steps = receipts.steps.clone();
     let body = CommandBody::RecordReceipts { items, steps };
     cx.out.propose(Command { origin: Some(origin), body }, Waiting::Receipts(link, receipts));
@@ -348,13 +367,15 @@ pub(super) fn receipts_committed(
     cx: &mut Context,
     flight: &mut InFlightPushes<'_>,
     link: LinkId,
-    receipts: &Receipts,
+    receipts: &mut Receipts,
     result: &Answer,
 ) -> Option<NodeId> {
     let Ok(Applied::Done | Applied::Duplicate) = result else {
         give_up_link(cx, link, result);
         return None;
     };
+    // A push may have been assigned again during the commit.
+    flight.shares.screen(&mut receipts.items);
     for item in &receipts.items {
         // Whatever the outcome: an edge that has not written a push does not hold it any more either.
         flight.handed.settle(item.push, &item.terminals);

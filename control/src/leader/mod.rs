@@ -176,7 +176,7 @@ impl Leader {
             Event::Session(link, request) => self.session(link, request),
             Event::Publish(link, publish) => self.publish(link, publish),
             Event::Receipts(link, receipts) => {
-                lanes::receipts(cx, &self.roster, &mut self.withheld, link, receipts)
+                lanes::receipts(cx, &self.roster, &self.shares, &mut self.withheld, link, receipts)
             }
             Event::Transient(link, transient, order) => {
                 self.relay.relay(cx, &self.roster, &mut self.shares, link, (transient, order));
@@ -313,7 +313,7 @@ impl Leader {
     }
 
     fn session(&mut self, link: LinkId, SessionRequest { request, body }: SessionRequest) {
-        let Self { cx, roster, lanes, .. } = self;
+        let Self { cx, roster, lanes, binds, .. } = self;
         match body {
             SessionRequestBody::Bind(bind) => {
                 self.proven.note(cx, &bind);
@@ -328,8 +328,12 @@ impl Leader {
                 let is_under_way = lanes.is_changing(&key) || self.binds.get(&key).is_some();
                 self.unbinder().unbind(link, request, unbind, is_under_way);
             }
-            SessionRequestBody::Subscribe(change) => lanes.subscribe(cx, roster, link, request, change),
-            SessionRequestBody::Unsubscribe(change) => lanes.unsubscribe(cx, roster, link, request, change),
+            SessionRequestBody::Subscribe(change) => {
+                lanes.subscribe(cx, (roster, binds), link, request, change)
+            }
+            SessionRequestBody::Unsubscribe(change) => {
+                lanes.unsubscribe(cx, (roster, binds), link, request, change)
+            }
             // Asked again on the link that follows the pause.
             SessionRequestBody::Pull { .. } | SessionRequestBody::Retained(_) if cx.is_delivery_paused => {}
             SessionRequestBody::Pull { no, epoch, after, max } => {
@@ -379,9 +383,9 @@ impl Leader {
                 }
                 lanes::published(cx, &self.roster.edges, &self.relay, &mut self.dispatch, publishing, result);
             }
-            Waiting::Receipts(link, receipts) => {
+            Waiting::Receipts(link, mut receipts) => {
                 let flight = &mut InFlightPushes::new(&self.roster, &mut self.handed, &mut self.shares);
-                if let Some(node) = lanes::receipts_committed(cx, flight, link, &receipts, &result) {
+                if let Some(node) = lanes::receipts_committed(cx, flight, link, &mut receipts, &result) {
                     self.binds.receipts_applied(node, receipts.seq);
                 }
                 for drop in receipts.items.into_iter().filter(|item| item.outcome == drops::OFFLINE) {
@@ -581,7 +585,9 @@ impl Leader {
         let Self { cx, roster, .. } = self;
         let changed = self.lanes.changed(cx, &roster.edges, change, result);
         let Some(Changed { no, session, index, last_push, is_new }) = changed else { return };
-        roster.give_number(change.app, &change.terminal, no);
+        if roster.give_number(change.app, &change.terminal, no) {
+            self.binds.numbered(&(change.app, change.terminal.clone()), no);
+        }
         self.shares.refresh_member(cx, roster, &mut self.handed, no);
         if is_new {
             self.relay.tell_who_forwards(cx, &roster.edges);
@@ -664,8 +670,9 @@ impl Leader {
     // ------------------------------------------------------------ handlers
 
     fn binder(&mut self) -> Binder<'_> {
-        let Self { cx, binds, postponed, roster, handed, shares, quotas, dispatch, withheld, .. } = self;
-        Binder { cx, queue: binds, postponed, roster, handed, shares, quotas, dispatch, withheld }
+        let Self { cx, binds, postponed, roster, handed, shares, lanes, quotas, dispatch, withheld, .. } =
+            self;
+        Binder { cx, queue: binds, postponed, roster, handed, shares, lanes, quotas, dispatch, withheld }
     }
 
     fn unbinder(&mut self) -> Unbinder<'_> {

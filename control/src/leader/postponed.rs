@@ -41,6 +41,10 @@ impl Postponed {
         None
     }
 
+    pub(super) fn has(&self, key: &Key) -> bool {
+        self.binds.contains_key(key)
+    }
+
     fn refuse_older(&mut self, out: &mut Output, key: &Key) {
         if let Some(older) = self.binds.remove(key) {
             out.refuse(older.link, older.request, RefuseReason::Stale);

@@ -95,9 +95,13 @@ impl Restoring {
         let nos: Vec<_> = reports.iter().filter_map(|report| report.no).collect();
         let mut holders = cx.tables.holders(&nos).into_iter();
         let owed = cx.tables.who_is_owed(&nos);
+        let incarnation = roster.edges.get(self.node).map(|edge| edge.incarnation).unwrap_or_default();
+        // Another connection has opened their session. If an edge has reported that connection, the epochs decide.
+        let elsewhere = cx.tables.connected_elsewhere(&nos, self.node, incarnation);
+        let taken_over: TerminalSet = elsewhere.iter().filter(|no| !roster.is_bound(*no)).collect();
         for report in reports {
             let holder = report.no.and_then(|_| holders.next()?);
-            let bound = admit(&cx.tables, &report, holder)
+            let bound = admit(&cx.tables, &report, holder, &taken_over)
                 .and_then(|who| self.bind(cx, roster, shares, &report, who));
             match bound {
                 Ok(Who::Numbered(no)) => {
@@ -188,6 +192,7 @@ fn admit(
     tables: &Tables,
     report: &BindingReport,
     holder: Option<(AppId, TerminalId)>,
+    taken_over: &TerminalSet,
 ) -> Result<Who, UnbindReason> {
     match tables.standing(report.app, &report.terminal, report.credential_issued_at) {
         Standing::Admitted => {}
@@ -202,6 +207,7 @@ fn admit(
         return Ok(no.map_or_else(|| Who::Named(report.app, report.terminal.clone()), Who::Numbered));
     };
     match holder {
+        _ if taken_over.contains(no) => Err(UnbindReason::TakenOver),
         Some((app, terminal)) if app == report.app && terminal == report.terminal => Ok(Who::Numbered(no)),
         None if no.is_registered() => Err(UnbindReason::Deleted),
         // Its temporary number now belongs to another client. It gets the right one when it reconnects.

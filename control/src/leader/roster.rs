@@ -15,11 +15,14 @@ use raft_store::Tables;
 use super::{
     context::Context,
     edges::{Edge, Edges},
-    event::LinkId,
+    event::{LinkId, Now},
     output::Output,
     seen::Seen,
 };
 use crate::EdgeInfo;
+
+/// An edge whose receipts are later than this has lost its link.
+const OVERLAP_MS: u64 = 10_000;
 
 /// The numbered terminals of one edge.
 #[derive(Debug, Default)]
@@ -27,6 +30,8 @@ pub(super) struct Terminals {
     pub(super) bound: TerminalSet,
     /// Those that live Delivers reach.
     pub(super) live: TerminalSet,
+    /// Those that were bound before all receipts of their last connection were in, and until when those are expected.
+    overlapping: BTreeMap<TerminalNo, u64>,
 }
 
 #[derive(Debug)]
@@ -188,6 +193,19 @@ impl Roster {
         }
     }
 
+    /// Notes that receipts of a terminal's last connection may still arrive.
+    pub(super) fn note_overlap(&mut self, now: Now, node: NodeId, no: TerminalNo) {
+        self.by_edge.entry(node).or_default().overlapping.insert(no, now.mono_ms + OVERLAP_MS);
+    }
+
+    /// Returns whether a receipt from this edge may be of an earlier connection than the one that is bound.
+    pub(super) fn may_have_reconnected(&self, now: Now, node: NodeId, no: TerminalNo) -> bool {
+        self.edge_of(no).is_some_and(|at| at != node)
+            || self.by_edge.get(&node).is_some_and(|terminals| {
+                terminals.overlapping.get(&no).is_some_and(|until_ms| now.mono_ms < *until_ms)
+            })
+    }
+
     /// An edge reports a binding. Returns the older one that another edge has, or as an error the newer one that stays.
     pub(super) fn restore(
         &mut self,
@@ -215,12 +233,13 @@ impl Roster {
 
     /// A client that was bound without a number got a temporary one with its first replicated subscription, so it can be
     /// owed pushes. (It may have had that number in an earlier session, and still have been bound by its name.)
-    pub(super) fn give_number(&mut self, app: AppId, terminal: &TerminalId, no: TerminalNo) {
-        if self.presence.give_number(app, terminal, no)
-            && let Some(node) = self.edge_of(no)
-        {
+    /// Returns whether the client had no number.
+    pub(super) fn give_number(&mut self, app: AppId, terminal: &TerminalId, no: TerminalNo) -> bool {
+        let is_new = self.presence.give_number(app, terminal, no);
+        if is_new && let Some(node) = self.edge_of(no) {
             self.add(node, no);
         }
+        is_new
     }
 
     /// Nothing happens unless the terminal is bound with this epoch.
@@ -268,6 +287,7 @@ impl Roster {
         if let Some(terminals) = self.by_edge.get_mut(&node) {
             terminals.bound.remove(no);
             terminals.live.remove(no);
+            terminals.overlapping.remove(&no);
         }
     }
 }

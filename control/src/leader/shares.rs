@@ -4,14 +4,15 @@
 //! Like a terminal, a share has a number, has pending pushes and is named in receipts. It is never bound to an edge and
 //! never counts as online: each push goes to one of its members, and each QoS 0 message to one live member.
 //!
-//! A member that returns `NotWritten` is skipped until its next receipt, or for 200 ms. After a member disconnects, the
+//! From level 8 on, each assignment has a number, so that a late response to one does not return the push from its next
+//! member. A member that returns a push is skipped until its next receipt, or for 200 ms. After a member disconnects, the
 //! leader waits 400 ms for its last receipts, because `Unbind` names no sequence number. Its pushes then go to another
 //! member, first and in order.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_proto::{
-    DropReason, Message, NodeId, Outcome, PushId, Qos, TerminalNo, TerminalSet,
+    Assignment, DropReason, Level, Message, NodeId, Outcome, PushId, Qos, TerminalNo, TerminalSet,
     limits::INLINE_PAYLOAD_LEN_MAX,
     link::{
         Deliver, Order, OutboundStage, Receipt, Receipts, SharedDelivery, SharedInFlight, Step, Transient,
@@ -19,7 +20,7 @@ use cluster_proto::{
 };
 use fabric_core::link::{
     Handed, ShareTurns,
-    shares::{Given, Want},
+    shares::{Awaited, Given, Want},
 };
 use raft_store::{effect::AcceptedPush, tables::OwedRow};
 
@@ -27,7 +28,6 @@ use super::{
     context::Context,
     edges::Edge,
     event::{Action, LinkId, Now},
-    output::Waiting,
     roster::Roster,
     share_queues::{Queued, ShareQueues},
     withheld::Offer,
@@ -51,11 +51,14 @@ struct Leaving {
 pub(super) struct Shares {
     /// Whose turn it is, and who holds what.
     turns: ShareTurns,
-    /// Members whose connection ended, and who hold something.
+    /// Members whose connection ended and who hold something, and shares that hold it in their place.
     leaving: BTreeMap<TerminalNo, Leaving>,
     queues: ShareQueues,
     /// See [`Self::take_drops`].
     drops: Vec<Receipt>,
+    last_assignment: Option<Assignment>,
+    /// The held pushes whose exchange was found in the tables. Such an exchange may end without a receipt.
+    found_begun: Vec<SharedInFlight>,
 }
 
 impl Shares {
@@ -112,7 +115,14 @@ impl Shares {
                     let before = PushId(push.0.saturating_sub(1));
                     match cx.tables.owed(share, before, push, cx.now.wall_ms, 1).first() {
                         Some(row) if offer.withheld.awaited_by(row, share).is_none() => {
-                            self.give(cx, roster, handed, share, row)
+                            // The leader misses a committed Begin if the link or the response was lost.
+                            match cx.tables.begun_by(push, share) {
+                                Some(member) => {
+                                    self.turns.claim(share, push, member, true);
+                                    self.found_begun.push(SharedInFlight { push, share, member });
+                                }
+                                None => self.give(cx, roster, handed, share, row),
+                            }
                         }
                         _ => self.turns.drop_returned(share, push),
                     }
@@ -121,7 +131,7 @@ impl Shares {
                     let rows = cx.tables.owed(share, after, offer.upto, cx.now.wall_ms, max);
                     let (mut is_last, mut upto) = (rows.len() < max, after);
                     for row in rows {
-                        // A member whose edge turns out to have no link takes its room with it.
+                        // If a member's edge turns out to have no link, its free window no longer counts.
                         if !self.turns.has_room(share) {
                             is_last = false;
                             break;
@@ -188,7 +198,22 @@ impl Shares {
         };
         handed.add_one(push, share);
         delivery.message = message.filter(|m| m.payload.len() <= INLINE_PAYLOAD_LEN_MAX).cloned();
-        cx.out.deliver(link, Deliver::Shared(delivery));
+        // Below level 8, the edge's next leader might not understand the response.
+        if cx.tables.level() < Level::V0_3 || roster.link_speaking(member, Level::V0_3).is_none() {
+            return cx.out.deliver(link, Deliver::Shared(delivery));
+        }
+        let assignment = self.last_assignment.map_or(Assignment::first_of(cx.term.number), Assignment::next);
+        self.last_assignment = Some(assignment);
+        self.turns.set_awaited(share, push, Awaited::Naming(Some(assignment)));
+        cx.out.deliver(link, Deliver::Assigned(delivery, assignment));
+    }
+
+    /// Returns the frame that asks the holder of a push to return it, unless it is written.
+    fn withdrawal(&self, held: SharedInFlight) -> Deliver {
+        match self.turns.assignment(held.share, held.push) {
+            Some(assignment) => Deliver::WithdrawAssigned(held, assignment),
+            None => Deliver::WithdrawShared(held),
+        }
     }
 
     /// A QoS 0 message goes to one live member of each share it matches, behind the share's pushes that it follows.
@@ -279,8 +304,7 @@ impl Shares {
         }
         let Some(link) = roster.link_of(member) else { return };
         for push in held {
-            let held = SharedInFlight { push, share, member };
-            cx.out.deliver(link, Deliver::WithdrawShared(held));
+            cx.out.deliver(link, self.withdrawal(SharedInFlight { push, share, member }));
         }
     }
 
@@ -290,6 +314,7 @@ impl Shares {
             for delivery in cx.tables.outbound(member) {
                 if delivery.target == share && delivery.stage == OutboundStage::Begun {
                     self.claim(cx, handed, share, delivery.push, member, true);
+                    self.found_begun.push(SharedInFlight { push: delivery.push, share, member });
                 }
             }
         }
@@ -324,7 +349,13 @@ impl Shares {
     /// A terminal is being bound, and every receipt of its earlier connection is in. `present`: its session goes on,
     /// and what it goes on with is claimed after this.
     pub(super) fn member_rebound(&mut self, cx: &mut Context, no: TerminalNo, present: bool) {
-        self.leaving.remove(&no);
+        // Until the last receipts are in, it is unknown whether these were written, and so may go to nobody else.
+        if let Some(leaving) = self.leaving.remove(&no).filter(|leaving| !leaving.lasts) {
+            for (push, share) in self.turns.held_with_qos_2(no) {
+                self.turns.hold_in_place(share, push);
+                self.leaving.insert(share, leaving);
+            }
+        }
         if present {
             self.turns.take_back(no);
         } else {
@@ -366,18 +397,22 @@ impl Shares {
             self.turns.has_only(*member, |push, share| told.contains(&(push, share)));
         }
         let mut conflicts = Vec::new();
-        for held in reported {
-            if roster.is_bound_at(held.member, node)
-                && !self.claim(cx, handed, held.share, held.push, held.member, false)
-            {
-                conflicts.push(*held);
+        for held in reported.iter().filter(|held| roster.is_bound_at(held.member, node)) {
+            match self.claim(cx, handed, held.share, held.push, held.member, false) {
+                // The edge has forgotten the assignments of its last link.
+                true => self.turns.set_awaited(held.share, held.push, Awaited::Naming(None)),
+                false => conflicts.push(*held),
             }
+            told.remove(&(held.push, held.share));
         }
         for (push, share) in told {
             // Whoever is to answer: until then nobody else gets it.
             let member = members.iter().find(|no| self.turns.shares_of(**no).contains(&share));
             if let Some(member) = member.filter(|_| self.turns.holder(share, push).is_none()) {
                 self.claim(cx, handed, share, push, *member, false);
+            }
+            if self.turns.holder(share, push).is_some_and(|holder| members.contains(&holder)) {
+                self.turns.set_awaited(share, push, Awaited::Any);
             }
         }
         conflicts
@@ -413,6 +448,20 @@ impl Shares {
             self.leaving.remove(&no);
             self.member_left(cx, roster, no, leaving);
         }
+        self.found_begun.retain(|&SharedInFlight { push, share, member }| {
+            if self.turns.holder(share, push) != Some(member) {
+                return false;
+            }
+            // Only a connection ends an exchange. This spares the reads for members that stay away.
+            if !roster.is_bound(member) {
+                return true;
+            }
+            let is_open = cx.tables.begun_by(push, share).is_some();
+            if !is_open && cx.tables.session(member).is_some() {
+                self.turns.not_written(share, push, member);
+            }
+            is_open
+        });
         self.turns.unpause();
         // A share may have lost its last member.
         for share in self.queues.shares() {
@@ -431,8 +480,7 @@ impl Shares {
             for (push, share) in &written {
                 self.turns.settled(*share, *push);
             }
-            let items = receipts(cx, written, Outcome::Sent);
-            cx.out.settle(items, Waiting::Nothing);
+            self.drops.extend(receipts(cx, written, Outcome::Sent));
         }
         self.turns.gone(no);
     }
@@ -467,6 +515,23 @@ impl Shares {
     }
 
     // ------------------------------------------------------------ receipts
+
+    /// Removes the responses to assignments that have ended, and turns the other returns into `NotWritten`.
+    pub(super) fn screen(&self, items: &mut Vec<Receipt>) {
+        items.retain_mut(|item| {
+            let named = match item.outcome {
+                Outcome::NotWritten => &item.terminals & self.turns.numbers(),
+                Outcome::Returned(_) => item.terminals.clone(),
+                Outcome::Delivered | Outcome::Sent | Outcome::Dropped(_) => return true,
+            };
+            for share in named.iter().filter(|share| self.turns.is_outdated(*share, item.push, item.outcome))
+            {
+                item.terminals.remove(share);
+            }
+            item.outcome = Outcome::NotWritten;
+            !item.terminals.is_empty()
+        });
+    }
 
     /// Receipts of an edge are committed: windows are free again, and what was not written goes to somebody else.
     pub(super) fn receipts_committed(
@@ -531,8 +596,7 @@ impl Shares {
             return false;
         };
         if let Some(link) = roster.link_of(member) {
-            let held = SharedInFlight { push, share, member };
-            cx.out.deliver(link, Deliver::WithdrawShared(held));
+            cx.out.deliver(link, self.withdrawal(SharedInFlight { push, share, member }));
         }
         true
     }

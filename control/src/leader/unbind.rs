@@ -45,8 +45,16 @@ impl Unbinder<'_> {
         let may_have_will = is_under_way || session.is_some_and(|session| session.has_will);
         let discards = (may_have_will && will == WillFate::Discard).then(|| (app, terminal.clone()));
         discards.iter().for_each(|key| self.binds.begin_discard(key.clone()));
+        // Only CONNECT makes a session persistent. If a later connection has ended that session, a late SUBSCRIBE creates
+        // another, which must not outlive this connection.
+        let is_opening = self
+            .binds
+            .get(&(app, terminal.clone()))
+            .is_some_and(|job| (job.asked.edge, job.asked.bind.bind_no) == (edge, bind_no));
+        let is_persistent = is_opening || session.is_some_and(|session| session.expiry_s > 0);
+        let expiry_s = if is_persistent { session_expiry_s } else { 0 };
         let holder = Holder { app, terminal, edge, incarnation, bind_no };
-        let body = CommandBody::DetachSession { holder, expiry_s: session_expiry_s, will, unacknowledged };
+        let body = CommandBody::DetachSession { holder, expiry_s, will, unacknowledged };
         self.cx.out.propose(Command::own(body), Waiting::Detached { link, request, discards });
     }
 

@@ -275,7 +275,9 @@ fn a_round_begins_again_after_its_last_page() {
 #[test]
 fn a_terminal_is_changing_until_its_last_change_is_answered() {
     let (mut b, mut lanes) = (Bench::new(), Lanes::default());
-    (1..=2).for_each(|seq| lanes.subscribe(&mut b.cx, &b.roster, LINK, seq, subscribe("news", seq)));
+    (1..=2).for_each(|seq| {
+        lanes.subscribe(&mut b.cx, (&b.roster, &BindQueue::default()), LINK, seq, subscribe("news", seq))
+    });
     for seq in 1..=2 {
         assert!(lanes.is_changing(&(APP, tv(0))));
         let change = Change { link: LINK, request: seq, seq, app: APP, terminal: tv(0) };
@@ -288,7 +290,13 @@ fn a_terminal_is_changing_until_its_last_change_is_answered() {
 fn a_member_that_left_holds_its_push_while_its_receipts_may_come() {
     let (mut b, mut shares) = (Bench::new(), Shares::default());
     let no = b.bind_one();
-    Lanes::default().subscribe(&mut b.cx, &b.roster, LINK, 1, subscribe("$share/g/news", 1));
+    Lanes::default().subscribe(
+        &mut b.cx,
+        (&b.roster, &BindQueue::default()),
+        LINK,
+        1,
+        subscribe("$share/g/news", 1),
+    );
     b.commit_proposals();
     let (share, push) = (b.cx.tables.shares_of(no)[0], b.push(Audience::Topic, Qos::AtLeastOnce));
     shares.set_whole();

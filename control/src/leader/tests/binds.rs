@@ -335,3 +335,131 @@ fn a_bind_waits_until_the_disconnect_before_it_has_discarded_the_will() {
         assert_eq!(w.held.len(), usize::from(is_committed), "OpenSession would publish a will that is left");
     }
 }
+
+#[test]
+fn a_session_that_the_last_connections_subscribe_creates_is_ended_by_the_next_connect() {
+    let mut w = World::new();
+    let no = w.register(&["t"])[0];
+    let link = w.link_edge(1);
+    let bind = w.bind("t");
+    let old = w.connect(link, bind);
+    w.commits = false;
+    w.ask_to_subscribe(&old, "news", Qos::AtLeastOnce);
+    w.bind_request(link, "t", 0);
+    w.unbound(&old, 0, Vec::new());
+    assert!(w.bound(link).is_none());
+    w.commit_held();
+    w.commit_held();
+    assert!(w.bound(link).is_some() && w.tables.session(no).is_none());
+}
+
+/// A clean connection has replaced a persistent one, whose edge resumes first at a new leader and sends a SUBSCRIBE.
+fn with_late_subscribe() -> (World, Client, Client) {
+    let mut w = World::new();
+    w.register(&["t"]);
+    let (a, b) = (w.link_edge(1), w.link_edge(2));
+    let lasting = w.lasting("t");
+    let old = w.connect(a, lasting);
+    w.event(Event::LinkClosed(a));
+    let clean = w.bind("t");
+    let new = w.connect(b, clean);
+    w.change_leader();
+    let old = Client { link: w.relink(1, vec![old.report(PushId(0), true)], Vec::new()), ..old };
+    w.ask_to_subscribe(&old, "news", Qos::AtLeastOnce);
+    assert!(w.tables.session(old.no()).is_some());
+    (w, old, new)
+}
+
+#[test]
+fn a_session_that_a_late_subscribe_creates_does_not_outlive_its_connection() {
+    let (mut w, old, _) = with_late_subscribe();
+    w.unbind(&old, 60);
+    assert_eq!(w.tables.session(old.no()), None);
+}
+
+#[test]
+fn a_session_that_a_late_subscribe_creates_does_not_displace_the_newer_connection() {
+    let (mut w, _, new) = with_late_subscribe();
+    w.relink(2, vec![new.report(PushId(0), true)], Vec::new());
+    assert_eq!(w.leader.binding(&Who::Numbered(new.no())).map(|it| it.epoch), Some(new.bound.epoch));
+}
+
+#[test]
+fn a_binding_that_gets_its_number_while_the_next_connect_is_committed_is_still_replaced() {
+    let mut w = World::new();
+    let link = w.link_edge(1);
+    let bind = w.bind("anonymous");
+    let old = w.connect(link, bind);
+    w.commits = false;
+    w.ask_to_subscribe(&old, "news", Qos::AtLeastOnce);
+    w.bind_request(link, "anonymous", 0);
+    w.unbound(&old, 0, Vec::new());
+    w.commit_held();
+    let temporary = Who::Numbered(w.tables.terminal_no(APP, &old.id).expect("a number"));
+    w.commit_held();
+    assert_eq!(w.leader.binding(&temporary), None);
+}
+
+#[test]
+fn a_resumed_connection_is_closed_if_another_edge_has_opened_its_session() {
+    let mut w = World::new();
+    w.register(&["t"]);
+    let (a, b) = (w.link_edge(1), w.link_edge(2));
+    let lasting = w.lasting("t");
+    let old = w.connect(a, lasting);
+    w.event(Event::LinkClosed(a));
+    let lasting = w.lasting("t");
+    w.connect(b, lasting);
+    w.change_leader();
+    let a = w.relink(1, vec![old.report(PushId(0), true)], Vec::new());
+    let (terminal, epoch, reason) = (old.id, old.bound.epoch, UnbindReason::TakenOver);
+    assert!(controls(&w.take(a)).contains(&LeaderControl::Unbind { terminal, app: APP, epoch, reason }));
+}
+
+#[test]
+fn a_takeover_waits_for_the_disconnect_if_the_old_edge_loses_its_link_meanwhile() {
+    let mut w = World::new();
+    let (a, b) = (w.link_edge(1), w.link_edge(2));
+    let will = Will { message: published("wills", Qos::AtLeastOnce), delay_s: 0, ttl_ms: None };
+    let old = w.connect(a, Bind { will: Some(will), ..w.lasting("tv-1") });
+    w.request(b, SessionRequestBody::Bind(w.lasting("tv-1")));
+    w.event(Event::LinkClosed(a));
+    assert!(w.bound(b).is_none());
+    let old = Client { link: w.relink(1, Vec::new(), Vec::new()), ..old };
+    w.unbind(&old, LASTS);
+    w.pass(200);
+    assert!(w.bound(b).is_some());
+}
+
+#[test]
+fn a_subscribe_that_arrives_while_the_next_connect_is_committed_does_not_take_its_session() {
+    let mut w = World::new();
+    let no = w.register(&["t"])[0];
+    let (a, b) = (w.link_edge(1), w.link_edge(2));
+    let old = w.connect(a, w.lasting("t"));
+    w.commits = false;
+    let will = Will { message: published("wills", Qos::AtLeastOnce), delay_s: 0, ttl_ms: None };
+    w.request(b, SessionRequestBody::Bind(Bind { will: Some(will), ..w.bind("t") }));
+    w.unbound(&old, 0, Vec::new());
+    w.ask_to_subscribe(&old, "news", Qos::AtLeastOnce);
+    w.commit_held();
+    w.commit_held();
+    assert_eq!(w.tables.session(no).map(|it| (it.edge, it.has_will)), Some((NodeId(2), true)));
+}
+
+#[test]
+fn a_late_drop_of_the_last_connection_is_ignored_after_a_takeover_on_the_same_edge_timed_out() {
+    let mut w = World::new();
+    let no = w.register(&["t"])[0];
+    let a = w.link_edge(1);
+    w.online(a, "t");
+    let push = w.push(terminals(&["t"]), Qos::AtMostOnce);
+    w.bind_request(a, "t", 0);
+    for nonce in 0..2 {
+        w.event(Event::Control(a, EdgeControl::Heartbeat { nonce, stats: Stats::default() }));
+        w.pass(1_000);
+    }
+    assert!(w.bound(a).is_some());
+    w.answer(a, push, no, Outcome::Dropped(cluster_proto::DropReason::Offline));
+    assert!(w.state_has(push, State::Pending, no));
+}

@@ -139,7 +139,7 @@ fn a_share_without_a_live_member_is_owed_and_served_when_one_connects() {
 fn a_member_that_could_not_write_pauses_and_the_push_goes_to_another() {
     let (mut w, share, first, second) = two(false, Qos::AtLeastOnce);
     let push = w.push_news(Qos::AtLeastOnce);
-    w.answer(first.link, push, share, Outcome::NotWritten);
+    w.give_back(first.link, push, share);
     assert_eq!(given(&mut w, &second), [(push, false)]);
     let next = w.push_news(Qos::AtLeastOnce);
     assert_eq!(given(&mut w, &second), [(next, false)], "paused");
@@ -233,13 +233,14 @@ fn what_was_lost_with_the_link_is_given_again_and_what_the_edge_holds_is_not() {
 #[test]
 fn a_member_that_unsubscribes_is_asked_for_what_it_has_not_written() {
     let (mut w, share, first, second) = two(false, Qos::AtLeastOnce);
+    w.apply(CommandBody::Raise { level: Level::V0_3, settings: ClusterSettings::default() });
     let push = w.push_news(Qos::AtLeastOnce);
     w.take(first.link);
     w.unsubscribe(&first, SHARED);
     let held = SharedInFlight { push, share, member: first.no() };
     assert_eq!(shared_withdrawals(&w.take(first.link)), [held]);
     assert_eq!(given(&mut w, &second), [], "it may have been written");
-    w.answer(first.link, push, share, Outcome::NotWritten);
+    w.give_back(first.link, push, share);
     assert_eq!(given(&mut w, &second), [(push, false)]);
 }
 
@@ -253,7 +254,7 @@ fn a_withdrawn_push_is_asked_of_the_member_that_holds_it() {
     let sent = w.take(first.link);
     assert_eq!(withdrawals(&sent), [], "a share is no terminal");
     assert!(shared_withdrawals(&sent).contains(&SharedInFlight { push, share, member: first.no() }));
-    w.answer(first.link, push, share, Outcome::NotWritten);
+    w.give_back(first.link, push, share);
     assert!(w.state_has(push, State::Expired, share));
     assert_eq!(given(&mut w, &second), []);
 }
@@ -334,9 +335,114 @@ fn what_a_member_without_a_lasting_session_had_written_with_qos_2_goes_to_nobody
     let pushes: Vec<_> = (0..4).map(|_| w.push_news(Qos::ExactlyOnce)).collect();
     w.take(second.link);
     w.unbind(&first, 0);
-    w.answer(first.link, pushes[2], share, Outcome::NotWritten);
+    w.give_back(first.link, pushes[2], share);
     assert_eq!(given(&mut w, &second), [(pushes[2], false)], "its edge says that it was not written");
     w.pass(400);
     assert_eq!(given(&mut w, &second), []);
     assert!(w.state_has(pushes[0], State::Sent, share));
+}
+
+#[test]
+fn a_late_response_to_an_earlier_assignment_does_not_take_the_push_from_its_next_member() {
+    let mut w = World::new();
+    w.apply(CommandBody::Raise { level: Level::V0_3, settings: ClusterSettings::default() });
+    let link = w.link_edge(1);
+    let binds = vec![(link, w.bind("m-1")), (link, Bind { bind_no: 99, ..w.bind("m-2") })];
+    let (share, _) = members(&mut w, binds, Qos::AtLeastOnce);
+    let push = w.push_news(Qos::AtLeastOnce);
+    let earlier = Outcome::Returned(w.assignments[&(link, push)]);
+    w.answer(link, push, share, earlier);
+    assert_eq!(shared_deliveries(&w.take(link)).len(), 2);
+
+    for late in [earlier, Outcome::NotWritten] {
+        w.answer(link, push, share, late);
+    }
+    w.pass(200);
+    assert_eq!(shared_deliveries(&w.take(link)), []);
+    w.pass(11_000);
+    w.answer(link, push, share, earlier);
+    assert!(w.state_has(push, State::Pending, share), "the second member may have written it");
+}
+
+#[test]
+fn a_push_that_an_edge_has_only_a_receipt_for_after_a_lost_link_is_returned_by_that_receipt() {
+    let (mut w, share, first, second) = two(false, Qos::AtLeastOnce);
+    w.apply(CommandBody::Raise { level: Level::V0_3, settings: ClusterSettings::default() });
+    let push = w.push_news(Qos::AtLeastOnce);
+    let returned = Outcome::Returned(w.assignments[&(first.link, push)]);
+    w.change_leader();
+    let link = LinkId(177);
+    w.hello(link, 1);
+    w.event(Event::Control(link, EdgeControl::Bindings(vec![first.report(PushId(0), false)])));
+    w.event(Event::Control(link, EdgeControl::InFlight(vec![(push, TerminalSet::one(share))])));
+    w.event(Event::Control(link, EdgeControl::ResumeDone));
+    let second = Client { link: w.relink(2, vec![second.report(PushId(0), true)], Vec::new()), ..second };
+    assert_eq!(given(&mut w, &second), []);
+    w.answer(link, push, share, returned);
+    assert_eq!(given(&mut w, &second), [(push, true)]);
+}
+
+#[test]
+fn what_a_member_had_begun_is_dropped_when_its_next_session_gets_the_same_temporary_number() {
+    let (mut w, share, first, _) = two(true, Qos::ExactlyOnce);
+    let push = w.push_news(Qos::ExactlyOnce);
+    let begin = Step::Begin { push, target: share };
+    w.step(first.link, ExchangeStep { no: first.no(), bind_no: first.bind_no, packet_id: 3, step: begin });
+    w.unbind(&first, 60);
+    let clean = w.bind("m-1");
+    let mut again = w.connect(first.link, clean);
+    assert_eq!(w.subscribe(&mut again, "other", Qos::AtLeastOnce).0, first.no());
+    assert!(w.state_has(push, State::Dropped(DropReason::SessionGone), share));
+}
+
+#[test]
+fn a_member_that_reconnects_at_once_returns_only_the_qos_2_pushes_that_it_has_not_written() {
+    let (mut w, share, first, second) = two(false, Qos::ExactlyOnce);
+    let pushes: Vec<_> = (0..4).map(|_| w.push_news(Qos::ExactlyOnce)).collect();
+    w.take(second.link);
+    w.unbind(&first, 0);
+    w.online(first.link, "m-1");
+    w.give_back(first.link, pushes[2], share);
+    w.pass(400);
+    assert_eq!(given(&mut w, &second), [(pushes[2], false)]);
+    assert!(w.state_has(pushes[0], State::Sent, share));
+}
+
+fn begin(member: &Client, push: PushId, share: TerminalNo) -> Receipts {
+    let step = Step::Begin { push, target: share };
+    let steps = vec![ExchangeStep { no: member.no(), bind_no: member.bind_no, packet_id: 3, step }];
+    Receipts { seq: 1, items: Vec::new(), steps }
+}
+
+#[test]
+fn a_delivery_whose_begin_was_committed_after_its_link_ended_stays_with_its_member() {
+    let (mut w, share, first, second) = two(true, Qos::ExactlyOnce);
+    let push = w.push_news(Qos::ExactlyOnce);
+    w.commits = false;
+    w.event(Event::Receipts(first.link, begin(&first, push, share)));
+    w.event(Event::LinkClosed(first.link));
+    w.commits = true;
+    w.commit_held();
+    w.relink(1, Vec::new(), Vec::new());
+    assert_eq!(given(&mut w, &second), []);
+}
+
+#[test]
+fn a_delivery_whose_begin_was_committed_after_another_member_got_the_push_ends_without_publish() {
+    let (mut w, share, first, second) = two(true, Qos::ExactlyOnce);
+    let push = w.push_news(Qos::ExactlyOnce);
+    w.unbind(&first, 60);
+    w.pass(400);
+    assert_eq!(given(&mut w, &second), [(push, true)]);
+    w.event(Event::Receipts(first.link, begin(&first, push, share)));
+    let again = w.lasting("m-1");
+    let again = w.connect(first.link, again);
+    assert_eq!(again.bound.outbound.iter().map(|it| it.stage).collect::<Vec<_>>(), [OutboundStage::Received]);
+
+    w.give_back(second.link, push, share);
+    let complete =
+        ExchangeStep { no: again.no(), bind_no: again.bind_no, packet_id: 3, step: Step::Complete };
+    w.event(Event::Receipts(again.link, Receipts { seq: 2, items: Vec::new(), steps: vec![complete] }));
+    w.pass(200);
+    assert_eq!(given(&mut w, &again).len() + given(&mut w, &second).len(), 1, "the push is still owed");
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use cluster_proto::{
-    MessageProperties,
+    Assignment, MessageProperties,
     command::{NewTerminal, PushOptions, Quotas},
     link::{
         After, Bind, Bound, Hello, Owed, PushDelivery, Receipt, SessionReplyBody, SessionRequestBody,
@@ -61,6 +61,8 @@ pub(super) struct World {
     pub(super) now: Now,
     /// What was sent to each link, in order.
     sent: BTreeMap<LinkId, Vec<Sent>>,
+    /// The latest assignment of each push, by link.
+    pub(super) assignments: BTreeMap<(LinkId, PushId), Assignment>,
     requests: u64,
     /// The last number used of each edge's lanes.
     seqs: BTreeMap<(u64, Lane), u64>,
@@ -97,6 +99,7 @@ impl World {
             term: 1,
             now: START,
             sent: BTreeMap::new(),
+            assignments: BTreeMap::new(),
             requests: 0,
             seqs: BTreeMap::new(),
             commits: true,
@@ -181,6 +184,14 @@ impl World {
                     }
                     Action::Published(link, frame) => self.record(link, Sent::Published(frame)),
                     Action::Committed(link, frame) => self.record(link, Sent::Committed(frame)),
+                    Action::Deliver(link, Deliver::Assigned(delivery, assignment)) => {
+                        self.assignments.insert((link, delivery.to.push), assignment);
+                        self.record(link, Sent::Deliver(Deliver::Shared(delivery)));
+                    }
+                    Action::Deliver(link, Deliver::WithdrawAssigned(held, assignment)) => {
+                        assert_eq!(self.assignments[&(link, held.push)], assignment);
+                        self.record(link, Sent::Deliver(Deliver::WithdrawShared(held)));
+                    }
                     Action::Deliver(link, frame) => self.record(link, Sent::Deliver(frame)),
                     Action::Transient(link, frame, _) => self.record(link, Sent::Transient(frame)),
                     Action::Close(link) => self.record(link, Sent::Closed),
@@ -329,6 +340,12 @@ impl World {
         self.receipt(link, seq, push, no, outcome);
     }
 
+    /// Returns a share's push from its latest assignment on this link.
+    pub(super) fn give_back(&mut self, link: LinkId, push: PushId, share: TerminalNo) {
+        let outcome = Outcome::returned(self.assignments.get(&(link, push)).copied());
+        self.answer(link, push, share, outcome);
+    }
+
     pub(super) fn step(&mut self, link: LinkId, step: ExchangeStep) {
         let seq = self.next_seq(link, Lane::Receipts);
         self.event(Event::Receipts(link, Receipts { seq, items: Vec::new(), steps: vec![step] }));
@@ -410,7 +427,7 @@ impl World {
         })
     }
 
-    pub(super) fn subscribe(&mut self, client: &mut Client, filter: &str, qos: Qos) -> (TerminalNo, u64) {
+    pub(super) fn ask_to_subscribe(&mut self, client: &Client, filter: &str, qos: Qos) {
         let subscription = Subscription { filter: filter.to_owned(), qos, options: Default::default() };
         let subscribe = Subscribe {
             seq: self.next_seq(client.link, Lane::Session),
@@ -421,6 +438,10 @@ impl World {
             subscriptions: vec![subscription],
         };
         self.request(client.link, SessionRequestBody::Subscribe(subscribe));
+    }
+
+    pub(super) fn subscribe(&mut self, client: &mut Client, filter: &str, qos: Qos) -> (TerminalNo, u64) {
+        self.ask_to_subscribe(client, filter, qos);
         match self.reply(client.link) {
             SessionReplyBody::Changed { no, index, .. } => {
                 if client.bound.no.replace(no).is_none() {
