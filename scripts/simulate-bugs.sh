@@ -35,6 +35,9 @@ for bug in "${bugs[@]}"; do
   SECONDS=0
   found=$(CARILLON_BUG=$bug "$scratch/carillon-simulate" search --minutes 1 --from 0 --no-shrink 2>/dev/null |
     grep '^seed .* fails' || true)
+  # The seed counts only if it passes without the bug.
+  read -r _ seed _ <<<"$found"
+  [ -z "$found" ] || "$scratch/carillon-simulate" replay "$seed" >/dev/null || found=
   [ -n "$found" ] || missed+=("$bug")
   printf '%-32s %2d s  %s\n' "$bug" "$SECONDS" "$(head -n 1 <<<"${found:-not found}")"
 done

@@ -207,6 +207,11 @@ impl<T: Transport> SteppedEdge<T> {
         self.shared.has_lease(now_ms)
     }
 
+    /// Returns the highest number of pushes that one connection has queued or in flight.
+    pub fn most_pushes_held(&self) -> usize {
+        self.shards.iter().map(Shard::most_pushes_held).max().unwrap_or(0)
+    }
+
     /// Returns how many items of each kind wait for the leader.
     pub fn waiting(&self) -> impl Iterator<Item = (&'static str, usize)> + use<T> {
         self.hub.waiting()

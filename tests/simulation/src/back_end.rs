@@ -161,7 +161,13 @@ impl BackEnd {
             Target::Topic(topic) => (Audience::Topic, topic),
         };
         let (options, more) = options(push, cx.time.wall_ms());
-        cx.oracle.pushed(key, push, topic, options.release.as_ref().map(|plan| plan.not_before_ms));
+        cx.oracle.pushed(
+            cx.time.now(),
+            key,
+            push,
+            topic,
+            options.release.as_ref().map(|plan| plan.not_before_ms),
+        );
         let message = Message {
             app: APP,
             kind: audience.kind(),

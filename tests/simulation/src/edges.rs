@@ -75,7 +75,9 @@ impl Edge {
 
     pub(crate) fn handle(&mut self, around: &mut Around<'_>, event: EdgeEvent) {
         match event {
-            EdgeEvent::Start => {
+            // The process that this start was to replace has been replaced already.
+            EdgeEvent::Start(replaced) if replaced != self.started => {}
+            EdgeEvent::Start(_) => {
                 self.end(around, false);
                 self.start(around.cx);
             }
@@ -106,12 +108,12 @@ impl Edge {
             EdgeFault::Kill { for_ms, is_silent } if self.process.is_some() => {
                 let restart = until(for_ms);
                 self.end(around, is_silent);
-                around.cx.time.at(restart, Event::Edge(self.index, EdgeEvent::Start));
+                around.cx.time.at(restart, Event::Edge(self.index, EdgeEvent::Start(self.started)));
             }
             EdgeFault::Stop { for_ms } if self.process.is_some() => {
                 let (now, restart) = (until(0), until(2 * STOP_WITHIN_MS + for_ms));
                 self.schedule(around.cx, now, Work::Hub(Cause::Leave(STOP_WITHIN_MS)));
-                around.cx.time.at(restart, Event::Edge(self.index, EdgeEvent::Start));
+                around.cx.time.at(restart, Event::Edge(self.index, EdgeEvent::Start(self.started)));
             }
             EdgeFault::Kill { .. } | EdgeFault::Stop { .. } => {}
         }
@@ -239,6 +241,9 @@ impl Edge {
             Work::Shard(shard, task) => {
                 process.scheduled.remove(&(shard, task));
                 process.edge.run_shard(now, shard, task);
+                if task == Task::Receive {
+                    cx.oracle.check_queues(&cx.profile, self.index, process.edge.most_pushes_held());
+                }
                 if task == Task::Tick {
                     self.schedule(cx, cx.now() + SECOND, work);
                 }
@@ -254,6 +259,11 @@ impl Edge {
         };
         process.wake = (process.wake.0 + 1, None);
         let actions = process.edge.run_hub(now, cause);
+        // Without a link, the edge may have begun an incarnation that nobody has seen yet.
+        if process.edge.link_state() == EdgeState::Live {
+            let batches = process.edge.waiting().find(|(kind, _)| *kind == "receipts lane");
+            cx.oracle.check_receipts(self.index, batches.expect("an edge has this lane").1);
+        }
         actions.into_iter().for_each(|action| self.perform(around, action));
     }
 

@@ -47,7 +47,8 @@ pub(crate) enum ToEdge {
 
 #[derive(Debug)]
 pub(crate) enum EdgeEvent {
-    Start,
+    /// Starts a process, in place of the one with this number.
+    Start(u32),
     /// Work for the process with this number. It is void if that process has ended.
     Run(u32, Work),
 }
@@ -100,7 +101,7 @@ pub(crate) enum ControlEvent {
 #[derive(Debug)]
 pub(crate) enum TermEvent {
     Tick,
-    /// The Binds that waited go on.
+    /// The leader continues the Binds that waited.
     Turn,
     Commit,
     Hint(Effect),

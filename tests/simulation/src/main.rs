@@ -111,23 +111,30 @@ fn search_for(duration: Duration, first: u64, lists_all: bool, must_shrink: bool
     let threads = thread::available_parallelism().map_or(1, NonZero::get);
     say!("searching from seed {first} on {threads} threads");
     let began = Instant::now();
-    let goes_on =
-        |summary: &Summary| began.elapsed() < duration && (lists_all || summary.failures.is_empty());
-    let Summary { runs, duration: simulated, events, coverage, failures } = search(first, threads, goes_on);
+    let mut listed = 0;
+    let continues = |summary: &Summary| {
+        summary.failures[listed..]
+            .iter()
+            .for_each(|(seed, violation)| say!("seed {seed} fails, {violation}"));
+        listed = summary.failures.len();
+        began.elapsed() < duration && (lists_all || listed == 0)
+    };
+    let Summary { runs, duration: simulated, events, coverage, failures } = search(first, threads, continues);
     let (seconds, hours) = (began.elapsed().as_secs_f64(), simulated.as_secs_f64() / 3_600.0);
     say!("{coverage}\n{runs} seeds, {events} events and {hours:.1} simulated hours in {seconds:.0} s");
     if let Some((seed, _)) = failures.first().filter(|_| must_shrink) {
         return replay(&Plan::draw(*seed), true, 60);
     }
-    failures.iter().for_each(|(seed, violation)| say!("seed {seed} fails, {violation}"));
     let missed = coverage.missed();
     let is_incomplete = duration >= LONG_SEARCH && !missed.is_empty();
     if is_incomplete {
         say!("FAILED, no seed reached {missed:?}: extend the workload in tests/simulation/src/plan");
     }
     let has_passed = failures.is_empty() && !is_incomplete;
-    if has_passed {
-        say!("passed");
+    match failures.len() {
+        0 if has_passed => say!("passed"),
+        0 => {}
+        count => say!("FAILED, {count} of the seeds violated an invariant"),
     }
     has_passed
 }

@@ -26,8 +26,8 @@ pub struct Summary {
     pub failures: Vec<(u64, Violation)>,
 }
 
-/// Runs the seeds from `first` on. `goes_on` is called after every run, and ends the search by returning `false`.
-pub fn search(first: u64, threads: usize, mut goes_on: impl FnMut(&Summary) -> bool) -> Summary {
+/// Runs the seeds from `first` on. `continues` is called after every run, and ends the search by returning `false`.
+pub fn search(first: u64, threads: usize, mut continues: impl FnMut(&Summary) -> bool) -> Summary {
     let (next, is_over) = (AtomicU64::new(first), AtomicBool::new(false));
     let mut summary = Summary::default();
     thread::scope(|scope| {
@@ -49,7 +49,7 @@ pub fn search(first: u64, threads: usize, mut goes_on: impl FnMut(&Summary) -> b
             summary.events += report.events;
             summary.coverage += &report.coverage;
             summary.failures.extend(report.violation.map(|violation| (seed, violation)));
-            is_over.fetch_or(!goes_on(&summary), Ordering::Relaxed);
+            is_over.fetch_or(!continues(&summary), Ordering::Relaxed);
         }
     });
     summary.failures.sort_by_key(|(seed, _)| *seed);

@@ -45,7 +45,7 @@ const EVENTS_MAX: u64 = 5_000_000;
 /// The result of a run.
 #[derive(Clone, Debug)]
 pub struct Report {
-    /// The first broken promise, at which the run stopped.
+    /// The first violation, at which the run stopped.
     pub violation: Option<Violation>,
     /// A hash of every frame, packet and log entry, and of their times.
     pub hash: u64,
@@ -120,7 +120,7 @@ impl World {
         };
         let key = net::tokens::generate_key(&mut StdRng::seed_from_u64(plan.seed));
         let control = Control::bootstrap(&mut cx, back_end::setup(profile, key.clone()));
-        (0..profile.edges).for_each(|edge| cx.time.after(MS, Event::Edge(edge, EdgeEvent::Start)));
+        (0..profile.edges).for_each(|edge| cx.time.after(MS, Event::Edge(edge, EdgeEvent::Start(0))));
         plan.steps.iter().for_each(|step| cx.time.at(step.at, Event::Step(step.clone())));
         cx.time.at(plan.calm_at, Event::Calm);
         Self {

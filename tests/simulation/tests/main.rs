@@ -5,7 +5,7 @@ use std::time::SystemTime;
 use simulation::{Plan, run, search};
 
 /// The seeds that found a fault in the product.
-const KEPT: [(u64, &str); 11] = [
+const KEPT: [(u64, &str); 23] = [
     (6, "a resumed QoS 2 delivery overtook an earlier QoS 1 push"),
     (1723, "an urgent push upset the order of the resumed deliveries"),
     (29, "a will was published because its DISCONNECT failed to commit and the next CONNECT did not"),
@@ -17,6 +17,18 @@ const KEPT: [(u64, &str); 11] = [
     (8045, "a QoS 2 delivery that was recorded after its push had expired was sent"),
     (8041, "a share skipped the rest of a page when its last member with room had no link"),
     (2111, "a SUBSCRIBE took effect at the edge after the UNSUBSCRIBE that followed it"),
+    (34849, "a late response to one assignment of a share's push was taken for that of the next"),
+    (27578, "a share's push stayed with a member whose next session got the same temporary number"),
+    (27040, "a connection resumed after another one had opened its session"),
+    (34876, "a clean session began while the last connection's SUBSCRIBE was being committed"),
+    (36279, "a late SUBSCRIBE revived a session that a clean start had ended"),
+    (35413, "a deposed leader reported payloads as purged"),
+    (35715, "a push came with and without status after a SUBSCRIBE was repeated"),
+    (725, "a share's QoS 2 message went to another member because the leader had missed its Begin"),
+    (1729, "an edge reported as not written what a member had written before it left"),
+    (3860, "a takeover did not wait for a DISCONNECT when the old edge lost its link"),
+    (13872, "a replaced connection's SUBSCRIBE took the session of the next connection"),
+    (16336, "after a takeover had timed out, the old connection dropped what the new one had"),
 ];
 
 fn assert_passes(first: u64, count: u64) {

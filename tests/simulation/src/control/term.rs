@@ -55,7 +55,7 @@ pub(super) struct Term {
 pub(super) struct Proposal {
     pub(super) at_ms: u64,
     pub(super) commands: Vec<Command>,
-    /// Who waits for each result. Empty once they were told that the outcome is unknown.
+    /// Who waits for each result. Empty once the outcome was reported as unknown.
     pub(super) callers: Vec<Proposer>,
 }
 
@@ -126,7 +126,7 @@ impl Term {
         let now = now(cx, self.clock);
         self.leader.handle(now, event);
         while self.leader.restore(now) {}
-        // A real leader handles a batch of events before the Binds go on.
+        // A real leader handles a batch of events before it continues the Binds.
         if cx.time.below(4, "turn") == 0 {
             self.schedule_turn(cx);
             self.carry_out(cx, links);

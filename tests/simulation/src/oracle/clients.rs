@@ -11,16 +11,34 @@ use crate::{
     event::Conn,
     message::{self, JOBS, SHARE},
     plan::profile::{Profile, TerminalKind},
+    scheduler::{Micros, SECOND},
 };
+
+const RAISED_WITHIN: Micros = 5 * SECOND;
 
 #[derive(Debug)]
 pub(super) struct Clients {
     pub(super) terminals: Vec<Client>,
     pub(super) connections: Vec<Connection>,
-    /// The entry since which the rules deny the secret topic, and edges are told so in order.
-    pub(super) denied_since: Option<u64>,
-    /// The level at the start of the run.
-    pub(super) level: Level,
+    /// Set while the rules deny the secret topic.
+    pub(super) denied_since: Option<Since>,
+    /// Whether they ever did, which ends subscriptions.
+    pub(super) was_denied: bool,
+    /// Set once the cluster is at level 8.
+    pub(super) level_8_since: Option<Since>,
+}
+
+/// A change applies to the messages that are accepted after this entry, and not before this time.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Since {
+    pub(super) entry: u64,
+    pub(super) at: Micros,
+}
+
+impl Since {
+    pub(super) fn applies_to(self, (entry, at): (u64, Micros)) -> bool {
+        self.entry < entry && self.at <= at
+    }
 }
 
 #[derive(Debug)]
@@ -35,8 +53,8 @@ pub(super) struct Client {
     /// The filters that a durable terminal certainly holds with QoS 1 or 2.
     pub(super) held: BTreeSet<&'static str>,
     pub(super) revoked_until: u64,
-    /// Each revocation of which edges are told in order, with its entry.
-    revocations: Vec<(u64, u64)>,
+    /// The values of `revoked_until`.
+    revocations: Vec<(u64, Since)>,
 }
 
 #[derive(Debug, Default)]
@@ -76,12 +94,13 @@ impl Clients {
             terminals: profile.terminals.iter().map(new).collect(),
             connections: Vec::new(),
             denied_since: None,
-            level: profile.level,
+            was_denied: false,
+            level_8_since: None,
         }
     }
 
-    /// Follows a command. `entry` is `None` if its hint is lost, so that edges learn of it late.
-    pub(super) fn applied(&mut self, entry: Option<u64>, body: &CommandBody, result: &Applied) {
+    /// Follows a command.
+    pub(super) fn applied(&mut self, since: Since, body: &CommandBody, result: &Applied) {
         match (body, result) {
             (CommandBody::RegisterTerminals { terminals, .. }, Applied::Registered { nos, .. }) => {
                 for (index, no) in terminals.iter().filter_map(|it| message::index_of(&it.id)).zip(nos) {
@@ -99,11 +118,17 @@ impl Clients {
                 let client = &mut self.terminals[terminal];
                 if *issued_until > client.revoked_until {
                     client.revoked_until = *issued_until;
-                    client.revocations.extend(entry.map(|entry| (*issued_until, entry)));
+                    client.revocations.push((*issued_until, since));
                 }
             }
             (CommandBody::Login(LoginChange::SetRules(_, rules)), _) => {
-                self.denied_since = if rules[0].allows { None } else { self.denied_since.or(entry) };
+                self.denied_since = if rules[0].allows { None } else { self.denied_since.or(Some(since)) };
+                self.was_denied |= !rules[0].allows;
+            }
+            (CommandBody::Raise { level, .. }, _) if *level >= Level::V0_3 => {
+                // Requests that are under way when the level is raised finish as they began.
+                let at = if since.at == 0 { 0 } else { since.at + RAISED_WITHIN };
+                self.level_8_since.get_or_insert(Since { at, ..since });
             }
             _ => {}
         }
@@ -149,11 +174,12 @@ impl Clients {
         issued_at.is_some_and(|at| at <= self.terminals[terminal].revoked_until)
     }
 
-    /// Returns whether a connection's credential was revoked before this entry.
-    pub(super) fn was_revoked_before(&self, conn: Conn, entry: u64) -> bool {
+    /// Returns whether a connection's credential was revoked before a message was accepted.
+    pub(super) fn was_revoked_before(&self, conn: Conn, accepted: (u64, Micros)) -> bool {
         let Connection { terminal, issued_at, .. } = self.connections[conn];
         let mut revocations = self.terminals[terminal].revocations.iter();
-        issued_at.is_some_and(|at| revocations.any(|(until, revoked_in)| at <= *until && *revoked_in < entry))
+        issued_at
+            .is_some_and(|at| revocations.any(|(until, since)| at <= *until && since.applies_to(accepted)))
     }
 }
 

@@ -24,7 +24,7 @@ use crate::{
 pub(super) fn check(clients: &Clients, ledger: &Ledger, receptions: &Receptions, probe: Key) -> Checked {
     let mut evidence = Evidence::default();
     for (key, sent) in &ledger.messages {
-        let logged = sent.logged.as_ref().filter(|logged| logged.id.is_some() && !sent.is_ambiguous);
+        let logged = sent.logged.as_ref().filter(|logged| logged.id.is_some() && !sent.is_ambiguous());
         if sent.topic == JOBS {
             logged.map_or(Ok(()), |logged| check_share(*key, sent, logged))?;
             continue;
@@ -67,8 +67,12 @@ fn push(sent: &Sent, logged: Option<&Logged>) -> Push {
     let options = sent.push.map(|push| (push.ttl_ms, push.manner));
     Push {
         ids: logged.id.iter().map(|id| id.0).collect(),
-        // A terminal's message that had no PUBACK may have been overtaken by its next connection.
-        accepted: sent.is_confirmed || !matches!(sent.origin, Origin::Publish(_) | Origin::Retain(_)),
+        // A terminal's message that its own connection did not confirm may have been overtaken by later ones.
+        accepted: match sent.origin {
+            Origin::Publish(_) => sent.is_confirmed,
+            Origin::Retain(_) => sent.is_confirmed && !sent.is_resent,
+            _ => true,
+        },
         proposed_at_ms: accepted_at_ms,
         confirmed_at_ms: accepted_at_ms,
         excused: terminals(&(&logged.excused | &(&listed - &logged.promised))),

@@ -1,5 +1,5 @@
-//! Watches the links and the leaders: bindings never go back to an older epoch (I6), and every receipt that an edge has
-//! sent is committed while that edge lives (I9). It also recognises rare branches by their frames.
+//! Watches the links and the leaders: bindings never go back to an older epoch (I6), and an edge keeps every receipt
+//! until its commit (I9). It also recognises rare branches by their frames.
 
 use std::collections::BTreeMap;
 
@@ -80,12 +80,11 @@ impl Frames {
         }
     }
 
-    /// Called when no edge has anything left to send.
-    pub(super) fn check_receipts(&self) -> Checked {
-        self.receipts.iter().try_for_each(|(edge, Receipts { sent, committed, .. })| {
-            ensure(sent <= committed, "I9", || {
-                format!("edge {edge} has dropped batch {sent} of its receipts before its commit")
-            })
+    /// `kept`: the number of batches that the edge holds.
+    pub(super) fn check_receipts(&self, edge: usize, kept: usize) -> Checked {
+        let Some(Receipts { sent, committed, .. }) = self.receipts.get(&edge) else { return Ok(()) };
+        ensure(*sent <= committed + kept as u64, "I9", || {
+            format!("edge {edge} has dropped batch {} of its receipts before its commit", committed + 1)
         })
     }
 
@@ -105,7 +104,9 @@ impl Frames {
 pub(super) fn edge_received(frame: &ToEdge, coverage: &mut Coverage) -> Checked {
     match frame {
         ToEdge::Deliver(Deliver::Withdraw { .. }) => coverage.reach(Branch::Withdrawal),
-        ToEdge::Deliver(Deliver::WithdrawShared(_)) => coverage.reach(Branch::SharedWithdrawal),
+        ToEdge::Deliver(Deliver::WithdrawShared(_) | Deliver::WithdrawAssigned(..)) => {
+            coverage.reach(Branch::SharedWithdrawal)
+        }
         ToEdge::Deliver(Deliver::Behind(_)) => coverage.reach(Branch::FellBehind),
         ToEdge::Frame(FromLeader::Control(LeaderControl::LifeOver(_))) => {
             coverage.reach(Branch::NewIncarnation)

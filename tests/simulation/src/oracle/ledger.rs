@@ -17,17 +17,22 @@ use crate::{
     coverage::{Branch, Coverage},
     event::Conn,
     message::{self, Key, SECRET},
-    plan::operation::{Manner, Push, Target},
+    plan::{
+        operation::{Manner, Push, Target},
+        profile::Profile,
+    },
     scheduler::Micros,
 };
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Ledger {
     pub(super) messages: BTreeMap<Key, Sent>,
     /// The pushes whose status may still change.
     watched: BTreeSet<Key>,
     /// Who has acknowledged what.
     pub(super) acknowledged: BTreeSet<(Key, usize)>,
+    /// The number of pushes that a terminal may be owed.
+    quota: u64,
 }
 
 #[derive(Debug)]
@@ -44,9 +49,13 @@ pub(super) struct Sent {
     /// The connection that published it.
     pub(super) publisher: Option<Conn>,
     pub(super) is_confirmed: bool,
-    /// It may exist twice: its publisher has repeated it in a session that may not remember it, or it is the will of a
-    /// repeated Bind.
-    pub(super) is_ambiguous: bool,
+    /// Its publisher has sent it again on a later connection.
+    pub(super) is_resent: bool,
+    /// The earliest time at which it may expire, if it has a short time to live.
+    pub(super) expires_from: Option<Micros>,
+    /// How many more times it may be accepted: its publisher has repeated it in a session that may not remember it, or it
+    /// is the will of a repeated Bind.
+    pub(super) repeats: u32,
     pub(super) logged: Option<Logged>,
 }
 
@@ -56,6 +65,8 @@ pub(super) struct Logged {
     pub(super) id: Option<PushId>,
     pub(super) entry: u64,
     pub(super) at: Micros,
+    /// How often it was accepted again.
+    copies: u32,
     /// The terminals that must be in its audience, and those of them that need not receive it.
     pub(super) promised: BTreeSet<usize>,
     pub(super) excused: BTreeSet<usize>,
@@ -87,9 +98,16 @@ impl Sent {
             not_before_ms: None,
             publisher: None,
             is_confirmed: false,
-            is_ambiguous: false,
+            is_resent: false,
+            expires_from: None,
+            repeats: 0,
             logged: None,
         }
+    }
+
+    /// Returns whether it may exist more than once.
+    pub(super) fn is_ambiguous(&self) -> bool {
+        self.repeats > 0
     }
 
     pub(super) fn has_late_audience(&self) -> bool {
@@ -100,7 +118,7 @@ impl Sent {
         let is_promised = |index: &usize| {
             let client = &clients.terminals[*index];
             match self.push.map(|push| push.to) {
-                _ if self.has_late_audience() || self.topic == SECRET => false,
+                _ if self.has_late_audience() || (self.topic == SECRET && clients.was_denied) => false,
                 Some(Target::Terminal(terminal)) => terminal == *index,
                 Some(Target::Alias(terminal)) => terminal == *index && client.has_alias,
                 Some(Target::Tag) => client.no.is_some() && index.is_multiple_of(2),
@@ -114,6 +132,11 @@ impl Sent {
 }
 
 impl Ledger {
+    pub(super) fn new(profile: &Profile) -> Self {
+        let quota = profile.limits.owed_per_terminal;
+        Self { messages: BTreeMap::new(), watched: BTreeSet::new(), acknowledged: BTreeSet::new(), quota }
+    }
+
     pub(super) fn add(&mut self, key: Key, sent: Sent) {
         self.messages.insert(key, Sent { nth: self.messages.len(), ..sent });
     }
@@ -135,8 +158,9 @@ impl Ledger {
         clients: &Clients,
     ) -> Checked {
         let sent = self.messages.get_mut(&key).expect("the log has only messages that were sent");
-        if let Some(first) = &sent.logged {
-            return ensure(sent.is_ambiguous, "I13", || {
+        if let Some(first) = &mut sent.logged {
+            first.copies += 1;
+            return ensure(first.copies <= sent.repeats, "I13", || {
                 format!("{key:?} was accepted by entries {} and {entry}", first.entry)
             });
         }
@@ -148,6 +172,7 @@ impl Ledger {
             id,
             entry,
             at,
+            copies: 0,
             promised,
             excused,
             assignments: 0,
@@ -191,6 +216,7 @@ impl Ledger {
         } else {
             self.watched.iter().copied().collect()
         };
+        let may_be_over_quota = self.messages.len() as u64 > self.quota;
         for key in keys {
             let Some(sent) = self.messages.get_mut(&key) else { continue };
             let (may_grow, may_be_acknowledged) = (sent.has_late_audience(), sent.qos != Qos::AtMostOnce);
@@ -200,6 +226,13 @@ impl Ledger {
                 None => self.acknowledged.range((key, 0)..=(key, usize::MAX)).next().is_some(),
             };
             let exists = logged.follow(now, tables, may_grow, is_acknowledged, coverage)?;
+            let is_unfounded = |it: &&Member| match it.state {
+                State::Expired => sent.expires_from.is_none_or(|from| it.since < from),
+                State::Dropped(DropReason::OverQuota) => !may_be_over_quota,
+                _ => false,
+            };
+            let unfounded = logged.members.values().find(is_unfounded);
+            ensure(unfounded.is_none(), "status", || format!("{key:?} ended without cause: {unfounded:?}"))?;
             let may_change =
                 |it: &Member| it.state == State::Pending || (it.state == State::Sent && may_be_acknowledged);
             if !(exists && (may_grow || logged.members.values().any(may_change))) {
@@ -221,6 +254,11 @@ impl Ledger {
 }
 
 impl Logged {
+    /// Returns the entry that accepted it, and its time.
+    pub(super) fn accepted(&self) -> (u64, Micros) {
+        (self.entry, self.at)
+    }
+
     pub(super) fn member(&self, terminal: usize) -> Option<&Member> {
         self.members.values().find(|member| member.terminal == Some(terminal))
     }

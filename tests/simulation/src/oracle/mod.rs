@@ -1,4 +1,4 @@
-//! The oracle. The parts of the world tell it what they see, and it keeps the first violation of an invariant.
+//! The oracle. It receives what the parts of the world observe, and keeps the first violation of an invariant.
 //!
 //! It reads the product's tables and frames, but shares none of its logic.
 
@@ -14,16 +14,17 @@ use chaos_tests::evidence::{Origin, Terminal};
 use cluster_proto::{
     DropReason, Message, Outcome, Qos, TerminalNo,
     command::{EventChange, OpenSession, TerminalChange},
+    limits::{QUEUED_PER_TERMINAL_MAX, URGENT_BEYOND_MAX},
     link::{Deliver, SessionRequestBody},
 };
-use control::machine::Leader;
+use control::machine::{Leader, TICK_MS};
 use edge::stepped::ToLeader;
 use harness::packet::Publish;
 use raft_store::{Applied, Command, CommandBody, Effect, Tables};
 
 pub use self::violation::Violation;
 use self::{
-    clients::Clients,
+    clients::{Clients, Since},
     frames::Frames,
     ledger::{Ledger, Sent},
     receptions::Receptions,
@@ -38,8 +39,11 @@ use crate::{
         operation::{Push, Target, Will},
         profile::Profile,
     },
-    scheduler::Micros,
+    scheduler::{MS, Micros},
 };
+
+/// A leader that has lost the hint of a revocation or rule notices that at its next tick.
+const NOTICED_WITHIN: Micros = 2 * TICK_MS * MS;
 
 #[derive(Debug)]
 pub(crate) struct Oracle {
@@ -63,7 +67,7 @@ impl Oracle {
             are_hints_lost: false,
             entries: 0,
             clients: Clients::new(profile),
-            ledger: Ledger::default(),
+            ledger: Ledger::new(profile),
             receptions: Receptions::default(),
             wills: Wills::default(),
             frames: Frames::default(),
@@ -91,9 +95,20 @@ impl Oracle {
 
     // ------------------------------------------------------------ what back-ends and terminals do
 
-    pub(crate) fn pushed(&mut self, key: Key, push: &Push, topic: &str, not_before_ms: Option<u64>) {
-        let mut sent =
-            Sent { push: Some(*push), not_before_ms, ..Sent::new(Origin::Identity, topic, push.qos) };
+    pub(crate) fn pushed(
+        &mut self,
+        now: Micros,
+        key: Key,
+        push: &Push,
+        topic: &str,
+        not_before_ms: Option<u64>,
+    ) {
+        let mut sent = Sent {
+            push: Some(*push),
+            not_before_ms,
+            expires_from: push.ttl_ms.map(|ttl_ms| now + (ttl_ms - 1) * MS),
+            ..Sent::new(Origin::Identity, topic, push.qos)
+        };
         sent.origin = match push.to {
             Target::Topic(_) => Origin::Topic,
             _ if matches!(push.to, Target::Online) || sent.has_late_audience() => Origin::Online,
@@ -110,10 +125,13 @@ impl Oracle {
 
     /// A terminal sends a QoS 2 message again, in a session that is certainly the same or not.
     pub(crate) fn repeated(&mut self, key: Key, is_same_session: bool) {
-        self.ledger.messages.entry(key).and_modify(|sent| sent.is_ambiguous |= !is_same_session);
+        self.ledger.messages.entry(key).and_modify(|sent| {
+            sent.is_resent = true;
+            sent.repeats += u32::from(!is_same_session);
+        });
     }
 
-    /// The sender was told that the message is accepted.
+    /// The sender has received the confirmation of a message.
     pub(crate) fn confirmed(&mut self, key: Key) {
         self.check(|it| it.ledger.confirm(key));
     }
@@ -200,6 +218,7 @@ impl Oracle {
     }
 
     pub(crate) fn edge_received(&mut self, frame: &ToEdge) {
+        // Without a number, a late response to one assignment may lead to another.
         if let ToEdge::Deliver(Deliver::Shared(delivery)) = frame
             && let Some(logged) = self.ledger.logged_mut(delivery.to.push)
         {
@@ -227,6 +246,17 @@ impl Oracle {
         // Until a leader notices that it was deposed, it admits credentials that its successor revokes.
         if let Some(terminal) = message::index_of(&bind.terminal).filter(|_| is_deposed) {
             self.clients.connections.iter_mut().for_each(|it| it.must_be_refused &= it.terminal != terminal);
+        }
+    }
+
+    pub(crate) fn check_receipts(&mut self, edge: usize, kept: usize) {
+        self.check(|it| it.frames.check_receipts(edge, kept));
+    }
+
+    /// `held`: the most pushes that one connection of the edge has queued or in flight.
+    pub(crate) fn check_queues(&mut self, profile: &Profile, edge: usize, held: usize) {
+        if held > QUEUED_PER_TERMINAL_MAX + URGENT_BEYOND_MAX + usize::from(profile.limits.in_flight) {
+            self.fail("I10", format!("a connection of edge {edge} holds {held} pushes"));
         }
     }
 
@@ -264,7 +294,8 @@ impl Oracle {
 
     fn follow_command(&mut self, now: Micros, body: &CommandBody, result: &Applied) -> Checked {
         let entry = self.entries;
-        self.clients.applied(Some(entry).filter(|_| !self.are_hints_lost), body, result);
+        let grace = if self.are_hints_lost { NOTICED_WITHIN } else { 0 };
+        self.clients.applied(Since { entry, at: now + grace }, body, result);
         let mut accept = |message: &Message, id| {
             let key = message::key_of(&message.payload).expect("the log has only messages that were sent");
             self.ledger.accept(key, id, (entry, now), &self.clients)
@@ -296,6 +327,9 @@ impl Oracle {
                     self.ledger.logged_mut(item.push).into_iter().for_each(|it| it.abandoned_at = Some(now));
                 }
             }
+            (CommandBody::Login(_), _) if self.clients.denied_since.is_some() => {
+                self.ledger.excuse(0..self.clients.terminals.len(), |_, topic| topic == message::SECRET)
+            }
             (CommandBody::EdgeEnded { .. }, _) => self.coverage.reach(Branch::EdgeDeclaredDead),
             (CommandBody::Raise { .. }, _) if now > 0 => self.coverage.reach(Branch::LevelRaised),
             _ => {}
@@ -312,7 +346,7 @@ impl Oracle {
             })
             .collect();
         for key in opened.iter().filter_map(|open| self.wills.stored(open)) {
-            self.ledger.messages.entry(key).and_modify(|sent| sent.is_ambiguous = true);
+            self.ledger.messages.entry(key).and_modify(|sent| sent.repeats += 1);
         }
         for hint in hints {
             if let Effect::Accepted(push) = hint
@@ -336,7 +370,6 @@ impl Oracle {
     /// Runs the checks that need the whole run. `probe`: a push to everybody after the run had settled.
     pub(crate) fn finish(&mut self, now: Micros, tables: &Tables, probe: Key) {
         self.check(|it| {
-            it.frames.check_receipts()?;
             it.ledger.follow(now, tables, true, &mut it.coverage)?;
             evidence::check(&it.clients, &it.ledger, &it.receptions, probe)
         });

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use chaos_tests::evidence::Origin;
-use cluster_proto::{DropReason, Level, PushId, State};
+use cluster_proto::{DropReason, PushId, State};
 use harness::packet::Publish;
 
 use super::{
@@ -24,10 +24,12 @@ pub(super) struct Receptions {
     pub(super) tracked: Vec<(Conn, Key, Handed)>,
     /// The retained messages that each terminal has received.
     pub(super) retained: BTreeSet<(usize, Key)>,
-    /// By connection and message: how often it came, and whether once perhaps without status.
+    /// By connection and message: how often it came, and whether a copy may have been untracked.
     on_connection: BTreeMap<(Conn, Key), (u32, bool)>,
     /// By message and terminal: whether it came with QoS 2.
     by_terminal: BTreeMap<(Key, usize), bool>,
+    /// See [`Self::check_share`].
+    shared_exactly_once: BTreeSet<Key>,
     /// By terminal and urgency: the latest push that came for the first time.
     last_push: BTreeMap<(usize, bool), PushId>,
     /// By receiving connection, publishing connection, topic and QoS: the latest message.
@@ -62,12 +64,13 @@ impl Receptions {
             self.retained.insert((terminal, key));
             return Ok(());
         }
-        if sent.is_ambiguous || self.is_copy(&it)? {
+        sent.logged.iter().try_for_each(|logged| it.check_rights(logged))?;
+        if sent.is_ambiguous() || self.is_copy(&it)? {
             return Ok(());
         }
         let is_first = self.is_first(&it)?;
         if let Some(logged) = &sent.logged {
-            it.check_rights(logged)?;
+            self.check_share(&it)?;
             it.check_status(logged, earliest)?;
             // A QoS 2 exchange continues after its message has expired ([MQTT-4.3.3-7]).
             let began = if publish.dup && publish.qos == 2 { logged.at } else { earliest.max(logged.at) };
@@ -82,7 +85,7 @@ impl Receptions {
         *count += 1;
         *lacked_status |= it.may_lack_status();
         // Below level 8, a subscription without status and one that is being committed may each bring a copy.
-        let extra = u32::from(*lacked_status && it.clients.level < Level::V0_3);
+        let extra = u32::from(*lacked_status && it.is_below_level_8());
         let assignments = it.sent.logged.as_ref().map_or(0, |logged| logged.assignments);
         it.ensure(*count <= assignments.max(1) + extra, "once", || "twice".to_owned())?;
         Ok(*count > 1)
@@ -93,12 +96,24 @@ impl Receptions {
         let before = self.by_terminal.insert((it.key, it.terminal), it.publish.qos == 2);
         let is_twice = before == Some(true) && it.is_durable() && it.member.is_some();
         // Below level 8, the exchange that a logout ends is not recorded as ended.
-        let may_be_logged_out = it.clients.level < Level::V0_3
+        let may_be_logged_out = it.is_below_level_8()
             && it.sent.logged.as_ref().is_some_and(|logged| logged.excused.contains(&it.terminal));
         it.ensure(!is_twice || may_be_logged_out, "once", || {
             "after it had received that with QoS 2".to_owned()
         })?;
         Ok(before.is_none())
+    }
+
+    /// Once a member with a persistent session has received a share's message with QoS 2, nobody receives it again.
+    fn check_share(&mut self, it: &Reception<'_>) -> Checked {
+        if it.sent.topic != JOBS || it.is_below_level_8() {
+            return Ok(());
+        }
+        it.ensure(!self.shared_exactly_once.contains(&it.key), "once", || {
+            "after a member had received that with QoS 2".to_owned()
+        })?;
+        self.shared_exactly_once.extend(Some(it.key).filter(|_| it.publish.qos == 2 && it.is_durable()));
+        Ok(())
     }
 
     fn check_order(&mut self, it: &Reception<'_>, is_first: bool) -> Checked {
@@ -111,8 +126,12 @@ impl Receptions {
         }
         // A share may hand a message to another member after that has received later ones.
         let Some(publisher) = sent.publisher.filter(|_| sent.topic != JOBS) else { return Ok(()) };
-        let last = self.last_published.insert((conn, publisher, sent.topic.clone(), sent.qos as u8), key);
-        it.ensure(last < Some(key), "I12", || format!("after {last:?} of the same publisher"))
+        let last =
+            self.last_published.entry((conn, publisher, sent.topic.clone(), sent.qos as u8)).or_insert(key);
+        // What was acknowledged to a lost edge comes again after the deliveries that the session resumes.
+        it.ensure(*last <= key || !is_first, "I12", || format!("after {last:?} of the same publisher"))?;
+        *last = key.max(*last);
+        Ok(())
     }
 }
 
@@ -121,6 +140,13 @@ impl Reception<'_> {
         let Self { terminal, key, conn, .. } = self;
         ensure(holds, check, || {
             format!("{} received {key:?} on connection {conn} {}", message::name(*terminal), how())
+        })
+    }
+
+    fn is_below_level_8(&self) -> bool {
+        let since = self.clients.level_8_since;
+        since.is_none_or(|since| {
+            self.sent.logged.as_ref().map_or(since.at > 0, |it| !since.applies_to(it.accepted()))
         })
     }
 
@@ -176,12 +202,12 @@ impl Reception<'_> {
 
     /// No message that is accepted after a revocation or a rule reaches a connection that it excludes.
     fn check_rights(&self, logged: &Logged) -> Checked {
-        let is_revoked = self.clients.was_revoked_before(self.conn, logged.entry);
+        let is_revoked = self.clients.was_revoked_before(self.conn, logged.accepted());
         self.ensure(!is_revoked, "revocation", || {
             "although its credential was revoked before the push".to_owned()
         })?;
-        let is_denied =
-            self.sent.topic == SECRET && self.clients.denied_since.is_some_and(|entry| entry < logged.entry);
+        let is_denied = self.sent.topic == SECRET
+            && self.clients.denied_since.is_some_and(|since| since.applies_to(logged.accepted()));
         self.ensure(!is_denied, "rules", || "although a rule denied the topic before the push".to_owned())
     }
 }

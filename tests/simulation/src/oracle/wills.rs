@@ -38,7 +38,7 @@ pub(super) struct Wills {
 struct Fate {
     conn: Conn,
     is_delayed: bool,
-    /// Its edge has told the leader to discard it.
+    /// Its edge has asked the leader to discard it.
     is_discarded: bool,
     /// When the leader last received that.
     discard_received_at: Option<Micros>,
@@ -88,7 +88,10 @@ impl Wills {
     /// Notes that an entry has stored a will. Returns its key if an earlier entry had too, for a repeated Bind.
     pub(super) fn stored(&mut self, open: &OpenSession) -> Option<Key> {
         let key = message::key_of(&open.will.as_ref()?.message.payload)?;
-        std::mem::replace(&mut self.wills.get_mut(&key)?.is_stored, true).then_some(key)
+        let fate = self.wills.get_mut(&key)?;
+        // A will that was published before is that of the first attempt, which another connection has taken over.
+        fate.is_published_by_takeover = false;
+        std::mem::replace(&mut fate.is_stored, true).then_some(key)
     }
 
     /// `opened`: the sessions that the same entry has opened.
@@ -111,10 +114,10 @@ impl Wills {
                 true => Some(bind_at),
                 false => fate.discard_received_at.filter(|at| *at <= bind_at),
             };
-            open.holder.terminal == message::id(connection.terminal)
-                && since.is_some_and(|at| now < at + PROMPT)
+            since.is_some_and(|at| now < at + PROMPT)
         };
-        fate.is_published_by_takeover = has_bind && opened.iter().any(is_prompt);
+        let first = opened.iter().find(|open| open.holder.terminal == message::id(connection.terminal));
+        fate.is_published_by_takeover = has_bind && first.is_some_and(is_prompt);
         fate.check(clients)
     }
 

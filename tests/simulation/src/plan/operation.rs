@@ -54,7 +54,7 @@ pub(crate) enum Farewell {
     /// The DISCONNECT is slower than what the terminal does next.
     LateDisconnect,
     Close,
-    /// The edge is not told.
+    /// The edge does not notice.
     Vanish,
 }
 
@@ -128,7 +128,7 @@ pub(crate) enum Manner {
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum EdgeFault {
-    /// Loses the link after so many more frames, counted across links. If `is_silent`, neither end is told.
+    /// Loses the link after so many more frames, counted across links. If `is_silent`, neither end notices.
     CutLink {
         after_frames: u32,
         is_silent: bool,
@@ -140,7 +140,7 @@ pub(crate) enum EdgeFault {
     Pause {
         for_ms: u64,
     },
-    /// If `is_silent`, the whole machine fails, and no peer is told.
+    /// If `is_silent`, the whole machine fails, and its connections time out.
     Kill {
         for_ms: u64,
         is_silent: bool,
@@ -183,9 +183,9 @@ pub(crate) enum ControlFault {
 /// How a leader fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Failure {
-    /// Its process ends, and the edges are told.
+    /// Its process ends, and its links are reset.
     Crash,
-    /// Its machine fails, and nobody is told.
+    /// Its machine fails, and its links time out.
     Vanish,
     /// It loses its quorum, but edges still reach it for a while.
     Partition { for_ms: u64 },
