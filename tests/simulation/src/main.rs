@@ -25,6 +25,7 @@ const LONG_SEARCH: Duration = Duration::from_secs(300);
 enum Command {
     /// Runs one seed, and prints its last events.
     Replay {
+        /// The seed, from which the whole run is drawn.
         seed: u64,
         /// Runs only the operations with these numbers.
         #[arg(long, value_delimiter = ',', value_name = "N,N")]
@@ -38,6 +39,7 @@ enum Command {
     },
     /// Runs seeds until one fails, and shrinks that.
     Search {
+        /// How long to search.
         #[arg(long, value_parser = minutes)]
         minutes: Duration,
         /// The first seed; by default one that depends on the time.
@@ -100,7 +102,7 @@ fn replay(plan: &Plan, must_shrink: bool, events: usize) -> bool {
     let verdict = report.violation.as_ref().map_or_else(|| "passed".to_owned(), |it| format!("FAILED, {it}"));
     let (seed, seconds) = (plan.seed(), report.duration.as_secs_f64());
     say!(
-        "\nseed {seed}: {seconds:.1} simulated seconds, {} events, trace {:016x}\n{verdict}",
+        "\nseed {seed}: {seconds:.1} simulated seconds, {} steps, trace {:016x}\n{verdict}",
         report.events,
         report.hash
     );
@@ -121,7 +123,7 @@ fn search_for(duration: Duration, first: u64, lists_all: bool, must_shrink: bool
     };
     let Summary { runs, duration: simulated, events, coverage, failures } = search(first, threads, continues);
     let (seconds, hours) = (began.elapsed().as_secs_f64(), simulated.as_secs_f64() / 3_600.0);
-    say!("{coverage}\n{runs} seeds, {events} events and {hours:.1} simulated hours in {seconds:.0} s");
+    say!("{coverage}\n{runs} seeds, {events} steps and {hours:.1} simulated hours in {seconds:.0} s");
     if let Some((seed, _)) = failures.first().filter(|_| must_shrink) {
         return replay(&Plan::draw(*seed), true, 60);
     }
