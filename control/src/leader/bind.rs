@@ -187,6 +187,10 @@ impl Binder<'_> {
                 if let Some(no) = numbered {
                     resumed_order::restore(self.cx, self.withheld, no, &mut outbound);
                 }
+                // The old session has ended, even if this connection is never bound.
+                if let Some(no) = numbered.filter(|_| !present) {
+                    self.shares.member_rebound(self.cx, no, false);
+                }
                 let opened = Opened { session, present, expiry_s, subscriptions, outbound, inbound };
                 self.finish(key, numbered, opened);
             }

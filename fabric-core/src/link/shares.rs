@@ -517,7 +517,7 @@ impl ShareTurns {
     }
 
     /// Returns a push that its holder may have written, unless it has begun.
-    fn give_back(&mut self, share: TerminalNo, push: PushId) {
+    pub fn give_back(&mut self, share: TerminalNo, push: PushId) {
         let Some(s) = self.shares.get_mut(&share) else { return };
         if s.held.get(&push).is_some_and(|held| !held.begun) {
             s.returned.insert(push, true);

@@ -5,18 +5,16 @@
 //! never counts as online: each push goes to one of its members, and each QoS 0 message to one live member.
 //!
 //! From level 8 on, each assignment has a number, so that a late response to one does not return the push from its next
-//! member. A member that returns a push is skipped until its next receipt, or for 200 ms. After a member disconnects, the
-//! leader waits 400 ms for its last receipts, because `Unbind` names no sequence number. Its pushes then go to another
-//! member, first and in order.
+//! member. A member that returns a push is skipped until its next receipt, or for 200 ms.
+
+mod members;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_proto::{
-    Assignment, DropReason, Level, Message, NodeId, Outcome, PushId, Qos, TerminalNo, TerminalSet,
+    Assignment, Level, Message, NodeId, Outcome, PushId, SessionId, TerminalNo, TerminalSet,
     limits::INLINE_PAYLOAD_LEN_MAX,
-    link::{
-        Deliver, Order, OutboundStage, Receipt, Receipts, SharedDelivery, SharedInFlight, Step, Transient,
-    },
+    link::{Deliver, Order, Receipt, Receipts, SharedDelivery, SharedInFlight, Step, Transient},
 };
 use fabric_core::link::{
     Handed, ShareTurns,
@@ -26,8 +24,7 @@ use raft_store::{effect::AcceptedPush, tables::OwedRow};
 
 use super::{
     context::Context,
-    edges::Edge,
-    event::{Action, LinkId, Now},
+    event::{Action, LinkId},
     roster::Roster,
     share_queues::{Queued, ShareQueues},
     withheld::Offer,
@@ -35,30 +32,20 @@ use super::{
 
 /// Reads of the tables for one share after one event; what is left is done after the next.
 const READS_PER_EVENT_MAX: usize = 64;
-/// An ended connection keeps what it holds for so long: its last receipts travel on another stream than its end.
-const LEAVING_MS: u64 = 400;
-
-/// The connection of a member ended: what it holds stays with it until its last receipts have had time to come.
-#[derive(Clone, Copy, Debug)]
-struct Leaving {
-    at_ms: u64,
-    edge: NodeId,
-    /// Its session outlives the connection.
-    lasts: bool,
-}
-
 #[derive(Debug, Default)]
 pub(super) struct Shares {
     /// Whose turn it is, and who holds what.
     turns: ShareTurns,
-    /// Members whose connection ended and who hold something, and shares that hold it in their place.
-    leaving: BTreeMap<TerminalNo, Leaving>,
+    /// Members whose connection ended, and who hold something.
+    leaving: BTreeMap<TerminalNo, members::Leaving>,
+    /// The pushes that their share holds in place of such a member, because the member has reconnected.
+    held_in_place: Vec<(PushId, TerminalNo, members::Leaving)>,
     queues: ShareQueues,
     /// See [`Self::take_drops`].
     drops: Vec<Receipt>,
     last_assignment: Option<Assignment>,
     /// The held pushes whose exchange was found in the tables. Such an exchange may end without a receipt.
-    found_begun: Vec<SharedInFlight>,
+    found_begun: Vec<(SharedInFlight, Option<SessionId>)>,
 }
 
 impl Shares {
@@ -119,7 +106,7 @@ impl Shares {
                             match cx.tables.begun_by(push, share) {
                                 Some(member) => {
                                     self.turns.claim(share, push, member, true);
-                                    self.found_begun.push(SharedInFlight { push, share, member });
+                                    self.note_found_begun(cx, SharedInFlight { push, share, member });
                                 }
                                 None => self.give(cx, roster, handed, share, row),
                             }
@@ -264,256 +251,6 @@ impl Shares {
         Some((roster.link_of(member)?, member))
     }
 
-    // ------------------------------------------------------------ members
-
-    /// Deliveries reach a terminal now, or no longer.
-    pub(super) fn set_live(&mut self, no: TerminalNo, live: bool) {
-        self.turns.set_live(no, live);
-    }
-
-    /// The subscriptions of a bound terminal may have changed.
-    pub(super) fn refresh_member(
-        &mut self,
-        cx: &mut Context,
-        roster: &Roster,
-        handed: &mut Handed,
-        no: TerminalNo,
-    ) {
-        let Some(binding) = roster.presence().numbered(no).copied() else { return };
-        let memberships: BTreeMap<TerminalNo, Qos> = cx.tables.memberships(no).into_iter().collect();
-        for share in self.turns.shares_of(no) {
-            if !memberships.contains_key(&share) {
-                self.leave(cx, roster, share, no);
-            }
-        }
-        for (share, granted) in &memberships {
-            if self.turns.join(*share, no, *granted) {
-                self.claim_begun(cx, handed, *share);
-            }
-        }
-        if !memberships.is_empty() {
-            self.turns.set_live(no, binding.live);
-        }
-    }
-
-    /// What its edge has not written, another member may have.
-    fn leave(&mut self, cx: &mut Context, roster: &Roster, share: TerminalNo, member: TerminalNo) {
-        let held = self.turns.leave(share, member);
-        if !cx.tables.is_share(share) {
-            return self.turns.forget(share);
-        }
-        let Some(link) = roster.link_of(member) else { return };
-        for push in held {
-            cx.out.deliver(link, self.withdrawal(SharedInFlight { push, share, member }));
-        }
-    }
-
-    /// A share was not known: exchanges its members have begun stay with them, also of those that are not connected.
-    fn claim_begun(&mut self, cx: &Context, handed: &mut Handed, share: TerminalNo) {
-        for (member, _) in cx.tables.share_members(share) {
-            for delivery in cx.tables.outbound(member) {
-                if delivery.target == share && delivery.stage == OutboundStage::Begun {
-                    self.claim(cx, handed, share, delivery.push, member, true);
-                    self.found_begun.push(SharedInFlight { push: delivery.push, share, member });
-                }
-            }
-        }
-    }
-
-    /// `member` has `push` for `share` already. False if another member has been given it meanwhile; true also if
-    /// nobody is to get it any more.
-    pub(super) fn claim(
-        &mut self,
-        cx: &Context,
-        handed: &mut Handed,
-        share: TerminalNo,
-        push: PushId,
-        member: TerminalNo,
-        begun: bool,
-    ) -> bool {
-        if !cx.tables.is_share(share) || !cx.tables.is_pending(push, share) {
-            return true;
-        }
-        handed.add_one(push, share);
-        self.turns.claim(share, push, member, begun)
-    }
-
-    /// A connection ended. What it holds goes back when its receipts have had time to come.
-    pub(super) fn member_disconnected(&mut self, now: Now, no: TerminalNo, edge: NodeId, lasts: bool) {
-        if self.turns.is_member(no) {
-            self.turns.disconnect(no);
-            self.leaving.insert(no, Leaving { at_ms: now.mono_ms + LEAVING_MS, edge, lasts });
-        }
-    }
-
-    /// A terminal is being bound, and every receipt of its earlier connection is in. `present`: its session goes on,
-    /// and what it goes on with is claimed after this.
-    pub(super) fn member_rebound(&mut self, cx: &mut Context, no: TerminalNo, present: bool) {
-        // Until the last receipts are in, it is unknown whether these were written, and so may go to nobody else.
-        if let Some(leaving) = self.leaving.remove(&no).filter(|leaving| !leaving.lasts) {
-            for (push, share) in self.turns.held_with_qos_2(no) {
-                self.turns.hold_in_place(share, push);
-                self.leaving.insert(share, leaving);
-            }
-        }
-        if present {
-            self.turns.take_back(no);
-        } else {
-            self.member_session_ended(cx, no);
-        }
-    }
-
-    /// An edge that resumes has this terminal.
-    pub(super) fn member_restored(
-        &mut self,
-        cx: &mut Context,
-        roster: &Roster,
-        handed: &mut Handed,
-        no: TerminalNo,
-    ) {
-        self.leaving.remove(&no);
-        self.refresh_member(cx, roster, handed, no);
-    }
-
-    /// What the edge's members hold for their shares. Returns what another member has been given meanwhile.
-    pub(super) fn restore(
-        &mut self,
-        cx: &Context,
-        roster: &Roster,
-        handed: &mut Handed,
-        node: NodeId,
-        in_flight: &BTreeMap<PushId, TerminalSet>,
-        reported: &[SharedInFlight],
-    ) -> Vec<SharedInFlight> {
-        let members: Vec<_> = self.turns.members().filter(|no| roster.is_bound_at(*no, node)).collect();
-        let mut told: BTreeSet<(PushId, TerminalNo)> =
-            reported.iter().map(|held| (held.push, held.share)).collect();
-        // A receipt that is not committed names the share alone.
-        for (push, set) in in_flight {
-            let shares = set & self.turns.numbers();
-            told.extend(shares.iter().map(|share| (*push, share)));
-        }
-        for member in &members {
-            self.turns.has_only(*member, |push, share| told.contains(&(push, share)));
-        }
-        let mut conflicts = Vec::new();
-        for held in reported.iter().filter(|held| roster.is_bound_at(held.member, node)) {
-            match self.claim(cx, handed, held.share, held.push, held.member, false) {
-                // The edge has forgotten the assignments of its last link.
-                true => self.turns.set_awaited(held.share, held.push, Awaited::Naming(None)),
-                false => conflicts.push(*held),
-            }
-            told.remove(&(held.push, held.share));
-        }
-        for (push, share) in told {
-            // Whoever is to answer: until then nobody else gets it.
-            let member = members.iter().find(|no| self.turns.shares_of(**no).contains(&share));
-            if let Some(member) = member.filter(|_| self.turns.holder(share, push).is_none()) {
-                self.claim(cx, handed, share, push, *member, false);
-            }
-            if self.turns.holder(share, push).is_some_and(|holder| members.contains(&holder)) {
-                self.turns.set_awaited(share, push, Awaited::Any);
-            }
-        }
-        conflicts
-    }
-
-    /// No receipt of its connection is waited for: what it holds goes back.
-    pub(super) fn member_gone(&mut self, no: TerminalNo) {
-        self.leaving.remove(&no);
-        self.turns.gone(no);
-    }
-
-    /// Those of `nos` that are not bound any more left without a word.
-    pub(super) fn members_gone(&mut self, roster: &Roster, nos: &TerminalSet) {
-        let gone: Vec<_> =
-            self.turns.members().filter(|no| nos.contains(*no) && !roster.is_bound(*no)).collect();
-        gone.into_iter().for_each(|no| self.member_gone(no));
-    }
-
-    /// An edge lost its link: its members are given nothing until it resumes.
-    pub(super) fn members_unreachable(&mut self, roster: &Roster, node: NodeId) {
-        let members: Vec<_> = self.turns.members().filter(|no| roster.is_bound_at(*no, node)).collect();
-        members.into_iter().for_each(|no| self.turns.set_live(no, false));
-    }
-
-    pub(super) fn tick(&mut self, cx: &mut Context, roster: &Roster) {
-        let over: Vec<_> = self
-            .leaving
-            .iter()
-            .filter(|(_, leaving)| leaving.at_ms <= cx.now.mono_ms)
-            .map(|(no, leaving)| (*no, *leaving))
-            .collect();
-        for (no, leaving) in over {
-            self.leaving.remove(&no);
-            self.member_left(cx, roster, no, leaving);
-        }
-        self.found_begun.retain(|&SharedInFlight { push, share, member }| {
-            if self.turns.holder(share, push) != Some(member) {
-                return false;
-            }
-            // Only a connection ends an exchange. This spares the reads for members that stay away.
-            if !roster.is_bound(member) {
-                return true;
-            }
-            let is_open = cx.tables.begun_by(push, share).is_some();
-            if !is_open && cx.tables.session(member).is_some() {
-                self.turns.not_written(share, push, member);
-            }
-            is_open
-        });
-        self.turns.unpause();
-        // A share may have lost its last member.
-        for share in self.queues.shares() {
-            self.send_queued(cx, roster, share, PushId(0));
-        }
-    }
-
-    /// What a member that left still holds, its edge had written: what it had not, it has said. With QoS 2 it goes to
-    /// nobody else ([MQTT-4.8.2-5]); a session that lasts has recorded what it had begun.
-    fn member_left(&mut self, cx: &mut Context, roster: &Roster, no: TerminalNo, leaving: Leaving) {
-        let has_said = roster.edges.get(leaving.edge).is_some_and(Edge::is_live);
-        if has_said && !leaving.lasts {
-            let is_qos_2 = |push| cx.tables.push(push).is_some_and(|p| p.message.qos == Qos::ExactlyOnce);
-            let written: Vec<_> =
-                self.turns.held_with_qos_2(no).into_iter().filter(|(push, _)| is_qos_2(*push)).collect();
-            for (push, share) in &written {
-                self.turns.settled(*share, *push);
-            }
-            self.drops.extend(receipts(cx, written, Outcome::Sent));
-        }
-        self.turns.gone(no);
-    }
-
-    /// Members that are not connected hold what they have begun for as long as their sessions live.
-    pub(super) fn check_absent_members(&mut self, cx: &mut Context) {
-        for (member, held) in self.turns.absent() {
-            if self.leaving.contains_key(&member) {
-                continue;
-            }
-            if cx.tables.session(member).is_none() {
-                self.member_session_ended(cx, member);
-                continue;
-            }
-            for (push, share) in held {
-                if !cx.tables.is_pending(push, share) {
-                    self.turns.settled(share, push);
-                }
-            }
-        }
-    }
-
-    /// [MQTT-4.8.2-5]: what it had begun goes to nobody else.
-    fn member_session_ended(&mut self, cx: &mut Context, member: TerminalNo) {
-        let begun = self.turns.session_ended(member);
-        self.drops.extend(receipts(cx, begun, Outcome::Dropped(DropReason::SessionGone)));
-    }
-
-    /// Returns the drops that must be proposed before the shares are served again.
-    pub(super) fn take_drops(&mut self) -> Option<Vec<Receipt>> {
-        (!self.drops.is_empty()).then(|| std::mem::take(&mut self.drops))
-    }
-
     // ------------------------------------------------------------ receipts
 
     /// Removes the responses to assignments that have ended, and turns the other returns into `NotWritten`.
@@ -571,7 +308,8 @@ impl Shares {
         if item.outcome == Outcome::NotWritten {
             // Of a member that held it before, it says nothing about the present one. One that left says it last.
             let holder = self.turns.holder(share, push);
-            let holder = holder.filter(|no| roster.is_bound_at(*no, node) || self.leaving.contains_key(no));
+            let holder = holder
+                .filter(|no| roster.is_bound_at(*no, node) || self.leaving.contains_key(no) || *no == share);
             return holder.into_iter().for_each(|member| self.turns.not_written(share, push, member));
         }
         let Some(member) = self.turns.settled(share, push) else { return };
@@ -600,14 +338,6 @@ impl Shares {
         }
         true
     }
-}
-
-/// `held`: as (push, share).
-fn receipts(cx: &Context, held: Vec<(PushId, TerminalNo)>, outcome: Outcome) -> Vec<Receipt> {
-    held.into_iter()
-        .filter(|(push, share)| cx.tables.is_pending(*push, *share))
-        .map(|(push, share)| Receipt { push, outcome, terminals: TerminalSet::one(share) })
-        .collect()
 }
 
 fn count_dropped() {

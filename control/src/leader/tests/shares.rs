@@ -443,6 +443,38 @@ fn a_delivery_whose_begin_was_committed_after_another_member_got_the_push_ends_w
     let complete =
         ExchangeStep { no: again.no(), bind_no: again.bind_no, packet_id: 3, step: Step::Complete };
     w.event(Event::Receipts(again.link, Receipts { seq: 2, items: Vec::new(), steps: vec![complete] }));
-    w.pass(200);
-    assert_eq!(given(&mut w, &again).len() + given(&mut w, &second).len(), 1, "the push is still owed");
+    w.unbind(&again, 60);
+    for nonce in 0..4 {
+        for link in [first.link, second.link] {
+            w.event(Event::Control(link, EdgeControl::Heartbeat { nonce, stats: Stats::default() }));
+        }
+        w.pass(500);
+    }
+    assert_eq!(given(&mut w, &second).len(), 1, "the push is still owed");
+}
+
+#[test]
+fn what_a_reconnected_member_held_at_an_edge_without_a_link_is_not_counted_as_sent() {
+    let (mut w, share, first, second) = two(false, Qos::ExactlyOnce);
+    let mut stays = w.connect(second.link, w.bind("m-3"));
+    let pushes = [w.push_news(Qos::ExactlyOnce), w.push_news(Qos::ExactlyOnce)];
+    w.subscribe(&mut stays, SHARED, Qos::ExactlyOnce);
+    w.unbind(&first, 0);
+    w.event(Event::LinkClosed(first.link));
+    w.online(second.link, "m-1");
+    w.unbind(&second, 0);
+    w.online(second.link, "m-2");
+    w.pass(400);
+    assert!(w.state_has(pushes[0], State::Pending, share) && w.state_has(pushes[1], State::Sent, share));
+}
+
+#[test]
+fn what_a_connection_that_is_not_restored_has_reported_is_given_again() {
+    let (mut w, share, first, _) = two(false, Qos::AtLeastOnce);
+    let push = w.push_news(Qos::AtLeastOnce);
+    w.change_leader();
+    w.relink(2, Vec::new(), Vec::new());
+    let held = SharedInFlight { push, share, member: TerminalNo(77) };
+    let first = Client { link: w.relink(1, vec![first.report(PushId(0), true)], vec![held]), ..first };
+    assert_eq!(given(&mut w, &first), [(push, false)]);
 }

@@ -1,0 +1,319 @@
+//! Follows the members of shares as they join, leave and reconnect, and decides what becomes of the pushes that they hold.
+//!
+//! After a member disconnects, the leader waits 400 ms for its last receipts, because `Unbind` names no sequence number.
+//! Its pushes then go to another member, first and in order.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cluster_proto::{
+    DropReason, NodeId, Outcome, PushId, Qos, TerminalNo, TerminalSet,
+    link::{OutboundStage, Receipt, SharedInFlight},
+};
+use fabric_core::link::{Handed, shares::Awaited};
+
+use super::Shares;
+use crate::leader::{context::Context, edges::Edge, event::Now, roster::Roster};
+
+/// An ended connection keeps what it holds for so long: its last receipts travel on another stream than its end.
+const LEAVING_MS: u64 = 400;
+
+/// The connection of a member ended: what it holds stays with it until its last receipts have had time to come.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Leaving {
+    at_ms: u64,
+    edge: NodeId,
+    /// Its session outlives the connection.
+    lasts: bool,
+}
+
+impl Shares {
+    /// Deliveries reach a terminal now, or no longer.
+    pub(in crate::leader) fn set_live(&mut self, no: TerminalNo, live: bool) {
+        self.turns.set_live(no, live);
+    }
+
+    /// The subscriptions of a bound terminal may have changed.
+    pub(in crate::leader) fn refresh_member(
+        &mut self,
+        cx: &mut Context,
+        roster: &Roster,
+        handed: &mut Handed,
+        no: TerminalNo,
+    ) {
+        let Some(binding) = roster.presence().numbered(no).copied() else { return };
+        let memberships: BTreeMap<TerminalNo, Qos> = cx.tables.memberships(no).into_iter().collect();
+        for share in self.turns.shares_of(no) {
+            if !memberships.contains_key(&share) {
+                self.leave(cx, roster, share, no);
+            }
+        }
+        for (share, granted) in &memberships {
+            if self.turns.join(*share, no, *granted) {
+                self.claim_begun(cx, handed, *share);
+            }
+        }
+        if !memberships.is_empty() {
+            self.turns.set_live(no, binding.live);
+        }
+    }
+
+    /// What its edge has not written, another member may have.
+    fn leave(&mut self, cx: &mut Context, roster: &Roster, share: TerminalNo, member: TerminalNo) {
+        let held = self.turns.leave(share, member);
+        if !cx.tables.is_share(share) {
+            return self.turns.forget(share);
+        }
+        let Some(link) = roster.link_of(member) else { return };
+        for push in held {
+            cx.out.deliver(link, self.withdrawal(SharedInFlight { push, share, member }));
+        }
+    }
+
+    /// A share was not known: exchanges its members have begun stay with them, also of those that are not connected.
+    fn claim_begun(&mut self, cx: &Context, handed: &mut Handed, share: TerminalNo) {
+        for (member, _) in cx.tables.share_members(share) {
+            for delivery in cx.tables.outbound(member) {
+                if delivery.target == share && delivery.stage == OutboundStage::Begun {
+                    self.claim(cx, handed, share, delivery.push, member, true);
+                    self.note_found_begun(cx, SharedInFlight { push: delivery.push, share, member });
+                }
+            }
+        }
+    }
+
+    /// `member` has `push` for `share` already. False if another member has been given it meanwhile; true also if
+    /// nobody is to get it any more.
+    pub(in crate::leader) fn claim(
+        &mut self,
+        cx: &Context,
+        handed: &mut Handed,
+        share: TerminalNo,
+        push: PushId,
+        member: TerminalNo,
+        begun: bool,
+    ) -> bool {
+        if !cx.tables.is_share(share) || !cx.tables.is_pending(push, share) {
+            return true;
+        }
+        handed.add_one(push, share);
+        self.turns.claim(share, push, member, begun)
+    }
+
+    /// A connection ended. What it holds goes back when its receipts have had time to come.
+    pub(in crate::leader) fn member_disconnected(
+        &mut self,
+        now: Now,
+        no: TerminalNo,
+        edge: NodeId,
+        lasts: bool,
+    ) {
+        if self.turns.is_member(no) {
+            self.turns.disconnect(no);
+            self.leaving.insert(no, Leaving { at_ms: now.mono_ms + LEAVING_MS, edge, lasts });
+        }
+    }
+
+    /// A terminal is being bound, and every receipt of its earlier connection is in. `present`: its session goes on,
+    /// and what it goes on with is claimed after this.
+    pub(in crate::leader) fn member_rebound(&mut self, cx: &mut Context, no: TerminalNo, present: bool) {
+        // Until the last receipts are in, it is unknown whether these were written, and so may go to nobody else.
+        if let Some(leaving) = self.leaving.remove(&no).filter(|leaving| !leaving.lasts) {
+            for (push, share) in self.turns.held_with_qos_2(no) {
+                self.turns.hold_in_place(share, push);
+                self.held_in_place.retain(|earlier| (earlier.0, earlier.1) != (push, share));
+                self.held_in_place.push((push, share, leaving));
+            }
+        }
+        if present {
+            self.turns.take_back(no);
+        } else {
+            self.member_session_ended(cx, no);
+        }
+    }
+
+    /// An edge that resumes has this terminal.
+    pub(in crate::leader) fn member_restored(
+        &mut self,
+        cx: &mut Context,
+        roster: &Roster,
+        handed: &mut Handed,
+        no: TerminalNo,
+    ) {
+        self.leaving.remove(&no);
+        self.refresh_member(cx, roster, handed, no);
+    }
+
+    /// What the edge's members hold for their shares. Returns what another member has been given meanwhile.
+    pub(in crate::leader) fn restore(
+        &mut self,
+        cx: &Context,
+        roster: &Roster,
+        handed: &mut Handed,
+        node: NodeId,
+        in_flight: &BTreeMap<PushId, TerminalSet>,
+        reported: &[SharedInFlight],
+    ) -> Vec<SharedInFlight> {
+        let members: Vec<_> = self.turns.members().filter(|no| roster.is_bound_at(*no, node)).collect();
+        // A connection that was not restored is being closed, and may send no receipt for what it has.
+        let reported: Vec<_> = reported.iter().filter(|held| roster.is_bound_at(held.member, node)).collect();
+        let mut told: BTreeSet<(PushId, TerminalNo)> =
+            reported.iter().map(|held| (held.push, held.share)).collect();
+        // A receipt that is not committed names the share alone.
+        for (push, set) in in_flight {
+            let shares = set & self.turns.numbers();
+            told.extend(shares.iter().map(|share| (*push, share)));
+        }
+        for member in &members {
+            self.turns.has_only(*member, |push, share| told.contains(&(push, share)));
+        }
+        let mut conflicts = Vec::new();
+        for held in reported {
+            match self.claim(cx, handed, held.share, held.push, held.member, false) {
+                // The edge has forgotten the assignments of its last link.
+                true => self.turns.set_awaited(held.share, held.push, Awaited::Naming(None)),
+                false => conflicts.push(*held),
+            }
+            told.remove(&(held.push, held.share));
+        }
+        for (push, share) in told {
+            // Whoever is to answer: until then nobody else gets it.
+            let member = members.iter().find(|no| self.turns.shares_of(**no).contains(&share));
+            if let Some(member) = member.filter(|_| self.turns.holder(share, push).is_none()) {
+                self.claim(cx, handed, share, push, *member, false);
+            }
+            if self.turns.holder(share, push).is_some_and(|holder| members.contains(&holder)) {
+                self.turns.set_awaited(share, push, Awaited::Any);
+            }
+        }
+        conflicts
+    }
+
+    /// No receipt of its connection is waited for: what it holds goes back.
+    pub(in crate::leader) fn member_gone(&mut self, no: TerminalNo) {
+        self.leaving.remove(&no);
+        self.turns.gone(no);
+    }
+
+    /// Those of `nos` that are not bound any more left without a word.
+    pub(in crate::leader) fn members_gone(&mut self, roster: &Roster, nos: &TerminalSet) {
+        let gone: Vec<_> =
+            self.turns.members().filter(|no| nos.contains(*no) && !roster.is_bound(*no)).collect();
+        gone.into_iter().for_each(|no| self.member_gone(no));
+    }
+
+    /// An edge lost its link: its members are given nothing until it resumes.
+    pub(in crate::leader) fn members_unreachable(&mut self, roster: &Roster, node: NodeId) {
+        let members: Vec<_> = self.turns.members().filter(|no| roster.is_bound_at(*no, node)).collect();
+        members.into_iter().for_each(|no| self.turns.set_live(no, false));
+    }
+
+    pub(in crate::leader) fn tick(&mut self, cx: &mut Context, roster: &Roster) {
+        let over: Vec<_> = self
+            .leaving
+            .iter()
+            .filter(|(_, leaving)| leaving.at_ms <= cx.now.mono_ms)
+            .map(|(no, leaving)| (*no, *leaving))
+            .collect();
+        for (no, leaving) in over {
+            self.leaving.remove(&no);
+            self.settle_written(cx, roster, leaving, self.turns.held_with_qos_2(no));
+            self.turns.gone(no);
+        }
+        let over: Vec<_> = self.held_in_place.extract_if(.., |(.., it)| it.at_ms <= cx.now.mono_ms).collect();
+        for (push, share, leaving) in over {
+            if self.turns.holder(share, push) == Some(share) {
+                self.settle_written(cx, roster, leaving, vec![(push, share)]);
+                self.turns.give_back(share, push);
+            }
+        }
+        self.turns.unpause();
+        // A share may have lost its last member.
+        for share in self.queues.shares() {
+            self.send_queued(cx, roster, share, PushId(0));
+        }
+    }
+
+    /// A member that has left has written what it still holds, because its edge has returned the rest. With QoS 2 such a push
+    /// goes to nobody else ([MQTT-4.8.2-5]). A persistent session has recorded what it had begun.
+    fn settle_written(
+        &mut self,
+        cx: &Context,
+        roster: &Roster,
+        leaving: Leaving,
+        mut held: Vec<(PushId, TerminalNo)>,
+    ) {
+        if leaving.lasts || !roster.edges.get(leaving.edge).is_some_and(Edge::is_live) {
+            return;
+        }
+        held.retain(|(push, _)| cx.tables.push(*push).is_some_and(|it| it.message.qos == Qos::ExactlyOnce));
+        for (push, share) in &held {
+            self.turns.settled(*share, *push);
+        }
+        self.drops.extend(receipts(cx, held, Outcome::Sent));
+    }
+
+    pub(super) fn note_found_begun(&mut self, cx: &Context, held: SharedInFlight) {
+        self.found_begun.push((held, cx.tables.session(held.member).map(|it| it.session)));
+    }
+
+    /// Returns the pushes whose exchange has ended without PUBLISH, and drops those whose session has ended.
+    fn check_found_begun(&mut self, cx: &Context) {
+        self.found_begun.retain(|&(SharedInFlight { push, share, member }, session)| {
+            if self.turns.holder(share, push) != Some(member) {
+                return false;
+            }
+            if cx.tables.begun_by(push, share).is_some() {
+                return true;
+            }
+            if cx.tables.session(member).map(|it| it.session) == session {
+                self.turns.not_written(share, push, member);
+            } else {
+                self.turns.settled(share, push);
+                self.drops.extend(receipts(
+                    cx,
+                    vec![(push, share)],
+                    Outcome::Dropped(DropReason::SessionGone),
+                ));
+            }
+            false
+        });
+    }
+
+    /// Members that are not connected hold what they have begun for as long as their sessions live.
+    pub(in crate::leader) fn check_absent_members(&mut self, cx: &mut Context) {
+        self.check_found_begun(cx);
+        for (member, held) in self.turns.absent() {
+            if self.leaving.contains_key(&member) || self.turns.numbers().contains(member) {
+                continue;
+            }
+            if cx.tables.session(member).is_none() {
+                self.member_session_ended(cx, member);
+                continue;
+            }
+            for (push, share) in held {
+                if !cx.tables.is_pending(push, share) {
+                    self.turns.settled(share, push);
+                }
+            }
+        }
+    }
+
+    /// [MQTT-4.8.2-5]: what it had begun goes to nobody else.
+    fn member_session_ended(&mut self, cx: &mut Context, member: TerminalNo) {
+        let begun = self.turns.session_ended(member);
+        self.drops.extend(receipts(cx, begun, Outcome::Dropped(DropReason::SessionGone)));
+    }
+
+    /// Returns the drops that must be proposed before the shares are served again.
+    pub(in crate::leader) fn take_drops(&mut self) -> Option<Vec<Receipt>> {
+        (!self.drops.is_empty()).then(|| std::mem::take(&mut self.drops))
+    }
+}
+
+/// `held`: as (push, share).
+fn receipts(cx: &Context, held: Vec<(PushId, TerminalNo)>, outcome: Outcome) -> Vec<Receipt> {
+    held.into_iter()
+        .filter(|(push, share)| cx.tables.is_pending(*push, *share))
+        .map(|(push, share)| Receipt { push, outcome, terminals: TerminalSet::one(share) })
+        .collect()
+}
