@@ -87,7 +87,7 @@ impl Authenticator {
         // The expiry is checked below, so that a device that repeats an expired credential is served from the cache.
         let (claims, key) = self.tokens.verify_terminal(&shared.keyring, token, 0).map_err(|error| {
             tracing::debug!("credential refused: {error}");
-            refusal(&error, shared.has_lease(now_ms))
+            refusal(&error, shared.link.has_lease(now_ms))
         })?;
         if claims.exp <= wall_s {
             tracing::debug!("credential refused: {}", AuthError::Expired(claims.exp));

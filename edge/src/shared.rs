@@ -34,8 +34,7 @@ pub(crate) struct EdgeShared {
     pub(crate) logins: Arc<Logins>,
     /// The terminal ids of all bridges, which no client may use.
     pub(crate) bridge_ids: ArcSwap<Vec<(AppId, TerminalId)>>,
-    pub(crate) lease: Arc<SharedLease>,
-    forward_transient: AtomicBool,
+    pub(crate) link: Arc<SharedLink>,
     draining: AtomicBool,
     /// CONNECT is answered with where else to go.
     refusing: AtomicBool,
@@ -44,7 +43,6 @@ pub(crate) struct EdgeShared {
     /// Subscriptions that a session may have, of the apps that say; and the most that the cluster keeps.
     subscription_quotas: ArcSwap<HashMap<AppId, u32>>,
     subscriptions_kept: AtomicUsize,
-    keeps_order: AtomicBool,
     /// The apps that drop a denied PUBLISH and keep its connection.
     dropping_apps: ArcSwap<HashSet<AppId>>,
     /// Which events apps want; and whether any has filters, which is cheaper to ask.
@@ -99,15 +97,35 @@ impl ShardStats {
     }
 }
 
-/// The lease of a link, which the hub renews and the shards read.
+/// The state of a link that the hub writes and the shards read.
 #[derive(Debug, Default)]
-pub(crate) struct SharedLease {
-    until_ms: AtomicU64,
+pub(crate) struct SharedLink {
+    lease_until_ms: AtomicU64,
+    forwards_transient: AtomicBool,
+    keeps_order: AtomicBool,
 }
 
-impl SharedLease {
-    pub(crate) fn is_valid(&self, now_ms: EdgeMs) -> bool {
-        now_ms < EdgeMs(self.until_ms.load(Ordering::Acquire))
+impl SharedLink {
+    pub(crate) fn has_lease(&self, now_ms: EdgeMs) -> bool {
+        now_ms < EdgeMs(self.lease_until_ms.load(Ordering::Acquire))
+    }
+
+    pub(crate) fn set_lease(&self, until_ms: EdgeMs) {
+        self.lease_until_ms.store(until_ms.0, Ordering::Release);
+    }
+
+    /// Whether the leader wants QoS 0 messages, for other edges or for shares.
+    pub(crate) fn forwards_transient(&self) -> bool {
+        self.forwards_transient.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_forward_transient(&self, forward: bool) {
+        self.forwards_transient.store(forward, Ordering::Relaxed);
+    }
+
+    /// Whether the cluster's level lets QoS 0 messages go through the log.
+    pub(crate) fn keeps_order(&self) -> bool {
+        self.keeps_order.load(Ordering::Relaxed)
     }
 }
 
@@ -136,8 +154,7 @@ impl EdgeShared {
             live_traces: LiveTraces::default(),
             logins: Arc::default(),
             bridge_ids: ArcSwap::default(),
-            lease: Arc::default(),
-            forward_transient: AtomicBool::new(false),
+            link: Arc::default(),
             draining: AtomicBool::new(false),
             refusing: AtomicBool::new(false),
             apps: ArcSwap::default(),
@@ -145,7 +162,6 @@ impl EdgeShared {
             dropping_apps: ArcSwap::default(),
             choices: ArcSwap::default(),
             has_filters: AtomicBool::new(false),
-            keeps_order: AtomicBool::new(false),
             subscriptions_kept: AtomicUsize::new(subscriptions_per_session_max(Level::V0_1)),
             interests: (0..shards).map(|_| Arc::default()).collect(),
             stats: (0..shards).map(|_| ShardStats::default()).collect(),
@@ -153,22 +169,6 @@ impl EdgeShared {
             connections: AtomicUsize::new(0),
             bound: AtomicUsize::new(0),
         }
-    }
-
-    pub(crate) fn has_lease(&self, now_ms: EdgeMs) -> bool {
-        self.lease.is_valid(now_ms)
-    }
-
-    pub(crate) fn set_lease(&self, until_ms: EdgeMs) {
-        self.lease.until_ms.store(until_ms.0, Ordering::Release);
-    }
-
-    pub(crate) fn forwards_transient(&self) -> bool {
-        self.forward_transient.load(Ordering::Relaxed)
-    }
-
-    pub(crate) fn set_forward_transient(&self, forward: bool) {
-        self.forward_transient.store(forward, Ordering::Relaxed);
     }
 
     pub(crate) fn is_draining(&self) -> bool {
@@ -240,12 +240,7 @@ impl EdgeShared {
 
     pub(crate) fn set_level(&self, level: Level) {
         self.subscriptions_kept.store(subscriptions_per_session_max(level), Ordering::Relaxed);
-        self.keeps_order.store(level >= Level::V0_3, Ordering::Relaxed);
-    }
-
-    /// Whether the cluster's level lets QoS 0 messages go through the log.
-    pub(crate) fn keeps_order(&self) -> bool {
-        self.keeps_order.load(Ordering::Relaxed)
+        self.link.keeps_order.store(level >= Level::V0_3, Ordering::Relaxed);
     }
 
     pub(crate) fn shards(&self) -> usize {

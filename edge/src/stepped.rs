@@ -204,7 +204,7 @@ impl<T: Transport> SteppedEdge<T> {
 
     /// Returns whether the shards may deliver.
     pub fn has_lease(&self, now_ms: EdgeMs) -> bool {
-        self.shared.has_lease(now_ms)
+        self.shared.link.has_lease(now_ms)
     }
 
     /// Returns the highest number of pushes that one connection has queued or in flight.

@@ -20,7 +20,7 @@ pub enum Deliver {
     Owed(Owed),
     /// Withdraws a push where it has not been written yet. The edge reports an outcome for each terminal:
     /// [`crate::Outcome::NotWritten`], [`crate::Outcome::Delivered`], or [`crate::Outcome::Sent`] if no acknowledgement
-    /// will come.
+    /// will come. There is no response for a terminal that has left, which the leader settles itself.
     Withdraw {
         /// The push to withdraw.
         push: PushId,

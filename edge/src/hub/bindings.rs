@@ -156,7 +156,7 @@ impl Bindings {
         *self = Self::new(self.shard_sets.len());
     }
 
-    /// The part of `targets` on each shard, and who is not here (any more).
+    /// The part of `targets` on each shard.
     pub(crate) fn split(&self, targets: &TerminalSet) -> Vec<TerminalSet> {
         if targets.len() > LOOK_UP_MAX {
             return self.shard_sets.iter().map(|set| targets & set).collect();
@@ -168,11 +168,6 @@ impl Bindings {
             }
         }
         parts
-    }
-
-    /// Those of `targets` that are not on this edge.
-    pub(crate) fn absent(&self, targets: &TerminalSet) -> TerminalSet {
-        self.shard_sets.iter().fold(targets.clone(), |rest, set| rest - set)
     }
 
     fn insert_no(&mut self, no: TerminalNo, shard: u16) {
@@ -231,7 +226,6 @@ mod tests {
                 let expected: Vec<u32> = (0..n.min(100)).filter(|no| *no as usize % 2 == shard).collect();
                 assert_eq!(nos(part), expected, "{n} targets, shard {shard}");
             }
-            assert_eq!(bindings.absent(&targets).len(), u64::from(n.saturating_sub(100)));
         }
     }
 

@@ -69,10 +69,9 @@ impl Deliverer<'_> {
         }
     }
 
+    /// There is no response for a terminal that has left, because it may have received the push. The leader settles the
+    /// push when it learns that the connection has ended.
     pub(super) fn withdraw(&mut self, push: PushId, targets: &TerminalSet) {
-        for no in self.bindings.absent(targets).iter() {
-            self.link.machine.receipt(push, Outcome::NotWritten, no);
-        }
         for (shard, part) in (0u16..).zip(self.bindings.split(targets)) {
             if !part.is_empty() {
                 self.send(shard, ShardDelivery::Withdraw(push, part));
@@ -93,8 +92,7 @@ impl Deliverer<'_> {
         self.send(shard, ShardDelivery::Shared(to.member, queued));
     }
 
-    /// There is no response for a member that has left, because it may have written the push. The leader takes the push back
-    /// when it learns that the connection has ended.
+    /// Like [`Self::withdraw`].
     pub(super) fn withdraw_shared(&mut self, held: SharedInFlight, assignment: Option<Assignment>) {
         if let Some(shard) = self.bindings.shard_of(held.member) {
             self.send(shard, ShardDelivery::WithdrawShared(held, assignment));

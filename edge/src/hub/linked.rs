@@ -122,7 +122,7 @@ impl Linked {
 
     pub(super) fn went_live(&mut self, cx: &mut Context) {
         // Before anything of this link is delivered.
-        cx.shared.set_lease(self.link.machine.lease_until_ms());
+        cx.shared.link.set_lease(self.link.machine.lease_until_ms());
         cx.ports.push_all(|| ToShard::LinkLive(self.link.no()));
         self.payloads.fetch_again(cx, &self.link);
     }

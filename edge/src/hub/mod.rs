@@ -302,9 +302,9 @@ impl Hub {
     fn renew_lease(&mut self) {
         let Context { shared, ports, now_ms, .. } = &mut self.cx;
         let machine = &self.linked.link.machine;
-        let had_lease = shared.has_lease(*now_ms);
-        shared.set_lease(if machine.is_live() { machine.lease_until_ms() } else { EdgeMs::PAST });
-        if !had_lease && shared.has_lease(*now_ms) {
+        let had_lease = shared.link.has_lease(*now_ms);
+        shared.link.set_lease(if machine.is_live() { machine.lease_until_ms() } else { EdgeMs::PAST });
+        if !had_lease && shared.link.has_lease(*now_ms) {
             ports.push_all(|| ToShard::Leased);
         }
     }
@@ -414,8 +414,8 @@ impl Hub {
         counter!(names::LINK_LOST).increment(1);
         gauge!(names::LINK_LIVE).set(0.0);
         self.cx.actions.push(Action::Ready(Err(NO_LINK.to_owned())));
-        self.cx.shared.set_lease(EdgeMs::PAST);
-        self.cx.shared.set_forward_transient(false);
+        self.cx.shared.link.set_lease(EdgeMs::PAST);
+        self.cx.shared.link.set_forward_transient(false);
         self.linked.lost(&mut self.cx);
     }
 
@@ -438,7 +438,7 @@ impl Hub {
                 }
             }
             LeaderControl::RevokedTokens(revocations) => cx.shared.keyring.revoke(revocations),
-            LeaderControl::ForwardTransient(forward) => cx.shared.set_forward_transient(forward),
+            LeaderControl::ForwardTransient(forward) => cx.shared.link.set_forward_transient(forward),
             // A leader of version 0.1.0 knows only plain listeners.
             LeaderControl::Peers(addresses) => {
                 cx.shared.set_peers(addresses.into_iter().map(|address| (Kind::Tcp, address)).collect());

@@ -1,7 +1,7 @@
 //! Passes the leader's deliveries, and QoS 0 messages, to the sessions of this shard.
 
 use cluster_proto::{
-    AppId, Assignment, EdgeMs, Epoch, Outcome, PushId, TerminalNo, TerminalSet,
+    AppId, Assignment, EdgeMs, Epoch, PushId, TerminalNo, TerminalSet,
     link::{Order, SharedInFlight},
 };
 use fabric_core::mqtt::{Matching, MessageHandle as _, Moment, Queued, Shown};
@@ -48,7 +48,7 @@ impl<T: Transport> Shard<T> {
         if link != self.linked.no {
             return;
         }
-        if !self.linked.lease.is_valid(self.now_ms) {
+        if !self.linked.shared.has_lease(self.now_ms) {
             // From here on nothing of this link is taken: what is dropped now comes again, in order, after Resume.
             self.linked.no = LinkNo::default();
             return self.tell_hub(ToHub::LeaseMissed(link));
@@ -114,12 +114,8 @@ impl<T: Transport> Shard<T> {
 
     fn withdraw(&mut self, push: PushId, targets: &TerminalSet) {
         for no in targets.iter() {
-            match self.linked.by_no.get(&no).copied() {
-                Some(slot) => {
-                    self.with_session(slot, |session, at, out| session.withdraw(at, push, None, out));
-                }
-                // It left while the question was on its way, and holds nothing any more.
-                None => self.tell_hub(ToHub::Receipt(push, Outcome::NotWritten, no)),
+            if let Some(slot) = self.linked.by_no.get(&no).copied() {
+                self.with_session(slot, |session, at, out| session.withdraw(at, push, None, out));
             }
         }
     }

@@ -4,14 +4,14 @@ use std::{collections::HashMap, sync::Arc};
 
 use cluster_proto::{EdgeMs, PushId, TerminalNo};
 
-use crate::{messages::LinkNo, shared::SharedLease};
+use crate::{messages::LinkNo, shared::SharedLink};
 
 /// Terminal numbers and push ids are valid only together with their link.
 #[derive(Debug)]
 pub(super) struct Linked {
     /// Deliveries of any other link are discarded.
     pub(super) no: LinkNo,
-    pub(super) lease: Arc<SharedLease>,
+    pub(super) shared: Arc<SharedLink>,
     /// The slot of each terminal's connection.
     pub(super) by_no: foldhash::HashMap<TerminalNo, u32>,
     pub(super) waiting: HashMap<PushId, Waiting>,
@@ -26,7 +26,7 @@ pub(super) struct Waiting {
 }
 
 impl Linked {
-    pub(super) fn new(lease: Arc<SharedLease>) -> Self {
-        Self { no: LinkNo::default(), lease, by_no: HashMap::default(), waiting: HashMap::new() }
+    pub(super) fn new(shared: Arc<SharedLink>) -> Self {
+        Self { no: LinkNo::default(), shared, by_no: HashMap::default(), waiting: HashMap::new() }
     }
 }

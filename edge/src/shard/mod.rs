@@ -172,7 +172,7 @@ impl<T: Transport> Shard<T> {
             rates: Rates::new(&shared.limits),
             subscriptions: Index::new(Arc::clone(shared.interest(index))),
             subscribing: Index::new(Arc::clone(shared.interest(index))),
-            linked: linked::Linked::new(Arc::clone(&shared.lease)),
+            linked: linked::Linked::new(Arc::clone(&shared.link)),
             shared,
             connections: Slab::new(),
             last_serial: 0,
@@ -295,7 +295,7 @@ impl<T: Transport> Shard<T> {
 
     /// What a session may do now. Deliveries need the lease; without it they are queued.
     fn moment(&self, slot: u32) -> Moment {
-        let room = if self.linked.lease.is_valid(self.now_ms) { self.room(slot) } else { 0 };
+        let room = if self.linked.shared.has_lease(self.now_ms) { self.room(slot) } else { 0 };
         Moment { ms: self.now_ms, room }
     }
 

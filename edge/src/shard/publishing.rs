@@ -71,7 +71,7 @@ impl<T: Transport> Shard<T> {
     /// To the subscribers of this edge without the leader; to other edges if one wants it.
     pub(super) fn relay(&mut self, slot: u32, message: Outgoing, expires_at_ms: Option<EdgeMs>) {
         self.counters.published[Qos::AtMostOnce as usize].add(1);
-        let is_forwarded = self.shared.forwards_transient();
+        let is_forwarded = self.linked.shared.forwards_transient();
         let Some(connection) = self.connections.get_mut(slot as usize) else { return };
         connection.published.has_forwarded |= is_forwarded;
         let places = Places::of(message.message());

@@ -172,7 +172,7 @@ async fn what_was_queued_without_a_lease_is_handed_out_when_there_is_one() {
     let mut shard = shard(Limits::default());
     let (mut client, slot) = join(&mut shard).await;
     let link = LinkNo(1);
-    shard.shared.set_lease(EdgeMs::NEVER);
+    shard.shared.link.set_lease(EdgeMs::NEVER);
     shard.handle(ToShard::LinkLive(link));
     shard.finish();
     // No room: it is queued.
@@ -188,12 +188,12 @@ async fn what_was_queued_without_a_lease_is_handed_out_when_there_is_one() {
     assert!(shard.connections[slot as usize].session.has_waiting());
     // The link is lost and found, and its lease comes behind it.
     shard.handle(ToShard::LinkLost);
-    shard.shared.set_lease(EdgeMs::PAST);
+    shard.shared.link.set_lease(EdgeMs::PAST);
     shard.connections[slot as usize].out.free(&mut shard.pool);
     shard.handle(ToShard::LinkLive(LinkNo(2)));
     shard.finish();
     assert!(shard.connections[slot as usize].session.has_waiting());
-    shard.shared.set_lease(EdgeMs::NEVER);
+    shard.shared.link.set_lease(EdgeMs::NEVER);
     shard.handle(ToShard::Leased);
     shard.finish();
     let mut received = vec![0; 4 + 11];

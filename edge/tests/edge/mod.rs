@@ -333,13 +333,21 @@ async fn a_connection_that_ends_is_unbound() {
 async fn a_recalled_push_is_answered_by_what_became_of_it() {
     let fixture = Fixture::new().await;
     let mut client = fixture.join_live("tv").await;
-    let (tv, nobody) = (fixture.leader.no("tv"), fixture.leader.no("nobody"));
-    let push = fixture.leader.push(&[tv], "x", true);
+    let (mut leaves, _stays) = (fixture.join_live("left").await, fixture.join_live("other").await);
+    let [tv, left, other] = ["tv", "left", "other"].map(|id| fixture.leader.no(id));
+    let push = fixture.leader.push(&[tv, left], "x", true);
     let received = client.next_publish().await;
-    fixture.leader.withdraw(push, &[tv, nobody]);
+    leaves.next_publish().await;
+    drop(leaves);
+    fixture.leader.until("the unbind", |log| log.unbinds.len() == 1).await;
+    fixture.leader.withdraw(push, &[tv, left, other]);
     let not_written =
-        move |log: &crate::support::leader::Log| log.receipts.contains(&(push, Outcome::NotWritten, nobody));
+        move |log: &crate::support::leader::Log| log.receipts.contains(&(push, Outcome::NotWritten, other));
     fixture.leader.until("not written", not_written).await;
+    assert!(
+        fixture.leader.with(|log| log.receipts.iter().all(|(of, _, no)| (*of, *no) != (push, left))),
+        "it may have the push"
+    );
     client.ack(received.packet_id).await;
     let delivered =
         move |log: &crate::support::leader::Log| log.receipts.contains(&(push, Outcome::Delivered, tv));

@@ -1,8 +1,8 @@
 //! The leader's record of pushes *in flight*: handed to an edge, and without a committed receipt.
 //!
 //! The record is deliberately a superset. A terminal that disconnects stays in it until its receipt, a withdrawal or
-//! the end of the push removes it. An extra entry costs only a request, to which the edge responds "not written". A
-//! missing entry would settle a push that the terminal may be reading.
+//! the end of the push removes it. An extra entry costs a request to the edge, or counts a push as sent that was only
+//! queued. A missing entry would settle a push that the terminal may be reading.
 
 use std::{collections::BTreeMap, ops::Bound};
 
