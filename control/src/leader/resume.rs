@@ -43,7 +43,9 @@ pub(super) struct Restoring {
     since_ms: u64,
     bindings: std::vec::IntoIter<BindingReport>,
     in_flight: BTreeMap<PushId, TerminalSet>,
-    shared: Vec<SharedInFlight>,
+    shared: Vec<(SharedInFlight, Option<Assignment>)>,
+    /// The terminals that `in_flight` names.
+    holders: TerminalSet,
     /// Whom it had before.
     before: TerminalSet,
     /// What its terminals are owed and do not have.
@@ -65,8 +67,10 @@ impl Restoring {
         bindings.sort_unstable_by_key(|report| report.no);
         // Whom it does not report any more is gone; their Unbind comes again with its other requests.
         let before = roster.unbind_all_at(node);
+        let mut holders = TerminalSet::new();
         for (push, set) in &in_flight {
             handed.add(*push, set);
+            holders |= set;
         }
         Self {
             node,
@@ -75,6 +79,7 @@ impl Restoring {
             bindings: bindings.into_iter(),
             in_flight,
             shared,
+            holders,
             before,
             missing: BTreeMap::new(),
             behind: TerminalSet::new(),
@@ -105,6 +110,10 @@ impl Restoring {
                 .and_then(|who| self.bind(cx, roster, shares, &report, who));
             match bound {
                 Ok(Who::Numbered(no)) => {
+                    // An uncommitted receipt may be of the terminal's previous connection.
+                    if self.holders.contains(no) {
+                        roster.note_overlap(cx.now, self.node, no);
+                    }
                     shares.member_restored(cx, roster, handed, no);
                     let lacks_nothing = report.no == Some(no) && !owed.contains(no);
                     // Otherwise it pulls.

@@ -4,9 +4,9 @@
 //! A new leader reads all stored pushes once, in steps, to find unsettled QoS 0 pushes. The leader may consider a push in
 //! flight until about a second after it is settled for everyone.
 
-use std::collections::VecDeque;
+use std::collections::BTreeMap;
 
-use cluster_proto::{PushId, State, link::Receipt};
+use cluster_proto::{Outcome, PushId, State, TerminalSet, link::Receipt};
 use fabric_core::link::Handed;
 use raft_store::{Tables, tables::Counts};
 
@@ -23,8 +23,8 @@ pub(super) struct Settling {
     /// QoS 0 pushes after this one, up to the next, may not have been settled for those who are not online.
     offline_from: PushId,
     offline_upto: PushId,
-    /// Drops that are to be proposed again.
-    failed_drops: VecDeque<Receipt>,
+    /// Drops that are to be proposed again. Bounded by the pending pushes.
+    failed_drops: BTreeMap<(PushId, Outcome), TerminalSet>,
 }
 
 impl Settling {
@@ -90,8 +90,8 @@ impl Settling {
         withheld: &mut Withheld,
         limit: usize,
     ) -> bool {
-        for drop in self.failed_drops.drain(..limit.min(self.failed_drops.len())) {
-            drops::propose(cx, withheld, vec![drop]);
+        for ((push, outcome), terminals) in std::iter::from_fn(|| self.failed_drops.pop_first()).take(limit) {
+            drops::propose(cx, withheld, vec![Receipt { push, outcome, terminals }]);
         }
         if self.offline_from < self.offline_upto && flight.is_known() {
             let (pushes, next) = cx.tables.pending_qos0(self.offline_from, self.offline_upto, limit);
@@ -107,10 +107,11 @@ impl Settling {
     /// The push after which that work continues, unless it is finished.
     pub(super) fn offline_position(&self) -> Option<PushId> {
         let inherited = (self.offline_from < self.offline_upto).then_some(self.offline_from);
-        inherited.or_else(|| self.failed_drops.front().map(|drop| PushId(drop.push.0.saturating_sub(1))))
+        inherited
+            .or_else(|| self.failed_drops.keys().next().map(|(push, _)| PushId(push.0.saturating_sub(1))))
     }
 
     pub(super) fn retry(&mut self, drop: Receipt) {
-        self.failed_drops.push_back(drop);
+        *self.failed_drops.entry((drop.push, drop.outcome)).or_default() |= &drop.terminals;
     }
 }
