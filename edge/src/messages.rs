@@ -299,7 +299,7 @@ pub(crate) struct ShardReport {
     /// Queued or written and not answered.
     pub(crate) in_flight: BTreeMap<PushId, TerminalSet>,
     /// The same, for shares.
-    pub(crate) shared: Vec<SharedInFlight>,
+    pub(crate) shared: Vec<(SharedInFlight, Option<Assignment>)>,
 }
 
 /// How far pushes had come to a terminal when the link was lost.

@@ -5,7 +5,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{Lane, NodeAddresses};
 use crate::{
-    AppId, Epoch, Incarnation, LeaderMs, Level, NodeId, PushId, TerminalId, TerminalNo, TerminalSet,
+    AppId, Assignment, Epoch, Incarnation, LeaderMs, Level, NodeId, PushId, TerminalId, TerminalNo,
+    TerminalSet,
     access::Revocation,
     bridge::{BridgeReport, BridgeSetup, BridgeState, Placed},
     credential::PublicKey,
@@ -25,7 +26,8 @@ pub enum EdgeControl {
     /// Part of the resume, and sent on later changes: the filters that have subscribers on this edge.
     Filters(FilterDelta),
     /// Part of the resume: the pushes handed to this edge whose receipts are not committed yet, whether they are
-    /// queued, written or in the outbox. The leader delivers any other owed push again.
+    /// queued, written or in the outbox, except those that are [returned](crate::Outcome::Returned). The leader delivers
+    /// any other owed push again.
     InFlight(Vec<(PushId, TerminalSet)>),
     /// Part of the resume: like [`Self::InFlight`], for the pushes that members hold for their shares.
     SharedInFlight(Vec<SharedInFlight>),
@@ -64,6 +66,9 @@ pub enum EdgeControl {
     BridgeReports(Vec<BridgeReport>),
     /// The connections and refusals since the last report. The leader does not respond. Needs [`Level::V0_3`].
     Connections(crate::last_connection::ConnectionReport),
+    /// Like [`Self::SharedInFlight`], for the pushes that the edge would return with [`crate::Outcome::Returned`]. Needs
+    /// [`Level::V0_3`].
+    AssignedInFlight(Vec<(SharedInFlight, Assignment)>),
 }
 
 /// Identifies an edge to the leader.

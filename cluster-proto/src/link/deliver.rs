@@ -67,8 +67,8 @@ pub enum Deliver {
     /// An update of [`super::LeaderControl::Logins`], sent here so that no later push overtakes it. Needs
     /// [`crate::Level::V0_3`].
     Logins(Box<(Logins, OptionsByStep)>, Vec<(AppId, String)>),
-    /// Like [`Self::Shared`], but until this link ends the edge returns the push with [`crate::Outcome::Returned`]. Needs
-    /// [`crate::Level::V0_3`].
+    /// Like [`Self::Shared`], but the edge returns the push with [`crate::Outcome::Returned`], also on a later link.
+    /// Needs [`crate::Level::V0_3`].
     Assigned(SharedDelivery, Assignment),
     /// Like [`Self::WithdrawShared`], for a push that came in [`Self::Assigned`]. Needs [`crate::Level::V0_3`].
     WithdrawAssigned(SharedInFlight, Assignment),

@@ -18,7 +18,7 @@
 use std::collections::BTreeMap;
 
 use cluster_proto::{
-    Incarnation, LeaderMs, Level, NodeId, PushId, PushKind, TerminalSet,
+    Assignment, Incarnation, LeaderMs, Level, NodeId, PushId, PushKind, TerminalSet,
     drain::Intake,
     link::{
         BindingReport, EdgeControl, Lane, LeaderControl, ListenerKind, NodeAddresses, SharedInFlight, Welcome,
@@ -97,7 +97,7 @@ enum Phase {
 pub(super) struct Resume {
     pub(super) bindings: Vec<BindingReport>,
     pub(super) in_flight: BTreeMap<PushId, TerminalSet>,
-    pub(super) shared: Vec<SharedInFlight>,
+    pub(super) shared: Vec<(SharedInFlight, Option<Assignment>)>,
 }
 
 impl Edge {
@@ -365,7 +365,12 @@ impl Edges {
             (EdgeControl::Draining, _) => edge.draining = true,
             (EdgeControl::Intake(intake), _) => edge.intake = intake,
             (EdgeControl::Bindings(reports), Phase::Resuming(resume)) => resume.bindings.extend(reports),
-            (EdgeControl::SharedInFlight(held), Phase::Resuming(resume)) => resume.shared.extend(held),
+            (EdgeControl::SharedInFlight(held), Phase::Resuming(resume)) => {
+                resume.shared.extend(held.into_iter().map(|held| (held, None)));
+            }
+            (EdgeControl::AssignedInFlight(held), Phase::Resuming(resume)) => {
+                resume.shared.extend(held.into_iter().map(|(held, assignment)| (held, Some(assignment))));
+            }
             (EdgeControl::InFlight(items), Phase::Resuming(resume)) => {
                 for (push, set) in items {
                     *resume.in_flight.entry(push).or_default() |= &set;

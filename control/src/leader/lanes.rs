@@ -359,20 +359,21 @@ pub(super) fn receipts(
     shares.screen(&mut items);
     let steps = receipts.steps.clone();
     let body = CommandBody::RecordReceipts { items, steps };
-    cx.out.propose(Command { origin: Some(origin), body }, Waiting::Receipts(link, receipts));
+    let waiting = Waiting::Receipts(origin.edge, link, receipts);
+    cx.out.propose(Command { origin: Some(origin), body }, waiting);
 }
 
-/// Returns the edge whose lane has advanced.
+/// Returns whether the edge is told, because the link is still its own.
 pub(super) fn receipts_committed(
     cx: &mut Context,
     flight: &mut InFlightPushes<'_>,
-    link: LinkId,
+    (node, link): (NodeId, LinkId),
     receipts: &mut Receipts,
     result: &Answer,
-) -> Option<NodeId> {
+) -> bool {
     let Ok(Applied::Done | Applied::Duplicate) = result else {
         give_up_link(cx, link, result);
-        return None;
+        return false;
     };
     // A push may have been assigned again during the commit.
     flight.shares.screen(&mut receipts.items);
@@ -380,13 +381,13 @@ pub(super) fn receipts_committed(
         // Whatever the outcome: an edge that has not written a push does not hold it any more either.
         flight.handed.settle(item.push, &item.terminals);
     }
-    let node = flight.roster.edges.node_of(link)?;
-    flight.shares.receipts_committed(cx, flight.roster, node, receipts);
+    // Even if the link has closed: the edge does not repeat what is committed.
+    flight.shares.receipts_committed(cx, flight.roster, flight.handed, node, receipts);
     if flight.roster.edges.link(node) != Some(link) {
-        return None;
+        return false;
     }
     cx.out.push(Action::Committed(link, Committed { seq: receipts.seq }));
-    Some(node)
+    true
 }
 
 /// A numbered command was not applied. Normally the edge resumes on a new link, and sends its lanes again.

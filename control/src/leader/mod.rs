@@ -287,7 +287,8 @@ impl Leader {
             EdgeControl::Version(_)
             | EdgeControl::Bindings(_)
             | EdgeControl::InFlight(_)
-            | EdgeControl::SharedInFlight(_) => edges.note(node, frame),
+            | EdgeControl::SharedInFlight(_)
+            | EdgeControl::AssignedInFlight(_) => edges.note(node, frame),
             EdgeControl::Listeners(_) | EdgeControl::Draining | EdgeControl::Intake(_) => {
                 edges.note(node, frame);
                 self.drains.follow(cx, edges);
@@ -383,9 +384,9 @@ impl Leader {
                 }
                 lanes::published(cx, &self.roster.edges, &self.relay, &mut self.dispatch, publishing, result);
             }
-            Waiting::Receipts(link, mut receipts) => {
+            Waiting::Receipts(node, link, mut receipts) => {
                 let flight = &mut InFlightPushes::new(&self.roster, &mut self.handed, &mut self.shares);
-                if let Some(node) = lanes::receipts_committed(cx, flight, link, &mut receipts, &result) {
+                if lanes::receipts_committed(cx, flight, (node, link), &mut receipts, &result) {
                     self.binds.receipts_applied(node, receipts.seq);
                 }
                 for drop in receipts.items.into_iter().filter(|item| item.outcome == drops::OFFLINE) {

@@ -30,7 +30,7 @@ pub(super) enum Waiting {
     },
     Changed(Change),
     Published(Publishing),
-    Receipts(LinkId, Receipts),
+    Receipts(NodeId, LinkId, Receipts),
     Expired(Vec<PushId>),
     Dropped(Vec<Receipt>),
     Cancelled(PushId, oneshot::Sender<Answer>),

@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 
 use cluster_proto::{
-    AppId, NodeId, PushId, TerminalId, TerminalNo, TerminalSet,
+    AppId, Assignment, NodeId, PushId, TerminalId, TerminalNo, TerminalSet,
     limits::OWED_PER_PULL_MAX,
     link::{BindingReport, Deliver, LeaderControl, SharedInFlight, UnbindReason},
 };
@@ -106,7 +106,7 @@ impl Restoring {
         let taken_over: TerminalSet = elsewhere.iter().filter(|no| !roster.is_bound(*no)).collect();
         for report in reports {
             let holder = report.no.and_then(|_| holders.next()?);
-            let bound = admit(&cx.tables, &report, holder, &taken_over)
+            let bound = admit(&cx.tables, roster, &report, holder, &taken_over)
                 .and_then(|who| self.bind(cx, roster, shares, &report, who));
             match bound {
                 Ok(Who::Numbered(no)) => {
@@ -188,8 +188,8 @@ impl Restoring {
         if !behind.is_empty() {
             cx.out.deliver(link, Deliver::Behind(behind));
         }
-        for held in conflicts {
-            cx.out.deliver(link, Deliver::WithdrawShared(held));
+        for withdrawal in conflicts {
+            cx.out.deliver(link, withdrawal);
         }
         roster.edges.excuse(cx.now, since_ms);
         tracing::info!(edge = %node, terminals = roster.len_at(node), "edge resumed");
@@ -199,6 +199,7 @@ impl Restoring {
 /// Who a reported terminal is by the tables, or why it must go. `holder`: of the number it is reported with.
 fn admit(
     tables: &Tables,
+    roster: &Roster,
     report: &BindingReport,
     holder: Option<(AppId, TerminalId)>,
     taken_over: &TerminalSet,
@@ -212,7 +213,11 @@ fn admit(
         Standing::NoApp => return Err(UnbindReason::Deleted),
     }
     let Some(no) = report.no else {
-        let no = tables.terminal_no(report.app, &report.terminal);
+        // The edge is about to learn a temporary number, but not that of a client that was registered while connected.
+        // Such a client is restored by name, unless another connection has the number and the epochs must decide.
+        let no = tables
+            .terminal_no(report.app, &report.terminal)
+            .filter(|no| !no.is_registered() || roster.is_bound(*no));
         return Ok(no.map_or_else(|| Who::Named(report.app, report.terminal.clone()), Who::Numbered));
     };
     match holder {

@@ -36,7 +36,7 @@ impl Unbinder<'_> {
             && binding.epoch == epoch
             && let Some(no) = self.roster.unbind(&who, binding)
         {
-            self.shares.member_disconnected(self.cx.now, no, edge, session_expiry_s > 0);
+            self.shares.member_disconnected(self.cx.now, no, edge, session_expiry_s == 0);
         }
         let session = no.and_then(|no| tables.session(no));
         if !is_under_way && session.is_none() {
@@ -105,6 +105,7 @@ impl Unbinder<'_> {
             self.cx.out.close(link);
         }
         if let Some(no) = self.roster.unbind(who, binding) {
+            // Its edge has not returned the unwritten pushes yet.
             self.shares.member_disconnected(self.cx.now, no, binding.edge, false);
         }
     }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use cluster_proto::{
-    PushId, TerminalSet,
+    Assignment, PushId, TerminalSet,
     link::{BindingReport, FilterDelta, SharedInFlight},
 };
 use fabric_core::link::EdgeLink;
@@ -17,7 +17,7 @@ pub(super) struct Resume {
     awaited: usize,
     terminals: HashMap<ConnId, FeedReport>,
     in_flight: BTreeMap<PushId, TerminalSet>,
-    shared: Vec<SharedInFlight>,
+    shared: Vec<(SharedInFlight, Option<Assignment>)>,
 }
 
 impl Resume {

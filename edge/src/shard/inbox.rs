@@ -194,7 +194,10 @@ impl<T: Transport> Shard<T> {
             report.terminals.push((conn, feed));
             for (push, share) in session.in_flight() {
                 match share {
-                    Some(share) => report.shared.push(SharedInFlight { push, share, member: no }),
+                    Some(share) => {
+                        let held = SharedInFlight { push, share, member: no };
+                        report.shared.push((held, session.assignment(push, share)));
+                    }
                     None => drop(report.in_flight.entry(push).or_default().insert(no)),
                 }
             }

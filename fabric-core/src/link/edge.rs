@@ -11,7 +11,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use cluster_proto::{
-    EdgeMs, Epoch, Incarnation, LeaderMs, NodeId, Outcome, PushId, TerminalNo, TerminalSet,
+    Assignment, EdgeMs, Epoch, Incarnation, LeaderMs, NodeId, Outcome, PushId, TerminalNo, TerminalSet,
     link::{
         BindingReport, Committed, EdgeControl, ExchangeStep, FilterDelta, Hello, Lane as LaneName,
         LeaderControl, NodeAddresses, Publish, Published, Receipts, RefuseReason, SessionReply,
@@ -25,6 +25,7 @@ use super::{
     leader_clock::LeaderClock,
     lease::Lease,
     outbox::Outbox,
+    report_frames,
     requests::{Requests, TooManyParts, is_kept, may_drop_pushes},
 };
 
@@ -47,10 +48,6 @@ const DEPOSED_WITHIN_MS: u64 = 10_000;
 const REDIRECTS_MAX: u32 = 3;
 /// Heartbeats without an answer before the leader counts as lost.
 const HEARTBEATS_MISSED_MAX: usize = 3;
-/// Items per frame of Resume and of filters: far below the largest frame for names of full length.
-const FRAME_ITEMS_MAX: usize = 1_000;
-/// Bytes of bitmaps per Resume frame.
-const RESUME_SETS_LEN_MAX: usize = 1024 * 1024;
 
 /// Where the link stands.
 ///
@@ -429,39 +426,29 @@ impl EdgeLink {
         &mut self,
         bindings: Vec<BindingReport>,
         filters: FilterDelta,
-        in_flight: BTreeMap<PushId, TerminalSet>,
-        shared: Vec<SharedInFlight>,
+        mut in_flight: BTreeMap<PushId, TerminalSet>,
+        shared: Vec<(SharedInFlight, Option<Assignment>)>,
     ) {
         if self.state != EdgeState::Resuming {
             return;
         }
-        for frame in chunks(bindings, FRAME_ITEMS_MAX) {
-            self.control(EdgeControl::Bindings(frame));
-        }
-        self.tell_filters(filters);
-        let mut all = in_flight;
         for (push, set) in self.outbox.uncommitted() {
-            *all.entry(push).or_default() |= &set;
+            *in_flight.entry(push).or_default() |= &set;
         }
-        for frame in chunks_of_sets(all) {
-            self.control(EdgeControl::InFlight(frame));
-        }
-        for frame in chunks(shared, FRAME_ITEMS_MAX) {
-            self.control(EdgeControl::SharedInFlight(frame));
-        }
-        self.control(EdgeControl::ResumeDone);
+        let frames = report_frames::resume(bindings, filters, in_flight, &shared);
+        self.outputs.extend(frames.into_iter().map(EdgeOutput::Control));
     }
 
     /// Filters gained or lost subscribers. Before Live they are part of Resume.
     pub fn filters_changed(&mut self, delta: FilterDelta) {
         if self.is_live() {
-            self.tell_filters(delta);
+            report_frames::filters(delta).for_each(|part| self.control(EdgeControl::Filters(part)));
         }
     }
 
     /// As [`Self::filters_changed`], on the session stream: no later request for retained messages overtakes it.
     pub fn filters_changed_in_order(&mut self, delta: FilterDelta) {
-        for part in filter_frames(delta) {
+        for part in report_frames::filters(delta) {
             self.request(SessionRequestBody::Filters(part));
         }
     }
@@ -746,10 +733,6 @@ impl EdgeLink {
         self.search(now_ms);
     }
 
-    fn tell_filters(&mut self, delta: FilterDelta) {
-        filter_frames(delta).for_each(|part| self.control(EdgeControl::Filters(part)));
-    }
-
     fn control(&mut self, frame: EdgeControl) {
         self.outputs.push_back(EdgeOutput::Control(frame));
     }
@@ -762,40 +745,6 @@ impl EdgeLink {
             self.outputs.push_back(EdgeOutput::Publish(publish.clone()));
         }
     }
-}
-
-/// A delta in parts that fit a frame.
-fn filter_frames(FilterDelta { added, removed }: FilterDelta) -> impl Iterator<Item = FilterDelta> {
-    let removed = chunks(removed, FRAME_ITEMS_MAX)
-        .into_iter()
-        .map(|removed| FilterDelta { added: Vec::new(), removed });
-    removed.chain(
-        chunks(added, FRAME_ITEMS_MAX).into_iter().map(|added| FilterDelta { added, removed: Vec::new() }),
-    )
-}
-
-fn chunks<T>(items: Vec<T>, len: usize) -> Vec<Vec<T>> {
-    let mut items = items.into_iter();
-    std::iter::from_fn(|| {
-        let chunk: Vec<T> = items.by_ref().take(len).collect();
-        (!chunk.is_empty()).then_some(chunk)
-    })
-    .collect()
-}
-
-fn chunks_of_sets(sets: BTreeMap<PushId, TerminalSet>) -> Vec<Vec<(PushId, TerminalSet)>> {
-    let mut frames = vec![Vec::new()];
-    let mut len = 0;
-    for (push, set) in sets {
-        if len >= RESUME_SETS_LEN_MAX {
-            frames.push(Vec::new());
-            len = 0;
-        }
-        len += 16 + set.serialized_size();
-        frames.last_mut().expect("never empty").push((push, set));
-    }
-    frames.retain(|frame| !frame.is_empty());
-    frames
 }
 
 #[cfg(test)]

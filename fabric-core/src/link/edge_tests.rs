@@ -219,12 +219,16 @@ fn resume_tells_bindings_filters_and_in_flight_before_it_is_done() {
         removed: Vec::new(),
     };
     let shared = SharedInFlight { push: PushId(5), share: TerminalNo(9), member: TerminalNo(1) };
+    let assigned = (SharedInFlight { push: PushId(6), ..shared }, Assignment::first_of(1));
+    link.share_receipt(PushId(7), Outcome::Returned(assigned.1), shared.share);
     let in_flight = BTreeMap::from([(PushId(4), TerminalSet::one(TerminalNo(1)))]);
-    link.resume(Vec::new(), filters, in_flight, vec![shared]);
+    link.resume(Vec::new(), filters, in_flight, vec![(shared, None), (assigned.0, Some(assigned.1))]);
     let outputs = drain(&mut link);
     assert_eq!(outputs[2], EdgeOutput::Control(EdgeControl::SharedInFlight(vec![shared])));
+    assert_eq!(outputs[3], EdgeOutput::Control(EdgeControl::AssignedInFlight(vec![assigned])));
     let EdgeOutput::Control(EdgeControl::InFlight(in_flight)) = &outputs[1] else { panic!("{outputs:?}") };
     assert_eq!(in_flight[0].1.len(), 2, "what waits in the outbox counts as in flight");
+    assert!(in_flight.iter().all(|(push, _)| *push != PushId(7)), "unless it is returned");
     assert_eq!(outputs.last(), Some(&EdgeOutput::Control(EdgeControl::ResumeDone)));
 }
 

@@ -30,6 +30,7 @@ pub mod lease;
 pub mod outbox;
 pub mod pace;
 pub mod presence;
+mod report_frames;
 pub mod requests;
 pub mod shares;
 

@@ -157,13 +157,15 @@ impl Outbox {
         self.closed.len() + usize::from(self.has_open())
     }
 
-    /// Everything uncommitted as sets per push: the leader must treat it as in flight until it is committed.
+    /// Everything uncommitted as sets per push: the leader must treat it as in flight until it is committed. A
+    /// returned push is left out: the leader assigns it again, and then ignores the receipt by its number.
     pub fn uncommitted(&self) -> BTreeMap<PushId, TerminalSet> {
         let mut sets: BTreeMap<PushId, TerminalSet> = BTreeMap::new();
-        for ((push, _), terminals) in &self.open {
+        let is_held = |outcome: &Outcome| !matches!(outcome, Outcome::Returned(_));
+        for ((push, _), terminals) in self.open.iter().filter(|((_, outcome), _)| is_held(outcome)) {
             *sets.entry(*push).or_default() |= &terminals.iter().copied().collect::<TerminalSet>();
         }
-        for receipt in self.closed.iter().flat_map(|batch| &batch.items) {
+        for receipt in self.closed.iter().flat_map(|batch| &batch.items).filter(|it| is_held(&it.outcome)) {
             *sets.entry(receipt.push).or_default() |= &receipt.terminals;
         }
         sets

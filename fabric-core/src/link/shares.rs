@@ -75,16 +75,8 @@ struct Held {
     begun: bool,
     /// Another member may have got it before.
     dup: bool,
-    awaited: Awaited,
-}
-
-/// Which receipt returns a held push. Any other that says "not written" is about an earlier assignment.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Awaited {
-    /// The receipt with this assignment number, or without one if `None`.
-    Naming(Option<Assignment>),
-    /// Any: the edge has resumed without the push, but with an uncommitted receipt for it.
-    Any,
+    /// Only a receipt with this number returns the push. Any other that says "not written" is about an earlier assignment.
+    assignment: Option<Assignment>,
 }
 
 #[derive(Debug, Default)]
@@ -352,7 +344,7 @@ impl ShareTurns {
         let granted = *s.members.get(&member)?;
         let dup = s.returned.remove(&push).unwrap_or(false);
         s.last = member;
-        self.hold(share, push, Held { member, granted, begun: false, dup, awaited: Awaited::Naming(None) });
+        self.hold(share, push, Held { member, granted, begun: false, dup, assignment: None });
         Some(Given { member, granted, dup })
     }
 
@@ -407,27 +399,20 @@ impl ShareTurns {
     }
 
     /// Sets which receipt returns a push that is held.
-    pub fn set_awaited(&mut self, share: TerminalNo, push: PushId, awaited: Awaited) {
+    pub fn set_assignment(&mut self, share: TerminalNo, push: PushId, assignment: Option<Assignment>) {
         if let Some(held) = self.shares.get_mut(&share).and_then(|s| s.held.get_mut(&push)) {
-            held.awaited = awaited;
+            held.assignment = assignment;
         }
     }
 
     /// Returns the assignment with which a push is held, if it is numbered.
     pub fn assignment(&self, share: TerminalNo, push: PushId) -> Option<Assignment> {
-        match self.shares.get(&share)?.held.get(&push)?.awaited {
-            Awaited::Naming(assignment) => assignment,
-            Awaited::Any => None,
-        }
+        self.shares.get(&share)?.held.get(&push)?.assignment
     }
 
     /// Returns whether an outcome that says "not written" is about an assignment that has ended.
     pub fn is_outdated(&self, share: TerminalNo, push: PushId, outcome: Outcome) -> bool {
-        let held = self.shares.get(&share).and_then(|s| s.held.get(&push));
-        match held.map_or(Awaited::Naming(None), |held| held.awaited) {
-            Awaited::Naming(assignment) => outcome != Outcome::returned(assignment),
-            Awaited::Any => false,
-        }
+        outcome != Outcome::returned(self.assignment(share, push))
     }
 
     /// Whether `push` waits for another member, and no member has written it.
@@ -445,7 +430,7 @@ impl ShareTurns {
         }
         s.returned.remove(&push);
         let granted = s.members.get(&member).copied().unwrap_or_default();
-        self.hold(share, push, Held { member, granted, begun, dup: true, awaited: Awaited::Naming(None) });
+        self.hold(share, push, Held { member, granted, begun, dup: true, assignment: None });
         true
     }
 
@@ -598,229 +583,5 @@ fn next_in_turn(open: &BTreeSet<TerminalNo>, last: TerminalNo) -> Option<Termina
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    const SHARE: TerminalNo = TerminalNo(900);
-    const A: TerminalNo = TerminalNo(1);
-    const B: TerminalNo = TerminalNo(2);
-
-    /// A share with these members, live, whose tables were read.
-    fn share_of(members: &[TerminalNo]) -> ShareTurns {
-        let mut shared = ShareTurns::default();
-        shared.set_whole();
-        members.iter().for_each(|member| online(&mut shared, *member));
-        shared.has_read(SHARE, PushId(0), true);
-        shared
-    }
-
-    fn online(shared: &mut ShareTurns, member: TerminalNo) {
-        shared.join(SHARE, member, Qos::ExactlyOnce);
-        shared.set_live(member, true);
-    }
-
-    fn arrive(shared: &mut ShareTurns, push: u64) -> Option<TerminalNo> {
-        shared.arrived(SHARE, PushId(push)).map(|given| given.member)
-    }
-
-    /// Gives what was returned, as (push, member, dup).
-    fn give_again(shared: &mut ShareTurns) -> Vec<(u64, TerminalNo, bool)> {
-        let mut given = Vec::new();
-        while let Want::Again(push) = shared.wants(SHARE) {
-            let to = shared.give(SHARE, push).expect("room");
-            given.push((push.0, to.member, to.dup));
-        }
-        given
-    }
-
-    #[test]
-    fn members_are_served_in_turn_and_each_push_goes_to_one() {
-        let mut shared = share_of(&[A, B]);
-        let to: Vec<_> = (1..=4).filter_map(|push| arrive(&mut shared, push)).collect();
-        assert_eq!(to, [A, B, A, B]);
-        assert_eq!(shared.arrived(SHARE, PushId(4)), None, "it is held already");
-    }
-
-    #[test]
-    fn a_member_with_a_full_window_gets_no_more_until_it_answers() {
-        let mut shared = share_of(&[A]);
-        let window = SHARED_WINDOW as u64;
-        assert!((1..=window).all(|push| arrive(&mut shared, push) == Some(A)));
-        assert_eq!(arrive(&mut shared, window + 1), None);
-        assert_eq!(shared.wants(SHARE), Want::Nothing);
-        shared.settled(SHARE, PushId(3));
-        assert!(shared.take_ready().contains(&SHARE));
-        assert_eq!(shared.wants(SHARE), Want::Page { after: PushId(window), max: 1 });
-        assert_eq!(shared.give(SHARE, PushId(window + 1)).map(|given| given.member), Some(A));
-    }
-
-    #[test]
-    fn the_window_of_a_member_is_one_for_all_its_shares() {
-        let other = TerminalNo(901);
-        let mut shared = share_of(&[A]);
-        shared.join(other, A, Qos::AtLeastOnce);
-        shared.has_read(other, PushId(0), true);
-        for push in 1..=SHARED_WINDOW as u64 {
-            let share = if push % 2 == 0 { SHARE } else { other };
-            assert!(shared.arrived(share, PushId(push)).is_some());
-        }
-        assert_eq!(arrive(&mut shared, 100), None);
-        assert_eq!(shared.arrived(other, PushId(100)), None);
-    }
-
-    #[test]
-    fn while_nobody_is_live_pushes_stay_in_the_tables_and_are_read_later() {
-        let mut shared = share_of(&[A]);
-        shared.set_live(A, false);
-        assert_eq!(arrive(&mut shared, 5), None);
-        shared.set_live(A, true);
-        assert_eq!(arrive(&mut shared, 6), None, "what is before it comes first");
-        assert_eq!(shared.take_ready(), BTreeSet::from([SHARE]));
-        assert_eq!(shared.wants(SHARE), Want::Page { after: PushId(0), max: SHARED_WINDOW });
-        assert!(shared.give(SHARE, PushId(5)).is_some() && shared.give(SHARE, PushId(6)).is_some());
-        shared.has_read(SHARE, PushId(6), true);
-        assert_eq!(arrive(&mut shared, 7), Some(A));
-    }
-
-    #[test]
-    fn what_a_member_leaves_behind_goes_to_another_first_and_in_order() {
-        let mut shared = share_of(&[A, B]);
-        for push in 1..=4 {
-            arrive(&mut shared, push);
-        }
-        shared.disconnect(A);
-        assert_eq!(shared.wants(SHARE), Want::Nothing, "its receipts may be on their way");
-        shared.settled(SHARE, PushId(1));
-        shared.gone(A);
-        assert_eq!(arrive(&mut shared, 5), None, "what was returned is first");
-        assert_eq!(give_again(&mut shared), [(3, B, true)]);
-        assert_eq!(shared.holder(SHARE, PushId(3)), Some(B));
-    }
-
-    #[test]
-    fn what_was_lost_on_its_way_to_a_member_goes_back() {
-        let mut shared = share_of(&[A]);
-        (1..=3).for_each(|push| assert_eq!(arrive(&mut shared, push), Some(A)));
-        shared.begun(SHARE, PushId(3), A);
-        shared.has_only(A, |push, _| push == PushId(1));
-        assert_eq!(give_again(&mut shared), [(2, A, true)]);
-    }
-
-    #[test]
-    fn a_qos_2_delivery_that_has_begun_stays_with_its_member_and_ends_with_its_session() {
-        let mut shared = share_of(&[A, B]);
-        arrive(&mut shared, 1);
-        shared.begun(SHARE, PushId(1), B);
-        assert_eq!(shared.held_with_qos_2(A), [(PushId(1), SHARE)]);
-        shared.begun(SHARE, PushId(1), A);
-        assert_eq!(shared.held_with_qos_2(A), []);
-        shared.gone(A);
-        assert_eq!(give_again(&mut shared), []);
-        assert_eq!(shared.absent(), [(A, vec![(PushId(1), SHARE)])]);
-        online(&mut shared, A);
-        assert_eq!(shared.absent(), []);
-        assert_eq!(shared.session_ended(A), [(PushId(1), SHARE)]);
-        assert_eq!(give_again(&mut shared), []);
-        assert_eq!(shared.holder(SHARE, PushId(1)), None);
-    }
-
-    #[test]
-    fn a_push_that_was_not_written_goes_to_another_and_its_member_pauses() {
-        let mut shared = share_of(&[A, B]);
-        arrive(&mut shared, 1);
-        shared.not_written(SHARE, PushId(1), B);
-        assert_eq!(shared.holder(SHARE, PushId(1)), Some(A), "B does not hold it");
-        shared.not_written(SHARE, PushId(1), A);
-        assert_eq!(give_again(&mut shared), [(1, B, false)]);
-        assert_eq!(arrive(&mut shared, 2), Some(B));
-        shared.unpause();
-        assert_eq!(arrive(&mut shared, 3), Some(A));
-    }
-
-    #[test]
-    fn a_receipt_ends_the_pause_of_a_member() {
-        let mut shared = share_of(&[A]);
-        arrive(&mut shared, 1);
-        arrive(&mut shared, 2);
-        shared.not_written(SHARE, PushId(2), A);
-        assert_eq!(shared.wants(SHARE), Want::Nothing);
-        shared.settled(SHARE, PushId(1));
-        assert!(shared.take_ready().contains(&SHARE));
-        assert_eq!(give_again(&mut shared), [(2, A, false)]);
-    }
-
-    #[test]
-    fn a_member_that_unsubscribes_keeps_what_it_holds_and_gets_no_more() {
-        let mut shared = share_of(&[A, B]);
-        arrive(&mut shared, 1);
-        assert_eq!(shared.leave(SHARE, A), [PushId(1)]);
-        assert_eq!(shared.holder(SHARE, PushId(1)), Some(A));
-        assert_eq!((arrive(&mut shared, 2), arrive(&mut shared, 3)), (Some(B), Some(B)));
-        shared.settled(SHARE, PushId(1));
-        assert!(!shared.is_member(A));
-    }
-
-    #[test]
-    fn before_every_edge_has_told_what_its_members_hold_only_new_pushes_are_given() {
-        let mut shared = ShareTurns::default();
-        assert!(shared.join(SHARE, A, Qos::AtLeastOnce), "the share was not known");
-        shared.set_live(A, true);
-        assert_eq!(arrive(&mut shared, 7), Some(A));
-        assert!(shared.take_ready().is_empty());
-        assert_eq!(shared.wants(SHARE), Want::Nothing);
-        assert!(shared.claim(SHARE, PushId(3), B, false));
-        shared.set_whole();
-        assert_eq!(shared.take_ready(), BTreeSet::from([SHARE]));
-        assert!(matches!(shared.wants(SHARE), Want::Page { after: PushId(0), .. }));
-        assert_eq!(shared.give(SHARE, PushId(3)), None, "B has it");
-        assert_eq!(shared.give(SHARE, PushId(7)), None, "A has it");
-        assert!(!shared.claim(SHARE, PushId(3), A, false), "one at a time");
-    }
-
-    #[test]
-    fn a_share_without_members_that_holds_nothing_is_forgotten() {
-        let mut shared = share_of(&[A]);
-        arrive(&mut shared, 1);
-        shared.gone(A);
-        assert!(!shared.is_online(SHARE) && shared.numbers().is_empty() && !shared.is_member(A));
-        assert!(shared.join(SHARE, B, Qos::AtLeastOnce), "the tables are read from the start");
-        assert!(matches!(shared.wants(SHARE), Want::Nothing));
-        shared.set_live(B, true);
-        assert!(matches!(shared.wants(SHARE), Want::Page { after: PushId(0), .. }));
-    }
-
-    #[test]
-    fn a_share_that_is_gone_frees_the_windows_of_its_members() {
-        let mut shared = share_of(&[A]);
-        for push in 1..=SHARED_WINDOW as u64 {
-            arrive(&mut shared, push);
-        }
-        let other = TerminalNo(901);
-        shared.join(other, A, Qos::AtLeastOnce);
-        shared.has_read(other, PushId(0), true);
-        assert_eq!(shared.arrived(other, PushId(50)), None);
-        shared.forget(SHARE);
-        assert!(matches!(shared.wants(other), Want::Page { .. }));
-        assert_eq!(shared.shares_of(A), [other]);
-    }
-
-    #[test]
-    fn a_message_nobody_keeps_goes_to_the_next_live_member() {
-        let mut shared = share_of(&[A, B]);
-        shared.join(SHARE, TerminalNo(3), Qos::AtMostOnce);
-        let to: Vec<_> = (0..3).filter_map(|_| shared.pick_live(SHARE)).collect();
-        assert_eq!(to, [A, B, A]);
-        shared.set_live(A, false);
-        shared.set_live(B, false);
-        assert_eq!(shared.pick_live(SHARE), None);
-    }
-
-    #[test]
-    fn a_push_that_was_left_out_is_read_again() {
-        let mut shared = share_of(&[A]);
-        arrive(&mut shared, 5);
-        shared.read_again_from(PushId(4));
-        assert!(matches!(shared.wants(SHARE), Want::Page { after: PushId(3), .. }));
-        assert_eq!(shared.give(SHARE, PushId(5)), None, "held");
-    }
-}
+#[path = "shares_tests.rs"]
+mod tests;

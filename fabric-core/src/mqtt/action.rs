@@ -365,7 +365,7 @@ pub struct Shared {
     pub share: TerminalNo,
     /// Granted to this member.
     pub granted: Qos,
-    /// Set if the leader on the current link has numbered this assignment.
+    /// Set if the leader has numbered this assignment.
     pub assignment: Option<Assignment>,
 }
 

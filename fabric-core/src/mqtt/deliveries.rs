@@ -210,12 +210,8 @@ impl<M> Deliveries<M> {
         }
     }
 
-    /// The link to the leader is lost: live delivery stops. The next leader may not know this link's
-    /// assignments.
+    /// The link to the leader is lost: live delivery stops.
     pub(super) fn link_lost(&mut self) {
-        for shared in self.queue.iter_mut().filter_map(|waiting| waiting.queued.shared.as_mut()) {
-            shared.assignment = None;
-        }
         self.feed = if matches!(self.feed, Feed::Live | Feed::Paused) { Feed::Paused } else { Feed::Off };
         self.urgent_live = false;
     }
@@ -280,8 +276,9 @@ impl<M> Deliveries<M> {
             queued.queued.shared = waiting.queued.shared;
             return true;
         }
-        if self.window.holds(push, share) {
-            return true;
+        if let Some(entry) = self.window.find(push, share) {
+            // An exchange that the leader has ended with PUBREL gets no receipt.
+            return entry.is_open();
         }
         if self.feed != Feed::Live || !self.has_room(waiting.queued.head) {
             return false;

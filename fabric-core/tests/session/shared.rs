@@ -153,18 +153,37 @@ fn a_qos_0_message_is_shown_to_the_member_that_was_chosen() {
 }
 
 #[test]
-fn a_push_is_returned_with_its_latest_assignment_on_the_same_link() {
+fn a_push_is_reported_and_returned_with_its_latest_assignment_even_after_a_lost_link() {
     let (first, second) = (Assignment::first_of(1), Assignment::first_of(1).next());
-    let returned = |meanwhile: fn(&mut Terminal)| {
-        let mut terminal = Terminal::live(V5);
-        terminal.room = 0;
-        for assignment in [first, second] {
-            let numbered = Shared { assignment: Some(assignment), ..Shared::new(SHARE, QOS1) };
-            terminal.queue(Queued { shared: Some(numbered), ..shared(1, QOS1) });
-        }
-        meanwhile(&mut terminal);
-        receipts(&terminal.lose())
-    };
-    assert_eq!(returned(|_| {}), [(1, Outcome::Returned(second), Some(SHARE))]);
-    assert_eq!(returned(|terminal| terminal.session.link_lost()), [(1, Outcome::NotWritten, Some(SHARE))]);
+    let mut terminal = Terminal::live(V5);
+    terminal.room = 0;
+    for assignment in [first, second] {
+        let numbered = Shared { assignment: Some(assignment), ..Shared::new(SHARE, QOS1) };
+        terminal.queue(Queued { shared: Some(numbered), ..shared(1, QOS1) });
+    }
+    terminal.session.link_lost();
+    assert_eq!(terminal.session.assignment(PushId(1), SHARE), Some(second));
+    assert_eq!(receipts(&terminal.lose()), [(1, Outcome::Returned(second), Some(SHARE))]);
+}
+
+#[test]
+fn a_resumed_pubrel_waits_for_its_commit_and_its_push_is_not_taken_again_before_pubcomp() {
+    let mut terminal = Terminal::opened(connect(V5), grant());
+    let stage = OutboundStage::Received;
+    let outbound =
+        vec![Outbound { packet_id: 1, push: PushId(1), target: SHARE, stage, expires_at_ms: None }];
+    let out = terminal.resume(Bound { outbound, ..bound() }, vec![shared(1, QOS2)]);
+    let pubrel = Action::Send(Packet::PubRel(ack(1)));
+    assert!(!out.contains(&pubrel));
+    assert_eq!(terminal.recorded(step(&out)), [pubrel]);
+    terminal.catch_up();
+    assert_eq!(receipts(&terminal.queue(shared(1, QOS2))), [(1, Outcome::NotWritten, Some(SHARE))]);
+}
+
+#[test]
+fn a_written_qos_2_push_is_settled_as_sent_when_its_session_ends_with_the_connection() {
+    let mut terminal = Terminal::passing(V5);
+    assert_eq!(packet_ids(&terminal.queue(shared(1, QOS2))), [1]);
+    assert_eq!(packet_ids(&terminal.queue(shared(2, QOS1))), [2]);
+    assert_eq!(receipts(&terminal.lose()), [(1, Outcome::Sent, Some(SHARE))]);
 }

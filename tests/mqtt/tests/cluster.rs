@@ -292,6 +292,36 @@ fn a_member_on_another_node_takes_over_what_a_leaving_one_had() {
     assert_eq!(second.take().text(), "x");
 }
 
+// Section 4.8.2.
+#[test]
+fn what_a_member_has_queued_during_a_failover_goes_to_another_member_once() {
+    let nodes = nodes();
+    let mut alone = nodes.alone();
+    let topic = unique("queued");
+    let filter = format!("$share/g/{topic}");
+    let slow = Connect::new(V5, &unique("slow")).with(property::two(id::RECEIVE_MAXIMUM, 1));
+    let (mut slow, _) = insist(nodes.mqtt(EDGE), &slow);
+    slow.subscribe(&filter, 1);
+    let mut publisher = open(nodes.mqtt(EDGE), V5);
+    for text in ["written", "queued"] {
+        publisher.publish(&topic, text, 1);
+    }
+    assert_eq!(slow.message().text(), "written");
+    for victim in [1, 2, 3] {
+        alone.kill(victim);
+        alone.heal();
+    }
+    let (mut other, _) = insist(nodes.mqtt(EDGE), &Connect::new(V5, &unique("other")));
+    other.subscribe(&filter, 1);
+    slow.hang_up();
+    assert_eq!(
+        BTreeSet::from([other.take().text(), other.take().text()]),
+        ["queued", "written"].map(String::from).into()
+    );
+    publisher.publish(&topic, "fence", 1);
+    assert_eq!(other.take().text(), "fence");
+}
+
 /// Takes what comes to these clients until `count` messages came, and whatever else is there then.
 fn gather(clients: &mut [Client], count: usize) -> Vec<Vec<String>> {
     let mut got = vec![Vec::new(); clients.len()];

@@ -6,12 +6,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_proto::{
-    DropReason, NodeId, Outcome, PushId, Qos, TerminalNo, TerminalSet,
-    link::{OutboundStage, Receipt, SharedInFlight},
+    Assignment, DropReason, NodeId, Outcome, PushId, Qos, TerminalNo, TerminalSet,
+    link::{Deliver, OutboundStage, Receipt, SharedInFlight},
 };
-use fabric_core::link::{Handed, shares::Awaited};
+use fabric_core::link::Handed;
 
-use super::Shares;
+use super::{Shares, withdrawal_of};
 use crate::leader::{context::Context, edges::Edge, event::Now, roster::Roster};
 
 /// An ended connection keeps what it holds for so long: its last receipts travel on another stream than its end.
@@ -22,8 +22,8 @@ const LEAVING_MS: u64 = 400;
 pub(super) struct Leaving {
     at_ms: u64,
     edge: NodeId,
-    /// Its session outlives the connection.
-    lasts: bool,
+    /// Its session ends with the connection, and its edge has reported that. The edge first returns the unwritten pushes.
+    has_written_rest: bool,
 }
 
 impl Shares {
@@ -105,23 +105,21 @@ impl Shares {
         now: Now,
         no: TerminalNo,
         edge: NodeId,
-        lasts: bool,
+        has_written_rest: bool,
     ) {
         if self.turns.is_member(no) {
             self.turns.disconnect(no);
-            self.leaving.insert(no, Leaving { at_ms: now.mono_ms + LEAVING_MS, edge, lasts });
+            self.leaving.insert(no, Leaving { at_ms: now.mono_ms + LEAVING_MS, edge, has_written_rest });
         }
     }
 
-    /// A terminal is being bound, and every receipt of its earlier connection is in. `present`: its session goes on,
-    /// and what it goes on with is claimed after this.
+    /// A terminal is being bound. `present`: its session continues, and the deliveries that it resumes are claimed after this.
     pub(in crate::leader) fn member_rebound(&mut self, cx: &mut Context, no: TerminalNo, present: bool) {
         // Until the last receipts are in, it is unknown whether these were written, and so may go to nobody else.
-        if let Some(leaving) = self.leaving.remove(&no).filter(|leaving| !leaving.lasts) {
+        if let Some(leaving) = self.leaving.remove(&no).filter(|leaving| leaving.has_written_rest) {
             for (push, share) in self.turns.held_with_qos_2(no) {
                 self.turns.hold_in_place(share, push);
-                self.held_in_place.retain(|earlier| (earlier.0, earlier.1) != (push, share));
-                self.held_in_place.push((push, share, leaving));
+                self.held_in_place.insert((push, share), leaving);
             }
         }
         if present {
@@ -143,7 +141,8 @@ impl Shares {
         self.refresh_member(cx, roster, handed, no);
     }
 
-    /// What the edge's members hold for their shares. Returns what another member has been given meanwhile.
+    /// What the edge's members hold for their shares. Returns the frames that withdraw what another member has been given
+    /// meanwhile.
     pub(in crate::leader) fn restore(
         &mut self,
         cx: &Context,
@@ -151,13 +150,14 @@ impl Shares {
         handed: &mut Handed,
         node: NodeId,
         in_flight: &BTreeMap<PushId, TerminalSet>,
-        reported: &[SharedInFlight],
-    ) -> Vec<SharedInFlight> {
+        reported: &[(SharedInFlight, Option<Assignment>)],
+    ) -> Vec<Deliver> {
         let members: Vec<_> = self.turns.members().filter(|no| roster.is_bound_at(*no, node)).collect();
         // A connection that was not restored is being closed, and may send no receipt for what it has.
-        let reported: Vec<_> = reported.iter().filter(|held| roster.is_bound_at(held.member, node)).collect();
+        let reported: Vec<_> =
+            reported.iter().filter(|(held, _)| roster.is_bound_at(held.member, node)).collect();
         let mut told: BTreeSet<(PushId, TerminalNo)> =
-            reported.iter().map(|held| (held.push, held.share)).collect();
+            reported.iter().map(|(held, _)| (held.push, held.share)).collect();
         // A receipt that is not committed names the share alone.
         for (push, set) in in_flight {
             let shares = set & self.turns.numbers();
@@ -167,11 +167,10 @@ impl Shares {
             self.turns.has_only(*member, |push, share| told.contains(&(push, share)));
         }
         let mut conflicts = Vec::new();
-        for held in reported {
+        for &(held, assignment) in reported {
             match self.claim(cx, handed, held.share, held.push, held.member, false) {
-                // The edge has forgotten the assignments of its last link.
-                true => self.turns.set_awaited(held.share, held.push, Awaited::Naming(None)),
-                false => conflicts.push(*held),
+                true => self.turns.set_assignment(held.share, held.push, assignment),
+                false => conflicts.push(withdrawal_of(held, assignment)),
             }
             told.remove(&(held.push, held.share));
         }
@@ -182,7 +181,8 @@ impl Shares {
                 self.claim(cx, handed, share, push, *member, false);
             }
             if self.turns.holder(share, push).is_some_and(|holder| members.contains(&holder)) {
-                self.turns.set_awaited(share, push, Awaited::Any);
+                // The edge does not report a push for its numbered receipt.
+                self.turns.set_assignment(share, push, None);
             }
         }
         conflicts
@@ -219,8 +219,8 @@ impl Shares {
             self.settle_written(cx, roster, leaving, self.turns.held_with_qos_2(no));
             self.turns.gone(no);
         }
-        let over: Vec<_> = self.held_in_place.extract_if(.., |(.., it)| it.at_ms <= cx.now.mono_ms).collect();
-        for (push, share, leaving) in over {
+        let over: Vec<_> = self.held_in_place.extract_if(.., |_, it| it.at_ms <= cx.now.mono_ms).collect();
+        for ((push, share), leaving) in over {
             if self.turns.holder(share, push) == Some(share) {
                 self.settle_written(cx, roster, leaving, vec![(push, share)]);
                 self.turns.give_back(share, push);
@@ -234,7 +234,8 @@ impl Shares {
     }
 
     /// A member that has left has written what it still holds, because its edge has returned the rest. With QoS 2 such a push
-    /// goes to nobody else ([MQTT-4.8.2-5]). A persistent session has recorded what it had begun.
+    /// goes to nobody else ([MQTT-4.8.2-5]). A persistent session has recorded what it had begun, and an edge after
+    /// 0.2.0 reports the push as sent itself.
     fn settle_written(
         &mut self,
         cx: &Context,
@@ -242,7 +243,7 @@ impl Shares {
         leaving: Leaving,
         mut held: Vec<(PushId, TerminalNo)>,
     ) {
-        if leaving.lasts || !roster.edges.get(leaving.edge).is_some_and(Edge::is_live) {
+        if !leaving.has_written_rest || !roster.edges.get(leaving.edge).is_some_and(Edge::is_live) {
             return;
         }
         held.retain(|(push, _)| cx.tables.push(*push).is_some_and(|it| it.message.qos == Qos::ExactlyOnce));

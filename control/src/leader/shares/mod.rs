@@ -18,7 +18,7 @@ use cluster_proto::{
 };
 use fabric_core::link::{
     Handed, ShareTurns,
-    shares::{Awaited, Given, Want},
+    shares::{Given, Want},
 };
 use raft_store::{effect::AcceptedPush, tables::OwedRow};
 
@@ -39,7 +39,7 @@ pub(super) struct Shares {
     /// Members whose connection ended, and who hold something.
     leaving: BTreeMap<TerminalNo, members::Leaving>,
     /// The pushes that their share holds in place of such a member, because the member has reconnected.
-    held_in_place: Vec<(PushId, TerminalNo, members::Leaving)>,
+    held_in_place: BTreeMap<(PushId, TerminalNo), members::Leaving>,
     queues: ShareQueues,
     /// See [`Self::take_drops`].
     drops: Vec<Receipt>,
@@ -191,16 +191,13 @@ impl Shares {
         }
         let assignment = self.last_assignment.map_or(Assignment::first_of(cx.term.number), Assignment::next);
         self.last_assignment = Some(assignment);
-        self.turns.set_awaited(share, push, Awaited::Naming(Some(assignment)));
+        self.turns.set_assignment(share, push, Some(assignment));
         cx.out.deliver(link, Deliver::Assigned(delivery, assignment));
     }
 
     /// Returns the frame that asks the holder of a push to return it, unless it is written.
     fn withdrawal(&self, held: SharedInFlight) -> Deliver {
-        match self.turns.assignment(held.share, held.push) {
-            Some(assignment) => Deliver::WithdrawAssigned(held, assignment),
-            None => Deliver::WithdrawShared(held),
-        }
+        withdrawal_of(held, self.turns.assignment(held.share, held.push))
     }
 
     /// A QoS 0 message goes to one live member of each share it matches, behind the share's pushes that it follows.
@@ -275,6 +272,7 @@ impl Shares {
         &mut self,
         cx: &mut Context,
         roster: &Roster,
+        handed: &mut Handed,
         node: NodeId,
         receipts: &Receipts,
     ) {
@@ -285,6 +283,10 @@ impl Shares {
             let shares = &item.terminals & self.turns.numbers();
             for share in shares.iter() {
                 self.share_answered(cx, roster, node, share, item);
+                // Below level 8, the receipt may be of a member that had the push before its present holder.
+                if self.turns.holder(share, item.push).is_some() {
+                    handed.add_one(item.push, share);
+                }
             }
         }
         for step in &receipts.steps {
@@ -337,6 +339,13 @@ impl Shares {
             cx.out.deliver(link, self.withdrawal(SharedInFlight { push, share, member }));
         }
         true
+    }
+}
+
+fn withdrawal_of(held: SharedInFlight, assignment: Option<Assignment>) -> Deliver {
+    match assignment {
+        Some(assignment) => Deliver::WithdrawAssigned(held, assignment),
+        None => Deliver::WithdrawShared(held),
     }
 }
 

@@ -463,3 +463,43 @@ fn a_late_drop_of_the_last_connection_is_ignored_after_a_takeover_on_the_same_ed
     w.answer(a, push, no, Outcome::Dropped(cluster_proto::DropReason::Offline));
     assert!(w.state_has(push, State::Pending, no));
 }
+
+#[test]
+fn a_drop_that_an_edge_repeats_after_a_failover_is_ignored_if_the_terminal_is_connected() {
+    let mut w = World::new();
+    let no = w.register(&["t"])[0];
+    let a = w.link_edge(1);
+    let client = w.connect(a, w.bind("t"));
+    let push = w.push(terminals(&["t"]), Qos::AtMostOnce);
+    w.change_leader();
+    let link = LinkId(177);
+    w.hello(link, 1);
+    w.event(Event::Control(link, EdgeControl::Bindings(vec![client.report(push, true)])));
+    w.event(Event::Control(link, EdgeControl::InFlight(vec![(push, TerminalSet::one(no))])));
+    w.event(Event::Control(link, EdgeControl::ResumeDone));
+    w.answer(link, push, no, Outcome::Dropped(cluster_proto::DropReason::Offline));
+    w.answer(link, push, no, Outcome::Sent);
+    assert!(w.state_has(push, State::Sent, no));
+}
+
+#[test]
+fn a_client_that_was_registered_while_connected_is_not_restored_under_a_number_that_its_edge_lacks() {
+    let mut w = World::new();
+    let a = w.link_edge(1);
+    let epoch = w.connect(a, w.bind("t")).bound.epoch;
+    let no = w.register(&["t"])[0];
+    let (app, terminal, after) = (AppId::DEFAULT, terminal("t"), PushId(0));
+    let report =
+        BindingReport { app, terminal, no: None, epoch, after, live: false, credential_issued_at: 0 };
+    let a = w.relink(1, vec![report.clone()], Vec::new());
+    let push = w.push(terminals(&["t"]), Qos::AtMostOnce);
+    assert!(w.state_has(push, State::Dropped(cluster_proto::DropReason::Offline), no));
+
+    w.event(Event::LinkClosed(a));
+    let b = w.link_edge(2);
+    w.online(b, "t");
+    let a = w.relink(1, vec![report], Vec::new());
+    let is_taken_over =
+        |it: &LeaderControl| matches!(it, LeaderControl::Unbind { epoch: old, .. } if *old == epoch);
+    assert!(controls(&w.take(a)).iter().any(is_taken_over), "one terminal has one binding");
+}

@@ -359,17 +359,18 @@ fn a_late_response_to_an_earlier_assignment_does_not_take_the_push_from_its_next
     }
     w.pass(200);
     assert_eq!(shared_deliveries(&w.take(link)), []);
-    w.pass(11_000);
+    let in_flight = TerminalSet::one(share);
+    w.apply(CommandBody::CancelPush { app: AppId::DEFAULT, push, in_flight });
     w.answer(link, push, share, earlier);
     assert!(w.state_has(push, State::Pending, share), "the second member may have written it");
+    w.give_back(link, push, share);
+    assert!(w.state_has(push, State::Cancelled, share));
 }
 
 #[test]
 fn a_push_that_an_edge_has_only_a_receipt_for_after_a_lost_link_is_returned_by_that_receipt() {
     let (mut w, share, first, second) = two(false, Qos::AtLeastOnce);
-    w.apply(CommandBody::Raise { level: Level::V0_3, settings: ClusterSettings::default() });
     let push = w.push_news(Qos::AtLeastOnce);
-    let returned = Outcome::Returned(w.assignments[&(first.link, push)]);
     w.change_leader();
     let link = LinkId(177);
     w.hello(link, 1);
@@ -378,7 +379,28 @@ fn a_push_that_an_edge_has_only_a_receipt_for_after_a_lost_link_is_returned_by_t
     w.event(Event::Control(link, EdgeControl::ResumeDone));
     let second = Client { link: w.relink(2, vec![second.report(PushId(0), true)], Vec::new()), ..second };
     assert_eq!(given(&mut w, &second), []);
-    w.answer(link, push, share, returned);
+    w.answer(link, push, share, Outcome::NotWritten);
+    assert_eq!(given(&mut w, &second), [(push, true)]);
+}
+
+#[test]
+fn after_a_lost_link_only_the_reported_assignment_returns_a_push() {
+    let (mut w, share, first, second) = two(false, Qos::AtLeastOnce);
+    w.apply(CommandBody::Raise { level: Level::V0_3, settings: ClusterSettings::default() });
+    let push = w.push_news(Qos::AtLeastOnce);
+    let earlier = w.assignments[&(first.link, push)];
+    w.change_leader();
+    let (link, held) = (LinkId(177), SharedInFlight { push, share, member: first.no() });
+    w.hello(link, 1);
+    w.event(Event::Control(link, EdgeControl::Bindings(vec![first.report(PushId(0), true)])));
+    w.event(Event::Control(link, EdgeControl::AssignedInFlight(vec![(held, earlier.next())])));
+    w.event(Event::Control(link, EdgeControl::ResumeDone));
+    let second = Client { link: w.relink(2, vec![second.report(PushId(0), true)], Vec::new()), ..second };
+    for late in [Outcome::Returned(earlier), Outcome::NotWritten] {
+        w.answer(link, push, share, late);
+    }
+    assert_eq!(given(&mut w, &second), []);
+    w.answer(link, push, share, Outcome::Returned(earlier.next()));
     assert_eq!(given(&mut w, &second), [(push, true)]);
 }
 
@@ -477,4 +499,43 @@ fn what_a_connection_that_is_not_restored_has_reported_is_given_again() {
     let held = SharedInFlight { push, share, member: TerminalNo(77) };
     let first = Client { link: w.relink(1, vec![first.report(PushId(0), true)], vec![held]), ..first };
     assert_eq!(given(&mut w, &first), [(push, false)]);
+}
+
+#[test]
+fn a_late_return_does_not_let_a_recall_overlook_the_member_that_holds_the_push() {
+    let (mut w, share, first, second) = two(false, Qos::AtLeastOnce);
+    let push = w.push_news(Qos::AtLeastOnce);
+    w.unbind(&first, 0);
+    w.pass(400);
+    assert_eq!(given(&mut w, &second), [(push, true)]);
+    w.give_back(first.link, push, share);
+    w.event(Event::Ask(Question::Cancel(AppId::DEFAULT, push, None, oneshot::channel().0)));
+    assert!(w.state_has(push, State::Pending, share));
+}
+
+#[test]
+fn a_return_that_is_committed_after_its_link_has_closed_frees_a_begun_push() {
+    let (mut w, share, first, second) = two(true, Qos::ExactlyOnce);
+    let push = w.push_news(Qos::ExactlyOnce);
+    let step = |step| ExchangeStep { no: first.no(), bind_no: first.bind_no, packet_id: 3, step };
+    w.step(first.link, step(Step::Begin { push, target: share }));
+    w.commits = false;
+    w.step(first.link, step(Step::Complete));
+    w.give_back(first.link, push, share);
+    w.event(Event::LinkClosed(first.link));
+    w.commits = true;
+    w.commit_held();
+    w.commit_held();
+    w.relink(1, vec![first.report(PushId(0), false)], Vec::new());
+    assert_eq!(given(&mut w, &second), [(push, false)]);
+}
+
+#[test]
+fn a_qos_2_push_of_a_deleted_member_goes_to_another_if_its_return_is_late() {
+    let (mut w, share, first, second) = two(false, Qos::ExactlyOnce);
+    let push = w.push_news(Qos::ExactlyOnce);
+    w.event(Event::Deleted(AppId::DEFAULT, vec![(first.no(), terminal("m-1"))]));
+    w.pass(400);
+    assert!(w.state_has(push, State::Pending, share));
+    assert_eq!(given(&mut w, &second), [(push, true)]);
 }

@@ -79,6 +79,7 @@ impl Server {
             EdgeControl::Bindings(bindings) => link.bindings.extend(bindings),
             EdgeControl::Filters(delta) => self.log().filters.push(delta),
             EdgeControl::SharedInFlight(shared) => self.log().shared_in_flight.extend(shared),
+            EdgeControl::AssignedInFlight(_) => unreachable!("this leader numbers no assignments"),
             EdgeControl::Bridges(_) | EdgeControl::BridgeReports(_) | EdgeControl::Connections(_) => {}
             EdgeControl::ResumeDone => {
                 let bindings = std::mem::take(&mut link.bindings);

@@ -85,7 +85,7 @@ impl<M: MessageHandle> Live<M> {
     }
 
     /// PUBREC came: PUBREL follows, once that is recorded where the session outlives its connection.
-    fn receive(&mut self, packet_id: u16, out: &mut Vec<Action<M>>) {
+    pub(super) fn receive(&mut self, packet_id: u16, out: &mut Vec<Action<M>>) {
         let recorded = self.is_recorded();
         let Some(entry) = self.deliveries.window.get_mut(packet_id) else { return };
         if recorded {

@@ -204,7 +204,9 @@ impl<M: MessageHandle> Live<M> {
     pub(super) fn settle(self, cause: CloseCause, out: &mut Vec<Action<M>>) -> Close {
         let recorded = self.is_recorded();
         for entry in self.deliveries.window.iter() {
-            if entry.withdrawn_at_s.is_some() && entry.phase == Phase::Sent {
+            // [MQTT-4.8.2-5]: the session ends, and no other member may get the push.
+            let is_abandoned = !recorded && entry.share.is_some() && entry.qos == Qos::ExactlyOnce;
+            if (entry.withdrawn_at_s.is_some() || is_abandoned) && entry.phase == Phase::Sent {
                 out.push(Action::Receipt { push: entry.push, outcome: Outcome::Sent, share: entry.share });
             }
         }

@@ -23,7 +23,7 @@ mod will;
 use std::sync::Arc;
 
 use cluster_proto::{
-    EdgeMs, PushId, SessionId, TerminalNo,
+    Assignment, EdgeMs, PushId, SessionId, TerminalNo,
     limits::{
         INFLIGHT_PER_TERMINAL_MAX, MQTT_PACKET_LEN_MAX, SESSION_EXPIRY_MAX, SUBSCRIPTIONS_PER_SESSION_DEFAULT,
     },
@@ -269,6 +269,12 @@ impl<M: MessageHandle> Session<M> {
     /// share a push is held for. For Resume.
     pub fn in_flight(&self) -> impl Iterator<Item = (PushId, Option<TerminalNo>)> + '_ {
         self.live().into_iter().flat_map(Live::in_flight)
+    }
+
+    /// Returns the assignment with which a share's push would be returned. A push that is written has none.
+    pub fn assignment(&self, push: PushId, share: TerminalNo) -> Option<Assignment> {
+        let mut queue = self.live()?.deliveries.queue.iter();
+        queue.find(|it| it.queued.head.id() == push && it.share() == Some(share))?.queued.shared?.assignment
     }
 
     /// The subscriptions that are in effect: filter as subscribed, and whether this edge alone keeps it.

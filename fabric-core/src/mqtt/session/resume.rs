@@ -45,8 +45,12 @@ impl<M: MessageHandle> Live<M> {
             withdrawn_at_s,
         });
         if ends {
-            out.push(pubrel(packet_id));
-            return;
+            return match share {
+                // The leader also ends an exchange whose push another member has. Unless that is recorded, a later
+                // connection might send the PUBLISH after all ([MQTT-4.3.3-6]).
+                Some(_) => self.receive(packet_id, out),
+                None => out.push(pubrel(packet_id)),
+            };
         }
         let queued = Queued { dup: true, ..queued };
         let waiting = Waiting { queued, qos, packet_id: Some(packet_id), origin: Origin::Resumed };

@@ -8,8 +8,8 @@
 //! ids.
 //!
 //! A delivery that was begun or sent may have arrived. If its push is withdrawn while the session has no connection,
-//! the terminal settles as sent ([`handed_out`]). A recalled push is not resent; its QoS 2 exchange continues with
-//! PUBREL.
+//! the terminal settles as sent ([`handed_out`]). A settled push is not resent. The QoS 2 exchange of a recalled push
+//! continues with PUBREL.
 //!
 //! # Ordering
 //! The steps of a connection travel in their own lane, so they may be applied after the connection has ended. They are
