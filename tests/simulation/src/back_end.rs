@@ -29,6 +29,7 @@ use crate::{
         profile::Profile,
     },
     scheduler::{MS, Micros, SECOND},
+    variants,
 };
 
 const APP: AppId = AppId::DEFAULT;
@@ -38,12 +39,16 @@ const LASTING_MS: u64 = 3_600_000;
 const RETRY_AFTER: Micros = 700 * MS;
 /// Shorter than the retention of pushes, within which their idempotency keys are remembered.
 const GIVE_UP_AFTER: Micros = 10 * SECOND;
+/// An audience refers only to a push this young, which is not purged before the call gives up.
+const REFERRED_TO_WITHIN: Micros = 5 * SECOND;
 
 #[derive(Debug, Default)]
 pub(crate) struct BackEnd {
     /// `None` once a call is over.
     calls: Vec<Option<Call>>,
     accepted: Vec<PushId>,
+    /// The last of them, and when its call began.
+    latest: Option<(PushId, Micros)>,
 }
 
 #[derive(Debug)]
@@ -160,7 +165,10 @@ impl BackEnd {
             Target::Online => (Audience::Online, INBOX),
             Target::Topic(topic) => (Audience::Topic, topic),
         };
-        let (options, more) = options(push, cx.time.wall_ms());
+        let recent = self.latest.filter(|(_, at)| cx.now() < at + REFERRED_TO_WITHIN).map(|(push, _)| push);
+        let audience = variants::audience(key, audience, recent, cx.profile.level);
+        let (options, mut more) = options(push, cx.time.wall_ms());
+        more.extend(variants::option(key, cx.profile.level));
         cx.oracle.pushed(
             cx.time.now(),
             key,
@@ -245,11 +253,12 @@ impl BackEnd {
 
     pub(crate) fn answered(&mut self, cx: &mut Context, id: usize, answer: &Answer) {
         let is_final = matches!(answer, Ok(_) | Err(ProposeError::Level(_)));
-        let Some(Call { request, .. }) = self.calls[id].take_if(|_| is_final) else { return };
+        let Some(Call { request, began_at, .. }) = self.calls[id].take_if(|_| is_final) else { return };
         match (request, answer) {
             (Request::Push(key, ..), Ok(Applied::Accepted { push, .. })) => {
                 cx.oracle.confirmed(key);
                 self.accepted.push(*push);
+                self.latest = Some((*push, began_at));
             }
             (Request::Push(key, ..), Ok(other)) => {
                 cx.oracle.fail("API", format!("{key:?} was refused: {other:?}"))

@@ -26,6 +26,7 @@ mod shrink;
 mod sockets;
 mod terminal;
 mod trace;
+mod variants;
 mod world;
 
 pub use self::{

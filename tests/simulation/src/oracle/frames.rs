@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use cluster_proto::{
-    Epoch, Incarnation, TerminalNo,
+    Epoch, Incarnation,
     link::{
         Deliver, EdgeControl, Lane, LeaderControl, Origin, OutboundStage, PublishBody, SessionReplyBody,
         SessionRequestBody,
@@ -27,7 +27,7 @@ pub(super) struct Frames {
     /// By edge, while its incarnation lives.
     receipts: BTreeMap<usize, Receipts>,
     /// By term, as of the leader's last event.
-    bindings: BTreeMap<(u64, TerminalNo), Binding>,
+    bindings: BTreeMap<(u64, Who), Binding>,
 }
 
 /// The last batch of receipts that an incarnation has sent, and the last that is committed.
@@ -88,15 +88,15 @@ impl Frames {
         })
     }
 
-    pub(super) fn check_binding(&mut self, term: u64, leader: &Leader, no: TerminalNo) -> Checked {
-        let Some(now) = leader.binding(&Who::Numbered(no)) else {
-            self.bindings.remove(&(term, no));
+    pub(super) fn check_binding(&mut self, term: u64, leader: &Leader, who: Who) -> Checked {
+        let Some(now) = leader.binding(&who) else {
+            self.bindings.remove(&(term, who));
             return Ok(());
         };
         // An edge that has missed a Bound rightly reports the binding before it.
-        let before = self.bindings.insert((term, no), now).filter(|before| before.edge != now.edge);
+        let before = self.bindings.insert((term, who.clone()), now).filter(|before| before.edge != now.edge);
         ensure(before.is_none_or(|before| before.epoch < now.epoch), "I6", || {
-            format!("{now:?} replaced {before:?} for {no}")
+            format!("{now:?} replaced {before:?} for {who:?}")
         })
     }
 }

@@ -12,13 +12,14 @@ mod wills;
 
 use chaos_tests::evidence::{Origin, Terminal};
 use cluster_proto::{
-    DropReason, Message, Outcome, Qos, TerminalNo,
+    AppId, DropReason, Message, Outcome, Qos, TerminalNo,
     command::{EventChange, OpenSession, TerminalChange},
     limits::{QUEUED_PER_TERMINAL_MAX, URGENT_BEYOND_MAX},
     link::{Deliver, SessionRequestBody},
 };
 use control::machine::{Leader, TICK_MS};
 use edge::stepped::ToLeader;
+use fabric_core::link::Who;
 use harness::packet::Publish;
 use raft_store::{Applied, Command, CommandBody, Effect, Tables};
 
@@ -262,8 +263,18 @@ impl Oracle {
 
     pub(crate) fn check_bindings(&mut self, term: u64, leader: &Leader) {
         self.check(|it| {
-            let mut nos = it.clients.terminals.iter().filter_map(|client| client.no);
-            nos.try_for_each(|no| it.frames.check_binding(term, leader, no))
+            for (index, client) in it.clients.terminals.iter().enumerate() {
+                let Some(no) = client.no else {
+                    it.frames.check_binding(term, leader, Who::Named(AppId::DEFAULT, message::id(index)))?;
+                    continue;
+                };
+                it.frames.check_binding(term, leader, Who::Numbered(no))?;
+            }
+            // Each anonymous terminal and the share may have a temporary number.
+            let count = it.clients.terminals.iter().filter(|client| client.no.is_none()).count() as u32;
+            (0..=count)
+                .map(|nth| Who::Numbered(TerminalNo(TerminalNo::UNREGISTERED_FIRST.0 + nth)))
+                .try_for_each(|who| it.frames.check_binding(term, leader, who))
         });
     }
 
@@ -288,8 +299,26 @@ impl Oracle {
                     .for_each(|origin| it.frames.committed(origin));
             }
             it.follow_wills(now, &bodies, hints)?;
-            it.ledger.follow(now, tables, false, &mut it.coverage)
+            it.ledger.follow(now, tables, false, &mut it.coverage)?;
+            bodies.iter().try_for_each(|body| it.check_not_written(now, tables, body))
         });
+    }
+
+    fn check_not_written(&self, now: Micros, tables: &Tables, body: &CommandBody) -> Checked {
+        let CommandBody::RecordReceipts { items, .. } = body else { return Ok(()) };
+        for item in items.iter().filter(|it| it.outcome == Outcome::NotWritten) {
+            let Some((_, push)) = tables.whole_push(item.push) else { continue };
+            for (key, sent) in self.ledger.messages.iter().filter(|(_, sent)| !sent.is_ambiguous()) {
+                let logged = sent.logged.iter().filter(|logged| logged.id == Some(push));
+                logged
+                    .flat_map(|logged| &logged.members)
+                    .filter(|(no, member)| item.terminals.contains(**no) && member.since == now)
+                    .try_for_each(|(_, member)| {
+                        self.receptions.check_not_written(&self.clients, *key, member)
+                    })?;
+            }
+        }
+        Ok(())
     }
 
     fn follow_command(&mut self, now: Micros, body: &CommandBody, result: &Applied) -> Checked {

@@ -1,0 +1,47 @@
+//! Varies how a push is requested without changing who must receive it, so that the oracle needs no resolver of audiences.
+//!
+//! The key chooses the variant, so shrinking a plan keeps it.
+
+use cluster_proto::{
+    Audience, Level, PushId, Sample,
+    campaign::{PushLabel, PushLabels},
+    command::AcceptOption,
+};
+
+use crate::message::{BURST_MAX, Key};
+
+/// Returns an audience that selects the same terminals. `recent` is a push that it may refer to.
+pub(crate) fn audience(key: Key, plain: Audience, recent: Option<PushId>, level: Level) -> Audience {
+    let not = |audience| Audience::Not(Box::new(audience));
+    let splitter = match (&plain, operation(key) % 8, recent) {
+        (Audience::Topic, ..) => return plain,
+        (Audience::Online, 0..4, _) => return not(Audience::Offline),
+        (Audience::Terminals(ids), 0, _) if level >= Level::V0_2 => return Audience::Known(ids.clone()),
+        (Audience::Tag { .. } | Audience::All, 0, _) => {
+            Audience::Sample(Sample::new(0, 5_000).expect("half of the buckets"))
+        }
+        (Audience::Tag { .. } | Audience::All, 1, Some(push)) => Audience::Pending(push),
+        (Audience::Tag { .. } | Audience::All, 2, Some(push)) => Audience::Delivered(push),
+        (Audience::Tag { .. } | Audience::All, 3, _) => Audience::Seen(1),
+        _ => return plain,
+    };
+    let halves = [splitter.clone(), not(splitter)];
+    Audience::Or(halves.map(|half| Audience::And(vec![plain.clone(), half])).to_vec())
+}
+
+/// Returns an option that has no effect on delivery, because nobody has opted out.
+pub(crate) fn option(key: Key, level: Level) -> Option<AcceptOption> {
+    match operation(key) % 7 {
+        _ if level < Level::V0_2 => None,
+        0 => Some(AcceptOption::IgnoreOptOut),
+        1 => {
+            let label = PushLabel { key: "campaign".to_owned(), value: "sale".to_owned() };
+            Some(AcceptOption::Labels(PushLabels(vec![label])))
+        }
+        _ => None,
+    }
+}
+
+fn operation(key: Key) -> u64 {
+    key.0 / (10 * BURST_MAX)
+}
