@@ -187,3 +187,14 @@ fn a_written_qos_2_push_is_settled_as_sent_when_its_session_ends_with_the_connec
     assert_eq!(packet_ids(&terminal.queue(shared(2, QOS1))), [2]);
     assert_eq!(receipts(&terminal.lose()), [(1, Outcome::Sent, Some(SHARE))]);
 }
+
+#[test]
+fn a_resumed_qos_2_push_is_not_returned_when_its_session_ends_before_it_is_written_again() {
+    let mut terminal = Terminal::opened(connect(V5), grant());
+    terminal.room = 0;
+    let stage = OutboundStage::Begun;
+    let outbound =
+        vec![Outbound { packet_id: 1, push: PushId(1), target: SHARE, stage, expires_at_ms: None }];
+    terminal.resume(Bound { outbound, session_expiry_s: 0, ..bound() }, vec![shared(1, QOS2)]);
+    assert_eq!(receipts(&terminal.lose()), [(1, Outcome::Sent, Some(SHARE))]);
+}

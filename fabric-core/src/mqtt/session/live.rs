@@ -13,7 +13,7 @@ use super::{
 use crate::mqtt::{
     action::{Action, Close, MessageHandle, Moment, RequestNo},
     aliases::Aliases,
-    deliveries::Deliveries,
+    deliveries::{Deliveries, Origin},
     held::Subscriptions,
     in_flight::Phase,
     inbound::Inbound,
@@ -206,7 +206,12 @@ impl<M: MessageHandle> Live<M> {
         for entry in self.deliveries.window.iter() {
             // [MQTT-4.8.2-5]: the session ends, and no other member may get the push.
             let is_abandoned = !recorded && entry.share.is_some() && entry.qos == Qos::ExactlyOnce;
-            if (entry.withdrawn_at_s.is_some() || is_abandoned) && entry.phase == Phase::Sent {
+            let is_settled = match entry.phase {
+                Phase::Sent => is_abandoned || entry.withdrawn_at_s.is_some(),
+                Phase::Ready => is_abandoned && entry.resumed,
+                Phase::Begin(_) | Phase::Receive(_) | Phase::PubRelSent => false,
+            };
+            if is_settled {
                 out.push(Action::Receipt { push: entry.push, outcome: Outcome::Sent, share: entry.share });
             }
         }
@@ -225,6 +230,8 @@ impl<M: MessageHandle> Live<M> {
                 _ if push.is_retained() => continue,
                 // Recorded, it stays with this member ([MQTT-4.8.2-4]).
                 Some(_) if recorded && waiting.packet_id.is_some() => continue,
+                // Settled above.
+                Some(_) if waiting.origin == Origin::Resumed && waiting.qos == Qos::ExactlyOnce => continue,
                 Some(shared) => shared.returned(),
                 // A QoS 0 push is for those online.
                 None if qos0 => Outcome::Dropped(DropReason::Offline),
