@@ -220,8 +220,10 @@ fn admit(
             .filter(|no| !no.is_registered() || roster.is_bound(*no));
         return Ok(no.map_or_else(|| Who::Named(report.app, report.terminal.clone()), Who::Numbered));
     };
+    // If an edge has reported the other connection by name, the epochs decide.
+    let is_named = || roster.binding_of(report.app, &report.terminal, None).is_some();
     match holder {
-        _ if taken_over.contains(no) => Err(UnbindReason::TakenOver),
+        _ if taken_over.contains(no) && !is_named() => Err(UnbindReason::TakenOver),
         Some((app, terminal)) if app == report.app && terminal == report.terminal => Ok(Who::Numbered(no)),
         None if no.is_registered() => Err(UnbindReason::Deleted),
         // Its temporary number now belongs to another client. It gets the right one when it reconnects.
