@@ -65,6 +65,9 @@ pub(super) struct Window {
     entries: VecDeque<InFlight>,
     window: u16,
     last_packet_id: u16,
+    /// The request that records the end of an exchange whose PUBLISH was never written. Until its commit the next connection
+    /// would resume that exchange, so no later delivery may be written (I12).
+    pub(super) abandoning: Option<RequestNo>,
 }
 
 /// Capacity kept while nothing is in flight: a terminal that gets a push now and then does not allocate for each.
@@ -73,7 +76,7 @@ const IDLE_CAPACITY: usize = 4;
 impl Window {
     pub(super) fn new(window: u16) -> Self {
         debug_assert!(window > 0, "Receive Maximum 0 is refused by the decoder");
-        Self { entries: VecDeque::new(), window, last_packet_id: 0 }
+        Self { entries: VecDeque::new(), window, last_packet_id: 0, abandoning: None }
     }
 
     /// How many packet ids may still be given.

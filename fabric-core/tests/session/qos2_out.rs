@@ -157,10 +157,11 @@ fn a_recall_takes_back_what_was_not_written() {
     terminal.room = 0;
     let request = step(&terminal.queue(identity(1, QOS2)));
     let out = terminal.withdraw(1);
-    assert_eq!(steps(&out), [(1, Step::Complete, None)]);
+    assert_eq!(steps(&out), [(1, Step::Complete, Some(step(&out)))]);
     assert_eq!(receipts(&out), [(1, Outcome::NotWritten, None)]);
     terminal.room = ROOM;
     assert_eq!(terminal.recorded(request), []);
+    assert_eq!(terminal.recorded(step(&out)), []);
     let packet_id = written(&mut terminal, 2);
     assert_eq!(terminal.withdraw(2), [], "answered when it is known");
     assert_eq!(receipts(&terminal.pubrec(packet_id)), [(2, DELIVERED, None)]);
@@ -178,7 +179,8 @@ fn what_expires_or_is_too_large_is_not_begun_or_given_up() {
     let request = step(&terminal.queue(short));
     terminal.now = EdgeMs(10);
     let out = terminal.recorded(request);
-    assert_eq!(out, [Action::Step { request: None, packet_id: 1, step: Step::Complete }], "no receipt (I3)");
+    let request = Some(step(&out));
+    assert_eq!(out, [Action::Step { request, packet_id: 1, step: Step::Complete }], "no receipt (I3)");
 }
 
 #[test]
@@ -193,4 +195,15 @@ fn what_turns_out_too_large_makes_room_for_the_next() {
     let out = terminal.recorded(first);
     assert_eq!(receipts(&out), [(1, Outcome::Dropped(DropReason::TooLarge), None)]);
     assert_eq!((steps(&out)[0].1, steps(&out)[1].1), (Step::Complete, begin(2)));
+}
+
+#[test]
+fn no_later_push_is_written_until_the_end_of_an_unwritten_exchange_is_committed() {
+    let mut terminal = Terminal::live(V5);
+    terminal.queue(identity(1, QOS2));
+    terminal.queue(identity(2, QOS1));
+    let out = terminal.withdraw(1);
+    assert_eq!(steps(&out), [(1, Step::Complete, Some(step(&out)))]);
+    assert!(deliveries(&out).is_empty());
+    assert_eq!(deliveries(&terminal.recorded(step(&out))).len(), 1);
 }

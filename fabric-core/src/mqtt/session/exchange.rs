@@ -14,9 +14,12 @@ impl<M: MessageHandle> Session<M> {
     /// The answer to [`Action::Step`] with this request: it is fsynced on a majority.
     pub fn handle_recorded(&mut self, at: Moment, request: RequestNo, out: &mut Vec<Action<M>>) {
         let Some((cx, live)) = self.live_mut() else { return };
-        let Some(entry) = live.deliveries.window.recorded(request) else { return };
-        if entry.phase == Phase::PubRelSent {
-            out.push(pubrel(entry.packet_id));
+        let window = &mut live.deliveries.window;
+        if window.abandoning.take_if(|awaited| *awaited == request).is_none() {
+            let Some(entry) = window.recorded(request) else { return };
+            if entry.phase == Phase::PubRelSent {
+                out.push(pubrel(entry.packet_id));
+            }
         }
         live.flush(cx, at, out);
     }
@@ -128,7 +131,9 @@ impl<M: MessageHandle> Live<M> {
         let recorded = self.is_recorded();
         let Some(entry) = self.deliveries.window.remove(packet_id) else { return };
         if recorded && entry.qos == Qos::ExactlyOnce {
-            out.push(Action::Step { request: None, packet_id, step: Step::Complete });
+            let request = matches!(entry.phase, Phase::Begin(_) | Phase::Ready).then(|| self.requests.next());
+            self.deliveries.window.abandoning = request.or(self.deliveries.window.abandoning);
+            out.push(Action::Step { request, packet_id, step: Step::Complete });
         }
     }
 

@@ -33,7 +33,7 @@ impl<M: MessageHandle> Live<M> {
     pub(super) fn has_waiting(&self) -> bool {
         let Some(next) = self.deliveries.queue.front().filter(|next| next.is_here()) else { return false };
         match (next.qos, next.packet_id) {
-            _ if awaits_suback(next, &self.pending) => false,
+            _ if awaits_suback(next, &self.pending) || self.deliveries.window.abandoning.is_some() => false,
             (Qos::AtMostOnce, _) => true,
             (_, Some(packet_id)) => self.deliveries.window.may_write(packet_id),
             (Qos::ExactlyOnce, None) if self.is_recorded() => false,
