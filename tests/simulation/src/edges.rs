@@ -140,7 +140,7 @@ impl Edge {
             let is_resuming = process.edge.link_state() == EdgeState::Resuming;
             cx.reach(if is_resuming { Branch::TakeoverDuringResume } else { Branch::Takeover });
         }
-        cx.oracle.edge_received(&frame);
+        cx.oracle.edge_received(cx.time.now(), &frame);
         match frame {
             ToEdge::Frame(frame) => process.edge.receive(frame),
             ToEdge::Deliver(frame) => process.edge.receive_delivery(frame),

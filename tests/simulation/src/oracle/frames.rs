@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use cluster_proto::{
-    Epoch, Incarnation,
+    Epoch, Incarnation, TerminalNo,
     link::{
         Deliver, EdgeControl, Lane, LeaderControl, Origin, OutboundStage, PublishBody, SessionReplyBody,
         SessionRequestBody,
@@ -20,6 +20,7 @@ use crate::{
     coverage::{Branch, Coverage},
     event::ToEdge,
     message,
+    scheduler::Micros,
 };
 
 #[derive(Debug, Default)]
@@ -28,6 +29,8 @@ pub(super) struct Frames {
     receipts: BTreeMap<usize, Receipts>,
     /// By term, as of the leader's last event.
     bindings: BTreeMap<(u64, Who), Binding>,
+    /// When an edge last received a Bound for each terminal.
+    bound_at: BTreeMap<TerminalNo, Micros>,
 }
 
 /// The last batch of receipts that an incarnation has sent, and the last that is committed.
@@ -63,6 +66,18 @@ impl Frames {
             _ => {}
         }
         false
+    }
+
+    pub(super) fn note_bound(&mut self, now: Micros, frame: &ToEdge) {
+        if let ToEdge::Frame(FromLeader::Session(reply)) = frame
+            && let SessionReplyBody::Bound(bound) | SessionReplyBody::Rebound(bound, _) = &reply.body
+        {
+            self.bound_at.extend(bound.no.map(|no| (no, now)));
+        }
+    }
+
+    pub(super) fn bound_at(&self, no: TerminalNo) -> Micros {
+        self.bound_at.get(&no).copied().unwrap_or_default()
     }
 
     pub(super) fn edge_ended(&mut self, edge: usize) {

@@ -12,7 +12,7 @@ mod wills;
 
 use chaos_tests::evidence::{Origin, Terminal};
 use cluster_proto::{
-    AppId, DropReason, Message, Outcome, Qos, TerminalNo,
+    AppId, DropReason, Message, Outcome, Qos, State, TerminalNo,
     command::{EventChange, OpenSession, TerminalChange},
     limits::{QUEUED_PER_TERMINAL_MAX, URGENT_BEYOND_MAX},
     link::{Deliver, SessionRequestBody},
@@ -25,11 +25,11 @@ use raft_store::{Applied, Command, CommandBody, Effect, Tables};
 
 pub use self::violation::Violation;
 use self::{
-    clients::{Clients, Since},
+    clients::{Clients, Connection, Since},
     frames::Frames,
-    ledger::{Ledger, Sent},
+    ledger::{Ledger, Member, Sent},
     receptions::Receptions,
-    violation::Checked,
+    violation::{Checked, ensure},
     wills::Wills,
 };
 use crate::{
@@ -218,7 +218,8 @@ impl Oracle {
         }
     }
 
-    pub(crate) fn edge_received(&mut self, frame: &ToEdge) {
+    pub(crate) fn edge_received(&mut self, now: Micros, frame: &ToEdge) {
+        self.frames.note_bound(now, frame);
         // Without a number, a late response to one assignment may lead to another.
         if let ToEdge::Deliver(Deliver::Shared(delivery)) = frame
             && let Some(logged) = self.ledger.logged_mut(delivery.to.push)
@@ -300,22 +301,37 @@ impl Oracle {
             }
             it.follow_wills(now, &bodies, hints)?;
             it.ledger.follow(now, tables, false, &mut it.coverage)?;
-            bodies.iter().try_for_each(|body| it.check_not_written(now, tables, body))
+            commands.iter().try_for_each(|command| it.check_not_written(now, tables, command))
         });
     }
 
-    fn check_not_written(&self, now: Micros, tables: &Tables, body: &CommandBody) -> Checked {
-        let CommandBody::RecordReceipts { items, .. } = body else { return Ok(()) };
+    /// Checks that an edge does not call a push unwritten that the terminal's last connection there has received. What an
+    /// earlier connection received may be forgotten.
+    fn check_not_written(&self, now: Micros, tables: &Tables, command: &Command) -> Checked {
+        let (Some(origin), CommandBody::RecordReceipts { items, .. }) = (&command.origin, &command.body)
+        else {
+            return Ok(());
+        };
         for item in items.iter().filter(|it| it.outcome == Outcome::NotWritten) {
             let Some((_, push)) = tables.whole_push(item.push) else { continue };
-            for (key, sent) in self.ledger.messages.iter().filter(|(_, sent)| !sent.is_ambiguous()) {
-                let logged = sent.logged.iter().filter(|logged| logged.id == Some(push));
-                logged
-                    .flat_map(|logged| &logged.members)
-                    .filter(|(no, member)| item.terminals.contains(**no) && member.since == now)
-                    .try_for_each(|(_, member)| {
-                        self.receptions.check_not_written(&self.clients, *key, member)
-                    })?;
+            for &(conn, key, (handed_at, _)) in &self.receptions.tracked {
+                let Connection { terminal, edge, .. } = self.clients.connections[conn];
+                let Some(logged) =
+                    self.ledger.messages[&key].logged.as_ref().filter(|it| it.id == Some(push))
+                else {
+                    continue;
+                };
+                let is_last = message::edge_id(edge) == origin.edge
+                    && self.clients.connections[conn + 1..].iter().all(|it| it.terminal != terminal);
+                let is_wrong = |(no, member): (&TerminalNo, &Member)| {
+                    (member.terminal, member.since) == (Some(terminal), now)
+                        && matches!(member.state, State::Expired | State::Cancelled | State::Collapsed)
+                        && item.terminals.contains(*no)
+                        && self.frames.bound_at(*no) <= handed_at
+                };
+                ensure(!(is_last && logged.members.iter().any(is_wrong)), "status", || {
+                    format!("{key:?} counts as not written, although connection {conn} has received it")
+                })?;
             }
         }
         Ok(())

@@ -79,18 +79,6 @@ impl Receptions {
         self.check_order(&it, is_first)
     }
 
-    /// Checks an edge's report that a withdrawn push was not written, once that is applied.
-    pub(super) fn check_not_written(&self, clients: &Clients, key: Key, member: &Member) -> Checked {
-        let latest = clients.connections.iter().rposition(|it| Some(it.terminal) == member.terminal);
-        let Some(conn) = latest.filter(|conn| self.on_connection.contains_key(&(*conn, key))) else {
-            return Ok(());
-        };
-        let state = member.state;
-        ensure(!matches!(state, State::Expired | State::Cancelled | State::Collapsed), "status", || {
-            format!("{key:?} is {state:?}, although connection {conn} has received it")
-        })
-    }
-
     /// Returns whether the connection has received the message before, if that is allowed.
     fn is_copy(&mut self, it: &Reception<'_>) -> Result<bool, Violation> {
         let (count, lacked_status) = self.on_connection.entry((it.conn, it.key)).or_default();
