@@ -62,8 +62,19 @@ impl Binder<'_> {
         let key = (bind.app, bind.terminal.clone());
         let asked = Asked { link, edge, request, bind, own_rules };
         let Some(asked) = self.postponed.admit(self.cx, self.roster, &key, asked) else { return };
+        self.drop_unlinked(&key);
         let first = self.queue.line_up(&mut self.cx.out, &key, asked);
         self.begin(&key, first);
+    }
+
+    /// Ends a waiting Bind whose link has closed. Its repetition must not queue behind it: the last connection's Unbind
+    /// would pass, and no takeover would wait for that connection's receipts.
+    fn drop_unlinked(&mut self, key: &Key) {
+        let is_linked = |asked: &Asked| self.roster.edges.on(asked.link).is_some();
+        if self.queue.get(key).is_some_and(|job| !is_linked(&job.asked)) && !self.queue.is_opening(key) {
+            let next = self.queue.finish(key).and_then(|job| job.next).filter(is_linked);
+            self.begin(key, next);
+        }
     }
 
     /// `asked`: the Bind whose turn it is, if any.

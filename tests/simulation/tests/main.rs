@@ -5,7 +5,7 @@ use std::time::SystemTime;
 use simulation::{Plan, run, search};
 
 /// The seeds that found a fault in the product.
-const KEPT: [(u64, &str); 27] = [
+const KEPT: [(u64, &str); 28] = [
     (6, "a resumed QoS 2 delivery overtook an earlier QoS 1 push"),
     (1723, "an urgent push upset the order of the resumed deliveries"),
     (29, "a will was published because its DISCONNECT failed to commit and the next CONNECT did not"),
@@ -33,6 +33,7 @@ const KEPT: [(u64, &str); 27] = [
     (30776, "after a lost link, one member's receipt returned a share's push from the next member"),
     (29823, "a late return hid a share's push in flight from a recall"),
     (9909, "an expired QoS 2 delivery that an edge had skipped was resumed after a later push"),
+    (38618, "a Bind that was repeated on a new link did not wait for the last connection's receipts"),
 ];
 
 fn assert_passes(first: u64, count: u64) {

@@ -503,3 +503,24 @@ fn a_client_that_was_registered_while_connected_is_not_restored_under_a_number_t
         |it: &LeaderControl| matches!(it, LeaderControl::Unbind { epoch: old, .. } if *old == epoch);
     assert!(controls(&w.take(a)).iter().any(is_taken_over), "one terminal has one binding");
 }
+
+#[test]
+fn a_bind_that_is_repeated_on_a_new_link_waits_for_the_receipts_of_the_connection_that_it_replaces() {
+    let mut w = World::new();
+    w.register(&["t"]);
+    let a = w.link_edge(1);
+    let (push, old) = (w.push_to(&["t"]), w.connect(a, w.bind("t")));
+    w.bind_request(a, "t", 1);
+    w.unbound(&old, 1, Vec::new());
+    let old = Client { link: w.relink(1, vec![old.report(PushId(0), false)], Vec::new()), ..old };
+    let request = w.bind_request(old.link, "t", 1);
+    w.unbind(&old, 0);
+    let is_bound = |w: &mut World| {
+        w.take(old.link).iter().any(|sent| matches!(sent, Sent::Session(reply) if reply.request == request))
+    };
+    w.answer(old.link, push, old.no(), Outcome::Sent);
+    assert!(!is_bound(&mut w));
+    w.unbound(&old, 2, Vec::new());
+    w.answer(old.link, push, old.no(), Outcome::Delivered);
+    assert!(is_bound(&mut w));
+}
