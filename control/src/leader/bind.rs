@@ -68,10 +68,13 @@ impl Binder<'_> {
     }
 
     /// Ends a waiting Bind whose link has closed. Its repetition must not queue behind it: the last connection's Unbind
-    /// would pass, and no takeover would wait for that connection's receipts.
+    /// would pass, and no takeover would wait for that connection's receipts. If the Unbind has come, the wait is kept.
     fn drop_unlinked(&mut self, key: &Key) {
         let is_linked = |asked: &Asked| self.roster.edges.on(asked.link).is_some();
-        if self.queue.get(key).is_some_and(|job| !is_linked(&job.asked)) && !self.queue.is_opening(key) {
+        if self.queue.get(key).is_some_and(|job| !is_linked(&job.asked))
+            && !self.queue.is_opening(key)
+            && self.roster.bound_as(&self.cx.tables, key.0, &key.1).is_some()
+        {
             let next = self.queue.finish(key).and_then(|job| job.next).filter(is_linked);
             self.begin(key, next);
         }

@@ -207,3 +207,14 @@ fn no_later_push_is_written_until_the_end_of_an_unwritten_exchange_is_committed(
     assert!(deliveries(&out).is_empty());
     assert_eq!(deliveries(&terminal.recorded(step(&out))).len(), 1);
 }
+
+#[test]
+fn pushes_that_expire_one_after_another_do_not_hold_back_the_rest_for_ever() {
+    let mut terminal = Terminal::live(V5);
+    let begun = [1, 2, 3].map(|id| step(&terminal.queue(expiring(EdgeMs(10 * id), identity(id, QOS2)))));
+    terminal.now = EdgeMs(10);
+    let skipped = step(&terminal.recorded(begun[0]));
+    assert_eq!([terminal.recorded(begun[1]), terminal.recorded(begun[2])], [[], []]);
+    terminal.now = EdgeMs(20);
+    assert_eq!(packet_ids(&terminal.recorded(skipped)), [3]);
+}

@@ -113,7 +113,7 @@ impl<M: MessageHandle> Live<M> {
 
     /// What has expired is not written: the leader settles it, who finds it not in flight or withdraws it (I3). Nor is
     /// what was never begun, because it is too large.
-    fn drop_front(&mut self, cx: &Context, at: Moment, out: &mut Vec<Action<M>>) {
+    pub(super) fn drop_front(&mut self, cx: &Context, at: Moment, out: &mut Vec<Action<M>>) {
         while let Some(next) = self.deliveries.queue.front() {
             let unbegun = next.qos == Qos::ExactlyOnce && next.packet_id.is_none() && self.is_recorded();
             let message = next.queued.message.as_ref().filter(|_| unbegun);
