@@ -214,7 +214,7 @@ fn pushes_that_expire_one_after_another_do_not_hold_back_the_rest_for_ever() {
     let begun = [1, 2, 3].map(|id| step(&terminal.queue(expiring(EdgeMs(10 * id), identity(id, QOS2)))));
     terminal.now = EdgeMs(10);
     let skipped = step(&terminal.recorded(begun[0]));
-    assert_eq!([terminal.recorded(begun[1]), terminal.recorded(begun[2])], [[], []]);
     terminal.now = EdgeMs(20);
+    assert_eq!([terminal.recorded(begun[1]), terminal.recorded(begun[2])], [[], []]);
     assert_eq!(packet_ids(&terminal.recorded(skipped)), [3]);
 }

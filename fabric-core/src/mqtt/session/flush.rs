@@ -49,7 +49,10 @@ impl<M: MessageHandle> Live<M> {
 
     /// Hands out what is queued, in order, as far as window and room go. Bounded by the queue.
     pub(super) fn flush(&mut self, cx: &Context, at: Moment, out: &mut Vec<Action<M>>) {
-        self.drop_front(cx, at, out);
+        // While the end of one skipped delivery is being committed, skipping another would prolong the wait.
+        if self.deliveries.window.abandoning.is_none() {
+            self.drop_front(cx, at, out);
+        }
         self.begin_ahead(cx, at, out);
         let mut room = if cx.awaits_permissions { 0 } else { at.room };
         while room > 0 && self.has_waiting() {
