@@ -493,6 +493,7 @@ impl Leader {
         self.lanes.chosen.follow(cx, roster.edges.welcome_links());
         self.relay.tell_who_forwards(cx, &roster.edges);
         roster.follow_day(cx);
+        roster.sweep_overlaps(now);
         cx.timings.tick(now.wall_ms);
         self.drains.tick(cx, roster);
         self.bridges.tick(cx, &roster.edges);

@@ -40,12 +40,20 @@ pub(super) struct Roster {
     pub(super) seen: Seen,
     presence: Presence,
     by_edge: BTreeMap<NodeId, Terminals>,
+    /// When the overlaps that have ended are next removed, in monotonic time.
+    sweep_ms: u64,
 }
 
 impl Roster {
     pub(super) fn new(cx: &Context) -> Self {
         let seen = Seen::new(cx.tables.day(cx.now.wall_ms));
-        Self { edges: Edges::new(cx), seen, presence: Presence::default(), by_edge: BTreeMap::new() }
+        Self {
+            edges: Edges::new(cx),
+            seen,
+            presence: Presence::default(),
+            by_edge: BTreeMap::new(),
+            sweep_ms: 0,
+        }
     }
 
     pub(super) fn presence(&self) -> &Presence {
@@ -196,6 +204,17 @@ impl Roster {
     /// Notes that receipts of a terminal's last connection may still arrive.
     pub(super) fn note_overlap(&mut self, now: Now, node: NodeId, no: TerminalNo) {
         self.by_edge.entry(node).or_default().overlapping.insert(no, now.mono_ms + OVERLAP_MS);
+    }
+
+    /// Frees the overlaps that have ended, of which a resume leaves one per terminal with a push in flight.
+    pub(super) fn sweep_overlaps(&mut self, now: Now) {
+        if now.mono_ms < self.sweep_ms {
+            return;
+        }
+        self.sweep_ms = now.mono_ms + OVERLAP_MS;
+        for terminals in self.by_edge.values_mut() {
+            terminals.overlapping.retain(|_, until_ms| now.mono_ms < *until_ms);
+        }
     }
 
     /// Returns whether a receipt from this edge may be of an earlier connection than the one that is bound.
