@@ -524,3 +524,48 @@ fn a_bind_that_is_repeated_on_a_new_link_waits_for_the_receipts_of_the_connectio
     w.answer(old.link, push, old.no(), Outcome::Delivered);
     assert!(is_bound(&mut w));
 }
+
+#[test]
+fn a_bind_that_is_repeated_after_the_last_connections_unbind_still_waits_for_its_receipts() {
+    let mut w = World::new();
+    w.register(&["t"]);
+    let (a, b) = (w.link_edge(1), w.link_edge(2));
+    let (push, old) = (w.push_to(&["t"]), w.connect(a, w.bind("t")));
+    w.bind_request(b, "t", 0);
+    w.unbound(&old, 1, Vec::new());
+    w.unbind(&old, 0);
+    let b = w.relink(2, Vec::new(), Vec::new());
+    w.bind_request(b, "t", 0);
+    assert!(w.bound(b).is_none());
+    w.answer(a, push, old.no(), Outcome::Delivered);
+    assert!(w.bound(b).is_some());
+}
+
+#[test]
+fn the_epochs_decide_if_the_session_names_an_older_connection_that_is_restored_by_name() {
+    let mut w = World::new();
+    let (a, b) = (w.link_edge(1), w.link_edge(2));
+    let old = w.connect(a, w.bind("t"));
+    let no = w.register(&["t"])[0];
+    w.bind_request(b, "t", 0);
+    w.unbound(&old, 0, Vec::new());
+    let new = Client { link: b, bound: w.bound(b).expect("bound"), ..old.clone() };
+    let holder = cluster_proto::command::Holder {
+        app: AppId::DEFAULT,
+        terminal: terminal("t"),
+        edge: NodeId(1),
+        incarnation: Incarnation(1),
+        bind_no: old.bind_no,
+    };
+    let subscriptions =
+        vec![Subscription { filter: "news".to_owned(), qos: Qos::AtLeastOnce, options: Default::default() }];
+    w.apply(CommandBody::Subscribe { holder, subscriptions });
+    assert_eq!(w.tables.session(no).map(|it| it.edge), Some(NodeId(1)));
+
+    w.change_leader();
+    let a = w.relink(1, vec![old.report(PushId(0), false)], Vec::new());
+    let b = w.relink(2, vec![new.report(PushId(0), false)], Vec::new());
+    let is_unbind = |it: &LeaderControl| matches!(it, LeaderControl::Unbind { .. });
+    assert!(controls(&w.take(a)).iter().any(is_unbind));
+    assert!(!controls(&w.take(b)).iter().any(is_unbind));
+}
