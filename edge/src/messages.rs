@@ -11,9 +11,9 @@ use cluster_proto::{
     TerminalSet, Will,
     last_connection::Peer,
     link::{
-        After, AppReceipts, Bound, ExchangeStep, FilterUse, Inbound, Order, PublishOutcome, RefuseReason,
-        RetainedAsk, RetainedLeft, RetainedRest, SharedInFlight, Subscription, Unacknowledged, WillFate,
-        WillRenewal,
+        After, AppReceipts, Bound, ExchangeStep, FilterUse, HeldForShare, Inbound, Order, PublishOutcome,
+        RefuseReason, RetainedAsk, RetainedLeft, RetainedRest, SharedInFlight, Subscription, Unacknowledged,
+        WillFate, WillRenewal,
     },
     login::OwnRules,
 };
@@ -299,7 +299,7 @@ pub(crate) struct ShardReport {
     /// Queued or written and not answered.
     pub(crate) in_flight: BTreeMap<PushId, TerminalSet>,
     /// The same, for shares.
-    pub(crate) shared: Vec<(SharedInFlight, Option<Assignment>)>,
+    pub(crate) shared: Vec<HeldForShare>,
 }
 
 /// How far pushes had come to a terminal when the link was lost.

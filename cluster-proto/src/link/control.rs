@@ -277,6 +277,9 @@ pub struct SharedInFlight {
     pub member: TerminalNo,
 }
 
+/// A push that a member holds, with the number of its assignment if the leader sent one.
+pub type HeldForShare = (SharedInFlight, Option<Assignment>);
+
 /// A QoS 1 PUBLISH that was written but not acknowledged when its connection ended. It is resent with the same packet
 /// id ([MQTT-4.4.0-1]).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -18,10 +18,10 @@
 use std::collections::BTreeMap;
 
 use cluster_proto::{
-    Assignment, Incarnation, LeaderMs, Level, NodeId, PushId, PushKind, TerminalSet,
+    Incarnation, LeaderMs, Level, NodeId, PushId, PushKind, TerminalSet,
     drain::Intake,
     link::{
-        BindingReport, EdgeControl, Lane, LeaderControl, ListenerKind, NodeAddresses, SharedInFlight, Welcome,
+        BindingReport, EdgeControl, HeldForShare, Lane, LeaderControl, ListenerKind, NodeAddresses, Welcome,
     },
 };
 use raft_store::{Applied, Command, CommandBody};
@@ -97,7 +97,7 @@ enum Phase {
 pub(super) struct Resume {
     pub(super) bindings: Vec<BindingReport>,
     pub(super) in_flight: BTreeMap<PushId, TerminalSet>,
-    pub(super) shared: Vec<(SharedInFlight, Option<Assignment>)>,
+    pub(super) shared: Vec<HeldForShare>,
 }
 
 impl Edge {

@@ -363,7 +363,8 @@ pub(super) fn receipts(
     cx.out.propose(Command { origin: Some(origin), body }, waiting);
 }
 
-/// Returns whether the edge is told, because the link is still its own.
+/// Acts on committed receipts, and confirms them to the edge. Returns `false` if they were not applied or their link has
+/// closed.
 pub(super) fn receipts_committed(
     cx: &mut Context,
     flight: &mut InFlightPushes<'_>,

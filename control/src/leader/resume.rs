@@ -8,9 +8,9 @@
 use std::collections::BTreeMap;
 
 use cluster_proto::{
-    AppId, Assignment, NodeId, PushId, TerminalId, TerminalNo, TerminalSet,
+    AppId, NodeId, PushId, TerminalId, TerminalNo, TerminalSet,
     limits::OWED_PER_PULL_MAX,
-    link::{BindingReport, Deliver, LeaderControl, SharedInFlight, UnbindReason},
+    link::{BindingReport, Deliver, HeldForShare, LeaderControl, UnbindReason},
 };
 use fabric_core::link::{Binding, Handed, Who};
 use raft_store::{
@@ -43,9 +43,9 @@ pub(super) struct Restoring {
     since_ms: u64,
     bindings: std::vec::IntoIter<BindingReport>,
     in_flight: BTreeMap<PushId, TerminalSet>,
-    shared: Vec<(SharedInFlight, Option<Assignment>)>,
+    shared: Vec<HeldForShare>,
     /// The terminals that `in_flight` names.
-    holders: TerminalSet,
+    with_pushes: TerminalSet,
     /// Whom it had before.
     before: TerminalSet,
     /// What its terminals are owed and do not have.
@@ -67,10 +67,10 @@ impl Restoring {
         bindings.sort_unstable_by_key(|report| report.no);
         // Whom it does not report any more is gone; their Unbind comes again with its other requests.
         let before = roster.unbind_all_at(node);
-        let mut holders = TerminalSet::new();
+        let mut with_pushes = TerminalSet::new();
         for (push, set) in &in_flight {
             handed.add(*push, set);
-            holders |= set;
+            with_pushes |= set;
         }
         Self {
             node,
@@ -79,7 +79,7 @@ impl Restoring {
             bindings: bindings.into_iter(),
             in_flight,
             shared,
-            holders,
+            with_pushes,
             before,
             missing: BTreeMap::new(),
             behind: TerminalSet::new(),
@@ -111,7 +111,7 @@ impl Restoring {
             match bound {
                 Ok(Who::Numbered(no)) => {
                     // An uncommitted receipt may be of the terminal's previous connection.
-                    if self.holders.contains(no) {
+                    if self.with_pushes.contains(no) {
                         roster.note_overlap(cx.now, self.node, no);
                     }
                     shares.member_restored(cx, roster, handed, no);

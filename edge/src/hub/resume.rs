@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, HashMap};
 
 use cluster_proto::{
-    Assignment, PushId, TerminalSet,
-    link::{BindingReport, FilterDelta, SharedInFlight},
+    PushId, TerminalSet,
+    link::{BindingReport, FilterDelta, HeldForShare},
 };
 use fabric_core::link::EdgeLink;
 
@@ -17,7 +17,7 @@ pub(super) struct Resume {
     awaited: usize,
     terminals: HashMap<ConnId, FeedReport>,
     in_flight: BTreeMap<PushId, TerminalSet>,
-    shared: Vec<(SharedInFlight, Option<Assignment>)>,
+    shared: Vec<HeldForShare>,
 }
 
 impl Resume {

@@ -11,16 +11,17 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use cluster_proto::{
-    Assignment, EdgeMs, Epoch, Incarnation, LeaderMs, NodeId, Outcome, PushId, TerminalNo, TerminalSet,
+    EdgeMs, Epoch, Incarnation, LeaderMs, NodeId, Outcome, PushId, TerminalNo, TerminalSet,
     link::{
-        BindingReport, Committed, EdgeControl, ExchangeStep, FilterDelta, Hello, Lane as LaneName,
-        LeaderControl, NodeAddresses, Publish, Published, Receipts, RefuseReason, SessionReply,
-        SessionReplyBody, SessionRequest, SessionRequestBody, SharedInFlight, Stats, Unacknowledged, Welcome,
+        BindingReport, Committed, EdgeControl, ExchangeStep, FilterDelta, HeldForShare, Hello,
+        Lane as LaneName, LeaderControl, NodeAddresses, Publish, Published, SessionReply, SessionRequestBody,
+        Stats, Unacknowledged, Welcome,
     },
 };
 
 use super::{
     backoff::Backoff,
+    edge_output::{EdgeOutput, SessionAnswer},
     lane::Lane,
     leader_clock::LeaderClock,
     lease::Lease,
@@ -91,73 +92,6 @@ pub struct EdgeLinkOptions {
     pub publishes_max: usize,
     /// Binds and subscription changes kept while they wait; beyond, they are refused.
     pub requests_max: usize,
-}
-
-/// What the shell has to do, in order.
-#[derive(Clone, Debug, PartialEq)]
-pub enum EdgeOutput {
-    /// Connect there; then call `handle_connected` or `handle_disconnected`.
-    Dial {
-        /// `host:port`.
-        address: String,
-    },
-    /// Drop the link or the attempt. No `handle_disconnected` for it is expected.
-    Hangup,
-    /// Write to the control stream.
-    Control(EdgeControl),
-    /// Write to the session stream.
-    Session(SessionRequest),
-    /// Write to the publish stream.
-    Publish(Publish),
-    /// Write to the receipts stream.
-    Receipts(Receipts),
-    /// A leader answered: gather bindings, filters and what is in flight, and call `resume`.
-    Welcomed(Welcome),
-    /// Deliveries may flow; terminals that are catching up pull.
-    Live,
-    /// The leader is lost: frames of its link still queued must be dropped, and what they held will come
-    /// again.
-    Lost,
-    /// Declared dead while cut off: close every terminal and call `start_new_life`.
-    StartNewLife {
-        /// For the log.
-        reason: String,
-    },
-    /// A control node will not have this edge; it tries on.
-    Refused {
-        /// For the log.
-        reason: String,
-    },
-    /// For the shell: keys, revocations, unbinds, transient forwarding, peers.
-    Leader(LeaderControl),
-    /// Receipts and steps are committed, up to this sequence.
-    Recorded {
-        /// As given by `step`.
-        seq: u64,
-    },
-    /// A publish was answered.
-    PublishAnswered {
-        /// As given by `publish`.
-        seq: u64,
-        /// `None`: committed before the leader changed; whether anybody subscribes is not known any more.
-        result: Option<Result<cluster_proto::link::PublishOutcome, RefuseReason>>,
-    },
-    /// A session request was answered.
-    SessionAnswered {
-        /// As given by `request`.
-        request: u64,
-        /// The answer.
-        answer: SessionAnswer,
-    },
-}
-
-/// How a session request was answered.
-#[derive(Clone, Debug, PartialEq)]
-pub enum SessionAnswer {
-    /// By the leader.
-    Reply(SessionReplyBody),
-    /// A subscription change that was committed before the leader changed; its reply is lost.
-    Covered,
 }
 
 /// The machine. Inputs are the `handle_*` methods and verbs; outputs come from [`EdgeLink::poll_output`], to be
@@ -427,7 +361,7 @@ impl EdgeLink {
         bindings: Vec<BindingReport>,
         filters: FilterDelta,
         mut in_flight: BTreeMap<PushId, TerminalSet>,
-        shared: Vec<(SharedInFlight, Option<Assignment>)>,
+        shared: Vec<HeldForShare>,
     ) {
         if self.state != EdgeState::Resuming {
             return;

@@ -1,8 +1,11 @@
 //! Tests of the edge's side of the link against a scripted leader.
 
 use cluster_proto::{
-    AppId, Epoch, Message, MessageProperties, PushKind, Qos, TerminalId,
-    link::{Bind, PublishBody, PublishOutcome, Step, Subscribe, Subscription, Unbind},
+    AppId, Assignment, Epoch, Message, MessageProperties, PushKind, Qos, TerminalId,
+    link::{
+        Bind, PublishBody, PublishOutcome, Receipts, RefuseReason, SessionReplyBody, SessionRequest,
+        SharedInFlight, Step, Subscribe, Subscription, Unbind,
+    },
 };
 use rand::{Rng, SeedableRng, rngs::StdRng};
 

@@ -22,6 +22,7 @@ pub mod backoff;
 pub mod departure;
 pub mod edge;
 pub mod edge_filters;
+mod edge_output;
 pub mod gathered;
 pub mod handed;
 pub mod lane;
@@ -34,8 +35,9 @@ mod report_frames;
 pub mod requests;
 pub mod shares;
 
-pub use edge::{EdgeLink, EdgeLinkOptions, EdgeOutput, EdgeState, SessionAnswer};
+pub use edge::{EdgeLink, EdgeLinkOptions, EdgeState};
 pub use edge_filters::{EdgeFilters, PerUse};
+pub use edge_output::{EdgeOutput, SessionAnswer};
 pub use handed::Handed;
 pub use leader_clock::LeaderClock;
 pub use presence::{Binding, Presence, Who};

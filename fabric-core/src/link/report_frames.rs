@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use cluster_proto::{
-    Assignment, PushId, TerminalSet,
-    link::{BindingReport, EdgeControl, FilterDelta, SharedInFlight},
+    PushId, TerminalSet,
+    link::{BindingReport, EdgeControl, FilterDelta, HeldForShare},
 };
 
 /// Items per frame: far below the largest frame for names of full length.
@@ -17,7 +17,7 @@ pub(super) fn resume(
     bindings: Vec<BindingReport>,
     all_filters: FilterDelta,
     in_flight: BTreeMap<PushId, TerminalSet>,
-    shared: &[(SharedInFlight, Option<Assignment>)],
+    shared: &[HeldForShare],
 ) -> Vec<EdgeControl> {
     let unnumbered = shared.iter().filter(|(_, assignment)| assignment.is_none()).map(|(held, _)| *held);
     let numbered = shared.iter().filter_map(|&(held, assignment)| Some((held, assignment?)));

@@ -6,8 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_proto::{
-    Assignment, DropReason, NodeId, Outcome, PushId, Qos, TerminalNo, TerminalSet,
-    link::{Deliver, OutboundStage, Receipt, SharedInFlight},
+    DropReason, NodeId, Outcome, PushId, Qos, TerminalNo, TerminalSet,
+    link::{Deliver, HeldForShare, OutboundStage, Receipt, SharedInFlight},
 };
 use fabric_core::link::Handed;
 
@@ -150,7 +150,7 @@ impl Shares {
         handed: &mut Handed,
         node: NodeId,
         in_flight: &BTreeMap<PushId, TerminalSet>,
-        reported: &[(SharedInFlight, Option<Assignment>)],
+        reported: &[HeldForShare],
     ) -> Vec<Deliver> {
         let members: Vec<_> = self.turns.members().filter(|no| roster.is_bound_at(*no, node)).collect();
         // A connection that was not restored is being closed, and may send no receipt for what it has.

@@ -205,10 +205,10 @@ impl<M: MessageHandle> Live<M> {
         let recorded = self.is_recorded();
         for entry in self.deliveries.window.iter() {
             // [MQTT-4.8.2-5]: the session ends, and no other member may get the push.
-            let is_abandoned = !recorded && entry.share.is_some() && entry.qos == Qos::ExactlyOnce;
+            let is_exclusive = !recorded && entry.share.is_some() && entry.qos == Qos::ExactlyOnce;
             let is_settled = match entry.phase {
-                Phase::Sent => is_abandoned || entry.withdrawn_at_s.is_some(),
-                Phase::Ready => is_abandoned && entry.resumed,
+                Phase::Sent => is_exclusive || entry.withdrawn_at_s.is_some(),
+                Phase::Ready => is_exclusive && entry.resumed,
                 Phase::Begin(_) | Phase::Receive(_) | Phase::PubRelSent => false,
             };
             if is_settled {
