@@ -1,7 +1,7 @@
 //! Handles the end of a terminal's connection: when its edge reports it, or when the terminal or its app is deleted.
 
 use cluster_proto::{
-    AppId, Level, TerminalId, TerminalNo,
+    AppId, TerminalId, TerminalNo,
     command::Holder,
     link::{SessionReplyBody, Unbind, UnbindReason, WillFate},
 };
@@ -105,9 +105,8 @@ impl Unbinder<'_> {
             self.cx.out.close(link);
         }
         if let Some(no) = self.roster.unbind(who, binding) {
-            // The edge has not returned the unwritten pushes yet. It reports the written ones itself, unless it is older.
-            let is_older = self.roster.edges.get(binding.edge).is_some_and(|edge| !edge.speaks(Level::V0_3));
-            self.shares.member_disconnected(self.cx.now, no, binding.edge, is_older);
+            // Its edge has not returned the unwritten pushes yet.
+            self.shares.member_disconnected(self.cx.now, no, binding.edge, false);
         }
     }
 }

@@ -22,7 +22,7 @@ const LEAVING_MS: u64 = 400;
 pub(super) struct Leaving {
     at_ms: u64,
     edge: NodeId,
-    /// Its session ends with the connection, and whatever its edge does not return in time counts as written.
+    /// Its session ends with the connection, and its edge has reported that. The edge first returns the unwritten pushes.
     has_written_rest: bool,
 }
 

@@ -539,17 +539,3 @@ fn a_qos_2_push_of_a_deleted_member_goes_to_another_if_its_return_is_late() {
     assert!(w.state_has(push, State::Pending, share));
     assert_eq!(given(&mut w, &second), [(push, true)]);
 }
-
-#[test]
-fn a_qos_2_push_of_a_deleted_member_counts_as_sent_if_its_edge_is_too_old_to_report_that() {
-    let mut w = World::new();
-    let (a, b) = (w.link_edge_at(1, Level::V0_2), w.link_edge(2));
-    let binds = vec![(a, w.bind("m-1")), (b, w.bind("m-2"))];
-    let (share, clients) = members(&mut w, binds, Qos::ExactlyOnce);
-    let push = w.push_news(Qos::ExactlyOnce);
-    assert_eq!(given(&mut w, &clients[0]), [(push, false)]);
-    w.event(Event::Deleted(AppId::DEFAULT, vec![(clients[0].no(), terminal("m-1"))]));
-    w.pass(400);
-    assert!(w.state_has(push, State::Sent, share));
-    assert_eq!(given(&mut w, &clients[1]), []);
-}
