@@ -194,7 +194,8 @@ fn what_turns_out_too_large_makes_room_for_the_next() {
     assert_eq!(terminal.queue(identity(2, QOS2)), []);
     let out = terminal.recorded(first);
     assert_eq!(receipts(&out), [(1, Outcome::Dropped(DropReason::TooLarge), None)]);
-    assert_eq!((steps(&out)[0].1, steps(&out)[1].1), (Step::Complete, begin(2)));
+    assert_eq!(steps(&out)[0].1, Step::Complete);
+    assert_eq!(steps(&terminal.recorded(step(&out)))[0].1, begin(2));
 }
 
 #[test]
@@ -217,4 +218,15 @@ fn pushes_that_expire_one_after_another_do_not_hold_back_the_rest_for_ever() {
     terminal.now = EdgeMs(20);
     assert_eq!([terminal.recorded(begun[1]), terminal.recorded(begun[2])], [[], []]);
     assert_eq!(packet_ids(&terminal.recorded(skipped)), [3]);
+}
+
+#[test]
+fn pushes_that_are_withdrawn_one_after_another_do_not_hold_back_the_rest_for_ever() {
+    let mut terminal = Terminal::live(V5);
+    terminal.queue(identity(1, QOS2));
+    terminal.queue(identity(2, QOS1));
+    let skipped = step(&terminal.withdraw(1));
+    terminal.queue(identity(3, QOS2));
+    terminal.withdraw(3);
+    assert_eq!(deliveries(&terminal.recorded(skipped)).len(), 1);
 }

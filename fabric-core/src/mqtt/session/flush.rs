@@ -71,7 +71,8 @@ impl<M: MessageHandle> Live<M> {
     /// settled first, because the leader resumes an unrecorded one with QoS 1 (I12).
     #[inline]
     fn begin_ahead(&mut self, cx: &Context, at: Moment, out: &mut Vec<Action<M>>) {
-        if self.deliveries.unbegun && self.is_recorded() {
+        // While the end of a skipped delivery is being committed, each new exchange that is withdrawn would prolong the wait.
+        if self.deliveries.unbegun && self.is_recorded() && self.deliveries.window.abandoning.is_none() {
             self.begin_exchanges(cx, at, out);
         }
     }
