@@ -194,8 +194,7 @@ fn what_turns_out_too_large_makes_room_for_the_next() {
     assert_eq!(terminal.queue(identity(2, QOS2)), []);
     let out = terminal.recorded(first);
     assert_eq!(receipts(&out), [(1, Outcome::Dropped(DropReason::TooLarge), None)]);
-    assert_eq!(steps(&out)[0].1, Step::Complete);
-    assert_eq!(steps(&terminal.recorded(step(&out)))[0].1, begin(2));
+    assert_eq!((steps(&out)[0].1, steps(&out)[1].1), (Step::Complete, begin(2)));
 }
 
 #[test]

@@ -71,8 +71,7 @@ impl<M: MessageHandle> Live<M> {
     /// settled first, because the leader resumes an unrecorded one with QoS 1 (I12).
     #[inline]
     fn begin_ahead(&mut self, cx: &Context, at: Moment, out: &mut Vec<Action<M>>) {
-        // While the end of a skipped delivery is being committed, each new exchange that is withdrawn would prolong the wait.
-        if self.deliveries.unbegun && self.is_recorded() && self.deliveries.window.abandoning.is_none() {
+        if self.deliveries.unbegun && self.is_recorded() {
             self.begin_exchanges(cx, at, out);
         }
     }
