@@ -39,6 +39,6 @@ for bug in "${bugs[@]}"; do
   read -r _ seed _ <<<"$found"
   [ -z "$found" ] || "$scratch/carillon-simulate" replay "$seed" >/dev/null || found=
   [ -n "$found" ] || missed+=("$bug")
-  printf '%-32s %2d s  %s\n' "$bug" "$SECONDS" "$(head -n 1 <<<"${found:-not found}")"
+  printf '%-36s %2d s  %s\n' "$bug" "$SECONDS" "$(head -n 1 <<<"${found:-not found}")"
 done
 [ ${#missed[@]} -eq 0 ] || { say "the simulation missed: ${missed[*]}"; exit 1; }
