@@ -6,7 +6,7 @@
 //! bytes) replaces the set. An entry usually writes one row per app, and a large row is split into parts.
 
 use cluster_proto::{
-    AppId, PushId,
+    AppId, PushId, TerminalNo, TerminalSet,
     receipts::ReceiptKind,
     rows::{ReceiptCount, set_body},
 };
@@ -78,6 +78,7 @@ pub(crate) fn write(txn: &mut Txn<'_>) -> Result<(), StoreError> {
         let part = part.get_or_insert_with(|| Part::new(app, txn.now_ms()));
         match note {
             Note::Accepted(len) => part.add(txn, push, kind, &len.to_be_bytes())?,
+            Note::Gained(set) if let Some(no) = only(&set) => part.add(txn, push, kind, &body_of_one(no))?,
             Note::Gained(set) if set.serialized_size() <= PART_LEN_MAX => {
                 part.add(txn, push, kind, &set_body(&mut set.into_bitmap()))?;
             }
@@ -92,6 +93,17 @@ pub(crate) fn write(txn: &mut Txn<'_>) -> Result<(), StoreError> {
         Some(part) => part.close(txn),
         None => Ok(()),
     }
+}
+
+fn only(set: &TerminalSet) -> Option<TerminalNo> {
+    (set.len() == 1).then(|| set.iter().next())?
+}
+
+/// Returns the same bytes as [`set_body`] for one terminal, without building a bitmap.
+fn body_of_one(no: TerminalNo) -> [u8; 18] {
+    let [low_0, low_1, high_0, high_1] = no.0.to_le_bytes();
+    // The format's cookie; one container; its key and its size minus one; its offset; its value.
+    [0x3a, 0x30, 0, 0, 1, 0, 0, 0, high_0, high_1, 0, 0, 16, 0, 0, 0, low_0, low_1]
 }
 
 /// The row being written.
@@ -288,6 +300,13 @@ mod tests {
         let (at_ms, deltas) = decode(b"k", &bytes).expect("a row");
         assert_eq!(at_ms, 258);
         assert_eq!(deltas.iter().map(|delta| delta.len).collect::<Vec<_>>(), [300, 1]);
+    }
+
+    #[test]
+    fn one_terminal_is_encoded_like_any_set() {
+        for no in [0, 1, 256, 65_535, 0x0102_0304, u32::MAX] {
+            assert_eq!(body_of_one(TerminalNo(no))[..], set_body(&mut RoaringBitmap::from([no])));
+        }
     }
 
     #[test]
