@@ -129,7 +129,7 @@ impl Changes {
         for (_, place) in self.touched.drain(..) {
             let Some((key, row)) = self.rows.get_index_mut(place) else { continue };
             row.is_touched = false;
-            row.change.end_entry(key, &mut self.unhashed);
+            row.change.end_entry(key, &mut self.unhashed, hash);
             if row.is_gone() {
                 self.ordered[Family::of(key) as usize].get_mut().places.remove(key);
             }
@@ -189,7 +189,7 @@ fn sort(rows: &IndexMap<Key, Row, RandomState>, places: &mut [Place]) {
 
 impl Change {
     /// Appends the change to the digest's input. Afterwards the change is a put, a deletion or a union.
-    fn end_entry(&mut self, key: &[u8], hashed: &mut Vec<u8>) {
+    fn end_entry(&mut self, key: &[u8], hashed: &mut Vec<u8>, hash: &mut Xxh3) {
         if matches!(self, Self::Set(_) | Self::Filter(_)) {
             *self = self.encode_chunk().map_or(Self::Delete, |bytes| Self::Put(bytes.into()));
         }
@@ -198,7 +198,12 @@ impl Change {
             hashed.extend_from_slice(key);
             hashed.push(kind);
             hashed.extend_from_slice(&(value.len() as u32).to_be_bytes());
-            hashed.extend_from_slice(value);
+            if value.len() < HASHED_AT_ONCE {
+                return hashed.extend_from_slice(value);
+            }
+            hash.update(hashed);
+            hashed.clear();
+            hash.update(value);
         };
         match self {
             Self::Put(value) => append(1, value),
