@@ -434,12 +434,14 @@ impl Actor {
     /// Carries out what the leader decided, in order; proposals are entered before anything else happens.
     fn carry_out(&mut self) {
         let Some(leading) = &mut self.leading else { return };
-        let mut batch = Batch::default();
+        let actions = leading.leader.take_actions();
+        let proposals = actions.iter().filter(|action| matches!(action, Action::Propose(..))).count();
+        let mut batch = Batch::with_capacity(proposals);
         let tracer = self
             .live_traces
             .is_any()
             .then(|| LeaderTracer { live_traces: &self.live_traces, tables: self.group.tables() });
-        for action in leading.leader.take_actions() {
+        for action in actions {
             if let Some(tracer) = &tracer {
                 leading.trace_action(tracer, &action);
             }
@@ -465,6 +467,10 @@ struct Batch {
 }
 
 impl Batch {
+    fn with_capacity(commands: usize) -> Self {
+        Self { tokens: Vec::with_capacity(commands), commands: Vec::with_capacity(commands), bytes: 0 }
+    }
+
     fn add(&mut self, token: Token, command: Command) {
         self.bytes += size(&command.body);
         self.tokens.push(token);

@@ -1,11 +1,10 @@
 //! Collects the leader's actions in order, and records what to continue with when each proposal completes.
 
-use std::collections::BTreeMap;
-
 use cluster_proto::{
     AppId, Incarnation, NodeId, PushId, TerminalId, TerminalNo, TerminalSet,
     link::{Deliver, LeaderControl, Receipt, Receipts, RefuseReason, SessionReply, SessionReplyBody},
 };
+use fabric_core::link::Unanswered;
 use raft_store::{Command, CommandBody};
 use tokio::sync::oneshot;
 
@@ -96,7 +95,7 @@ pub(super) struct Publishing {
 pub(super) struct Output {
     actions: Vec<Action>,
     token_counter: u64,
-    waiting: BTreeMap<Token, Waiting>,
+    waiting: Unanswered<Waiting>,
 }
 
 impl Output {
@@ -127,7 +126,7 @@ impl Output {
     pub(super) fn propose(&mut self, command: Command, waiting: Waiting) {
         self.token_counter += 1;
         let token = Token(self.token_counter);
-        self.waiting.insert(token, waiting);
+        self.waiting.push(token.0, waiting);
         self.push(Action::Propose(token, Box::new(command)));
     }
 
@@ -140,7 +139,7 @@ impl Output {
 
     /// What waited for the proposal that is answered now.
     pub(super) fn answered(&mut self, token: Token) -> Option<Waiting> {
-        self.waiting.remove(&token)
+        self.waiting.answer(token.0)
     }
 
     pub(super) fn take(&mut self) -> Vec<Action> {

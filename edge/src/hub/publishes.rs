@@ -10,7 +10,10 @@ use cluster_proto::{
         WillRenewal,
     },
 };
-use fabric_core::mqtt::{MessageHandle as _, RequestNo};
+use fabric_core::{
+    link::Unanswered,
+    mqtt::{MessageHandle as _, RequestNo},
+};
 use metrics::counter;
 
 use super::{context::Context, link::Link, transients::Transients};
@@ -30,7 +33,7 @@ const PUBLISHES_LEN_MAX: usize = 256 * 1024 * 1024;
 #[derive(Debug, Default)]
 pub(super) struct Publishes {
     /// By sequence number.
-    pending: foldhash::HashMap<u64, PendingPublish>,
+    pending: Unanswered<PendingPublish>,
     bytes: usize,
     pub(super) retains: Retains,
 }
@@ -112,7 +115,7 @@ impl Publishes {
 
     /// Records the position that the leader gave to a QoS 0 message. The response follows.
     pub(super) fn set_relayed_order(&mut self, seq: u64, order: Order) {
-        if let Some(PendingPublish { what: What::Relay(_, message), .. }) = self.pending.get_mut(&seq) {
+        if let Some(PendingPublish { what: What::Relay(_, message), .. }) = self.pending.get_mut(seq) {
             message.order = order;
         }
     }
@@ -208,7 +211,7 @@ impl Publisher<'_> {
     fn push_anyway(&mut self, pending: PendingPublish, terminal: TerminalId, body: PublishBody) {
         let seq = self.link.machine.publish_anyway(|seq| Publish { seq, terminal, body });
         self.state.bytes += pending.size;
-        self.state.pending.insert(seq, pending);
+        self.state.pending.push(seq, pending);
     }
 
     /// These leave half of the room to what terminals wait for.
@@ -235,7 +238,7 @@ impl Publisher<'_> {
         };
         let Some(seq) = seq else { return false };
         self.state.bytes += pending.size;
-        self.state.pending.insert(seq, pending);
+        self.state.pending.push(seq, pending);
         true
     }
 
@@ -257,7 +260,7 @@ impl Publisher<'_> {
         seq: u64,
         result: Option<Result<PublishOutcome, RefuseReason>>,
     ) -> Option<Vec<ToHub>> {
-        let PendingPublish { conn, what, size } = self.state.pending.remove(&seq)?;
+        let PendingPublish { conn, what, size } = self.state.pending.answer(seq)?;
         self.state.bytes -= size;
         // Committed before the leader changed: whether anybody subscribes is not known any more.
         let result = result.unwrap_or(Ok(PublishOutcome::Accepted));

@@ -16,7 +16,8 @@
 //! - [`shares`]: which member of a shared subscription gets which push.
 //! - [`pace`]: how many terminals a drain may move, and to which edges.
 //!
-//! On both sides, [`gathered`] buffers records of connections until they are forwarded.
+//! On both sides, [`gathered`] buffers records of connections until they are forwarded, and [`unanswered`] holds
+//! what waits for a numbered request.
 
 pub mod backoff;
 pub mod departure;
@@ -34,6 +35,7 @@ pub mod presence;
 mod report_frames;
 pub mod requests;
 pub mod shares;
+pub mod unanswered;
 
 pub use edge::{EdgeLink, EdgeLinkOptions, EdgeState};
 pub use edge_filters::{EdgeFilters, PerUse};
@@ -42,3 +44,4 @@ pub use handed::Handed;
 pub use leader_clock::LeaderClock;
 pub use presence::{Binding, Presence, Who};
 pub use shares::ShareTurns;
+pub use unanswered::Unanswered;
