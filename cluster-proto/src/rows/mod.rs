@@ -5,6 +5,7 @@
 //! defines the keys, reads and changes the rows, and tests these layouts against the released ones.
 
 mod app;
+mod bundle;
 mod cluster;
 mod push;
 mod receipts;
@@ -16,6 +17,7 @@ mod terminal;
 
 pub use self::{
     app::{AppCount, AppRow, Removal},
+    bundle::{BundleRow, Slot},
     cluster::{EdgeRow, Head, LANES, RefusedRow, TimeRow},
     push::{
         AudienceFilterRow, AudienceRow, CollapseRow, IdempotencyRow, KIND_AUDIENCE, KIND_MARKED, OwedValue,

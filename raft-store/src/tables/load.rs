@@ -21,6 +21,7 @@ use super::{
         txn::Agreed,
         value::Stored as _,
         view::View,
+        young::Young,
     },
 };
 
@@ -66,6 +67,8 @@ pub(super) fn view(db: Db, options: &TablesOptions) -> Result<View, OpenError> {
         owed: Mutex::default(),
         runs: Mutex::default(),
         shares: ShareIndex::default(),
+        young: Young::default(),
+        last_read: Mutex::default(),
         apps: BTreeMap::new(),
         app_names: BTreeMap::new(),
     };
@@ -84,6 +87,7 @@ pub(super) fn view(db: Db, options: &TablesOptions) -> Result<View, OpenError> {
     }
     view.digests = RecentDigests::new(view.head.index, view.head.digest);
     view.shares = ShareIndex::load(&view)?;
+    view.young = Young::load(&view)?;
     view.apps = app::all(&view)?.into_iter().collect();
     view.app_names = view.apps.iter().map(|(app, row)| (row.name.clone(), *app)).collect();
     Ok(view)

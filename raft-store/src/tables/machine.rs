@@ -82,7 +82,8 @@ impl StateMachine {
         let mut results = Vec::with_capacity(entries.len());
         let mut digests = Vec::with_capacity(entries.len());
         let own = (&mut self.memory, &mut self.work);
-        let mut txn = Txn::new(&view.db, (&view.cache, &view.owed), own, view.agreed, head, effects);
+        let mut txn =
+            Txn::new(&view.db, (&view.cache, &view.owed, &view.young), own, view.agreed, head, effects);
         for (position, batch) in entries {
             results.push(apply::entry(&mut txn, position, batch)?);
             digests.push(txn.head.digest);
@@ -103,7 +104,7 @@ impl StateMachine {
     pub(crate) fn recover(&mut self, new: &Recovery, membership: Vec<u8>) -> Result<Vec<PushId>, StoreError> {
         let view = self.tables.view();
         let mut effects = Vec::new();
-        let caches = (&view.cache, &view.owed);
+        let caches = (&view.cache, &view.owed, &view.young);
         let head = view.head.clone();
         let own = (&mut self.memory, &mut self.work);
         let mut txn = Txn::new(&view.db, caches, own, view.agreed, head, &mut effects);

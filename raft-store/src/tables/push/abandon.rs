@@ -17,26 +17,32 @@ use crate::tables::storage::{
 
 /// Settles everything that terminals are owed, in flight or not.
 pub(crate) fn all(txn: &mut Txn<'_>, terminals: &RoaringBitmap, state: State) -> Result<(), StoreError> {
-    settle(txn, terminals, |txn, prefix| all_pushes(txn, prefix), state)
+    settle(txn, terminals, |_| true, state)
 }
 
-/// Settles the topic pushes among that.
+/// Settles the topic pushes among that, which are owed to the session.
 pub(crate) fn topics(txn: &mut Txn<'_>, terminals: &RoaringBitmap, state: State) -> Result<(), StoreError> {
-    settle(txn, terminals, topic_pushes, state)
+    settle(txn, terminals, |value| value.topic, state)
 }
 
-/// Finds pushes of a part of the index of what is owed.
-type Find = fn(&Txn<'_>, &Key) -> Result<Vec<PushId>, StoreError>;
+/// Selects pushes by their owed rows.
+type IsMeant = fn(&OwedValue) -> bool;
 
-fn settle(txn: &mut Txn<'_>, terminals: &RoaringBitmap, find: Find, state: State) -> Result<(), StoreError> {
+fn settle(
+    txn: &mut Txn<'_>,
+    terminals: &RoaringBitmap,
+    is_meant: IsMeant,
+    state: State,
+) -> Result<(), StoreError> {
     let mut pushes = BTreeMap::<PushId, RoaringBitmap>::new();
-    for no in terminals {
-        for push in find(txn, &keys::owed_all(TerminalNo(no)))? {
-            pushes.entry(push).or_default().insert(no);
+    for no in terminals.iter().map(TerminalNo) {
+        let young = txn.young_owed(no).into_iter().filter(|(_, value)| is_meant(value)).map(|(push, _)| push);
+        for push in young.chain(owed_under(txn, &keys::owed_all(no), is_meant)?) {
+            pushes.entry(push).or_default().insert(no.0);
         }
     }
     for (block, part) in by_block(terminals) {
-        for push in find(txn, &keys::block_owed_all(block))? {
+        for push in owed_under(txn, &keys::block_owed_all(block), is_meant)? {
             *pushes.entry(push).or_default() |= &part;
         }
     }
@@ -49,29 +55,19 @@ fn settle(txn: &mut Txn<'_>, terminals: &RoaringBitmap, find: Find, state: State
     Ok(())
 }
 
-pub(super) fn all_pushes(tables: &impl Read, prefix: &Key) -> Result<Vec<PushId>, StoreError> {
+/// Returns the pushes of the owed rows with a prefix. For the row of a wave, that is the whole push.
+pub(super) fn owed_under(
+    tables: &impl Read,
+    prefix: &Key,
+    is_meant: IsMeant,
+) -> Result<Vec<PushId>, StoreError> {
     let mut pushes = Vec::new();
     tables.scan_prefix(prefix, &mut |key, bytes| {
-        pushes.push(whole_of(key, &OwedValue::decode(key, bytes)?)?);
-        Ok(true)
-    })?;
-    Ok(pushes)
-}
-
-/// Topic pushes are owed to the session.
-fn topic_pushes(txn: &Txn<'_>, prefix: &Key) -> Result<Vec<PushId>, StoreError> {
-    let mut pushes = Vec::new();
-    txn.scan_prefix(prefix, &mut |key, bytes| {
         let value = OwedValue::decode(key, bytes)?;
-        if value.topic {
-            pushes.push(whole_of(key, &value)?);
+        if is_meant(&value) {
+            pushes.push(value.wave.map_or_else(|| keys::push_in(key), |wave| Ok(wave.push))?);
         }
         Ok(true)
     })?;
     Ok(pushes)
-}
-
-/// The push of a row, also if that is of a wave.
-fn whole_of(key: &[u8], value: &OwedValue) -> Result<PushId, StoreError> {
-    value.wave.map_or_else(|| keys::push_in(key), |wave| Ok(wave.push))
 }

@@ -5,12 +5,19 @@
 use std::sync::Arc;
 
 use cluster_proto::{
-    LeaderMs, Message, PushId, PushKind, TerminalId, TerminalSet,
+    LeaderMs, Level, Message, PushId, PushKind, TerminalId, TerminalSet,
     command::{IdempotencyKey, PushOptions},
+    limits::SMALL_AUDIENCE_MAX,
     rows::{AudienceFilterRow, AudienceRow, IdempotencyRow, PushRow, Slice},
 };
 
-use super::{audience_filter, frozen::store, release, resolved::Resolved, sets::PushSets};
+use super::{
+    audience_filter,
+    frozen::store,
+    release,
+    resolved::Resolved,
+    sets::{Home, PushSets},
+};
 use crate::{
     Effect,
     effect::AcceptedPush,
@@ -73,8 +80,12 @@ pub(crate) fn push(
         if let Some(key) = idempotency {
             remember(txn, key, push, &row);
         }
-        txn.insert(keys::payload(push), &message);
-        begin(txn, PushSets { id: push, row, part: Slice::All }, audience, filter)?
+        let home = if is_plain(txn, &row) { Home::Bundle { messages: Some(push) } } else { Home::Row };
+        let mut sets = PushSets { id: push, row, part: Slice::All, home };
+        let has_personal = !audience.personal.is_empty();
+        let stored = begin(txn, &mut sets, audience, filter)?;
+        sets.insert(txn, &message, has_personal)?;
+        stored
     } else {
         (not_kept(txn), false)
     };
@@ -96,6 +107,15 @@ pub(crate) fn push(
     Ok(push)
 }
 
+/// Returns whether a bundle can hold all that may happen to a push.
+fn is_plain(txn: &Txn<'_>, row: &PushRow) -> bool {
+    let PushOptions { urgent: _, collapse_key, release } = &row.options;
+    txn.level() >= Level::V0_3
+        && row.audience_len <= SMALL_AUDIENCE_MAX as u64
+        && collapse_key.is_none()
+        && release.is_none()
+}
+
 /// Records the idempotency key, so that a retry of the call returns this push.
 fn remember(txn: &mut Txn<'_>, call: &IdempotencyKey, push: PushId, row: &PushRow) {
     let first = IdempotencyRow { push, digest: call.digest, audience: row.audience_len };
@@ -113,11 +133,13 @@ pub(crate) fn not_kept(txn: &mut Txn<'_>) -> TerminalSet {
 /// Puts a stored push into its queues. Returns the same as [`store`].
 fn begin(
     txn: &mut Txn<'_>,
-    mut sets: PushSets,
+    sets: &mut PushSets,
     audience: Resolved,
     mut filter: AudienceFilterRow,
 ) -> Result<(TerminalSet, bool), StoreError> {
-    txn.insert(keys::expiry(sets.row.expires_at_ms, sets.id), &());
+    if sets.home == Home::Row {
+        txn.insert(keys::expiry(sets.row.expires_at_ms, sets.id), &());
+    }
     if let Some(release) = sets.row.release {
         txn.insert(keys::release_due(release.due_ms, sets.id), &());
         filter.awaits_audience = filter.late.is_some() && release.due_ms > txn.now_ms();
@@ -129,11 +151,10 @@ fn begin(
         sets.row.audience_len = 0;
         (TerminalSet::new(), false)
     } else {
-        store(txn, &mut sets, audience)?
+        store(txn, sets, audience)?
     };
     if sets.row.kind == PushKind::Identity && sets.row.release.is_none() && !filter.ignores_opt_out {
-        audience_filter::drop_opted_out(txn, &mut sets, &mut pending)?;
+        audience_filter::drop_opted_out(txn, sets, &mut pending)?;
     }
-    sets.close(txn)?;
     Ok((pending, collapses))
 }

@@ -9,31 +9,19 @@ use cluster_proto::{
     rows::{CollapseRow, PushRow},
 };
 
-use super::{sets::PushSets, waves};
+use super::{sets::PushSets, stored, waves};
 use crate::{
     effect::AcceptedPush,
     tables::{
         Tables,
-        storage::{
-            db::{Read as _, read},
-            error::StoreError,
-            keys,
-            value::Stored as _,
-            view::View,
-        },
+        storage::{db::read, error::StoreError, keys, view::View},
     },
 };
 
 impl Tables {
     /// What a push, or a wave of one, delivers.
     pub fn message(&self, push: PushId) -> Option<Message> {
-        self.ask(|view| {
-            let message = read::<Message>(view, &keys::payload(push))?;
-            let Some(wave) = message.is_none().then(|| waves::find(view, push)).transpose()?.flatten() else {
-                return Ok(message);
-            };
-            read::<Message>(view, &keys::payload(wave.push))
-        })
+        self.ask_push(push, |view, push| push.message(view)).flatten()
     }
 
     /// The next `limit` pushes and waves in `after+1..=upto`, without those that are pending nowhere or withdrawn: what a
@@ -62,8 +50,7 @@ impl Tables {
             let (ids, looked_upto) = dispatched(view, after, upto, limit)?;
             let mut found = Vec::new();
             for id in ids {
-                let of = PushSets::open(view, id)?.map_or(id, |push| push.id);
-                let message = read::<Message>(view, &keys::payload(of))?;
+                let message = PushSets::open(view, id)?.map(|push| push.message(view)).transpose()?.flatten();
                 found.extend(message.filter(|message| message.qos == Qos::AtMostOnce).map(|_| id));
             }
             Ok((found, looked_upto))
@@ -124,14 +111,13 @@ fn dispatched(
     }
     let is_live = |row: &PushRow| row.settled_at_ms.is_none() && row.withdrawn.is_none();
     let mut seen = Vec::new();
-    view.scan(&keys::after(keys::push(after)), keys::after(keys::push(upto)), &mut |key, bytes| {
-        let row = PushRow::decode(key, bytes)?;
-        seen.push((keys::push_in(key)?, is_live(&row) && row.release.is_none()));
+    stored::scan(view, PushId(after.0 + 1)..=upto, &mut |PushSets { id, row, .. }| {
+        seen.push((id, is_live(&row) && row.release.is_none()));
         Ok(seen.len() < limit)
     })?;
     for (id, wave) in waves::after(view, after, upto, limit)? {
-        let row = read::<PushRow>(view, &keys::push(wave.push))?;
-        seen.push((id, row.is_some_and(|row| is_live(&row))));
+        let push = PushSets::open_whole(view, wave.push)?;
+        seen.push((id, push.is_some_and(|push| is_live(&push.row))));
     }
     seen.sort_unstable();
     let looked_upto = if seen.len() < limit { upto } else { seen[limit - 1].0 };
@@ -141,7 +127,7 @@ fn dispatched(
 
 fn accepted_push(view: &View, id: PushId) -> Result<Option<Arc<AcceptedPush>>, StoreError> {
     let Some(push) = PushSets::open(view, id)? else { return Ok(None) };
-    let Some(message) = read::<Message>(view, &keys::payload(push.id))? else { return Ok(None) };
+    let Some(message) = push.message(view)? else { return Ok(None) };
     // Of a push with a plan, the first wave is shown.
     let shown = push.row.shown
         && push.waves(view)?.iter().map(|(wave, _)| *wave).min().is_none_or(|first| first == id);

@@ -32,7 +32,13 @@ pub(super) fn store(
     let key = sets.row.options.collapse_key.clone();
     let keyed = key.as_deref().map(|key| Keyed { app: sets.row.app, key });
     let none = Waves::default();
-    let of = Of { push: sets.id, urgent: sets.row.options.urgent, keyed, waves: &none };
+    let of = Of {
+        push: sets.id,
+        urgent: sets.row.options.urgent,
+        is_young: sets.is_young(txn),
+        keyed,
+        waves: &none,
+    };
     let is_small = all.len() <= SMALL_AUDIENCE_MAX as u64;
     let mut collapses = false;
     if let Some(keyed) = keyed.filter(|_| !all.is_empty() && sets.row.release.is_none()) {

@@ -6,7 +6,7 @@
 use cluster_proto::{
     AppId, AppReceipt, Message, PushId, State, TerminalNo,
     campaign::PushLabel,
-    rows::{AudienceRow, IdempotencyRow, PushRow, Slice},
+    rows::{AudienceRow, IdempotencyRow},
 };
 use fabric_core::subscriptions::filter;
 
@@ -14,14 +14,15 @@ use super::{
     labels,
     sets::{Counts, PushSets},
     status::{PushRecord, record},
+    stored,
 };
 use crate::tables::{
     Tables,
     storage::{
+        bundle::StoredPush,
         db::{Snapshot, first_not_early, read},
         error::StoreError,
         keys,
-        value::Stored as _,
     },
 };
 
@@ -86,22 +87,21 @@ impl Tables {
         limit: usize,
         is_wanted: impl Fn(&Counts, Option<State>) -> bool,
     ) -> FoundPushes {
-        let (oldest, end) = {
+        let (oldest, next) = {
             let view = self.view();
             let last = view.applied().last_push;
             (PushId::new(last.partition(), view.head.oldest_push), PushId(last.0 + 1))
         };
         self.answered(self.scan_all(|tables| {
-            let mut end = query.before.map_or(end, |before| before.min(end));
+            let mut end = query.before.map_or(next, |before| before.min(next));
             if let Some(until_ms) = query.until_ms {
-                let is_early =
-                    |key: &[u8], bytes: &[u8]| Ok(PushRow::decode(key, bytes)?.accepted_at_ms < until_ms);
-                end = PushId(first_not_early(
-                    tables,
-                    (oldest.0, end.0),
-                    |id| keys::push(PushId(id)),
-                    is_early,
-                )?);
+                let is_early = |key: &[u8], bytes: &[u8]| {
+                    Ok(StoredPush::decode(key, bytes)?.accepted_at_ms() < until_ms)
+                };
+                // Over all ids, because `end` may be inside a bundle.
+                let late =
+                    first_not_early(tables, (oldest.0, next.0), |id| keys::push(PushId(id)), is_early)?;
+                end = end.min(PushId(late));
             }
             let mut search = Search {
                 tables,
@@ -151,19 +151,20 @@ impl<F: Fn(&Counts, Option<State>) -> bool> Search<'_, F> {
                 let [from, end] = [oldest, end].map(|id| keys::labelled(query.app, label, id));
                 tables.scan_back(&from, end, &mut |key, _| self.look_up(keys::push_in(key)?))
             }
-            (None, None) => tables.scan_back(&keys::push(oldest), keys::push(end), &mut |key, bytes| {
-                self.look_at(keys::push_in(key)?, PushRow::decode(key, bytes)?)
-            }),
+            (None, None) => {
+                stored::scan_back(tables, oldest..=PushId(end.0 - 1), &mut |push| self.look_at(push))
+            }
         }
     }
 
     fn look_up(&mut self, id: PushId) -> Result<bool, StoreError> {
         self.work += WORK_OF_A_READ;
-        read(self.tables, &keys::push(id))?.map_or(Ok(true), |row| self.look_at(id, row))
+        PushSets::open_whole(self.tables, id)?.map_or(Ok(true), |push| self.look_at(push))
     }
 
     /// Whether to go on.
-    fn look_at(&mut self, id: PushId, row: PushRow) -> Result<bool, StoreError> {
+    fn look_at(&mut self, push: PushSets) -> Result<bool, StoreError> {
+        let PushSets { id, ref row, .. } = push;
         if row.accepted_at_ms < self.query.since_ms {
             return Ok(false);
         }
@@ -173,7 +174,7 @@ impl<F: Fn(&Counts, Option<State>) -> bool> Search<'_, F> {
         }
         (self.last, self.work) = (Some((id, row.accepted_at_ms)), self.work + 1);
         if row.app == self.query.app {
-            let found = self.examine(PushSets { id, row, part: Slice::All })?;
+            let found = self.examine(push)?;
             self.found.pushes.extend(found);
         }
         Ok(true)
@@ -201,7 +202,7 @@ impl<F: Fn(&Counts, Option<State>) -> bool> Search<'_, F> {
         if !self.query.labels.iter().all(|label| labels.0.contains(label)) {
             return Ok(None);
         }
-        let message = read::<Message>(self.tables, &keys::payload(id))?;
+        let message = sets.message(self.tables)?;
         let message =
             message.filter(|it| self.query.topic.as_ref().is_none_or(|of| filter::matches(&it.topic, of)));
         Ok(message.map(|message| {

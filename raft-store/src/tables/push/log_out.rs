@@ -23,17 +23,22 @@ use crate::{
 impl Tables {
     /// What is pending for a terminal, released or not: all of it, or what names it by an alias.
     pub fn pending_for(&self, no: TerminalNo, everything: bool) -> Vec<PushId> {
-        self.ask_snapshot(|tables| pending_for(tables, no, everything))
+        // Read first: what is filed meanwhile has rows in the snapshot.
+        let young = self.view().young.owed_ids(no).collect();
+        self.ask_snapshot(|tables| pending_for(tables, young, no, everything))
     }
 }
 
+/// `owed`: the pushes of young bundles that the terminal is owed.
 pub(crate) fn pending_for(
     tables: &impl Read,
+    mut owed: BTreeSet<PushId>,
     no: TerminalNo,
     everything: bool,
 ) -> Result<Vec<PushId>, StoreError> {
-    let mut owed = BTreeSet::from_iter(abandon::all_pushes(tables, &keys::owed_all(no))?);
-    owed.extend(abandon::all_pushes(tables, &keys::block_owed_all(no.block()))?);
+    for prefix in [keys::owed_all(no), keys::block_owed_all(no.block())] {
+        owed.extend(abandon::owed_under(tables, &prefix, |_| true)?);
+    }
     let mut pending = Vec::new();
     for push in owed {
         let is_meant = everything

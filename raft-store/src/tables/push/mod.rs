@@ -1,7 +1,7 @@
 //! Stores pushes, their audiences, and the delivery state of each terminal.
 //!
 //! [`sets::PushSets`] represents one push, and is the only way to change its states. It builds on the two forms of an
-//! audience ([`small`], [`broad`]) and their indexes.
+//! audience ([`small`], [`broad`]) and their indexes, and hides whether the push is stored in a bundle.
 //!
 //! The lifecycle of a push is in [`accept`], [`release`], [`audience_filter`], [`collapse`], [`withdraw`], [`log_out`]
 //! and [`abandon`]. The queries are in [`status`] for API callers, [`dispatch`] for the leader, [`owed`] for a
@@ -32,5 +32,6 @@ pub(super) mod sets;
 mod small;
 mod spread;
 pub(super) mod status;
+pub(super) mod stored;
 mod waves;
 pub(super) mod withdraw;

@@ -1,6 +1,6 @@
 //! Finds the pushes that a terminal is owed.
 //!
-//! A small push has one owed row per pending terminal. A broad push has such rows too where few terminals of a block
+//! A small push has one owed row per pending terminal, unless it is in a young bundle. A broad push has such rows too where few terminals of a block
 //! are pending ([`super::broad`]), and otherwise one row for the block. So the cost of a read depends on what is owed,
 //! and not on how many pushes are active.
 //!
@@ -134,7 +134,10 @@ fn whom(view: &View, nos: &[TerminalNo]) -> Result<TerminalSet, StoreError> {
     let mut blocks = steps(keys::block_owed_all(first.block()), keys::block_owed_all(last.block()))?;
     let mut owed = TerminalSet::new();
     for no in nos {
-        if own.has(&keys::owed_all(*no))? || blocks.has(&keys::block_owed_all(no.block()))? {
+        if view.young.owed_ids(*no).next().is_some()
+            || own.has(&keys::owed_all(*no))?
+            || blocks.has(&keys::block_owed_all(no.block()))?
+        {
             owed.insert(*no);
         }
     }
@@ -207,6 +210,7 @@ impl<'a> Rows<'a> {
         let ids = (PushId(after.0 + 1), upto);
         let mut owed = Vec::new();
         self.add_own(urgent, ids, limit, &mut owed)?;
+        self.add_young(urgent, ids, limit, &mut owed);
         self.add_of_block(urgent, ids, limit, &mut owed)?;
         self.add_planned(urgent, ids, &mut owed)?;
         owed.sort_unstable_by_key(|row| row.head.id());
@@ -237,6 +241,19 @@ impl<'a> Rows<'a> {
             self.own.visit(&key(urgent, no, first), &keys::after(key(urgent, no, upto)), visit)?;
         }
         Ok(())
+    }
+
+    /// Adds up to `limit` pushes of young bundles.
+    fn add_young(
+        &self,
+        urgent: bool,
+        (first, upto): (PushId, PushId),
+        limit: usize,
+        owed: &mut Vec<OwedRow>,
+    ) {
+        let young = self.view.young.owed(self.no, urgent, first..=upto);
+        let live = young.filter(|(_, value)| is_live(value, self.now_ms));
+        owed.extend(live.take(limit).map(|(push, value)| OwedRow::new(push, push, urgent, value)));
     }
 
     /// By the rows of its block: up to `limit` pushes without a plan.
@@ -317,7 +334,7 @@ fn is_replaced(
 
 /// How many pushes are pending for a terminal, counted up to `limit`. `None` as of [`page`].
 fn len(view: &View, no: TerminalNo, limit: usize, patience: usize) -> Result<Option<usize>, StoreError> {
-    let mut len = view.keys(&keys::owed_all(no), limit)?.len();
+    let mut len = view.keys(&keys::owed_all(no), limit)?.len() + view.young.owed_ids(no).take(limit).count();
     let mut of_block = Search::new(view, no, patience)?;
     for urgent in [true, false] {
         len += of_block.count(keys::block_pendings(urgent, no.block()))?;
@@ -328,7 +345,7 @@ fn len(view: &View, no: TerminalNo, limit: usize, patience: usize) -> Result<Opt
 
 /// The lowest id of a push that is pending for a terminal, if any is. The outer `None` as of [`page`].
 fn oldest(view: &View, no: TerminalNo, patience: usize) -> Result<Option<Option<PushId>>, StoreError> {
-    let mut pushes = Vec::new();
+    let mut pushes = Vec::from_iter(view.young.owed_ids(no).min());
     view.scan_prefix(&keys::owed_all(no), &mut |key, bytes| {
         let id = keys::push_in(key)?;
         pushes.push(OwedValue::decode(key, bytes)?.wave.map_or(id, |wave| wave.push));

@@ -2,11 +2,11 @@
 //!
 //! No row holds these sums, so they are counted from snapshots, one page at a time, without blocking apply.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use cluster_proto::{AppId, State};
+use cluster_proto::{AppId, PushId, State};
 
-use super::sets::PushSets;
+use super::{sets::PushSets, stored};
 use crate::tables::{
     Tables,
     storage::{
@@ -30,10 +30,12 @@ pub struct PendingCount {
     /// So far.
     pub by_app: BTreeMap<AppId, OwedCount>,
     after: Option<Key>,
+    /// The counted bundles whose pushes expire at different times, so that their keys may move to a later page.
+    moving: BTreeSet<PushId>,
 }
 
 impl Tables {
-    /// Counts up to `limit` more pushes, and returns whether the count is complete. Commits do not wait for it.
+    /// Counts up to `limit` more pushes or bundles, and returns whether the count is complete. Commits do not wait for it.
     pub fn count_owed(&self, pending_count: &mut PendingCount, limit: usize) -> bool {
         let from = pending_count.after.take().map_or_else(keys::expiries, keys::after);
         let counted = self.scan_all(|tables| {
@@ -42,8 +44,11 @@ impl Tables {
                 page.push(Key::from(key));
                 Ok(page.len() < limit)
             })?;
-            for push in page.iter().filter_map(|key| keys::push_of(key)) {
-                PushSets::open(&*tables, push)?.iter().for_each(|push| pending_count.add(push));
+            for key in &page {
+                let pushes = stored::expiring(&*tables, key, u64::MAX)?;
+                if pending_count.is_first_visit(key, &pushes) {
+                    pushes.iter().for_each(|push| pending_count.add(push));
+                }
             }
             Ok(if page.len() < limit { None } else { page.pop() })
         });
@@ -53,6 +58,15 @@ impl Tables {
 }
 
 impl PendingCount {
+    fn is_first_visit(&mut self, key: &Key, pushes: &[PushSets]) -> bool {
+        let Some(id) = keys::push_of(key) else { return false };
+        if pushes.iter().all(|push| Some(push.row.expires_at_ms) == keys::time_of(key)) {
+            !self.moving.contains(&id)
+        } else {
+            self.moving.insert(id)
+        }
+    }
+
     fn add(&mut self, push: &PushSets) {
         let held =
             push.row.release.map_or(0, |release| push.row.audience_len.saturating_sub(release.released));

@@ -26,6 +26,7 @@ use roaring::RoaringBitmap;
 
 use crate::tables::storage::{
     blocks::by_block,
+    bundle::StoredPush,
     db::Read as _,
     error::StoreError,
     keys::{self, Key},
@@ -140,7 +141,8 @@ impl Wanted {
         // A push that one terminal acknowledges is most often its own, and has no such rows.
         let Some(state) = outcome.state().filter(|_| terminals.len() > 1) else { return Ok(None) };
         // One with a plan is not kept either: receipts of its other waves may change it first.
-        let row = txn.read::<PushRow>(&keys::push(push))?.filter(|row| row.release.is_none());
+        let Some(StoredPush::Row(row)) = txn.find_push(push)? else { return Ok(None) };
+        let row = Some(row).filter(|row| row.release.is_none());
         if let Some(PushRow { audience: AudienceRow::Broad(_), options, .. }) = &row {
             for (block, part) in by_block(&terminals.bitmap()) {
                 if self.rows.len() < TAKEN_ROWS_MAX && is_cheaper(txn, push, block, &part) {

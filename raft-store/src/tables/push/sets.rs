@@ -4,7 +4,7 @@
 //! a change, the caller must call [`PushSets::close`], which writes the row.
 
 use cluster_proto::{
-    AppReceipt, PushId, PushKind, State, TerminalNo, TerminalSet,
+    AppReceipt, Message, PushId, PushKind, State, TerminalNo, TerminalSet,
     rows::{AudienceFilterRow, AudienceRow, OwedValue, PushRow, ReleasePhase, Slice, WaveRow, Withdrawn},
 };
 use roaring::RoaringBitmap;
@@ -21,6 +21,8 @@ use crate::tables::{
     Tables,
     storage::{
         blocks::{Reported, by_block},
+        bundle::{Bundle, StoredPush},
+        bundled_messages,
         db::{Read, read},
         error::StoreError,
         keys,
@@ -36,15 +38,60 @@ pub(crate) struct PushSets {
     pub(crate) row: PushRow,
     /// Found by the id of a wave: what is read of it is of that part only.
     pub(crate) part: Slice,
+    pub(crate) home: Home,
+}
+
+/// Where a push is stored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Home {
+    /// In rows of its own.
+    Row,
+    /// In a bundle.
+    Bundle {
+        /// The id in the key of the row with the bundle's messages, or `None` if the message has a row of its own. That
+        /// id grows while the bundle is open, so apply must not read messages then.
+        messages: Option<PushId>,
+    },
 }
 
 impl PushSets {
+    /// Opens a push by its own id, or by that of one of its waves.
     pub(crate) fn open(tables: &impl Read, id: PushId) -> Result<Option<Self>, StoreError> {
-        if let Some(row) = read(tables, &keys::push(id))? {
-            return Ok(Some(Self { id, row, part: Slice::All }));
+        if let Some(push) = Self::open_whole(tables, id)? {
+            return Ok(Some(push));
         }
         let Some(WaveRow { push, slice }) = waves::find(tables, id)? else { return Ok(None) };
-        Ok(read(tables, &keys::push(push))?.map(|row| Self { id: push, row, part: slice }))
+        Ok(Self::open_whole(tables, push)?.map(|push| Self { part: slice, ..push }))
+    }
+
+    /// Opens a push by its own id.
+    pub(crate) fn open_whole(tables: &impl Read, id: PushId) -> Result<Option<Self>, StoreError> {
+        Ok(tables.find_push(id)?.and_then(|stored| match stored {
+            StoredPush::Row(row) => Some(Self::of_row(id, row)),
+            StoredPush::Bundle(bundle) => Self::in_bundle(&bundle, id),
+        }))
+    }
+
+    pub(crate) fn of_row(id: PushId, row: PushRow) -> Self {
+        Self { id, row, part: Slice::All, home: Home::Row }
+    }
+
+    pub(super) fn in_bundle(bundle: &Bundle, id: PushId) -> Option<Self> {
+        let home = Home::Bundle { messages: (!bundle.are_messages_apart()).then_some(bundle.last()) };
+        Some(Self { id, row: bundle.push(id)?, part: Slice::All, home })
+    }
+
+    pub(crate) fn message(&self, tables: &impl Read) -> Result<Option<Message>, StoreError> {
+        let Home::Bundle { messages: Some(last) } = self.home else {
+            return read(tables, &keys::payload(self.id));
+        };
+        let key = keys::payload(last);
+        tables.show(&key, |row| bundled_messages::find(&key, row, self.id))?.transpose()
+    }
+
+    /// Returns whether the push is in a young bundle, where its terminals have no owed rows.
+    pub(super) fn is_young(&self, txn: &Txn<'_>) -> bool {
+        self.home != Home::Row && txn.is_young(self.id)
     }
 
     /// Moves those of `terminals` whose state allows it to `state` (I4).
@@ -82,7 +129,8 @@ impl PushSets {
         state: State,
     ) -> Result<(), StoreError> {
         let waves = self.waves(txn)?;
-        let (of, audience) = parts(self.id, &mut self.row, &waves);
+        let is_young = self.is_young(txn);
+        let (of, audience) = parts(self.id, is_young, &mut self.row, &waves);
         let AudienceRow::Small(targets) = audience else { return Ok(()) };
         let gained = small::settle(txn, of, targets, is_named, state);
         self.note(txn, state, gained);
@@ -138,9 +186,9 @@ impl PushSets {
         match &self.row.audience {
             AudienceRow::Small(targets) => {
                 for target in targets.iter().filter(|target| pending.contains(target.no)) {
-                    small::remove_owed(txn, urgent, TerminalNo(target.no), self.id);
+                    txn.delete(keys::owed(urgent, TerminalNo(target.no), self.id));
                     let value = OwedValue { marked: target.marked, wave: Some(wave), ..value };
-                    small::insert_owed(txn, urgent, TerminalNo(target.no), id, value);
+                    txn.insert(keys::owed(urgent, TerminalNo(target.no), id), &value);
                 }
             }
             AudienceRow::Broad(_) => {
@@ -235,7 +283,9 @@ impl PushSets {
         }
         let reason = *self.row.withdrawn.get_or_insert(reason);
         self.stop_release(txn);
-        txn.delete(keys::expiry(self.row.expires_at_ms, self.id));
+        if self.home == Home::Row {
+            txn.delete(keys::expiry(self.row.expires_at_ms, self.id));
+        }
         txn.put(keys::withdrawn(self.id), &());
         let waves = self.waves(txn)?;
         let handed_out = self.handed_out(txn, &waves)?;
@@ -301,6 +351,9 @@ impl PushSets {
         pending: &RoaringBitmap,
         value: OwedValue,
     ) -> Result<(), StoreError> {
+        if self.is_young(txn) {
+            return Ok(());
+        }
         if let AudienceRow::Small(targets) = &self.row.audience {
             for target in targets.iter().filter(|target| pending.contains(target.no)) {
                 let (id, wave) = waves.of_terminal(self.id, target.no);
@@ -325,6 +378,33 @@ impl PushSets {
 
     /// Writes the row, and moves a push with nothing pending to the retention queue.
     pub(crate) fn close(mut self, txn: &mut Txn<'_>) -> Result<(), StoreError> {
+        self.finish(txn)?;
+        match self.home {
+            Home::Row => txn.put(keys::push(self.id), &self.row),
+            Home::Bundle { .. } => txn.update_in_bundle(self.id, &self.row),
+        }
+        Ok(())
+    }
+
+    /// Like [`Self::close`], for a new push, whose message is written too.
+    pub(super) fn insert(
+        mut self,
+        txn: &mut Txn<'_>,
+        message: &Message,
+        has_personal: bool,
+    ) -> Result<(), StoreError> {
+        if self.home == Home::Row {
+            txn.close_bundle();
+            txn.insert(keys::payload(self.id), message);
+            return self.close(txn);
+        }
+        self.finish(txn)?;
+        txn.add_to_bundle(self.id, self.row, message, has_personal);
+        Ok(())
+    }
+
+    /// Updates what follows from the states. A bundle keeps its own place in the expiry and retention queues.
+    fn finish(&mut self, txn: &mut Txn<'_>) -> Result<(), StoreError> {
         debug_assert!(self.is_conserved(), "the states of push {} do not add up to its audience", self.id);
         if self.row.collapsing {
             let before = self.collapsing(txn)?;
@@ -343,15 +423,16 @@ impl PushSets {
             self.row.settled_at_ms = Some(txn.now_ms());
             if self.row.withdrawn.is_some() {
                 txn.delete(keys::withdrawn(self.id));
-            } else {
+            } else if self.home == Home::Row {
                 txn.delete(keys::expiry(self.row.expires_at_ms, self.id));
             }
-            txn.insert(keys::retention(txn.now_ms(), self.id), &());
+            if self.home == Home::Row {
+                txn.insert(keys::retention(txn.now_ms(), self.id), &());
+            }
             if let (Some(keyed), AudienceRow::Broad(_)) = (self.keyed(), &self.row.audience) {
                 keyed.remove(txn, collapse_keys::BROAD, self.id);
             }
         }
-        txn.put(keys::push(self.id), &self.row);
         Ok(())
     }
 
@@ -530,10 +611,15 @@ impl PushSets {
 }
 
 /// What the rows of a push are found by, and its audience.
-fn parts<'a>(push: PushId, row: &'a mut PushRow, waves: &'a Waves) -> (Of<'a>, &'a mut AudienceRow) {
+fn parts<'a>(
+    push: PushId,
+    is_young: bool,
+    row: &'a mut PushRow,
+    waves: &'a Waves,
+) -> (Of<'a>, &'a mut AudienceRow) {
     let PushRow { app, options, audience, .. } = row;
     let keyed = options.collapse_key.as_deref().map(|key| Keyed { app: *app, key });
-    (Of { push, urgent: options.urgent, keyed, waves }, audience)
+    (Of { push, urgent: options.urgent, is_young, keyed, waves }, audience)
 }
 
 fn keyed(row: &PushRow) -> Option<Keyed<'_>> {

@@ -1,5 +1,5 @@
-//! Stores the audience of a small push (up to 64 terminals): one state byte per terminal in the push's row, and one
-//! owed row per pending terminal.
+//! Stores the audience of a small push (up to 64 terminals): one state byte per terminal in the push's row and, unless the push
+//! is in a young bundle, one owed row per pending terminal.
 
 use cluster_proto::{
     AppReceipt, DropReason, PushId, State, TerminalNo, TerminalSet,
@@ -8,7 +8,7 @@ use cluster_proto::{
 use roaring::RoaringBitmap;
 
 use super::{collapse_keys::Keyed, resolved::Resolved, waves::Waves};
-use crate::tables::storage::{blocks::Reported, db::Read, error::StoreError, keys, txn::Txn};
+use crate::tables::storage::{blocks::Reported, db::Read as _, error::StoreError, keys, txn::Txn};
 
 /// Settled at accept.
 pub(super) const OVER_QUOTA: State = State::Dropped(DropReason::OverQuota);
@@ -18,6 +18,8 @@ pub(super) const OVER_QUOTA: State = State::Dropped(DropReason::OverQuota);
 pub(crate) struct Of<'a> {
     pub(crate) push: PushId,
     pub(crate) urgent: bool,
+    /// The push is in a young bundle, so it has no owed rows.
+    pub(crate) is_young: bool,
     pub(crate) keyed: Option<Keyed<'a>>,
     /// Under which ids its terminals are owed it.
     pub(crate) waves: &'a Waves,
@@ -26,7 +28,7 @@ pub(crate) struct Of<'a> {
 /// Makes the targets of a new push. Those who are owed too much already settle at once.
 pub(super) fn accept(
     txn: &mut Txn<'_>,
-    Of { push, urgent, keyed, .. }: Of<'_>,
+    Of { push, urgent, is_young, keyed, .. }: Of<'_>,
     audience: &Resolved,
     value: OwedValue,
 ) -> Result<Vec<SmallTarget>, StoreError> {
@@ -35,7 +37,10 @@ pub(super) fn accept(
         let marked = audience.marked.contains(terminal);
         let state = if is_over_quota(txn, terminal)? { OVER_QUOTA } else { State::Pending };
         if state == State::Pending {
-            insert_owed(txn, urgent, terminal, push, OwedValue { marked, ..value });
+            if !is_young {
+                txn.insert(keys::owed(urgent, terminal, push), &OwedValue { marked, ..value });
+            }
+            txn.memory.change_owed(terminal, 1);
             keyed.into_iter().for_each(|keyed| keyed.insert(txn, terminal, push));
         }
         targets.push(SmallTarget { no: terminal.0, marked, state: state.code(), reported: 0 });
@@ -47,7 +52,7 @@ pub(super) fn accept(
 #[must_use]
 pub(super) fn settle(
     txn: &mut Txn<'_>,
-    Of { push, urgent, keyed, waves }: Of<'_>,
+    Of { push, urgent, is_young, keyed, waves }: Of<'_>,
     targets: &mut [SmallTarget],
     is_named: impl Fn(TerminalNo) -> bool,
     state: State,
@@ -61,7 +66,10 @@ pub(super) fn settle(
         target.state = state.code();
         gained.insert(TerminalNo(target.no));
         if before == State::Pending {
-            remove_owed(txn, urgent, TerminalNo(target.no), waves.of_terminal(push, target.no).0);
+            if !is_young {
+                txn.delete(keys::owed(urgent, TerminalNo(target.no), waves.of_terminal(push, target.no).0));
+            }
+            txn.memory.change_owed(TerminalNo(target.no), -1);
             keyed.into_iter().for_each(|keyed| keyed.remove(txn, TerminalNo(target.no), push));
         }
     }
@@ -97,22 +105,12 @@ pub(super) fn in_state(targets: &[SmallTarget], state: State) -> TerminalSet {
     targets.iter().filter(|target| target.state == state.code()).map(|target| TerminalNo(target.no)).collect()
 }
 
-pub(super) fn insert_owed(txn: &mut Txn<'_>, urgent: bool, no: TerminalNo, push: PushId, value: OwedValue) {
-    txn.insert(keys::owed(urgent, no, push), &value);
-    txn.memory.change_owed(no, 1);
-}
-
-pub(super) fn remove_owed(txn: &mut Txn<'_>, urgent: bool, no: TerminalNo, push: PushId) {
-    txn.delete(keys::owed(urgent, no, push));
-    txn.memory.change_owed(no, -1);
-}
-
 /// Returns whether the terminal is already owed the maximum number of small pushes.
 fn is_over_quota(txn: &mut Txn<'_>, no: TerminalNo) -> Result<bool, StoreError> {
     let count = match txn.memory.owed(no) {
         Some(count) => count,
         None => {
-            let count = owed_len(txn, no, u32::MAX as usize)? as u32;
+            let count = owed_len(txn, no)? as u32;
             txn.memory.remember_owed(no, count);
             count
         }
@@ -120,7 +118,7 @@ fn is_over_quota(txn: &mut Txn<'_>, no: TerminalNo) -> Result<bool, StoreError> 
     Ok(u64::from(count) >= txn.settings().owed_per_terminal_max)
 }
 
-fn owed_len(tables: &impl Read, no: TerminalNo, limit: usize) -> Result<usize, StoreError> {
-    let urgent = tables.keys(&keys::owed_by(true, no), limit)?.len();
-    Ok(urgent + tables.keys(&keys::owed_by(false, no), limit - urgent)?.len())
+fn owed_len(txn: &Txn<'_>, no: TerminalNo) -> Result<usize, StoreError> {
+    let rows = |urgent| txn.keys(&keys::owed_by(urgent, no), usize::MAX).map(|keys| keys.len());
+    Ok(rows(true)? + rows(false)? + txn.young_owed(no).len())
 }

@@ -16,11 +16,7 @@ use super::{
 };
 use crate::tables::{
     Tables,
-    storage::{
-        db::{Snapshot, read},
-        error::StoreError,
-        keys,
-    },
+    storage::{db::Snapshot, error::StoreError},
 };
 
 /// A push and its status.
@@ -65,8 +61,9 @@ impl Tables {
     /// Returns a push and its status.
     pub fn push(&self, push: PushId) -> Option<PushRecord> {
         self.ask(|view| {
-            let Some(PushSets { id, row, .. }) = PushSets::open(view, push)? else { return Ok(None) };
-            let message = read::<Message>(view, &keys::payload(id))?;
+            let Some(push) = PushSets::open(view, push)? else { return Ok(None) };
+            let message = push.message(view)?;
+            let PushSets { id, row, .. } = push;
             let labels = if view.agreed.has_labels { labels::of(view, id)? } else { PushLabels::default() };
             Ok(message.map(|message| record(row, message, labels)))
         })

@@ -4,7 +4,7 @@
 
 use cluster_proto::{AppId, PushId, TerminalSet, rows::Withdrawn};
 
-use super::sets::PushSets;
+use super::{sets::PushSets, stored};
 use crate::{
     Applied, Effect, Refusal,
     tables::{
@@ -21,7 +21,12 @@ impl Tables {
             if limit > 0 {
                 let end = keys::expiry(now_ms.saturating_add(1), PushId(0));
                 view.scan(&keys::expiries(), end, &mut |key, _| {
-                    due.extend(keys::push_of(key));
+                    due.extend(
+                        stored::expiring(view, key, now_ms)?
+                            .iter()
+                            .map(|push| push.id)
+                            .take(limit - due.len()),
+                    );
                     Ok(due.len() < limit)
                 })?;
             }

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use cluster_proto::{
     AppId, AppReceipt, Partition, PushId, State,
     receipts::{At, ReceiptKind, StreamCursor},
-    rows::{AudienceRow, Head, PushRow, ReceiptCount, Slice, set_body},
+    rows::{AudienceRow, Head, ReceiptCount, set_body},
 };
 use roaring::RoaringBitmap;
 
@@ -21,12 +21,11 @@ use crate::{
     receipts::{PageLimits, ReceiptDelta, ReceiptPage, ReceiptRow},
     tables::{
         Tables,
-        push::{broad, sets::PushSets},
+        push::{broad, sets::PushSets, stored},
         storage::{
             db::{Read, read},
             error::StoreError,
             keys,
-            value::Stored as _,
         },
     },
 };
@@ -171,11 +170,10 @@ fn next_pushes(
     let mut pushes = Vec::new();
     let mut looked_at = 0;
     let mut next = PushId(upto.0.saturating_add(1));
-    tables.scan(&keys::push(first), keys::push(next), &mut |key, bytes| {
-        let id = keys::push_of(key).ok_or_else(|| StoreError::damaged("push key", key))?;
-        let row = PushRow::decode(key, bytes)?;
-        if row.app == app {
-            pushes.push(PushSets { id, row, part: Slice::All });
+    stored::scan(tables, first..=upto, &mut |push| {
+        let id = push.id;
+        if push.row.app == app {
+            pushes.push(push);
         }
         looked_at += 1;
         if looked_at >= PUSHES_PER_PAGE {

@@ -4,7 +4,6 @@
 use cluster_proto::{
     State,
     link::{ExchangeStep, Origin, Receipt},
-    rows::Slice,
 };
 
 use crate::{
@@ -25,7 +24,7 @@ pub(crate) fn record(
     let mut ahead = PrefetchedRows::take(txn, items)?;
     for receipt in items {
         let push = match ahead.next_push() {
-            Some(row) => Some(PushSets { id: receipt.push, row, part: Slice::All }),
+            Some(row) => Some(PushSets::of_row(receipt.push, row)),
             None => PushSets::open(txn, receipt.push)?,
         };
         // Purged: nobody asks any more.

@@ -169,24 +169,27 @@ pub(crate) fn removable(txn: &Txn<'_>, nos: &[TerminalNo]) -> Result<usize, Stor
         if blocks.insert(no.block()) {
             rows.push(keys::block_owed_all(no.block()));
         }
-        rows
+        (rows, txn.young_owed(no).len())
     })
 }
 
 /// The same of sessions that end, by their subscriptions.
 fn endable(txn: &Txn<'_>, nos: &[TerminalNo]) -> Result<usize, StoreError> {
-    with_room(txn, nos, |no| [keys::subscriptions(no)])
+    with_room(txn, nos, |no| ([keys::subscriptions(no)], 0))
 }
 
-/// How many of `nos` have fewer than [`REMOVED_ROWS_MAX`] rows together, under the prefixes of each; at least the first.
+/// How many of `nos` have fewer than [`REMOVED_ROWS_MAX`] rows together; at least the first.
+/// `rows_of` returns the prefixes of a terminal's rows, and how many more count as rows.
 fn with_room<P: IntoIterator<Item = Key>>(
     txn: &Txn<'_>,
     nos: &[TerminalNo],
-    mut prefixes: impl FnMut(TerminalNo) -> P,
+    mut rows_of: impl FnMut(TerminalNo) -> (P, usize),
 ) -> Result<usize, StoreError> {
     let mut left = REMOVED_ROWS_MAX;
     for (n, no) in nos.iter().enumerate() {
-        for prefix in prefixes(*no) {
+        let (prefixes, more) = rows_of(*no);
+        left = left.saturating_sub(more);
+        for prefix in prefixes {
             left -= txn.keys(&prefix, left)?.len();
         }
         if left == 0 {

@@ -54,7 +54,10 @@ fn relabel(
     }
     if alias != row.attributes.alias {
         let pushes: Vec<_> =
-            pending_for(txn, no, false)?.into_iter().map(|push| (push, is_connected)).collect();
+            pending_for(txn, txn.young_owed(no).into_iter().map(|(push, _)| push).collect(), no, false)?
+                .into_iter()
+                .map(|push| (push, is_connected))
+                .collect();
         log_out::apply(txn, no, &pushes)?;
     }
     let labelled = NewTerminal { id: row.id, tags: Some(tags), alias: Some(alias.unwrap_or_default()) };

@@ -4,13 +4,14 @@
 use cluster_proto::{
     DropReason, Level, PushId, State, TerminalId,
     bridge::{BridgeRecord, BridgeReport, Bridges, Loss},
-    rows::{PushRow, Withdrawn},
+    rows::Withdrawn,
 };
 
 use crate::{
     Applied,
     tables::{
         Tables,
+        push::sets::PushSets,
         storage::{db::read, error::StoreError, keys, txn::Txn},
         terminal::numbers,
     },
@@ -67,8 +68,8 @@ fn loss(txn: &Txn<'_>, push: PushId, state: State) -> Result<Option<Loss>, Store
         State::Expired => Some(Loss::Expired),
         // A bridge is handed messages before it dials the other broker. Those count as sent when they expire.
         State::Sent => {
-            let row = txn.read::<PushRow>(&keys::push(push))?;
-            row.is_some_and(|row| row.withdrawn == Some(Withdrawn::Expired)).then_some(Loss::Expired)
+            let push = PushSets::open_whole(txn, push)?;
+            push.is_some_and(|push| push.row.withdrawn == Some(Withdrawn::Expired)).then_some(Loss::Expired)
         }
         State::Dropped(DropReason::OverQuota) => Some(Loss::OverQuota),
         State::Dropped(DropReason::Offline | DropReason::SessionGone) => Some(Loss::Offline),

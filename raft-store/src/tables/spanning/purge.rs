@@ -1,7 +1,10 @@
 //! Purges settled pushes. This returns their bytes to the app's quota, records the purge for its receipt stream, and
 //! frees the temporary numbers that waited for them.
 
-use cluster_proto::{Level, PushId, rows::AudienceRow};
+use cluster_proto::{
+    AppId, Level, PushId,
+    rows::{AudienceRow, Slot},
+};
 
 use crate::{
     Applied,
@@ -9,9 +12,10 @@ use crate::{
         Tables,
         app::quotas,
         backlog::ROWS_PER_STEP_MAX,
-        push::{audience_filter, labels, release, sets::PushSets},
+        push::{audience_filter, labels, release, sets::PushSets, stored},
         receipts::deltas,
         storage::{
+            bundle::{BUNDLE_LEN_MAX, Bundle, StoredPush},
             db::Read as _,
             error::StoreError,
             keys::{self, Key},
@@ -21,6 +25,9 @@ use crate::{
     },
 };
 
+/// The messages of a bundle stay together if another of its pushes is due within this time. Apply depends on this.
+const DUE_SOON_MS: u64 = 10_000;
+
 impl Tables {
     /// Whether a push has been settled since before `settled_before_ms`: there is something to purge.
     pub fn purge_due(&self, settled_before_ms: u64) -> bool {
@@ -28,7 +35,9 @@ impl Tables {
     }
 }
 
+/// Purges about `limit` pushes, oldest first. The due pushes of a bundle go together.
 pub(crate) fn pushes(txn: &mut Txn<'_>, settled_before_ms: u64, limit: u32) -> Result<Applied, StoreError> {
+    txn.write_bundles();
     let mut old = Vec::new();
     if limit > 0 {
         let end = keys::retention(settled_before_ms, PushId(0));
@@ -37,11 +46,13 @@ pub(crate) fn pushes(txn: &mut Txn<'_>, settled_before_ms: u64, limit: u32) -> R
             Ok(old.len() < limit as usize)
         })?;
     }
-    let mut rows = 0;
+    let mut step = Step::default();
     for key in old {
-        rows += remove(txn, keys::push_in(&key)?)?;
+        if !step.remove(txn, keys::push_in(&key)?, settled_before_ms)? {
+            break;
+        }
         txn.delete(key);
-        if rows >= ROWS_PER_STEP_MAX && txn.level() >= Level::V0_3 {
+        if step.pushes >= limit as usize && txn.level() >= Level::V0_3 {
             break;
         }
     }
@@ -50,40 +61,127 @@ pub(crate) fn pushes(txn: &mut Txn<'_>, settled_before_ms: u64, limit: u32) -> R
     Ok(Applied::Done)
 }
 
-/// Removes a settled push, all but its place in the queue of those. Returns how many sets and waves it had.
-pub(super) fn remove(txn: &mut Txn<'_>, id: PushId) -> Result<u64, StoreError> {
-    let Some(push) = PushSets::open(txn, id)? else { return Ok(0) };
-    let mut rows = release::remove_waves(txn, &push)?;
-    audience_filter::forget(txn, &push)?;
-    labels::forget(txn, push.row.app, id)?;
-    if let AudienceRow::Broad(_) = push.row.audience {
+/// The work of one command that removes pushes.
+#[derive(Debug, Default)]
+pub(super) struct Step {
+    pushes: usize,
+    /// The rows that it has changed, apart from the few that every push has.
+    rows: u64,
+}
+
+impl Step {
+    /// Removes a settled push or, if it is in a bundle, all pushes there that settled before `settled_before_ms`. Returns
+    /// `false` if that must wait for the next step.
+    pub(super) fn remove(
+        &mut self,
+        txn: &mut Txn<'_>,
+        id: PushId,
+        settled_before_ms: u64,
+    ) -> Result<bool, StoreError> {
+        if self.rows >= ROWS_PER_STEP_MAX && txn.level() >= Level::V0_3 {
+            return Ok(false);
+        }
+        match txn.find_push(id)? {
+            Some(StoredPush::Row(row)) => {
+                self.rows += remove_alone(txn, &PushSets::of_row(id, row))?;
+                self.pushes += 1;
+            }
+            Some(StoredPush::Bundle(bundle)) if !bundle.is_empty() => {
+                self.rows += txn.file_upto(id, (ROWS_PER_STEP_MAX - self.rows) as usize) as u64;
+                if txn.is_young(id) {
+                    return Ok(false);
+                }
+                self.remove_from(txn, &bundle, settled_before_ms)?;
+            }
+            Some(StoredPush::Bundle(_)) | None => {}
+        }
+        Ok(true)
+    }
+
+    /// The messages of the pushes that stay get rows of their own, unless one of them is about to follow. So one offline
+    /// terminal keeps no other messages, and a bundle whose pushes settle one by one is not copied for each.
+    fn remove_from(
+        &mut self,
+        txn: &mut Txn<'_>,
+        bundle: &Bundle,
+        settled_before_ms: u64,
+    ) -> Result<(), StoreError> {
+        let settled_before =
+            |slot: &Slot, ms: u64| bundle.settled_at_ms(slot).is_some_and(|at_ms| at_ms < ms);
+        let (due, kept): (Vec<_>, Vec<_>) =
+            bundle.slots().partition(|(_, slot)| settled_before(slot, settled_before_ms));
+        let Some(&(last, _)) = due.last() else { return Ok(()) };
+        for &(id, slot) in &due {
+            remove_indexes(txn, bundle.app(), id, slot.idempotency.as_deref())?;
+            if slot.has_personal {
+                txn.delete(keys::personal(id));
+            }
+        }
+        count_removed(txn, bundle.app(), last, due.iter().map(|(_, slot)| slot.size).sum())?;
+        let ids = |slots: &[(PushId, &Slot)]| slots.iter().map(|(id, _)| *id).collect::<Vec<_>>();
+        txn.remove_from_bundle(bundle, &ids(&due));
+        self.pushes += due.len();
+
+        let soon_ms = settled_before_ms.saturating_add(DUE_SOON_MS);
+        if !bundle.are_messages_apart()
+            && !kept.is_empty()
+            && !kept.iter().any(|(_, slot)| settled_before(slot, soon_ms))
+        {
+            txn.set_messages_apart(bundle, &ids(&kept))?;
+            self.rows += BUNDLE_LEN_MAX as u64;
+        }
+        Ok(())
+    }
+}
+
+/// Removes a settled push that has rows of its own. Returns how many sets and waves it had.
+fn remove_alone(txn: &mut Txn<'_>, push: &PushSets) -> Result<u64, StoreError> {
+    let PushSets { id, ref row, .. } = *push;
+    let mut rows = release::remove_waves(txn, push)?;
+    audience_filter::forget(txn, push)?;
+    if let AudienceRow::Broad(_) = row.audience {
         for key in txn.keys(&keys::set_blocks(id), usize::MAX)? {
             txn.delete(key);
             rows += 1;
         }
     }
-    if let Some(key) = &push.row.idempotency {
-        txn.delete(keys::idempotency(push.row.app, key));
-    }
-    quotas::count_bytes(txn, push.row.app, -(push.row.size as i64))?;
-    deltas::forget(txn, push.row.app, id)?;
+    remove_indexes(txn, row.app, id, row.idempotency.as_deref())?;
+    count_removed(txn, row.app, id, row.size)?;
     if push.keyed().is_some() {
         // A mark that the leader did not come to: there is nobody left to replace anything for.
         txn.delete(keys::collapse(id));
+    }
+    if let Some(at_ms) = row.settled_at_ms {
+        txn.delete(keys::retention(at_ms, id));
     }
     txn.delete(keys::payload(id));
     txn.delete(keys::push(id));
     Ok(rows)
 }
 
+/// Removes the rows by which a push is found.
+fn remove_indexes(txn: &mut Txn<'_>, app: AppId, id: PushId, key: Option<&str>) -> Result<(), StoreError> {
+    if let Some(key) = key {
+        txn.delete(keys::idempotency(app, key));
+    }
+    labels::forget(txn, app, id)
+}
+
+/// Updates an app's quota and receipt stream for removed pushes, of which `last` has the highest id.
+fn count_removed(txn: &mut Txn<'_>, app: AppId, last: PushId, size: u64) -> Result<(), StoreError> {
+    quotas::count_bytes(txn, app, -(size as i64))?;
+    deltas::forget(txn, app, last)
+}
+
 /// Moves the counter over what is purged, so that nothing scans over it again.
 pub(super) fn find_oldest(txn: &mut Txn<'_>) -> Result<(), StoreError> {
-    let next = txn.push_id(txn.head.last_push + 1);
+    txn.write_bundles();
+    let last = txn.push_id(txn.head.last_push);
     let mut oldest = None;
-    txn.scan(&keys::push(txn.push_id(txn.head.oldest_push)), keys::push(next), &mut |key, _| {
-        oldest = keys::push_of(key);
+    stored::scan(txn, txn.push_id(txn.head.oldest_push)..=last, &mut |push| {
+        oldest = Some(push.id);
         Ok(false)
     })?;
-    txn.head.oldest_push = oldest.unwrap_or(next).counter();
+    txn.head.oldest_push = oldest.map_or(txn.head.last_push + 1, PushId::counter);
     Ok(())
 }

@@ -11,7 +11,7 @@
 use cluster_proto::{
     AppId, DropReason, Level, PushId, State, TerminalNo,
     receipts::Feed,
-    rows::{AppRow, PushRow, Removal, TerminalRow},
+    rows::{AppRow, Removal, TerminalRow},
 };
 
 use super::{bridges, purge, terminals};
@@ -20,7 +20,7 @@ use crate::{
     tables::{
         cluster::{audit, revocations},
         events, login,
-        push::{audience_filter, sets::PushSets},
+        push::{audience_filter, sets::PushSets, stored},
         receipts::webhooks,
         retained,
         session::ending,
@@ -79,25 +79,28 @@ fn remove_terminals(txn: &mut Txn<'_>, app: AppId, limit: usize) -> Result<Remov
 /// are no more.
 type Next = (Vec<(PushId, Option<u64>)>, Option<PushId>);
 
-fn next_pushes(txn: &Txn<'_>, app: AppId, after: PushId, limit: usize) -> Result<Next, StoreError> {
+fn next_pushes(txn: &mut Txn<'_>, app: AppId, after: PushId, limit: usize) -> Result<Next, StoreError> {
     let first = after.max(txn.push_id(txn.head.oldest_push.saturating_sub(1)));
     let mut found = Vec::new();
     let mut last = after;
     let mut work = 0;
-    let end = keys::push(txn.push_id(txn.head.last_push + 1));
-    txn.scan(&keys::after(keys::push(first)), end, &mut |key, bytes| {
-        let row = PushRow::decode(key, bytes)?;
-        last = keys::push_in(key)?;
-        work += 1;
-        if row.app == app {
-            found.push((last, row.settled_at_ms));
-            if txn.level() >= Level::V0_2 {
-                // Rows of a small push, blocks of a broad one.
-                work += (row.audience_len.min(64) / 4 + row.audience_len / 4_096) as usize;
+    txn.write_bundles();
+    stored::scan(
+        txn,
+        PushId(first.0 + 1)..=txn.push_id(txn.head.last_push),
+        &mut |PushSets { id, row, .. }| {
+            last = id;
+            work += 1;
+            if row.app == app {
+                found.push((last, row.settled_at_ms));
+                if txn.level() >= Level::V0_2 {
+                    // Rows of a small push, blocks of a broad one.
+                    work += (row.audience_len.min(64) / 4 + row.audience_len / 4_096) as usize;
+                }
             }
-        }
-        Ok(work < limit)
-    })?;
+            Ok(work < limit)
+        },
+    )?;
     Ok((found, (work >= limit).then_some(last)))
 }
 
@@ -116,11 +119,11 @@ fn settle_pushes(txn: &mut Txn<'_>, app: AppId, after: PushId, limit: usize) -> 
 
 fn remove_pushes(txn: &mut Txn<'_>, app: AppId, after: PushId, limit: usize) -> Result<Removal, StoreError> {
     let (found, last) = next_pushes(txn, app, after, limit)?;
+    let mut step = purge::Step::default();
     for (push, settled_at_ms) in found {
         debug_assert!(settled_at_ms.is_some(), "a push must be settled once its terminals are removed");
-        purge::remove(txn, push)?;
-        if let Some(at_ms) = settled_at_ms {
-            txn.delete(keys::retention(at_ms, push));
+        if !step.remove(txn, push, u64::MAX)? {
+            return Ok(Removal::Pushes(PushId(push.0 - 1)));
         }
     }
     let Some(last) = last else {

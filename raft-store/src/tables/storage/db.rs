@@ -26,6 +26,7 @@ use rocksdb::{
 
 use super::{
     blocks::BlockSets,
+    bundle::{Bundle, StoredPush, end_of_bundles},
     error::{OpenError, StoreError},
     keys::{self, Family, Key},
     merge,
@@ -358,6 +359,14 @@ impl Read for Snapshot<'_> {
         let prefix = keys::set_block(push, block);
         BlockSets::load(self.iterator(&prefix, keys::prefix_end(&prefix))?).map(Arc::new)
     }
+
+    fn find_push(&self, id: PushId) -> Result<Option<StoredPush>, StoreError> {
+        let key = keys::push(id);
+        match self.get(&key)? {
+            Some(bytes) => StoredPush::decode(&key, &bytes).map(Some),
+            None => first_if_bundle(&self.iterator(&key, end_of_bundles(id))?, id),
+        }
+    }
 }
 
 impl std::fmt::Debug for Db {
@@ -460,6 +469,8 @@ fn family_options(family: Family, cache: &Cache) -> Options {
             options.set_min_blob_size(4 * 1024);
             options.set_blob_compression_type(DBCompressionType::Lz4);
             options.set_enable_blob_gc(true);
+            // The messages of a bundle are often read one after another.
+            options.set_blob_cache(cache);
         }
         Family::Owed => {
             let (deletions, rows) = DELETIONS;
@@ -559,6 +570,9 @@ pub(crate) trait Read {
     /// Returns the sets of one block of a broad push.
     fn block(&self, push: PushId, block: u16) -> Result<Arc<BlockSets>, StoreError>;
 
+    /// Returns the row of a push, or else the bundle whose range contains its id.
+    fn find_push(&self, id: PushId) -> Result<Option<StoredPush>, StoreError>;
+
     /// Visits all rows with a prefix in key order until `visit` returns `false`.
     fn scan_prefix(&self, prefix: &[u8], visit: Visit<'_>) -> Result<(), StoreError> {
         self.scan(prefix, keys::prefix_end(prefix), visit)
@@ -595,6 +609,17 @@ pub(crate) fn first_not_early(
         (low, high) = if early { (middle + 1, high) } else { (low, middle) };
     }
     Ok(high)
+}
+
+/// Returns the bundle whose range contains `id`, for an id that has no row.
+pub(super) fn bundle_after(db: &Db, id: PushId) -> Result<Option<StoredPush>, StoreError> {
+    first_if_bundle(&db.iterator(&keys::push(id), end_of_bundles(id))?, id)
+}
+
+fn first_if_bundle(rows: &DBRawIterator<'_>, id: PushId) -> Result<Option<StoredPush>, StoreError> {
+    rows.status()?;
+    let bundle = rows.item().map(|(key, bytes)| Bundle::decode(key, bytes)).transpose()?.flatten();
+    Ok(bundle.filter(|bundle| bundle.covers(id)).map(|bundle| StoredPush::Bundle(Arc::new(bundle))))
 }
 
 /// Visits the remaining rows of an iterator, like [`Read::scan`].

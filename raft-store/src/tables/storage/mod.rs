@@ -4,6 +4,8 @@
 //! Apply reads and writes through a [`txn::Txn`], and queries read a [`view::View`]. Both implement [`db::Read`].
 
 pub(super) mod blocks;
+pub(super) mod bundle;
+pub(super) mod bundled_messages;
 pub(super) mod cache;
 mod changes;
 pub(super) mod db;
@@ -20,3 +22,4 @@ mod scan_start;
 pub(super) mod txn;
 pub(super) mod value;
 pub(super) mod view;
+pub(super) mod young;

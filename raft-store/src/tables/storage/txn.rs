@@ -6,6 +6,8 @@
 //! At the end of each entry, its changes are hashed into the digest chain. The digest therefore depends only on the
 //! entries, and never on how they were grouped into slices.
 
+mod bundles;
+
 use std::{
     cell::RefCell,
     collections::{BTreeMap, btree_map::Entry},
@@ -23,8 +25,10 @@ use roaring::RoaringBitmap;
 use rocksdb::WriteBatch;
 use xxhash_rust::xxh3::{Xxh3, xxh3_64_with_seed};
 
+use self::bundles::Bundles;
 use super::{
     blocks::{BlockSets, Reported, Settled},
+    bundle::StoredPush,
     cache::{
         blocks::BlockCache,
         memory::Memory,
@@ -38,6 +42,7 @@ use super::{
     keys::{self, Family, Key},
     noted::{Noted, Tally},
     value::{self, Stored, Value},
+    young::{Young, YoungChanges},
 };
 use crate::effect::Effect;
 
@@ -80,6 +85,7 @@ pub(crate) struct Txn<'a> {
     blocks: RefCell<BTreeMap<(PushId, u16), Arc<BlockSets>>>,
     /// Changes to blocks that were not read. They are replayed if the slice reads the block later.
     unread: RefCell<Unread>,
+    bundles: Bundles<'a>,
 }
 
 /// For each block of a push, the terminals that were moved to each state, in order.
@@ -101,12 +107,13 @@ pub(crate) struct Outcome {
     /// The first written key of each queue that gained rows.
     pub(super) queued: Vec<Key>,
     pub(super) tally: Tally,
+    pub(super) young: YoungChanges,
 }
 
 impl<'a> Txn<'a> {
     pub(crate) fn new(
         db: &'a Db,
-        (cache, owed): (&'a Mutex<BlockCache>, &'a Mutex<OwedCache>),
+        (cache, owed, young): (&'a Mutex<BlockCache>, &'a Mutex<OwedCache>, &'a Young),
         (memory, work): (&'a mut Memory, &'a mut Workspace),
         agreed: Agreed,
         head: Head,
@@ -115,6 +122,7 @@ impl<'a> Txn<'a> {
         // A slice that failed may have left changes behind.
         work.changes.clear();
         Self {
+            bundles: Bundles::new(young, PushId::new(agreed.partition, head.last_push)),
             db,
             cache,
             owed,
@@ -360,6 +368,8 @@ impl<'a> Txn<'a> {
     /// Ends an entry, and chains its changes into the digest. The digest is independent of slices and of how the
     /// database stores the changes.
     pub(crate) fn finish_entry(&mut self) {
+        self.write_bundles();
+        self.file_due();
         let mut hash = Xxh3::new();
         hash.update(&self.head.digest.to_be_bytes());
         self.work.changes.end_entry(&mut hash);
@@ -421,7 +431,8 @@ impl<'a> Txn<'a> {
         let tally = self.noted.tally;
         let blocks = self.blocks.into_inner();
         let outdated = self.unread.into_inner().into_keys().collect();
-        Ok(Outcome { batch, head, agreed, blocks, outdated, share_changes, apps, owed, queued, tally })
+        let young = self.bundles.into_changes();
+        Ok(Outcome { batch, head, agreed, blocks, outdated, share_changes, apps, owed, queued, tally, young })
     }
 
     /// Returns the committed value of a row, without the changes of this slice.
@@ -527,6 +538,10 @@ impl Read for Txn<'_> {
         let sets = read_block(self.db, (push, block), cached, unread)?;
         self.blocks.borrow_mut().insert((push, block), sets.clone());
         Ok(sets)
+    }
+
+    fn find_push(&self, id: PushId) -> Result<Option<StoredPush>, StoreError> {
+        self.find_push_or_bundle(id)
     }
 }
 

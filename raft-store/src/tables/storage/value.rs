@@ -62,8 +62,8 @@ pub(crate) trait Stored: Serialize + DeserializeOwned {
 }
 
 macro_rules! stored {
-    ($($type:ty => $name:literal),* $(,)?) => {
-        $(impl Stored for $type { const NAME: &'static str = $name; })*
+    ($($type:ty => $name:literal $(version $version:literal)?),* $(,)?) => {
+        $(impl Stored for $type { const NAME: &'static str = $name; $(const VERSION: u8 = $version;)? })*
 
         /// Adds all stored types to `layouts`.
         #[cfg(test)]
@@ -92,6 +92,7 @@ stored! {
     SessionRow => "session",
     SubscriptionRow => "subscription",
     PushRow => "push",
+    cluster_proto::rows::BundleRow => "bundle" version 2,
     IdempotencyRow => "idempotency key",
     OwedValue => "owed push",
     CollapseRow => "collapse progress",

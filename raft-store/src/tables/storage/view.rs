@@ -13,12 +13,14 @@ use parking_lot::Mutex;
 
 use super::{
     blocks::BlockSets,
+    bundle::{Bundle, StoredPush},
     cache::{blocks::BlockCache, digests::RecentDigests, owed::OwedCache, runs::Runs, shares::ShareIndex},
-    db::{Db, Read, Visit, read, visit_rows},
+    db::{Db, Read, Visit, bundle_after, read, visit_rows},
     error::StoreError,
     keys::{self, Key},
     position::{EntryPosition, Position},
     txn::{Agreed, Outcome},
+    young::Young,
 };
 
 /// The committed tables at one position.
@@ -32,6 +34,9 @@ pub(crate) struct View {
     pub(crate) owed: Mutex<OwedCache>,
     pub(crate) runs: Mutex<Runs>,
     pub(crate) shares: ShareIndex,
+    pub(crate) young: Young,
+    /// The filed bundle that was read last since the commit, because queries often ask for consecutive pushes.
+    pub(crate) last_read: Mutex<Option<Arc<Bundle>>>,
     /// All apps, kept in memory because every CONNECT looks one up.
     pub(crate) apps: BTreeMap<AppId, AppRow>,
     /// The same apps by name, because every API call names one.
@@ -56,6 +61,22 @@ impl Read for View {
         self.cache.lock().insert(push, block, sets.clone());
         Ok(sets)
     }
+
+    fn find_push(&self, id: PushId) -> Result<Option<StoredPush>, StoreError> {
+        let last_read = || self.last_read.lock().clone().filter(|bundle| bundle.covers(id));
+        if let Some(bundle) = self.young.covering(id).cloned().or_else(last_read) {
+            return Ok(Some(StoredPush::Bundle(bundle)));
+        }
+        let key = keys::push(id);
+        let found = match self.db.get(&key)? {
+            Some(bytes) => Some(StoredPush::decode(&key, &bytes)?),
+            None => bundle_after(&self.db, id)?,
+        };
+        if let Some(StoredPush::Bundle(bundle)) = &found {
+            *self.last_read.lock() = Some(bundle.clone());
+        }
+        Ok(found)
+    }
 }
 
 impl View {
@@ -75,6 +96,8 @@ impl View {
         outcome.queued.into_iter().for_each(|key| self.db.scan_starts.lock().written(key));
         self.runs.lock().changed(outcome.blocks.keys().chain(&outcome.outdated));
         self.digests.extend(digests);
+        self.young.follow(outcome.young);
+        *self.last_read.get_mut() = None;
         self.owed.lock().forget(&outcome.owed);
         (self.head, self.agreed) = (outcome.head, outcome.agreed);
         outcome.share_changes.into_iter().for_each(|change| self.shares.follow(change));

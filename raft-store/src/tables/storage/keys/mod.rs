@@ -220,6 +220,7 @@ mod tag {
     pub(super) const MIXED_OPT_OUT: u8 = 0xad;
     pub(super) const LAST_CONNECTION: u8 = 0xae;
     pub(super) const WILL_RULES: u8 = 0xaf;
+    pub(super) const FIRST_YOUNG: u8 = 0xb0;
 }
 
 struct Builder(Key);

@@ -4,9 +4,14 @@ use cluster_proto::{AppId, PushId, TerminalNo};
 
 use super::{Builder, Key, no_of, push_of, tag, time_of};
 
-/// push → its row.
+/// push → its row, or the bundle that ends with it.
 pub(crate) fn push(push: PushId) -> Key {
     Builder::new(tag::PUSH).u64(push.0).done()
+}
+
+/// → the first id of the oldest young bundle. Absent if there is none.
+pub(crate) fn first_young() -> Key {
+    Builder::new(tag::FIRST_YOUNG).done()
 }
 
 /// (app, idempotency key) → the push that was first accepted with the key.
@@ -14,7 +19,8 @@ pub(crate) fn idempotency(app: AppId, key: &str) -> Key {
     Builder::new(tag::IDEMPOTENCY).u32(app.0).tail(key)
 }
 
-/// (time, push): the push expires at that time. Present while it has pending terminals and is not withdrawn.
+/// (time, push): the push expires at that time. Present while it has pending terminals and is not withdrawn. A
+/// bundle has one such key, with its last id and the earliest time of its pushes.
 pub(crate) fn expiry(at_ms: u64, push: PushId) -> Key {
     Builder::new(tag::EXPIRY).u64(at_ms).u64(push.0).done()
 }
@@ -24,7 +30,7 @@ pub(crate) fn expiries() -> Key {
     Builder::new(tag::EXPIRY).done()
 }
 
-/// (time, push): the push settled at that time.
+/// (time, push): the push settled at that time. A bundle has one such key, as for [`expiry`].
 pub(crate) fn retention(settled_at_ms: u64, push: PushId) -> Key {
     Builder::new(tag::RETENTION).u64(settled_at_ms).u64(push.0).done()
 }
@@ -126,7 +132,7 @@ pub(crate) fn halteds() -> Key {
     Builder::new(tag::HALTED).done()
 }
 
-/// push → message.
+/// push → its message, or the messages of the bundle that ends with it.
 pub(crate) fn payload(push: PushId) -> Key {
     Builder::new(tag::PAYLOAD).u64(push.0).done()
 }

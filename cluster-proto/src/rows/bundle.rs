@@ -1,0 +1,50 @@
+//! The row that stores several small pushes together. Needs [`crate::Level::V0_3`].
+
+use serde::{Deserialize, Serialize};
+
+use super::{SmallTarget, Withdrawn};
+use crate::{AppId, PushId, PushKind};
+
+/// Plain pushes of one app that one log entry accepted: those with a small audience, and without a plan or collapse key.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BundleRow {
+    /// The app that owns the pushes.
+    pub app: AppId,
+    /// The id of the push that began the bundle.
+    pub first: PushId,
+    /// When the pushes were accepted, in log time.
+    pub accepted_at_ms: u64,
+    /// Whether each message has a row of its own. Otherwise one row holds them all.
+    pub are_messages_apart: bool,
+    /// The pushes that are not purged, in the order of their ids.
+    pub slots: Vec<Slot>,
+    /// The audiences of all slots, in the same order.
+    pub targets: Vec<SmallTarget>,
+}
+
+/// One push of a bundle. The fields mean the same as those of [`super::PushRow`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Slot {
+    /// The push's id minus [`BundleRow::first`].
+    pub offset: u8,
+    /// How many of [`BundleRow::targets`] belong to this slot and to earlier ones.
+    pub targets_end: u8,
+    /// Whether the push is owed to terminals or to sessions.
+    pub kind: PushKind,
+    /// Whether best-effort subscribers of the topic receive the push too.
+    pub shown: bool,
+    /// Whether the push overtakes ordinary ones.
+    pub urgent: bool,
+    /// Whether a separate row lists terminals that the push names by their alias.
+    pub has_personal: bool,
+    /// The size of the message, which counts against the app's storage quota.
+    pub size: u64,
+    /// How long after [`BundleRow::accepted_at_ms`] the push expires.
+    pub ttl_ms: u64,
+    /// Set once the push has expired or was recalled.
+    pub withdrawn: Option<Withdrawn>,
+    /// How long after [`BundleRow::accepted_at_ms`] the last pending terminal was settled.
+    pub settled_after_ms: Option<u64>,
+    /// The push's idempotency key, if it has one.
+    pub idempotency: Option<String>,
+}

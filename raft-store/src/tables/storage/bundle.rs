@@ -1,0 +1,316 @@
+//! [`Bundle`], the plain pushes that are stored in one row.
+//!
+//! A bundle has the key that its last push would have, so one scan finds pushes and bundles in the order of their ids.
+//! Ids within its range may be missing: they were purged, or belong to waves and to messages that are not stored.
+
+use std::{ops::Range, sync::Arc};
+
+use cluster_proto::{
+    AppId, PushId, PushKind, State, TerminalNo,
+    command::PushOptions,
+    rows::{AudienceRow, BundleRow, OwedValue, PushRow, Slot, SmallTarget},
+};
+
+use super::{error::StoreError, keys, value::Stored as _};
+
+/// The most ids that a bundle spans, and the most targets that it has. Apply depends on this.
+pub(crate) const BUNDLE_LEN_MAX: usize = 64;
+
+/// What is stored under the key of a push.
+#[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "it is matched at once, and a box would cost every read")]
+pub(crate) enum StoredPush {
+    Row(PushRow),
+    Bundle(Arc<Bundle>),
+}
+
+impl StoredPush {
+    pub(crate) fn decode(key: &[u8], bytes: &[u8]) -> Result<Self, StoreError> {
+        match Bundle::decode(key, bytes)? {
+            Some(bundle) => Ok(Self::Bundle(Arc::new(bundle))),
+            None => PushRow::decode(key, bytes).map(Self::Row),
+        }
+    }
+
+    pub(crate) fn accepted_at_ms(&self) -> u64 {
+        match self {
+            Self::Row(row) => row.accepted_at_ms,
+            Self::Bundle(bundle) => bundle.accepted_at_ms(),
+        }
+    }
+}
+
+/// A bundle's row, and the id under which it is stored.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Bundle {
+    last: PushId,
+    row: BundleRow,
+}
+
+/// The times under which a bundle is in the queues that also hold single pushes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Queued {
+    /// The earliest expiry among the pushes that are neither settled nor withdrawn.
+    pub(super) expires_at_ms: Option<u64>,
+    /// The earliest time at which a push settled.
+    pub(super) settled_at_ms: Option<u64>,
+}
+
+/// A pending target, with the fields of its owed row's key in their order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct OwedKey {
+    pub(crate) no: TerminalNo,
+    pub(crate) is_ordinary: bool,
+    pub(crate) push: PushId,
+}
+
+impl Bundle {
+    pub(super) fn new(app: AppId, first: PushId, accepted_at_ms: u64) -> Self {
+        Self {
+            last: first,
+            row: BundleRow {
+                app,
+                first,
+                accepted_at_ms,
+                are_messages_apart: false,
+                slots: Vec::new(),
+                targets: Vec::new(),
+            },
+        }
+    }
+
+    /// Returns `None` if the row is that of a single push.
+    pub(super) fn decode(key: &[u8], bytes: &[u8]) -> Result<Option<Self>, StoreError> {
+        if bytes.first() != Some(&BundleRow::VERSION) {
+            return Ok(None);
+        }
+        let bundle = Self { last: keys::push_in(key)?, row: BundleRow::decode(key, bytes)? };
+        if bundle.is_valid() { Ok(Some(bundle)) } else { Err(StoreError::damaged(BundleRow::NAME, key)) }
+    }
+
+    /// Checks what the other methods rely on when they index and subtract.
+    fn is_valid(&self) -> bool {
+        let BundleRow { first, slots, targets, .. } = &self.row;
+        let span = self.last.0.checked_sub(first.0).filter(|span| *span < BUNDLE_LEN_MAX as u64);
+        slots.is_sorted_by(|one, other| one.offset < other.offset && one.targets_end <= other.targets_end)
+            && slots.last().zip(span).is_some_and(|(slot, span)| {
+                u64::from(slot.offset) <= span && usize::from(slot.targets_end) == targets.len()
+            })
+    }
+
+    pub(super) fn row(&self) -> &BundleRow {
+        &self.row
+    }
+
+    pub(crate) fn app(&self) -> AppId {
+        self.row.app
+    }
+
+    pub(crate) fn first(&self) -> PushId {
+        self.row.first
+    }
+
+    /// Returns the id in the bundle's keys.
+    pub(crate) fn last(&self) -> PushId {
+        self.last
+    }
+
+    pub(super) fn accepted_at_ms(&self) -> u64 {
+        self.row.accepted_at_ms
+    }
+
+    pub(super) fn covers(&self, id: PushId) -> bool {
+        (self.row.first..=self.last).contains(&id)
+    }
+
+    pub(crate) fn are_messages_apart(&self) -> bool {
+        self.row.are_messages_apart
+    }
+
+    pub(super) fn set_messages_apart(&mut self) {
+        self.row.are_messages_apart = true;
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.row.slots.is_empty()
+    }
+
+    /// Returns the slots with their ids, in ascending order.
+    pub(crate) fn slots(&self) -> impl DoubleEndedIterator<Item = (PushId, &Slot)> {
+        self.row.slots.iter().map(|slot| (self.id_of(slot), slot))
+    }
+
+    /// Returns when a slot's push settled, if it has.
+    pub(crate) fn settled_at_ms(&self, slot: &Slot) -> Option<u64> {
+        slot.settled_after_ms.map(|after_ms| self.row.accepted_at_ms.saturating_add(after_ms))
+    }
+
+    /// Returns the row that a push would have if it were stored alone.
+    pub(crate) fn push(&self, id: PushId) -> Option<PushRow> {
+        let at = self.index_of(id)?;
+        let (slot, targets) = (&self.row.slots[at], &self.row.targets[self.targets_of(at)]);
+        Some(PushRow {
+            app: self.row.app,
+            kind: slot.kind,
+            shown: slot.shown,
+            size: slot.size,
+            accepted_at_ms: self.row.accepted_at_ms,
+            expires_at_ms: self.expires_at_ms(slot),
+            audience_len: targets.len() as u64,
+            withdrawn: slot.withdrawn,
+            settled_at_ms: self.settled_at_ms(slot),
+            idempotency: slot.idempotency.clone(),
+            options: PushOptions { urgent: slot.urgent, ..PushOptions::default() },
+            replaced_by: None,
+            collapsing: false,
+            release: None,
+            audience: AudienceRow::Small(targets.to_vec()),
+        })
+    }
+
+    /// Returns whether a later push can join.
+    pub(super) fn has_room(&self, id: PushId, push: &PushRow) -> bool {
+        push.app == self.row.app
+            && id.0 - self.row.first.0 < BUNDLE_LEN_MAX as u64
+            && self.row.targets.len() + small_targets(push).len() <= BUNDLE_LEN_MAX
+    }
+
+    /// Adds a push for which the bundle [has room](Self::has_room).
+    pub(super) fn append(&mut self, id: PushId, push: PushRow, has_personal: bool) {
+        self.row.targets.extend_from_slice(small_targets(&push));
+        self.last = id;
+        self.row.slots.push(Slot {
+            offset: (id.0 - self.row.first.0) as u8,
+            targets_end: self.row.targets.len() as u8,
+            kind: push.kind,
+            shown: push.shown,
+            urgent: push.options.urgent,
+            has_personal,
+            size: push.size,
+            ttl_ms: push.expires_at_ms - self.row.accepted_at_ms,
+            withdrawn: push.withdrawn,
+            settled_after_ms: push.settled_at_ms.map(|at_ms| at_ms - self.row.accepted_at_ms),
+            idempotency: push.idempotency,
+        });
+    }
+
+    /// Takes over the changes of a row that [`Self::push`] returned.
+    pub(super) fn update(&mut self, id: PushId, push: &PushRow) {
+        let Some(at) = self.index_of(id) else { return };
+        let targets = self.targets_of(at);
+        self.row.targets[targets].copy_from_slice(small_targets(push));
+        let slot = &mut self.row.slots[at];
+        slot.withdrawn = push.withdrawn;
+        slot.settled_after_ms = push.settled_at_ms.map(|at_ms| at_ms.saturating_sub(push.accepted_at_ms));
+        debug_assert_eq!(self.push(id).as_ref(), Some(push), "a slot cannot hold this change");
+    }
+
+    /// Removes the pushes with these ids, which must be in ascending order.
+    pub(super) fn remove(&mut self, ids: &[PushId]) {
+        let (mut slots, mut targets) = (Vec::new(), Vec::new());
+        for (at, (id, slot)) in self.slots().enumerate() {
+            if ids.binary_search(&id).is_err() {
+                targets.extend_from_slice(&self.row.targets[self.targets_of(at)]);
+                slots.push(Slot { targets_end: targets.len() as u8, ..slot.clone() });
+            }
+        }
+        (self.row.slots, self.row.targets) = (slots, targets);
+    }
+
+    /// Returns the pushes that are neither settled nor withdrawn, each with the time at which it expires.
+    pub(crate) fn expiring(&self) -> impl Iterator<Item = (PushId, u64)> {
+        let live =
+            self.slots().filter(|(_, slot)| slot.settled_after_ms.is_none() && slot.withdrawn.is_none());
+        live.map(|(id, slot)| (id, self.expires_at_ms(slot)))
+    }
+
+    pub(super) fn queued(&self) -> Queued {
+        Queued {
+            expires_at_ms: self.expiring().map(|(_, at_ms)| at_ms).min(),
+            settled_at_ms: self.row.slots.iter().filter_map(|slot| self.settled_at_ms(slot)).min(),
+        }
+    }
+
+    /// Returns the pending targets of all pushes, with the values of their owed rows.
+    pub(super) fn pending(&self) -> impl Iterator<Item = (OwedKey, OwedValue)> {
+        let pending = self.targets().filter(|(_, target)| is_pending(target));
+        pending.map(|(slot, target)| (self.owed_key(slot, target), self.owed_value(slot, target)))
+    }
+
+    /// Returns the targets that are pending here and not in `later`, which must have the same slots.
+    pub(super) fn settled_in(&self, later: &Self) -> impl Iterator<Item = OwedKey> {
+        let pairs = self.targets().zip(&later.row.targets);
+        let settled = pairs.filter(|((_, before), after)| is_pending(before) && !is_pending(after));
+        settled.map(|((slot, target), _)| self.owed_key(slot, target))
+    }
+
+    /// Returns the value of a terminal's owed row, if the push is pending for it.
+    pub(super) fn owed(&self, id: PushId, no: TerminalNo) -> Option<OwedValue> {
+        let at = self.index_of(id)?;
+        let target = self.row.targets[self.targets_of(at)].iter().find(|target| target.no == no.0)?;
+        is_pending(target).then(|| self.owed_value(&self.row.slots[at], target))
+    }
+
+    fn owed_key(&self, slot: &Slot, target: &SmallTarget) -> OwedKey {
+        OwedKey { no: TerminalNo(target.no), is_ordinary: !slot.urgent, push: self.id_of(slot) }
+    }
+
+    fn owed_value(&self, slot: &Slot, target: &SmallTarget) -> OwedValue {
+        OwedValue {
+            topic: slot.kind == PushKind::Topic,
+            withdrawn: slot.withdrawn.is_some(),
+            collapsing: false,
+            marked: target.marked,
+            held: false,
+            expires_at_ms: self.expires_at_ms(slot),
+            wave: None,
+        }
+    }
+
+    fn targets(&self) -> impl Iterator<Item = (&Slot, &SmallTarget)> {
+        let slots = self.row.slots.iter().enumerate();
+        slots.flat_map(|(at, slot)| self.row.targets[self.targets_of(at)].iter().map(move |it| (slot, it)))
+    }
+
+    fn id_of(&self, slot: &Slot) -> PushId {
+        PushId(self.row.first.0 + u64::from(slot.offset))
+    }
+
+    fn expires_at_ms(&self, slot: &Slot) -> u64 {
+        self.row.accepted_at_ms.saturating_add(slot.ttl_ms)
+    }
+
+    fn index_of(&self, id: PushId) -> Option<usize> {
+        let offset = u8::try_from(id.0.checked_sub(self.row.first.0)?).ok()?;
+        // Most bundles have no gaps.
+        if self.row.slots.get(usize::from(offset)).is_some_and(|slot| slot.offset == offset) {
+            return Some(offset.into());
+        }
+        self.row.slots.binary_search_by_key(&offset, |slot| slot.offset).ok()
+    }
+
+    fn targets_of(&self, at: usize) -> Range<usize> {
+        let start = at.checked_sub(1).map_or(0, |before| self.row.slots[before].targets_end);
+        start.into()..self.row.slots[at].targets_end.into()
+    }
+}
+
+/// Returns the first key after those of all bundles that may contain an id up to `id`.
+pub(crate) fn end_of_bundles(id: PushId) -> keys::Key {
+    keys::after(keys::push(PushId(id.0.saturating_add(BUNDLE_LEN_MAX as u64 - 1))))
+}
+
+fn is_pending(target: &SmallTarget) -> bool {
+    target.state == State::Pending.code()
+}
+
+fn small_targets(push: &PushRow) -> &[SmallTarget] {
+    match &push.audience {
+        AudienceRow::Small(targets) => targets,
+        AudienceRow::Broad(_) => &[],
+    }
+}
+
+#[cfg(test)]
+#[path = "bundle_tests.rs"]
+mod tests;

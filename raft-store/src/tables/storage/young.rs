@@ -1,0 +1,118 @@
+//! [`Young`], the committed bundles whose pending terminals have no owed rows yet.
+//!
+//! Most pushes are acknowledged within a second, so their owed rows would be written only to be deleted. Instead, the
+//! newest bundles stay in memory, with an index by terminal. Apply *files* a bundle after two seconds: it writes the
+//! rows of whoever is still pending.
+//!
+//! The tables name the oldest young bundle, so all members agree on which are young, also after a restart (I8).
+
+use std::{
+    collections::{BTreeSet, VecDeque},
+    ops::RangeInclusive,
+    sync::Arc,
+};
+
+use cluster_proto::{PushId, TerminalNo, rows::OwedValue};
+
+use super::{
+    bundle::{Bundle, OwedKey},
+    db::{Read, read},
+    error::StoreError,
+    keys,
+};
+
+/// All push ids, for queries without a range.
+pub(crate) const ALL_IDS: RangeInclusive<PushId> = PushId(0)..=PushId(u64::MAX);
+
+/// The young bundles, and who is pending in them.
+#[derive(Debug, Default)]
+pub(crate) struct Young {
+    /// In ascending order, each with its last id.
+    bundles: VecDeque<(PushId, Arc<Bundle>)>,
+    pending: BTreeSet<OwedKey>,
+}
+
+/// What a slice has done to the young bundles.
+#[derive(Debug, Default)]
+pub(super) struct YoungChanges {
+    /// New and changed bundles that are still young, in ascending order.
+    pub(super) bundles: Vec<Arc<Bundle>>,
+    /// The bundles up to this id are filed.
+    pub(super) filed: PushId,
+}
+
+impl Young {
+    pub(crate) fn load(tables: &impl Read) -> Result<Self, StoreError> {
+        let mut young = Self::default();
+        let Some(first) = read::<u64>(tables, &keys::first_young())? else { return Ok(young) };
+        let end = keys::after(keys::push(PushId(u64::MAX)));
+        tables.scan(&keys::push(PushId(first)), end, &mut |key, bytes| {
+            Bundle::decode(key, bytes)?.into_iter().for_each(|bundle| young.put(Arc::new(bundle)));
+            Ok(true)
+        })?;
+        Ok(young)
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.bundles.len()
+    }
+
+    /// Returns a bundle by its position, from the oldest.
+    pub(super) fn get(&self, at: usize) -> Option<&Arc<Bundle>> {
+        self.bundles.get(at).map(|(_, bundle)| bundle)
+    }
+
+    /// Returns the bundle whose range contains `id`.
+    pub(super) fn covering(&self, id: PushId) -> Option<&Arc<Bundle>> {
+        self.get(self.position(id)).filter(|bundle| bundle.covers(id))
+    }
+
+    /// Returns the pushes of one priority that a terminal is owed, in ascending order.
+    pub(crate) fn owed(
+        &self,
+        no: TerminalNo,
+        urgent: bool,
+        ids: RangeInclusive<PushId>,
+    ) -> impl Iterator<Item = (PushId, OwedValue)> {
+        let key = |push| OwedKey { no, is_ordinary: !urgent, push };
+        let keys = self.pending.range(key(*ids.start())..=key(*ids.end()));
+        keys.filter_map(|key| Some((key.push, self.covering(key.push)?.owed(key.push, key.no)?)))
+    }
+
+    /// Returns the ids of all pushes that a terminal is owed, urgent ones first.
+    pub(crate) fn owed_ids(&self, no: TerminalNo) -> impl Iterator<Item = PushId> {
+        owed_ids(&self.pending, no)
+    }
+
+    pub(super) fn follow(&mut self, changes: YoungChanges) {
+        while let Some((_, filed)) = self.bundles.pop_front_if(|(last, _)| *last <= changes.filed) {
+            for (key, _) in filed.pending() {
+                self.pending.remove(&key);
+            }
+        }
+        changes.bundles.into_iter().for_each(|bundle| self.put(bundle));
+    }
+
+    fn put(&mut self, bundle: Arc<Bundle>) {
+        let at = self.position(bundle.last());
+        let Some((_, before)) = self.bundles.get_mut(at) else {
+            self.pending.extend(bundle.pending().map(|(key, _)| key));
+            return self.bundles.push_back((bundle.last(), bundle));
+        };
+        for key in before.settled_in(&bundle) {
+            self.pending.remove(&key);
+        }
+        *before = bundle;
+    }
+
+    fn position(&self, id: PushId) -> usize {
+        self.bundles.partition_point(|(last, _)| *last < id)
+    }
+}
+
+/// Returns the ids under one terminal in an index of pending targets.
+pub(super) fn owed_ids(pending: &BTreeSet<OwedKey>, no: TerminalNo) -> impl Iterator<Item = PushId> {
+    let from = OwedKey { no, is_ordinary: false, push: *ALL_IDS.start() };
+    let to = OwedKey { no, is_ordinary: true, push: *ALL_IDS.end() };
+    pending.range(from..=to).map(|key| key.push)
+}
