@@ -7,6 +7,7 @@ mod algebra;
 mod app_receipts;
 mod apps;
 mod audiences;
+mod bundles;
 mod clocks;
 mod control_group;
 mod events;

@@ -214,7 +214,8 @@ impl Model {
         }
         let rows = tables.rows_by_tag().unwrap();
         let count = |tag| rows.get(&tag).copied().unwrap_or(0);
-        assert_eq!(count(0x58), of_terminals);
+        // Young bundles have no rows.
+        assert!(count(0x58) == of_terminals || (count(0xb0) == 1 && count(0x58) < of_terminals));
         assert_eq!(count(0x59), of_blocks);
     }
 

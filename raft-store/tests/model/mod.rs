@@ -14,14 +14,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::world::{DAY_MS, Generator};
 use cluster_proto::{
-    AppId, DropReason, State, TerminalId, TerminalNo, TerminalSet,
-    command::{NewTerminal, Quotas},
+    AppId, Audience, DropReason, Level, PushKind, State, TerminalId, TerminalNo, TerminalSet,
+    command::{NewTerminal, Pace, Quotas},
     limits::SEEN_DAYS_MAX,
     link::{Lane, Origin},
 };
 use raft_store::{
-    Applied, ClusterSettings, Command, CommandBody, Refusal,
-    tables::{self, TablesOptions},
+    Applied, ClusterSettings, Command, CommandBatch, CommandBody, Refusal,
+    tables::{self, EntryPosition, TablesOptions},
 };
 use rand::Rng as _;
 
@@ -36,12 +36,19 @@ const WILL_TTL_MS: u64 = 1_500;
 fn tables_agree_with_plain_maps() {
     let mut all = Seen::default();
     for (seed, cache_bytes) in [(5, 1 << 20), (2, 30_000), (3, 0), (4, 1 << 20)] {
-        all.add(run(seed, cache_bytes, 300));
+        all.add(run(Level::V0_1, seed, cache_bytes, 300));
     }
     all.assert_was_interesting();
 }
 
-fn run(seed: u64, cache_bytes: usize, slices: usize) -> Seen {
+#[test]
+fn tables_with_bundles_agree_with_plain_maps() {
+    for seed in [6, 7] {
+        assert!(run(Level::V0_3, seed, 1 << 20, 300).purged > 0);
+    }
+}
+
+fn run(level: Level, seed: u64, cache_bytes: usize, slices: usize) -> Seen {
     let directory = tempfile::tempdir().unwrap();
     let settings = ClusterSettings {
         owed_per_terminal_max: QUOTA as u64,
@@ -53,12 +60,23 @@ fn run(seed: u64, cache_bytes: usize, slices: usize) -> Seen {
     let (tables, mut machine) = tables::open(directory.path(), options).unwrap();
     let mut generator = Generator::new(seed, tables.clone());
     let mut model = Model::default();
+    if level > Level::V0_1 {
+        let commands = vec![Command::own(CommandBody::Raise { level, settings })];
+        let entry = (EntryPosition { term: 1, index: 1 }, Some(CommandBatch { at_ms: 0, commands }));
+        machine.apply(vec![entry], None, &mut Vec::new()).unwrap();
+        generator.skip_entry();
+        (model.commands, model.is_raised) = (1, true);
+    }
     for slice in 0..slices {
         let mut entries = Vec::new();
         if slice == 0 {
             entries.push(generator.world());
         }
         entries.extend((0..generator.rng.random_range(1..4)).map(|_| generator.entry()));
+        if level > Level::V0_1 {
+            let batches = entries.iter_mut().filter_map(|(_, batch)| batch.as_mut());
+            batches.flat_map(|batch| &mut batch.commands).for_each(|command| fit_to_model(&mut command.body));
+        }
         let commands = entries.clone();
         let answers = machine.apply(entries, None, &mut Vec::new()).unwrap();
         for ((_, batch), answers) in commands.into_iter().zip(answers) {
@@ -82,8 +100,30 @@ fn run(seed: u64, cache_bytes: usize, slices: usize) -> Seen {
     seen
 }
 
+/// Avoids what the model does not know about level 8.
+fn fit_to_model(body: &mut CommandBody) {
+    match body {
+        // The due pushes of a bundle are purged together, even beyond the limit.
+        CommandBody::PurgePushes { limit, .. } => *limit *= 1_000,
+        // These change wills and retained messages.
+        CommandBody::RenewWill(_) | CommandBody::RetainedLeft(_) | CommandBody::Revoke { .. } => {
+            *body = CommandBody::Nothing
+        }
+        CommandBody::AcceptPush(push) => {
+            push.options.release.take_if(|plan| matches!(plan.pace, Pace::Over(_)));
+            // It would mark the terminals that only their subscription selects.
+            if push.audience.kind() == PushKind::Identity && push.audience.mentions_topic() {
+                push.audience = Audience::All;
+            }
+        }
+        _ => {}
+    }
+}
+
 #[derive(Default)]
 struct Model {
+    /// The tables are at level 8 instead of 6.
+    is_raised: bool,
     at_ms: u64,
     commands: u64,
     numbers: Numbers,

@@ -38,6 +38,13 @@ impl Session {
         self.subscriptions.iter().map(subscription).collect()
     }
 
+    fn set_will(&mut self, mut will: Option<Will>, names_publisher: bool) {
+        if let Some(will) = will.as_mut().filter(|_| names_publisher && self.expiry_s > 0) {
+            will.message.publisher = Some(TerminalNo(self.no));
+        }
+        self.will = will.map(|will| (will, None));
+    }
+
     /// The connection is lost: the will, if it is published at once.
     fn lose(&mut self, at_ms: u64, expiry_s: u32) -> Option<Will> {
         let (will, due) = self.will.as_mut()?;
@@ -58,12 +65,13 @@ impl Model {
         }
         let is_own = self.is_own(holder);
         let session = self.sessions.get_mut(&holder.terminal);
-        let will = open.will.clone().map(|will| (will, None));
+        let (will, names_publisher) = (open.will.clone(), self.is_raised);
         if let Some(session) = session.filter(|s| is_own || (!open.clean_start && s.expiry_s > 0)) {
             let before = session.will.take();
             session.present |= !is_own;
             session.holder = (holder.edge.0, holder.incarnation.0, holder.bind_no);
-            (session.expiry_s, session.detached_at_ms, session.will) = (open.expiry_s, None, will);
+            session.set_will(will, names_publisher);
+            (session.expiry_s, session.detached_at_ms) = (open.expiry_s, None);
             let (is_present, inbound) = (session.present, session.inbound.len());
             if is_present {
                 self.put_sent(&holder.terminal, open.unacknowledged.as_deref(), is_own);
@@ -84,7 +92,7 @@ impl Model {
         if open.expiry_s == 0 && will.is_none() {
             return self.no_session(&holder.terminal);
         }
-        self.create(holder, open.expiry_s).will = will;
+        self.create(holder, open.expiry_s).set_will(will, names_publisher);
         self.changed(&holder.terminal)
     }
 

@@ -22,11 +22,21 @@ impl Tables {
 
     /// Counts the rows of each tag. Reads the whole database.
     pub fn rows_by_tag(&self) -> Result<BTreeMap<u8, usize>, StoreError> {
+        self.sum_by_tag(|_| 1)
+    }
+
+    /// Adds up the lengths of the values of each tag. Reads the whole database.
+    pub fn bytes_by_tag(&self) -> Result<BTreeMap<u8, usize>, StoreError> {
+        self.sum_by_tag(<[u8]>::len)
+    }
+
+    fn sum_by_tag(&self, of_value: fn(&[u8]) -> usize) -> Result<BTreeMap<u8, usize>, StoreError> {
         self.scan_all(|snapshot| {
-            let mut rows = BTreeMap::<u8, usize>::new();
-            snapshot
-                .for_each(|key, _| *rows.entry(key.first().copied().unwrap_or_default()).or_default() += 1)?;
-            Ok(rows)
+            let mut sums = BTreeMap::<u8, usize>::new();
+            snapshot.for_each(|key, value| {
+                *sums.entry(key.first().copied().unwrap_or_default()).or_default() += of_value(value);
+            })?;
+            Ok(sums)
         })
     }
 
