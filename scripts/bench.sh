@@ -9,7 +9,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 . scripts/env.sh
 
-release=8449918 # the aims in load-test/src/bench/rows.rs are multiples of this one
+release=1e2e079 # the aims in load-test/src/bench/rows.rs are multiples of this one
 kept=$CARGO_TARGET_DIR/released
 PATH=$PATH:/usr/sbin:${CARILLON_CACHE:-$HOME/.cache/carillon}/peers/bin
 
@@ -26,7 +26,7 @@ keep() {
 
 contestants=(--carillon "${CARILLON:-$CARGO_TARGET_DIR/dist/carillon}")
 
-# Its clusters are started by the script of its day: today's uses options that it does not have.
+# Its clusters are started by its own script, because today's may use options that it does not have.
 if ! keep "$kept/cluster-$release.sh" git show "$release:scripts/cluster.sh"; then
   say "without the released Carillon: this checkout lacks commit $release (git fetch --unshallow)"
 elif ! programs=$(scripts/released-programs.sh $release); then

@@ -72,19 +72,15 @@ impl RowResults {
         let unmeasured =
             self.row.peers.iter().copied().filter(|peer| self.value(*peer, measure.figure).is_none());
         let without = match aim {
-            Aim::BestPeer(_) | Aim::AllPeersButOne => unmeasured.collect(),
+            Aim::BestPeer(_) => unmeasured.collect(),
             _ => Vec::new(),
         };
         let (aim, met) = match aim {
             Aim::Value(value) => (self.show(value, measure.figure), self.is_within(measure, Some(value))),
-            Aim::Released { aim, from } => {
-                let times = if measure.better == Better::More { aim / from } else { from / aim };
-                (format!("{} released", ratio(times)), reaches(lead(Subject::Released), times))
-            }
+            Aim::Released(times) => (format!("{times}× released"), reaches(lead(Subject::Released), times)),
             Aim::BestPeer(times) => {
                 (format!("{times}× the best other broker"), reaches(leads.first().copied(), times))
             }
-            Aim::AllPeersButOne => ("ahead of all but one".to_owned(), reaches(leads.get(1).copied(), 1.0)),
             Aim::Limit(share) => (format!("{share}× the limit"), reaches(lead(Subject::Limit), share)),
             Aim::Figure(times, figure) => {
                 let bound = self.value(Subject::Carillon, figure).map(|value| times * value);
@@ -170,33 +166,19 @@ pub(super) mod tests {
             judged(&found("p2p-qos1-nodes", &[(Subject::Carillon, &[own]), (Subject::Released, &[600.0])]))
         };
         assert_eq!(
-            beside(2_510.0),
-            [Judged { aim: "4.17× released".into(), met: Some(true), without: Vec::new() }]
+            beside(1_990.0),
+            [Judged { aim: "3.3× released".into(), met: Some(true), without: Vec::new() }]
         );
-        assert_eq!(beside(2_490.0)[0].met, Some(false));
+        assert_eq!(beside(1_970.0)[0].met, Some(false));
     }
 
     #[test]
     fn less_is_better_for_times() {
         let beside =
             |own: f64| met("push-latency", &[(Subject::Carillon, &[own]), (Subject::Released, &[7_400.0])]);
-        assert_eq!((beside(3_990.0), beside(4_010.0)), (vec![Some(true)], vec![Some(false)]));
+        assert_eq!((beside(7_390.0), beside(7_410.0)), (vec![Some(true)], vec![Some(false)]));
         let peers: [(Subject, &[f64]); 3] =
             [(Subject::Carillon, &[130.0]), (Subject::Mosquitto, &[112.0]), (Subject::Rumqttd, &[190.0])];
         assert_eq!(met("p2p-latency", &peers), [Some(false)]);
-    }
-
-    #[test]
-    fn one_broker_may_be_ahead_where_the_aim_says_so() {
-        let beside = |own: f64| {
-            let all: [(Subject, &[f64]); 4] = [
-                (Subject::Carillon, &[own]),
-                (Subject::Mosquitto, &[39e3]),
-                (Subject::Flashmq, &[100e3]),
-                (Subject::Rumqttd, &[70e3]),
-            ];
-            met("p2p-qos1", &all)[1]
-        };
-        assert_eq!((beside(71e3), beside(69e3)), (Some(true), Some(false)));
     }
 }

@@ -71,13 +71,10 @@ pub(super) enum Better {
 pub(super) enum Aim {
     /// So much.
     Value(f64),
-    /// As much better than the released Carillon in the same run as `aim` is than `from`, which that one reached on the
-    /// machine where the aim was set.
-    Released { aim: f64, from: f64 },
+    /// So many times as good as the released Carillon in the same run.
+    Released(f64),
     /// So many times as good as the best other broker in the same run.
     BestPeer(f64),
-    /// As good as the second best.
-    AllPeersButOne,
     /// This share of what the relay does.
     Limit(f64),
     /// So many times another figure of this row.
@@ -147,10 +144,7 @@ pub(super) const ROWS: &[Row] = &[
         name: "p2p-qos1",
         about: "500 pairs, QoS 1, one node",
         scenario: "p2p --pairs 500 --qos 1",
-        measures: &[Measure {
-            aims: &[Aim::Released { aim: 70e3, from: 20.9e3 }, Aim::AllPeersButOne],
-            ..PER_CPU_SECOND
-        }],
+        measures: &[Measure { aims: &[Aim::Released(3.3), Aim::BestPeer(1.0)], ..PER_CPU_SECOND }],
         ..ROW
     },
     Row {
@@ -159,7 +153,7 @@ pub(super) const ROWS: &[Row] = &[
         scenario: "p2p --pairs 500 --qos 1",
         carillon: Carillon::Nodes(3),
         peers: &[Subject::Nats],
-        measures: &[Measure { aims: &[Aim::Released { aim: 25e3, from: 6e3 }], ..PER_CPU_SECOND }],
+        measures: &[Measure { aims: &[Aim::Released(3.3)], ..PER_CPU_SECOND }],
         ..ROW
     },
     Row {
@@ -195,7 +189,7 @@ pub(super) const ROWS: &[Row] = &[
         scenario: "push --clients 100 --to each --call unary --rate 20",
         carillon: Carillon::Nodes(3),
         measures: &[
-            Measure { aims: &[Aim::Released { aim: 2_000.0, from: 3_700.0 }], ..P50 },
+            Measure { aims: &[Aim::Released(1.0)], ..P50 },
             Measure { aims: &[Aim::Figure(4.0, "delivery p50")], ..P99 },
         ],
         ..ALONE
@@ -206,9 +200,9 @@ pub(super) const ROWS: &[Row] = &[
         scenario: "push --clients 10000 --to offline --call batch --batch 100 --in-flight 16 --payload 256",
         carillon: Carillon::Nodes(3),
         measures: &[
-            Measure { aims: &[Aim::Released { aim: 60e3, from: 16.2e3 }], ..ACCEPTED },
+            ACCEPTED,
             Measure { figure: PUSHES_PER_FSYNC, aims: &[Aim::Value(50.0)], ..MORE },
-            Measure { aims: &[Aim::Released { aim: 30.0, from: 105.0 }], ..PER_PUSH },
+            Measure { aims: &[Aim::Released(2.3)], ..PER_PUSH },
         ],
         ..ALONE
     },
@@ -218,7 +212,7 @@ pub(super) const ROWS: &[Row] = &[
         scenario: "push --clients 10000 --to offline --call unary --in-flight 64 --payload 256",
         carillon: Carillon::Nodes(3),
         measures: &[
-            Measure { aims: &[Aim::Released { aim: 12e3, from: 3.4e3 }], ..ACCEPTED },
+            Measure { aims: &[Aim::Released(1.0)], ..ACCEPTED },
             Measure { figure: PUSHES_PER_FSYNC, ..MORE },
             PER_PUSH,
         ],
@@ -229,11 +223,7 @@ pub(super) const ROWS: &[Row] = &[
         about: "SIGKILL of the leader, 100 pushes/s, three nodes and an edge",
         scenario: "kill-leader --clients 100 --seconds 3",
         carillon: Carillon::Edges(1),
-        measures: &[Measure {
-            figure: UNTIL_NEXT_PUSH,
-            aims: &[Aim::Released { aim: 0.3, from: 0.737 }],
-            ..LESS
-        }],
+        measures: &[Measure { figure: UNTIL_NEXT_PUSH, aims: &[Aim::Released(1.0)], ..LESS }],
         repeats: 4,
         ..ALONE
     },
@@ -242,7 +232,7 @@ pub(super) const ROWS: &[Row] = &[
         about: "idle, with a token and one subscription",
         scenario: "conn --clients 10000 --hold 5 --subscribe",
         carillon: Carillon::Nodes(1),
-        measures: &[Measure { aims: &[Aim::Released { aim: 1.2, from: 1.88 }], ..RESIDENT }],
+        measures: &[Measure { aims: &[Aim::Value(1.3)], ..RESIDENT }],
         ..ROW
     },
     Row {
@@ -283,6 +273,7 @@ pub(super) const ROWS: &[Row] = &[
         about: "as `push`, to terminals connected to an edge",
         scenario: "push --clients 5000 --to each --call batch --batch 100 --in-flight 16 --payload 256",
         carillon: Carillon::Edges(1),
+        measures: &[Measure { aims: &[Aim::Released(2.5)], ..PER_CPU_SECOND }],
         ..ALONE
     },
     // What a delivery costs as there are more subscribers.
@@ -367,9 +358,9 @@ mod tests {
         for row in ROWS {
             for aim in row.measures.iter().flat_map(|measure| measure.aims) {
                 match aim {
-                    Aim::BestPeer(_) | Aim::AllPeersButOne => assert!(row.peers.len() > 1, "{}", row.name),
+                    Aim::BestPeer(_) => assert!(row.peers.len() > 1, "{}", row.name),
                     Aim::Limit(_) => assert!(row.limit.is_some(), "{}", row.name),
-                    Aim::Value(_) | Aim::Released { .. } | Aim::Figure(..) => {}
+                    Aim::Value(_) | Aim::Released(_) | Aim::Figure(..) => {}
                 }
             }
         }

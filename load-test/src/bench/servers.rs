@@ -21,6 +21,8 @@ const CLUSTER_START_LIMIT: Duration = Duration::from_secs(180);
 
 /// Starts and stops clusters, in a checkout.
 pub(super) const CLUSTER_SCRIPT: &str = "scripts/cluster.sh";
+/// Short, so that a measurement includes the cost of purging, as a cluster's steady state does.
+const RETENTION: [(&str, &str); 1] = [("CARILLON_PUSH__RETENTION", "2s")];
 
 /// The end of a log that an error shows.
 const LOG_LINES: usize = 15;
@@ -66,6 +68,7 @@ impl Server {
         for (option, address) in [("--mqtt", mqtt), ("--api", api), ("--http", health), ("--link", link)] {
             command.args([option, &address.to_string()]);
         }
+        command.envs(RETENTION);
         Self::start(vec![Launch { command, mqtt }], dir, |_| http::get(health, "/readyz").is_ok())
     }
 
@@ -84,7 +87,7 @@ impl Server {
         script.args(["up", "--anonymous", "--control", &control.to_string(), "--edges", &edges.to_string()]);
         script.arg("--dir").arg(dir);
         // The token of another cluster would be taken for that of this one.
-        script.env("CARILLON", program).env_remove("CARILLON_TOKEN");
+        script.env("CARILLON", program).envs(RETENTION).env_remove("CARILLON_TOKEN");
         let mut script = spawn(script, dir)?;
         let status = process::wait(&mut script, CLUSTER_START_LIMIT).context("start a cluster")?;
         if !status.success() {
