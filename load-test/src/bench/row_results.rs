@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     outcome::Outcome,
-    report::{Spread, measured, ratio},
+    report::{Spread, measured},
 };
 
 #[derive(Debug)]
