@@ -127,6 +127,10 @@ impl SharedLink {
     pub(crate) fn keeps_order(&self) -> bool {
         self.keeps_order.load(Ordering::Relaxed)
     }
+
+    pub(crate) fn set_level(&self, level: Level) {
+        self.keeps_order.store(level >= Level::V0_3, Ordering::Relaxed);
+    }
 }
 
 impl EdgeShared {
@@ -240,7 +244,6 @@ impl EdgeShared {
 
     pub(crate) fn set_level(&self, level: Level) {
         self.subscriptions_kept.store(subscriptions_per_session_max(level), Ordering::Relaxed);
-        self.link.keeps_order.store(level >= Level::V0_3, Ordering::Relaxed);
     }
 
     pub(crate) fn shards(&self) -> usize {

@@ -325,9 +325,8 @@ impl Binder<'_> {
             asked: asked.filter(|_| !is_answered),
             follows_messages: part.has_messages_under_way,
         };
-        let link = &mut self.link.machine;
         let parting =
-            self.events.disconnected(self.cx, (link, self.ends), conn, (app, &terminal), cause, parting);
+            self.events.disconnected(self.cx, (self.link, self.ends), conn, (app, &terminal), cause, parting);
         self.part(parting);
     }
 }

@@ -17,6 +17,7 @@ use fabric_core::{link::EdgeLink, mqtt::CloseCause};
 use super::{
     context::Context,
     ends::{Ends, Parting},
+    link::Link,
 };
 use crate::messages::{BindAsk, ConnId};
 
@@ -76,7 +77,7 @@ impl Events {
     pub(super) fn disconnected(
         &mut self,
         cx: &Context,
-        (link, ends): (&mut EdgeLink, &mut Ends),
+        (link, ends): (&mut Link, &mut Ends),
         conn: ConnId,
         (app, terminal): (AppId, &TerminalId),
         cause: CloseCause,
@@ -86,12 +87,12 @@ impl Events {
         let is_bound = parting.unbind.is_some();
         let body = if epoch.is_some() || (is_bound && cx.shared.wants_connections(app)) {
             PublishBody::Event(Witnessed::Disconnected { app, epoch, end: end(cause) })
-        } else if is_bound && parting.follows_messages && cx.shared.link.keeps_order() {
+        } else if is_bound && parting.follows_messages && link.shared.keeps_order() {
             PublishBody::Mark
         } else {
             return Some(parting);
         };
-        let seq = send(link, terminal, body);
+        let seq = send(&mut link.machine, terminal, body);
         self.waiting.insert(seq, Some((app, terminal.clone())));
         let Some(unbind) = &parting.unbind else { return Some(parting) };
         ends.announce(unbind.epoch);

@@ -1,5 +1,7 @@
 //! The hub's end of a link: the protocol's state machine, and the connection that currently carries it.
 
+use std::sync::Arc;
+
 use cluster_proto::{Level, link::EdgeControl};
 use fabric_core::link::{EdgeLink, EdgeState};
 
@@ -7,11 +9,13 @@ use super::{
     context::Context,
     event::{Action, ToLeader},
 };
-use crate::messages::LinkNo;
+use crate::{messages::LinkNo, shared::SharedLink};
 
 #[derive(Debug)]
 pub(super) struct Link {
     pub(super) machine: EdgeLink,
+    /// The lease, and what else the shards read.
+    pub(super) shared: Arc<SharedLink>,
     /// The number of the current or last connection.
     no: LinkNo,
     /// The level of the open connection.
@@ -19,8 +23,8 @@ pub(super) struct Link {
 }
 
 impl Link {
-    pub(super) fn new(machine: EdgeLink) -> Self {
-        Self { machine, no: LinkNo::default(), level: None }
+    pub(super) fn new(machine: EdgeLink, shared: Arc<SharedLink>) -> Self {
+        Self { machine, shared, no: LinkNo::default(), level: None }
     }
 
     pub(super) fn no(&self) -> LinkNo {

@@ -6,13 +6,10 @@
 use std::collections::VecDeque;
 
 use cluster_proto::{
-    Incarnation, PushId,
+    EdgeMs, Incarnation, PushId,
     link::{Deliver, LeaderControl, Order, PublishOutcome, Published, RefuseReason, SessionRequestBody},
 };
-use fabric_core::{
-    link::{EdgeLink, SessionAnswer},
-    mqtt::RequestNo,
-};
+use fabric_core::{link::SessionAnswer, mqtt::RequestNo};
 use metrics::counter;
 use net::link::FromLeader;
 
@@ -46,6 +43,7 @@ pub(super) struct Linked {
     pub(super) payloads: Payloads,
     pub(super) unreported: Unreported,
     // Reset by a new incarnation.
+    pub(super) ending: Option<Ending>,
     pub(super) bindings: Bindings,
     binds: Binds,
     ends: Ends,
@@ -63,13 +61,23 @@ pub(super) struct Linked {
     replied_after: PushId,
 }
 
+/// The shards are closing all connections of the link.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Ending {
+    /// The number of shards that have not finished.
+    pub(super) awaited: usize,
+    /// Whether the edge shuts down. Otherwise it starts a new incarnation.
+    pub(super) is_stopping: bool,
+}
+
 impl Linked {
-    pub(super) fn new(cx: &Context, machine: EdgeLink) -> Self {
+    pub(super) fn new(cx: &Context, link: Link) -> Self {
         Self {
-            link: Link::new(machine),
+            link,
             filters: FilterCounts::default(),
             payloads: Payloads::new(cx.shared.limits.payload_cache_bytes),
             unreported: Unreported::default(),
+            ending: None,
             bindings: Bindings::new(cx.ports.len()),
             binds: Binds::default(),
             ends: Ends::default(),
@@ -122,12 +130,23 @@ impl Linked {
 
     pub(super) fn went_live(&mut self, cx: &mut Context) {
         // Before anything of this link is delivered.
-        cx.shared.link.set_lease(self.link.machine.lease_until_ms());
+        self.link.shared.set_lease(self.link.machine.lease_until_ms());
         cx.ports.push_all(|| ToShard::LinkLive(self.link.no()));
         self.payloads.fetch_again(cx, &self.link);
     }
 
+    pub(super) fn renew_lease(&self, cx: &mut Context) {
+        let Link { machine, shared, .. } = &self.link;
+        let had_lease = shared.has_lease(cx.now_ms);
+        shared.set_lease(if machine.is_live() { machine.lease_until_ms() } else { EdgeMs::PAST });
+        if !had_lease && shared.has_lease(cx.now_ms) {
+            cx.ports.push_all(|| ToShard::Leased);
+        }
+    }
+
     pub(super) fn lost(&mut self, cx: &mut Context) {
+        self.link.shared.set_lease(EdgeMs::PAST);
+        self.link.shared.set_forward_transient(false);
         self.resume = None;
         self.retained = RetainedAsks::default();
         self.logins = LoginAsks::default();
@@ -137,6 +156,7 @@ impl Linked {
 
     /// Forgets everything of the old incarnation, whose connections are all closed.
     pub(super) fn reincarnate(&mut self, cx: &Context, incarnation: Incarnation) {
+        self.ending = None;
         self.bindings.clear();
         self.binds = Binds::default();
         self.ends = Ends::default();
@@ -319,6 +339,7 @@ impl Linked {
                 self.handle_deliver(cx, Deliver::Revoke(app, terminal, issued_until));
             }
             LeaderControl::Logins(logins, apps) => self.logins.told(cx, *logins, apps),
+            LeaderControl::ForwardTransient(forward) => self.link.shared.set_forward_transient(forward),
             LeaderControl::StepOptions(options) => self.logins.options = options,
             LeaderControl::RecentlyVoided(serials) => logins::void_users(cx, serials),
             LeaderControl::UsersVoided(count) => cx.shared.logins.follow_voided(count),

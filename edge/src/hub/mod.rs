@@ -55,7 +55,8 @@ use self::{
     context::Context,
     event::{Action, Event, Queues, ToLeader},
     leaving::Leaving,
-    linked::Linked,
+    link::Link,
+    linked::{Ending, Linked},
     ports::Ports,
     publishes::PUBLISHES_MAX,
     sys::Sys,
@@ -95,7 +96,6 @@ pub(crate) struct Hub {
     cx: Context,
     linked: Linked,
     leaving: Leaving,
-    ending: Option<Ending>,
     sys: Option<Sys>,
     /// Where terminals of other edges may be redirected to.
     reached: Vec<(Kind, String)>,
@@ -103,15 +103,6 @@ pub(crate) struct Hub {
     wall_ms: u64,
     report_at_ms: EdgeMs,
     log_refusal_at_ms: EdgeMs,
-}
-
-/// The shards are closing all connections.
-#[derive(Clone, Copy, Debug)]
-struct Ending {
-    /// The number of shards that have not finished.
-    awaited: usize,
-    /// Whether the edge shuts down. Otherwise it starts a new incarnation.
-    is_stopping: bool,
 }
 
 impl Hub {
@@ -131,9 +122,8 @@ impl Hub {
         let (ports, notices) = (Ports::new(shards), Notices::default());
         let cx = Context { now_ms: now.ms, shared, level, ports, actions: Vec::new(), notices, dropped: 0 };
         Self {
-            linked: Linked::new(&cx, EdgeLink::new(options, now.ms)),
+            linked: Linked::new(&cx, Link::new(EdgeLink::new(options, now.ms), cx.shared.link.clone())),
             leaving: Leaving::new(&cx.shared.limits),
-            ending: None,
             sys: Sys::new(&cx),
             reached,
             wall_ms: now.wall_ms,
@@ -192,7 +182,7 @@ impl Hub {
     /// heartbeat may be on its way), while a shard has no room, and before a new incarnation. An edge that shuts down
     /// reads on, for the responses among them.
     pub(crate) fn may_deliver(&self, now_ms: EdgeMs) -> bool {
-        let is_open = self.ending.is_none_or(|ending| ending.is_stopping);
+        let is_open = self.linked.ending.is_none_or(|ending| ending.is_stopping);
         self.linked.link.machine.may_act(now_ms) && self.cx.ports.have_room() && is_open
     }
 
@@ -231,7 +221,7 @@ impl Hub {
     }
 
     fn handle(&mut self, event: Event) {
-        let is_stopping = self.ending.is_some_and(|ending| ending.is_stopping);
+        let is_stopping = self.linked.ending.is_some_and(|ending| ending.is_stopping);
         let cx = &mut self.cx;
         match event {
             Event::Shards(batch) => batch.into_iter().for_each(|message| self.handle_shard(message)),
@@ -280,10 +270,10 @@ impl Hub {
         }
         linked.flush(cx);
         self.follow_link();
-        self.renew_lease();
+        self.linked.renew_lease(&mut self.cx);
         let machine = &self.linked.link.machine;
         // Every connection is closed, and the leader has committed their last receipts, or there is no leader.
-        if matches!(self.ending, Some(Ending { awaited: 0, is_stopping: true }))
+        if matches!(self.linked.ending, Some(Ending { awaited: 0, is_stopping: true }))
             && (!machine.is_live() || machine.is_idle())
         {
             self.cx.actions.push(Action::Exit);
@@ -297,16 +287,6 @@ impl Hub {
 
     fn advance_leaving(&mut self) {
         self.leaving.advance(&mut self.cx, &mut self.linked.link, self.linked.bindings.len());
-    }
-
-    fn renew_lease(&mut self) {
-        let Context { shared, ports, now_ms, .. } = &mut self.cx;
-        let machine = &self.linked.link.machine;
-        let had_lease = shared.link.has_lease(*now_ms);
-        shared.link.set_lease(if machine.is_live() { machine.lease_until_ms() } else { EdgeMs::PAST });
-        if !had_lease && shared.link.has_lease(*now_ms) {
-            ports.push_all(|| ToShard::Leased);
-        }
     }
 
     fn set_gauges(&self) {
@@ -414,8 +394,6 @@ impl Hub {
         counter!(names::LINK_LOST).increment(1);
         gauge!(names::LINK_LIVE).set(0.0);
         self.cx.actions.push(Action::Ready(Err(NO_LINK.to_owned())));
-        self.cx.shared.link.set_lease(EdgeMs::PAST);
-        self.cx.shared.link.set_forward_transient(false);
         self.linked.lost(&mut self.cx);
     }
 
@@ -438,7 +416,6 @@ impl Hub {
                 }
             }
             LeaderControl::RevokedTokens(revocations) => cx.shared.keyring.revoke(revocations),
-            LeaderControl::ForwardTransient(forward) => cx.shared.link.set_forward_transient(forward),
             // A leader of version 0.1.0 knows only plain listeners.
             LeaderControl::Peers(addresses) => {
                 cx.shared.set_peers(addresses.into_iter().map(|address| (Kind::Tcp, address)).collect());
@@ -462,6 +439,7 @@ impl Hub {
             LeaderControl::Unbind { .. }
             | LeaderControl::Revoke { .. }
             | LeaderControl::Logins(..)
+            | LeaderControl::ForwardTransient(_)
             | LeaderControl::StepOptions(_)
             | LeaderControl::RecentlyVoided(_)
             | LeaderControl::UsersVoided(_)
@@ -477,6 +455,7 @@ impl Hub {
     fn set_level(&self, level: Level) {
         self.cx.level.set(level);
         self.cx.shared.set_level(level);
+        self.linked.link.shared.set_level(level);
         gauge!(names::LEVEL).set(f64::from(level.number()));
     }
 
@@ -484,7 +463,7 @@ impl Hub {
 
     fn close_all(&mut self, is_stopping: bool) {
         self.cx.actions.push(Action::StopBridges);
-        self.ending = Some(Ending { awaited: self.cx.ports.len(), is_stopping });
+        self.linked.ending = Some(Ending { awaited: self.cx.ports.len(), is_stopping });
         self.cx.ports.push_all(|| match is_stopping {
             true => ToShard::Drain,
             false => ToShard::CloseAll(CloseCause::ServerUnavailable),
@@ -492,10 +471,9 @@ impl Hub {
     }
 
     fn shard_closed_all(&mut self) {
-        let Some(ending) = self.ending.as_mut() else { return };
+        let Some(ending) = self.linked.ending.as_mut() else { return };
         ending.awaited = ending.awaited.saturating_sub(1);
         if ending.awaited == 0 && !ending.is_stopping {
-            self.ending = None;
             let incarnation = self.linked.link.machine.next_life(self.wall_ms);
             tracing::info!(%incarnation, "the edge starts a new incarnation");
             self.linked.reincarnate(&self.cx, incarnation);

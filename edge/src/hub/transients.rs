@@ -95,7 +95,7 @@ impl Transients {
     ) {
         counter!(names::RETAIN_REFUSED).increment(u64::from(message.message.message().retain));
         message.order = Order::behind(self.dispatched);
-        if cx.shared.link.forwards_transient() {
+        if link.shared.forwards_transient() {
             self.forward(cx, link, &message);
         }
         show_everywhere(cx, &message);
