@@ -66,7 +66,7 @@ pub(super) struct Window {
     window: u16,
     last_packet_id: u16,
     /// The request that records the end of an exchange whose PUBLISH was never written. Until its commit the next connection
-    /// would resume that exchange, so no later delivery may be written (I12).
+    /// would resume that exchange, so no later delivery is written (I12). Exchanges that end meanwhile do not prolong the wait.
     pub(super) abandoning: Option<RequestNo>,
 }
 
