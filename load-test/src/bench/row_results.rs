@@ -156,7 +156,7 @@ pub(super) mod tests {
         assert_eq!(met("fanout", &[(Subject::Carillon, &[2e6])]), [None, None]);
         assert_eq!(
             met("p2p-qos1", &[(Subject::Carillon, &[2e6]), (Subject::Mosquitto, &[1.0])]),
-            [None, None]
+            [None, Some(true)]
         );
     }
 
