@@ -5,8 +5,8 @@ use bytes::Bytes;
 use cluster_proto::{
     AppId, Audience, Level, Message, MessageProperties, PushId, TerminalNo,
     command::{
-        AcceptOption, AcceptPush, EventChange, IdempotencyKey, NewTerminal, OnLow, Pace, PushOptions, Quotas,
-        ReleasePlan, Stage, TerminalChange,
+        AcceptOption, AcceptPush, AudienceChange, EventChange, IdempotencyKey, NewTerminal, OnLow, Pace,
+        PushOptions, Quotas, ReleasePlan, Stage, TerminalChange,
     },
     credential::SigningKey,
     event::Choice,
@@ -23,7 +23,7 @@ use crate::{
     control::Control,
     event::Event,
     links::Links,
-    message::{self, INBOX, Key, SECRET},
+    message::{self, INBOX, Key, SAVED, SECRET, TAG},
     plan::{
         operation::{BackEndOp, Manner, Push, Target},
         profile::Profile,
@@ -33,7 +33,6 @@ use crate::{
 };
 
 const APP: AppId = AppId::DEFAULT;
-const TAG: &str = "parity";
 /// The time to live of a push that is not meant to expire.
 const LASTING_MS: u64 = 3_600_000;
 const RETRY_AFTER: Micros = 700 * MS;
@@ -48,7 +47,7 @@ pub(crate) struct BackEnd {
     calls: Vec<Option<Call>>,
     accepted: Vec<PushId>,
     /// The last of them, and when its call began.
-    latest: Option<(PushId, Micros)>,
+    latest: Option<((PushId, Key), Micros)>,
 }
 
 #[derive(Debug)]
@@ -97,7 +96,15 @@ pub(crate) fn setup(profile: &Profile, key: SigningKey) -> Vec<CommandBody> {
         let choice = Choice { connections: true, filters: vec!["news/#".to_owned()] };
         bodies.push(CommandBody::Events(EventChange::Choose(APP, choice)));
     }
+    if profile.level >= Level::V0_2 {
+        let save = AudienceChange::Save { app: APP, name: SAVED.to_owned(), audience: Some(even()) };
+        bodies.push(CommandBody::Audience(save));
+    }
     bodies
+}
+
+fn even() -> Audience {
+    Audience::Tag { key: TAG.to_owned(), value: "0".to_owned() }
 }
 
 fn register(terminals: impl Iterator<Item = usize>) -> CommandBody {
@@ -160,7 +167,7 @@ impl BackEnd {
             Target::Terminal(terminal) if cx.oracle.number_of(terminal).is_none() => return,
             Target::Terminal(terminal) => (Audience::Terminals(vec![message::id(terminal)]), INBOX),
             Target::Alias(terminal) => (Audience::Aliases(vec![alias(terminal)]), INBOX),
-            Target::Tag => (Audience::Tag { key: TAG.to_owned(), value: "0".to_owned() }, INBOX),
+            Target::Tag => (even(), INBOX),
             Target::All => (Audience::All, INBOX),
             Target::Online => (Audience::Online, INBOX),
             Target::Topic(topic) => (Audience::Topic, topic),
@@ -258,7 +265,7 @@ impl BackEnd {
             (Request::Push(key, ..), Ok(Applied::Accepted { push, .. })) => {
                 cx.oracle.confirmed(key);
                 self.accepted.push(*push);
-                self.latest = Some((*push, began_at));
+                self.latest = Some(((*push, key), began_at));
             }
             (Request::Push(key, ..), Ok(other)) => {
                 cx.oracle.fail("API", format!("{key:?} was refused: {other:?}"))

@@ -18,6 +18,10 @@ pub(crate) const WILLS: &str = "wills/#";
 pub(crate) const NEWS: [&str; 2] = ["news/0", "news/1"];
 pub(crate) const NEWS_FILTERS: [&str; 3] = ["news/0", "news/+", "news/#"];
 
+/// The key of the tag that is 0 or 1, and the name under which the terminals with 0 are saved as an audience.
+pub(crate) const TAG: &str = "parity";
+pub(crate) const SAVED: &str = "even";
+
 /// The most messages that one operation sends.
 pub(crate) const BURST_MAX: u64 = 100;
 

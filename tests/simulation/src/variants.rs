@@ -3,15 +3,16 @@
 //! The key chooses the variant, so shrinking a plan keeps it.
 
 use cluster_proto::{
-    Audience, Level, PushId, Sample,
-    campaign::{PushLabel, PushLabels},
+    AppReceipt, Audience, Level, PushId, Sample,
+    campaign::{PushLabel, PushLabels, Who},
     command::AcceptOption,
+    compare::{Comparison, Relation},
 };
 
-use crate::message::{BURST_MAX, Key};
+use crate::message::{BURST_MAX, Key, SAVED, TAG};
 
 /// Returns an audience that selects the same terminals. `recent` is a push that it may refer to.
-pub(crate) fn audience(key: Key, plain: Audience, recent: Option<PushId>, level: Level) -> Audience {
+pub(crate) fn audience(key: Key, plain: Audience, recent: Option<(PushId, Key)>, level: Level) -> Audience {
     let not = |audience| Audience::Not(Box::new(audience));
     let splitter = match (&plain, operation(key) % 8, recent) {
         (Audience::Topic, ..) => return plain,
@@ -20,9 +21,21 @@ pub(crate) fn audience(key: Key, plain: Audience, recent: Option<PushId>, level:
         (Audience::Tag { .. } | Audience::All, 0, _) => {
             Audience::Sample(Sample::new(0, 5_000).expect("half of the buckets"))
         }
-        (Audience::Tag { .. } | Audience::All, 1, Some(push)) => Audience::Pending(push),
-        (Audience::Tag { .. } | Audience::All, 2, Some(push)) => Audience::Delivered(push),
+        (Audience::Tag { .. } | Audience::All, 1, Some((push, _))) => Audience::Pending(push),
+        (Audience::Tag { .. } | Audience::All, 2, Some((push, _))) => Audience::Delivered(push),
         (Audience::Tag { .. } | Audience::All, 3, _) => Audience::Seen(1),
+        _ if level < Level::V0_2 => return plain,
+        (Audience::Tag { .. } | Audience::All, _, Some((_, recent))) if is_labelled(recent) => {
+            Audience::Campaign(Box::new(label()), Who::Delivered)
+        }
+        (Audience::Tag { .. } | Audience::All, 4, Some((push, _))) => {
+            Audience::Reported(push, AppReceipt::Opened)
+        }
+        (Audience::Tag { .. }, 5, _) => {
+            let (key, bound) = (TAG.to_owned(), "1".to_owned());
+            return Audience::Compared(Comparison { key, relation: Relation::Below, bound });
+        }
+        (Audience::Tag { .. }, 6, _) => return Audience::Saved(SAVED.to_owned()),
         _ => return plain,
     };
     let halves = [splitter.clone(), not(splitter)];
@@ -34,12 +47,16 @@ pub(crate) fn option(key: Key, level: Level) -> Option<AcceptOption> {
     match operation(key) % 7 {
         _ if level < Level::V0_2 => None,
         0 => Some(AcceptOption::IgnoreOptOut),
-        1 => {
-            let label = PushLabel { key: "campaign".to_owned(), value: "sale".to_owned() };
-            Some(AcceptOption::Labels(PushLabels(vec![label])))
-        }
-        _ => None,
+        _ => is_labelled(key).then(|| AcceptOption::Labels(PushLabels(vec![label()]))),
     }
+}
+
+fn is_labelled(key: Key) -> bool {
+    operation(key) % 7 == 1
+}
+
+fn label() -> PushLabel {
+    PushLabel { key: "campaign".to_owned(), value: "sale".to_owned() }
 }
 
 fn operation(key: Key) -> u64 {
