@@ -66,14 +66,30 @@ pub struct StateMachine {
 }
 
 impl StateMachine {
-    /// Applies entries in order as one atomic write, and returns the results of each entry's commands. An entry without
-    /// a batch is one of Raft's own. `membership`, if given, replaces the stored membership.
+    /// Applies entries in order, and returns the results of each entry's commands. An entry without a batch is one of
+    /// Raft's own. `membership`, if given, replaces the stored membership.
     ///
-    /// After an error none of the entries is applied, but the in-memory state may be ahead of the tables, so the
-    /// process must exit.
+    /// After an error the tables hold only whole entries, but the in-memory state may be ahead of them, so the process
+    /// must exit.
     pub fn apply(
         &mut self,
         entries: Vec<(EntryPosition, Option<CommandBatch>)>,
+        membership: Option<Vec<u8>>,
+        effects: &mut Vec<Effect>,
+    ) -> Result<Vec<Vec<Applied>>, StoreError> {
+        let mut entries = entries.into_iter();
+        let mut results = self.apply_slice(&mut entries, membership, effects)?;
+        while entries.len() > 0 {
+            results.extend(self.apply_slice(&mut entries, None, effects)?);
+        }
+        Ok(results)
+    }
+
+    /// Applies entries as one atomic write, until the transaction is full. With a `membership` all are applied, because
+    /// it must be written together with its entry.
+    fn apply_slice(
+        &mut self,
+        entries: &mut impl ExactSizeIterator<Item = (EntryPosition, Option<CommandBatch>)>,
         membership: Option<Vec<u8>>,
         effects: &mut Vec<Effect>,
     ) -> Result<Vec<Vec<Applied>>, StoreError> {
@@ -87,6 +103,9 @@ impl StateMachine {
         for (position, batch) in entries {
             results.push(apply::entry(&mut txn, position, batch)?);
             digests.push(txn.head.digest);
+            if txn.is_full() && membership.is_none() {
+                break;
+            }
         }
         if let Some(membership) = membership {
             txn.put_membership(membership);

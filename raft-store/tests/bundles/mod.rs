@@ -208,3 +208,29 @@ fn a_bundle_whose_first_push_settles_during_a_count_is_counted_once() {
     while !store.tables.count_owed(&mut count, 1) {}
     assert_eq!(count.by_app[&AppId::DEFAULT].pushes, 2);
 }
+
+#[test]
+fn a_purge_counts_the_pushes_that_it_must_write_again() {
+    let mut store = store();
+    let nobody = || AcceptPush { audience: Audience::Terminals(Vec::new()), ..to(0, b"x") };
+    let bundle = |_| (0..63).map(|n| to(n, b"x")).chain([nobody()]);
+    let last = accept_all(&mut store, (0..300).flat_map(bundle)).pop().unwrap();
+    (0..5).for_each(|_| pass(&mut store, 2_000));
+    assert_eq!(rows(&store, OWED), 300 * 63);
+    purge(&mut store, 1_000);
+    assert!(store.tables.counts(last).is_some());
+    purge(&mut store, 1_000);
+    assert!(store.tables.counts(last).is_none());
+}
+
+#[test]
+fn a_replay_with_more_bundles_than_one_slice_holds_applies_every_entry() {
+    let (mut leader, mut follower) = (store(), store());
+    let pushes: Vec<_> = (0..30).flat_map(|n| accept_all(&mut leader, [to(n, b"x")])).collect();
+    pass(&mut leader, 2_000);
+    pushes.into_iter().zip(1..).for_each(|(push, no)| leader.deliver(push, TerminalNo(no)));
+    let missed = &leader.log[follower.log.len()..];
+    let results = follower.machine.apply(missed.to_vec(), None, &mut Vec::new()).unwrap();
+    assert_eq!(results.len(), missed.len());
+    assert_eq!(follower.tables.applied(), leader.tables.applied());
+}

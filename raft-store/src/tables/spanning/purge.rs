@@ -121,6 +121,8 @@ impl Step {
         let ids = |slots: &[(PushId, &Slot)]| slots.iter().map(|(id, _)| *id).collect::<Vec<_>>();
         txn.remove_from_bundle(bundle, &ids(&due));
         self.pushes += due.len();
+        // The slots that stay are written again.
+        self.rows += kept.len() as u64;
 
         let soon_ms = settled_before_ms.saturating_add(DUE_SOON_MS);
         if !bundle.are_messages_apart()

@@ -32,8 +32,12 @@ const MESSAGES_LEN_MAX: usize = 16 * 1024;
 const YOUNG_MS: u64 = 2_000;
 /// Rows that are filed together, because sorted rows are cheaper to write.
 const FILED_ROWS_MAX: usize = 4 * 1024;
-/// Beyond this number, bundles are filed whatever their age. Full ones take about 50 MiB with their index.
+/// Beyond this number, bundles are filed whatever their age. Full ones take about 50 MiB, plus idempotency keys.
 const YOUNG_BUNDLES_MAX: usize = 8 * 1024;
+
+/// A slice ends after the entry that makes it hold this many bundles, because a receipt of a few bytes can bring a whole
+/// bundle into memory. Small in debug builds, so that tests reach it.
+const HELD_BUNDLES_MAX: usize = if cfg!(debug_assertions) { 8 } else { 4 * 1024 };
 
 /// The state of the bundles within one slice.
 pub(super) struct Bundles<'a> {
@@ -135,6 +139,11 @@ impl<'a> Bundles<'a> {
 }
 
 impl Txn<'_> {
+    /// Returns whether the slice should be committed before the next entry.
+    pub(crate) fn is_full(&self) -> bool {
+        self.bundles.held.borrow().len() >= HELD_BUNDLES_MAX
+    }
+
     /// See [`crate::tables::storage::db::Read::find_push`].
     pub(super) fn find_push_or_bundle(&self, id: PushId) -> Result<Option<StoredPush>, StoreError> {
         if let Some(bundle) = self.bundles.covering(id) {
