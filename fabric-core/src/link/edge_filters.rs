@@ -21,7 +21,15 @@ use crate::subscriptions::FilterTree;
 #[derive(Debug, Default)]
 pub struct EdgeFilters {
     /// An edge without filters is not in it.
-    by_edge: BTreeMap<NodeId, BTreeMap<AppId, FilterTree<PerUse<bool>>>>,
+    by_edge: BTreeMap<NodeId, BTreeMap<AppId, Filters>>,
+}
+
+/// The filters of one app on one edge.
+#[derive(Debug, Default)]
+struct Filters {
+    tree: FilterTree<PerUse<bool>>,
+    /// How many have each use. Most apps have no best-effort filters, and their pushes need no lookup.
+    counts: PerUse<usize>,
 }
 
 /// A value for each use of a filter.
@@ -58,8 +66,9 @@ impl EdgeFilters {
             self.remove(edge, app, &filter, used_for);
         }
         for (app, filter, used_for) in delta.added {
-            let tree = self.by_edge.entry(edge).or_default().entry(app).or_default();
-            tree.get_or_insert_with(&filter, PerUse::default)[used_for] = true;
+            let Filters { tree, counts } = self.by_edge.entry(edge).or_default().entry(app).or_default();
+            let is_used = &mut tree.get_or_insert_with(&filter, PerUse::default)[used_for];
+            counts[used_for] += usize::from(!std::mem::replace(is_used, true));
         }
     }
 
@@ -72,7 +81,8 @@ impl EdgeFilters {
     pub fn matching(&self, app: AppId, topic: &str, used_for: FilterUse) -> impl Iterator<Item = NodeId> {
         self.by_edge.iter().filter_map(move |(edge, apps)| {
             let mut matches = false;
-            apps.get(&app)?.for_each_match(topic, |uses| matches |= uses[used_for]);
+            let filters = apps.get(&app).filter(|filters| filters.counts[used_for] > 0)?;
+            filters.tree.for_each_match(topic, |uses| matches |= uses[used_for]);
             matches.then_some(*edge)
         })
     }
@@ -84,9 +94,9 @@ impl EdgeFilters {
 
     fn remove(&mut self, edge: NodeId, app: AppId, filter: &str, used_for: FilterUse) {
         let Some(apps) = self.by_edge.get_mut(&edge) else { return };
-        let Some(tree) = apps.get_mut(&app) else { return };
+        let Some(Filters { tree, counts }) = apps.get_mut(&app) else { return };
         let Some(uses) = tree.get_mut(filter) else { return };
-        uses[used_for] = false;
+        counts[used_for] -= usize::from(std::mem::take(&mut uses[used_for]));
         if *uses == PerUse::default() {
             tree.remove(filter);
         }

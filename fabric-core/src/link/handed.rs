@@ -4,14 +4,14 @@
 //! the end of the push removes it. An extra entry costs a request to the edge, or counts a push as sent that was only
 //! queued. A missing entry would settle a push that the terminal may be reading.
 
-use std::{collections::BTreeMap, ops::Bound};
-
 use cluster_proto::{PushId, TerminalNo, TerminalSet};
+
+use super::push_map::PushMap;
 
 /// Terminals per push. Bounded by what is pending for terminals that were online.
 #[derive(Debug, Default)]
 pub struct Handed {
-    pushes: BTreeMap<PushId, TerminalSet>,
+    pushes: PushMap<TerminalSet>,
     /// The sizes of all sets together.
     deliveries: u64,
 }
@@ -20,7 +20,7 @@ impl Handed {
     /// `terminals` were handed `push`.
     pub fn add(&mut self, push: PushId, terminals: &TerminalSet) {
         if !terminals.is_empty() {
-            let handed = self.pushes.entry(push).or_default();
+            let handed = self.pushes.get_or_insert_with(push, TerminalSet::new);
             let before = handed.len();
             *handed |= terminals;
             self.deliveries += handed.len() - before;
@@ -29,44 +29,39 @@ impl Handed {
 
     /// `no` was handed `push`; says whether it had been before.
     pub fn add_one(&mut self, push: PushId, no: TerminalNo) -> bool {
-        let is_new = self.pushes.entry(push).or_default().insert(no);
+        let is_new = self.pushes.get_or_insert_with(push, TerminalSet::new).insert(no);
         self.deliveries += u64::from(is_new);
         !is_new
     }
 
     /// Receipts of `terminals` for `push` are committed.
     pub fn settle(&mut self, push: PushId, terminals: &TerminalSet) {
-        let Some(handed) = self.pushes.get_mut(&push) else { return };
-        let before = handed.len();
-        *handed -= terminals;
-        self.deliveries -= before - handed.len();
-        if handed.is_empty() {
-            self.pushes.remove(&push);
-        }
+        self.pushes.remove_if(push, |handed| {
+            let before = handed.len();
+            *handed -= terminals;
+            self.deliveries -= before - handed.len();
+            handed.is_empty()
+        });
     }
 
     /// Nobody is owed `push` any more.
     pub fn forget(&mut self, push: PushId) {
-        self.deliveries -= self.pushes.remove(&push).map_or(0, |handed| handed.len());
+        self.deliveries -= self.pushes.remove_if(push, |_| true).map_or(0, |handed| handed.len());
     }
 
     /// Who may hold `push`.
     pub fn of(&self, push: PushId) -> TerminalSet {
-        self.pushes.get(&push).cloned().unwrap_or_default()
+        self.pushes.get(push).cloned().unwrap_or_default()
     }
 
     /// Whether `no` may hold `push`.
     pub fn holds(&self, push: PushId, no: TerminalNo) -> bool {
-        self.pushes.get(&push).is_some_and(|handed| handed.contains(no))
+        self.pushes.get(push).is_some_and(|handed| handed.contains(no))
     }
 
     /// Up to `limit` pushes after `push`, in order.
     pub fn after(&self, push: PushId, limit: usize) -> Vec<PushId> {
-        self.pushes
-            .range((Bound::Excluded(push), Bound::Unbounded))
-            .take(limit)
-            .map(|(push, _)| *push)
-            .collect()
+        self.pushes.iter_from(push).map(|(id, _)| id).filter(|id| *id > push).take(limit).collect()
     }
 
     /// How many pushes are in flight to anyone.

@@ -11,7 +11,7 @@
 //!
 //! The leader's in-memory state:
 //! - [`presence`]: which terminal is connected to which edge.
-//! - [`handed`]: which pushes are in flight.
+//! - [`handed`]: which pushes are in flight, in a [`push_map`].
 //! - [`edge_filters`]: which edges have subscribers for a topic.
 //! - [`shares`]: which member of a shared subscription gets which push.
 //! - [`pace`]: how many terminals a drain may move, and to which edges.
@@ -32,6 +32,7 @@ pub mod lease;
 pub mod outbox;
 pub mod pace;
 pub mod presence;
+pub mod push_map;
 mod report_frames;
 pub mod requests;
 pub mod shares;
@@ -43,5 +44,6 @@ pub use edge_output::{EdgeOutput, SessionAnswer};
 pub use handed::Handed;
 pub use leader_clock::LeaderClock;
 pub use presence::{Binding, Presence, Who};
+pub use push_map::PushMap;
 pub use shares::ShareTurns;
 pub use unanswered::Unanswered;

@@ -9,7 +9,7 @@ use cluster_proto::{
 };
 use smallvec::SmallVec;
 
-use super::lane::Lane;
+use super::{lane::Lane, push_map::PushMap};
 
 /// Batches under way at once. While they are, receipts gather in the open batch. Two, so that what somebody waits for
 /// ([`Outbox::hurry`]) need not wait for the batch before it, too.
@@ -28,6 +28,9 @@ const ITEM_LEN: usize = 32;
 const TERMINAL_LEN: usize = 10;
 const STEP_LEN: usize = 40;
 
+/// In the order they came: sorting them once costs less than finding the place of each in a set.
+type Terminals = SmallVec<[TerminalNo; 4]>;
+
 /// Outcomes not yet committed (I9), as sets per (push, outcome), and the steps of QoS 2 exchanges in order. A step
 /// added after an outcome is committed with it or later, never before.
 ///
@@ -35,8 +38,8 @@ const STEP_LEN: usize = 40;
 /// every terminal's window; without a leader nothing new is handed out.
 #[derive(Clone, Debug)]
 pub struct Outbox {
-    /// In the order they came: sorting them once costs less than finding the place of each in a set.
-    open: BTreeMap<(PushId, Outcome), SmallVec<[TerminalNo; 4]>>,
+    /// The outcomes of each push, in ascending order.
+    open: PushMap<SmallVec<[(Outcome, Terminals); 1]>>,
     open_steps: Vec<ExchangeStep>,
     open_len: usize,
     closed: Lane<Receipts>,
@@ -50,7 +53,7 @@ pub struct Outbox {
 impl Default for Outbox {
     fn default() -> Self {
         Self {
-            open: BTreeMap::new(),
+            open: PushMap::default(),
             open_steps: Vec::new(),
             open_len: 0,
             closed: Lane::new(usize::MAX),
@@ -64,9 +67,14 @@ impl Default for Outbox {
 impl Outbox {
     /// Keeps the outcome of a terminal until it is committed.
     pub fn add(&mut self, push: PushId, outcome: Outcome, no: TerminalNo) {
-        let terminals = self.open.entry((push, outcome)).or_default();
-        self.open_len += if terminals.is_empty() { ITEM_LEN + TERMINAL_LEN } else { TERMINAL_LEN };
-        terminals.push(no);
+        let outcomes = self.open.get_or_insert_with(push, SmallVec::new);
+        let at = outcomes.binary_search_by_key(&outcome, |(outcome, _)| *outcome).unwrap_or_else(|at| {
+            outcomes.insert(at, (outcome, Terminals::new()));
+            self.open_len += ITEM_LEN;
+            at
+        });
+        outcomes[at].1.push(no);
+        self.open_len += TERMINAL_LEN;
         if self.open_len >= BATCH_LEN_MAX {
             self.close_batch();
         }
@@ -161,11 +169,9 @@ impl Outbox {
     /// returned push is left out: the leader assigns it again, and then ignores the receipt by its number.
     pub fn uncommitted(&self) -> BTreeMap<PushId, TerminalSet> {
         let mut sets: BTreeMap<PushId, TerminalSet> = BTreeMap::new();
-        let is_held = |outcome: &Outcome| !matches!(outcome, Outcome::Returned(_));
-        for ((push, _), terminals) in self.open.iter().filter(|((_, outcome), _)| is_held(outcome)) {
-            *sets.entry(*push).or_default() |= &terminals.iter().copied().collect::<TerminalSet>();
-        }
-        for receipt in self.closed.iter().flat_map(|batch| &batch.items).filter(|it| is_held(&it.outcome)) {
+        let open = self.open_receipts();
+        let all = self.closed.iter().flat_map(|batch| &batch.items).chain(&open);
+        for receipt in all.filter(|receipt| !matches!(receipt.outcome, Outcome::Returned(_))) {
             *sets.entry(receipt.push).or_default() |= &receipt.terminals;
         }
         sets
@@ -183,17 +189,22 @@ impl Outbox {
         if !self.has_open() {
             return;
         }
-        let open = std::mem::take(&mut self.open);
+        let items = self.open_receipts();
         let steps = std::mem::take(&mut self.open_steps);
-        self.open_len = 0;
-        let items = open
-            .into_iter()
-            .map(|((push, outcome), mut terminals)| {
-                terminals.sort_unstable();
-                Receipt { push, outcome, terminals: terminals.into_iter().collect() }
-            })
-            .collect();
+        (self.open, self.open_len) = (PushMap::default(), 0);
         self.closed.push(|seq| Receipts { seq, items, steps });
+    }
+
+    fn open_receipts(&self) -> Vec<Receipt> {
+        let (mut receipts, mut sorted) = (Vec::with_capacity(self.open.len()), Vec::new());
+        for (push, outcomes) in self.open.iter_from(PushId(0)) {
+            for (outcome, terminals) in outcomes {
+                sorted.extend_from_slice(terminals);
+                sorted.sort_unstable();
+                receipts.push(Receipt { push, outcome: *outcome, terminals: sorted.drain(..).collect() });
+            }
+        }
+        receipts
     }
 }
 
