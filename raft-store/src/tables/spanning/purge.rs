@@ -27,6 +27,8 @@ use crate::{
 
 /// The messages of a bundle stay together if another of its pushes is due within this time. Apply depends on this.
 const DUE_SOON_MS: u64 = 10_000;
+/// The queue is read in pages of this many keys, because a key may stand for a whole bundle.
+const PAGE_LEN: usize = 128;
 
 impl Tables {
     /// Whether a push has been settled since before `settled_before_ms`: there is something to purge.
@@ -38,27 +40,33 @@ impl Tables {
 /// Purges about `limit` pushes, oldest first. The due pushes of a bundle go together.
 pub(crate) fn pushes(txn: &mut Txn<'_>, settled_before_ms: u64, limit: u32) -> Result<Applied, StoreError> {
     txn.write_bundles();
-    let mut old = Vec::new();
-    if limit > 0 {
-        let end = keys::retention(settled_before_ms, PushId(0));
-        txn.scan(&keys::retentions(), end, &mut |key, _| {
-            old.push(Key::from(key));
-            Ok(old.len() < limit as usize)
-        })?;
-    }
-    let mut step = Step::default();
-    for key in old {
-        if !step.remove(txn, keys::push_in(&key)?, settled_before_ms)? {
-            break;
-        }
-        txn.delete(key);
-        if step.pushes >= limit as usize && txn.level() >= Level::V0_3 {
-            break;
-        }
-    }
+    remove_due(txn, settled_before_ms, limit as usize)?;
     find_oldest(txn)?;
     numbers::give_back_purged(txn, limit as usize)?;
     Ok(Applied::Done)
+}
+
+fn remove_due(txn: &mut Txn<'_>, settled_before_ms: u64, limit: usize) -> Result<(), StoreError> {
+    let (mut step, mut from, mut keys_left) = (Step::default(), keys::retentions(), limit);
+    while keys_left > 0 {
+        let mut page = Vec::new();
+        txn.scan(&from, keys::retention(settled_before_ms, PushId(0)), &mut |key, _| {
+            page.push(Key::from(key));
+            Ok(page.len() < keys_left.min(PAGE_LEN))
+        })?;
+        keys_left = if page.len() < PAGE_LEN { 0 } else { keys_left - page.len() };
+        for key in page {
+            if !step.remove(txn, keys::push_in(&key)?, settled_before_ms)? {
+                return Ok(());
+            }
+            from = keys::after(key.clone());
+            txn.delete(key);
+            if step.pushes >= limit && txn.level() >= Level::V0_3 {
+                return Ok(());
+            }
+        }
+    }
+    Ok(())
 }
 
 /// The work of one command that removes pushes.
