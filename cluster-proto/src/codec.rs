@@ -3,7 +3,7 @@
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use postcard::ser_flavors::Flavor;
-use serde::{Serialize, de::DeserializeOwned};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::limits::FRAME_LEN_MAX;
 
@@ -31,12 +31,19 @@ pub enum ValueError {
 
 /// Encodes a value as postcard; the inverse of [`decode_value`].
 pub fn encode_value<T: Serialize>(value: &T) -> Result<Vec<u8>, ValueError> {
-    Ok(postcard::to_extend(value, Vec::new())?)
+    let mut bytes = Vec::new();
+    append_value(value, &mut bytes)?;
+    Ok(bytes)
+}
+
+/// Appends a value to `bytes`, as postcard.
+pub fn append_value<T: Serialize + ?Sized>(value: &T, bytes: &mut Vec<u8>) -> Result<(), postcard::Error> {
+    postcard::serialize_with_flavor(value, Appender(bytes))
 }
 
 /// Decodes a value that must use all of `bytes`. Postcard itself ignores trailing bytes, but replicas would diverge if
 /// one ignored a field that another applies.
-pub fn decode_value<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, ValueError> {
+pub fn decode_value<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, ValueError> {
     match postcard::take_from_bytes(bytes)? {
         (value, []) => Ok(value),
         (_, rest) => Err(ValueError::LeftOver(rest.len())),
@@ -81,20 +88,26 @@ pub fn split_frame(buffer: &mut BytesMut) -> Result<Option<Bytes>, CodecError> {
     Ok(Some(buffer.split_to(len).freeze()))
 }
 
-/// Lets postcard append to a `BytesMut`. Slices are copied in one step, because frames carry bodies of hundreds of
+/// Lets postcard append to a buffer. Slices are copied in one step, because frames carry bodies of hundreds of
 /// kilobytes.
-struct Appender<'a>(&'a mut BytesMut);
+struct Appender<'a, B>(&'a mut B);
 
-impl Flavor for Appender<'_> {
+impl<B: BufMut> Flavor for Appender<'_, B> {
     type Output = ();
 
+    #[inline]
     fn try_push(&mut self, byte: u8) -> postcard::Result<()> {
         self.0.put_u8(byte);
         Ok(())
     }
 
+    #[inline]
     fn try_extend(&mut self, bytes: &[u8]) -> postcard::Result<()> {
-        self.0.extend_from_slice(bytes);
+        match bytes {
+            // Most integers and lengths have one byte, which is cheaper to append than a slice.
+            [byte] => self.0.put_u8(*byte),
+            _ => self.0.put_slice(bytes),
+        }
         Ok(())
     }
 

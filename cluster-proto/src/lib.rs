@@ -5,6 +5,7 @@
 //! - [`limits`]: the general limits that several crates share. Other limits are defined with the code that enforces them.
 //! - [`level`]: the version of formats and rules that a cluster uses.
 //! - [`head`], [`message`]: a push's id, expiry and priority, and the message that it carries.
+//! - [`bundle`], [`encoded`]: small messages that travel together, and stay encoded on the way.
 //! - [`audience`], [`compare`], [`campaign`]: the expressions that select a push's recipients.
 //! - [`set`]: sets of terminals.
 //! - [`status`]: the delivery states of a push for one terminal.
@@ -38,12 +39,14 @@ mod attributes;
 pub mod audience;
 pub mod audit;
 pub mod bridge;
+pub mod bundle;
 pub mod campaign;
 pub mod codec;
 pub mod command;
 pub mod compare;
 pub mod credential;
 pub mod drain;
+pub mod encoded;
 pub mod event;
 pub mod head;
 pub mod ids;

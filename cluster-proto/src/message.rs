@@ -93,6 +93,9 @@ pub struct MessageProperties {
 }
 
 impl Message {
+    /// The [`Self::size`] of a message without texts and bytes.
+    pub(crate) const SIZE_MIN: usize = 64;
+
     /// Returns the approximate size in bytes, by which caches and batches are limited.
     pub fn size(&self) -> usize {
         let p = &self.properties;
@@ -103,6 +106,6 @@ impl Message {
             + optional(&p.response_topic)
             + p.correlation_data.as_ref().map_or(0, Bytes::len)
             + p.user_properties.iter().map(|(k, v)| k.len() + v.len()).sum::<usize>()
-            + 64
+            + Self::SIZE_MIN
     }
 }

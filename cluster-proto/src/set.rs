@@ -98,6 +98,15 @@ impl TerminalSet {
         matches!(&self.0, Members::Any(bitmap) if bitmap.is_empty())
     }
 
+    /// Returns the terminal of a set that has exactly one.
+    #[inline]
+    pub fn only(&self) -> Option<TerminalNo> {
+        match &self.0 {
+            Members::One(one) => Some(*one),
+            Members::Any(bitmap) => bitmap.min().filter(|min| bitmap.max() == Some(*min)).map(TerminalNo),
+        }
+    }
+
     /// Returns the terminals in ascending order.
     #[inline]
     pub fn iter(&self) -> impl Iterator<Item = TerminalNo> + '_ {

@@ -490,6 +490,7 @@ fn size(body: &CommandBody) -> usize {
             512 + revocations.len() * 32
         }
         CommandBody::AcceptPush(accept) => accept.message.size(),
+        CommandBody::AcceptBundle(bundle) => 64 + bundle.pushes.size(),
         CommandBody::Retain { message, .. } | CommandBody::Relay { message, .. } => message.size(),
         CommandBody::OpenSession(open) => 256 + open.will.as_ref().map_or(0, |will| will.message.size()),
         CommandBody::OpenSessionWithRules(open, own_rules) => {
@@ -575,6 +576,7 @@ impl Leading {
     fn trace_event(&self, tracer: &LeaderTracer<'_>, event: &Event) {
         match event {
             Event::Accepted(push) => tracer.accepted(push),
+            Event::Direct(all) => tracer.accepted_direct(all),
             Event::Session(link, request) if let Some((edge, _)) = self.links.get(link) => {
                 tracer.asked(*edge, &request.body);
             }

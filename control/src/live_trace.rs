@@ -3,10 +3,12 @@
 
 use cluster_proto::{
     AppId, NodeId, PushId, TerminalId, TerminalNo, TerminalSet,
-    link::{Deliver, LeaderControl, SessionRequestBody, UnbindReason},
+    link::{Deliver, DirectPushes, LeaderControl, SessionRequestBody, UnbindReason},
 };
 use net::live_trace::{About, LiveTraces, Subject, Target};
 use raft_store::{Tables, effect::AcceptedPush};
+
+const STORED: &str = "stored on the disks of a quorum";
 
 /// The live traces of this node, and the tables that resolve terminal numbers and waves.
 pub(crate) struct LeaderTracer<'a> {
@@ -32,7 +34,13 @@ impl LeaderTracer<'_> {
 
     pub(crate) fn accepted(&self, push: &AcceptedPush) {
         let kind = if push.head.id() == push.of { "accepted" } else { "released" };
-        self.tell(push.head.id(), Whom::Many(&push.pending), kind, "stored on the disks of a quorum");
+        self.tell(push.head.id(), Whom::Many(&push.pending), kind, STORED);
+    }
+
+    pub(crate) fn accepted_direct(&self, all: &DirectPushes) {
+        for push in all.pushes.heads() {
+            self.tell(push.push, Whom::One(push.target), "accepted", STORED);
+        }
     }
 
     pub(crate) fn ordered(&self, edge: NodeId, frame: &LeaderControl) {
@@ -46,7 +54,7 @@ impl LeaderTracer<'_> {
     /// Returns what the edge must hear before the frame, to know the waves of pushes that are followed.
     pub(crate) fn delivered(&self, edge: NodeId, frame: &Deliver) -> Vec<Deliver> {
         let (kind, how) = match frame {
-            Deliver::Push(_) | Deliver::Timed(..) => ("dispatched", "to"),
+            Deliver::Push(_) | Deliver::Timed(..) | Deliver::Bundle(_) => ("dispatched", "to"),
             Deliver::Owed(_) => ("dispatched", "as owed, to"),
             Deliver::Shared(_) | Deliver::Assigned(..) => ("dispatched", "for a shared subscription, to"),
             _ => ("withdrawn", "from"),
@@ -55,6 +63,7 @@ impl LeaderTracer<'_> {
             Deliver::Push(delivery) | Deliver::Timed(delivery, _) => {
                 vec![(delivery.push, Whom::Many(&delivery.targets))]
             }
+            Deliver::Bundle(all) => all.pushes.heads().map(|one| (one.push, Whom::One(one.target))).collect(),
             Deliver::Owed(owed) => owed.pushes.iter().map(|one| (one.push, Whom::One(owed.no))).collect(),
             Deliver::Shared(delivery) | Deliver::Assigned(delivery, _) => {
                 vec![(delivery.to.push, Whom::One(delivery.to.member))]
@@ -71,6 +80,7 @@ impl LeaderTracer<'_> {
             | Deliver::Revoke(..)
             | Deliver::Transient(..)
             | Deliver::Relayed(..)
+            | Deliver::Published(..)
             | Deliver::Reply(..)
             | Deliver::Close(..) => Vec::new(),
         };

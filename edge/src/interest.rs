@@ -31,7 +31,7 @@ impl Places {
         (!message.retain).then(|| Self::at(message.app, &message.topic))
     }
 
-    fn at(app: AppId, topic: &str) -> Self {
+    pub(crate) fn at(app: AppId, topic: &str) -> Self {
         Self([exact(app, topic), below(app, first_level(topic)), below(app, ANY_LEVEL)])
     }
 }

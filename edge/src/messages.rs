@@ -9,11 +9,12 @@ use std::{
 use cluster_proto::{
     AppId, Assignment, EdgeMs, Epoch, Message, Outcome, PushHead, PushId, TerminalId, TerminalNo,
     TerminalSet, Will,
+    bundle::{Bundle, OpenBundle},
     last_connection::Peer,
     link::{
-        After, AppReceipts, Bound, ExchangeStep, FilterUse, HeldForShare, Inbound, Order, PublishOutcome,
-        RefuseReason, RetainedAsk, RetainedLeft, RetainedRest, SharedInFlight, Subscription, Unacknowledged,
-        WillFate, WillRenewal,
+        After, AppReceipts, Bound, BundledPublish, ExchangeStep, FilterUse, HeldForShare, Inbound, Order,
+        PublishOutcome, PublishResult, RefuseReason, RetainedAsk, RetainedLeft, RetainedRest, SharedInFlight,
+        Subscription, Unacknowledged, WillFate, WillRenewal,
     },
     login::OwnRules,
 };
@@ -54,6 +55,8 @@ pub(crate) enum ToShard {
     WillRenewed(ConnId),
     /// The answer to [`ToHub::Publish`], [`ToHub::AppReceipts`] and [`ToHub::PubRel`].
     Published(ConnId, RequestNo, Result<PublishOutcome, RefuseReason>),
+    /// The answers to [`ToHub::Bundle`].
+    PublishedAll(Vec<(Asker, PublishResult)>),
     /// The answer to [`ToHub::Relay`]: every shard has been sent the pushes up to its position.
     Relayed(ConnId, RequestNo, Order),
     /// The answer to [`ToHub::Step`]: it is committed.
@@ -116,6 +119,8 @@ pub(crate) enum Leave {
 pub(crate) enum ShardDelivery {
     /// A push for these terminals, all of this shard.
     Push(PushPart),
+    /// Pushes that were accepted at this time. The shard decodes their messages, so that one thread allocates and frees.
+    Bundle(EdgeMs, Bundle<DirectPart>),
     /// A page for one terminal.
     Owed {
         /// The terminal.
@@ -172,6 +177,26 @@ pub(crate) struct PushPart {
     pub(crate) message: Option<Outgoing>,
 }
 
+/// Like [`PushPart`], for a push in a bundle.
+#[derive(Debug)]
+pub(crate) struct DirectPart {
+    pub(crate) head: PushHead<EdgeMs>,
+    /// `None` if the terminal is not on this shard.
+    pub(crate) target: Option<TerminalNo>,
+    pub(crate) marked: bool,
+    pub(crate) best_effort: bool,
+}
+
+/// A session's request that waits for a response.
+pub(crate) type Asker = (ConnId, RequestNo);
+
+/// Messages of one shard's terminals, and who waits for each. Never empty.
+#[derive(Debug, Default)]
+pub(crate) struct BundledPublishes {
+    pub(crate) messages: OpenBundle<BundledPublish>,
+    pub(crate) askers: Vec<Asker>,
+}
+
 /// See [`cluster_proto::link::OwedPush`].
 #[derive(Debug)]
 pub(crate) struct OwedPart {
@@ -202,6 +227,8 @@ pub(crate) enum ToHub {
     },
     /// Remove.
     Unsubscribe { conn: ConnId, request: RequestNo, app: AppId, terminal: TerminalId, filters: Vec<String> },
+    /// Small messages for the log.
+    Bundle(BundledPublishes),
     /// A PUBLISH for the log.
     Publish {
         conn: ConnId,
@@ -231,8 +258,8 @@ pub(crate) enum ToHub {
     RenewWill { conn: ConnId, terminal: TerminalId, renewal: Box<WillRenewal> },
     /// A connection ends before all retained messages are written.
     RetainedLeft { conn: ConnId, terminal: TerminalId, left: Box<RetainedLeft> },
-    /// What became of a push, for a terminal.
-    Receipt(PushId, Outcome, TerminalNo),
+    /// What became of pushes, each for a terminal.
+    Receipts(Vec<(PushId, Outcome, TerminalNo)>),
     /// The same for a share, which leaves for the leader at once.
     ShareReceipt(PushId, Outcome, TerminalNo),
     /// A step of an outbound QoS 2 exchange, behind the receipts before it; answered if there is a request.

@@ -102,7 +102,7 @@ impl ShardStats {
 pub(crate) struct SharedLink {
     lease_until_ms: AtomicU64,
     forwards_transient: AtomicBool,
-    keeps_order: AtomicBool,
+    has_level_8: AtomicBool,
 }
 
 impl SharedLink {
@@ -123,13 +123,13 @@ impl SharedLink {
         self.forwards_transient.store(forward, Ordering::Relaxed);
     }
 
-    /// Whether the cluster's level lets QoS 0 messages go through the log.
-    pub(crate) fn keeps_order(&self) -> bool {
-        self.keeps_order.load(Ordering::Relaxed)
+    /// Whether the cluster's level lets bundles and QoS 0 messages go through the log.
+    pub(crate) fn has_level_8(&self) -> bool {
+        self.has_level_8.load(Ordering::Relaxed)
     }
 
     pub(crate) fn set_level(&self, level: Level) {
-        self.keeps_order.store(level >= Level::V0_3, Ordering::Relaxed);
+        self.has_level_8.store(level >= Level::V0_3, Ordering::Relaxed);
     }
 }
 

@@ -67,6 +67,8 @@ pub enum Applied {
         /// result.
         repeated: bool,
     },
+    /// The results of the pushes of a bundle, in order.
+    Bundle(Vec<Self>),
     /// A QoS 0 message was ordered among the pushes.
     Relayed {
         /// The push id that marks its position.

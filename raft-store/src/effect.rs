@@ -6,7 +6,11 @@
 
 use std::sync::Arc;
 
-use cluster_proto::{AppId, LeaderMs, Message, PushHead, PushId, TerminalId, TerminalNo, TerminalSet};
+use cluster_proto::{
+    AppId, LeaderMs, Message, PushHead, PushId, TerminalId, TerminalNo, TerminalSet,
+    encoded::EncodedMessage,
+    link::{DirectPush, DirectPushes},
+};
 use tokio::sync::mpsc;
 
 /// The maximum number of queued hints. Further hints are dropped and counted.
@@ -34,6 +38,8 @@ pub(crate) fn try_send(queue: &mpsc::Sender<Effect>, effect: Effect) -> bool {
 pub enum Effect {
     /// A push was accepted.
     Accepted(Arc<AcceptedPush>),
+    /// Like one [`Self::Accepted`] for each of these pushes, which have consecutive ids and QoS 1 or 2.
+    Direct(DirectPushes),
     /// A QoS 0 message was ordered among the pushes. It is not stored, so a rescan cannot find it.
     Relayed(Box<RelayedMessage>),
     /// A push was recalled. The leader must ask the edges that have it in flight for its outcome.
@@ -106,6 +112,21 @@ pub struct AcceptedPush {
 }
 
 impl AcceptedPush {
+    /// Converts one push of [`Effect::Direct`].
+    pub fn direct(accepted_at_ms: LeaderMs, push: &DirectPush, message: EncodedMessage<'_>) -> Self {
+        Self {
+            head: push.head(),
+            of: push.push,
+            accepted_at_ms: Some(accepted_at_ms),
+            message: Arc::new(message.decode()),
+            pending: TerminalSet::one(push.target),
+            shown: push.best_effort,
+            marked: push.marked.then_some(push.target).into_iter().collect(),
+            collapses: false,
+            will_of: None,
+        }
+    }
+
     /// Returns whether only best-effort subscribers receive the push. A rescan cannot find such a push.
     pub fn is_best_effort_only(&self) -> bool {
         self.shown && self.pending.is_empty()

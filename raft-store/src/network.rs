@@ -216,7 +216,8 @@ impl RaftNetworkV2<TypeConfig> for Peer {
 /// Measures the request before encoding it, because a growing vector would copy the entries several times.
 fn encode(request: &impl Serialize) -> postcard::Result<Vec<u8>> {
     let len = postcard::serialize_with_flavor(request, postcard::ser_flavors::Size::default())?;
-    postcard::to_extend(request, Vec::with_capacity(len))
+    let mut bytes = Vec::with_capacity(len);
+    cluster_proto::codec::append_value(request, &mut bytes).map(|()| bytes)
 }
 
 /// The server side of [`Peer::send_snapshot`]. Also serves requests for a snapshot.

@@ -8,13 +8,13 @@ use std::fmt;
 use bytes::{Bytes, BytesMut};
 use cluster_proto::{
     Level,
-    codec::{ValueError, decode_value},
+    codec::{ValueError, append_value, decode_value},
     link::NodeAddresses,
 };
 use openraft::{EntryPayload, impls::leader_id_std, vote::RaftLeaderId};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser};
 
-use crate::{Applied, Command, CommandBatch};
+use crate::{Applied, Command, CommandBatch, CommandBody};
 
 /// The first byte of an encoded [`CommandBatch`] that needs only [`Level::V0_1`]. Later levels use their own number.
 /// The values 1 and 2 were never released.
@@ -129,15 +129,18 @@ pub(crate) struct Encoded {
 
 impl Encoded {
     pub(crate) fn new(commands: &[Command]) -> Result<Self, postcard::Error> {
-        let room = Vec::with_capacity(commands.len() * USUAL_COMMAND_LEN);
-        let mut bytes =
-            commands.iter().try_fold(room, |bytes, command| postcard::to_extend(command, bytes))?;
+        let usual_len = |command: &Command| match &command.body {
+            CommandBody::AcceptBundle(bundle) => bundle.pushes.size(),
+            _ => USUAL_COMMAND_LEN,
+        };
+        let mut bytes = Vec::with_capacity(commands.iter().map(usual_len).sum());
+        commands.iter().try_for_each(|command| append_value(command, &mut bytes))?;
         // The queue's limit counts lengths, not capacities, so release excess capacity.
         bytes.shrink_to(USUAL_COMMAND_LEN.max(2 * bytes.len()));
         Ok(Self {
             bytes,
             count: commands.len(),
-            pushes: commands.iter().filter(|command| command.body.is_push()).count(),
+            pushes: commands.iter().map(|command| command.body.pushes()).sum(),
             since: commands.iter().map(|command| command.body.since()).max().unwrap_or(Level::V0_1),
         })
     }
@@ -166,7 +169,6 @@ impl<'de> Deserialize<'de> for Answers {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::CommandBody;
 
     #[test]
     fn joined_commands_decode_as_the_batch_they_came_from() {

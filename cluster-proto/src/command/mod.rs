@@ -7,6 +7,7 @@
 //! enum, and give each its level in [`CommandBody::since`].
 
 mod app;
+mod bundle;
 mod domains;
 pub mod legacy;
 mod push;
@@ -19,6 +20,7 @@ use serde::{Deserialize, Serialize};
 use self::legacy::{FleetChange, Terms};
 pub use self::{
     app::{OldSecret, QuotaChange, Quotas, Webhook},
+    bundle::{AcceptBundle, BundledPush},
     domains::{AudienceChange, BridgeChange, ImportChange, ImportedSession, TerminalChange},
     push::{AcceptOption, AcceptPush, IdempotencyKey, OnLow, Pace, PushOptions, ReleasePlan, Stage},
     session::{Holder, OpenSession},
@@ -465,6 +467,8 @@ pub enum CommandBody {
     Bridge(BridgeChange),
     /// Imports data from another broker.
     Import(ImportChange),
+    /// Accepts several small pushes.
+    AcceptBundle(AcceptBundle),
 }
 
 impl CommandBody {
@@ -481,17 +485,18 @@ impl CommandBody {
         }
     }
 
-    /// Returns whether the command accepts a new push.
-    pub fn is_push(&self) -> bool {
-        matches!(
-            self,
+    /// Returns how many new pushes the command has.
+    pub fn pushes(&self) -> usize {
+        match self {
+            Self::AcceptBundle(bundle) => bundle.pushes.len(),
             Self::AcceptPush(_)
-                | Self::AcceptPushWith(..)
-                | Self::AcceptPushNow(_)
-                | Self::AcceptPushOn(..)
-                | Self::AcceptLabelled(..)
-                | Self::Events(EventChange::Publish(..))
-        )
+            | Self::AcceptPushWith(..)
+            | Self::AcceptPushNow(_)
+            | Self::AcceptPushOn(..)
+            | Self::AcceptLabelled(..)
+            | Self::Events(EventChange::Publish(..)) => 1,
+            _ => 0,
+        }
     }
 
     /// Returns the level that the cluster needs before this command may be logged, so that every member can apply it.
@@ -537,6 +542,9 @@ impl CommandBody {
                 Feed::Events => Level::V0_2,
             },
             Self::AcceptPush(push) => push.since(),
+            Self::AcceptBundle(bundle) => {
+                bundle.pushes.heads().map(|push| push.audience.since()).fold(Level::V0_3, Level::max)
+            }
             Self::RegisterTerminals { terminals, .. } => level_of_tags(terminals),
             // A member that does not support the new level must not apply this entry.
             Self::Raise { level, .. } => *level,

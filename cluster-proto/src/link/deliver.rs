@@ -2,9 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Order, Published, SessionReply, SharedInFlight, Transient, UnbindReason};
+use super::{Order, PublishResult, Published, SessionReply, SharedInFlight, Transient, UnbindReason};
 use crate::{
     AppId, Assignment, Epoch, LeaderMs, Message, PushHead, PushId, Qos, TerminalId, TerminalNo, TerminalSet,
+    bundle::Bundle,
     login::{Logins, OptionsByStep},
     rows::Attributes,
     trace::TraceContext,
@@ -72,6 +73,45 @@ pub enum Deliver {
     Assigned(SharedDelivery, Assignment),
     /// Like [`Self::WithdrawShared`], for a push that came in [`Self::Assigned`]. Needs [`crate::Level::V0_3`].
     WithdrawAssigned(SharedInFlight, Assignment),
+    /// Like one [`Self::Timed`] for each push. Needs [`crate::Level::V0_3`].
+    Bundle(DirectPushes),
+    /// The response to the [`super::PublishBody::Bundle`] with this sequence number, with a result for each message. It
+    /// follows the pushes that have best-effort subscribers on this edge. Needs [`crate::Level::V0_3`].
+    Published(u64, Vec<PublishResult>),
+}
+
+/// Pushes of one log entry that are each pending for one terminal, in the order of their ids.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct DirectPushes {
+    /// When the pushes were accepted.
+    pub accepted_at_ms: LeaderMs,
+    /// The pushes and their messages.
+    pub pushes: Bundle<DirectPush>,
+}
+
+/// A push for one terminal. The fields mean the same as those of [`PushDelivery`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DirectPush {
+    /// The push's id.
+    pub push: PushId,
+    /// The terminal.
+    pub target: TerminalNo,
+    /// Whether the terminal is marked.
+    pub marked: bool,
+    /// Whether best-effort subscriptions receive the push too.
+    pub best_effort: bool,
+    /// The time from which the push must not be handed out.
+    pub expires_at_ms: LeaderMs,
+    /// Whether the push overtakes ordinary pushes.
+    pub urgent: bool,
+}
+
+impl DirectPush {
+    /// Returns the push's head.
+    #[inline]
+    pub fn head(&self) -> PushHead<LeaderMs> {
+        PushHead::new(self.push, self.expires_at_ms).with_urgency(self.urgent)
+    }
 }
 
 /// The start time and trace context of a push.

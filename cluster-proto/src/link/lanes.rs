@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{RefuseReason, RetainedLeft, WillRenewal};
 use crate::{
-    AppId, AppReceipt, Message, NodeId, Outcome, PushId, TerminalId, TerminalNo, TerminalSet,
+    AppId, AppReceipt, Message, NodeId, Outcome, PushId, TerminalId, TerminalNo, TerminalSet, bundle::Bundle,
     event::Witnessed,
 };
 
@@ -126,6 +126,18 @@ pub enum PublishBody {
     RetainedLeft(RetainedLeft),
     /// Updates the permission for the connection's will, after AUTH brought a credential with different rights.
     RenewWill(Box<WillRenewal>),
+    /// Several messages like [`Self::Push`], of any terminals, under one sequence number. [`Published`] applies to all
+    /// of them; if their results differ, the response is [`super::Deliver::Published`].
+    Bundle(Bundle<BundledPublish>),
+}
+
+/// The head of a message in [`PublishBody::Bundle`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BundledPublish {
+    /// The publishing terminal.
+    pub terminal: TerminalId,
+    /// The time to live in milliseconds; `None` for the default.
+    pub ttl_ms: Option<u64>,
 }
 
 /// Receipts that the application on a terminal sends for pushes.
@@ -179,8 +191,11 @@ pub struct Published {
     /// The sequence number of the request.
     pub seq: u64,
     /// The outcome, or the reason for the refusal.
-    pub result: Result<PublishOutcome, RefuseReason>,
+    pub result: PublishResult,
 }
+
+/// The result of one PUBLISH.
+pub type PublishResult = Result<PublishOutcome, RefuseReason>;
 
 /// The outcome of a committed PUBLISH.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -83,3 +83,10 @@ pub struct RefusedRow {
     /// The sequence numbers, ascending.
     pub seqs: Vec<u64>,
 }
+
+/// Which messages were refused in the most recent bundles of an edge that had a refusal. Needs [`crate::Level::V0_3`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RefusedInBundles {
+    /// The sequence numbers, ascending, each with a bit for every refused message.
+    pub bundles: Vec<(u64, u64)>,
+}

@@ -18,7 +18,7 @@ mod terminal;
 pub use self::{
     app::{AppCount, AppRow, Removal},
     bundle::{BundleRow, Slot},
-    cluster::{EdgeRow, Head, LANES, RefusedRow, TimeRow},
+    cluster::{EdgeRow, Head, LANES, RefusedInBundles, RefusedRow, TimeRow},
     push::{
         AudienceFilterRow, AudienceRow, CollapseRow, IdempotencyRow, KIND_AUDIENCE, KIND_MARKED, OwedValue,
         PushRow, ReleasePhase, ReleaseRow, Slice, SmallTarget, WaveRow, Withdrawn,

@@ -30,6 +30,8 @@ impl Layouts {
     pub fn new() -> Self {
         // A terminal id must not be empty.
         let config = TracerConfig::default().default_borrowed_str_value("x").record_samples_for_structs(true);
+        // A bundle takes only the bytes of a message.
+        let config = config.default_borrowed_bytes_value(&[0; 13]);
         Self { tracer: Tracer::new(config), samples: Samples::new() }
     }
 

@@ -4,6 +4,8 @@
 //! lost hint; a tick that finds no hint queued also reads the tables. A new leader dispatches only new pushes, and
 //! terminals pull the older ones.
 
+mod direct;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use cluster_proto::{
@@ -82,15 +84,14 @@ impl Dispatch {
     }
 
     /// Returns whether a hint may name a terminal for which the push is not pending any more.
-    fn is_outdated(&mut self, push: &AcceptedPush) -> bool {
+    fn is_outdated(&mut self, push: PushId, pending: &TerminalSet) -> bool {
         let [older, newer] = &mut self.bound_early;
-        if older.0 < push.head.id() {
+        if older.0 < push {
             *older = std::mem::take(newer);
         }
-        let is_bound = |(upto, nos): &(PushId, TerminalSet)| {
-            push.head.id() <= *upto && nos.intersection_len(&push.pending) > 0
-        };
-        (push.head.id() <= self.outdated && !push.pending.is_empty()) || self.bound_early.iter().any(is_bound)
+        let is_bound =
+            |(upto, nos): &(PushId, TerminalSet)| push <= *upto && nos.intersection_len(pending) > 0;
+        (push <= self.outdated && !pending.is_empty()) || self.bound_early.iter().any(is_bound)
     }
 
     /// Sends a frame right behind `push`: see [`Dispatcher::send_due`].
@@ -166,7 +167,7 @@ impl Dispatcher<'_> {
         if push.head.id() <= self.state.last {
             return; // a rescan was faster
         }
-        if self.state.is_outdated(push) {
+        if self.state.is_outdated(push.head.id(), &push.pending) {
             return self.catch_up();
         }
         self.dispatch(push);

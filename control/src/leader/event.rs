@@ -6,8 +6,8 @@ use cluster_proto::{
     AppId, Level, NodeId, PushId, TerminalId, TerminalNo, TerminalSet,
     audit::Act,
     link::{
-        Committed, Deliver, EdgeControl, Hello, LeaderControl, Order, Publish, Published, Receipts,
-        SessionReply, SessionRequest, Transient, UnbindReason,
+        Committed, Deliver, DirectPushes, EdgeControl, Hello, LeaderControl, Order, Publish, Published,
+        Receipts, SessionReply, SessionRequest, Transient, UnbindReason,
     },
 };
 use raft_store::{
@@ -66,6 +66,8 @@ pub enum Event {
     LinkClosed(LinkId),
     /// A push was applied.
     Accepted(Arc<AcceptedPush>),
+    /// Pushes to one terminal each were applied.
+    Direct(DirectPushes),
     /// A QoS 0 message was applied.
     Relayed(Box<RelayedMessage>),
     /// Every hint up to this push has arrived or is lost.
@@ -109,6 +111,7 @@ impl From<Effect> for Event {
     fn from(effect: Effect) -> Self {
         match effect {
             Effect::Accepted(push) => Self::Accepted(push),
+            Effect::Direct(pushes) => Self::Direct(pushes),
             Effect::Relayed(relayed) => Self::Relayed(relayed),
             Effect::Cancelled(push) => Self::Cancelled(push),
             Effect::Revoked { app, terminal, issued_until } => Self::Revoked { app, terminal, issued_until },

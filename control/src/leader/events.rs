@@ -1,7 +1,7 @@
 //! Sends edges each app's choice of which terminal events to record. Edges select the matching events themselves, except
 //! among the PUBLISH packets that reach the leader anyway.
 
-use cluster_proto::{Level, Message, event::Choices, link::LeaderControl};
+use cluster_proto::{AppId, Level, event::Choices, link::LeaderControl};
 use fabric_core::subscriptions::filter;
 
 use super::{context::Context, event::LinkId};
@@ -19,8 +19,8 @@ impl Chosen {
         }
     }
 
-    pub(super) fn has(&self, message: &Message) -> bool {
-        self.0.of(message.app).is_some_and(|choice| filter::matches_any(&message.topic, &choice.filters))
+    pub(super) fn has(&self, app: AppId, topic: &str) -> bool {
+        self.0.of(app).is_some_and(|choice| filter::matches_any(topic, &choice.filters))
     }
 }
 

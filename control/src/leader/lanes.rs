@@ -1,6 +1,8 @@
 //! Proposes the commands that edges send for the log, and returns the results: publishes, receipts and subscription
 //! changes. Each kind is numbered in its own sequence (lane), so that duplicates and gaps are detected.
 
+pub(super) mod bundles;
+
 use std::collections::BTreeMap;
 
 use cluster_proto::{
@@ -189,13 +191,13 @@ impl Lanes {
                     message,
                     audience: Audience::Topic,
                     online: None,
-                    ttl_ms: ttl_ms.map_or(default_ttl_ms, |asked| asked.min(cx.term.settings.ttl_max_ms)),
+                    ttl_ms: ttl_of(cx, ttl_ms, default_ttl_ms),
                     options: PushOptions::default(),
                     retained_ttl_ms: ttl_ms,
                     exchange,
                     idempotency: None,
                 };
-                match self.chosen.has(&push.message) {
+                match self.chosen.has(push.message.app, &push.message.topic) {
                     true => CommandBody::Events(EventChange::Publish(terminal, Box::new(push))),
                     false => CommandBody::AcceptPush(push),
                 }
@@ -204,6 +206,16 @@ impl Lanes {
             PublishBody::Relay { message, ttl_ms, .. } => {
                 let is_over_rate = is_stored(&message) && quotas.admit(message.app, cx.now.mono_ms).is_err();
                 CommandBody::Relay { publisher: terminal, message, ttl_ms, is_over_rate }
+            }
+            PublishBody::Bundle(bundle) => {
+                return self.publish_bundle(
+                    cx,
+                    roster,
+                    (quotas, precedence),
+                    default_ttl_ms,
+                    (link, origin),
+                    &bundle,
+                );
             }
             PublishBody::RenewWill(renewal) => CommandBody::RenewWill(renewal),
             PublishBody::Mark => CommandBody::Mark,
@@ -231,6 +243,8 @@ impl Lanes {
             PublishBody::Relay { message, .. } if is_stored(message) || !message.retain => {
                 return self.is_refusing.then_some(RefuseReason::Quota);
             }
+            // Each of its messages is checked.
+            PublishBody::Bundle(_) => return None,
             // App receipts as those of edges are: they are small, and the push is there already.
             PublishBody::Retain { .. }
             | PublishBody::Relay { .. }
@@ -244,8 +258,16 @@ impl Lanes {
                 return None;
             }
         };
-        (self.is_refusing || quotas.admit(message.app, now.mono_ms).is_err()).then_some(RefuseReason::Quota)
+        self.refuses_push(now, quotas, message.app)
     }
+
+    fn refuses_push(&self, now: Now, quotas: &mut AppQuotas, app: AppId) -> Option<RefuseReason> {
+        (self.is_refusing || quotas.admit(app, now.mono_ms).is_err()).then_some(RefuseReason::Quota)
+    }
+}
+
+fn ttl_of(cx: &Context, asked_ms: Option<u64>, default_ms: u64) -> u64 {
+    asked_ms.map_or(default_ms, |asked| asked.min(cx.term.settings.ttl_max_ms))
 }
 
 fn begin_publishing(
@@ -285,10 +307,23 @@ fn is_superseded(
     body: &PublishBody,
 ) -> bool {
     let (PublishBody::Push { message, .. } | PublishBody::Relay { message, .. }) = body else { return false };
+    may_be_superseded(cx, roster, from) && is_bound_elsewhere(cx, roster, from, message.app, terminal)
+}
+
+fn may_be_superseded(cx: &Context, roster: &Roster, from: NodeId) -> bool {
     // An older edge does not wait for the messages of a connection before it reports the end.
     roster.edges.get(from).is_some_and(|edge| edge.has_just_resumed(cx.now) && edge.speaks(Level::V0_3))
         && cx.tables.level() >= Level::V0_3
-        && roster.bound_as(&cx.tables, message.app, terminal).is_some_and(|(_, bound)| bound.edge != from)
+}
+
+fn is_bound_elsewhere(
+    cx: &Context,
+    roster: &Roster,
+    from: NodeId,
+    app: AppId,
+    terminal: &TerminalId,
+) -> bool {
+    roster.bound_as(&cx.tables, app, terminal).is_some_and(|(_, bound)| bound.edge != from)
 }
 
 pub(super) fn published(

@@ -183,6 +183,7 @@ impl Leader {
             }
             Event::LinkClosed(link) => self.link_closed(link),
             Event::Accepted(push) => self.dispatcher().accepted(&push),
+            Event::Direct(pushes) => self.dispatcher().accepted_direct(&pushes),
             Event::Relayed(relayed) => self.dispatcher().relayed(relayed),
             Event::Rescan(hinted) => self.dispatcher().rescan(hinted),
             Event::Cancelled(push) => self.withdraw(push),
@@ -383,6 +384,13 @@ impl Leader {
                     self.binds.publish_answered(cx.now, node, publishing.seq);
                 }
                 lanes::published(cx, &self.roster.edges, &self.relay, &mut self.dispatch, publishing, result);
+            }
+            Waiting::PublishedBundle(bundle) => {
+                let edges = &self.roster.edges;
+                if let Some(node) = edges.node_of(bundle.link) {
+                    self.binds.publish_answered(cx.now, node, bundle.seq);
+                }
+                lanes::bundles::published(cx, edges, &self.relay, &mut self.dispatch, &bundle, &result);
             }
             Waiting::Receipts(node, link, mut receipts) => {
                 let flight = &mut InFlightPushes::new(&self.roster, &mut self.handed, &mut self.shares);

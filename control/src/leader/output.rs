@@ -2,6 +2,7 @@
 
 use cluster_proto::{
     AppId, Incarnation, NodeId, PushId, TerminalId, TerminalNo, TerminalSet,
+    bundle::Bundle,
     link::{Deliver, LeaderControl, Receipt, Receipts, RefuseReason, SessionReply, SessionReplyBody},
 };
 use fabric_core::link::Unanswered;
@@ -29,6 +30,7 @@ pub(super) enum Waiting {
     },
     Changed(Change),
     Published(Publishing),
+    PublishedBundle(PublishingBundle),
     Receipts(NodeId, LinkId, Receipts),
     Expired(Vec<PushId>),
     Dropped(Vec<Receipt>),
@@ -89,6 +91,21 @@ pub(super) struct Publishing {
     pub(super) topic: Option<(AppId, Box<str>)>,
     /// Of a push, or a QoS 0 message.
     pub(super) publisher: Option<Slot>,
+}
+
+/// A bundle of the publish lane under way.
+#[derive(Debug)]
+pub(super) struct PublishingBundle {
+    pub(super) link: LinkId,
+    pub(super) seq: u64,
+    pub(super) messages: Bundle<Checked>,
+}
+
+/// What the leader has found out about one message of a bundle.
+#[derive(Debug)]
+pub(super) struct Checked {
+    pub(super) publisher: Slot,
+    pub(super) refused: Option<RefuseReason>,
 }
 
 #[derive(Debug, Default)]

@@ -14,6 +14,7 @@ use cluster_proto::{
     link::{Receipt, Timing},
     trace::TraceContext,
 };
+use fabric_core::link::PushMap;
 use net::spans::{self, Span};
 use raft_store::effect::AcceptedPush;
 
@@ -33,7 +34,7 @@ const COUNTED_MAX: usize = 4_096;
 #[derive(Debug)]
 pub(super) struct Timings {
     acknowledged: metrics::Histogram,
-    timed: BTreeMap<PushId, Timed>,
+    timed: PushMap<Timed>,
     /// When spans end at the latest, the earliest first.
     span_ends: VecDeque<(u64, PushId)>,
     traced_dispatches: BTreeMap<PushId, u8>,
@@ -56,11 +57,17 @@ pub(super) struct Dispatching {
     span: Option<Span>,
 }
 
+impl Dispatching {
+    pub(super) fn untraced(push: PushId, accepted_at_ms: LeaderMs) -> Self {
+        Self { push, timing: Timing { accepted_at_ms, trace: None }, span: None }
+    }
+}
+
 impl Timings {
     pub(super) fn new() -> Self {
         Self {
             acknowledged: metrics::histogram!(ACKNOWLEDGED_SECONDS),
-            timed: BTreeMap::new(),
+            timed: PushMap::default(),
             span_ends: VecDeque::new(),
             traced_dispatches: BTreeMap::new(),
         }
@@ -95,52 +102,64 @@ impl Timings {
         if terminals.is_empty() {
             return;
         }
-        if let Some(timed) = self.timed.get_mut(&push) {
-            timed.unanswered |= &terminals;
-            return;
-        }
-        let span = timing.trace.and_then(|dispatch| Span::below(dispatch, "acknowledge")).map(Box::new);
-        if span.is_some() && self.span_ends.len() < TIMED_MAX {
-            self.span_ends.push_back((now_ms + TRACED_FOR_MS, push));
-        }
-        let accepted_at_ms = timing.accepted_at_ms.0;
-        self.timed.insert(push, Timed { accepted_at_ms, unanswered: terminals, acknowledged: 0, span });
-        if self.timed.len() > TIMED_MAX
-            && let Some((_, mut oldest)) = self.timed.pop_first()
-        {
-            oldest.end_span();
+        let timed = self.timed.get_or_insert_with(push, || {
+            let span = timing.trace.and_then(|dispatch| Span::below(dispatch, "acknowledge")).map(Box::new);
+            if span.is_some() && self.span_ends.len() < TIMED_MAX {
+                self.span_ends.push_back((now_ms + TRACED_FOR_MS, push));
+            }
+            Timed {
+                accepted_at_ms: timing.accepted_at_ms.0,
+                unanswered: TerminalSet::new(),
+                acknowledged: 0,
+                span,
+            }
+        });
+        timed.unanswered = terminals | &timed.unanswered;
+        if self.timed.len() > TIMED_MAX {
+            self.give_up_oldest(|_| true);
         }
     }
 
     /// An edge reports these. What it repeats counts once.
     pub(super) fn heard(&mut self, now_ms: u64, receipts: &[Receipt]) {
+        // Pushes of one log entry have taken the same time, and are recorded together.
+        let mut runs: Vec<(u64, u64)> = Vec::new();
         for Receipt { push, outcome, terminals } in receipts {
-            let Some(timed) = self.timed.get_mut(push) else { continue };
-            let answered = timed.unanswered.intersection_len(terminals);
-            timed.unanswered -= terminals;
-            if *outcome == Outcome::Delivered && answered > 0 {
-                let took = Duration::from_millis(now_ms.saturating_sub(timed.accepted_at_ms));
-                self.acknowledged.record_many(took, answered as usize);
-                timed.acknowledged += answered;
-            }
-            timed.span.iter_mut().for_each(|span| span.extend());
-            if timed.unanswered.is_empty() {
-                timed.end_span();
-                self.timed.remove(push);
-            }
+            let done = self.timed.remove_if(*push, |timed| {
+                let answered = timed.unanswered.intersection_len(terminals);
+                timed.unanswered -= terminals;
+                if *outcome == Outcome::Delivered && answered > 0 {
+                    match runs.last_mut() {
+                        Some((at_ms, count)) if *at_ms == timed.accepted_at_ms => *count += answered,
+                        _ => runs.push((timed.accepted_at_ms, answered)),
+                    }
+                    timed.acknowledged += answered;
+                }
+                timed.span.iter_mut().for_each(|span| span.extend());
+                timed.unanswered.is_empty()
+            });
+            done.into_iter().for_each(|mut timed| timed.end_span());
+        }
+        for (accepted_at_ms, count) in runs {
+            let took = Duration::from_millis(now_ms.saturating_sub(accepted_at_ms));
+            self.acknowledged.record_many(took, count as usize);
         }
     }
 
     /// Gives up on those who take too long.
     pub(super) fn tick(&mut self, now_ms: u64) {
         while let Some((_, push)) = self.span_ends.pop_front_if(|(at_ms, _)| *at_ms <= now_ms) {
-            self.timed.get_mut(&push).into_iter().for_each(Timed::end_span);
+            self.timed.get_mut(push).into_iter().for_each(Timed::end_span);
         }
-        while let Some(oldest) = self.timed.first_entry()
-            && oldest.get().accepted_at_ms + TIMED_FOR_MS <= now_ms
-        {
-            oldest.remove().end_span();
-        }
+        while self.give_up_oldest(|oldest| oldest.accepted_at_ms + TIMED_FOR_MS <= now_ms) {}
+    }
+
+    /// Returns whether a push was given up.
+    fn give_up_oldest(&mut self, is_due: impl FnOnce(&mut Timed) -> bool) -> bool {
+        let Some((push, _)) = self.timed.iter_from(PushId(0)).next() else { return false };
+        let Some(mut oldest) = self.timed.remove_if(push, is_due) else { return false };
+        oldest.end_span();
+        true
     }
 }
 

@@ -2,7 +2,7 @@
 
 use cluster_proto::{
     Assignment, Outcome, PushId, TerminalSet,
-    link::{Owed, OwedPush, PushDelivery, SharedDelivery, SharedInFlight, Timing},
+    link::{DirectPush, DirectPushes, Owed, OwedPush, PushDelivery, SharedDelivery, SharedInFlight, Timing},
 };
 use fabric_core::mqtt::{MessageHandle as _, Queued, Shared};
 
@@ -10,7 +10,7 @@ use super::{bindings::Bindings, context::Context, link::Link, payloads::Payloads
 use crate::{
     codec::Outgoing,
     interest::Places,
-    messages::{OwedPart, PushPart, ShardDelivery, ToShard},
+    messages::{DirectPart, OwedPart, PushPart, ShardDelivery, ToShard},
     timing::Stamp,
 };
 
@@ -46,6 +46,28 @@ impl Deliverer<'_> {
             let marked = &targets_marked & &targets;
             let part = PushPart { head, targets, marked, best_effort, message: message.clone() };
             self.send(shard, ShardDelivery::Push(part));
+        }
+    }
+
+    pub(super) fn bundle(&mut self, DirectPushes { accepted_at_ms, pushes }: &DirectPushes) {
+        let clock = self.link.machine.leader_clock();
+        let accepted_ms = clock.edge_ms(*accepted_at_ms);
+        let mut by_shard: Vec<_> = (0..self.cx.ports.len()).map(|_| Vec::new()).collect();
+        for (index, (push, message)) in pushes.iter().enumerate() {
+            let DirectPush { target, marked, best_effort, .. } = *push;
+            let (head, own) = (clock.edge_head(push.head()), self.bindings.shard_of(target));
+            let places = best_effort.then(|| message.topic()).map(|(app, topic)| Places::at(app, topic));
+            for (shard, parts) in (0u16..).zip(&mut by_shard) {
+                let target = (own == Some(shard)).then_some(target);
+                if target.is_some()
+                    || (best_effort && self.cx.shared.interest(shard).may_match(places.as_ref()))
+                {
+                    parts.push((index, DirectPart { head, target, marked, best_effort }));
+                }
+            }
+        }
+        for (shard, parts) in (0u16..).zip(by_shard).filter(|(_, parts)| !parts.is_empty()) {
+            self.send(shard, ShardDelivery::Bundle(accepted_ms, pushes.select(parts)));
         }
     }
 

@@ -87,7 +87,7 @@ impl Events {
         let is_bound = parting.unbind.is_some();
         let body = if epoch.is_some() || (is_bound && cx.shared.wants_connections(app)) {
             PublishBody::Event(Witnessed::Disconnected { app, epoch, end: end(cause) })
-        } else if is_bound && parting.follows_messages && link.shared.keeps_order() {
+        } else if is_bound && parting.follows_messages && link.shared.has_level_8() {
             PublishBody::Mark
         } else {
             return Some(parting);

@@ -49,7 +49,7 @@ pub(super) struct Linked {
     ends: Ends,
     events: Events,
     changes: Changes,
-    publishes: Publishes,
+    pub(super) publishes: Publishes,
     pub(super) transients: Transients,
     /// The QoS 2 steps that sessions wait for, by the sequence number that covers them. Bounded by their windows.
     recording: VecDeque<(u64, ConnId, RequestNo)>,
@@ -199,6 +199,7 @@ impl Linked {
             ToHub::Publish { conn, request, terminal, message, ttl_ms, exchange } => {
                 self.publisher(cx).publish(conn, request, terminal, *message, ttl_ms, exchange);
             }
+            ToHub::Bundle(publishes) => self.publisher(cx).publish_bundle(publishes),
             ToHub::AppReceipts { conn, request, terminal, receipts } => {
                 self.publisher(cx).app_receipts(conn, request, terminal, *receipts);
             }
@@ -220,7 +221,9 @@ impl Linked {
             }
             ToHub::Transient(message) => self.transients.forward(cx, &self.link, &message),
             ToHub::Fence(terminal) => self.transients.fence(cx, &self.link, terminal),
-            ToHub::Receipt(push, outcome, no) => self.link.machine.receipt(push, outcome, no),
+            ToHub::Receipts(all) => {
+                all.into_iter().for_each(|(push, outcome, no)| self.link.machine.receipt(push, outcome, no));
+            }
             ToHub::ShareReceipt(push, outcome, share) => {
                 self.link.machine.share_receipt(push, outcome, share)
             }
@@ -287,6 +290,15 @@ impl Linked {
             Deliver::Timed(delivery, timing) => {
                 self.transients.note_dispatched(delivery.head().id());
                 self.deliverer(cx).push(delivery, Some(timing));
+            }
+            Deliver::Bundle(all) => {
+                all.pushes.heads().for_each(|push| self.transients.note_dispatched(push.push));
+                self.deliverer(cx).bundle(&all);
+            }
+            Deliver::Published(seq, results) => {
+                self.publishes.set_results(seq, results);
+                // This applies to a message that has no result of its own.
+                self.link.machine.handle_published(Published { seq, result: Err(RefuseReason::Quota) });
             }
             Deliver::Owed(owed) => self.deliverer(cx).owed(owed),
             Deliver::Behind(targets) => self.deliverer(cx).behind(&targets),

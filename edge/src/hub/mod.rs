@@ -228,7 +228,7 @@ impl Hub {
             // The link was given up in this turn. Its last frame would reach the shards after `LinkLost`.
             Event::Control(_) | Event::Frame(_) | Event::Deliver(_) if !self.linked.link.is_open() => {}
             Event::Control(frame) | Event::Frame(frame) => self.linked.handle_frame(cx, frame),
-            Event::Deliver(frame @ (Deliver::Relayed(..) | Deliver::Reply(..))) => {
+            Event::Deliver(frame @ (Deliver::Relayed(..) | Deliver::Published(..) | Deliver::Reply(..))) => {
                 self.linked.handle_deliver(cx, frame);
             }
             // The terminals are being closed, and pull what they are owed from another edge.
@@ -291,7 +291,7 @@ impl Hub {
 
     fn set_gauges(&self) {
         let (publishes, receipts, requests) = self.linked.link.machine.waiting();
-        gauge!(names::WAITING, "lane" => "publish").set(publishes as f64);
+        gauge!(names::WAITING, "lane" => "publish").set((publishes + self.linked.publishes.bundled()) as f64);
         gauge!(names::WAITING, "lane" => "receipts").set(receipts as f64);
         gauge!(names::WAITING, "lane" => "session").set(requests as f64);
         gauge!(names::BINDINGS).set(self.linked.bindings.len() as f64);

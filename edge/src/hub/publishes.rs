@@ -1,13 +1,13 @@
 //! Sends the messages that terminals publish to the leader, and tracks each until it is committed.
 
-use std::collections::HashMap;
+use std::{collections::HashMap, iter::repeat};
 
 use cluster_proto::{
     EdgeMs, Message, TerminalId,
     event::Witnessed,
     link::{
-        AppReceipts, Inbound, Order, Publish, PublishBody, PublishOutcome, RefuseReason, RetainedLeft,
-        WillRenewal,
+        AppReceipts, Inbound, Order, Publish, PublishBody, PublishOutcome, PublishResult, RefuseReason,
+        RetainedLeft, WillRenewal,
     },
 };
 use fabric_core::{
@@ -19,7 +19,7 @@ use metrics::counter;
 use super::{context::Context, link::Link, transients::Transients};
 use crate::{
     codec::Outgoing,
-    messages::{ConnId, ToHub, ToShard, Untracked},
+    messages::{Asker, BundledPublishes, ConnId, ToHub, ToShard, Untracked},
     metrics as names,
 };
 
@@ -35,6 +35,8 @@ pub(super) struct Publishes {
     /// By sequence number.
     pending: Unanswered<PendingPublish>,
     bytes: usize,
+    /// How many more messages than sequence numbers wait, because a bundle has one number.
+    bundled: usize,
     pub(super) retains: Retains,
 }
 
@@ -51,6 +53,8 @@ struct PendingPublish {
 enum What {
     /// The session waits for it.
     Asked(RequestNo),
+    /// Sessions of that connection's shard wait for a bundle. Has the results, if the leader gave one for each message.
+    Bundle(Vec<Asker>, Vec<PublishResult>),
     /// A QoS 0 message for the log, which is relayed without it if it is refused.
     Relay(RequestNo, Box<Untracked>),
     /// Below level 8, a retained message with QoS 0: nobody waits, but what comes behind it does.
@@ -113,6 +117,21 @@ impl Publishes {
         self.pending.len() + self.retains.0.len()
     }
 
+    pub(super) fn bundled(&self) -> usize {
+        self.bundled
+    }
+
+    fn messages(&self) -> usize {
+        self.pending.len() + self.bundled
+    }
+
+    /// Records the results of a bundle's messages. The response follows.
+    pub(super) fn set_results(&mut self, seq: u64, results: Vec<PublishResult>) {
+        if let Some(PendingPublish { what: What::Bundle(_, each), .. }) = self.pending.get_mut(seq) {
+            *each = results;
+        }
+    }
+
     /// Records the position that the leader gave to a QoS 0 message. The response follows.
     pub(super) fn set_relayed_order(&mut self, seq: u64, order: Order) {
         if let Some(PendingPublish { what: What::Relay(_, message), .. }) = self.pending.get_mut(seq) {
@@ -147,6 +166,20 @@ impl Publisher<'_> {
             let refused = Err(RefuseReason::Quota);
             self.cx.respond(conn, ToShard::Published(conn, request, refused));
         }
+    }
+
+    /// The bundle that reaches a limit is still taken whole.
+    pub(super) fn publish_bundle(&mut self, BundledPublishes { messages, askers }: BundledPublishes) {
+        let bundle = messages.close();
+        let (Some(&(conn, _)), Some(first)) = (askers.first(), bundle.heads().next()) else { return };
+        let terminal = first.terminal.clone();
+        if self.state.messages() >= PUBLISHES_MAX || self.state.bytes >= PUBLISHES_LEN_MAX {
+            let refused = askers.into_iter().zip(repeat(Err(RefuseReason::Quota)));
+            return self.cx.respond(conn, ToShard::PublishedAll(refused.collect()));
+        }
+        self.state.bundled += askers.len() - 1;
+        let pending = PendingPublish { conn, what: What::Bundle(askers, Vec::new()), size: bundle.size() };
+        self.push_anyway(pending, terminal, PublishBody::Bundle(bundle));
     }
 
     pub(super) fn relay(&mut self, conn: ConnId, request: RequestNo, terminal: TerminalId, shown: Untracked) {
@@ -207,7 +240,7 @@ impl Publisher<'_> {
         self.push_anyway(pending, terminal, PublishBody::RenewWill(renewal));
     }
 
-    /// For what must not be refused, and is bounded by its connection.
+    /// For what has found room, or must not be refused and is bounded by its connection.
     fn push_anyway(&mut self, pending: PendingPublish, terminal: TerminalId, body: PublishBody) {
         let seq = self.link.machine.publish_anyway(|seq| Publish { seq, terminal, body });
         self.state.bytes += pending.size;
@@ -216,8 +249,7 @@ impl Publisher<'_> {
 
     /// These leave half of the room to what terminals wait for.
     pub(super) fn event(&mut self, conn: ConnId, terminal: TerminalId, message: &Outgoing) {
-        let has_room =
-            self.state.pending.len() < PUBLISHES_MAX / 2 && self.state.bytes < PUBLISHES_LEN_MAX / 2;
+        let has_room = self.state.messages() < PUBLISHES_MAX / 2 && self.state.bytes < PUBLISHES_LEN_MAX / 2;
         let pending = PendingPublish { conn, what: What::Event, size: message.message().size() };
         let body = || PublishBody::Event(Witnessed::Published(message.message().clone()));
         if !(has_room && self.push_publish(pending, terminal, body())) {
@@ -227,12 +259,12 @@ impl Publisher<'_> {
 
     /// Says whether there is room.
     fn push_publish(&mut self, pending: PendingPublish, terminal: TerminalId, body: PublishBody) -> bool {
-        if self.state.bytes + pending.size > PUBLISHES_LEN_MAX {
+        if self.state.messages() >= PUBLISHES_MAX || self.state.bytes + pending.size > PUBLISHES_LEN_MAX {
             return false;
         }
         let publish = |seq| Publish { seq, terminal, body };
         // When many terminals leave at once, their events take no room from those that stay.
-        let seq = match self.has_events && self.state.pending.len() < PUBLISHES_MAX {
+        let seq = match self.has_events {
             true => Some(self.link.machine.publish_anyway(publish)),
             false => self.link.machine.publish(publish),
         };
@@ -266,6 +298,11 @@ impl Publisher<'_> {
         let result = result.unwrap_or(Ok(PublishOutcome::Accepted));
         match what {
             What::Asked(request) => self.cx.respond(conn, ToShard::Published(conn, request, result)),
+            What::Bundle(askers, each) => {
+                self.state.bundled -= askers.len() - 1;
+                let results = each.into_iter().chain(repeat(result));
+                self.cx.respond(conn, ToShard::PublishedAll(askers.into_iter().zip(results).collect()));
+            }
             What::RetainedLeft => {}
             What::RenewWill => self.cx.respond(conn, ToShard::WillRenewed(conn)),
             What::Relay(request, message) => match result {

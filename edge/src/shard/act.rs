@@ -4,7 +4,7 @@
 use std::borrow::Borrow;
 
 use cluster_proto::{
-    AppId, TerminalId, TerminalNo, Will,
+    AppId, Outcome, PushId, TerminalId, TerminalNo, Will,
     link::{
         After, AppReceipts, ExchangeStep, Inbound, RetainedAsk, RetainedLeft, RetainedRest, Step,
         UnbindReason, WillFate, WillRenewal,
@@ -13,7 +13,7 @@ use cluster_proto::{
 };
 use fabric_core::mqtt::{Action, Close, CloseCause, Delivery, Grant, Moment, Packet, RequestNo, Session};
 
-use super::{Actions, CLOSING_MS, GATHERED_TRANSIENT_MAX, Shard, Transport, index::Index};
+use super::{Actions, CLOSING_MS, GATHERED_TRANSIENT_MAX, Shard, Transport, index::Index, to_hub};
 use crate::{
     codec::{self, Outgoing},
     messages::{BindAsk, ClosedPart, ConnId, ToHub},
@@ -85,16 +85,7 @@ impl<T: Transport> Shard<T> {
             Action::Unsubscribed { filter, best_effort } => self.index(slot, &filter, best_effort, false),
             Action::Subscribing(filter) => self.index_pending(slot, &filter, Index::add),
             Action::SubscribingEnded(filter) => self.index_pending(slot, &filter, Index::remove),
-            Action::Receipt { push, outcome, share } => {
-                let of_share = share.map(|share| ToHub::ShareReceipt(push, outcome, share));
-                // Of a terminal without a number nothing is ever tracked.
-                if let Some(receipt) =
-                    of_share.or_else(|| Some(ToHub::Receipt(push, outcome, self.no_of(slot)?)))
-                {
-                    self.counters.receipts.add(1);
-                    self.tell_hub(receipt);
-                }
-            }
+            Action::Receipt { push, outcome, share } => self.receipt(slot, push, outcome, share),
             Action::Step { request, packet_id, step } => self.step(slot, request, packet_id, step),
             Action::Pull { after, max } => self.pull(slot, after, max),
             Action::Retained { request, filter, upto, after } => {
@@ -161,6 +152,16 @@ impl<T: Transport> Shard<T> {
             return;
         };
         self.tell_hub(build(conn, app, terminal));
+    }
+
+    fn receipt(&mut self, slot: u32, push: PushId, outcome: Outcome, share: Option<TerminalNo>) {
+        match (share, self.no_of(slot)) {
+            (Some(share), _) => self.tell_hub(ToHub::ShareReceipt(push, outcome, share)),
+            (None, Some(no)) => to_hub::add_receipt(&mut self.to_hub, (push, outcome, no)),
+            // Nothing is tracked for a terminal without a number.
+            (None, None) => return,
+        }
+        self.counters.receipts.add(1);
     }
 
     /// Those with QoS 0 give way when too much waits for the hub, as other QoS 0 messages do.

@@ -2,6 +2,7 @@
 
 use cluster_proto::{
     AppId, Assignment, EdgeMs, Epoch, PushId, TerminalNo, TerminalSet,
+    bundle::Bundle,
     link::{Order, SharedInFlight},
 };
 use fabric_core::mqtt::{Matching, MessageHandle as _, Moment, Queued, Shown};
@@ -9,7 +10,8 @@ use fabric_core::mqtt::{Matching, MessageHandle as _, Moment, Queued, Shown};
 use super::{Peer, Shard, TRANSIENT_ROOM, Transport};
 use crate::{
     codec::Outgoing,
-    messages::{LinkNo, OwedPart, PushPart, ShardDelivery, ToHub, ToShard, Untracked},
+    messages::{DirectPart, LinkNo, OwedPart, PushPart, ShardDelivery, ToHub, ToShard, Untracked},
+    timing::Stamp,
 };
 
 /// Messages that are shown together: what is written for one terminal stays in the processor's cache.
@@ -55,6 +57,7 @@ impl<T: Transport> Shard<T> {
         }
         match delivery {
             ShardDelivery::Push(part) => self.deliver_push(&part),
+            ShardDelivery::Bundle(accepted_ms, parts) => self.deliver_bundle(accepted_ms, &parts),
             ShardDelivery::Owed { no, epoch, pushes, live } => self.deliver_owed(no, epoch, pushes, live),
             ShardDelivery::Withdraw(push, targets) => self.withdraw(push, &targets),
             ShardDelivery::Shared(member, queued) => self.deliver_shared(member, queued),
@@ -74,6 +77,20 @@ impl<T: Transport> Shard<T> {
                     self.linked.waiting.entry(part.head.id()).or_default().best_effort =
                         Some(part.head.expires_at_ms())
                 }
+            }
+        }
+    }
+
+    fn deliver_bundle(&mut self, accepted_ms: EdgeMs, parts: &Bundle<DirectPart>) {
+        for (&DirectPart { head, target, marked, best_effort }, message) in parts.iter() {
+            let message = Outgoing::stamped(message.decode(), Some(Stamp::new(accepted_ms, None)));
+            let shown = (best_effort && self.subscriptions.has_best_effort()).then(|| message.clone());
+            if let Some(slot) = target.and_then(|no| self.linked.by_no.get(&no).copied()) {
+                let queued = Queued { marked, ..Queued::new(head, Some(message)) };
+                self.with_session(slot, |session, at, out| session.handle_push(at, queued, out));
+            }
+            if let Some(message) = shown {
+                self.show_best_effort(head.id(), message, head.expires_at_ms());
             }
         }
     }

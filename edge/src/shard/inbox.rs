@@ -2,14 +2,14 @@
 
 use cluster_proto::{
     AppId, PushId, TerminalId,
-    link::{Order, OutboundStage, PublishOutcome, RefuseReason, SharedInFlight, UnbindReason},
+    link::{Order, OutboundStage, PublishOutcome, PublishResult, RefuseReason, SharedInFlight, UnbindReason},
 };
 use fabric_core::mqtt::{Changed, CloseCause, RequestNo};
 
 use super::{Shard, Transport, fanout::Transient};
 use crate::{
     clock::Now,
-    messages::{BoundPart, ConnId, FeedReport, LinkNo, RetainedPage, ShardReport, ToHub, ToShard},
+    messages::{Asker, BoundPart, ConnId, FeedReport, LinkNo, RetainedPage, ShardReport, ToHub, ToShard},
 };
 
 /// Whether the shard goes on.
@@ -50,7 +50,8 @@ impl<T: Transport> Shard<T> {
             ToShard::Relayed(conn, request, order) => self.relayed(conn, request, order),
             ToShard::Bound(conn, result) => self.bound(conn, result),
             ToShard::Changed(conn, request, result) => self.changed(conn, request, result),
-            ToShard::Published(conn, request, result) => self.published(conn, request, result),
+            ToShard::Published(conn, request, result) => self.published_all(&[((conn, request), result)]),
+            ToShard::PublishedAll(all) => self.published_all(&all),
             ToShard::WillRenewed(conn) => self.will_renewed(conn),
             ToShard::Recorded(conn, request) => self.recorded(conn, request),
             ToShard::Retained(conn, request, page) => self.retained(conn, request, page),
@@ -168,16 +169,25 @@ impl<T: Transport> Shard<T> {
             let after = order.after.max(connection.published.order.after).min(order.position);
             connection.published.order = Order { after, ..order };
         }
-        self.published(conn, request, Ok(PublishOutcome::Accepted));
+        self.published_all(&[((conn, request), Ok(PublishOutcome::Accepted))]);
     }
 
-    fn published(&mut self, conn: ConnId, request: RequestNo, result: Result<PublishOutcome, RefuseReason>) {
-        if let Some(connection) = self.connection(conn.slot, conn.serial) {
-            connection.published.unanswered = connection.published.unanswered.saturating_sub(1);
-            self.with_session(conn.slot, |session, at, out| {
-                session.handle_published(at, request, result, out)
-            });
-            self.read_on(conn.slot);
+    fn published_all(&mut self, answers: &[(Asker, PublishResult)]) {
+        for of_conn in answers.chunk_by(|((one, _), _), ((other, _), _)| one == other) {
+            let ((conn, _), _) = of_conn[0];
+            for &((_, request), result) in of_conn {
+                let Some(connection) = self.connection(conn.slot, conn.serial) else { break };
+                connection.published.unanswered = connection.published.unanswered.saturating_sub(1);
+                self.with_session(conn.slot, |session, at, out| {
+                    session.handle_published(at, request, result, out)
+                });
+                // The packets that waited may have had messages for this shard.
+                self.show_run();
+            }
+            if self.connection(conn.slot, conn.serial).is_some() {
+                self.read_on(conn.slot);
+                self.show_run();
+            }
         }
     }
 

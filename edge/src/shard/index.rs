@@ -13,6 +13,8 @@ pub(crate) struct Index {
     apps: HashMap<AppId, FilterTree<Subscribers>>,
     interest: Arc<Interest>,
     subscriptions: u64,
+    /// How many of them are best-effort.
+    best_effort: u64,
 }
 
 /// Slots of connections. One is there twice only while two of its SUBSCRIBE packets with this filter are being committed.
@@ -48,6 +50,7 @@ impl Index {
         }
         subscribers.list(best_effort).push(slot);
         self.subscriptions += 1;
+        self.best_effort += u64::from(best_effort);
     }
 
     /// The reverse.
@@ -65,6 +68,7 @@ impl Index {
         let Some(at) = list.iter().position(|other| *other == slot) else { return };
         list.swap_remove(at);
         self.subscriptions -= 1;
+        self.best_effort -= u64::from(best_effort);
         if best_effort && list.is_empty() {
             news.push(ToHub::FilterRemoved(app, filter.into(), FilterUse::BestEffort));
         }
@@ -82,6 +86,10 @@ impl Index {
     /// Subscriptions of all connections.
     pub(crate) fn subscriptions(&self) -> u64 {
         self.subscriptions
+    }
+
+    pub(crate) fn has_best_effort(&self) -> bool {
+        self.best_effort > 0
     }
 
     /// Puts the connections with a matching subscription into `slots`, each once.

@@ -138,7 +138,7 @@ impl<T: Transport> Shard<T> {
 
     fn decode_one(&mut self, slot: u32, serial: u64, buffer: &mut BytesMut) -> bool {
         let len_max = self.shared.session_config.packet_len_max as usize;
-        let keeps_order = self.linked.shared.keeps_order();
+        let keeps_order = self.linked.shared.has_level_8();
         let Some(connection) = self.connection(slot, serial) else { return false };
         if buffer.is_empty() || !connection.may_decode() {
             return false;

@@ -9,6 +9,7 @@
 //! - [`io`]: reads and writes sockets, and decodes packets.
 //! - [`act`]: performs the actions that sessions request.
 //! - [`publishing`]: forwards what terminals publish.
+//! - [`to_hub`]: merges publishes and receipts for the hub.
 //! - [`stalled`]: handles connections that make no progress.
 //! - [`admit`]: authenticates and authorises connections.
 //! - [`fanout`]: passes deliveries and QoS 0 messages to sessions.
@@ -45,6 +46,7 @@ mod stalled;
 #[cfg(test)]
 mod tests;
 mod tls_handshake;
+mod to_hub;
 pub(crate) mod transport;
 mod websocket;
 mod wheel;

@@ -1,9 +1,13 @@
 //! Forwards the messages that terminals publish: through the log, or with QoS 0 directly to the subscribers.
 
-use cluster_proto::{EdgeMs, Qos, link::Order};
+use cluster_proto::{
+    EdgeMs, Qos,
+    bundle::may_bundle,
+    link::{BundledPublish, Order},
+};
 use fabric_core::mqtt::{Incoming, MessageHandle as _};
 
-use super::{GATHERED_TRANSIENT_MAX, Shard, Transport, fanout::Transient};
+use super::{GATHERED_TRANSIENT_MAX, Shard, Transport, fanout::Transient, to_hub};
 use crate::{
     codec::Outgoing,
     interest::Places,
@@ -28,6 +32,11 @@ impl<T: Transport> Shard<T> {
         self.fence(slot);
         self.await_commit(slot);
         let exchange = exchange.and_then(|packet_id| self.inbound(slot, packet_id));
+        if exchange.is_none() && may_bundle(&message) && self.linked.shared.has_level_8() {
+            let (Some(conn), Some(grant)) = (self.conn_id(slot), self.grant_of(slot)) else { return };
+            let head = BundledPublish { terminal: grant.terminal.clone(), ttl_ms };
+            return to_hub::add_publish(&mut self.to_hub, (conn, request), head, &message);
+        }
         let message = Box::new(message);
         self.ask(slot, |conn, _, terminal| ToHub::Publish {
             conn,

@@ -176,7 +176,7 @@ impl ControlGroup {
 
     fn try_propose(&self, commands: &[Command]) -> Result<Proposed, ProposeError> {
         if let Err(refusal) = self.accepts_pushes()
-            && commands.iter().all(|command| command.body.is_push())
+            && commands.iter().all(|command| command.body.pushes() > 0)
         {
             return Err(refusal);
         }

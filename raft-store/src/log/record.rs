@@ -6,7 +6,7 @@
 
 use std::io;
 
-use cluster_proto::codec::{ValueError, decode_value};
+use cluster_proto::codec::{ValueError, append_value, decode_value};
 use openraft::EntryPayload;
 use xxhash_rust::xxh3::Xxh3;
 
@@ -46,7 +46,7 @@ pub(crate) fn encode(entry: &Entry) -> io::Result<Vec<u8>> {
     let mut record = Vec::with_capacity(usual_len(entry));
     record.resize(HEADER_LEN, 0);
     record[0] = VERSION;
-    let mut record = postcard::to_extend(entry, record).map_err(io::Error::other)?;
+    append_value(entry, &mut record).map_err(io::Error::other)?;
     let checksum = checksum(entry.log_id.index, &record[HEADER_LEN..]);
     record[1..HEADER_LEN].copy_from_slice(&checksum.to_be_bytes());
     Ok(record)

@@ -226,7 +226,8 @@ impl Thread {
         }
         if !is_proposed_here {
             // A leader dispatches only the pushes of its own term.
-            self.hints.retain(|hint| !matches!(hint, Effect::Accepted(_) | Effect::Relayed(_)));
+            self.hints
+                .retain(|hint| !matches!(hint, Effect::Accepted(_) | Effect::Direct(_) | Effect::Relayed(_)));
         }
         for hint in self.hints.drain(..) {
             let is_found = !matches!(

@@ -23,8 +23,8 @@ use super::{
     retained, saved,
     session::{connect, ending, exchanges, imported, retained_left, subscribe, wills},
     spanning::{
-        accept_push, admit, bridge_losses, bridges, edge_lives, import, log_out, purge, raise, relay,
-        remove_app, terminals, time,
+        accept_bundle, accept_push, admit, bridge_losses, bridges, edge_lives, import, log_out, purge, raise,
+        relay, remove_app, terminals, time,
     },
     storage::{error::StoreError, position::EntryPosition, txn::Txn},
     terminal::{last_connection, opt_out, registry, seen},
@@ -128,6 +128,7 @@ fn body(txn: &mut Txn<'_>, origin: Option<&Origin>, body: CommandBody) -> Result
         // Pushes.
         CommandBody::AcceptPush(push) => accept_push::accept(txn, origin, push),
         CommandBody::AcceptPushWith(push, options) => accept_push::accept_with(txn, push, options),
+        CommandBody::AcceptBundle(bundle) => accept_bundle::accept(txn, origin, &bundle),
         CommandBody::ReleasePushes { limit } => release::advance_due(txn, limit, audience::late),
         CommandBody::ReleaseReached(reached) => release::advance_reached(txn, &reached, audience::late),
         CommandBody::HoldPush { app, push } => release::hold(txn, app, push),
@@ -161,7 +162,7 @@ fn body(txn: &mut Txn<'_>, origin: Option<&Origin>, body: CommandBody) -> Result
         CommandBody::ExpireRetained { limit } => retained::expire(txn, limit),
 
         // Receipts, events and their webhooks.
-        CommandBody::RecordReceipts { items, steps } => witnessed::record(txn, origin, &items, &steps),
+        CommandBody::RecordReceipts { items, steps } => witnessed::record(txn, origin, items, &steps),
         CommandBody::RecordAppReceipts(receipts) => reported::record(txn, &receipts),
         CommandBody::PurgeReceipts { before_ms, bytes_max, limit } => {
             deltas::purge(txn, before_ms, bytes_max, limit)

@@ -1,9 +1,12 @@
 //! Tests how plain pushes are bundled, filed and purged at level 8.
 
 mod same_answers;
+mod same_tables;
 
 use cluster_proto::{
-    AppId, Audience, DropReason, Level, Message, PushId, PushKind, State, TerminalNo, command::AcceptPush,
+    AppId, Audience, DropReason, Level, Message, PushId, PushKind, State, TerminalNo,
+    bundle::OpenBundle,
+    command::{AcceptBundle, AcceptPush, QuotaChange},
 };
 use raft_store::{
     Applied, ClusterSettings, Command, CommandBody,
@@ -233,4 +236,29 @@ fn a_replay_with_more_bundles_than_one_slice_holds_applies_every_entry() {
     let results = follower.machine.apply(missed.to_vec(), None, &mut Vec::new()).unwrap();
     assert_eq!(results.len(), missed.len());
     assert_eq!(follower.tables.applied(), leader.tables.applied());
+}
+
+#[test]
+fn an_entry_files_at_least_as_many_targets_as_it_accepts() {
+    let mut store = store();
+    let to_many = AcceptPush { audience: Audience::Terminals((0..64).map(id).collect()), ..to(0, b"") };
+    accept_all(&mut store, vec![to_many.clone(); 100]);
+    store.at_ms += 2_000;
+    accept_all(&mut store, vec![to_many; 100]);
+    assert_eq!(rows(&store, OWED), 6_400);
+}
+
+#[test]
+fn the_pushes_of_one_command_together_stay_within_the_storage_quota() {
+    let mut store = store();
+    let stored_bytes = Some(2 * to(0, b"").message.size() as u64);
+    store.apply(CommandBody::SetQuotas {
+        app: AppId::DEFAULT,
+        change: QuotaChange { stored_bytes, ..Default::default() },
+    });
+    let mut open = OpenBundle::default();
+    (0..3).for_each(|n| to(n, b"").add_to(&mut open));
+    let result = store.apply(CommandBody::AcceptBundle(AcceptBundle { pushes: open.close(), refused: 0 }));
+    let Applied::Bundle(each) = result else { panic!("{result:?}") };
+    assert!(matches!(each[..], [Applied::Accepted { .. }, Applied::Accepted { .. }, Applied::Refused(_)]));
 }

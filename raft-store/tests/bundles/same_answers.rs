@@ -57,7 +57,7 @@ fn run(seed: u64) {
     assert_eq!((bundled.failure(), single.failure()), (None, None));
 }
 
-fn first_entry(generator: &mut Generator) -> Entry {
+pub(super) fn first_entry(generator: &mut Generator) -> Entry {
     let (position, mut batch) = generator.world();
     let settings = ClusterSettings { owed_per_terminal_max: 6, ..ClusterSettings::default() };
     let raise = Command::own(CommandBody::Raise { level: Level::V0_3, settings });

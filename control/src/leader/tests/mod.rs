@@ -4,6 +4,7 @@ mod alone;
 mod apps;
 mod backlog;
 mod binds;
+mod bundles;
 mod cluster;
 mod collapse;
 mod dispatch;

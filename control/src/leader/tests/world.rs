@@ -128,6 +128,7 @@ impl World {
         for effect in effects {
             match effect {
                 Effect::Accepted(push) => self.leader.handle(self.now, Event::Accepted(push)),
+                Effect::Direct(pushes) => self.leader.handle(self.now, Event::Direct(pushes)),
                 Effect::Relayed(relayed) => self.leader.handle(self.now, Event::Relayed(relayed)),
                 Effect::Cancelled(push) => self.leader.handle(self.now, Event::Cancelled(push)),
                 Effect::AppsChanged => self.leader.handle(self.now, Event::AppsChanged),

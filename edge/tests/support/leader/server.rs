@@ -269,6 +269,7 @@ fn take(log: &mut Log, terminal: TerminalId, body: PublishBody) {
         PublishBody::PubRel(inbound) => log.pubrel(inbound),
         PublishBody::AppReceipts(_) | PublishBody::Event(_) => {}
         PublishBody::Relay { .. }
+        | PublishBody::Bundle(_)
         | PublishBody::Mark
         | PublishBody::Fence(_)
         | PublishBody::RenewWill(_)

@@ -54,6 +54,11 @@ impl Tables {
         self.refused(origin.edge, origin.lane).binary_search(&origin.seq).is_ok()
     }
 
+    /// Returns a bit for each message of an edge's bundle that was refused. Remembered like [`Self::was_refused`].
+    pub fn refused_in_bundle(&self, origin: &Origin) -> u64 {
+        self.ask(|view| refusals::in_bundle(view, origin))
+    }
+
     /// Returns for each lane the last sequence number before the first remembered refusal. The results of later
     /// commands may have to be sent to the edge again.
     pub fn edge_answered(&self, edge: NodeId) -> Vec<(Lane, u64)> {

@@ -6,7 +6,7 @@
 use cluster_proto::{
     NodeId,
     link::{Lane, Origin},
-    rows::{LANES, RefusedRow},
+    rows::{LANES, RefusedInBundles, RefusedRow},
 };
 
 use crate::tables::storage::{
@@ -33,11 +33,32 @@ pub(crate) fn remember(txn: &mut Txn<'_>, origin: &Origin) -> Result<(), StoreEr
     Ok(())
 }
 
+/// Remembers which messages of a bundle were refused, if any were. `refused` has a bit for each.
+pub(crate) fn remember_in_bundle(txn: &mut Txn<'_>, origin: &Origin, refused: u64) -> Result<(), StoreError> {
+    if refused == 0 {
+        return Ok(());
+    }
+    let key = keys::refused_in_bundles(origin.edge);
+    let mut row = txn.read::<RefusedInBundles>(&key)?.unwrap_or_default();
+    if row.bundles.len() >= REFUSED_PER_LANE_MAX {
+        row.bundles.remove(0);
+    }
+    row.bundles.push((origin.seq, refused));
+    txn.put(key, &row);
+    remember(txn, origin)
+}
+
+/// Returns the bits that [`remember_in_bundle`] was given.
+pub(super) fn in_bundle(tables: &impl Read, origin: &Origin) -> Result<u64, StoreError> {
+    let row = read::<RefusedInBundles>(tables, &keys::refused_in_bundles(origin.edge))?.unwrap_or_default();
+    Ok(row.bundles.iter().find(|(seq, _)| *seq == origin.seq).map_or(0, |(_, refused)| *refused))
+}
+
 /// Forgets the refusals of an edge whose incarnation has ended.
 pub(crate) fn forget(txn: &mut Txn<'_>, edge: NodeId) -> Result<(), StoreError> {
-    for lane in LANES {
-        let key = keys::edge_refused(edge, place(lane));
-        if txn.read::<RefusedRow>(&key)?.is_some() {
+    let of_lanes = LANES.map(|lane| keys::edge_refused(edge, place(lane)));
+    for key in of_lanes.into_iter().chain([keys::refused_in_bundles(edge)]) {
+        if txn.get(&key)?.is_some() {
             txn.delete(key);
         }
     }

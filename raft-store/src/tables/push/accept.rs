@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use cluster_proto::{
-    LeaderMs, Level, Message, PushId, PushKind, TerminalId, TerminalSet,
+    AppId, LeaderMs, Level, Message, PushHead, PushId, PushKind, TerminalId, TerminalSet,
     command::{IdempotencyKey, PushOptions},
     limits::SMALL_AUDIENCE_MAX,
     rows::{AudienceFilterRow, AudienceRow, IdempotencyRow, PushRow, Slice},
@@ -23,14 +23,14 @@ use crate::{
     effect::AcceptedPush,
     tables::{
         app::quotas,
-        storage::{error::StoreError, keys, txn::Txn},
+        storage::{bundled_messages::NewMessage, error::StoreError, keys, txn::Txn},
     },
 };
 
 /// Whether a push is kept. One that a back-end asked for is, even if nobody is to get it, since its status may be asked
 /// for.
-pub(crate) fn is_kept(message: &Message, audience: u64, by_back_end: bool) -> bool {
-    audience > 0 || message.kind == PushKind::Identity || by_back_end
+pub(crate) fn is_kept(kind: PushKind, audience: u64, by_back_end: bool) -> bool {
+    audience > 0 || kind == PushKind::Identity || by_back_end
 }
 
 /// Where a push comes from, and what only a back-end says of it.
@@ -42,6 +42,47 @@ pub(crate) struct Call<'a> {
     pub(crate) will_of: Option<TerminalId>,
 }
 
+/// The message of a new push, and what the push's row says about it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Content<'a> {
+    pub(crate) app: AppId,
+    pub(crate) kind: PushKind,
+    pub(crate) size: u64,
+    pub(crate) message: NewMessage<'a>,
+}
+
+/// A push that the leader has yet to hear of. The fields are those of [`AcceptedPush`].
+#[derive(Debug)]
+pub(crate) struct NewPush {
+    pub(crate) head: PushHead<LeaderMs>,
+    pub(crate) pending: TerminalSet,
+    pub(crate) shown: bool,
+    pub(crate) marked: TerminalSet,
+    collapses: bool,
+    will_of: Option<TerminalId>,
+    has_waves: bool,
+}
+
+impl NewPush {
+    /// Tells the leader to dispatch the push, unless its waves will be dispatched instead.
+    pub(crate) fn hint(self, txn: &mut Txn<'_>, message: Message) {
+        let Self { head, pending, shown, marked, collapses, will_of, has_waves: false } = self else {
+            return;
+        };
+        txn.effects.push(Effect::Accepted(Arc::new(AcceptedPush {
+            head,
+            of: head.id(),
+            accepted_at_ms: Some(LeaderMs(txn.now_ms())),
+            message: Arc::new(message),
+            pending,
+            shown,
+            marked,
+            collapses,
+            will_of,
+        })));
+    }
+}
+
 /// Accepts a push for everyone in `audience`, and returns its id.
 pub(crate) fn push(
     txn: &mut Txn<'_>,
@@ -49,20 +90,38 @@ pub(crate) fn push(
     audience: Resolved,
     ttl_ms: u64,
     options: PushOptions,
-    Call { idempotency, by_back_end, filter, will_of }: Call<'_>,
+    call: Call<'_>,
 ) -> Result<PushId, StoreError> {
+    let (app, kind, size) = (message.app, message.kind, message.size() as u64);
+    if is_kept(kind, audience.len(), call.by_back_end) {
+        quotas::count_bytes(txn, app, size as i64)?;
+    }
+    let content = Content { app, kind, size, message: NewMessage::Decoded(&message) };
+    let new = insert(txn, content, audience, ttl_ms, options, call)?;
+    let id = new.head.id();
+    new.hint(txn, message);
+    Ok(id)
+}
+
+/// Assigns an id to a push, and stores the push if it is kept. The caller counts its bytes and tells the leader.
+pub(crate) fn insert(
+    txn: &mut Txn<'_>,
+    Content { app, kind, size, message }: Content<'_>,
+    audience: Resolved,
+    ttl_ms: u64,
+    options: PushOptions,
+    Call { idempotency, by_back_end, filter, will_of }: Call<'_>,
+) -> Result<NewPush, StoreError> {
     let push = txn.take_push_id();
     let release = options.release.as_ref().and_then(|plan| release::begin(txn, plan));
     let expires_at_ms = release.map_or(txn.now_ms(), |release| release.due_ms).saturating_add(ttl_ms);
     let head = options.head(push, expires_at_ms);
     let shown = audience.shown;
     let marked = audience.marked.clone();
-    let (pending, collapses) = if is_kept(&message, audience.len(), by_back_end) {
-        let size = message.size() as u64;
-        quotas::count_bytes(txn, message.app, size as i64)?;
+    let (pending, collapses) = if is_kept(kind, audience.len(), by_back_end) {
         let row = PushRow {
-            app: message.app,
-            kind: message.kind,
+            app,
+            kind,
             shown,
             size,
             accepted_at_ms: txn.now_ms(),
@@ -84,27 +143,12 @@ pub(crate) fn push(
         let mut sets = PushSets { id: push, row, part: Slice::All, home };
         let has_personal = !audience.personal.is_empty();
         let stored = begin(txn, &mut sets, audience, filter)?;
-        sets.insert(txn, &message, has_personal)?;
+        sets.insert(txn, message, has_personal)?;
         stored
     } else {
         (not_kept(txn), false)
     };
-    if release.is_some() {
-        // Its waves will be dispatched.
-        return Ok(push);
-    }
-    txn.effects.push(Effect::Accepted(Arc::new(AcceptedPush {
-        head,
-        of: push,
-        accepted_at_ms: Some(LeaderMs(txn.now_ms())),
-        message: Arc::new(message),
-        pending,
-        shown,
-        marked,
-        collapses,
-        will_of,
-    })));
-    Ok(push)
+    Ok(NewPush { head, pending, shown, marked, collapses, will_of, has_waves: release.is_some() })
 }
 
 /// Returns whether a bundle can hold all that may happen to a push.

@@ -22,7 +22,7 @@ use crate::tables::{
     storage::{
         blocks::{Reported, by_block},
         bundle::{Bundle, StoredPush},
-        bundled_messages,
+        bundled_messages::{self, NewMessage},
         db::{Read, read},
         error::StoreError,
         keys,
@@ -390,12 +390,12 @@ impl PushSets {
     pub(super) fn insert(
         mut self,
         txn: &mut Txn<'_>,
-        message: &Message,
+        message: NewMessage<'_>,
         has_personal: bool,
     ) -> Result<(), StoreError> {
         if self.home == Home::Row {
             txn.close_bundle();
-            txn.insert(keys::payload(self.id), message);
+            txn.insert(keys::payload(self.id), &*message.decoded());
             return self.close(txn);
         }
         self.finish(txn)?;

@@ -6,7 +6,7 @@
 //! bytes) replaces the set. An entry usually writes one row per app, and a large row is split into parts.
 
 use cluster_proto::{
-    AppId, PushId, TerminalNo, TerminalSet,
+    AppId, PushId, TerminalNo,
     receipts::ReceiptKind,
     rows::{ReceiptCount, set_body},
 };
@@ -78,7 +78,7 @@ pub(crate) fn write(txn: &mut Txn<'_>) -> Result<(), StoreError> {
         let part = part.get_or_insert_with(|| Part::new(app, txn.now_ms()));
         match note {
             Note::Accepted(len) => part.add(txn, push, kind, &len.to_be_bytes())?,
-            Note::Gained(set) if let Some(no) = only(&set) => part.add(txn, push, kind, &body_of_one(no))?,
+            Note::Gained(set) if let Some(no) = set.only() => part.add(txn, push, kind, &body_of_one(no))?,
             Note::Gained(set) if set.serialized_size() <= PART_LEN_MAX => {
                 part.add(txn, push, kind, &set_body(&mut set.into_bitmap()))?;
             }
@@ -93,10 +93,6 @@ pub(crate) fn write(txn: &mut Txn<'_>) -> Result<(), StoreError> {
         Some(part) => part.close(txn),
         None => Ok(()),
     }
-}
-
-fn only(set: &TerminalSet) -> Option<TerminalNo> {
-    (set.len() == 1).then(|| set.iter().next())?
 }
 
 /// Returns the same bytes as [`set_body`] for one terminal, without building a bitmap.

@@ -2,7 +2,7 @@
 //! receipts too.
 
 use cluster_proto::{
-    State,
+    PushId, State, TerminalSet,
     link::{ExchangeStep, Origin, Receipt},
 };
 
@@ -18,11 +18,20 @@ use crate::{
 pub(crate) fn record(
     txn: &mut Txn<'_>,
     origin: Option<&Origin>,
-    items: &[Receipt],
+    mut items: Vec<Receipt>,
     steps: &[ExchangeStep],
 ) -> Result<Applied, StoreError> {
-    let mut ahead = PrefetchedRows::take(txn, items)?;
-    for receipt in items {
+    // The receipts of one push must keep their order.
+    let mut left_upto = PushId(0);
+    items.retain(|receipt| {
+        let is_left = receipt.push <= left_upto || !settle_young(txn, receipt);
+        if is_left {
+            left_upto = left_upto.max(receipt.push);
+        }
+        is_left
+    });
+    let mut ahead = PrefetchedRows::take(txn, &items)?;
+    for receipt in &items {
         let push = match ahead.next_push() {
             Some(row) => Some(PushSets::of_row(receipt.push, row)),
             None => PushSets::open(txn, receipt.push)?,
@@ -44,6 +53,16 @@ pub(crate) fn record(
         }
     }
     Ok(Applied::Done)
+}
+
+/// Applies the usual receipt directly in its bundle: that of one terminal, for a young push that is pending for it and not
+/// withdrawn. Returns `false`, and changes nothing, for any other receipt.
+fn settle_young(txn: &mut Txn<'_>, receipt: &Receipt) -> bool {
+    let (Some(state), Some(no)) = (receipt.outcome.state(), receipt.terminals.only()) else { return false };
+    let Some(app) = txn.settle_young(receipt.push, no, state) else { return false };
+    txn.memory.change_owed(no, -1);
+    txn.note(app, receipt.push, state.code(), TerminalSet::one(no));
+    true
 }
 
 /// *Not written* of a push that is neither withdrawn nor replaced for the terminal leaves it pending: then nothing

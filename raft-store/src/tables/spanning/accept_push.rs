@@ -120,7 +120,7 @@ fn accept_as(
     };
     let len = audience.len();
     let by_back_end = origin.is_none() || idempotency.is_some();
-    let size = if accept::is_kept(&message, len, by_back_end) { message.size() as u64 } else { 0 };
+    let size = if accept::is_kept(message.kind, len, by_back_end) { message.size() as u64 } else { 0 };
     if size > 0
         && let Err(refusal) = quotas::check_stored(txn, message.app, &app, size, None)?
     {
@@ -165,7 +165,7 @@ fn accept_now(txn: &mut Txn<'_>, push: AcceptPush, filter: AudienceFilterRow) ->
     Ok(answer)
 }
 
-fn answered_before(
+pub(super) fn answered_before(
     txn: &Txn<'_>,
     app: AppId,
     idempotency: Option<&IdempotencyKey>,

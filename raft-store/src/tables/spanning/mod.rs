@@ -1,5 +1,6 @@
 //! Commands that change several domains of the tables, such as accepting a push or removing an app.
 
+pub(super) mod accept_bundle;
 pub(super) mod accept_push;
 pub(super) mod admit;
 pub(super) mod bridge_losses;

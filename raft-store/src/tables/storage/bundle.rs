@@ -64,6 +64,13 @@ pub(crate) struct OwedKey {
     pub(crate) push: PushId,
 }
 
+/// The indexes of a target and of its slot.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Place {
+    slot: usize,
+    target: usize,
+}
+
 impl Bundle {
     pub(super) fn new(app: AppId, first: PushId, accepted_at_ms: u64) -> Self {
         Self {
@@ -203,6 +210,22 @@ impl Bundle {
         slot.withdrawn = push.withdrawn;
         slot.settled_after_ms = push.settled_at_ms.map(|at_ms| at_ms.saturating_sub(push.accepted_at_ms));
         debug_assert_eq!(self.push(id).as_ref(), Some(push), "a slot cannot hold this change");
+    }
+
+    /// Finds a terminal for which a push is pending and not withdrawn.
+    pub(super) fn find_pending(&self, id: PushId, no: TerminalNo) -> Option<Place> {
+        let slot = self.index_of(id).filter(|at| self.row.slots[*at].withdrawn.is_none())?;
+        let target = self.targets_of(slot).find(|at| self.row.targets[*at].no == no.0)?;
+        is_pending(&self.row.targets[target]).then_some(Place { slot, target })
+    }
+
+    /// Gives a pending target its final state. With the last one, the push settles.
+    pub(super) fn settle(&mut self, Place { slot, target }: Place, state: State, now_ms: u64) {
+        debug_assert!(State::Pending.may_become(state));
+        self.row.targets[target].state = state.code();
+        if !self.row.targets[self.targets_of(slot)].iter().any(is_pending) {
+            self.row.slots[slot].settled_after_ms = Some(now_ms.saturating_sub(self.row.accepted_at_ms));
+        }
     }
 
     /// Removes the pushes with these ids, which must be in ascending order.

@@ -3,13 +3,35 @@
 //! The row is a version byte, followed by one record per push: the lowest byte of its id, the length of its message (4
 //! bytes), and the message in postcard. A bundle spans fewer than 256 ids, so that byte identifies the push.
 
-use cluster_proto::{Message, PushId, codec::decode_value};
+use std::borrow::Cow;
+
+use cluster_proto::{
+    Message, PushId,
+    codec::{append_value, decode_value},
+    encoded::EncodedMessage,
+};
 
 use super::{error::StoreError, value::Stored as _};
 
 /// The version byte. The row of a single message has the version 1.
 const VERSION: u8 = 2;
 const HEADER_LEN: usize = 5;
+
+/// A message to store, in the form that its command has.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum NewMessage<'a> {
+    Decoded(&'a Message),
+    Encoded(EncodedMessage<'a>),
+}
+
+impl<'a> NewMessage<'a> {
+    pub(crate) fn decoded(self) -> Cow<'a, Message> {
+        match self {
+            Self::Decoded(message) => Cow::Borrowed(message),
+            Self::Encoded(message) => Cow::Owned(message.decode()),
+        }
+    }
+}
 
 /// A row that is being written.
 #[derive(Debug)]
@@ -24,11 +46,14 @@ impl BundledMessages {
         self.0.len()
     }
 
-    pub(super) fn append(&mut self, id: PushId, message: &Message) {
+    pub(super) fn append(&mut self, id: PushId, message: NewMessage<'_>) {
         let start = self.0.len() + HEADER_LEN;
         self.0.extend([id.0 as u8, 0, 0, 0, 0]);
-        // Writing to a vector cannot fail, and a message contains nothing that postcard rejects.
-        let _ = postcard::to_io(message, &mut self.0);
+        match message {
+            // Writing to a vector cannot fail, and a message contains nothing that postcard rejects.
+            NewMessage::Decoded(message) => drop(append_value(message, &mut self.0)),
+            NewMessage::Encoded(message) => self.0.extend_from_slice(message.as_bytes()),
+        }
         let len = (self.0.len() - start) as u32;
         self.0[start - size_of::<u32>()..start].copy_from_slice(&len.to_be_bytes());
     }
@@ -77,7 +102,7 @@ mod tests {
 
     fn row(ids: &[u64]) -> Vec<u8> {
         let mut row = BundledMessages::new();
-        ids.iter().for_each(|id| row.append(PushId(*id), &message(*id)));
+        ids.iter().for_each(|id| row.append(PushId(*id), NewMessage::Decoded(&message(*id))));
         row.into_bytes()
     }
 

@@ -48,7 +48,7 @@ pub(crate) trait Stored: Serialize + DeserializeOwned {
         bytes.push(Self::VERSION);
         // This cannot fail, because stored types contain nothing that postcard rejects (no maps of unknown length). If
         // it did fail, the empty value would be reported as damaged when it is read.
-        postcard::to_extend(self, bytes).unwrap_or_default()
+        cluster_proto::codec::append_value(self, &mut bytes).map(|()| bytes).unwrap_or_default()
     }
 
     /// Decodes a value. `key` is used only in the error.
@@ -80,6 +80,7 @@ stored! {
     SigningKey => "signing key",
     EdgeRow => "edge",
     RefusedRow => "refused commands",
+    cluster_proto::rows::RefusedInBundles => "refused messages",
     u64 => "number",
     u32 => "number",
     () => "mark",

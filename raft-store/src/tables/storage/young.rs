@@ -7,7 +7,7 @@
 //! The tables name the oldest young bundle, so all members agree on which are young, also after a restart (I8).
 
 use std::{
-    collections::{BTreeSet, VecDeque},
+    collections::{VecDeque, hash_map::Entry},
     ops::RangeInclusive,
     sync::Arc,
 };
@@ -29,8 +29,12 @@ pub(crate) const ALL_IDS: RangeInclusive<PushId> = PushId(0)..=PushId(u64::MAX);
 pub(crate) struct Young {
     /// In ascending order, each with its last id.
     bundles: VecDeque<(PushId, Arc<Bundle>)>,
-    pending: BTreeSet<OwedKey>,
+    pending: PendingIndex,
 }
+
+/// The ids of pending pushes in ascending order, by terminal and by whether they are ordinary.
+#[derive(Debug, Default)]
+pub(super) struct PendingIndex(foldhash::HashMap<(TerminalNo, bool), VecDeque<PushId>>);
 
 /// What a slice has done to the young bundles.
 #[derive(Debug, Default)]
@@ -74,20 +78,18 @@ impl Young {
         urgent: bool,
         ids: RangeInclusive<PushId>,
     ) -> impl Iterator<Item = (PushId, OwedValue)> {
-        let key = |push| OwedKey { no, is_ordinary: !urgent, push };
-        let keys = self.pending.range(key(*ids.start())..=key(*ids.end()));
-        keys.filter_map(|key| Some((key.push, self.covering(key.push)?.owed(key.push, key.no)?)))
+        self.pending.range(no, urgent, ids).filter_map(move |id| Some((id, self.covering(id)?.owed(id, no)?)))
     }
 
     /// Returns the ids of all pushes that a terminal is owed, urgent ones first.
     pub(crate) fn owed_ids(&self, no: TerminalNo) -> impl Iterator<Item = PushId> {
-        owed_ids(&self.pending, no)
+        self.pending.of_terminal(no)
     }
 
     pub(super) fn follow(&mut self, changes: YoungChanges) {
         while let Some((_, filed)) = self.bundles.pop_front_if(|(last, _)| *last <= changes.filed) {
             for (key, _) in filed.pending() {
-                self.pending.remove(&key);
+                self.pending.remove(key);
             }
         }
         changes.bundles.into_iter().for_each(|bundle| self.put(bundle));
@@ -100,7 +102,7 @@ impl Young {
             return self.bundles.push_back((bundle.last(), bundle));
         };
         for key in before.settled_in(&bundle) {
-            self.pending.remove(&key);
+            self.pending.remove(key);
         }
         *before = bundle;
     }
@@ -110,9 +112,39 @@ impl Young {
     }
 }
 
-/// Returns the ids under one terminal in an index of pending targets.
-pub(super) fn owed_ids(pending: &BTreeSet<OwedKey>, no: TerminalNo) -> impl Iterator<Item = PushId> {
-    let from = OwedKey { no, is_ordinary: false, push: *ALL_IDS.start() };
-    let to = OwedKey { no, is_ordinary: true, push: *ALL_IDS.end() };
-    pending.range(from..=to).map(|key| key.push)
+impl PendingIndex {
+    /// Adds targets, whose pushes must be later than all that were added before.
+    pub(super) fn extend(&mut self, keys: impl Iterator<Item = OwedKey>) {
+        keys.for_each(|key| self.0.entry((key.no, key.is_ordinary)).or_default().push_back(key.push));
+    }
+
+    /// Returns the ids of all pushes of a terminal, urgent ones first.
+    pub(super) fn of_terminal(&self, no: TerminalNo) -> impl Iterator<Item = PushId> {
+        self.range(no, true, ALL_IDS).chain(self.range(no, false, ALL_IDS))
+    }
+
+    fn range(
+        &self,
+        no: TerminalNo,
+        urgent: bool,
+        ids: RangeInclusive<PushId>,
+    ) -> impl Iterator<Item = PushId> {
+        let (first, last) = ids.into_inner();
+        let later = self.0.get(&(no, !urgent)).map(|all| all.range(all.partition_point(|id| *id < first)..));
+        later.into_iter().flatten().copied().take_while(move |id| *id <= last)
+    }
+
+    fn remove(&mut self, key: OwedKey) {
+        let Entry::Occupied(mut entry) = self.0.entry((key.no, key.is_ordinary)) else { return };
+        let ids = entry.get_mut();
+        // Most pushes settle in order.
+        if ids.pop_front_if(|id| *id == key.push).is_none()
+            && let Ok(at) = ids.binary_search(&key.push)
+        {
+            ids.remove(at);
+        }
+        if ids.is_empty() {
+            entry.remove();
+        }
+    }
 }

@@ -94,6 +94,8 @@ impl Control {
 
     pub(crate) fn propose(&mut self, cx: &mut Context, body: CommandBody, call: usize) {
         if let Some(term) = self.current_mut() {
+            // Every other call is a batch of one push.
+            let body = if call.is_multiple_of(2) { term.bundled(body) } else { body };
             term.propose(cx, &[Command::own(body)], vec![Proposer::BackEnd(call)]);
         }
     }

@@ -5,6 +5,8 @@ use std::collections::VecDeque;
 
 use cluster_proto::{
     Level, NodeId, PushId,
+    bundle::OpenBundle,
+    command::AcceptBundle,
     link::{Deliver, EdgeControl, PublishBody},
 };
 use control::{
@@ -13,7 +15,7 @@ use control::{
 };
 use edge::stepped::ToLeader;
 use net::link::FromLeader;
-use raft_store::{Command, Effect, LED_WITHIN, ProposeError, Tables};
+use raft_store::{Applied, Command, CommandBody, Effect, LED_WITHIN, ProposeError, Tables};
 
 use crate::{
     context::Context,
@@ -253,6 +255,18 @@ impl Term {
 
     // ------------------------------------------------------------ proposals
 
+    /// Puts a push into a bundle, if the API would do that in a batch.
+    pub(super) fn bundled(&self, body: CommandBody) -> CommandBody {
+        match body {
+            CommandBody::AcceptPush(push) if push.may_bundle() && self.tables.level() >= Level::V0_3 => {
+                let mut open = OpenBundle::default();
+                push.add_to(&mut open);
+                CommandBody::AcceptBundle(AcceptBundle { pushes: open.close(), refused: 0 })
+            }
+            other => other,
+        }
+    }
+
     pub(super) fn propose(&mut self, cx: &mut Context, commands: &[Command], callers: Vec<Proposer>) {
         let commands = match Command::for_level(commands, || self.tables.level()) {
             Ok(_) if use_up(&mut self.to_refuse, cx) => return self.fail(cx, callers, &ProposeError::Full),
@@ -303,7 +317,10 @@ impl Term {
     pub(super) fn answer(&mut self, cx: &mut Context, caller: Proposer, answer: Answer) {
         let event = match caller {
             Proposer::Leader(token) => self.event(TermEvent::Answer(token, answer)),
-            Proposer::BackEnd(call) => Event::Response(call, answer),
+            Proposer::BackEnd(call) => match answer {
+                Ok(Applied::Bundle(mut one)) => Event::Response(call, Ok(one.remove(0))),
+                other => Event::Response(call, other),
+            },
         };
         let delay = cx.thread_delay("answer");
         cx.time.send(&mut self.answers, delay, event);
@@ -316,6 +333,7 @@ impl Term {
                 Effect::Accepted(push) if is_full && !push.is_best_effort_only() => {
                     cx.reach(Branch::LostHint)
                 }
+                Effect::Direct(_) if is_full => cx.reach(Branch::LostHint),
                 Effect::Revoked { .. } | Effect::AttributesChanged(_) if is_full => {
                     self.are_credentials_unknown = true
                 }

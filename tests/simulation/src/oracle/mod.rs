@@ -358,6 +358,10 @@ impl Oracle {
             (CommandBody::Events(EventChange::Publish(_, it)), Applied::Accepted { push, .. }) => {
                 return accept(&it.message, Some(*push));
             }
+            (CommandBody::AcceptBundle(bundle), Applied::Bundle(results)) => {
+                let mut pushes = bundle.unbundled().zip(results);
+                return pushes.try_for_each(|(body, result)| self.follow_command(now, &body, result));
+            }
             (CommandBody::Relay { message, .. }, Applied::Relayed { .. }) => return accept(message, None),
             (CommandBody::CancelPush { push, .. }, _) => {
                 self.ledger.excuse(0..self.clients.terminals.len(), |id, _| id == *push)

@@ -221,6 +221,7 @@ mod tag {
     pub(super) const LAST_CONNECTION: u8 = 0xae;
     pub(super) const WILL_RULES: u8 = 0xaf;
     pub(super) const FIRST_YOUNG: u8 = 0xb0;
+    pub(super) const REFUSED_IN_BUNDLES: u8 = 0xb1;
 }
 
 struct Builder(Key);

@@ -3,25 +3,21 @@
 //! Bundles are kept decoded, and written as rows when the entry ends. A scan sees only rows, so code that scans pushes or
 //! their queues must call [`Txn::write_bundles`] first.
 
-use std::{
-    cell::RefCell,
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::{cell::RefCell, collections::BTreeMap, sync::Arc};
 
 use cluster_proto::{
-    AppId, Message, PushId, TerminalNo,
+    AppId, PushId, State, TerminalNo,
     rows::{OwedValue, PushRow},
 };
 
 use super::Txn;
 use crate::tables::storage::{
     bundle::{Bundle, OwedKey, Queued, StoredPush},
-    bundled_messages::{self, BundledMessages},
+    bundled_messages::{self, BundledMessages, NewMessage},
     db::{Read as _, bundle_after},
     error::StoreError,
     keys::{self, Key},
-    young::{self, Young, YoungChanges},
+    young::{PendingIndex, Young, YoungChanges},
 };
 
 // Apply depends on these four constants.
@@ -30,7 +26,7 @@ use crate::tables::storage::{
 const MESSAGES_LEN_MAX: usize = 16 * 1024;
 /// Filing begins when the oldest young bundle is this old, and takes the bundles that are at least half as old.
 const YOUNG_MS: u64 = 2_000;
-/// Rows that are filed together, because sorted rows are cheaper to write.
+/// Rows that are filed together, because sorted rows are cheaper to write. An entry that accepts more targets files more.
 const FILED_ROWS_MAX: usize = 4 * 1024;
 /// Beyond this number, bundles are filed whatever their age. Full ones take about 50 MiB, plus idempotency keys.
 const YOUNG_BUNDLES_MAX: usize = 8 * 1024;
@@ -51,7 +47,9 @@ pub(super) struct Bundles<'a> {
     /// The messages of the last of those, while it takes more pushes.
     open: Option<BundledMessages>,
     /// An index of the created bundles' pending targets, built on demand, and the last id in it.
-    created_pending: RefCell<(BTreeSet<OwedKey>, PushId)>,
+    created_pending: RefCell<(PendingIndex, PushId)>,
+    /// How many targets the current entry has added to bundles.
+    accepted: usize,
     /// How many bundles this slice has filed: first those of `young`, and then the created ones.
     filed_len: usize,
     /// The bundles up to this id are filed.
@@ -80,6 +78,7 @@ impl<'a> Bundles<'a> {
             created: Vec::new(),
             open: None,
             created_pending: RefCell::default(),
+            accepted: 0,
             filed_len: 0,
             filed: young.get(0).map_or(last_push, |oldest| PushId(oldest.first().0 - 1)),
         }
@@ -102,20 +101,30 @@ impl<'a> Bundles<'a> {
 
     /// Changes the bundle whose range contains `id`. The slice must have read it.
     fn change(&mut self, id: PushId, change: impl FnOnce(&mut Bundle)) {
+        let changed = self.change_if(id, |_| Some(()), |bundle, ()| change(bundle));
+        debug_assert!(changed.is_some(), "the bundle of push {id} was not read");
+    }
+
+    /// Changes the bundle whose range contains `id`, if it is in memory and `find` finds something in it.
+    fn change_if<Found, T>(
+        &mut self,
+        id: PushId,
+        find: impl FnOnce(&Bundle) -> Option<Found>,
+        change: impl FnOnce(&mut Bundle, Found) -> T,
+    ) -> Option<T> {
         let all = self.held.get_mut();
         let held = match all.range_mut(..=id).next_back().filter(|(_, held)| held.bundle.covers(id)) {
             Some((_, held)) => held,
             None => {
-                let Some(young) = self.young.covering(id) else {
-                    return debug_assert!(false, "the bundle of push {id} was not read");
-                };
+                let young = self.young.covering(id)?;
                 all.entry(young.first()).or_insert_with(|| Held::stored(young.clone()))
             }
         };
+        let found = find(&held.bundle)?;
         if !std::mem::replace(&mut held.is_unwritten, true) {
             self.unwritten.push(held.bundle.first());
         }
-        change(Arc::make_mut(&mut held.bundle));
+        Some(change(Arc::make_mut(&mut held.bundle), found))
     }
 
     /// Returns the first id of the oldest young bundle.
@@ -162,7 +171,14 @@ impl Txn<'_> {
     }
 
     /// Stores a new plain push in the open bundle, or in a new one if that is full.
-    pub(crate) fn add_to_bundle(&mut self, id: PushId, row: PushRow, message: &Message, has_personal: bool) {
+    pub(crate) fn add_to_bundle(
+        &mut self,
+        id: PushId,
+        row: PushRow,
+        message: NewMessage<'_>,
+        has_personal: bool,
+    ) {
+        self.bundles.accepted += row.audience_len as usize;
         let has_room = self.bundles.open_mut().is_some_and(|(bundle, messages)| {
             bundle.has_room(id, &row) && messages.len() + row.size as usize <= MESSAGES_LEN_MAX
         });
@@ -198,6 +214,19 @@ impl Txn<'_> {
     /// Stores the changes of a row that was read from a bundle.
     pub(crate) fn update_in_bundle(&mut self, id: PushId, row: &PushRow) {
         self.bundles.change(id, |bundle| bundle.update(id, row));
+    }
+
+    /// Gives a terminal a final state, if the push is young, pending for it and not withdrawn. Returns the push's app then.
+    pub(crate) fn settle_young(&mut self, id: PushId, no: TerminalNo, state: State) -> Option<AppId> {
+        if !self.is_young(id) {
+            return None;
+        }
+        let now_ms = self.now_ms();
+        let settle = |bundle: &mut Bundle, place| {
+            bundle.settle(place, state, now_ms);
+            bundle.app()
+        };
+        self.bundles.change_if(id, |bundle| bundle.find_pending(id, no), settle)
     }
 
     /// Removes settled pushes, in ascending order, from a bundle, with their messages if those are apart or the last.
@@ -248,7 +277,7 @@ impl Txn<'_> {
                 *upto = bundle.last();
             }
         }
-        let ids = young.owed_ids(no).chain(young::owed_ids(pending, no)).filter(|id| self.is_young(*id));
+        let ids = young.owed_ids(no).chain(pending.of_terminal(no)).filter(|id| self.is_young(*id));
         ids.filter_map(|id| Some((id, self.bundles.covering(id)?.owed(id, no)?))).collect()
     }
 
@@ -291,30 +320,33 @@ impl Txn<'_> {
     pub(super) fn file_due(&mut self) {
         let age_ms = |txn: &Self, bundle: &Bundle| txn.now_ms().saturating_sub(bundle.accepted_at_ms());
         let is_due = self.oldest_young().is_some_and(|oldest| age_ms(self, &oldest) >= YOUNG_MS);
+        let rows_max = FILED_ROWS_MAX.max(std::mem::take(&mut self.bundles.accepted));
         self.file_while(|txn, oldest, rows| {
             txn.bundles.young_len() > YOUNG_BUNDLES_MAX
-                || (is_due && rows < FILED_ROWS_MAX && age_ms(txn, oldest) >= YOUNG_MS / 2)
+                || (is_due && rows < rows_max && age_ms(txn, oldest) >= YOUNG_MS / 2)
         });
     }
 
     /// Files the oldest young bundle for as long as `goes_on(self, that bundle, the rows written so far)`, and
     /// returns how many rows that took.
     fn file_while(&mut self, goes_on: impl Fn(&Self, &Bundle, usize) -> bool) -> usize {
-        let (before, mut rows) = (self.bundles.filed_len, 0);
-        while let Some(oldest) = self.oldest_young().filter(|oldest| goes_on(self, oldest, rows)) {
-            for (OwedKey { no, is_ordinary, push }, value) in oldest.pending() {
-                self.insert(keys::owed(!is_ordinary, no, push), &value);
-                rows += 1;
-            }
+        let (before, mut rows) = (self.bundles.filed_len, Vec::new());
+        while let Some(oldest) = self.oldest_young().filter(|oldest| goes_on(self, oldest, rows.len())) {
+            rows.extend(oldest.pending());
             self.bundles.filed_len += 1;
             self.bundles.filed = oldest.last();
+        }
+        // The digest and the write batch need this order, which costs less here than among the keys.
+        rows.sort_by_key(|(key, _)| (key.no, key.is_ordinary));
+        for (OwedKey { no, is_ordinary, push }, value) in &rows {
+            self.insert(keys::owed(!is_ordinary, *no, *push), value);
         }
         match self.bundles.first_young() {
             _ if self.bundles.filed_len == before => {}
             Some(first) => self.put(keys::first_young(), &first.0),
             None => self.delete(keys::first_young()),
         }
-        rows
+        rows.len()
     }
 
     fn oldest_young(&self) -> Option<Arc<Bundle>> {

@@ -1,0 +1,92 @@
+//! The command that accepts a bundle of pushes. Needs [`crate::Level::V0_3`].
+
+use serde::{Deserialize, Serialize};
+
+use super::{AcceptPush, CommandBody, EventChange, IdempotencyKey, PushOptions};
+use crate::{
+    Audience, Message, TerminalId,
+    bundle::{Bundle, OpenBundle, may_bundle},
+};
+
+/// Pushes that are accepted or refused one by one, exactly as by the commands of [`Self::unbundled`].
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct AcceptBundle {
+    /// The pushes, in order.
+    pub pushes: Bundle<BundledPush>,
+    /// A bit for each message of an edge's bundle that the leader has refused, and left out of `pushes`.
+    pub refused: u64,
+}
+
+/// The head of a message in [`AcceptBundle`]. The fields mean the same as those of [`AcceptPush`].
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct BundledPush {
+    /// The recipients.
+    pub audience: Audience,
+    /// How long the push stays deliverable, in milliseconds.
+    pub ttl_ms: u64,
+    /// Whether the push overtakes ordinary pushes.
+    pub urgent: bool,
+    /// The caller's idempotency key.
+    pub idempotency: Option<Box<IdempotencyKey>>,
+    /// The publisher, if the PUBLISH is also recorded as an event.
+    pub event_of: Option<TerminalId>,
+}
+
+impl AcceptBundle {
+    /// Returns a command for each push.
+    pub fn unbundled(&self) -> impl Iterator<Item = CommandBody> {
+        self.pushes.iter().map(|(push, message)| {
+            let accept = push.with(message.decode());
+            match push.event_of.clone() {
+                Some(terminal) => CommandBody::Events(EventChange::Publish(terminal, Box::new(accept))),
+                None => CommandBody::AcceptPush(accept),
+            }
+        })
+    }
+}
+
+impl BundledPush {
+    /// Returns the push in its unbundled form.
+    pub fn with(&self, message: Message) -> AcceptPush {
+        AcceptPush {
+            message,
+            audience: self.audience.clone(),
+            online: None,
+            ttl_ms: self.ttl_ms,
+            options: self.options(),
+            retained_ttl_ms: None,
+            exchange: None,
+            idempotency: self.idempotency.as_deref().cloned(),
+        }
+    }
+
+    /// Returns the push's options.
+    pub fn options(&self) -> PushOptions {
+        PushOptions { urgent: self.urgent, ..PushOptions::default() }
+    }
+}
+
+impl AcceptPush {
+    /// Returns whether a bundle can hold this push. Long lists of names stay alone, so that a bundle stays small.
+    pub fn may_bundle(&self) -> bool {
+        let Self { message, audience, online, options, exchange, .. } = self;
+        let PushOptions { urgent: _, collapse_key, release } = options;
+        let is_short = match audience {
+            Audience::Terminals(ids) => ids.len() == 1,
+            Audience::Aliases(aliases) => aliases.len() == 1,
+            other => *other == Audience::Topic,
+        };
+        is_short
+            && matches!((online, exchange, collapse_key, release), (None, None, None, None))
+            && may_bundle(message)
+    }
+
+    /// Adds a push that [may be bundled](Self::may_bundle) to a bundle that is not full.
+    pub fn add_to(self, bundle: &mut OpenBundle<BundledPush>) {
+        debug_assert!(self.may_bundle());
+        let Self { message, audience, ttl_ms, options, idempotency, .. } = self;
+        let idempotency = idempotency.map(Box::new);
+        let push = BundledPush { audience, ttl_ms, urgent: options.urgent, idempotency, event_of: None };
+        bundle.push(push, &message);
+    }
+}

@@ -1,0 +1,104 @@
+//! A message that stays encoded on its way from the publisher's edge to the subscriber's, and is read in place.
+
+use bytes::Bytes;
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
+
+use crate::{AppId, Message, MessageProperties, PushKind, Qos, TerminalNo, codec::decode_value};
+
+/// The postcard bytes of exactly one [`Message`]. Deserialising refuses any other bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct EncodedMessage<'a>(pub(crate) &'a [u8]);
+
+/// A [`Message`] that borrows its texts and bytes. The two must have the same layout.
+#[derive(Debug, Deserialize)]
+pub struct MessageRef<'a> {
+    /// See [`Message::app`].
+    pub app: AppId,
+    /// See [`Message::kind`].
+    pub kind: PushKind,
+    /// See [`Message::topic`].
+    pub topic: &'a str,
+    /// See [`Message::qos`].
+    pub qos: Qos,
+    payload: &'a [u8],
+    payload_is_utf8: Option<bool>,
+    content_type: Option<&'a str>,
+    response_topic: Option<&'a str>,
+    correlation_data: Option<&'a [u8]>,
+    /// See [`MessageProperties::user_properties`].
+    pub user_properties: Vec<(&'a str, &'a str)>,
+    /// See [`Message::retain`].
+    pub retain: bool,
+    tells_expiry: bool,
+    /// See [`Message::publisher`].
+    pub publisher: Option<TerminalNo>,
+}
+
+impl<'a> EncodedMessage<'a> {
+    /// Returns the encoding.
+    pub fn as_bytes(self) -> &'a [u8] {
+        self.0
+    }
+
+    /// Parses the message without copying it.
+    pub fn fields(self) -> MessageRef<'a> {
+        postcard::from_bytes(self.0).expect("the bytes were encoded here, or parsed when they arrived")
+    }
+
+    /// Parses only the app and the topic.
+    pub fn topic(self) -> (AppId, &'a str) {
+        let (app, _, topic): (_, PushKind, _) =
+            postcard::from_bytes(self.0).expect("a message begins with these fields");
+        (app, topic)
+    }
+
+    /// Returns a copy of the message, which does not keep the surrounding frame in memory.
+    pub fn decode(self) -> Message {
+        let it = self.fields();
+        let pairs = it.user_properties.iter().map(|&(name, value)| (name.to_owned(), value.to_owned()));
+        Message {
+            app: it.app,
+            kind: it.kind,
+            topic: it.topic.to_owned(),
+            qos: it.qos,
+            payload: Bytes::copy_from_slice(it.payload),
+            properties: MessageProperties {
+                payload_is_utf8: it.payload_is_utf8,
+                content_type: it.content_type.map(str::to_owned),
+                response_topic: it.response_topic.map(str::to_owned),
+                correlation_data: it.correlation_data.map(Bytes::copy_from_slice),
+                user_properties: pairs.collect(),
+            },
+            retain: it.retain,
+            tells_expiry: it.tells_expiry,
+            publisher: it.publisher,
+        }
+    }
+}
+
+impl MessageRef<'_> {
+    /// Returns the same as [`Message::size`].
+    pub fn size(&self) -> usize {
+        self.topic.len()
+            + self.payload.len()
+            + self.content_type.map_or(0, str::len)
+            + self.response_topic.map_or(0, str::len)
+            + self.correlation_data.map_or(0, <[u8]>::len)
+            + self.user_properties.iter().map(|(name, value)| name.len() + value.len()).sum::<usize>()
+            + Message::SIZE_MIN
+    }
+}
+
+impl Serialize for EncodedMessage<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_bytes(self.0)
+    }
+}
+
+impl<'de> Deserialize<'de> for EncodedMessage<'de> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let bytes = <&[u8]>::deserialize(deserializer)?;
+        decode_value::<MessageRef<'_>>(bytes).map_err(de::Error::custom)?;
+        Ok(Self(bytes))
+    }
+}

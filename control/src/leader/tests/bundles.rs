@@ -1,0 +1,138 @@
+//! Tests how the leader proposes, answers and dispatches the bundles of an edge.
+
+use cluster_proto::{bundle::OpenBundle, command::QuotaChange};
+
+use super::*;
+
+const ACCEPTED: PublishResult = Ok(PublishOutcome::Accepted);
+const REFUSED: PublishResult = Err(RefuseReason::Quota);
+
+/// Edge 1 publishes. Edges 2 and 3 have a subscriber of the topics `a` and `b`.
+fn world(level_of_third: Level) -> (World, [LinkId; 3]) {
+    let mut w = World::new();
+    w.apply(CommandBody::Raise { level: Level::V0_3, settings: ClusterSettings::default() });
+    w.register(&["a", "b"]);
+    let links = [w.link_edge(1), w.link_edge(2), w.link_edge_at(3, level_of_third)];
+    for (link, name) in [(links[1], "a"), (links[2], "b")] {
+        let mut client = w.connect(link, w.bind(name));
+        w.subscribe(&mut client, name, Qos::AtLeastOnce);
+    }
+    links.iter().for_each(|link| drop(w.take(*link)));
+    (w, links)
+}
+
+fn on(topic: &str) -> Message {
+    published(topic, Qos::AtLeastOnce)
+}
+
+fn publish(w: &mut World, link: LinkId, seq: u64, messages: &[Message]) {
+    let (mut open, terminal) = (OpenBundle::default(), terminal("publisher"));
+    for message in messages {
+        open.push(BundledPublish { terminal: terminal.clone(), ttl_ms: None }, message);
+    }
+    w.event(Event::Publish(link, Publish { seq, terminal, body: PublishBody::Bundle(open.close()) }));
+}
+
+/// Returns the results in the last frame: one for all messages, or one for each.
+fn results(sent: &[Sent]) -> Vec<PublishResult> {
+    match sent.last() {
+        Some(Sent::Published(published)) => vec![published.result],
+        Some(Sent::Deliver(Deliver::Published(_, each))) => each.clone(),
+        other => panic!("{other:?}"),
+    }
+}
+
+/// Returns the push ids of each frame that has any.
+fn frames(sent: &[Sent]) -> Vec<Vec<u64>> {
+    let ids = |sent: &Sent| match sent {
+        Sent::Deliver(Deliver::Bundle(all)) => Some(all.pushes.heads().map(|it| it.push.0).collect()),
+        Sent::Deliver(Deliver::Timed(one, _)) => Some(vec![one.push.0]),
+        _ => None,
+    };
+    sent.iter().filter_map(ids).collect()
+}
+
+#[test]
+fn a_bundle_takes_one_response_and_one_frame_per_edge() {
+    let (mut w, [from, a, b]) = world(Level::NEWEST);
+    publish(&mut w, from, 1, &["a", "b", "a", "b"].map(on));
+    assert_eq!(results(&w.take(from)), [ACCEPTED]);
+    assert_eq!([frames(&w.take(a)), frames(&w.take(b))], [[[1, 3]], [[2, 4]]]);
+    assert_eq!(w.leader.handed.deliveries(), 4);
+}
+
+#[test]
+fn an_older_edge_gets_each_push_in_a_frame_of_its_own() {
+    let (mut w, [from, _, old]) = world(Level::V0_2);
+    publish(&mut w, from, 1, &["b", "b"].map(on));
+    let messages: Vec<_> = deliveries(&w.take(old)).into_iter().map(|it| (it.push.0, it.message)).collect();
+    assert_eq!(messages, [(1, Some(on("b"))), (2, Some(on("b")))]);
+}
+
+#[test]
+fn a_push_with_a_best_effort_subscriber_elsewhere_keeps_its_place_and_precedes_the_response() {
+    let (mut w, [from, a, _]) = world(Level::NEWEST);
+    for link in [from, a] {
+        let added = vec![(APP, "b".to_owned(), FilterUse::BestEffort)];
+        w.event(Event::Control(link, EdgeControl::Filters(FilterDelta { added, removed: Vec::new() })));
+    }
+    w.commits = false;
+    publish(&mut w, from, 1, &["a", "b", "a", "nobody"].map(on));
+    let (token, command) = w.held.remove(0);
+    let (applied, effects) = w.commit_unseen(command);
+    w.event(Event::Applied(token, Ok(applied)));
+    w.hint(effects);
+    w.run();
+    assert_eq!(frames(&w.take(a)), [[1], [2], [3]]);
+    let sent = w.take(from);
+    assert_eq!(frames(&sent), [[2]]);
+    assert_eq!(results(&sent), [ACCEPTED, ACCEPTED, ACCEPTED, Ok(PublishOutcome::NoSubscribers)]);
+}
+
+#[test]
+fn the_pushes_of_a_lost_hint_precede_the_next_bundle() {
+    let (mut w, [from, a, _]) = world(Level::NEWEST);
+    w.commits = false;
+    (1..=2).for_each(|seq| publish(&mut w, from, seq, &["a", "a"].map(on)));
+    let (_, lost) = w.held.remove(0);
+    w.commit_unseen(lost);
+    w.commit_held();
+    assert_eq!(frames(&w.take(a)).concat(), [1, 2, 3, 4]);
+}
+
+#[test]
+fn a_new_leader_refuses_exactly_the_messages_that_the_old_one_or_apply_refused() {
+    let (mut w, [from, ..]) = world(Level::NEWEST);
+    let Applied::App(other) =
+        w.apply(CommandBody::CreateApp { name: "other".into(), quotas: Default::default() })
+    else {
+        panic!("no app")
+    };
+    let limit = |rate| CommandBody::SetQuotas {
+        app: APP,
+        change: QuotaChange { pushes_per_s: Some(rate), ..Default::default() },
+    };
+    w.apply(limit(1));
+    let messages = [APP, APP, other, AppId(99)].map(|app| Message { app, ..on("a") });
+    publish(&mut w, from, 1, &messages);
+    let first = [ACCEPTED, REFUSED, Ok(PublishOutcome::NoSubscribers), Err(RefuseReason::NotAuthorized)];
+    assert_eq!(results(&w.take(from)), first);
+    w.apply(limit(0));
+    w.change_leader();
+    assert!(w.tables.edge_answered(NodeId(1)).contains(&(Lane::Publish, 0)), "the edge must resend it");
+    let link = w.relink(1, Vec::new(), Vec::new());
+    publish(&mut w, link, 1, &messages);
+    assert_eq!(results(&w.take(link)), [ACCEPTED, REFUSED, ACCEPTED, REFUSED]);
+    assert_eq!(w.tables.applied().last_push, PushId(2));
+}
+
+#[test]
+fn no_message_enters_the_log_while_the_disk_is_nearly_full() {
+    let (mut w, [from, ..]) = world(Level::NEWEST);
+    w.leader.set_refusing(true);
+    w.commits = false;
+    publish(&mut w, from, 1, &vec![on("a"); 64]);
+    assert_eq!(w.held[0].1.body.pushes(), 0);
+    w.commit_held();
+    assert_eq!(results(&w.take(from)), [REFUSED]);
+}

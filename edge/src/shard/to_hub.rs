@@ -1,0 +1,40 @@
+//! Merges publishes and receipts into the last messages for the hub, so that the hub handles one message for many.
+//!
+//! The two kinds reach the leader on separate streams, so either may overtake the other. Neither overtakes anything else.
+
+use cluster_proto::{Message, Outcome, PushId, TerminalNo, link::BundledPublish};
+
+use crate::messages::{Asker, BundledPublishes, ToHub};
+
+/// The most receipts in one message, which bounds the hub's work for it.
+const RECEIPTS_MAX: usize = 1_024;
+
+pub(super) fn add_receipt(to_hub: &mut Vec<ToHub>, receipt: (PushId, Outcome, TerminalNo)) {
+    match &mut to_hub[..] {
+        [.., ToHub::Receipts(all)] | [.., ToHub::Receipts(all), ToHub::Bundle(_)]
+            if all.len() < RECEIPTS_MAX =>
+        {
+            all.push(receipt);
+        }
+        _ => to_hub.push(ToHub::Receipts(vec![receipt])),
+    }
+}
+
+pub(super) fn add_publish(to_hub: &mut Vec<ToHub>, asker: Asker, head: BundledPublish, message: &Message) {
+    let add = |open: &mut BundledPublishes| {
+        open.messages.push(head, message);
+        open.askers.push(asker);
+    };
+    match &mut to_hub[..] {
+        [.., ToHub::Bundle(open)] | [.., ToHub::Bundle(open), ToHub::Receipts(_)]
+            if !open.messages.is_full() =>
+        {
+            add(open)
+        }
+        _ => {
+            let mut new = BundledPublishes::default();
+            add(&mut new);
+            to_hub.push(ToHub::Bundle(new));
+        }
+    }
+}
