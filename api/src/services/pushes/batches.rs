@@ -9,7 +9,7 @@ use std::{
 };
 
 use cluster_proto::{
-    AppId, Audience, PushId, PushKind, Qos, TerminalSet,
+    AppId, Audience, Level, PushId, PushKind, Qos, TerminalSet,
     admin::{self, PushResult},
     command::{AcceptOption, AcceptPush},
     limits::SESSION_EXPIRY_MAX,
@@ -20,7 +20,7 @@ use futures_util::{
     stream::{FuturesUnordered, StreamExt as _, unfold},
 };
 use net::spans::Span;
-use raft_store::{Applied, Command, CommandBody, Proposed};
+use raft_store::Applied;
 use tokio::{
     sync::mpsc,
     task::{Unconstrained, unconstrained},
@@ -30,7 +30,9 @@ use tonic_types::ErrorInfo;
 
 use super::{
     conflicts::Asked,
-    default_qos, release,
+    default_qos,
+    proposals::Proposals,
+    release,
     request::{self, PushLimits},
     traced::{CallTrace, PushTrace},
     unknown::{self, Named},
@@ -61,7 +63,6 @@ struct Checked {
 
 /// A push that is proposed.
 struct Accepting {
-    proposed: Proposed,
     app: AppId,
     qos: Qos,
     now_or_never: bool,
@@ -81,8 +82,10 @@ impl Services {
         qos_default: Qos,
     ) -> Result<admin::PushResponse, Status> {
         let checked = self.checked(caller, trace, request, qos_default).await;
-        let push = self.propose_push(self.with_online(checked, &mut Online::default()).await?);
-        self.accepted(caller, push).await
+        let checked = self.with_online(checked, &mut Online::default()).await?;
+        let mut proposals = Proposals::new(self.group(), false);
+        let push = self.propose_push(&mut proposals, checked);
+        self.accepted(caller, &mut proposals, push).await
     }
 
     /// The trace of a push that is refused ends here.
@@ -198,7 +201,7 @@ impl Services {
     }
 
     /// Behind all that were proposed before.
-    fn propose_push(&self, checked: Checked) -> Accepting {
+    fn propose_push(&self, proposals: &mut Proposals<'_>, checked: Checked) -> Accepting {
         let Checked { accept, options, trace } = checked;
         let app = accept.message.app;
         let qos = accept.message.qos;
@@ -206,14 +209,18 @@ impl Services {
         let named = Named::by(&accept.audience);
         let now_or_never = options.contains(&AcceptOption::NowOrNever);
         let warnings = spelling::of_push(&self.tables, app, &accept.audience, AcceptOption::labels(&options));
-        let command = CommandBody::accept_push(accept, options);
-        let proposed = self.group().propose_all(&[Command::own(command)]);
-        Accepting { proposed, app, qos, now_or_never, named, warnings, trace, commit }
+        proposals.add(accept, options);
+        Accepting { app, qos, now_or_never, named, warnings, trace, commit }
     }
 
-    async fn accepted(&self, caller: &Caller, push: Accepting) -> Result<admin::PushResponse, Status> {
-        let Accepting { proposed, app, qos, now_or_never, named, warnings, trace, commit } = push;
-        let answer = proposed.one().await.map_err(status::propose).and_then(|applied| {
+    async fn accepted(
+        &self,
+        caller: &Caller,
+        proposals: &mut Proposals<'_>,
+        push: Accepting,
+    ) -> Result<admin::PushResponse, Status> {
+        let Accepting { app, qos, now_or_never, named, warnings, trace, commit } = push;
+        let answer = proposals.next_result().await.map_err(status::propose).and_then(|applied| {
             let Applied::Accepted { push, audience, repeated } = applied else {
                 return Err(status::unexpected(&applied));
             };
@@ -259,7 +266,8 @@ impl Services {
         let mut results = Vec::with_capacity(checked.len());
         let mut checked = checked.into_iter();
         while checked.len() > 0 {
-            let mut begun = Vec::new();
+            let mut proposals = Proposals::new(self.group(), self.tables.level() >= Level::V0_3);
+            let mut begun = Vec::with_capacity(checked.len());
             let mut room = window.len();
             let mut online = Online::default();
             while room > 0
@@ -270,11 +278,15 @@ impl Services {
                     !matches!(push.accept.audience, Audience::Terminals(_) | Audience::Known(_))
                 });
                 room -= usize::from(is_open);
-                begun.push(self.with_online(push, &mut online).await.map(|push| self.propose_push(push)));
+                begun.push(
+                    self.with_online(push, &mut online)
+                        .await
+                        .map(|push| self.propose_push(&mut proposals, push)),
+                );
             }
             let mut answers = Vec::with_capacity(begun.len());
             for push in begun {
-                answers.push(async { self.accepted(&caller, push?).await }.await);
+                answers.push(async { self.accepted(&caller, &mut proposals, push?).await }.await);
             }
             answers.iter().flatten().for_each(|answer| window.accepted(answer.audience));
             // Its caller repeats such a one, and the rest must not get ahead of it.

@@ -4,6 +4,7 @@ mod batches;
 mod conflicts;
 pub(crate) mod default_qos;
 mod explain;
+mod proposals;
 mod receipts;
 pub(super) mod release;
 pub(crate) mod request;

@@ -1,0 +1,64 @@
+//! Proposes the pushes of one call in order, small ones in bundles, and returns their results one by one.
+
+use std::{collections::VecDeque, vec};
+
+use cluster_proto::{
+    bundle::OpenBundle,
+    command::{AcceptBundle, AcceptOption, AcceptPush, BundledPush},
+};
+use raft_store::{Applied, Command, CommandBody, ControlGroup, ProposeError, Proposed};
+
+pub(super) struct Proposals<'a> {
+    group: &'a ControlGroup,
+    uses_bundles: bool,
+    open: Option<OpenBundle<BundledPush>>,
+    /// Each command with its number of pushes.
+    proposed: VecDeque<(Proposed, usize)>,
+    /// The results of the last command that were not returned yet.
+    results: vec::IntoIter<Result<Applied, ProposeError>>,
+}
+
+impl<'a> Proposals<'a> {
+    pub(super) fn new(group: &'a ControlGroup, uses_bundles: bool) -> Self {
+        Self { group, uses_bundles, open: None, proposed: VecDeque::new(), results: vec::IntoIter::default() }
+    }
+
+    /// Adds a push after all earlier ones. It is proposed at the latest by [`Self::next_result`].
+    pub(super) fn add(&mut self, push: AcceptPush, options: Vec<AcceptOption>) {
+        if !(self.uses_bundles && options.is_empty() && push.may_bundle()) {
+            self.close_bundle();
+            return self.propose(CommandBody::accept_push(push, options));
+        }
+        let open = self.open.get_or_insert_default();
+        push.add_to(open);
+        if open.is_full() {
+            self.close_bundle();
+        }
+    }
+
+    /// Waits for the result of the next push.
+    pub(super) async fn next_result(&mut self) -> Result<Applied, ProposeError> {
+        self.close_bundle();
+        if self.results.len() == 0
+            && let Some((proposed, pushes)) = self.proposed.pop_front()
+        {
+            let results = match proposed.one().await {
+                Ok(Applied::Bundle(each)) => each.into_iter().map(Ok).collect(),
+                of_all => vec![of_all; pushes],
+            };
+            self.results = results.into_iter();
+        }
+        self.results.next().unwrap_or(Err(ProposeError::Unknown))
+    }
+
+    fn close_bundle(&mut self) {
+        if let Some(open) = self.open.take() {
+            self.propose(CommandBody::AcceptBundle(AcceptBundle { pushes: open.close(), refused: 0 }));
+        }
+    }
+
+    fn propose(&mut self, body: CommandBody) {
+        let pushes = body.pushes();
+        self.proposed.push_back((self.group.propose_all(&[Command::own(body)]), pushes));
+    }
+}
