@@ -115,7 +115,7 @@ reasons! {
     NotFound {
         /// The app does not exist.
         AppNotFound = "APP_NOT_FOUND" => "Create the app, or correct its name.",
-        /// The app has no push with this id or label, or the push was removed after `push.retention`.
+        /// The app has no push with this id or label, or the push was removed after `push.retention` or `push.publish_retention`.
         PushNotFound = "PUSH_NOT_FOUND" => "Treat the push as settled.",
         /// A terminal that the request names is not registered.
         TerminalNotFound = "TERMINAL_NOT_FOUND" => "Register the terminal, or omit it.",

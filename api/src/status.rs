@@ -60,7 +60,7 @@ pub(crate) fn not_initialised() -> Status {
 /// A push that is not there, or belongs to another app.
 pub(crate) fn no_push(push: PushId) -> Status {
     Reason::PushNotFound.status(format!(
-        "there is no push {push} in this app (settled pushes are removed after push.retention)"
+        "there is no push {push} in this app (settled pushes are removed after push.retention or push.publish_retention)"
     ))
 }
 
@@ -124,7 +124,7 @@ pub(crate) fn older_node(api: &str) -> Status {
 pub(crate) fn disk_full() -> Status {
     Reason::DiskFull.status(
         "the leader's disk is nearly full (storage.disk_reserve), or the disks of most voters are: free space \
-         there, or lower push.retention",
+         there, or lower push.retention or push.publish_retention",
     )
 }
 

@@ -111,7 +111,7 @@ pub enum Refusal {
     UnknownTerminals(Vec<TerminalId>),
     /// The app has no push with this id.
     #[error(
-        "there is no push {0} in this app: check the id and the app; settled pushes are removed after push.retention"
+        "there is no push {0} in this app: check the id and the app; settled pushes are removed after push.retention or push.publish_retention"
     )]
     UnknownPush(PushId),
     /// The idempotency key was used for a different request.

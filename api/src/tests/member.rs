@@ -118,6 +118,7 @@ impl Member {
         let settings = Settings {
             ttl_max_ms: long_ms,
             retention_ms: long_ms,
+            publish_retention_ms: long_ms,
             receipts_retention_ms: long_ms,
             receipts_bytes_max: 1 << 30,
         };

@@ -469,6 +469,13 @@ pub enum CommandBody {
     Import(ImportChange),
     /// Accepts several small pushes.
     AcceptBundle(AcceptBundle),
+    /// Like [`Self::PurgePushes`], for the pushes of [`crate::rows::Sender::Terminal`].
+    PurgePublishes {
+        /// Pushes that settled before this time, in milliseconds of log time, are removed.
+        settled_before_ms: u64,
+        /// Limits the work done in one log entry.
+        limit: u32,
+    },
 }
 
 impl CommandBody {
@@ -564,7 +571,7 @@ impl CommandBody {
             Self::SetUnknownIds(..) | Self::SkipWebhookItem { .. } | Self::Restoration(_) => Level::V0_3,
             Self::Relay { .. } | Self::Mark | Self::RetainedLeft(_) => Level::V0_3,
             Self::SetPublishTtl(_) | Self::SetDeniedPublish { .. } => Level::V0_3,
-            Self::OpenSessionWithRules(..) | Self::RenewWill(_) => Level::V0_3,
+            Self::OpenSessionWithRules(..) | Self::RenewWill(_) | Self::PurgePublishes { .. } => Level::V0_3,
         }
     }
 }

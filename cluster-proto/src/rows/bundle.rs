@@ -5,11 +5,23 @@ use serde::{Deserialize, Serialize};
 use super::{SmallTarget, Withdrawn};
 use crate::{AppId, PushId, PushKind};
 
-/// Plain pushes of one app that one log entry accepted: those with a small audience, and without a plan or collapse key.
+/// Who sent a push. Each has its own retention period. Below [`crate::Level::V0_3`], every push counts as a back-end's.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Sender {
+    /// A caller of the API.
+    BackEnd,
+    /// An MQTT client or a bridge, with a PUBLISH or a will.
+    Terminal,
+}
+
+/// Plain pushes of one app and kind of sender that one log entry accepted: those with a small audience, and
+/// without a plan or collapse key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BundleRow {
     /// The app that owns the pushes.
     pub app: AppId,
+    /// Who sent them.
+    pub sender: Sender,
     /// The id of the push that began the bundle.
     pub first: PushId,
     /// When the pushes were accepted, in log time.

@@ -17,7 +17,7 @@ mod terminal;
 
 pub use self::{
     app::{AppCount, AppRow, Removal},
-    bundle::{BundleRow, Slot},
+    bundle::{BundleRow, Sender, Slot},
     cluster::{EdgeRow, Head, LANES, RefusedInBundles, RefusedRow, TimeRow},
     push::{
         AudienceFilterRow, AudienceRow, CollapseRow, IdempotencyRow, KIND_AUDIENCE, KIND_MARKED, OwedValue,

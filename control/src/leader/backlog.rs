@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use cluster_proto::{PushId, receipts::Feed};
+use cluster_proto::{PushId, receipts::Feed, rows::Sender};
 use raft_store::tables::Queue;
 
 use super::{
@@ -30,8 +30,13 @@ pub(super) fn oldest(task: PeriodicTask, cx: &Context, settling: &Settling, seen
         PeriodicTask::PublishWills => queued(cx, Queue::Will, 0),
         PeriodicTask::ExpireRetained => queued(cx, Queue::Retained, 0),
         PeriodicTask::PurgePushes => {
-            queued(cx, Queue::Settled, cx.term.settings.retention_ms.saturating_add(1))
+            queued(cx, Queue::Settled(Sender::BackEnd), cx.term.settings.retention_ms.saturating_add(1))
         }
+        PeriodicTask::PurgePublishes => queued(
+            cx,
+            Queue::Settled(Sender::Terminal),
+            cx.term.settings.publish_retention_ms.saturating_add(1),
+        ),
         PeriodicTask::PurgeReceipts => stream(cx, Feed::Receipts),
         PeriodicTask::PurgeEvents => stream(cx, Feed::Events),
         PeriodicTask::FreeNumbers => tables.numbers_due().as_ref().map(push),

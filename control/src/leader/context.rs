@@ -13,6 +13,8 @@ pub struct Settings {
     pub ttl_max_ms: u64,
     /// Milliseconds settled pushes are kept.
     pub retention_ms: u64,
+    /// The same for the messages that terminals publish.
+    pub publish_retention_ms: u64,
     /// Milliseconds deltas of receipt streams are kept.
     pub receipts_retention_ms: u64,
     /// Bytes of them that an app may keep.

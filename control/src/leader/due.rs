@@ -1,10 +1,10 @@
 //! Builds the commands of the periodic tasks that expire, release and purge items in the tables. Each function returns
 //! the command of one task, if anything is due.
 
-use cluster_proto::{DropReason, PushId, State, TerminalSet, command::EventChange};
+use cluster_proto::{DropReason, PushId, State, TerminalSet, command::EventChange, rows::Sender};
 use raft_store::{
     CommandBody,
-    tables::{ROWS_PER_STEP_MAX, rows_of_push},
+    tables::{Queue, ROWS_PER_STEP_MAX, rows_of_push},
 };
 
 use super::{context::Context, in_flight::InFlightPushes, output::Waiting};
@@ -46,7 +46,14 @@ pub(super) fn publish_wills(cx: &Context, limit: u32) -> Option<CommandBody> {
 
 pub(super) fn purge_pushes(cx: &Context, limit: u32) -> Option<CommandBody> {
     let settled_before_ms = cx.now.wall_ms.saturating_sub(cx.term.settings.retention_ms);
-    cx.tables.purge_due(settled_before_ms).then_some(CommandBody::PurgePushes { settled_before_ms, limit })
+    cx.tables.earliest(Queue::Settled(Sender::BackEnd), settled_before_ms)?;
+    Some(CommandBody::PurgePushes { settled_before_ms, limit })
+}
+
+pub(super) fn purge_publishes(cx: &Context, limit: u32) -> Option<CommandBody> {
+    let settled_before_ms = cx.now.wall_ms.saturating_sub(cx.term.settings.publish_retention_ms);
+    cx.tables.earliest(Queue::Settled(Sender::Terminal), settled_before_ms)?;
+    Some(CommandBody::PurgePublishes { settled_before_ms, limit })
 }
 
 /// A purge frees at most as many temporary numbers as it may remove pushes. More may have waited for those pushes.

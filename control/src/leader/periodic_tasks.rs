@@ -34,16 +34,18 @@ pub(super) enum PeriodicTask {
     PurgeEvents,
     EndLostConnections,
     FreeNumbers,
+    PurgePublishes,
 }
 
 impl PeriodicTask {
     /// In the order in which a tick begins them.
-    pub(super) const ALL: [Self; 18] = [
+    pub(super) const ALL: [Self; 19] = [
         Self::ExpirePushes,
         Self::ExpireSessions,
         Self::ReleasePushes,
         Self::RecallHalted,
         Self::PurgePushes,
+        Self::PurgePublishes,
         Self::SettleLost,
         Self::PublishWills,
         Self::ExpireRetained,
@@ -67,6 +69,7 @@ impl PeriodicTask {
             Self::ReleasePushes => "release_pushes",
             Self::RecallHalted => "recall_halted",
             Self::PurgePushes => "purge_pushes",
+            Self::PurgePublishes => "purge_publishes",
             Self::SettleLost => "settle_withdrawn",
             Self::PublishWills => "publish_wills",
             Self::ExpireRetained => "expire_retained",
@@ -87,6 +90,7 @@ impl PeriodicTask {
             Self::ExpirePushes
             | Self::ExpireSessions
             | Self::PurgePushes
+            | Self::PurgePublishes
             | Self::PublishWills
             | Self::ExpireRetained
             | Self::FreeNumbers
@@ -119,6 +123,7 @@ impl PeriodicTask {
             | Self::ExpireRetained
             | Self::SettleOffline
             | Self::PurgePushes
+            | Self::PurgePublishes
             | Self::RemoveApps
             | Self::Collapse => 0,
             Self::ForgetHanded

@@ -77,6 +77,7 @@ impl Leader {
             PeriodicTask::ReleasePushes => due::release_pushes(cx, flight, limit).map(awaited),
             PeriodicTask::PublishWills => due::publish_wills(cx, limit).map(awaited),
             PeriodicTask::PurgePushes => due::purge_pushes(cx, limit).map(awaited),
+            PeriodicTask::PurgePublishes => due::purge_publishes(cx, limit).map(awaited),
             PeriodicTask::FreeNumbers => due::free_numbers(cx, limit).map(awaited),
             PeriodicTask::PurgeReceipts => due::purge_receipts(cx, limit).map(awaited),
             PeriodicTask::PurgeEvents => due::purge_events(cx, limit).map(awaited),

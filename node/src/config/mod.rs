@@ -198,6 +198,7 @@ pub struct Push {
     pub ttl_max: Duration,
     pub owed_per_terminal_max: usize,
     pub retention: Duration,
+    pub publish_retention: Option<Duration>,
 }
 
 /// `[receipts]`.
@@ -354,6 +355,7 @@ impl Default for Push {
             ttl_max: limits::PUSH_TTL_MAX,
             owed_per_terminal_max: limits::OWED_PER_TERMINAL_MAX,
             retention: Duration::from_secs(7 * 86_400),
+            publish_retention: None,
         }
     }
 }

@@ -127,6 +127,7 @@ settings! {
     push.ttl_max: "The longest time to live that a push may request.";
     push.owed_per_terminal_max: "The maximum number of pushes queued for one terminal; further pushes are dropped as over-quota. The leader's value only initialises a cluster setting; change that with `carillon cluster settings`.";
     push.retention: "How long the status of a push is kept after no terminal is pending.";
+    push.publish_retention: "How long a message or will that a terminal or bridge has published is kept, with its status, after no terminal is pending. If empty, and for messages from before level 8, push.retention applies.";
 
     receipts.retention: "How long receipts and events are kept for their streams.";
     receipts.bytes_max: "The maximum size of the stored receipts of one app, and separately of its events. Beyond it, the oldest are removed.";

@@ -79,6 +79,9 @@ impl Check {
         self.that((1..=limits::OWED_PER_TERMINAL_MAX).contains(&push.owed_per_terminal_max), || {
             format!("`push.owed_per_terminal_max` must be 1 to {}", limits::OWED_PER_TERMINAL_MAX)
         });
+        self.that(push.publish_retention.is_none_or(|kept| kept >= Duration::from_secs(1)), || {
+            "`push.publish_retention` must be at least 1s, or empty".to_owned()
+        });
         self.that(push.retention >= Duration::from_secs(1), || {
             "`push.retention` must be at least 1s".to_owned()
         });

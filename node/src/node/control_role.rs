@@ -47,6 +47,7 @@ impl Control {
         let settings = Settings {
             ttl_max_ms: millis(config.push.ttl_max),
             retention_ms: millis(config.push.retention),
+            publish_retention_ms: millis(config.push.publish_retention.unwrap_or(config.push.retention)),
             receipts_retention_ms: millis(config.receipts.retention),
             receipts_bytes_max: config.receipts.bytes_max.0,
         };

@@ -26,12 +26,13 @@ use crate::{
 
 /// Settings that should be equal on all control nodes, because the leader applies its own. Only these and
 /// [`ALIKE_ON_EDGES`] are reported, since other settings may be secret.
-const ALIKE_ON_CONTROL: [&str; 10] = [
+const ALIKE_ON_CONTROL: [&str; 11] = [
     "raft.heartbeat",
     "raft.election_timeout_min",
     "raft.election_timeout_max",
     "push.ttl_max",
     "push.retention",
+    "push.publish_retention",
     "receipts.retention",
     "receipts.bytes_max",
     "webhook.allow_hosts",

@@ -23,7 +23,7 @@ use cluster_proto::{
     raft_rpc::LogTrust,
     receipts::At,
     restoration::{Fencing, Pause, RestorationChange},
-    rows::{AudienceRow, ReleasePhase, Removal, Slice, WillState, Withdrawn},
+    rows::{AudienceRow, ReleasePhase, Removal, Sender, Slice, WillState, Withdrawn},
     settings::UnknownIds,
 };
 use openraft::{
@@ -133,6 +133,7 @@ fn tables() -> String {
         .with::<WillState>()
         .with::<Withdrawn>()
         .with::<ReleasePhase>()
+        .with::<Sender>()
         .with::<Slice>()
         .with::<AudienceRow>();
     tables::with_stored(enums).text()

@@ -10,6 +10,7 @@ use cluster_proto::{
     command::{AudienceChange, BridgeChange, EventChange, ImportChange, TerminalChange},
     link::Origin,
     receipts::Feed,
+    rows::Sender,
 };
 
 use super::{
@@ -138,7 +139,12 @@ fn body(txn: &mut Txn<'_>, origin: Option<&Origin>, body: CommandBody) -> Result
         }
         CommandBody::ExpirePushes { pushes } => withdraw::expire(txn, &pushes),
         CommandBody::CancelPush { app, push, in_flight } => withdraw::cancel(txn, app, push, &in_flight),
-        CommandBody::PurgePushes { settled_before_ms, limit } => purge::pushes(txn, settled_before_ms, limit),
+        CommandBody::PurgePushes { settled_before_ms, limit } => {
+            purge::pushes(txn, Sender::BackEnd, settled_before_ms, limit)
+        }
+        CommandBody::PurgePublishes { settled_before_ms, limit } => {
+            purge::pushes(txn, Sender::Terminal, settled_before_ms, limit)
+        }
 
         // MQTT sessions and messages.
         CommandBody::OpenSession(open) => connect::open(txn, &open),

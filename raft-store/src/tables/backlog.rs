@@ -2,7 +2,12 @@
 //!
 //! It also defines how many rows one step of such work may change, so that no single entry stalls apply.
 
-use cluster_proto::{PushId, TerminalNo, event::EventCount, receipts::Feed, rows::ReceiptCount};
+use cluster_proto::{
+    PushId, TerminalNo,
+    event::EventCount,
+    receipts::Feed,
+    rows::{ReceiptCount, Sender},
+};
 
 use super::{
     Tables,
@@ -22,8 +27,8 @@ pub const ROWS_PER_STEP_MAX: u64 = 32 * 1024;
 pub enum Queue {
     /// Pending pushes, by when they expire.
     Expiry,
-    /// Settled pushes, by when they settled.
-    Settled,
+    /// A sender's settled pushes, by when they settled.
+    Settled(Sender),
     /// Pushes with a plan, by when their next wave is due.
     Release,
     /// Detached sessions, by when they end.
@@ -50,7 +55,7 @@ impl Tables {
     pub fn earliest(&self, queue: Queue, before_ms: u64) -> Option<u64> {
         let all = match queue {
             Queue::Expiry => keys::expiries(),
-            Queue::Settled => keys::retentions(),
+            Queue::Settled(sender) => keys::retentions(sender),
             Queue::Release => keys::releases_due(),
             Queue::Session => keys::session_expiries(),
             Queue::Will => keys::wills_due(),

@@ -7,6 +7,7 @@ use cluster_proto::{
     AppId, Level, PushId, State, TerminalNo,
     command::{AcceptPush, PushOptions},
     link::After,
+    rows::Sender,
 };
 use raft_store::{
     ClusterSettings, Command, CommandBody,
@@ -82,7 +83,7 @@ fn favour_bundles(body: &mut CommandBody) {
     if let Some(push) = push_of(body).filter(|push| push.ttl_ms % 4 != 0) {
         push.options = PushOptions { urgent: push.options.urgent, ..PushOptions::default() };
         push.ttl_ms *= 1 + push.ttl_ms % 7;
-    } else if let CommandBody::PurgePushes { limit, .. } = body {
+    } else if let CommandBody::PurgePushes { limit, .. } | CommandBody::PurgePublishes { limit, .. } = body {
         // A bundle's due pushes are purged together, so a limit would end the two purges at different pushes.
         *limit *= 1_000;
     }
@@ -113,7 +114,10 @@ fn compare(tables: [&Tables; 2], is_thorough: bool) {
         });
     }
     same(tables, |it| sorted(it.due(now_ms + 500, usize::MAX)));
-    same(tables, |it| [Queue::Expiry, Queue::Settled].map(|queue| it.earliest(queue, u64::MAX)));
+    same(tables, |it| {
+        [Queue::Expiry, Queue::Settled(Sender::BackEnd), Queue::Settled(Sender::Terminal)]
+            .map(|queue| it.earliest(queue, u64::MAX))
+    });
     same(tables, |it| it.pending_qos0(PushId(first), last, 7));
     same(tables, |it| {
         let (mut pushes, upto) = it.accepted_after(PushId(first), last, 7);

@@ -18,6 +18,7 @@ use cluster_proto::{
     command::{NewTerminal, Pace, Quotas},
     limits::SEEN_DAYS_MAX,
     link::{Lane, Origin},
+    rows::Sender,
 };
 use raft_store::{
     Applied, ClusterSettings, Command, CommandBatch, CommandBody, Refusal,
@@ -104,7 +105,7 @@ fn run(level: Level, seed: u64, cache_bytes: usize, slices: usize) -> Seen {
 fn fit_to_model(body: &mut CommandBody) {
     match body {
         // The due pushes of a bundle are purged together, even beyond the limit.
-        CommandBody::PurgePushes { limit, .. } => *limit *= 1_000,
+        CommandBody::PurgePushes { limit, .. } | CommandBody::PurgePublishes { limit, .. } => *limit *= 1_000,
         // These change wills and retained messages.
         CommandBody::RenewWill(_) | CommandBody::RetainedLeft(_) | CommandBody::Revoke { .. } => {
             *body = CommandBody::Nothing
@@ -271,7 +272,12 @@ impl Model {
             }
             CommandBody::ExpirePushes { pushes } => self.expire_pushes(pushes),
             CommandBody::CancelPush { app, push, in_flight } => self.cancel(*app, *push, in_flight),
-            CommandBody::PurgePushes { settled_before_ms, limit } => self.purge(*settled_before_ms, *limit),
+            CommandBody::PurgePushes { settled_before_ms, limit } => {
+                self.purge(Sender::BackEnd, *settled_before_ms, *limit)
+            }
+            CommandBody::PurgePublishes { settled_before_ms, limit } => {
+                self.purge(Sender::Terminal, *settled_before_ms, *limit)
+            }
             CommandBody::Retain { message, ttl_ms } => match self.retain(message, *ttl_ms, 0, 0) {
                 Ok(()) => Applied::Done,
                 Err(refusal) => Applied::Refused(refusal),

@@ -8,6 +8,7 @@ use cluster_proto::{
     command::{AcceptPush, IdempotencyKey, ReleasePlan},
     limits::SMALL_AUDIENCE_MAX,
     link::{Origin, Receipt},
+    rows::Sender,
 };
 use fabric_core::subscriptions::filter;
 use raft_store::{Applied, Refusal, tables::Withdrawn};
@@ -37,6 +38,7 @@ pub(crate) struct Pushes {
 
 #[derive(Debug)]
 pub(crate) struct Push {
+    sender: Sender,
     pub(crate) kind: PushKind,
     pub(crate) qos0: BTreeSet<u32>,
     pub(crate) states: BTreeMap<u32, State>,
@@ -239,6 +241,7 @@ impl Model {
                 release,
                 size,
                 key,
+                sender: if by_back_end || !self.is_raised { Sender::BackEnd } else { Sender::Terminal },
             };
             self.pushes.kept.insert(push, entry);
             self.settle(push, [], State::Delivered);
@@ -453,8 +456,13 @@ impl Model {
         Applied::Done
     }
 
-    pub(crate) fn purge(&mut self, settled_before_ms: u64, limit: u32) -> Applied {
-        let old = self.pushes.kept.iter().filter_map(|(id, p)| Some((p.settled_at_ms?, *id)));
+    pub(crate) fn purge(&mut self, sender: Sender, settled_before_ms: u64, limit: u32) -> Applied {
+        let old = self
+            .pushes
+            .kept
+            .iter()
+            .filter(|(_, push)| push.sender == sender)
+            .filter_map(|(id, p)| Some((p.settled_at_ms?, *id)));
         let mut old: Vec<_> = old.filter(|(at, _)| *at < settled_before_ms).collect();
         old.sort();
         for (_, id) in old.into_iter().take(limit as usize) {

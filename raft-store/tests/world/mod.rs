@@ -129,6 +129,9 @@ impl Generator {
             99..107 => CommandBody::ReleasePushes { limit: self.rng.random_range(0..4) },
             107 => CommandBody::HoldPush { app: AppId::DEFAULT, push: self.push() },
             108 => CommandBody::ResumePush { app: AppId::DEFAULT, push: self.push() },
+            116 if self.tables.level() >= cluster_proto::Level::V0_3 => {
+                CommandBody::PurgePublishes { settled_before_ms: self.at_ms.saturating_sub(500), limit: 9 }
+            }
             // Draws nothing.
             109 | 116 => CommandBody::PurgeReceipts {
                 before_ms: self.at_ms.saturating_sub(6_000),

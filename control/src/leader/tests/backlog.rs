@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use cluster_proto::command::{Pace, PushOptions, ReleasePlan};
+use cluster_proto::rows::Sender;
 use raft_store::tables::Queue;
 
 use super::*;
@@ -33,9 +34,9 @@ fn push_to_nobody(w: &mut World, count: usize) {
 fn one_tick_purges_all_pushes_that_are_due() {
     let mut w = World::new();
     push_to_nobody(&mut w, MANY);
-    assert!(waits(&w, Queue::Settled));
+    assert!(waits(&w, Queue::Settled(Sender::BackEnd)));
     w.pass(SETTINGS.retention_ms + 1);
-    assert!(!waits(&w, Queue::Settled));
+    assert!(!waits(&w, Queue::Settled(Sender::BackEnd)));
 }
 
 #[test]

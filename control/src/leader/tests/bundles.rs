@@ -136,3 +136,18 @@ fn no_message_enters_the_log_while_the_disk_is_nearly_full() {
     w.commit_held();
     assert_eq!(results(&w.take(from)), [REFUSED]);
 }
+
+#[test]
+fn messages_of_terminals_are_purged_after_their_own_retention() {
+    let (mut w, [from, a, _]) = world(Level::NEWEST);
+    publish(&mut w, from, 1, &[on("a")]);
+    let (pushes, no) = ([PushId(1), w.push_to(&["a"])], TerminalNo(1));
+    pushes.iter().for_each(|push| w.answer(a, *push, no, Outcome::Delivered));
+    let mut kept_after = |ms| {
+        w.pass(ms);
+        pushes.map(|push| w.tables.push(push).is_some())
+    };
+    assert_eq!(kept_after(SETTINGS.publish_retention_ms), [true, true]);
+    assert_eq!(kept_after(1), [false, true]);
+    assert_eq!(kept_after(SETTINGS.retention_ms - SETTINGS.publish_retention_ms), [false, false]);
+}

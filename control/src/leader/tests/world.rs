@@ -23,6 +23,7 @@ pub(super) const START: Now = Now { mono_ms: 1_000, wall_ms: 1_000_000 };
 pub(super) const SETTINGS: Settings = Settings {
     ttl_max_ms: 600_000,
     retention_ms: 60_000,
+    publish_retention_ms: 30_000,
     receipts_retention_ms: 60_000,
     receipts_bytes_max: 1 << 30,
 };

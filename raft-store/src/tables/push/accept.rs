@@ -8,7 +8,7 @@ use cluster_proto::{
     AppId, LeaderMs, Level, Message, PushHead, PushId, PushKind, TerminalId, TerminalSet,
     command::{IdempotencyKey, PushOptions},
     limits::SMALL_AUDIENCE_MAX,
-    rows::{AudienceFilterRow, AudienceRow, IdempotencyRow, PushRow, Slice},
+    rows::{AudienceFilterRow, AudienceRow, IdempotencyRow, PushRow, Sender, Slice},
 };
 
 use super::{
@@ -143,7 +143,9 @@ pub(crate) fn insert(
         let mut sets = PushSets { id: push, row, part: Slice::All, home };
         let has_personal = !audience.personal.is_empty();
         let stored = begin(txn, &mut sets, audience, filter)?;
-        sets.insert(txn, message, has_personal)?;
+        let sender =
+            if by_back_end || txn.level() < Level::V0_3 { Sender::BackEnd } else { Sender::Terminal };
+        sets.insert(txn, sender, message, has_personal)?;
         stored
     } else {
         (not_kept(txn), false)

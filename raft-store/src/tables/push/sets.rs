@@ -4,8 +4,10 @@
 //! a change, the caller must call [`PushSets::close`], which writes the row.
 
 use cluster_proto::{
-    AppReceipt, Message, PushId, PushKind, State, TerminalNo, TerminalSet,
-    rows::{AudienceFilterRow, AudienceRow, OwedValue, PushRow, ReleasePhase, Slice, WaveRow, Withdrawn},
+    AppReceipt, Level, Message, PushId, PushKind, State, TerminalNo, TerminalSet,
+    rows::{
+        AudienceFilterRow, AudienceRow, OwedValue, PushRow, ReleasePhase, Sender, Slice, WaveRow, Withdrawn,
+    },
 };
 use roaring::RoaringBitmap;
 
@@ -390,16 +392,20 @@ impl PushSets {
     pub(super) fn insert(
         mut self,
         txn: &mut Txn<'_>,
+        sender: Sender,
         message: NewMessage<'_>,
         has_personal: bool,
     ) -> Result<(), StoreError> {
         if self.home == Home::Row {
             txn.close_bundle();
             txn.insert(keys::payload(self.id), &*message.decoded());
+            if sender == Sender::Terminal {
+                txn.insert(keys::published(self.id), &());
+            }
             return self.close(txn);
         }
         self.finish(txn)?;
-        txn.add_to_bundle(self.id, self.row, message, has_personal);
+        txn.add_to_bundle(self.id, self.row, sender, message, has_personal);
         Ok(())
     }
 
@@ -427,7 +433,7 @@ impl PushSets {
                 txn.delete(keys::expiry(self.row.expires_at_ms, self.id));
             }
             if self.home == Home::Row {
-                txn.insert(keys::retention(txn.now_ms(), self.id), &());
+                txn.insert(keys::retention(sender_of_row(txn, self.id)?, txn.now_ms(), self.id), &());
             }
             if let (Some(keyed), AudienceRow::Broad(_)) = (self.keyed(), &self.row.audience) {
                 keyed.remove(txn, collapse_keys::BROAD, self.id);
@@ -608,6 +614,12 @@ impl PushSets {
     fn is_conserved(&self) -> bool {
         self.counts().by_state.iter().map(|(_, count)| count).sum::<u64>() == self.row.audience_len
     }
+}
+
+/// Returns who sent a push that has rows of its own.
+pub(crate) fn sender_of_row(txn: &Txn<'_>, id: PushId) -> Result<Sender, StoreError> {
+    let is_published = txn.level() >= Level::V0_3 && txn.get(&keys::published(id))?.is_some();
+    Ok(if is_published { Sender::Terminal } else { Sender::BackEnd })
 }
 
 /// What the rows of a push are found by, and its audience.

@@ -3,16 +3,19 @@
 
 use cluster_proto::{
     AppId, Level, PushId,
-    rows::{AudienceRow, Slot},
+    rows::{AudienceRow, Sender, Slot},
 };
 
 use crate::{
     Applied,
     tables::{
-        Tables,
         app::quotas,
         backlog::ROWS_PER_STEP_MAX,
-        push::{audience_filter, labels, release, sets::PushSets, stored},
+        push::{
+            audience_filter, labels, release,
+            sets::{self, PushSets},
+            stored,
+        },
         receipts::deltas,
         storage::{
             bundle::{BUNDLE_LEN_MAX, Bundle, StoredPush},
@@ -30,27 +33,30 @@ const DUE_SOON_MS: u64 = 10_000;
 /// The queue is read in pages of this many keys, because a key may stand for a whole bundle.
 const PAGE_LEN: usize = 128;
 
-impl Tables {
-    /// Whether a push has been settled since before `settled_before_ms`: there is something to purge.
-    pub fn purge_due(&self, settled_before_ms: u64) -> bool {
-        self.ask(|view| view.any(&keys::retentions(), keys::retention(settled_before_ms, PushId(0))))
-    }
-}
-
-/// Purges about `limit` pushes, oldest first. The due pushes of a bundle go together.
-pub(crate) fn pushes(txn: &mut Txn<'_>, settled_before_ms: u64, limit: u32) -> Result<Applied, StoreError> {
+/// Purges about `limit` of a sender's pushes, oldest first. The due pushes of a bundle go together.
+pub(crate) fn pushes(
+    txn: &mut Txn<'_>,
+    sender: Sender,
+    settled_before_ms: u64,
+    limit: u32,
+) -> Result<Applied, StoreError> {
     txn.write_bundles();
-    remove_due(txn, settled_before_ms, limit as usize)?;
+    remove_due(txn, sender, settled_before_ms, limit as usize)?;
     find_oldest(txn)?;
     numbers::give_back_purged(txn, limit as usize)?;
     Ok(Applied::Done)
 }
 
-fn remove_due(txn: &mut Txn<'_>, settled_before_ms: u64, limit: usize) -> Result<(), StoreError> {
-    let (mut step, mut from, mut keys_left) = (Step::default(), keys::retentions(), limit);
+fn remove_due(
+    txn: &mut Txn<'_>,
+    sender: Sender,
+    settled_before_ms: u64,
+    limit: usize,
+) -> Result<(), StoreError> {
+    let (mut step, mut from, mut keys_left) = (Step::default(), keys::retentions(sender), limit);
     while keys_left > 0 {
         let mut page = Vec::new();
-        txn.scan(&from, keys::retention(settled_before_ms, PushId(0)), &mut |key, _| {
+        txn.scan(&from, keys::retention(sender, settled_before_ms, PushId(0)), &mut |key, _| {
             page.push(Key::from(key));
             Ok(page.len() < keys_left.min(PAGE_LEN))
         })?;
@@ -161,8 +167,12 @@ fn remove_alone(txn: &mut Txn<'_>, push: &PushSets) -> Result<u64, StoreError> {
         // A mark that the leader did not come to: there is nobody left to replace anything for.
         txn.delete(keys::collapse(id));
     }
+    let sender = sets::sender_of_row(txn, id)?;
+    if sender == Sender::Terminal {
+        txn.delete(keys::published(id));
+    }
     if let Some(at_ms) = row.settled_at_ms {
-        txn.delete(keys::retention(at_ms, id));
+        txn.delete(keys::retention(sender, at_ms, id));
     }
     txn.delete(keys::payload(id));
     txn.delete(keys::push(id));

@@ -8,7 +8,7 @@ use std::{ops::Range, sync::Arc};
 use cluster_proto::{
     AppId, PushId, PushKind, State, TerminalNo,
     command::PushOptions,
-    rows::{AudienceRow, BundleRow, OwedValue, PushRow, Slot, SmallTarget},
+    rows::{AudienceRow, BundleRow, OwedValue, PushRow, Sender, Slot, SmallTarget},
 };
 
 use super::{error::StoreError, keys, value::Stored as _};
@@ -72,11 +72,12 @@ pub(super) struct Place {
 }
 
 impl Bundle {
-    pub(super) fn new(app: AppId, first: PushId, accepted_at_ms: u64) -> Self {
+    pub(super) fn new(app: AppId, sender: Sender, first: PushId, accepted_at_ms: u64) -> Self {
         Self {
             last: first,
             row: BundleRow {
                 app,
+                sender,
                 first,
                 accepted_at_ms,
                 are_messages_apart: false,
@@ -176,8 +177,8 @@ impl Bundle {
     }
 
     /// Returns whether a later push can join.
-    pub(super) fn has_room(&self, id: PushId, push: &PushRow) -> bool {
-        push.app == self.row.app
+    pub(super) fn has_room(&self, id: PushId, sender: Sender, push: &PushRow) -> bool {
+        (push.app, sender) == (self.row.app, self.row.sender)
             && id.0 - self.row.first.0 < BUNDLE_LEN_MAX as u64
             && self.row.targets.len() + small_targets(push).len() <= BUNDLE_LEN_MAX
     }

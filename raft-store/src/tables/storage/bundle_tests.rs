@@ -28,7 +28,7 @@ fn row(nos: Range<u32>) -> PushRow {
 
 /// Pushes 5, 6 and 9, with two, no and one terminal.
 fn bundle() -> Bundle {
-    let mut bundle = Bundle::new(AppId(1), PushId(5), 10);
+    let mut bundle = Bundle::new(AppId(1), Sender::Terminal, PushId(5), 10);
     for (id, nos) in [(5, 1..3), (6, 3..3), (9, 4..5)] {
         bundle.append(PushId(id), row(nos), false);
     }
@@ -56,11 +56,15 @@ fn a_bundle_is_queued_by_its_first_expiry_and_its_first_settled_push() {
 }
 
 #[test]
-fn a_bundle_has_one_app_and_at_most_64_ids_and_64_targets() {
+fn a_bundle_has_one_app_one_kind_of_sender_and_at_most_64_ids_and_64_targets() {
     let bundle = bundle();
-    assert!(bundle.has_room(PushId(68), &row(0..61)));
-    assert!(!bundle.has_room(PushId(69), &row(0..0)) && !bundle.has_room(PushId(10), &row(0..62)));
-    assert!(!bundle.has_room(PushId(10), &PushRow { app: AppId(2), ..row(0..0) }));
+    assert!(!bundle.has_room(PushId(10), Sender::BackEnd, &row(0..0)));
+    assert!(bundle.has_room(PushId(68), Sender::Terminal, &row(0..61)));
+    assert!(
+        !bundle.has_room(PushId(69), Sender::Terminal, &row(0..0))
+            && !bundle.has_room(PushId(10), Sender::Terminal, &row(0..62))
+    );
+    assert!(!bundle.has_room(PushId(10), Sender::Terminal, &PushRow { app: AppId(2), ..row(0..0) }));
 }
 
 /// Stored data must stay readable: never edit these bytes after a release.
@@ -70,7 +74,7 @@ fn a_stored_bundle_stays_as_it_is() {
     let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
     assert_eq!(
         hex,
-        "0201050a0003000201010000ac025b000001016b010201010000ac025d00010000040301010100ac025e0000\
+        "020101050a0003000201010000ac025b000001016b010201010000ac025d00010000040301010100ac025e0000\
          0003010000000201000004010000"
     );
     assert_eq!(Bundle::decode(&keys::push(PushId(9)), &bytes), Ok(Some(bundle())));

@@ -73,6 +73,7 @@ impl Term {
         let settings = Settings {
             ttl_max_ms: TTL_MAX_MS,
             retention_ms,
+            publish_retention_ms: retention_ms - 2_000,
             receipts_retention_ms: retention_ms,
             receipts_bytes_max: 1 << 20,
         };

@@ -172,6 +172,9 @@ mod tag {
     pub(super) const RETAINED_EXPIRY: u8 = 0x71;
     pub(super) const RETAINED_COUNT: u8 = 0x72;
     pub(super) const RETAINED_ID: u8 = 0x73;
+    // The family of pushes has no free tag. Among large rows, these tombstones would look like much garbage.
+    pub(super) const PUBLISH_RETENTION: u8 = 0x74;
+    pub(super) const PUBLISHED: u8 = 0x75;
 
     pub(super) const RECEIPTS: u8 = 0x80;
     pub(super) const RECEIPT_COUNT: u8 = 0x81;
@@ -279,6 +282,7 @@ pub(crate) fn queue_of(key: &[u8]) -> Option<&[u8]> {
         | tag::WILL_DUE
         | tag::EXPIRY
         | tag::RETENTION
+        | tag::PUBLISH_RETENTION
         | tag::WITHDRAWN
         | tag::COLLAPSE
         | tag::COLLAPSING
@@ -311,6 +315,7 @@ pub(crate) fn is_read_again(key: &[u8]) -> bool {
             Some(
                 &(tag::EXPIRY
                     | tag::RETENTION
+                    | tag::PUBLISH_RETENTION
                     | tag::IDEMPOTENCY
                     | tag::RECEIPTS
                     | tag::PERSONAL

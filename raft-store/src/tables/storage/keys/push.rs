@@ -1,6 +1,6 @@
 //! Keys for pushes, their queues and their sets.
 
-use cluster_proto::{AppId, PushId, TerminalNo};
+use cluster_proto::{AppId, PushId, TerminalNo, rows::Sender};
 
 use super::{Builder, Key, no_of, push_of, tag, time_of};
 
@@ -31,13 +31,22 @@ pub(crate) fn expiries() -> Key {
 }
 
 /// (time, push): the push settled at that time. A bundle has one such key, as for [`expiry`].
-pub(crate) fn retention(settled_at_ms: u64, push: PushId) -> Key {
-    Builder::new(tag::RETENTION).u64(settled_at_ms).u64(push.0).done()
+pub(crate) fn retention(sender: Sender, settled_at_ms: u64, push: PushId) -> Key {
+    Builder(retentions(sender)).u64(settled_at_ms).u64(push.0).done()
 }
 
-/// The prefix of all settled pushes, in the order in which they are purged.
-pub(crate) fn retentions() -> Key {
-    Builder::new(tag::RETENTION).done()
+/// The prefix of a sender's settled pushes, in the order in which they are purged.
+pub(crate) fn retentions(sender: Sender) -> Key {
+    let tag = match sender {
+        Sender::BackEnd => tag::RETENTION,
+        Sender::Terminal => tag::PUBLISH_RETENTION,
+    };
+    Builder::new(tag).done()
+}
+
+/// push: a terminal sent this push, which is in no bundle.
+pub(crate) fn published(push: PushId) -> Key {
+    Builder::new(tag::PUBLISHED).u64(push.0).done()
 }
 
 /// push: the push is withdrawn, and still pending for some terminal.

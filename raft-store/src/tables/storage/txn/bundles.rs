@@ -7,7 +7,7 @@ use std::{cell::RefCell, collections::BTreeMap, sync::Arc};
 
 use cluster_proto::{
     AppId, PushId, State, TerminalNo,
-    rows::{OwedValue, PushRow},
+    rows::{OwedValue, PushRow, Sender},
 };
 
 use super::Txn;
@@ -175,15 +175,16 @@ impl Txn<'_> {
         &mut self,
         id: PushId,
         row: PushRow,
+        sender: Sender,
         message: NewMessage<'_>,
         has_personal: bool,
     ) {
         self.bundles.accepted += row.audience_len as usize;
         let has_room = self.bundles.open_mut().is_some_and(|(bundle, messages)| {
-            bundle.has_room(id, &row) && messages.len() + row.size as usize <= MESSAGES_LEN_MAX
+            bundle.has_room(id, sender, &row) && messages.len() + row.size as usize <= MESSAGES_LEN_MAX
         });
         if !has_room {
-            self.open_bundle(row.app, id);
+            self.open_bundle(row.app, sender, id);
         }
         if let Some((bundle, messages)) = self.bundles.open_mut() {
             messages.append(id, message);
@@ -191,12 +192,12 @@ impl Txn<'_> {
         }
     }
 
-    fn open_bundle(&mut self, app: AppId, first: PushId) {
+    fn open_bundle(&mut self, app: AppId, sender: Sender, first: PushId) {
         self.close_bundle();
         if self.bundles.young_len() == 0 {
             self.put(keys::first_young(), &first.0);
         }
-        let bundle = Arc::new(Bundle::new(app, first, self.now_ms()));
+        let bundle = Arc::new(Bundle::new(app, sender, first, self.now_ms()));
         self.bundles.held.get_mut().insert(first, Held { bundle, queued: None, is_unwritten: true });
         self.bundles.unwritten.push(first);
         self.bundles.created.push(first);
@@ -302,7 +303,7 @@ impl Txn<'_> {
                 queued.expires_at_ms,
             );
             self.requeue(
-                |at_ms| keys::retention(at_ms, bundle.last()),
+                |at_ms| keys::retention(bundle.row().sender, at_ms, bundle.last()),
                 before.settled_at_ms,
                 queued.settled_at_ms,
             );
