@@ -89,10 +89,27 @@ impl<Head> Bundle<Head> {
         self.items.iter().map(|(head, at)| (head, EncodedMessage(&self.bytes[at.clone()])))
     }
 
-    /// Returns a bundle of the messages at these indexes, with new heads. No message is copied.
+    /// Returns a bundle of the messages at these indexes, with new heads. It shares this bundle's bytes, unless that would
+    /// keep far more of them in memory than it needs.
     pub fn select<New>(&self, heads: impl IntoIterator<Item = (usize, New)>) -> Bundle<New> {
-        let items = heads.into_iter().map(|(index, head)| (head, self.items[index].1.clone())).collect();
-        Bundle { items, bytes: self.bytes.clone() }
+        let items: Vec<_> =
+            heads.into_iter().map(|(index, head)| (head, self.items[index].1.clone())).collect();
+        let len: usize = items.iter().map(|(_, at)| at.len()).sum();
+        if len * 4 >= self.bytes.len() {
+            return Bundle { items, bytes: self.bytes.clone() };
+        }
+        Bundle::copied(len, items.into_iter().map(|(head, at)| (head, EncodedMessage(&self.bytes[at]))))
+    }
+
+    /// `len`: the bytes of all messages.
+    fn copied<'a>(len: usize, messages: impl Iterator<Item = (Head, EncodedMessage<'a>)>) -> Self {
+        let mut bytes = Vec::with_capacity(len);
+        let items = messages.map(|(head, message)| {
+            let start = bytes.len();
+            bytes.extend_from_slice(message.0);
+            (head, start..bytes.len())
+        });
+        Self { items: items.collect(), bytes: bytes.into() }
     }
 }
 
@@ -120,13 +137,7 @@ impl<'de, Head: Deserialize<'de>> Deserialize<'de> for Bundle<Head> {
         if read.len() > BUNDLE_LEN_MAX {
             return Err(de::Error::invalid_length(read.len(), &"at most 64 messages in a bundle"));
         }
-        let mut bytes = Vec::with_capacity(read.iter().map(|(_, message)| message.0.len()).sum());
-        let items = read.into_iter().map(|(head, message)| {
-            let start = bytes.len();
-            bytes.extend_from_slice(message.0);
-            (head, start..bytes.len())
-        });
-        Ok(Self { items: items.collect(), bytes: bytes.into() })
+        Ok(Self::copied(read.iter().map(|(_, message)| message.0.len()).sum(), read.into_iter()))
     }
 }
 

@@ -48,12 +48,12 @@ fn received(messages: &[Vec<u8>]) -> Option<Bundle<()>> {
 
 proptest! {
     #[test]
-    fn selected_messages_arrive_unchanged_with_their_heads(messages in vec(message(), 0..=BUNDLE_LEN_MAX)) {
+    fn selected_messages_arrive_unchanged_with_their_heads(messages in vec(message(), 0..=BUNDLE_LEN_MAX), step in 1..9usize) {
         let mut open = OpenBundle::default();
         messages.iter().for_each(|message| open.push((), message));
-        let sent = open.close().select((0..messages.len()).step_by(2).map(|index| (index, index)));
+        let sent = open.close().select((0..messages.len()).step_by(step).map(|index| (index, index)));
         let bundle: Bundle<usize> = decode_value(&encode_value(&sent).unwrap()).unwrap();
-        prop_assert_eq!(bundle.len(), messages.len().div_ceil(2));
+        prop_assert_eq!(bundle.len(), messages.len().div_ceil(step));
         for (index, encoded) in bundle.iter() {
             let message = &messages[*index];
             prop_assert_eq!(&encoded.decode(), message);

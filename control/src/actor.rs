@@ -555,7 +555,7 @@ impl Leading {
             Action::Committed(link, frame) => {
                 (link, self.with(link, |l| l.committed.try_send(frame).is_ok()))
             }
-            Action::Deliver(link, frame) => (link, self.with(link, |l| l.deliver.try_send(frame).is_ok())),
+            Action::Deliver(link, frame) => (link, self.with(link, |l| l.deliver.try_send(frame))),
             Action::Transient(link, frame, after) => {
                 // QoS 0: what does not fit is dropped and counted.
                 if !self.with(link, |l| l.relay(frame, after)) {
@@ -584,16 +584,16 @@ impl Leading {
         }
     }
 
-    fn trace_action(&self, tracer: &LeaderTracer<'_>, action: &Action) {
+    fn trace_action(&mut self, tracer: &LeaderTracer<'_>, action: &Action) {
         match action {
             Action::Control(link, frame) if let Some((edge, _)) = self.links.get(link) => {
                 tracer.ordered(*edge, frame);
             }
-            Action::Deliver(link, frame) if let Some((edge, sender)) = self.links.get(link) => {
+            Action::Deliver(link, frame) if let Some((edge, sender)) = self.links.get_mut(link) => {
                 let waves = tracer.delivered(*edge, frame);
                 for wave in waves.into_iter().filter(|_| sender.caller.level >= Level::V0_2) {
                     // Where it finds no room the frame itself finds none, and the link is closed.
-                    let _ = sender.deliver.try_send(wave);
+                    sender.deliver.try_send(wave);
                 }
             }
             _ => {}
@@ -601,8 +601,8 @@ impl Leading {
     }
 
     /// True also for a link that is gone already: there is nothing to close.
-    fn with(&self, link: LinkId, send: impl FnOnce(&LinkSender) -> bool) -> bool {
-        self.links.get(&link).is_none_or(|(_, sender)| send(sender))
+    fn with(&mut self, link: LinkId, send: impl FnOnce(&mut LinkSender) -> bool) -> bool {
+        self.links.get_mut(&link).is_none_or(|(_, sender)| send(sender))
     }
 }
 

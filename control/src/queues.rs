@@ -1,5 +1,7 @@
 //! The bounded queues of frames from the leader to one edge, one queue per stream of the link.
 
+use std::collections::VecDeque;
+
 use cluster_proto::{
     Level,
     link::{Committed, Deliver, LeaderControl, Order, Published, SessionReply, Transient},
@@ -28,18 +30,46 @@ pub(crate) struct LinkSender {
     pub(crate) session: mpsc::Sender<SessionReply>,
     pub(crate) published: mpsc::Sender<Published>,
     pub(crate) committed: mpsc::Sender<Committed>,
-    pub(crate) deliver: mpsc::Sender<Deliver>,
+    pub(crate) deliver: DeliverQueue,
     pub(crate) transient: mpsc::Sender<Transient>,
 }
 
 impl LinkSender {
     /// Queues a QoS 0 message, among the deliveries if the edge takes it there. Returns whether there was room.
-    pub(crate) fn relay(&self, transient: Transient, order: Order) -> bool {
+    pub(crate) fn relay(&mut self, transient: Transient, order: Order) -> bool {
         if self.caller.level < Level::V0_3 {
             return self.transient.try_send(transient).is_ok();
         }
-        DELIVER_QUEUE_MAX - self.deliver.capacity() < TRANSIENT_AMONG_DELIVERIES_MAX
-            && self.deliver.try_send(Deliver::Transient(order, transient)).is_ok()
+        self.deliver.frames() < TRANSIENT_AMONG_DELIVERIES_MAX
+            && self.deliver.try_send(Deliver::Transient(order, transient))
+    }
+}
+
+/// The queue of the deliver stream, whose bound counts each push of a bundle.
+#[derive(Debug)]
+pub(crate) struct DeliverQueue {
+    sender: mpsc::Sender<Deliver>,
+    /// Of the last frames, which include all that are still queued.
+    weights: VecDeque<usize>,
+    total: usize,
+}
+
+impl DeliverQueue {
+    /// Returns whether there was room.
+    pub(crate) fn try_send(&mut self, frame: Deliver) -> bool {
+        let taken = self.weights.len().saturating_sub(self.frames());
+        self.total -= self.weights.drain(..taken).sum::<usize>();
+        let weight = frame.weight();
+        let is_queued = self.total < DELIVER_QUEUE_MAX && self.sender.try_send(frame).is_ok();
+        if is_queued {
+            self.weights.push_back(weight);
+            self.total += weight;
+        }
+        is_queued
+    }
+
+    fn frames(&self) -> usize {
+        DELIVER_QUEUE_MAX - self.sender.capacity()
     }
 }
 
@@ -60,7 +90,8 @@ pub(crate) fn queues(caller: Caller) -> (LinkSender, Queues) {
     let (session, session_rx) = mpsc::channel(QUEUE_MAX);
     let (published, published_rx) = mpsc::channel(PUBLISHED_QUEUE_MAX);
     let (committed, committed_rx) = mpsc::channel(QUEUE_MAX);
-    let (deliver, deliver_rx) = mpsc::channel(DELIVER_QUEUE_MAX);
+    let (sender, deliver_rx) = mpsc::channel(DELIVER_QUEUE_MAX);
+    let deliver = DeliverQueue { sender, weights: VecDeque::new(), total: 0 };
     let (transient, transient_rx) = mpsc::channel(TRANSIENT_QUEUE_MAX);
     let queues = Queues {
         control: control_rx,

@@ -97,6 +97,13 @@ pub enum Applied {
     },
 }
 
+impl Applied {
+    /// Returns the results of a bundle's pushes, or else this result alone.
+    pub fn each(&self) -> &[Self] {
+        if let Self::Bundle(each) = self { each } else { std::slice::from_ref(self) }
+    }
+}
+
 /// The reason why apply refused a command.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {

@@ -339,7 +339,7 @@ impl<L: Log> Task<L> {
     async fn submit(&mut self, batch: Batch) {
         self.last_ms = self.log.now_ms().await.max(self.last_ms);
         let parts = batch.requests.iter().map(|request| &request.commands);
-        telemetry::proposed(parts.clone().map(|part| part.count).sum());
+        telemetry::proposed(parts.clone().map(|part| part.unbundled).sum());
         let pushes = parts.clone().map(|part| part.pushes).sum();
         let proposal = Proposal::join(self.last_ms, parts);
         let outcome = self.log.submit(proposal, pushes).await;

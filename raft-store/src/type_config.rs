@@ -122,6 +122,8 @@ impl fmt::Display for Proposal {
 pub(crate) struct Encoded {
     bytes: Vec<u8>,
     pub(crate) count: usize,
+    /// The number of commands if each push of a bundle counts as one.
+    pub(crate) unbundled: usize,
     /// The number of pushes among the commands.
     pub(crate) pushes: usize,
     since: Level,
@@ -140,6 +142,7 @@ impl Encoded {
         Ok(Self {
             bytes,
             count: commands.len(),
+            unbundled: commands.iter().map(|command| command.body.pushes().max(1)).sum(),
             pushes: commands.iter().map(|command| command.body.pushes()).sum(),
             since: commands.iter().map(|command| command.body.since()).max().unwrap_or(Level::V0_1),
         })

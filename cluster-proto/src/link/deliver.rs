@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Order, PublishResult, Published, SessionReply, SharedInFlight, Transient, UnbindReason};
+use super::{Order, Published, SessionReply, SharedInFlight, Transient, UnbindReason};
 use crate::{
     AppId, Assignment, Epoch, LeaderMs, Message, PushHead, PushId, Qos, TerminalId, TerminalNo, TerminalSet,
     bundle::Bundle,
@@ -75,9 +75,16 @@ pub enum Deliver {
     WithdrawAssigned(SharedInFlight, Assignment),
     /// Like one [`Self::Timed`] for each push. Needs [`crate::Level::V0_3`].
     Bundle(DirectPushes),
-    /// The response to the [`super::PublishBody::Bundle`] with this sequence number, with a result for each message. It
-    /// follows the pushes that have best-effort subscribers on this edge. Needs [`crate::Level::V0_3`].
-    Published(u64, Vec<PublishResult>),
+    /// Repeats the response to a bundle after the deliveries of its [deferred](super::BundleResults::deferred) messages.
+    /// Needs [`crate::Level::V0_3`].
+    Published(Published),
+}
+
+impl Deliver {
+    /// Returns what the frame counts in a queue: a bundle counts like a frame for each push.
+    pub fn weight(&self) -> usize {
+        if let Self::Bundle(all) = self { all.pushes.len() } else { 1 }
+    }
 }
 
 /// Pushes of one log entry that are each pending for one terminal, in the order of their ids.

@@ -126,8 +126,8 @@ pub enum PublishBody {
     RetainedLeft(RetainedLeft),
     /// Updates the permission for the connection's will, after AUTH brought a credential with different rights.
     RenewWill(Box<WillRenewal>),
-    /// Several messages like [`Self::Push`], of any terminals, under one sequence number. [`Published`] applies to all
-    /// of them; if their results differ, the response is [`super::Deliver::Published`].
+    /// Several messages like [`Self::Push`], of any terminals, under one sequence number. The response is
+    /// [`PublishOutcome::Each`].
     Bundle(Bundle<BundledPublish>),
 }
 
@@ -204,6 +204,47 @@ pub enum PublishOutcome {
     Accepted,
     /// The message has no subscribers (MQTT 5: 0x10).
     NoSubscribers,
+    /// The results of a [`PublishBody::Bundle`].
+    Each(BundleResults),
+}
+
+/// The results of a bundle's messages. Each field has a bit per message, and a message without any bit is accepted.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BundleResults {
+    no_subscribers: u64,
+    over_quota: u64,
+    stale: u64,
+    not_authorized: u64,
+    /// These messages have best-effort subscribers on the same edge, so their acknowledgements must follow their
+    /// deliveries. If there are any, [`super::Deliver::Published`] completes the response.
+    pub deferred: u64,
+}
+
+impl BundleResults {
+    /// Records the result of one message.
+    pub fn set(&mut self, index: usize, result: PublishResult) {
+        *match result {
+            Ok(PublishOutcome::NoSubscribers) => &mut self.no_subscribers,
+            Ok(_) => return,
+            Err(RefuseReason::Quota) => &mut self.over_quota,
+            Err(RefuseReason::Stale) => &mut self.stale,
+            Err(_) => &mut self.not_authorized,
+        } |= 1 << index;
+    }
+
+    /// Returns the result of one message.
+    #[inline]
+    pub fn get(&self, index: usize) -> PublishResult {
+        match [self.over_quota, self.stale, self.not_authorized, self.no_subscribers]
+            .map(|bits| bits >> index & 1)
+        {
+            [1, ..] => Err(RefuseReason::Quota),
+            [_, 1, ..] => Err(RefuseReason::Stale),
+            [.., 1, _] => Err(RefuseReason::NotAuthorized),
+            [.., 1] => Ok(PublishOutcome::NoSubscribers),
+            _ => Ok(PublishOutcome::Accepted),
+        }
+    }
 }
 
 /// An edge's request for a message that it lacks.

@@ -267,6 +267,11 @@ impl Linked {
         match frame {
             FromLeader::Control(frame) => machine.handle_control(cx.now_ms, frame),
             FromLeader::Session(reply) => machine.handle_session_reply(cx.now_ms, reply),
+            FromLeader::Published(Published { seq, result: result @ Ok(PublishOutcome::Each(each)) })
+                if each.deferred != 0 =>
+            {
+                self.publishes.answer_some(cx, seq, result, each.deferred);
+            }
             FromLeader::Published(published) => machine.handle_published(published),
             FromLeader::Committed(committed) => machine.handle_committed(cx.now_ms, committed),
             FromLeader::Payload(payload) => self.payloads.fetched(cx, payload),
@@ -295,11 +300,7 @@ impl Linked {
                 all.pushes.heads().for_each(|push| self.transients.note_dispatched(push.push));
                 self.deliverer(cx).bundle(&all);
             }
-            Deliver::Published(seq, results) => {
-                self.publishes.set_results(seq, results);
-                // This applies to a message that has no result of its own.
-                self.link.machine.handle_published(Published { seq, result: Err(RefuseReason::Quota) });
-            }
+            Deliver::Published(published) => self.link.machine.handle_published(published),
             Deliver::Owed(owed) => self.deliverer(cx).owed(owed),
             Deliver::Behind(targets) => self.deliverer(cx).behind(&targets),
             Deliver::Withdraw { push, targets } => self.deliverer(cx).withdraw(push, &targets),

@@ -1,6 +1,6 @@
 //! The hub's queues to the shards. Messages are batched, and the hub never waits for a shard.
 
-use crate::messages::ToShard;
+use crate::messages::{ShardDelivery, ToShard};
 
 /// Messages gathered for a shard whose inbox is full, before the hub stops taking deliveries from the leader, and drops
 /// QoS 0 messages. Answers and orders are bounded by the connections they are for.
@@ -18,8 +18,16 @@ pub(crate) struct Ports {
 #[derive(Debug, Default)]
 struct Port {
     gathered: Vec<ToShard>,
+    /// How many pushes its bundles have beyond one each.
+    bundled: usize,
     /// [`Ports::last`] waits for what is gathered here.
     is_awaited: bool,
+}
+
+impl Port {
+    fn has_room(&self) -> bool {
+        self.gathered.len() + self.bundled < GATHERED_MAX
+    }
 }
 
 impl Ports {
@@ -32,7 +40,11 @@ impl Ports {
     }
 
     pub(crate) fn push(&mut self, shard: u16, message: ToShard) {
-        self.ports[usize::from(shard)].gathered.push(message);
+        let port = &mut self.ports[usize::from(shard)];
+        if let ToShard::Deliver(_, ShardDelivery::Bundle(_, pushes)) = &message {
+            port.bundled += pushes.len().saturating_sub(1);
+        }
+        port.gathered.push(message);
     }
 
     /// Sends this only when every shard's inbox has what was pushed before: what the shard then tells another shard cannot
@@ -58,7 +70,7 @@ impl Ports {
 
     /// Whether deliveries may be taken from the leader.
     pub(crate) fn have_room(&self) -> bool {
-        self.ports.iter().all(|port| port.gathered.len() < GATHERED_MAX)
+        self.ports.iter().all(Port::has_room)
     }
 
     /// Offers each shard all that was gathered for it, as one batch. `offer` takes the batch out of the vector if the
@@ -74,7 +86,9 @@ impl Ports {
     fn hand_over(&mut self, offer: &mut impl FnMut(u16, &mut Vec<ToShard>)) {
         for (shard, port) in (0u16..).zip(&mut self.ports).filter(|(_, port)| !port.gathered.is_empty()) {
             offer(shard, &mut port.gathered);
-            port.is_awaited &= !port.gathered.is_empty();
+            if port.gathered.is_empty() {
+                (port.is_awaited, port.bundled) = (false, 0);
+            }
         }
     }
 

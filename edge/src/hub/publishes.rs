@@ -1,6 +1,6 @@
 //! Sends the messages that terminals publish to the leader, and tracks each until it is committed.
 
-use std::{collections::HashMap, iter::repeat};
+use std::collections::HashMap;
 
 use cluster_proto::{
     EdgeMs, Message, TerminalId,
@@ -53,8 +53,8 @@ struct PendingPublish {
 enum What {
     /// The session waits for it.
     Asked(RequestNo),
-    /// Sessions of that connection's shard wait for a bundle. Has the results, if the leader gave one for each message.
-    Bundle(Vec<Asker>, Vec<PublishResult>),
+    /// Sessions of that connection's shard wait for a bundle.
+    Bundle(Askers),
     /// A QoS 0 message for the log, which is relayed without it if it is refused.
     Relay(RequestNo, Box<Untracked>),
     /// Below level 8, a retained message with QoS 0: nobody waits, but what comes behind it does.
@@ -67,6 +67,30 @@ enum What {
     RetainedLeft,
     /// New rights of a will: the answer to AUTH waits.
     RenewWill,
+}
+
+/// Who waits for the messages of a bundle.
+#[derive(Debug)]
+struct Askers {
+    all: Vec<Asker>,
+    /// A bit for each that has its response.
+    answered: u64,
+}
+
+impl Askers {
+    /// Returns the responses for all who still wait, apart from the `deferred` ones.
+    fn answer(&mut self, result: PublishResult, deferred: u64) -> ToShard {
+        let skipped = self.answered | deferred;
+        self.answered |= !deferred;
+        let mut answers = Vec::with_capacity(self.all.len());
+        for (index, asker) in self.all.iter().enumerate().filter(|(index, _)| skipped >> index & 1 == 0) {
+            answers.push((
+                *asker,
+                if let Ok(PublishOutcome::Each(each)) = result { each.get(index) } else { result },
+            ));
+        }
+        ToShard::PublishedAll(answers)
+    }
 }
 
 /// Connections whose retained QoS 0 messages wait for their commit, and what they sent behind them.
@@ -125,10 +149,10 @@ impl Publishes {
         self.pending.len() + self.bundled
     }
 
-    /// Records the results of a bundle's messages. The response follows.
-    pub(super) fn set_results(&mut self, seq: u64, results: Vec<PublishResult>) {
-        if let Some(PendingPublish { what: What::Bundle(_, each), .. }) = self.pending.get_mut(seq) {
-            *each = results;
+    /// Responds to the messages of a bundle that are not `deferred`. The bundle stays in its lane.
+    pub(super) fn answer_some(&mut self, cx: &mut Context, seq: u64, result: PublishResult, deferred: u64) {
+        if let Some(PendingPublish { conn, what: What::Bundle(askers), .. }) = self.pending.get_mut(seq) {
+            cx.respond(*conn, askers.answer(result, deferred));
         }
     }
 
@@ -173,12 +197,12 @@ impl Publisher<'_> {
         let bundle = messages.close();
         let (Some(&(conn, _)), Some(first)) = (askers.first(), bundle.heads().next()) else { return };
         let terminal = first.terminal.clone();
+        let mut askers = Askers { all: askers, answered: 0 };
         if self.state.messages() >= PUBLISHES_MAX || self.state.bytes >= PUBLISHES_LEN_MAX {
-            let refused = askers.into_iter().zip(repeat(Err(RefuseReason::Quota)));
-            return self.cx.respond(conn, ToShard::PublishedAll(refused.collect()));
+            return self.cx.respond(conn, askers.answer(Err(RefuseReason::Quota), 0));
         }
-        self.state.bundled += askers.len() - 1;
-        let pending = PendingPublish { conn, what: What::Bundle(askers, Vec::new()), size: bundle.size() };
+        self.state.bundled += askers.all.len() - 1;
+        let pending = PendingPublish { conn, what: What::Bundle(askers), size: bundle.size() };
         self.push_anyway(pending, terminal, PublishBody::Bundle(bundle));
     }
 
@@ -298,10 +322,9 @@ impl Publisher<'_> {
         let result = result.unwrap_or(Ok(PublishOutcome::Accepted));
         match what {
             What::Asked(request) => self.cx.respond(conn, ToShard::Published(conn, request, result)),
-            What::Bundle(askers, each) => {
-                self.state.bundled -= askers.len() - 1;
-                let results = each.into_iter().chain(repeat(result));
-                self.cx.respond(conn, ToShard::PublishedAll(askers.into_iter().zip(results).collect()));
+            What::Bundle(mut askers) => {
+                self.state.bundled -= askers.all.len() - 1;
+                self.cx.respond(conn, askers.answer(result, 0));
             }
             What::RetainedLeft => {}
             What::RenewWill => self.cx.respond(conn, ToShard::WillRenewed(conn)),
@@ -352,6 +375,22 @@ mod tests {
         assert!(retains.end(conn(1)).is_empty());
         assert_eq!(retains.end(conn(1)).len(), 1);
         assert!(retains.hold(conn(1), ToHub::AllClosed).is_some());
+    }
+
+    #[test]
+    fn a_message_that_was_refused_early_is_not_acknowledged_with_the_rest_of_its_bundle() {
+        let mut askers =
+            Askers { all: (0..3).map(|serial| (conn(serial), RequestNo(1))).collect(), answered: 0 };
+        let mut answer = |result, deferred| {
+            let ToShard::PublishedAll(all) = askers.answer(Ok(result), deferred) else {
+                panic!("no answers")
+            };
+            all.iter().map(|((conn, _), result)| (conn.serial, result.is_ok())).collect::<Vec<_>>()
+        };
+        let mut each = cluster_proto::link::BundleResults::default();
+        each.set(2, Err(RefuseReason::Quota));
+        assert_eq!(answer(PublishOutcome::Each(each), 0b010), [(0, true), (2, false)]);
+        assert_eq!(answer(PublishOutcome::Accepted, 0), [(1, true)]);
     }
 
     #[test]

@@ -61,7 +61,11 @@ impl Log for RaftLog {
         };
         let is_new = |answer: &&Applied| matches!(answer, Applied::Accepted { repeated: false, .. });
         let count = move |answers: &Vec<Applied>| {
-            telemetry::pushes_applied(pushes, answers.iter().filter(is_new).count(), began.elapsed());
+            telemetry::pushes_applied(
+                pushes,
+                answers.iter().flat_map(Applied::each).filter(is_new).count(),
+                began.elapsed(),
+            );
         };
         outcome.inspect_ok(count).boxed()
     }

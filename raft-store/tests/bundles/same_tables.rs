@@ -67,10 +67,7 @@ fn apply(
     }
     let mut effects = Vec::new();
     let results = machine.apply(vec![entry], None, &mut effects).unwrap().concat();
-    let results = results.into_iter().flat_map(|result| match result {
-        Applied::Bundle(each) => each,
-        one => vec![one],
-    });
+    let results = results.iter().flat_map(Applied::each).cloned();
     let hints = effects.iter().flat_map(|effect| match effect {
         Effect::Accepted(push) => vec![AcceptedPush::clone(push)],
         Effect::Direct(all) => {

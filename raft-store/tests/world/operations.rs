@@ -5,8 +5,10 @@ use cluster_proto::{
     AppId, AppReceipt, Audience, Level, Message, PushId, PushKind, Qos, TerminalNo,
     access::{AccessChange, Revocation, TokenRow},
     audit::{Act, Actor, Shelf},
+    bundle::OpenBundle,
     command::{
-        Holder, NewTerminal, OnLow, OpenSession, Pace, QuotaChange, Quotas, ReleasePlan, Stage, Webhook,
+        AcceptBundle, BundledPush, Holder, NewTerminal, OnLow, OpenSession, Pace, QuotaChange, Quotas,
+        ReleasePlan, Stage, Webhook,
     },
     credential::SigningKey,
     link::{AppReceipts, Lane, PushName, Subscription, SubscriptionOptions},
@@ -78,9 +80,30 @@ impl Generator {
                 }));
                 let ttl = CommandBody::SetPublishTtl(if drops { 0 } else { 5_000 });
                 batch.commands.extend([ttl, CommandBody::Mark].map(Command::own));
+                batch.commands.push(self.bundle());
             }
         }
         (position, batch)
+    }
+
+    /// An edge's bundle with an event, a message that apply refuses, and one that the leader has refused.
+    fn bundle(&mut self) -> Command {
+        let mut open = OpenBundle::default();
+        for (nth, topic) in TOPICS.iter().enumerate() {
+            let event_of = (nth == 1).then(|| id(0));
+            let push = BundledPush {
+                audience: Audience::Topic,
+                ttl_ms: 2_500,
+                urgent: false,
+                idempotency: None,
+                event_of,
+            };
+            let app = if nth == 2 { AppId(999) } else { AppId::DEFAULT };
+            open.push(push, &Message { app, ..message(PushKind::Topic, topic, None) });
+        }
+        let life = self.incarnations.get(&1).copied().unwrap_or_default();
+        let origin = Some(self.number(1, life, Lane::Publish));
+        Command { origin, body: CommandBody::AcceptBundle(AcceptBundle { pushes: open.close(), refused: 1 }) }
     }
 
     fn operation(&mut self) -> Command {

@@ -37,7 +37,7 @@ branches! {
     PayloadFetched: "an edge fetched a payload",
     FellBehind: "a live terminal had to pull after a resume",
     BundleDelivered: "several pushes reached an edge in one frame",
-    MixedResults: "the messages of one bundle had different results",
+    DeferredResponse: "the response to a bundle followed its deliveries",
     BackPressure: "a socket was full",
     Withdrawal: "a push in flight was withdrawn",
     SharedWithdrawal: "a push was withdrawn from a member of a share",

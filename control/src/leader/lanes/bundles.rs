@@ -4,7 +4,7 @@ use cluster_proto::{
     Audience, PushId,
     bundle::Bundle,
     command::{AcceptBundle, BundledPush},
-    link::{BundledPublish, Deliver, Lane, Origin, PublishOutcome, PublishResult, Published, RefuseReason},
+    link::{BundleResults, BundledPublish, Deliver, Lane, Origin, PublishOutcome, Published, RefuseReason},
 };
 use raft_store::{Applied, Command, CommandBody};
 
@@ -79,25 +79,28 @@ pub(in crate::leader) fn published(
         return not_applied(cx, edges, dispatch, publishing, result);
     };
     let (own, mut applied) = (edges.node_of(link), applied.iter());
-    let mut results = Vec::with_capacity(messages.len());
-    let mut shown_upto: Option<PushId> = None;
-    for (&Checked { publisher, refused }, message) in messages.iter() {
-        let accepted = refused.map_or_else(|| accepted(applied.next()), Err);
-        let id = accepted.map_or_else(|_| cx.tables.applied().last_push, |(push, _)| push);
-        dispatch.precedence.answered(publisher, id);
-        results.push(accepted.map(|(push, audience)| {
-            let ((app, topic), mut is_heard) = (message.topic(), audience > 0);
-            for node in relay.showing(app, topic) {
-                is_heard = true;
-                shown_upto = (Some(node) == own).then_some(push).or(shown_upto);
+    let (mut results, mut deferred_upto) = (BundleResults::default(), None);
+    for (index, (&Checked { publisher, refused }, message)) in messages.iter().enumerate() {
+        let (push, audience) = match refused.map_or_else(|| accepted(applied.next()), Err) {
+            Ok(accepted) => accepted,
+            Err(reason) => {
+                dispatch.precedence.answered(publisher, cx.tables.applied().last_push);
+                results.set(index, Err(reason));
+                continue;
             }
-            if is_heard { PublishOutcome::Accepted } else { PublishOutcome::NoSubscribers }
-        }));
+        };
+        dispatch.precedence.answered(publisher, push);
+        let (app, topic) = message.topic();
+        if relay.showing(app, topic).any(|node| Some(node) == own) {
+            results.deferred |= 1 << index;
+            deferred_upto = Some(push);
+        } else if audience == 0 && relay.showing(app, topic).next().is_none() {
+            results.set(index, Ok(PublishOutcome::NoSubscribers));
+        }
     }
-    match shown_upto {
-        // After the response, the edge may remove a best-effort subscription of the publisher without asking.
-        Some(push) => dispatch.send_after(push, link, Deliver::Published(seq, results)),
-        None => respond(cx, link, seq, results),
+    cx.out.push(Action::Published(link, response(seq, results)));
+    if let Some(push) = deferred_upto {
+        dispatch.send_after(push, link, Deliver::Published(response(seq, results)));
     }
 }
 
@@ -125,16 +128,13 @@ fn not_applied(
         return give_up_link(cx, link, result);
     };
     let refused_bits = cx.tables.refused_in_bundle(&origin);
-    let results = messages.heads().enumerate().map(|(index, message)| match refused_bits >> index & 1 {
-        0 => Ok(PublishOutcome::Accepted),
-        _ => Err(message.refused.unwrap_or(RefuseReason::Quota)),
-    });
-    respond(cx, link, seq, results.collect());
+    let mut results = BundleResults::default();
+    for (index, message) in messages.heads().enumerate().filter(|(index, _)| refused_bits >> index & 1 == 1) {
+        results.set(index, Err(message.refused.unwrap_or(RefuseReason::Quota)));
+    }
+    cx.out.push(Action::Published(link, response(seq, results)));
 }
 
-fn respond(cx: &mut Context, link: LinkId, seq: u64, results: Vec<PublishResult>) {
-    match results.first().filter(|first| results.iter().all(|result| result == *first)) {
-        Some(&result) => cx.out.push(Action::Published(link, Published { seq, result })),
-        None => cx.out.deliver(link, Deliver::Published(seq, results)),
-    }
+fn response(seq: u64, results: BundleResults) -> Published {
+    Published { seq, result: Ok(PublishOutcome::Each(results)) }
 }

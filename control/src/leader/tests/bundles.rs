@@ -33,13 +33,13 @@ fn publish(w: &mut World, link: LinkId, seq: u64, messages: &[Message]) {
     w.event(Event::Publish(link, Publish { seq, terminal, body: PublishBody::Bundle(open.close()) }));
 }
 
-/// Returns the results in the last frame: one for all messages, or one for each.
-fn results(sent: &[Sent]) -> Vec<PublishResult> {
-    match sent.last() {
-        Some(Sent::Published(published)) => vec![published.result],
-        Some(Sent::Deliver(Deliver::Published(_, each))) => each.clone(),
-        other => panic!("{other:?}"),
-    }
+/// Returns the first four results in the last frame.
+fn results(sent: &[Sent]) -> [PublishResult; 4] {
+    let Some(Sent::Published(last) | Sent::Deliver(Deliver::Published(last))) = sent.last() else {
+        panic!("{sent:?}")
+    };
+    let Ok(PublishOutcome::Each(each)) = last.result else { panic!("{last:?}") };
+    [0, 1, 2, 3].map(|index| each.get(index))
 }
 
 /// Returns the push ids of each frame that has any.
@@ -56,7 +56,7 @@ fn frames(sent: &[Sent]) -> Vec<Vec<u64>> {
 fn a_bundle_takes_one_response_and_one_frame_per_edge() {
     let (mut w, [from, a, b]) = world(Level::NEWEST);
     publish(&mut w, from, 1, &["a", "b", "a", "b"].map(on));
-    assert_eq!(results(&w.take(from)), [ACCEPTED]);
+    assert_eq!(results(&w.take(from)), [ACCEPTED; 4]);
     assert_eq!([frames(&w.take(a)), frames(&w.take(b))], [[[1, 3]], [[2, 4]]]);
     assert_eq!(w.leader.handed.deliveries(), 4);
 }
@@ -81,6 +81,8 @@ fn a_push_with_a_best_effort_subscriber_elsewhere_keeps_its_place_and_precedes_t
     let (token, command) = w.held.remove(0);
     let (applied, effects) = w.commit_unseen(command);
     w.event(Event::Applied(token, Ok(applied)));
+    let Some(Sent::Published(early)) = w.take(from).pop() else { panic!("the others must not wait") };
+    assert!(matches!(early.result, Ok(PublishOutcome::Each(BundleResults { deferred: 0b10, .. }))));
     w.hint(effects);
     w.run();
     assert_eq!(frames(&w.take(a)), [[1], [2], [3]]);
@@ -134,7 +136,7 @@ fn no_message_enters_the_log_while_the_disk_is_nearly_full() {
     publish(&mut w, from, 1, &vec![on("a"); 64]);
     assert_eq!(w.held[0].1.body.pushes(), 0);
     w.commit_held();
-    assert_eq!(results(&w.take(from)), [REFUSED]);
+    assert_eq!(results(&w.take(from)), [REFUSED; 4]);
 }
 
 #[test]
@@ -150,4 +152,16 @@ fn messages_of_terminals_are_purged_after_their_own_retention() {
     assert_eq!(kept_after(SETTINGS.publish_retention_ms), [true, true]);
     assert_eq!(kept_after(1), [false, true]);
     assert_eq!(kept_after(SETTINGS.retention_ms - SETTINGS.publish_retention_ms), [false, false]);
+}
+
+#[test]
+fn the_queue_to_an_edge_holds_no_more_pushes_in_bundles_than_singly() {
+    let (mut w, [from, a, _]) = world(Level::NEWEST);
+    publish(&mut w, from, 1, &vec![on("a"); 64]);
+    let Some(Sent::Deliver(frame)) = w.take(a).pop() else { panic!("no frame") };
+    let (mut sender, mut queues) = crate::queues::queues(Caller { level: Level::NEWEST, address: None });
+    let mut fill = || (0..).take_while(|_| sender.deliver.try_send(frame.clone())).count();
+    assert_eq!(fill(), 1_024);
+    queues.deliver.try_recv().expect("a frame");
+    assert_eq!(fill(), 1);
 }

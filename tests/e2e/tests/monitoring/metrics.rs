@@ -53,6 +53,15 @@ fn a_repeated_push_is_timed_on_disk_and_when_applied_and_is_accepted_once() {
 }
 
 #[test]
+fn each_push_of_a_bundle_is_counted() {
+    let site = Site::new(1, |_, config| config);
+    let to_one = format!("\"terminal:{}\"", site.nodes.registered("a"));
+    site.nodes.push_all(&TO_ALL.replace("\"all\"", &to_one).repeat(70));
+    site.comes_to(1, "carillon_push_applied_seconds_count", Some(70.0));
+    site.comes_to(1, "carillon_pushes_accepted_total", Some(70.0));
+}
+
+#[test]
 fn what_is_owed_is_counted_over_several_pages_and_without_what_is_not_released() {
     let site = Site::new(1, |_, config| config);
     ["a", "b"].into_iter().for_each(|kind| drop(site.nodes.registered(kind)));

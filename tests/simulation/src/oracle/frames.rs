@@ -125,9 +125,7 @@ pub(super) fn edge_received(frame: &ToEdge, coverage: &mut Coverage) -> Checked 
         ToEdge::Deliver(Deliver::Bundle(all)) if all.pushes.len() > 1 => {
             coverage.reach(Branch::BundleDelivered)
         }
-        ToEdge::Deliver(Deliver::Published(_, each)) if each.iter().any(|result| *result != each[0]) => {
-            coverage.reach(Branch::MixedResults)
-        }
+        ToEdge::Deliver(Deliver::Published(_)) => coverage.reach(Branch::DeferredResponse),
         ToEdge::Deliver(Deliver::Behind(_)) => coverage.reach(Branch::FellBehind),
         ToEdge::Frame(FromLeader::Control(LeaderControl::LifeOver(_))) => {
             coverage.reach(Branch::NewIncarnation)
