@@ -13,7 +13,7 @@ use std::{
 use anyhow::{Context, Result, bail};
 use cluster_proto::admin::{
     ClusterStatusRequest, ClusterStatusResponse, IssueCredentialsRequest, ListTargetsRequest, NewTerminal,
-    PushRequest, PushResponse, RegisterRequest, StatusRequest, StatusResponse, TargetState,
+    PushBatchRequest, PushRequest, PushResponse, RegisterRequest, StatusRequest, StatusResponse, TargetState,
     cluster_client::ClusterClient, pushes_client::PushesClient, terminals_client::TerminalsClient,
 };
 use tokio::time::{sleep, timeout};
@@ -152,6 +152,24 @@ impl Api {
             let mut request = Request::new(request.clone());
             request.metadata_mut().insert("authorization", self.access().send_token.clone());
             async move { Ok(PushesClient::new(channel).push(request).await?.into_inner()) }
+        })
+        .await
+    }
+
+    /// Like [`Self::push`], in a batch that has the request twice.
+    #[expect(clippy::disallowed_methods, reason = "it rebuilds a status that a node has returned")]
+    pub(crate) async fn push_in_batch(&self, request: PushRequest) -> Result<Vec<PushResponse>> {
+        self.repeat("push", |channel| {
+            let mut request = Request::new(PushBatchRequest { requests: vec![request.clone(); 2] });
+            request.metadata_mut().insert("authorization", self.access().send_token.clone());
+            async move {
+                let results = PushesClient::new(channel).push_batch(request).await?.into_inner().results;
+                let failure = |code: u32, message| Status::new(Code::from_i32(code.cast_signed()), message);
+                results
+                    .into_iter()
+                    .map(|it| it.response.ok_or_else(|| failure(it.code, it.message)))
+                    .collect()
+            }
         })
         .await
     }

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use cluster_proto::admin::{
     Audience, Everyone, Online, PushRequest, Release, Stage, Stages, Subscribers, Tag, TerminalList,
     audience::Of, release::Pace,
@@ -175,6 +175,13 @@ async fn keep_pushing(
 async fn push(api: &Api, world: &World, plan: Plan) -> Result<(Key, PushRequest)> {
     let key = world.propose(plan.push.clone());
     let mut request = plan.request(key);
+    // A batch puts a push into a bundle if it names one terminal and has no label.
+    if matches!(&plan.audience, Of::Terminals(list) if list.ids.len() == 1) {
+        let ids: Vec<_> = api.push_in_batch(request.clone()).await?.iter().map(|it| it.push).collect();
+        ensure!(ids.len() == 2 && ids[0] == ids[1], "a batch with {key:?} twice returned the pushes {ids:?}");
+        world.accepted(key, Some(ids[0]), expiry(&request));
+        return Ok((key, request));
+    }
     if let Some((name, value)) = world.label(key).as_ref().and_then(|label| label.split_once('=')) {
         request.labels.insert(name.to_owned(), value.to_owned());
     }
