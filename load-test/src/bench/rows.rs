@@ -157,6 +157,13 @@ pub(super) const ROWS: &[Row] = &[
         ..ROW
     },
     Row {
+        name: "p2p-qos1-edges",
+        about: "500 pairs, QoS 1, three nodes and 10 edges",
+        scenario: "p2p --pairs 500 --qos 1",
+        carillon: Carillon::Edges(10),
+        ..ALONE
+    },
+    Row {
         name: "fanin",
         about: "fan-in 100 → 1, QoS 0",
         scenario: "fanin --publishers 100",
@@ -204,6 +211,14 @@ pub(super) const ROWS: &[Row] = &[
             Measure { figure: PUSHES_PER_FSYNC, aims: &[Aim::Value(50.0)], ..MORE },
             Measure { aims: &[Aim::Released(2.3)], ..PER_PUSH },
         ],
+        ..ALONE
+    },
+    Row {
+        name: "push-keys",
+        about: "as `push`, with idempotency keys",
+        scenario: "push --clients 10000 --to offline --call batch --batch 100 --in-flight 16 --payload 256 --keys",
+        carillon: Carillon::Nodes(3),
+        measures: &[ACCEPTED, PER_PUSH],
         ..ALONE
     },
     Row {

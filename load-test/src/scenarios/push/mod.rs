@@ -41,6 +41,9 @@ pub(crate) struct PushArgs {
     /// Number of pushes per batch call
     #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=1000))]
     batch: u32,
+    /// Give each push an idempotency key
+    #[arg(long)]
+    keys: bool,
     /// Also follow receipts, to measure how long the API takes to report a delivery
     #[arg(long)]
     receipts: bool,
@@ -91,7 +94,7 @@ pub(super) async fn run(args: &PushArgs) -> Result<Outcome> {
         topic: format!("load/{}", tag()),
         qos: load.qos.unwrap_or(1),
         payload_len: load.payload as usize,
-        with_keys: false,
+        with_keys: args.keys,
     };
     let source: Shared = Rc::new(RefCell::new(Source::new(message, whom, run.pushed())));
     let repeated_before = api.repeated();
