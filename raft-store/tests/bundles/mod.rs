@@ -4,9 +4,10 @@ mod same_answers;
 mod same_tables;
 
 use cluster_proto::{
-    AppId, Audience, DropReason, Level, Message, PushId, PushKind, State, TerminalNo,
+    AppId, Audience, DropReason, Incarnation, Level, Message, NodeId, PushId, PushKind, State, TerminalNo,
     bundle::OpenBundle,
     command::{AcceptBundle, AcceptPush, QuotaChange},
+    link::{Lane, Origin},
 };
 use raft_store::{
     Applied, ClusterSettings, Command, CommandBody,
@@ -261,4 +262,22 @@ fn the_pushes_of_one_command_together_stay_within_the_storage_quota() {
     let result = store.apply(CommandBody::AcceptBundle(AcceptBundle { pushes: open.close(), refused: 0 }));
     let Applied::Bundle(each) = result else { panic!("{result:?}") };
     assert!(matches!(each[..], [Applied::Accepted { .. }, Applied::Accepted { .. }, Applied::Refused(_)]));
+}
+
+#[test]
+fn a_terminals_message_is_purged_only_by_its_own_command_and_leaves_no_row() {
+    for audience in [Audience::Terminals(vec![id(0)]), Audience::All] {
+        let mut store = store();
+        let origin = Origin { edge: NodeId(1), incarnation: Incarnation(1), lane: Lane::Publish, seq: 1 };
+        let body = CommandBody::AcceptPush(AcceptPush { audience, ..to(0, b"") });
+        store.entry(vec![Command { origin: Some(origin), body: body.clone() }, Command::own(body)]);
+        let pushes = [PushId(1), PushId(2)];
+        for push in pushes {
+            store.apply(CommandBody::CancelPush { app: AppId::DEFAULT, push, in_flight: Default::default() });
+        }
+        purge(&mut store, 9);
+        assert_eq!(pushes.map(|push| store.tables.push(push).is_some()), [true, false]);
+        store.apply(CommandBody::PurgePublishes { settled_before_ms: store.at_ms + 1, limit: 9 });
+        assert_eq!([PUSHES, MESSAGES, 0x33, 0x74, 0x75].map(|tag| rows(&store, tag)), [0; 5]);
+    }
 }
