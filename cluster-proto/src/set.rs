@@ -52,6 +52,15 @@ impl TerminalSet {
         Self(Members::One(no))
     }
 
+    /// Like collecting, but faster for numbers that are strictly ascending.
+    pub fn from_sorted(nos: &[TerminalNo]) -> Self {
+        if let [one] = nos {
+            return Self::one(*one);
+        }
+        RoaringBitmap::from_sorted_iter(nos.iter().map(|no| no.0))
+            .map_or_else(|_| nos.iter().copied().collect(), Self::from)
+    }
+
     /// Returns whether `no` is in the set.
     #[inline]
     pub fn contains(&self, no: TerminalNo) -> bool {

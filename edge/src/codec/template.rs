@@ -55,6 +55,11 @@ impl Outgoing {
         }))
     }
 
+    /// Returns a copy that shares only the payload, and has a reference count of its own.
+    pub(crate) fn unshared(&self) -> Self {
+        Self::stamped(self.0.message.clone(), self.0.stamp.clone())
+    }
+
     pub(crate) fn stamp(&self) -> Option<&Stamp> {
         self.0.stamp.as_ref()
     }

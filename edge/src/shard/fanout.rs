@@ -18,6 +18,8 @@ use crate::{
 const RUN_LEN_MAX: usize = 64;
 /// A larger payload begins a run: a full one has room at a terminal that reads.
 const RUN_PAYLOAD_LEN_MAX: usize = TRANSIENT_ROOM / RUN_LEN_MAX;
+/// For this many terminals a shard copies a message, so that the cores do not contend for its reference count.
+const OWN_COPY_FROM: u64 = 16;
 
 /// A message without status, on its way to the subscribers of this shard.
 #[derive(Debug)]
@@ -56,7 +58,7 @@ impl<T: Transport> Shard<T> {
             return self.tell_hub(ToHub::LeaseMissed(link));
         }
         match delivery {
-            ShardDelivery::Push(part) => self.deliver_push(&part),
+            ShardDelivery::Push(part) => self.deliver_push(part),
             ShardDelivery::Bundle(accepted_ms, parts) => self.deliver_bundle(accepted_ms, &parts),
             ShardDelivery::Owed { no, epoch, pushes, live } => self.deliver_owed(no, epoch, pushes, live),
             ShardDelivery::Withdraw(push, targets) => self.withdraw(push, &targets),
@@ -66,8 +68,11 @@ impl<T: Transport> Shard<T> {
         }
     }
 
-    fn deliver_push(&mut self, part: &PushPart) {
-        part.targets.iter().for_each(|no| self.deliver_push_to(no, part));
+    fn deliver_push(&mut self, mut part: PushPart) {
+        if part.targets.len() >= OWN_COPY_FROM {
+            part.message = part.message.as_ref().map(Outgoing::unshared);
+        }
+        part.targets.iter().for_each(|no| self.deliver_push_to(no, &part));
         if part.best_effort {
             match &part.message {
                 Some(message) => {

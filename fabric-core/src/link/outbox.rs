@@ -199,9 +199,13 @@ impl Outbox {
         let (mut receipts, mut sorted) = (Vec::with_capacity(self.open.len()), Vec::new());
         for (push, outcomes) in self.open.iter_from(PushId(0)) {
             for (outcome, terminals) in outcomes {
-                sorted.extend_from_slice(terminals);
+                terminals[..].clone_into(&mut sorted);
                 sorted.sort_unstable();
-                receipts.push(Receipt { push, outcome: *outcome, terminals: sorted.drain(..).collect() });
+                receipts.push(Receipt {
+                    push,
+                    outcome: *outcome,
+                    terminals: TerminalSet::from_sorted(&sorted),
+                });
             }
         }
         receipts

@@ -13,7 +13,7 @@ pub mod codec;
 
 /// What the codec carries along with a message, and never looks into.
 mod timing {
-    #[derive(Debug)]
+    #[derive(Clone, Debug)]
     pub(crate) struct Stamp;
 }
 
