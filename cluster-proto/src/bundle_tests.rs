@@ -58,7 +58,7 @@ proptest! {
             let message = &messages[*index];
             prop_assert_eq!(&encoded.decode(), message);
             prop_assert_eq!(encoded.fields().size(), message.size());
-            prop_assert_eq!(encoded.topic(), (message.app, message.topic.as_str()));
+            prop_assert_eq!((encoded.app(), encoded.topic()), (message.app, message.topic.as_str()));
         }
     }
 

@@ -45,11 +45,17 @@ impl<'a> EncodedMessage<'a> {
         postcard::from_bytes(self.0).expect("the bytes were encoded here, or parsed when they arrived")
     }
 
-    /// Parses only the app and the topic.
-    pub fn topic(self) -> (AppId, &'a str) {
-        let (app, _, topic): (_, PushKind, _) =
+    /// Parses only the app.
+    #[inline]
+    pub fn app(self) -> AppId {
+        postcard::from_bytes(self.0).expect("a message begins with its app")
+    }
+
+    /// Parses only the topic.
+    pub fn topic(self) -> &'a str {
+        let (.., topic): (AppId, PushKind, _) =
             postcard::from_bytes(self.0).expect("a message begins with these fields");
-        (app, topic)
+        topic
     }
 
     /// Returns a copy of the message, which does not keep the surrounding frame in memory.

@@ -19,8 +19,8 @@ impl Chosen {
         }
     }
 
-    pub(super) fn has(&self, app: AppId, topic: &str) -> bool {
-        self.0.of(app).is_some_and(|choice| filter::matches_any(topic, &choice.filters))
+    pub(super) fn has<'a>(&self, app: AppId, topic: impl FnOnce() -> &'a str) -> bool {
+        self.0.of(app).is_some_and(|choice| filter::matches_any(topic(), &choice.filters))
     }
 }
 

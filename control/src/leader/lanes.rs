@@ -197,7 +197,7 @@ impl Lanes {
                     exchange,
                     idempotency: None,
                 };
-                match self.chosen.has(push.message.app, &push.message.topic) {
+                match self.chosen.has(push.message.app, || &push.message.topic) {
                     true => CommandBody::Events(EventChange::Publish(terminal, Box::new(push))),
                     false => CommandBody::AcceptPush(push),
                 }

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use cluster_proto::{
     AppId, Level, NodeId,
+    encoded::EncodedMessage,
     link::{Deliver, FilterDelta, FilterUse, LeaderControl, Order, Transient},
 };
 use fabric_core::link::EdgeFilters;
@@ -48,6 +49,12 @@ impl Relay {
     /// Edges that show messages on a topic to subscribers that are in no audience.
     pub(super) fn showing(&self, app: AppId, topic: &str) -> impl Iterator<Item = NodeId> {
         self.filters.matching(app, topic, FilterUse::BestEffort)
+    }
+
+    /// Returns whether one of the edges that `is_meant` shows a message. Parses the topic only if the app needs that.
+    pub(super) fn is_shown(&self, message: EncodedMessage<'_>, is_meant: impl FnMut(NodeId) -> bool) -> bool {
+        let app = message.app();
+        self.filters.has_any(app, FilterUse::BestEffort) && self.showing(app, message.topic()).any(is_meant)
     }
 
     /// Tells each edge whether QoS 0 messages have takers it does not know: subscribers of other edges, or members of

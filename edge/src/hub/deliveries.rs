@@ -56,7 +56,7 @@ impl Deliverer<'_> {
         for (index, (push, message)) in pushes.iter().enumerate() {
             let DirectPush { target, marked, best_effort, .. } = *push;
             let (head, own) = (clock.edge_head(push.head()), self.bindings.shard_of(target));
-            let places = best_effort.then(|| message.topic()).map(|(app, topic)| Places::at(app, topic));
+            let places = best_effort.then(|| Places::at(message.app(), message.topic()));
             for (shard, parts) in (0u16..).zip(&mut by_shard) {
                 let target = (own == Some(shard)).then_some(target);
                 if target.is_some()

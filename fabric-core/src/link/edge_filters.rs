@@ -87,6 +87,11 @@ impl EdgeFilters {
         })
     }
 
+    /// Returns whether any edge has a filter of this app and use.
+    pub fn has_any(&self, app: AppId, used_for: FilterUse) -> bool {
+        self.by_edge.values().filter_map(|apps| apps.get(&app)).any(|filters| filters.counts[used_for] > 0)
+    }
+
     /// Whether any edge other than `edge` has a subscriber at all.
     pub fn any_beside(&self, edge: NodeId) -> bool {
         self.by_edge.keys().any(|other| *other != edge)

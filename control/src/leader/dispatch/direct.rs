@@ -61,10 +61,7 @@ impl Dispatcher<'_> {
         let roster = self.flight.roster;
         let binding = roster.presence().numbered(push.target).filter(|binding| binding.live || push.urgent);
         let node = binding.map(|binding| binding.edge);
-        let is_shown_elsewhere = push.best_effort && {
-            let (app, topic) = message.topic();
-            self.relay.showing(app, topic).any(|showing| Some(showing) != node)
-        };
+        let is_shown_elsewhere = push.best_effort && self.relay.is_shown(message, |edge| Some(edge) != node);
         let may_be_traced = spans::are_on() && !message.fields().user_properties.is_empty();
         if is_shown_elsewhere || may_be_traced || self.flight.shares.numbers().contains(push.target) {
             return None;

@@ -34,15 +34,21 @@ impl Lanes {
     ) {
         let may_be_superseded = may_be_superseded(cx, roster, origin.edge);
         let (mut checked, mut pushes) = (Vec::with_capacity(bundle.len()), Vec::with_capacity(bundle.len()));
-        let mut refused_bits = 0;
+        let (mut refused_bits, mut previous) = (0, None);
         for (index, (BundledPublish { terminal, ttl_ms }, message)) in bundle.iter().enumerate() {
-            let (app, topic) = message.topic();
-            let refused =
-                match may_be_superseded && is_bound_elsewhere(cx, roster, origin.edge, app, terminal) {
-                    true => Some(RefuseReason::Stale),
-                    false => self.refuses_push(cx.now, quotas, app),
-                };
-            let publisher = Slot::of_publisher(app, terminal);
+            let app = message.app();
+            // The messages of one read from a connection follow each other.
+            previous.take_if(|(from, _, _)| *from != (app, terminal));
+            let (_, publisher, is_superseded) = *previous.get_or_insert_with(|| {
+                let is_superseded =
+                    may_be_superseded && is_bound_elsewhere(cx, roster, origin.edge, app, terminal);
+                ((app, terminal), Slot::of_publisher(app, terminal), is_superseded)
+            });
+            let refused = if is_superseded {
+                Some(RefuseReason::Stale)
+            } else {
+                self.refuses_push(cx.now, quotas, app)
+            };
             precedence.proposed(publisher);
             checked.push((index, Checked { publisher, refused }));
             if refused.is_some() {
@@ -54,7 +60,7 @@ impl Lanes {
                 ttl_ms: ttl_of(cx, *ttl_ms, default_ttl_ms),
                 urgent: false,
                 idempotency: None,
-                event_of: self.chosen.has(app, topic).then(|| terminal.clone()),
+                event_of: self.chosen.has(app, || message.topic()).then(|| terminal.clone()),
             };
             pushes.push((index, push));
         }
@@ -90,11 +96,10 @@ pub(in crate::leader) fn published(
             }
         };
         dispatch.precedence.answered(publisher, push);
-        let (app, topic) = message.topic();
-        if relay.showing(app, topic).any(|node| Some(node) == own) {
+        if relay.is_shown(message, |node| Some(node) == own) {
             results.deferred |= 1 << index;
             deferred_upto = Some(push);
-        } else if audience == 0 && relay.showing(app, topic).next().is_none() {
+        } else if audience == 0 && !relay.is_shown(message, |_| true) {
             results.set(index, Ok(PublishOutcome::NoSubscribers));
         }
     }
