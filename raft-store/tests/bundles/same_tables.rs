@@ -69,7 +69,10 @@ fn apply(
     let results = machine.apply(vec![entry], None, &mut effects).unwrap().concat();
     let results = results.iter().flat_map(Applied::each).cloned();
     let hints = effects.iter().flat_map(|effect| match effect {
-        Effect::Accepted(push) => vec![AcceptedPush::clone(push)],
+        // Only the marks of pending terminals matter.
+        Effect::Accepted(push) => {
+            vec![AcceptedPush { marked: &push.marked & &push.pending, ..AcceptedPush::clone(push) }]
+        }
         Effect::Direct(all) => {
             all.pushes.iter().map(|(push, it)| AcceptedPush::direct(all.accepted_at_ms, push, it)).collect()
         }

@@ -270,8 +270,16 @@ impl Model {
 
     /// The result of a CONNECT that resumes a session.
     fn opened(&mut self, terminal: &TerminalId) -> Applied {
-        let session = &self.sessions[terminal];
-        let outbound = self.outbound(session);
+        let outbound = self.outbound(&self.sessions[terminal]);
+        let session = self.sessions.get_mut(terminal).unwrap();
+        // Level 8 records that a recalled exchange resumes with PUBREL.
+        for resumed in outbound.iter().filter(|_| self.is_raised) {
+            let (_, _, stage, order) = session.outbound.get_mut(&resumed.packet_id).unwrap();
+            if *stage != resumed.stage {
+                self.steps += 1;
+                (*stage, *order) = (resumed.stage, self.steps);
+            }
+        }
         self.seen.resumed_outbound += outbound.len();
         Applied::Session {
             no: Some(TerminalNo(session.no)),
