@@ -22,7 +22,7 @@ use cluster_proto::{
 use super::{
     backoff::Backoff,
     edge_output::{EdgeOutput, SessionAnswer},
-    lane::Lane,
+    lane::{Lane, REFUSALS_REMEMBERED},
     leader_clock::LeaderClock,
     lease::Lease,
     outbox::Outbox,
@@ -330,6 +330,7 @@ impl EdgeLink {
                 seq: published.seq,
                 result: Some(published.result),
             });
+            self.send_publishes();
         }
     }
 
@@ -675,7 +676,7 @@ impl EdgeLink {
         if !self.is_live() {
             return;
         }
-        while let Some(publish) = self.publishes.next_unsent() {
+        while let Some(publish) = self.publishes.next_unsent_within(REFUSALS_REMEMBERED as u64) {
             self.outputs.push_back(EdgeOutput::Publish(publish.clone()));
         }
     }

@@ -296,6 +296,21 @@ fn what_was_applied_before_the_leader_changed_is_answered_and_not_sent_again() {
 }
 
 #[test]
+fn no_publish_is_sent_whose_refusal_could_displace_that_of_an_unanswered_one() {
+    let mut link = live_link();
+    let sent =
+        |link: &mut EdgeLink| drain(link).iter().filter(|it| matches!(it, EdgeOutput::Publish(_))).count();
+    for _ in 0..2 * REFUSALS_REMEMBERED {
+        link.publish_anyway(|seq| publish(seq, 0));
+    }
+    assert_eq!(sent(&mut link), REFUSALS_REMEMBERED);
+    for (seq, more) in [(2, 0), (1, 2)] {
+        link.handle_published(Published { seq, result: Err(RefuseReason::Quota) });
+        assert_eq!(sent(&mut link), more);
+    }
+}
+
+#[test]
 fn heartbeats_keep_the_lease_and_silence_ends_the_link_before_it() {
     let mut link = live_link();
     assert_eq!(link.lease_until_ms(), EdgeMs(3_000));

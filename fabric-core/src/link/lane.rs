@@ -3,6 +3,10 @@
 
 use std::collections::VecDeque;
 
+/// How many refused numbers of a lane the tables remember. An edge sends no publish further ahead of its oldest unanswered
+/// one, because on a new link it would take a forgotten refusal for a success. Apply depends on this.
+pub const REFUSALS_REMEMBERED: usize = 1_024;
+
 /// Commands numbered from 1 without gaps, kept until answered, sent in order, and all sent again on a new link.
 ///
 /// `first <= sent + 1 <= first + kept.len()`: what is before `first` is answered, what is after `sent` was not sent
@@ -39,8 +43,14 @@ impl<T> Lane<T> {
 
     /// The next command to send on this link.
     pub fn next_unsent(&mut self) -> Option<&T> {
-        while self.sent < self.last_seq() {
-            self.sent = self.sent.max(self.first - 1) + 1;
+        self.next_unsent_within(u64::MAX)
+    }
+
+    /// Like [`Self::next_unsent`], among the `window` numbers from the oldest unanswered one.
+    pub fn next_unsent_within(&mut self, window: u64) -> Option<&T> {
+        self.sent = self.sent.max(self.first - 1);
+        while self.sent < self.last_seq() && self.in_flight() < window {
+            self.sent += 1;
             let at = (self.sent - self.first) as usize;
             if self.kept[at].is_some() {
                 return self.kept[at].as_ref();

@@ -8,6 +8,7 @@ use cluster_proto::{
     link::{Lane, Origin},
     rows::{LANES, RefusedInBundles, RefusedRow},
 };
+use fabric_core::link::lane::REFUSALS_REMEMBERED;
 
 use crate::tables::storage::{
     db::{Read, read},
@@ -16,15 +17,11 @@ use crate::tables::storage::{
     txn::Txn,
 };
 
-/// How many refused numbers are remembered per lane. The oldest is forgotten first: its response was sent long ago,
-/// unless this many later refusals are waiting too.
-const REFUSED_PER_LANE_MAX: usize = 1_024;
-
 /// The command of `origin` was refused.
 pub(crate) fn remember(txn: &mut Txn<'_>, origin: &Origin) -> Result<(), StoreError> {
     let key = keys::edge_refused(origin.edge, place(origin.lane));
     let mut row = txn.read::<RefusedRow>(&key)?.unwrap_or_default();
-    if row.seqs.len() >= REFUSED_PER_LANE_MAX {
+    if row.seqs.len() >= REFUSALS_REMEMBERED {
         row.seqs.remove(0);
     }
     // Apply admits a lane's numbers in order.
@@ -40,7 +37,7 @@ pub(crate) fn remember_in_bundle(txn: &mut Txn<'_>, origin: &Origin, refused: u6
     }
     let key = keys::refused_in_bundles(origin.edge);
     let mut row = txn.read::<RefusedInBundles>(&key)?.unwrap_or_default();
-    if row.bundles.len() >= REFUSED_PER_LANE_MAX {
+    if row.bundles.len() >= REFUSALS_REMEMBERED {
         row.bundles.remove(0);
     }
     row.bundles.push((origin.seq, refused));
