@@ -40,7 +40,7 @@ impl LinkSender {
         if self.caller.level < Level::V0_3 {
             return self.transient.try_send(transient).is_ok();
         }
-        self.deliver.frames() < TRANSIENT_AMONG_DELIVERIES_MAX
+        self.deliver.len() < TRANSIENT_AMONG_DELIVERIES_MAX
             && self.deliver.try_send(Deliver::Transient(order, transient))
     }
 }
@@ -57,10 +57,8 @@ pub(crate) struct DeliverQueue {
 impl DeliverQueue {
     /// Returns whether there was room.
     pub(crate) fn try_send(&mut self, frame: Deliver) -> bool {
-        let taken = self.weights.len().saturating_sub(self.frames());
-        self.total -= self.weights.drain(..taken).sum::<usize>();
         let weight = frame.weight();
-        let is_queued = self.total < DELIVER_QUEUE_MAX && self.sender.try_send(frame).is_ok();
+        let is_queued = self.len() < DELIVER_QUEUE_MAX && self.sender.try_send(frame).is_ok();
         if is_queued {
             self.weights.push_back(weight);
             self.total += weight;
@@ -68,8 +66,10 @@ impl DeliverQueue {
         is_queued
     }
 
-    fn frames(&self) -> usize {
-        DELIVER_QUEUE_MAX - self.sender.capacity()
+    fn len(&mut self) -> usize {
+        let taken = self.weights.len().saturating_sub(DELIVER_QUEUE_MAX - self.sender.capacity());
+        self.total -= self.weights.drain(..taken).sum::<usize>();
+        self.total
     }
 }
 
