@@ -35,6 +35,8 @@ use crate::{
 const APP: AppId = AppId::DEFAULT;
 /// The time to live of a push that is not meant to expire.
 const LASTING_MS: u64 = 3_600_000;
+/// By then a staged push is usually held after its first stage.
+const RESUME_AFTER: Micros = 1_500_000;
 const RETRY_AFTER: Micros = 700 * MS;
 /// Shorter than the retention of pushes, within which their idempotency keys are remembered.
 const GIVE_UP_AFTER: Micros = 10 * SECOND;
@@ -174,7 +176,7 @@ impl BackEnd {
         };
         let recent = self.latest.filter(|(_, at)| cx.now() < at + REFERRED_TO_WITHIN).map(|(push, _)| push);
         let audience = variants::audience(key, audience, recent, cx.profile.level);
-        let (options, mut more) = options(push, cx.time.wall_ms());
+        let (options, mut more) = options(key, push, cx.profile.level, cx.time.wall_ms());
         more.extend(variants::option(key, cx.profile.level));
         cx.oracle.pushed(
             cx.time.now(),
@@ -208,8 +210,12 @@ impl BackEnd {
     }
 
     fn call(&mut self, cx: &mut Context, request: Request) {
+        self.call_after(cx, 0, request);
+    }
+
+    fn call_after(&mut self, cx: &mut Context, delay: Micros, request: Request) {
         self.calls.push(Some(Call { request, began_at: cx.now(), response: None }));
-        cx.time.after(0, Event::Call(self.calls.len() - 1));
+        cx.time.after(delay, Event::Call(self.calls.len() - 1));
     }
 
     /// Attempts a call, unless its last attempt has a result.
@@ -262,7 +268,15 @@ impl BackEnd {
         let is_final = matches!(answer, Ok(_) | Err(ProposeError::Level(_)));
         let Some(Call { request, began_at, .. }) = self.calls[id].take_if(|_| is_final) else { return };
         match (request, answer) {
-            (Request::Push(key, ..), Ok(Applied::Accepted { push, .. })) => {
+            (Request::Push(key, accept, _), Ok(Applied::Accepted { push, .. })) => {
+                if let Some(
+                    Pace::Stages { on_low: OnLow::Hold, .. }
+                    | Pace::StagesOfReached { on_low: OnLow::Hold, .. },
+                ) = accept.options.release.map(|plan| plan.pace)
+                {
+                    let resume = Box::new(CommandBody::ResumePush { app: APP, push: *push });
+                    self.call_after(cx, RESUME_AFTER, Request::Command(resume));
+                }
                 cx.oracle.confirmed(key);
                 self.accepted.push(*push);
                 self.latest = Some(((*push, key), began_at));
@@ -282,10 +296,11 @@ impl BackEnd {
     }
 }
 
-fn options(push: &Push, now_ms: u64) -> (PushOptions, Vec<AcceptOption>) {
+fn options(key: Key, push: &Push, level: Level, now_ms: u64) -> (PushOptions, Vec<AcceptOption>) {
     let mut options = PushOptions { urgent: push.is_urgent, ..PushOptions::default() };
     let mut more = Vec::new();
     let plan = |not_before_ms, pace| Some(ReleasePlan { not_before_ms, pace });
+    let variant = key.0 / 10 % 7;
     match push.manner {
         Manner::Plain => {}
         Manner::Collapse(key) => options.collapse_key = Some(key.to_string()),
@@ -294,10 +309,17 @@ fn options(push: &Push, now_ms: u64) -> (PushOptions, Vec<AcceptOption>) {
             options.release = plan(now_ms + after_ms, Pace::AtOnce);
             more.extend(late_audience.then_some(AcceptOption::LateAudience));
         }
+        Manner::Paced { .. } if variant < 3 => options.release = plan(0, Pace::PerSecond(10)),
         Manner::Paced { over_ms } => options.release = plan(0, Pace::Over(over_ms)),
         Manner::Staged => {
             let stages = [5_000, 10_000].map(|upto| Stage { upto, wait_ms: 1_000, delivered_min: 10_000 });
-            options.release = plan(0, Pace::Stages { stages: stages.to_vec(), on_low: OnLow::Halt });
+            // A held push must expire, because the call that resumes it may fail.
+            let on_low = if push.ttl_ms.is_some() && variant < 4 { OnLow::Hold } else { OnLow::Halt };
+            let pace = match level >= Level::V0_2 && variant.is_multiple_of(2) {
+                true => Pace::StagesOfReached { stages: stages.to_vec(), on_low },
+                false => Pace::Stages { stages: stages.to_vec(), on_low },
+            };
+            options.release = plan(0, pace);
         }
     }
     (options, more)
