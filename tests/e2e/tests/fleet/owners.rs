@@ -237,7 +237,9 @@ fn an_import_gives_no_owner_to_a_terminal_that_has_moved_or_when_told_not_to() {
     let site = Site::new();
     let old = with_a_queue(&site);
     site.text(&format!("import {} --no-owners", old.save()));
-    site.open(EDGE, &device("phone", "office", "pw").resume()).bye();
+    let mut phone = site.open(EDGE, &device("phone", "office", "pw").resume());
+    assert_eq!([(); 2].map(|()| phone.take().text()), ["private", "public"]);
+    phone.bye();
     site.text("terminal owner phone --release");
     site.text(&format!("import {}", old.save()));
     assert_eq!(site.json("terminal get phone")["owner"], Value::Null);
