@@ -597,6 +597,7 @@ impl Leader {
         let Some(Changed { no, session, index, last_push, is_new }) = changed else { return };
         if roster.give_number(change.app, &change.terminal, no) {
             self.binds.numbered(&(change.app, change.terminal.clone()), no);
+            self.shares.number_reused(cx, no);
         }
         self.shares.refresh_member(cx, roster, &mut self.handed, no);
         if is_new {

@@ -129,6 +129,14 @@ impl Shares {
         }
     }
 
+    /// A connection got a temporary number with its first subscription. A member that has just left may have had that
+    /// number, and the end of the wait for its receipts must not remove the new one.
+    pub(in crate::leader) fn number_reused(&mut self, cx: &mut Context, no: TerminalNo) {
+        if self.leaving.contains_key(&no) {
+            self.member_rebound(cx, no, false);
+        }
+    }
+
     /// An edge that resumes has this terminal.
     pub(in crate::leader) fn member_restored(
         &mut self,

@@ -71,6 +71,20 @@ fn each_push_goes_to_one_member_in_turn_wherever_it_is_and_its_receipt_names_the
 }
 
 #[test]
+fn a_member_that_gets_the_number_of_one_that_just_left_stays_a_member() {
+    let mut w = World::new();
+    let link = w.link_edge(1);
+    let join = |w: &mut World, id| members(w, vec![(link, w.bind(id))], Qos::AtLeastOnce).1.remove(0);
+    let old = join(&mut w, "m-1");
+    w.unbind(&old, 0);
+    let new = join(&mut w, "m-2");
+    assert_eq!(new.no(), old.no());
+    w.pass(500);
+    let push = w.push_news(Qos::AtLeastOnce);
+    assert_eq!(given(&mut w, &new), [(push, false)]);
+}
+
+#[test]
 fn beside_ordinary_subscriptions_the_share_gets_its_own() {
     let (mut w, share, mut first, second) = two(false, Qos::AtLeastOnce);
     w.subscribe(&mut first, "news", Qos::AtLeastOnce);
