@@ -1,15 +1,18 @@
 //! The context that each part of the world borrows: the scheduler, the profile, the trace and the oracle.
 
-use std::hash::Hash;
+use std::{cell::Cell, hash::Hash};
 
 use crate::{
     coverage::Branch,
     event::Event,
     oracle::Oracle,
     plan::profile::Profile,
-    scheduler::{Clock, Micros, SECOND, Scheduler},
+    scheduler::{Clock, MS, Micros, SECOND, Scheduler},
     trace::Trace,
 };
+
+/// A longer delay counts as a fault, during which the cluster is not ready.
+const DELAY_TOLERATED: Micros = 100 * MS;
 
 #[derive(Debug)]
 pub(crate) struct Context {
@@ -19,6 +22,8 @@ pub(crate) struct Context {
     pub(crate) oracle: Oracle,
     /// The faults have stopped, and nothing stalls any more.
     pub(crate) is_calm: bool,
+    /// When the last delay above [`DELAY_TOLERATED`] ends.
+    pub(crate) stalled_until: Cell<Micros>,
 }
 
 impl Context {
@@ -50,7 +55,11 @@ impl Context {
             (random & u64::from(u32::MAX), random >> 32)
         };
         let stalls = !self.is_calm && high.checked_rem(timing.stall_every) == Some(0);
-        1 + low % if stalls { timing.stall_max } else { usual }
+        let delay = 1 + low % if stalls { timing.stall_max } else { usual };
+        if delay > DELAY_TOLERATED {
+            self.stalled_until.update(|until| until.max(self.now() + delay));
+        }
+        delay
     }
 
     /// Returns the clock of a machine that starts now.

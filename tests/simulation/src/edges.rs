@@ -148,6 +148,12 @@ impl Edge {
         self.schedule_work(cx);
     }
 
+    /// Returns the link on which the edge has resumed, unless the edge is paused.
+    pub(crate) fn live_link(&self, now: Micros) -> Option<LinkId> {
+        let Process { edge, link, .. } = self.process.as_ref().filter(|_| self.paused_until <= now)?;
+        link.filter(|_| edge.link_state() == EdgeState::Live).map(|(link, _)| link)
+    }
+
     /// Returns why the edge is not yet idle, if it is not.
     pub(crate) fn unsettled(&self, now: Micros) -> Option<String> {
         let Some(Process { edge, .. }) = self.process.as_ref().filter(|_| self.paused_until <= now) else {

@@ -55,6 +55,12 @@ impl Links {
         &mut self.links[link.0 as usize]
     }
 
+    /// Returns the term of the leader that serves a link, while the link is open.
+    pub(crate) fn served_by(&self, link: LinkId) -> Option<u64> {
+        let link = &self.links[link.0 as usize];
+        link.term.filter(|_| link.ends_at.is_none() && !link.is_closed_by_leader)
+    }
+
     /// Returns the links that have not ended and for which `is_meant` holds.
     pub(crate) fn find(&self, is_meant: impl Fn(&Link) -> bool) -> Vec<LinkId> {
         let open = (0..).zip(&self.links).filter(|(_, link)| link.ends_at.is_none() && is_meant(link));

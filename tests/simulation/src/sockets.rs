@@ -97,6 +97,11 @@ impl Sockets {
         self.connections[conn].terminal
     }
 
+    /// Returns whether the edge's end is closed, which the terminal may not know.
+    pub(crate) fn is_shut_down(&self, conn: Conn) -> bool {
+        self.connections[conn].kernel.borrow().is_shut_down
+    }
+
     /// Returns the edge's end. Dropping it closes the connection.
     pub(crate) fn accept(&self, conn: Conn) -> Socket {
         Socket { conn, kernel: Rc::clone(&self.connections[conn].kernel), touched: Rc::clone(&self.touched) }

@@ -20,7 +20,7 @@ use crate::{
     event::{EdgeEvent, Event, Segment},
     links::Links,
     message::{self, Key, STATES},
-    oracle::{Oracle, Violation},
+    oracle::{Oracle, REACHED_WITHIN, Violation},
     plan::{
         Plan, Step,
         operation::{Manner, Operation, Push, Target, TerminalOp},
@@ -35,8 +35,6 @@ use crate::{
 /// the longest chain of timeouts after it about 30 s.
 const SETTLES_WITHIN: Micros = 90 * SECOND;
 const INSPECT_EVERY: Micros = 500 * MS;
-/// The probe and the retained messages have so long to arrive (I11).
-const PROBE_TIME: Micros = 2 * SECOND;
 /// The number of the probe among the operations, above that of any plan.
 const PROBE: usize = 1_000;
 /// A run with more events does not make progress.
@@ -117,6 +115,7 @@ impl World {
             trace: Trace { hash: 0, lines: is_recorded.then(Vec::new) },
             oracle: Oracle::new(profile),
             is_calm: false,
+            stalled_until: 0.into(),
         };
         let key = net::tokens::generate_key(&mut StdRng::seed_from_u64(plan.seed));
         let control = Control::bootstrap(&mut cx, back_end::setup(profile, key.clone()));
@@ -172,6 +171,25 @@ impl World {
             Event::Call(call) => self.back_end.attempt(cx, control, links, call),
             Event::Response(call, answer) => self.back_end.answered(cx, call, &answer),
         }
+        self.check_promptness();
+    }
+
+    fn check_promptness(&mut self) {
+        let (now, is_ready) = (self.cx.now(), self.are_nodes_ready());
+        for (index, terminal) in self.terminals.iter().enumerate() {
+            let can_receive =
+                is_ready && terminal.idle_connection().is_some_and(|conn| !self.sockets.is_shut_down(conn));
+            self.cx.oracle.check_promptness(now, index, can_receive);
+        }
+    }
+
+    /// Returns whether every edge has resumed with a leader that can commit, and nothing stalls.
+    fn are_nodes_ready(&self) -> bool {
+        let now = self.cx.now();
+        let Some(term) = self.control.term_with_quorum(now) else { return false };
+        let is_served =
+            |edge: &Edge| edge.live_link(now).and_then(|link| self.links.served_by(link)) == Some(term);
+        self.cx.stalled_until.get() <= now && self.edges.iter().all(is_served)
     }
 
     fn perform(&mut self, &Step { number, operation, .. }: &Step) {
@@ -225,7 +243,7 @@ impl World {
                     reader.perform(around, PROBE, subscribe)
                 });
                 self.probe = Some(key);
-                self.cx.time.after(PROBE_TIME, Event::Inspect);
+                self.cx.time.after(REACHED_WITHIN, Event::Inspect);
             }
             (None, Some(probe)) => {
                 if let Some((_, tables)) = self.control.leader(self.cx.now()) {

@@ -87,6 +87,11 @@ impl Control {
         Some((term.leader(), self.log.tables(term.node)))
     }
 
+    /// Returns the term of the leader that can commit.
+    pub(crate) fn term_with_quorum(&self, now: Micros) -> Option<u64> {
+        self.current().filter(|term| term.has_quorum(now)).map(|term| term.number)
+    }
+
     /// Returns for each node whether it accepts a link, refuses it, or does not respond.
     pub(crate) fn nodes(&self, now: Micros) -> [Option<bool>; REPLICAS] {
         self.down.map(|(until, refuses)| if until <= now { Some(true) } else { refuses.then_some(false) })

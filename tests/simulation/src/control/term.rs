@@ -332,9 +332,11 @@ impl Term {
         for hint in hints {
             match &hint {
                 Effect::Accepted(push) if is_full && !push.is_best_effort_only() => {
-                    cx.reach(Branch::LostHint)
+                    cx.oracle.hint_lost(push.of)
                 }
-                Effect::Direct(_) if is_full => cx.reach(Branch::LostHint),
+                Effect::Direct(all) if is_full => {
+                    all.pushes.heads().for_each(|it| cx.oracle.hint_lost(it.push))
+                }
                 Effect::Revoked { .. } | Effect::AttributesChanged(_) if is_full => {
                     self.are_credentials_unknown = true
                 }

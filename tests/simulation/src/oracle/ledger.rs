@@ -242,10 +242,15 @@ impl Ledger {
         Ok(())
     }
 
+    /// Returns the pushes whose status may still change.
+    pub(super) fn watched(&self) -> impl Iterator<Item = (Key, &Sent)> {
+        self.watched.iter().map(|key| (*key, &self.messages[key]))
+    }
+
     /// Returns a push that is still owed, if there is one.
     pub(super) fn pending(&self) -> Option<String> {
-        self.watched.iter().find_map(|key| {
-            let logged = self.messages.get(key)?.logged.as_ref()?;
+        self.watched().find_map(|(key, sent)| {
+            let logged = sent.logged.as_ref()?;
             let (no, member) = logged.members.iter().find(|(_, member)| member.state == State::Pending)?;
             let whom = member.terminal.map_or_else(|| format!("share {no}"), message::name);
             Some(format!("push {} ({key:?}) is pending for {whom}", logged.id?))

@@ -6,13 +6,14 @@ mod clients;
 mod evidence;
 mod frames;
 mod ledger;
+mod promptness;
 mod receptions;
 mod violation;
 mod wills;
 
 use chaos_tests::evidence::{Origin, Terminal};
 use cluster_proto::{
-    AppId, DropReason, Message, Outcome, Qos, State, TerminalNo,
+    AppId, DropReason, Message, Outcome, PushId, Qos, State, TerminalNo,
     command::{EventChange, OpenSession, TerminalChange},
     limits::{QUEUED_PER_TERMINAL_MAX, URGENT_BEYOND_MAX},
     link::{Deliver, SessionRequestBody},
@@ -23,11 +24,13 @@ use fabric_core::link::Who;
 use harness::packet::Publish;
 use raft_store::{Applied, Command, CommandBody, Effect, Tables};
 
+pub(crate) use self::promptness::REACHED_WITHIN;
 pub use self::violation::Violation;
 use self::{
     clients::{Clients, Connection, Since},
     frames::Frames,
     ledger::{Ledger, Member, Sent},
+    promptness::Promptness,
     receptions::Receptions,
     violation::{Checked, ensure},
     wills::Wills,
@@ -56,6 +59,7 @@ pub(crate) struct Oracle {
     clients: Clients,
     ledger: Ledger,
     receptions: Receptions,
+    promptness: Promptness,
     wills: Wills,
     frames: Frames,
 }
@@ -70,6 +74,7 @@ impl Oracle {
             clients: Clients::new(profile),
             ledger: Ledger::new(profile),
             receptions: Receptions::default(),
+            promptness: Promptness::new(profile.terminals.len()),
             wills: Wills::default(),
             frames: Frames::default(),
         }
@@ -196,6 +201,7 @@ impl Oracle {
     }
 
     pub(crate) fn received(&mut self, conn: Conn, key: Key, publish: &Publish, handed: Handed) {
+        self.promptness.reset(self.clients.connections[conn].terminal);
         self.check(|it| {
             it.receptions.add(&it.clients, (conn, handed), (key, &it.ledger.messages[&key]), publish)
         });
@@ -248,6 +254,19 @@ impl Oracle {
         // Until a leader notices that it was deposed, it admits credentials that its successor revokes.
         if let Some(terminal) = message::index_of(&bind.terminal).filter(|_| is_deposed) {
             self.clients.connections.iter_mut().for_each(|it| it.must_be_refused &= it.terminal != terminal);
+        }
+    }
+
+    pub(crate) fn hint_lost(&mut self, push: PushId) {
+        self.coverage.reach(Branch::LostHint);
+        self.promptness.lost_hints.insert(push);
+    }
+
+    /// `can_receive`: the terminal is idle, and all nodes are ready.
+    pub(crate) fn check_promptness(&mut self, now: Micros, terminal: usize, can_receive: bool) {
+        match can_receive {
+            true => self.check(|it| it.promptness.check(now, terminal, &it.ledger)),
+            false => self.promptness.reset(terminal),
         }
     }
 

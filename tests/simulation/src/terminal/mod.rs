@@ -117,6 +117,13 @@ impl Terminal {
         self.connection.as_ref().filter(|connection| connection.is_accepted).map(|connection| connection.conn)
     }
 
+    /// Returns the connection if the terminal has read and acknowledged everything on it.
+    pub(crate) fn idle_connection(&self) -> Option<Conn> {
+        let is_idle =
+            |it: &&Connection| it.is_accepted && it.unread.is_empty() && self.session.has_acknowledged_all();
+        self.connection.as_ref().filter(is_idle).map(|connection| connection.conn)
+    }
+
     /// Returns why the terminal is not yet idle, if it is not.
     pub(crate) fn unsettled(&self) -> Option<String> {
         let name = message::name(self.index);

@@ -80,6 +80,10 @@ impl Session {
         }
     }
 
+    pub(super) fn has_acknowledged_all(&self) -> bool {
+        self.in_flight.is_empty() && self.acknowledgements.is_empty()
+    }
+
     pub(super) fn unfinished(&self) -> Option<String> {
         let request = self.requests.first().map(|(id, _)| format!("the response to its packet {id}"));
         request.or_else(|| self.in_flight.first().map(|id| format!("the end of the edge's exchange {id}")))
