@@ -229,7 +229,7 @@ impl BackEnd {
         let (reply, response) = oneshot::channel();
         call.response = Some(response);
         match &call.request {
-            Request::Push(_, accept, options) => {
+            Request::Push(key, accept, options) => {
                 let mut accept = (**accept).clone();
                 if accept.audience.mentions_online() || options.contains(&AcceptOption::NowOrNever) {
                     let (reply, mut online) = oneshot::channel();
@@ -237,7 +237,11 @@ impl BackEnd {
                     let Ok(Some(online)) = online.try_recv() else { return };
                     accept.online = Some(online);
                 }
-                control.propose(cx, CommandBody::accept_push(accept, options.clone()), id);
+                let body = CommandBody::accept_push(accept, options.clone());
+                match variants::is_batched(*key) {
+                    true => control.propose_in_batch(cx, body, id),
+                    false => control.propose(cx, body, id),
+                }
             }
             Request::Recall(push) => control.ask(cx, links, Question::Cancel(APP, *push, None, reply)),
             Request::ClearAlias { no, .. } => {

@@ -36,6 +36,7 @@ branches! {
     LevelRaised: "the level was raised during the run",
     PayloadFetched: "an edge fetched a payload",
     FellBehind: "a live terminal had to pull after a resume",
+    FullBundle: "a batch of pushes filled a bundle",
     BundleDelivered: "several pushes reached an edge in one frame",
     DeferredResponse: "the response to a bundle followed its deliveries",
     BackPressure: "a socket was full",

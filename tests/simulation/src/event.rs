@@ -103,6 +103,8 @@ pub(crate) enum TermEvent {
     Tick,
     /// The leader continues the Binds that waited.
     Turn,
+    /// The last push of a batch was added.
+    BatchEnd,
     Commit,
     Hint(Effect),
     Answer(Token, Answer),

@@ -51,6 +51,11 @@ pub(crate) fn option(key: Key, level: Level) -> Option<AcceptOption> {
     }
 }
 
+/// Returns whether the pushes of an operation are sent in one call.
+pub(crate) fn is_batched(key: Key) -> bool {
+    !operation(key).is_multiple_of(3)
+}
+
 fn is_labelled(key: Key) -> bool {
     operation(key) % 7 == 1
 }

@@ -99,9 +99,14 @@ impl Control {
 
     pub(crate) fn propose(&mut self, cx: &mut Context, body: CommandBody, call: usize) {
         if let Some(term) = self.current_mut() {
-            // Every other call is a batch of one push.
-            let body = if call.is_multiple_of(2) { term.bundled(body) } else { body };
             term.propose(cx, &[Command::own(body)], vec![Proposer::BackEnd(call)]);
+        }
+    }
+
+    /// Proposes a push as `PushBatch` does, together with the others of this instant.
+    pub(crate) fn propose_in_batch(&mut self, cx: &mut Context, body: CommandBody, call: usize) {
+        if let Some(term) = self.current_mut() {
+            term.add_to_batch(cx, body, call);
         }
     }
 
@@ -163,6 +168,7 @@ impl Control {
                     TermEvent::Answer(token, answer) => {
                         term.handle(cx, links, machine::Event::Applied(token, answer))
                     }
+                    TermEvent::BatchEnd => term.propose_bundle(cx),
                     TermEvent::Commit => self.commit(cx, links, number),
                     TermEvent::StepDown => {
                         cx.note(|| format!("the leader of term {number} steps down"));

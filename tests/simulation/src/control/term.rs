@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use cluster_proto::{
     Level, NodeId, PushId,
     bundle::OpenBundle,
-    command::AcceptBundle,
+    command::{AcceptBundle, BundledPush},
     link::{Deliver, EdgeControl, PublishBody},
 };
 use control::{
@@ -37,6 +37,8 @@ pub(super) struct Term {
     clock: Clock,
     /// The proposals that are not committed yet, in order.
     pub(super) proposals: VecDeque<Proposal>,
+    /// The pushes of a batch that are not proposed yet, and their calls.
+    bundle: Option<(OpenBundle<BundledPush>, Vec<usize>)>,
     is_commit_scheduled: bool,
     is_turn_scheduled: bool,
     /// From when until when no quorum responds.
@@ -61,10 +63,12 @@ pub(super) struct Proposal {
     pub(super) callers: Vec<Proposer>,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug)]
 pub(crate) enum Proposer {
     Leader(Token),
     BackEnd(usize),
+    /// The back-end's call for each push of a bundle.
+    Bundle(Vec<usize>),
 }
 
 impl Term {
@@ -86,6 +90,7 @@ impl Term {
             tables,
             clock,
             proposals: VecDeque::new(),
+            bundle: None,
             is_commit_scheduled: false,
             is_turn_scheduled: false,
             without_quorum: (0, 0),
@@ -256,16 +261,34 @@ impl Term {
 
     // ------------------------------------------------------------ proposals
 
-    /// Puts a push into a bundle, if the API would do that in a batch.
-    pub(super) fn bundled(&self, body: CommandBody) -> CommandBody {
+    /// Puts a push into the open bundle, or proposes it after that bundle.
+    pub(super) fn add_to_batch(&mut self, cx: &mut Context, body: CommandBody, call: usize) {
         match body {
             CommandBody::AcceptPush(push) if push.may_bundle() && self.tables.level() >= Level::V0_3 => {
-                let mut open = OpenBundle::default();
-                push.add_to(&mut open);
-                CommandBody::AcceptBundle(AcceptBundle { pushes: open.close(), refused: 0 })
+                if self.bundle.is_none() {
+                    cx.time.after(0, self.event(TermEvent::BatchEnd));
+                }
+                let (open, calls) = self.bundle.get_or_insert_default();
+                push.add_to(open);
+                calls.push(call);
+                if open.is_full() {
+                    self.propose_bundle(cx);
+                }
             }
-            other => other,
+            other => {
+                self.propose_bundle(cx);
+                self.propose(cx, &[Command::own(other)], vec![Proposer::BackEnd(call)]);
+            }
         }
+    }
+
+    pub(super) fn propose_bundle(&mut self, cx: &mut Context) {
+        let Some((open, calls)) = self.bundle.take() else { return };
+        if open.is_full() {
+            cx.reach(Branch::FullBundle);
+        }
+        let body = CommandBody::AcceptBundle(AcceptBundle { pushes: open.close(), refused: 0 });
+        self.propose(cx, &[Command::own(body)], vec![Proposer::Bundle(calls)]);
     }
 
     pub(super) fn propose(&mut self, cx: &mut Context, commands: &[Command], callers: Vec<Proposer>) {
@@ -318,10 +341,15 @@ impl Term {
     pub(super) fn answer(&mut self, cx: &mut Context, caller: Proposer, answer: Answer) {
         let event = match caller {
             Proposer::Leader(token) => self.event(TermEvent::Answer(token, answer)),
-            Proposer::BackEnd(call) => match answer {
-                Ok(Applied::Bundle(mut one)) => Event::Response(call, Ok(one.remove(0))),
-                other => Event::Response(call, other),
-            },
+            Proposer::BackEnd(call) => Event::Response(call, answer),
+            Proposer::Bundle(calls) => {
+                let answers = match answer {
+                    Ok(Applied::Bundle(each)) => each.into_iter().map(Ok).collect(),
+                    of_all => vec![of_all; calls.len()],
+                };
+                let each = calls.into_iter().map(Proposer::BackEnd).zip(answers);
+                return each.for_each(|(caller, answer)| self.answer(cx, caller, answer));
+            }
         };
         let delay = cx.thread_delay("answer");
         cx.time.send(&mut self.answers, delay, event);
