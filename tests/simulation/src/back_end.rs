@@ -6,7 +6,7 @@ use cluster_proto::{
     AppId, Audience, Level, Message, MessageProperties, PushId, TerminalNo,
     command::{
         AcceptOption, AcceptPush, AudienceChange, EventChange, IdempotencyKey, NewTerminal, OnLow, Pace,
-        PushOptions, Quotas, ReleasePlan, Stage, TerminalChange,
+        PushOptions, QuotaChange, ReleasePlan, Stage, TerminalChange,
     },
     credential::SigningKey,
     event::Choice,
@@ -84,11 +84,9 @@ enum Request {
 /// Returns the commands that bootstrap the cluster and register its terminals.
 pub(crate) fn setup(profile: &Profile, key: SigningKey) -> Vec<CommandBody> {
     let registered = (0..profile.terminals.len()).filter(|index| profile.terminals[*index].is_registered);
-    let mut bodies = vec![
-        CommandBody::InstallKey(key),
-        CommandBody::CreateApp { name: "default".to_owned(), quotas: Quotas::default() },
-        register(registered),
-    ];
+    let change = QuotaChange { pushes_per_s: Some(profile.limits.pushes_per_s), ..QuotaChange::default() };
+    let mut bodies =
+        vec![CommandBody::InstallKey(key), CommandBody::SetQuotas { app: APP, change }, register(registered)];
     bodies.extend(
         Level::all()
             .filter(|level| (Level::V0_2..=profile.level).contains(level))

@@ -36,6 +36,8 @@ branches! {
     LevelRaised: "the level was raised during the run",
     PayloadFetched: "an edge fetched a payload",
     FellBehind: "a live terminal had to pull after a resume",
+    PublishRefused: "a PUBLISH was refused",
+    BundlePartlyRefused: "the leader refused a part of a bundle",
     FullBundle: "a batch of pushes filled a bundle",
     BundleDelivered: "several pushes reached an edge in one frame",
     DeferredResponse: "the response to a bundle followed its deliveries",

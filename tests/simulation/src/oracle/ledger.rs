@@ -49,6 +49,7 @@ pub(super) struct Sent {
     /// The connection that published it.
     pub(super) publisher: Option<Conn>,
     pub(super) is_confirmed: bool,
+    pub(super) is_refused: bool,
     /// Its publisher has sent it again on a later connection.
     pub(super) is_resent: bool,
     /// The earliest time at which it may expire, if it has a short time to live.
@@ -98,6 +99,7 @@ impl Sent {
             not_before_ms: None,
             publisher: None,
             is_confirmed: false,
+            is_refused: false,
             is_resent: false,
             expires_from: None,
             repeats: 0,
@@ -112,6 +114,11 @@ impl Sent {
 
     pub(super) fn has_late_audience(&self) -> bool {
         matches!(self.push, Some(Push { manner: Manner::Scheduled { late_audience: true, .. }, .. }))
+    }
+
+    fn check_refusal(&self, key: Key) -> Checked {
+        let is_both = self.is_refused && self.logged.is_some() && !self.is_ambiguous();
+        ensure(!is_both, "I13", || format!("{key:?} was refused, but is in the committed log"))
     }
 
     fn promised(&self, clients: &Clients) -> BTreeSet<usize> {
@@ -149,6 +156,12 @@ impl Ledger {
         })
     }
 
+    pub(super) fn refuse(&mut self, key: Key) -> Checked {
+        let sent = self.messages.get_mut(&key).expect("only sent messages are refused");
+        sent.is_refused = true;
+        sent.check_refusal(key)
+    }
+
     /// Records that an entry has accepted a message.
     pub(super) fn accept(
         &mut self,
@@ -181,7 +194,7 @@ impl Ledger {
             members: BTreeMap::new(),
         });
         self.watched.extend(id.map(|_| key));
-        Ok(())
+        sent.check_refusal(key)
     }
 
     pub(super) fn logged_mut(&mut self, push: PushId) -> Option<&mut Logged> {

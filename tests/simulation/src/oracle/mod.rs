@@ -142,6 +142,12 @@ impl Oracle {
         self.check(|it| it.ledger.confirm(key));
     }
 
+    /// A terminal has received the refusal of a message.
+    pub(crate) fn publish_refused(&mut self, key: Key) {
+        self.coverage.reach(Branch::PublishRefused);
+        self.check(|it| it.ledger.refuse(key));
+    }
+
     pub(crate) fn connecting(
         &mut self,
         conn: Conn,
@@ -378,6 +384,9 @@ impl Oracle {
                 return accept(&it.message, Some(*push));
             }
             (CommandBody::AcceptBundle(bundle), Applied::Bundle(results)) => {
+                if bundle.refused != 0 && !results.is_empty() {
+                    self.coverage.reach(Branch::BundlePartlyRefused);
+                }
                 let mut pushes = bundle.unbundled().zip(results);
                 return pushes.try_for_each(|(body, result)| self.follow_command(now, &body, result));
             }

@@ -4,7 +4,7 @@ use std::fmt;
 
 use cluster_proto::Level;
 use harness::Version;
-use rand::{Rng as _, rngs::StdRng, seq::IndexedRandom as _};
+use rand::{Rng as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
 
 use crate::scheduler::{MS, Micros};
 
@@ -47,6 +47,8 @@ pub(crate) struct Limits {
     pub(crate) owed_per_terminal: u64,
     pub(crate) table_cache_bytes: usize,
     pub(crate) retention_ms: u64,
+    /// The app's rate limit, which here applies to terminals only; 0 for none.
+    pub(crate) pushes_per_s: u64,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -104,6 +106,8 @@ impl Profile {
                 owed_per_terminal: one_of(random, &[4, 10_000, 10_000, 10_000]),
                 table_cache_bytes: one_of(random, &[0, 1 << 20]),
                 retention_ms: one_of(random, &[25_000, 3_600_000]),
+                // Drawn from a copy of the generator, so that the kept seeds draw the same operations.
+                pushes_per_s: one_of(&mut StdRng::from_rng(&mut random.clone()), &[0, 0, 0, 0, 0, 0, 3, 20]),
             },
             terminals,
         }

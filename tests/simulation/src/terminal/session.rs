@@ -20,6 +20,8 @@ use crate::{
 
 /// The lowest reason code that reports a failure.
 const FAILURE: u8 = 0x80;
+/// The reason codes for a PUBLISH of a replaced connection, and for one over the app's rate limit.
+const PUBLISH_REFUSED: [u8; 2] = [0x83, 0x97];
 
 #[derive(Debug)]
 pub(super) struct Session {
@@ -177,15 +179,19 @@ impl Session {
                 self.owe(wire, PUBCOMP, id, None);
             }
             Packet::Ack(Ack { kind, id, reason, .. }) => match (kind, self.take_request(id)) {
-                (PUBACK | PUBREC, Some(Request::Publish(..))) if reason >= FAILURE => {}
-                (PUBACK, Some(Request::Publish(key, _))) => wire.cx.oracle.confirmed(key),
-                (PUBREC, Some(Request::Publish(key, _))) => {
+                (PUBACK | PUBREC, Some(Request::Publish(key, _))) if PUBLISH_REFUSED.contains(&reason) => {
+                    wire.cx.oracle.publish_refused(key)
+                }
+                (PUBACK, Some(Request::Publish(key, it))) if it.qos == 1 && reason < FAILURE => {
+                    wire.cx.oracle.confirmed(key)
+                }
+                (PUBREC, Some(Request::Publish(key, it))) if it.qos == 2 && reason < FAILURE => {
                     wire.cx.oracle.confirmed(key);
                     self.requests.push((id, Request::Release));
                     wire.send(build::ack(PUBREL, id));
                 }
                 (PUBCOMP, Some(Request::Release)) => {}
-                _ => wire.cx.oracle.fail("MQTT", format!("{packet:?} responds to nothing")),
+                _ => wire.cx.oracle.fail("MQTT", format!("{packet:?} is no valid response to any request")),
             },
             Packet::Suback(Suback { id, ref reasons, .. }) => match self.take_request(id) {
                 Some(Request::Subscribe(filter) | Request::Unsubscribe(filter))
@@ -197,7 +203,7 @@ impl Session {
                     wire.cx.oracle.unsubscribed(self.terminal, filter)
                 }
                 Some(Request::Subscribe(_) | Request::Unsubscribe(_)) => {}
-                _ => wire.cx.oracle.fail("MQTT", format!("{packet:?} responds to nothing")),
+                _ => wire.cx.oracle.fail("MQTT", format!("{packet:?} is no valid response to any request")),
             },
             _ => {}
         }
