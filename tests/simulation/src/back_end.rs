@@ -174,7 +174,7 @@ impl BackEnd {
         };
         let recent = self.latest.filter(|(_, at)| cx.now() < at + REFERRED_TO_WITHIN).map(|(push, _)| push);
         let audience = variants::audience(key, audience, recent, cx.profile.level);
-        let (options, mut more) = options(key, push, cx.profile.level, cx.time.wall_ms());
+        let (options, mut more) = options(key, push, cx.oracle.level, cx.time.wall_ms());
         more.extend(variants::option(key, cx.profile.level));
         cx.oracle.pushed(
             cx.time.now(),
@@ -285,6 +285,9 @@ impl BackEnd {
             }
             (Request::Push(key, ..), Ok(other)) => {
                 cx.oracle.fail("API", format!("{key:?} was refused: {other:?}"))
+            }
+            (_, Err(ProposeError::Level(level))) if *level > Level::V0_2 => {
+                cx.oracle.fail("API", format!("a call was refused because it needs level {level}"))
             }
             (Request::ClearAlias { terminal, no, everything }, Ok(Applied::LastPush(last))) => {
                 self.call(cx, Request::LogOut { terminal, no, everything, last: *last });

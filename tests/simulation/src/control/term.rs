@@ -292,7 +292,12 @@ impl Term {
     }
 
     pub(super) fn propose(&mut self, cx: &mut Context, commands: &[Command], callers: Vec<Proposer>) {
-        let commands = match Command::for_level(commands, || self.tables.level()) {
+        // `Raise` is the only command that is proposed before the cluster has its level.
+        let level = || match commands {
+            [Command { body: CommandBody::Raise { level, .. }, .. }] => *level,
+            _ => self.tables.level(),
+        };
+        let commands = match Command::for_level(commands, level) {
             Ok(_) if use_up(&mut self.to_refuse, cx) => return self.fail(cx, callers, &ProposeError::Full),
             Ok(commands) => commands.into_owned(),
             Err(level) => return self.fail(cx, callers, &ProposeError::Level(level)),

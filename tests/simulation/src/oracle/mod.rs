@@ -13,7 +13,7 @@ mod wills;
 
 use chaos_tests::evidence::{Origin, Terminal};
 use cluster_proto::{
-    AppId, DropReason, Message, Outcome, PushId, Qos, State, TerminalNo,
+    AppId, DropReason, Level, Message, Outcome, PushId, Qos, State, TerminalNo,
     command::{EventChange, OpenSession, TerminalChange},
     limits::{QUEUED_PER_TERMINAL_MAX, URGENT_BEYOND_MAX},
     link::{Deliver, SessionRequestBody},
@@ -55,6 +55,8 @@ pub(crate) struct Oracle {
     pub(crate) coverage: Coverage,
     /// Whether the leader will miss the hints of the next entry.
     pub(crate) are_hints_lost: bool,
+    /// The cluster's level, as of the last entry.
+    pub(crate) level: Level,
     entries: u64,
     clients: Clients,
     ledger: Ledger,
@@ -70,6 +72,7 @@ impl Oracle {
             violation: None,
             coverage: Coverage::default(),
             are_hints_lost: false,
+            level: profile.level,
             entries: 0,
             clients: Clients::new(profile),
             ledger: Ledger::new(profile),
@@ -314,6 +317,9 @@ impl Oracle {
         hints: &[Effect],
     ) {
         self.entries += 1;
+        if std::mem::replace(&mut self.level, tables.level()) < self.level && now > 0 {
+            self.coverage.reach(Branch::LevelRaised);
+        }
         let bodies: Vec<_> = commands.iter().map(|command| command.body.clone().into_current()).collect();
         self.check(|it| {
             for ((command, body), result) in commands.iter().zip(&bodies).zip(results) {
@@ -408,7 +414,6 @@ impl Oracle {
                 self.ledger.excuse(0..self.clients.terminals.len(), |_, topic| topic == message::SECRET)
             }
             (CommandBody::EdgeEnded { .. }, _) => self.coverage.reach(Branch::EdgeDeclaredDead),
-            (CommandBody::Raise { .. }, _) if now > 0 => self.coverage.reach(Branch::LevelRaised),
             _ => {}
         }
         Ok(())
