@@ -279,7 +279,7 @@ impl BackEnd {
                     let resume = Box::new(CommandBody::ResumePush { app: APP, push: *push });
                     self.call_after(cx, RESUME_AFTER, Request::Command(resume));
                 }
-                cx.oracle.confirmed(key);
+                cx.oracle.confirmed(key, Some(*push));
                 self.accepted.push(*push);
                 self.latest = Some(((*push, key), began_at));
             }

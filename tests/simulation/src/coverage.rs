@@ -18,6 +18,8 @@ macro_rules! branches {
 }
 
 branches! {
+    LeaderFailed: "a leader failed",
+    LinkLost: "a link was cut",
     Takeover: "a connection was taken over",
     TakeoverDuringResume: "a connection was taken over while its edge resumed",
     AbandonedBind: "a Bind was given up on a lost link",
@@ -41,6 +43,7 @@ branches! {
     FullBundle: "a batch of pushes filled a bundle",
     BundleDelivered: "several pushes reached an edge in one frame",
     DeferredResponse: "the response to a bundle followed its deliveries",
+    FullQueue: "a connection held as many pushes as its queue takes",
     BackPressure: "a socket was full",
     Withdrawal: "a push in flight was withdrawn",
     SharedWithdrawal: "a push was withdrawn from a member of a share",

@@ -10,6 +10,7 @@ use net::link::FromLeader;
 
 use crate::{
     context::Context,
+    coverage::Branch,
     event::{Event, ToEdge},
     scheduler::{Fifo, Micros, SECOND},
     trace::brief,
@@ -160,6 +161,7 @@ impl Links {
         let link = self.get(id);
         let edge = link.edge;
         link.ends_at = Some(cx.now());
+        cx.reach(Branch::LinkLost);
         cx.note(|| format!("the link of edge {edge} is lost{}", if is_silent { " silently" } else { "" }));
         if !is_silent {
             let reset = ToEdge::Frame(FromLeader::Closed(RESET.to_owned()));

@@ -56,11 +56,11 @@ pub(crate) fn is_batched(key: Key) -> bool {
     !operation(key).is_multiple_of(3)
 }
 
-fn is_labelled(key: Key) -> bool {
+pub(crate) fn is_labelled(key: Key) -> bool {
     operation(key) % 7 == 1
 }
 
-fn label() -> PushLabel {
+pub(crate) fn label() -> PushLabel {
     PushLabel { key: "campaign".to_owned(), value: "sale".to_owned() }
 }
 

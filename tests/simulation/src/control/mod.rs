@@ -265,6 +265,7 @@ impl Control {
         let Some(term) = self.current_mut() else { return };
         let (number, node) = (term.number, term.node);
         cx.note(|| format!("the leader of term {number} on node {node} fails: {how:?}"));
+        cx.reach(Branch::LeaderFailed);
         let kept = cx.time.below(term.proposals.len() as u64 + 1, "replicated") as usize;
         if kept < term.proposals.len() {
             cx.reach(Branch::LostProposal);

@@ -21,14 +21,20 @@ use crate::{
         operation::{Manner, Push, Target},
         profile::Profile,
     },
-    scheduler::Micros,
+    scheduler::{Micros, SECOND},
 };
+
+/// How often all pushes are read. Below the shortest retention, so that purging hides no change.
+const SWEEP_EVERY: Micros = 10 * SECOND;
 
 #[derive(Debug)]
 pub(super) struct Ledger {
     pub(super) messages: BTreeMap<Key, Sent>,
     /// The pushes whose status may still change.
     watched: BTreeSet<Key>,
+    /// When the settled pushes were last read too.
+    swept_at: Micros,
+    keys: BTreeMap<PushId, Key>,
     /// Who has acknowledged what.
     pub(super) acknowledged: BTreeSet<(Key, usize)>,
     /// The number of pushes that a terminal may be owed.
@@ -141,18 +147,29 @@ impl Sent {
 impl Ledger {
     pub(super) fn new(profile: &Profile) -> Self {
         let quota = profile.limits.owed_per_terminal;
-        Self { messages: BTreeMap::new(), watched: BTreeSet::new(), acknowledged: BTreeSet::new(), quota }
+        Self {
+            messages: BTreeMap::new(),
+            watched: BTreeSet::new(),
+            swept_at: 0,
+            keys: BTreeMap::new(),
+            acknowledged: BTreeSet::new(),
+            quota,
+        }
     }
 
     pub(super) fn add(&mut self, key: Key, sent: Sent) {
         self.messages.insert(key, Sent { nth: self.messages.len(), ..sent });
     }
 
-    pub(super) fn confirm(&mut self, key: Key) -> Checked {
+    pub(super) fn confirm(&mut self, key: Key, id: Option<PushId>) -> Checked {
         let sent = self.messages.get_mut(&key).expect("only sent messages are confirmed");
         sent.is_confirmed = true;
         ensure(sent.logged.is_some(), "I1", || {
             format!("{key:?} was confirmed, but is not in the committed log")
+        })?;
+        let logged = sent.logged.as_ref().and_then(|logged| logged.id);
+        ensure(id.is_none() || id == logged, "once", || {
+            format!("{key:?} was confirmed as {id:?}, but accepted as {logged:?}")
         })
     }
 
@@ -193,12 +210,18 @@ impl Ledger {
             counts: None,
             members: BTreeMap::new(),
         });
+        self.keys.extend(id.map(|id| (id, key)));
         self.watched.extend(id.map(|_| key));
         sent.check_refusal(key)
     }
 
     pub(super) fn logged_mut(&mut self, push: PushId) -> Option<&mut Logged> {
-        self.messages.values_mut().filter_map(|sent| sent.logged.as_mut()).find(|it| it.id == Some(push))
+        self.messages.get_mut(self.keys.get(&push)?)?.logged.as_mut()
+    }
+
+    /// Has the next [`Self::follow`] read a push, even if that has settled.
+    pub(super) fn watch(&mut self, push: PushId) {
+        self.watched.extend(self.keys.get(&push));
     }
 
     /// Excuses terminals from the open pushes for which `applies` holds.
@@ -224,7 +247,8 @@ impl Ledger {
         all: bool,
         coverage: &mut Coverage,
     ) -> Checked {
-        let keys: Vec<Key> = if all {
+        let keys: Vec<Key> = if all || self.swept_at + SWEEP_EVERY <= now {
+            self.swept_at = now;
             self.messages.keys().copied().collect()
         } else {
             self.watched.iter().copied().collect()

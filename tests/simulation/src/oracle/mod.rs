@@ -8,6 +8,7 @@ mod frames;
 mod ledger;
 mod promptness;
 mod receptions;
+mod streams;
 mod violation;
 mod wills;
 
@@ -32,6 +33,7 @@ use self::{
     ledger::{Ledger, Member, Sent},
     promptness::Promptness,
     receptions::Receptions,
+    streams::Streams,
     violation::{Checked, ensure},
     wills::Wills,
 };
@@ -62,6 +64,7 @@ pub(crate) struct Oracle {
     ledger: Ledger,
     receptions: Receptions,
     promptness: Promptness,
+    streams: Streams,
     wills: Wills,
     frames: Frames,
 }
@@ -78,6 +81,7 @@ impl Oracle {
             ledger: Ledger::new(profile),
             receptions: Receptions::default(),
             promptness: Promptness::new(profile.terminals.len()),
+            streams: Streams::new(profile),
             wills: Wills::default(),
             frames: Frames::default(),
         }
@@ -140,9 +144,9 @@ impl Oracle {
         });
     }
 
-    /// The sender has received the confirmation of a message.
-    pub(crate) fn confirmed(&mut self, key: Key) {
-        self.check(|it| it.ledger.confirm(key));
+    /// The sender has received the confirmation of a message, and a back-end also its id.
+    pub(crate) fn confirmed(&mut self, key: Key, id: Option<PushId>) {
+        self.check(|it| it.ledger.confirm(key, id));
     }
 
     /// A terminal has received the refusal of a message.
@@ -285,6 +289,9 @@ impl Oracle {
 
     /// `held`: the most pushes that one connection of the edge has queued or in flight.
     pub(crate) fn check_queues(&mut self, profile: &Profile, edge: usize, held: usize) {
+        if held >= QUEUED_PER_TERMINAL_MAX {
+            self.coverage.reach(Branch::FullQueue);
+        }
         if held > QUEUED_PER_TERMINAL_MAX + URGENT_BEYOND_MAX + usize::from(profile.limits.in_flight) {
             self.fail("I10", format!("a connection of edge {edge} holds {held} pushes"));
         }
@@ -331,6 +338,7 @@ impl Oracle {
                     .for_each(|origin| it.frames.committed(origin));
             }
             it.follow_wills(now, &bodies, hints)?;
+            it.streams.follow(tables);
             it.ledger.follow(now, tables, false, &mut it.coverage)?;
             commands.iter().try_for_each(|command| it.check_not_written(now, tables, command))
         });
@@ -398,13 +406,15 @@ impl Oracle {
             }
             (CommandBody::Relay { message, .. }, Applied::Relayed { .. }) => return accept(message, None),
             (CommandBody::CancelPush { push, .. }, _) => {
-                self.ledger.excuse(0..self.clients.terminals.len(), |id, _| id == *push)
+                self.ledger.excuse(0..self.clients.terminals.len(), |id, _| id == *push);
+                self.ledger.watch(*push);
             }
             (CommandBody::Terminal(TerminalChange::LogOut { no, pushes }), _) => {
                 let terminal = self.clients.terminals.iter().position(|client| client.no == Some(*no));
                 self.ledger.excuse(terminal.into_iter(), |id, _| pushes.iter().any(|(push, _)| *push == id));
             }
             (CommandBody::RecordReceipts { items, .. }, _) => {
+                items.iter().for_each(|item| self.ledger.watch(item.push));
                 for item in items.iter().filter(|it| it.outcome == Outcome::Dropped(DropReason::SessionGone))
                 {
                     self.ledger.logged_mut(item.push).into_iter().for_each(|it| it.abandoned_at = Some(now));
@@ -453,6 +463,7 @@ impl Oracle {
     pub(crate) fn finish(&mut self, now: Micros, tables: &Tables, probe: Key) {
         self.check(|it| {
             it.ledger.follow(now, tables, true, &mut it.coverage)?;
+            it.streams.check(&it.ledger, tables)?;
             evidence::check(&it.clients, &it.ledger, &it.receptions, probe)
         });
     }

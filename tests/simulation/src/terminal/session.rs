@@ -1,6 +1,6 @@
 //! The client's side of an MQTT session: subscriptions, and the QoS 1 and 2 exchanges in both directions.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use cluster_proto::Qos;
 use harness::{
@@ -30,8 +30,8 @@ pub(super) struct Session {
     last_id: u16,
     /// By packet id, in the order in which they were sent.
     requests: Vec<(u16, Request)>,
-    /// The packet ids of QoS 2 messages that were received and not released.
-    received: BTreeSet<u16>,
+    /// By packet id, the QoS 2 messages that were received and not released.
+    received: BTreeMap<u16, Key>,
     /// The packet ids that the edge may count as in flight on this connection.
     in_flight: BTreeSet<u16>,
     acknowledgements: VecDeque<Acknowledgement>,
@@ -75,7 +75,7 @@ impl Session {
             kind,
             last_id: 0,
             requests: Vec::new(),
-            received: BTreeSet::new(),
+            received: BTreeMap::new(),
             in_flight: BTreeSet::new(),
             acknowledgements: VecDeque::new(),
             acknowledges_from: 0,
@@ -183,10 +183,10 @@ impl Session {
                     wire.cx.oracle.publish_refused(key)
                 }
                 (PUBACK, Some(Request::Publish(key, it))) if it.qos == 1 && reason < FAILURE => {
-                    wire.cx.oracle.confirmed(key)
+                    wire.cx.oracle.confirmed(key, None)
                 }
                 (PUBREC, Some(Request::Publish(key, it))) if it.qos == 2 && reason < FAILURE => {
-                    wire.cx.oracle.confirmed(key);
+                    wire.cx.oracle.confirmed(key, None);
                     self.requests.push((id, Request::Release));
                     wire.send(build::ack(PUBREL, id));
                 }
@@ -222,8 +222,15 @@ impl Session {
                 .oracle
                 .fail("I3", format!("a terminal received a message that nobody sent: {publish:?}"));
         };
-        if publish.qos < 2 || self.received.insert(publish.id) {
-            wire.cx.oracle.received(wire.conn, key, publish, handed);
+        match (publish.qos == 2).then(|| self.received.insert(publish.id, key)).flatten() {
+            None => wire.cx.oracle.received(wire.conn, key, publish, handed),
+            Some(first) if first == key && publish.dup => {}
+            Some(first) => {
+                let id = publish.id;
+                wire.cx
+                    .oracle
+                    .fail("MQTT", format!("{key:?} began with packet id {id} before {first:?} was released"));
+            }
         }
         if publish.qos == 0 {
             return;
