@@ -404,7 +404,11 @@ impl Oracle {
                 let mut pushes = bundle.unbundled().zip(results);
                 return pushes.try_for_each(|(body, result)| self.follow_command(now, &body, result));
             }
-            (CommandBody::Relay { message, .. }, Applied::Relayed { .. }) => return accept(message, None),
+            (CommandBody::Relay { message, publisher, .. }, Applied::Relayed { .. }) => {
+                // The publisher does not know that its acknowledgements may wait behind such messages.
+                message::index_of(publisher).into_iter().for_each(|terminal| self.promptness.reset(terminal));
+                return accept(message, None);
+            }
             (CommandBody::CancelPush { push, .. }, _) => {
                 self.ledger.excuse(0..self.clients.terminals.len(), |id, _| id == *push);
                 self.ledger.watch(*push);

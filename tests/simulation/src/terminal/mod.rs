@@ -117,10 +117,9 @@ impl Terminal {
         self.connection.as_ref().filter(|connection| connection.is_accepted).map(|connection| connection.conn)
     }
 
-    /// Returns the connection if the terminal has read and acknowledged everything on it.
+    /// Returns the connection if the terminal has read everything on it, and no exchange is open.
     pub(crate) fn idle_connection(&self) -> Option<Conn> {
-        let is_idle =
-            |it: &&Connection| it.is_accepted && it.unread.is_empty() && self.session.has_acknowledged_all();
+        let is_idle = |it: &&Connection| it.is_accepted && it.unread.is_empty() && self.session.is_idle();
         self.connection.as_ref().filter(is_idle).map(|connection| connection.conn)
     }
 

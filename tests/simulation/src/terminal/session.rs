@@ -82,8 +82,9 @@ impl Session {
         }
     }
 
-    pub(super) fn has_acknowledged_all(&self) -> bool {
-        self.in_flight.is_empty() && self.acknowledgements.is_empty()
+    /// A request counts too, because the edge may not read an acknowledgement until it has handled that.
+    pub(super) fn is_idle(&self) -> bool {
+        self.requests.is_empty() && self.in_flight.is_empty() && self.acknowledgements.is_empty()
     }
 
     pub(super) fn unfinished(&self) -> Option<String> {
