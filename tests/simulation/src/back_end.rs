@@ -207,6 +207,13 @@ impl BackEnd {
         self.call(cx, Request::Push(key, Box::new(accept), more));
     }
 
+    /// Holds and resumes each push whose stage reaches nobody, as the manual advises.
+    pub(crate) fn skip_stuck_stages(&mut self, cx: &mut Context) {
+        for push in std::mem::take(&mut cx.oracle.stuck_stages) {
+            self.call(cx, Request::Command(Box::new(CommandBody::HoldPush { app: APP, push })));
+        }
+    }
+
     fn call(&mut self, cx: &mut Context, request: Request) {
         self.call_after(cx, 0, request);
     }
@@ -291,6 +298,9 @@ impl BackEnd {
             }
             (Request::ClearAlias { terminal, no, everything }, Ok(Applied::LastPush(last))) => {
                 self.call(cx, Request::LogOut { terminal, no, everything, last: *last });
+            }
+            (Request::Command(body), _) if let CommandBody::HoldPush { app, push } = *body => {
+                self.call(cx, Request::Command(Box::new(CommandBody::ResumePush { app, push })));
             }
             // The next user signs in.
             (Request::LogOut { terminal, .. }, _) => {

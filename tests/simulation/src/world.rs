@@ -217,6 +217,7 @@ impl World {
 
     /// When the run has settled, sends a probe and reads the retained messages. When it has settled again, ends it.
     fn inspect(&mut self) {
+        self.back_end.skip_stuck_stages(&mut self.cx);
         match (self.unsettled(), self.probe) {
             (Some(why), _) if self.settle_by <= self.cx.now() => {
                 self.cx.oracle.fail(

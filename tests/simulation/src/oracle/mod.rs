@@ -30,7 +30,7 @@ pub use self::violation::Violation;
 use self::{
     clients::{Clients, Connection, Since},
     frames::Frames,
-    ledger::{Ledger, Member, Sent},
+    ledger::{Ledger, Logged, Member, Sent},
     promptness::Promptness,
     receptions::Receptions,
     streams::Streams,
@@ -57,6 +57,8 @@ pub(crate) struct Oracle {
     pub(crate) coverage: Coverage,
     /// Whether the leader will miss the hints of the next entry.
     pub(crate) are_hints_lost: bool,
+    /// The pushes whose stage may never reach anybody, because it was dropped for its terminals.
+    pub(crate) stuck_stages: Vec<PushId>,
     /// The cluster's level, as of the last entry.
     pub(crate) level: Level,
     entries: u64,
@@ -75,6 +77,7 @@ impl Oracle {
             violation: None,
             coverage: Coverage::default(),
             are_hints_lost: false,
+            stuck_stages: Vec::new(),
             level: profile.level,
             entries: 0,
             clients: Clients::new(profile),
@@ -426,6 +429,13 @@ impl Oracle {
             }
             (CommandBody::Login(_), _) if self.clients.denied_since.is_some() => {
                 self.ledger.excuse(0..self.clients.terminals.len(), |_, topic| topic == message::SECRET)
+            }
+            (CommandBody::ReleaseReached(stages), _) => {
+                let has_drops =
+                    |it: &mut Logged| it.members.values().any(|it| matches!(it.state, State::Dropped(_)));
+                let unreached = stages.iter().filter(|(_, reached)| *reached == 0).map(|(push, _)| *push);
+                self.stuck_stages
+                    .extend(unreached.filter(|push| self.ledger.logged_mut(*push).is_some_and(has_drops)));
             }
             (CommandBody::EdgeEnded { .. }, _) => self.coverage.reach(Branch::EdgeDeclaredDead),
             _ => {}
