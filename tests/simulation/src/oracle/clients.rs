@@ -24,6 +24,7 @@ pub(super) struct Clients {
     pub(super) denied_since: Option<Since>,
     /// Whether they ever did, which ends subscriptions.
     pub(super) was_denied: bool,
+    pub(super) has_rate_limit: bool,
     /// Set once the cluster is at level 8.
     pub(super) level_8_since: Option<Since>,
 }
@@ -95,6 +96,7 @@ impl Clients {
             connections: Vec::new(),
             denied_since: None,
             was_denied: false,
+            has_rate_limit: profile.limits.pushes_per_s > 0,
             level_8_since: None,
         }
     }
