@@ -140,7 +140,7 @@ impl Binder<'_> {
             after_receipts: self.link.machine.receipts_seq(),
             will: ask.will.map(|will| *will),
         };
-        let body = match ask.own_rules.filter(|_| self.cx.level.get() >= Some(Level::V0_3)) {
+        let body = match ask.own_rules.filter(|_| self.link.group_level() >= Some(Level::V0_3)) {
             Some(own_rules) => SessionRequestBody::BindWithRules(bind, own_rules),
             None => SessionRequestBody::Bind(bind),
         };

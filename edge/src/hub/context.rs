@@ -18,7 +18,7 @@ use crate::{
 pub(super) struct Context {
     pub(super) now_ms: EdgeMs,
     pub(super) shared: Arc<EdgeShared>,
-    /// The cluster's level.
+    /// The level that the node reports.
     pub(super) level: ToldLevel,
     pub(super) ports: Ports,
     pub(super) actions: Vec<Action>,

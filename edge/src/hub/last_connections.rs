@@ -34,7 +34,7 @@ impl Default for Unreported {
 
 impl Unreported {
     pub(super) fn note(&mut self, cx: &Context, link: &Link, noted: Noted) {
-        if cx.level.get().is_some_and(|level| level < Level::V0_3) {
+        if link.group_level().is_some_and(|level| level < Level::V0_3) {
             return;
         }
         let at_ms = cx.now_ms.0;

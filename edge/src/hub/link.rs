@@ -20,11 +20,13 @@ pub(super) struct Link {
     no: LinkNo,
     /// The level of the open connection.
     level: Option<Level>,
+    /// The level of the control group, once a leader has sent it.
+    group_level: Option<Level>,
 }
 
 impl Link {
     pub(super) fn new(machine: EdgeLink, shared: Arc<SharedLink>) -> Self {
-        Self { machine, shared, no: LinkNo::default(), level: None }
+        Self { machine, shared, no: LinkNo::default(), level: None, group_level: None }
     }
 
     pub(super) fn no(&self) -> LinkNo {
@@ -34,6 +36,15 @@ impl Link {
     /// Returns the level of the connection, or `None` if there is no connection.
     pub(super) fn level(&self) -> Option<Level> {
         self.level
+    }
+
+    pub(super) fn group_level(&self) -> Option<Level> {
+        self.group_level
+    }
+
+    pub(super) fn set_group_level(&mut self, level: Level) {
+        self.group_level = Some(level);
+        self.shared.set_level(level);
     }
 
     pub(super) fn is_open(&self) -> bool {

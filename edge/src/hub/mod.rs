@@ -452,10 +452,10 @@ impl Hub {
         }
     }
 
-    fn set_level(&self, level: Level) {
+    fn set_level(&mut self, level: Level) {
         self.cx.level.set(level);
         self.cx.shared.set_level(level);
-        self.linked.link.shared.set_level(level);
+        self.linked.link.set_group_level(level);
         gauge!(names::LEVEL).set(f64::from(level.number()));
     }
 
