@@ -29,7 +29,7 @@ pub(super) fn check(clients: &Clients, ledger: &Ledger, receptions: &Receptions,
             logged.map_or(Ok(()), |logged| check_share(*key, sent, logged))?;
             continue;
         }
-        evidence.pushes.insert(*key, push(sent, logged));
+        evidence.pushes.insert(*key, push(clients, sent, logged));
         evidence.finals.extend(logged.map(|logged| (*key, status(logged))));
     }
     for &(connection, key, (earliest, latest)) in
@@ -57,7 +57,7 @@ pub(super) fn check(clients: &Clients, ledger: &Ledger, receptions: &Receptions,
     })
 }
 
-fn push(sent: &Sent, logged: Option<&Logged>) -> Push {
+fn push(clients: &Clients, sent: &Sent, logged: Option<&Logged>) -> Push {
     let Some(logged) = logged else { return Push::new(sent.origin, BTreeSet::new()) };
     let terminals = |indexes: &BTreeSet<usize>| {
         indexes.iter().map(|index| Terminal(*index as u32)).collect::<BTreeSet<_>>()
@@ -69,7 +69,7 @@ fn push(sent: &Sent, logged: Option<&Logged>) -> Push {
         ids: logged.id.iter().map(|id| id.0).collect(),
         // A terminal's message that its own connection did not confirm may have been overtaken by later ones.
         accepted: match sent.origin {
-            Origin::Publish(_) => sent.is_confirmed,
+            Origin::Publish(_) => sent.is_confirmed && !sent.may_be_overtaken(clients),
             Origin::Retain(_) => sent.is_confirmed && !sent.is_resent,
             _ => true,
         },

@@ -118,6 +118,11 @@ impl Sent {
         self.repeats > 0
     }
 
+    /// Returns whether the first attempt may have been refused while later messages were accepted, a known weakness.
+    pub(super) fn may_be_overtaken(&self, clients: &Clients) -> bool {
+        self.is_resent && clients.has_rate_limit
+    }
+
     pub(super) fn has_late_audience(&self) -> bool {
         matches!(self.push, Some(Push { manner: Manner::Scheduled { late_audience: true, .. }, .. }))
     }

@@ -128,8 +128,7 @@ impl Receptions {
         let Some(publisher) = sent.publisher.filter(|_| sent.topic != JOBS) else { return Ok(()) };
         let last =
             self.last_published.entry((conn, publisher, sent.topic.clone(), sent.qos as u8)).or_insert(key);
-        // A known weakness: the first attempt may have been refused while later messages were accepted.
-        let may_be_late = sent.is_resent && it.clients.has_rate_limit;
+        let may_be_late = sent.may_be_overtaken(it.clients);
         // What was acknowledged to a lost edge comes again after the deliveries that the session resumes.
         it.ensure(*last <= key || !is_first || may_be_late, "I12", || {
             format!("after {last:?} of the same publisher")

@@ -1,4 +1,4 @@
-//! Checks that a will is published when its connection is lost, and not after a DISCONNECT.
+//! Checks that a will is published when its connection is lost, and that no takeover publishes it after a DISCONNECT.
 //!
 //! The architecture page lists when a will is published despite a DISCONNECT: if a takeover times out, or the edge that
 //! holds the will has no link. Neither applies to a prompt takeover on the same edge, or just after the leader has
