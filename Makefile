@@ -75,6 +75,7 @@ differential: ## random scripts against Carillon and mosquitto, which must agree
 
 # The dev profile shares its build with `make test`, and has assertions on.
 simulate: ## the deterministic simulation: search for MINUTES=5 [FROM=seed], or replay SEED=N [SHRINK=1 KEEP=n,n EVENTS=60]; RELEASE_BUILD=1
+	$(if $(SEED),,$(if $(SHRINK)$(KEEP)$(EVENTS),$(error SHRINK, KEEP and EVENTS need SEED)))
 	@$(SETUP)
 	@$(if $(RELEASE_BUILD),$(RELEASE),$(CARGO) build --workspace --test simulation) --bin carillon-simulate
 	@. scripts/env.sh && "$$CARGO_TARGET_DIR/$(if $(RELEASE_BUILD),release,debug)/carillon-simulate" \

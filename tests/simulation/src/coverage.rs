@@ -52,6 +52,7 @@ branches! {
     Fence: "a PUBLISH waited for earlier QoS 0 messages",
     Mark: "the end of a connection waited for its messages",
     WillPublished: "a will was published",
+    DelayedWill: "the delay of a will ended",
     Expired: "a push expired",
     Cancelled: "a push was cancelled",
     Collapsed: "a push was collapsed",

@@ -7,8 +7,9 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::scheduler::{Micros, SECOND};
 
-/// Longer lines are cut off.
+/// A longer line loses its middle, because the end has the result of a command.
 const LINE_LEN_MAX: usize = 400;
+const END_LEN: usize = 120;
 
 #[derive(Debug, Default)]
 pub(crate) struct Trace {
@@ -31,8 +32,8 @@ impl Trace {
         let Some(lines) = &mut self.lines else { return };
         let mut line = format!("{:>3}.{:06}  {}", now / SECOND, now % SECOND, text());
         if line.len() > LINE_LEN_MAX {
-            line.truncate(line.floor_char_boundary(LINE_LEN_MAX));
-            line.push('…');
+            let [from, to] = [LINE_LEN_MAX, line.len()].map(|len| line.floor_char_boundary(len - END_LEN));
+            line.replace_range(from..to, "…");
         }
         lines.push(line);
     }
@@ -57,6 +58,17 @@ pub(crate) fn brief(value: &impl Debug) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_long_line_keeps_its_beginning_and_its_result() {
+        let mut trace = Trace { hash: 0, lines: Some(Vec::new()) };
+        trace.note(0, || format!("entry 1: {} ⇒ Done", "→".repeat(LINE_LEN_MAX)));
+        let line = &trace.lines.unwrap()[0];
+        assert!(
+            line.contains("entry 1") && line.ends_with("⇒ Done") && line.len() < LINE_LEN_MAX + 8,
+            "{line}"
+        );
+    }
 
     #[test]
     fn empty_fields_are_left_out() {

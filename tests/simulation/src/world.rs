@@ -117,6 +117,7 @@ impl World {
             is_calm: false,
             stalled_until: 0.into(),
         };
+        profile.to_string().lines().for_each(|line| cx.note(|| line.to_owned()));
         let key = net::tokens::generate_key(&mut StdRng::seed_from_u64(plan.seed));
         let control = Control::bootstrap(&mut cx, back_end::setup(profile, key.clone()));
         (0..profile.edges).for_each(|edge| cx.time.after(MS, Event::Edge(edge, EdgeEvent::Start(0))));

@@ -131,6 +131,9 @@ impl Log {
             self.replicas.remove(node).machine.flush().expect("a flush");
             self.replicas.insert(node, self.open(node));
         }
+        cx.note(|| {
+            format!("node {node} restarts at entry {}", self.replicas[node].machine.applied_position().index)
+        });
     }
 
     /// Checks that all replicas end with the same rows.

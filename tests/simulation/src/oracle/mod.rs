@@ -437,6 +437,7 @@ impl Oracle {
                 self.stuck_stages
                     .extend(unreached.filter(|push| self.ledger.logged_mut(*push).is_some_and(has_drops)));
             }
+            (CommandBody::PublishWills { .. }, _) => self.coverage.reach(Branch::DelayedWill),
             (CommandBody::EdgeEnded { .. }, _) => self.coverage.reach(Branch::EdgeDeclaredDead),
             _ => {}
         }
