@@ -208,8 +208,9 @@ impl BackEnd {
     }
 
     /// Holds and resumes each push whose stage reaches nobody, as the manual advises.
-    pub(crate) fn skip_stuck_stages(&mut self, cx: &mut Context) {
-        for push in std::mem::take(&mut cx.oracle.stuck_stages) {
+    pub(crate) fn skip_stuck_stages(&mut self, cx: &mut Context, control: &Control) {
+        let Some((_, tables)) = control.leader(cx.now()) else { return };
+        for push in cx.oracle.stuck_stages(tables) {
             self.call(cx, Request::Command(Box::new(CommandBody::HoldPush { app: APP, push })));
         }
     }
@@ -293,6 +294,7 @@ impl BackEnd {
             (Request::Push(key, ..), Ok(other)) => {
                 cx.oracle.fail("API", format!("{key:?} was refused: {other:?}"))
             }
+            // A plan may use features of level 7 at level 6, but only the raise concerns a higher level.
             (_, Err(ProposeError::Level(level))) if *level > Level::V0_2 => {
                 cx.oracle.fail("API", format!("a call was refused because it needs level {level}"))
             }

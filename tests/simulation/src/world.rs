@@ -218,7 +218,9 @@ impl World {
 
     /// When the run has settled, sends a probe and reads the retained messages. When it has settled again, ends it.
     fn inspect(&mut self) {
-        self.back_end.skip_stuck_stages(&mut self.cx);
+        if self.settle_by <= self.cx.now() + SETTLES_WITHIN / 2 {
+            self.back_end.skip_stuck_stages(&mut self.cx, &self.control);
+        }
         match (self.unsettled(), self.probe) {
             (Some(why), _) if self.settle_by <= self.cx.now() => {
                 self.cx.oracle.fail(

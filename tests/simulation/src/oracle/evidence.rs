@@ -64,12 +64,17 @@ fn push(clients: &Clients, sent: &Sent, logged: Option<&Logged>) -> Push {
     };
     let listed: BTreeSet<usize> = logged.members.values().filter_map(|member| member.terminal).collect();
     let accepted_at_ms = wall_ms(logged.at);
+    let origin = match sent.origin {
+        // Ordered by its push id, not by when it was first sent.
+        Origin::Publish(_) if sent.may_be_overtaken(clients) => Origin::Topic,
+        other => other,
+    };
     let options = sent.push.map(|push| (push.ttl_ms, push.manner));
     Push {
         ids: logged.id.iter().map(|id| id.0).collect(),
         // A terminal's message that its own connection did not confirm may have been overtaken by later ones.
         accepted: match sent.origin {
-            Origin::Publish(_) => sent.is_confirmed && !sent.may_be_overtaken(clients),
+            Origin::Publish(_) => sent.is_confirmed,
             Origin::Retain(_) => sent.is_confirmed && !sent.is_resent,
             _ => true,
         },
@@ -81,7 +86,7 @@ fn push(clients: &Clients, sent: &Sent, logged: Option<&Logged>) -> Push {
         collapse_key: options
             .and_then(|(_, manner)| if let Manner::Collapse(key) = manner { Some(key) } else { None }),
         released_from_ms: sent.not_before_ms,
-        ..Push::new(sent.origin, terminals(&logged.promised))
+        ..Push::new(origin, terminals(&logged.promised))
     }
 }
 

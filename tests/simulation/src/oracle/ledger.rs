@@ -224,7 +224,7 @@ impl Ledger {
         self.messages.get_mut(self.keys.get(&push)?)?.logged.as_mut()
     }
 
-    /// Has the next [`Self::follow`] read a push, even if that has settled.
+    /// Makes the next [`Self::follow`] read a push, even if it has settled.
     pub(super) fn watch(&mut self, push: PushId) {
         self.watched.extend(self.keys.get(&push));
     }

@@ -15,7 +15,7 @@ mod wills;
 use chaos_tests::evidence::{Origin, Terminal};
 use cluster_proto::{
     AppId, DropReason, Level, Message, Outcome, PushId, Qos, State, TerminalNo,
-    command::{EventChange, OpenSession, TerminalChange},
+    command::{EventChange, OpenSession, Pace, TerminalChange},
     limits::{QUEUED_PER_TERMINAL_MAX, URGENT_BEYOND_MAX},
     link::{Deliver, SessionRequestBody},
 };
@@ -30,7 +30,7 @@ pub use self::violation::Violation;
 use self::{
     clients::{Clients, Connection, Since},
     frames::Frames,
-    ledger::{Ledger, Logged, Member, Sent},
+    ledger::{Ledger, Member, Sent},
     promptness::Promptness,
     receptions::Receptions,
     streams::Streams,
@@ -57,8 +57,6 @@ pub(crate) struct Oracle {
     pub(crate) coverage: Coverage,
     /// Whether the leader will miss the hints of the next entry.
     pub(crate) are_hints_lost: bool,
-    /// The pushes whose stage may never reach anybody, because it was dropped for its terminals.
-    pub(crate) stuck_stages: Vec<PushId>,
     /// The cluster's level, as of the last entry.
     pub(crate) level: Level,
     entries: u64,
@@ -77,7 +75,6 @@ impl Oracle {
             violation: None,
             coverage: Coverage::default(),
             are_hints_lost: false,
-            stuck_stages: Vec::new(),
             level: profile.level,
             entries: 0,
             clients: Clients::new(profile),
@@ -430,13 +427,6 @@ impl Oracle {
             (CommandBody::Login(_), _) if self.clients.denied_since.is_some() => {
                 self.ledger.excuse(0..self.clients.terminals.len(), |_, topic| topic == message::SECRET)
             }
-            (CommandBody::ReleaseReached(stages), _) => {
-                let has_drops =
-                    |it: &mut Logged| it.members.values().any(|it| matches!(it.state, State::Dropped(_)));
-                let unreached = stages.iter().filter(|(_, reached)| *reached == 0).map(|(push, _)| *push);
-                self.stuck_stages
-                    .extend(unreached.filter(|push| self.ledger.logged_mut(*push).is_some_and(has_drops)));
-            }
             (CommandBody::PublishWills { .. }, _) => self.coverage.reach(Branch::DelayedWill),
             (CommandBody::EdgeEnded { .. }, _) => self.coverage.reach(Branch::EdgeDeclaredDead),
             _ => {}
@@ -468,6 +458,19 @@ impl Oracle {
     }
 
     // ------------------------------------------------------------ the end
+
+    /// Returns the staged pushes that were dropped for as many terminals as they are released to, and so reach nobody.
+    pub(crate) fn stuck_stages(&self, tables: &Tables) -> Vec<PushId> {
+        let if_stuck = |(_, sent): (Key, &Sent)| {
+            let logged = sent.logged.as_ref()?;
+            let record = tables.push(logged.id?)?;
+            let dropped = logged.members.values().filter(|it| matches!(it.state, State::Dropped(_))).count();
+            let is_stuck = matches!(record.options.release?.pace, Pace::StagesOfReached { .. })
+                && (1..=dropped as u64).contains(&record.release?.released);
+            logged.id.filter(|_| is_stuck)
+        };
+        self.ledger.watched().filter_map(if_stuck).collect()
+    }
 
     /// Returns something that is still owed, if there is anything.
     pub(crate) fn unsettled(&self) -> Option<String> {

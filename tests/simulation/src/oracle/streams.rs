@@ -20,7 +20,7 @@ use crate::{
 };
 
 const APP: AppId = AppId::DEFAULT;
-/// More than one entry adds to a stream.
+/// Larger than what a single entry can add to a stream.
 const PAGE: PageLimits = PageLimits { rows: 1 << 16, bytes: 1 << 30 };
 
 #[derive(Debug)]
@@ -56,7 +56,7 @@ impl Streams {
             let states = self.receipts.entry(delta.push).or_default();
             for no in RoaringBitmap::deserialize_from(&delta.set[..]).expect("a delta has a valid set") {
                 let known = states.entry(TerminalNo(no)).or_insert(state);
-                // The deltas of one entry have no order, and delivered takes precedence over sent.
+                // For a consumer, delivered takes precedence over sent.
                 if (*known, state) != (State::Delivered, State::Sent) {
                     *known = state;
                 }

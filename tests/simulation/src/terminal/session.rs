@@ -20,7 +20,7 @@ use crate::{
 
 /// The lowest reason code that reports a failure.
 const FAILURE: u8 = 0x80;
-/// The reason codes for a PUBLISH of a replaced connection, and for one over the app's rate limit.
+/// The reason codes with which the leader refuses a PUBLISH.
 const PUBLISH_REFUSED: [u8; 2] = [0x83, 0x97];
 
 #[derive(Debug)]
@@ -192,7 +192,9 @@ impl Session {
                     wire.send(build::ack(PUBREL, id));
                 }
                 (PUBCOMP, Some(Request::Release)) => {}
-                _ => wire.cx.oracle.fail("MQTT", format!("{packet:?} is no valid response to any request")),
+                _ => {
+                    wire.cx.oracle.fail("MQTT", format!("{packet:?} is not a valid response to any request"))
+                }
             },
             Packet::Suback(Suback { id, ref reasons, .. }) => match self.take_request(id) {
                 Some(Request::Subscribe(filter) | Request::Unsubscribe(filter))
@@ -204,7 +206,9 @@ impl Session {
                     wire.cx.oracle.unsubscribed(self.terminal, filter)
                 }
                 Some(Request::Subscribe(_) | Request::Unsubscribe(_)) => {}
-                _ => wire.cx.oracle.fail("MQTT", format!("{packet:?} is no valid response to any request")),
+                _ => {
+                    wire.cx.oracle.fail("MQTT", format!("{packet:?} is not a valid response to any request"))
+                }
             },
             _ => {}
         }
