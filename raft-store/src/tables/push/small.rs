@@ -119,6 +119,12 @@ fn is_over_quota(txn: &mut Txn<'_>, no: TerminalNo) -> Result<bool, StoreError> 
 }
 
 fn owed_len(txn: &Txn<'_>, no: TerminalNo) -> Result<usize, StoreError> {
-    let rows = |urgent| txn.keys(&keys::owed_by(urgent, no), usize::MAX).map(|keys| keys.len());
-    Ok(rows(true)? + rows(false)? + txn.young_owed(no).len())
+    let [urgent, ordinary] = [true, false].map(|urgent| keys::owed_by(urgent, no));
+    let mut len = txn.young_owed(no).len();
+    // Opening a second iterator costs more than skipping the urgent broad pushes between the two prefixes.
+    txn.scan(&urgent, keys::prefix_end(&ordinary), &mut |key, _| {
+        len += usize::from(key.starts_with(&urgent) || key.starts_with(&ordinary));
+        Ok(true)
+    })?;
+    Ok(len)
 }
