@@ -24,7 +24,7 @@ use crate::{
     scheduler::{Micros, SECOND},
 };
 
-/// How often all pushes are read. Below the shortest retention, so that purging hides no change.
+/// How often all pushes are read. Below the shortest retention, so that each is read again after it has settled.
 const SWEEP_EVERY: Micros = 10 * SECOND;
 
 #[derive(Debug)]
@@ -77,7 +77,7 @@ pub(super) struct Logged {
     /// The terminals that must be in its audience, and those of them that need not receive it.
     pub(super) promised: BTreeSet<usize>,
     pub(super) excused: BTreeSet<usize>,
-    /// How often it was assigned to a member of a share.
+    /// How often it was assigned to a member of a share without a number, as below level 8.
     pub(super) assignments: u32,
     /// When it was dropped because the member that had begun it lost its session.
     pub(super) abandoned_at: Option<Micros>,

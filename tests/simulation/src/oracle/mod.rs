@@ -228,7 +228,7 @@ impl Oracle {
 
     pub(crate) fn edge_sent(&mut self, edge: usize, frame: &ToLeader) {
         if self.frames.edge_sent(edge, frame, &mut self.coverage) {
-            self.wills.edge_started(edge);
+            self.wills.edge_ended(message::edge_id(edge));
         }
         if let ToLeader::Session(request) = frame
             && let SessionRequestBody::Unbind(unbind) = &request.body
@@ -250,6 +250,7 @@ impl Oracle {
 
     pub(crate) fn edge_ended(&mut self, edge: usize) {
         self.frames.edge_ended(edge);
+        self.wills.edge_ended(message::edge_id(edge));
     }
 
     pub(crate) fn leader_received(&mut self, now: Micros, edge: usize, frame: &ToLeader, is_deposed: bool) {
@@ -428,7 +429,10 @@ impl Oracle {
                 self.ledger.excuse(0..self.clients.terminals.len(), |_, topic| topic == message::SECRET)
             }
             (CommandBody::PublishWills { .. }, _) => self.coverage.reach(Branch::DelayedWill),
-            (CommandBody::EdgeEnded { .. }, _) => self.coverage.reach(Branch::EdgeDeclaredDead),
+            (CommandBody::EdgeEnded { edge, .. }, _) => {
+                self.coverage.reach(Branch::EdgeDeclaredDead);
+                self.wills.edge_ended(*edge);
+            }
             _ => {}
         }
         Ok(())

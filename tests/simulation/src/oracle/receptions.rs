@@ -197,7 +197,9 @@ impl Reception<'_> {
             State::Dropped(DropReason::OverQuota | DropReason::SessionGone) => {
                 !is_share && !self.may_lack_status()
             }
-            State::Expired | State::Cancelled | State::Collapsed | State::Dropped(_) => true,
+            // Below level 8, the leader may take the response to one assignment for that of the next.
+            State::Expired | State::Cancelled | State::Collapsed => logged.assignments <= 1,
+            State::Dropped(_) => true,
             State::Pending | State::Sent | State::Delivered => false,
         };
         self.ensure(!is_off, "I3", || format!("after its status was {state:?}"))

@@ -1,13 +1,14 @@
 //! Checks that a will is published when its connection is lost, and that no takeover publishes it after a DISCONNECT.
 //!
 //! The architecture page lists when a will is published despite a DISCONNECT: if a takeover times out, or the edge that
-//! holds the will has no link. Neither applies to a prompt takeover on the same edge, or just after the leader has
-//! received the DISCONNECT, so those cases are checked. Whether the edge has read the DISCONNECT in time cannot be
-//! seen from outside, and the time of a delayed will is not checked.
+//! holds the will has no link or has ended. While that edge runs, a prompt takeover is checked if it is on the same edge,
+//! or just after the leader has received the DISCONNECT. Whether the edge has read the DISCONNECT in time cannot be seen
+//! from outside, and the time of a delayed will is not checked.
 
 use std::collections::BTreeMap;
 
 use cluster_proto::{
+    NodeId,
     command::OpenSession,
     link::{Bind, Unbind, WillFate},
 };
@@ -59,9 +60,9 @@ impl Wills {
         self.wills.insert(message::will_key(conn), fate);
     }
 
-    /// The edge numbers its Binds from the start again.
-    pub(super) fn edge_started(&mut self, edge: usize) {
-        self.binds.retain(|(other, _), _| *other != edge);
+    /// An incarnation has ended. Its uncommitted DISCONNECTs are lost, and the next one numbers its Binds anew.
+    pub(super) fn edge_ended(&mut self, edge: NodeId) {
+        self.binds.retain(|(other, _), _| message::edge_id(*other) != edge);
     }
 
     pub(super) fn bind_received(&mut self, now: Micros, edge: usize, bind: &Bind) {
