@@ -218,6 +218,9 @@ pub enum LeaderControl {
     /// The apps that drop a denied PUBLISH and keep the connection open. Sent on a new link and after every change.
     /// Needs [`Level::V0_3`].
     DroppingApps(Vec<AppId>),
+    /// Like [`super::Deliver::Withdraw`], for reported pushes whose withdrawal the edge may have missed. Precedes
+    /// [`Self::Resumed`], after which the edge would write them. Needs [`Level::V0_3`].
+    Withdrawn(Vec<(PushId, TerminalSet)>),
 }
 
 /// The counters that `$SYS` shows: of one edge since it started, or of all linked edges together.

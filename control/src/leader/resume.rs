@@ -1,5 +1,5 @@
-//! Rebuilds the leader's state when an edge resumes on a new link: restores the terminals that the edge reports, and
-//! sends them the pending pushes that they do not have.
+//! Rebuilds the leader's state when an edge resumes on a new link: restores the terminals that the edge reports, sends
+//! them the pending pushes that they do not have, and repeats the withdrawals of logouts.
 //!
 //! This handles about 60,000 terminals per second. Other edges wait their turn while their heartbeats get responses, and
 //! that time does not count towards declaring an edge dead. For 5 s after an edge has resumed, its `Push` and `Relay` are
@@ -8,11 +8,11 @@
 use std::collections::BTreeMap;
 
 use cluster_proto::{
-    AppId, NodeId, PushId, TerminalId, TerminalNo, TerminalSet,
+    AppId, Level, NodeId, PushId, State, TerminalId, TerminalNo, TerminalSet,
     limits::OWED_PER_PULL_MAX,
     link::{BindingReport, Deliver, HeldForShare, LeaderControl, UnbindReason},
 };
-use fabric_core::link::{Binding, Handed, Who};
+use fabric_core::link::{Binding, Handed, Who, chunks_of_sets};
 use raft_store::{
     Tables,
     tables::{OwedRow, Standing},
@@ -28,7 +28,7 @@ use super::{
     withheld::Offer,
 };
 
-/// Terminals taken in between two looks at heartbeats: some milliseconds.
+/// The terminals, and the pushes, that are handled between two checks for heartbeats: some milliseconds.
 const RESTORED_TOGETHER_MAX: usize = 512;
 
 /// Pushes that an edge is sent again for all who lack them. Each is read with its message, and heartbeats wait meanwhile;
@@ -52,6 +52,10 @@ pub(super) struct Restoring {
     missing: BTreeMap<PushId, TerminalSet>,
     /// Terminals that were live, and have to pull.
     behind: TerminalSet,
+    /// The pushes of `in_flight` whose status has not been read.
+    unchecked: Vec<PushId>,
+    /// The part of `in_flight` that counts as sent already.
+    withdrawn: BTreeMap<PushId, TerminalSet>,
 }
 
 impl Restoring {
@@ -77,6 +81,8 @@ impl Restoring {
             link,
             since_ms: now.mono_ms,
             bindings: bindings.into_iter(),
+            unchecked: in_flight.keys().copied().collect(),
+            withdrawn: BTreeMap::new(),
             in_flight,
             shared,
             with_pushes,
@@ -128,7 +134,18 @@ impl Restoring {
                 }
             }
         }
-        self.bindings.len() == 0
+        self.find_withdrawn(&cx.tables);
+        self.bindings.len() == 0 && self.unchecked.is_empty()
+    }
+
+    /// A logout counts a push in flight as sent at once, so no periodic task repeats its Withdraw.
+    fn find_withdrawn(&mut self, tables: &Tables) {
+        for push in self.unchecked.drain(self.unchecked.len().saturating_sub(RESTORED_TOGETHER_MAX)..) {
+            let sent = &tables.targets(push, State::Sent).unwrap_or_default() & &self.in_flight[&push];
+            if !sent.is_empty() {
+                self.withdrawn.insert(push, sent);
+            }
+        }
     }
 
     /// An error: a newer binding won while this edge was away.
@@ -178,9 +195,10 @@ impl Restoring {
         handed: &mut Handed,
         shares: &mut Shares,
     ) {
-        let Self { node, link, since_ms, in_flight, shared, before, missing, behind, .. } = self;
+        let Self { node, link, since_ms, in_flight, shared, before, missing, behind, withdrawn, .. } = self;
         shares.members_gone(roster, &before);
         let conflicts = shares.restore(cx, roster, handed, node, &in_flight, &shared);
+        withdraw(cx, roster, (node, link), withdrawn);
         cx.out.control(link, LeaderControl::Resumed);
         for (push, targets) in missing {
             dispatch::send_again(cx, &roster.edges, handed, node, push, targets);
@@ -193,6 +211,29 @@ impl Restoring {
         }
         roster.edges.excuse(cx.now, since_ms);
         tracing::info!(edge = %node, terminals = roster.len_at(node), "edge resumed");
+    }
+}
+
+fn withdraw(
+    cx: &mut Context,
+    roster: &Roster,
+    (node, link): (NodeId, LinkId),
+    mut withdrawn: BTreeMap<PushId, TerminalSet>,
+) {
+    let Some(edge) = roster.by_edge().get(&node) else { return };
+    // The reports also name shares, and connections that have ended.
+    withdrawn.retain(|_, targets| {
+        *targets = &*targets & &edge.bound;
+        !targets.is_empty()
+    });
+    if roster.edges.get(node).is_some_and(|edge| edge.speaks(Level::V0_3)) {
+        for part in chunks_of_sets(withdrawn) {
+            cx.out.control(link, LeaderControl::Withdrawn(part));
+        }
+    } else {
+        for (push, targets) in withdrawn.into_iter().rev().take(SENT_AGAIN_MAX) {
+            cx.out.deliver(link, Deliver::Withdraw { push, targets });
+        }
     }
 }
 

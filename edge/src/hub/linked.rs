@@ -351,6 +351,9 @@ impl Linked {
             LeaderControl::Revoke { app, terminal, issued_until } => {
                 self.handle_deliver(cx, Deliver::Revoke(app, terminal, issued_until));
             }
+            LeaderControl::Withdrawn(all) => {
+                all.iter().for_each(|(push, targets)| self.deliverer(cx).withdraw(*push, targets));
+            }
             LeaderControl::Logins(logins, apps) => self.logins.told(cx, *logins, apps),
             LeaderControl::ForwardTransient(forward) => self.link.shared.set_forward_transient(forward),
             LeaderControl::StepOptions(options) => self.logins.options = options,

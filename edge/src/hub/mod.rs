@@ -438,6 +438,7 @@ impl Hub {
             // Handled by `Linked`, or by the link's state machine.
             LeaderControl::Unbind { .. }
             | LeaderControl::Revoke { .. }
+            | LeaderControl::Withdrawn(_)
             | LeaderControl::Logins(..)
             | LeaderControl::ForwardTransient(_)
             | LeaderControl::StepOptions(_)

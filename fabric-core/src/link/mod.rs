@@ -45,5 +45,6 @@ pub use handed::Handed;
 pub use leader_clock::LeaderClock;
 pub use presence::{Binding, Presence, Who};
 pub use push_map::PushMap;
+pub use report_frames::chunks_of_sets;
 pub use shares::ShareTurns;
 pub use unanswered::Unanswered;

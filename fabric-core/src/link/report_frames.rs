@@ -45,7 +45,8 @@ fn chunks<T>(items: impl IntoIterator<Item = T>) -> impl Iterator<Item = Vec<T>>
     })
 }
 
-fn chunks_of_sets(sets: BTreeMap<PushId, TerminalSet>) -> Vec<Vec<(PushId, TerminalSet)>> {
+/// Splits sets of terminals into parts that fit a frame.
+pub fn chunks_of_sets(sets: BTreeMap<PushId, TerminalSet>) -> Vec<Vec<(PushId, TerminalSet)>> {
     let mut frames = vec![Vec::new()];
     let mut len = 0;
     for (push, set) in sets {

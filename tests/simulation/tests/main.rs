@@ -5,7 +5,7 @@ use std::time::SystemTime;
 use simulation::{Plan, run, search};
 
 /// The seeds that found a fault in the product.
-const KEPT: [(u64, &str); 28] = [
+const KEPT: &[(u64, &str)] = &[
     (6, "a resumed QoS 2 delivery overtook an earlier QoS 1 push"),
     (1723, "an urgent push upset the order of the resumed deliveries"),
     (29, "a will was published because its DISCONNECT failed to commit and the next CONNECT did not"),
@@ -34,6 +34,7 @@ const KEPT: [(u64, &str); 28] = [
     (29823, "a late return hid a share's push in flight from a recall"),
     (9909, "an expired QoS 2 delivery that an edge had skipped was resumed after a later push"),
     (38618, "a Bind that was repeated on a new link did not wait for the last connection's receipts"),
+    (201604, "an edge wrote pushes after a logout whose withdrawals were lost with its link"),
 ];
 
 fn assert_passes(first: u64, count: u64) {
@@ -53,7 +54,7 @@ fn fresh_seeds_keep_every_invariant() {
 
 #[test]
 fn no_fault_that_a_seed_has_found_is_back() {
-    for (seed, fault) in KEPT {
+    for &(seed, fault) in KEPT {
         let violation = run(&Plan::draw(seed), false).violation;
         assert!(violation.is_none(), "seed {seed}, where {fault}: {violation:?}");
     }

@@ -12,6 +12,7 @@ mod drains;
 mod duplicate_edge;
 mod edges;
 mod lanes;
+mod log_out;
 mod releases;
 mod retained;
 mod settle;

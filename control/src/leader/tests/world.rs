@@ -241,7 +241,7 @@ impl World {
         self.hello_at(link, edge, Level::NEWEST);
     }
 
-    fn hello_at(&mut self, link: LinkId, edge: u64, level: Level) {
+    pub(super) fn hello_at(&mut self, link: LinkId, edge: u64, level: Level) {
         let addresses = NodeAddresses { mqtt: format!("edge-{edge}:1883"), ..NodeAddresses::default() };
         let hello = Hello { edge: NodeId(edge), incarnation: Incarnation(1), addresses };
         self.event(Event::Opened(link, Caller { level, address: None }, hello));

@@ -27,6 +27,8 @@ pub(super) struct Clients {
     pub(super) has_rate_limit: bool,
     /// Set once the cluster is at level 8.
     pub(super) level_8_since: Option<Since>,
+    /// Each edge that has resumed with a current leader, and when that leader received its report.
+    pub(super) resumes: Vec<(usize, Micros)>,
 }
 
 /// A change applies to the messages that are accepted after this entry, and not before this time.
@@ -98,6 +100,7 @@ impl Clients {
             was_denied: false,
             has_rate_limit: profile.limits.pushes_per_s > 0,
             level_8_since: None,
+            resumes: Vec::new(),
         }
     }
 

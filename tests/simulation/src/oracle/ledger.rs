@@ -81,6 +81,8 @@ pub(super) struct Logged {
     pub(super) assignments: u32,
     /// When it was dropped because the member that had begun it lost its session.
     pub(super) abandoned_at: Option<Micros>,
+    /// The terminals whose logout has named it, and when.
+    pub(super) logouts: Vec<(usize, Micros)>,
     pub(super) counts: Option<Counts>,
     pub(super) members: BTreeMap<TerminalNo, Member>,
 }
@@ -212,6 +214,7 @@ impl Ledger {
             excused,
             assignments: 0,
             abandoned_at: None,
+            logouts: Vec::new(),
             counts: None,
             members: BTreeMap::new(),
         });

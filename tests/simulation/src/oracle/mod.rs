@@ -17,7 +17,7 @@ use cluster_proto::{
     AppId, DropReason, Level, Message, Outcome, PushId, Qos, State, TerminalNo,
     command::{EventChange, OpenSession, Pace, TerminalChange},
     limits::{QUEUED_PER_TERMINAL_MAX, URGENT_BEYOND_MAX},
-    link::{Deliver, SessionRequestBody},
+    link::{Deliver, EdgeControl, SessionRequestBody},
 };
 use control::machine::{Leader, TICK_MS};
 use edge::stepped::ToLeader;
@@ -256,6 +256,8 @@ impl Oracle {
     pub(crate) fn leader_received(&mut self, now: Micros, edge: usize, frame: &ToLeader, is_deposed: bool) {
         if is_deposed {
             self.coverage.reach(Branch::DeposedLeader);
+        } else if matches!(frame, ToLeader::Control(EdgeControl::ResumeDone)) {
+            self.clients.resumes.push((edge, now));
         }
         let ToLeader::Session(request) = frame else { return };
         if let SessionRequestBody::Unbind(unbind) = &request.body
@@ -417,6 +419,11 @@ impl Oracle {
             (CommandBody::Terminal(TerminalChange::LogOut { no, pushes }), _) => {
                 let terminal = self.clients.terminals.iter().position(|client| client.no == Some(*no));
                 self.ledger.excuse(terminal.into_iter(), |id, _| pushes.iter().any(|(push, _)| *push == id));
+                for (push, _) in pushes {
+                    if let Some(logged) = self.ledger.logged_mut(*push) {
+                        logged.logouts.extend(terminal.map(|terminal| (terminal, now)));
+                    }
+                }
             }
             (CommandBody::RecordReceipts { items, .. }, _) => {
                 items.iter().for_each(|item| self.ledger.watch(item.push));

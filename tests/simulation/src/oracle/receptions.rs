@@ -72,6 +72,7 @@ impl Receptions {
         if let Some(logged) = &sent.logged {
             self.check_share(&it)?;
             it.check_status(logged, earliest)?;
+            it.check_logouts(logged, earliest)?;
             // A QoS 2 exchange continues after its message has expired ([MQTT-4.3.3-7]).
             let began = if publish.dup && publish.qos == 2 { logged.at } else { earliest.max(logged.at) };
             self.tracked.extend(member.map(|_| (conn, key, (began, latest))));
@@ -203,6 +204,18 @@ impl Reception<'_> {
             State::Pending | State::Sent | State::Delivered => false,
         };
         self.ensure(!is_off, "I3", || format!("after its status was {state:?}"))
+    }
+
+    /// An edge that has resumed since a logout knows of it, even if the withdrawal was lost.
+    fn check_logouts(&self, logged: &Logged, handed_at: Micros) -> Checked {
+        let own = self.clients.connections[self.conn].edge;
+        let is_known = |&(terminal, since): &(usize, Micros)| {
+            terminal == self.terminal
+                && self.clients.resumes.iter().any(|&(edge, at)| edge == own && since < at && at < handed_at)
+        };
+        self.ensure(self.may_lack_status() || !logged.logouts.iter().any(is_known), "I3", || {
+            "although its edge has resumed since the logout".to_owned()
+        })
     }
 
     /// No message that is accepted after a revocation or a rule reaches a connection that it excludes.

@@ -1,0 +1,38 @@
+//! Tests that a logout stops the pushes that an edge has queued.
+
+use super::*;
+
+/// Logs one of two terminals out of a push in flight, and loses the Withdraw with the leader. Returns what the next
+/// leader sends to the edge, and what the edge must withdraw.
+fn resume_after_logout(level: Level) -> (Vec<Sent>, Vec<(PushId, TerminalSet)>) {
+    let mut w = World::new();
+    let nos = w.register(&["tv-1", "tv-2"]);
+    let old = w.link_edge_at(1, level);
+    let clients = ["tv-1", "tv-2"].map(|id| w.connect(old, w.bind(id)));
+    let pushes = [w.push_to(&["tv-1", "tv-2"]), w.push_to(&["tv-1", "tv-2"])];
+    w.event(Event::Ask(Question::LogOut(nos[0], vec![pushes[0]], oneshot::channel().0)));
+    w.change_leader();
+    let link = LinkId(199);
+    w.hello_at(link, 1, level);
+    for frame in [
+        EdgeControl::Bindings(clients.iter().map(|client| client.report(pushes[1], true)).collect()),
+        EdgeControl::InFlight(pushes.map(|push| (push, nos.iter().copied().collect())).into()),
+        EdgeControl::ResumeDone,
+    ] {
+        w.event(Event::Control(link, frame));
+    }
+    (w.take(link), vec![(pushes[0], TerminalSet::one(nos[0]))])
+}
+
+#[test]
+fn an_edge_that_missed_a_logout_withdraws_its_pushes_before_it_may_write_again() {
+    let (sent, expected) = resume_after_logout(Level::V0_3);
+    let expected = [LeaderControl::Withdrawn(expected), LeaderControl::Resumed];
+    assert!(controls(&sent).windows(2).any(|pair| pair == expected));
+}
+
+#[test]
+fn an_older_edge_that_missed_a_logout_gets_the_withdrawals_again() {
+    let (sent, expected) = resume_after_logout(Level::V0_2);
+    assert_eq!(withdrawals(&sent), expected);
+}
