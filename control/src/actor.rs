@@ -489,6 +489,7 @@ fn size(body: &CommandBody) -> usize {
         CommandBody::Access(cluster_proto::access::AccessChange::RevokeAll { revocations, .. }) => {
             512 + revocations.len() * 32
         }
+        CommandBody::AfterExchange(_, body) => size(body),
         CommandBody::AcceptPush(accept) => accept.message.size(),
         CommandBody::AcceptBundle(bundle) => 64 + bundle.pushes.size(),
         CommandBody::Retain { message, .. } | CommandBody::Relay { message, .. } => message.size(),

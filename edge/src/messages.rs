@@ -7,14 +7,13 @@ use std::{
 };
 
 use cluster_proto::{
-    AppId, Assignment, EdgeMs, Epoch, Message, Outcome, PushHead, PushId, TerminalId, TerminalNo,
-    TerminalSet, Will,
+    AppId, Assignment, EdgeMs, Epoch, Outcome, PushHead, PushId, TerminalId, TerminalNo, TerminalSet, Will,
     bundle::{Bundle, OpenBundle},
     last_connection::Peer,
     link::{
         After, AppReceipts, Bound, BundledPublish, ExchangeStep, FilterUse, HeldForShare, Inbound, Order,
-        PublishOutcome, PublishResult, RefuseReason, RetainedAsk, RetainedLeft, RetainedRest, SharedInFlight,
-        Subscription, Unacknowledged, WillFate, WillRenewal,
+        PublishBody, PublishOutcome, PublishResult, RefuseReason, RetainedAsk, RetainedLeft, RetainedRest,
+        SharedInFlight, Subscription, Unacknowledged, WillFate, WillRenewal,
     },
     login::OwnRules,
 };
@@ -230,14 +229,7 @@ pub(crate) enum ToHub {
     /// Small messages for the log.
     Bundle(BundledPublishes),
     /// A PUBLISH for the log.
-    Publish {
-        conn: ConnId,
-        request: RequestNo,
-        terminal: TerminalId,
-        message: Box<Message>,
-        ttl_ms: Option<u64>,
-        exchange: Option<Inbound>,
-    },
+    Publish { conn: ConnId, request: RequestNo, terminal: TerminalId, body: Box<PublishBody>, size: usize },
     /// What the application on a terminal reports; answered if there is a request.
     AppReceipts { conn: ConnId, request: Option<RequestNo>, terminal: TerminalId, receipts: Box<AppReceipts> },
     /// PUBREL of an exchange that was named in a Publish.

@@ -476,6 +476,9 @@ pub enum CommandBody {
         /// Limits the work done in one log entry.
         limit: u32,
     },
+    /// Applies the command of a QoS 2 PUBLISH only if the message of this earlier exchange was accepted. MQTT 3 cannot
+    /// report a refusal, so the client resends both, and the refused one would otherwise become the later one.
+    AfterExchange(Inbound, Box<CommandBody>),
 }
 
 impl CommandBody {
@@ -496,6 +499,7 @@ impl CommandBody {
     pub fn pushes(&self) -> usize {
         match self {
             Self::AcceptBundle(bundle) => bundle.pushes.len(),
+            Self::AfterExchange(_, body) => body.pushes(),
             Self::AcceptPush(_)
             | Self::AcceptPushWith(..)
             | Self::AcceptPushNow(_)
@@ -549,6 +553,7 @@ impl CommandBody {
                 Feed::Events => Level::V0_2,
             },
             Self::AcceptPush(push) => push.since(),
+            Self::AfterExchange(_, body) => body.since().max(Level::V0_3),
             Self::AcceptBundle(bundle) => {
                 bundle.pushes.heads().map(|push| push.audience.since()).fold(Level::V0_3, Level::max)
             }

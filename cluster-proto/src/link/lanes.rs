@@ -129,6 +129,17 @@ pub enum PublishBody {
     /// Several messages like [`Self::Push`], of any terminals, under one sequence number. The response is
     /// [`PublishOutcome::Each`].
     Bundle(Bundle<BundledPublish>),
+    /// Like [`Self::Push`], for [`crate::command::CommandBody::AfterExchange`].
+    PushAfter {
+        /// The message.
+        message: Message,
+        /// The time to live in milliseconds; `None` for the default.
+        ttl_ms: Option<u64>,
+        /// The message's own exchange.
+        exchange: Inbound,
+        /// The packet id of the connection's previous QoS 2 message, which has no PUBREC yet.
+        previous: u16,
+    },
 }
 
 /// The head of a message in [`PublishBody::Bundle`].

@@ -10,8 +10,8 @@ use cluster_proto::{
     command::{AcceptPush, EventChange, Holder, PushOptions},
     event::Witnessed,
     link::{
-        Committed, Lane, LeaderControl, Origin, Publish, PublishBody, PublishOutcome, Published, Receipts,
-        RefuseReason, Subscribe, Unsubscribe,
+        Committed, Inbound, Lane, LeaderControl, Origin, Publish, PublishBody, PublishOutcome, Published,
+        Receipts, RefuseReason, Subscribe, Unsubscribe,
     },
 };
 use raft_store::{Applied, Command, CommandBody, Refusal, Tables};
@@ -187,20 +187,11 @@ impl Lanes {
             // Its number is used up, so that the lane has no gap.
             _ if refused.is_some() => CommandBody::Nothing,
             PublishBody::Push { message, ttl_ms, exchange } => {
-                let push = AcceptPush {
-                    message,
-                    audience: Audience::Topic,
-                    online: None,
-                    ttl_ms: ttl_of(cx, ttl_ms, default_ttl_ms),
-                    options: PushOptions::default(),
-                    retained_ttl_ms: ttl_ms,
-                    exchange,
-                    idempotency: None,
-                };
-                match self.chosen.has(push.message.app, || &push.message.topic) {
-                    true => CommandBody::Events(EventChange::Publish(terminal, Box::new(push))),
-                    false => CommandBody::AcceptPush(push),
-                }
+                self.accept(cx, terminal, message, (ttl_ms, default_ttl_ms), exchange)
+            }
+            PublishBody::PushAfter { message, ttl_ms, exchange, previous } => {
+                let body = self.accept(cx, terminal, message, (ttl_ms, default_ttl_ms), Some(exchange));
+                CommandBody::AfterExchange(Inbound { packet_id: previous, ..exchange }, Box::new(body))
             }
             PublishBody::Retain { message, ttl_ms } => CommandBody::Retain { message, ttl_ms },
             PublishBody::Relay { message, ttl_ms, .. } => {
@@ -229,11 +220,36 @@ impl Lanes {
         cx.out.propose(Command { origin: Some(origin), body }, Waiting::Published(publishing));
     }
 
+    /// Returns the command that accepts a terminal's QoS 1 or 2 message.
+    fn accept(
+        &self,
+        cx: &Context,
+        terminal: TerminalId,
+        message: Message,
+        (ttl_ms, default_ttl_ms): (Option<u64>, u64),
+        exchange: Option<Inbound>,
+    ) -> CommandBody {
+        let push = AcceptPush {
+            message,
+            audience: Audience::Topic,
+            online: None,
+            ttl_ms: ttl_of(cx, ttl_ms, default_ttl_ms),
+            options: PushOptions::default(),
+            retained_ttl_ms: ttl_ms,
+            exchange,
+            idempotency: None,
+        };
+        match self.chosen.has(push.message.app, || &push.message.topic) {
+            true => CommandBody::Events(EventChange::Publish(terminal, Box::new(push))),
+            false => CommandBody::AcceptPush(push),
+        }
+    }
+
     /// Why this is not proposed: the disk is nearly full, or its app publishes faster than it may. What only frees
     /// something is always taken.
     fn refuses(&self, now: Now, quotas: &mut AppQuotas, body: &PublishBody) -> Option<RefuseReason> {
         let message = match body {
-            PublishBody::Push { message, .. } => message,
+            PublishBody::Push { message, .. } | PublishBody::PushAfter { message, .. } => message,
             PublishBody::Event(Witnessed::Published(message)) => {
                 let is_refused = self.is_refusing || quotas.admit_event(message.app, now.mono_ms).is_err();
                 return is_refused.then_some(RefuseReason::Quota);
@@ -278,7 +294,7 @@ fn begin_publishing(
     refused: Option<RefuseReason>,
 ) -> Publishing {
     let (publisher, topic) = match body {
-        PublishBody::Push { message, .. } => {
+        PublishBody::Push { message, .. } | PublishBody::PushAfter { message, .. } => {
             let publisher = Slot::of_publisher(message.app, terminal);
             precedence.proposed(publisher);
             (Some(publisher), Some((message.app, message.topic.as_str().into())))
@@ -306,7 +322,12 @@ fn is_superseded(
     terminal: &TerminalId,
     body: &PublishBody,
 ) -> bool {
-    let (PublishBody::Push { message, .. } | PublishBody::Relay { message, .. }) = body else { return false };
+    let (PublishBody::Push { message, .. }
+    | PublishBody::PushAfter { message, .. }
+    | PublishBody::Relay { message, .. }) = body
+    else {
+        return false;
+    };
     may_be_superseded(cx, roster, from) && is_bound_elsewhere(cx, roster, from, message.app, terminal)
 }
 

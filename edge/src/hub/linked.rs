@@ -196,8 +196,8 @@ impl Linked {
                     self.handle_ordered(cx, message);
                 }
             }
-            ToHub::Publish { conn, request, terminal, message, ttl_ms, exchange } => {
-                self.publisher(cx).publish(conn, request, terminal, *message, ttl_ms, exchange);
+            ToHub::Publish { conn, request, terminal, body, size } => {
+                self.publisher(cx).publish(conn, request, terminal, *body, size);
             }
             ToHub::Bundle(publishes) => self.publisher(cx).publish_bundle(publishes),
             ToHub::AppReceipts { conn, request, terminal, receipts } => {

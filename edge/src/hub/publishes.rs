@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use cluster_proto::{
-    EdgeMs, Message, TerminalId,
+    EdgeMs, TerminalId,
     event::Witnessed,
     link::{
         AppReceipts, Inbound, Order, Publish, PublishBody, PublishOutcome, PublishResult, RefuseReason,
@@ -180,12 +180,9 @@ impl Publisher<'_> {
         conn: ConnId,
         request: RequestNo,
         terminal: TerminalId,
-        message: Message,
-        ttl_ms: Option<u64>,
-        exchange: Option<Inbound>,
+        body: PublishBody,
+        size: usize,
     ) {
-        let size = message.size();
-        let body = PublishBody::Push { message, ttl_ms, exchange };
         if !self.push_publish(PendingPublish { conn, what: What::Asked(request), size }, terminal, body) {
             let refused = Err(RefuseReason::Quota);
             self.cx.respond(conn, ToShard::Published(conn, request, refused));

@@ -3,7 +3,7 @@
 use cluster_proto::{
     EdgeMs, Qos,
     bundle::may_bundle,
-    link::{BundledPublish, Order},
+    link::{BundledPublish, Order, PublishBody},
 };
 use fabric_core::mqtt::{Incoming, MessageHandle as _};
 
@@ -27,7 +27,7 @@ pub(super) struct Published {
 
 impl<T: Transport> Shard<T> {
     pub(super) fn accept(&mut self, slot: u32, incoming: Incoming) {
-        let Incoming { request, message, ttl_ms, exchange } = incoming;
+        let Incoming { request, message, ttl_ms, exchange, previous } = incoming;
         self.counters.published[message.qos as usize].add(1);
         self.fence(slot);
         self.await_commit(slot);
@@ -37,15 +37,12 @@ impl<T: Transport> Shard<T> {
             let head = BundledPublish { terminal: grant.terminal.clone(), ttl_ms };
             return to_hub::add_publish(&mut self.to_hub, (conn, request), head, &message);
         }
-        let message = Box::new(message);
-        self.ask(slot, |conn, _, terminal| ToHub::Publish {
-            conn,
-            request,
-            terminal,
-            message,
-            ttl_ms,
-            exchange,
+        let size = message.size();
+        let body = Box::new(match exchange.zip(previous).filter(|_| self.linked.shared.has_level_8()) {
+            Some((exchange, previous)) => PublishBody::PushAfter { message, ttl_ms, exchange, previous },
+            None => PublishBody::Push { message, ttl_ms, exchange },
         });
+        self.ask(slot, |conn, _, terminal| ToHub::Publish { conn, request, terminal, body, size });
     }
 
     pub(super) fn relay_in_order(&mut self, slot: u32, incoming: Incoming) {

@@ -322,6 +322,8 @@ pub struct Incoming {
     pub ttl_ms: Option<u64>,
     /// The packet id of a QoS 2 PUBLISH, in a session that outlives its connection.
     pub exchange: Option<u16>,
+    /// The packet id of an earlier QoS 2 message without which this one must not be accepted.
+    pub previous: Option<u16>,
 }
 
 /// A retained message for a new subscription.

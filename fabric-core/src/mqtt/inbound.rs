@@ -86,6 +86,12 @@ impl Inbound {
         self.entries.iter().any(|entry| !entry.topic.is_empty())
     }
 
+    /// Returns the packet id of the latest QoS 2 message that waits for its PUBREC.
+    pub(super) fn last_qos_2(&self) -> Option<u16> {
+        let is_meant = |entry: &&Entry| entry.qos == Qos::ExactlyOnce && !entry.topic.is_empty();
+        self.entries.iter().rfind(is_meant).map(|entry| entry.packet_id)
+    }
+
     pub(super) fn seen(&self, packet_id: u16, qos: Qos) -> Seen {
         if let Some(entry) = self.entries.iter().find(|entry| entry.packet_id == packet_id) {
             return if entry.qos == qos { Seen::Waiting } else { Seen::InUse };

@@ -130,6 +130,10 @@ fn body(txn: &mut Txn<'_>, origin: Option<&Origin>, body: CommandBody) -> Result
         CommandBody::AcceptPush(push) => accept_push::accept(txn, origin, push),
         CommandBody::AcceptPushWith(push, options) => accept_push::accept_with(txn, push, options),
         CommandBody::AcceptBundle(bundle) => accept_bundle::accept(txn, origin, &bundle),
+        CommandBody::AfterExchange(previous, body) => match exchanges::accepted(txn, &previous)? {
+            Some(_) => self::body(txn, origin, *body),
+            None => Ok(Applied::Refused(Refusal::Stale)),
+        },
         CommandBody::ReleasePushes { limit } => release::advance_due(txn, limit, audience::late),
         CommandBody::ReleaseReached(reached) => release::advance_reached(txn, &reached, audience::late),
         CommandBody::HoldPush { app, push } => release::hold(txn, app, push),

@@ -174,6 +174,24 @@ fn a_qos_2_publish_sent_again_is_one_push_until_it_is_released() {
 }
 
 #[test]
+fn a_qos_2_publish_that_names_its_predecessor_is_accepted_only_after_it() {
+    let mut w = World::new();
+    let a = w.link_edge(1);
+    let client = w.connect(a, w.lasting("publisher"));
+    let exchange = |packet_id| Inbound { no: client.no(), bind_no: client.bind_no, packet_id };
+    let message = || published("news", Qos::ExactlyOnce);
+    let first = || PublishBody::Push { message: message(), ttl_ms: None, exchange: Some(exchange(1)) };
+    let second =
+        || PublishBody::PushAfter { message: message(), ttl_ms: None, exchange: exchange(2), previous: 1 };
+    w.leader.set_refusing(true);
+    assert_eq!(w.publish(a, first()), Err(RefuseReason::Quota));
+    w.leader.set_refusing(false);
+    assert_eq!(w.publish(a, second()), Err(RefuseReason::Stale));
+    assert_eq!(w.publish(a, first()), Ok(PublishOutcome::NoSubscribers));
+    assert_eq!(w.publish(a, second()), Ok(PublishOutcome::NoSubscribers));
+}
+
+#[test]
 fn on_a_full_disk_pushes_are_refused_and_what_frees_something_is_taken() {
     let mut w = World::new();
     let a = w.link_edge(1);

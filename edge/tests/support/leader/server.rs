@@ -270,6 +270,7 @@ fn take(log: &mut Log, terminal: TerminalId, body: PublishBody) {
         PublishBody::AppReceipts(_) | PublishBody::Event(_) => {}
         PublishBody::Relay { .. }
         | PublishBody::Bundle(_)
+        | PublishBody::PushAfter { .. }
         | PublishBody::Mark
         | PublishBody::Fence(_)
         | PublishBody::RenewWill(_)

@@ -81,11 +81,14 @@ impl<M: MessageHandle> Live<M> {
             }
             None => {
                 self.sequence.entered_log();
-                self.inbound.push_message(packet_id, qos, request, &publish.topic);
                 let ttl_ms = publish.expiry_s.map(|seconds| u64::from(seconds) * 1_000);
                 let exchange = (qos == Qos::ExactlyOnce && self.is_recorded()).then_some(packet_id);
+                // In MQTT 5 a refusal ends the exchange, and a repetition is a new message ([MQTT-4.3.3-9]).
+                let previous =
+                    exchange.filter(|_| !cx.version.is_v5()).and_then(|_| self.inbound.last_qos_2());
+                self.inbound.push_message(packet_id, qos, request, &publish.topic);
                 let message = self.message(cx, publish);
-                out.push(Action::Accept(Box::new(Incoming { request, message, ttl_ms, exchange })));
+                out.push(Action::Accept(Box::new(Incoming { request, message, ttl_ms, exchange, previous })));
                 Ok(())
             }
             // 3.1.1 cannot refuse any.
@@ -108,6 +111,7 @@ impl<M: MessageHandle> Live<M> {
                 message,
                 ttl_ms,
                 exchange: None,
+                previous: None,
             })));
         }
         let expires_at_ms = publish.expiry_s.map(|seconds| at.ms.saturating_add(u64::from(seconds) * 1_000));

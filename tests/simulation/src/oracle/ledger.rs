@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use chaos_tests::evidence::Origin;
 use cluster_proto::{DropReason, PushId, Qos, State, TerminalNo};
+use harness::Version;
 use raft_store::{Tables, tables::Counts};
 
 use super::{
@@ -120,9 +121,13 @@ impl Sent {
         self.repeats > 0
     }
 
-    /// Returns whether the first attempt may have been refused while later messages were accepted, a known weakness.
+    /// Returns whether the first attempt may have been refused while later messages were accepted: in MQTT 5,
+    /// where the repetition is a new message, or below level 8.
     pub(super) fn may_be_overtaken(&self, clients: &Clients) -> bool {
-        self.is_resent && clients.has_rate_limit
+        let is_v5 =
+            |conn: Conn| clients.terminals[clients.connections[conn].terminal].kind.version == Version::V5;
+        let was_below_level_8 = clients.level_8_since.is_none_or(|since| since.at > 0);
+        self.is_resent && clients.has_rate_limit && (was_below_level_8 || self.publisher.is_some_and(is_v5))
     }
 
     pub(super) fn has_late_audience(&self) -> bool {

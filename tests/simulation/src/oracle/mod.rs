@@ -400,6 +400,7 @@ impl Oracle {
             (CommandBody::Events(EventChange::Publish(_, it)), Applied::Accepted { push, .. }) => {
                 return accept(&it.message, Some(*push));
             }
+            (CommandBody::AfterExchange(_, body), _) => return self.follow_command(now, body, result),
             (CommandBody::AcceptBundle(bundle), Applied::Bundle(results)) => {
                 if bundle.refused != 0 && !results.is_empty() {
                     self.coverage.reach(Branch::BundlePartlyRefused);
