@@ -82,6 +82,8 @@ pub(crate) enum ToShard {
     Attributes(TerminalNo, Box<cluster_proto::rows::Attributes>),
     /// Tell of all terminals, for Resume; answered with [`ToHub::Report`].
     Report(LinkNo),
+    /// Withdraws a push while the edge resumes, and so needs no live link.
+    Withdrawn(PushId, TerminalSet),
     /// The link is live: whoever is catching up pulls.
     LinkLive(LinkNo),
     /// The lease is valid (again): what was queued without one may be handed out.

@@ -1,6 +1,8 @@
 //! Handles a logout, which cancels a list of pushes for one terminal. A recall, in contrast, cancels one push for all
 //! terminals.
 
+use std::cmp::Reverse;
+
 use cluster_proto::{PushId, TerminalNo, TerminalSet, command::TerminalChange, link::Deliver};
 use raft_store::{Command, CommandBody, ProposeError};
 use tokio::sync::oneshot;
@@ -50,8 +52,11 @@ impl Recaller<'_> {
         if let Some(link) =
             roster.edge_of(no).and_then(|edge| roster.edges.link(edge)).filter(|_| result.is_ok())
         {
-            // The edge may not have written them yet.
-            for push in pushes.iter().filter_map(|(_, held_as)| *held_as) {
+            // From the end of the terminal's queue, because withdrawing its head lets the edge write the next push.
+            let mut held: Vec<_> = pushes.iter().filter_map(|(_, held_as)| *held_as).collect();
+            let is_urgent = |push| self.cx.tables.push(push).is_some_and(|it| it.options.urgent);
+            held.sort_by_cached_key(|push| (is_urgent(*push), Reverse(*push)));
+            for push in held {
                 self.cx.out.deliver(link, Deliver::Withdraw { push, targets: TerminalSet::one(no) });
             }
         }

@@ -94,9 +94,18 @@ impl Deliverer<'_> {
     /// There is no response for a terminal that has left, because it may have received the push. The leader settles the
     /// push when it learns that the connection has ended.
     pub(super) fn withdraw(&mut self, push: PushId, targets: &TerminalSet) {
+        let link = self.link.no();
+        self.send_parts(targets, |part| ToShard::Deliver(link, ShardDelivery::Withdraw(push, part)));
+    }
+
+    pub(super) fn withdraw_on_resume(&mut self, push: PushId, targets: &TerminalSet) {
+        self.send_parts(targets, |part| ToShard::Withdrawn(push, part));
+    }
+
+    fn send_parts(&mut self, targets: &TerminalSet, message: impl Fn(TerminalSet) -> ToShard) {
         for (shard, part) in (0u16..).zip(self.bindings.split(targets)) {
             if !part.is_empty() {
-                self.send(shard, ShardDelivery::Withdraw(push, part));
+                self.cx.ports.push(shard, message(part));
             }
         }
     }

@@ -352,7 +352,7 @@ impl Linked {
                 self.handle_deliver(cx, Deliver::Revoke(app, terminal, issued_until));
             }
             LeaderControl::Withdrawn(all) => {
-                all.iter().for_each(|(push, targets)| self.deliverer(cx).withdraw(*push, targets));
+                all.iter().for_each(|(push, targets)| self.deliverer(cx).withdraw_on_resume(*push, targets));
             }
             LeaderControl::Logins(logins, apps) => self.logins.told(cx, *logins, apps),
             LeaderControl::ForwardTransient(forward) => self.link.shared.set_forward_transient(forward),

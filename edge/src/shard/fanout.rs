@@ -134,7 +134,7 @@ impl<T: Transport> Shard<T> {
         }
     }
 
-    fn withdraw(&mut self, push: PushId, targets: &TerminalSet) {
+    pub(super) fn withdraw(&mut self, push: PushId, targets: &TerminalSet) {
         for no in targets.iter() {
             if let Some(slot) = self.linked.by_no.get(&no).copied() {
                 self.with_session(slot, |session, at, out| session.withdraw(at, push, None, out));

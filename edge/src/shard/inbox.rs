@@ -42,6 +42,7 @@ impl<T: Transport> Shard<T> {
         }
         match message {
             ToShard::Deliver(link, delivery) => self.deliver(link, delivery),
+            ToShard::Withdrawn(push, targets) => self.withdraw(push, &targets),
             ToShard::Payload(push, message) => self.payload(push, message),
             ToShard::Transient(message) => self.gather(Transient::from_elsewhere(message)),
             ToShard::TransientTo(message, members) => {

@@ -76,7 +76,7 @@ use super::{
     codec::Outgoing,
     interest::Interest,
     log_limiter::Notices,
-    messages::{ConnId, ToHub, ToShard},
+    messages::{ConnId, LinkNo, ToHub, ToShard},
     metrics::ShardCounters,
     shared::EdgeShared,
     timing::Written,
@@ -295,9 +295,11 @@ impl<T: Transport> Shard<T> {
         }
     }
 
-    /// What a session may do now. Deliveries need the lease; without it they are queued.
+    /// What a session may do now. Deliveries need the lease; without it they are queued. The lease of a new link counts
+    /// only from `LinkLive` on, because withdrawals and revocations precede that in the inbox.
     fn moment(&self, slot: u32) -> Moment {
-        let room = if self.linked.shared.has_lease(self.now_ms) { self.room(slot) } else { 0 };
+        let is_live = self.linked.no != LinkNo::default();
+        let room = if is_live && self.linked.shared.has_lease(self.now_ms) { self.room(slot) } else { 0 };
         Moment { ms: self.now_ms, room }
     }
 

@@ -36,3 +36,19 @@ fn an_older_edge_that_missed_a_logout_gets_the_withdrawals_again() {
     let (sent, expected) = resume_after_logout(Level::V0_2);
     assert_eq!(withdrawals(&sent), expected);
 }
+
+#[test]
+fn a_logout_withdraws_from_the_end_of_the_queue() {
+    let mut w = World::new();
+    let no = w.register(&["tv-1"])[0];
+    let link = w.link_edge(1);
+    w.online(link, "tv-1");
+    let [first, second] = [(); 2].map(|()| w.push_to(&["tv-1"]));
+    let mut accept = accept(terminals(&["tv-1"]), Qos::AtLeastOnce);
+    accept.options.urgent = true;
+    let Applied::Accepted { push: urgent, .. } = w.apply(CommandBody::AcceptPush(accept)) else {
+        panic!("refused")
+    };
+    w.event(Event::Ask(Question::LogOut(no, vec![first, second, urgent], oneshot::channel().0)));
+    assert_eq!(withdrawals(&w.take(link)), [second, first, urgent].map(|push| (push, TerminalSet::one(no))));
+}
