@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use cluster_proto::{
-    Epoch, Incarnation, TerminalNo,
+    Epoch, Incarnation, NodeId, TerminalNo,
     link::{
         Deliver, EdgeControl, Lane, LeaderControl, Origin, OutboundStage, PublishBody, SessionReplyBody,
         SessionRequestBody,
@@ -66,6 +66,12 @@ impl Frames {
             _ => {}
         }
         false
+    }
+
+    pub(super) fn is_current(&self, edge: NodeId, incarnation: Incarnation) -> bool {
+        self.receipts
+            .iter()
+            .any(|(index, it)| (message::edge_id(*index), it.incarnation) == (edge, incarnation))
     }
 
     pub(super) fn note_bound(&mut self, now: Micros, frame: &ToEdge) {

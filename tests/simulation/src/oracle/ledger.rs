@@ -7,7 +7,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use chaos_tests::evidence::Origin;
 use cluster_proto::{DropReason, PushId, Qos, State, TerminalNo};
-use harness::Version;
 use raft_store::{Tables, tables::Counts};
 
 use super::{
@@ -59,6 +58,8 @@ pub(super) struct Sent {
     pub(super) is_refused: bool,
     /// Its publisher has sent it again on a later connection.
     pub(super) is_resent: bool,
+    /// It was published with MQTT 3 at level 8, so it keeps its place even if it is refused and resent.
+    pub(super) keeps_order: bool,
     /// The earliest time at which it may expire, if it has a short time to live.
     pub(super) expires_from: Option<Micros>,
     /// How many more times it may be accepted: its publisher has repeated it in a session that may not remember it, or it
@@ -110,6 +111,7 @@ impl Sent {
             is_confirmed: false,
             is_refused: false,
             is_resent: false,
+            keeps_order: false,
             expires_from: None,
             repeats: 0,
             logged: None,
@@ -121,13 +123,9 @@ impl Sent {
         self.repeats > 0
     }
 
-    /// Returns whether the first attempt may have been refused while later messages were accepted: in MQTT 5,
-    /// where the repetition is a new message, or below level 8.
+    /// Returns whether the first attempt may have been refused while later messages were accepted.
     pub(super) fn may_be_overtaken(&self, clients: &Clients) -> bool {
-        let is_v5 =
-            |conn: Conn| clients.terminals[clients.connections[conn].terminal].kind.version == Version::V5;
-        let was_below_level_8 = clients.level_8_since.is_none_or(|since| since.at > 0);
-        self.is_resent && clients.has_rate_limit && (was_below_level_8 || self.publisher.is_some_and(is_v5))
+        self.is_resent && clients.has_rate_limit && !self.keeps_order
     }
 
     pub(super) fn has_late_audience(&self) -> bool {

@@ -22,7 +22,7 @@ use cluster_proto::{
 use control::machine::{Leader, TICK_MS};
 use edge::stepped::ToLeader;
 use fabric_core::link::Who;
-use harness::packet::Publish;
+use harness::{Version, packet::Publish};
 use raft_store::{Applied, Command, CommandBody, Effect, Tables};
 
 pub(crate) use self::promptness::REACHED_WITHIN;
@@ -130,10 +130,21 @@ impl Oracle {
         self.ledger.add(key, sent);
     }
 
-    pub(crate) fn publishing(&mut self, key: Key, conn: Conn, topic: &str, qos: Qos, retain: bool) {
+    pub(crate) fn publishing(
+        &mut self,
+        now: Micros,
+        key: Key,
+        conn: Conn,
+        topic: &str,
+        qos: Qos,
+        retain: bool,
+    ) {
         let terminal = Terminal(self.clients.connections[conn].terminal as u32);
         let origin = if retain { Origin::Retain(terminal) } else { Origin::Publish(terminal) };
-        self.ledger.add(key, Sent { publisher: Some(conn), ..Sent::new(origin, topic, qos) });
+        let has_level_8 = self.clients.level_8_since.is_some_and(|since| since.at <= now);
+        let keeps_order =
+            has_level_8 && self.clients.terminals[terminal.0 as usize].kind.version != Version::V5;
+        self.ledger.add(key, Sent { publisher: Some(conn), keeps_order, ..Sent::new(origin, topic, qos) });
     }
 
     /// A terminal sends a QoS 2 message again, in a session that is certainly the same or not.
@@ -437,9 +448,11 @@ impl Oracle {
                 self.ledger.excuse(0..self.clients.terminals.len(), |_, topic| topic == message::SECRET)
             }
             (CommandBody::PublishWills { .. }, _) => self.coverage.reach(Branch::DelayedWill),
-            (CommandBody::EdgeEnded { edge, .. }, _) => {
+            (CommandBody::EdgeEnded { edge, incarnation }, _) => {
                 self.coverage.reach(Branch::EdgeDeclaredDead);
-                self.wills.edge_ended(*edge);
+                if self.frames.is_current(*edge, *incarnation) {
+                    self.wills.edge_ended(*edge);
+                }
             }
             _ => {}
         }

@@ -199,7 +199,7 @@ impl Reception<'_> {
                 !is_share && !self.may_lack_status()
             }
             // Below level 8, the leader may take the response to one assignment for that of the next.
-            State::Expired | State::Cancelled | State::Collapsed => logged.assignments <= 1,
+            State::Expired | State::Cancelled | State::Collapsed => !is_share || logged.assignments <= 1,
             State::Dropped(_) => true,
             State::Pending | State::Sent | State::Delivered => false,
         };

@@ -144,7 +144,7 @@ impl Session {
     fn publish(&mut self, wire: &mut Wire<'_>, key: Key, topic: Option<&str>, qos: Qos, padding: usize) {
         let retain = topic.is_none();
         let topic = topic.map_or_else(|| format!("state/{}", message::name(self.terminal)), str::to_owned);
-        wire.cx.oracle.publishing(key, wire.conn, &topic, qos, retain);
+        wire.cx.oracle.publishing(wire.cx.time.now(), key, wire.conn, &topic, qos, retain);
         let payload = message::payload(key, padding);
         let publish = build::Publish { retain, payload, ..build::Publish::new(&topic, "") }
             .qos(qos as u8, self.next_id());
