@@ -330,6 +330,30 @@ async fn a_connection_that_ends_is_unbound() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_queued_push_that_is_withdrawn_during_a_resume_is_not_written() {
+    const BEYOND_WINDOW: usize = 70;
+    let fixture = Fixture::new().await;
+    let (mut client, leader) = (fixture.join_live("tv").await, &fixture.leader);
+    let no = leader.no("tv");
+    for _ in 0..BEYOND_WINDOW {
+        leader.push(&[no], "for everybody", true);
+    }
+    let private = leader.push(&[no], "for the previous user", true);
+    // The response shows that the edge has everything before.
+    let marker = leader.push(&[], "for nobody", true);
+    leader.withdraw(marker, &[no]);
+    leader.until("the marker", |log| log.receipts.contains(&(marker, Outcome::NotWritten, no))).await;
+    leader.with(|log| log.logged_out = Some((private, no)));
+    leader.drop_link();
+    leader.until("not written", |log| log.receipts.contains(&(private, Outcome::NotWritten, no))).await;
+    leader.push(&[no], "for the next user", true);
+    for _ in 0..BEYOND_WINDOW {
+        assert_eq!(client.take().await, "for everybody");
+    }
+    assert_eq!(client.take().await, "for the next user");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_recalled_push_is_answered_by_what_became_of_it() {
     let fixture = Fixture::new().await;
     let mut client = fixture.join_live("tv").await;

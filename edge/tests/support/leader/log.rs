@@ -26,6 +26,8 @@ pub(crate) struct Log {
     pub(crate) filters: Vec<FilterDelta>,
     pub(crate) subscriptions: BTreeMap<TerminalId, Vec<Subscription>>,
     pub(crate) resumes: Vec<Vec<BindingReport>>,
+    /// Is withdrawn when the edge next resumes.
+    pub(crate) logged_out: Option<(PushId, TerminalNo)>,
     pub(crate) shared_in_flight: Vec<SharedInFlight>,
     pub(crate) binds: Vec<Bind>,
     /// Every binding is ended before its Bound is sent: the terminal went elsewhere.

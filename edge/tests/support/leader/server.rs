@@ -86,6 +86,14 @@ impl Server {
                 let live: TerminalSet =
                     bindings.iter().filter(|report| report.live).filter_map(|report| report.no).collect();
                 self.log().resumes.push(bindings);
+                let logged_out = self.log().logged_out.take();
+                if let Some((push, no)) = logged_out {
+                    self.log().owed.entry(no).or_default().remove(&push);
+                    link.control
+                        .send(&LeaderControl::Withdrawn(vec![(push, TerminalSet::one(no))]))
+                        .await
+                        .ok()?;
+                }
                 link.control.send(&LeaderControl::Resumed).await.ok()?;
                 if !live.is_empty() {
                     // What they lack is not sorted out here.
