@@ -54,8 +54,7 @@ impl Recaller<'_> {
         {
             // From the end of the terminal's queue, because withdrawing its head lets the edge write the next push.
             let mut held: Vec<_> = pushes.iter().filter_map(|(_, held_as)| *held_as).collect();
-            let is_urgent = |push| self.cx.tables.push(push).is_some_and(|it| it.options.urgent);
-            held.sort_by_cached_key(|push| (is_urgent(*push), Reverse(*push)));
+            held.sort_by_cached_key(|push| (self.cx.tables.is_urgent(*push), Reverse(*push)));
             for push in held {
                 self.cx.out.deliver(link, Deliver::Withdraw { push, targets: TerminalSet::one(no) });
             }

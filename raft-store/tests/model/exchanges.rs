@@ -43,6 +43,15 @@ impl Model {
 
     pub(crate) fn step(&mut self, origin: &Origin, step: &ExchangeStep) {
         let order = self.steps + 1;
+        let state = |push| self.pushes.kept.get(&self.whole(push))?.states.get(&step.no.0);
+        let first_stage = match step.step {
+            Step::Begin { push, target }
+                if self.is_raised && target == step.no && state(push) == Some(&State::Sent) =>
+            {
+                OutboundStage::Received
+            }
+            _ => OutboundStage::Begun,
+        };
         let Some(session) = self.held(origin, step.no.0, step.bind_no) else { return };
         let before = session.outbound.get(&step.packet_id).copied();
         let stage = before.map(|(_, _, stage, _)| stage);
@@ -50,7 +59,7 @@ impl Model {
             return;
         }
         let after = match (step.step, before, stage) {
-            (Step::Begin { push, target }, ..) => (push, target.0, OutboundStage::Begun, order),
+            (Step::Begin { push, target }, ..) => (push, target.0, first_stage, order),
             (Step::Receive, Some((push, target, ..)), Some(OutboundStage::Begun)) => {
                 (push, target, OutboundStage::Received, order)
             }

@@ -2,7 +2,7 @@
 
 use cluster_proto::{
     AppId, Incarnation, LeaderMs, Level, Message, NodeId, Outcome, PushId, PushKind, State, TerminalNo,
-    command::{Holder, OpenSession},
+    command::{Holder, OpenSession, TerminalChange},
     link::{Lane, OutboundStage, Step, Unacknowledged, WillFate},
 };
 use raft_store::{Applied, CommandBody, Refusal};
@@ -204,6 +204,28 @@ fn a_recalled_push_is_not_handed_out_again_and_its_exchange_ends() {
     store.lose(&holder, 60);
     store.apply(CommandBody::CancelPush { app: AppId::DEFAULT, push, in_flight: set([]) });
     assert_eq!(resume(&mut store, 1).outbound, [(1, push, OutboundStage::Received)]);
+}
+
+#[test]
+fn an_exchange_that_a_logout_has_ended_stays_ended_when_its_push_expires_for_others() {
+    for (level, stage) in [(Level::V0_2, OutboundStage::Begun), (Level::V0_3, OutboundStage::Received)] {
+        let mut store = Store::new();
+        store.apply(CommandBody::Raise { level, settings: Default::default() });
+        let (holder, no) = subscriber(&mut store);
+        let other = connection(2, 1, 2);
+        store.connect(open(&other, 60));
+        store.subscribe(&other, "a");
+        let pushes @ [before, after] = [store.publish("a"), store.publish("a")];
+        store.steps(&holder, &[(1, begin(before, no))]);
+        store.apply(CommandBody::Terminal(TerminalChange::LogOut {
+            no,
+            pushes: pushes.map(|push| (push, true)).into(),
+        }));
+        store.steps(&holder, &[(2, begin(after, no))]);
+        store.lose(&holder, 60);
+        store.apply(CommandBody::ExpirePushes { pushes: pushes.map(|push| (push, set([]))).into() });
+        assert_eq!(resume(&mut store, 1).outbound, [(1, before, stage), (2, after, stage)]);
+    }
 }
 
 #[test]

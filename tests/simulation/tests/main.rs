@@ -35,6 +35,7 @@ const KEPT: &[(u64, &str)] = &[
     (9909, "an expired QoS 2 delivery that an edge had skipped was resumed after a later push"),
     (38618, "a Bind that was repeated on a new link did not wait for the last connection's receipts"),
     (201604, "an edge wrote pushes after a logout whose withdrawals were lost with its link"),
+    (663, "a QoS 2 message that a quota had refused followed its publisher's later ones"),
 ];
 
 fn assert_passes(first: u64, count: u64) {

@@ -17,7 +17,7 @@
 //! session is newer than any step that can still arrive.
 
 use cluster_proto::{
-    DropReason, LeaderMs, PushId, State, TerminalNo,
+    DropReason, LeaderMs, Level, PushId, State, TerminalNo,
     link::{ExchangeStep, Inbound, Origin, Outbound, OutboundStage, Step, Unacknowledged},
     rows::{InboundRow, OutboundRow, Withdrawn},
 };
@@ -56,7 +56,11 @@ pub(crate) fn step(txn: &mut Txn<'_>, origin: &Origin, step: &ExchangeStep) -> R
     }
     match (step.step, before) {
         (Step::Begin { push, target }, _) => {
-            put(txn, step.no, step.packet_id, push, target, OutboundStage::Begun)?;
+            // A logout may have overtaken this step. Once the push expires, `is_recalled` cannot tell that any more.
+            let is_taken =
+                txn.level() >= Level::V0_3 && target == step.no && counts_as_sent(txn, push, target)?;
+            let stage = if is_taken { OutboundStage::Received } else { OutboundStage::Begun };
+            put(txn, step.no, step.packet_id, push, target, stage)?;
         }
         (Step::Receive, Some(OutboundRow { push, target, stage: OutboundStage::Begun, .. })) => {
             put(txn, step.no, step.packet_id, push, target, OutboundStage::Received)?;
@@ -65,6 +69,14 @@ pub(crate) fn step(txn: &mut Txn<'_>, origin: &Origin, step: &ExchangeStep) -> R
         (Step::Receive | Step::Complete, _) => {}
     }
     Ok(())
+}
+
+fn counts_as_sent(txn: &Txn<'_>, push: PushId, target: TerminalNo) -> Result<bool, StoreError> {
+    if push.is_retained() {
+        return Ok(false);
+    }
+    let Some(sets) = PushSets::open(txn, push)? else { return Ok(false) };
+    Ok(sets.state_of(txn, target)? == Some(State::Sent))
 }
 
 /// A connection ended in order, or another one replaces it: what it had not got acknowledged takes the place of what an
@@ -107,7 +119,7 @@ pub(crate) fn end_taken(
             && !push.is_retained()
             && let Some(sets) = PushSets::open(txn, push)?
             && taken.iter().any(|(push, _)| *push == sets.id)
-            && !is_recalled(txn, &sets, target)?
+            && (txn.level() >= Level::V0_3 || !is_recalled(txn, &sets, target)?)
         {
             put(txn, no, packet_id, push, target, OutboundStage::Received)?;
         }

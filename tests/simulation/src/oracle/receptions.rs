@@ -213,9 +213,12 @@ impl Reception<'_> {
             terminal == self.terminal
                 && self.clients.resumes.iter().any(|&(edge, at)| edge == own && since < at && at < handed_at)
         };
-        self.ensure(self.may_lack_status() || !logged.logouts.iter().any(is_known), "I3", || {
-            "although its edge has resumed since the logout".to_owned()
-        })
+        let may_be_resumed = self.is_below_level_8() && self.publish.qos == 2 && self.publish.dup;
+        self.ensure(
+            may_be_resumed || self.may_lack_status() || !logged.logouts.iter().any(is_known),
+            "I3",
+            || "although its edge has resumed since the logout".to_owned(),
+        )
     }
 
     /// No message that is accepted after a revocation or a rule reaches a connection that it excludes.
