@@ -41,6 +41,7 @@ mod lanes;
 mod last_connections;
 mod log_out;
 mod logins;
+mod missed_logouts;
 mod output;
 mod owners;
 mod pace;

@@ -8,11 +8,11 @@
 use std::collections::BTreeMap;
 
 use cluster_proto::{
-    AppId, Level, NodeId, PushId, State, TerminalId, TerminalNo, TerminalSet,
+    AppId, NodeId, PushId, TerminalId, TerminalNo, TerminalSet,
     limits::OWED_PER_PULL_MAX,
     link::{BindingReport, Deliver, HeldForShare, LeaderControl, UnbindReason},
 };
-use fabric_core::link::{Binding, Handed, Who, chunks_of_sets};
+use fabric_core::link::{Binding, Handed, Who};
 use raft_store::{
     Tables,
     tables::{OwedRow, Standing},
@@ -23,12 +23,13 @@ use super::{
     dispatch,
     edges::Resume,
     event::{LinkId, Now},
+    missed_logouts::MissedLogouts,
     roster::Roster,
     shares::Shares,
     withheld::Offer,
 };
 
-/// The terminals, and the pushes, that are handled between two checks for heartbeats: some milliseconds.
+/// The terminals that are restored between two checks for heartbeats: some milliseconds.
 const RESTORED_TOGETHER_MAX: usize = 512;
 
 /// Pushes that an edge is sent again for all who lack them. Each is read with its message, and heartbeats wait meanwhile;
@@ -52,10 +53,7 @@ pub(super) struct Restoring {
     missing: BTreeMap<PushId, TerminalSet>,
     /// Terminals that were live, and have to pull.
     behind: TerminalSet,
-    /// The pushes of `in_flight` whose status has not been read.
-    unchecked: Vec<PushId>,
-    /// The part of `in_flight` that counts as sent already.
-    withdrawn: BTreeMap<PushId, TerminalSet>,
+    missed: MissedLogouts,
 }
 
 impl Restoring {
@@ -81,8 +79,7 @@ impl Restoring {
             link,
             since_ms: now.mono_ms,
             bindings: bindings.into_iter(),
-            unchecked: in_flight.keys().copied().collect(),
-            withdrawn: BTreeMap::new(),
+            missed: MissedLogouts::new(&in_flight),
             in_flight,
             shared,
             with_pushes,
@@ -134,18 +131,7 @@ impl Restoring {
                 }
             }
         }
-        self.find_withdrawn(&cx.tables);
-        self.bindings.len() == 0 && self.unchecked.is_empty()
-    }
-
-    /// A logout counts a push in flight as sent at once, so no periodic task repeats its Withdraw.
-    fn find_withdrawn(&mut self, tables: &Tables) {
-        for push in self.unchecked.drain(self.unchecked.len().saturating_sub(RESTORED_TOGETHER_MAX)..) {
-            let sent = &tables.targets(push, State::Sent).unwrap_or_default() & &self.in_flight[&push];
-            if !sent.is_empty() {
-                self.withdrawn.insert(push, sent);
-            }
-        }
+        self.bindings.len() == 0 && self.missed.step(&cx.tables, roster, self.node, &self.in_flight)
     }
 
     /// An error: a newer binding won while this edge was away.
@@ -195,10 +181,10 @@ impl Restoring {
         handed: &mut Handed,
         shares: &mut Shares,
     ) {
-        let Self { node, link, since_ms, in_flight, shared, before, missing, behind, withdrawn, .. } = self;
+        let Self { node, link, since_ms, in_flight, shared, before, missing, behind, missed, .. } = self;
         shares.members_gone(roster, &before);
         let conflicts = shares.restore(cx, roster, handed, node, &in_flight, &shared);
-        withdraw(cx, roster, (node, link), withdrawn);
+        missed.withdraw(&mut cx.out, &roster.edges, link);
         cx.out.control(link, LeaderControl::Resumed);
         for (push, targets) in missing {
             dispatch::send_again(cx, &roster.edges, handed, node, push, targets);
@@ -211,29 +197,6 @@ impl Restoring {
         }
         roster.edges.excuse(cx.now, since_ms);
         tracing::info!(edge = %node, terminals = roster.len_at(node), "edge resumed");
-    }
-}
-
-fn withdraw(
-    cx: &mut Context,
-    roster: &Roster,
-    (node, link): (NodeId, LinkId),
-    mut withdrawn: BTreeMap<PushId, TerminalSet>,
-) {
-    let Some(edge) = roster.by_edge().get(&node) else { return };
-    // The reports also name shares, and connections that have ended.
-    withdrawn.retain(|_, targets| {
-        *targets = &*targets & &edge.bound;
-        !targets.is_empty()
-    });
-    if roster.edges.get(node).is_some_and(|edge| edge.speaks(Level::V0_3)) {
-        for part in chunks_of_sets(withdrawn) {
-            cx.out.control(link, LeaderControl::Withdrawn(part));
-        }
-    } else {
-        for (push, targets) in withdrawn.into_iter().rev().take(SENT_AGAIN_MAX) {
-            cx.out.deliver(link, Deliver::Withdraw { push, targets });
-        }
     }
 }
 

@@ -11,17 +11,42 @@ fn resume_after_logout(level: Level) -> (Vec<Sent>, Vec<(PushId, TerminalSet)>) 
     let clients = ["tv-1", "tv-2"].map(|id| w.connect(old, w.bind(id)));
     let pushes = [w.push_to(&["tv-1", "tv-2"]), w.push_to(&["tv-1", "tv-2"])];
     w.event(Event::Ask(Question::LogOut(nos[0], vec![pushes[0]], oneshot::channel().0)));
+    (resume(&mut w, level, &clients, &pushes), vec![(pushes[0], TerminalSet::one(nos[0]))])
+}
+
+/// Reports to a new leader that all clients have all pushes, and returns what the leader sends.
+fn resume(w: &mut World, level: Level, clients: &[Client], pushes: &[PushId]) -> Vec<Sent> {
     w.change_leader();
     let link = LinkId(199);
     w.hello_at(link, 1, level);
     for frame in [
-        EdgeControl::Bindings(clients.iter().map(|client| client.report(pushes[1], true)).collect()),
-        EdgeControl::InFlight(pushes.map(|push| (push, nos.iter().copied().collect())).into()),
+        EdgeControl::Bindings(clients.iter().map(|client| client.report(PushId(0), true)).collect()),
+        EdgeControl::InFlight(
+            pushes.iter().map(|push| (*push, clients.iter().map(Client::no).collect())).collect(),
+        ),
         EdgeControl::ResumeDone,
     ] {
         w.event(Event::Control(link, frame));
     }
-    (w.take(link), vec![(pushes[0], TerminalSet::one(nos[0]))])
+    w.take(link)
+}
+
+#[test]
+fn a_begun_qos_2_delivery_that_has_expired_is_not_taken_for_logged_out() {
+    let mut w = World::new();
+    let no = w.register(&["tv-1"])[0];
+    let link = w.link_edge(1);
+    let client = w.connect(link, w.lasting("tv-1"));
+    let push = w.push(terminals(&["tv-1"]), Qos::ExactlyOnce);
+    w.step(
+        link,
+        ExchangeStep { no, bind_no: client.bind_no, packet_id: 1, step: Step::Begin { push, target: no } },
+    );
+    w.apply(CommandBody::ExpirePushes { pushes: vec![(push, TerminalSet::new())] });
+    assert!(w.state_has(push, State::Sent, no));
+    let sent = controls(&resume(&mut w, Level::V0_3, &[client], &[push]));
+    assert!(sent.contains(&LeaderControl::Resumed));
+    assert!(!sent.iter().any(|frame| matches!(frame, LeaderControl::Withdrawn(_))));
 }
 
 #[test]
