@@ -38,6 +38,14 @@ const KEPT: &[(u64, &str)] = &[
     (663, "a QoS 2 message that a quota had refused followed its publisher's later ones"),
 ];
 
+/// The seeds that found a known weakness, which the checks allow.
+const ALLOWED: &[(u64, &str)] = &[
+    (201777, "below level 8, a share's member received a push that counted as cancelled"),
+    (203693, "an edge stopped before a DISCONNECT was committed"),
+    (205320, "an edge was declared dead before a DISCONNECT was committed"),
+    (305775, "the drop of a denied push was lost with its edge, and the rule was lifted"),
+];
+
 fn assert_passes(first: u64, count: u64) {
     let failures = search(first, 1, |summary| summary.runs < count).failures;
     assert!(failures.is_empty(), "replay with `make simulate SEED=N SHRINK=1`: {failures:#?}");
@@ -55,7 +63,7 @@ fn fresh_seeds_keep_every_invariant() {
 
 #[test]
 fn no_fault_that_a_seed_has_found_is_back() {
-    for &(seed, fault) in KEPT {
+    for &(seed, fault) in KEPT.iter().chain(ALLOWED) {
         let violation = run(&Plan::draw(seed), false).violation;
         assert!(violation.is_none(), "seed {seed}, where {fault}: {violation:?}");
     }

@@ -24,6 +24,8 @@ pub(super) struct Receptions {
     pub(super) tracked: Vec<(Conn, Key, Handed)>,
     /// The retained messages that each terminal has received.
     pub(super) retained: BTreeSet<(usize, Key)>,
+    /// The messages that came after later ones, and that a rule may have denied in their turn.
+    pub(super) skipped: BTreeSet<Key>,
     /// By connection and message: how often it came, and whether a copy may have been untracked.
     on_connection: BTreeMap<(Conn, Key), (u32, bool)>,
     /// By message and terminal: whether it came with QoS 2.
@@ -122,6 +124,11 @@ impl Receptions {
         let is_ordered = is_first && member.is_some() && sent.not_before_ms.is_none();
         if let Some(id) = sent.logged.as_ref().and_then(|logged| logged.id).filter(|_| is_ordered) {
             let last = self.last_push.entry((terminal, key.is_urgent())).or_default();
+            // An edge does not wait for the commit of such a drop, which may be lost with it.
+            if id < *last && sent.topic == message::SECRET && it.clients.was_denied {
+                self.skipped.insert(key);
+                return Ok(());
+            }
             it.ensure(*last < id, "I12", || format!("as push {id}, after push {last}"))?;
             *last = id;
         }
