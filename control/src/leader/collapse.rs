@@ -75,7 +75,10 @@ fn propose(
     let taken_back = taken_back.map(|((push, nos), (_, held))| (push, nos - held));
     withheld.begin_collapse(by, taken_back.collect());
     let body = CommandBody::Collapse { by, pushes, released: found.released, next: found.next };
-    cx.out.propose(Command::own(body), Waiting::Collapsed(by));
+    match before {
+        [] => cx.out.propose(Command::own(body), Waiting::Collapsed(by)),
+        _ => cx.out.propose_until_applied(Command::own(body), Waiting::Collapsed(by)),
+    }
 }
 
 /// A part is committed, or not. Returns what was withheld for it.

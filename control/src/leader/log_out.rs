@@ -24,26 +24,19 @@ impl Recaller<'_> {
                     |id: &PushId| self.flight.roster.is_bound(no) && self.flight.handed.holds(*id, no);
                 let held_as = |push| (push, self.cx.tables.dispatched_as(push).into_iter().find(is_held));
                 let pushes = pushes.into_iter().map(held_as).collect();
-                return self.propose_log_out(LoggingOut { no, pushes, reply });
+                let out = LoggingOut { no, pushes, reply };
+                return self.cx.out.propose(command(&out), Waiting::LoggedOut(out));
             }
         };
         // A caller that left needs no answer.
         let _ = reply.send(Err(refusal));
     }
 
-    fn propose_log_out(&mut self, out: LoggingOut) {
-        let pushes = out.pushes.iter().map(|(push, held_as)| (*push, held_as.is_some())).collect();
-        self.cx.out.propose(
-            Command::own(CommandBody::Terminal(TerminalChange::LogOut { no: out.no, pushes })),
-            Waiting::LoggedOut(out),
-        );
-    }
-
     /// Returns the pushes of which it is known now whether they are taken.
     pub(super) fn logged_out(&mut self, out: LoggingOut, result: Answer) -> Vec<PushId> {
         if result == Err(ProposeError::Unknown) {
             // It may still be committed: asked again until that is certain.
-            self.propose_log_out(out);
+            self.cx.out.propose_until_applied(command(&out), Waiting::LoggedOut(out));
             return Vec::new();
         }
         let LoggingOut { no, pushes, reply } = out;
@@ -63,4 +56,9 @@ impl Recaller<'_> {
         let _ = reply.send(result);
         pushes.into_iter().map(|(push, _)| push).collect()
     }
+}
+
+fn command(out: &LoggingOut) -> Command {
+    let pushes = out.pushes.iter().map(|(push, held_as)| (*push, held_as.is_some())).collect();
+    Command::own(CommandBody::Terminal(TerminalChange::LogOut { no: out.no, pushes }))
 }

@@ -368,7 +368,7 @@ impl Leader {
 
     fn applied(&mut self, token: Token, result: Answer) {
         let cx = &mut self.cx;
-        let Some(waiting) = cx.out.answered(token) else { return };
+        let Some(waiting) = cx.out.answered(token, &result) else { return };
         match waiting {
             Waiting::EdgeStarted(link) => {
                 if let Some(node) = self.roster.edges.started(cx, link, &result) {
@@ -421,7 +421,7 @@ impl Leader {
             Waiting::Connections => self.unrecorded.answered(cx, &result),
             Waiting::PeriodicTask(task) => self.step_answered(task, &result),
             Waiting::Page(task) => self.page_answered(task, &result),
-            Waiting::EdgeEnded(..) | Waiting::Nothing => {}
+            Waiting::EdgeEnded(..) | Waiting::Retried(_) | Waiting::Nothing => {}
         }
     }
 
@@ -490,6 +490,7 @@ impl Leader {
         }
         self.follow_pause();
         let Self { cx, roster, .. } = self;
+        cx.out.retry_failed();
         roster.edges.end_lost(cx);
         self.binds.expire_waits(now);
         self.postponed.tick();

@@ -48,6 +48,8 @@ pub(super) enum Waiting {
     PeriodicTask(PeriodicTask),
     /// The end of what one page of a periodic task's search has proposed.
     Page(PeriodicTask),
+    /// See [`Output::propose_until_applied`].
+    Retried(Box<(Command, Waiting)>),
     Nothing,
 }
 
@@ -113,6 +115,8 @@ pub(super) struct Output {
     actions: Vec<Action>,
     token_counter: u64,
     waiting: Unanswered<Waiting>,
+    /// The retried commands that have failed since the last tick.
+    failed: Vec<(Command, Waiting)>,
 }
 
 impl Output {
@@ -147,6 +151,18 @@ impl Output {
         self.push(Action::Propose(token, Box::new(command)));
     }
 
+    /// Repeats a command whose first outcome is unknown. A failure says nothing about that first attempt, which may
+    /// still be committed, so the command is retried with every tick until it is applied.
+    pub(super) fn propose_until_applied(&mut self, command: Command, waiting: Waiting) {
+        self.propose(command.clone(), Waiting::Retried(Box::new((command, waiting))));
+    }
+
+    pub(super) fn retry_failed(&mut self) {
+        for (command, waiting) in std::mem::take(&mut self.failed) {
+            self.propose_until_applied(command, waiting);
+        }
+    }
+
     /// Proposes receipts that no edge will send, if there are any.
     pub(super) fn settle(&mut self, items: Vec<Receipt>, waiting: Waiting) {
         if !items.is_empty() {
@@ -154,9 +170,16 @@ impl Output {
         }
     }
 
-    /// What waited for the proposal that is answered now.
-    pub(super) fn answered(&mut self, token: Token) -> Option<Waiting> {
-        self.waiting.answer(token.0)
+    /// Returns what waited for a proposal, unless that will be retried.
+    pub(super) fn answered(&mut self, token: Token, result: &Answer) -> Option<Waiting> {
+        match self.waiting.answer(token.0)? {
+            Waiting::Retried(retried) if result.is_err() => {
+                self.failed.push(*retried);
+                None
+            }
+            Waiting::Retried(retried) => Some(retried.1),
+            waiting => Some(waiting),
+        }
     }
 
     pub(super) fn take(&mut self) -> Vec<Action> {

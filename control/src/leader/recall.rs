@@ -34,7 +34,8 @@ impl Recaller<'_> {
             let _ = reply.send(Ok(Applied::Refused(Refusal::UnknownPush(push))));
             return;
         };
-        self.recall(app, push, act, Waiting::Cancelled(push, reply));
+        let command = self.begin(app, push, act);
+        self.cx.out.propose(command, Waiting::Cancelled(push, reply));
     }
 
     /// Recalls at most `limit` roll-outs that went badly, and returns whether more should follow at once.
@@ -47,18 +48,17 @@ impl Recaller<'_> {
         halted.truncate(limit);
         halted.retain(|(_, push)| !self.withheld.is_recalling(*push));
         for &(app, push) in &halted {
-            self.recall(app, push, None, Waiting::Recalled(push));
+            let command = self.begin(app, push, None);
+            self.cx.out.propose(command, Waiting::Recalled(push));
         }
         has_more && !halted.is_empty()
     }
 
     /// Who has it is decided here: until the outcome is known it is handed to nobody else.
-    fn recall(&mut self, app: AppId, push: PushId, act: Option<Act>, waiting: Waiting) {
+    fn begin(&mut self, app: AppId, push: PushId, act: Option<Act>) -> Command {
         self.withheld.begin_recall(push);
         let in_flight = self.flight.holders(&self.cx.tables, push);
-        self.cx
-            .out
-            .propose(Command::own(CommandBody::CancelPush { app, push, in_flight }.audited(act)), waiting);
+        Command::own(CommandBody::CancelPush { app, push, in_flight }.audited(act))
     }
 
     /// Returns whether the outcome of the recall is known now. Once it is committed the tables say so; if it failed, the
@@ -68,7 +68,8 @@ impl Recaller<'_> {
             && let Some((app, _)) = self.cx.tables.whole_push(push)
         {
             // It may still be committed, with who had it then: asked again until that is certain.
-            self.recall(app, push, None, Waiting::Recalled(push));
+            let command = self.begin(app, push, None);
+            self.cx.out.propose_until_applied(command, Waiting::Recalled(push));
         }
         let is_done = *result == Ok(Applied::Done);
         let is_decided = self.withheld.end_recall(push, is_done);

@@ -36,6 +36,10 @@ const KEPT: &[(u64, &str)] = &[
     (38618, "a Bind that was repeated on a new link did not wait for the last connection's receipts"),
     (201604, "an edge wrote pushes after a logout whose withdrawals were lost with its link"),
     (663, "a QoS 2 message that a quota had refused followed its publisher's later ones"),
+    (
+        315905,
+        "a push was handed out because the retry of its recall was refused, and the first attempt was committed",
+    ),
 ];
 
 /// The seeds that found a known weakness, which the checks allow.

@@ -17,6 +17,7 @@ mod releases;
 mod retained;
 mod settle;
 mod shares;
+mod unknown_outcome;
 mod world;
 
 use std::collections::BTreeSet;

@@ -1,0 +1,50 @@
+//! Tests that a push stays withheld while a command that settles it may still be committed.
+
+use cluster_proto::DropReason;
+
+use super::*;
+
+fn keyed() -> CommandBody {
+    let mut push = accept(terminals(&["tv-1"]), Qos::AtLeastOnce);
+    push.options.collapse_key = Some("score".to_owned());
+    CommandBody::AcceptPush(push)
+}
+
+/// `settle` makes the leader propose the command. Its outcome is unknown, and the first repetition is refused.
+fn assert_withheld_until(state: State, settle: impl FnOnce(&mut World, PushId, TerminalNo)) {
+    let mut w = World::new();
+    let no = w.register(&["tv-1"])[0];
+    let link = w.link_edge(1);
+    let Applied::Accepted { push, .. } = w.apply(keyed()) else { panic!("refused") };
+    w.commits = false;
+    settle(&mut w, push, no);
+    for error in [ProposeError::Unknown, ProposeError::Full] {
+        let (token, _) = w.held.pop().expect("a proposal");
+        w.event(Event::Applied(token, Err(error)));
+    }
+    w.commits = true;
+    assert!(w.leader.withheld.is_from(push, no));
+    w.pass(TICK_MS);
+    assert!(w.state_has(push, state, no));
+    assert!(!w.leader.withheld.is_from(push, no));
+    assert!(deliveries(&w.take(link)).is_empty());
+}
+
+#[test]
+fn a_recall_with_an_unknown_outcome_is_retried_until_it_is_applied() {
+    assert_withheld_until(State::Cancelled, |w, push, _| {
+        w.event(Event::Ask(Question::Cancel(APP, push, None, oneshot::channel().0)));
+    });
+}
+
+#[test]
+fn a_logout_with_an_unknown_outcome_is_retried_until_it_is_applied() {
+    assert_withheld_until(State::Dropped(DropReason::LoggedOut), |w, push, no| {
+        w.event(Event::Ask(Question::LogOut(no, vec![push], oneshot::channel().0)));
+    });
+}
+
+#[test]
+fn a_collapse_with_an_unknown_outcome_is_retried_until_it_is_applied() {
+    assert_withheld_until(State::Collapsed, |w, _, _| drop(w.apply(keyed())));
+}
