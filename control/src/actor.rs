@@ -13,8 +13,6 @@ use std::{
 
 use cluster_proto::{
     Level, NodeId,
-    command::TerminalChange,
-    limits::PROPOSAL_BATCH_LEN_MAX,
     link::{EdgeControl, Hello},
 };
 use futures_util::{StreamExt, stream::FuturesUnordered};
@@ -30,6 +28,7 @@ use tokio::{
 };
 
 use crate::{
+    batch::Batch,
     leader::{Action, Event, Leader, LinkId, Now, Question, Settings, TICK_MS, Token},
     live_trace::LeaderTracer,
     queues::LinkSender,
@@ -455,78 +454,6 @@ impl Actor {
             batch.add(token, *command);
         }
         leading.propose(&self.group, batch);
-    }
-}
-
-/// Commands for one call of the proposer, which takes a bounded number of bytes.
-#[derive(Default)]
-struct Batch {
-    tokens: Vec<Token>,
-    commands: Vec<Command>,
-    bytes: usize,
-}
-
-impl Batch {
-    fn with_capacity(commands: usize) -> Self {
-        Self { tokens: Vec::with_capacity(commands), commands: Vec::with_capacity(commands), bytes: 0 }
-    }
-
-    fn add(&mut self, token: Token, command: Command) {
-        self.bytes += size(&command.body);
-        self.tokens.push(token);
-        self.commands.push(command);
-    }
-
-    fn is_full(&self) -> bool {
-        self.bytes >= PROPOSAL_BATCH_LEN_MAX
-    }
-}
-
-/// About how long a command is: what carries payloads, filters or sets is counted, the rest is small.
-fn size(body: &CommandBody) -> usize {
-    match body {
-        CommandBody::Audited { body, .. } => 1_024 + size(body),
-        CommandBody::Access(cluster_proto::access::AccessChange::RevokeAll { revocations, .. }) => {
-            512 + revocations.len() * 32
-        }
-        CommandBody::AfterExchange(_, body) => size(body),
-        CommandBody::AcceptPush(accept) => accept.message.size(),
-        CommandBody::AcceptBundle(bundle) => 64 + bundle.pushes.size(),
-        CommandBody::Retain { message, .. } | CommandBody::Relay { message, .. } => message.size(),
-        CommandBody::OpenSession(open) => 256 + open.will.as_ref().map_or(0, |will| will.message.size()),
-        CommandBody::OpenSessionWithRules(open, own_rules) => {
-            256 + open.will.as_ref().map_or(0, |will| will.message.size()) + own_rules.size()
-        }
-        CommandBody::RecordReceipts { items, steps } => {
-            let sets: usize = items.iter().map(|item| item.terminals.serialized_size()).sum();
-            sets + steps.len() * 32
-        }
-        CommandBody::Terminal(TerminalChange::RegisterNew(_, terminal)) => {
-            1_024
-                + terminal
-                    .tags
-                    .iter()
-                    .flatten()
-                    .map(|(key, value)| 4 + key.len() + value.len())
-                    .sum::<usize>()
-        }
-        CommandBody::Terminal(TerminalChange::LogOut { pushes, .. }) => 16 + pushes.len() * 12,
-        CommandBody::RecordSeen { terminals, .. } => terminals.serialized_size(),
-        CommandBody::CancelPush { in_flight, .. } => 256 + in_flight.serialized_size(),
-        CommandBody::Collapse { pushes, .. } => {
-            pushes.iter().map(|(_, set)| 64 + set.serialized_size()).sum()
-        }
-        CommandBody::ExpirePushes { pushes } => pushes.iter().map(|(_, set)| set.serialized_size()).sum(),
-        CommandBody::RecordAppReceipts(receipts) => receipts.size(),
-        CommandBody::RetainedLeft(left) => left.size(),
-        CommandBody::RenewWill(renewal) => renewal.size(),
-        CommandBody::Subscribe { subscriptions, .. } => {
-            256 + subscriptions.iter().map(|wanted| 16 + wanted.filter.len()).sum::<usize>()
-        }
-        CommandBody::Unsubscribe { filters, .. } => {
-            256 + filters.iter().map(|filter| 2 + filter.len()).sum::<usize>()
-        }
-        _ => 256,
     }
 }
 

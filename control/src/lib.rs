@@ -14,6 +14,7 @@
 
 mod actor;
 mod answers;
+mod batch;
 mod handle;
 mod leader;
 mod leadership;
