@@ -6,7 +6,7 @@
 
 use cluster_proto::{DropReason, NodeId, Outcome, link::Receipt};
 
-use super::{context::Context, event::Now, output::Waiting, roster::Roster, withheld::Withheld};
+use super::{context::Context, output::Waiting, roster::Roster, withheld::Withheld};
 
 /// The outcome of a QoS 0 push for a terminal without a connection.
 pub(super) const OFFLINE: Outcome = Outcome::Dropped(DropReason::Offline);
@@ -19,7 +19,7 @@ pub(super) fn propose(cx: &mut Context, withheld: &mut Withheld, drops: Vec<Rece
 /// Prepares the receipts of an edge, which drops the QoS 0 pushes that were queued for a closed connection. A terminal
 /// that has reconnected by now is not offline, and may have the push on its new connection.
 pub(super) fn screen(
-    now: Now,
+    cx: &Context,
     roster: &Roster,
     withheld: &mut Withheld,
     edge: NodeId,
@@ -29,8 +29,12 @@ pub(super) fn screen(
         if item.outcome != OFFLINE {
             return true;
         }
+        // That connection may be at an edge that has not resumed. Once all have, a periodic task drops such pushes.
+        if item.push <= cx.term.inherited && !roster.edges.all_told() {
+            return false;
+        }
         item.terminals =
-            item.terminals.iter().filter(|no| !roster.may_have_reconnected(now, edge, *no)).collect();
+            item.terminals.iter().filter(|no| !roster.may_have_reconnected(cx.now, edge, *no)).collect();
         withheld.begin_drop(item);
         !item.terminals.is_empty()
     });

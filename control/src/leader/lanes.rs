@@ -409,7 +409,7 @@ pub(super) fn receipts(
     mut receipts: Receipts,
 ) {
     let Some(origin) = origin(&roster.edges, link, Lane::Receipts, receipts.seq) else { return };
-    drops::screen(cx.now, roster, withheld, origin.edge, &mut receipts.items);
+    drops::screen(cx, roster, withheld, origin.edge, &mut receipts.items);
     cx.timings.heard(cx.now.wall_ms, &receipts.items);
     let mut items = receipts.items.clone();
     shares.screen(&mut items);

@@ -40,6 +40,7 @@ const KEPT: &[(u64, &str)] = &[
         315905,
         "a push was handed out because the retry of its recall was refused, and the first attempt was committed",
     ),
+    (316645, "a new leader dropped a QoS 0 push for a terminal whose new edge had not resumed"),
 ];
 
 /// The seeds that found a known weakness, which the checks allow.

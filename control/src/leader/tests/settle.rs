@@ -191,3 +191,20 @@ fn a_late_hint_does_not_bring_a_push_of_an_ended_session_to_the_next_one() {
     w.run();
     assert_eq!(deliveries(&w.take(a)), []);
 }
+
+#[test]
+fn a_new_leader_drops_an_inherited_qos_0_push_only_when_all_edges_have_resumed() {
+    let mut w = World::new();
+    let nos = w.register(&["moved", "gone"]);
+    let (a, b) = (w.link_edge(1), w.link_edge(2));
+    let moved = w.connect(b, w.bind("moved"));
+    w.online(a, "gone");
+    let push = w.push(terminals(&["moved", "gone"]), Qos::AtMostOnce);
+    w.change_leader();
+    let a = w.relink(1, Vec::new(), Vec::new());
+    nos.iter().for_each(|no| w.answer(a, push, *no, drops::OFFLINE));
+    w.relink(2, vec![moved.report(push, true)], Vec::new());
+    w.pass(1_000);
+    assert!(w.state_has(push, State::Pending, nos[0]));
+    assert!(w.state_has(push, State::Dropped(cluster_proto::DropReason::Offline), nos[1]));
+}
