@@ -5,18 +5,27 @@
 #![allow(clippy::print_stdout, reason = "it says which cases there are")]
 
 use cluster_proto::{
-    AppId, Audience, Incarnation, Message, MessageProperties, NodeId, Outcome, Partition, PushId, PushKind,
-    Qos, State, TerminalId, TerminalNo, TerminalSet,
-    command::{AcceptPush, NewTerminal, PushOptions},
+    AppId, Audience, Incarnation, Level, Message, MessageProperties, NodeId, Outcome, Partition, PushId,
+    PushKind, Qos, State, TerminalId, TerminalNo, TerminalSet,
+    bundle::OpenBundle,
+    command::{AcceptBundle, AcceptPush, NewTerminal, PushOptions},
     link::{Lane, Origin, Receipt},
 };
 use raft_store::{
-    Applied, Command, CommandBatch, CommandBody, Tables,
+    Applied, ClusterSettings, Command, CommandBatch, CommandBody, Tables,
     tables::{self, EntryPosition, StateMachine, TablesOptions},
 };
 use tempfile::TempDir;
 
-const CASES: [(&str, fn()); 3] = [("accept", accept), ("receipts", receipts), ("broad", broad)];
+const CASES: [(&str, fn()); 7] = [
+    ("accept", accept),
+    ("receipts", receipts),
+    ("broad", broad),
+    ("bundle", bundle),
+    ("settle", settle),
+    ("file", file),
+    ("purge", purge),
+];
 
 /// Pushes to one terminal each.
 const SMALL: u32 = 1_000;
@@ -26,6 +35,9 @@ const PER_ENTRY: usize = 100;
 const BROAD: u32 = 100_000;
 /// Log entries that its receipts come in.
 const BATCHES: u32 = 10;
+
+/// The first byte of the keys of owed rows.
+const OWED_TAG: u8 = 0x58;
 
 const EDGE: NodeId = NodeId(1);
 const LIFE: Incarnation = Incarnation(1);
@@ -75,10 +87,7 @@ fn guard_accept(store: &mut Store, entries: &[Vec<u8>]) -> Vec<PushId> {
 
 fn receipts() {
     let (mut store, pushes) = accepted();
-    let receipt = |(push, no)| delivered(push, TerminalSet::one(TerminalNo(no)));
-    let receipts: Vec<_> = pushes.iter().copied().zip(1..).map(receipt).collect();
-    let entries: Vec<_> =
-        (1..).zip(receipts.chunks(PER_ENTRY)).map(|(seq, some)| record(seq, some)).collect();
+    let entries = receipts_of(&pushes);
     assert_eq!(guard_receipts(&mut store, &entries), entries.len());
     assert!(pushes.into_iter().all(|push| store.delivered(push) == 1));
 }
@@ -110,6 +119,79 @@ fn guard_broad(store: &mut Store, entries: &[Vec<u8>]) {
     for entry in entries {
         store.apply(entry);
     }
+}
+
+// ------------------------------------------------------------ cases of level 8
+
+/// The pushes of `accept` in bundles, as a batch proposes them.
+fn bundle() {
+    bundled();
+}
+
+fn bundled() -> (Store, Vec<PushId>) {
+    let mut store = Store::new(SMALL);
+    let raise = CommandBody::Raise { level: Level::V0_3, settings: ClusterSettings::default() };
+    store.apply(&entry(vec![Command::own(raise)]));
+    let command = |nos: &[u32]| {
+        let mut open = OpenBundle::default();
+        nos.iter().for_each(|no| to(Audience::Terminals(vec![id(*no)])).add_to(&mut open));
+        Command::own(CommandBody::AcceptBundle(AcceptBundle { pushes: open.close(), refused: 0 }))
+    };
+    let nos: Vec<_> = (1..=SMALL).collect();
+    let entries: Vec<_> =
+        nos.chunks(PER_ENTRY).map(|nos| entry(nos.chunks(64).map(command).collect())).collect();
+    let results = guard_bundle(&mut store, &entries);
+    let id = |result: &Applied| if let Applied::Accepted { push, .. } = result { Some(*push) } else { None };
+    let pushes: Vec<_> = results.iter().flat_map(Applied::each).filter_map(id).collect();
+    assert_eq!(pushes.len(), SMALL as usize);
+    (store, pushes)
+}
+
+#[inline(never)]
+fn guard_bundle(store: &mut Store, entries: &[Vec<u8>]) -> Vec<Applied> {
+    entries.iter().flat_map(|entry| store.apply(entry)).collect()
+}
+
+/// The receipts of pushes in young bundles.
+fn settle() {
+    settled();
+}
+
+fn settled() -> (Store, Vec<PushId>) {
+    let (mut store, pushes) = bundled();
+    assert!(guard_settle(&mut store, &receipts_of(&pushes)));
+    assert!(pushes.iter().all(|push| store.delivered(*push) == 1));
+    (store, pushes)
+}
+
+#[inline(never)]
+fn guard_settle(store: &mut Store, entries: &[Vec<u8>]) -> bool {
+    entries.iter().all(|entry| store.apply(entry) == [Applied::Done])
+}
+
+/// Writing the owed rows of bundled pushes that stay pending.
+fn file() {
+    let (mut store, _) = bundled();
+    let later = CommandBatch { at_ms: AT_MS + 3_000, commands: Vec::new() };
+    guard_file(&mut store, &postcard::to_stdvec(&later).expect("encode an entry"));
+    assert_eq!(store.tables.rows_by_tag().expect("count rows")[&OWED_TAG], SMALL as usize);
+}
+
+#[inline(never)]
+fn guard_file(store: &mut Store, entry: &[u8]) {
+    store.apply(entry);
+}
+
+fn purge() {
+    let (mut store, pushes) = settled();
+    let purge = CommandBody::PurgePushes { settled_before_ms: AT_MS + 1, limit: SMALL };
+    assert!(guard_purge(&mut store, &entry(vec![Command::own(purge)])));
+    assert!(pushes.into_iter().all(|push| store.tables.counts(push).is_none()));
+}
+
+#[inline(never)]
+fn guard_purge(store: &mut Store, entry: &[u8]) -> bool {
+    store.apply(entry) == [Applied::Done]
 }
 
 // ------------------------------------------------------------ the tables
@@ -158,6 +240,10 @@ fn entry(commands: Vec<Command>) -> Vec<u8> {
 }
 
 fn push(audience: Audience) -> Command {
+    Command::own(CommandBody::AcceptPush(to(audience)))
+}
+
+fn to(audience: Audience) -> AcceptPush {
     let message = Message {
         app: AppId::DEFAULT,
         kind: PushKind::Identity,
@@ -169,7 +255,7 @@ fn push(audience: Audience) -> Command {
         retain: false,
         tells_expiry: false,
     };
-    Command::own(CommandBody::AcceptPush(AcceptPush {
+    AcceptPush {
         message,
         audience,
         online: None,
@@ -178,7 +264,14 @@ fn push(audience: Audience) -> Command {
         retained_ttl_ms: None,
         exchange: None,
         idempotency: None,
-    }))
+    }
+}
+
+/// Returns the entries in which the first terminal acknowledges the first push, and so on.
+fn receipts_of(pushes: &[PushId]) -> Vec<Vec<u8>> {
+    let receipt = |(push, no)| delivered(push, TerminalSet::one(TerminalNo(no)));
+    let receipts: Vec<_> = pushes.iter().copied().zip(1..).map(receipt).collect();
+    (1..).zip(receipts.chunks(PER_ENTRY)).map(|(seq, some)| record(seq, some)).collect()
 }
 
 /// What the edge reports in its batch number `seq`.
