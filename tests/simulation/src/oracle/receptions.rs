@@ -125,7 +125,7 @@ impl Receptions {
         if let Some(id) = sent.logged.as_ref().and_then(|logged| logged.id).filter(|_| is_ordered) {
             let last = self.last_push.entry((terminal, key.is_urgent())).or_default();
             // An edge does not wait for the commit of such a drop, which may be lost with it.
-            if id < *last && sent.topic == message::SECRET && it.clients.was_denied {
+            if id < *last && sent.topic == SECRET && it.clients.was_denied {
                 self.skipped.insert(key);
                 return Ok(());
             }
