@@ -8,7 +8,7 @@
 use cluster_proto::{
     audit::Act,
     command::{AudienceChange, BridgeChange, EventChange, ImportChange, TerminalChange},
-    link::Origin,
+    link::{Inbound, Origin},
     receipts::Feed,
     rows::Sender,
 };
@@ -130,10 +130,7 @@ fn body(txn: &mut Txn<'_>, origin: Option<&Origin>, body: CommandBody) -> Result
         CommandBody::AcceptPush(push) => accept_push::accept(txn, origin, push),
         CommandBody::AcceptPushWith(push, options) => accept_push::accept_with(txn, push, options),
         CommandBody::AcceptBundle(bundle) => accept_bundle::accept(txn, origin, &bundle),
-        CommandBody::AfterExchange(previous, body) => match exchanges::accepted(txn, &previous)? {
-            Some(_) => self::body(txn, origin, *body),
-            None => Ok(Applied::Refused(Refusal::Stale)),
-        },
+        CommandBody::AfterExchange(previous, body) => after_exchange(txn, origin, &previous, *body),
         CommandBody::ReleasePushes { limit } => release::advance_due(txn, limit, audience::late),
         CommandBody::ReleaseReached(reached) => release::advance_reached(txn, &reached, audience::late),
         CommandBody::HoldPush { app, push } => release::hold(txn, app, push),
@@ -262,4 +259,16 @@ fn audited(
         audit::record(txn, act)?;
     }
     Ok(answer)
+}
+
+fn after_exchange(
+    txn: &mut Txn<'_>,
+    origin: Option<&Origin>,
+    previous: &Inbound,
+    body: CommandBody,
+) -> Result<Applied, StoreError> {
+    match exchanges::accepted(txn, previous)? {
+        Some(_) => self::body(txn, origin, body),
+        None => Ok(Applied::Refused(Refusal::Stale)),
+    }
 }
