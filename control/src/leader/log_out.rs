@@ -24,7 +24,7 @@ impl Recaller<'_> {
                     |id: &PushId| self.flight.roster.is_bound(no) && self.flight.handed.holds(*id, no);
                 let held_as = |push| (push, self.cx.tables.dispatched_as(push).into_iter().find(is_held));
                 let pushes = pushes.into_iter().map(held_as).collect();
-                let out = LoggingOut { no, pushes, reply };
+                let out = LoggingOut { no, pushes, reply, is_repeated: false };
                 return self.cx.out.propose(command(&out), Waiting::LoggedOut(out));
             }
         };
@@ -33,13 +33,19 @@ impl Recaller<'_> {
     }
 
     /// Returns the pushes of which it is known now whether they are taken.
-    pub(super) fn logged_out(&mut self, out: LoggingOut, result: Answer) -> Vec<PushId> {
-        if result == Err(ProposeError::Unknown) {
-            // It may still be committed: asked again until that is certain.
+    pub(super) fn logged_out(&mut self, mut out: LoggingOut, result: Answer) -> Vec<PushId> {
+        if result.is_err() && out.is_repeated {
+            // The retries may last as long as an outage, so the caller does not wait for them.
+            let _ = std::mem::replace(&mut out.reply, oneshot::channel().0).send(Err(ProposeError::Unknown));
             self.cx.out.propose_until_applied(command(&out), Waiting::LoggedOut(out));
             return Vec::new();
         }
-        let LoggingOut { no, pushes, reply } = out;
+        if result == Err(ProposeError::Unknown) {
+            out.is_repeated = true;
+            self.cx.out.propose(command(&out), Waiting::LoggedOut(out));
+            return Vec::new();
+        }
+        let LoggingOut { no, pushes, reply, .. } = out;
         self.withheld.end_log_out(no);
         let roster = self.flight.roster;
         if let Some(link) =

@@ -70,6 +70,8 @@ pub(super) struct LoggingOut {
     /// Each with the id under which it is in flight, if it is.
     pub(super) pushes: Vec<(PushId, Option<PushId>)>,
     pub(super) reply: oneshot::Sender<Answer>,
+    /// An earlier attempt has an unknown outcome.
+    pub(super) is_repeated: bool,
 }
 
 /// A change of subscriptions under way.
@@ -115,7 +117,7 @@ pub(super) struct Output {
     actions: Vec<Action>,
     token_counter: u64,
     waiting: Unanswered<Waiting>,
-    /// The retried commands that have failed since the last tick.
+    /// The retried commands that have failed since the last tick. Bounded by the proposals that were in the log.
     failed: Vec<(Command, Waiting)>,
 }
 

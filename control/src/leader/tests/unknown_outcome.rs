@@ -10,7 +10,7 @@ fn keyed() -> CommandBody {
     CommandBody::AcceptPush(push)
 }
 
-/// `settle` makes the leader propose the command. Its outcome is unknown, and the first repetition is refused.
+/// `settle` makes the leader propose the command. Its outcome is unknown, and two repetitions are refused.
 fn assert_withheld_until(state: State, settle: impl FnOnce(&mut World, PushId, TerminalNo)) {
     let mut w = World::new();
     let no = w.register(&["tv-1"])[0];
@@ -18,7 +18,9 @@ fn assert_withheld_until(state: State, settle: impl FnOnce(&mut World, PushId, T
     let Applied::Accepted { push, .. } = w.apply(keyed()) else { panic!("refused") };
     w.commits = false;
     settle(&mut w, push, no);
-    for error in [ProposeError::Unknown, ProposeError::Full] {
+    for error in [ProposeError::Unknown, ProposeError::Full, ProposeError::Full] {
+        w.leader.cx.out.retry_failed();
+        w.run();
         let (token, _) = w.held.pop().expect("a proposal");
         w.event(Event::Applied(token, Err(error)));
     }
@@ -39,9 +41,11 @@ fn a_recall_with_an_unknown_outcome_is_retried_until_it_is_applied() {
 
 #[test]
 fn a_logout_with_an_unknown_outcome_is_retried_until_it_is_applied() {
+    let (reply, mut result) = oneshot::channel();
     assert_withheld_until(State::Dropped(DropReason::LoggedOut), |w, push, no| {
-        w.event(Event::Ask(Question::LogOut(no, vec![push], oneshot::channel().0)));
+        w.event(Event::Ask(Question::LogOut(no, vec![push], reply)));
     });
+    assert_eq!(result.try_recv(), Ok(Err(ProposeError::Unknown)), "the caller does not wait for the retries");
 }
 
 #[test]
