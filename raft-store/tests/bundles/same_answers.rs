@@ -74,6 +74,7 @@ fn commands(entries: &mut [Entry]) -> impl Iterator<Item = &mut CommandBody> {
 fn push_of(body: &mut CommandBody) -> Option<&mut AcceptPush> {
     match body {
         CommandBody::AcceptPush(push) | CommandBody::AcceptPushWith(push, _) => Some(push),
+        CommandBody::AfterExchange(_, body) => push_of(body),
         _ => None,
     }
 }

@@ -108,3 +108,13 @@ impl Generator {
         Some(sent.take(self.rng.random_range(0..4)).collect())
     }
 }
+
+/// Makes a QoS 2 PUBLISH with packet id 2 depend on the one with packet id 1.
+pub(super) fn name_predecessor(body: &mut cluster_proto::command::CommandBody) {
+    use cluster_proto::command::CommandBody::{AcceptPush, AfterExchange};
+    if let AcceptPush(push) = body
+        && let Some(own @ Inbound { packet_id: 2, .. }) = push.exchange
+    {
+        *body = AfterExchange(Inbound { packet_id: 1, ..own }, Box::new(body.clone()));
+    }
+}

@@ -52,6 +52,12 @@ impl Generator {
                 let origin = Some(self.number(edge, life, Lane::Publish));
                 batch.commands.push(Command { origin, body: super::events::change(turn, batch.at_ms) });
             }
+            if self.tables.level() >= Level::V0_3 {
+                batch
+                    .commands
+                    .iter_mut()
+                    .for_each(|command| super::mqtt::name_predecessor(&mut command.body));
+            }
             if self.tables.level() >= Level::V0_3 && self.index.is_multiple_of(16) {
                 let app = self.tables.app_by_name("other").unwrap_or(AppId::DEFAULT);
                 let setting =
