@@ -185,6 +185,18 @@ fn qos_0_takes_the_log_behind_qos_1_until_one_of_them_is_answered() {
 }
 
 #[test]
+fn qos_0_stays_in_the_log_until_a_message_is_answered_on_the_link_that_carried_it() {
+    let mut terminal = ordering();
+    terminal.session.follow_earlier_connection();
+    let first = in_log(&terminal.publish(publish(QOS0, 0, "a")));
+    terminal.session.link_lost();
+    terminal.published(first, PublishOutcome::Accepted);
+    let second = in_log(&terminal.publish(publish(QOS0, 0, "a")));
+    terminal.published(second, PublishOutcome::Accepted);
+    assert!(matches!(terminal.publish(publish(QOS0, 0, "a"))[..], [Action::Relay { .. }]));
+}
+
+#[test]
 fn a_steady_stream_of_qos_0_leaves_the_log_again() {
     let mut terminal = ordering();
     terminal.session.follow_earlier_connection();

@@ -41,6 +41,7 @@ const KEPT: &[(u64, &str)] = &[
         "a push was handed out because the retry of its recall was refused, and the first attempt was committed",
     ),
     (316645, "a new leader dropped a QoS 0 push for a terminal whose new edge had not resumed"),
+    (317214, "direct QoS 0 messages overtook a logged one that a new link had confirmed"),
 ];
 
 /// The seeds that found a known weakness, which the checks allow.

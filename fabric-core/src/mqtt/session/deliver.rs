@@ -99,6 +99,9 @@ impl<M: MessageHandle> Session<M> {
     pub fn link_lost(&mut self) {
         if let Some((_, live)) = self.live_mut() {
             live.deliveries.link_lost();
+            if live.inbound.has_messages() {
+                live.sequence.interrupt();
+            }
             live.pending.iter_mut().for_each(|pending| pending.is_repeated = true);
         }
     }

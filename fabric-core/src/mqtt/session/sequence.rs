@@ -15,6 +15,8 @@ pub(super) struct Sequence {
     /// A message in the log may not have reached the subscribers' edges yet. Only the answer to a QoS 0 message says that
     /// it has: that answer travels behind the deliveries.
     is_in_log: bool,
+    /// A link was lost while messages were in the log, so their answers may come ahead of their deliveries.
+    is_interrupted: bool,
     followers: u8,
 }
 
@@ -35,7 +37,11 @@ impl Sequence {
 
     /// The last message in the log had QoS 0, and is answered.
     pub(super) fn left_log(&mut self) {
-        (self.is_in_log, self.followers) = (false, 0);
+        (self.is_in_log, self.followers) = (std::mem::take(&mut self.is_interrupted), 0);
+    }
+
+    pub(super) fn interrupt(&mut self) {
+        self.is_interrupted = true;
     }
 
     pub(super) fn puts_off(self, publish: &Publish) -> bool {
