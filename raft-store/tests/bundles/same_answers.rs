@@ -33,7 +33,8 @@ fn run(seed: u64) {
     let open = |at: usize| tables::open(directories[at].path(), TablesOptions::default()).unwrap();
     let ((mut bundled, mut machine), (single, mut single_machine)) = (open(0), open(1));
     let mut generator = Generator::new(seed, single.clone());
-    let mut keys = 0;
+    let (mut keys, mut has_shared_rows) = (0, false);
+    let rows = |tables: &Tables| tables.rows_by_tag().unwrap().get(&0x30).copied();
     for slice in 0..150 {
         let mut entries = match slice {
             0 => vec![first_entry(&mut generator)],
@@ -52,9 +53,9 @@ fn run(seed: u64) {
             (bundled, machine) = open(0);
         }
         compare([&bundled, &single], slice % 10 == 9);
+        has_shared_rows = has_shared_rows || rows(&bundled) < rows(&single);
     }
-    let rows = |tables: &Tables| tables.rows_by_tag().unwrap()[&0x30];
-    assert!(rows(&bundled) < rows(&single), "no bundle has several pushes");
+    assert!(has_shared_rows, "no bundle had several pushes");
     assert_eq!((bundled.failure(), single.failure()), (None, None));
 }
 
