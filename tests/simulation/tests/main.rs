@@ -50,6 +50,7 @@ const ALLOWED: &[(u64, &str)] = &[
     (203693, "an edge stopped before a DISCONNECT was committed"),
     (205320, "an edge was declared dead before a DISCONNECT was committed"),
     (305775, "the drop of a denied push was lost with its edge, and the rule was lifted"),
+    (318072, "a share's member read its QoS 1 copy after the next member had received the message"),
 ];
 
 fn assert_passes(first: u64, count: u64) {

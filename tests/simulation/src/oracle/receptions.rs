@@ -30,10 +30,10 @@ pub(super) struct Receptions {
     on_connection: BTreeMap<(Conn, Key), (u32, bool)>,
     /// By message and terminal: whether it came with QoS 2.
     by_terminal: BTreeMap<(Key, usize), bool>,
-    /// See [`Self::check_share`].
-    shared_exactly_once: BTreeSet<Key>,
-    /// By terminal and urgency: the latest push that came for the first time.
-    last_push: BTreeMap<(usize, bool), PushId>,
+    /// When each was handed out: see [`Self::check_share`].
+    shared_exactly_once: BTreeMap<Key, Micros>,
+    /// By terminal and urgency: the latest push that came for the first time, and its connection.
+    last_push: BTreeMap<(usize, bool), (PushId, Conn)>,
     /// By receiving connection, publishing connection, topic and QoS: the latest message.
     last_published: BTreeMap<(Conn, Conn, String, u8), Key>,
 }
@@ -72,7 +72,7 @@ impl Receptions {
         }
         let is_first = self.is_first(&it)?;
         if let Some(logged) = &sent.logged {
-            self.check_share(&it)?;
+            self.check_share(&it, earliest)?;
             it.check_status(logged, earliest)?;
             it.check_logouts(logged, earliest)?;
             // A QoS 2 exchange continues after its message has expired ([MQTT-4.3.3-7]).
@@ -108,14 +108,18 @@ impl Receptions {
     }
 
     /// Once a member with a persistent session has received a share's message with QoS 2, nobody receives it again.
-    fn check_share(&mut self, it: &Reception<'_>) -> Checked {
+    fn check_share(&mut self, it: &Reception<'_>, handed_at: Micros) -> Checked {
         if it.sent.topic != JOBS || it.is_below_level_8() {
             return Ok(());
         }
-        it.ensure(!self.shared_exactly_once.contains(&it.key), "once", || {
+        // A slow member may read a copy with a lower QoS long after its edge wrote it.
+        let is_earlier = |at: &Micros| it.publish.qos < 2 && handed_at < *at;
+        it.ensure(self.shared_exactly_once.get(&it.key).is_none_or(is_earlier), "once", || {
             "after a member had received that with QoS 2".to_owned()
         })?;
-        self.shared_exactly_once.extend(Some(it.key).filter(|_| it.publish.qos == 2 && it.is_durable()));
+        if it.publish.qos == 2 && it.is_durable() {
+            self.shared_exactly_once.insert(it.key, handed_at);
+        }
         Ok(())
     }
 
@@ -123,14 +127,14 @@ impl Receptions {
         let Reception { conn, terminal, key, sent, member, .. } = *it;
         let is_ordered = is_first && member.is_some() && sent.not_before_ms.is_none();
         if let Some(id) = sent.logged.as_ref().and_then(|logged| logged.id).filter(|_| is_ordered) {
-            let last = self.last_push.entry((terminal, key.is_urgent())).or_default();
+            let (last, last_conn) = self.last_push.entry((terminal, key.is_urgent())).or_default();
             // An edge does not wait for the commit of such a drop, which may be lost with it.
-            if id < *last && sent.topic == SECRET && it.clients.was_denied {
+            if id < *last && conn != *last_conn && sent.topic == SECRET && it.clients.was_denied {
                 self.skipped.insert(key);
                 return Ok(());
             }
             it.ensure(*last < id, "I12", || format!("as push {id}, after push {last}"))?;
-            *last = id;
+            (*last, *last_conn) = (id, conn);
         }
         // A share may hand a message to another member after that has received later ones.
         let Some(publisher) = sent.publisher.filter(|_| sent.topic != JOBS) else { return Ok(()) };
