@@ -52,3 +52,18 @@ fn a_logout_with_an_unknown_outcome_is_retried_until_it_is_applied() {
 fn a_collapse_with_an_unknown_outcome_is_retried_until_it_is_applied() {
     assert_withheld_until(State::Collapsed, |w, _, _| drop(w.apply(keyed())));
 }
+
+#[test]
+fn a_repeated_logout_counts_the_pushes_that_its_first_attempt_took() {
+    let mut w = World::new();
+    let no = w.register(&["tv-1"])[0];
+    let Applied::Accepted { push, .. } = w.apply(keyed()) else { panic!("refused") };
+    let (reply, mut result) = oneshot::channel();
+    w.commits = false;
+    w.event(Event::Ask(Question::LogOut(no, vec![push], reply)));
+    let (token, command) = w.held.pop().expect("a proposal");
+    w.commit(command);
+    w.commits = true;
+    w.event(Event::Applied(token, Err(ProposeError::Unknown)));
+    assert_eq!(result.try_recv(), Ok(Ok(Applied::Changed { changed: 1, full: 0, next: None })));
+}
