@@ -9,7 +9,7 @@ mod direct;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use cluster_proto::{
-    LeaderMs, Level, Message, NodeId, PushId, Qos, TerminalNo, TerminalSet,
+    AppId, LeaderMs, Level, Message, NodeId, PushId, Qos, TerminalId, TerminalNo, TerminalSet,
     limits::{INLINE_PAYLOAD_LEN_MAX, SMALL_AUDIENCE_MAX},
     link::{Deliver, Published, PushDelivery, SessionReply, Timing},
 };
@@ -132,6 +132,13 @@ impl Dispatch {
 
     pub(super) fn has_following(&self) -> bool {
         !self.following.is_empty()
+    }
+
+    /// Returns whether the next QoS 0 messages of this publisher must follow a push, or a message that still waits here.
+    pub(super) fn has_message_of(&self, app: AppId, publisher: &TerminalId) -> bool {
+        let is_own = |it: &RelayedMessage| it.message.app == app && it.publisher == *publisher;
+        self.precedence.has_push_of(Slot::of_publisher(app, publisher))
+            || self.following.iter().any(|(_, it)| matches!(it, Following::Relayed(it) if is_own(it)))
     }
 
     pub(super) fn last(&self) -> PushId {

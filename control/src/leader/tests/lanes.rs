@@ -299,3 +299,26 @@ fn a_relayed_message_follows_its_publishers_last_push_and_what_its_connection_ha
     let later = w.push_to(&["tv-1"]);
     assert_eq!(follows(&mut w, PushId(0)), PushId(later.0 - 1));
 }
+
+#[test]
+fn a_new_connection_follows_its_terminals_relayed_message_that_waits_behind_a_recall() {
+    let mut w = World::new();
+    w.register(&["tv-1"]);
+    let a = w.link_edge(1);
+    let body = CommandBody::AcceptPush(accept(terminals(&["tv-1"]), Qos::AtLeastOnce));
+    let (Applied::Accepted { push, .. }, effects) = w.commit_unseen(Command::own(body)) else {
+        panic!("refused")
+    };
+    w.commits = false;
+    w.event(Event::Ask(Question::Cancel(APP, push, None, oneshot::channel().0)));
+    w.commits = true;
+    w.hint(effects);
+    let body =
+        PublishBody::Relay { message: published("news", Qos::AtMostOnce), ttl_ms: None, after: PushId(0) };
+    let seq = w.next_seq(a, Lane::Publish);
+    w.event(Event::Publish(a, Publish { seq, terminal: terminal("publisher"), body }));
+    w.bind_request(a, "publisher", 0);
+    assert!(matches!(w.reply(a), SessionReplyBody::Rebound(..)));
+    w.bind_request(a, "other", 0);
+    assert!(matches!(w.reply(a), SessionReplyBody::Bound(_)));
+}
