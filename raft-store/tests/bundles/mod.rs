@@ -16,7 +16,7 @@ use raft_store::{
 
 use crate::world::{
     id, message,
-    store::{Store, accept, create, set, terminals},
+    store::{Store, accept, connection, create, open, set, terminals},
 };
 
 const PUSHES: u8 = 0x30;
@@ -279,5 +279,26 @@ fn a_terminals_message_is_purged_only_by_its_own_command_and_leaves_no_row() {
         assert_eq!(pushes.map(|push| store.tables.push(push).is_some()), [true, false]);
         store.apply(CommandBody::PurgePublishes { settled_before_ms: store.at_ms + 1, limit: 9 });
         assert_eq!([PUSHES, MESSAGES, 0x33, 0x74, 0x75].map(|tag| rows(&store, tag)), [0; 5]);
+    }
+}
+
+#[test]
+fn sessions_with_long_backlogs_expire_over_several_entries() {
+    for age_ms in [1_000, 10_000] {
+        let mut store = store();
+        for n in 0..30 {
+            let holder = connection(n, 1, n.into());
+            store.connect(open(&holder, 1));
+            store.subscribe(&holder, "a");
+            store.lose(&holder, 1);
+        }
+        let push =
+            AcceptPush { ttl_ms: 3_600_000, ..accept(message(PushKind::Topic, "a", None), Audience::Topic) };
+        accept_all(&mut store, vec![push; 500]);
+        pass(&mut store, age_ms);
+        store.apply(CommandBody::ExpireSessions { limit: 100 });
+        assert_eq!(store.tables.sessions_len(), 11);
+        store.apply(CommandBody::ExpireSessions { limit: 100 });
+        assert_eq!((store.tables.sessions_len(), owed(&store, 30)), (0, Vec::new()));
     }
 }

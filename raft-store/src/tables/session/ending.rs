@@ -173,9 +173,13 @@ pub(crate) fn removable(txn: &Txn<'_>, nos: &[TerminalNo]) -> Result<usize, Stor
     })
 }
 
-/// The same of sessions that end, by their subscriptions.
+/// Like [`removable`], for sessions that end. From level 8 their backlogs count too, because settling one push may
+/// rewrite a whole bundle.
 fn endable(txn: &Txn<'_>, nos: &[TerminalNo]) -> Result<usize, StoreError> {
-    with_room(txn, nos, |no| ([keys::subscriptions(no)], 0))
+    if txn.level() < Level::V0_3 {
+        return with_room(txn, nos, |no| ([keys::subscriptions(no)], 0));
+    }
+    with_room(txn, nos, |no| ([keys::subscriptions(no), keys::owed_all(no)], txn.young_owed(no).len()))
 }
 
 /// How many of `nos` have fewer than [`REMOVED_ROWS_MAX`] rows together; at least the first.
