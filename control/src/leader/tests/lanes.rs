@@ -317,8 +317,7 @@ fn a_new_connection_follows_its_terminals_relayed_message_that_waits_behind_a_re
         PublishBody::Relay { message: published("news", Qos::AtMostOnce), ttl_ms: None, after: PushId(0) };
     let seq = w.next_seq(a, Lane::Publish);
     w.event(Event::Publish(a, Publish { seq, terminal: terminal("publisher"), body }));
-    w.bind_request(a, "publisher", 0);
-    assert!(matches!(w.reply(a), SessionReplyBody::Rebound(..)));
+    let request = w.bind_request(a, "publisher", 0);
     w.bind_request(a, "other", 0);
-    assert!(matches!(w.reply(a), SessionReplyBody::Bound(_)));
+    assert_eq!(w.rebounds, [request]);
 }

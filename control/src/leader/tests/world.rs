@@ -64,6 +64,8 @@ pub(super) struct World {
     sent: BTreeMap<LinkId, Vec<Sent>>,
     /// The latest assignment of each push, by link.
     pub(super) assignments: BTreeMap<(LinkId, PushId), Assignment>,
+    /// The requests that were answered with `Rebound`.
+    pub(super) rebounds: Vec<u64>,
     requests: u64,
     /// The last number used of each edge's lanes.
     seqs: BTreeMap<(u64, Lane), u64>,
@@ -105,6 +107,7 @@ impl World {
             seqs: BTreeMap::new(),
             commits: true,
             held: Vec::new(),
+            rebounds: Vec::new(),
         };
         world.apply(CommandBody::CreateApp { name: "default".to_owned(), quotas: Quotas::default() });
         world
@@ -176,6 +179,7 @@ impl World {
                         link,
                         SessionReply { request, body: SessionReplyBody::Rebound(bound, _) },
                     ) => {
+                        self.rebounds.push(request);
                         self.record(
                             link,
                             Sent::Session(SessionReply { request, body: SessionReplyBody::Bound(bound) }),
