@@ -72,7 +72,7 @@ impl Receptions {
         }
         let is_first = self.is_first(&it)?;
         if let Some(logged) = &sent.logged {
-            self.check_share(&it, earliest)?;
+            self.check_share(&it, (earliest, latest))?;
             it.check_status(logged, earliest)?;
             it.check_logouts(logged, earliest)?;
             // A QoS 2 exchange continues after its message has expired ([MQTT-4.3.3-7]).
@@ -108,17 +108,17 @@ impl Receptions {
     }
 
     /// Once a member with a persistent session has received a share's message with QoS 2, nobody receives it again.
-    fn check_share(&mut self, it: &Reception<'_>, handed_at: Micros) -> Checked {
+    fn check_share(&mut self, it: &Reception<'_>, (earliest, latest): Handed) -> Checked {
         if it.sent.topic != JOBS || it.is_below_level_8() {
             return Ok(());
         }
         // A slow member may read a copy with a lower QoS long after its edge wrote it.
-        let is_earlier = |at: &Micros| it.publish.qos < 2 && handed_at < *at;
+        let is_earlier = |at: &Micros| it.publish.qos < 2 && earliest < *at;
         it.ensure(self.shared_exactly_once.get(&it.key).is_none_or(is_earlier), "once", || {
             "after a member had received that with QoS 2".to_owned()
         })?;
         if it.publish.qos == 2 && it.is_durable() {
-            self.shared_exactly_once.insert(it.key, handed_at);
+            self.shared_exactly_once.insert(it.key, latest);
         }
         Ok(())
     }
