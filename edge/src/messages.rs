@@ -58,7 +58,7 @@ pub(crate) enum ToShard {
     PublishedAll(Vec<(Asker, PublishResult)>),
     /// The answer to [`ToHub::Relay`]: every shard has been sent the pushes up to its position.
     Relayed(ConnId, RequestNo, Order),
-    /// The answer to [`ToHub::Step`]: it is committed.
+    /// The answer to [`ToHub::Step`] and [`ToHub::AwaitReceipts`]: it is committed.
     Recorded(ConnId, RequestNo),
     /// The answer to [`ToHub::Retained`].
     Retained(ConnId, RequestNo, Result<RetainedPage, RefuseReason>),
@@ -258,6 +258,8 @@ pub(crate) enum ToHub {
     ShareReceipt(PushId, Outcome, TerminalNo),
     /// A step of an outbound QoS 2 exchange, behind the receipts before it; answered if there is a request.
     Step { conn: ConnId, request: Option<RequestNo>, step: ExchangeStep },
+    /// Answered when the receipts before it are committed.
+    AwaitReceipts(ConnId, RequestNo),
     /// The terminal has room.
     Pull { no: TerminalNo, epoch: Epoch, after: After, max: u16 },
     /// First subscriber of this shard.

@@ -637,7 +637,9 @@ fn answer(
                 Action::PubRel { request, .. } => {
                     session.handle_published(at, request, Ok(PublishOutcome::Accepted), out);
                 }
-                Action::Step { request: Some(request), .. } => session.handle_recorded(at, request, out),
+                Action::Step { request: Some(request), .. } | Action::AwaitReceipts(request) => {
+                    session.handle_recorded(at, request, out)
+                }
                 Action::Retained { request, .. } => {
                     session.handle_retained(at, request, Ok((Vec::new(), None)), out);
                 }

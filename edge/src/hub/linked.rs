@@ -51,7 +51,8 @@ pub(super) struct Linked {
     changes: Changes,
     pub(super) publishes: Publishes,
     pub(super) transients: Transients,
-    /// The QoS 2 steps that sessions wait for, by the sequence number that covers them. Bounded by their windows.
+    /// The QoS 2 steps and drops that sessions wait for, by the sequence number that covers them. Bounded by their
+    /// windows and queues.
     recording: VecDeque<(u64, ConnId, RequestNo)>,
     // Reset when the link is lost.
     resume: Option<Resume>,
@@ -105,7 +106,7 @@ impl Linked {
             ("events", self.events.len()),
             ("subscription changes", self.changes.len()),
             ("publishes", self.publishes.len()),
-            ("QoS 2 steps", self.recording.len()),
+            ("QoS 2 steps and drops", self.recording.len()),
             ("retained pages", self.retained.len()),
             ("payloads", self.payloads.len()),
         ]
@@ -230,6 +231,9 @@ impl Linked {
             ToHub::Step { conn, request, step } => {
                 let seq = self.link.machine.step(step);
                 self.recording.extend(request.map(|request| (seq, conn, request)));
+            }
+            ToHub::AwaitReceipts(conn, request) => {
+                self.recording.push_back((self.link.machine.await_receipts(), conn, request));
             }
             ToHub::Pull { no, epoch, after, max } => {
                 // Without a live link this is dropped, and the session pulls again on the next one.

@@ -87,6 +87,9 @@ impl<T: Transport> Shard<T> {
             Action::SubscribingEnded(filter) => self.index_pending(slot, &filter, Index::remove),
             Action::Receipt { push, outcome, share } => self.receipt(slot, push, outcome, share),
             Action::Step { request, packet_id, step } => self.step(slot, request, packet_id, step),
+            Action::AwaitReceipts(request) => {
+                self.ask(slot, |conn, _, _| ToHub::AwaitReceipts(conn, request))
+            }
             Action::Pull { after, max } => self.pull(slot, after, max),
             Action::Retained { request, filter, upto, after } => {
                 self.ask(slot, |conn, app, terminal| {

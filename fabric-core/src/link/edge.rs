@@ -429,6 +429,16 @@ impl EdgeLink {
         self.outbox.add_step(step)
     }
 
+    /// Hurries the receipts so far. They are committed when [`EdgeOutput::Recorded`] has come to the returned sequence.
+    pub fn await_receipts(&mut self) -> u64 {
+        let seq = self.outbox.covering_seq();
+        match self.outbox.is_empty() {
+            true => self.outputs.push_back(EdgeOutput::Recorded { seq }),
+            false => self.outbox.hurry(),
+        }
+        seq
+    }
+
     /// Sends what receipts gathered, unless it is too early or enough batches are under way.
     pub fn flush_receipts(&mut self, now_ms: EdgeMs) {
         if !self.is_live() {

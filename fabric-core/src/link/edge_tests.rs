@@ -474,6 +474,19 @@ fn a_step_is_recorded_when_its_batch_is_committed_or_was_applied_before_the_lead
 }
 
 #[test]
+fn awaited_receipts_are_recorded_with_their_commit_or_at_once_if_none_is_left() {
+    let mut link = live_link();
+    link.receipt(PushId(1), Outcome::Delivered, TerminalNo(1));
+    let seq = link.await_receipts();
+    link.flush_receipts(EdgeMs(0));
+    assert!(matches!(&drain(&mut link)[..], [EdgeOutput::Receipts(batch)] if batch.seq == seq));
+    link.handle_committed(EdgeMs(5), Committed { seq });
+    assert_eq!(drain(&mut link), [EdgeOutput::Recorded { seq }]);
+    assert_eq!(link.await_receipts(), seq);
+    assert_eq!(drain(&mut link), [EdgeOutput::Recorded { seq }]);
+}
+
+#[test]
 fn heartbeats_tell_of_the_edge_and_their_answers_of_the_cluster() {
     let mut link = live_link();
     link.set_stats(Stats { connected: 3, ..Stats::default() });

@@ -156,6 +156,8 @@ pub enum Action<M> {
         /// The share it was for; `None`: for the terminal itself.
         share: Option<TerminalNo>,
     },
+    /// Have the receipts so far committed, then call `handle_recorded`.
+    AwaitReceipts(RequestNo),
     /// Ask the leader for what the terminal is owed, then call `handle_owed`.
     Pull {
         /// The last pushes queued here.

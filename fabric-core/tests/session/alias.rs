@@ -60,7 +60,9 @@ fn an_alias_is_known_only_after_it_was_sent() {
     });
     let mut terminal = Terminal::live_with(connect, bound());
     let long = Message { payload: vec![0; 90].into(), ..(*message_on("news", QOS0)).clone() };
-    assert_eq!(deliveries(&terminal.queue(queued(1, long.into()))).len(), 0);
+    let out = terminal.queue(queued(1, long.into()));
+    assert_eq!(deliveries(&out).len(), 0);
+    terminal.recorded(awaited(&out));
     let out = terminal.queue(queued(2, message_on("news", QOS0)));
     assert_eq!(deliveries(&out)[0].alias, Some(Alias { number: 1, known: false }));
 }

@@ -42,7 +42,7 @@ fn a_push_over_the_maximum_packet_size_is_dropped_as_too_large() {
     let mut connect = connect(V5);
     connect.properties.packet_len_max = Some(20);
     let mut terminal = Terminal::live_with(connect, bound());
-    assert_eq!(terminal.push(1), [receipt(1, Outcome::Dropped(DropReason::TooLarge))]);
+    assert_eq!(receipts(&terminal.push(1)), [(1, Outcome::Dropped(DropReason::TooLarge), None)]);
     assert_eq!(terminal.session.after(), PushId(1));
 }
 

@@ -17,6 +17,7 @@ mod resume;
 mod retained;
 mod shared;
 mod show;
+mod skipped;
 mod subscribe;
 mod support;
 mod will;

@@ -174,7 +174,11 @@ fn what_expires_or_is_too_large_is_not_begun_or_given_up() {
     let mut terminal = Terminal::live_with(connect, bound());
     let payload = vec![0; 90].into();
     let large = Message { payload, kind: PushKind::Identity, ..(*message(QOS2)).clone() };
-    assert_eq!(terminal.queue(queued(1, large.into())), [receipt(1, Outcome::Dropped(DropReason::TooLarge))]);
+    let out = terminal.queue(queued(1, large.into()));
+    assert_eq!(
+        out,
+        [receipt(1, Outcome::Dropped(DropReason::TooLarge)), Action::AwaitReceipts(awaited(&out))]
+    );
     let short = expiring(EdgeMs(10), identity(2, QOS2));
     let request = step(&terminal.queue(short));
     terminal.now = EdgeMs(10);

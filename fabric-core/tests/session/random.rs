@@ -382,6 +382,7 @@ impl World {
                 session.handle_published(at, request, Ok(PublishOutcome::Accepted), out);
             }
             Action::Step { request, .. } => session.handle_recorded(at, request.unwrap(), out),
+            Action::AwaitReceipts(request) => session.handle_recorded(at, request, out),
             Action::Retained { request, after, .. } => {
                 let message = Arc::new(Message { retain: true, ..(*message(QOS2)).clone() });
                 let kept = Kept { id: PushId::retained(1), message, expires_at_ms: None };
@@ -460,6 +461,7 @@ impl World {
                 Action::Accept(_)
                 | Action::PubRel { .. }
                 | Action::Step { request: Some(_), .. }
+                | Action::AwaitReceipts(_)
                 | Action::Retained { .. }
                 | Action::Subscribe { .. }
                 | Action::Unsubscribe { .. } => self.requests.push(action),

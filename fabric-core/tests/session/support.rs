@@ -435,6 +435,14 @@ pub(crate) fn step(out: &[Out]) -> RequestNo {
     }
 }
 
+/// The request of the only wait for receipts.
+pub(crate) fn awaited(out: &[Out]) -> RequestNo {
+    match out.iter().filter(|action| matches!(action, Action::AwaitReceipts(_))).collect::<Vec<_>>()[..] {
+        [Action::AwaitReceipts(request)] => *request,
+        _ => panic!("not one wait for receipts: {out:?}"),
+    }
+}
+
 /// The packets that were sent, deliveries left out.
 pub(crate) fn sent(out: &[Out]) -> Vec<&Packet> {
     let mut found = Vec::new();

@@ -11,14 +11,14 @@ use crate::mqtt::{
 };
 
 impl<M: MessageHandle> Session<M> {
-    /// The answer to [`Action::Step`] with this request: it is fsynced on a majority.
+    /// The answer to [`Action::Step`] or [`Action::AwaitReceipts`] with this request: it is fsynced on a majority.
     pub fn handle_recorded(&mut self, at: Moment, request: RequestNo, out: &mut Vec<Action<M>>) {
         let Some((cx, live)) = self.live_mut() else { return };
         if live.deliveries.window.abandoning == Some(request) {
             // Waiting again for what has expired meanwhile would starve a terminal whose backlog is as old as its TTL.
             live.drop_front(cx, at, out);
             live.deliveries.window.abandoning = None;
-        } else {
+        } else if live.skipped.take_if(|skipped| skipped.request == request).is_none() {
             let Some(entry) = live.deliveries.window.recorded(request) else { return };
             if entry.phase == Phase::PubRelSent {
                 out.push(pubrel(entry.packet_id));

@@ -34,6 +34,7 @@ impl<M: MessageHandle> Live<M> {
         let Some(next) = self.deliveries.queue.front().filter(|next| next.is_here()) else { return false };
         match (next.qos, next.packet_id) {
             _ if awaits_suback(next, &self.pending) || self.deliveries.window.abandoning.is_some() => false,
+            _ if self.awaits_drop(next) => false,
             (Qos::AtMostOnce, _) => true,
             (_, Some(packet_id)) => self.deliveries.window.may_write(packet_id),
             (Qos::ExactlyOnce, None) if self.is_recorded() => false,
@@ -119,7 +120,7 @@ impl<M: MessageHandle> Live<M> {
     pub(super) fn drop_front(&mut self, cx: &Context, at: Moment, out: &mut Vec<Action<M>>) {
         while let Some(next) = self.deliveries.queue.front() {
             let unbegun = next.qos == Qos::ExactlyOnce && next.packet_id.is_none() && self.is_recorded();
-            let message = next.queued.message.as_ref().filter(|_| unbegun);
+            let message = next.queued.message.as_ref().filter(|_| unbegun && !self.awaits_drop(next));
             let too_large =
                 message.is_some_and(|message| len_min(cx, message, next) > self.packet_len_max as usize);
             if !too_large && !next.is_expired(at.ms) {
@@ -130,9 +131,12 @@ impl<M: MessageHandle> Live<M> {
                 self.give_up(packet_id, out);
             } else if matches!(waiting.origin, Origin::Shown { .. }) {
                 out.push(Action::Dropped(1));
-            } else if too_large {
-                let too_large = Outcome::Dropped(DropReason::TooLarge);
-                push_receipt(waiting.queued.head.id(), waiting.share(), too_large, out);
+            } else if let Some(message) = waiting.queued.message.as_ref().filter(|_| too_large) {
+                let (push, reason) = (waiting.queued.head.id(), DropReason::TooLarge);
+                match waiting.share() {
+                    None => self.skip(cx, (push, message.message().kind), reason, at.ms, out),
+                    share => push_receipt(push, share, Outcome::Dropped(reason), out),
+                }
             }
         }
     }
@@ -147,6 +151,7 @@ impl<M: MessageHandle> Live<M> {
         let share = shared.map(|shared| shared.share);
         let tracked = Some(push).filter(|push| !push.is_retained());
         let is_refused = is_ruled_out(cx, message.message(), marked);
+        let kind = message.message().kind;
         let outgoing = Outgoing { push: tracked, message, qos, dup, expires_at_ms, view };
         let deliveries = &mut self.deliveries;
         let recorded = packet_id.is_some();
@@ -184,7 +189,10 @@ impl<M: MessageHandle> Live<M> {
                     self.deliveries.window.remove(given);
                 }
                 // [MQTT-3.1.2-25]: treated as if it were sent.
-                push_receipt(push, share, returned.unwrap_or(Outcome::Dropped(reason)), out);
+                match share {
+                    None => self.skip(cx, (push, kind), reason, at.ms, out),
+                    Some(_) => push_receipt(push, share, returned.unwrap_or(Outcome::Dropped(reason)), out),
+                }
                 0
             }
         }
@@ -275,7 +283,7 @@ fn no_push(message: &Message) -> Option<PushId> {
 }
 
 /// The length of a PUBLISH without identifiers and alias: if that is too large, it need not be begun.
-fn len_min<M: MessageHandle>(cx: &Context, message: &M, waiting: &Waiting<M>) -> usize {
+pub(super) fn len_min<M: MessageHandle>(cx: &Context, message: &M, waiting: &Waiting<M>) -> usize {
     let has_expiry = waiting.queued.head.expires_at_ms() != EdgeMs::NEVER && message.message().tells_expiry;
     publish_len(message.message(), cx.version, waiting.qos, has_expiry, OwnProperties::default())
 }

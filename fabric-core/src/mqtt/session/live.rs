@@ -9,6 +9,7 @@ use super::{
     Context,
     pending::{Pending, PutOff, REQUESTS_MAX},
     sequence::Sequence,
+    skip::Skipped,
 };
 use crate::mqtt::{
     action::{Action, Close, MessageHandle, Moment, RequestNo},
@@ -40,6 +41,7 @@ pub(super) struct Live<M> {
     pub(super) packet_len_max: u32,
     pub(super) keep_alive: KeepAlive,
     pub(super) deliveries: Deliveries<M>,
+    pub(super) skipped: Option<Box<Skipped>>,
     pub(super) inbound: Inbound,
     pub(super) subscriptions: Subscriptions,
     /// Waiting for the leader; at most [`REQUESTS_MAX`].
@@ -104,6 +106,7 @@ impl<M: MessageHandle> Live<M> {
             packet_len_max,
             keep_alive: KeepAlive::new(keep_alive_s, at.ms),
             deliveries,
+            skipped: None,
             inbound: Inbound::default(),
             subscriptions: Subscriptions::default(),
             pending: Vec::new(),

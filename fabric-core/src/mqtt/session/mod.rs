@@ -17,6 +17,7 @@ mod publish;
 mod resume;
 mod retain;
 mod sequence;
+mod skip;
 mod subscribe;
 mod will;
 

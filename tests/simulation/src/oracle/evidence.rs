@@ -29,12 +29,7 @@ pub(super) fn check(clients: &Clients, ledger: &Ledger, receptions: &Receptions,
             logged.map_or(Ok(()), |logged| check_share(*key, sent, logged))?;
             continue;
         }
-        let mut push = push(clients, sent, logged);
-        if receptions.skipped.contains(key) {
-            // The order of a push with a release is not checked.
-            (push.origin, push.released_from_ms) = (Origin::Topic, Some(0));
-        }
-        evidence.pushes.insert(*key, push);
+        evidence.pushes.insert(*key, push(clients, sent, logged));
         evidence.finals.extend(logged.map(|logged| (*key, status(logged))));
     }
     for &(connection, key, (earliest, latest)) in

@@ -24,16 +24,14 @@ pub(super) struct Receptions {
     pub(super) tracked: Vec<(Conn, Key, Handed)>,
     /// The retained messages that each terminal has received.
     pub(super) retained: BTreeSet<(usize, Key)>,
-    /// The messages that came after later ones, and that a rule may have denied in their turn.
-    pub(super) skipped: BTreeSet<Key>,
     /// By connection and message: how often it came, and whether a copy may have been untracked.
     on_connection: BTreeMap<(Conn, Key), (u32, bool)>,
     /// By message and terminal: whether it came with QoS 2.
     by_terminal: BTreeMap<(Key, usize), bool>,
     /// When each was handed out: see [`Self::check_share`].
     shared_exactly_once: BTreeMap<Key, Micros>,
-    /// By terminal and urgency: the latest push that came for the first time, and its connection.
-    last_push: BTreeMap<(usize, bool), (PushId, Conn)>,
+    /// By terminal and urgency: the latest push that came for the first time.
+    last_push: BTreeMap<(usize, bool), PushId>,
     /// By receiving connection, publishing connection, topic and QoS: the latest message.
     last_published: BTreeMap<(Conn, Conn, String, u8), Key>,
 }
@@ -127,14 +125,9 @@ impl Receptions {
         let Reception { conn, terminal, key, sent, member, .. } = *it;
         let is_ordered = is_first && member.is_some() && sent.not_before_ms.is_none();
         if let Some(id) = sent.logged.as_ref().and_then(|logged| logged.id).filter(|_| is_ordered) {
-            let (last, last_conn) = self.last_push.entry((terminal, key.is_urgent())).or_default();
-            // An edge does not wait for the commit of such a drop, which may be lost with it.
-            if id < *last && conn != *last_conn && sent.topic == SECRET && it.clients.was_denied {
-                self.skipped.insert(key);
-                return Ok(());
-            }
+            let last = self.last_push.entry((terminal, key.is_urgent())).or_default();
             it.ensure(*last < id, "I12", || format!("as push {id}, after push {last}"))?;
-            (*last, *last_conn) = (id, conn);
+            *last = id;
         }
         // A share may hand a message to another member after that has received later ones.
         let Some(publisher) = sent.publisher.filter(|_| sent.topic != JOBS) else { return Ok(()) };

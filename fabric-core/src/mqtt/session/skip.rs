@@ -1,0 +1,76 @@
+//! Keeps the order of deliveries around a push that is dropped because the rules deny it or it is too large (I12).
+//!
+//! If the edge is lost before that drop is committed, the push is still owed, and the next connection may be able to take
+//! it. So later pushes wait for the commit.
+
+use cluster_proto::{DropReason, EdgeMs, Outcome, PushId, PushKind};
+
+use super::{
+    Context, Live,
+    exchange::push_receipt,
+    flush::{is_ruled_out, len_min},
+};
+use crate::mqtt::{
+    action::{Action, MessageHandle, RequestNo},
+    deliveries::{Origin, Waiting},
+};
+
+/// Drops that are being committed.
+#[derive(Debug)]
+pub(super) struct Skipped {
+    pub(super) request: RequestNo,
+    /// The earliest of their pushes. Earlier ones do not wait, so that urgent drops alone cannot starve them.
+    first: PushId,
+}
+
+impl<M: MessageHandle> Live<M> {
+    /// Returns whether a push has to wait for the commit of an earlier one's drop.
+    #[inline]
+    pub(super) fn awaits_drop(&self, waiting: &Waiting<M>) -> bool {
+        let push = waiting.queued.head.id();
+        self.skipped.as_ref().is_some_and(|skipped| skipped.first < push && !push.is_retained())
+    }
+
+    /// Drops a push of the terminal's own that is not in the queue any more.
+    #[cold]
+    pub(super) fn skip(
+        &mut self,
+        cx: &Context,
+        (push, kind): (PushId, PushKind),
+        reason: DropReason,
+        now_ms: EdgeMs,
+        out: &mut Vec<Action<M>>,
+    ) {
+        push_receipt(push, None, Outcome::Dropped(reason), out);
+        // A topic push ends with its session.
+        if push.is_retained() || (kind == PushKind::Topic && !self.is_recorded()) {
+            return;
+        }
+        // One commit covers all queued pushes that would be dropped in their turn.
+        let doomed: Vec<_> = (self.deliveries.queue.iter())
+            .filter(|waiting| !waiting.is_expired(now_ms))
+            .filter_map(|waiting| Some((waiting.queued.head.id(), self.reason_to_skip(cx, waiting)?)))
+            .collect();
+        let mut first = self.skipped.as_ref().map_or(push, |skipped| skipped.first.min(push));
+        for (push, reason) in doomed {
+            self.deliveries.unqueue(push, None);
+            push_receipt(push, None, Outcome::Dropped(reason), out);
+            first = first.min(push);
+        }
+        let request = self.requests.next();
+        self.skipped = Some(Box::new(Skipped { request, first }));
+        out.push(Action::AwaitReceipts(request));
+    }
+
+    fn reason_to_skip(&self, cx: &Context, waiting: &Waiting<M>) -> Option<DropReason> {
+        let is_plain =
+            waiting.origin == Origin::Push && waiting.packet_id.is_none() && waiting.share().is_none();
+        let message = waiting.queued.message.as_ref().filter(|_| is_plain && !cx.awaits_permissions)?;
+        if is_ruled_out(cx, message.message(), waiting.queued.marked) {
+            return Some(DropReason::Refused);
+        }
+        // An alias may replace the topic by its turn.
+        let saved = if self.alias_maximum > 0 { message.message().topic.len() } else { 0 };
+        (len_min(cx, message, waiting) - saved > self.packet_len_max as usize).then_some(DropReason::TooLarge)
+    }
+}
