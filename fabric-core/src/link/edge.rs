@@ -22,6 +22,7 @@ use cluster_proto::{
 use super::{
     backoff::Backoff,
     edge_output::{EdgeOutput, SessionAnswer},
+    edge_state::EdgeState,
     lane::{Lane, REFUSALS_REMEMBERED},
     leader_clock::LeaderClock,
     lease::Lease,
@@ -49,31 +50,6 @@ const DEPOSED_WITHIN_MS: u64 = 10_000;
 const REDIRECTS_MAX: u32 = 3;
 /// Heartbeats without an answer before the leader counts as lost.
 const HEARTBEATS_MISSED_MAX: usize = 3;
-
-/// Where the link stands.
-///
-/// ```text
-///               delay over          connected           Welcome            Resumed
-///   Searching ─────────────► Dialing ─────────► Greeting ───────► Resuming ───────► Live ──► Draining
-///       ▲                       │                  │ Redirect        │                │ (drain asked)
-///       └───────────────────────┴──────────────────┴─────────────────┴────────────────┘
-///            link lost, no answer in time, lease over; Refused: with a longer delay
-/// ```
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum EdgeState {
-    /// No link; waits for the next attempt.
-    Searching,
-    /// The shell is connecting.
-    Dialing,
-    /// Hello is sent.
-    Greeting,
-    /// Welcome was received; bindings, filters and what is in flight are being told.
-    Resuming,
-    /// Requests, lanes and deliveries flow.
-    Live,
-    /// Live, and about to leave: no more binds come.
-    Draining,
-}
 
 /// What the machine needs to know about its edge.
 #[derive(Clone, Debug)]
@@ -693,5 +669,4 @@ impl EdgeLink {
 }
 
 #[cfg(test)]
-#[path = "edge_tests.rs"]
 mod tests;
