@@ -212,6 +212,12 @@ impl Outcome {
         assignment.map_or(Self::NotWritten, Self::Returned)
     }
 
+    /// Returns this outcome as the log has it, and as a leader below level 8 understands it.
+    #[must_use]
+    pub fn without_assignment(self) -> Self {
+        if matches!(self, Self::Returned(_)) { Self::NotWritten } else { self }
+    }
+
     /// Returns the resulting state, or `None` if that depends on the push.
     #[inline]
     pub fn state(self) -> Option<State> {

@@ -64,7 +64,7 @@ impl Link {
     pub(super) fn open(&mut self, cx: &Context, level: Level) {
         self.level = Some(level);
         self.no.0 += 1;
-        self.machine.handle_connected(cx.now_ms);
+        self.machine.handle_connected(cx.now_ms, level);
     }
 
     pub(super) fn hang_up(&mut self, cx: &mut Context) {

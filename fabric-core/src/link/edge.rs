@@ -11,7 +11,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use cluster_proto::{
-    EdgeMs, Epoch, Incarnation, LeaderMs, NodeId, Outcome, PushId, TerminalNo, TerminalSet,
+    EdgeMs, Epoch, Incarnation, LeaderMs, Level, NodeId, Outcome, PushId, TerminalNo, TerminalSet,
     link::{
         BindingReport, Committed, EdgeControl, ExchangeStep, FilterDelta, HeldForShare, Hello,
         Lane as LaneName, LeaderControl, NodeAddresses, Publish, Published, SessionReply, SessionRequestBody,
@@ -94,6 +94,9 @@ pub struct EdgeLink {
     term: (u64, EdgeMs),
     /// The address of this link, or attempt.
     dialled: String,
+    /// Whether the leader of this link understands the numbers of a share's assignments. An earlier leader may have
+    /// sent some even if this one does not.
+    has_assignments: bool,
     lease: Lease,
     /// When Hello was sent: Welcome tells the leader's time.
     greeted_ms: EdgeMs,
@@ -127,6 +130,7 @@ impl EdgeLink {
             last_contact_ms: now_ms,
             term: (0, now_ms),
             dialled: String::new(),
+            has_assignments: false,
             lease: Lease::default(),
             greeted_ms: now_ms,
             leader_clock: LeaderClock::default(),
@@ -236,11 +240,12 @@ impl EdgeLink {
         }
     }
 
-    /// The QUIC connection asked for is there, and its streams are open.
-    pub fn handle_connected(&mut self, now_ms: EdgeMs) {
+    /// The QUIC connection asked for is there with this level, and its streams are open.
+    pub fn handle_connected(&mut self, now_ms: EdgeMs, level: Level) {
         if self.state != EdgeState::Dialing {
             return;
         }
+        self.has_assignments = level >= Level::V0_3;
         self.state = EdgeState::Greeting;
         self.deadline_ms = now_ms + GREETING_TIMEOUT_MS;
         self.greeted_ms = now_ms;
@@ -338,10 +343,14 @@ impl EdgeLink {
         bindings: Vec<BindingReport>,
         filters: FilterDelta,
         mut in_flight: BTreeMap<PushId, TerminalSet>,
-        shared: Vec<HeldForShare>,
+        mut shared: Vec<HeldForShare>,
     ) {
         if self.state != EdgeState::Resuming {
             return;
+        }
+        if !self.has_assignments {
+            self.outbox.forget_assignments();
+            shared.iter_mut().for_each(|(_, assignment)| *assignment = None);
         }
         for (push, set) in self.outbox.uncommitted() {
             *in_flight.entry(push).or_default() |= &set;
@@ -396,7 +405,11 @@ impl EdgeLink {
 
     /// The same of a share.
     pub fn share_receipt(&mut self, push: PushId, outcome: Outcome, share: TerminalNo) {
-        self.outbox.add_of_share(push, outcome, share);
+        self.outbox.add_of_share(
+            push,
+            if self.has_assignments { outcome } else { outcome.without_assignment() },
+            share,
+        );
     }
 
     /// A step of a QoS 2 exchange, behind the outcomes and steps before it. It is committed when

@@ -99,6 +99,11 @@ impl<T> Lane<T> {
         self.kept.iter().flatten()
     }
 
+    /// As [`Self::iter`], to change them.
+    pub fn iter_mut(&mut self) -> impl Iterator<Item = &mut T> {
+        self.kept.iter_mut().flatten()
+    }
+
     /// How many places are taken.
     pub fn len(&self) -> usize {
         self.kept.len()

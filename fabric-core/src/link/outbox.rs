@@ -145,6 +145,14 @@ impl Outbox {
         (self.timed, self.gather_ms) = (None, 0);
     }
 
+    /// Rewrites the returned pushes for a leader that does not understand the numbers of assignments.
+    pub fn forget_assignments(&mut self) {
+        self.close_batch();
+        for receipt in self.closed.iter_mut().flat_map(|batch| &mut batch.items) {
+            receipt.outcome = receipt.outcome.without_assignment();
+        }
+    }
+
     /// The sequence that covers everything added so far.
     pub fn covering_seq(&self) -> u64 {
         self.closed.last_seq() + u64::from(self.has_open())

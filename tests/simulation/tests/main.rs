@@ -43,11 +43,11 @@ const KEPT: &[(u64, &str)] = &[
     (316645, "a new leader dropped a QoS 0 push for a terminal whose new edge had not resumed"),
     (317214, "direct QoS 0 messages overtook a logged one that a new link had confirmed"),
     (305775, "a denied push followed later ones because its drop was lost with its edge"),
+    (201777, "below level 8, a share's member received a push that counted as cancelled"),
 ];
 
 /// The seeds that found a known weakness, which the checks allow.
 const ALLOWED: &[(u64, &str)] = &[
-    (201777, "below level 8, a share's member received a push that counted as cancelled"),
     (203693, "an edge stopped before a DISCONNECT was committed"),
     (205320, "an edge was declared dead before a DISCONNECT was committed"),
     (318072, "a share's member read its QoS 1 copy after the next member had received the message"),

@@ -4,8 +4,8 @@
 //! Like a terminal, a share has a number, has pending pushes and is named in receipts. It is never bound to an edge and
 //! never counts as online: each push goes to one of its members, and each QoS 0 message to one live member.
 //!
-//! From level 8 on, each assignment has a number, so that a late response to one does not return the push from its next
-//! member. A member that returns a push is skipped until its next receipt, or for 200 ms.
+//! On a link of level 8, each assignment has a number, so that a late response to one does not return the push from its
+//! next member. A member that returns a push is skipped until its next receipt, or for 200 ms.
 
 mod members;
 
@@ -185,8 +185,7 @@ impl Shares {
         };
         handed.add_one(push, share);
         delivery.message = message.filter(|m| m.payload.len() <= INLINE_PAYLOAD_LEN_MAX).cloned();
-        // Below level 8, the edge's next leader might not understand the response.
-        if cx.tables.level() < Level::V0_3 || roster.link_speaking(member, Level::V0_3).is_none() {
+        if roster.link_speaking(member, Level::V0_3).is_none() {
             return cx.out.deliver(link, Deliver::Shared(delivery));
         }
         let assignment = self.last_assignment.map_or(Assignment::first_of(cx.term.number), Assignment::next);
@@ -283,7 +282,7 @@ impl Shares {
             let shares = &item.terminals & self.turns.numbers();
             for share in shares.iter() {
                 self.share_answered(cx, roster, node, share, item);
-                // Below level 8, the receipt may be of a member that had the push before its present holder.
+                // From an older edge, the receipt may be of a member that had the push before its present holder.
                 if self.turns.holder(share, item.push).is_some() {
                     handed.add_one(item.push, share);
                 }

@@ -23,8 +23,13 @@ fn members(w: &mut World, binds: Vec<(LinkId, Bind)>, qos: Qos) -> (TerminalNo, 
 
 /// A world with one member on each of two edges.
 fn two(lasting: bool, qos: Qos) -> (World, TerminalNo, Client, Client) {
+    two_at(Level::NEWEST, lasting, qos)
+}
+
+/// The same with links of this level.
+fn two_at(level: Level, lasting: bool, qos: Qos) -> (World, TerminalNo, Client, Client) {
     let mut w = World::new();
-    let (a, b) = (w.link_edge(1), w.link_edge(2));
+    let (a, b) = (w.link_edge_at(1, level), w.link_edge_at(2, level));
     let bind = |w: &World, id| if lasting { w.lasting(id) } else { w.bind(id) };
     let mut clients = Vec::new();
     for (link, id) in [(a, "m-1"), (b, "m-2")] {
@@ -359,7 +364,7 @@ fn what_a_member_without_a_lasting_session_had_written_with_qos_2_goes_to_nobody
 #[test]
 fn a_late_response_to_an_earlier_assignment_does_not_take_the_push_from_its_next_member() {
     let mut w = World::new();
-    w.apply(CommandBody::Raise { level: Level::V0_3, settings: ClusterSettings::default() });
+    assert!(w.tables.level() < Level::V0_3, "the level of the link is enough");
     let link = w.link_edge(1);
     let binds = vec![(link, w.bind("m-1")), (link, Bind { bind_no: 99, ..w.bind("m-2") })];
     let (share, _) = members(&mut w, binds, Qos::AtLeastOnce);
@@ -516,15 +521,26 @@ fn what_a_connection_that_is_not_restored_has_reported_is_given_again() {
 }
 
 #[test]
-fn a_late_return_does_not_let_a_recall_overlook_the_member_that_holds_the_push() {
-    let (mut w, share, first, second) = two(false, Qos::AtLeastOnce);
+fn an_older_edge_is_assigned_a_push_without_a_number_and_returns_it() {
+    let (mut w, share, first, second) = two_at(Level::V0_2, false, Qos::AtLeastOnce);
     let push = w.push_news(Qos::AtLeastOnce);
-    w.unbind(&first, 0);
-    w.pass(400);
-    assert_eq!(given(&mut w, &second), [(push, true)]);
-    w.give_back(first.link, push, share);
-    w.event(Event::Ask(Question::Cancel(AppId::DEFAULT, push, None, oneshot::channel().0)));
-    assert!(w.state_has(push, State::Pending, share));
+    assert_eq!((given(&mut w, &first), w.assignments.len()), (vec![(push, false)], 0));
+    w.answer(first.link, push, share, Outcome::NotWritten);
+    assert_eq!(given(&mut w, &second), [(push, false)]);
+}
+
+#[test]
+fn a_late_return_does_not_let_a_recall_overlook_the_member_that_holds_the_push() {
+    for level in [Level::V0_2, Level::NEWEST] {
+        let (mut w, share, first, second) = two_at(level, false, Qos::AtLeastOnce);
+        let push = w.push_news(Qos::AtLeastOnce);
+        w.unbind(&first, 0);
+        w.pass(400);
+        assert_eq!(given(&mut w, &second), [(push, true)]);
+        w.give_back(first.link, push, share);
+        w.event(Event::Ask(Question::Cancel(AppId::DEFAULT, push, None, oneshot::channel().0)));
+        assert!(w.state_has(push, State::Pending, share));
+    }
 }
 
 #[test]

@@ -118,7 +118,7 @@ fn live_link() -> EdgeLink {
 
 fn go_live(link: &mut EdgeLink, now_ms: EdgeMs, applied: Vec<(LaneName, u64)>) {
     link.handle_timeout(now_ms);
-    link.handle_connected(now_ms);
+    link.handle_connected(now_ms, Level::NEWEST);
     link.handle_control(now_ms, welcome(applied));
     link.resume(Vec::new(), FilterDelta::default(), BTreeMap::new(), Vec::new());
     answer_heartbeats(link, now_ms);
@@ -147,7 +147,7 @@ fn answer_heartbeats(link: &mut EdgeLink, now_ms: EdgeMs) {
 fn an_expiry_means_the_same_time_however_late_its_frame_is_read() {
     let mut link = EdgeLink::new(options(), EdgeMs(0));
     link.handle_timeout(EdgeMs(0));
-    link.handle_connected(EdgeMs(0));
+    link.handle_connected(EdgeMs(0), Level::NEWEST);
     link.handle_control(EdgeMs(0), welcome(Vec::new()));
     assert_eq!(link.leader_clock().edge_ms(LEADER_MS + 700), EdgeMs(700));
     // The process stands still for two seconds; then it reads a heartbeat's answer that waited.
@@ -176,7 +176,7 @@ fn it_follows_a_redirect_at_once_and_seeds_in_turn_otherwise() {
     let mut link = EdgeLink::new(options(), EdgeMs(0));
     link.handle_timeout(EdgeMs(0));
     assert_eq!(dialled(&drain(&mut link)), Some("a:1"));
-    link.handle_connected(EdgeMs(1));
+    link.handle_connected(EdgeMs(1), Level::NEWEST);
     link.handle_control(EdgeMs(2), LeaderControl::Redirect { leader: Some("c:1".to_owned()) });
     link.handle_timeout(EdgeMs(2));
     assert_eq!(dialled(&drain(&mut link)), Some("c:1"));
@@ -191,7 +191,7 @@ fn control_nodes_that_send_it_in_circles_are_not_followed_without_a_pause() {
     let mut link = EdgeLink::new(options(), EdgeMs(0));
     for _ in 0..=REDIRECTS_MAX {
         link.handle_timeout(EdgeMs(0));
-        link.handle_connected(EdgeMs(0));
+        link.handle_connected(EdgeMs(0), Level::NEWEST);
         link.handle_control(EdgeMs(0), LeaderControl::Redirect { leader: Some("c:1".to_owned()) });
     }
     assert!(link.poll_timeout() > EdgeMs(0));
@@ -204,7 +204,7 @@ fn a_node_that_does_not_answer_is_left_in_time() {
     link.handle_timeout(EdgeMs(DIAL_TIMEOUT_MS));
     assert!(drain(&mut link).contains(&EdgeOutput::Hangup));
     link.handle_timeout(link.poll_timeout());
-    link.handle_connected(EdgeMs(2_000));
+    link.handle_connected(EdgeMs(2_000), Level::NEWEST);
     link.handle_timeout(EdgeMs(2_000 + GREETING_TIMEOUT_MS));
     assert_eq!(link.state(), EdgeState::Searching);
 }
@@ -215,7 +215,7 @@ fn resume_tells_bindings_filters_and_in_flight_before_it_is_done() {
     link.receipt(PushId(4), Outcome::Delivered, TerminalNo(2));
     link.handle_disconnected(EdgeMs(10));
     link.handle_timeout(link.poll_timeout());
-    link.handle_connected(EdgeMs(20));
+    link.handle_connected(EdgeMs(20), Level::NEWEST);
     link.handle_control(EdgeMs(20), welcome(Vec::new()));
     drain(&mut link);
     let filters = FilterDelta {
@@ -234,6 +234,39 @@ fn resume_tells_bindings_filters_and_in_flight_before_it_is_done() {
     assert_eq!(in_flight[0].1.len(), 2, "what waits in the outbox counts as in flight");
     assert!(in_flight.iter().all(|(push, _)| *push != PushId(7)), "unless it is returned");
     assert_eq!(outputs.last(), Some(&EdgeOutput::Control(EdgeControl::ResumeDone)));
+}
+
+#[test]
+fn a_leader_below_level_8_is_sent_no_number_of_an_assignment() {
+    let mut link = live_link();
+    let (share, assignment) = (TerminalNo(9), Assignment::first_of(1));
+    link.share_receipt(PushId(1), Outcome::Returned(assignment), share);
+    link.flush_receipts(EdgeMs(0));
+    link.share_receipt(PushId(2), Outcome::Returned(assignment), share);
+    link.handle_disconnected(EdgeMs(10));
+    link.handle_timeout(link.poll_timeout());
+    link.handle_connected(EdgeMs(20), Level::V0_2);
+    link.handle_control(EdgeMs(20), welcome(Vec::new()));
+    drain(&mut link);
+
+    let held = SharedInFlight { push: PushId(3), share, member: TerminalNo(1) };
+    link.resume(Vec::new(), FilterDelta::default(), BTreeMap::new(), vec![(held, Some(assignment))]);
+    let in_flight = [1, 2].map(|push| (PushId(push), TerminalSet::one(share))).to_vec();
+    let frames =
+        [EdgeControl::InFlight(in_flight), EdgeControl::SharedInFlight(vec![held]), EdgeControl::ResumeDone];
+    assert_eq!(drain(&mut link), frames.map(EdgeOutput::Control));
+
+    link.share_receipt(PushId(3), Outcome::Returned(assignment), share);
+    link.handle_control(EdgeMs(20), LeaderControl::Resumed);
+    link.handle_committed(EdgeMs(21), Committed { seq: 2 });
+    link.flush_receipts(EdgeMs(21));
+    let mut sent = Vec::new();
+    for output in drain(&mut link) {
+        if let EdgeOutput::Receipts(batch) = output {
+            sent.extend(batch.items.iter().map(|item| (item.push.0, item.outcome)));
+        }
+    }
+    assert_eq!(sent, [1, 2, 3].map(|push| (push, Outcome::NotWritten)));
 }
 
 #[test]
@@ -262,7 +295,7 @@ fn nothing_numbered_is_sent_before_resumed() {
     link.flush_receipts(EdgeMs(0));
     link.request(subscribe());
     link.handle_timeout(EdgeMs(0));
-    link.handle_connected(EdgeMs(0));
+    link.handle_connected(EdgeMs(0), Level::NEWEST);
     link.handle_control(EdgeMs(0), welcome(Vec::new()));
     let numbered = |outputs: &[EdgeOutput]| {
         let is = |o: &&EdgeOutput| {
@@ -331,7 +364,7 @@ fn heartbeats_keep_the_lease_and_silence_ends_the_link_before_it() {
 fn an_edge_waits_for_its_resume_as_long_as_the_leader_answers_heartbeats() {
     let mut link = EdgeLink::new(options(), EdgeMs(0));
     link.handle_timeout(EdgeMs(0));
-    link.handle_connected(EdgeMs(0));
+    link.handle_connected(EdgeMs(0), Level::NEWEST);
     link.handle_control(EdgeMs(0), welcome(Vec::new()));
     let mut now_ms = EdgeMs(0);
     while now_ms < EdgeMs(10 * RESUMING_TIMEOUT_MS) {
@@ -366,7 +399,7 @@ fn the_control_node_beside_an_edge_is_no_sign_that_it_is_not_cut_off_unless_it_l
         });
         let Some(address) = dialled else { continue };
         let before = link.last_contact_ms();
-        link.handle_connected(now_ms);
+        link.handle_connected(now_ms, Level::NEWEST);
         link.handle_control(now_ms, LeaderControl::Redirect { leader: None });
         assert_eq!(link.last_contact_ms(), if address == own { before } else { now_ms });
         *(if address == own { &mut heard_own } else { &mut heard_other }) = true;
@@ -378,7 +411,7 @@ fn the_control_node_beside_an_edge_is_no_sign_that_it_is_not_cut_off_unless_it_l
 fn an_edge_that_is_refused_asks_again_after_a_pause_and_keeps_its_life() {
     let mut link = EdgeLink::new(options(), EdgeMs(0));
     link.handle_timeout(EdgeMs(0));
-    link.handle_connected(EdgeMs(0));
+    link.handle_connected(EdgeMs(0), Level::NEWEST);
     drain(&mut link);
     let refused = LeaderControl::Refused { reason: "it runs already".to_owned(), incarnation_over: false };
     link.handle_control(EdgeMs(10), refused);
@@ -415,7 +448,7 @@ fn an_edge_begins_a_new_incarnation_if_the_log_has_lost_its_committed_receipts()
     go_live(&mut link, EdgeMs(3_000), vec![(LaneName::Receipts, 1)]);
     link.handle_disconnected(EdgeMs(3_001));
     link.handle_timeout(EdgeMs(6_000));
-    link.handle_connected(EdgeMs(6_000));
+    link.handle_connected(EdgeMs(6_000), Level::NEWEST);
     link.handle_control(EdgeMs(6_000), welcome(vec![(LaneName::Receipts, 0)]));
     assert!(matches!(drain(&mut link).last(), Some(EdgeOutput::StartNewLife { .. })));
 }
@@ -427,7 +460,7 @@ fn a_leader_of_an_earlier_term_is_avoided_until_a_deposed_one_would_have_stepped
         let LeaderControl::Welcome(welcome) = welcome(Vec::new()) else { unreachable!() };
         link.handle_disconnected(EdgeMs(at_ms - 2_000));
         link.handle_timeout(EdgeMs(at_ms));
-        link.handle_connected(EdgeMs(at_ms));
+        link.handle_connected(EdgeMs(at_ms), Level::NEWEST);
         link.handle_control(EdgeMs(at_ms), LeaderControl::Welcome(Welcome { term, ..welcome }));
         link.state() == EdgeState::Resuming
     };
@@ -605,7 +638,7 @@ fn the_answer_to_a_bind_given_up_is_still_heard_on_the_same_link() {
 fn a_leader_that_grants_no_lease_is_left_after_some_heartbeats_not_at_once() {
     let mut link = EdgeLink::new(options(), EdgeMs(0));
     link.handle_timeout(EdgeMs(0));
-    link.handle_connected(EdgeMs(0));
+    link.handle_connected(EdgeMs(0), Level::NEWEST);
     link.handle_control(EdgeMs(0), welcome(Vec::new()));
     link.resume(Vec::new(), FilterDelta::default(), BTreeMap::new(), Vec::new());
     link.handle_control(EdgeMs(1), LeaderControl::Resumed);

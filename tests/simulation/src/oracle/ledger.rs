@@ -79,8 +79,6 @@ pub(super) struct Logged {
     /// The terminals that must be in its audience, and those of them that need not receive it.
     pub(super) promised: BTreeSet<usize>,
     pub(super) excused: BTreeSet<usize>,
-    /// How often it was assigned to a member of a share without a number, as below level 8.
-    pub(super) assignments: u32,
     /// When it was dropped because the member that had begun it lost its session.
     pub(super) abandoned_at: Option<Micros>,
     /// The terminals whose logout has named it, and when.
@@ -215,7 +213,6 @@ impl Ledger {
             copies: 0,
             promised,
             excused,
-            assignments: 0,
             abandoned_at: None,
             logouts: Vec::new(),
             counts: None,

@@ -17,7 +17,7 @@ use cluster_proto::{
     AppId, DropReason, Level, Message, Outcome, PushId, Qos, State, TerminalNo,
     command::{EventChange, OpenSession, Pace, TerminalChange},
     limits::{QUEUED_PER_TERMINAL_MAX, URGENT_BEYOND_MAX},
-    link::{Deliver, EdgeControl, SessionRequestBody},
+    link::{EdgeControl, SessionRequestBody},
 };
 use control::machine::{Leader, TICK_MS};
 use edge::stepped::ToLeader;
@@ -250,12 +250,6 @@ impl Oracle {
 
     pub(crate) fn edge_received(&mut self, now: Micros, frame: &ToEdge) {
         self.frames.note_bound(now, frame);
-        // Without a number, a late response to one assignment may lead to another.
-        if let ToEdge::Deliver(Deliver::Shared(delivery)) = frame
-            && let Some(logged) = self.ledger.logged_mut(delivery.to.push)
-        {
-            logged.assignments += 1;
-        }
         self.check(|it| frames::edge_received(frame, &mut it.coverage));
     }
 

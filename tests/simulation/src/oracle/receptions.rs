@@ -87,8 +87,7 @@ impl Receptions {
         *lacked_status |= it.may_lack_status();
         // Below level 8, a subscription without status and one that is being committed may each bring a copy.
         let extra = u32::from(*lacked_status && it.is_below_level_8());
-        let assignments = it.sent.logged.as_ref().map_or(0, |logged| logged.assignments);
-        it.ensure(*count <= assignments.max(1) + extra, "once", || "twice".to_owned())?;
+        it.ensure(*count <= 1 + extra, "once", || "twice".to_owned())?;
         Ok(*count > 1)
     }
 
@@ -107,7 +106,7 @@ impl Receptions {
 
     /// Once a member with a persistent session has received a share's message with QoS 2, nobody receives it again.
     fn check_share(&mut self, it: &Reception<'_>, (earliest, latest): Handed) -> Checked {
-        if it.sent.topic != JOBS || it.is_below_level_8() {
+        if it.sent.topic != JOBS {
             return Ok(());
         }
         // A slow member may read a copy with a lower QoS long after its edge wrote it.
@@ -202,9 +201,7 @@ impl Reception<'_> {
             State::Dropped(DropReason::OverQuota | DropReason::SessionGone) => {
                 !is_share && !self.may_lack_status()
             }
-            // Below level 8, the leader may take the response to one assignment for that of the next.
-            State::Expired | State::Cancelled | State::Collapsed => !is_share || logged.assignments <= 1,
-            State::Dropped(_) => true,
+            State::Expired | State::Cancelled | State::Collapsed | State::Dropped(_) => true,
             State::Pending | State::Sent | State::Delivered => false,
         };
         self.ensure(!is_off, "I3", || format!("after its status was {state:?}"))

@@ -161,7 +161,7 @@ impl World {
     fn progress(&mut self) {
         self.link.handle_timeout(self.now_ms);
         match self.link.state() {
-            EdgeState::Dialing => self.link.handle_connected(self.now_ms),
+            EdgeState::Dialing => self.link.handle_connected(self.now_ms, Level::NEWEST),
             EdgeState::Greeting => {
                 let applied = self.leader.applied();
                 self.link.handle_control(self.now_ms, welcome(applied));
