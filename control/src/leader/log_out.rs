@@ -3,9 +3,7 @@
 
 use std::cmp::Reverse;
 
-use cluster_proto::{
-    DropReason, PushId, State, TerminalNo, TerminalSet, command::TerminalChange, link::Deliver,
-};
+use cluster_proto::{PushId, TerminalNo, TerminalSet, command::TerminalChange, link::Deliver};
 use raft_store::{Applied, Command, CommandBody, ProposeError};
 use tokio::sync::oneshot;
 
@@ -35,7 +33,7 @@ impl Recaller<'_> {
     }
 
     /// Returns the pushes of which it is known now whether they are taken.
-    pub(super) fn logged_out(&mut self, mut out: LoggingOut, mut result: Answer) -> Vec<PushId> {
+    pub(super) fn logged_out(&mut self, mut out: LoggingOut, result: Answer) -> Vec<PushId> {
         if result.is_err() && out.is_repeated {
             // The retries may last as long as an outage, so the caller does not wait for them.
             let _ = std::mem::replace(&mut out.reply, oneshot::channel().0).send(Err(ProposeError::Unknown));
@@ -48,13 +46,6 @@ impl Recaller<'_> {
             return Vec::new();
         }
         let LoggingOut { no, pushes, reply, is_repeated } = out;
-        if is_repeated && let Ok(Applied::Changed { changed, .. }) = &mut result {
-            // The repetition does not count what an earlier attempt has taken.
-            let states = pushes.iter().filter_map(|(push, _)| self.cx.tables.state_of(*push, no));
-            let taken =
-                states.filter(|state| matches!(state, State::Sent | State::Dropped(DropReason::LoggedOut)));
-            *changed = (*changed).max(taken.count() as u64);
-        }
         self.withheld.end_log_out(no);
         let roster = self.flight.roster;
         if let Some(link) =
@@ -67,8 +58,10 @@ impl Recaller<'_> {
                 self.cx.out.deliver(link, Deliver::Withdraw { push, targets: TerminalSet::one(no) });
             }
         }
+        // A repetition that finds nothing pending does not tell how many pushes an earlier attempt has taken.
+        let is_count_unknown = is_repeated && matches!(result, Ok(Applied::Changed { changed: 0, .. }));
         // A caller that left needs no answer.
-        let _ = reply.send(result);
+        let _ = reply.send(if is_count_unknown { Err(ProposeError::Unknown) } else { result });
         pushes.into_iter().map(|(push, _)| push).collect()
     }
 }

@@ -1,7 +1,7 @@
 //! `Terminals/LogOut`: removes a terminal's alias, and drops the pushes that were pending for its user.
 
 use cluster_proto::{admin, command::TerminalChange};
-use raft_store::{Applied, CommandBody};
+use raft_store::{Applied, CommandBody, ProposeError};
 use tonic::Status;
 
 use crate::{
@@ -34,15 +34,18 @@ impl Services {
         };
         let take = async {
             let mut pending = self.read_long(move |tables| tables.pending_for(no, asked.everything)).await?;
-            let mut taken = 0;
+            let mut taken = Some(0);
             pending.retain(|push| *push <= last);
             for pushes in pending.chunks(TAKEN_AT_ONCE) {
-                match self.control.log_out(no, pushes.to_vec()).await.map_err(status::propose)? {
-                    Applied::Changed { changed, .. } => taken += changed,
-                    other => return Err(status::unexpected(&other)),
+                match self.control.log_out(no, pushes.to_vec()).await {
+                    Ok(Applied::Changed { changed, .. }) => taken = taken.map(|taken| taken + changed),
+                    Ok(other) => return Err(status::unexpected(&other)),
+                    // The remaining pushes must not wait for the caller's retry.
+                    Err(ProposeError::Unknown) => taken = None,
+                    Err(error) => return Err(status::propose(error)),
                 }
             }
-            Ok(taken)
+            taken.ok_or_else(|| status::propose(ProposeError::Unknown))
         };
         take.await.map_err(|failed| status::after("the terminal's alias is removed", &failed))
     }

@@ -54,16 +54,22 @@ fn a_collapse_with_an_unknown_outcome_is_retried_until_it_is_applied() {
 }
 
 #[test]
-fn a_repeated_logout_counts_the_pushes_that_its_first_attempt_took() {
-    let mut w = World::new();
-    let no = w.register(&["tv-1"])[0];
-    let Applied::Accepted { push, .. } = w.apply(keyed()) else { panic!("refused") };
-    let (reply, mut result) = oneshot::channel();
-    w.commits = false;
-    w.event(Event::Ask(Question::LogOut(no, vec![push], reply)));
-    let (token, command) = w.held.pop().expect("a proposal");
-    w.commit(command);
-    w.commits = true;
-    w.event(Event::Applied(token, Err(ProposeError::Unknown)));
-    assert_eq!(result.try_recv(), Ok(Ok(Applied::Changed { changed: 1, full: 0, next: None })));
+fn a_repeated_logout_reports_a_count_only_if_that_is_exact() {
+    let exact = Ok(Applied::Changed { changed: 1, full: 0, next: None });
+    for (was_committed, expected) in [(false, exact), (true, Err(ProposeError::Unknown))] {
+        let mut w = World::new();
+        let no = w.register(&["tv-1"])[0];
+        let Applied::Accepted { push, .. } = w.apply(keyed()) else { panic!("refused") };
+        let (reply, mut result) = oneshot::channel();
+        w.commits = false;
+        w.event(Event::Ask(Question::LogOut(no, vec![push], reply)));
+        let (token, command) = w.held.pop().expect("a proposal");
+        if was_committed {
+            w.commit(command);
+        }
+        w.commits = true;
+        w.event(Event::Applied(token, Err(ProposeError::Unknown)));
+        assert_eq!(result.try_recv(), Ok(expected));
+        assert!(w.state_has(push, State::Dropped(DropReason::LoggedOut), no));
+    }
 }
