@@ -34,6 +34,7 @@ use super::{
     output::{Output, Waiting},
     owners,
     postponed::Postponed,
+    precedence::Slot,
     quotas::AppQuotas,
     resumed_order,
     roster::Roster,
@@ -243,7 +244,7 @@ impl Binder<'_> {
         let follows = old.is_some()
             || job.taken_over.is_some()
             || matches!(job.stage, Stage::Opening(_))
-            || self.dispatch.has_message_of(key.0, &key.1);
+            || self.dispatch.precedence.has_message_of(Slot::of_publisher(key.0, &key.1));
         let resumed = numbered.filter(|_| opened.present);
         let leftovers = (follows && edge.speaks(Level::V0_3))
             .then(|| resumed.map(|no| leftovers(&self.cx.tables, no, &opened.outbound)).unwrap_or_default());

@@ -9,7 +9,7 @@ mod direct;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use cluster_proto::{
-    AppId, LeaderMs, Level, Message, NodeId, PushId, Qos, TerminalId, TerminalNo, TerminalSet,
+    LeaderMs, Level, Message, NodeId, PushId, Qos, TerminalNo, TerminalSet,
     limits::{INLINE_PAYLOAD_LEN_MAX, SMALL_AUDIENCE_MAX},
     link::{Deliver, Published, PushDelivery, SessionReply, Timing},
 };
@@ -54,7 +54,8 @@ pub(super) struct Dispatch {
 #[derive(Debug)]
 enum Following {
     Frame(LinkId, Box<Deliver>),
-    Relayed(Box<RelayedMessage>),
+    /// A QoS 0 message of this publisher.
+    Relayed(Slot, Box<RelayedMessage>),
     /// The answer to a message of this publisher.
     Answer(LinkId, Slot, Published),
     /// A push that only best-effort subscribers get.
@@ -134,13 +135,6 @@ impl Dispatch {
         !self.following.is_empty()
     }
 
-    /// Returns whether the next QoS 0 messages of this publisher must follow a push, or a message that still waits here.
-    pub(super) fn has_message_of(&self, app: AppId, publisher: &TerminalId) -> bool {
-        let is_own = |it: &RelayedMessage| it.message.app == app && it.publisher == *publisher;
-        self.precedence.has_push_of(Slot::of_publisher(app, publisher))
-            || self.following.iter().any(|(_, it)| matches!(it, Following::Relayed(it) if is_own(it)))
-    }
-
     pub(super) fn last(&self) -> PushId {
         self.last
     }
@@ -188,7 +182,9 @@ impl Dispatcher<'_> {
         if self.state.last == before(position) && !self.state.waits && !self.cx.is_delivery_paused {
             self.state.last = position;
         }
-        self.state.follow(before(position), Following::Relayed(relayed));
+        let publisher = Slot::of_publisher(relayed.message.app, &relayed.publisher);
+        self.state.precedence.queued(publisher);
+        self.state.follow(before(position), Following::Relayed(publisher, relayed));
     }
 
     /// Sends what has waited for the pushes dispatched so far. While delivery is paused, nothing waits.
@@ -200,8 +196,8 @@ impl Dispatcher<'_> {
         while let Some((after, following)) = self.state.following.pop_front_if(|(after, _)| *after <= push) {
             match following {
                 Following::Frame(link, frame) => self.cx.out.deliver(link, *frame),
-                Following::Relayed(relayed) => {
-                    let publisher = Slot::of_publisher(relayed.message.app, &relayed.publisher);
+                Following::Relayed(publisher, relayed) => {
+                    self.state.precedence.dequeued(publisher);
                     let order = self.state.precedence.order_of(publisher, &relayed.message, relayed.position);
                     self.relay.relay_logged(self.cx, self.flight.roster, self.flight.shares, &relayed, order);
                 }

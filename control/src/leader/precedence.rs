@@ -41,11 +41,13 @@ pub(super) struct Precedence {
     last: Vec<u64>,
     /// Pushes of each slot that are proposed and not answered, so that their ids are not known.
     unanswered: Vec<u32>,
+    /// QoS 0 messages of each slot that are committed, and wait for earlier pushes to be dispatched.
+    queued: Vec<u32>,
 }
 
 impl Precedence {
     pub(super) fn after(inherited: PushId) -> Self {
-        Self { unknown: inherited, last: vec![0; SLOTS], unanswered: vec![0; SLOTS] }
+        Self { unknown: inherited, last: vec![0; SLOTS], unanswered: vec![0; SLOTS], queued: vec![0; SLOTS] }
     }
 
     pub(super) fn proposed(&mut self, publisher: Slot) {
@@ -56,6 +58,15 @@ impl Precedence {
     pub(super) fn answered(&mut self, publisher: Slot, push: PushId) {
         self.unanswered[publisher.0] -= 1;
         self.raise(publisher, push);
+    }
+
+    pub(super) fn queued(&mut self, publisher: Slot) {
+        self.queued[publisher.0] += 1;
+    }
+
+    /// The counterpart of [`Self::queued`].
+    pub(super) fn dequeued(&mut self, publisher: Slot) {
+        self.queued[publisher.0] -= 1;
     }
 
     pub(super) fn accepted(&mut self, push: &AcceptedPush) {
@@ -92,9 +103,9 @@ impl Precedence {
         Order { position, after: PushId(self.last[publisher.0]).max(self.unknown).min(position) }
     }
 
-    /// Whether messages of this publisher have to follow a push of this term.
-    pub(super) fn has_push_of(&self, publisher: Slot) -> bool {
-        self.last[publisher.0] > 0 || self.unanswered[publisher.0] > 0
+    /// Returns whether messages of this publisher have to follow a push of this term, or a queued QoS 0 message.
+    pub(super) fn has_message_of(&self, publisher: Slot) -> bool {
+        self.last[publisher.0] > 0 || self.unanswered[publisher.0] > 0 || self.queued[publisher.0] > 0
     }
 
     /// Later messages of this slot follow `push`.
