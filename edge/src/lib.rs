@@ -38,6 +38,7 @@ mod metrics;
 mod peers;
 mod shard;
 mod shared;
+mod shared_link;
 pub mod stepped;
 mod timing;
 

@@ -2,7 +2,7 @@
 //! and filters that each shard keeps for itself, and the count of connections.
 
 use std::{
-    collections::{HashMap, HashSet},
+    collections::HashMap,
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
@@ -10,16 +10,13 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
-use cluster_proto::{
-    AppId, EdgeMs, Level, Message, NodeId, TerminalId, drain::Destination, event::Choices,
-    limits::subscriptions_per_session_max, link::Stats,
-};
-use fabric_core::{mqtt::SessionConfig, subscriptions::filter};
+use cluster_proto::{AppId, NodeId, TerminalId, drain::Destination, link::Stats};
+use fabric_core::mqtt::SessionConfig;
 use net::{live_trace::LiveTraces, tokens::Keyring};
 
 use crate::{
     Limits, connection_limiter::ConnectionLimiter, interest::Interest, listener::Kind, logins::Logins,
-    peers::Peers,
+    peers::Peers, shared_link::SharedLink,
 };
 
 #[derive(Debug)]
@@ -34,20 +31,13 @@ pub(crate) struct EdgeShared {
     pub(crate) logins: Arc<Logins>,
     /// The terminal ids of all bridges, which no client may use.
     pub(crate) bridge_ids: ArcSwap<Vec<(AppId, TerminalId)>>,
+    /// The link that brings the keys, apps and logins. Other state of a link is reached through `Linked`.
     pub(crate) link: Arc<SharedLink>,
     draining: AtomicBool,
     /// CONNECT is answered with where else to go.
     refusing: AtomicBool,
     /// MQTT user names choose an app.
     apps: ArcSwap<HashMap<String, AppId>>,
-    /// Subscriptions that a session may have, of the apps that say; and the most that the cluster keeps.
-    subscription_quotas: ArcSwap<HashMap<AppId, u32>>,
-    subscriptions_kept: AtomicUsize,
-    /// The apps that drop a denied PUBLISH and keep its connection.
-    dropping_apps: ArcSwap<HashSet<AppId>>,
-    /// Which events apps want; and whether any has filters, which is cheaper to ask.
-    choices: ArcSwap<Choices>,
-    has_filters: AtomicBool,
     /// By shard, each written by its shard alone.
     interests: Vec<Arc<Interest>>,
     /// By shard, each written by its shard alone.
@@ -97,42 +87,6 @@ impl ShardStats {
     }
 }
 
-/// The state of a link that the hub writes and the shards read.
-#[derive(Debug, Default)]
-pub(crate) struct SharedLink {
-    lease_until_ms: AtomicU64,
-    forwards_transient: AtomicBool,
-    has_level_8: AtomicBool,
-}
-
-impl SharedLink {
-    pub(crate) fn has_lease(&self, now_ms: EdgeMs) -> bool {
-        now_ms < EdgeMs(self.lease_until_ms.load(Ordering::Acquire))
-    }
-
-    pub(crate) fn set_lease(&self, until_ms: EdgeMs) {
-        self.lease_until_ms.store(until_ms.0, Ordering::Release);
-    }
-
-    /// Whether the leader wants QoS 0 messages, for other edges or for shares.
-    pub(crate) fn forwards_transient(&self) -> bool {
-        self.forwards_transient.load(Ordering::Relaxed)
-    }
-
-    pub(crate) fn set_forward_transient(&self, forward: bool) {
-        self.forwards_transient.store(forward, Ordering::Relaxed);
-    }
-
-    /// Whether the cluster's level lets bundles and QoS 0 messages go through the log.
-    pub(crate) fn has_level_8(&self) -> bool {
-        self.has_level_8.load(Ordering::Relaxed)
-    }
-
-    pub(crate) fn set_level(&self, level: Level) {
-        self.has_level_8.store(level >= Level::V0_3, Ordering::Relaxed);
-    }
-}
-
 impl EdgeShared {
     pub(crate) fn new(
         node: NodeId,
@@ -162,11 +116,6 @@ impl EdgeShared {
             draining: AtomicBool::new(false),
             refusing: AtomicBool::new(false),
             apps: ArcSwap::default(),
-            subscription_quotas: ArcSwap::default(),
-            dropping_apps: ArcSwap::default(),
-            choices: ArcSwap::default(),
-            has_filters: AtomicBool::new(false),
-            subscriptions_kept: AtomicUsize::new(subscriptions_per_session_max(Level::V0_1)),
             interests: (0..shards).map(|_| Arc::default()).collect(),
             stats: (0..shards).map(|_| ShardStats::default()).collect(),
             peers: Peers::default(),
@@ -197,53 +146,6 @@ impl EdgeShared {
 
     pub(crate) fn set_apps(&self, apps: Vec<(AppId, String)>) {
         self.apps.store(Arc::new(apps.into_iter().map(|(id, name)| (name, id)).collect()));
-    }
-
-    /// How many subscriptions a session of an app may have.
-    pub(crate) fn subscriptions_max(&self, app: AppId) -> usize {
-        let quota = self.subscription_quotas.load().get(&app).map(|quota| *quota as usize);
-        quota
-            .unwrap_or(self.session_config.subscriptions_max)
-            .min(self.subscriptions_kept.load(Ordering::Relaxed))
-    }
-
-    pub(crate) fn set_subscription_quotas(&self, quotas: Vec<(AppId, u32)>) {
-        self.subscription_quotas.store(Arc::new(quotas.into_iter().collect()));
-    }
-
-    pub(crate) fn drops_denied(&self, app: AppId) -> bool {
-        self.dropping_apps.load().contains(&app)
-    }
-
-    /// Returns whether they have changed.
-    pub(crate) fn set_dropping_apps(&self, apps: Vec<AppId>) -> bool {
-        let apps = Arc::new(HashSet::from_iter(apps));
-        self.dropping_apps.swap(apps.clone()) != apps
-    }
-
-    pub(crate) fn set_choices(&self, choices: Choices) {
-        let has_filters = choices.by_app.iter().any(|(_, choice)| !choice.filters.is_empty());
-        self.choices.store(Arc::new(choices));
-        self.has_filters.store(has_filters, Ordering::Relaxed);
-    }
-
-    /// Whether its app wants this message as an event.
-    #[inline]
-    pub(crate) fn is_event(&self, message: &Message) -> bool {
-        self.has_filters.load(Ordering::Relaxed)
-            && self
-                .choices
-                .load()
-                .of(message.app)
-                .is_some_and(|it| filter::matches_any(&message.topic, &it.filters))
-    }
-
-    pub(crate) fn wants_connections(&self, app: AppId) -> bool {
-        self.choices.load().of(app).is_some_and(|choice| choice.connections)
-    }
-
-    pub(crate) fn set_level(&self, level: Level) {
-        self.subscriptions_kept.store(subscriptions_per_session_max(level), Ordering::Relaxed);
     }
 
     pub(crate) fn shards(&self) -> usize {
@@ -312,6 +214,8 @@ impl EdgeShared {
 
 #[cfg(test)]
 mod tests {
+    use cluster_proto::EdgeMs;
+
     use super::*;
     use crate::Kind;
 

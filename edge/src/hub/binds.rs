@@ -124,7 +124,7 @@ impl Binder<'_> {
         if !self.has_place(app, &terminal) {
             return self.refuse(conn, RefuseReason::Quota);
         }
-        if !self.events.has_room(self.cx, app) {
+        if !self.events.has_room(self.link, app) {
             return self.refuse(conn, RefuseReason::Unavailable);
         }
         self.binds.last_no += 1;
@@ -205,7 +205,7 @@ impl Binder<'_> {
         let PendingBind { conn, bind_no, app, terminal, credential_issued_at, came, follows, .. } = bind;
         let arrival =
             Arrival { address: came.0, protocol_level: came.1, session_present: bound.session_present };
-        self.events.connected(self.cx, &mut self.link.machine, conn, (app, &terminal), bound.epoch, arrival);
+        self.events.connected(self.link, conn, (app, &terminal), bound.epoch, arrival);
         // The leader has ordered an older connection on this edge to close, and has stopped waiting for it.
         if let Some(old) = self.bindings.bind(app, terminal, (conn, bind_no), credential_issued_at, &bound) {
             self.close(old.conn, UnbindReason::TakenOver);
@@ -326,7 +326,7 @@ impl Binder<'_> {
             follows_messages: part.has_messages_under_way,
         };
         let parting =
-            self.events.disconnected(self.cx, (self.link, self.ends), conn, (app, &terminal), cause, parting);
+            self.events.disconnected((self.link, self.ends), conn, (app, &terminal), cause, parting);
         self.part(parting);
     }
 }

@@ -15,7 +15,6 @@ use cluster_proto::{
 use fabric_core::{link::EdgeLink, mqtt::CloseCause};
 
 use super::{
-    context::Context,
     ends::{Ends, Parting},
     link::Link,
 };
@@ -53,22 +52,25 @@ impl Events {
         self.waiting.len()
     }
 
-    pub(super) fn has_room(&self, cx: &Context, app: AppId) -> bool {
-        self.len() < WAITING_MAX || !cx.shared.wants_connections(app)
+    pub(super) fn has_room(&self, link: &Link, app: AppId) -> bool {
+        self.len() < WAITING_MAX || !link.shared.wants_connections(app)
     }
 
     pub(super) fn connected(
         &mut self,
-        cx: &Context,
-        link: &mut EdgeLink,
+        link: &mut Link,
         conn: ConnId,
         (app, terminal): (AppId, &TerminalId),
         epoch: Epoch,
         arrival: Arrival,
     ) {
-        if cx.shared.wants_connections(app) {
+        if link.shared.wants_connections(app) {
             self.begun.insert(conn, epoch);
-            let seq = send(link, terminal, PublishBody::Event(Witnessed::Connected { app, epoch, arrival }));
+            let seq = send(
+                &mut link.machine,
+                terminal,
+                PublishBody::Event(Witnessed::Connected { app, epoch, arrival }),
+            );
             self.waiting.insert(seq, None);
         }
     }
@@ -76,7 +78,6 @@ impl Events {
     /// Returns a disconnect that need not wait: the given one, or an earlier one that it replaces.
     pub(super) fn disconnected(
         &mut self,
-        cx: &Context,
         (link, ends): (&mut Link, &mut Ends),
         conn: ConnId,
         (app, terminal): (AppId, &TerminalId),
@@ -85,7 +86,7 @@ impl Events {
     ) -> Option<Parting> {
         let epoch = if self.begun.is_empty() { None } else { self.begun.remove(&conn) };
         let is_bound = parting.unbind.is_some();
-        let body = if epoch.is_some() || (is_bound && cx.shared.wants_connections(app)) {
+        let body = if epoch.is_some() || (is_bound && link.shared.wants_connections(app)) {
             PublishBody::Event(Witnessed::Disconnected { app, epoch, end: end(cause) })
         } else if is_bound && parting.follows_messages && link.shared.has_level_8() {
             PublishBody::Mark

@@ -9,7 +9,7 @@ use super::{
     context::Context,
     event::{Action, ToLeader},
 };
-use crate::{messages::LinkNo, shared::SharedLink};
+use crate::{messages::LinkNo, shared_link::SharedLink};
 
 #[derive(Debug)]
 pub(super) struct Link {

@@ -42,6 +42,8 @@ pub(super) struct Linked {
     pub(super) filters: FilterCounts,
     pub(super) payloads: Payloads,
     pub(super) unreported: Unreported,
+    /// When a refusal by the leader may be logged again.
+    pub(super) log_refusal_at_ms: EdgeMs,
     // Reset by a new incarnation.
     pub(super) ending: Option<Ending>,
     pub(super) bindings: Bindings,
@@ -78,6 +80,7 @@ impl Linked {
             filters: FilterCounts::default(),
             payloads: Payloads::new(cx.shared.limits.payload_cache_bytes),
             unreported: Unreported::default(),
+            log_refusal_at_ms: EdgeMs::PAST,
             ending: None,
             bindings: Bindings::new(cx.ports.len()),
             binds: Binds::default(),
@@ -134,6 +137,7 @@ impl Linked {
         self.link.shared.set_lease(self.link.machine.lease_until_ms());
         cx.ports.push_all(|| ToShard::LinkLive(self.link.no()));
         self.payloads.fetch_again(cx, &self.link);
+        self.log_refusal_at_ms = EdgeMs::PAST;
     }
 
     pub(super) fn renew_lease(&self, cx: &mut Context) {
@@ -167,6 +171,8 @@ impl Linked {
         self.transients = Transients::default();
         self.recording.clear();
         self.retained = RetainedAsks::default();
+        // The next leader may be that of a restored cluster, which never had events.
+        self.link.shared.set_choices(Default::default());
         self.link.machine.start_new_life(cx.now_ms, incarnation);
     }
 
@@ -346,7 +352,7 @@ impl Linked {
         }
     }
 
-    /// Handles a control frame that concerns this link's terminals or logins, and returns any other.
+    /// Handles a control frame that concerns this link's apps, terminals or logins, and returns any other.
     pub(super) fn handle_control(&mut self, cx: &mut Context, frame: LeaderControl) -> Option<LeaderControl> {
         match frame {
             LeaderControl::Unbind { terminal, app, epoch, reason } => {
@@ -360,6 +366,13 @@ impl Linked {
             }
             LeaderControl::Logins(logins, apps) => self.logins.told(cx, *logins, apps),
             LeaderControl::ForwardTransient(forward) => self.link.shared.set_forward_transient(forward),
+            LeaderControl::Events(choices) => self.link.shared.set_choices(choices),
+            LeaderControl::SubscriptionQuotas(quotas) => self.link.shared.set_subscription_quotas(quotas),
+            LeaderControl::DroppingApps(apps) => {
+                if self.link.shared.set_dropping_apps(apps) {
+                    cx.ports.push_all(|| ToShard::DroppingAppsChanged);
+                }
+            }
             LeaderControl::StepOptions(options) => self.logins.options = options,
             LeaderControl::RecentlyVoided(serials) => logins::void_users(cx, serials),
             LeaderControl::UsersVoided(count) => cx.shared.logins.follow_voided(count),

@@ -102,7 +102,6 @@ pub(crate) struct Hub {
     /// The wall-clock time of this turn, from which a new incarnation is taken.
     wall_ms: u64,
     report_at_ms: EdgeMs,
-    log_refusal_at_ms: EdgeMs,
 }
 
 impl Hub {
@@ -128,7 +127,6 @@ impl Hub {
             reached,
             wall_ms: now.wall_ms,
             report_at_ms: now.ms + REPORT_EVERY_MS,
-            log_refusal_at_ms: EdgeMs::PAST,
             cx,
         }
     }
@@ -376,14 +374,13 @@ impl Hub {
         tracing::info!(terminals = self.linked.bindings.len(), "link is live");
         gauge!(names::LINK_LIVE).set(1.0);
         self.linked.went_live(&mut self.cx);
-        self.log_refusal_at_ms = EdgeMs::PAST;
         self.leaving.departure.went_live();
         self.cx.actions.push(Action::Ready(Ok(())));
     }
 
     fn refused(&mut self, reason: &str) {
-        if self.log_refusal_at_ms <= self.cx.now_ms {
-            self.log_refusal_at_ms = self.cx.now_ms + REFUSAL_LOGGED_EVERY_MS;
+        if self.linked.log_refusal_at_ms <= self.cx.now_ms {
+            self.linked.log_refusal_at_ms = self.cx.now_ms + REFUSAL_LOGGED_EVERY_MS;
             tracing::warn!(reason, "the control group refuses this edge; retrying");
         }
         self.cx.actions.push(Action::Ready(Err(format!("{NO_LINK}: {reason}"))));
@@ -407,7 +404,6 @@ impl Hub {
                     .push(Action::RunBridges(all.into_iter().map(|it| (it, Default::default())).collect()));
             }
             LeaderControl::BridgesWithSetup(all) => cx.actions.push(Action::RunBridges(all)),
-            LeaderControl::Events(choices) => cx.shared.set_choices(choices),
             LeaderControl::Keys(keys) => {
                 self.linked.logins.keys_told(cx);
                 cx.actions.push(Action::ReportBridges);
@@ -421,12 +417,6 @@ impl Hub {
                 cx.shared.set_peers(addresses.into_iter().map(|address| (Kind::Tcp, address)).collect());
             }
             LeaderControl::PeerListeners(peers) => cx.shared.set_peers(peers),
-            LeaderControl::SubscriptionQuotas(quotas) => cx.shared.set_subscription_quotas(quotas),
-            LeaderControl::DroppingApps(apps) => {
-                if cx.shared.set_dropping_apps(apps) {
-                    cx.ports.push_all(|| ToShard::DroppingAppsChanged);
-                }
-            }
             LeaderControl::Level(level) => self.set_level(level),
             LeaderControl::Drained(is_drained) => {
                 self.leaving.set_drained(cx, is_drained, self.linked.bindings.len());
@@ -441,6 +431,9 @@ impl Hub {
             | LeaderControl::Withdrawn(_)
             | LeaderControl::Logins(..)
             | LeaderControl::ForwardTransient(_)
+            | LeaderControl::Events(_)
+            | LeaderControl::SubscriptionQuotas(_)
+            | LeaderControl::DroppingApps(_)
             | LeaderControl::StepOptions(_)
             | LeaderControl::RecentlyVoided(_)
             | LeaderControl::UsersVoided(_)
@@ -455,7 +448,6 @@ impl Hub {
 
     fn set_level(&mut self, level: Level) {
         self.cx.level.set(level);
-        self.cx.shared.set_level(level);
         self.linked.link.set_group_level(level);
         gauge!(names::LEVEL).set(f64::from(level.number()));
     }
@@ -478,8 +470,6 @@ impl Hub {
             let incarnation = self.linked.link.machine.next_life(self.wall_ms);
             tracing::info!(%incarnation, "the edge starts a new incarnation");
             self.linked.reincarnate(&self.cx, incarnation);
-            // The next leader may be that of a restored cluster, which never had any.
-            self.cx.shared.set_choices(Default::default());
         }
         self.linked.unreported.report(&mut self.cx, &self.linked.link);
     }

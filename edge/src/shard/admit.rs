@@ -167,7 +167,7 @@ impl<T: Transport> Shard<T> {
             // Where the other edges are is told only to those who may use them.
             (Purpose::Connect, Ok(_)) if self.shared.is_refusing() => self.send_away(slot),
             (Purpose::Connect, result) => {
-                let drops = result.as_ref().is_ok_and(|grant| self.shared.drops_denied(grant.app));
+                let drops = result.as_ref().is_ok_and(|grant| self.linked.shared.drops_denied(grant.app));
                 self.with_session(slot, |session, at, out| {
                     session.drop_denied_publishes(drops);
                     session.handle_authenticated(at, result, out);

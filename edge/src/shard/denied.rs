@@ -7,7 +7,8 @@ impl<T: Transport> Shard<T> {
     /// Gives every connection the present setting of its app. New connections get it when they are authenticated.
     pub(super) fn follow_dropping_apps(&mut self) {
         for (_, connection) in &mut self.connections {
-            let drops = connection.session.grant().is_some_and(|grant| self.shared.drops_denied(grant.app));
+            let drops =
+                connection.session.grant().is_some_and(|grant| self.linked.shared.drops_denied(grant.app));
             connection.session.drop_denied_publishes(drops);
         }
     }
@@ -15,7 +16,12 @@ impl<T: Transport> Shard<T> {
     pub(super) fn publish_denied(&mut self, slot: u32, topic: &str) {
         let connection = self.connections.get(slot as usize);
         if let Some(grant) = connection.and_then(|connection| connection.session.grant()) {
-            self.notices.publish_denied(self.now_ms, grant, topic, self.shared.drops_denied(grant.app));
+            self.notices.publish_denied(
+                self.now_ms,
+                grant,
+                topic,
+                self.linked.shared.drops_denied(grant.app),
+            );
         }
     }
 }

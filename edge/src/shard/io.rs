@@ -185,7 +185,8 @@ impl<T: Transport> Shard<T> {
         if let Some(connection) = self.connections.get_mut(slot as usize)
             && let Some(app) = connection.session.grant().map(|grant| grant.app)
         {
-            connection.session.limit_subscriptions(self.shared.subscriptions_max(app));
+            let default = self.shared.session_config.subscriptions_max;
+            connection.session.limit_subscriptions(self.linked.shared.subscriptions_max(app, default));
         }
     }
 

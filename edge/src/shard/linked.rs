@@ -4,7 +4,7 @@ use std::{collections::HashMap, sync::Arc};
 
 use cluster_proto::{EdgeMs, PushId, TerminalNo};
 
-use crate::{messages::LinkNo, shared::SharedLink};
+use crate::{messages::LinkNo, shared_link::SharedLink};
 
 /// Terminal numbers and push ids are valid only together with their link.
 #[derive(Debug)]

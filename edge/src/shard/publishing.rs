@@ -107,7 +107,7 @@ impl<T: Transport> Shard<T> {
     }
 
     fn record_event(&mut self, slot: u32, message: &Outgoing) {
-        if !self.shared.is_event(message.message()) {
+        if !self.linked.shared.is_event(message.message()) {
             return;
         }
         if self.to_hub.len() >= GATHERED_TRANSIENT_MAX {

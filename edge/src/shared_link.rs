@@ -1,0 +1,116 @@
+//! The state of one link that the hub writes and the shards read without locks: its lease, its level, and the settings
+//! of the apps that its leader serves.
+
+use std::{
+    collections::{HashMap, HashSet},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
+    },
+};
+
+use arc_swap::ArcSwap;
+use cluster_proto::{AppId, EdgeMs, Level, Message, event::Choices, limits::subscriptions_per_session_max};
+use fabric_core::subscriptions::filter;
+
+#[derive(Debug)]
+pub(crate) struct SharedLink {
+    lease_until_ms: AtomicU64,
+    forwards_transient: AtomicBool,
+    has_level_8: AtomicBool,
+    /// The most subscriptions of a session that the level allows.
+    subscriptions_kept: AtomicUsize,
+    /// The subscriptions that a session may have, for the apps that set a quota.
+    subscription_quotas: ArcSwap<HashMap<AppId, u32>>,
+    /// The apps that drop a denied PUBLISH and keep its connection.
+    dropping_apps: ArcSwap<HashSet<AppId>>,
+    /// The events that apps want.
+    choices: ArcSwap<Choices>,
+    /// Whether any of those has filters, which is cheaper to ask.
+    has_filters: AtomicBool,
+}
+
+impl Default for SharedLink {
+    fn default() -> Self {
+        Self {
+            lease_until_ms: AtomicU64::new(0),
+            forwards_transient: AtomicBool::new(false),
+            has_level_8: AtomicBool::new(false),
+            subscriptions_kept: AtomicUsize::new(subscriptions_per_session_max(Level::V0_1)),
+            subscription_quotas: ArcSwap::default(),
+            dropping_apps: ArcSwap::default(),
+            choices: ArcSwap::default(),
+            has_filters: AtomicBool::new(false),
+        }
+    }
+}
+
+impl SharedLink {
+    pub(crate) fn has_lease(&self, now_ms: EdgeMs) -> bool {
+        now_ms < EdgeMs(self.lease_until_ms.load(Ordering::Acquire))
+    }
+
+    pub(crate) fn set_lease(&self, until_ms: EdgeMs) {
+        self.lease_until_ms.store(until_ms.0, Ordering::Release);
+    }
+
+    /// Whether the leader wants QoS 0 messages, for other edges or for shares.
+    pub(crate) fn forwards_transient(&self) -> bool {
+        self.forwards_transient.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_forward_transient(&self, forward: bool) {
+        self.forwards_transient.store(forward, Ordering::Relaxed);
+    }
+
+    /// Whether the cluster's level lets bundles and QoS 0 messages go through the log.
+    pub(crate) fn has_level_8(&self) -> bool {
+        self.has_level_8.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_level(&self, level: Level) {
+        self.has_level_8.store(level >= Level::V0_3, Ordering::Relaxed);
+        self.subscriptions_kept.store(subscriptions_per_session_max(level), Ordering::Relaxed);
+    }
+
+    /// Returns how many subscriptions a session of an app may have; `default` applies to apps without a quota.
+    pub(crate) fn subscriptions_max(&self, app: AppId, default: usize) -> usize {
+        let quota = self.subscription_quotas.load().get(&app).map(|quota| *quota as usize);
+        quota.unwrap_or(default).min(self.subscriptions_kept.load(Ordering::Relaxed))
+    }
+
+    pub(crate) fn set_subscription_quotas(&self, quotas: Vec<(AppId, u32)>) {
+        self.subscription_quotas.store(Arc::new(quotas.into_iter().collect()));
+    }
+
+    pub(crate) fn drops_denied(&self, app: AppId) -> bool {
+        self.dropping_apps.load().contains(&app)
+    }
+
+    /// Returns whether they have changed.
+    pub(crate) fn set_dropping_apps(&self, apps: Vec<AppId>) -> bool {
+        let apps = Arc::new(HashSet::from_iter(apps));
+        self.dropping_apps.swap(apps.clone()) != apps
+    }
+
+    pub(crate) fn set_choices(&self, choices: Choices) {
+        let has_filters = choices.by_app.iter().any(|(_, choice)| !choice.filters.is_empty());
+        self.choices.store(Arc::new(choices));
+        self.has_filters.store(has_filters, Ordering::Relaxed);
+    }
+
+    /// Whether its app wants this message as an event.
+    #[inline]
+    pub(crate) fn is_event(&self, message: &Message) -> bool {
+        self.has_filters.load(Ordering::Relaxed)
+            && self
+                .choices
+                .load()
+                .of(message.app)
+                .is_some_and(|it| filter::matches_any(&message.topic, &it.filters))
+    }
+
+    pub(crate) fn wants_connections(&self, app: AppId) -> bool {
+        self.choices.load().of(app).is_some_and(|choice| choice.connections)
+    }
+}
