@@ -168,7 +168,7 @@ impl<T: Transport> SteppedEdge<T> {
             Task::Send => self.arrived.shards.extend(shard.take_for_hub()),
             Task::Tick => shard.tick(now),
         }
-        shard.send_to_peers(|peer, batch| {
+        shard.send_to_siblings(|peer, batch| {
             let inbox = &mut self.inboxes[usize::from(peer)];
             let has_room = inbox.len() < self.inbox_max;
             inbox.extend(has_room.then_some(batch));

@@ -13,7 +13,7 @@ use cluster_proto::{
 };
 use fabric_core::mqtt::{Action, Close, CloseCause, Delivery, Grant, Moment, Packet, RequestNo, Session};
 
-use super::{Actions, CLOSING_MS, GATHERED_TRANSIENT_MAX, Shard, Transport, index::Index, to_hub};
+use super::{Actions, CLOSING_MS, GATHERED_TRANSIENT_MAX, Shard, Transport, subscriptions::Stage, to_hub};
 use crate::{
     codec::{self, Outgoing},
     messages::{BindAsk, ClosedPart, ConnId, ToHub},
@@ -81,10 +81,14 @@ impl<T: Transport> Shard<T> {
                     filters,
                 });
             }
-            Action::Subscribed { filter, best_effort } => self.index(slot, &filter, best_effort, true),
-            Action::Unsubscribed { filter, best_effort } => self.index(slot, &filter, best_effort, false),
-            Action::Subscribing(filter) => self.index_pending(slot, &filter, Index::add),
-            Action::SubscribingEnded(filter) => self.index_pending(slot, &filter, Index::remove),
+            Action::Subscribed { filter, best_effort } => {
+                self.subscribed(slot, &filter, Stage::granted(best_effort))
+            }
+            Action::Unsubscribed { filter, best_effort } => {
+                self.unsubscribed(slot, &filter, Stage::granted(best_effort))
+            }
+            Action::Subscribing(filter) => self.subscribed(slot, &filter, Stage::Pending),
+            Action::SubscribingEnded(filter) => self.unsubscribed(slot, &filter, Stage::Pending),
             Action::Receipt { push, outcome, share } => self.receipt(slot, push, outcome, share),
             Action::Step { request, packet_id, step } => self.step(slot, request, packet_id, step),
             Action::AwaitReceipts(request) => {
@@ -225,24 +229,16 @@ impl<T: Transport> Shard<T> {
 
     // ------------------------------------------------------------ the index
 
-    fn index(&mut self, slot: u32, filter: &str, best_effort: bool, add: bool) {
+    fn subscribed(&mut self, slot: u32, filter: &str, stage: Stage) {
         let Some(app) = self.grant_of(slot).map(|grant| grant.app) else { return };
-        if add {
-            self.subscriptions.add(app, filter, slot, best_effort, &mut self.to_hub);
-        } else {
-            self.subscriptions.remove(app, filter, slot, best_effort, &mut self.to_hub);
-        }
-        self.stats.subscriptions = self.subscriptions.subscriptions();
+        self.subscriptions.add(app, filter, slot, stage, &mut self.to_hub);
+        self.stats.subscriptions = self.subscriptions.count();
     }
 
-    fn index_pending(
-        &mut self,
-        slot: u32,
-        filter: &str,
-        change: fn(&mut Index, AppId, &str, u32, bool, &mut Vec<ToHub>),
-    ) {
+    fn unsubscribed(&mut self, slot: u32, filter: &str, stage: Stage) {
         let Some(app) = self.grant_of(slot).map(|grant| grant.app) else { return };
-        change(&mut self.subscribing, app, filter, slot, false, &mut self.to_hub);
+        self.subscriptions.remove(app, filter, slot, stage, &mut self.to_hub);
+        self.stats.subscriptions = self.subscriptions.count();
     }
 
     // ------------------------------------------------------------ the end

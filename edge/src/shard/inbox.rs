@@ -6,7 +6,7 @@ use cluster_proto::{
 };
 use fabric_core::mqtt::{Changed, CloseCause, RequestNo};
 
-use super::{Shard, Transport, fanout::Transient};
+use super::{Shard, Transport, burst::Transient};
 use crate::{
     clock::Now,
     messages::{Asker, BoundPart, ConnId, FeedReport, LinkNo, RetainedPage, ShardReport, ToHub, ToShard},
@@ -38,7 +38,7 @@ impl<T: Transport> Shard<T> {
 
     pub(super) fn handle(&mut self, message: ToShard) -> Flow {
         if !matches!(message, ToShard::Transient(..)) {
-            self.show_run();
+            self.show_burst();
         }
         match message {
             ToShard::Deliver(link, delivery) => self.deliver(link, delivery),
@@ -183,11 +183,11 @@ impl<T: Transport> Shard<T> {
                     session.handle_published(at, request, result, out)
                 });
                 // The packets that waited may have had messages for this shard.
-                self.show_run();
+                self.show_burst();
             }
             if self.connection(conn.slot, conn.serial).is_some() {
                 self.read_on(conn.slot);
-                self.show_run();
+                self.show_burst();
             }
         }
     }

@@ -161,7 +161,7 @@ impl<T: Transport> Shard<T> {
                 }
                 if is_answered {
                     // The answer comes behind what was published before.
-                    self.show_run();
+                    self.show_burst();
                 }
                 self.with_session(slot, |session, at, out| session.handle_packet(at, packet, out));
                 true
@@ -173,7 +173,7 @@ impl<T: Transport> Shard<T> {
                 if self.is_traced {
                     self.trace_malformed(slot, &malformed);
                 }
-                self.show_run();
+                self.show_burst();
                 self.with_session(slot, |session, _, out| session.handle_malformed(malformed, out));
                 false
             }
@@ -240,7 +240,7 @@ impl<T: Transport> Shard<T> {
 
     /// Ends a batch of work: each socket that got something is written once.
     pub(super) fn finish(&mut self) {
-        self.show_last_run();
+        self.show_last_burst();
         for _ in 0..ROUNDS_MAX {
             if self.dirty.is_empty() {
                 break;

@@ -12,7 +12,8 @@
 //! - [`to_hub`]: merges publishes and receipts for the hub.
 //! - [`stalled`]: handles connections that make no progress.
 //! - [`admit`]: authenticates and authorises connections.
-//! - [`fanout`]: passes deliveries and QoS 0 messages to sessions.
+//! - [`fanout`]: passes the leader's deliveries to sessions, which it finds in [`linked`].
+//! - [`transients`]: shows QoS 0 messages, each [`burst`] at once, to [`subscriptions`] and [`siblings`].
 //! - [`inbox`]: handles messages from the hub and from other shards.
 //! - [`leaving`]: chooses the terminals to redirect or disconnect.
 //! - [`meter`]: rate limits publishing.
@@ -24,6 +25,7 @@
 
 mod act;
 mod admit;
+mod burst;
 mod connection;
 mod denied;
 mod fanout;
@@ -41,12 +43,15 @@ mod proxy;
 mod publishing;
 mod ready;
 mod run;
+mod siblings;
 mod socket;
 mod stalled;
+mod subscriptions;
 #[cfg(test)]
 mod tests;
 mod tls_handshake;
 mod to_hub;
+mod transients;
 pub(crate) mod transport;
 mod websocket;
 mod wheel;
@@ -61,12 +66,13 @@ use slab::Slab;
 
 pub(crate) use self::run::{ShardParts, spawn};
 use self::{
+    burst::Burst,
     connection::Connection,
-    fanout::Transient,
-    index::Index,
     meter::Rates,
     out_buffer::{BufferPool, OutBuffer},
     ready::ReadyList,
+    siblings::Siblings,
+    subscriptions::Subscriptions,
     transport::Transport,
     wheel::Wheel,
 };
@@ -74,9 +80,8 @@ use super::{
     auth::Authenticator,
     clock::Now,
     codec::Outgoing,
-    interest::Interest,
     log_limiter::Notices,
-    messages::{ConnId, LinkNo, ToHub, ToShard},
+    messages::{ConnId, LinkNo, ToHub},
     metrics::ShardCounters,
     shared::EdgeShared,
     timing::Written,
@@ -109,9 +114,9 @@ pub(crate) struct Shard<T> {
     /// The slot from which on terminals are looked for that are to leave.
     next_to_leave: usize,
     linked: linked::Linked,
-    subscriptions: Index,
-    /// Subscriptions that are being committed.
-    subscribing: Index,
+    subscriptions: Subscriptions,
+    burst: Burst,
+    siblings: Siblings,
     authenticator: Authenticator,
     /// By slot, from CONNECT to CONNACK.
     claims: foldhash::HashMap<u32, noted::Claim>,
@@ -125,9 +130,6 @@ pub(crate) struct Shard<T> {
     /// For assigned client ids, which must not be guessable.
     random: StdRng,
 
-    /// QoS 0 messages on one topic that came one behind the other. Each of its subscribers is looked at once for all of
-    /// them, at the end of the batch at the latest.
-    run: Vec<Transient>,
     /// Connections with output that was not written yet.
     dirty: Vec<u32>,
     /// Connections to be served.
@@ -136,13 +138,11 @@ pub(crate) struct Shard<T> {
     pool: BufferPool,
     /// Emptied vectors, kept for reuse.
     spare_actions: Vec<Actions>,
-    spare_slots: Vec<u32>,
     spare_ready: Vec<u32>,
 
     /// For the hub. Not bounded by itself: every connection has a bounded number of requests and receipts under way,
     /// and QoS 0 messages are dropped beyond [`GATHERED_TRANSIENT_MAX`].
     to_hub: Vec<ToHub>,
-    peers: Vec<Peer>,
     counters: ShardCounters,
     written: Written,
     /// The same for `$SYS`; handed on at the end of every batch.
@@ -156,24 +156,15 @@ pub(crate) struct Shard<T> {
     held_connects: HashMap<u32, live_trace::HeldConnect>,
 }
 
-/// Another shard.
-struct Peer {
-    index: u16,
-    interest: Arc<Interest>,
-    /// QoS 0 messages that it may have subscribers for, sent at the end of a batch. A full inbox drops them (counted).
-    messages: Vec<ToShard>,
-}
-
 impl<T: Transport> Shard<T> {
     pub(crate) fn new(index: u16, shared: Arc<EdgeShared>, random: StdRng, now: Now) -> Self {
         let now_ms = now.ms;
-        let peer = |index| Peer { index, interest: Arc::clone(shared.interest(index)), messages: Vec::new() };
-        let peers = (0u16..).take(shared.shards()).filter(|other| *other != index).map(peer).collect();
         Self {
             index,
             rates: Rates::new(&shared.limits),
-            subscriptions: Index::new(Arc::clone(shared.interest(index))),
-            subscribing: Index::new(Arc::clone(shared.interest(index))),
+            subscriptions: Subscriptions::new(shared.interest(index)),
+            burst: Burst::default(),
+            siblings: Siblings::of(index, &shared),
             linked: linked::Linked::new(Arc::clone(&shared.link)),
             shared,
             connections: Slab::new(),
@@ -187,16 +178,13 @@ impl<T: Transport> Shard<T> {
             now_ms,
             wall_s: now.wall_ms / 1_000,
             random,
-            run: Vec::new(),
             dirty: Vec::new(),
             ready: Arc::default(),
             read_buffer: BytesMut::new(),
             pool: BufferPool::default(),
             spare_actions: Vec::new(),
-            spare_slots: Vec::new(),
             spare_ready: Vec::new(),
             to_hub: Vec::new(),
-            peers,
             counters: ShardCounters::new(),
             written: Written::new(),
             stats: Stats::default(),

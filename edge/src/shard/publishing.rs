@@ -7,11 +7,10 @@ use cluster_proto::{
 };
 use fabric_core::mqtt::{Incoming, MessageHandle as _};
 
-use super::{GATHERED_TRANSIENT_MAX, Shard, Transport, fanout::Transient, to_hub};
+use super::{GATHERED_TRANSIENT_MAX, Shard, Transport, burst::Transient, to_hub};
 use crate::{
     codec::Outgoing,
-    interest::Places,
-    messages::{ToHub, ToShard, Untracked},
+    messages::{ToHub, Untracked},
 };
 
 /// What keeps the messages of one connection in order, whichever way they take.
@@ -80,11 +79,8 @@ impl<T: Transport> Shard<T> {
         let is_forwarded = self.linked.shared.forwards_transient();
         let Some(connection) = self.connections.get_mut(slot as usize) else { return };
         connection.published.has_forwarded |= is_forwarded;
-        let places = Places::of(message.message());
         let untracked = Untracked { message, expires_at_ms, order: connection.published.order };
-        for peer in self.peers.iter_mut().filter(|peer| peer.interest.may_match(places.as_ref())) {
-            peer.messages.push(ToShard::Transient(untracked.clone()));
-        }
+        self.siblings.add(&untracked);
         self.relay_to_hub(slot, &untracked, is_forwarded);
         self.gather(Transient { untracked, publisher: Some(slot) });
     }

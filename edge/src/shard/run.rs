@@ -59,7 +59,7 @@ impl Driver {
     fn step<R>(&self, work: impl FnOnce(&mut Shard<Socket>, Now) -> R) -> R {
         let shard = &mut *self.shard.borrow_mut();
         let result = work(shard, clock::now());
-        shard.send_to_peers(|peer, batch| self.inboxes[usize::from(peer)].try_send(batch).is_ok());
+        shard.send_to_siblings(|peer, batch| self.inboxes[usize::from(peer)].try_send(batch).is_ok());
         shard.record_latencies(clock::now_ms);
         if shard.has_news_for_hub() {
             self.hub_news.notify_one();

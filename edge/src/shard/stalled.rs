@@ -87,7 +87,7 @@ impl<T: Transport> Shard<T> {
     }
 
     fn close_taken_over(&mut self, slot: u32, serial: u64) {
-        self.show_run();
+        self.show_burst();
         if self.connection(slot, serial).is_some() {
             let cause = CloseCause::Unbound(UnbindReason::TakenOver);
             self.with_session(slot, |session, _, out| session.close(cause, out));

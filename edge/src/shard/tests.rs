@@ -14,7 +14,7 @@ use rand::SeedableRng as _;
 use tokio::time::sleep;
 
 use super::{
-    fanout::Transient,
+    burst::Transient,
     out_buffer::Written,
     socket::{Link, Socket},
     *,
@@ -22,7 +22,7 @@ use super::{
 use crate::{
     Limits, clock,
     connection_limiter::Place,
-    messages::{BoundPart, ClosedPart, LinkNo, OwedPart, ShardDelivery},
+    messages::{BoundPart, ClosedPart, LinkNo, OwedPart, ShardDelivery, ToShard},
 };
 
 /// A 3.1.1 CONNECT of `tv`, with a keep-alive of an hour and a will of QoS 0.

@@ -1,0 +1,152 @@
+//! Shows messages without status to the subscribers of this shard: QoS 0 messages, and pushes for best-effort subscribers.
+
+use cluster_proto::{EdgeMs, PushId, TerminalNo, link::Order};
+use fabric_core::mqtt::{Matching, MessageHandle as _, Moment, Shown};
+
+use super::{Shard, TRANSIENT_ROOM, Transport, burst::Transient};
+use crate::{
+    codec::Outgoing,
+    messages::{ToShard, Untracked},
+};
+
+impl<T: Transport> Shard<T> {
+    /// Shows a push to those who are not in its audience, because this edge alone keeps their subscription.
+    pub(super) fn show_best_effort(&mut self, push: PushId, message: Outgoing, expires_at_ms: EdgeMs) {
+        let expires_at_ms = Some(expires_at_ms);
+        let order = Order::behind(push);
+        let shown = Transient::from_elsewhere(Untracked { message, expires_at_ms, order });
+        self.show_all(&[shown], Matching::BestEffort, |_, _| {});
+    }
+
+    /// Takes a message for every matching subscriber of this shard; needs neither leader nor lease. It waits for others
+    /// on its topic, at most until the end of the batch.
+    pub(super) fn gather(&mut self, message: Transient) {
+        if !self.burst.takes(&message) {
+            self.show_burst();
+        }
+        self.burst.push(message);
+    }
+
+    /// Shows what was gathered; more may follow in this batch.
+    pub(super) fn show_burst(&mut self) {
+        self.show_burst_and(|_, _| {});
+    }
+
+    /// Shows what was gathered at the end of a batch: each subscriber is written to at once, while its bytes are in the
+    /// processor's cache and their buffer can serve the next.
+    pub(super) fn show_last_burst(&mut self) {
+        self.show_burst_and(Self::write);
+    }
+
+    fn show_burst_and(&mut self, then: impl FnMut(&mut Self, u32)) {
+        if self.burst.messages().is_empty() {
+            return;
+        }
+        let mut burst = std::mem::take(&mut self.burst);
+        if self.subscriptions.has_pending() {
+            self.show_to_pending(burst.messages());
+        }
+        self.show_all(burst.messages(), Matching::Any, then);
+        burst.clear();
+        debug_assert!(self.burst.messages().is_empty(), "being shown something makes no session publish");
+        self.burst = burst;
+    }
+
+    /// Shows messages on one topic to every matching subscriber of this shard, once; `then` follows for each.
+    fn show_all(&mut self, messages: &[Transient], matching: Matching, mut then: impl FnMut(&mut Self, u32)) {
+        let Some(first) = messages.first() else { return };
+        let slots = self.subscriptions.matching(first.place(), matching);
+        for &slot in &slots {
+            self.show(slot, messages, matching);
+            then(self, slot);
+        }
+        self.subscriptions.reuse(slots);
+    }
+
+    /// Queues messages on one topic for the subscriptions that are being committed. Only one with a position can be known
+    /// to follow a commit.
+    fn show_to_pending(&mut self, messages: &[Transient]) {
+        for message in messages.iter().filter(|message| message.untracked.order.is_set()) {
+            let slots = self.subscriptions.matching(message.place(), Matching::Pending);
+            slots.iter().for_each(|slot| self.show_later(*slot, message, Matching::Pending));
+            self.subscriptions.reuse(slots);
+        }
+    }
+
+    /// Shows a message to members of shares.
+    pub(super) fn show_members(&mut self, message: Transient, members: &[TerminalNo]) {
+        let message = [message];
+        for no in members {
+            if let Some(slot) = self.linked.by_no.get(no).copied() {
+                self.show(slot, &message, Matching::Shared);
+            }
+        }
+    }
+
+    fn show(&mut self, slot: u32, messages: &[Transient], matching: Matching) {
+        let mut dropped = 0;
+        for transient in messages {
+            let Transient { untracked: Untracked { message, expires_at_ms, order }, publisher } = transient;
+            let own = *publisher == Some(slot);
+            let at = Moment { ms: self.now_ms, room: self.room_to_show(slot) };
+            let Some(connection) = self.connections.get_mut(slot as usize) else { break };
+            if order.is_set() && connection.session.holds_back(at, message.message(), order.after) {
+                self.show_later(slot, transient, matching);
+                continue;
+            }
+            match connection.session.show(at, message, own, matching, *expires_at_ms) {
+                Shown::Deliver(delivery) => {
+                    if self.is_traced {
+                        self.trace_shown(slot, &delivery);
+                    }
+                    self.put_delivery(slot, &delivery);
+                    self.mark_dirty(slot);
+                }
+                Shown::Dropped => dropped += 1,
+                Shown::NotWanted => {}
+                Shown::Later => self.show_later(slot, transient, matching),
+            }
+        }
+        if dropped > 0 {
+            self.count_dropped(slot, dropped);
+        }
+    }
+
+    fn show_later(&mut self, slot: u32, Transient { untracked, publisher }: &Transient, matching: Matching) {
+        let Untracked { message, expires_at_ms, order } = untracked;
+        let own = *publisher == Some(slot);
+        self.with_session(slot, |session, at, out| {
+            session.show_later(at, message, (own, matching), (*order, *expires_at_ms), out);
+        });
+    }
+
+    pub(super) fn count_dropped(&mut self, slot: u32, dropped: u64) {
+        self.counters.dropped_slow.increment(dropped);
+        self.stats.publishes_dropped += dropped;
+        if self.is_traced {
+            self.trace_too_slow(slot, dropped);
+        }
+    }
+
+    fn room_to_show(&mut self, slot: u32) -> usize {
+        match self.room_below(TRANSIENT_ROOM, slot) {
+            // What came in one batch may be more than that, for a terminal that reads as fast as it can.
+            0 => {
+                self.write(slot);
+                self.room_below(TRANSIENT_ROOM, slot)
+            }
+            room => room,
+        }
+    }
+
+    /// Sends the other shards the QoS 0 messages of the last batch. `send` returns whether a shard's inbox had room.
+    pub(crate) fn send_to_siblings(&mut self, mut send: impl FnMut(u16, Vec<ToShard>) -> bool) {
+        for (index, messages) in self.siblings.take() {
+            let len = messages.len() as u64;
+            if !send(index, messages) {
+                self.counters.dropped_shard_full.increment(len);
+                self.stats.publishes_dropped += len;
+            }
+        }
+    }
+}
