@@ -77,6 +77,8 @@ pub(super) struct Connection {
     pub(super) is_accepted: bool,
     /// Credentials of its terminal, its own or older ones, were revoked after it was opened. That discards its will.
     pub(super) is_of_revoked_terminal: bool,
+    /// That happened at level 6, where a revocation leaves the will to the edge.
+    pub(super) was_revoked_at_level_6: bool,
     /// Set when the terminal has left it: whether with a DISCONNECT.
     pub(super) disconnected: Option<bool>,
 }
@@ -105,7 +107,7 @@ impl Clients {
     }
 
     /// Follows a command.
-    pub(super) fn applied(&mut self, since: Since, body: &CommandBody, result: &Applied) {
+    pub(super) fn applied(&mut self, since: Since, level: Level, body: &CommandBody, result: &Applied) {
         match (body, result) {
             (CommandBody::RegisterTerminals { terminals, .. }, Applied::Registered { nos, .. }) => {
                 for (index, no) in terminals.iter().filter_map(|it| message::index_of(&it.id)).zip(nos) {
@@ -117,9 +119,10 @@ impl Clients {
             }
             (CommandBody::Revoke { terminal: Some(id), issued_until, .. }, _) => {
                 let Some(terminal) = message::index_of(id) else { return };
-                self.connections
-                    .iter_mut()
-                    .for_each(|it| it.is_of_revoked_terminal |= it.terminal == terminal);
+                for connection in self.connections.iter_mut().filter(|it| it.terminal == terminal) {
+                    connection.is_of_revoked_terminal = true;
+                    connection.was_revoked_at_level_6 |= level < Level::V0_2;
+                }
                 let client = &mut self.terminals[terminal];
                 if *issued_until > client.revoked_until {
                     client.revoked_until = *issued_until;
@@ -148,6 +151,7 @@ impl Clients {
             must_be_refused,
             is_accepted: false,
             is_of_revoked_terminal: false,
+            was_revoked_at_level_6: false,
             disconnected: None,
         });
     }

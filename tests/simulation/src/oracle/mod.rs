@@ -385,9 +385,9 @@ impl Oracle {
     }
 
     fn follow_command(&mut self, now: Micros, body: &CommandBody, result: &Applied) -> Checked {
-        let entry = self.entries;
+        let (entry, level) = (self.entries, self.level);
         let grace = if self.are_hints_lost { NOTICED_WITHIN } else { 0 };
-        self.clients.applied(Since { entry, at: now + grace }, body, result);
+        self.clients.applied(Since { entry, at: now + grace }, level, body, result);
         let mut accept = |message: &Message, id| {
             let key = message::key_of(&message.payload).expect("the log has only messages that were sent");
             self.ledger.accept(key, id, (entry, now), &self.clients)

@@ -136,8 +136,8 @@ impl Wills {
 impl Fate {
     fn check(&self, clients: &Clients) -> Checked {
         let connection = &clients.connections[self.conn];
-        // At level 6 a revocation leaves the will to the edge, and the next connection does not wait for that.
-        let has_disconnected = connection.disconnected == Some(true) && !connection.is_of_revoked_terminal;
+        // The next connection does not wait for the edge of a revoked one.
+        let has_disconnected = connection.disconnected == Some(true) && !connection.was_revoked_at_level_6;
         let is_wrong = has_disconnected && self.is_discarded && self.is_published_by_takeover;
         ensure(!is_wrong, "wills", || {
             format!("the will of connection {} was published despite its DISCONNECT", self.conn)
