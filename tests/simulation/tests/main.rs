@@ -36,6 +36,7 @@ const KEPT: &[(u64, &str)] = &[
     (38618, "a Bind that was repeated on a new link did not wait for the last connection's receipts"),
     (201604, "an edge wrote pushes after a logout whose withdrawals were lost with its link"),
     (663, "a QoS 2 message that a quota had refused followed its publisher's later ones"),
+    (929, "a QoS 2 message that a quota had refused followed its publisher's later ones"),
     (
         315905,
         "a push was handed out because the retry of its recall was refused, and the first attempt was committed",
@@ -46,10 +47,15 @@ const KEPT: &[(u64, &str)] = &[
     (201777, "below level 8, a share's member received a push that counted as cancelled"),
 ];
 
-/// The seeds that found a known weakness, which the checks allow.
-const ALLOWED: &[(u64, &str)] = &[
-    (203693, "an edge stopped before a DISCONNECT was committed"),
-    (205320, "an edge was declared dead before a DISCONNECT was committed"),
+/// The seeds at which a check demanded more than Carillon promises.
+const FALSE_ALARMS: &[(u64, &str)] = &[
+    (365, "a terminal's acknowledgement waited behind its own messages"),
+    (419, "a terminal's acknowledgement waited behind its own messages"),
+    (625, "a stage whose terminals were all gone waited for the back-end to resume it"),
+    (8094, "connections were bound in another order than they were opened"),
+    // The leader cannot tell these from an edge that ended just before the DISCONNECT, whose will is due.
+    (203693, "a will was published because its edge was killed before the DISCONNECT was committed"),
+    (205320, "a will was published because its edge was declared dead before the DISCONNECT was committed"),
     (318072, "a share's member read its QoS 1 copy after the next member had received the message"),
 ];
 
@@ -70,7 +76,7 @@ fn fresh_seeds_keep_every_invariant() {
 
 #[test]
 fn no_fault_that_a_seed_has_found_is_back() {
-    for &(seed, fault) in KEPT.iter().chain(ALLOWED) {
+    for &(seed, fault) in KEPT.iter().chain(FALSE_ALARMS) {
         let violation = run(&Plan::draw(seed), false).violation;
         assert!(violation.is_none(), "seed {seed}, where {fault}: {violation:?}");
     }
