@@ -414,7 +414,7 @@ impl Edges {
         }
         edge.link = None;
         edge.phase = Phase::Unlinked;
-        // A draining edge has said good-bye to its terminals and will not resume.
+        // A draining edge has disconnected its terminals and is about to exit, so nothing waits for its resume.
         if !edge.draining {
             edge.reports_until_ms = now.mono_ms + REDIAL_MS;
             self.reports_until_ms = edge.reports_until_ms;

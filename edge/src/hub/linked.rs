@@ -36,6 +36,9 @@ use crate::{
     metrics as names,
 };
 
+/// An edge that shuts down waits this long after its leader's last response, which is enough for an election.
+const NEXT_LEADER_WAIT_MS: u64 = 5_000;
+
 #[derive(Debug)]
 pub(super) struct Linked {
     pub(super) link: Link,
@@ -174,6 +177,19 @@ impl Linked {
         // The next leader may be that of a restored cluster, which never had events.
         self.link.shared.set_choices(Default::default());
         self.link.machine.start_new_life(cx.now_ms, incarnation);
+    }
+
+    /// Returns when an edge that shuts down may exit: once its connections are closed, and their last receipts, messages
+    /// and DISCONNECTs are committed or no leader can be found.
+    pub(super) fn exit_at_ms(&self) -> EdgeMs {
+        let machine = &self.link.machine;
+        match self.ending {
+            Some(Ending { awaited: 0, is_stopping: true }) if machine.is_idle() => EdgeMs::PAST,
+            Some(Ending { awaited: 0, is_stopping: true }) if !machine.is_live() => {
+                machine.last_led_ms() + NEXT_LEADER_WAIT_MS
+            }
+            _ => EdgeMs::NEVER,
+        }
     }
 
     /// Sends what has accumulated during a turn.

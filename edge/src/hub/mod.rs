@@ -173,7 +173,8 @@ impl Hub {
     /// Returns when the hub needs its next turn if nothing arrives.
     pub(crate) fn deadline_ms(&self) -> EdgeMs {
         let sys_ms = self.sys.as_ref().map_or(EdgeMs::NEVER, |sys| sys.next_ms);
-        sys_ms.min(self.linked.link.machine.poll_timeout()).min(self.leaving.departure.poll_timeout())
+        let link_ms = self.linked.link.machine.poll_timeout().min(self.linked.exit_at_ms());
+        sys_ms.min(link_ms).min(self.leaving.departure.poll_timeout())
     }
 
     /// Returns whether the hub takes deliveries. They wait on their stream while there is no lease (the response to a
@@ -269,11 +270,7 @@ impl Hub {
         linked.flush(cx);
         self.follow_link();
         self.linked.renew_lease(&mut self.cx);
-        let machine = &self.linked.link.machine;
-        // Every connection is closed, and the leader has committed their last receipts, or there is no leader.
-        if matches!(self.linked.ending, Some(Ending { awaited: 0, is_stopping: true }))
-            && (!machine.is_live() || machine.is_idle())
-        {
+        if self.linked.exit_at_ms() <= self.cx.now_ms {
             self.cx.actions.push(Action::Exit);
         } else if self.report_at_ms <= self.cx.now_ms {
             self.report_at_ms = self.cx.now_ms + REPORT_EVERY_MS;
@@ -455,6 +452,10 @@ impl Hub {
     // ------------------------------------------------------------ the end of an incarnation, and shutdown
 
     fn close_all(&mut self, is_stopping: bool) {
+        // An edge that is declared dead while it shuts down needs no new incarnation.
+        if self.linked.ending.is_some_and(|ending| ending.is_stopping) {
+            return;
+        }
         self.cx.actions.push(Action::StopBridges);
         self.linked.ending = Some(Ending { awaited: self.cx.ports.len(), is_stopping });
         self.cx.ports.push_all(|| match is_stopping {

@@ -572,6 +572,21 @@ async fn a_draining_edge_reads_the_answers_among_its_deliveries() {
     tokio::time::timeout(Duration::from_secs(30), drained).await.expect("drained").unwrap();
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_draining_edge_that_loses_its_link_repeats_a_disconnect_on_the_next() {
+    let fixture = Fixture::new().await;
+    let client = fixture.join("tv").await;
+    fixture.leader.with(|log| log.hold_unbinds = true);
+    client.disconnect().await;
+    fixture.leader.until("the Unbind", |log| log.unbinds.len() == 1).await;
+    let drained = tokio::spawn(fixture.edge.drain(Duration::MAX));
+    fixture.leader.until("the drain", |log| log.draining).await;
+    fixture.leader.with(|log| log.hold_unbinds = false);
+    fixture.leader.drop_link();
+    tokio::time::timeout(Duration::from_secs(30), drained).await.expect("drained").unwrap();
+    assert_eq!(fixture.leader.with(|log| log.unbinds.len()), 2);
+}
+
 /// A link can be live before its first heartbeat is answered.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_waits_for_a_lease_is_delivered_when_it_comes() {

@@ -194,6 +194,11 @@ impl EdgeLink {
         self.last_contact_ms
     }
 
+    /// Returns when a leader last responded.
+    pub fn last_led_ms(&self) -> EdgeMs {
+        self.term.1
+    }
+
     /// Returns the current incarnation.
     pub fn incarnation(&self) -> Incarnation {
         self.options.incarnation
