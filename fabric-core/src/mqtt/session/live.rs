@@ -9,7 +9,6 @@ use super::{
     Context,
     pending::{Pending, PutOff, REQUESTS_MAX},
     sequence::Sequence,
-    skip::Skipped,
 };
 use crate::mqtt::{
     action::{Action, Close, MessageHandle, Moment, RequestNo},
@@ -62,6 +61,14 @@ pub(super) struct Live<M> {
     pub(super) asks_for_push: bool,
     pub(super) renewal: Renewal,
     pub(super) requests: Requests,
+}
+
+/// Drops that are being committed: see [`super::skip`].
+#[derive(Debug)]
+pub(super) struct Skipped {
+    pub(super) request: RequestNo,
+    /// The earliest of their pushes. Earlier ones do not wait, so that urgent drops alone cannot starve them.
+    pub(super) first: PushId,
 }
 
 /// How far the answer to an AUTH packet is.

@@ -9,19 +9,12 @@ use super::{
     Context, Live,
     exchange::push_receipt,
     flush::{is_ruled_out, len_min},
+    live::Skipped,
 };
 use crate::mqtt::{
-    action::{Action, MessageHandle, RequestNo},
+    action::{Action, MessageHandle},
     deliveries::{Origin, Waiting},
 };
-
-/// Drops that are being committed.
-#[derive(Debug)]
-pub(super) struct Skipped {
-    pub(super) request: RequestNo,
-    /// The earliest of their pushes. Earlier ones do not wait, so that urgent drops alone cannot starve them.
-    first: PushId,
-}
 
 impl<M: MessageHandle> Live<M> {
     /// Returns whether a push has to wait for the commit of an earlier one's drop.
