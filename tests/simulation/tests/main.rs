@@ -53,8 +53,8 @@ const FALSE_ALARMS: &[(u64, &str)] = &[
     (419, "a terminal's acknowledgement waited behind its own messages"),
     (625, "a stage whose terminals were all gone waited for the back-end to resume it"),
     (8094, "connections were bound in another order than they were opened"),
-    // The leader cannot tell these from an edge that ended just before the DISCONNECT, whose will is due.
-    (203693, "a will was published because its edge was killed before the DISCONNECT was committed"),
+    // A known weakness: to the leader, these look like an edge that ended just before the DISCONNECT.
+    (203693, "a will was published because its edge ended before the DISCONNECT was committed"),
     (205320, "a will was published because its edge was declared dead before the DISCONNECT was committed"),
     (318072, "a share's member read its QoS 1 copy after the next member had received the message"),
 ];
