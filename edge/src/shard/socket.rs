@@ -108,7 +108,7 @@ impl Link {
             None if self.reads.ignores_readiness => {
                 let start = buffer.len();
                 buffer.resize(start + len_max, 0);
-                let count = (&*socket2::SockRef::from(&self.tcp)).read(&mut buffer[start..]);
+                let count = Eager(&self.tcp).read(&mut buffer[start..]);
                 buffer.truncate(start + count.as_ref().unwrap_or(&0));
                 count
             }
@@ -306,7 +306,7 @@ fn read_tls(
             _ => {}
         }
         let read = match reads.ignores_readiness {
-            true => tls.read_tls(&mut &*socket2::SockRef::from(tcp)),
+            true => tls.read_tls(&mut Eager(tcp)),
             false => tls.read_tls(&mut Nonblocking(tcp)),
         };
         match read {
@@ -373,6 +373,19 @@ pub(super) fn flush_tls(tls: &mut ServerConnection, tcp: &TcpStream) -> io::Resu
     Ok(())
 }
 
+/// Reads even if the runtime has not seen the socket readable. It tries the runtime first, which otherwise would report an
+/// emptied socket as readable forever.
+struct Eager<'a>(&'a TcpStream);
+
+impl Read for Eager<'_> {
+    fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
+        match self.0.try_read(bytes) {
+            Err(e) if e.kind() == io::ErrorKind::WouldBlock => (&*socket2::SockRef::from(self.0)).read(bytes),
+            result => result,
+        }
+    }
+}
+
 pub(super) struct Nonblocking<'a>(pub(super) &'a TcpStream);
 
 impl Read for Nonblocking<'_> {
@@ -403,5 +416,26 @@ impl Write for Nonblocking<'_> {
 
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::{io::AsyncWriteExt as _, net::TcpListener};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_socket_that_is_read_regardless_of_readiness_is_not_readable_once_it_is_empty() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let mut terminal = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let mut link = Link::plain(listener.accept().await.unwrap().0);
+        link.reads.ignores_readiness = true;
+        terminal.write_all(b"x").await.unwrap();
+        link.tcp.readable().await.unwrap();
+        let mut buffer = BytesMut::new();
+        while link.try_read(&mut buffer, 16).is_ok() {}
+        assert_eq!(&buffer[..], b"x");
+        assert!(link.tcp.poll_read_ready(&mut Context::from_waker(Waker::noop())).is_pending());
     }
 }
