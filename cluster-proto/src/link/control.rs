@@ -49,7 +49,8 @@ pub enum EdgeControl {
         /// The unacknowledged deliveries, as in [`super::Unbind::unacknowledged`].
         unacknowledged: Option<Vec<Unacknowledged>>,
     },
-    /// The edge is about to leave: it takes no more bindings, and its terminals are disconnecting.
+    /// The edge is about to exit, so the leader declares it dead as soon as the link closes. Sent once all of the edge's
+    /// commands are committed; a leader without [`Self::Intake`] gets it when the shutdown begins.
     Draining,
     /// The edge's program version, sent right after `Hello`. Needs [`Level::V0_2`].
     #[serde(rename = "Release")]

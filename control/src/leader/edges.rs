@@ -414,7 +414,7 @@ impl Edges {
         }
         edge.link = None;
         edge.phase = Phase::Unlinked;
-        // A draining edge has disconnected its terminals and is about to exit, so nothing waits for its resume.
+        // A draining edge has nothing left to commit and is about to exit, so nothing waits for its resume.
         if !edge.draining {
             edge.reports_until_ms = now.mono_ms + REDIAL_MS;
             self.reports_until_ms = edge.reports_until_ms;

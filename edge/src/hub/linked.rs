@@ -19,6 +19,7 @@ use super::{
     changes::{Changer, Changes, PendingChange},
     context::Context,
     deliveries::Deliverer,
+    ending::Ending,
     ends::Ends,
     events::Events,
     filters::FilterCounts,
@@ -35,9 +36,6 @@ use crate::{
     messages::{ConnId, ShardReport, ToHub, ToShard},
     metrics as names,
 };
-
-/// An edge that shuts down waits this long after its leader's last response, which is enough for an election.
-const NEXT_LEADER_WAIT_MS: u64 = 5_000;
 
 #[derive(Debug)]
 pub(super) struct Linked {
@@ -65,15 +63,6 @@ pub(super) struct Linked {
     pub(super) logins: LoginAsks,
     /// The last push before the latest response that arrived among the deliveries.
     replied_after: PushId,
-}
-
-/// The shards are closing all connections of the link.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Ending {
-    /// The number of shards that have not finished.
-    pub(super) awaited: usize,
-    /// Whether the edge shuts down. Otherwise it starts a new incarnation.
-    pub(super) is_stopping: bool,
 }
 
 impl Linked {
@@ -179,17 +168,9 @@ impl Linked {
         self.link.machine.start_new_life(cx.now_ms, incarnation);
     }
 
-    /// Returns when an edge that shuts down may exit: once its connections are closed, and their last receipts, messages
-    /// and DISCONNECTs are committed or no leader can be found.
+    /// Returns when an edge that shuts down may exit.
     pub(super) fn exit_at_ms(&self) -> EdgeMs {
-        let machine = &self.link.machine;
-        match self.ending {
-            Some(Ending { awaited: 0, is_stopping: true }) if machine.is_idle() => EdgeMs::PAST,
-            Some(Ending { awaited: 0, is_stopping: true }) if !machine.is_live() => {
-                machine.last_led_ms() + NEXT_LEADER_WAIT_MS
-            }
-            _ => EdgeMs::NEVER,
-        }
+        self.ending.map_or(EdgeMs::NEVER, |ending| ending.exit_at_ms(&self.link.machine))
     }
 
     /// Sends what has accumulated during a turn.
@@ -197,6 +178,9 @@ impl Linked {
         self.filters.send_changes(&mut self.link);
         self.retained.send(cx, &mut self.link.machine, &self.bindings);
         self.link.machine.flush_receipts(cx.now_ms);
+        if let Some(ending) = &mut self.ending {
+            ending.announce_exit(cx.now_ms, &mut self.link.machine);
+        }
     }
 
     // ------------------------------------------------------------ from the shards

@@ -18,6 +18,7 @@ mod cache;
 mod changes;
 mod context;
 mod deliveries;
+mod ending;
 mod ends;
 pub(crate) mod event;
 mod events;
@@ -53,10 +54,11 @@ use net::level::ToldLevel;
 
 use self::{
     context::Context,
+    ending::Ending,
     event::{Action, Event, Queues, ToLeader},
     leaving::Leaving,
     link::Link,
-    linked::{Ending, Linked},
+    linked::Linked,
     ports::Ports,
     publishes::PUBLISHES_MAX,
     sys::Sys,
@@ -238,7 +240,6 @@ impl Hub {
             Event::Leave(within_ms) => self.leaving.stop(cx, within_ms),
             Event::Drain => {
                 cx.shared.set_draining();
-                self.linked.link.machine.drain();
                 self.close_all(true);
             }
             Event::Wake => {}
@@ -457,7 +458,7 @@ impl Hub {
             return;
         }
         self.cx.actions.push(Action::StopBridges);
-        self.linked.ending = Some(Ending { awaited: self.cx.ports.len(), is_stopping });
+        self.linked.ending = Some(Ending::new(self.cx.ports.len(), is_stopping));
         self.cx.ports.push_all(|| match is_stopping {
             true => ToShard::Drain,
             false => ToShard::CloseAll(CloseCause::ServerUnavailable),

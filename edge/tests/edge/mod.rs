@@ -567,7 +567,7 @@ async fn a_draining_edge_reads_the_answers_among_its_deliveries() {
     client.publish("a/b", "x", 1, 9).await;
     fixture.leader.until("the publish", |log| log.published.len() == 1).await;
     let drained = tokio::spawn(fixture.edge.drain(Duration::MAX));
-    fixture.leader.until("the drain", |log| log.draining).await;
+    assert_eq!(client.next().await, None);
     fixture.leader.commit_publish_among_deliveries(1);
     tokio::time::timeout(Duration::from_secs(30), drained).await.expect("drained").unwrap();
 }
@@ -576,15 +576,18 @@ async fn a_draining_edge_reads_the_answers_among_its_deliveries() {
 async fn a_draining_edge_that_loses_its_link_repeats_a_disconnect_on_the_next() {
     let fixture = Fixture::new().await;
     let client = fixture.join("tv").await;
+    let _closed_by_the_drain = fixture.join("phone").await;
     fixture.leader.with(|log| log.hold_unbinds = true);
     client.disconnect().await;
-    fixture.leader.until("the Unbind", |log| log.unbinds.len() == 1).await;
     let drained = tokio::spawn(fixture.edge.drain(Duration::MAX));
-    fixture.leader.until("the drain", |log| log.draining).await;
+    fixture.leader.until("both Unbinds", |log| log.unbinds.len() == 2).await;
+    let heartbeats = fixture.leader.with(|log| log.heartbeats);
+    fixture.leader.until("the control frames so far", |log| log.heartbeats > heartbeats + 1).await;
+    assert!(!fixture.leader.with(|log| log.draining), "the leader would not wait for the next link");
     fixture.leader.with(|log| log.hold_unbinds = false);
     fixture.leader.drop_link();
     tokio::time::timeout(Duration::from_secs(30), drained).await.expect("drained").unwrap();
-    assert_eq!(fixture.leader.with(|log| log.unbinds.len()), 2);
+    assert_eq!(fixture.leader.with(|log| (log.unbinds.len(), log.draining)), (4, true));
 }
 
 /// A link can be live before its first heartbeat is answered.

@@ -484,6 +484,19 @@ impl EdgeLink {
         }
     }
 
+    /// Like [`Self::drain`], followed by a heartbeat whose response shows that the leader has read the announcement.
+    pub fn announce_exit(&mut self, now_ms: EdgeMs) {
+        self.drain();
+        if self.is_live() {
+            self.send_heartbeat(now_ms);
+        }
+    }
+
+    /// Returns whether the leader has yet to respond to the latest heartbeat.
+    pub fn has_unanswered_heartbeat(&self) -> bool {
+        self.lease.unanswered() > 0
+    }
+
     /// The shell sees that deliveries were lost on the way to terminals (the lease ran out while they waited):
     /// begin again, so that the leader hands them out again.
     pub fn restart(&mut self, now_ms: EdgeMs) {

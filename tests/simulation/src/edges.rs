@@ -27,6 +27,8 @@ use crate::{
 const SEEDS: usize = 3;
 /// An edge that is stopped has so long to redirect its terminals, and as long again to drain.
 const STOP_WITHIN_MS: u64 = 2_000;
+/// The kinds of waiting items that change the log.
+const LANES: [&str; 5] = ["publish lane", "receipts lane", "session requests", "unbinds", "events"];
 
 #[derive(Debug)]
 pub(crate) struct Edge {
@@ -269,6 +271,10 @@ impl Edge {
         if process.edge.link_state() == EdgeState::Live {
             let batches = process.edge.waiting().find(|(kind, _)| *kind == "receipts lane");
             cx.oracle.check_receipts(self.index, batches.expect("an edge has this lane").1);
+        }
+        if process.edge.link_state() == EdgeState::Draining {
+            let waiting = process.edge.waiting().find(|(kind, count)| *count > 0 && LANES.contains(kind));
+            cx.oracle.check_exit(self.index, waiting);
         }
         actions.into_iter().for_each(|action| self.perform(around, action));
     }

@@ -45,6 +45,10 @@ const KEPT: &[(u64, &str)] = &[
     (317214, "direct QoS 0 messages overtook a logged one that a new link had confirmed"),
     (305775, "a denied push followed later ones because its drop was lost with its edge"),
     (201777, "below level 8, a share's member received a push that counted as cancelled"),
+    (
+        203693,
+        "a will was published because a stopping edge lost its link before the DISCONNECT was committed",
+    ),
 ];
 
 /// The seeds at which a check demanded more than Carillon promises.
@@ -53,8 +57,7 @@ const FALSE_ALARMS: &[(u64, &str)] = &[
     (419, "a terminal's acknowledgement waited behind its own messages"),
     (625, "a stage whose terminals were all gone waited for the back-end to resume it"),
     (8094, "connections were bound in another order than they were opened"),
-    // A known weakness: to the leader, these look like an edge that ended just before the DISCONNECT.
-    (203693, "a will was published because its edge ended before the DISCONNECT was committed"),
+    // A known weakness: to the leader, this looks like an edge that ended just before the DISCONNECT.
     (205320, "a will was published because its edge was declared dead before the DISCONNECT was committed"),
     (318072, "a share's member read its QoS 1 copy after the next member had received the message"),
 ];

@@ -50,6 +50,7 @@ pub(crate) struct Log {
     pub(crate) draining: bool,
     pub(crate) listeners: Vec<(ListenerKind, String)>,
     /// Heartbeats are not answered: there is no lease.
+    pub(crate) heartbeats: usize,
     pub(crate) hold_heartbeats: bool,
     pub(crate) hold_publishes: bool,
     pub(crate) hold_receipts: bool,

@@ -104,6 +104,7 @@ impl Server {
                 let cluster = {
                     let mut log = self.log();
                     log.stats = stats;
+                    log.heartbeats += 1;
                     if log.hold_heartbeats {
                         return Some(());
                     }

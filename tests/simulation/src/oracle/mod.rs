@@ -295,6 +295,16 @@ impl Oracle {
         self.check(|it| it.frames.check_receipts(edge, kept));
     }
 
+    /// An edge has announced its exit, so the leader would not wait for it to repeat what is `waiting`.
+    pub(crate) fn check_exit(&mut self, edge: usize, waiting: Option<(&str, usize)>) {
+        if let Some((kind, count)) = waiting {
+            self.fail(
+                "drain",
+                format!("edge {edge} has announced its exit, but items wait: {kind} ({count})"),
+            );
+        }
+    }
+
     /// `held`: the most pushes that one connection of the edge has queued or in flight.
     pub(crate) fn check_queues(&mut self, profile: &Profile, edge: usize, held: usize) {
         if held >= QUEUED_PER_TERMINAL_MAX {
