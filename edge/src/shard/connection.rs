@@ -36,7 +36,7 @@ pub(crate) struct Connection<T> {
     pub(super) progress_ms: EdgeMs,
     /// Packets in `unread` wait until there is less output.
     pub(super) is_paused_by_output: bool,
-    /// It is taken over, and is read so many more times, whatever its rate and output.
+    /// It is about to be closed, and is read so many more times, whatever its rate and output.
     pub(super) last_reads: Option<u8>,
     pub(super) published: Published,
     /// The terminal hears nothing any more: nothing is written, and the connection ends when everything it said is read.

@@ -28,6 +28,7 @@ impl<T: Transport> Shard<T> {
 
     /// A terminal is told where else to go. Not to another kind of listener: what came over TLS would leave in clear.
     pub(super) fn send_away(&mut self, slot: u32) {
+        self.handle_waiting_disconnect(slot);
         let kind = self.connections.get(slot as usize).map(|connection| connection.socket.kind());
         let peer = kind.and_then(|kind| self.shared.peers.next(kind));
         let cause = match peer.is_none() && self.shared.is_draining() {

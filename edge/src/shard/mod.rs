@@ -11,6 +11,7 @@
 //! - [`publishing`]: forwards what terminals publish.
 //! - [`to_hub`]: merges publishes and receipts for the hub.
 //! - [`stalled`]: handles connections that make no progress.
+//! - [`last_packets`]: reads a connection once more before it is closed.
 //! - [`admit`]: authenticates and authorises connections.
 //! - [`fanout`]: passes the leader's deliveries to sessions, which it finds in [`linked`].
 //! - [`transients`]: shows QoS 0 messages, each [`burst`] at once, to [`subscriptions`] and [`siblings`].
@@ -32,6 +33,7 @@ mod fanout;
 mod inbox;
 mod index;
 mod io;
+mod last_packets;
 mod leaving;
 mod linked;
 mod live_trace;

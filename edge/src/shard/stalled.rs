@@ -1,19 +1,16 @@
 //! Handles connections that make no progress, because their packets wait for the leader or their terminal does not
-//! read. It also reads the last packets of a connection that is taken over.
+//! read.
 
 use bytes::BytesMut;
-use cluster_proto::link::UnbindReason;
 use fabric_core::mqtt::{CloseCause, Packet};
 
 use super::{READ_LEN, Shard, Transport};
 use crate::log_limiter::Limit;
 
-/// How far a stalled connection is read in search of PINGREQ.
+/// How far a stalled connection is read in search of PINGREQ or DISCONNECT.
 const READ_AHEAD_MAX: usize = 4 * READ_LEN;
 /// A connection whose output is full is closed after so long without progress.
 const NO_PROGRESS_MS: u64 = 30_000;
-/// Reads of a connection that is taken over: more than the buffers of a socket hold.
-const LAST_READS_MAX: u8 = u8::MAX;
 const PINGREQ: [u8; 2] = [0xc0, 0];
 
 impl<T: Transport> Shard<T> {
@@ -38,7 +35,16 @@ impl<T: Transport> Shard<T> {
 
     /// Answers PINGREQ ahead of the packets that wait, so that the terminal does not give up the connection.
     fn answer_pings(&mut self, slot: u32) {
-        let Some(connection) = self.connections.get_mut(slot as usize) else { return };
+        let pings = self.read_ahead(slot, take_pings).unwrap_or(0);
+        self.stats.packets_received += pings;
+        for _ in 0..pings {
+            self.with_session(slot, |session, at, out| session.handle_packet(at, Packet::PingReq, out));
+        }
+    }
+
+    /// Reads what has arrived without decoding it, and calls `look` with all of the connection's undecoded bytes.
+    pub(super) fn read_ahead<R>(&mut self, slot: u32, look: impl FnOnce(&mut BytesMut) -> R) -> Option<R> {
+        let connection = self.connections.get_mut(slot as usize)?;
         let before = connection.unread.len();
         while connection.unread.len() < READ_AHEAD_MAX {
             connection.unread.reserve(READ_LEN / 16);
@@ -46,52 +52,13 @@ impl<T: Transport> Shard<T> {
             let Ok(1..) = connection.socket.try_read(&mut connection.unread, READ_LEN) else { break };
         }
         let count = (connection.unread.len() - before) as u64;
-        let pings = take_pings(&mut connection.unread);
+        let result = look(&mut connection.unread);
         if connection.unread.is_empty() {
             connection.unread = BytesMut::new();
         }
         self.counters.bytes_in.add(count);
         self.stats.bytes_received += count;
-        self.stats.packets_received += pings;
-        for _ in 0..pings {
-            self.with_session(slot, |session, at, out| session.handle_packet(at, Packet::PingReq, out));
-        }
-    }
-
-    /// The terminal has connected again. What it sent here before takes effect first: that may end in a DISCONNECT.
-    /// A second order means that the next connection waits no longer.
-    pub(super) fn take_over(&mut self, slot: u32, serial: u64) {
-        let Some(connection) = self.connection(slot, serial) else { return };
-        let is_first = connection.last_reads.replace(LAST_READS_MAX).is_none();
-        connection.socket.ignore_readiness();
-        if is_first && self.with_session(slot, |session, at, out| session.hurry(at, out)) == Some(true) {
-            self.read_on(slot);
-            self.hear_out(slot, serial);
-        } else {
-            self.close_taken_over(slot, serial);
-        }
-    }
-
-    /// Reads once, so that other connections get their turn; closes the connection when nothing is left.
-    pub(super) fn hear_out(&mut self, slot: u32, serial: u64) {
-        let Some(connection) = self.connection(slot, serial) else { return };
-        let left =
-            connection.last_reads.and_then(|left| left.checked_sub(1)).filter(|_| connection.may_decode());
-        connection.last_reads = left.or(Some(0));
-        let before = self.stats.bytes_received;
-        let goes_on = left.is_some() && (self.read_once(slot, serial) || self.stats.bytes_received > before);
-        match self.connection(slot, serial) {
-            Some(connection) if goes_on => connection.call(),
-            _ => self.close_taken_over(slot, serial),
-        }
-    }
-
-    fn close_taken_over(&mut self, slot: u32, serial: u64) {
-        self.show_burst();
-        if self.connection(slot, serial).is_some() {
-            let cause = CloseCause::Unbound(UnbindReason::TakenOver);
-            self.with_session(slot, |session, _, out| session.close(cause, out));
-        }
+        Some(result)
     }
 }
 
@@ -117,7 +84,7 @@ fn take_pings(bytes: &mut BytesMut) -> u64 {
 }
 
 /// The length of the first packet, if it is complete.
-fn packet_len(bytes: &[u8]) -> Option<usize> {
+pub(super) fn packet_len(bytes: &[u8]) -> Option<usize> {
     let digits = bytes.iter().skip(1).take(4).position(|byte| byte & 0x80 == 0)? + 1;
     let remaining = bytes[1..=digits].iter().rev().fold(0, |sum, byte| sum << 7 | usize::from(byte & 0x7f));
     Some(1 + digits + remaining).filter(|len| *len <= bytes.len())

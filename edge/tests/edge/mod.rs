@@ -16,7 +16,7 @@ use crate::support::{
 use cluster_proto::{
     AppId, NodeId, Outcome, TerminalId,
     credential::{AUDIENCE_TERMINAL, SigningKey, TerminalClaims},
-    link::{FilterUse, LeaderControl, NodeAddresses, Transient, UnbindReason},
+    link::{FilterUse, LeaderControl, NodeAddresses, Transient, UnbindReason, WillFate},
 };
 use edge::{EdgeHandle, EdgeOptions, Kind, Limits, Listener, Listeners};
 use fabric_core::mqtt::SessionConfig;
@@ -588,6 +588,25 @@ async fn a_draining_edge_that_loses_its_link_repeats_a_disconnect_on_the_next() 
     fixture.leader.drop_link();
     tokio::time::timeout(Duration::from_secs(30), drained).await.expect("drained").unwrap();
     assert_eq!(fixture.leader.with(|log| (log.unbinds.len(), log.draining)), (4, true));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_drain_honours_a_disconnect_that_waits_behind_unanswered_packets() {
+    let fixture = Fixture::new().await;
+    let connect = Connect { id: "tv", will: Some(("gone", "tv")), ..Connect::default() };
+    let (mut client, _) = Client::connect(fixture.mqtt, &connect).await;
+    fixture.leader.with(|log| log.hold_publishes = true);
+    client.publish("a/b", "x", 1, 9).await;
+    // The SUBSCRIBE waits for the commit of the message that it matches.
+    client.send_subscribe("a/b", 1).await;
+    client.send(0xE0, &[]).await;
+    fixture.leader.until("the publish", |log| log.published.len() == 1).await;
+    let drained = tokio::spawn(fixture.edge.drain(Duration::MAX));
+    while client.next().await.is_some() {}
+    fixture.leader.commit_publish_among_deliveries(1);
+    fixture.leader.until("the Unbind", |log| log.unbinds.len() == 1).await;
+    assert_eq!(fixture.leader.with(|log| log.unbinds[0].will), WillFate::Discard);
+    drained.abort();
 }
 
 /// A link can be live before its first heartbeat is answered.

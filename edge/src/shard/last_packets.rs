@@ -1,0 +1,87 @@
+//! Reads the last packets of a connection that is taken over or redirected, because they may end in a DISCONNECT that
+//! discards its will.
+
+use cluster_proto::link::UnbindReason;
+use fabric_core::mqtt::CloseCause;
+
+use super::{Shard, Transport, stalled::packet_len};
+
+/// Reads of a connection that is taken over: more than the buffers of a socket hold.
+const LAST_READS_MAX: u8 = u8::MAX;
+/// The first byte of a DISCONNECT packet.
+const DISCONNECT: u8 = 0xe0;
+
+impl<T: Transport> Shard<T> {
+    /// Handles the waiting packets of a connection that is about to be redirected, if a DISCONNECT is among them. A terminal
+    /// that has sent none repeats its unanswered messages elsewhere, so handling those would only duplicate them.
+    pub(super) fn handle_waiting_disconnect(&mut self, slot: u32) {
+        let is_live = self.connections.get(slot as usize).is_some_and(|it| it.session.is_live());
+        if !is_live || self.read_ahead(slot, |bytes| has_disconnect(bytes)) != Some(true) {
+            return;
+        }
+        self.connections[slot as usize].last_reads.get_or_insert(0);
+        self.with_session(slot, |session, at, out| session.hurry(at, out));
+        self.read_on(slot);
+        self.show_burst();
+    }
+
+    /// The terminal has connected again. What it sent here before takes effect first: that may end in a DISCONNECT.
+    /// A second order means that the next connection waits no longer.
+    pub(super) fn take_over(&mut self, slot: u32, serial: u64) {
+        let Some(connection) = self.connection(slot, serial) else { return };
+        let is_first = connection.last_reads.replace(LAST_READS_MAX).is_none();
+        connection.socket.ignore_readiness();
+        if is_first && self.with_session(slot, |session, at, out| session.hurry(at, out)) == Some(true) {
+            self.read_on(slot);
+            self.hear_out(slot, serial);
+        } else {
+            self.close_taken_over(slot, serial);
+        }
+    }
+
+    /// Reads once, so that other connections get their turn; closes the connection when nothing is left.
+    pub(super) fn hear_out(&mut self, slot: u32, serial: u64) {
+        let Some(connection) = self.connection(slot, serial) else { return };
+        let left =
+            connection.last_reads.and_then(|left| left.checked_sub(1)).filter(|_| connection.may_decode());
+        connection.last_reads = left.or(Some(0));
+        let before = self.stats.bytes_received;
+        let goes_on = left.is_some() && (self.read_once(slot, serial) || self.stats.bytes_received > before);
+        match self.connection(slot, serial) {
+            Some(connection) if goes_on => connection.call(),
+            _ => self.close_taken_over(slot, serial),
+        }
+    }
+
+    fn close_taken_over(&mut self, slot: u32, serial: u64) {
+        self.show_burst();
+        if self.connection(slot, serial).is_some() {
+            let cause = CloseCause::Unbound(UnbindReason::TakenOver);
+            self.with_session(slot, |session, _, out| session.close(cause, out));
+        }
+    }
+}
+
+/// Returns whether bytes that begin with a packet contain a complete DISCONNECT.
+fn has_disconnect(mut bytes: &[u8]) -> bool {
+    while let Some(len) = packet_len(bytes) {
+        if bytes[0] == DISCONNECT {
+            return true;
+        }
+        bytes = &bytes[len..];
+    }
+    false
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_complete_packet_counts_as_a_disconnect() {
+        let publish = [0x30, 5, 0, 1, b'a', DISCONNECT, 0];
+        assert!(has_disconnect(&[&publish[..], &[DISCONNECT, 1, 0]].concat()));
+        assert!(!has_disconnect(&[&publish[..], &[DISCONNECT, 1]].concat()));
+        assert!(!has_disconnect(&publish));
+    }
+}
