@@ -15,8 +15,13 @@ impl<T: Transport> Shard<T> {
     /// Handles the waiting packets of a connection that is about to be redirected, if a DISCONNECT is among them. A terminal
     /// that has sent none repeats its unanswered messages elsewhere, so handling those would only duplicate them.
     pub(super) fn handle_waiting_disconnect(&mut self, slot: u32) {
-        let is_live = self.connections.get(slot as usize).is_some_and(|it| it.session.is_live());
-        if !is_live || self.read_ahead(slot, |bytes| has_disconnect(bytes)) != Some(true) {
+        let Some(connection) = self.connections.get_mut(slot as usize).filter(|it| it.session.is_live())
+        else {
+            return;
+        };
+        // The runtime may not have seen the bytes yet, and lets a task read only about a hundred sockets at once.
+        connection.socket.ignore_readiness();
+        if self.read_ahead(slot, |bytes| has_disconnect(bytes)) != Some(true) {
             return;
         }
         self.connections[slot as usize].last_reads.get_or_insert(0);

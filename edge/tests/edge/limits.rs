@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use cluster_proto::link::LeaderControl;
+use cluster_proto::link::{LeaderControl, WillFate};
 use edge::Limits;
 
 use super::{Fixture, Setting};
@@ -38,6 +38,27 @@ async fn bytes_are_limited_too_and_a_large_message_is_paid_for_afterwards() {
     client.expect(0x40, 1).await;
     client.ping().await;
     assert!(began.elapsed() >= Duration::from_millis(900), "{:?}", began.elapsed());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_drain_finds_the_disconnects_of_hundreds_of_paused_connections() {
+    let limits = Limits { publish_bytes_rate: 10, ..Limits::default() };
+    let fixture = Fixture::with(Setting { limits, shards: 1, ..Setting::default() }).await;
+    let mut clients = Vec::new();
+    for id in (0..300).map(|i| format!("tv-{i}")) {
+        let connect = Connect { id: &id, will: Some(("gone", "tv")), ..Connect::default() };
+        let (mut client, _) = Client::connect(fixture.mqtt, &connect).await;
+        client.publish("a", &"x".repeat(2_000), 1, 1).await;
+        client.expect(0x40, 1).await;
+        clients.push(client);
+    }
+    for client in &mut clients {
+        client.send(0xE0, &[]).await;
+    }
+    fixture.edge.drain(Duration::from_secs(30)).await;
+    let discarded =
+        fixture.leader.with(|log| log.unbinds.iter().filter(|it| it.will == WillFate::Discard).count());
+    assert_eq!(discarded, clients.len());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

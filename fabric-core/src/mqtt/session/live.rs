@@ -23,7 +23,7 @@ use crate::mqtt::{
     retained::Asks,
 };
 
-/// Messages for the log that are read from a connection that is taken over: half of what its edge may have uncommitted.
+/// Messages for the log that are read from a connection that is about to be closed: half of what its edge may have uncommitted.
 const LAST_MESSAGES_MAX: usize = 32 * 1024;
 /// Of those, with QoS 1 or 2: each is compared with all before it. The rest is never acknowledged.
 const LAST_EXCHANGES_MAX: u16 = 4_096;

@@ -40,8 +40,8 @@ impl<M: MessageHandle> Session<M> {
         }
     }
 
-    /// Another connection takes over, and no answer will reach this one: nothing waits for one any more. Returns whether the
-    /// session was live. Then the shell reads what has arrived, which may end in a DISCONNECT, before it closes.
+    /// Stops waiting for responses, because the connection is taken over or redirected. Returns whether the session was
+    /// live. The caller then reads what has arrived, which may end in a DISCONNECT, before it closes the connection.
     pub fn hurry(&mut self, at: Moment, out: &mut Vec<Action<M>>) -> bool {
         let Some((cx, live)) = self.live_mut() else { return false };
         live.hurries = true;
