@@ -81,9 +81,9 @@ async fn run(parts: ShardParts) {
     let shard = Shard::new(index, Arc::clone(&shared), StdRng::from_os_rng(), clock::now());
     let driver = Rc::new(Driver { shard: Rc::new(RefCell::new(shard)), inboxes, hub_news: Notify::new() });
     spawn_local(tell_hub(Rc::clone(&driver), hub));
-    // It has bounds of its own, and gives way to others between.
+    // These bound their own work. With the runtime's budget, all but the first sockets of a step would seem empty.
     spawn_local(unconstrained(serve(Rc::clone(&driver))));
-    spawn_local(tick(Rc::clone(&driver)));
+    spawn_local(unconstrained(tick(Rc::clone(&driver))));
     if let Some(bridges) = bridges {
         spawn_local(seat_bridges(Rc::clone(&driver), bridges));
     }
