@@ -76,16 +76,19 @@ impl Leaving {
         let intake = self.departure.intake();
         if self.told_intake.replace(intake) != Some(intake) {
             cx.shared.set_refusing(intake.refuses);
-            match guidance {
-                Guidance::Led => link.send_control(cx, EdgeControl::Intake(intake)),
-                // A leader of version 0.1.0 understands only this.
-                Guidance::Unled if intake.stops => link.machine.drain(),
-                // The next leader gets the report after its Welcome.
-                _ => {}
+            // Otherwise the next leader gets the report after its Welcome.
+            if guidance == Guidance::Led {
+                link.send_control(cx, EdgeControl::Intake(intake));
             }
         }
-        if intake.stops && guidance == Guidance::Unled && cx.shared.peers.is_empty() {
-            self.departure.set_alone();
+        if intake.stops && guidance == Guidance::Unled {
+            // A leader of version 0.1.0 understands only this.
+            if link.machine.state() != EdgeState::Draining {
+                link.machine.drain();
+            }
+            if cx.shared.peers.is_empty() {
+                self.departure.set_alone();
+            }
         }
         if self.departure.is_over(cx.now_ms, terminals as u64) && std::mem::take(&mut self.is_awaited) {
             cx.actions.push(Action::Left);

@@ -56,7 +56,7 @@ impl Link {
         self.level >= Some(level)
     }
 
-    /// Returns whether the leader has sent Welcome, and the edge is not shutting down.
+    /// Returns whether the leader has sent Welcome, and the edge has not sent Draining.
     pub(super) fn is_welcome(&self) -> bool {
         matches!(self.machine.state(), EdgeState::Resuming | EdgeState::Live)
     }

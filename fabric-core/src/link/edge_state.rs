@@ -5,7 +5,7 @@
 /// ```text
 ///               delay over          connected           Welcome            Resumed
 ///   Searching ─────────────► Dialing ─────────► Greeting ───────► Resuming ───────► Live ──► Draining
-///       ▲                       │                  │ Redirect        │                │ (drain asked)
+///       ▲                       │                  │ Redirect        │                │ (Draining sent)
 ///       └───────────────────────┴──────────────────┴─────────────────┴────────────────┘
 ///            link lost, no answer in time, lease over; Refused: with a longer delay
 /// ```
@@ -21,6 +21,6 @@ pub enum EdgeState {
     Resuming,
     /// Requests, lanes and deliveries flow.
     Live,
-    /// Live, and about to leave: no more binds come.
+    /// Live, and the leader knows that the edge is about to exit.
     Draining,
 }

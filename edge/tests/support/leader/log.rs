@@ -49,8 +49,8 @@ pub(crate) struct Log {
     pub(crate) stats: Stats,
     pub(crate) draining: bool,
     pub(crate) listeners: Vec<(ListenerKind, String)>,
-    /// Heartbeats are not answered: there is no lease.
     pub(crate) heartbeats: usize,
+    /// Heartbeats are not answered: there is no lease.
     pub(crate) hold_heartbeats: bool,
     pub(crate) hold_publishes: bool,
     pub(crate) hold_receipts: bool,
