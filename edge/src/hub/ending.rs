@@ -24,10 +24,15 @@ impl Ending {
         Self { awaited: shards, is_stopping, announced_ms: None }
     }
 
-    /// Tells the leader that the edge exits, but only once everything is committed: from then on the leader takes a
-    /// closed link for the edge's end, and publishes the wills that it still holds.
-    pub(super) fn announce_exit(&mut self, now_ms: EdgeMs, link: &mut EdgeLink) {
-        if self.is_last_step() && self.announced_ms.is_none() && link.is_idle() && link.is_live() {
+    /// Called in every turn. Tells the leader that the edge exits, but only once everything is committed: from then on the
+    /// leader takes a closed link for the edge's end, and publishes the wills that it still holds.
+    pub(super) fn advance(&mut self, now_ms: EdgeMs, link: &mut EdgeLink) {
+        if !self.is_last_step() {
+            return;
+        }
+        // The usual backoff would take much of the time that is left to find a leader.
+        link.reset_backoff();
+        if self.announced_ms.is_none() && link.is_idle() && link.is_live() {
             self.announced_ms = Some(now_ms);
             link.announce_exit(now_ms);
         }
@@ -49,5 +54,53 @@ impl Ending {
 
     fn is_last_step(&self) -> bool {
         self.is_stopping && self.awaited == 0
+    }
+}
+
+/// Logs what an edge that exits could not commit.
+pub(super) fn warn_of_uncommitted(link: &EdgeLink) {
+    if !link.is_idle() {
+        let (publishes, receipt_batches, session_requests) = link.waiting();
+        tracing::warn!(
+            publishes,
+            receipt_batches,
+            session_requests,
+            "the edge found no leader in time and exits with uncommitted commands; pushes may be delivered again, and wills published despite a DISCONNECT"
+        );
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use cluster_proto::{Incarnation, NodeId, link::NodeAddresses};
+    use fabric_core::link::EdgeLinkOptions;
+
+    use super::*;
+
+    #[test]
+    fn an_edge_that_is_about_to_exit_looks_for_a_leader_without_backing_off() {
+        let options = EdgeLinkOptions {
+            edge: NodeId(7),
+            incarnation: Incarnation(1),
+            addresses: NodeAddresses::default(),
+            seeds: vec!["a:1".to_owned()],
+            seed: 0,
+            publishes_max: 1,
+            requests_max: 1,
+        };
+        let longest_delay_ms = |shards| {
+            let (mut link, mut ending) =
+                (EdgeLink::new(options.clone(), EdgeMs(0)), Ending::new(shards, true));
+            let fail_to_dial = |_| {
+                let now_ms = link.poll_timeout();
+                link.handle_timeout(now_ms);
+                ending.advance(now_ms, &mut link);
+                link.handle_disconnected(now_ms);
+                link.poll_timeout().ms_since(now_ms)
+            };
+            (0..10).map(fail_to_dial).max().unwrap()
+        };
+        assert!(longest_delay_ms(1) >= 500, "its shard is still closing connections");
+        assert!(longest_delay_ms(0) <= 50);
     }
 }

@@ -179,7 +179,7 @@ impl Linked {
         self.retained.send(cx, &mut self.link.machine, &self.bindings);
         self.link.machine.flush_receipts(cx.now_ms);
         if let Some(ending) = &mut self.ending {
-            ending.announce_exit(cx.now_ms, &mut self.link.machine);
+            ending.advance(cx.now_ms, &mut self.link.machine);
         }
     }
 

@@ -272,6 +272,7 @@ impl Hub {
         self.follow_link();
         self.linked.renew_lease(&mut self.cx);
         if self.linked.exit_at_ms() <= self.cx.now_ms {
+            ending::warn_of_uncommitted(&self.linked.link.machine);
             self.cx.actions.push(Action::Exit);
         } else if self.report_at_ms <= self.cx.now_ms {
             self.report_at_ms = self.cx.now_ms + REPORT_EVERY_MS;

@@ -492,6 +492,11 @@ impl EdgeLink {
         }
     }
 
+    /// Restarts the backoff, so that the next failed attempt to find a leader is followed by the shortest delay.
+    pub fn reset_backoff(&mut self) {
+        self.backoff.reset();
+    }
+
     /// Returns whether the leader has yet to respond to the latest heartbeat.
     pub fn has_unanswered_heartbeat(&self) -> bool {
         self.lease.unanswered() > 0
