@@ -60,8 +60,9 @@ pub(super) struct Client {
     revocations: Vec<(u64, Since)>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Requested {
+    qos_min: Qos,
     qos_max: Qos,
     /// How many messages had been sent when the subscription had certainly ended.
     ended_at: Option<usize>,
@@ -72,6 +73,8 @@ pub(super) struct Connection {
     pub(super) terminal: usize,
     pub(super) edge: usize,
     issued_at: Option<u64>,
+    /// Its CONNECT asked for a session that outlives it.
+    is_persistent: bool,
     /// Its credential was revoked before it was opened.
     pub(super) must_be_refused: bool,
     pub(super) is_accepted: bool,
@@ -142,12 +145,19 @@ impl Clients {
         }
     }
 
-    pub(super) fn connecting(&mut self, terminal: usize, edge: usize, issued_at: Option<u64>) {
+    pub(super) fn connecting(
+        &mut self,
+        terminal: usize,
+        edge: usize,
+        issued_at: Option<u64>,
+        is_persistent: bool,
+    ) {
         let must_be_refused = issued_at.is_some_and(|at| at <= self.terminals[terminal].revoked_until);
         self.connections.push(Connection {
             terminal,
             edge,
             issued_at,
+            is_persistent,
             must_be_refused,
             is_accepted: false,
             is_of_revoked_terminal: false,
@@ -157,6 +167,9 @@ impl Clients {
     }
 
     pub(super) fn connected(&mut self, conn: Conn, is_clean: bool, is_present: bool) -> Checked {
+        ensure(!is_present || self.may_find_session(conn), "sessions", || {
+            format!("connection {conn} found a session that had ended with its connection")
+        })?;
         let connection = &mut self.connections[conn];
         let client = &mut self.terminals[connection.terminal];
         connection.is_accepted = true;
@@ -170,6 +183,15 @@ impl Clients {
         ensure(is_present || !had_session, "sessions", || {
             format!("connection {conn} did not find its persistent session")
         })
+    }
+
+    /// Returns whether the terminal's last accepted connection may have left a session, or any that was not accepted: such
+    /// an attempt may have been bound at any time.
+    fn may_find_session(&self, conn: Conn) -> bool {
+        let earlier =
+            self.connections[..conn].iter().filter(|it| it.terminal == self.connections[conn].terminal);
+        let last_accepted = earlier.clone().rfind(|it| it.is_accepted);
+        earlier.filter(|it| !it.is_accepted).chain(last_accepted).any(|it| it.is_persistent)
     }
 
     pub(super) fn refused(&self, conn: Conn) -> Checked {
@@ -194,8 +216,16 @@ impl Clients {
 
 impl Client {
     pub(super) fn note_requested(&mut self, filter: &'static str, qos: Qos) {
-        let requested = self.requested.entry(filter).or_default();
-        *requested = Requested { qos_max: requested.qos_max.max(qos), ended_at: None };
+        let before = self.requested.get(filter).map_or((qos, qos), |it| (it.qos_min, it.qos_max));
+        let requested = Requested { qos_min: before.0.min(qos), qos_max: before.1.max(qos), ended_at: None };
+        self.requested.insert(filter, requested);
+    }
+
+    /// Notes that a subscription may end. Its queued QoS 2 messages then come with QoS 1.
+    pub(super) fn note_ending(&mut self, filter: &str) {
+        if let Some(requested) = self.requested.get_mut(filter) {
+            requested.qos_min = requested.qos_min.min(Qos::AtLeastOnce);
+        }
     }
 
     /// Notes that a subscription has ended, or all have, after `sent` messages.
@@ -207,10 +237,11 @@ impl Client {
         }
     }
 
-    /// Returns the highest QoS with which it may subscribe to the topic of the `nth` message of the run.
-    pub(super) fn subscribed_qos(&self, topic: &str, nth: usize) -> Option<Qos> {
+    /// Returns the lowest and highest QoS with which it may subscribe to the topic of the `nth` message of the run.
+    pub(super) fn subscribed_qos(&self, topic: &str, nth: usize) -> Option<(Qos, Qos)> {
         let matching = self.requested.iter().filter(|(filter, _)| matches(topic, filter));
-        matching.filter(|(_, it)| it.ended_at.is_none_or(|sent| nth < sent)).map(|(_, it)| it.qos_max).max()
+        let current = matching.filter(|(_, it)| it.ended_at.is_none_or(|sent| nth < sent));
+        current.map(|(_, it)| (it.qos_min, it.qos_max)).reduce(|a, b| (a.0.min(b.0), a.1.max(b.1)))
     }
 
     pub(super) fn certainly_subscribes_to(&self, topic: &str) -> bool {

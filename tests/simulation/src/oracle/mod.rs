@@ -172,9 +172,10 @@ impl Oracle {
         terminal: usize,
         edge: usize,
         issued_at: Option<u64>,
+        is_persistent: bool,
         will: Option<Will>,
     ) {
-        self.clients.connecting(terminal, edge, issued_at);
+        self.clients.connecting(terminal, edge, issued_at, is_persistent);
         if let Some(will) = will {
             let topic = format!("wills/{}", message::name(terminal));
             let sent = Sent::new(Origin::Will(Terminal(terminal as u32)), &topic, will.qos);
@@ -214,6 +215,7 @@ impl Oracle {
     }
 
     pub(crate) fn unsubscribing(&mut self, terminal: usize, filter: &'static str) {
+        self.clients.terminals[terminal].note_ending(filter);
         if self.clients.terminals[terminal].held.remove(filter) {
             self.ledger.excuse([terminal].into_iter(), |_, topic| clients::matches(topic, filter));
         }

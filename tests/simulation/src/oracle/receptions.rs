@@ -176,7 +176,7 @@ impl Reception<'_> {
             true => self.member.map(|_| sent.qos as u8..=sent.qos as u8),
             false => self.clients.terminals[self.terminal]
                 .subscribed_qos(&sent.topic, sent.nth)
-                .map(|qos| 0..=qos.min(sent.qos) as u8),
+                .map(|(lowest, highest)| lowest.min(sent.qos) as u8..=highest.min(sent.qos) as u8),
         };
         self.ensure(publish.topic == sent.topic && allowed.is_some(), "I3", || {
             "although it is not in the audience".to_owned()
