@@ -31,7 +31,7 @@ impl Ending {
             return;
         }
         // The usual backoff would take much of the time that is left to find a leader.
-        link.reset_backoff();
+        link.reset_backoff(now_ms);
         if self.announced_ms.is_none() && link.is_idle() && link.is_live() {
             self.announced_ms = Some(now_ms);
             link.announce_exit(now_ms);
@@ -65,7 +65,7 @@ pub(super) fn warn_of_uncommitted(link: &EdgeLink) {
             publishes,
             receipt_batches,
             session_requests,
-            "the edge found no leader in time and exits with uncommitted commands; pushes may be delivered again, and wills published despite a DISCONNECT"
+            "the edge exits with uncommitted commands; pushes may be delivered again, and wills published despite a DISCONNECT"
         );
     }
 }
@@ -88,19 +88,16 @@ mod tests {
             publishes_max: 1,
             requests_max: 1,
         };
-        let longest_delay_ms = |shards| {
-            let (mut link, mut ending) =
-                (EdgeLink::new(options.clone(), EdgeMs(0)), Ending::new(shards, true));
-            let fail_to_dial = |_| {
-                let now_ms = link.poll_timeout();
-                link.handle_timeout(now_ms);
-                ending.advance(now_ms, &mut link);
-                link.handle_disconnected(now_ms);
-                link.poll_timeout().ms_since(now_ms)
-            };
-            (0..10).map(fail_to_dial).max().unwrap()
+        let (mut link, mut ending) = (EdgeLink::new(options, EdgeMs(0)), Ending::new(1, true));
+        let mut delay_after_failure_ms = |ending: &mut Ending| {
+            let now_ms = link.poll_timeout();
+            link.handle_timeout(now_ms);
+            link.handle_disconnected(now_ms);
+            ending.advance(now_ms, &mut link);
+            link.poll_timeout().ms_since(now_ms)
         };
-        assert!(longest_delay_ms(1) >= 500, "its shard is still closing connections");
-        assert!(longest_delay_ms(0) <= 50);
+        assert!((0..10).map(|_| delay_after_failure_ms(&mut ending)).max() >= Some(500));
+        ending.awaited = 0;
+        assert!((0..10).map(|_| delay_after_failure_ms(&mut ending)).max() <= Some(50));
     }
 }

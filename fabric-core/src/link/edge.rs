@@ -492,9 +492,13 @@ impl EdgeLink {
         }
     }
 
-    /// Restarts the backoff, so that the next failed attempt to find a leader is followed by the shortest delay.
-    pub fn reset_backoff(&mut self) {
+    /// Restarts the backoff: the current and the next delay between two attempts to find a leader are the shortest.
+    pub fn reset_backoff(&mut self, now_ms: EdgeMs) {
         self.backoff.reset();
+        // A longer delay follows a refusal.
+        if self.state == EdgeState::Searching && self.deadline_ms <= now_ms + BACKOFF_MS.1 {
+            self.deadline_ms = self.deadline_ms.min(now_ms + BACKOFF_MS.0);
+        }
     }
 
     /// Returns whether the leader has yet to respond to the latest heartbeat.
