@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use chaos_tests::evidence::Origin;
-use cluster_proto::{DropReason, PushId, State};
+use cluster_proto::{DropReason, PushId, Qos, State};
 use harness::packet::Publish;
 
 use super::{
@@ -172,11 +172,14 @@ impl Reception<'_> {
 
     fn check_audience(&self) -> Checked {
         let Self { sent, publish, .. } = self;
+        // A rule ends a subscription as UNSUBSCRIBE does: see `Client::note_ending`.
+        let may_be_denied = sent.topic == SECRET && self.clients.was_denied;
+        let least = if may_be_denied { sent.qos.min(Qos::AtLeastOnce) } else { sent.qos };
         let allowed = match self.is_by_identity() {
             true => self.member.map(|_| sent.qos as u8..=sent.qos as u8),
             false => self.clients.terminals[self.terminal]
                 .subscribed_qos(&sent.topic, sent.nth)
-                .map(|(lowest, highest)| lowest.min(sent.qos) as u8..=highest.min(sent.qos) as u8),
+                .map(|(lowest, highest)| lowest.min(least) as u8..=highest.min(sent.qos) as u8),
         };
         self.ensure(publish.topic == sent.topic && allowed.is_some(), "I3", || {
             "although it is not in the audience".to_owned()
