@@ -49,6 +49,10 @@ const KEPT: &[(u64, &str)] = &[
         203693,
         "a will was published because a stopping edge lost its link before the DISCONNECT was committed",
     ),
+    (
+        503849,
+        "a new leader gave a share's QoS 2 message, which an absent member had begun, to another member",
+    ),
 ];
 
 /// The seeds at which a check demanded more than Carillon promises.

@@ -96,7 +96,12 @@ impl Shares {
             return true;
         }
         handed.add_one(push, share);
-        self.turns.claim(share, push, member, begun)
+        let is_new = !self.turns.numbers().contains(share);
+        let is_own = self.turns.claim(share, push, member, begun);
+        if is_new {
+            self.claim_begun(cx, handed, share);
+        }
+        is_own
     }
 
     /// A connection ended. What it holds goes back when its receipts have had time to come.

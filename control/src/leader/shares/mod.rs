@@ -102,14 +102,7 @@ impl Shares {
                     let before = PushId(push.0.saturating_sub(1));
                     match cx.tables.owed(share, before, push, cx.now.wall_ms, 1).first() {
                         Some(row) if offer.withheld.awaited_by(row, share).is_none() => {
-                            // The leader misses a committed Begin if the link or the response was lost.
-                            match cx.tables.begun_by(push, share) {
-                                Some(member) => {
-                                    self.turns.claim(share, push, member, true);
-                                    self.note_found_begun(cx, SharedInFlight { push, share, member });
-                                }
-                                None => self.give(cx, roster, handed, share, row),
-                            }
+                            self.give(cx, roster, handed, share, row);
                         }
                         _ => self.turns.drop_returned(share, push),
                     }
@@ -135,6 +128,7 @@ impl Shares {
         self.turns.set_ready(share);
     }
 
+    /// Gives a pending push to the next member, unless a member has begun its QoS 2 exchange ([MQTT-4.8.2-5]).
     fn give(
         &mut self,
         cx: &mut Context,
@@ -143,8 +137,17 @@ impl Shares {
         share: TerminalNo,
         row: &OwedRow,
     ) {
-        self.send_queued(cx, roster, share, row.head.id());
-        if let Some(given) = self.turns.give(share, row.head.id()) {
+        let push = row.head.id();
+        // The leader misses a committed Begin if the link or the response was lost, or if an earlier leader received it.
+        if self.turns.holder(share, push).is_none()
+            && let Some(member) = cx.tables.begun_by(push, share)
+        {
+            handed.add_one(push, share);
+            self.turns.claim(share, push, member, true);
+            return self.note_found_begun(cx, SharedInFlight { push, share, member });
+        }
+        self.send_queued(cx, roster, share, push);
+        if let Some(given) = self.turns.give(share, push) {
             self.send(cx, roster, handed, delivery(share, row, given), None);
         }
     }

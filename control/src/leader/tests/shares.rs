@@ -239,6 +239,33 @@ fn a_new_leader_leaves_what_an_absent_member_has_begun_with_it() {
 }
 
 #[test]
+fn a_member_that_returns_to_a_new_leader_gets_nothing_that_an_absent_one_has_begun() {
+    for has_unsubscribed in [false, true] {
+        let (mut w, share, first, second) = two(true, Qos::ExactlyOnce);
+        for member in [&first, &second] {
+            let step = Step::Begin { push: w.push_news(Qos::ExactlyOnce), target: share };
+            w.step(
+                member.link,
+                ExchangeStep { no: member.no(), bind_no: member.bind_no, packet_id: 3, step },
+            );
+        }
+        if has_unsubscribed {
+            w.unsubscribe(&first, SHARED);
+        }
+        w.unbind(&first, 60);
+        w.unbind(&second, 60);
+        w.change_leader();
+        w.relink(1, Vec::new(), Vec::new());
+        let link = w.relink(2, Vec::new(), Vec::new());
+        w.request(link, SessionRequestBody::Bind(w.lasting("m-2")));
+        let bound = w.bound(link).expect("bound");
+        assert_eq!(bound.outbound.len(), 1);
+        w.pull(link, second.no(), bound.epoch, PushId(0));
+        assert_eq!(shared_deliveries(&w.take(link)), [], "has unsubscribed: {has_unsubscribed}");
+    }
+}
+
+#[test]
 fn what_was_lost_with_the_link_is_given_again_and_what_the_edge_holds_is_not() {
     let (mut w, share, first, second) = two(false, Qos::AtLeastOnce);
     let pushes: Vec<_> = (0..4).map(|_| w.push_news(Qos::AtLeastOnce)).collect();
