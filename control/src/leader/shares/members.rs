@@ -48,7 +48,9 @@ impl Shares {
             }
         }
         for (share, granted) in &memberships {
-            if self.turns.join(*share, no, *granted) {
+            // The exchanges that this member resumes may have made the share known already.
+            let has_members = self.turns.is_online(*share);
+            if self.turns.join(*share, no, *granted) || !has_members {
                 self.claim_begun(cx, handed, *share);
             }
         }
@@ -69,11 +71,12 @@ impl Shares {
         }
     }
 
-    /// A share was not known: exchanges its members have begun stay with them, also of those that are not connected.
+    /// Called for a share's first connected member. The exchanges that absent members have begun stay with them.
     fn claim_begun(&mut self, cx: &Context, handed: &mut Handed, share: TerminalNo) {
         for (member, _) in cx.tables.share_members(share) {
             for delivery in cx.tables.outbound(member) {
-                if delivery.target == share && delivery.stage == OutboundStage::Begun {
+                let is_begun = delivery.target == share && delivery.stage == OutboundStage::Begun;
+                if is_begun && self.turns.holder(share, delivery.push).is_none() {
                     self.claim(cx, handed, share, delivery.push, member, true);
                     self.note_found_begun(cx, SharedInFlight { push: delivery.push, share, member });
                 }
@@ -96,12 +99,7 @@ impl Shares {
             return true;
         }
         handed.add_one(push, share);
-        let is_new = !self.turns.numbers().contains(share);
-        let is_own = self.turns.claim(share, push, member, begun);
-        if is_new {
-            self.claim_begun(cx, handed, share);
-        }
-        is_own
+        self.turns.claim(share, push, member, begun)
     }
 
     /// A connection ended. What it holds goes back when its receipts have had time to come.
