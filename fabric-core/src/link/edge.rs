@@ -1,12 +1,13 @@
 //! The edge's side of the link to the leader, as a state machine without I/O. It finds the leader, resumes, sends
 //! heartbeats, and resends commands that have had no response.
 //!
-//! The edge dials its seeds with a backoff of 50 ms to 1 s, and retries 5 s after a refusal. It detects a lost leader
-//! by counting missed heartbeats, not by elapsed time. After a process pause, the caller must read the waiting
-//! responses and then its clock before it does other work.
+//! The edge detects a lost leader by counting missed heartbeats, not by elapsed time. After a process pause, the caller
+//! must read the waiting responses and then its clock before it does other work.
 //!
 //! The edge ends its incarnation if `Welcome.applied` lacks receipts that it saw committed, because the log has then
 //! lost entries.
+
+mod search;
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -19,6 +20,7 @@ use cluster_proto::{
     },
 };
 
+use self::search::BACKOFF_MS;
 use super::{
     backoff::Backoff,
     edge_output::{EdgeOutput, SessionAnswer},
@@ -31,23 +33,14 @@ use super::{
     requests::{Requests, TooManyParts, is_kept, may_drop_pushes},
 };
 
-/// A QUIC connection that is not established after this long is given up.
-const DIAL_TIMEOUT_MS: u64 = 1_000;
 /// A control node answers Hello from memory; one that does not is stopped or overloaded.
 const GREETING_TIMEOUT_MS: u64 = 3_000;
 /// Resume of a full edge is some megabytes, and the leader may wait for a first commit of its term. While it answers
 /// heartbeats it is taking in other edges, and this one's turn will come.
 const RESUMING_TIMEOUT_MS: u64 = 10_000;
-/// First and longest delay before another attempt. Short, because terminals wait while no leader is known.
-const BACKOFF_MS: (u64, u64) = (50, 1_000);
-/// The delay before a refused edge retries, because the process that has its node id may have ended. It is long, so
-/// that after a leader change that process links first.
-const REFUSED_PAUSE_MS: u64 = 5_000;
 /// For so long after it last heard from a leader, the edge avoids leaders of earlier terms. They were deposed, and step down
 /// well within this time. After it, an earlier term is that of a cluster that has replaced the edge's.
 const DEPOSED_WITHIN_MS: u64 = 10_000;
-/// Redirects followed at once. More in a row means that control nodes disagree about who leads: wait instead.
-const REDIRECTS_MAX: u32 = 3;
 /// Heartbeats without an answer before the leader counts as lost.
 const HEARTBEATS_MISSED_MAX: usize = 3;
 
@@ -492,15 +485,6 @@ impl EdgeLink {
         }
     }
 
-    /// Restarts the backoff: the current and the next delay between two attempts to find a leader are the shortest.
-    pub fn reset_backoff(&mut self, now_ms: EdgeMs) {
-        self.backoff.reset();
-        // A longer delay follows a refusal.
-        if self.state == EdgeState::Searching && self.deadline_ms <= now_ms + BACKOFF_MS.1 {
-            self.deadline_ms = self.deadline_ms.min(now_ms + BACKOFF_MS.0);
-        }
-    }
-
     /// Returns whether the leader has yet to respond to the latest heartbeat.
     pub fn has_unanswered_heartbeat(&self) -> bool {
         self.lease.unanswered() > 0
@@ -524,59 +508,6 @@ impl EdgeLink {
         self.lease = Lease::default();
         self.state = EdgeState::Searching;
         self.deadline_ms = now_ms;
-    }
-
-    // ------------------------------------------------------------ finding the leader
-
-    fn dial(&mut self, now_ms: EdgeMs) {
-        self.state = EdgeState::Dialing;
-        self.deadline_ms = now_ms + DIAL_TIMEOUT_MS;
-        let address = self.redirect.take().unwrap_or_else(|| self.next_seed());
-        self.dialled.clone_from(&address);
-        self.outputs.push_back(EdgeOutput::Dial { address });
-    }
-
-    fn next_seed(&mut self) -> String {
-        let address = self.options.seeds[self.next_seed % self.options.seeds.len()].clone();
-        self.next_seed = (self.next_seed + 1) % self.options.seeds.len();
-        address
-    }
-
-    fn search(&mut self, now_ms: EdgeMs) {
-        self.state = EdgeState::Searching;
-        self.deadline_ms = now_ms + self.backoff.next_ms();
-    }
-
-    fn hang_up(&mut self, now_ms: EdgeMs) {
-        self.outputs.push_back(EdgeOutput::Hangup);
-        self.search(now_ms);
-    }
-
-    fn follow(&mut self, now_ms: EdgeMs, leader: Option<String>) {
-        self.redirects += 1;
-        let at_once = leader.is_some() && self.redirects <= REDIRECTS_MAX;
-        self.redirect = leader;
-        self.hang_up(now_ms);
-        if at_once {
-            self.deadline_ms = now_ms;
-        }
-    }
-
-    fn refused(&mut self, now_ms: EdgeMs, reason: String, incarnation_over: bool) {
-        let was_resumed = matches!(self.state, EdgeState::Resuming | EdgeState::Live);
-        self.outputs.push_back(EdgeOutput::Hangup);
-        if was_resumed {
-            self.outputs.push_back(EdgeOutput::Lost);
-        }
-        self.state = EdgeState::Searching;
-        if incarnation_over {
-            // Nothing is dialled before `start_new_life`, because the old incarnation must not reach a leader again.
-            self.deadline_ms = EdgeMs::NEVER;
-            self.outputs.push_back(EdgeOutput::StartNewLife { reason });
-        } else {
-            self.deadline_ms = now_ms + REFUSED_PAUSE_MS;
-            self.outputs.push_back(EdgeOutput::Refused { reason });
-        }
     }
 
     // ------------------------------------------------------------ being linked

@@ -10,7 +10,10 @@ use cluster_proto::{
     },
 };
 
-use super::*;
+use super::{
+    search::{DIAL_TIMEOUT_MS, REDIRECTS_MAX, REFUSED_PAUSE_MS},
+    *,
+};
 use crate::link::requests::SUBSCRIPTIONS_AHEAD_MAX;
 
 fn options() -> EdgeLinkOptions {

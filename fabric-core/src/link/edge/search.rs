@@ -1,0 +1,77 @@
+//! Finds the leader: dials the seeds in turn with a backoff, follows redirects, and pauses after a refusal.
+
+use cluster_proto::EdgeMs;
+
+use super::{EdgeLink, EdgeOutput, EdgeState};
+
+/// A QUIC connection that is not established after this long is given up.
+pub(super) const DIAL_TIMEOUT_MS: u64 = 1_000;
+/// First and longest delay before another attempt. Short, because terminals wait while no leader is known.
+pub(super) const BACKOFF_MS: (u64, u64) = (50, 1_000);
+/// The delay before a refused edge retries, because the process that has its node id may have ended. It is long, so
+/// that after a leader change that process links first.
+pub(super) const REFUSED_PAUSE_MS: u64 = 5_000;
+/// Redirects followed at once. More in a row means that control nodes disagree about who leads: wait instead.
+pub(super) const REDIRECTS_MAX: u32 = 3;
+
+impl EdgeLink {
+    /// Restarts the backoff: the current and the next delay between two attempts to find a leader are the shortest.
+    pub fn reset_backoff(&mut self, now_ms: EdgeMs) {
+        self.backoff.reset();
+        // A longer delay follows a refusal.
+        if self.state == EdgeState::Searching && self.deadline_ms <= now_ms + BACKOFF_MS.1 {
+            self.deadline_ms = self.deadline_ms.min(now_ms + BACKOFF_MS.0);
+        }
+    }
+
+    pub(super) fn dial(&mut self, now_ms: EdgeMs) {
+        self.state = EdgeState::Dialing;
+        self.deadline_ms = now_ms + DIAL_TIMEOUT_MS;
+        let address = self.redirect.take().unwrap_or_else(|| self.next_seed());
+        self.dialled.clone_from(&address);
+        self.outputs.push_back(EdgeOutput::Dial { address });
+    }
+
+    fn next_seed(&mut self) -> String {
+        let address = self.options.seeds[self.next_seed % self.options.seeds.len()].clone();
+        self.next_seed = (self.next_seed + 1) % self.options.seeds.len();
+        address
+    }
+
+    pub(super) fn search(&mut self, now_ms: EdgeMs) {
+        self.state = EdgeState::Searching;
+        self.deadline_ms = now_ms + self.backoff.next_ms();
+    }
+
+    pub(super) fn hang_up(&mut self, now_ms: EdgeMs) {
+        self.outputs.push_back(EdgeOutput::Hangup);
+        self.search(now_ms);
+    }
+
+    pub(super) fn follow(&mut self, now_ms: EdgeMs, leader: Option<String>) {
+        self.redirects += 1;
+        let at_once = leader.is_some() && self.redirects <= REDIRECTS_MAX;
+        self.redirect = leader;
+        self.hang_up(now_ms);
+        if at_once {
+            self.deadline_ms = now_ms;
+        }
+    }
+
+    pub(super) fn refused(&mut self, now_ms: EdgeMs, reason: String, incarnation_over: bool) {
+        let was_resumed = matches!(self.state, EdgeState::Resuming | EdgeState::Live);
+        self.outputs.push_back(EdgeOutput::Hangup);
+        if was_resumed {
+            self.outputs.push_back(EdgeOutput::Lost);
+        }
+        self.state = EdgeState::Searching;
+        if incarnation_over {
+            // Nothing is dialled before `start_new_life`, because the old incarnation must not reach a leader again.
+            self.deadline_ms = EdgeMs::NEVER;
+            self.outputs.push_back(EdgeOutput::StartNewLife { reason });
+        } else {
+            self.deadline_ms = now_ms + REFUSED_PAUSE_MS;
+            self.outputs.push_back(EdgeOutput::Refused { reason });
+        }
+    }
+}
