@@ -151,14 +151,14 @@ impl ShareTurns {
         }
     }
 
-    /// A connected session is a member of `share`. Says whether the share was not known: then what absent members
-    /// have begun must be claimed for them before anything is given.
+    /// Adds a connected member to `share`, and returns whether it is the first. The caller must then claim the pushes that
+    /// absent members have begun.
     pub fn join(&mut self, share: TerminalNo, member: TerminalNo, granted: Qos) -> bool {
-        let is_new = !self.shares.contains_key(&share);
+        let is_first = !self.is_online(share);
         self.share_mut(share).members.insert(member, granted);
         self.members.entry(member).or_default().shares.insert(share);
         self.update_open(member);
-        is_new
+        is_first
     }
 
     /// A connected session is not a member of `share` any more. What it holds for it stays with it until it is

@@ -164,7 +164,7 @@ fn a_member_that_unsubscribes_keeps_what_it_holds_and_gets_no_more() {
 #[test]
 fn before_every_edge_has_told_what_its_members_hold_only_new_pushes_are_given() {
     let mut shared = ShareTurns::default();
-    assert!(shared.join(SHARE, A, Qos::AtLeastOnce), "the share was not known");
+    assert!(shared.join(SHARE, A, Qos::AtLeastOnce), "the first connected member");
     shared.set_live(A, true);
     assert_eq!(arrive(&mut shared, 7), Some(A));
     assert!(shared.take_ready().is_empty());

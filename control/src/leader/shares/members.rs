@@ -48,9 +48,7 @@ impl Shares {
             }
         }
         for (share, granted) in &memberships {
-            // The exchanges that this member resumes may have made the share known already.
-            let has_members = self.turns.is_online(*share);
-            if self.turns.join(*share, no, *granted) || !has_members {
+            if self.turns.join(*share, no, *granted) {
                 self.claim_begun(cx, handed, *share);
             }
         }
