@@ -30,8 +30,8 @@ impl<T: Transport> Shard<T> {
         self.show_burst();
     }
 
-    /// The terminal has connected again. What it sent here before takes effect first: that may end in a DISCONNECT.
-    /// A second order means that the next connection waits no longer.
+    /// Closes a connection whose terminal has connected again. The packets that have already arrived are handled first,
+    /// because the last may be a DISCONNECT. A second call closes at once: the leader has stopped waiting for them.
     pub(super) fn take_over(&mut self, slot: u32, serial: u64) {
         let Some(connection) = self.connection(slot, serial) else { return };
         let is_first = connection.last_reads.replace(LAST_READS_MAX).is_none();
@@ -44,7 +44,8 @@ impl<T: Transport> Shard<T> {
         }
     }
 
-    /// Reads once, so that other connections get their turn; closes the connection when nothing is left.
+    /// Reads a connection that was taken over once per call, so that other connections get their turn, and closes it when
+    /// no more bytes have arrived.
     pub(super) fn hear_out(&mut self, slot: u32, serial: u64) {
         let Some(connection) = self.connection(slot, serial) else { return };
         let left =
