@@ -80,6 +80,8 @@ impl Model {
         let is_over = |(push, target, ..): &Delivery| {
             self.pushes.kept.get(&self.whole(*push)).is_some_and(|push| match push.states.get(target) {
                 _ if push.withdrawn == Some(Withdrawn::Cancelled) => true,
+                // As after a logout.
+                Some(State::Sent) => push.withdrawn.is_none() && push.replaced_by.is_none(),
                 Some(State::Dropped(reason)) => *reason != DropReason::SessionGone,
                 state => matches!(state, Some(State::Expired | State::Cancelled | State::Collapsed)),
             })
@@ -108,6 +110,16 @@ impl Model {
             all.push(if from_left { left.remove(0) } else { right.remove(0) });
         }
         all
+    }
+
+    /// From level 8, a share's push is dropped with the last session that has begun it.
+    pub(crate) fn drop_begun_for_shares(&mut self, ended: &Session) {
+        for &(push, target, stage, _) in ended.outbound.values() {
+            let is_begun_for_share = target != ended.no && stage == OutboundStage::Begun;
+            if self.is_raised && is_begun_for_share && !self.handed_out(push).contains(&target) {
+                self.settle(push, [target], State::Dropped(DropReason::SessionGone));
+            }
+        }
     }
 
     /// To whom a push was handed out by a connection whose session goes on with it.

@@ -217,6 +217,7 @@ impl Model {
             let emptied: Vec<_> = shared.filter_map(|filter| self.leave(filter, session.no)).collect();
             gone.extend(emptied.into_iter().map(|share| (share, None)));
             gone.push((session.no, Some(terminal.clone())));
+            self.drop_begun_for_shares(&session);
             wills.extend(session.will.map(|(will, _)| will));
         }
         self.retire(&gone);

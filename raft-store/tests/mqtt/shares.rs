@@ -4,7 +4,7 @@ use cluster_proto::{
     AppId, DropReason, Level, PushId, Qos, State, TerminalId, TerminalNo,
     command::{Holder, NewTerminal, OpenSession},
     limits::{TERMINAL_ID_LEN_MAX, subscriptions_per_session_max},
-    link::{Subscription, SubscriptionOptions, WillFate},
+    link::{Step, Subscription, SubscriptionOptions, WillFate},
 };
 use raft_store::{Applied, ClusterSettings, CommandBody, Refusal, tables::TablesOptions};
 
@@ -102,6 +102,55 @@ fn the_last_member_settles_what_the_share_is_owed() {
     assert!(store.tables.shares_matching(APP, "a/b").is_empty());
     assert_eq!(store.publish("a/b"), PushId(push.0 + 1));
     assert_eq!(store.tables.audience(PushId(push.0 + 1)), Some(set([])), "nobody subscribes");
+}
+
+/// A share of three members, of which the first `beginners` have begun the returned push.
+fn begun_at(level: Level, beginners: usize) -> (Store, Vec<Holder>, PushId) {
+    let mut store = Store::new();
+    store.apply(CommandBody::Raise { level, settings: ClusterSettings::default() });
+    let (holders, target) = share(&mut store, 1..4);
+    let push = store.publish("a/b");
+    for holder in &holders[..beginners] {
+        store.steps(holder, &[(1, Step::Begin { push, target })]);
+    }
+    (store, holders, push)
+}
+
+#[test]
+fn from_level_8_a_begun_push_is_dropped_however_its_members_session_ends() {
+    let endings: [fn(&mut Store, &Holder); 4] = [
+        |store, member| store.detach(member, 0, WillFate::Discard, Vec::new()),
+        |store, _| drop(store.connect(OpenSession { clean_start: true, ..open(&connection(1, 2, 1), 60) })),
+        |store, member| {
+            store.lose(member, 1);
+            store.at_ms += 1_000;
+            store.apply(CommandBody::ExpireSessions { limit: 9 });
+        },
+        |store, member| {
+            let terminals = vec![NewTerminal { id: member.terminal.clone(), tags: None, alias: None }];
+            store.apply(CommandBody::RegisterTerminals { app: APP, terminals });
+        },
+    ];
+    let dropped = State::Dropped(DropReason::SessionGone);
+    for (level, state) in [(Level::V0_2, State::Pending), (Level::V0_3, dropped)] {
+        for (nth, end) in endings.iter().enumerate() {
+            let (mut store, holders, push) = begun_at(level, 1);
+            let (no, other) = (store.no(&holders[0]), store.publish("a/b"));
+            end(&mut store, &holders[0]);
+            assert_eq!(store.tables.outbound(no), [], "ending {nth}");
+            assert_eq!(store.count(push, state), 1, "ending {nth} at {level:?}");
+            assert_eq!(store.count(other, State::Pending), 1);
+        }
+    }
+}
+
+#[test]
+fn a_push_that_two_members_have_begun_is_dropped_with_the_last_of_them() {
+    let (mut store, holders, push) = begun_at(Level::V0_3, 2);
+    store.detach(&holders[0], 0, WillFate::Discard, Vec::new());
+    assert_eq!(store.count(push, State::Pending), 1);
+    store.detach(&holders[1], 0, WillFate::Discard, Vec::new());
+    assert_eq!(store.count(push, State::Dropped(DropReason::SessionGone)), 1);
 }
 
 #[test]

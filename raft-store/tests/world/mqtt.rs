@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use cluster_proto::{
-    Message, PushId, PushKind, TerminalId, Will,
+    Message, PushId, PushKind, TerminalId, TerminalNo, Will,
     command::Holder,
     link::{ExchangeStep, Inbound, Lane, Step, Unacknowledged},
 };
@@ -85,11 +85,21 @@ impl Generator {
             let step = match this.rng.random_range(0..4) {
                 0 => Step::Receive,
                 1 => Step::Complete,
-                _ => Step::Begin { push: this.push(), target: no },
+                _ => {
+                    this.begin_for_share(no).unwrap_or_else(|| Step::Begin { push: this.push(), target: no })
+                }
             };
             ExchangeStep { no, bind_no, packet_id: this.rng.random_range(1..5), step }
         };
         (0..self.rng.random_range(1..4)).map(|_| step(self)).collect()
+    }
+
+    /// Begins the oldest push that is pending for one of the member's shares.
+    fn begin_for_share(&self, member: TerminalNo) -> Option<Step> {
+        self.tables.shares_of(member).into_iter().find_map(|target| {
+            let owed = self.tables.owed(target, PushId(0), PushId(u64::MAX), 0, 1);
+            Some(Step::Begin { push: owed.first()?.head.id(), target })
+        })
     }
 
     /// Of what the terminal is owed.

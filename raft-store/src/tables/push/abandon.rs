@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use cluster_proto::{PushId, State, TerminalNo, rows::OwedValue};
+use cluster_proto::{DropReason, PushId, State, TerminalNo, rows::OwedValue};
 use roaring::RoaringBitmap;
 
-use super::sets::PushSets;
+use super::{handed_out, sets::PushSets};
 use crate::tables::storage::{
     blocks::by_block,
     db::Read,
@@ -23,6 +23,18 @@ pub(crate) fn all(txn: &mut Txn<'_>, terminals: &RoaringBitmap, state: State) ->
 /// Settles the topic pushes among that, which are owed to the session.
 pub(crate) fn topics(txn: &mut Txn<'_>, terminals: &RoaringBitmap, state: State) -> Result<(), StoreError> {
     settle(txn, terminals, |value| value.topic, state)
+}
+
+/// Drops a share's push whose QoS 2 exchange has ended with a member's session, unless another member has an exchange for
+/// it too. That happens if the first member's Begin was committed after the leader had given the push to the second.
+pub(crate) fn begun_for_share(txn: &mut Txn<'_>, push: PushId, share: TerminalNo) -> Result<(), StoreError> {
+    if handed_out::holder(txn, push, share)?.is_none()
+        && let Some(mut push) = PushSets::open(txn, push)?
+    {
+        push.settle(txn, &RoaringBitmap::from([share.0]), State::Dropped(DropReason::SessionGone))?;
+        push.close(txn)?;
+    }
+    Ok(())
 }
 
 /// Selects pushes by their owed rows.

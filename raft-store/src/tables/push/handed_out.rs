@@ -13,11 +13,18 @@ use crate::tables::{
 impl Tables {
     /// Returns the member whose session has begun the QoS 2 delivery of a share's push.
     pub fn begun_by(&self, push: PushId, share: TerminalNo) -> Option<TerminalNo> {
-        self.ask(|view| {
-            let keys = view.keys(&keys::handed_out_for(push, share), 1)?;
-            Ok(keys.first().and_then(|key| keys::handed_out_no_of(key)))
-        })
+        self.ask(|view| holder(view, push, share))
     }
+}
+
+/// Returns a terminal whose session resumes the delivery of `push` for `target`.
+pub(super) fn holder(
+    tables: &impl Read,
+    push: PushId,
+    target: TerminalNo,
+) -> Result<Option<TerminalNo>, StoreError> {
+    let keys = tables.keys(&keys::handed_out_for(push, target), 1)?;
+    Ok(keys.first().and_then(|key| keys::handed_out_no_of(key)))
 }
 
 /// The session of `no` goes on with a delivery for `target`: itself, or its share.

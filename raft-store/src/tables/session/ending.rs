@@ -173,13 +173,15 @@ pub(crate) fn removable(txn: &Txn<'_>, nos: &[TerminalNo]) -> Result<usize, Stor
     })
 }
 
-/// Like [`removable`], for sessions that end. From level 8 their backlogs count too, because settling one push may
-/// rewrite a whole bundle.
+/// Like [`removable`], for sessions that end. From level 8 their backlogs and exchanges count too, because settling one
+/// push may rewrite a whole bundle.
 fn endable(txn: &Txn<'_>, nos: &[TerminalNo]) -> Result<usize, StoreError> {
     if txn.level() < Level::V0_3 {
         return with_room(txn, nos, |no| ([keys::subscriptions(no)], 0));
     }
-    with_room(txn, nos, |no| ([keys::subscriptions(no), keys::owed_all(no)], txn.young_owed(no).len()))
+    with_room(txn, nos, |no| {
+        ([keys::subscriptions(no), keys::owed_all(no), keys::outbounds(no)], txn.young_owed(no).len())
+    })
 }
 
 /// How many of `nos` have fewer than [`REMOVED_ROWS_MAX`] rows together; at least the first.

@@ -26,7 +26,7 @@ use crate::{
     Applied,
     tables::{
         Tables,
-        push::{handed_out, sets::PushSets},
+        push::{abandon, handed_out, sets::PushSets},
         retained, session,
         storage::{
             db::{Read, read},
@@ -303,15 +303,14 @@ pub(crate) fn pubrel(
     Ok(Applied::Done)
 }
 
-/// The session ends.
+/// Deletes the exchanges of a session that ends. From level 8, this also drops the pushes that the session has begun for
+/// its shares, because no other member may receive them ([MQTT-4.8.2-5]) and no leader could find that out later.
 pub(super) fn clear(txn: &mut Txn<'_>, no: TerminalNo) -> Result<(), StoreError> {
-    let mut outbound = Vec::new();
-    txn.scan_prefix(&keys::outbounds(no), &mut |key, bytes| {
-        outbound.push((packet_id_of(key)?, OutboundRow::decode(key, bytes)?));
-        Ok(true)
-    })?;
-    for (packet_id, row) in outbound {
+    for (packet_id, row) in rows(txn, no)? {
         delete(txn, no, packet_id, &row);
+        if txn.level() >= Level::V0_3 && row.target != no && row.stage == OutboundStage::Begun {
+            abandon::begun_for_share(txn, row.push, row.target)?;
+        }
     }
     for key in txn.keys(&keys::inbounds(no), usize::MAX)? {
         txn.delete(key);
