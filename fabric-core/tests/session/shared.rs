@@ -133,6 +133,22 @@ fn what_a_member_has_is_recorded_for_its_group() {
 }
 
 #[test]
+fn a_qos_2_push_that_was_never_written_is_returned_and_its_exchange_ended_with_the_connection() {
+    for is_committed in [false, true] {
+        let mut terminal = member(5);
+        terminal.room = 0;
+        let out = terminal.queue(shared(1, QOS2));
+        let packet_id = steps(&out)[0].0;
+        if is_committed {
+            terminal.recorded(step(&out));
+        }
+        let out = terminal.lose();
+        assert_eq!(steps(&out), [(packet_id, Step::Complete, None)]);
+        assert_eq!(receipts(&out), [(1, Outcome::NotWritten, Some(SHARE))]);
+    }
+}
+
+#[test]
 fn a_recall_names_the_group() {
     let mut terminal = member(5);
     terminal.room = 0;

@@ -310,10 +310,14 @@ impl Shares {
     ) {
         let push = item.push;
         if item.outcome == Outcome::NotWritten {
-            // Of a member that held it before, it says nothing about the present one. One that left says it last.
-            let holder = self.turns.holder(share, push);
-            let holder = holder
-                .filter(|no| roster.is_bound_at(*no, node) || self.leaving.contains_key(no) || *no == share);
+            // The receipt of an earlier holder does not concern the present one. An absent member keeps a push only for
+            // its exchange, which the edge ends before it returns the push.
+            let holder = self.turns.holder(share, push).filter(|no| {
+                roster.is_bound_at(*no, node)
+                    || self.leaving.contains_key(no)
+                    || *no == share
+                    || (!roster.is_bound(*no) && cx.tables.begun_by(push, share).is_none())
+            });
             return holder.into_iter().for_each(|member| self.turns.not_written(share, push, member));
         }
         let Some(member) = self.turns.settled(share, push) else { return };

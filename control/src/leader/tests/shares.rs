@@ -190,16 +190,35 @@ fn a_qos_2_delivery_that_has_begun_waits_for_its_member_on_whatever_edge_it_retu
 
 #[test]
 fn a_qos_2_delivery_that_has_begun_ends_with_its_members_session_and_goes_to_nobody_else() {
+    for level in [Level::V0_2, Level::V0_3] {
+        let (mut w, share, first, second) = two(true, Qos::ExactlyOnce);
+        w.apply(CommandBody::Raise { level, settings: ClusterSettings::default() });
+        let push = w.push_news(Qos::ExactlyOnce);
+        let step = Step::Begin { push, target: share };
+        w.step(first.link, ExchangeStep { no: first.no(), bind_no: first.bind_no, packet_id: 3, step });
+        w.unbind(&first, 1);
+        w.pass(400);
+        w.pass(1_000);
+        w.pass(2_000);
+        assert!(w.state_has(push, State::Dropped(DropReason::SessionGone), share), "{level:?}");
+        assert_eq!(given(&mut w, &second), []);
+        assert_eq!(w.leader.shares.holder(share, push), None);
+    }
+}
+
+#[test]
+fn a_begun_push_that_is_returned_long_after_its_member_left_goes_to_another_member() {
     let (mut w, share, first, second) = two(true, Qos::ExactlyOnce);
     let push = w.push_news(Qos::ExactlyOnce);
-    let begin = Step::Begin { push, target: share };
-    w.step(first.link, ExchangeStep { no: first.no(), bind_no: first.bind_no, packet_id: 3, step: begin });
-    w.unbind(&first, 1);
-    w.pass(400);
+    w.take(first.link);
+    let step = |step| ExchangeStep { no: first.no(), bind_no: first.bind_no, packet_id: 3, step };
+    w.step(first.link, step(Step::Begin { push, target: share }));
+    w.unbind(&first, 60);
     w.pass(1_000);
-    w.pass(2_000);
-    assert!(w.state_has(push, State::Dropped(DropReason::SessionGone), share));
     assert_eq!(given(&mut w, &second), []);
+    w.step(first.link, step(Step::Complete));
+    w.give_back(first.link, push, share);
+    assert_eq!(given(&mut w, &second), [(push, false)]);
 }
 
 #[test]
@@ -263,6 +282,28 @@ fn a_member_that_returns_to_a_new_leader_gets_nothing_that_an_absent_one_has_beg
         w.pull(link, second.no(), bound.epoch, PushId(0));
         assert_eq!(shared_deliveries(&w.take(link)), [], "has unsubscribed: {has_unsubscribed}");
     }
+}
+
+#[test]
+fn a_begun_push_goes_to_nobody_else_if_its_session_ends_before_a_new_leader_has_found_it() {
+    let (mut w, share, first, second) = two(true, Qos::ExactlyOnce);
+    w.apply(CommandBody::Raise { level: Level::V0_3, settings: ClusterSettings::default() });
+    let push = w.push_news(Qos::ExactlyOnce);
+    let begin = Step::Begin { push, target: share };
+    w.step(first.link, ExchangeStep { no: first.no(), bind_no: first.bind_no, packet_id: 3, step: begin });
+    w.unbind(&first, 1);
+    w.unbind(&second, 60);
+    w.change_leader();
+    w.relink(1, Vec::new(), Vec::new());
+    let link = w.relink(2, Vec::new(), Vec::new());
+    w.pass(1_000);
+    w.pass(2_000);
+    assert!(w.tables.session(first.no()).is_none());
+    w.request(link, SessionRequestBody::Bind(w.lasting("m-2")));
+    let bound = w.bound(link).expect("bound");
+    w.pull(link, second.no(), bound.epoch, PushId(0));
+    assert_eq!(shared_deliveries(&w.take(link)), []);
+    assert!(w.state_has(push, State::Dropped(DropReason::SessionGone), share));
 }
 
 #[test]

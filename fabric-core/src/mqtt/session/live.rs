@@ -2,7 +2,7 @@
 
 use cluster_proto::{
     DropReason, EdgeMs, Outcome, PushId, Qos, SessionId, TerminalNo,
-    link::{Bound, Unacknowledged, UnbindReason, WillFate},
+    link::{Bound, Step, Unacknowledged, UnbindReason, WillFate},
 };
 
 use super::{
@@ -235,14 +235,20 @@ impl<M: MessageHandle> Live<M> {
         for waiting in self.deliveries.queue {
             let share = waiting.share();
             let push = waiting.queued.head.id();
+            let is_resumed = waiting.origin == Origin::Resumed;
             let qos0 = waiting.queued.message.is_some_and(|message| message.message().qos == Qos::AtMostOnce);
             let outcome = match waiting.queued.shared {
                 _ if push.is_retained() => continue,
-                // Recorded, it stays with this member ([MQTT-4.8.2-4]).
-                Some(_) if recorded && waiting.packet_id.is_some() => continue,
-                // Settled above.
-                Some(_) if waiting.origin == Origin::Resumed && waiting.qos == Qos::ExactlyOnce => continue,
-                Some(shared) => shared.returned(),
+                // An earlier connection may have written the push, so it stays with this member ([MQTT-4.8.2-4]), or was
+                // settled above.
+                Some(_) if is_resumed && (recorded || waiting.qos == Qos::ExactlyOnce) => continue,
+                Some(shared) => {
+                    // The leader may give the push away before its Begin is committed, so the exchange must not remain.
+                    if let Some(packet_id) = waiting.packet_id.filter(|_| !is_resumed) {
+                        out.push(Action::Step { request: None, packet_id, step: Step::Complete });
+                    }
+                    shared.returned()
+                }
                 // A QoS 0 push is for those online.
                 None if qos0 => Outcome::Dropped(DropReason::Offline),
                 None => continue,
