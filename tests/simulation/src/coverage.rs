@@ -59,6 +59,7 @@ branches! {
     LoggedOut: "a logout dropped a push",
     OverQuota: "a push was over a terminal's quota",
     SessionGone: "a push was dropped with its session",
+    MemberSessionGone: "a share's push was dropped with the session that had begun it",
     RefusedByRule: "a rule dropped a push",
     LateAcknowledgement: "an acknowledgement turned sent into delivered",
     Revoked: "a revoked credential was refused",

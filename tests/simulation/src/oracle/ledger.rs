@@ -359,6 +359,10 @@ impl Logged {
             })?;
             (member.state, member.since) = (state, now);
             branch(before, state).into_iter().for_each(|branch| coverage.reach(branch));
+            if state == State::Dropped(DropReason::SessionGone) && tables.is_share(no) {
+                self.abandoned_at = Some(now);
+                coverage.reach(Branch::MemberSessionGone);
+            }
             self.excused.extend(terminal.filter(|_| state == State::Dropped(DropReason::OverQuota)));
         }
         let is_fixed =

@@ -14,7 +14,7 @@ mod wills;
 
 use chaos_tests::evidence::{Origin, Terminal};
 use cluster_proto::{
-    AppId, DropReason, Level, Message, Outcome, PushId, Qos, State, TerminalNo,
+    AppId, Level, Message, Outcome, PushId, Qos, State, TerminalNo,
     command::{EventChange, OpenSession, Pace, TerminalChange},
     limits::{QUEUED_PER_TERMINAL_MAX, URGENT_BEYOND_MAX},
     link::{EdgeControl, SessionRequestBody},
@@ -445,10 +445,6 @@ impl Oracle {
             }
             (CommandBody::RecordReceipts { items, .. }, _) => {
                 items.iter().for_each(|item| self.ledger.watch(item.push));
-                for item in items.iter().filter(|it| it.outcome == Outcome::Dropped(DropReason::SessionGone))
-                {
-                    self.ledger.logged_mut(item.push).into_iter().for_each(|it| it.abandoned_at = Some(now));
-                }
             }
             (CommandBody::Login(_), _) if self.clients.denied_since.is_some() => {
                 self.ledger.excuse(0..self.clients.terminals.len(), |_, topic| topic == message::SECRET)

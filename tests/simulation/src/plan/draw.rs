@@ -79,6 +79,8 @@ pub(super) fn steps(random: &mut StdRng, profile: &Profile) -> Vec<Step> {
     let news = NEWS_FILTERS.map(|filter| (NEWS[0], filter));
     let others = [(NEWS[1], NEWS_FILTERS[1]), (JOBS, SHARE), (JOBS, SHARE), (SECRET, SECRET)];
     let topics = some_of(random, &[&news[..], &others].concat());
+    let (qos, topics) =
+        if profile.is_share_only { (vec![Qos::ExactlyOnce], vec![(JOBS, SHARE)]) } else { (qos, topics) };
     let mut drawer = Drawer { random, profile, terminal: 0, qos, topics };
     let mut operations = Vec::new();
     for terminal in 0..profile.active() {

@@ -33,7 +33,11 @@ impl Plan {
     /// Draws the plan of a seed.
     pub fn draw(seed: u64) -> Self {
         let random = &mut StdRng::seed_from_u64(seed);
-        let profile = Profile::draw(random);
+        let mut profile = Profile::draw(random);
+        // Chosen by the seed itself, so that the kept seeds, none of which is among these, draw the same plans.
+        if seed % 20 == 10 {
+            profile.focus_on_share();
+        }
         let steps = draw::steps(random, &profile);
         let calm_at = steps.last().map_or(0, |step| step.at) + 2 * SECOND;
         Self { seed, profile, steps, calm_at }

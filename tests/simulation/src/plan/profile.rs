@@ -20,6 +20,8 @@ pub(crate) struct Profile {
     pub(crate) limits: Limits,
     /// The last one only reads the retained messages at the end.
     pub(crate) terminals: Vec<TerminalKind>,
+    /// See [`Self::focus_on_share`].
+    pub(super) is_share_only: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -110,6 +112,17 @@ impl Profile {
                 pushes_per_s: one_of(&mut StdRng::from_rng(&mut random.clone()), &[0, 0, 0, 0, 0, 0, 3, 20]),
             },
             terminals,
+            is_share_only: false,
+        }
+    }
+
+    /// Makes all topic messages QoS 2 messages for the share, and most members slow and their sessions short. Otherwise a
+    /// session rarely ends in the middle of such an exchange.
+    pub(super) fn focus_on_share(&mut self) {
+        self.is_share_only = true;
+        let active = self.active();
+        for kind in &mut self.terminals[1..active] {
+            (kind.is_durable, kind.ack_delay) = (false, 80 * MS);
         }
     }
 
