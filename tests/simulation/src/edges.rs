@@ -164,7 +164,9 @@ impl Edge {
         if edge.link_state() != EdgeState::Live {
             return Some(format!("the link of edge {} is {:?}", self.index, edge.link_state()));
         }
-        let (kind, count) = edge.waiting().find(|(_, count)| *count > 0)?;
+        // A member still receives its queued pushes after its share has ended and they have settled.
+        let deliveries = ("deliveries", edge.most_pushes_held());
+        let (kind, count) = edge.waiting().chain([deliveries]).find(|(_, count)| *count > 0)?;
         Some(format!("edge {} has items that wait: {kind} ({count})", self.index))
     }
 
