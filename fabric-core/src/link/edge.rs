@@ -30,7 +30,7 @@ use super::{
     lease::Lease,
     outbox::Outbox,
     report_frames,
-    requests::{Requests, TooManyParts, is_kept, may_drop_pushes},
+    requests::{Requests, TooManyParts, follows_receipts, is_kept},
 };
 
 /// A control node answers Hello from memory; one that does not is stopped or overloaded.
@@ -450,13 +450,13 @@ impl EdgeLink {
             self.outputs.push_back(EdgeOutput::Session(request));
             return Some(number);
         }
-        let may_drop = may_drop_pushes(&body);
+        let is_held = follows_receipts(&body);
         // Before a terminal is handed anything on its next connection, the leader must know what it acknowledged.
-        if may_drop || body.bind().is_some() || matches!(body, SessionRequestBody::Unbind(_)) {
+        if is_held || body.bind().is_some() {
             self.outbox.hurry();
         }
         let request = self.requests.push(body)?;
-        if may_drop {
+        if is_held {
             self.requests.hold(request, self.outbox.covering_seq());
         }
         self.send_requests();

@@ -208,12 +208,10 @@ pub(super) fn is_kept(body: &SessionRequestBody) -> bool {
     )
 }
 
-/// Whether it may end a session or a share, and drop what that is owed: it must not overtake their receipts.
-pub(super) fn may_drop_pushes(body: &SessionRequestBody) -> bool {
-    matches!(
-        body,
-        SessionRequestBody::Unbind(Unbind { session_expiry_s: 0, .. }) | SessionRequestBody::Unsubscribe(_)
-    )
+/// Returns whether a request must wait for the commit of the earlier receipts. Their pushes would otherwise be dropped
+/// with a session or share that ends, or be sent again on the terminal's next connection.
+pub(super) fn follows_receipts(body: &SessionRequestBody) -> bool {
+    matches!(body, SessionRequestBody::Unbind(_) | SessionRequestBody::Unsubscribe(_))
 }
 
 fn seq_of(body: &SessionRequestBody) -> Option<u64> {

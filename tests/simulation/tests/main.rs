@@ -53,6 +53,7 @@ const KEPT: &[(u64, &str)] = &[
         503849,
         "a new leader gave a share's QoS 2 message, which an absent member had begun, to another member",
     ),
+    (611019, "the end of a connection overtook its receipts, so the next one got a QoS 0 push again"),
 ];
 
 /// The seeds at which a check demanded more than Carillon promises.

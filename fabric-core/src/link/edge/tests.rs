@@ -70,13 +70,13 @@ fn subscribe() -> SessionRequestBody {
     })
 }
 
-fn unbind() -> SessionRequestBody {
+fn unbind(session_expiry_s: u32) -> SessionRequestBody {
     SessionRequestBody::Unbind(Unbind {
         app: AppId::DEFAULT,
         terminal: TerminalId::new("p").expect("id"),
         epoch: Epoch::default(),
         bind_no: 1,
-        session_expiry_s: 0,
+        session_expiry_s,
         unacknowledged: None,
         will: cluster_proto::link::WillFate::Publish,
     })
@@ -555,10 +555,10 @@ fn requests_sent(link: &mut EdgeLink) -> Vec<u64> {
     drain(link).into_iter().filter_map(number).collect()
 }
 
-/// The end of a session would count as dropped what it has acknowledged.
+/// Acknowledged pushes would count as dropped if the session ends, and be sent again if it does not.
 #[test]
-fn the_end_of_a_session_waits_for_the_receipts_before_it_and_only_pulls_overtake_it() {
-    for is_link_lost in [false, true] {
+fn the_end_of_a_connection_waits_for_the_receipts_before_it_and_only_pulls_overtake_it() {
+    for (is_link_lost, expiry_s) in [(false, 0), (true, 0), (false, 60), (true, 60)] {
         let mut link = live_link();
         link.receipt(PushId(1), Outcome::Delivered, TerminalNo(1));
         let pull = SessionRequestBody::Pull {
@@ -568,7 +568,7 @@ fn the_end_of_a_session_waits_for_the_receipts_before_it_and_only_pulls_overtake
             max: 1,
         };
         let [before, end, behind, pull] =
-            [subscribe(), unbind(), bind(), pull].map(|body| link.request(body).expect("room"));
+            [subscribe(), unbind(expiry_s), bind(), pull].map(|body| link.request(body).expect("room"));
         link.flush_receipts(EdgeMs(0));
         assert_eq!(requests_sent(&mut link), [before, pull]);
         if is_link_lost {

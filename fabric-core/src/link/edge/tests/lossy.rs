@@ -114,7 +114,7 @@ impl World {
             }
             20..40 => self.receipt(random),
             40..50 => self.subscribes.extend(self.link.request(subscribe())),
-            50..52 => drop(self.link.request(unbind())),
+            50..52 => drop(self.link.request(unbind(0))),
             52..70 => self.leader_reads(),
             70..88 => self.edge_reads(),
             88..90 => self.disconnect(),
