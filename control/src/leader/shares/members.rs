@@ -1,7 +1,7 @@
 //! Follows the members of shares as they join, leave and reconnect, and decides what becomes of the pushes that they hold.
 //!
-//! After a member disconnects, the leader waits 400 ms for its last receipts, because `Unbind` names no sequence number.
-//! Its pushes then go to another member, first and in order.
+//! After a member disconnects, the leader waits 400 ms for the receipts that follow `Unbind`: those of an edge of 0.2.0,
+//! and those of pushes that were still on their way. Its pushes then go to another member, first and in order.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -267,8 +267,11 @@ impl Shares {
     }
 
     /// Returns the pushes whose exchange has ended without PUBLISH, and drops those whose session has ended.
-    fn check_found_begun(&mut self, cx: &Context) {
+    pub(super) fn check_found_begun(&mut self, cx: &Context, is_selected: impl Fn(TerminalNo) -> bool) {
         self.found_begun.retain(|&(SharedInFlight { push, share, member }, session)| {
+            if !is_selected(member) {
+                return true;
+            }
             if self.turns.holder(share, push) != Some(member) {
                 return false;
             }
@@ -291,7 +294,7 @@ impl Shares {
 
     /// Members that are not connected hold what they have begun for as long as their sessions live.
     pub(in crate::leader) fn check_absent_members(&mut self, cx: &mut Context) {
-        self.check_found_begun(cx);
+        self.check_found_begun(cx, |_| true);
         for (member, held) in self.turns.absent() {
             if self.leaving.contains_key(&member) || self.turns.numbers().contains(member) {
                 continue;

@@ -298,6 +298,12 @@ impl Shares {
                 self.turns.begun(target, push, step.no);
             }
         }
+        if !self.found_begun.is_empty() {
+            // The return of such a push names an assignment that this leader does not know, and the session may end next.
+            let completed = receipts.steps.iter().filter(|step| step.step == Step::Complete);
+            let members: BTreeSet<_> = completed.map(|step| step.no).collect();
+            self.check_found_begun(cx, |member| members.contains(&member));
+        }
     }
 
     fn share_answered(

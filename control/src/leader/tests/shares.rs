@@ -258,6 +258,22 @@ fn a_new_leader_leaves_what_an_absent_member_has_begun_with_it() {
 }
 
 #[test]
+fn a_new_leader_gives_a_begun_push_to_another_member_as_soon_as_its_exchange_ends_unwritten() {
+    let (mut w, share, first, second) = two(true, Qos::ExactlyOnce);
+    let push = w.push_news(Qos::ExactlyOnce);
+    let step = |step| ExchangeStep { no: first.no(), bind_no: first.bind_no, packet_id: 3, step };
+    w.step(first.link, step(Step::Begin { push, target: share }));
+    w.change_leader();
+    let a = w.relink(1, Vec::new(), Vec::new());
+    let b = w.relink(2, vec![second.report(PushId(0), false)], Vec::new());
+    w.pull(b, second.no(), second.bound.epoch, PushId(0));
+    let second = Client { link: b, ..second };
+    assert_eq!(given(&mut w, &second), []);
+    w.step(a, step(Step::Complete));
+    assert_eq!(given(&mut w, &second), [(push, true)]);
+}
+
+#[test]
 fn a_member_that_returns_to_a_new_leader_gets_nothing_that_an_absent_one_has_begun() {
     for has_unsubscribed in [false, true] {
         let (mut w, share, first, second) = two(true, Qos::ExactlyOnce);
