@@ -8,7 +8,8 @@
 //!   decides what happens to the will and the session. The two frames travel on different streams.
 //! - If a connection ends after the terminal's next connection has requested its Bind, Resume still reports the old
 //!   binding. The leader then takes it over, and so waits for its `Unbind`.
-//! - Later requests wait behind an `Unbind` or `Unsubscribe` that is held back, except `Pull`, `Retained` and `Login`.
+//! - Later requests wait behind an `Unbind` or `Unsubscribe` that is held back, except `Pull`, `Retained`, `Filters`
+//!   and `Login`.
 
 use std::collections::{BTreeMap, HashMap};
 

@@ -15,7 +15,7 @@
 //! no connected member and no held push is forgotten; the next member to join finds everything in the tables.
 //!
 //! A QoS 2 delivery that has begun stays with its member as long as the session exists ([MQTT-4.8.2-4]), and ends with
-//! that session ([MQTT-4.8.2-5]).
+//! that session ([MQTT-4.8.2-5]), unless the member's edge returns it unwritten.
 //!
 //! Memory is bounded (I10). A member holds at most [`SHARED_WINDOW`] pushes across all its shares, in addition to those
 //! that its session resumes, and every returned push was held before. Pushes for which no member has room stay in the

@@ -12,7 +12,7 @@
 //! continues with PUBREL.
 //!
 //! # Ordering
-//! The steps of a connection travel in their own lane, so they may be applied after the connection has ended. They are
+//! The steps of a connection travel in their own lane, so those of an edge of 0.2.0 may be applied after its end. They are
 //! ignored once another connection has taken over the session. So a row in [`OutboundStage::Sent`] of a detached
 //! session is newer than any step that can still arrive.
 
