@@ -212,5 +212,15 @@ fn a_resumed_qos_2_push_is_not_returned_when_its_session_ends_before_it_is_writt
     let outbound =
         vec![Outbound { packet_id: 1, push: PushId(1), target: SHARE, stage, expires_at_ms: None }];
     terminal.resume(Bound { outbound, session_expiry_s: 0, ..bound() }, vec![shared(1, QOS2)]);
-    assert_eq!(receipts(&terminal.lose()), [(1, Outcome::Sent, Some(SHARE))]);
+    assert_eq!(receipts(&terminal.lose()), [(1, Outcome::Dropped(DropReason::SessionGone), Some(SHARE))]);
+}
+
+#[test]
+fn a_written_qos_2_push_is_dropped_when_a_disconnect_ends_a_persistent_session() {
+    let mut terminal = member(5);
+    let out = terminal.queue(shared(1, QOS2));
+    assert_eq!(packet_ids(&terminal.recorded(step(&out))), [1]);
+    let disconnect = Disconnect { session_expiry_s: Some(0), ..Disconnect::default() };
+    let out = terminal.send(Packet::Disconnect(Box::new(disconnect)));
+    assert_eq!(receipts(&out), [(1, Outcome::Dropped(DropReason::SessionGone), Some(SHARE))]);
 }

@@ -221,8 +221,14 @@ impl<M: MessageHandle> Live<M> {
                 Phase::Ready => is_exclusive && entry.resumed,
                 Phase::Begin(_) | Phase::Receive(_) | Phase::PubRelSent => false,
             };
+            // The status is the same however a persistent session ends.
+            let was_persistent = entry.resumed || !self.expiry_was_zero;
+            let outcome = match entry.withdrawn_at_s {
+                None if was_persistent => Outcome::Dropped(DropReason::SessionGone),
+                _ => Outcome::Sent,
+            };
             if is_settled {
-                out.push(Action::Receipt { push: entry.push, outcome: Outcome::Sent, share: entry.share });
+                out.push(Action::Receipt { push: entry.push, outcome, share: entry.share });
             }
         }
         if recorded {
