@@ -244,7 +244,7 @@ impl Shares {
 
     /// A member that has left has written what it still holds, because its edge has returned the rest. With QoS 2 such a push
     /// goes to nobody else ([MQTT-4.8.2-5]). A persistent session has recorded what it had begun, and an edge after
-    /// 0.2.0 reports the push as sent itself.
+    /// 0.2.0 settles the push itself.
     fn settle_written(
         &mut self,
         cx: &Context,

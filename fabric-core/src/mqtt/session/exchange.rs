@@ -70,8 +70,9 @@ impl<M: MessageHandle> Live<M> {
         match entry.phase {
             _ if entry.qos != Qos::ExactlyOnce => Err(CloseCause::Peer(Reason::PROTOCOL_ERROR)),
             Phase::Sent if ack.reason.is_error() => {
-                self.give_up(packet_id, out);
+                // The receipt goes first: a share's push that is pending without an exchange goes to another member.
                 push_receipt(entry.push, entry.share, Outcome::Dropped(DropReason::Refused), out);
+                self.give_up(packet_id, out);
                 self.flush(cx, at, out);
                 Ok(())
             }
