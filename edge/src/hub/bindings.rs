@@ -19,8 +19,6 @@ pub(crate) struct Binding {
     pub(crate) epoch: Epoch,
     pub(crate) session: Option<SessionId>,
     pub(crate) credential_issued_at: u64,
-    /// A later connection of the terminal at this edge has requested a Bind.
-    pub(crate) has_successor: bool,
 }
 
 impl Binding {
@@ -88,8 +86,7 @@ impl Bindings {
         bound: &Bound,
     ) -> Option<Binding> {
         let Bound { no, epoch, session, .. } = *bound;
-        let binding =
-            Binding { conn, bind_no, no, epoch, session, credential_issued_at, has_successor: false };
+        let binding = Binding { conn, bind_no, no, epoch, session, credential_issued_at };
         let old = self.by_terminal.insert((app, terminal), binding);
         match &old {
             Some(old) => old.no.into_iter().for_each(|old_no| self.remove_no(old_no)),
@@ -99,13 +96,6 @@ impl Bindings {
             self.insert_no(no, conn.shard);
         }
         old
-    }
-
-    /// Records that another connection of the terminal has requested a Bind.
-    pub(crate) fn note_successor(&mut self, app: AppId, terminal: &TerminalId) {
-        if let Some(binding) = self.by_terminal.get_mut(&(app, terminal.clone())) {
-            binding.has_successor = true;
-        }
     }
 
     /// A terminal was given a temporary number, or its session changed.

@@ -1,7 +1,10 @@
 //! Takes a connection from its CONNECT to its end: requests its binding, passes the response to its shard, closes it
 //! when the leader says so, and gives the binding back. [`super::ends`] explains the order of an end.
 
-use std::{collections::HashMap, net::SocketAddr};
+use std::{
+    collections::{HashMap, hash_map::Entry},
+    net::SocketAddr,
+};
 
 use cluster_proto::{
     AppId, EdgeMs, Epoch, Level, PushHead, PushId, Qos, TerminalId,
@@ -36,6 +39,8 @@ pub(super) struct Binds {
     /// By request.
     pending: HashMap<u64, PendingBind>,
     requests: HashMap<ConnId, u64>,
+    /// The number of pending Binds of each terminal.
+    counts: HashMap<(AppId, TerminalId), u32>,
     /// The last `Bind::bind_no`. A later Bind takes a session over, so the numbers are assigned across all shards.
     last_no: u64,
     /// The connections that are closing on the leader's order, which expects Unbound.
@@ -66,12 +71,32 @@ impl Binds {
 
     /// Returns the Bind that this request was for, if any.
     pub(super) fn take(&mut self, request: u64) -> Option<PendingBind> {
-        self.pending.remove(&request)
+        let bind = self.pending.remove(&request)?;
+        if let Entry::Occupied(mut count) = self.counts.entry((bind.app, bind.terminal.clone())) {
+            *count.get_mut() -= 1;
+            if *count.get() == 0 {
+                count.remove();
+            }
+        }
+        Some(bind)
+    }
+
+    fn insert(&mut self, request: u64, bind: PendingBind) {
+        *self.counts.entry((bind.app, bind.terminal.clone())).or_default() += 1;
+        self.requests.insert(bind.conn, request);
+        self.pending.insert(request, bind);
+    }
+
+    fn is_pending(&self, app: AppId, terminal: &TerminalId) -> bool {
+        self.counts.contains_key(&(app, terminal.clone()))
     }
 
     /// Forgets the Binds of connections that have ended. A new link reports their end instead of repeating them.
     pub(super) fn forget_abandoned(&mut self) {
-        self.pending.retain(|_, bind| !bind.is_over);
+        let abandoned = self.pending.iter().filter(|(_, bind)| bind.is_over).map(|(request, _)| *request);
+        for request in abandoned.collect::<Vec<_>>() {
+            self.take(request);
+        }
     }
 }
 
@@ -147,8 +172,6 @@ impl Binder<'_> {
         let Some(request) = self.link.machine.request(body) else {
             return self.refuse(conn, RefuseReason::Unavailable);
         };
-        self.bindings.note_successor(app, &terminal);
-        self.binds.requests.insert(conn, request);
         let (is_over, ended_upto) = (false, None);
         let pending = PendingBind {
             conn,
@@ -161,7 +184,7 @@ impl Binder<'_> {
             ended_upto,
             follows,
         };
-        self.binds.pending.insert(request, pending);
+        self.binds.insert(request, pending);
     }
 
     /// Returns whether the app may have one more terminal on this edge. A terminal that is here keeps its place.
@@ -300,11 +323,11 @@ impl Binder<'_> {
             let answer_comes = self.link.machine.give_up_bind(request);
             match self.binds.pending.get_mut(&request) {
                 Some(bind) if answer_comes => bind.is_over = true,
-                _ => drop(self.binds.pending.remove(&request)),
+                _ => drop(self.binds.take(request)),
             }
         }
         let binding = self.bindings.unbind(app, &terminal, conn);
-        if let Some(binding) = binding.as_ref().filter(|binding| binding.has_successor) {
+        if let Some(binding) = binding.as_ref().filter(|_| self.binds.is_pending(app, &terminal)) {
             self.ends.note_overtaken(binding.report(app, terminal.clone(), FeedReport::default()));
         }
         let asked = self.binds.unbinding.remove(&conn);

@@ -6,7 +6,7 @@
 //!   only after the response.
 //! - If a connection that is taken over had already ended, `Unbound` waits for the response to its own `Unbind`, which
 //!   decides what happens to the will and the session. The two frames travel on different streams.
-//! - If a connection ends after the terminal's next connection has requested its Bind, Resume still reports the old
+//! - If a connection ends while another connection of the terminal waits for its Bind, Resume still reports the old
 //!   binding. The leader then takes it over, and so waits for its `Unbind`.
 //! - Later requests wait behind an `Unbind` or `Unsubscribe` that is held back, except `Pull`, `Retained`, `Filters`
 //!   and `Login`.
