@@ -80,6 +80,18 @@ fn a_fresh_credential_that_allows_less_ends_what_it_does_not_allow() {
     assert_eq!(terminal.session.subscriptions().collect::<Vec<_>>(), [("b", false)]);
 }
 
+/// The edge may be lost before its own request is committed, and the session would keep the subscription.
+#[test]
+fn unsuback_for_a_subscription_that_was_given_up_waits_for_a_commit() {
+    let subscriptions = vec![replicated("a", QOS1)];
+    let mut terminal = Terminal::live_with(enhanced(), Bound { subscriptions, ..bound() });
+    terminal.send(fresh());
+    reauthenticated(&mut terminal, Ok(Grant { permissions: permissions(&[], &["b"]), ..grant() }));
+    let out = terminal.send(unsubscribe(1, &["a"]));
+    assert_eq!(out, [Action::Unsubscribe { request: request(&out), filters: vec!["a".to_owned()] }]);
+    assert_eq!(codes(&terminal.changed(&out)), [Reason::NO_SUBSCRIPTION_EXISTED]);
+}
+
 #[test]
 fn a_credential_of_somebody_else_or_a_bad_one_ends_the_connection() {
     let other = Grant { terminal: TerminalId::new("tv-2").unwrap(), ..grant() };

@@ -54,6 +54,11 @@ const KEPT: &[(u64, &str)] = &[
         "a new leader gave a share's QoS 2 message, which an absent member had begun, to another member",
     ),
     (611019, "the end of a connection overtook its receipts, so the next one got a QoS 0 push again"),
+    (
+        331760,
+        "a repeated Bind did not wait for the DISCONNECT of a connection that was bound after its request",
+    ),
+    (337184, "UNSUBACK was sent before the end of a forbidden subscription was committed"),
 ];
 
 /// The seeds at which a check demanded more than Carillon promises.

@@ -36,6 +36,8 @@ pub(super) struct Live<M> {
     pub(super) session_expiry_s: u32,
     /// It was 0 in CONNECT: then DISCONNECT may not change it.
     expiry_was_zero: bool,
+    /// A forbidden subscription was removed here, and the tables may still have it. Every UNSUBSCRIBE is then committed.
+    pub(super) has_given_up: bool,
     pub(super) will: WillFate,
     pub(super) packet_len_max: u32,
     pub(super) keep_alive: KeepAlive,
@@ -109,6 +111,7 @@ impl<M: MessageHandle> Live<M> {
             session: bound.session,
             session_expiry_s: bound.session_expiry_s,
             expiry_was_zero: bound.session_expiry_s == 0,
+            has_given_up: false,
             will: WillFate::Publish,
             packet_len_max,
             keep_alive: KeepAlive::new(keep_alive_s, at.ms),

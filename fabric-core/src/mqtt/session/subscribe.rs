@@ -174,7 +174,12 @@ impl<M: MessageHandle> Live<M> {
                     self.unsubscribe(&asked, out);
                     codes.push(Reason::SUCCESS);
                 }
-                None if !pending => codes.push(Reason::NO_SUBSCRIPTION_EXISTED),
+                None if !pending => {
+                    codes.push(Reason::NO_SUBSCRIPTION_EXISTED);
+                    if self.has_given_up && named.insert(asked.clone()) {
+                        replicated.push((codes.len() - 1, asked.into_boxed_str()));
+                    }
+                }
                 _ if !named.insert(asked.clone()) => codes.push(Reason::NO_SUBSCRIPTION_EXISTED),
                 _ => {
                     codes.push(Reason::SUCCESS);
@@ -281,6 +286,7 @@ impl<M: MessageHandle> Live<M> {
         for held in best_effort.iter().chain(&replicated) {
             self.unsubscribe(&held.filter, out);
         }
+        self.has_given_up |= !replicated.is_empty();
         for held in replicated.chunks(SUBSCRIPTIONS_PER_PART_MAX) {
             // Nothing waits for the answer: where the leader cannot, the next connection asks again.
             let request = self.requests.next();
