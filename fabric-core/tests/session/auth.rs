@@ -92,6 +92,17 @@ fn unsuback_for_a_subscription_that_was_given_up_waits_for_a_commit() {
     assert_eq!(codes(&terminal.changed(&out)), [Reason::NO_SUBSCRIPTION_EXISTED]);
 }
 
+/// A pending UNSUBSCRIBE would remove a later QoS 0 subscription, which such a session makes at once.
+#[test]
+fn a_session_that_cannot_be_resumed_acknowledges_an_unknown_filter_at_once() {
+    let subscriptions = vec![replicated("a", QOS1)];
+    let mut terminal =
+        Terminal::live_with(enhanced(), Bound { subscriptions, session_expiry_s: 0, ..bound() });
+    terminal.send(fresh());
+    reauthenticated(&mut terminal, Ok(Grant { permissions: permissions(&[], &["b"]), ..grant() }));
+    assert_eq!(codes(&terminal.send(unsubscribe(1, &["b"]))), [Reason::NO_SUBSCRIPTION_EXISTED]);
+}
+
 #[test]
 fn a_credential_of_somebody_else_or_a_bad_one_ends_the_connection() {
     let other = Grant { terminal: TerminalId::new("tv-2").unwrap(), ..grant() };

@@ -36,7 +36,8 @@ pub(super) struct Live<M> {
     pub(super) session_expiry_s: u32,
     /// It was 0 in CONNECT: then DISCONNECT may not change it.
     expiry_was_zero: bool,
-    /// A forbidden subscription was removed here, and the tables may still have it. Every UNSUBSCRIBE is then committed.
+    /// The session is persistent, and the tables may still have a forbidden subscription that was removed here. Every
+    /// UNSUBSCRIBE is then committed.
     pub(super) has_given_up: bool,
     pub(super) will: WillFate,
     pub(super) packet_len_max: u32,

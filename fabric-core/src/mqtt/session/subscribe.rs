@@ -286,7 +286,7 @@ impl<M: MessageHandle> Live<M> {
         for held in best_effort.iter().chain(&replicated) {
             self.unsubscribe(&held.filter, out);
         }
-        self.has_given_up |= !replicated.is_empty();
+        self.has_given_up |= self.session_expiry_s > 0 && !replicated.is_empty();
         for held in replicated.chunks(SUBSCRIPTIONS_PER_PART_MAX) {
             // Nothing waits for the answer: where the leader cannot, the next connection asks again.
             let request = self.requests.next();
