@@ -38,7 +38,7 @@ pub(super) struct Live<M> {
     expiry_was_zero: bool,
     /// The session is persistent, and the tables may still have a forbidden subscription that was removed here. Every
     /// UNSUBSCRIBE is then committed.
-    pub(super) has_given_up: bool,
+    pub(super) has_removed_forbidden: bool,
     pub(super) will: WillFate,
     pub(super) packet_len_max: u32,
     pub(super) keep_alive: KeepAlive,
@@ -112,7 +112,7 @@ impl<M: MessageHandle> Live<M> {
             session: bound.session,
             session_expiry_s: bound.session_expiry_s,
             expiry_was_zero: bound.session_expiry_s == 0,
-            has_given_up: false,
+            has_removed_forbidden: false,
             will: WillFate::Publish,
             packet_len_max,
             keep_alive: KeepAlive::new(keep_alive_s, at.ms),

@@ -176,7 +176,7 @@ impl<M: MessageHandle> Live<M> {
                 }
                 None if !pending => {
                     codes.push(Reason::NO_SUBSCRIPTION_EXISTED);
-                    if self.has_given_up && named.insert(asked.clone()) {
+                    if self.has_removed_forbidden && named.insert(asked.clone()) {
                         replicated.push((codes.len() - 1, asked.into_boxed_str()));
                     }
                 }
@@ -286,7 +286,7 @@ impl<M: MessageHandle> Live<M> {
         for held in best_effort.iter().chain(&replicated) {
             self.unsubscribe(&held.filter, out);
         }
-        self.has_given_up |= self.session_expiry_s > 0 && !replicated.is_empty();
+        self.has_removed_forbidden |= self.session_expiry_s > 0 && !replicated.is_empty();
         for held in replicated.chunks(SUBSCRIPTIONS_PER_PART_MAX) {
             // Nothing waits for the answer: where the leader cannot, the next connection asks again.
             let request = self.requests.next();
