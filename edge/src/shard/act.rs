@@ -278,8 +278,8 @@ impl<T: Transport> Shard<T> {
         {
             connection.out.free(&mut self.pool);
         }
-        if let Some(no) = connection.no.filter(|no| self.linked.by_no.get(no) == Some(&slot)) {
-            self.linked.by_no.remove(&no);
+        if let Some(no) = connection.no {
+            self.linked.unbind(no, slot);
         }
     }
 

@@ -227,7 +227,7 @@ impl<T: Transport> Shard<T> {
 
     pub(super) fn attributes_changed(&mut self, no: TerminalNo, attributes: &Attributes) {
         let policy = self.shared.logins.policy();
-        let Some(slot) = self.linked.by_no.get(&no).copied() else { return };
+        let Some(slot) = self.linked.slot_of(no) else { return };
         let Some(mut grant) = self.grant_of(slot).filter(|grant| policy.needs_attributes(grant)).cloned()
         else {
             return;

@@ -48,10 +48,7 @@ impl<T: Transport> Shard<T> {
                 Some(message) => {
                     self.show_best_effort(part.head.id(), message.clone(), part.head.expires_at_ms())
                 }
-                None => {
-                    self.linked.waiting.entry(part.head.id()).or_default().best_effort =
-                        Some(part.head.expires_at_ms())
-                }
+                None => self.linked.await_payload_for_best_effort(part.head.id(), part.head.expires_at_ms()),
             }
         }
     }
@@ -60,7 +57,7 @@ impl<T: Transport> Shard<T> {
         for (&DirectPart { head, target, marked, best_effort }, message) in parts.iter() {
             let message = Outgoing::stamped(message.decode(), Some(Stamp::new(accepted_ms, None)));
             let shown = (best_effort && self.subscriptions.has_best_effort()).then(|| message.clone());
-            if let Some(slot) = target.and_then(|no| self.linked.by_no.get(&no).copied()) {
+            if let Some(slot) = target.and_then(|no| self.linked.slot_of(no)) {
                 let queued = Queued { marked, ..Queued::new(head, Some(message)) };
                 self.with_session(slot, |session, at, out| session.handle_push(at, queued, out));
             }
@@ -71,7 +68,7 @@ impl<T: Transport> Shard<T> {
     }
 
     fn deliver_push_to(&mut self, no: TerminalNo, part: &PushPart) {
-        let Some(slot) = self.linked.by_no.get(&no).copied() else { return };
+        let Some(slot) = self.linked.slot_of(no) else { return };
         if part.message.is_none() {
             self.await_payload(part.head.id(), slot);
         }
@@ -81,7 +78,7 @@ impl<T: Transport> Shard<T> {
     }
 
     fn deliver_owed(&mut self, no: TerminalNo, epoch: Epoch, pushes: Vec<OwedPart>, live: bool) {
-        let Some(slot) = self.linked.by_no.get(&no).copied() else { return };
+        let Some(slot) = self.linked.slot_of(no) else { return };
         let current = self.connections.get(slot as usize).and_then(|connection| connection.epoch);
         if current != Some(epoch) {
             return; // asked for by an earlier connection
@@ -99,14 +96,14 @@ impl<T: Transport> Shard<T> {
 
     /// As after a page that is not the last, and brings nothing.
     fn fall_behind(&mut self, no: TerminalNo) {
-        if let Some(slot) = self.linked.by_no.get(&no).copied() {
+        if let Some(slot) = self.linked.slot_of(no) {
             self.with_session(slot, |session, at, out| session.handle_owed(at, [], false, out));
         }
     }
 
     pub(super) fn withdraw(&mut self, push: PushId, targets: &TerminalSet) {
         for no in targets.iter() {
-            if let Some(slot) = self.linked.by_no.get(&no).copied() {
+            if let Some(slot) = self.linked.slot_of(no) {
                 self.with_session(slot, |session, at, out| session.withdraw(at, push, None, out));
             }
         }
@@ -114,7 +111,7 @@ impl<T: Transport> Shard<T> {
 
     /// The session returns the push if it cannot take it.
     fn deliver_shared(&mut self, member: TerminalNo, queued: Queued<Outgoing>) {
-        let Some(slot) = self.linked.by_no.get(&member).copied() else {
+        let Some(slot) = self.linked.slot_of(member) else {
             let Some(shared) = queued.shared else { return };
             return self.tell_hub(ToHub::ShareReceipt(queued.head.id(), shared.returned(), shared.share));
         };
@@ -126,7 +123,7 @@ impl<T: Transport> Shard<T> {
 
     fn withdraw_shared(&mut self, held: SharedInFlight, assignment: Option<Assignment>) {
         let SharedInFlight { push, share, member } = held;
-        if let Some(slot) = self.linked.by_no.get(&member).copied() {
+        if let Some(slot) = self.linked.slot_of(member) {
             self.with_session(slot, |session, at, out| {
                 session.withdraw_assigned(at, push, Some(share), assignment, out)
             });
@@ -139,11 +136,11 @@ impl<T: Transport> Shard<T> {
         let Some(serial) = self.connections.get(slot as usize).map(|connection| connection.serial) else {
             return;
         };
-        self.linked.waiting.entry(push).or_default().connections.push((slot, serial));
+        self.linked.await_payload(push, slot, serial);
     }
 
     pub(super) fn payload(&mut self, push: PushId, message: Option<Outgoing>) {
-        let Some(waiting) = self.linked.waiting.remove(&push) else { return };
+        let Some(waiting) = self.linked.take_waiting(push) else { return };
         for (slot, serial) in waiting.connections {
             if self.connection(slot, serial).is_some() {
                 let message = message.clone();

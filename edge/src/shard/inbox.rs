@@ -100,7 +100,7 @@ impl<T: Transport> Shard<T> {
             connection.bind_no = *bind_no;
             connection.no = bound.no;
             if let Some(no) = bound.no {
-                self.linked.by_no.insert(no, conn.slot);
+                self.linked.bind(no, conn.slot);
             }
             let stages = bound.outbound.iter().map(|outbound| outbound.stage);
             for (queued, stage) in outbound.iter().zip(stages) {
@@ -135,7 +135,7 @@ impl<T: Transport> Shard<T> {
             && connection.closing_until_ms.is_none()
         {
             connection.no = Some(no);
-            self.linked.by_no.insert(no, conn.slot);
+            self.linked.bind(no, conn.slot);
         }
         self.with_session(conn.slot, |session, at, out| session.handle_changed(at, request, result, out));
         self.read_on(conn.slot);

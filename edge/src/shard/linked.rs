@@ -13,8 +13,8 @@ pub(super) struct Linked {
     pub(super) no: LinkNo,
     pub(super) shared: Arc<SharedLink>,
     /// The slot of each terminal's connection.
-    pub(super) by_no: foldhash::HashMap<TerminalNo, u32>,
-    pub(super) waiting: HashMap<PushId, Waiting>,
+    by_no: foldhash::HashMap<TerminalNo, u32>,
+    waiting: HashMap<PushId, Waiting>,
 }
 
 /// The deliveries that wait for a payload.
@@ -28,5 +28,33 @@ pub(super) struct Waiting {
 impl Linked {
     pub(super) fn new(shared: Arc<SharedLink>) -> Self {
         Self { no: LinkNo::default(), shared, by_no: HashMap::default(), waiting: HashMap::new() }
+    }
+
+    #[inline]
+    pub(super) fn slot_of(&self, no: TerminalNo) -> Option<u32> {
+        self.by_no.get(&no).copied()
+    }
+
+    pub(super) fn bind(&mut self, no: TerminalNo, slot: u32) {
+        self.by_no.insert(no, slot);
+    }
+
+    /// Does nothing if a later connection has taken the terminal over.
+    pub(super) fn unbind(&mut self, no: TerminalNo, slot: u32) {
+        if self.slot_of(no) == Some(slot) {
+            self.by_no.remove(&no);
+        }
+    }
+
+    pub(super) fn await_payload(&mut self, push: PushId, slot: u32, serial: u64) {
+        self.waiting.entry(push).or_default().connections.push((slot, serial));
+    }
+
+    pub(super) fn await_payload_for_best_effort(&mut self, push: PushId, expires_at_ms: EdgeMs) {
+        self.waiting.entry(push).or_default().best_effort = Some(expires_at_ms);
+    }
+
+    pub(super) fn take_waiting(&mut self, push: PushId) -> Option<Waiting> {
+        self.waiting.remove(&push)
     }
 }

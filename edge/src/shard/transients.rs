@@ -77,7 +77,7 @@ impl<T: Transport> Shard<T> {
     pub(super) fn show_members(&mut self, message: Transient, members: &[TerminalNo]) {
         let message = [message];
         for no in members {
-            if let Some(slot) = self.linked.by_no.get(no).copied() {
+            if let Some(slot) = self.linked.slot_of(*no) {
                 self.show(slot, &message, Matching::Shared);
             }
         }
