@@ -69,7 +69,9 @@ impl LeaderTracer<'_> {
                 vec![(delivery.to.push, Whom::One(delivery.to.member))]
             }
             Deliver::Withdraw { push, targets } => vec![(*push, Whom::Many(targets))],
-            Deliver::WithdrawShared(held) | Deliver::WithdrawAssigned(held, _) => {
+            Deliver::WithdrawShared(held)
+            | Deliver::WithdrawAssigned(held, _)
+            | Deliver::Reclaim(held, _) => {
                 vec![(held.push, Whom::One(held.member))]
             }
             Deliver::Behind(_)

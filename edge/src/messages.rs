@@ -139,6 +139,8 @@ pub(crate) enum ShardDelivery {
     Shared(TerminalNo, Queued<Outgoing>),
     /// Take back what a member holds for its share.
     WithdrawShared(SharedInFlight, Option<Assignment>),
+    /// See [`cluster_proto::link::Deliver::Reclaim`].
+    Reclaim(SharedInFlight, Option<Assignment>),
     /// Terminals that have to pull.
     Behind(TerminalSet),
 }

@@ -78,6 +78,9 @@ pub enum Deliver {
     /// Repeats the response to a bundle after the deliveries of its [deferred](super::BundleResults::deferred) messages.
     /// Needs [`crate::Level::V0_3`].
     Published(Published),
+    /// Asks a member to return a push that is still owed to its share, unless its session has written it. Unlike a
+    /// withdrawal, this leaves a written push to be completed or redelivered. Needs [`crate::Level::V0_3`].
+    Reclaim(SharedInFlight, Option<Assignment>),
 }
 
 impl Deliver {

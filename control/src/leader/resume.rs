@@ -192,8 +192,8 @@ impl Restoring {
         if !behind.is_empty() {
             cx.out.deliver(link, Deliver::Behind(behind));
         }
-        for withdrawal in conflicts {
-            cx.out.deliver(link, withdrawal);
+        for frame in conflicts {
+            cx.out.deliver(link, frame);
         }
         roster.edges.excuse(cx.now, since_ms);
         tracing::info!(edge = %node, terminals = roster.len_at(node), "edge resumed");

@@ -130,6 +130,12 @@ impl Deliverer<'_> {
         }
     }
 
+    pub(super) fn reclaim(&mut self, held: SharedInFlight, assignment: Option<Assignment>) {
+        if let Some(shard) = self.bindings.shard_of(held.member) {
+            self.send(shard, ShardDelivery::Reclaim(held, assignment));
+        }
+    }
+
     fn send(&mut self, shard: u16, delivery: ShardDelivery) {
         self.cx.ports.push(shard, ToShard::Deliver(self.link.no(), delivery));
     }

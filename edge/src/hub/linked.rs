@@ -320,6 +320,7 @@ impl Linked {
             Deliver::WithdrawAssigned(held, assignment) => {
                 self.deliverer(cx).withdraw_shared(held, Some(assignment))
             }
+            Deliver::Reclaim(held, assignment) => self.deliverer(cx).reclaim(held, assignment),
             Deliver::Wave { wave, of } => cx.shared.live_traces.wave(wave, of),
             Deliver::UsersVoided(serials) => logins::void_users(cx, serials),
             Deliver::Logins(logins, apps) => self.logins.changed(cx, *logins, apps),

@@ -34,6 +34,7 @@ impl<T: Transport> Shard<T> {
             ShardDelivery::Withdraw(push, targets) => self.withdraw(push, &targets),
             ShardDelivery::Shared(member, queued) => self.deliver_shared(member, queued),
             ShardDelivery::WithdrawShared(held, assignment) => self.withdraw_shared(held, assignment),
+            ShardDelivery::Reclaim(held, assignment) => self.reclaim(held, assignment),
             ShardDelivery::Behind(targets) => targets.iter().for_each(|no| self.fall_behind(no)),
         }
     }
@@ -127,6 +128,13 @@ impl<T: Transport> Shard<T> {
             self.with_session(slot, |session, at, out| {
                 session.withdraw_assigned(at, push, Some(share), assignment, out)
             });
+        }
+    }
+
+    fn reclaim(&mut self, held: SharedInFlight, assignment: Option<Assignment>) {
+        let SharedInFlight { push, share, member } = held;
+        if let Some(slot) = self.linked.slot_of(member) {
+            self.with_session(slot, |session, at, out| session.reclaim(at, push, share, assignment, out));
         }
     }
 

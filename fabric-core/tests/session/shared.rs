@@ -224,3 +224,38 @@ fn a_written_qos_2_push_is_dropped_when_a_disconnect_ends_a_persistent_session()
     let out = terminal.send(Packet::Disconnect(Box::new(disconnect)));
     assert_eq!(receipts(&out), [(1, Outcome::Dropped(DropReason::SessionGone), Some(SHARE))]);
 }
+
+fn reclaim(terminal: &mut Terminal, id: u64) -> Vec<Out> {
+    terminal.answer(|session, at, out| session.reclaim(at, PushId(id), SHARE, None, out))
+}
+
+#[test]
+fn reclaiming_returns_an_unwritten_push_and_leaves_a_written_one_owed() {
+    let mut terminal = member(5);
+    let packet_id = packet_ids(&terminal.queue(shared(1, QOS1)))[0];
+    terminal.room = 0;
+    terminal.queue(shared(2, QOS1));
+    terminal.queue(shared(3, QOS2));
+    assert_eq!(reclaim(&mut terminal, 1), []);
+    for id in [2, 3] {
+        assert_eq!(receipts(&reclaim(&mut terminal, id)), [(id, Outcome::NotWritten, Some(SHARE))]);
+    }
+    let out = terminal.lose();
+    assert_eq!(receipts(&out), []);
+    let unacknowledged = Unacknowledged { packet_id, push: PushId(1), target: SHARE };
+    assert_eq!(closed(&out).unacknowledged, Some(vec![unacknowledged]));
+}
+
+/// [MQTT-3.10.4-3].
+#[test]
+fn a_resumed_delivery_is_completed_although_it_is_reclaimed() {
+    let mut terminal = Terminal::opened(connect(V5), grant());
+    let room = std::mem::take(&mut terminal.room);
+    let stage = OutboundStage::Begun;
+    let outbound =
+        vec![Outbound { packet_id: 1, push: PushId(1), target: SHARE, stage, expires_at_ms: None }];
+    terminal.resume(Bound { outbound, ..bound() }, vec![Queued { dup: true, ..shared(1, QOS2) }]);
+    assert_eq!(reclaim(&mut terminal, 1), []);
+    terminal.room = room;
+    assert_eq!(packet_ids(&terminal.writable()), [1]);
+}

@@ -47,6 +47,7 @@ branches! {
     BackPressure: "a socket was full",
     Withdrawal: "a push in flight was withdrawn",
     SharedWithdrawal: "a push was withdrawn from a member of a share",
+    Reclaim: "a share reclaimed a push from a member",
     Qos2Resumed: "a QoS 2 delivery continued on another connection",
     Qos2Repeated: "a terminal repeated a QoS 2 PUBLISH",
     Fence: "a PUBLISH waited for earlier QoS 0 messages",

@@ -6,12 +6,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_proto::{
-    DropReason, NodeId, Outcome, PushId, Qos, TerminalNo, TerminalSet,
+    Assignment, DropReason, Level, NodeId, Outcome, PushId, Qos, TerminalNo, TerminalSet,
     link::{Deliver, HeldForShare, OutboundStage, Receipt, SharedInFlight},
 };
 use fabric_core::link::Handed;
 
-use super::{Shares, withdrawal_of};
+use super::Shares;
 use crate::leader::{context::Context, edges::Edge, event::Now, roster::Roster};
 
 /// An ended connection keeps what it holds for so long: its last receipts travel on another stream than its end.
@@ -57,7 +57,7 @@ impl Shares {
         }
     }
 
-    /// What its edge has not written, another member may have.
+    /// A connected member has unsubscribed. The pushes that its session has not written go to other members.
     fn leave(&mut self, cx: &mut Context, roster: &Roster, share: TerminalNo, member: TerminalNo) {
         let held = self.turns.leave(share, member);
         if !cx.tables.is_share(share) {
@@ -65,7 +65,8 @@ impl Shares {
         }
         let Some(link) = roster.link_of(member) else { return };
         for push in held {
-            cx.out.deliver(link, self.withdrawal(SharedInFlight { push, share, member }));
+            let assignment = self.turns.assignment(share, push);
+            cx.out.deliver(link, reclaim(roster, SharedInFlight { push, share, member }, assignment));
         }
     }
 
@@ -150,7 +151,7 @@ impl Shares {
         self.refresh_member(cx, roster, handed, no);
     }
 
-    /// What the edge's members hold for their shares. Returns the frames that withdraw what another member has been given
+    /// What the edge's members hold for their shares. Returns the frames that reclaim what another member has been given
     /// meanwhile.
     pub(in crate::leader) fn restore(
         &mut self,
@@ -179,7 +180,7 @@ impl Shares {
         for &(held, assignment) in reported {
             match self.claim(cx, handed, held.share, held.push, held.member, false) {
                 true => self.turns.set_assignment(held.share, held.push, assignment),
-                false => conflicts.push(withdrawal_of(held, assignment)),
+                false => conflicts.push(reclaim(roster, held, assignment)),
             }
             told.remove(&(held.push, held.share));
         }
@@ -320,6 +321,15 @@ impl Shares {
     /// Returns the drops that must be proposed before the shares are served again.
     pub(in crate::leader) fn take_drops(&mut self) -> Option<Vec<Receipt>> {
         (!self.drops.is_empty()).then(|| std::mem::take(&mut self.drops))
+    }
+}
+
+/// Returns the frame that asks a member for a push that is still owed to its share. An older edge knows only withdrawals.
+fn reclaim(roster: &Roster, held: SharedInFlight, assignment: Option<Assignment>) -> Deliver {
+    let edge = roster.edge_of(held.member).and_then(|node| roster.edges.get(node));
+    match edge.is_some_and(|edge| edge.speaks(Level::V0_3)) {
+        true => Deliver::Reclaim(held, assignment),
+        false => Deliver::WithdrawShared(held),
     }
 }
 

@@ -197,9 +197,12 @@ impl Shares {
         cx.out.deliver(link, Deliver::Assigned(delivery, assignment));
     }
 
-    /// Returns the frame that asks the holder of a push to return it, unless it is written.
+    /// Returns the frame that withdraws an expired or recalled push from its holder.
     fn withdrawal(&self, held: SharedInFlight) -> Deliver {
-        withdrawal_of(held, self.turns.assignment(held.share, held.push))
+        match self.turns.assignment(held.share, held.push) {
+            Some(assignment) => Deliver::WithdrawAssigned(held, assignment),
+            None => Deliver::WithdrawShared(held),
+        }
     }
 
     /// A QoS 0 message goes to one live member of each share it matches, behind the share's pushes that it follows.
@@ -351,13 +354,6 @@ impl Shares {
             cx.out.deliver(link, self.withdrawal(SharedInFlight { push, share, member }));
         }
         true
-    }
-}
-
-fn withdrawal_of(held: SharedInFlight, assignment: Option<Assignment>) -> Deliver {
-    match assignment {
-        Some(assignment) => Deliver::WithdrawAssigned(held, assignment),
-        None => Deliver::WithdrawShared(held),
     }
 }
 

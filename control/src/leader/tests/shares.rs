@@ -341,7 +341,11 @@ fn a_member_that_unsubscribes_is_asked_for_what_it_has_not_written() {
     w.take(first.link);
     w.unsubscribe(&first, SHARED);
     let held = SharedInFlight { push, share, member: first.no() };
-    assert_eq!(shared_withdrawals(&w.take(first.link)), [held]);
+    let sent = w.take(first.link);
+    assert!(
+        sent.iter().any(|it| matches!(it, Sent::Deliver(Deliver::Reclaim(asked, Some(_))) if *asked == held))
+    );
+    assert_eq!(shared_withdrawals(&sent), [], "a withdrawal would settle a written push");
     assert_eq!(given(&mut w, &second), [], "it may have been written");
     w.give_back(first.link, push, share);
     assert_eq!(given(&mut w, &second), [(push, false)]);

@@ -95,6 +95,23 @@ impl<M: MessageHandle> Session<M> {
         live.flush(cx, at, out);
     }
 
+    /// Returns a share's push to the leader, unless this connection or an earlier one has written it: such a delivery is
+    /// completed ([MQTT-3.10.4-3]).
+    pub fn reclaim(
+        &mut self,
+        at: Moment,
+        push: PushId,
+        share: TerminalNo,
+        assignment: Option<Assignment>,
+        out: &mut Vec<Action<M>>,
+    ) {
+        let Some((_, live)) = self.live_mut() else { return };
+        let entry = live.deliveries.window.find(push, Some(share));
+        if entry.is_none_or(|entry| matches!(entry.phase, Phase::Begin(_) | Phase::Ready) && !entry.resumed) {
+            self.withdraw_assigned(at, push, Some(share), assignment, out);
+        }
+    }
+
     /// The link to the leader is gone: no pull will be answered, no push comes.
     pub fn link_lost(&mut self) {
         if let Some((_, live)) = self.live_mut() {

@@ -168,6 +168,45 @@ fn a_qos_2_delivery_that_was_begun_stays_with_its_member() {
     first.acknowledge(&again);
 }
 
+// Section 4.8.2: a worker's usual shutdown loses nothing.
+#[test]
+fn another_member_takes_over_from_one_that_unsubscribes_before_it_disconnects() {
+    let topic = unique("shuts-down");
+    let filter = share("g", &topic);
+    let [mut first] = members(&filter, 1);
+    open(V5).publish(&topic, "x", 1);
+    assert_eq!(first.message().text(), "x");
+    let [mut second] = members(&filter, 1);
+    leave_share(&mut first, &filter);
+    first.bye();
+    assert_eq!(second.take().text(), "x");
+}
+
+// [MQTT-3.10.4-3], [MQTT-4.8.2-4].
+#[test]
+fn a_qos_2_delivery_is_resumed_after_its_member_has_unsubscribed() {
+    let topic = unique("resumed");
+    let filter = share("g", &topic);
+    let mut first = lasting(V5);
+    let id = first.id.clone();
+    first.subscribe(&filter, 2);
+    open(V5).publish(&topic, "x", 2);
+    let message = first.message();
+    let [_second] = members(&filter, 2);
+    leave_share(&mut first, &filter);
+    first.hang_up();
+    let mut first = resume(V5, &id);
+    let again = first.message();
+    assert_eq!((again.text(), again.id, again.dup), ("x".to_owned(), message.id, true));
+    first.acknowledge(&again);
+}
+
+/// Unsubscribes, and waits for another commit, so that the edge has handled all that the leader sends in response.
+fn leave_share(member: &mut Client, filter: &str) {
+    assert_eq!(member.unsubscribe(&[filter]).reasons, [0x00]);
+    member.subscribe(&unique("fence"), 1);
+}
+
 // [MQTT-4.8.2-6].
 #[test]
 fn a_message_that_a_member_refuses_is_not_given_to_another() {

@@ -128,6 +128,7 @@ pub(super) fn edge_received(frame: &ToEdge, coverage: &mut Coverage) -> Checked 
         ToEdge::Deliver(Deliver::WithdrawShared(_) | Deliver::WithdrawAssigned(..)) => {
             coverage.reach(Branch::SharedWithdrawal)
         }
+        ToEdge::Deliver(Deliver::Reclaim(..)) => coverage.reach(Branch::Reclaim),
         ToEdge::Deliver(Deliver::Bundle(all)) if all.pushes.len() > 1 => {
             coverage.reach(Branch::BundleDelivered)
         }
