@@ -221,6 +221,11 @@ impl Client {
         self.requested.insert(filter, requested);
     }
 
+    /// Returns the lowest QoS with which the terminal has ever subscribed to a filter.
+    pub(super) fn lowest_qos(&self, filter: &str) -> Option<Qos> {
+        self.requested.get(filter).map(|it| it.qos_min)
+    }
+
     /// Notes that a subscription may end. Its queued QoS 2 messages then come with QoS 1.
     pub(super) fn note_ending(&mut self, filter: &str) {
         if let Some(requested) = self.requested.get_mut(filter) {

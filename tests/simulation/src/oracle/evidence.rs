@@ -14,7 +14,7 @@ use super::{
     violation::{Checked, ensure},
 };
 use crate::{
-    message::{JOBS, Key},
+    message::{JOBS, Key, SHARE},
     plan::operation::Manner,
     scheduler::wall_ms,
 };
@@ -26,7 +26,7 @@ pub(super) fn check(clients: &Clients, ledger: &Ledger, receptions: &Receptions,
     for (key, sent) in &ledger.messages {
         let logged = sent.logged.as_ref().filter(|logged| logged.id.is_some() && !sent.is_ambiguous());
         if sent.topic == JOBS {
-            logged.map_or(Ok(()), |logged| check_share(*key, sent, logged))?;
+            logged.map_or(Ok(()), |logged| check_share(clients, *key, sent, logged))?;
             continue;
         }
         evidence.pushes.insert(*key, push(clients, sent, logged));
@@ -113,15 +113,18 @@ fn status(logged: &Logged) -> FinalStatus {
 
 /// A message for a share that has a durable member is delivered to some member. The chaos run's check of shares also
 /// needs a bridge and webhooks.
-fn check_share(key: Key, sent: &Sent, logged: &Logged) -> Checked {
+fn check_share(clients: &Clients, key: Key, sent: &Sent, logged: &Logged) -> Checked {
     use cluster_proto::{DropReason, Qos, State as Stored};
     let is_owed =
         !logged.promised.is_subset(&logged.excused) && sent.push.is_none_or(|push| push.ttl_ms.is_none());
+    let members = || clients.terminals.iter().filter_map(|it| Some((it.kind, it.lowest_qos(SHARE)?)));
+    // No other member may get a QoS 2 message whose member's session has ended ([MQTT-4.8.2-5]).
+    let may_be_abandoned = sent.qos == Qos::ExactlyOnce && members().any(|(kind, _)| !kind.is_durable);
     let is_done = |state| match state {
+        Stored::Delivered | Stored::Dropped(DropReason::OverQuota) => true,
         // A member with a QoS 0 subscription does not acknowledge.
-        Stored::Delivered | Stored::Sent | Stored::Dropped(DropReason::OverQuota) => true,
-        // No other member may get what one has begun ([MQTT-4.8.2-5]).
-        Stored::Dropped(DropReason::SessionGone) => sent.qos == Qos::ExactlyOnce,
+        Stored::Sent => may_be_abandoned || members().any(|(_, qos)| qos == Qos::AtMostOnce),
+        Stored::Dropped(DropReason::SessionGone) => may_be_abandoned,
         _ => false,
     };
     let states: Vec<_> = logged.members.values().map(|member| member.state).collect();

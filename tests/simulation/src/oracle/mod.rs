@@ -180,7 +180,7 @@ impl Oracle {
             let topic = format!("wills/{}", message::name(terminal));
             let sent = Sent::new(Origin::Will(Terminal(terminal as u32)), &topic, will.qos);
             self.ledger.add(message::will_key(conn), sent);
-            self.wills.add(conn, will);
+            self.wills.add(conn, will, is_persistent);
         }
     }
 

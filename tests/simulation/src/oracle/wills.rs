@@ -48,10 +48,11 @@ struct Fate {
 }
 
 impl Wills {
-    pub(super) fn add(&mut self, conn: Conn, will: Will) {
+    pub(super) fn add(&mut self, conn: Conn, will: Will, is_persistent: bool) {
         let fate = Fate {
             conn,
-            is_delayed: will.delay_s > 0,
+            // The end of the session ends the delay.
+            is_delayed: will.delay_s > 0 && is_persistent,
             is_discarded: false,
             discard_received_at: None,
             is_published_by_takeover: false,
