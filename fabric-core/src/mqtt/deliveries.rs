@@ -409,6 +409,8 @@ impl<M> Deliveries<M> {
     fn release(&mut self, push: PushId) {
         let Some(following) = &mut self.following else { return };
         let due = following.partition_point(|(after, _)| *after <= push);
+        // The search for QoS 2 deliveries sees only the queue, and may have finished while these were not in it.
+        self.unbegun |= due > 0;
         self.queue.extend(following.drain(..due).map(|(_, waiting)| waiting));
         if following.is_empty() {
             self.following = None;

@@ -211,3 +211,16 @@ fn without_a_leader_the_page_is_asked_for_again_when_there_is_one() {
     let out = page(&mut terminal, asked(&out), Ok((vec![kept("a", QOS0)], None)));
     assert_eq!(deliveries(&out).len(), 1);
 }
+
+#[test]
+fn a_qos_2_message_that_waited_for_a_pull_is_begun_and_blocks_nothing() {
+    let mut terminal = Terminal::bound(connect(V5), bound());
+    let request = asked(&terminal.subscribed(plain("news/+", QOS2)));
+    let page = Ok((vec![kept("news/a", QOS2)], None));
+    let out =
+        terminal.answer(|session, at, out| session.handle_retained_after(at, request, PushId(7), page, out));
+    assert_eq!(steps(&out), []);
+    let begin = step(&terminal.catch_up());
+    assert!(deliveries(&terminal.recorded(begin))[0].retain);
+    assert_eq!(deliveries(&terminal.push(8)).len(), 1);
+}

@@ -59,6 +59,7 @@ const KEPT: &[(u64, &str)] = &[
         "a repeated Bind did not wait for the DISCONNECT of a connection that was bound after its request",
     ),
     (337184, "UNSUBACK was sent before the end of a forbidden subscription was committed"),
+    (344101, "a retained QoS 2 message that had waited for a pull blocked its connection's queue"),
 ];
 
 /// The seeds at which a check demanded more than Carillon promises.
