@@ -174,10 +174,12 @@ impl Binder<'_> {
             let next = self.queue.finish(key).and_then(|job| job.next);
             return self.begin(key, next);
         };
-        // The last connection's SUBSCRIBE may be creating a session.
-        let has_session =
-            self.lanes.is_changing(key) || no.and_then(|no| self.cx.tables.session(no)).is_some();
-        let Some(open) = session_change(&self.cx.tables, job, edge.incarnation, has_session) else {
+        // The last connection's SUBSCRIBE may be creating a session, and a leader without a quorum may have a successor that
+        // has created one.
+        let may_have_session = self.roster.edges.is_cut_off()
+            || self.lanes.is_changing(key)
+            || no.and_then(|no| self.cx.tables.session(no)).is_some();
+        let Some(open) = session_change(&self.cx.tables, job, edge.incarnation, may_have_session) else {
             return self.finish(key, no, Opened::default());
         };
         let bound = self.roster.binding_of(key.0, &key.1, no).map(|(who, binding)| (who, binding.epoch));
@@ -341,9 +343,14 @@ impl Binder<'_> {
 }
 
 /// What must be committed for this CONNECT: nothing, for a clean session without a will over none.
-fn session_change(tables: &Tables, job: &Job, life: Incarnation, has_session: bool) -> Option<CommandBody> {
+fn session_change(
+    tables: &Tables,
+    job: &Job,
+    life: Incarnation,
+    may_have_session: bool,
+) -> Option<CommandBody> {
     let Bind { clean_start, session_expiry_s: expiry_s, ref will, .. } = job.asked.bind;
-    if expiry_s == 0 && will.is_none() && !has_session {
+    if expiry_s == 0 && will.is_none() && !may_have_session {
         return None;
     }
     let will = will.clone();

@@ -449,6 +449,10 @@ impl Edges {
         }
     }
 
+    pub(super) fn is_cut_off(&self) -> bool {
+        self.cut_off
+    }
+
     pub(super) fn set_cut_off(&mut self, cut_off: bool) {
         self.cut_off = cut_off;
     }

@@ -569,3 +569,16 @@ fn the_epochs_decide_if_the_session_names_an_older_connection_that_is_restored_b
     assert!(controls(&w.take(a)).iter().any(is_unbind));
     assert!(!controls(&w.take(b)).iter().any(is_unbind));
 }
+
+#[test]
+fn a_leader_without_a_quorum_accepts_a_clean_session_only_after_a_commit() {
+    let mut w = World::new();
+    w.register(&["tv-1"]);
+    let link = w.link_edge(1);
+    w.commits = false;
+    w.leader.set_cut_off(true);
+    w.bind_request(link, "tv-1", 0);
+    assert!(w.bound(link).is_none(), "a successor may have created a session, or revoked the credential");
+    w.commit_held();
+    assert!(w.bound(link).is_some_and(|bound| bound.session.is_none()));
+}
