@@ -92,6 +92,24 @@ fn unsuback_for_a_subscription_that_was_given_up_waits_for_a_commit() {
     assert_eq!(codes(&terminal.changed(&out)), [Reason::NO_SUBSCRIPTION_EXISTED]);
 }
 
+#[test]
+fn a_filter_that_is_forbidden_during_its_subscribe_is_removed_only_if_it_still_is_at_the_response() {
+    let removes = |out: &[Out]| out.iter().any(|action| matches!(action, Action::Unsubscribe { .. }));
+    for (allowed, result) in [("a", Ok(changed())), ("b", Ok(changed())), ("b", Err(RefuseReason::Quota))] {
+        let subscriptions = vec![replicated("a", QOS1)];
+        let mut terminal = Terminal::live_with(enhanced(), Bound { subscriptions, ..bound() });
+        let request = request(&terminal.send(subscribe(1, &[("a", QOS1)])));
+        for filter in ["b", allowed] {
+            terminal.send(fresh());
+            let renewed = Grant { permissions: permissions(&[], &[filter]), ..grant() };
+            assert!(!removes(&reauthenticated(&mut terminal, Ok(renewed))));
+        }
+        let out = terminal.answer(|session, at, out| session.handle_changed(at, request, result, out));
+        assert_eq!(removes(&out), allowed != "a");
+        assert_eq!(terminal.session.subscriptions().count(), usize::from(allowed == "a"));
+    }
+}
+
 /// A pending UNSUBSCRIBE would remove a later QoS 0 subscription, which such a session makes at once.
 #[test]
 fn a_session_that_cannot_be_resumed_acknowledges_an_unknown_filter_at_once() {

@@ -238,14 +238,7 @@ impl<M: MessageHandle> Live<M> {
                 self.apply(&pending.change, changed.index, out);
                 self.adopt(changed);
                 self.decide_again(undecided.unwrap_or_default());
-                // The rules may have changed while the leader was asked.
-                let is_forbidden = |held: &Held| {
-                    cx.grant.as_ref().is_some_and(|grant| !grant.permissions.may_subscribe(held.plain()))
-                };
-                if pending
-                    .adding()
-                    .is_some_and(|adding| adding.held.iter().any(|(_, held)| is_forbidden(held)))
-                {
+                if forbidden_of(cx, &pending).next().is_some() {
                     self.give_up_forbidden(cx, out);
                 }
             }
@@ -253,7 +246,10 @@ impl<M: MessageHandle> Live<M> {
             Err(_) if !cx.version.is_v5() && matches!(pending.change, Change::Unsubscribe(_)) => {
                 return Err(CloseCause::ServerUnavailable);
             }
-            Err(refused) => pending.refuse(reason::refused_request(refused)),
+            Err(refused) => {
+                self.request_removal(forbidden_of(cx, &pending), out);
+                pending.refuse(reason::refused_request(refused));
+            }
         }
         self.decide_early(&pending, after, out);
         out.push(Action::Send(pending.answered()));
@@ -287,11 +283,17 @@ impl<M: MessageHandle> Live<M> {
             self.unsubscribe(&held.filter, out);
         }
         self.has_removed_forbidden |= self.session_expiry_s > 0 && !replicated.is_empty();
-        for held in replicated.chunks(SUBSCRIPTIONS_PER_PART_MAX) {
-            // Nothing waits for the answer: where the leader cannot, the next connection asks again.
-            let request = self.requests.next();
-            let filters = held.iter().map(|held| held.filter.to_string()).collect();
-            out.push(Action::Unsubscribe { request, filters });
+        self.request_removal(replicated.iter(), out);
+    }
+
+    /// Asks the leader to remove forbidden subscriptions. Nothing waits for the response: if the request fails, the next
+    /// connection repeats it. The filters of a pending SUBSCRIBE are checked again on its response instead, because they
+    /// may be allowed by then, and this request would undo that SUBSCRIBE.
+    fn request_removal<'a>(&mut self, forbidden: impl Iterator<Item = &'a Held>, out: &mut Vec<Action<M>>) {
+        let filters: Vec<_> =
+            forbidden.map(|held| held.filter.to_string()).filter(|it| !self.adds(it)).collect();
+        for part in filters.chunks(SUBSCRIPTIONS_PER_PART_MAX) {
+            out.push(Action::Unsubscribe { request: self.requests.next(), filters: part.to_vec() });
         }
     }
 
@@ -313,4 +315,10 @@ impl<M: MessageHandle> Live<M> {
         self.forget_retained(filter);
         self.subscriptions.remove(filter, out);
     }
+}
+
+/// Returns the subscriptions of a SUBSCRIBE that were forbidden while it waited for the leader.
+fn forbidden_of<'a>(cx: &'a Context, pending: &'a Pending) -> impl Iterator<Item = &'a Held> {
+    let added = pending.adding().into_iter().flat_map(|adding| &adding.held).map(|(_, held)| held);
+    added.filter(|held| cx.grant.as_ref().is_some_and(|grant| !grant.permissions.may_subscribe(held.plain())))
 }
