@@ -93,9 +93,10 @@ fn unsuback_for_a_subscription_that_was_given_up_waits_for_a_commit() {
 }
 
 #[test]
-fn a_filter_that_is_forbidden_during_its_subscribe_is_removed_only_if_it_still_is_at_the_response() {
+fn a_filter_that_is_forbidden_during_its_subscribe_ends_up_the_same_on_the_edge_and_at_the_leader() {
     let removes = |out: &[Out]| out.iter().any(|action| matches!(action, Action::Unsubscribe { .. }));
-    for (allowed, result) in [("a", Ok(changed())), ("b", Ok(changed())), ("b", Err(RefuseReason::Quota))] {
+    for (allowed, is_granted) in [("a", true), ("a", false), ("b", true), ("b", false)] {
+        let result = if is_granted { Ok(changed()) } else { Err(RefuseReason::Quota) };
         let subscriptions = vec![replicated("a", QOS1)];
         let mut terminal = Terminal::live_with(enhanced(), Bound { subscriptions, ..bound() });
         let request = request(&terminal.send(subscribe(1, &[("a", QOS1)])));
@@ -105,8 +106,9 @@ fn a_filter_that_is_forbidden_during_its_subscribe_is_removed_only_if_it_still_i
             assert!(!removes(&reauthenticated(&mut terminal, Ok(renewed))));
         }
         let out = terminal.answer(|session, at, out| session.handle_changed(at, request, result, out));
-        assert_eq!(removes(&out), allowed != "a");
-        assert_eq!(terminal.session.subscriptions().count(), usize::from(allowed == "a"));
+        let is_kept = allowed == "a" && is_granted;
+        assert_eq!(removes(&out), !is_kept);
+        assert_eq!(terminal.session.subscriptions().count(), usize::from(is_kept));
     }
 }
 

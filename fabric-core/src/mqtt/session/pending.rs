@@ -25,6 +25,8 @@ pub(super) struct Pending {
     pub(super) result: Option<Result<Changed, RefuseReason>>,
     /// The link was lost meanwhile, so the change may have taken effect earlier than the response says.
     pub(super) is_repeated: bool,
+    /// The forbidden subscriptions that this SUBSCRIBE replaces. If it is refused, the leader has to remove them.
+    pub(super) deferred_removals: Vec<Held>,
 }
 
 /// What the leader is asked for, with the place of each filter in the answer.
@@ -47,7 +49,7 @@ pub(super) struct Adding {
 
 impl Pending {
     pub(super) fn new(request: RequestNo, answer: Codes, change: Change) -> Self {
-        Self { request, answer, change, result: None, is_repeated: false }
+        Self { request, answer, change, result: None, is_repeated: false, deferred_removals: Vec::new() }
     }
 
     pub(super) fn adding(&self) -> Option<&Adding> {

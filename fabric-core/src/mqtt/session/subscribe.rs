@@ -238,7 +238,14 @@ impl<M: MessageHandle> Live<M> {
                 self.apply(&pending.change, changed.index, out);
                 self.adopt(changed);
                 self.decide_again(undecided.unwrap_or_default());
-                if forbidden_of(cx, &pending).next().is_some() {
+                // The rules may have changed while the leader was asked.
+                let is_forbidden = |held: &Held| {
+                    cx.grant.as_ref().is_some_and(|grant| !grant.permissions.may_subscribe(held.plain()))
+                };
+                if pending
+                    .adding()
+                    .is_some_and(|adding| adding.held.iter().any(|(_, held)| is_forbidden(held)))
+                {
                     self.give_up_forbidden(cx, out);
                 }
             }
@@ -247,7 +254,7 @@ impl<M: MessageHandle> Live<M> {
                 return Err(CloseCause::ServerUnavailable);
             }
             Err(refused) => {
-                self.request_removal(forbidden_of(cx, &pending), out);
+                self.request_removal(std::mem::take(&mut pending.deferred_removals), out);
                 pending.refuse(reason::refused_request(refused));
             }
         }
@@ -283,15 +290,20 @@ impl<M: MessageHandle> Live<M> {
             self.unsubscribe(&held.filter, out);
         }
         self.has_removed_forbidden |= self.session_expiry_s > 0 && !replicated.is_empty();
-        self.request_removal(replicated.iter(), out);
+        self.request_removal(replicated, out);
     }
 
     /// Asks the leader to remove forbidden subscriptions. Nothing waits for the response: if the request fails, the next
     /// connection repeats it. The filters of a pending SUBSCRIBE are checked again on its response instead, because they
     /// may be allowed by then, and this request would undo that SUBSCRIBE.
-    fn request_removal<'a>(&mut self, forbidden: impl Iterator<Item = &'a Held>, out: &mut Vec<Action<M>>) {
-        let filters: Vec<_> =
-            forbidden.map(|held| held.filter.to_string()).filter(|it| !self.adds(it)).collect();
+    fn request_removal(&mut self, forbidden: Vec<Held>, out: &mut Vec<Action<M>>) {
+        let mut filters = Vec::new();
+        for held in forbidden {
+            match self.pending.iter_mut().find(|pending| pending.adds(&held.filter)) {
+                Some(pending) => pending.deferred_removals.push(held),
+                None => filters.push(held.filter.to_string()),
+            }
+        }
         for part in filters.chunks(SUBSCRIPTIONS_PER_PART_MAX) {
             out.push(Action::Unsubscribe { request: self.requests.next(), filters: part.to_vec() });
         }
@@ -315,10 +327,4 @@ impl<M: MessageHandle> Live<M> {
         self.forget_retained(filter);
         self.subscriptions.remove(filter, out);
     }
-}
-
-/// Returns the subscriptions of a SUBSCRIBE that were forbidden while it waited for the leader.
-fn forbidden_of<'a>(cx: &'a Context, pending: &'a Pending) -> impl Iterator<Item = &'a Held> {
-    let added = pending.adding().into_iter().flat_map(|adding| &adding.held).map(|(_, held)| held);
-    added.filter(|held| cx.grant.as_ref().is_some_and(|grant| !grant.permissions.may_subscribe(held.plain())))
 }
