@@ -657,3 +657,30 @@ fn a_qos_2_push_of_a_deleted_member_goes_to_another_if_its_return_is_late() {
     assert!(w.state_has(push, State::Pending, share));
     assert_eq!(given(&mut w, &second), [(push, true)]);
 }
+
+#[test]
+fn a_reported_push_that_another_member_holds_is_reclaimed() {
+    let (mut w, share, first, second) = two(false, Qos::AtLeastOnce);
+    let push = [(); 2].map(|()| w.push_news(Qos::AtLeastOnce))[1];
+    assert_eq!(given(&mut w, &second), [(push, false)]);
+    w.event(Event::LinkClosed(first.link));
+    let held = SharedInFlight { push, share, member: first.no() };
+    let link = w.relink(1, vec![first.report(PushId(0), false)], vec![held]);
+    assert!(
+        w.take(link)
+            .iter()
+            .any(|it| matches!(it, Sent::Deliver(Deliver::Reclaim(asked, _)) if *asked == held))
+    );
+}
+
+#[test]
+fn an_older_edge_is_sent_a_withdrawal_when_its_member_unsubscribes() {
+    let mut w = World::new();
+    w.register(&["tv-1", "tv-2"]);
+    let link = w.link_edge_at(1, Level::V0_2);
+    let binds = vec![(link, w.bind("tv-1")), (link, w.bind("tv-2"))];
+    let (share, clients) = members(&mut w, binds, Qos::AtLeastOnce);
+    let push = w.push_news(Qos::AtLeastOnce);
+    w.unsubscribe(&clients[0], SHARED);
+    assert_eq!(shared_withdrawals(&w.take(link)), [SharedInFlight { push, share, member: clients[0].no() }]);
+}
