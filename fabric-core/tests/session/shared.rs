@@ -259,3 +259,16 @@ fn a_resumed_delivery_is_completed_although_it_is_reclaimed() {
     terminal.room = room;
     assert_eq!(packet_ids(&terminal.writable()), [1]);
 }
+
+/// [MQTT-4.8.2-5].
+#[test]
+fn a_resumed_qos_2_push_that_the_rules_now_deny_goes_to_nobody_else() {
+    let grant = Grant { permissions: permissions(&[], &["other"]), ..grant() };
+    let mut terminal = Terminal::opened(connect(V5), grant);
+    let stage = OutboundStage::Begun;
+    let outbound =
+        vec![Outbound { packet_id: 1, push: PushId(1), target: SHARE, stage, expires_at_ms: None }];
+    let out = terminal.resume(Bound { outbound, ..bound() }, vec![shared(1, QOS2)]);
+    assert_eq!(receipts(&out), [(1, Outcome::Dropped(DropReason::Refused), Some(SHARE))]);
+    assert!(deliveries(&out).is_empty());
+}

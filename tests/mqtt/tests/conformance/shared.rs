@@ -151,21 +151,7 @@ fn another_member_takes_over_what_a_leaving_one_did_not_acknowledge() {
 // [MQTT-4.8.2-4], [MQTT-4.8.2-5]: QoS 2 that was begun stays with its member.
 #[test]
 fn a_qos_2_delivery_that_was_begun_stays_with_its_member() {
-    let topic = unique("stays");
-    let filter = share("g", &topic);
-    let mut first = lasting(V5);
-    let id = first.id.clone();
-    first.subscribe(&filter, 2);
-    open(V5).publish(&topic, "x", 2);
-    let message = first.message();
-    let [mut second] = members(&filter, 2);
-    first.hang_up();
-    open(V5).publish(&topic, "fence", 2);
-    assert_eq!(second.texts_until("fence"), [""; 0]);
-    let mut first = resume(V5, &id);
-    let again = first.message();
-    assert_eq!((again.text(), again.id, again.dup), ("x".to_owned(), message.id, true));
-    first.acknowledge(&again);
+    assert_qos_2_stays_with_member(|_, _| {});
 }
 
 // Section 4.8.2: a worker's usual shutdown loses nothing.
@@ -185,16 +171,22 @@ fn another_member_takes_over_from_one_that_unsubscribes_before_it_disconnects() 
 // [MQTT-3.10.4-3], [MQTT-4.8.2-4].
 #[test]
 fn a_qos_2_delivery_is_resumed_after_its_member_has_unsubscribed() {
-    let topic = unique("resumed");
+    assert_qos_2_stays_with_member(leave_share);
+}
+
+fn assert_qos_2_stays_with_member(before_hang_up: fn(&mut Client, &str)) {
+    let topic = unique("stays");
     let filter = share("g", &topic);
     let mut first = lasting(V5);
     let id = first.id.clone();
     first.subscribe(&filter, 2);
     open(V5).publish(&topic, "x", 2);
     let message = first.message();
-    let [_second] = members(&filter, 2);
-    leave_share(&mut first, &filter);
+    let [mut second] = members(&filter, 2);
+    before_hang_up(&mut first, &filter);
     first.hang_up();
+    open(V5).publish(&topic, "fence", 2);
+    assert_eq!(second.texts_until("fence"), [""; 0]);
     let mut first = resume(V5, &id);
     let again = first.message();
     assert_eq!((again.text(), again.id, again.dup), ("x".to_owned(), message.id, true));
