@@ -153,9 +153,9 @@ async fn terminals_report_what_became_of_pushes_on_them() {
         old.report(OPENED, rumqttc::QoS::ExactlyOnce, "key:order-1\nkey:order-2").await;
         old.report(DISPLAYED, rumqttc::QoS::AtMostOnce, "key:order-2").await;
     }
-    let reported = |status: &StatusResponse| status.displayed == 1 && status.opened == 1;
-    let status = back_end.status_when(broad, "reported once", reported).await.unwrap();
-    assert_eq!((status.audience, status.delivered), (100, 2));
+    let reported = |status: &StatusResponse| (status.delivered, status.displayed, status.opened) == (2, 1, 1);
+    let status = back_end.status_when(broad, "both have it, one has reported", reported).await.unwrap();
+    assert_eq!(status.audience, 100);
     assert_eq!(back_end.status(push).await.unwrap().opened, 2);
 
     report_what_means_nothing(&back_end, &mut old, &mut new).await;
