@@ -1,4 +1,4 @@
-//! The RocksDB database that stores the tables: its column families, its options, and its directories.
+//! The RocksDB database that stores the tables, and its directories.
 //!
 //! ```text
 //! <path>/current        names the directory in use; replaced by rename
@@ -19,9 +19,8 @@ use std::{
 use cluster_proto::PushId;
 use parking_lot::Mutex;
 use rocksdb::{
-    BlockBasedIndexType, BlockBasedOptions, Cache, ColumnFamily, ColumnFamilyDescriptor, DB,
-    DBCompressionType, DBRawIterator, FlushOptions, Options, ReadOptions, SliceTransform, WriteBatch,
-    WriteOptions, checkpoint::Checkpoint,
+    ColumnFamily, DB, DBRawIterator, FlushOptions, ReadOptions, WriteBatch, WriteOptions,
+    checkpoint::Checkpoint,
 };
 
 use super::{
@@ -29,38 +28,17 @@ use super::{
     bundle::{Bundle, StoredPush, end_of_bundles},
     error::{OpenError, StoreError},
     keys::{self, Family, Key},
-    merge,
+    options::{self, OWED_PREFIX_LEN},
     scan_start::ScanStarts,
     value::Stored,
 };
-use crate::data_dir::{disk, open::ROCKSDB_FILES};
 
 const MARKER: &str = "current";
 
 const PREFIX: &str = "tables-";
 
-/// The size limit for the memtables of all families. They are flushed together, so this bounds what a restart has to
-/// replay from the Raft log.
-const MEMTABLES_LEN_MAX: usize = 256 * 1024 * 1024;
-
-const BLOCK_CACHE_LEN: usize = 128 * 1024 * 1024;
-
-/// (tombstones, window): a file of owed rows with this many tombstones in a window of consecutive rows is compacted
-/// soon, not only when its level is full. Settling a push deletes owed rows, and each scan for a terminal's backlog
-/// must skip their tombstones (measured: 450 µs instead of 80 per connecting terminal, after 10,000 broad pushes were
-/// settled).
-const DELETIONS: (usize, usize) = (256, 512);
-
 /// How many rows an iterator steps over to reach a key before it seeks instead.
 const ROWS_PASSED_MAX: usize = 12;
-
-/// The prefix of owed keys that Bloom filters cover: the tag, and the terminal or block. A terminal's owed rows may be
-/// in several files, and the filters rule out most of them.
-pub(super) const OWED_PREFIX_LEN: usize = 5;
-
-/// The maximum number of open files, if the process's limit allows it. Sets, indexes and queues can make many small
-/// files, which are kept open.
-const OPEN_FILES_MAX: i32 = 4096;
 
 /// An open database directory.
 pub(crate) struct Db {
@@ -92,17 +70,16 @@ impl Db {
     }
 
     pub(crate) fn open(directory: &Path) -> Result<Self, OpenError> {
-        let cache = Cache::new_lru_cache(BLOCK_CACHE_LEN);
-        let families = Family::ALL
-            .map(|family| ColumnFamilyDescriptor::new(family.name(), family_options(family, &cache)));
-        let rocks = DB::open_cf_descriptors(&db_options(), directory, families).map_err(|error| {
-            // RocksDB has no error code for this. Its message names the lock file.
-            if error.as_ref().contains("/LOCK") {
-                OpenError::InUse(directory.to_path_buf())
-            } else {
-                OpenError::Store(error.into())
-            }
-        })?;
+        let rocks = DB::open_cf_descriptors(&options::database(), directory, options::families()?).map_err(
+            |error| {
+                // RocksDB has no error code for this. Its message names the lock file.
+                if error.as_ref().contains("/LOCK") {
+                    OpenError::InUse(directory.to_path_buf())
+                } else {
+                    OpenError::Store(error.into())
+                }
+            },
+        )?;
         Ok(Self { rocks, directory: directory.to_path_buf(), scan_starts: Mutex::default() })
     }
 
@@ -426,65 +403,6 @@ pub(crate) fn remove(directory: &Path) {
     if let Err(error) = fs::remove_dir_all(directory) {
         tracing::warn!(directory = %directory.display(), %error, "cannot remove a directory of unused tables; the next start removes it");
     }
-}
-
-fn db_options() -> Options {
-    let mut options = Options::default();
-    options.create_if_missing(true);
-    options.create_missing_column_families(true);
-    // Without a WAL, all families must be flushed together, or a restart would find them at different positions.
-    options.set_atomic_flush(true);
-    options.set_db_write_buffer_size(MEMTABLES_LEN_MAX);
-    options.set_max_background_jobs(2);
-    options.set_max_open_files(disk::open_files_max().min(OPEN_FILES_MAX));
-    options.set_keep_log_file_num(4);
-    options
-}
-
-fn family_options(family: Family, cache: &Cache) -> Options {
-    let mut table = BlockBasedOptions::default();
-    table.set_format_version(ROCKSDB_FILES);
-    table.set_block_cache(cache);
-    // Most reads are point lookups, and many are for keys that do not exist.
-    table.set_bloom_filter(10.0, false);
-    table.set_cache_index_and_filter_blocks(true);
-    table.set_pin_l0_filter_and_index_blocks_in_cache(true);
-    // Partition indexes and filters. The whole filter of a large file does not stay in the cache, and would be read
-    // from disk for every lookup (measured: 80 µs per registered terminal beyond a million).
-    table.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
-    table.set_partition_filters(true);
-    table.set_metadata_block_size(4 * 1024);
-    table.set_pin_top_level_index_and_filter(true);
-    let mut options = Options::default();
-    options.set_block_based_table_factory(&table);
-    options.set_compression_type(DBCompressionType::Lz4);
-    options.set_write_buffer_size(MEMTABLES_LEN_MAX / 4);
-    match family {
-        Family::Sets => {
-            options.set_merge_operator_associative("carillon.set-union", merge::union);
-        }
-        Family::Payloads => {
-            // Payloads never change, so large ones go to blob files, which compaction does not rewrite.
-            options.set_enable_blob_files(true);
-            options.set_min_blob_size(4 * 1024);
-            options.set_blob_compression_type(DBCompressionType::Lz4);
-            options.set_enable_blob_gc(true);
-            // The messages of a bundle are often read one after another.
-            options.set_blob_cache(cache);
-        }
-        Family::Owed => {
-            let (deletions, rows) = DELETIONS;
-            options.add_compact_on_deletion_collector_factory(rows, deletions, 0.0);
-            options.set_prefix_extractor(SliceTransform::create_fixed_prefix(OWED_PREFIX_LEN));
-        }
-        Family::Meta
-        | Family::Terminals
-        | Family::Sessions
-        | Family::Pushes
-        | Family::Retained
-        | Family::Receipts => {}
-    }
-    options
 }
 
 /// Returns the options for reading `from..end`. A range within one prefix reads only the files that have that prefix.

@@ -17,6 +17,7 @@ mod key;
 pub(super) mod keys;
 mod merge;
 pub(super) mod noted;
+mod options;
 pub(super) mod position;
 mod scan_start;
 pub(super) mod txn;

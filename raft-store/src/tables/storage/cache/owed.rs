@@ -10,9 +10,10 @@ use std::{collections::HashMap, sync::Arc};
 use cluster_proto::limits::OWED_PER_PULL_MAX;
 
 use crate::tables::storage::{
-    db::{OWED_PREFIX_LEN, Prefix, Steps, Visit, prefix},
+    db::{Prefix, Steps, Visit, prefix},
     error::StoreError,
     keys::Key,
+    options::OWED_PREFIX_LEN,
 };
 
 /// The maximum number of cached rows for one terminal or block: one page of a pull. More rows are read from the
