@@ -37,7 +37,7 @@ pub(crate) struct Bindings {
     /// On which shard.
     by_no: foldhash::HashMap<TerminalNo, u16>,
     /// How many of each app, for its limit.
-    by_app: HashMap<AppId, usize>,
+    by_app: foldhash::HashMap<AppId, usize>,
     shard_sets: Vec<TerminalSet>,
 }
 
@@ -49,7 +49,7 @@ impl Bindings {
         Self {
             by_terminal: HashMap::new(),
             by_no: HashMap::default(),
-            by_app: HashMap::new(),
+            by_app: HashMap::default(),
             shard_sets: vec![TerminalSet::new(); shards],
         }
     }

@@ -37,14 +37,14 @@ use crate::{
 #[derive(Debug, Default)]
 pub(super) struct Binds {
     /// By request.
-    pending: HashMap<u64, PendingBind>,
-    requests: HashMap<ConnId, u64>,
+    pending: foldhash::HashMap<u64, PendingBind>,
+    requests: foldhash::HashMap<ConnId, u64>,
     /// The number of pending Binds of each terminal.
     counts: HashMap<(AppId, TerminalId), u32>,
     /// The last `Bind::bind_no`. A later Bind takes a session over, so the numbers are assigned across all shards.
     last_no: u64,
     /// The connections that are closing on the leader's order, which expects Unbound.
-    unbinding: HashMap<ConnId, Epoch>,
+    unbinding: foldhash::HashMap<ConnId, Epoch>,
 }
 
 /// A Bind that waits for the leader.

@@ -11,7 +11,7 @@
 //! - Later requests wait behind an `Unbind` or `Unsubscribe` that is held back, except `Pull`, `Retained`, `Filters`
 //!   and `Login`.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 
 use cluster_proto::{
     Epoch,
@@ -35,9 +35,9 @@ pub(super) struct Parting {
 /// The bindings whose Unbind has no response yet.
 #[derive(Debug, Default)]
 pub(super) struct Ends {
-    requests: HashMap<u64, Epoch>,
+    requests: foldhash::HashMap<u64, Epoch>,
     /// Whether the leader waits for Unbound.
-    asked: HashMap<Epoch, bool>,
+    asked: foldhash::HashMap<Epoch, bool>,
     /// The bindings whose Unbind is behind the Bind of the terminal's next connection.
     overtaken: BTreeMap<Epoch, BindingReport>,
 }

@@ -26,9 +26,9 @@ const WAITING_MAX: usize = 64 * 1024;
 #[derive(Debug, Default)]
 pub(super) struct Events {
     /// The connections that have a connect event. They get a disconnect event even if their app turns events off.
-    begun: HashMap<ConnId, Epoch>,
+    begun: foldhash::HashMap<ConnId, Epoch>,
     /// The uncommitted items by sequence number. A disconnect event stores its terminal.
-    waiting: HashMap<u64, Option<(AppId, TerminalId)>>,
+    waiting: foldhash::HashMap<u64, Option<(AppId, TerminalId)>>,
     /// What follows the commit of an end, with the sequence number of that end.
     partings: HashMap<(AppId, TerminalId), (u64, Parting)>,
     /// The Binds that wait behind an uncommitted disconnect event.
