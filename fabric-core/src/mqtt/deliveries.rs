@@ -242,7 +242,7 @@ impl<M> Deliveries<M> {
 
     /// Whether `push` was handed out on this connection beside the order of `after`.
     fn has_begun(&self, push: PushId) -> bool {
-        self.resumed.contains(&push) || self.window.holds(push, None)
+        self.resumed.contains(&push) || self.window.has_resumed(push)
     }
 
     /// Everything of its priority up to this push is queued here, or was.

@@ -153,8 +153,11 @@ impl Window {
         self.entries.iter_mut().find(|entry| entry.push == push && entry.share == share)
     }
 
-    pub(super) fn holds(&self, push: PushId, share: Option<TerminalNo>) -> bool {
-        self.entries.iter().any(|entry| entry.push == push && entry.share == share)
+    /// Whether an earlier connection began to deliver `push` to the terminal itself, and the exchange is still open.
+    pub(super) fn has_resumed(&self, push: PushId) -> bool {
+        // Exchanges are resumed before any new one begins.
+        let mut resumed = self.entries.iter().take_while(|entry| entry.resumed);
+        resumed.any(|entry| entry.push == push && entry.share.is_none())
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = &InFlight> {
