@@ -62,7 +62,7 @@ pub enum Cause {
     Drain,
 }
 
-/// One of the tasks of a shard's thread.
+/// One of the steps of a shard's event loop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Task {
     /// Handles the batches in the inbox.
@@ -132,9 +132,14 @@ impl<T: Transport> SteppedEdge<T> {
         self.arrived.deliveries.push_back(frame);
     }
 
-    /// Gives a new connection to a shard. Returns `false`, and closes the connection, if the edge is full or stopping.
-    pub fn accept(&mut self, now: Now, shard: u16, transport: T) -> bool {
-        self.shards[usize::from(shard)].insert(now, transport, now.ms).is_some()
+    /// Gives a new connection to a shard, and returns its slot. Closes the connection if the edge is full or stopping.
+    pub fn accept(&mut self, now: Now, shard: u16, transport: T) -> Option<u32> {
+        self.shards[usize::from(shard)].insert(now, transport, now.ms)
+    }
+
+    /// Tells a shard that a connection may have become readable or writable.
+    pub fn wake(&mut self, shard: u16, slot: u32) {
+        self.shards[usize::from(shard)].wake(slot);
     }
 
     /// Runs one turn of the hub, and returns its actions.
@@ -191,7 +196,7 @@ impl<T: Transport> SteppedEdge<T> {
         let index = usize::from(shard);
         match task {
             Task::Receive => !self.inboxes[index].is_empty(),
-            Task::Serve => !self.shards[index].ready().is_empty(),
+            Task::Serve => self.shards[index].has_ready(),
             Task::Send => self.shards[index].has_news_for_hub(),
             Task::Tick => false,
         }

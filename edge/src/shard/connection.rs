@@ -1,7 +1,5 @@
 //! The state that a shard keeps for one terminal's connection.
 
-use std::task::{Context, Poll, Waker};
-
 use bytes::BytesMut;
 use cluster_proto::{EdgeMs, Epoch, TerminalNo};
 use fabric_core::mqtt::Session;
@@ -49,8 +47,6 @@ pub(crate) struct Connection<T> {
     pub(super) closing_until_ms: Option<EdgeMs>,
     /// The wheel looks at it no later than this.
     pub(super) armed_ms: EdgeMs,
-    /// Lists it in [`Shard::ready`](super::Shard::ready).
-    pub(super) waker: Waker,
 }
 
 /// What a socket is ready for.
@@ -101,20 +97,11 @@ impl<T: Transport> Connection<T> {
         !self.write_failed && (self.blocked || self.socket.wants_write())
     }
 
-    /// Has the shard look at it soon, as when its socket is ready.
-    pub(super) fn call(&self) {
-        self.waker.wake_by_ref();
-    }
-
-    /// What its socket is ready for. If nothing, it is called when there is something.
-    pub(super) fn poll(&self) -> Poll<Ready> {
-        let cx = &mut Context::from_waker(&self.waker);
-        // An error of the socket shows itself to whoever reads.
-        if self.wants_write()
-            && let Poll::Ready(result) = self.socket.poll_writable(cx)
-        {
-            return Poll::Ready(result.map_or(Ready::Read, |()| Ready::Write));
+    /// Returns what the connection wants and its socket is ready for.
+    pub(super) fn readiness(&self) -> Option<Ready> {
+        if self.wants_write() && self.socket.is_writable() {
+            return Some(Ready::Write);
         }
-        if self.wants_read() { self.socket.poll_readable(cx).map(|_| Ready::Read) } else { Poll::Pending }
+        (self.wants_read() && self.socket.is_readable()).then_some(Ready::Read)
     }
 }

@@ -1,7 +1,7 @@
 //! Reads from and writes to the sockets of a shard, passes decoded packets to their sessions, and handles timeouts.
 //! Each socket is written once per batch.
 
-use std::{io, task::Poll};
+use std::io;
 
 use bytes::BytesMut;
 use cluster_proto::{EdgeMs, Qos};
@@ -50,19 +50,19 @@ impl<T: Transport> Shard<T> {
             self.read_on(slot);
         }
         let Some(connection) = self.connection(slot, serial) else { return };
-        match connection.poll() {
-            Poll::Pending => return,
-            Poll::Ready(Ready::Read) => self.read_ready(slot, serial),
-            Poll::Ready(Ready::Write) => {
+        match connection.readiness() {
+            None => return,
+            Some(Ready::Read) => self.read_ready(slot, serial),
+            Some(Ready::Write) => {
                 connection.blocked = false;
                 self.mark_dirty(slot);
             }
         }
         // Others get their turn before more is read.
         if let Some(connection) = self.connection(slot, serial)
-            && connection.poll().is_ready()
+            && connection.readiness().is_some()
         {
-            connection.call();
+            self.ready.push(slot);
         }
     }
 
@@ -198,7 +198,7 @@ impl<T: Transport> Shard<T> {
             return;
         }
         // The socket was not waited for meanwhile.
-        connection.call();
+        self.ready.push(slot);
         if !connection.unread.is_empty() {
             let serial = connection.serial;
             let mut unread = std::mem::take(&mut connection.unread);
@@ -215,7 +215,7 @@ impl<T: Transport> Shard<T> {
             return;
         };
         connection.outlived_link = true;
-        connection.call();
+        self.ready.push(slot);
         let serial = connection.serial;
         self.read_ready(slot, serial);
     }
@@ -254,7 +254,7 @@ impl<T: Transport> Shard<T> {
             if let Some(connection) = self.connections.get_mut(slot as usize) {
                 connection.dirty = false;
                 connection.blocked = true;
-                connection.call();
+                self.ready.push(slot);
             }
         }
         self.shared.set_stats(self.index, &self.stats);
@@ -288,7 +288,7 @@ impl<T: Transport> Shard<T> {
                 // What the terminal said before it went is still there to be read, DISCONNECT perhaps: reading ends it.
                 connection.write_failed = true;
                 connection.out.free(&mut self.pool);
-                connection.call();
+                self.ready.push(slot);
             }
         }
     }
@@ -308,9 +308,9 @@ impl<T: Transport> Shard<T> {
         connection.is_behind = connection.wants_write();
         let had_paused = connection.out.len() + count >= OUT_PAUSE && !connection.is_output_full();
         self.wrote(slot);
-        if had_paused && let Some(connection) = self.connections.get(slot as usize) {
+        if had_paused && self.connections.contains(slot as usize) {
             // Packets that were read before may wait.
-            connection.call();
+            self.ready.push(slot);
         }
     }
 
@@ -318,7 +318,7 @@ impl<T: Transport> Shard<T> {
         let Some(connection) = self.connections.get_mut(slot as usize) else { return };
         if connection.wants_write() {
             // The socket is waited for from here on.
-            return connection.call();
+            return self.ready.push(slot);
         }
         if connection.closing_until_ms.is_some() {
             return self.said_good_bye(slot);
@@ -337,7 +337,7 @@ impl<T: Transport> Shard<T> {
             return self.remove(slot);
         }
         connection.socket.shutdown();
-        connection.call();
+        self.ready.push(slot);
         self.arm(slot);
     }
 

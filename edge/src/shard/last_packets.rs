@@ -15,13 +15,8 @@ impl<T: Transport> Shard<T> {
     /// Handles the waiting packets of a connection that is about to be redirected, if a DISCONNECT is among them. A terminal
     /// that has sent none repeats its unanswered messages elsewhere, so handling those would only duplicate them.
     pub(super) fn handle_waiting_disconnect(&mut self, slot: u32) {
-        let Some(connection) = self.connections.get_mut(slot as usize).filter(|it| it.session.is_live())
-        else {
-            return;
-        };
-        // The runtime may not have seen the bytes yet, and lets a task read only about a hundred sockets at once.
-        connection.socket.ignore_readiness();
-        if self.read_ahead(slot, |bytes| has_disconnect(bytes)) != Some(true) {
+        let is_live = self.connections.get(slot as usize).is_some_and(|it| it.session.is_live());
+        if !is_live || self.read_ahead(slot, |bytes| has_disconnect(bytes)) != Some(true) {
             return;
         }
         self.connections[slot as usize].last_reads.get_or_insert(0);
@@ -35,7 +30,6 @@ impl<T: Transport> Shard<T> {
     pub(super) fn take_over(&mut self, slot: u32, serial: u64) {
         let Some(connection) = self.connection(slot, serial) else { return };
         let is_first = connection.last_reads.replace(LAST_READS_MAX).is_none();
-        connection.socket.ignore_readiness();
         if is_first && self.with_session(slot, |session, at, out| session.hurry(at, out)) == Some(true) {
             self.read_on(slot);
             self.hear_out(slot, serial);
@@ -54,7 +48,7 @@ impl<T: Transport> Shard<T> {
         let before = self.stats.bytes_received;
         let goes_on = left.is_some() && (self.read_once(slot, serial) || self.stats.bytes_received > before);
         match self.connection(slot, serial) {
-            Some(connection) if goes_on => connection.call(),
+            Some(_) if goes_on => self.ready.push(slot),
             _ => self.close_taken_over(slot, serial),
         }
     }

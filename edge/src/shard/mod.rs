@@ -20,10 +20,12 @@
 //! - [`meter`]: rate limits publishing.
 //! - [`noted`]: reports connections and refusals to the hub.
 //! - [`live_trace`]: emits the events of live traces.
-//! - [`run`]: the thread and its tasks.
+//! - [`run`]: the thread and its event loop, which waits in the [`poller`].
+//! - [`accept`]: the listeners.
 //! - [`opening`]: the handshakes before MQTT: [`proxy`], TLS and [`websocket`].
-//! - [`socket`]: the [`Transport`] of real connections.
+//! - [`socket`]: the [`Transport`] of real connections, over a [`stream`] over [`tcp`].
 
+mod accept;
 mod act;
 mod admit;
 mod burst;
@@ -38,9 +40,11 @@ mod leaving;
 mod linked;
 mod live_trace;
 mod meter;
+mod nonblocking;
 mod noted;
 mod opening;
 mod out_buffer;
+mod poller;
 mod proxy;
 mod publishing;
 mod ready;
@@ -48,7 +52,9 @@ mod run;
 mod siblings;
 mod socket;
 mod stalled;
+mod stream;
 mod subscriptions;
+mod tcp;
 #[cfg(test)]
 mod tests;
 mod tls_handshake;
@@ -135,7 +141,7 @@ pub(crate) struct Shard<T> {
     /// Connections with output that was not written yet.
     dirty: Vec<u32>,
     /// Connections to be served.
-    ready: Arc<ReadyList>,
+    ready: ReadyList,
     read_buffer: BytesMut,
     pool: BufferPool,
     /// Emptied vectors, kept for reuse.
@@ -181,7 +187,7 @@ impl<T: Transport> Shard<T> {
             wall_s: now.wall_ms / 1_000,
             random,
             dirty: Vec::new(),
-            ready: Arc::default(),
+            ready: ReadyList::default(),
             read_buffer: BytesMut::new(),
             pool: BufferPool::default(),
             spare_actions: Vec::new(),
@@ -209,7 +215,7 @@ impl<T: Transport> Shard<T> {
         let session = Session::new(Arc::clone(&self.shared.session_config), since_ms, self.random.random());
         let entry = self.connections.vacant_entry();
         let slot = entry.key() as u32;
-        let connection = entry.insert(Connection {
+        entry.insert(Connection {
             serial,
             socket,
             session,
@@ -231,10 +237,9 @@ impl<T: Transport> Shard<T> {
             dirty: false,
             closing_until_ms: None,
             armed_ms: EdgeMs::NEVER,
-            waker: self.ready.waker(slot),
         });
         // What it sent since it was accepted is there to be read.
-        connection.call();
+        self.ready.push(slot);
         self.counters.connections.increment(1.0);
         self.arm(slot);
         Some(slot)
@@ -258,8 +263,14 @@ impl<T: Transport> Shard<T> {
         Some(ConnId { shard: self.index, slot, serial: connection.serial })
     }
 
-    pub(crate) fn ready(&self) -> &Arc<ReadyList> {
-        &self.ready
+    /// Lists a connection for [`Self::serve_ready`], and returns its transport. A spurious call does no harm.
+    pub(crate) fn wake(&mut self, slot: u32) -> Option<&mut T> {
+        self.ready.push(slot);
+        self.connections.get_mut(slot as usize).map(|connection| &mut connection.socket)
+    }
+
+    pub(crate) fn has_ready(&self) -> bool {
+        !self.ready.is_empty()
     }
 
     pub(crate) fn has_news_for_hub(&self) -> bool {

@@ -5,18 +5,15 @@
 //!            └────────────── one timeout (`connect_timeout`), CONNECT included ───────────────┘
 //! ```
 
-use std::{cell::RefCell, net::SocketAddr, rc::Rc, sync::Arc, time::Duration};
+use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use bytes::BytesMut;
 use cluster_proto::EdgeMs;
 use net::tls::{Failure, TlsSlot};
-use tokio::{net::TcpStream, task::spawn_local, time::timeout};
+use tokio::{net::TcpStream, sync::mpsc, time::timeout};
 
 use super::{
-    Shard, proxy,
-    socket::{Link, Socket},
-    tls_handshake,
-    websocket::Request,
+    nonblocking::Nonblocking, proxy, socket::Socket, stream::Stream, tls_handshake, websocket::Request,
 };
 use crate::{
     clock,
@@ -33,11 +30,17 @@ const FRAME_LEN_MIN: u64 = 64 * 1024;
 /// The way of a listener's connections into a shard.
 #[derive(Clone)]
 pub(super) struct Entrance {
-    pub(super) shard: Rc<RefCell<Shard<Socket>>>,
     pub(super) shared: Arc<EdgeShared>,
     pub(super) kind: Kind,
     pub(super) proxy_protocol: bool,
     pub(super) tls: Option<Arc<TlsSlot>>,
+}
+
+/// A connection that is ready for MQTT.
+pub(super) struct Opened {
+    pub(super) socket: Socket,
+    /// When it was accepted.
+    pub(super) since_ms: EdgeMs,
 }
 
 /// Why a connection ends before MQTT begins.
@@ -54,12 +57,33 @@ impl From<Turned> for Stopped {
 }
 
 impl Entrance {
-    /// A connection was accepted.
-    pub(super) fn admit(&self, tcp: TcpStream, peer: SocketAddr) {
+    pub(super) fn has_handshake(&self) -> bool {
+        self.kind != Kind::Tcp || self.proxy_protocol
+    }
+
+    /// Checks the limits for a connection that has no handshake.
+    pub(super) fn open_plain(&self, tcp: mio::net::TcpStream, peer: SocketAddr) -> Option<Opened> {
         let since_ms = clock::now_ms();
-        if let Err(why) = self.try_admit(tcp, peer, since_ms) {
-            self.turned(why, peer);
-        }
+        let place = self.admit(since_ms).and_then(|_| self.shared.limiter.enter(peer, since_ms));
+        let place = place.map_err(|why| self.turned(why, peer)).ok()?;
+        Some(Opened { socket: Socket::new(tcp, None, place, None), since_ms })
+    }
+
+    /// Checks the limits, and spawns a task that sends the connection to its shard after the handshakes.
+    pub(super) fn start_handshakes(&self, tcp: TcpStream, peer: SocketAddr, to_shard: &mpsc::Sender<Opened>) {
+        let since_ms = clock::now_ms();
+        let handshake = match self.admit(since_ms) {
+            Ok(handshake) => handshake,
+            Err(why) => return self.turned(why, peer),
+        };
+        let (entrance, to_shard) = (self.clone(), to_shard.clone());
+        tokio::spawn(async move {
+            let Some(socket) = entrance.open(tcp, peer).await else { return };
+            // The wait counts as part of the handshake, which bounds it. It fails if the shard has stopped listening.
+            let Ok(permit) = to_shard.reserve().await else { return };
+            drop(handshake);
+            permit.send(Opened { socket, since_ms });
+        });
     }
 
     /// No connection could be accepted.
@@ -68,32 +92,24 @@ impl Entrance {
         self.shared.limiter.turned(self.kind, Turned::Accept, None, clock::now_ms());
     }
 
-    fn try_admit(&self, tcp: TcpStream, peer: SocketAddr, since_ms: EdgeMs) -> Result<(), Turned> {
+    fn admit(&self, now_ms: EdgeMs) -> Result<Handshake, Turned> {
         if !self.shared.has_room() {
             return Err(Turned::Full);
         }
-        let handshake = self.shared.limiter.begin_handshake(self.kind, since_ms)?;
-        if self.kind == Kind::Tcp && !self.proxy_protocol {
-            let place = self.shared.limiter.enter(peer, since_ms)?;
-            return self.seat(Socket::new(Link::plain(tcp), place, None), since_ms);
-        }
-        spawn_local(self.clone().open(tcp, peer, since_ms, handshake));
-        Ok(())
+        self.shared.limiter.begin_handshake(self.kind, now_ms)
     }
 
-    async fn open(self, tcp: TcpStream, peer: SocketAddr, since_ms: EdgeMs, handshake: Handshake) {
+    async fn open(&self, tcp: TcpStream, peer: SocketAddr) -> Option<Socket> {
         let within = Duration::from_millis(self.shared.session_config.connect_timeout_ms);
-        let opened =
-            timeout(within, self.handshakes(tcp, peer)).await.unwrap_or(Err(Turned::TimedOut.into()));
-        drop(handshake);
-        match opened.and_then(|socket| Ok(self.seat(socket, since_ms)?)) {
-            Ok(()) => {}
+        match timeout(within, self.handshakes(tcp, peer)).await.unwrap_or(Err(Turned::TimedOut.into())) {
+            Ok(socket) => return Some(socket),
             Err(Stopped::Turned(why)) => self.turned(why, peer),
             Err(Stopped::Tls(failure, peer)) => {
                 tracing::debug!(listener = self.kind.name(), %peer, "TLS handshake failed: {failure}");
                 self.shared.limiter.tls_failed(self.kind, &failure, peer.ip(), clock::now_ms());
             }
         }
+        None
     }
 
     async fn handshakes(&self, mut tcp: TcpStream, peer: SocketAddr) -> Result<Socket, Stopped> {
@@ -106,24 +122,21 @@ impl Entrance {
             false => peer,
         };
         let place = self.shared.limiter.enter(peer, clock::now_ms())?;
-        let mut link = match &self.tls {
-            Some(tls) => {
-                let terminals = tls.terminals().ok_or(Turned::Tls)?;
-                tls_handshake::accept(tcp, &terminals).await.map_err(|failure| Stopped::Tls(failure, peer))?
-            }
-            None => Link::plain(tcp),
-        };
-        if !self.kind.is_websocket() {
-            return Ok(Socket::new(link, place, None));
+        let mut tls = None;
+        if let Some(slot) = &self.tls {
+            let terminals = slot.terminals().ok_or(Turned::Tls)?;
+            let accepted = tls_handshake::accept(&tcp, &terminals).await;
+            tls = Some(accepted.map_err(|failure| Stopped::Tls(failure, peer))?);
         }
-        upgrade(&mut link).await.map_err(|e| failed(Turned::WebSocket, &e))?;
-        let frame_len_max = u64::from(self.shared.session_config.packet_len_max).max(FRAME_LEN_MIN);
-        Ok(Socket::new(link, place, Some(frame_len_max)))
-    }
-
-    /// Hands it to the shard; its session waits for CONNECT from here on.
-    fn seat(&self, socket: Socket, since_ms: EdgeMs) -> Result<(), Turned> {
-        self.shard.borrow_mut().insert(clock::now(), socket, since_ms).map(|_| ()).ok_or(Turned::Full)
+        let mut frame_len_max = None;
+        if self.kind.is_websocket() {
+            let mut stream = Stream::new(Nonblocking(&tcp), tls);
+            upgrade(&mut stream).await.map_err(|e| failed(Turned::WebSocket, &e))?;
+            tls = stream.tls;
+            frame_len_max = Some(u64::from(self.shared.session_config.packet_len_max).max(FRAME_LEN_MIN));
+        }
+        let tcp = tcp.into_std().map_err(|e| failed(Turned::Accept, &e))?;
+        Ok(Socket::new(mio::net::TcpStream::from_std(tcp), tls, place, frame_len_max))
     }
 
     fn turned(&self, why: Turned, peer: SocketAddr) {
@@ -132,19 +145,19 @@ impl Entrance {
 }
 
 /// The HTTP request that begins a WebSocket, and its answer.
-async fn upgrade(link: &mut Link) -> anyhow::Result<()> {
+async fn upgrade(stream: &mut Stream<Nonblocking<'_>>) -> anyhow::Result<()> {
     let mut request = Request::default();
     let mut buffer = BytesMut::new();
     loop {
         buffer.clear();
-        let count = link.read(&mut buffer, REQUEST_READ_LEN).await?;
+        let count = stream.read(&mut buffer, REQUEST_READ_LEN).await?;
         anyhow::ensure!(count > 0, "the connection closed before the WebSocket request was complete");
         match request.push(&buffer) {
             None => {}
-            Some(Ok(answer)) => return Ok(link.write_all(&answer).await?),
+            Some(Ok(answer)) => return Ok(stream.write_all(&answer).await?),
             Some(Err(refused)) => {
-                link.write_all(&refused.response()).await?;
-                link.close();
+                stream.write_all(&refused.response()).await?;
+                stream.close();
                 return Err(refused.into());
             }
         }

@@ -1,29 +1,31 @@
-//! Drives a [`Shard`] on a thread of its own. The thread's tasks accept connections, serve sockets, run timers, and
-//! exchange messages with the hub and the other shards.
-//!
-//! The tasks share the shard in a `RefCell` that is never borrowed across an await.
+//! Drives a [`Shard`] on a thread of its own. Each turn of its event loop takes a bounded amount of work from every
+//! source, so that none can starve the others.
 
-use std::{cell::RefCell, io, iter, net::TcpListener, rc::Rc, sync::Arc, thread, time::Duration};
-
-use rand::{SeedableRng as _, rngs::StdRng};
-use tokio::{
-    net::{TcpListener as TokioListener, TcpStream},
-    runtime,
-    sync::{Notify, mpsc},
-    task::{LocalSet, coop::unconstrained, spawn_local, yield_now},
-    time::{MissedTickBehavior, interval, sleep},
+use std::{
+    io, iter,
+    sync::Arc,
+    task::{Context, Poll},
+    thread,
+    time::{Duration, Instant},
 };
 
+use mio::net::TcpStream;
+use rand::{SeedableRng as _, rngs::StdRng};
+use tokio::sync::mpsc;
+use tokio_util::sync::PollSender;
+
 use super::{
-    Shard, TICK_MS,
+    Shard, TICK_MS, Transport as _,
+    accept::Acceptor,
     inbox::Flow,
-    opening::Entrance,
-    socket::{Link, Socket},
+    opening::Opened,
+    poller::{Poller, Source, received},
+    socket::Socket,
 };
 use crate::{
     bridges::Seat,
     clock::{self, Now},
-    connection_limiter::Place,
+    connection_limiter::{Place, Turned},
     listener::Bound,
     messages::{ToHub, ToShard},
     shared::EdgeShared,
@@ -31,8 +33,7 @@ use crate::{
 
 /// Batches handled before sockets are written: what comes together leaves together.
 const BATCHES_MAX: usize = 64;
-/// After an accept that failed for want of resources (file descriptors).
-const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+const TICK: Duration = Duration::from_millis(TICK_MS);
 
 /// What a shard begins with.
 pub(crate) struct ShardParts {
@@ -47,118 +48,138 @@ pub(crate) struct ShardParts {
     pub(crate) bridges: Option<mpsc::Receiver<Seat>>,
 }
 
-/// What the tasks of a shard's thread share.
 struct Driver {
-    shard: Rc<RefCell<Shard<Socket>>>,
+    shard: Shard<Socket>,
+    poller: Poller,
+    /// `None` once the edge takes no more connections.
+    acceptor: Option<Acceptor>,
+    bridges: Option<mpsc::Receiver<Seat>>,
+    inbox: mpsc::Receiver<Vec<ToShard>>,
+    hub: PollSender<Vec<ToHub>>,
     inboxes: Vec<mpsc::Sender<Vec<ToShard>>>,
-    hub_news: Notify,
-}
-
-impl Driver {
-    /// Runs one batch of work, and passes on its messages for other threads.
-    fn step<R>(&self, work: impl FnOnce(&mut Shard<Socket>, Now) -> R) -> R {
-        let shard = &mut *self.shard.borrow_mut();
-        let result = work(shard, clock::now());
-        shard.send_to_siblings(|peer, batch| self.inboxes[usize::from(peer)].try_send(batch).is_ok());
-        shard.record_latencies(clock::now_ms);
-        if shard.has_news_for_hub() {
-            self.hub_news.notify_one();
-        }
-        result
-    }
+    tick_at: Instant,
 }
 
 /// Starts the thread.
 pub(crate) fn spawn(parts: ShardParts) -> io::Result<thread::JoinHandle<()>> {
-    let runtime = runtime::Builder::new_current_thread().enable_all().build()?;
-    thread::Builder::new().name(format!("edge-shard-{}", parts.index)).spawn(move || {
-        LocalSet::new().block_on(&runtime, run(parts));
+    let ShardParts { index, shared, listeners, inbox, hub, inboxes, bridges } = parts;
+    let poller = Poller::new()?;
+    let acceptor = Some(Acceptor::start(index, &shared, listeners, &poller)?);
+    thread::Builder::new().name(format!("edge-shard-{index}")).spawn(move || {
+        let shard = Shard::new(index, shared, StdRng::from_os_rng(), clock::now());
+        let hub = PollSender::new(hub);
+        Driver { shard, poller, acceptor, bridges, inbox, hub, inboxes, tick_at: Instant::now() }.run();
     })
 }
 
-async fn run(parts: ShardParts) {
-    let ShardParts { index, shared, listeners, mut inbox, hub, inboxes, bridges } = parts;
-    let shard = Shard::new(index, Arc::clone(&shared), StdRng::from_os_rng(), clock::now());
-    let driver = Rc::new(Driver { shard: Rc::new(RefCell::new(shard)), inboxes, hub_news: Notify::new() });
-    spawn_local(tell_hub(Rc::clone(&driver), hub));
-    // These bound their own work. With the runtime's budget, all but the first sockets of a step would seem empty.
-    spawn_local(unconstrained(serve(Rc::clone(&driver))));
-    spawn_local(unconstrained(tick(Rc::clone(&driver))));
-    if let Some(bridges) = bridges {
-        spawn_local(seat_bridges(Rc::clone(&driver), bridges));
-    }
-    let accept = |Bound { kind, socket, proxy_protocol, tls }| {
-        let shard = Rc::clone(&driver.shard);
-        let shared = Arc::clone(&shared);
-        spawn_local(accept(Entrance { shard, shared, kind, proxy_protocol, tls }, socket))
-    };
-    let acceptors: Vec<_> = listeners.into_iter().map(accept).collect();
-    while let Some(first) = inbox.recv().await {
-        let batches = iter::once(first).chain(iter::from_fn(|| inbox.try_recv().ok())).take(BATCHES_MAX);
-        match driver.step(|shard, now| shard.receive(now, batches)) {
-            Flow::Continue => {}
-            Flow::StopListening => acceptors.iter().for_each(tokio::task::JoinHandle::abort),
-            Flow::Stop => break,
+impl Driver {
+    fn run(mut self) {
+        let waker = self.poller.waker();
+        let cx = &mut Context::from_waker(&waker);
+        loop {
+            match self.receive(cx) {
+                Flow::Continue => {}
+                Flow::StopListening => self.acceptor = None,
+                Flow::Stop => return,
+            }
+            self.accept(cx);
+            self.seat_bridges(cx);
+            if self.shard.has_ready() {
+                self.step(Shard::serve_ready);
+            }
+            let until_tick = self.tick();
+            self.tell_hub(cx);
+            self.wait(until_tick);
         }
     }
-}
 
-/// Sends the hub everything that was gathered since it last took something: the busier it is, the larger the batches.
-async fn tell_hub(driver: Rc<Driver>, hub: mpsc::Sender<Vec<ToHub>>) {
-    loop {
-        driver.hub_news.notified().await;
-        // The hub has ended: the shard will be told to.
-        let Ok(permit) = hub.reserve().await else { return };
-        if let Some(batch) = driver.shard.borrow_mut().take_for_hub() {
-            permit.send(batch);
-        }
+    /// Runs one batch of work.
+    fn step(&mut self, work: impl FnOnce(&mut Shard<Socket>, Now)) {
+        work(&mut self.shard, clock::now());
+        self.end_step();
     }
-}
 
-/// Serves the connections whose sockets are ready. The only task of all terminals: everything else reaches them through
-/// the shard, which writes to their sockets directly.
-async fn serve(driver: Rc<Driver>) {
-    let ready = Arc::clone(driver.shard.borrow().ready());
-    loop {
-        ready.wait().await;
-        driver.step(Shard::serve_ready);
-        if !ready.is_empty() {
-            yield_now().await;
-        }
+    fn end_step(&mut self) {
+        self.shard.send_to_siblings(|peer, batch| self.inboxes[usize::from(peer)].try_send(batch).is_ok());
+        self.shard.record_latencies(clock::now_ms);
     }
-}
 
-async fn tick(driver: Rc<Driver>) {
-    let mut ticks = interval(Duration::from_millis(TICK_MS));
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    loop {
-        ticks.tick().await;
-        driver.step(Shard::tick);
+    fn receive(&mut self, cx: &mut Context<'_>) -> Flow {
+        let Poll::Ready(first) = self.inbox.poll_recv(cx) else { return Flow::Continue };
+        let Some(first) = first else { return Flow::Stop };
+        let batches = iter::once(first).chain(received(&mut self.inbox, cx, BATCHES_MAX - 1));
+        let flow = self.shard.receive(clock::now(), batches);
+        self.end_step();
+        flow
     }
-}
 
-async fn seat_bridges(driver: Rc<Driver>, mut bridges: mpsc::Receiver<Seat>) {
-    while let Some((tcp, grant)) = bridges.recv().await {
-        // After a failure, the bridge sees its connection end, and connects again.
-        if let (Ok(peer), Ok(tcp)) = (tcp.peer_addr(), TcpStream::from_std(tcp)) {
-            let socket = Socket::new(Link::plain(tcp), Place::uncounted(peer), None);
-            driver.step(|shard, now| shard.seat_bridge(now, socket, *grant));
-        }
+    fn accept(&mut self, cx: &mut Context<'_>) {
+        let Self { acceptor: Some(acceptor), shard, poller, .. } = self else { return };
+        acceptor.accept(cx, |Opened { mut socket, since_ms }| {
+            let (kind, peer, now) = (socket.kind(), socket.peer(), clock::now());
+            let slot = register(&mut socket, poller, shard)
+                .and_then(|()| shard.insert(now, socket, since_ms).ok_or(Turned::Full));
+            if let Err(why) = slot {
+                shard.shared.limiter.turned(kind, why, Some(peer.ip()), now.ms);
+            }
+        });
     }
-}
 
-async fn accept(entrance: Entrance, listener: TcpListener) {
-    let listener = match TokioListener::from_std(listener) {
-        Ok(listener) => listener,
-        Err(error) => return tracing::error!("a shard cannot use its MQTT listener: {error}"),
-    };
-    loop {
-        match listener.accept().await {
-            Ok((tcp, peer)) => entrance.admit(tcp, peer),
-            Err(error) => {
-                entrance.failed(&error);
-                sleep(ACCEPT_PAUSE).await;
+    /// After a failure, the bridge sees its connection end, and connects again.
+    fn seat_bridges(&mut self, cx: &mut Context<'_>) {
+        let Some(bridges) = &mut self.bridges else { return };
+        for (tcp, grant) in received(bridges, cx, BATCHES_MAX) {
+            let Ok(peer) = tcp.peer_addr() else { continue };
+            let mut socket = Socket::new(TcpStream::from_std(tcp), None, Place::uncounted(peer), None);
+            if register(&mut socket, &self.poller, &self.shard).is_ok() {
+                self.shard.seat_bridge(clock::now(), socket, *grant);
             }
         }
     }
+
+    /// Runs the tick if it is due, and returns the time until the next.
+    fn tick(&mut self) -> Duration {
+        let now = Instant::now();
+        if self.tick_at > now {
+            return self.tick_at - now;
+        }
+        self.step(Shard::tick);
+        // Ticks that a stopped process has missed are not made up for.
+        self.tick_at = if now - self.tick_at < TICK { self.tick_at + TICK } else { now + TICK };
+        Duration::ZERO
+    }
+
+    /// Sends the hub all that was gathered, if it has room: the busier it is, the larger the batches.
+    fn tell_hub(&mut self, cx: &mut Context<'_>) {
+        if self.shard.has_news_for_hub()
+            && let Poll::Ready(Ok(())) = self.hub.poll_reserve(cx)
+            && let Some(batch) = self.shard.take_for_hub()
+        {
+            // Fails only if the hub has ended, and then the shard is told to stop.
+            let _ = self.hub.send_item(batch);
+        }
+    }
+
+    fn wait(&mut self, until_tick: Duration) {
+        let until_accept = self.acceptor.as_ref().and_then(Acceptor::due_in).unwrap_or(until_tick);
+        let timeout = if self.shard.has_ready() { Duration::ZERO } else { until_tick.min(until_accept) };
+        for source in self.poller.wait(timeout) {
+            match source {
+                Source::Listener => self.acceptor.iter_mut().for_each(Acceptor::wake),
+                Source::Connection(slot, event) => {
+                    if let Some(socket) = self.shard.wake(slot) {
+                        socket.tcp().handle_event(event);
+                    }
+                }
+            }
+        }
+    }
+}
+
+/// Registers a socket under the slot that the shard will give its next connection.
+fn register(socket: &mut Socket, poller: &Poller, shard: &Shard<Socket>) -> Result<(), Turned> {
+    socket.tcp().register(poller, shard.connections.vacant_key() as u32).map_err(|error| {
+        tracing::debug!("cannot poll a connection: {error}");
+        Turned::Accept
+    })
 }

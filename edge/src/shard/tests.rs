@@ -13,12 +13,7 @@ use cluster_proto::{
 use rand::SeedableRng as _;
 use tokio::time::sleep;
 
-use super::{
-    burst::Transient,
-    out_buffer::Written,
-    socket::{Link, Socket},
-    *,
-};
+use super::{burst::Transient, out_buffer::Written, socket::Socket, *};
 use crate::{
     Limits, clock,
     connection_limiter::Place,
@@ -43,20 +38,27 @@ async fn settle() {
 }
 
 /// A client and the socket it is served by.
-async fn open(frame_len_max: Option<u64>) -> (TcpStream, Socket) {
-    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("bind");
-    let client = TcpStream::connect(listener.local_addr().expect("address")).expect("connect");
-    let (tcp, peer) = listener.accept().await.expect("accept");
-    (client, Socket::new(Link::plain(tcp), Place::uncounted(peer), frame_len_max))
+fn open(frame_len_max: Option<u64>) -> (TcpStream, Socket) {
+    let (client, tcp) = tcp::connected_pair();
+    let place = Place::uncounted(tcp.peer_addr().expect("address"));
+    (client, Socket::new(tcp, None, place, frame_len_max))
+}
+
+/// Serves a connection as if the poller had reported it readable.
+fn serve(shard: &mut Shard<Socket>, slot: u32) {
+    if let Some(connection) = shard.connections.get_mut(slot as usize) {
+        connection.socket.tcp().is_readable = true;
+    }
+    shard.serve(clock::now(), &[slot]);
 }
 
 /// A terminal with number 1 that has its CONNACK, and its place in the shard.
 async fn join(shard: &mut Shard<Socket>) -> (TcpStream, u32) {
-    let (mut client, socket) = open(None).await;
+    let (mut client, socket) = open(None);
     let slot = shard.insert(clock::now(), socket, clock::now_ms()).expect("room");
     client.write_all(CONNECT).expect("write");
     settle().await;
-    shard.serve(clock::now(), &[slot]);
+    serve(shard, slot);
     let Some(ToHub::Bind(ask)) = shard.to_hub.pop() else { panic!("no CONNECT") };
     let bound = Bound {
         no: Some(NO),
@@ -110,9 +112,9 @@ async fn a_disconnect_that_came_before_a_failed_write_discards_the_will() {
     shard.finish();
     let connection = shard.connections.get(slot as usize).expect("it is read first");
     assert!(connection.write_failed && !connection.wants_write() && connection.out.len() == 0);
-    shard.serve(clock::now(), &[slot]);
+    serve(&mut shard, slot);
     assert_eq!(closed(&mut shard).map(|part| part.will), Some(WillFate::Discard));
-    shard.serve(clock::now(), &[slot]);
+    serve(&mut shard, slot);
     assert!(shard.connections.is_empty(), "read to its end");
 }
 
@@ -135,7 +137,7 @@ async fn a_burst_that_is_larger_than_the_room_for_it_is_written_on_its_way() {
     let (mut client, slot) = join(&mut shard).await;
     client.write_all(b"\x82\x06\x00\x01\x00\x01t\x00").expect("write");
     settle().await;
-    shard.serve(clock::now(), &[slot]);
+    serve(&mut shard, slot);
     let mut message = message("t", &[0; 1_000]);
     (message.kind, message.qos) = (PushKind::Topic, Qos::AtMostOnce);
     let message = Outgoing::new(message);
@@ -157,11 +159,11 @@ async fn what_a_terminal_publishes_comes_back_in_order_and_before_the_answer_to_
     let (mut client, slot) = join(&mut shard).await;
     client.write_all(b"\x82\x06\x00\x01\x00\x01#\x00").expect("SUBSCRIBE");
     settle().await;
-    shard.serve(clock::now(), &[slot]);
+    serve(&mut shard, slot);
     let publishes = b"\x30\x04\x00\x01a1\x30\x04\x00\x01a2\x30\x04\x00\x01b3\x30\x04\x00\x01a4";
     client.write_all(&[&publishes[..], b"\xc0\x00"].concat()).expect("PUBLISH and PINGREQ");
     settle().await;
-    shard.serve(clock::now(), &[slot]);
+    serve(&mut shard, slot);
     let mut received = vec![0; 4 + 5 + publishes.len() + 2];
     client.read_exact(&mut received).expect("CONNACK, SUBACK, PUBLISH and PINGRESP");
     assert_eq!(received[9..], [&publishes[..], b"\xd0\x00"].concat());
@@ -247,7 +249,7 @@ async fn with_disconnect_on_full_output_a_terminal_is_closed_at_the_first_look()
 
 #[tokio::test]
 async fn pings_without_end_do_not_hold_up_others_and_what_follows_them_is_read() {
-    let (mut client, mut socket) = open(Some(1 << 20)).await;
+    let (mut client, mut socket) = open(Some(1 << 20));
     let ping = [0x89, 0x80, 0, 0, 0, 0];
     client.write_all(&ping.repeat(1_000)).expect("write");
     client.write_all(&[0x82, 0x81, 0, 0, 0, 0, b'!']).expect("write");
@@ -255,8 +257,7 @@ async fn pings_without_end_do_not_hold_up_others_and_what_follows_them_is_read()
     let (mut buffer, mut turns) = (BytesMut::new(), 0);
     while let Err(error) = socket.try_read(&mut buffer, 64) {
         assert_eq!(error.kind(), std::io::ErrorKind::WouldBlock);
-        // It is called again.
-        std::future::poll_fn(|cx| socket.poll_readable(cx)).await.expect("more");
+        assert!(socket.is_readable());
         turns += 1;
     }
     assert_eq!(&buffer[..], b"!");
@@ -266,11 +267,11 @@ async fn pings_without_end_do_not_hold_up_others_and_what_follows_them_is_read()
 #[tokio::test]
 async fn who_gave_up_waiting_for_its_connack_is_not_bound_by_the_next_leader() {
     let mut shard = shard(Limits::default());
-    let (mut client, socket) = open(None).await;
+    let (mut client, socket) = open(None);
     let slot = shard.insert(clock::now(), socket, clock::now_ms()).expect("room");
     client.write_all(CONNECT).expect("write");
     settle().await;
-    shard.serve(clock::now(), &[slot]);
+    serve(&mut shard, slot);
     shard.handle(ToShard::Report(Default::default()));
     assert!(closed(&mut shard).is_none(), "it still waits");
     drop(client);
@@ -283,10 +284,10 @@ async fn who_gave_up_waiting_for_its_connack_is_not_bound_by_the_next_leader() {
 async fn nobody_is_bound_before_a_leader_has_told_how_terminals_log_in() {
     let shared = EdgeShared::new(NodeId(1), true, Arc::default(), Limits::default(), 1);
     let mut shard = Shard::new(0, Arc::new(shared), StdRng::seed_from_u64(1), clock::now());
-    let (mut client, socket) = open(None).await;
+    let (mut client, socket) = open(None);
     let slot = shard.insert(clock::now(), socket, clock::now_ms()).expect("room");
     client.write_all(CONNECT).expect("write");
     settle().await;
-    shard.serve(clock::now(), &[slot]);
+    serve(&mut shard, slot);
     assert!(!shard.to_hub.iter().any(|told| matches!(told, ToHub::Bind(_))), "{:?}", shard.to_hub);
 }

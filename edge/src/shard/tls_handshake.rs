@@ -7,30 +7,30 @@ use net::tls::{self, Cause, Failure, Hello, HelloReader, Terminals};
 use rustls::{HandshakeKind, ServerConnection};
 use tokio::net::TcpStream;
 
-use super::socket::{Link, Nonblocking, flush_tls};
+use super::{nonblocking::Nonblocking, stream::flush_tls};
 
 const READ_LEN: usize = 4 * 1024;
 
 /// Returns when the terminal's own bytes can be read.
-pub(super) async fn accept(tcp: TcpStream, terminals: &Terminals) -> Result<Link, Failure> {
-    let (hello, bytes) = read_hello(&tcp).await?;
+pub(super) async fn accept(tcp: &TcpStream, terminals: &Terminals) -> Result<Box<ServerConnection>, Failure> {
+    let (hello, bytes) = read_hello(tcp).await?;
     let mut tls = match terminals.accept(&hello) {
         Ok(tls) => Box::new(tls),
         Err(error) => return Err(Failure::of(&error, Some(hello))),
     };
-    let mut result = answer(&mut tls, &tcp, bytes).await;
+    let mut result = answer(&mut tls, tcp, bytes).await;
     let is_retried = tls.handshake_kind() == Some(HandshakeKind::FullWithHelloRetryRequest);
     if result.is_ok() && is_retried && hello.has_port() {
-        let Some((_, bytes)) = read_hello(&tcp).await.ok().filter(|(second, _)| second.has_port()) else {
+        let Some((_, bytes)) = read_hello(tcp).await.ok().filter(|(second, _)| second.has_port()) else {
             return Err(Failure::of_io(&io::ErrorKind::UnexpectedEof.into(), Some(hello)));
         };
-        result = answer(&mut tls, &tcp, bytes).await;
+        result = answer(&mut tls, tcp, bytes).await;
     }
     if result.is_ok() {
-        result = finish(&mut tls, &tcp).await;
+        result = finish(&mut tls, tcp).await;
     }
     match result {
-        Ok(()) => Ok(Link::tls(tcp, tls)),
+        Ok(()) => Ok(tls),
         Err(error) => Err(Failure::of_io(&error, Some(hello))),
     }
 }
@@ -84,13 +84,13 @@ async fn finish(tls: &mut ServerConnection, tcp: &TcpStream) -> io::Result<()> {
 fn process(tls: &mut ServerConnection, tcp: &TcpStream) -> io::Result<()> {
     let Err(error) = tls.process_new_packets() else { return Ok(()) };
     // The alert is sent without waiting: a client that does not read does not get it.
-    let _ = flush_tls(tls, tcp);
+    let _ = flush_tls(tls, &mut Nonblocking(tcp));
     Err(tls::io_error(error))
 }
 
 async fn flush(tls: &mut ServerConnection, tcp: &TcpStream) -> io::Result<()> {
     loop {
-        match flush_tls(tls, tcp) {
+        match flush_tls(tls, &mut Nonblocking(tcp)) {
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => tcp.writable().await?,
             result => return result,
         }

@@ -1,10 +1,6 @@
 //! [`Transport`], the byte stream over which a shard talks to one terminal.
 
-use std::{
-    io,
-    net::SocketAddr,
-    task::{Context, Poll},
-};
+use std::{io, net::SocketAddr};
 
 use bytes::BytesMut;
 use net::tls::Shown;
@@ -12,8 +8,8 @@ use rustls::pki_types::CertificateDer;
 
 use crate::listener::Kind;
 
-/// A connection whose handshakes are done. No method blocks: after `WouldBlock`, the shard polls for readiness. The
-/// provided methods are right for plain TCP. Dropping the transport closes it.
+/// A connection whose handshakes are done. No method blocks: after `WouldBlock`, the shard waits until its driver
+/// wakes the connection. The provided methods are right for plain TCP. Dropping the transport closes it.
 pub trait Transport {
     /// Returns the kind of the listener that accepted the connection.
     fn kind(&self) -> Kind;
@@ -30,11 +26,11 @@ pub trait Transport {
     /// Ends the direction towards the terminal, after everything was written.
     fn shutdown(&mut self);
 
-    /// Returns whether a read would make progress, or else wakes `cx` when it would.
-    fn poll_readable(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>>;
+    /// Returns whether a read may make progress. If not, the connection must be woken when that changes.
+    fn is_readable(&self) -> bool;
 
-    /// Returns whether a write would make progress, or else wakes `cx` when it would.
-    fn poll_writable(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>>;
+    /// Returns whether a write may make progress. If not, the connection must be woken when that changes.
+    fn is_writable(&self) -> bool;
 
     /// Returns the terminal's verified certificate.
     fn certificate(&self) -> Option<&Shown> {
@@ -45,9 +41,6 @@ pub trait Transport {
     fn certificates(&self) -> &[CertificateDer<'static>] {
         &[]
     }
-
-    /// Makes later reads find everything that has arrived, even if no readiness was reported yet.
-    fn ignore_readiness(&mut self) {}
 
     /// Returns the bytes of TLS records that have arrived since the last call. A slow terminal takes long to complete one.
     fn take_encrypted(&mut self) -> usize {

@@ -1,7 +1,7 @@
 //! The machines that run edges. Each task of the product's hub and shards runs as an event of its own, after a random
 //! delay, as threads would.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_proto::{
     EdgeMs, Level,
@@ -54,6 +54,8 @@ struct Process {
     wake: (u64, Option<Micros>),
     scheduled: BTreeSet<(u16, Task)>,
     had_lease: bool,
+    /// The shard and slot that each connection was given.
+    slots: BTreeMap<Conn, (u16, u32)>,
 }
 
 /// What an edge borrows from the world.
@@ -132,6 +134,14 @@ impl Edge {
         }
     }
 
+    pub(crate) fn wake_connection(&mut self, conn: Conn) {
+        if let Some(process) = &mut self.process
+            && let Some(&(shard, slot)) = process.slots.get(&conn)
+        {
+            process.edge.wake(shard, slot);
+        }
+    }
+
     pub(crate) fn receive(&mut self, cx: &mut Context, link: LinkId, frame: ToEdge) {
         let Some(process) = self.process.as_mut().filter(|it| it.link == Some((link, true))) else { return };
         if let ToEdge::Frame(FromLeader::Control(LeaderControl::Unbind {
@@ -206,6 +216,7 @@ impl Edge {
             wake: (0, None),
             scheduled,
             had_lease: false,
+            slots: BTreeMap::new(),
         });
         (self.started, self.is_silent) = (self.started + 1, false);
         for shard in 0..cx.profile.shards {
@@ -245,7 +256,9 @@ impl Edge {
             Work::Accept(conn) => {
                 let shard =
                     cx.time.below(cx.profile.shards.into(), ("shard", around.sockets.terminal_of(conn)));
-                process.edge.accept(now, shard as u16, around.sockets.accept(conn));
+                if let Some(slot) = process.edge.accept(now, shard as u16, around.sockets.accept(conn)) {
+                    process.slots.insert(conn, (shard as u16, slot));
+                }
                 return;
             }
             Work::Shard(shard, task) => {

@@ -1,12 +1,6 @@
 //! The TCP connections between terminals and edges. What an edge writes is decoded strictly.
 
-use std::{
-    cell::RefCell,
-    io,
-    net::SocketAddr,
-    rc::Rc,
-    task::{self, Poll, Waker},
-};
+use std::{cell::RefCell, io, net::SocketAddr, rc::Rc};
 
 use bytes::BytesMut;
 use edge::{Kind, stepped::Transport};
@@ -53,7 +47,8 @@ struct Kernel {
     room: usize,
     was_full: bool,
     is_shut_down: bool,
-    waker: Option<Waker>,
+    /// The shard has found the socket not ready, and nothing has arrived since.
+    is_awaited: bool,
 }
 
 /// The [`Transport`] that a shard gets.
@@ -107,7 +102,8 @@ impl Sockets {
         Socket { conn, kernel: Rc::clone(&self.connections[conn].kernel), touched: Rc::clone(&self.touched) }
     }
 
-    pub(crate) fn arrive(&self, conn: Conn, segment: Segment) {
+    /// Returns whether the edge waits for the socket.
+    pub(crate) fn arrive(&self, conn: Conn, segment: Segment) -> bool {
         let kernel = &mut *self.connections[conn].kernel.borrow_mut();
         match segment {
             Segment::Open => {}
@@ -115,7 +111,7 @@ impl Sockets {
             Segment::Read(len) => kernel.room += len,
             Segment::End => kernel.has_ended = true,
         }
-        kernel.waker.take().into_iter().for_each(Waker::wake);
+        std::mem::take(&mut kernel.is_awaited)
     }
 
     /// Forgets that the sockets of a machine were closed: it has failed, and sends nothing.
@@ -167,13 +163,11 @@ impl Connection {
 }
 
 impl Socket {
-    fn poll(&self, cx: &task::Context<'_>, is_ready: impl FnOnce(&Kernel) -> bool) -> Poll<io::Result<()>> {
+    fn poll(&self, is_ready: impl FnOnce(&Kernel) -> bool) -> bool {
         let kernel = &mut *self.kernel.borrow_mut();
-        if kernel.has_ended || is_ready(kernel) {
-            return Poll::Ready(Ok(()));
-        }
-        kernel.waker = Some(cx.waker().clone());
-        Poll::Pending
+        let is_ready = kernel.has_ended || is_ready(kernel);
+        kernel.is_awaited |= !is_ready;
+        is_ready
     }
 }
 
@@ -214,12 +208,12 @@ impl Transport for Socket {
         self.touched.borrow_mut().push(self.conn);
     }
 
-    fn poll_readable(&self, cx: &mut task::Context<'_>) -> Poll<io::Result<()>> {
-        self.poll(cx, |kernel| !kernel.received.is_empty())
+    fn is_readable(&self) -> bool {
+        self.poll(|kernel| !kernel.received.is_empty())
     }
 
-    fn poll_writable(&self, cx: &mut task::Context<'_>) -> Poll<io::Result<()>> {
-        self.poll(cx, |kernel| kernel.room > 0)
+    fn is_writable(&self) -> bool {
+        self.poll(|kernel| kernel.room > 0)
     }
 }
 

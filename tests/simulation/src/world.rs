@@ -162,8 +162,11 @@ impl World {
                 self.edge(self.sockets.edge_of(conn), |edge, around| edge.connect(around, conn));
             }
             Event::ToSocket(conn, segment) => {
-                self.sockets.arrive(conn, segment);
-                self.edges[self.sockets.edge_of(conn)].schedule_work(cx);
+                let edge = &mut self.edges[self.sockets.edge_of(conn)];
+                if self.sockets.arrive(conn, segment) {
+                    edge.wake_connection(conn);
+                }
+                edge.schedule_work(cx);
             }
             Event::Terminal(index, event) => {
                 self.terminal(index, |terminal, around| terminal.handle(around, event))
