@@ -19,10 +19,13 @@ pub(crate) struct Index {
 
 /// Slots of connections. One is there twice only while two of its SUBSCRIBE packets with this filter are being committed.
 #[derive(Debug, Default)]
-struct Subscribers {
-    replicated: Vec<u32>,
-    /// Kept by this edge alone.
-    best_effort: Vec<u32>,
+enum Subscribers {
+    #[default]
+    None,
+    /// Most filters are the own topic of one terminal, which takes no allocation.
+    One { slot: u32, best_effort: bool },
+    /// The replicated subscriptions, and the best-effort ones, which only this edge keeps.
+    Many(Box<[Vec<u32>; 2]>),
 }
 
 impl Index {
@@ -45,10 +48,10 @@ impl Index {
             self.interest.add(app, filter);
             news.push(ToHub::FilterAdded(app, filter.into(), FilterUse::Any));
         }
-        if best_effort && subscribers.best_effort.is_empty() {
+        if best_effort && subscribers.list(true).is_empty() {
             news.push(ToHub::FilterAdded(app, filter.into(), FilterUse::BestEffort));
         }
-        subscribers.list(best_effort).push(slot);
+        subscribers.add(slot, best_effort);
         self.subscriptions += 1;
         self.best_effort += u64::from(best_effort);
     }
@@ -64,12 +67,12 @@ impl Index {
     ) {
         let Some(tree) = self.apps.get_mut(&app) else { return };
         let Some(subscribers) = tree.get_mut(filter) else { return };
-        let list = subscribers.list(best_effort);
-        let Some(at) = list.iter().position(|other| *other == slot) else { return };
-        list.swap_remove(at);
+        if !subscribers.remove(slot, best_effort) {
+            return;
+        }
         self.subscriptions -= 1;
         self.best_effort -= u64::from(best_effort);
-        if best_effort && list.is_empty() {
+        if best_effort && subscribers.list(true).is_empty() {
             news.push(ToHub::FilterRemoved(app, filter.into(), FilterUse::BestEffort));
         }
         if !subscribers.is_empty() {
@@ -99,9 +102,9 @@ impl Index {
         let mut filters = 0;
         tree.for_each_match(topic, |subscribers| {
             filters += 1;
-            slots.extend_from_slice(&subscribers.best_effort);
+            slots.extend_from_slice(subscribers.list(true));
             if matching != Matching::BestEffort {
-                slots.extend_from_slice(&subscribers.replicated);
+                slots.extend_from_slice(subscribers.list(false));
             }
         });
         if filters > 1 || matching == Matching::Pending {
@@ -113,11 +116,35 @@ impl Index {
 
 impl Subscribers {
     fn is_empty(&self) -> bool {
-        self.replicated.is_empty() && self.best_effort.is_empty()
+        self.list(false).is_empty() && self.list(true).is_empty()
     }
 
-    fn list(&mut self, best_effort: bool) -> &mut Vec<u32> {
-        if best_effort { &mut self.best_effort } else { &mut self.replicated }
+    fn list(&self, best_effort: bool) -> &[u32] {
+        match self {
+            Self::One { slot, best_effort: kind } if *kind == best_effort => std::slice::from_ref(slot),
+            Self::None | Self::One { .. } => &[],
+            Self::Many(lists) => &lists[usize::from(best_effort)],
+        }
+    }
+
+    fn add(&mut self, slot: u32, best_effort: bool) {
+        if let Self::One { .. } = self {
+            *self = Self::Many(Box::new([false, true].map(|kind| self.list(kind).to_vec())));
+        }
+        match self {
+            Self::Many(lists) => lists[usize::from(best_effort)].push(slot),
+            _ => *self = Self::One { slot, best_effort },
+        }
+    }
+
+    /// Returns whether the connection was a subscriber.
+    fn remove(&mut self, slot: u32, best_effort: bool) -> bool {
+        let Some(at) = self.list(best_effort).iter().position(|other| *other == slot) else { return false };
+        match self {
+            Self::Many(lists) => _ = lists[usize::from(best_effort)].swap_remove(at),
+            _ => *self = Self::None,
+        }
+        true
     }
 }
 
@@ -143,6 +170,17 @@ mod tests {
         assert_eq!(matching(&index, "a/b", Matching::Any), [1, 2]);
         assert_eq!(matching(&index, "a/b", Matching::BestEffort), [1]);
         assert_eq!(matching(&index, "b", Matching::Any), Vec::<u32>::new());
+    }
+
+    #[test]
+    fn the_only_subscriber_is_removed_only_by_its_own_slot_and_kind() {
+        let (mut index, mut news) = (Index::default(), Vec::new());
+        index.add(APP, "a", 1, true, &mut news);
+        index.remove(APP, "a", 1, false, &mut news);
+        index.remove(APP, "a", 2, true, &mut news);
+        assert_eq!(matching(&index, "a", Matching::BestEffort), [1]);
+        index.remove(APP, "a", 1, true, &mut news);
+        assert!(index.apps.is_empty());
     }
 
     #[test]
