@@ -6,7 +6,7 @@ use super::{Shard, Transport};
 impl<T: Transport> Shard<T> {
     /// Gives every connection the present setting of its app. New connections get it when they are authenticated.
     pub(super) fn follow_dropping_apps(&mut self) {
-        for (_, connection) in &mut self.connections {
+        for connection in self.connections.values_mut() {
             let drops =
                 connection.session.grant().is_some_and(|grant| self.linked.shared.drops_denied(grant.app));
             connection.session.drop_denied_publishes(drops);

@@ -197,7 +197,7 @@ impl<T: Transport> Shard<T> {
     fn report(&mut self, link: LinkNo) {
         self.slots().into_iter().for_each(|slot| self.notice_hang_up(slot));
         let mut report = ShardReport::default();
-        for (slot, connection) in &self.connections {
+        for (slot, connection) in self.connections.iter() {
             let Some(no) = connection.no.filter(|_| connection.session.is_live()) else { continue };
             let conn = ConnId { shard: self.index, slot: slot as u32, serial: connection.serial };
             let session = &connection.session;
@@ -240,7 +240,7 @@ impl<T: Transport> Shard<T> {
 
     fn link_lost(&mut self) {
         self.linked.no = LinkNo::default();
-        for (_, connection) in &mut self.connections {
+        for connection in self.connections.values_mut() {
             connection.session.link_lost();
         }
     }

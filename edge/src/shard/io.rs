@@ -308,7 +308,7 @@ impl<T: Transport> Shard<T> {
         connection.is_behind = connection.wants_write();
         let had_paused = connection.out.len() + count >= OUT_PAUSE && !connection.is_output_full();
         self.wrote(slot);
-        if had_paused && self.connections.contains(slot as usize) {
+        if had_paused && self.connections.get(slot as usize).is_some() {
             // Packets that were read before may wait.
             self.ready.push(slot);
         }

@@ -4,7 +4,7 @@
 //! the hub and the other shards in batches. [`run`] drives it on a thread of its own, so it needs no locks.
 //! [`crate::stepped`] drives it one step at a time.
 //!
-//! - [`connection`]: the state of one terminal's connection.
+//! - [`connection`]: the state of one terminal's connection, which is kept in [`slots`].
 //! - [`ready`]: the list of connections whose socket is ready.
 //! - [`io`]: reads and writes sockets, and decodes packets.
 //! - [`act`]: performs the actions that sessions request.
@@ -50,6 +50,7 @@ mod publishing;
 mod ready;
 mod run;
 mod siblings;
+mod slots;
 mod socket;
 mod stalled;
 mod stream;
@@ -70,7 +71,6 @@ use bytes::BytesMut;
 use cluster_proto::{EdgeMs, limits::MQTT_PACKET_LEN_MAX, link::Stats};
 use fabric_core::mqtt::{Action, Grant, Moment, Session};
 use rand::{Rng as _, rngs::StdRng};
-use slab::Slab;
 
 pub(crate) use self::run::{ShardParts, spawn};
 use self::{
@@ -80,6 +80,7 @@ use self::{
     out_buffer::{BufferPool, OutBuffer},
     ready::ReadyList,
     siblings::Siblings,
+    slots::Slots,
     subscriptions::Subscriptions,
     transport::Transport,
     wheel::Wheel,
@@ -117,7 +118,7 @@ type Actions = Vec<Action<Outgoing>>;
 pub(crate) struct Shard<T> {
     index: u16,
     shared: Arc<EdgeShared>,
-    connections: Slab<Connection<T>>,
+    connections: Slots<Connection<T>>,
     last_serial: u64,
     /// The slot from which on terminals are looked for that are to leave.
     next_to_leave: usize,
@@ -175,7 +176,7 @@ impl<T: Transport> Shard<T> {
             siblings: Siblings::of(index, &shared),
             linked: linked::Linked::new(Arc::clone(&shared.link)),
             shared,
-            connections: Slab::new(),
+            connections: Slots::new(),
             last_serial: 0,
             next_to_leave: 0,
             authenticator: Authenticator::new(),
@@ -213,9 +214,7 @@ impl<T: Transport> Shard<T> {
         // Unique over all shards: each counts in its own residue class.
         let serial = self.last_serial * (u64::from(u16::MAX) + 1) + u64::from(self.index);
         let session = Session::new(Arc::clone(&self.shared.session_config), since_ms, self.random.random());
-        let entry = self.connections.vacant_entry();
-        let slot = entry.key() as u32;
-        entry.insert(Connection {
+        let slot = self.connections.insert(Connection {
             serial,
             socket,
             session,
@@ -237,7 +236,7 @@ impl<T: Transport> Shard<T> {
             dirty: false,
             closing_until_ms: None,
             armed_ms: EdgeMs::NEVER,
-        });
+        }) as u32;
         // What it sent since it was accepted is there to be read.
         self.ready.push(slot);
         self.counters.connections.increment(1.0);
@@ -247,7 +246,7 @@ impl<T: Transport> Shard<T> {
 
     /// Takes a connection out, and closes its socket.
     fn remove(&mut self, slot: u32) {
-        let Some(mut connection) = self.connections.try_remove(slot as usize) else { return };
+        let Some(mut connection) = self.connections.remove(slot as usize) else { return };
         connection.socket.close();
         connection.out.free(&mut self.pool);
         self.shared.leave();

@@ -178,7 +178,7 @@ impl Driver {
 
 /// Registers a socket under the slot that the shard will give its next connection.
 fn register(socket: &mut Socket, poller: &Poller, shard: &Shard<Socket>) -> Result<(), Turned> {
-    socket.tcp().register(poller, shard.connections.vacant_key() as u32).map_err(|error| {
+    socket.tcp().register(poller, shard.connections.next_slot() as u32).map_err(|error| {
         tracing::debug!("cannot poll a connection: {error}");
         Turned::Accept
     })

@@ -115,7 +115,7 @@ async fn a_disconnect_that_came_before_a_failed_write_discards_the_will() {
     serve(&mut shard, slot);
     assert_eq!(closed(&mut shard).map(|part| part.will), Some(WillFate::Discard));
     serve(&mut shard, slot);
-    assert!(shard.connections.is_empty(), "read to its end");
+    assert!(shard.connections.get(slot as usize).is_none(), "read to its end");
 }
 
 #[tokio::test]
