@@ -84,7 +84,7 @@ impl Transport for Socket {
     }
 
     fn take_encrypted(&mut self) -> usize {
-        std::mem::take(&mut self.stream.encrypted) as usize
+        std::mem::take(&mut self.stream.records.len) as usize
     }
 
     fn try_write(&mut self, bytes: &[u8]) -> io::Result<usize> {
@@ -131,6 +131,7 @@ impl Transport for Socket {
     fn is_readable(&self) -> bool {
         self.stream.tcp.is_readable
             || self.has_more
+            || self.stream.records.has_ended
             || self.websocket.as_ref().is_some_and(|websocket| websocket.has_ended())
     }
 

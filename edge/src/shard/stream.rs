@@ -24,8 +24,16 @@ thread_local! {
 pub(super) struct Stream<T> {
     pub(super) tcp: T,
     pub(super) tls: Option<Box<ServerConnection>>,
-    /// Bytes of TLS records that have arrived, complete or not.
-    pub(super) encrypted: u32,
+    pub(super) records: Records,
+}
+
+/// What TLS has received.
+#[derive(Debug, Default)]
+pub(super) struct Records {
+    /// Bytes that have arrived, in complete records or not.
+    pub(super) len: u32,
+    /// The peer has ended TLS. TCP may stay open, so no event will report that.
+    pub(super) has_ended: bool,
 }
 
 impl<T: Read + Write> Stream<T> {
@@ -34,7 +42,7 @@ impl<T: Read + Write> Stream<T> {
         if let Some(tls) = &mut tls {
             tls.set_buffer_limit(Some(TLS_BUFFER_LEN_MAX));
         }
-        Self { tcp, tls, encrypted: 0 }
+        Self { tcp, tls, records: Records::default() }
     }
 
     pub(super) fn certificates(&self) -> &[CertificateDer<'static>] {
@@ -49,7 +57,7 @@ impl<T: Read + Write> Stream<T> {
                 buffer.extend_from_slice(&received[..count]);
                 Ok(count)
             }),
-            Some(tls) => read_tls(tls, &mut self.tcp, &mut self.encrypted, buffer, len_max),
+            Some(tls) => read_tls(tls, &mut self.tcp, &mut self.records, buffer, len_max),
         }
     }
 
@@ -86,7 +94,7 @@ impl<T: Read + Write> Stream<T> {
 fn read_tls(
     tls: &mut ServerConnection,
     tcp: &mut (impl Read + Write),
-    encrypted: &mut u32,
+    records: &mut Records,
     buffer: &mut BytesMut,
     len_max: usize,
 ) -> io::Result<usize> {
@@ -95,13 +103,16 @@ fn read_tls(
         let taken = take_plaintext(tls, buffer, len_max)?;
         match taken {
             Plaintext::Some if buffer.len() - start >= len_max => return Ok(buffer.len() - start),
-            Plaintext::End => return Ok(buffer.len() - start),
+            Plaintext::End => {
+                records.has_ended = true;
+                return Ok(buffer.len() - start);
+            }
             _ => {}
         }
         match tls.read_tls(tcp) {
             Ok(0) => return Ok(buffer.len() - start),
             Ok(count) => {
-                *encrypted = encrypted.saturating_add(count as u32);
+                records.len = records.len.saturating_add(count as u32);
                 let state = tls.process_new_packets();
                 // Handshake answers and alerts leave at once; what does not fit leaves on writability. An error says
                 // nothing of what was received before it: reading comes to its end, too.

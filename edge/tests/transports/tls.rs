@@ -218,3 +218,16 @@ async fn what_is_no_tls_is_closed_and_disturbs_nobody() {
         join(&mut good, "good");
     });
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_close_notify_that_arrives_with_data_ends_the_connection_while_tcp_stays_open() {
+    let fixture = Fixture::new().await;
+    block_in_place(|| {
+        let mut tls = TlsClient::new(&fixture.ca()).connect(fixture.address(Kind::Tls)).expect("TLS");
+        join(&mut tls, "t");
+        tls.conn.writer().write_all(&publish("news", b"last")).expect("write");
+        tls.conn.send_close_notify();
+        tls.flush().expect("both records");
+        expect_end(&mut tls);
+    });
+}
