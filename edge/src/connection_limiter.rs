@@ -80,7 +80,7 @@ pub(crate) enum Turned {
     WebSocket,
     /// Handshakes that took too long.
     TimedOut,
-    /// The system: no file descriptors, no memory. Whoever connects waits in the backlog.
+    /// The system lacks file descriptors or memory. A client that was not accepted yet waits in the backlog.
     Accept,
 }
 

@@ -5,7 +5,8 @@
 //!  terminals ══════════  shard 1 ─┼────────── hub ───┤  (QUIC; channels within a process)
 //!  terminals ══════════  shard n ─┘                  └─
 //! ```
-//! - `shard`: one thread each, with its own listeners, connections, sessions and subscriptions.
+//! - `shard`: one thread each, with its own listeners, connections, sessions and subscriptions. As many other threads
+//!   perform the handshakes.
 //! - `hub`: one task, which owns the link's state machine, the bindings, the payload cache and the receipts.
 //! - [`stepped`]: the same hub and shards without threads or sockets, for the simulation.
 //! - [`codec`]: decodes and encodes MQTT packets.
@@ -62,7 +63,7 @@ use self::{
         run::{Order, Surroundings},
     },
     listener::Open,
-    shard::ShardParts,
+    shard::{HandshakeThreads, ShardParts},
     shared::EdgeShared,
 };
 pub use self::{
@@ -210,12 +211,14 @@ pub async fn start(
     let questions = logins::LoginWorker::open(&shared.logins, inboxes.clone(), options.limits.bind_timeout)?;
     let (seats, bridges) = mpsc::channel(SEATS_MAX);
     let mut bridges = Some(bridges);
+    let handshakes = Arc::new(HandshakeThreads::start(shards)?);
     let mut threads = Vec::new();
     for ((index, listeners), inbox) in (0u16..).zip(by_shard).zip(receivers) {
         threads.push(shard::spawn(ShardParts {
             index,
             shared: Arc::clone(&shared),
             listeners,
+            handshakes: Arc::clone(&handshakes),
             inbox,
             hub: hub_inbox.clone(),
             inboxes: inboxes.clone(),

@@ -1,18 +1,21 @@
 //! Accepts the connections of one shard.
 //!
-//! The shard's own thread accepts plain TCP. Listeners with a handshake run on a second thread, so that a storm of TLS
+//! The shard's own thread accepts plain TCP. Listeners with a handshake run on other threads, so that a storm of TLS
 //! handshakes does not delay deliveries.
 
 use std::{
     io,
     sync::Arc,
     task::Context,
-    thread,
     time::{Duration, Instant},
 };
 
 use mio::net::TcpListener;
-use tokio::{runtime, sync::mpsc, time::sleep};
+use tokio::{
+    runtime::{self, Runtime},
+    sync::mpsc,
+    time::sleep,
+};
 
 use super::{
     opening::{Entrance, Opened},
@@ -25,37 +28,61 @@ const TOGETHER_MAX: usize = 64;
 /// The pause after an accept has failed, usually for lack of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
-/// Dropping it closes the listeners, and ends the handshakes in progress.
+/// The threads that perform the handshakes for all shards.
+pub(crate) struct HandshakeThreads {
+    handle: runtime::Handle,
+    /// `None` only during `drop`.
+    runtime: Option<Runtime>,
+}
+
+impl HandshakeThreads {
+    pub(crate) fn start(count: usize) -> io::Result<Self> {
+        let runtime = runtime::Builder::new_multi_thread()
+            .worker_threads(count)
+            .thread_name("edge-handshake")
+            .enable_all()
+            .build()?;
+        Ok(Self { handle: runtime.handle().clone(), runtime: Some(runtime) })
+    }
+}
+
+impl Drop for HandshakeThreads {
+    fn drop(&mut self) {
+        // If the edge fails to start, this runs in a task, which must not wait for threads.
+        if let Some(runtime) = self.runtime.take_if(|_| runtime::Handle::try_current().is_ok()) {
+            runtime.shutdown_background();
+        }
+    }
+}
+
+/// Dropping it closes the listeners.
 pub(super) struct Acceptor {
     /// An edge has one listener of each kind.
     plain: Option<(TcpListener, Entrance)>,
     /// When to accept from it again, if connections may be waiting.
     due_at: Option<Instant>,
     opened: mpsc::Receiver<Opened>,
-    handshakes: Option<thread::JoinHandle<()>>,
 }
 
 impl Acceptor {
     pub(super) fn start(
-        shard: u16,
         shared: &Arc<EdgeShared>,
         listeners: Vec<Bound>,
         poller: &Poller,
+        handshakes: &HandshakeThreads,
     ) -> io::Result<Self> {
-        let (mut plain, mut others) = (None, Vec::new());
+        let (to_shard, opened) = mpsc::channel(TOGETHER_MAX);
+        let mut plain = None;
         for Bound { kind, socket, proxy_protocol, tls } in listeners {
             let entrance = Entrance { shared: Arc::clone(shared), kind, proxy_protocol, tls };
             if entrance.has_handshake() {
-                others.push((socket, entrance));
+                handshakes.handle.spawn(listen(socket, entrance, to_shard.clone()));
             } else {
                 let (listener, _) = plain.insert((TcpListener::from_std(socket), entrance));
                 poller.add_listener(listener)?;
             }
         }
-        let (to_shard, opened) = mpsc::channel(TOGETHER_MAX);
-        let handshakes =
-            (!others.is_empty()).then(|| spawn_handshakes(shard, others, to_shard)).transpose()?;
-        Ok(Self { plain, due_at: None, opened, handshakes })
+        Ok(Self { plain, due_at: None, opened })
     }
 
     /// Called when the poller reports the listener.
@@ -88,36 +115,19 @@ impl Acceptor {
     }
 }
 
-impl Drop for Acceptor {
-    fn drop(&mut self) {
-        self.opened.close();
-        // A panic of that thread has been reported already.
-        let _ = self.handshakes.take().map(thread::JoinHandle::join);
-    }
-}
-
-/// Starts a thread that runs until the shard closes the channel.
-fn spawn_handshakes(
-    shard: u16,
-    listeners: Vec<(std::net::TcpListener, Entrance)>,
-    to_shard: mpsc::Sender<Opened>,
-) -> io::Result<thread::JoinHandle<()>> {
-    let runtime = runtime::Builder::new_current_thread().enable_all().build()?;
-    for (listener, entrance) in listeners {
-        runtime.spawn(listen(listener, entrance, to_shard.clone()));
-    }
-    thread::Builder::new()
-        .name(format!("edge-accept-{shard}"))
-        .spawn(move || runtime.block_on(to_shard.closed()))
-}
-
+/// Runs until the shard closes the channel.
 async fn listen(listener: std::net::TcpListener, entrance: Entrance, to_shard: mpsc::Sender<Opened>) {
     let listener = match tokio::net::TcpListener::from_std(listener) {
         Ok(listener) => listener,
         Err(error) => return tracing::error!("a shard cannot use its MQTT listener: {error}"),
     };
     loop {
-        match listener.accept().await {
+        let accepted = tokio::select! {
+            biased;
+            () = to_shard.closed() => return,
+            accepted = listener.accept() => accepted,
+        };
+        match accepted {
             Ok((tcp, peer)) => entrance.start_handshakes(tcp, peer, &to_shard),
             Err(error) => {
                 entrance.failed(&error);

@@ -72,7 +72,10 @@ use cluster_proto::{EdgeMs, limits::MQTT_PACKET_LEN_MAX, link::Stats};
 use fabric_core::mqtt::{Action, Grant, Moment, Session};
 use rand::{Rng as _, rngs::StdRng};
 
-pub(crate) use self::run::{ShardParts, spawn};
+pub(crate) use self::{
+    accept::HandshakeThreads,
+    run::{ShardParts, spawn},
+};
 use self::{
     burst::Burst,
     connection::Connection,

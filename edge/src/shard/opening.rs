@@ -41,6 +41,8 @@ pub(super) struct Opened {
     pub(super) socket: Socket,
     /// When it was accepted.
     pub(super) since_ms: EdgeMs,
+    /// Counts the connection until its shard does.
+    pub(super) handshake: Handshake,
 }
 
 /// Why a connection ends before MQTT begins.
@@ -64,9 +66,9 @@ impl Entrance {
     /// Checks the limits for a connection that has no handshake.
     pub(super) fn open_plain(&self, tcp: mio::net::TcpStream, peer: SocketAddr) -> Option<Opened> {
         let since_ms = clock::now_ms();
-        let place = self.admit(since_ms).and_then(|_| self.shared.limiter.enter(peer, since_ms));
-        let place = place.map_err(|why| self.turned(why, peer)).ok()?;
-        Some(Opened { socket: Socket::new(tcp, None, place, None), since_ms })
+        let handshake = self.admit(since_ms).map_err(|why| self.turned(why, peer)).ok()?;
+        let place = self.shared.limiter.enter(peer, since_ms).map_err(|why| self.turned(why, peer)).ok()?;
+        Some(Opened { socket: Socket::new(tcp, None, place, None), since_ms, handshake })
     }
 
     /// Checks the limits, and spawns a task that sends the connection to its shard after the handshakes.
@@ -79,10 +81,10 @@ impl Entrance {
         let (entrance, to_shard) = (self.clone(), to_shard.clone());
         tokio::spawn(async move {
             let Some(socket) = entrance.open(tcp, peer).await else { return };
-            // The wait counts as part of the handshake, which bounds it. It fails if the shard has stopped listening.
-            let Ok(permit) = to_shard.reserve().await else { return };
-            drop(handshake);
-            permit.send(Opened { socket, since_ms });
+            if to_shard.send(Opened { socket, since_ms, handshake }).await.is_err() {
+                // The edge is shutting down.
+                entrance.turned(Turned::Full, peer);
+            }
         });
     }
 

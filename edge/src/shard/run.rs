@@ -16,7 +16,7 @@ use tokio_util::sync::PollSender;
 
 use super::{
     Shard, TICK_MS, Transport as _,
-    accept::Acceptor,
+    accept::{Acceptor, HandshakeThreads},
     inbox::Flow,
     opening::Opened,
     poller::{Poller, Source, received},
@@ -40,6 +40,7 @@ pub(crate) struct ShardParts {
     pub(crate) index: u16,
     pub(crate) shared: Arc<EdgeShared>,
     pub(crate) listeners: Vec<Bound>,
+    pub(crate) handshakes: Arc<HandshakeThreads>,
     pub(crate) inbox: mpsc::Receiver<Vec<ToShard>>,
     pub(crate) hub: mpsc::Sender<Vec<ToHub>>,
     /// The inboxes of all shards.
@@ -62,13 +63,14 @@ struct Driver {
 
 /// Starts the thread.
 pub(crate) fn spawn(parts: ShardParts) -> io::Result<thread::JoinHandle<()>> {
-    let ShardParts { index, shared, listeners, inbox, hub, inboxes, bridges } = parts;
+    let ShardParts { index, shared, listeners, handshakes, inbox, hub, inboxes, bridges } = parts;
     let poller = Poller::new()?;
-    let acceptor = Some(Acceptor::start(index, &shared, listeners, &poller)?);
+    let acceptor = Some(Acceptor::start(&shared, listeners, &poller, &handshakes)?);
     thread::Builder::new().name(format!("edge-shard-{index}")).spawn(move || {
         let shard = Shard::new(index, shared, StdRng::from_os_rng(), clock::now());
         let hub = PollSender::new(hub);
         Driver { shard, poller, acceptor, bridges, inbox, hub, inboxes, tick_at: Instant::now() }.run();
+        drop(handshakes);
     })
 }
 
@@ -104,21 +106,28 @@ impl Driver {
         self.shard.record_latencies(clock::now_ms);
     }
 
+    /// Empties the inbox: a full one makes other shards drop messages.
     fn receive(&mut self, cx: &mut Context<'_>) -> Flow {
-        let Poll::Ready(first) = self.inbox.poll_recv(cx) else { return Flow::Continue };
-        let Some(first) = first else { return Flow::Stop };
-        let batches = iter::once(first).chain(received(&mut self.inbox, cx, BATCHES_MAX - 1));
-        let flow = self.shard.receive(clock::now(), batches);
-        self.end_step();
-        flow
+        for _ in 0..self.inbox.max_capacity().div_ceil(BATCHES_MAX) {
+            let Poll::Ready(first) = self.inbox.poll_recv(cx) else { return Flow::Continue };
+            let Some(first) = first else { return Flow::Stop };
+            let batches = iter::once(first).chain(received(&mut self.inbox, cx, BATCHES_MAX - 1));
+            let flow = self.shard.receive(clock::now(), batches);
+            self.end_step();
+            if flow != Flow::Continue {
+                return flow;
+            }
+        }
+        Flow::Continue
     }
 
     fn accept(&mut self, cx: &mut Context<'_>) {
         let Self { acceptor: Some(acceptor), shard, poller, .. } = self else { return };
-        acceptor.accept(cx, |Opened { mut socket, since_ms }| {
+        acceptor.accept(cx, |Opened { mut socket, since_ms, handshake }| {
             let (kind, peer, now) = (socket.kind(), socket.peer(), clock::now());
             let slot = register(&mut socket, poller, shard)
                 .and_then(|()| shard.insert(now, socket, since_ms).ok_or(Turned::Full));
+            drop(handshake);
             if let Err(why) = slot {
                 shard.shared.limiter.turned(kind, why, Some(peer.ip()), now.ms);
             }
