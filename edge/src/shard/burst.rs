@@ -6,10 +6,11 @@ use fabric_core::mqtt::MessageHandle as _;
 use super::TRANSIENT_ROOM;
 use crate::messages::Untracked;
 
-/// The most messages of a burst: what is written for one terminal stays in the processor's cache.
-const LEN_MAX: usize = 64;
-/// A larger payload begins a burst, so that a full one has room at a terminal that reads.
-const PAYLOAD_LEN_MAX: usize = TRANSIENT_ROOM / LEN_MAX;
+/// The most messages of a burst. Only the last burst of a batch is written through one reused buffer; an earlier one needs
+/// a buffer for every subscriber. So a burst holds about as many small messages as one read brings.
+const LEN_MAX: usize = 512;
+/// The most bytes of payloads, so that a burst has room at a terminal that reads.
+const BYTES_MAX: usize = TRANSIENT_ROOM;
 
 /// A message without status, on its way to the subscribers of this shard.
 #[derive(Debug)]
@@ -25,6 +26,10 @@ impl Transient {
         Self { untracked, publisher: None }
     }
 
+    fn payload_len(&self) -> usize {
+        self.untracked.message.message().payload.len()
+    }
+
     pub(super) fn place(&self) -> (AppId, &str) {
         let message = self.untracked.message.message();
         (message.app, &message.topic)
@@ -33,29 +38,34 @@ impl Transient {
 
 /// Messages on one topic that wait to be shown, until the end of the batch at the latest.
 #[derive(Debug, Default)]
-pub(super) struct Burst(Vec<Transient>);
+pub(super) struct Burst {
+    messages: Vec<Transient>,
+    bytes: usize,
+}
 
 impl Burst {
     /// Returns whether a message may be added without showing the earlier ones first.
     #[inline]
     pub(super) fn takes(&self, message: &Transient) -> bool {
-        self.0.len() < LEN_MAX
-            && message.untracked.message.message().payload.len() <= PAYLOAD_LEN_MAX
-            && self.0.first().is_some_and(|first| first.place() == message.place())
+        self.messages.len() < LEN_MAX
+            && self.bytes + message.payload_len() <= BYTES_MAX
+            && self.messages.first().is_some_and(|first| first.place() == message.place())
     }
 
     #[inline]
     pub(super) fn push(&mut self, message: Transient) {
-        self.0.push(message);
+        self.bytes += message.payload_len();
+        self.messages.push(message);
     }
 
     #[inline]
     pub(super) fn messages(&self) -> &[Transient] {
-        &self.0
+        &self.messages
     }
 
     #[inline]
     pub(super) fn clear(&mut self) {
-        self.0.clear();
+        self.messages.clear();
+        self.bytes = 0;
     }
 }

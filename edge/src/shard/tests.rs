@@ -131,6 +131,26 @@ async fn however_often_a_connection_was_armed_a_look_at_it_arms_it_once() {
     assert_eq!(shard.wheel.len(), before + 1);
 }
 
+#[test]
+fn a_burst_is_bounded_by_its_messages_and_by_their_bytes() {
+    let mut burst = Burst::default();
+    for (payload_len, expected) in [(TRANSIENT_ROOM + 1, 1), (TRANSIENT_ROOM / 4, 4), (0, 512)] {
+        let message = Outgoing::new(message("t", &vec![0; payload_len]));
+        let next = || {
+            Transient::from_elsewhere(crate::messages::Untracked {
+                message: message.clone(),
+                expires_at_ms: None,
+                order: Default::default(),
+            })
+        };
+        burst.clear();
+        while burst.messages().is_empty() || burst.takes(&next()) {
+            burst.push(next());
+        }
+        assert_eq!(burst.messages().len(), expected);
+    }
+}
+
 #[tokio::test]
 async fn a_burst_that_is_larger_than_the_room_for_it_is_written_on_its_way() {
     let mut shard = shard(Limits::default());
