@@ -44,6 +44,7 @@ only chaos-sys harness
 ours cluster-proto
 ours fabric-core cluster-proto
 ours raft-store  fabric-core cluster-proto
+ours carillon-allocator
 ours carillon-commit
 ours carillon-text
 ours net         cluster-proto carillon-text
@@ -52,7 +53,7 @@ ours import      login cluster-proto carillon-text
 ours edge        login net fabric-core cluster-proto
 ours control     net raft-store fabric-core cluster-proto
 ours api         control login net raft-store fabric-core cluster-proto carillon-text
-ours carillon    api control edge import login net raft-store fabric-core cluster-proto carillon-commit carillon-text
+ours carillon    api control edge import login net raft-store fabric-core cluster-proto carillon-allocator carillon-commit carillon-text
 ours chaos-sys
 ours harness     cluster-proto chaos-sys
 ours chaos-tests cluster-proto harness

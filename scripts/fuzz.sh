@@ -3,7 +3,7 @@
 # Starts from the corpus that is kept in tests/fuzz/corpus/TARGET, and from what earlier runs on this machine found. A crash
 # leaves its input in tests/fuzz/artifacts/TARGET and ends with an error; then the input belongs into the corpus, with the fix.
 #
-# Nothing is built with a sanitizer, so a stable compiler will do: our code has no `unsafe`, and a sanitizer would find
+# Nothing is built with a sanitizer, so a stable compiler will do: the fuzzed code has no `unsafe`, and a sanitizer would find
 # nothing that assertions do not.
 set -euo pipefail
 cd "$(dirname "$0")/.."
