@@ -34,6 +34,7 @@ mod log_trust;
 mod network;
 mod options;
 mod peers;
+mod proposal;
 mod reclaim;
 mod snapshot;
 mod state_machine;

@@ -26,8 +26,9 @@ use tokio::{
 };
 
 use crate::{
-    Applied, Command, telemetry,
-    type_config::{Encoded, Proposal},
+    Applied, Command,
+    proposal::{Encoded, Proposal},
+    telemetry,
 };
 
 /// The maximum number of queued calls. Further calls are refused with [`ProposeError::Full`].

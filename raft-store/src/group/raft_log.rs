@@ -15,11 +15,12 @@ use crate::{
     Applied,
     clock::Clock,
     leadership::Leadership,
+    proposal::Proposal,
     proposer::{Log, Outcome, Refused},
     state_machine::Raft,
     tables::Tables,
     telemetry,
-    type_config::{Proposal, TypeConfig},
+    type_config::TypeConfig,
 };
 
 /// An entry that is not applied within this time gets an unknown outcome, whatever the reason.

@@ -38,7 +38,8 @@ impl From<RecordError> for io::Error {
 
 /// An upper bound for the size of an entry's record, unless the entry holds a membership.
 pub(crate) fn usual_len(entry: &Entry) -> usize {
-    let commands = if let EntryPayload::Normal(proposal) = &entry.payload { proposal.len() } else { 0 };
+    let commands =
+        if let EntryPayload::Normal(proposal) = &entry.payload { proposal.stored_len() } else { 0 };
     HEADER_LEN + ENVELOPE_LEN_MAX + commands
 }
 
@@ -80,7 +81,7 @@ mod tests {
     use openraft::Membership;
 
     use super::*;
-    use crate::type_config::{Proposal, log_id};
+    use crate::{proposal::Proposal, type_config::log_id};
 
     fn entry(index: u64) -> Entry {
         Entry { log_id: log_id(3, index), payload: EntryPayload::Normal(Proposal::join(7, &[])) }

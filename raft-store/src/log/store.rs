@@ -441,7 +441,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 }
 
-/// An estimate of the size of the entry's record.
+/// An estimate of the size that the entry's record has without compression.
 fn entry_len(entry: &Entry) -> usize {
     const OVERHEAD: usize = 32;
     const MEMBERSHIP: usize = 512;
@@ -479,7 +479,8 @@ mod tests {
     use super::*;
     use crate::{
         Command, CommandBody,
-        type_config::{Encoded, Proposal, log_id},
+        proposal::{Encoded, Proposal},
+        type_config::log_id,
     };
 
     fn entry(index: u64, len: usize) -> Entry {

@@ -230,7 +230,8 @@ mod tests {
     use crate::{
         Command, CommandBody,
         log::db::LogDb,
-        type_config::{Encoded, Entry, Proposal, log_id},
+        proposal::{Encoded, Proposal},
+        type_config::{Entry, log_id},
     };
 
     const PAGE_LEN: usize = 4096;

@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 use super::{folder, world::Entry};
 use crate::{
     ClusterSettings, CommandBatch, Tables,
+    proposal::{Encoded, Proposal},
     tables::{self, EntryPosition, StateMachine, TablesOptions},
-    type_config::{Encoded, Proposal},
 };
 
 /// Commands of every kind.

@@ -42,9 +42,10 @@ use crate::{
     CommandBatch, CommandBody,
     catch_up::CatchUp,
     log_trust::ProbeResponse,
+    proposal::Proposal,
     snapshot::stream,
     tables,
-    type_config::{Entry, LogId, Proposal, SnapshotMeta, StoredMembership, TypeConfig, Vote},
+    type_config::{Entry, LogId, SnapshotMeta, StoredMembership, TypeConfig, Vote},
 };
 
 /// The current layouts, each with the name of the file that records them.

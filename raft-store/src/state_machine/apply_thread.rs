@@ -20,10 +20,11 @@ use tokio::sync::{mpsc::Sender as EffectSender, oneshot};
 
 use crate::{
     Applied, Effect, effect,
+    proposal::Proposal,
     snapshot::{SnapshotDir, SnapshotStore, Stored},
     tables::{EntryPosition, Flusher, StateMachine},
     telemetry,
-    type_config::{LogId, Proposal, SnapshotMeta, StoredMembership, log_id},
+    type_config::{LogId, SnapshotMeta, StoredMembership, log_id},
 };
 
 /// One committed entry. Blank and membership entries have no proposal.
