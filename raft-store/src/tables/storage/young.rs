@@ -4,15 +4,20 @@
 //! newest bundles stay in memory, with an index by terminal. Apply *files* a bundle after two seconds: it writes the
 //! rows of whoever is still pending.
 //!
+//! The index catches up only when it is queried, so a push that settles or is filed before that never enters it. One query
+//! may therefore have to index all young bundles.
+//!
 //! The tables name the oldest young bundle, so all members agree on which are young, also after a restart (I8).
 
 use std::{
     collections::{VecDeque, hash_map::Entry},
+    iter,
     ops::RangeInclusive,
     sync::Arc,
 };
 
 use cluster_proto::{PushId, TerminalNo, rows::OwedValue};
+use parking_lot::Mutex;
 
 use super::{
     bundle::{Bundle, OwedKey},
@@ -29,7 +34,8 @@ pub(crate) const ALL_IDS: RangeInclusive<PushId> = PushId(0)..=PushId(u64::MAX);
 pub(crate) struct Young {
     /// In ascending order, each with its last id.
     bundles: VecDeque<(PushId, Arc<Bundle>)>,
-    pending: PendingIndex,
+    /// The index, and the last id that it covers.
+    pending: Mutex<(PendingIndex, PushId)>,
 }
 
 /// The ids of pending pushes in ascending order, by terminal and by whether they are ordinary.
@@ -78,18 +84,43 @@ impl Young {
         urgent: bool,
         ids: RangeInclusive<PushId>,
     ) -> impl Iterator<Item = (PushId, OwedValue)> {
-        self.pending.range(no, urgent, ids).filter_map(move |id| Some((id, self.covering(id)?.owed(id, no)?)))
+        self.pending_ids(no, urgent, ids).filter_map(move |id| Some((id, self.covering(id)?.owed(id, no)?)))
     }
 
     /// Returns the ids of all pushes that a terminal is owed, urgent ones first.
     pub(crate) fn owed_ids(&self, no: TerminalNo) -> impl Iterator<Item = PushId> {
-        self.pending.of_terminal(no)
+        self.pending_ids(no, true, ALL_IDS).chain(self.pending_ids(no, false, ALL_IDS))
+    }
+
+    /// Holds no lock between two items, so the caller may run other queries meanwhile.
+    fn pending_ids(
+        &self,
+        no: TerminalNo,
+        urgent: bool,
+        ids: RangeInclusive<PushId>,
+    ) -> impl Iterator<Item = PushId> {
+        let (first, last) = ids.into_inner();
+        let next = move |first: PushId| self.first_pending(no, urgent, first..=last);
+        iter::successors(next(first), move |id| next(PushId(id.0 + 1)))
+    }
+
+    fn first_pending(&self, no: TerminalNo, urgent: bool, ids: RangeInclusive<PushId>) -> Option<PushId> {
+        let &(newest, _) = self.bundles.back()?;
+        let (index, upto) = &mut *self.pending.lock();
+        if *upto < newest {
+            for (_, bundle) in self.bundles.range(self.position(PushId(upto.0 + 1))..) {
+                index.extend(bundle.pending().map(|(key, _)| key));
+            }
+            *upto = newest;
+        }
+        index.range(no, urgent, ids).next()
     }
 
     pub(super) fn follow(&mut self, changes: YoungChanges) {
-        while let Some((_, filed)) = self.bundles.pop_front_if(|(last, _)| *last <= changes.filed) {
-            for (key, _) in filed.pending() {
-                self.pending.remove(key);
+        let (index, upto) = self.pending.get_mut();
+        while let Some((last, filed)) = self.bundles.pop_front_if(|(last, _)| *last <= changes.filed) {
+            if last <= *upto {
+                filed.pending().for_each(|(key, _)| index.remove(key));
             }
         }
         changes.bundles.into_iter().for_each(|bundle| self.put(bundle));
@@ -98,11 +129,11 @@ impl Young {
     fn put(&mut self, bundle: Arc<Bundle>) {
         let at = self.position(bundle.last());
         let Some((_, before)) = self.bundles.get_mut(at) else {
-            self.pending.extend(bundle.pending().map(|(key, _)| key));
             return self.bundles.push_back((bundle.last(), bundle));
         };
-        for key in before.settled_in(&bundle) {
-            self.pending.remove(key);
+        let (index, upto) = self.pending.get_mut();
+        if bundle.last() <= *upto {
+            before.settled_in(&bundle).for_each(|key| index.remove(key));
         }
         *before = bundle;
     }
