@@ -169,7 +169,8 @@ impl TerminalId {
         if id.len() > TERMINAL_ID_LEN_MAX {
             return Err(TerminalIdError::TooLong(id.len()));
         }
-        if let Some((at, _)) = id.char_indices().find(|(_, c)| c.is_control()) {
+        let is_printable_ascii = id.bytes().all(|byte| matches!(byte, b' '..=b'~'));
+        if !is_printable_ascii && let Some((at, _)) = id.char_indices().find(|(_, c)| c.is_control()) {
             return Err(TerminalIdError::Control(at));
         }
         Ok(Self(id.into()))

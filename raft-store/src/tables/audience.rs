@@ -136,7 +136,22 @@ impl Source for Snapshot<'_> {
 }
 
 /// Returns the terminals that an audience currently selects.
+#[inline]
 pub(super) fn resolve(
+    source: &mut impl Source,
+    audience: &Audience,
+    about: &About<'_>,
+) -> Result<Result<Resolved, Refusal>, StoreError> {
+    if let (Audience::Terminals(ids), PushKind::Identity) = (audience, about.kind)
+        && let [id] = &ids[..]
+        && let Some(no) = registered_no(source, about.app, id)?
+    {
+        return Ok(Ok(Resolved::of(TerminalSet::one(no))));
+    }
+    resolve_any(source, audience, about)
+}
+
+fn resolve_any(
     source: &mut impl Source,
     audience: &Audience,
     about: &About<'_>,
@@ -517,14 +532,17 @@ fn registered(
     let mut set = TerminalSet::new();
     let mut unknown = Vec::new();
     for id in ids {
-        let no = read::<TerminalNo>(tables, &keys::terminal_id(app, id))?;
-        match no.filter(|no| no.is_registered()) {
+        match registered_no(tables, app, id)? {
             Some(no) => drop(set.insert(no)),
             None if unknown.len() < UNKNOWN_NAMED_MAX => unknown.push(id.clone()),
             None => {}
         }
     }
     Ok((set, unknown))
+}
+
+fn registered_no(tables: &impl Read, app: AppId, id: &TerminalId) -> Result<Option<TerminalNo>, StoreError> {
+    Ok(read::<TerminalNo>(tables, &keys::terminal_id(app, id))?.filter(|no| no.is_registered()))
 }
 
 fn row(tables: &impl Read, prefix: &Key, block: u16) -> Result<RoaringBitmap, StoreError> {

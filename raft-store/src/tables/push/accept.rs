@@ -137,7 +137,7 @@ pub(crate) fn insert(
             audience: AudienceRow::Small(Vec::new()),
         };
         if let Some(key) = idempotency {
-            remember(txn, key, push, &row);
+            remember(txn, app, key, push, row.audience_len);
         }
         let home = if is_plain(txn, &row) { Home::Bundle { messages: Some(push) } } else { Home::Row };
         let mut sets = PushSets { id: push, row, part: Slice::All, home };
@@ -163,9 +163,9 @@ fn is_plain(txn: &Txn<'_>, row: &PushRow) -> bool {
 }
 
 /// Records the idempotency key, so that a retry of the call returns this push.
-fn remember(txn: &mut Txn<'_>, call: &IdempotencyKey, push: PushId, row: &PushRow) {
-    let first = IdempotencyRow { push, digest: call.digest, audience: row.audience_len };
-    txn.insert(keys::idempotency(row.app, &call.key), &first);
+pub(super) fn remember(txn: &mut Txn<'_>, app: AppId, call: &IdempotencyKey, push: PushId, audience: u64) {
+    let first = IdempotencyRow { push, digest: call.digest, audience };
+    txn.insert(keys::idempotency(app, &call.key), &first);
 }
 
 /// Nobody subscribes to the topic: nothing will ever be asked about it, so nothing is written.

@@ -13,6 +13,7 @@ pub(super) mod audience_filter;
 pub(super) mod broad;
 pub(super) mod collapse;
 mod collapse_keys;
+pub(crate) mod direct;
 mod dispatch;
 mod frozen;
 pub(super) mod handed_out;

@@ -23,7 +23,7 @@ use crate::tables::{
     Tables,
     storage::{
         blocks::{Reported, by_block},
-        bundle::{Bundle, StoredPush},
+        bundle::{Bundle, NewSlot, StoredPush},
         bundled_messages::{self, NewMessage},
         db::{Read, read},
         error::StoreError,
@@ -405,7 +405,7 @@ impl PushSets {
             return self.close(txn);
         }
         self.finish(txn)?;
-        txn.add_to_bundle(self.id, self.row, sender, message, has_personal);
+        txn.add_to_bundle(NewSlot::of_row(self.id, &self.row, sender, has_personal), message);
         Ok(())
     }
 

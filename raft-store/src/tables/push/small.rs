@@ -106,7 +106,7 @@ pub(super) fn in_state(targets: &[SmallTarget], state: State) -> TerminalSet {
 }
 
 /// Returns whether the terminal is already owed the maximum number of small pushes.
-fn is_over_quota(txn: &mut Txn<'_>, no: TerminalNo) -> Result<bool, StoreError> {
+pub(super) fn is_over_quota(txn: &mut Txn<'_>, no: TerminalNo) -> Result<bool, StoreError> {
     let count = match txn.memory.owed(no) {
         Some(count) => count,
         None => {

@@ -21,6 +21,7 @@ pub(crate) fn record(
     mut items: Vec<Receipt>,
     steps: &[ExchangeStep],
 ) -> Result<Applied, StoreError> {
+    txn.noted.reserve(items.len());
     // The receipts of one push must keep their order.
     let mut left_upto = PushId(0);
     items.retain(|receipt| {

@@ -4,12 +4,12 @@
 //! pushes to one terminal share a hint.
 
 use cluster_proto::{
-    AppId, LeaderMs, Qos,
+    AppId, LeaderMs, Level, PushKind, Qos,
     bundle::Bundle,
     command::{AcceptBundle, BundledPush},
     encoded::{EncodedMessage, MessageRef},
     link::{DirectPush, DirectPushes, Origin},
-    rows::{AppRow, AudienceFilterRow},
+    rows::{AppRow, AudienceFilterRow, Sender},
 };
 
 use super::accept_push;
@@ -19,7 +19,10 @@ use crate::{
         app::{self, quotas},
         audience::{self, About},
         cluster::refusals,
-        push::accept::{self, Call, Content, NewPush},
+        push::{
+            accept::{self, Call, Content, NewPush},
+            direct,
+        },
         storage::{bundled_messages::NewMessage, error::StoreError, txn::Txn},
         terminal::opt_out,
     },
@@ -100,6 +103,15 @@ impl Accepting<'_> {
             app.uncounted += size;
         }
         let content = Content { app: app.id, kind, size, message: NewMessage::Encoded(encoded) };
+        let sender = if by_back_end { Sender::BackEnd } else { Sender::Terminal };
+        if message.qos != Qos::AtMostOnce
+            && (kind == PushKind::Topic || !app.has_opt_outs)
+            && txn.level() >= Level::V0_3
+            && let Some(direct) = direct::insert(txn, content, &audience, push, sender)?
+        {
+            self.direct.push((index, direct));
+            return Ok(Applied::Accepted { push: direct.push, audience: len, repeated: false });
+        }
         let filter = AudienceFilterRow { ignores_opt_out: !app.has_opt_outs, ..AudienceFilterRow::default() };
         let call = Call { idempotency, by_back_end, filter, will_of: None };
         let new = accept::insert(txn, content, audience, push.ttl_ms, push.options(), call)?;

@@ -64,6 +64,35 @@ pub(crate) struct OwedKey {
     pub(crate) push: PushId,
 }
 
+/// A push that is about to join a bundle, which sets the slot's `offset` and `targets_end`.
+#[derive(Debug)]
+pub(crate) struct NewSlot<'a> {
+    pub(crate) id: PushId,
+    pub(crate) app: AppId,
+    pub(crate) sender: Sender,
+    pub(crate) slot: Slot,
+    pub(crate) targets: &'a [SmallTarget],
+}
+
+impl<'a> NewSlot<'a> {
+    pub(crate) fn of_row(id: PushId, push: &'a PushRow, sender: Sender, has_personal: bool) -> Self {
+        let slot = Slot {
+            offset: 0,
+            targets_end: 0,
+            kind: push.kind,
+            shown: push.shown,
+            urgent: push.options.urgent,
+            has_personal,
+            size: push.size,
+            ttl_ms: push.expires_at_ms - push.accepted_at_ms,
+            withdrawn: push.withdrawn,
+            settled_after_ms: push.settled_at_ms.map(|at_ms| at_ms - push.accepted_at_ms),
+            idempotency: push.idempotency.clone(),
+        };
+        Self { id, app: push.app, sender, slot, targets: small_targets(push) }
+    }
+}
+
 /// The indexes of a target and of its slot.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Place {
@@ -177,29 +206,25 @@ impl Bundle {
     }
 
     /// Returns whether a later push can join.
-    pub(super) fn has_room(&self, id: PushId, sender: Sender, push: &PushRow) -> bool {
-        (push.app, sender) == (self.row.app, self.row.sender)
-            && id.0 - self.row.first.0 < BUNDLE_LEN_MAX as u64
-            && self.row.targets.len() + small_targets(push).len() <= BUNDLE_LEN_MAX
+    pub(super) fn has_room(&self, push: &NewSlot<'_>) -> bool {
+        (push.app, push.sender) == (self.row.app, self.row.sender)
+            && push.id.0 - self.row.first.0 < BUNDLE_LEN_MAX as u64
+            && self.row.targets.len() + push.targets.len() <= BUNDLE_LEN_MAX
+    }
+
+    /// Allocates as much room as another bundle has needed.
+    pub(super) fn reserve_like(&mut self, other: &Self) {
+        self.row.slots.reserve_exact(other.row.slots.len().next_power_of_two());
+        self.row.targets.reserve_exact(other.row.targets.len().next_power_of_two());
     }
 
     /// Adds a push for which the bundle [has room](Self::has_room).
-    pub(super) fn append(&mut self, id: PushId, push: PushRow, has_personal: bool) {
-        self.row.targets.extend_from_slice(small_targets(&push));
+    #[inline]
+    pub(super) fn append(&mut self, NewSlot { id, slot, targets, .. }: NewSlot<'_>) {
+        self.row.targets.extend_from_slice(targets);
         self.last = id;
-        self.row.slots.push(Slot {
-            offset: (id.0 - self.row.first.0) as u8,
-            targets_end: self.row.targets.len() as u8,
-            kind: push.kind,
-            shown: push.shown,
-            urgent: push.options.urgent,
-            has_personal,
-            size: push.size,
-            ttl_ms: push.expires_at_ms - self.row.accepted_at_ms,
-            withdrawn: push.withdrawn,
-            settled_after_ms: push.settled_at_ms.map(|at_ms| at_ms - self.row.accepted_at_ms),
-            idempotency: push.idempotency,
-        });
+        let (offset, targets_end) = ((id.0 - self.row.first.0) as u8, self.row.targets.len() as u8);
+        self.row.slots.push(Slot { offset, targets_end, ..slot });
     }
 
     /// Takes over the changes of a row that [`Self::push`] returned.

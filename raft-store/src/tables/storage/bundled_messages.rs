@@ -38,8 +38,10 @@ impl<'a> NewMessage<'a> {
 pub(super) struct BundledMessages(Vec<u8>);
 
 impl BundledMessages {
-    pub(super) fn new() -> Self {
-        Self(vec![VERSION])
+    pub(super) fn with_capacity(capacity: usize) -> Self {
+        let mut bytes = Vec::with_capacity(capacity);
+        bytes.push(VERSION);
+        Self(bytes)
     }
 
     pub(super) fn len(&self) -> usize {
@@ -101,7 +103,7 @@ mod tests {
     }
 
     fn row(ids: &[u64]) -> Vec<u8> {
-        let mut row = BundledMessages::new();
+        let mut row = BundledMessages::with_capacity(0);
         ids.iter().for_each(|id| row.append(PushId(*id), NewMessage::Decoded(&message(*id))));
         row.into_bytes()
     }

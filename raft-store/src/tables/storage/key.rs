@@ -62,6 +62,7 @@ impl Key {
 }
 
 impl From<&[u8]> for Key {
+    #[inline]
     fn from(bytes: &[u8]) -> Self {
         let mut key = Self::new();
         key.extend(bytes);
@@ -105,6 +106,7 @@ fn halves(place: &[u8; SHORT_LEN_MAX + 1]) -> [u128; 2] {
 }
 
 impl PartialOrd for Key {
+    #[inline]
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }

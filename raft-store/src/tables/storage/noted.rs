@@ -27,11 +27,10 @@ impl Noted {
         // The stable sort is fast on input that is mostly sorted.
         notes.sort_by_key(|(about, _)| *about);
         notes.dedup_by(|(about, note), (first, kept)| about == first && kept.take_in(note));
-        for ((app, _, kind), note) in &notes {
-            *self.tally.entry((*app, *kind)).or_default() += match note {
-                Note::Accepted(_) => 1,
-                Note::Gained(terminals) => terminals.len(),
-            };
+        for alike in notes.chunk_by(|((app, _, kind), _), (other, _)| (*app, *kind) == (other.0, other.2)) {
+            let ((app, _, kind), _) = alike[0];
+            *self.tally.entry((app, kind)).or_default() +=
+                alike.iter().map(|(_, note)| note.count()).sum::<u64>();
         }
         notes
     }
@@ -42,6 +41,10 @@ impl Noted {
             Note::Gained(terminals) => Some((*about, terminals)),
             Note::Accepted(_) => None,
         })
+    }
+
+    pub(crate) fn reserve(&mut self, notes: usize) {
+        self.entry.reserve(notes);
     }
 
     pub(crate) fn gained(&mut self, app: AppId, push: PushId, kind: u8, gained: TerminalSet) {
@@ -62,6 +65,13 @@ pub(crate) enum Note {
 }
 
 impl Note {
+    fn count(&self) -> u64 {
+        match self {
+            Self::Accepted(_) => 1,
+            Self::Gained(terminals) => terminals.len(),
+        }
+    }
+
     /// Merges `other` into this note if both hold terminals, and returns whether it did.
     fn take_in(&mut self, other: &Self) -> bool {
         let (Self::Gained(ours), Self::Gained(theirs)) = (self, other) else { return false };

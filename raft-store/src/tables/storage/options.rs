@@ -87,6 +87,8 @@ fn family_options(family: Family, cache: &Cache) -> Result<Options, StoreError> 
             options.set_blob_cache(cache);
         }
         Family::Owed => {
+            // Most of these rows are deleted before their first compaction.
+            options.set_compression_per_level(&[DBCompressionType::None, DBCompressionType::Lz4]);
             let (deletions, rows) = DELETIONS;
             options.add_compact_on_deletion_collector_factory(rows, deletions, 0.0);
             options.set_prefix_extractor(SliceTransform::create_fixed_prefix(OWED_PREFIX_LEN));

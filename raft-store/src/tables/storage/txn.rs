@@ -435,10 +435,23 @@ impl<'a> Txn<'a> {
         Ok(Outcome { batch, head, agreed, blocks, outdated, share_changes, apps, owed, queued, tally, young })
     }
 
-    /// Returns the committed value of a row, without the changes of this slice.
-    fn stored(&self, key: &Key) -> Result<Option<Value>, StoreError> {
+    /// Calls `look`, which must not read the tables, with the committed value of a row.
+    fn show_stored<T>(&self, key: &Key, look: impl FnOnce(&[u8]) -> T) -> Result<Option<T>, StoreError> {
+        if let Some(known) = self.work.stored.borrow().recent(key) {
+            debug_assert_eq!(
+                known.as_deref(),
+                self.db.get(key)?.as_deref(),
+                "the cache is wrong about {key:?}"
+            );
+            return Ok(known.as_deref().map(look));
+        }
+        Ok(self.load(key)?.as_deref().map(look))
+    }
+
+    /// Returns the committed value of a row that was not used recently, and caches it.
+    fn load(&self, key: &Key) -> Result<Option<Value>, StoreError> {
         let mut cache = self.work.stored.borrow_mut();
-        if let Some(known) = cache.get(key) {
+        if let Some(known) = cache.promote(key) {
             debug_assert_eq!(
                 known.as_deref(),
                 self.db.get(key)?.as_deref(),
@@ -501,7 +514,7 @@ impl Read for Txn<'_> {
     fn show<T>(&self, key: &Key, look: impl FnOnce(&[u8]) -> T) -> Result<Option<T>, StoreError> {
         match self.work.changes.get(key) {
             Some(change) => Ok(change.show(look)),
-            None => Ok(self.stored(key)?.map(|value| look(&value))),
+            None => self.show_stored(key, look),
         }
     }
 

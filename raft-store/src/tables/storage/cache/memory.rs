@@ -15,9 +15,11 @@ use crate::tables::storage::{
     keys::{self, Key},
 };
 
-/// The maximum number of terminals with a cached count of owed small pushes. At the limit the cache is cleared, and
-/// counts are read again on demand.
-const COUNTED_MAX: usize = 1_000_000;
+/// The counts of owed small pushes are cached in pages of consecutive terminal numbers.
+const PAGE_LEN: u32 = 1_024;
+/// Enough for 16 million terminals, in 64 MiB. At the limit the cache is cleared, and counts are read again on demand.
+const PAGES_MAX: usize = 16 * 1_024;
+const UNCOUNTED: u32 = u32::MAX;
 
 /// The maximum number of filters with cached subscribers. At the limit the cache is cleared.
 const FILTERS_MAX: usize = 50_000;
@@ -40,7 +42,7 @@ pub(crate) struct Memory {
     pub(crate) wildcards: Wildcards,
     /// The decoded login configuration, with the change count at which it was read.
     pub(crate) logins: Option<(u64, Arc<Logins>)>,
-    owed: HashMap<TerminalNo, u32>,
+    owed: HashMap<u32, Box<[u32; PAGE_LEN as usize]>>,
     /// Subscribers by the key prefix of their filter. Saves a database scan for a publish with few subscribers.
     filters: std::collections::HashMap<Key, Subscribers>,
 }
@@ -58,19 +60,22 @@ impl Memory {
     }
 
     pub(crate) fn owed(&self, no: TerminalNo) -> Option<u32> {
-        self.owed.get(&no).copied()
+        let count = self.owed.get(&(no.0 / PAGE_LEN))?[(no.0 % PAGE_LEN) as usize];
+        (count != UNCOUNTED).then_some(count)
     }
 
     pub(crate) fn remember_owed(&mut self, no: TerminalNo, count: u32) {
-        if self.owed.len() >= COUNTED_MAX {
+        if self.owed.len() >= PAGES_MAX {
             self.owed.clear();
         }
-        self.owed.insert(no, count);
+        let page = self.owed.entry(no.0 / PAGE_LEN).or_insert_with(|| Box::new([UNCOUNTED; _]));
+        page[(no.0 % PAGE_LEN) as usize] = count;
     }
 
     /// Adjusts a terminal's count after its owed rows changed, if the count is cached.
     pub(crate) fn change_owed(&mut self, no: TerminalNo, by: i32) {
-        if let Some(count) = self.owed.get_mut(&no) {
+        let count = self.owed.get_mut(&(no.0 / PAGE_LEN)).map(|page| &mut page[(no.0 % PAGE_LEN) as usize]);
+        if let Some(count) = count.filter(|count| **count != UNCOUNTED) {
             *count = count.saturating_add_signed(by);
         }
     }

@@ -3,7 +3,8 @@
 //! Commands read the same rows repeatedly: those of their app and their edge, of a terminal that connects and then
 //! subscribes, and of a push that is acknowledged a moment after it was accepted.
 
-use foldhash::HashMap;
+use foldhash::fast::RandomState;
+use indexmap::IndexMap;
 
 use crate::tables::storage::{
     keys::{self, Key},
@@ -19,19 +20,22 @@ const ROW_LEN_MAX: usize = 256;
 type Known = Option<Value>;
 
 /// A cache with two generations. When the young one is full, it replaces the old one. A row that is used moves to the
-/// young generation, whose entries take precedence.
+/// young generation, whose entries take precedence. Rows that were cached together are neighbours in memory.
 #[derive(Debug, Default)]
 pub(crate) struct RowCache {
-    young: HashMap<Key, Known>,
-    old: HashMap<Key, Known>,
+    young: IndexMap<Key, Known, RandomState>,
+    old: IndexMap<Key, Known, RandomState>,
 }
 
 impl RowCache {
-    pub(crate) fn get(&mut self, key: &Key) -> Option<Known> {
-        if let Some(known) = self.young.get(key) {
-            return Some(known.clone());
-        }
-        let known = self.old.remove(key)?;
+    /// Returns a row of the young generation.
+    pub(crate) fn recent(&self, key: &Key) -> Option<&Known> {
+        self.young.get(key)
+    }
+
+    /// Moves a row that is not [recent](Self::recent) to the young generation, and returns it.
+    pub(crate) fn promote(&mut self, key: &Key) -> Option<Known> {
+        let known = self.old.swap_remove(key)?;
         self.set(key, known.as_deref());
         Some(known)
     }
@@ -42,8 +46,8 @@ impl RowCache {
             return;
         }
         if value.is_some_and(|value| value.len() > ROW_LEN_MAX) {
-            self.young.remove(key);
-            self.old.remove(key);
+            self.young.swap_remove(key);
+            self.old.swap_remove(key);
             return;
         }
         if self.young.len() >= ROWS_MAX {
@@ -60,6 +64,10 @@ mod tests {
 
     use super::*;
 
+    fn get(cache: &mut RowCache, key: &Key) -> Option<Known> {
+        cache.recent(key).cloned().or_else(|| cache.promote(key))
+    }
+
     fn fill(cache: &mut RowCache, from: u64) {
         (from..).take(ROWS_MAX).for_each(|id| cache.set(&keys::push(PushId(id)), None));
     }
@@ -71,7 +79,7 @@ mod tests {
             cache.set(&key, Some(b"old"));
             fill(&mut cache, 1);
             cache.set(&key, newer);
-            assert!(cache.get(&key).is_none_or(|known| known.as_deref() == newer));
+            assert!(get(&mut cache, &key).is_none_or(|known| known.as_deref() == newer));
         }
     }
 
@@ -81,8 +89,8 @@ mod tests {
         cache.set(&used, Some(b"row"));
         for id in 1..=3 * ROWS_MAX as u64 {
             cache.set(&keys::push(PushId(id)), None);
-            assert!(cache.get(&used).is_some());
+            assert!(get(&mut cache, &used).is_some());
         }
-        assert!(cache.get(&keys::push(PushId(1))).is_none());
+        assert!(get(&mut cache, &keys::push(PushId(1))).is_none());
     }
 }

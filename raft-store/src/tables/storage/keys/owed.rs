@@ -11,9 +11,19 @@ fn lot(urgent: bool, is_second_kind: bool) -> u8 {
     u8::from(!urgent) << 1 | u8::from(is_second_kind)
 }
 
+/// Written in one step, because filing and receipts make thousands of these keys at a time.
+#[inline]
+fn of_terminal(no: TerminalNo, lot: u8, push: PushId) -> Key {
+    let mut bytes = [tag::OWED; 14];
+    bytes[1..5].copy_from_slice(&no.0.to_be_bytes());
+    bytes[5] = lot;
+    bytes[6..].copy_from_slice(&push.0.to_be_bytes());
+    Key::from(&bytes[..])
+}
+
 /// (terminal, push): a small push is pending for the terminal.
 pub(crate) fn owed(urgent: bool, no: TerminalNo, push: PushId) -> Key {
-    Builder(owed_by(urgent, no)).u64(push.0).done()
+    of_terminal(no, lot(urgent, false), push)
 }
 
 /// The prefix of a terminal's pending small pushes of one priority.
@@ -23,12 +33,7 @@ pub(crate) fn owed_by(urgent: bool, no: TerminalNo) -> Key {
 
 /// (terminal, push): a broad push is pending for the terminal, and is sparse in its block.
 pub(crate) fn owed_broad(urgent: bool, no: TerminalNo, push: PushId) -> Key {
-    Builder(owed_broad_by(urgent, no)).u64(push.0).done()
-}
-
-/// The prefix of a terminal's [`owed_broad`] keys of one priority.
-pub(crate) fn owed_broad_by(urgent: bool, no: TerminalNo) -> Key {
-    Builder(owed_all(no)).u8(lot(urgent, true)).done()
+    of_terminal(no, lot(urgent, true), push)
 }
 
 /// The prefix of all owed rows of a terminal.

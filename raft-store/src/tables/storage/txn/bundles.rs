@@ -12,7 +12,7 @@ use cluster_proto::{
 
 use super::Txn;
 use crate::tables::storage::{
-    bundle::{Bundle, OwedKey, Queued, StoredPush},
+    bundle::{Bundle, NewSlot, OwedKey, Queued, StoredPush},
     bundled_messages::{self, BundledMessages, NewMessage},
     db::{Read as _, bundle_after},
     error::StoreError,
@@ -27,7 +27,7 @@ const MESSAGES_LEN_MAX: usize = 16 * 1024;
 /// Filing begins when the oldest young bundle is this old, and takes the bundles that are at least half as old.
 const YOUNG_MS: u64 = 2_000;
 /// Rows that are filed together, because sorted rows are cheaper to write. An entry that accepts more targets files more.
-const FILED_ROWS_MAX: usize = 4 * 1024;
+const FILED_ROWS_MAX: usize = 8 * 1024;
 /// Beyond this number, bundles are filed whatever their age. Full ones take about 50 MiB, plus idempotency keys.
 const YOUNG_BUNDLES_MAX: usize = 8 * 1024;
 
@@ -171,37 +171,40 @@ impl Txn<'_> {
     }
 
     /// Stores a new plain push in the open bundle, or in a new one if that is full.
-    pub(crate) fn add_to_bundle(
-        &mut self,
-        id: PushId,
-        row: PushRow,
-        sender: Sender,
-        message: NewMessage<'_>,
-        has_personal: bool,
-    ) {
-        self.bundles.accepted += row.audience_len as usize;
-        let has_room = self.bundles.open_mut().is_some_and(|(bundle, messages)| {
-            bundle.has_room(id, sender, &row) && messages.len() + row.size as usize <= MESSAGES_LEN_MAX
+    #[inline]
+    pub(crate) fn add_to_bundle(&mut self, push: NewSlot<'_>, message: NewMessage<'_>) {
+        self.bundles.accepted += push.targets.len();
+        let open = self.bundles.open_mut().filter(|(bundle, messages)| {
+            bundle.has_room(&push) && messages.len() + push.slot.size as usize <= MESSAGES_LEN_MAX
         });
-        if !has_room {
-            self.open_bundle(row.app, sender, id);
-        }
-        if let Some((bundle, messages)) = self.bundles.open_mut() {
-            messages.append(id, message);
-            bundle.append(id, row, has_personal);
+        let open = if open.is_some() {
+            open
+        } else {
+            self.open_bundle(push.app, push.sender, push.id);
+            self.bundles.open_mut()
+        };
+        if let Some((bundle, messages)) = open {
+            messages.append(push.id, message);
+            bundle.append(push);
         }
     }
 
     fn open_bundle(&mut self, app: AppId, sender: Sender, first: PushId) {
+        let (mut bundle, mut capacity) = (Bundle::new(app, sender, first, self.now_ms()), 0);
+        // The bundles of one entry tend to be equally large.
+        if let Some((previous, messages)) = self.bundles.open_mut() {
+            bundle.reserve_like(previous);
+            capacity = messages.len().next_power_of_two().min(MESSAGES_LEN_MAX);
+        }
         self.close_bundle();
         if self.bundles.young_len() == 0 {
             self.put(keys::first_young(), &first.0);
         }
-        let bundle = Arc::new(Bundle::new(app, sender, first, self.now_ms()));
+        let bundle = Arc::new(bundle);
         self.bundles.held.get_mut().insert(first, Held { bundle, queued: None, is_unwritten: true });
         self.bundles.unwritten.push(first);
         self.bundles.created.push(first);
-        self.bundles.open = Some(BundledMessages::new());
+        self.bundles.open = Some(BundledMessages::with_capacity(capacity));
     }
 
     /// Ends the open bundle. Must be called before a push gets a row of its own, so that rows stay in the order of ids.
