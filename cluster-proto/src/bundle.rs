@@ -43,6 +43,13 @@ impl<Head> Default for OpenBundle<Head> {
 }
 
 impl<Head> OpenBundle<Head> {
+    /// Creates a bundle with room for up to `count` messages like `sample`.
+    pub fn with_room(count: usize, sample: &Message) -> Self {
+        let count = count.min(BUNDLE_LEN_MAX);
+        let bytes = (count * sample.size()).min(BUNDLE_BYTES + sample.size());
+        Self { items: Vec::with_capacity(count), bytes: Vec::with_capacity(bytes) }
+    }
+
     /// Returns whether the next message needs a new bundle.
     pub fn is_full(&self) -> bool {
         self.items.len() >= BUNDLE_LEN_MAX || self.bytes.len() >= BUNDLE_BYTES

@@ -11,6 +11,7 @@
 mod handover;
 mod pool;
 mod receive;
+mod schema;
 mod stream;
 pub(crate) mod tally;
 pub(crate) mod wire;

@@ -1,12 +1,13 @@
-//! Reads the protobuf wire format without allocating, to count the items of a request before it is decoded.
+//! Reads the protobuf wire format in place, to count the items of a request before it is decoded.
 
 use bytes::Bytes;
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
-use prost_reflect::{Kind, MessageDescriptor};
+use prost_reflect::MessageDescriptor;
 use tonic::Status;
 
 use super::{
     Intake,
+    schema::{Content, Field, Schema, Type},
     tally::{ITEMS_MAX, Tally, check_string, is_decoded_in_parts},
 };
 use crate::reason::Reason;
@@ -67,12 +68,13 @@ impl Intake {
 }
 
 /// The server decodes every complete message of a body, even where a method takes one.
-fn most_items(input: &MessageDescriptor, mut framed: &[u8]) -> Result<usize, Status> {
+pub(crate) fn most_items(input: &MessageDescriptor, mut framed: &[u8]) -> Result<usize, Status> {
     let empty = Tally::new(input);
+    let mut schema = Schema::new(input.clone());
     let mut most = 0;
     while let Some(message) = framed_len(framed).and_then(|len| framed.split_off(..len)) {
         let mut tally = empty.clone();
-        walk(input, &message[PREFIX_LEN..], 0, &mut tally)?;
+        walk(&mut schema, Schema::REQUEST, &message[PREFIX_LEN..], 0, &mut tally)?;
         most = most.max(tally.total());
     }
     Ok(most)
@@ -80,42 +82,48 @@ fn most_items(input: &MessageDescriptor, mut framed: &[u8]) -> Result<usize, Sta
 
 /// Malformed input is refused here: the decoder notices some faults only after it has allocated.
 fn walk(
-    message: &MessageDescriptor,
+    schema: &mut Schema,
+    of: Type,
     mut bytes: &[u8],
     depth: usize,
     tally: &mut Tally,
 ) -> Result<(), Status> {
     // gRPC prescribes this code for a request that cannot be parsed.
-    let malformed = |why| {
-        Reason::Internal.status(format!("failed to decode Protobuf message: {}: {why}", message.name()))
+    let malformed = |schema: &Schema, why| {
+        Reason::Internal
+            .status(format!("failed to decode Protobuf message: {}: {why}", schema.message(of).name()))
     };
     if depth > DEPTH_MAX {
-        return Err(malformed("messages are nested too deeply"));
+        return Err(malformed(schema, "messages are nested too deeply"));
     }
+    let is_map_entry = schema.message(of).is_map_entry();
     while !bytes.is_empty() {
-        let (number, value) = next_field(&mut bytes).ok_or_else(|| malformed("a field is incomplete"))?;
-        let Some(field) = message.get_field(number) else { continue };
-        let items = match (field.kind(), value) {
-            (Kind::Message(inner), Value::Delimited(bytes)) => {
-                if !message.is_map_entry() {
+        let (number, value) =
+            next_field(&mut bytes).ok_or_else(|| malformed(schema, "a field is incomplete"))?;
+        let Some(&Field { descriptor: ref field, content, is_list, .. }) = schema.field(of, number) else {
+            continue;
+        };
+        let items = match (content, value) {
+            (Content::Message(inner), Value::Delimited(bytes)) => {
+                if !is_map_entry {
                     tally.add(field.name(), depth == 0)?;
                 }
                 // A part that is decoded alone and is too short for too many items needs no counting.
-                if depth > 0 || bytes.len() > 2 * ITEMS_MAX || !is_decoded_in_parts(message) {
-                    walk(&inner, bytes, depth + 1, tally)?;
+                if depth > 0 || bytes.len() > 2 * ITEMS_MAX || !is_decoded_in_parts(schema.message(of)) {
+                    walk(schema, inner, bytes, depth + 1, tally)?;
                 }
                 continue;
             }
-            (Kind::Message(_), _) => return Err(malformed("a field has the wrong wire type")),
-            (Kind::String | Kind::Bytes, Value::Delimited(text)) => {
-                check_string(Some(&field), text.len())?;
-                tally.add_text(&field, text);
+            (Content::Message(_), _) => return Err(malformed(schema, "a field has the wrong wire type")),
+            (Content::Text, Value::Delimited(text)) => {
+                check_string(Some(field), text.len())?;
+                tally.add_text(field, text);
                 1
             }
             (_, Value::Delimited(packed)) => packed.len(),
             _ => 1,
         };
-        if field.is_list() {
+        if is_list {
             (0..items).try_for_each(|_| tally.add(field.name(), depth == 0))?;
         }
     }

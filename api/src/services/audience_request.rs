@@ -47,6 +47,10 @@ impl Reader {
             return Err(invalid(Reason::FieldMissing, path, why));
         };
         match of {
+            // The usual audience of a batch needs no path of its own.
+            Of::Terminals(list) if path == "audience" => {
+                ids("audience.terminals.ids", list.ids).map(Audience::Terminals)
+            }
             Of::Terminals(list) => ids(&format!("{path}.terminals.ids"), list.ids).map(Audience::Terminals),
             Of::All(_) => Ok(Audience::All),
             Of::Topic(_) => Ok(Audience::Topic),

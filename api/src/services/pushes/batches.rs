@@ -1,19 +1,16 @@
-//! Checks and proposes pushes, singly, in a batch or from a stream. Each push gets the result that `Push` would have
+//! Proposes pushes, singly, in a batch or from a stream. Each push gets the result that `Push` would have
 //! returned.
 
 use std::{
     future::{Future, poll_fn},
     pin::Pin,
     task::Poll,
-    time::Duration,
 };
 
 use cluster_proto::{
-    AppId, Audience, Level, PushId, PushKind, Qos, TerminalSet,
+    AppId, Audience, Level, PushId, Qos,
     admin::{self, PushResult},
-    command::{AcceptOption, AcceptPush},
-    limits::SESSION_EXPIRY_MAX,
-    settings::publish_lifetime_ms,
+    command::AcceptOption,
 };
 use futures_util::{
     future::{MaybeDone, maybe_done},
@@ -29,37 +26,24 @@ use tonic::{Code, Request, Status, Streaming};
 use tonic_types::ErrorInfo;
 
 use super::{
-    conflicts::Asked,
+    check::{Checked, Checker, Online},
     default_qos,
     proposals::Proposals,
-    release,
-    request::{self, PushLimits},
+    request,
     traced::{CallTrace, PushTrace},
-    unknown::{self, Named},
+    unknown::Named,
     window::Window,
-    zero_ttl,
 };
 use crate::{
     auth::{Caller, StreamCaller},
     intake::Handover,
     reason::{self, Reason},
-    services::{Services, audience_request, spelling, validate},
+    services::{Services, spelling},
     status,
 };
 
 /// Answers of one stream that its caller has not taken.
 const ANSWERS_MAX: usize = 64;
-
-/// Who is online, asked at most once for all pushes of a window.
-#[derive(Debug, Default)]
-pub(super) struct Online(Option<TerminalSet>);
-
-/// A push that may be proposed.
-struct Checked {
-    accept: AcceptPush,
-    options: Vec<AcceptOption>,
-    trace: PushTrace,
-}
 
 /// A push that is proposed.
 struct Accepting {
@@ -78,131 +62,19 @@ impl Services {
         &self,
         caller: &Caller,
         trace: &CallTrace,
-        request: admin::PushRequest,
+        mut request: admin::PushRequest,
         qos_default: Qos,
     ) -> Result<admin::PushResponse, Status> {
-        let checked = self.checked(caller, trace, request, qos_default).await;
-        let checked = self.with_online(checked, &mut Online::default()).await?;
-        let mut proposals = Proposals::new(self.group(), false);
+        let checked = Checker::new(self, caller, trace).check(&mut request, qos_default).await;
+        let checked = Online::default().fill_in(self, checked).await?;
+        let mut proposals = Proposals::new(self.group(), false, 1);
         let push = self.propose_push(&mut proposals, checked);
         self.accepted(caller, &mut proposals, push).await
     }
 
-    /// The trace of a push that is refused ends here.
-    async fn checked(
-        &self,
-        caller: &Caller,
-        trace: &CallTrace,
-        mut request: admin::PushRequest,
-        qos_default: Qos,
-    ) -> Result<Checked, Status> {
-        zero_ttl::restore_original(&self.tables, &mut request);
-        let mut trace = trace.push(&request);
-        match self.command(caller, request, qos_default).await {
-            Ok((mut accept, options)) => {
-                trace.pass_on(&mut accept.message.properties);
-                Ok(Checked { accept, options, trace })
-            }
-            Err(status) => {
-                trace.answered(Err(&status));
-                Err(status)
-            }
-        }
-    }
-
-    /// The command of a request that this caller may make.
-    async fn command(
-        &self,
-        caller: &Caller,
-        request: admin::PushRequest,
-        qos_default: Qos,
-    ) -> Result<(AcceptPush, Vec<AcceptOption>), Status> {
-        let name = validate::app_name(&request.app).to_owned();
-        caller.in_app(&name)?;
-        let app = self.app(&name).await?;
-        let unknown_ids = unknown::requested(request.refuse_unknown, request.skip_unknown)?;
-        let options = request::accept_options(&request)?;
-        let asked = Asked::of(&request);
-        let takes_publish_ttl = request.published && request.ttl_ms == 0 && !request.now_or_never;
-        let mut accept =
-            request::push(request, app, self.push_limits(qos_default), self.authorizer.now_ms())?;
-        if takes_publish_ttl {
-            accept.ttl_ms = self.publish_ttl_ms(accept.message.kind);
-        }
-        self.reconcile(&asked, &mut accept).await?;
-        if let Some(plan) = &mut accept.options.release {
-            release::for_level(plan, self.tables.level());
-        }
-        unknown::apply_setting(&self.tables, app, unknown_ids, &mut accept.audience);
-        if options.contains(&AcceptOption::LateAudience) {
-            // Apply will not refuse them any more, so it is done here.
-            let is_repeated =
-                accept.idempotency.as_ref().is_some_and(|call| self.tables.knows_key(app, &call.key));
-            if !is_repeated && accept.audience.mentions(&|part| matches!(part, Audience::Terminals(_))) {
-                self.resolve_audience(app, accept.audience.clone(), accept.message.topic.clone()).await?;
-            }
-            audience_request::allow_deleted(&mut accept.audience);
-        }
-        self.group().accepts_pushes().map_err(status::propose)?;
-        self.control.admit_push(app).await.map_err(status::too_fast)?;
-        Ok((accept, options))
-    }
-
-    /// Refuses a push whose parts contradict each other, unless apply will answer it by its idempotency key.
-    async fn reconcile(&self, asked: &Asked, accept: &mut AcceptPush) -> Result<(), Status> {
-        let Err(conflict) = asked.reconcile(accept, || self.tables.true_ms(self.group().now_ms())) else {
-            return Ok(());
-        };
-        let Some(call) = &accept.idempotency else { return Err(conflict) };
-        self.linearize().await?;
-        if self.tables.knows_key(accept.message.app, &call.key) { Ok(()) } else { Err(conflict) }
-    }
-
-    /// The time to live of a push that passes on a PUBLISH without expiry.
-    fn publish_ttl_ms(&self, kind: PushKind) -> u64 {
-        let ttl_ms = publish_lifetime_ms(self.tables.publish_ttl_ms(), self.ttl_max.as_millis() as u64);
-        match kind {
-            PushKind::Topic => ttl_ms,
-            // It is owed to a terminal, and would outlive the session.
-            PushKind::Identity => ttl_ms.min(SESSION_EXPIRY_MAX.as_millis() as u64),
-        }
-    }
-
-    fn push_limits(&self, qos_default: Qos) -> PushLimits {
-        let ttl_default = Duration::from_millis(self.tables.settings().ttl_default_ms);
-        PushLimits { ttl_default: ttl_default.min(self.ttl_max), ttl_max: self.ttl_max, qos_default }
-    }
-
-    /// Fills in who is online, where that matters.
-    async fn with_online(
-        &self,
-        checked: Result<Checked, Status>,
-        online: &mut Online,
-    ) -> Result<Checked, Status> {
-        let Checked { mut accept, options, trace } = checked?;
-        if options.contains(&AcceptOption::NowOrNever) || accept.audience.mentions_online() {
-            if online.0.is_none() {
-                online.0 = self.online_for(&Audience::Online).await?;
-            }
-            accept.online = online.0.as_ref().map(|online| self.those_that_matter(&accept, online));
-        }
-        Ok(Checked { accept, options, trace })
-    }
-
-    /// Who is online goes into the log: for a push to a few, not a million others.
-    fn those_that_matter(&self, accept: &AcceptPush, online: &TerminalSet) -> TerminalSet {
-        let AcceptPush { audience, message, .. } = accept;
-        let meant = (!audience.mentions_online())
-            .then(|| {
-                self.tables.resolve(audience, message.app, &message.topic, None, self.group().now_ms()).ok()
-            })
-            .flatten();
-        meant.map_or_else(|| online.clone(), |meant| &meant & online)
-    }
-
     /// Behind all that were proposed before.
-    fn propose_push(&self, proposals: &mut Proposals<'_>, checked: Checked) -> Accepting {
-        let Checked { accept, options, trace } = checked;
+    fn propose_push(&self, proposals: &mut Proposals<'_>, checked: Box<Checked>) -> Accepting {
+        let Checked { accept, options, trace } = *checked;
         let app = accept.message.app;
         let qos = accept.message.qos;
         let commit = trace.commit();
@@ -256,17 +128,21 @@ impl Services {
     ) -> Result<admin::PushBatchResponse, Status> {
         let caller = self.authorizer.allow(&request)?;
         let (metadata, _, request) = request.into_parts();
-        let requests = request::batch(request)?;
+        let mut requests = request::batch(request)?;
         let trace = CallTrace::of(&metadata);
         let mut checked = Vec::with_capacity(requests.len());
-        for (place, request) in requests.into_iter().enumerate() {
-            checked.push(self.checked(&caller, &trace, request, default_qos::qos(&metadata, place)).await);
+        let (mut checker, qos_default) =
+            (Checker::new(self, &caller, &trace), default_qos::by_place(&metadata));
+        for (place, request) in requests.iter_mut().enumerate() {
+            checked.push(checker.check(request, qos_default(place)).await);
         }
+        drop(requests);
         let mut window = Window::default();
         let mut results = Vec::with_capacity(checked.len());
         let mut checked = checked.into_iter();
         while checked.len() > 0 {
-            let mut proposals = Proposals::new(self.group(), self.tables.level() >= Level::V0_3);
+            let mut proposals =
+                Proposals::new(self.group(), self.tables.level() >= Level::V0_3, checked.len());
             let mut begun = Vec::with_capacity(checked.len());
             let mut room = window.len();
             let mut online = Online::default();
@@ -279,15 +155,17 @@ impl Services {
                 });
                 room -= usize::from(is_open);
                 begun.push(
-                    self.with_online(push, &mut online)
-                        .await
-                        .map(|push| self.propose_push(&mut proposals, push)),
+                    online.fill_in(self, push).await.map(|push| self.propose_push(&mut proposals, push)),
                 );
             }
-            let mut answers = Vec::with_capacity(begun.len());
+            let answered = results.len();
             for push in begun {
-                answers.push(async { self.accepted(&caller, &mut proposals, push?).await }.await);
+                results.push(match push {
+                    Ok(push) => self.accepted(&caller, &mut proposals, push).await,
+                    Err(status) => Err(status),
+                });
             }
+            let answers = &results[answered..];
             answers.iter().flatten().for_each(|answer| window.accepted(answer.audience));
             // Its caller repeats such a one, and the rest must not get ahead of it.
             let stop = answers
@@ -295,7 +173,6 @@ impl Services {
                 .filter_map(|answer| answer.as_ref().err())
                 .find(|status| is_passing(status))
                 .cloned();
-            results.extend(answers);
             if let Some(stop) = stop {
                 results.extend(checked.by_ref().map(|push| Err(push.err().unwrap_or_else(|| stop.clone()))));
             }

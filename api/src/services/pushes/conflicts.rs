@@ -128,11 +128,11 @@ mod tests {
     }
 
     /// The time to live that is left, or the field that is refused.
-    fn outcome(request: admin::PushRequest) -> Result<u64, String> {
+    fn outcome(mut request: admin::PushRequest) -> Result<u64, String> {
         let day = Duration::from_millis(24 * HOUR_MS);
         let limits = PushLimits { ttl_default: day, ttl_max: 7 * day, qos_default: Qos::AtLeastOnce };
         let asked = Asked::of(&request);
-        let mut push = request::push(request, AppId::DEFAULT, limits, NOW_MS).expect("valid by itself");
+        let mut push = request::push(&mut request, AppId::DEFAULT, limits, NOW_MS).expect("valid by itself");
         let refused = asked.reconcile(&mut push, || NOW_MS).err();
         refused.map_or(Ok(push.ttl_ms), |status| Err(crate::reason::info(&status).metadata["field"].clone()))
     }

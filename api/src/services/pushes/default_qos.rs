@@ -36,10 +36,8 @@ pub(crate) fn header(message: &str, query: &str, body: &str) -> Option<HeaderVal
     HeaderValue::try_from(digits.collect::<String>()).ok()
 }
 
-/// What 0 stands for in the push at a place of a call.
-pub(crate) fn qos(metadata: &MetadataMap, place: usize) -> Qos {
-    match metadata.get(HEADER).and_then(|digits| digits.as_bytes().get(place)) {
-        Some(b'1') => Qos::AtLeastOnce,
-        _ => Qos::AtMostOnce,
-    }
+/// Returns what 0 stands for in the push at each place of a call.
+pub(crate) fn by_place(metadata: &MetadataMap) -> impl Fn(usize) -> Qos {
+    let digits = metadata.get(HEADER).map(|digits| digits.as_bytes()).unwrap_or_default();
+    move |place| if digits.get(place) == Some(&b'1') { Qos::AtLeastOnce } else { Qos::AtMostOnce }
 }

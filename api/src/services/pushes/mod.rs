@@ -1,6 +1,7 @@
 //! The `Pushes` service: accepts, dry-runs, holds and recalls pushes, and reports their status.
 
 mod batches;
+mod check;
 mod conflicts;
 pub(crate) mod default_qos;
 mod explain;
@@ -45,7 +46,7 @@ impl Pushes for Services {
         request: Request<admin::PushRequest>,
     ) -> Result<Response<admin::PushResponse>, Status> {
         let caller = self.authorizer.allow(&request)?;
-        let qos_default = default_qos::qos(request.metadata(), 0);
+        let qos_default = default_qos::by_place(request.metadata())(0);
         let trace = CallTrace::of(request.metadata());
         self.push_one(&caller, &trace, request.into_inner(), qos_default).await.map(Response::new)
     }

@@ -1,6 +1,10 @@
 //! Proposes the pushes of one call in order, small ones in bundles, and returns their results one by one.
 
-use std::{collections::VecDeque, vec};
+use std::{
+    collections::VecDeque,
+    iter::{RepeatN, repeat_n},
+    vec,
+};
 
 use cluster_proto::{
     bundle::OpenBundle,
@@ -11,16 +15,28 @@ use raft_store::{Applied, Command, CommandBody, ControlGroup, ProposeError, Prop
 pub(super) struct Proposals<'a> {
     group: &'a ControlGroup,
     uses_bundles: bool,
+    /// About how many more pushes will be added.
+    expected: usize,
     open: Option<OpenBundle<BundledPush>>,
     /// Each command with its number of pushes.
     proposed: VecDeque<(Proposed, usize)>,
     /// The results of the last command that were not returned yet.
-    results: vec::IntoIter<Result<Applied, ProposeError>>,
+    results: vec::IntoIter<Applied>,
+    /// The same, if all its pushes have one result.
+    common: RepeatN<Result<Applied, ProposeError>>,
 }
 
 impl<'a> Proposals<'a> {
-    pub(super) fn new(group: &'a ControlGroup, uses_bundles: bool) -> Self {
-        Self { group, uses_bundles, open: None, proposed: VecDeque::new(), results: vec::IntoIter::default() }
+    pub(super) fn new(group: &'a ControlGroup, uses_bundles: bool, expected: usize) -> Self {
+        Self {
+            group,
+            uses_bundles,
+            expected,
+            open: None,
+            proposed: VecDeque::new(),
+            results: vec::IntoIter::default(),
+            common: repeat_n(Err(ProposeError::Unknown), 0),
+        }
     }
 
     /// Adds a push after all earlier ones. It is proposed at the latest by [`Self::next_result`].
@@ -29,7 +45,8 @@ impl<'a> Proposals<'a> {
             self.close_bundle();
             return self.propose(CommandBody::accept_push(push, options));
         }
-        let open = self.open.get_or_insert_default();
+        let open = self.open.get_or_insert_with(|| OpenBundle::with_room(self.expected, &push.message));
+        self.expected = self.expected.saturating_sub(1);
         push.add_to(open);
         if open.is_full() {
             self.close_bundle();
@@ -39,16 +56,15 @@ impl<'a> Proposals<'a> {
     /// Waits for the result of the next push.
     pub(super) async fn next_result(&mut self) -> Result<Applied, ProposeError> {
         self.close_bundle();
-        if self.results.len() == 0
+        if self.results.len() + self.common.len() == 0
             && let Some((proposed, pushes)) = self.proposed.pop_front()
         {
-            let results = match proposed.one().await {
-                Ok(Applied::Bundle(each)) => each.into_iter().map(Ok).collect(),
-                of_all => vec![of_all; pushes],
-            };
-            self.results = results.into_iter();
+            match proposed.one().await {
+                Ok(Applied::Bundle(each)) => self.results = each.into_iter(),
+                of_all => self.common = repeat_n(of_all, pushes),
+            }
         }
-        self.results.next().unwrap_or(Err(ProposeError::Unknown))
+        self.results.next().map(Ok).or_else(|| self.common.next()).unwrap_or(Err(ProposeError::Unknown))
     }
 
     fn close_bundle(&mut self) {

@@ -52,9 +52,9 @@ pub(crate) struct Trial {
     pub(crate) sample: usize,
 }
 
-/// The command of a push request; who is online is not filled in.
+/// Moves the content of a request into its command. Who is online is not filled in.
 pub(crate) fn push(
-    mut request: admin::PushRequest,
+    request: &mut admin::PushRequest,
     app: AppId,
     limits: PushLimits,
     now_ms: u64,
@@ -70,10 +70,10 @@ pub(crate) fn push(
     let ttl_default =
         if request.now_or_never { PUSH_TTL_NOW.min(limits.ttl_max) } else { limits.ttl_default };
     let ttl_ms = ttl(request.ttl_ms, PushLimits { ttl_default, ..limits })?;
-    text_as_payload(&mut request)?;
-    let idempotency = idempotency(&mut request)?;
-    let options = options(&mut request)?;
-    let audience = audience_request::read(request.audience)?;
+    text_as_payload(request)?;
+    let idempotency = idempotency(request)?;
+    let options = options(request)?;
+    let audience = audience_request::read(request.audience.take())?;
     if request.late_audience && audience.mentions_online() {
         let why = "late_audience cannot be combined with `online` or `offline`, which are evaluated when the push is accepted";
         return Err(invalid(Reason::FieldsConflict, "late_audience", why));
@@ -92,10 +92,10 @@ pub(crate) fn push(
     let message = Message {
         app,
         kind: audience.kind(),
-        topic: request.topic,
+        topic: std::mem::take(&mut request.topic),
         qos,
-        payload: Bytes::from(request.payload),
-        properties: properties(request.properties.unwrap_or_default())?,
+        payload: Bytes::from(std::mem::take(&mut request.payload)),
+        properties: request.properties.take().map(properties).transpose()?.unwrap_or_default(),
         publisher: None,
         retain: false,
         tells_expiry: request.ttl_ms > 0,
@@ -302,6 +302,10 @@ mod tests {
         qos_default: Qos::AtMostOnce,
     };
 
+    fn command(mut request: admin::PushRequest) -> Result<AcceptPush, Status> {
+        push(&mut request, AppId::DEFAULT, LIMITS, 0)
+    }
+
     fn request() -> admin::PushRequest {
         admin::PushRequest {
             audience: Some(admin::Audience { of: Some(admin::audience::Of::All(admin::Everyone {})) }),
@@ -316,7 +320,7 @@ mod tests {
     fn refused(change: impl FnOnce(&mut admin::PushRequest)) -> String {
         let mut request = request();
         change(&mut request);
-        let status = push(request, AppId::DEFAULT, LIMITS, 0).expect_err("refused");
+        let status = command(request).expect_err("refused");
         assert_eq!(status.code(), tonic::Code::InvalidArgument);
         status.message().to_owned()
     }
@@ -344,20 +348,18 @@ mod tests {
     fn the_digest_of_a_request_does_not_depend_on_its_key() {
         let key = |key: &str| {
             let request = admin::PushRequest { idempotency_key: key.to_owned(), ..request() };
-            push(request, AppId::DEFAULT, LIMITS, 0).expect("valid").idempotency.expect("key").digest
+            command(request).expect("valid").idempotency.expect("key").digest
         };
         assert_eq!(key("a"), key("b"));
         let other = admin::PushRequest { topic: "other".to_owned(), ..request() };
-        let other = push(other, AppId::DEFAULT, LIMITS, 0).expect("valid").idempotency.expect("key").digest;
+        let other = command(other).expect("valid").idempotency.expect("key").digest;
         assert_ne!(key("a"), other);
     }
 
     /// It is kept with the push, and a call may be repeated after an upgrade.
     #[test]
     fn the_digest_of_a_request_is_that_of_the_first_release() {
-        let digest = |request| {
-            push(request, AppId::DEFAULT, LIMITS, 0).expect("valid").idempotency.expect("key").digest
-        };
+        let digest = |request| command(request).expect("valid").idempotency.expect("key").digest;
         let text = admin::PushRequest { payload: Vec::new(), text: "hello".to_owned(), ..request() };
         let named = admin::PushRequest { app: APP_DEFAULT.to_owned(), ..request() };
         for request in [request(), text, named] {
@@ -380,10 +382,10 @@ mod tests {
 
     #[test]
     fn only_an_audience_of_subscribers_makes_a_topic_push() {
-        let identity = push(request(), AppId::DEFAULT, LIMITS, 0).expect("valid");
+        let identity = command(request()).expect("valid");
         assert_eq!(identity.message.kind, PushKind::Identity);
         let of = Some(admin::audience::Of::Topic(admin::Subscribers {}));
         let topic = admin::PushRequest { audience: Some(admin::Audience { of }), ..request() };
-        assert_eq!(push(topic, AppId::DEFAULT, LIMITS, 0).expect("valid").message.kind, PushKind::Topic);
+        assert_eq!(command(topic).expect("valid").message.kind, PushKind::Topic);
     }
 }

@@ -55,7 +55,7 @@ impl CallTrace {
             Box::new(Span { is_call: true, attributes: vec![("carillon.app", Value::Text(app))], ..span })
         });
         let onward = span.as_ref().map(|span| span.context).or(parent).filter(|_| own.is_none());
-        PushTrace { span, onward: onward.map(|context| (context, self.state.clone())) }
+        PushTrace { span, onward: onward.map(|context| Box::new((context, self.state.clone()))) }
     }
 }
 
@@ -64,14 +64,14 @@ impl CallTrace {
 pub(super) struct PushTrace {
     span: Option<Box<Span>>,
     /// What terminals are told.
-    onward: Option<(TraceContext, Option<String>)>,
+    onward: Option<Box<(TraceContext, Option<String>)>>,
 }
 
 impl PushTrace {
     /// After the digest of the request is made: a call that is repeated in another trace is the same call. Properties that
     /// have no room for it go without.
     pub(super) fn pass_on(&mut self, properties: &mut MessageProperties) {
-        let Some((context, state)) = self.onward.take() else { return };
+        let Some((context, state)) = self.onward.take().map(|onward| *onward) else { return };
         for (name, value) in [(TRACEPARENT, Some(context.to_string())), (TRACESTATE, state)] {
             let fits =
                 |value: &String| properties_len(properties) + name.len() + value.len() <= PROPERTIES_LEN_MAX;
@@ -128,7 +128,7 @@ mod tests {
         let added = |room: usize| {
             let content_type = Some("x".repeat(PROPERTIES_LEN_MAX - room));
             let mut properties = MessageProperties { content_type, ..Default::default() };
-            let onward = Some((PARENT.parse().expect("valid"), Some("a=1".to_owned())));
+            let onward = Some(Box::new((PARENT.parse().expect("valid"), Some("a=1".to_owned()))));
             PushTrace { span: None, onward }.pass_on(&mut properties);
             properties.user_properties.len()
         };

@@ -45,7 +45,7 @@ fn a_push_that_is_made_again_after_an_upgrade_has_the_digest_it_had() {
             ttl_max: TTL_MAX,
             qos_default: cluster_proto::Qos::AtLeastOnce,
         };
-        let accepted = request::push(request, AppId::DEFAULT, limits, 0).expect("valid");
+        let accepted = request::push(&mut request, AppId::DEFAULT, limits, 0).expect("valid");
         format!("{json} {:032x}", accepted.idempotency.expect("a key").digest)
     };
     kept::compare("digests.txt", &REQUESTS.iter().map(digest).collect());

@@ -1,0 +1,183 @@
+//! Checks the pushes of a call against the caller's rights and the tables, and builds their commands.
+
+use std::time::Duration;
+
+use cluster_proto::{
+    AppId, Audience, PushKind, Qos, TerminalSet, admin,
+    command::{AcceptOption, AcceptPush},
+    limits::SESSION_EXPIRY_MAX,
+    settings::publish_lifetime_ms,
+};
+use tonic::Status;
+
+use super::{
+    conflicts::Asked,
+    release,
+    request::{self, PushLimits},
+    traced::{CallTrace, PushTrace},
+    unknown, zero_ttl,
+};
+use crate::{
+    auth::Caller,
+    services::{Services, audience_request},
+    status,
+};
+
+/// A push that may be proposed. It is passed in a box, because it is large and moves often.
+pub(super) struct Checked {
+    pub(super) accept: AcceptPush,
+    pub(super) options: Vec<AcceptOption>,
+    pub(super) trace: PushTrace,
+}
+
+/// Holds what all pushes of one call share, so that it is read once.
+pub(super) struct Checker<'a> {
+    services: &'a Services,
+    caller: &'a Caller,
+    trace: &'a CallTrace,
+    now_ms: u64,
+    /// The app of the previous push, under the name in its request.
+    app: Option<(String, App)>,
+}
+
+/// An app in which the caller may act.
+#[derive(Clone, Copy)]
+struct App {
+    id: AppId,
+    has_rate_quota: bool,
+    ttl_default: Duration,
+}
+
+impl<'a> Checker<'a> {
+    pub(super) fn new(services: &'a Services, caller: &'a Caller, trace: &'a CallTrace) -> Self {
+        Self { services, caller, trace, now_ms: services.authorizer.now_ms(), app: None }
+    }
+
+    /// Moves the content of a request into its command. The trace of a push that is refused ends here.
+    pub(super) async fn check(
+        &mut self,
+        request: &mut admin::PushRequest,
+        qos_default: Qos,
+    ) -> Result<Box<Checked>, Status> {
+        zero_ttl::restore_original(&self.services.tables, request);
+        let mut trace = self.trace.push(request);
+        match self.command(request, qos_default).await {
+            Ok(mut checked) => {
+                trace.pass_on(&mut checked.accept.message.properties);
+                checked.trace = trace;
+                Ok(checked)
+            }
+            Err(status) => {
+                trace.answered(Err(&status));
+                Err(status)
+            }
+        }
+    }
+
+    async fn app(&mut self, name: &str) -> Result<App, Status> {
+        if let Some((_, app)) = self.app.as_ref().filter(|(previous, _)| previous == name) {
+            return Ok(*app);
+        }
+        let Services { tables, ttl_max, .. } = self.services;
+        let (id, _) = self.services.app_for(self.caller, name).await?;
+        let ttl_default = Duration::from_millis(tables.settings().ttl_default_ms).min(*ttl_max);
+        let app = App { id, has_rate_quota: tables.quotas_of(id).pushes_per_s > 0, ttl_default };
+        self.app = Some((name.to_owned(), app));
+        Ok(app)
+    }
+
+    async fn command(
+        &mut self,
+        request: &mut admin::PushRequest,
+        qos_default: Qos,
+    ) -> Result<Box<Checked>, Status> {
+        let services = self.services;
+        let App { id: app, has_rate_quota, ttl_default } = self.app(&request.app).await?;
+        let unknown_ids = unknown::requested(request.refuse_unknown, request.skip_unknown)?;
+        let options = request::accept_options(request)?;
+        let asked = Asked::of(request);
+        let takes_publish_ttl = request.published && request.ttl_ms == 0 && !request.now_or_never;
+        let limits = PushLimits { ttl_default, ttl_max: services.ttl_max, qos_default };
+        let accept = request::push(request, app, limits, self.now_ms)?;
+        let mut checked = Box::new(Checked { accept, options, trace: PushTrace::default() });
+        let Checked { accept, options, .. } = &mut *checked;
+        if takes_publish_ttl {
+            accept.ttl_ms = services.publish_ttl_ms(accept.message.kind);
+        }
+        services.reconcile(&asked, accept).await?;
+        if let Some(plan) = &mut accept.options.release {
+            release::for_level(plan, services.tables.level());
+        }
+        unknown::apply_setting(&services.tables, app, unknown_ids, &mut accept.audience);
+        if options.contains(&AcceptOption::LateAudience) {
+            // Apply will not refuse them any more, so it is done here.
+            let is_repeated =
+                accept.idempotency.as_ref().is_some_and(|call| services.tables.knows_key(app, &call.key));
+            if !is_repeated && accept.audience.mentions(&|part| matches!(part, Audience::Terminals(_))) {
+                services.resolve_audience(app, accept.audience.clone(), accept.message.topic.clone()).await?;
+            }
+            audience_request::allow_deleted(&mut accept.audience);
+        }
+        services.group().accepts_pushes().map_err(status::propose)?;
+        if has_rate_quota {
+            services.control.admit_push(app).await.map_err(status::too_fast)?;
+        }
+        Ok(checked)
+    }
+}
+
+/// Who is online, asked at most once for all pushes of a window.
+#[derive(Debug, Default)]
+pub(super) struct Online(Option<TerminalSet>);
+
+impl Online {
+    /// Fills in who is online, where that matters.
+    pub(super) async fn fill_in(
+        &mut self,
+        services: &Services,
+        checked: Result<Box<Checked>, Status>,
+    ) -> Result<Box<Checked>, Status> {
+        let mut checked = checked?;
+        let Checked { accept, options, .. } = &mut *checked;
+        if options.contains(&AcceptOption::NowOrNever) || accept.audience.mentions_online() {
+            if self.0.is_none() {
+                self.0 = services.online_for(&Audience::Online).await?;
+            }
+            accept.online = self.0.as_ref().map(|online| services.those_that_matter(accept, online));
+        }
+        Ok(checked)
+    }
+}
+
+impl Services {
+    /// Refuses a push whose parts contradict each other, unless apply will answer it by its idempotency key.
+    async fn reconcile(&self, asked: &Asked, accept: &mut AcceptPush) -> Result<(), Status> {
+        let Err(conflict) = asked.reconcile(accept, || self.tables.true_ms(self.group().now_ms())) else {
+            return Ok(());
+        };
+        let Some(call) = &accept.idempotency else { return Err(conflict) };
+        self.linearize().await?;
+        if self.tables.knows_key(accept.message.app, &call.key) { Ok(()) } else { Err(conflict) }
+    }
+
+    /// The time to live of a push that passes on a PUBLISH without expiry.
+    fn publish_ttl_ms(&self, kind: PushKind) -> u64 {
+        let ttl_ms = publish_lifetime_ms(self.tables.publish_ttl_ms(), self.ttl_max.as_millis() as u64);
+        match kind {
+            PushKind::Topic => ttl_ms,
+            // It is owed to a terminal, and would outlive the session.
+            PushKind::Identity => ttl_ms.min(SESSION_EXPIRY_MAX.as_millis() as u64),
+        }
+    }
+
+    /// Who is online goes into the log: for a push to a few, not a million others.
+    fn those_that_matter(&self, accept: &AcceptPush, online: &TerminalSet) -> TerminalSet {
+        let AcceptPush { audience, message, .. } = accept;
+        let meant = (!audience.mentions_online())
+            .then(|| {
+                self.tables.resolve(audience, message.app, &message.topic, None, self.group().now_ms()).ok()
+            })
+            .flatten();
+        meant.map_or_else(|| online.clone(), |meant| &meant & online)
+    }
+}
