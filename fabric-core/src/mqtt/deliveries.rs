@@ -33,7 +33,7 @@ use cluster_proto::{
     link::{After, Order},
 };
 
-use super::{action::Queued, held::Matching, in_flight::Window};
+use super::{action::Queued, held::Matching, in_flight::Window, lazy_deque::LazyDeque};
 
 /// How the terminal gets to know of pushes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -129,11 +129,11 @@ pub(super) struct Deliveries<M> {
     pub(super) after: After,
     /// No urgent push is missing: the next is taken as it is dispatched, whatever `feed` says of ordinary ones.
     urgent_live: bool,
-    pub(super) queue: VecDeque<Waiting<M>>,
+    pub(super) queue: LazyDeque<Waiting<M>>,
     pub(super) window: Window,
     /// Pushes this connection began with, beyond `after`: a page may bring one again that was acknowledged here, as long
     /// as the receipt is not committed. Bounded by the window of the connection before.
-    resumed: Vec<PushId>,
+    resumed: LazyDeque<PushId>,
     /// Of the queue: pushes that [`QUEUED_PER_TERMINAL_MAX`] bounds.
     pushes: u16,
     /// Of the queue: retained messages, bounded by the page they came in.
@@ -162,8 +162,6 @@ const SHOWN_LEN_MAX: u32 = 1024 * 1024;
 const RETAINED_BEYOND_MAX: u32 = 1024 * 1024;
 /// In such units the size of any message fits 16 bits, which keeps a place in the queue small.
 pub(super) const BLOCK_LEN: usize = 32;
-/// Capacity kept while the queue is empty.
-const IDLE_CAPACITY: usize = 2;
 
 impl<M> Deliveries<M> {
     pub(super) fn new(window: u16) -> Self {
@@ -171,9 +169,9 @@ impl<M> Deliveries<M> {
             feed: Feed::Off,
             after: After::default(),
             urgent_live: false,
-            queue: VecDeque::new(),
+            queue: LazyDeque::default(),
             window: Window::new(window),
-            resumed: Vec::new(),
+            resumed: LazyDeque::default(),
             pushes: 0,
             retained: 0,
             following: None,
@@ -200,6 +198,23 @@ impl<M> Deliveries<M> {
         } else {
             self.miss(head);
         }
+    }
+
+    /// Takes a dispatched push without queueing it, if nothing has to be written before it and the window has room. The
+    /// caller must then write it.
+    pub(super) fn bypass_queue(&mut self, head: PushHead<EdgeMs>) -> bool {
+        let is_next = self.feed == Feed::Live
+            && !head.is_urgent()
+            && self.queue.is_empty()
+            && self.following.is_none()
+            && self.window.abandoning.is_none()
+            && self.window.room() > 0
+            && !self.has_passed(head)
+            && !self.has_begun(head.id());
+        if is_next {
+            self.pass(head);
+        }
+        is_next
     }
 
     /// A push did not fit: it is pulled later, and until then nothing newer of its priority is taken.
@@ -255,14 +270,14 @@ impl<M> Deliveries<M> {
         if !self.resumed.is_empty() {
             // Of which priority they are is not known.
             let passed = self.after.ordinary.min(self.after.urgent);
-            self.resumed.retain(|resumed| *resumed > passed);
+            self.resumed.to_mut().retain(|resumed| *resumed > passed);
         }
     }
 
     /// The connection goes on with a delivery of the one before it.
     pub(super) fn resume(&mut self, waiting: Waiting<M>) {
         if waiting.share().is_none() && !waiting.queued.head.id().is_retained() {
-            self.resumed.push(waiting.queued.head.id());
+            self.resumed.to_mut().push_back(waiting.queued.head.id());
         }
         self.enqueue(waiting);
     }
@@ -365,7 +380,7 @@ impl<M> Deliveries<M> {
         if can_be_owed && self.may_lack(after) {
             self.follow(after, waiting);
         } else {
-            self.queue.push_back(waiting);
+            self.queue.to_mut().push_back(waiting);
         }
     }
 
@@ -377,7 +392,7 @@ impl<M> Deliveries<M> {
         mut keep: impl FnMut(&mut Waiting<M>) -> Option<PushId>,
     ) {
         let following = self.following.take().into_iter().flat_map(|all| *all);
-        let queued = std::mem::take(&mut self.queue).into_iter().map(|waiting| (None, waiting));
+        let queued = self.queue.take().into_iter().map(|waiting| (None, waiting));
         // No message without status overtakes an earlier one.
         let mut last_shown = None;
         for (place, mut waiting) in queued.chain(following.map(|(after, waiting)| (Some(after), waiting))) {
@@ -395,7 +410,7 @@ impl<M> Deliveries<M> {
             }
             match if is_shown { last_shown } else { place } {
                 Some(after) => self.follow(after, waiting),
-                None => self.queue.push_back(waiting),
+                None => self.queue.to_mut().push_back(waiting),
             }
         }
     }
@@ -411,7 +426,7 @@ impl<M> Deliveries<M> {
         let due = following.partition_point(|(after, _)| *after <= push);
         // The search for QoS 2 deliveries sees only the queue, and may have finished while these were not in it.
         self.unbegun |= due > 0;
-        self.queue.extend(following.drain(..due).map(|(_, waiting)| waiting));
+        self.queue.to_mut().extend(following.drain(..due).map(|(_, waiting)| waiting));
         if following.is_empty() {
             self.following = None;
         }
@@ -437,13 +452,13 @@ impl<M> Deliveries<M> {
         let keeps_its_place = |queued: &Waiting<M>| queued.queued.head.is_urgent() || queued.is_begun();
         let at = self.queue.iter().rposition(keeps_its_place).map_or(0, |last| last + 1);
         self.note(&waiting);
-        self.queue.insert(at, waiting);
+        self.queue.to_mut().insert(at, waiting);
     }
 
     /// Puts something at the end of the queue, whatever its bound.
     pub(super) fn enqueue(&mut self, waiting: Waiting<M>) {
         self.note(&waiting);
-        self.queue.push_back(waiting);
+        self.queue.to_mut().push_back(waiting);
     }
 
     fn note(&mut self, waiting: &Waiting<M>) {
@@ -502,9 +517,6 @@ impl<M> Deliveries<M> {
         let waiting = self.queue.pop_front();
         if let Some(waiting) = &waiting {
             self.count(waiting.origin, -1);
-        }
-        if self.queue.is_empty() {
-            self.queue.shrink_to(IDLE_CAPACITY);
         }
         waiting
     }

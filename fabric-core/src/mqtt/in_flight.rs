@@ -8,11 +8,9 @@
 //!
 //! A resumed session continues from `Ready`, which resends PUBLISH, or from `PubRelSent`, which resends PUBREL.
 
-use std::collections::VecDeque;
-
 use cluster_proto::{PushId, Qos, TerminalNo};
 
-use super::action::RequestNo;
+use super::{action::RequestNo, lazy_deque::LazyDeque};
 
 /// How far a delivery is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,21 +60,20 @@ impl InFlight {
 #[derive(Clone, Debug)]
 pub(super) struct Window {
     /// In the order the ids were given. Terminals acknowledge in that order ([MQTT-4.6.0-2]), so a search ends at once.
-    entries: VecDeque<InFlight>,
+    entries: LazyDeque<InFlight>,
     window: u16,
     last_packet_id: u16,
+    /// So many ids after the last are known to be free.
+    free_ids: u16,
     /// The request that records the end of an exchange whose PUBLISH was never written. Until its commit the next connection
     /// would resume that exchange, so no later delivery is written (I12). Exchanges that end meanwhile do not prolong the wait.
     pub(super) abandoning: Option<RequestNo>,
 }
 
-/// Capacity kept while nothing is in flight: a terminal that gets a push now and then does not allocate for each.
-const IDLE_CAPACITY: usize = 4;
-
 impl Window {
     pub(super) fn new(window: u16) -> Self {
         debug_assert!(window > 0, "Receive Maximum 0 is refused by the decoder");
-        Self { entries: VecDeque::new(), window, last_packet_id: 0, abandoning: None }
+        Self { entries: LazyDeque::default(), window, last_packet_id: 0, free_ids: 0, abandoning: None }
     }
 
     /// How many packet ids may still be given.
@@ -87,24 +84,42 @@ impl Window {
     /// Gives a packet id; there must be room.
     pub(super) fn claim(&mut self, push: PushId, share: Option<TerminalNo>, qos: Qos, phase: Phase) -> u16 {
         debug_assert!(self.room() > 0);
-        let packet_id = self.free_packet_id();
-        self.last_packet_id = packet_id;
+        let packet_id = self.next_packet_id();
         let (resumed, withdrawn_at_s) = (false, None);
-        self.entries.push_back(InFlight { packet_id, push, share, qos, phase, resumed, withdrawn_at_s });
+        self.entries.to_mut().push_back(InFlight {
+            packet_id,
+            push,
+            share,
+            qos,
+            phase,
+            resumed,
+            withdrawn_at_s,
+        });
         packet_id
     }
 
     /// Takes over what an earlier connection began; in the order it was first sent.
     pub(super) fn resume(&mut self, entry: InFlight) {
-        self.last_packet_id = entry.packet_id;
-        self.entries.push_back(entry);
+        (self.last_packet_id, self.free_ids) = (entry.packet_id, 0);
+        self.entries.to_mut().push_back(entry);
     }
 
-    fn free_packet_id(&self) -> u16 {
-        let mut id = self.last_packet_id;
+    /// Allocates room for up to `count` more deliveries.
+    pub(super) fn reserve(&mut self, count: usize) {
+        let count = count.min(self.room());
+        self.entries.to_mut().reserve(count);
+    }
+
+    fn next_packet_id(&mut self) -> u16 {
         loop {
-            id = id.checked_add(1).unwrap_or(1);
-            if !self.entries.iter().any(|entry| entry.packet_id == id) {
+            let id = self.last_packet_id.checked_add(1).unwrap_or(1);
+            self.last_packet_id = id;
+            if self.free_ids == 0 {
+                let distances = self.entries.iter().filter_map(|entry| entry.packet_id.checked_sub(id));
+                self.free_ids = distances.min().unwrap_or(u16::MAX - id + 1);
+            }
+            if self.free_ids > 0 {
+                self.free_ids -= 1;
                 return id;
             }
         }
@@ -129,11 +144,7 @@ impl Window {
 
     pub(super) fn remove(&mut self, packet_id: u16) -> Option<InFlight> {
         let at = self.entries.iter().position(|entry| entry.packet_id == packet_id)?;
-        let entry = self.entries.remove(at);
-        if self.entries.is_empty() {
-            self.entries.shrink_to(IDLE_CAPACITY);
-        }
-        entry
+        self.entries.remove(at)
     }
 
     /// The step with this request is on disk: what it was about, in its next phase.
@@ -176,15 +187,28 @@ mod tests {
     #[test]
     fn packet_ids_wrap_around_without_zero_and_skip_those_in_use() {
         let mut window = Window::new(3);
-        window.last_packet_id = u16::MAX - 1;
+        (window.last_packet_id, window.free_ids) = (u16::MAX - 1, 0);
         assert_eq!(claim(&mut window, 1), u16::MAX);
         assert_eq!(claim(&mut window, 2), 1);
-        window.last_packet_id = u16::MAX - 1;
+        (window.last_packet_id, window.free_ids) = (u16::MAX - 1, 0);
         assert_eq!(claim(&mut window, 3), 2);
         assert_eq!(window.room(), 0);
         assert_eq!(window.remove(1).map(|entry| entry.push), Some(PushId(2)));
         assert_eq!(window.remove(1), None);
         assert_eq!(window.room(), 1);
+    }
+
+    #[test]
+    fn ids_that_are_never_acknowledged_are_skipped_in_every_round() {
+        let stuck = [1, 2, 700, u16::MAX];
+        let mut window = Window::new(5);
+        let later = (1..=u16::MAX).filter(|id| !stuck.contains(id));
+        for id in (1..=u16::MAX).chain(later.clone()).chain(later) {
+            assert_eq!(claim(&mut window, 1), id);
+            if !stuck.contains(&id) {
+                window.remove(id);
+            }
+        }
     }
 
     #[test]

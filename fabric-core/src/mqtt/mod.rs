@@ -11,6 +11,7 @@ mod held;
 mod in_flight;
 mod inbound;
 mod keep_alive;
+mod lazy_deque;
 pub mod packet;
 mod permissions;
 pub mod reason;

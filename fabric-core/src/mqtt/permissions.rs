@@ -13,7 +13,11 @@ use crate::subscriptions::filter;
 /// Filters are expanded once: `{terminal}` stands for the terminal id. An id with a character that has a meaning in
 /// filters would widen them (`+`, `#`) or shift them (`/`): filters that name it are then left out.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Permissions {
+pub struct Permissions(Option<Box<Restrictions>>);
+
+/// Allocated only where it differs from [`UNRESTRICTED`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct Restrictions {
     /// `None`: as the rules say.
     publish: Option<Box<[Box<str>]>>,
     subscribe: Option<Box<[Box<str>]>>,
@@ -22,6 +26,9 @@ pub struct Permissions {
     /// Whatever the rules say.
     reads_sys: bool,
 }
+
+static UNRESTRICTED: Restrictions =
+    Restrictions { publish: None, subscribe: None, rules: None, reads_sys: false };
 
 const TERMINAL: &str = "{terminal}";
 
@@ -33,26 +40,35 @@ impl Permissions {
 
     /// As a credential's claims say. Invalid filters permit nothing.
     pub fn new(terminal: &TerminalId, publish: Option<&[String]>, subscribe: Option<&[String]>) -> Self {
-        Self {
+        Self::of(Restrictions {
             publish: publish.map(|filters| expand(terminal, filters)),
             subscribe: subscribe.map(|filters| expand(terminal, filters)),
-            ..Self::default()
-        }
+            ..Restrictions::default()
+        })
     }
 
     /// Everything, and reading `$SYS`.
     pub fn reading_sys() -> Self {
-        Self { reads_sys: true, ..Self::default() }
+        Self::of(Restrictions { reads_sys: true, ..Restrictions::default() })
+    }
+
+    fn of(restrictions: Restrictions) -> Self {
+        Self((restrictions != UNRESTRICTED).then(|| Box::new(restrictions)))
+    }
+
+    #[inline]
+    fn get(&self) -> &Restrictions {
+        self.0.as_deref().unwrap_or(&UNRESTRICTED)
     }
 
     /// Whether rules make a difference.
     pub fn follows_rules(&self) -> bool {
-        self.publish.is_none() || self.subscribe.is_none()
+        self.get().publish.is_none() || self.get().subscribe.is_none()
     }
 
     /// Whether rules decide what it may publish.
     pub fn publishes_by_rules(&self) -> bool {
-        self.publish.is_none()
+        self.get().publish.is_none()
     }
 
     /// These rules hold in place of those before. The first that matches decides; where none does, it is refused.
@@ -61,17 +77,18 @@ impl Permissions {
         let expand = |rule: &'a TopicRule| {
             rules::expand(rule, subject).into_iter().map(move |filter| TopicRule { filter, ..*rule })
         };
-        self.rules = (all.peek().is_some() && self.follows_rules()).then(|| all.flat_map(expand).collect());
+        let rules = (all.peek().is_some() && self.follows_rules()).then(|| all.flat_map(expand).collect());
+        *self = Self::of(Restrictions { rules, ..self.0.take().map(|before| *before).unwrap_or_default() });
     }
 
     /// The rules as they hold for this terminal, if there are any.
     pub fn rules(&self) -> Option<&[TopicRule]> {
-        self.rules.as_deref()
+        self.get().rules.as_deref()
     }
 
     /// A rule that allows has to cover all of a filter; one that denies, any part.
     fn is_allowed(&self, action: TopicAction, wanted: &str) -> bool {
-        let Some(rules) = &self.rules else { return !filter::is_sys_topic(wanted) };
+        let Some(rules) = &self.get().rules else { return !filter::is_sys_topic(wanted) };
         let matches = |rule: &&TopicRule| match rule.allows {
             true => filter::covers(&rule.filter, wanted),
             false => filter::overlaps(&rule.filter, wanted),
@@ -83,10 +100,10 @@ impl Permissions {
     /// Whether it may publish to a valid topic.
     #[inline]
     pub fn may_publish(&self, topic: &str) -> bool {
-        match &self.publish {
+        match &self.get().publish {
             None => {
                 !filter::is_sys_topic(topic)
-                    && (self.rules.is_none() || self.is_allowed(TopicAction::Publish, topic))
+                    && (self.get().rules.is_none() || self.is_allowed(TopicAction::Publish, topic))
             }
             Some(filters) => filters.iter().any(|allowed| filter::matches(topic, allowed)),
         }
@@ -95,13 +112,13 @@ impl Permissions {
     /// Whether it may receive a message that is owed to a subscription, which may be older than these permissions.
     #[inline]
     pub fn may_receive(&self, topic: &str) -> bool {
-        (self.subscribe.is_none() && self.rules.is_none()) || self.may_subscribe(topic)
+        (self.get().subscribe.is_none() && self.get().rules.is_none()) || self.may_subscribe(topic)
     }
 
     /// Whether it may subscribe to a valid, plain filter: all of it must be permitted.
     pub fn may_subscribe(&self, wanted: &str) -> bool {
-        match &self.subscribe {
-            None if self.reads_sys && filter::is_sys_topic(wanted) => true,
+        match &self.get().subscribe {
+            None if self.get().reads_sys && filter::is_sys_topic(wanted) => true,
             None => self.is_allowed(TopicAction::Subscribe, wanted),
             Some(filters) => filters.iter().any(|allowed| filter::covers(allowed, wanted)),
         }

@@ -1,5 +1,7 @@
 //! Takes the pushes and QoS 0 messages that are to be delivered to the terminal.
 
+use std::iter;
+
 use cluster_proto::{
     Assignment, EdgeMs, Message, Outcome, PushHead, PushId, Qos, TerminalNo, limits::WITHDRAWN_ACK_WAIT_S,
     link::Order,
@@ -22,18 +24,24 @@ impl<M: MessageHandle> Session<M> {
     /// share is then returned to the leader.
     pub fn handle_push(&mut self, at: Moment, queued: Queued<M>, out: &mut Vec<Action<M>>) {
         let Some((cx, live)) = self.live_mut() else { return };
+        let Some(shared) = queued.shared else { return live.take_pushes(cx, at, iter::once(queued), out) };
         let push = queued.head.id();
-        let shared = queued.shared;
-        let waiting = live.waiting(queued);
-        match shared {
-            None => live.deliveries.push_live(waiting),
-            Some(shared) => {
-                if !live.deliveries.push_shared(waiting) {
-                    push_receipt(push, Some(shared.share), shared.returned(), out);
-                }
-            }
+        if !live.deliveries.push_shared(live.waiting(queued)) {
+            push_receipt(push, Some(shared.share), shared.returned(), out);
         }
         live.flush(cx, at, out);
+    }
+
+    /// Like [`Self::handle_push`] for each push. None may be for a share.
+    pub fn handle_pushes(
+        &mut self,
+        at: Moment,
+        pushes: impl ExactSizeIterator<Item = Queued<M>>,
+        out: &mut Vec<Action<M>>,
+    ) {
+        if let Some((cx, live)) = self.live_mut() {
+            live.take_pushes(cx, at, pushes, out);
+        }
     }
 
     /// The answer to [`Action::Pull`], in dispatch order; `is_live`: nothing lies between it and the next push.

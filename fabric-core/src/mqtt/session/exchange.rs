@@ -11,6 +11,21 @@ use crate::mqtt::{
 };
 
 impl<M: MessageHandle> Session<M> {
+    /// Like [`Self::handle_packet`] for consecutive PUBACK packets.
+    pub fn handle_pubacks(
+        &mut self,
+        at: Moment,
+        mut acks: impl Iterator<Item = Ack>,
+        out: &mut Vec<Action<M>>,
+    ) {
+        let Some((cx, live)) = self.live_mut() else {
+            return acks.for_each(|ack| self.handle_packet(at, Packet::PubAck(ack), out));
+        };
+        live.keep_alive.heard(at.ms);
+        let result = acks.try_for_each(|ack| live.handle_puback(ack, out)).map(|()| live.flush(cx, at, out));
+        self.end_if_err(result, out);
+    }
+
     /// The answer to [`Action::Step`] or [`Action::AwaitReceipts`] with this request: it is fsynced on a majority.
     pub fn handle_recorded(&mut self, at: Moment, request: RequestNo, out: &mut Vec<Action<M>>) {
         let Some((cx, live)) = self.live_mut() else { return };
@@ -29,13 +44,7 @@ impl<M: MessageHandle> Session<M> {
 }
 
 impl<M: MessageHandle> Live<M> {
-    pub(super) fn handle_puback(
-        &mut self,
-        cx: &Context,
-        at: Moment,
-        ack: Ack,
-        out: &mut Vec<Action<M>>,
-    ) -> Result<(), CloseCause> {
+    pub(super) fn handle_puback(&mut self, ack: Ack, out: &mut Vec<Action<M>>) -> Result<(), CloseCause> {
         match self.answered(ack.packet_id) {
             // An unknown id is of an earlier connection of this terminal, or a repetition.
             None => return Ok(()),
@@ -47,7 +56,6 @@ impl<M: MessageHandle> Live<M> {
         if let Some(entry) = self.deliveries.window.remove(ack.packet_id) {
             push_receipt(entry.push, entry.share, outcome(ack.reason), out);
         }
-        self.flush(cx, at, out);
         Ok(())
     }
 

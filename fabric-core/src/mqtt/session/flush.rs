@@ -49,7 +49,43 @@ impl<M: MessageHandle> Live<M> {
     }
 
     /// Hands out what is queued, in order, as far as window and room go. Bounded by the queue.
+    #[inline]
     pub(super) fn flush(&mut self, cx: &Context, at: Moment, out: &mut Vec<Action<M>>) {
+        if !self.deliveries.queue.is_empty() {
+            self.write_queued(cx, at, out);
+        }
+        self.pull(out);
+        self.ask_retained(out);
+    }
+
+    /// Takes dispatched pushes of the terminal's own. Those with QoS 1 skip the queue while nothing holds them up.
+    pub(super) fn take_pushes(
+        &mut self,
+        cx: &Context,
+        mut at: Moment,
+        mut pushes: impl ExactSizeIterator<Item = Queued<M>>,
+        out: &mut Vec<Action<M>>,
+    ) {
+        let is_open = !cx.awaits_permissions && self.pending.is_empty();
+        while let Some(queued) = pushes.next() {
+            debug_assert!(queued.shared.is_none());
+            let waiting = self.waiting(queued);
+            let may_write = is_open && at.room > 0 && self.skipped.is_none() && !waiting.is_expired(at.ms);
+            if may_write
+                && waiting.qos == Qos::AtLeastOnce
+                && self.deliveries.bypass_queue(waiting.queued.head)
+            {
+                debug_assert!(waiting.is_here(), "a push has QoS 0 until its message arrives");
+                self.deliveries.window.reserve(pushes.len() + 1);
+                at.room = at.room.saturating_sub(self.write(cx, at, waiting, out));
+            } else {
+                self.deliveries.push_live(waiting);
+            }
+        }
+        self.flush(cx, at, out);
+    }
+
+    fn write_queued(&mut self, cx: &Context, at: Moment, out: &mut Vec<Action<M>>) {
         // While the end of one skipped delivery is being committed, skipping another would prolong the wait.
         if self.deliveries.window.abandoning.is_none() {
             self.drop_front(cx, at, out);
@@ -63,8 +99,6 @@ impl<M: MessageHandle> Live<M> {
         }
         // What was given up made room.
         self.begin_ahead(cx, at, out);
-        self.pull(out);
-        self.ask_retained(out);
     }
 
     /// Gets the QoS 2 deliveries recorded that the window takes in their turn, ahead of writing them, so that commits
@@ -84,7 +118,7 @@ impl<M: MessageHandle> Live<M> {
         let mut room = self.deliveries.window.room();
         let deliveries = &mut self.deliveries;
         let requests = &mut self.requests;
-        for waiting in &mut deliveries.queue {
+        for waiting in deliveries.queue.iter_mut() {
             if room == 0 || awaits_suback(waiting, &self.pending) {
                 return;
             }

@@ -18,6 +18,7 @@ use crate::mqtt::{
     in_flight::Phase,
     inbound::Inbound,
     keep_alive::KeepAlive,
+    lazy_deque::LazyDeque,
     packet::{Disconnect, Packet},
     reason::{CloseCause, Reason},
     retained::Asks,
@@ -47,7 +48,7 @@ pub(super) struct Live<M> {
     pub(super) inbound: Inbound,
     pub(super) subscriptions: Subscriptions,
     /// Waiting for the leader; at most [`REQUESTS_MAX`].
-    pub(super) pending: Vec<Pending>,
+    pub(super) pending: LazyDeque<Pending>,
     /// Nothing is read behind it.
     pub(super) put_off: Option<Box<PutOff>>,
     /// See [`super::Session::hurry`].
@@ -120,7 +121,7 @@ impl<M: MessageHandle> Live<M> {
             skipped: None,
             inbound: Inbound::default(),
             subscriptions: Subscriptions::default(),
-            pending: Vec::new(),
+            pending: LazyDeque::default(),
             put_off: None,
             hurries: false,
             sequence: Sequence::default(),
@@ -178,7 +179,7 @@ impl<M: MessageHandle> Live<M> {
             }
             Packet::Publish(publish) => self.publish_in_turn(cx, at, publish, out),
             Packet::PubRel(ack) => self.handle_pubrel(ack, out),
-            Packet::PubAck(ack) => self.handle_puback(cx, at, ack, out),
+            Packet::PubAck(ack) => self.handle_puback(ack, out).map(|()| self.flush(cx, at, out)),
             Packet::PubRec(ack) => self.handle_pubrec(cx, at, ack, out),
             Packet::PubComp(ack) => self.handle_pubcomp(cx, at, ack, out),
             Packet::Subscribe(subscribe) => self.subscribe_in_turn(cx, at, subscribe, out),
@@ -215,7 +216,7 @@ impl<M: MessageHandle> Live<M> {
     }
 
     /// The last receipts, and the index without this connection.
-    pub(super) fn settle(self, cause: CloseCause, out: &mut Vec<Action<M>>) -> Close {
+    pub(super) fn settle(mut self, cause: CloseCause, out: &mut Vec<Action<M>>) -> Close {
         let recorded = self.is_recorded();
         for entry in self.deliveries.window.iter() {
             // [MQTT-4.8.2-5]: the session ends, and no other member may get the push.
@@ -242,7 +243,7 @@ impl<M: MessageHandle> Live<M> {
         if let shown @ 1.. = self.deliveries.shown() {
             out.push(Action::Dropped(shown as u32));
         }
-        for waiting in self.deliveries.queue {
+        for waiting in self.deliveries.queue.take() {
             let share = waiting.share();
             let push = waiting.queued.head.id();
             let is_resumed = waiting.origin == Origin::Resumed;

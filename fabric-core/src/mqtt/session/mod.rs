@@ -169,7 +169,11 @@ struct Context {
     reason = "nearly every connection is live: a box would only add an allocation to each"
 )]
 enum Stage<M> {
-    AwaitConnect { deadline_ms: EdgeMs, random: u128 },
+    /// As a `u128`, `random` would raise the alignment of every session.
+    AwaitConnect {
+        deadline_ms: EdgeMs,
+        random: [u8; 16],
+    },
     Authenticating(Box<Opening>),
     Binding(Box<Opening>),
     Live(Live<M>),
@@ -192,7 +196,7 @@ impl<M: MessageHandle> Session<M> {
             enhanced: false,
             problem_information: true,
         };
-        Self { cx, stage: Stage::AwaitConnect { deadline_ms, random } }
+        Self { cx, stage: Stage::AwaitConnect { deadline_ms, random: random.to_le_bytes() } }
     }
 
     // ------------------------------------------------------------ questions
@@ -302,7 +306,7 @@ impl<M: MessageHandle> Session<M> {
         let result = match &mut self.stage {
             Stage::AwaitConnect { random, .. } => match packet {
                 Packet::Connect(connect) => {
-                    let random = *random;
+                    let random = u128::from_le_bytes(*random);
                     return self.handle_connect(at, *connect, random, out);
                 }
                 // [MQTT-3.1.0-1]: the first packet is CONNECT.

@@ -7,6 +7,8 @@
 //! QoS 1 and 2 messages reach subscribers through the log, and QoS 0 messages directly. So a QoS 0 message also goes
 //! through the log while it could overtake a logged one; [`super::sequence`] decides that.
 
+use std::collections::VecDeque;
+
 use cluster_proto::{Message, PushId, PushKind};
 
 use super::{
@@ -144,7 +146,7 @@ impl<M: MessageHandle> Live<M> {
     /// Subscriptions came into effect: what waited for them gets the QoS they grant ([MQTT-3.8.4-8]).
     pub(super) fn decide_again(&mut self, places: Vec<usize>) {
         for place in places {
-            self.deliveries.queue[place] = self.waiting(self.deliveries.queue[place].queued.clone());
+            self.deliveries.queue.to_mut()[place] = self.waiting(self.deliveries.queue[place].queued.clone());
             self.deliveries.unbegun = true;
         }
     }
@@ -152,7 +154,7 @@ impl<M: MessageHandle> Live<M> {
 
 /// Whether a push may come from a subscription whose answer it has overtaken: it is written when that has come, with the
 /// subscription's options ([MQTT-3.3.4-3], [MQTT-3.3.1-13]).
-pub(super) fn awaits_suback<M: MessageHandle>(waiting: &Waiting<M>, pending: &[Pending]) -> bool {
+pub(super) fn awaits_suback<M: MessageHandle>(waiting: &Waiting<M>, pending: &VecDeque<Pending>) -> bool {
     let is_asked_for = |message: &Message| {
         message.kind == PushKind::Topic && pending.iter().any(|pending| pending.matches(&message.topic))
     };

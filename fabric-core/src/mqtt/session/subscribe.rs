@@ -72,7 +72,7 @@ impl<M: MessageHandle> Live<M> {
         if self.sequence.is_supported {
             adding.announce(out);
         }
-        self.pending.push(Pending::new(request, answer, Change::Subscribe(adding)));
+        self.pending.to_mut().push_back(Pending::new(request, answer, Change::Subscribe(adding)));
         out.push(Action::Subscribe { request, subscriptions });
         Ok(())
     }
@@ -194,7 +194,7 @@ impl<M: MessageHandle> Live<M> {
         }
         let request = self.requests.next();
         let filters = replicated.iter().map(|(_, filter)| filter.to_string()).collect();
-        self.pending.push(Pending::new(request, answer, Change::Unsubscribe(replicated)));
+        self.pending.to_mut().push_back(Pending::new(request, answer, Change::Unsubscribe(replicated)));
         out.push(Action::Unsubscribe { request, filters });
         Ok(())
     }
@@ -211,7 +211,7 @@ impl<M: MessageHandle> Live<M> {
         if let Some(pending) = self.pending.iter_mut().find(|pending| pending.request == request) {
             pending.result = Some(result);
         }
-        while let Some(result) = self.pending.first_mut().and_then(|first| first.result.take()) {
+        while let Some(result) = self.pending.front().and_then(|first| first.result) {
             self.finish_first_change(cx, at, result, out)?;
         }
         Ok(())
@@ -227,10 +227,7 @@ impl<M: MessageHandle> Live<M> {
         if !self.may_read(cx) {
             self.keep_alive.heard(at.ms);
         }
-        let mut pending = self.pending.remove(0);
-        if self.pending.is_empty() {
-            self.pending = Vec::new();
-        }
+        let Some(mut pending) = self.pending.pop_front() else { return Ok(()) };
         let after = result.as_ref().ok().map(|changed| changed.after);
         match result {
             Ok(changed) => {
