@@ -14,7 +14,7 @@ use std::{
 use cluster_proto::{EdgeMs, trace::TraceContext};
 use net::spans::{self, Span};
 
-use crate::metrics::WRITTEN_SECONDS;
+use crate::{metrics::WRITTEN_SECONDS, shard::SERIES_LEN_MAX};
 
 /// Of one dispatch on one edge, however many terminals and turns it takes.
 const SPANS_MAX: u8 = 16;
@@ -46,7 +46,7 @@ impl Stamp {
 /// What a shard has written in this turn.
 pub(crate) struct Written {
     histogram: metrics::Histogram,
-    /// Packets one behind the other of pushes that were accepted at the same time.
+    /// Packets, counted by the time at which their pushes were accepted, in ascending order.
     runs: Vec<(EdgeMs, usize)>,
     traced: Vec<(Arc<Traced>, u64)>,
 }
@@ -59,9 +59,9 @@ impl Written {
     /// One PUBLISH.
     #[inline]
     pub(crate) fn add(&mut self, stamp: &Stamp) {
-        match self.runs.last_mut() {
-            Some((accepted_ms, count)) if *accepted_ms == stamp.accepted_ms => *count += 1,
-            _ => self.runs.push((stamp.accepted_ms, 1)),
+        match self.runs.binary_search_by_key(&stamp.accepted_ms, |(accepted_ms, _)| *accepted_ms) {
+            Ok(at) => self.runs[at].1 += 1,
+            Err(at) => self.runs.insert(at, (stamp.accepted_ms, 1)),
         }
         if let Some(traced) = &stamp.traced {
             self.add_traced(traced);
@@ -70,8 +70,9 @@ impl Written {
 
     #[cold]
     fn add_traced(&mut self, traced: &Arc<Traced>) {
-        match self.traced.last_mut() {
-            Some((last, count)) if Arc::ptr_eq(last, traced) => *count += 1,
+        match self.traced.iter_mut().rev().take(SERIES_LEN_MAX).find(|(known, _)| Arc::ptr_eq(known, traced))
+        {
+            Some((_, count)) => *count += 1,
             _ if traced.take_span() => self.traced.push((Arc::clone(traced), 1)),
             _ => {}
         }
@@ -107,6 +108,13 @@ mod tests {
         let dispatch = TraceContext { trace: 1, span: 1, sampled: true };
         let traced = Traced { dispatch, arrived: SystemTime::now(), spans_left: AtomicU8::new(SPANS_MAX) };
         Stamp { accepted_ms: EdgeMs(7), traced: Some(Arc::new(traced)) }
+    }
+
+    #[test]
+    fn terminals_that_get_the_same_pushes_share_their_counts() {
+        let mut written = Written::new();
+        (0..300).for_each(|n| written.add(&Stamp::new(EdgeMs(n % 100), None)));
+        assert_eq!(written.runs, Vec::from_iter((0..100).map(|ms| (EdgeMs(ms), 3))));
     }
 
     #[test]

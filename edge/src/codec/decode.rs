@@ -3,7 +3,7 @@
 use bytes::{Buf as _, BufMut, Bytes, BytesMut};
 use cluster_proto::{MessageProperties, Qos, link::SubscriptionOptions};
 use fabric_core::mqtt::{
-    Malformed, Packet, ProtocolVersion,
+    Malformed, Packet, ProtocolVersion, Reason,
     packet::{Ack, Connect, ConnectProperties, Publish, Subscribe, SubscribeFilter, Unsubscribe, Will},
 };
 use rumqttd::protocol::{self as wire, Protocol};
@@ -42,6 +42,18 @@ pub fn decode(
     // Some are taken out as a whole.
     buffer.advance(buffer.len() - behind);
     Ok(Some(packet))
+}
+
+/// The length of a PUBACK without reason code and properties, in every version.
+pub(crate) const SHORT_PUBACK_LEN: usize = 4;
+
+/// Returns the short PUBACK packets that `bytes` begin with, as [`decode`] would after CONNECT.
+pub(crate) fn short_pubacks(bytes: &[u8]) -> impl Iterator<Item = Ack> {
+    bytes.as_chunks::<SHORT_PUBACK_LEN>().0.iter().map_while(|&[first, len, high, low]| {
+        let packet_id = u16::from_be_bytes([high, low]);
+        ([first, len] == [kind::PUBACK << 4, 2] && packet_id != 0)
+            .then_some(Ack { packet_id, reason: Reason::SUCCESS })
+    })
 }
 
 fn acknowledgement(header: Header, ack: Ack) -> Packet {

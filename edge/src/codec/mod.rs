@@ -15,6 +15,7 @@ mod properties;
 mod template;
 
 pub use decode::decode;
+pub(crate) use decode::{SHORT_PUBACK_LEN, short_pubacks};
 pub use encode::encode;
 pub use template::{Outgoing, Own, PublishTemplate, write_delivery};
 

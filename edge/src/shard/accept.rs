@@ -1,7 +1,7 @@
 //! Accepts the connections of one shard.
 //!
-//! The shard's own thread accepts plain TCP. Listeners with a handshake run on other threads, so that a storm of TLS
-//! handshakes does not delay deliveries.
+//! The shard's own thread accepts plain TCP. Listeners with a handshake run on other threads, so that the shard never
+//! waits for their cryptography.
 
 use std::{
     io,

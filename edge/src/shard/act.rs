@@ -268,7 +268,7 @@ impl<T: Transport> Shard<T> {
             ?cause,
             "connection closed"
         );
-        connection.unread = Default::default();
+        connection.unread = None;
         self.stats.connected -= u64::from(std::mem::take(&mut connection.counted));
         // Who said DISCONNECT reads no more.
         let is_over = cause == CloseCause::Disconnected && connection.socket.is_plain();

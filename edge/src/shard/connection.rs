@@ -19,8 +19,8 @@ pub(crate) struct Connection<T> {
     pub(super) bind_no: u64,
     /// Kept here too: the last receipts are told when the session has ended.
     pub(super) no: Option<TerminalNo>,
-    /// Bytes received and not decoded: part of a packet, or what must wait for an answer.
-    pub(super) unread: BytesMut,
+    /// Bytes received and not decoded: part of a packet, or what must wait for an answer. Never empty.
+    pub(super) unread: Option<Box<BytesMut>>,
     pub(super) out: OutBuffer,
     /// From the first PUBLISH on, where there are limits.
     pub(super) meter: Option<Box<Meter>>,
@@ -61,7 +61,7 @@ impl<T: Transport> Connection<T> {
     /// publishes too fast, nor while so many answers are unread that more would only pile up: then TCP slows the
     /// terminal down. A closing connection is read, and what comes is dropped, to see the end.
     pub(super) fn wants_read(&self) -> bool {
-        let may_hang_up = self.outlived_link && self.session.is_binding() && self.unread.is_empty();
+        let may_hang_up = self.outlived_link && self.session.is_binding() && self.unread.is_none();
         self.closing_until_ms.is_some() || may_hang_up || self.may_decode()
     }
 

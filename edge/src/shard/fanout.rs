@@ -23,6 +23,7 @@ impl<T: Transport> Shard<T> {
             return;
         }
         if !self.linked.shared.has_lease(self.now_ms) {
+            self.deliver_series();
             // From here on nothing of this link is taken: what is dropped now comes again, in order, after Resume.
             self.linked.no = LinkNo::default();
             return self.tell_hub(ToHub::LeaseMissed(link));
@@ -43,6 +44,10 @@ impl<T: Transport> Shard<T> {
         if part.targets.len() >= OWN_COPY_FROM {
             part.message = part.message.as_ref().map(Outgoing::unshared);
         }
+        if self.fits_a_series(&part) {
+            return self.add_to_series(part);
+        }
+        self.deliver_series();
         part.targets.iter().for_each(|no| self.deliver_push_to(no, &part));
         if part.best_effort {
             match &part.message {

@@ -9,7 +9,10 @@ use fabric_core::mqtt::{Changed, CloseCause, RequestNo};
 use super::{Shard, Transport, burst::Transient};
 use crate::{
     clock::Now,
-    messages::{Asker, BoundPart, ConnId, FeedReport, LinkNo, RetainedPage, ShardReport, ToHub, ToShard},
+    messages::{
+        Asker, BoundPart, ConnId, FeedReport, LinkNo, RetainedPage, ShardDelivery, ShardReport, ToHub,
+        ToShard,
+    },
 };
 
 /// Whether the shard goes on.
@@ -32,11 +35,15 @@ impl<T: Transport> Shard<T> {
                 flow = wanted;
             }
         }
+        self.deliver_series_and(Self::write);
         self.finish();
         flow
     }
 
     pub(super) fn handle(&mut self, message: ToShard) -> Flow {
+        if !matches!(message, ToShard::Deliver(_, ShardDelivery::Push(_))) {
+            self.deliver_series();
+        }
         if !matches!(message, ToShard::Transient(..)) {
             self.show_burst();
         }

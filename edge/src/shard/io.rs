@@ -3,7 +3,7 @@
 
 use std::io;
 
-use bytes::BytesMut;
+use bytes::{Buf as _, BytesMut};
 use cluster_proto::{EdgeMs, Qos};
 use fabric_core::mqtt::{Packet, credit};
 
@@ -81,9 +81,9 @@ impl<T: Transport> Shard<T> {
         let now_ms = self.now_ms;
         let Some(connection) = self.connection(slot, serial) else { return false };
         // A packet that began in an earlier read goes on in the connection's own buffer.
-        let own = !connection.unread.is_empty();
+        let own = connection.unread.is_some();
         let mut buffer =
-            if own { std::mem::take(&mut connection.unread) } else { std::mem::take(&mut shared) };
+            connection.unread.take().map_or_else(|| std::mem::take(&mut shared), |unread| *unread);
         buffer.reserve(READ_LEN);
         let before = buffer.len();
         let result = connection.socket.try_read(&mut buffer, READ_LEN);
@@ -124,11 +124,11 @@ impl<T: Transport> Shard<T> {
         if !buffer.is_empty() {
             connection.is_paused_by_output |= connection.is_output_full();
             // Of a large packet the buffer is taken as it is; of a small one a copy, so that the shared one stays.
-            connection.unread = if buffer.len() > READ_LEN / 4 {
+            connection.unread = Some(Box::new(if buffer.len() > READ_LEN / 4 {
                 std::mem::take(buffer)
             } else {
                 BytesMut::from(&buffer[..])
-            };
+            }));
         }
         // A packet that is put off causes no action, which would have set the timer.
         if connection.is_stalled() {
@@ -139,9 +139,14 @@ impl<T: Transport> Shard<T> {
     fn decode_one(&mut self, slot: u32, serial: u64, buffer: &mut BytesMut) -> bool {
         let len_max = self.shared.session_config.packet_len_max as usize;
         let keeps_order = self.linked.shared.has_level_8();
+        let is_traced = self.is_traced;
         let Some(connection) = self.connection(slot, serial) else { return false };
         if buffer.is_empty() || !connection.may_decode() {
             return false;
+        }
+        if codec::short_pubacks(buffer).next().is_some() && connection.session.is_live() && !is_traced {
+            self.take_pubacks(slot, buffer);
+            return true;
         }
         let before = buffer.len();
         match codec::decode(buffer, connection.session.decode_version(), len_max) {
@@ -180,6 +185,17 @@ impl<T: Transport> Shard<T> {
         }
     }
 
+    /// Passes consecutive PUBACK packets to their session together.
+    #[inline(never)]
+    fn take_pubacks(&mut self, slot: u32, buffer: &mut BytesMut) {
+        self.show_burst();
+        let mut count = 0;
+        let acks = codec::short_pubacks(buffer).inspect(|_| count += 1);
+        self.with_session(slot, |session, at, out| session.handle_pubacks(at, acks, out));
+        buffer.advance(count * codec::SHORT_PUBACK_LEN);
+        self.stats.packets_received += count as u64;
+    }
+
     /// The quota of its app may have changed since it connected.
     fn limit_subscriptions(&mut self, slot: u32) {
         if let Some(connection) = self.connections.get_mut(slot as usize)
@@ -199,9 +215,8 @@ impl<T: Transport> Shard<T> {
         }
         // The socket was not waited for meanwhile.
         self.ready.push(slot);
-        if !connection.unread.is_empty() {
+        if let Some(mut unread) = connection.unread.take() {
             let serial = connection.serial;
-            let mut unread = std::mem::take(&mut connection.unread);
             self.handle_bytes(slot, serial, &mut unread);
         }
     }

@@ -13,7 +13,7 @@
 //! - [`stalled`]: handles connections that make no progress.
 //! - [`last_packets`]: reads a connection once more before it is closed.
 //! - [`admit`]: authenticates and authorises connections.
-//! - [`fanout`]: passes the leader's deliveries to sessions, which it finds in [`linked`].
+//! - [`fanout`]: passes the leader's deliveries to sessions, which it finds in [`linked`], a [`series`] at once.
 //! - [`transients`]: shows QoS 0 messages, each [`burst`] at once, to [`subscriptions`] and [`siblings`].
 //! - [`inbox`]: handles messages from the hub and from other shards.
 //! - [`leaving`]: chooses the terminals to redirect or disconnect.
@@ -49,6 +49,7 @@ mod proxy;
 mod publishing;
 mod ready;
 mod run;
+mod series;
 mod siblings;
 mod slots;
 mod socket;
@@ -75,6 +76,7 @@ use rand::{Rng as _, rngs::StdRng};
 pub(crate) use self::{
     accept::HandshakeThreads,
     run::{ShardParts, spawn},
+    series::SERIES_LEN_MAX,
 };
 use self::{
     burst::Burst,
@@ -93,7 +95,7 @@ use super::{
     clock::Now,
     codec::Outgoing,
     log_limiter::Notices,
-    messages::{ConnId, LinkNo, ToHub},
+    messages::{ConnId, LinkNo, PushPart, ToHub},
     metrics::ShardCounters,
     shared::EdgeShared,
     timing::Written,
@@ -128,6 +130,8 @@ pub(crate) struct Shard<T> {
     linked: linked::Linked,
     subscriptions: Subscriptions,
     burst: Burst,
+    /// Empty between two batches.
+    series: Vec<PushPart>,
     siblings: Siblings,
     authenticator: Authenticator,
     /// By slot, from CONNECT to CONNACK.
@@ -176,6 +180,7 @@ impl<T: Transport> Shard<T> {
             rates: Rates::new(&shared.limits),
             subscriptions: Subscriptions::new(shared.interest(index)),
             burst: Burst::default(),
+            series: Vec::new(),
             siblings: Siblings::of(index, &shared),
             linked: linked::Linked::new(Arc::clone(&shared.link)),
             shared,
@@ -224,7 +229,7 @@ impl<T: Transport> Shard<T> {
             epoch: None,
             bind_no: 0,
             no: None,
-            unread: BytesMut::new(),
+            unread: None,
             out: OutBuffer::default(),
             meter: None,
             counted: false,

@@ -4,14 +4,16 @@ use std::io;
 
 use bytes::{Buf, BytesMut};
 
-/// Buffers kept for reuse by a shard; beyond, they are freed.
-const POOL_MAX: usize = 64;
+/// The capacity of all buffers that a shard keeps for reuse; beyond, they are freed.
+const POOL_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// A buffer that grew beyond this is freed rather than kept.
-const POOLED_CAPACITY_MAX: usize = 64 * 1024;
+const POOLED_CAPACITY_MAX: usize = 512 * 1024;
+/// A pooled buffer counts as at least this large, which bounds their number.
+const POOLED_COST_MIN: usize = 4 * 1024;
 
 /// What could not be written yet. Holds no memory while empty: an idle terminal costs nothing here.
 #[derive(Debug, Default)]
-pub(crate) struct OutBuffer(BytesMut);
+pub(crate) struct OutBuffer(Option<Box<BytesMut>>);
 
 /// What a write achieved.
 #[derive(Debug, PartialEq, Eq)]
@@ -24,22 +26,42 @@ pub(crate) enum Written {
 
 /// Empty buffers of one shard: a fan-out touches many connections for an instant each.
 #[derive(Debug, Default)]
-pub(crate) struct BufferPool(Vec<BytesMut>);
+pub(crate) struct BufferPool {
+    #[expect(clippy::vec_box, reason = "connections hold the boxes, which are reused too")]
+    buffers: Vec<Box<BytesMut>>,
+    bytes: usize,
+}
+
+impl BufferPool {
+    fn take(&mut self) -> Box<BytesMut> {
+        self.buffers.pop().inspect(|buffer| self.bytes -= cost(buffer)).unwrap_or_default()
+    }
+
+    fn put(&mut self, mut buffer: Box<BytesMut>) {
+        buffer.clear();
+        // Regains the front that was written, if any, so that the capacity is that of the allocation.
+        let _ = buffer.try_reclaim(buffer.capacity() + 1);
+        if buffer.capacity() <= POOLED_CAPACITY_MAX && self.bytes + cost(&buffer) <= POOL_BYTES_MAX {
+            self.bytes += cost(&buffer);
+            self.buffers.push(buffer);
+        }
+    }
+}
+
+fn cost(buffer: &BytesMut) -> usize {
+    buffer.capacity().max(POOLED_COST_MIN)
+}
 
 impl OutBuffer {
     /// Bytes that wait.
     pub(crate) fn len(&self) -> usize {
-        self.0.len()
+        self.0.as_ref().map_or(0, |buffer| buffer.len())
     }
 
     /// The buffer to append to.
+    #[inline]
     pub(crate) fn tail(&mut self, pool: &mut BufferPool) -> &mut BytesMut {
-        if self.0.capacity() == 0
-            && let Some(pooled) = pool.0.pop()
-        {
-            self.0 = pooled;
-        }
-        &mut self.0
+        self.0.get_or_insert_with(|| pool.take())
     }
 
     /// Writes until everything is written or the socket blocks; with the count of bytes written.
@@ -48,13 +70,14 @@ impl OutBuffer {
         pool: &mut BufferPool,
         mut write: impl FnMut(&[u8]) -> io::Result<usize>,
     ) -> io::Result<(Written, usize)> {
-        let before = self.0.len();
-        while !self.0.is_empty() {
-            match write(&self.0) {
+        let Some(buffer) = &mut self.0 else { return Ok((Written::All, 0)) };
+        let before = buffer.len();
+        while !buffer.is_empty() {
+            match write(buffer) {
                 Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
-                Ok(n) => self.0.advance(n),
+                Ok(n) => buffer.advance(n),
                 Err(e) if e.kind() == io::ErrorKind::WouldBlock => {
-                    return Ok((Written::Blocked, before - self.0.len()));
+                    return Ok((Written::Blocked, before - buffer.len()));
                 }
                 Err(e) if e.kind() == io::ErrorKind::Interrupted => {}
                 Err(e) => return Err(e),
@@ -66,11 +89,8 @@ impl OutBuffer {
 
     /// Drops what waits.
     pub(crate) fn free(&mut self, pool: &mut BufferPool) {
-        let mut bytes = std::mem::take(&mut self.0);
-        bytes.clear();
-        // The front that was written is regained by the next reserve, since nobody else holds the buffer.
-        if bytes.capacity() > 0 && bytes.capacity() <= POOLED_CAPACITY_MAX && pool.0.len() < POOL_MAX {
-            pool.0.push(bytes);
+        if let Some(buffer) = self.0.take() {
+            pool.put(buffer);
         }
     }
 }
@@ -107,7 +127,15 @@ mod tests {
             .unwrap();
         assert_eq!(all, Written::All);
         assert_eq!(sent, expected);
-        assert_eq!(out.0.capacity(), 0);
+        assert!(out.0.is_none());
+    }
+
+    #[test]
+    fn a_large_buffer_is_not_pooled_after_it_was_written() {
+        let (mut out, mut pool) = (OutBuffer::default(), BufferPool::default());
+        out.tail(&mut pool).resize(POOLED_CAPACITY_MAX + 1, 0);
+        out.write(&mut pool, |bytes| Ok(bytes.len())).unwrap();
+        assert!(pool.buffers.is_empty());
     }
 
     #[test]

@@ -164,7 +164,7 @@ impl Driver {
             && let Poll::Ready(Ok(())) = self.hub.poll_reserve(cx)
             && let Some(batch) = self.shard.take_for_hub()
         {
-            // Fails only if the hub has ended, and then the shard is told to stop.
+            // Fails only if the hub has ended, after it has sent `Stop`.
             let _ = self.hub.send_item(batch);
         }
     }

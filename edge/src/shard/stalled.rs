@@ -45,17 +45,16 @@ impl<T: Transport> Shard<T> {
     /// Reads what has arrived without decoding it, and calls `look` with all of the connection's undecoded bytes.
     pub(super) fn read_ahead<R>(&mut self, slot: u32, look: impl FnOnce(&mut BytesMut) -> R) -> Option<R> {
         let connection = self.connections.get_mut(slot as usize)?;
-        let before = connection.unread.len();
-        while connection.unread.len() < READ_AHEAD_MAX {
-            connection.unread.reserve(READ_LEN / 16);
+        let mut unread = connection.unread.take().unwrap_or_default();
+        let before = unread.len();
+        while unread.len() < READ_AHEAD_MAX {
+            unread.reserve(READ_LEN / 16);
             // The end of the connection shows again when reading goes on.
-            let Ok(1..) = connection.socket.try_read(&mut connection.unread, READ_LEN) else { break };
+            let Ok(1..) = connection.socket.try_read(&mut unread, READ_LEN) else { break };
         }
-        let count = (connection.unread.len() - before) as u64;
-        let result = look(&mut connection.unread);
-        if connection.unread.is_empty() {
-            connection.unread = BytesMut::new();
-        }
+        let count = (unread.len() - before) as u64;
+        let result = look(&mut unread);
+        connection.unread = (!unread.is_empty()).then_some(unread);
         self.counters.bytes_in.add(count);
         self.stats.bytes_received += count;
         Some(result)

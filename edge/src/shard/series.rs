@@ -1,0 +1,63 @@
+//! Delivers a *series*: consecutive pushes to the same terminals. Each session takes the whole series at once, while its
+//! state and its buffer are in the processor's cache.
+
+use cluster_proto::limits::QUEUED_PER_TERMINAL_MAX;
+use fabric_core::mqtt::{Matching, MessageHandle as _, Queued};
+
+use super::{Shard, Transport};
+use crate::messages::PushPart;
+
+/// A session may queue a whole series before it writes any of it.
+pub(crate) const SERIES_LEN_MAX: usize = QUEUED_PER_TERMINAL_MAX / 2;
+
+impl<T: Transport> Shard<T> {
+    /// Returns whether a push may be part of a series. One with best-effort subscribers may not, because they can be among
+    /// the targets of its neighbours.
+    pub(super) fn fits_a_series(&mut self, part: &PushPart) -> bool {
+        let Some(message) =
+            part.message.as_ref().filter(|_| part.targets.len() > 1 && !part.head.is_urgent())
+        else {
+            return false;
+        };
+        if !(part.best_effort && self.subscriptions.has_best_effort()) {
+            return true;
+        }
+        let message = message.message();
+        let slots = self.subscriptions.matching((message.app, &message.topic), Matching::BestEffort);
+        let fits = slots.is_empty();
+        self.subscriptions.reuse(slots);
+        fits
+    }
+
+    pub(super) fn add_to_series(&mut self, part: PushPart) {
+        if self.series.len() == SERIES_LEN_MAX
+            || self.series.first().is_some_and(|first| first.targets != part.targets)
+        {
+            self.deliver_series();
+        }
+        self.series.push(part);
+    }
+
+    /// Must be called before anything but another push is handled.
+    #[inline]
+    pub(super) fn deliver_series(&mut self) {
+        if !self.series.is_empty() {
+            self.deliver_series_and(|_, _| {});
+        }
+    }
+
+    /// Calls `then` for each connection after its session has taken the series.
+    pub(super) fn deliver_series_and(&mut self, mut then: impl FnMut(&mut Self, u32)) {
+        let series = std::mem::take(&mut self.series);
+        let Some(first) = series.first() else { return };
+        for no in first.targets.iter() {
+            let Some(slot) = self.linked.slot_of(no) else { continue };
+            let pushes = series.iter().map(|part| Queued {
+                marked: !part.marked.is_empty() && part.marked.contains(no),
+                ..Queued::new(part.head, part.message.clone())
+            });
+            self.with_session(slot, |session, at, out| session.handle_pushes(at, pushes, out));
+            then(self, slot);
+        }
+    }
+}
