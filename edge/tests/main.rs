@@ -4,5 +4,6 @@
 
 mod codec;
 mod edge;
+mod scripted;
 mod support;
 mod transports;

@@ -43,6 +43,8 @@ pub(super) struct Binds {
     counts: HashMap<(AppId, TerminalId), u32>,
     /// The last `Bind::bind_no`. A later Bind takes a session over, so the numbers are assigned across all shards.
     last_no: u64,
+    /// The sequence number that covers the receipts of all connections that have ended.
+    ended_receipts: u64,
     /// The connections that are closing on the leader's order, which expects Unbound.
     unbinding: foldhash::HashMap<ConnId, Epoch>,
 }
@@ -162,7 +164,7 @@ impl Binder<'_> {
             clean_start: ask.clean_start,
             session_expiry_s: ask.session_expiry_s,
             bind_no,
-            after_receipts: self.link.machine.receipts_seq(),
+            after_receipts: self.awaited_receipts(app, &terminal),
             will: ask.will.map(|will| *will),
         };
         let body = match ask.own_rules.filter(|_| self.link.group_level() >= Some(Level::V0_3)) {
@@ -185,6 +187,15 @@ impl Binder<'_> {
             follows,
         };
         self.binds.insert(request, pending);
+    }
+
+    /// Returns a sequence number that covers the terminal's receipts on this edge. If every Bind waited for all receipts,
+    /// thousands of returning terminals would split each other's into small log entries.
+    fn awaited_receipts(&self, app: AppId, terminal: &TerminalId) -> u64 {
+        match self.bindings.get(app, terminal) {
+            Some(_) => self.link.machine.receipts_seq(),
+            None => self.binds.ended_receipts,
+        }
     }
 
     /// Returns whether the app may have one more terminal on this edge. A terminal that is here keeps its place.
@@ -318,6 +329,7 @@ impl Binder<'_> {
     /// Handles the end of a connection, whether or not it was bound.
     pub(super) fn closed(&mut self, part: ClosedPart) {
         let ClosedPart { conn, app, terminal, cause, session_expiry_s, will, unacknowledged, .. } = part;
+        self.binds.ended_receipts = self.link.machine.receipts_seq();
         self.events.forget_bind(conn, app, &terminal);
         if let Some(request) = self.binds.requests.remove(&conn) {
             let answer_comes = self.link.machine.give_up_bind(request);

@@ -452,7 +452,7 @@ impl EdgeLink {
         }
         let is_held = follows_receipts(&body);
         // Before a terminal is handed anything on its next connection, the leader must know what it acknowledged.
-        if is_held || body.bind().is_some() {
+        if is_held || body.bind().is_some_and(|bind| bind.after_receipts >= self.outbox.covering_seq()) {
             self.outbox.hurry();
         }
         let request = self.requests.push(body)?;

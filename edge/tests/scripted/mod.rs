@@ -1,0 +1,91 @@
+//! Tests of what an edge does with frames and packets that arrive together.
+
+mod script;
+
+use cluster_proto::{
+    AppId, LeaderMs, Message, Outcome, PushHead, PushId, PushKind, Qos, TerminalNo, TerminalSet,
+    link::{Deliver, PushDelivery},
+};
+
+use self::script::{Script, Terminal, pubacks};
+
+/// The payload is the id.
+fn push(id: u8, targets: &[u32]) -> Deliver {
+    let message = Message {
+        app: AppId::DEFAULT,
+        kind: PushKind::Identity,
+        topic: "t".to_owned(),
+        qos: Qos::AtLeastOnce,
+        payload: vec![id].into(),
+        properties: Default::default(),
+        retain: false,
+        tells_expiry: false,
+        publisher: None,
+    };
+    let head = PushHead::new(PushId(id.into()), LeaderMs(60_000));
+    let targets = targets.iter().copied().map(TerminalNo).collect();
+    Deliver::Push(PushDelivery { message: Some(message), ..PushDelivery::new(head, targets) })
+}
+
+fn received(terminal: &Terminal) -> Vec<u8> {
+    terminal.read().chunks(8).map(|publish| publish[7]).collect()
+}
+
+fn reported(script: &Script, outcome: Outcome) -> Vec<u64> {
+    let all = script.receipts.iter().flat_map(|batch| &batch.items);
+    all.filter(|receipt| receipt.outcome == outcome).map(|receipt| receipt.push.0).collect()
+}
+
+#[test]
+fn pushes_to_overlapping_audiences_keep_their_order() {
+    let mut script = Script::new();
+    let terminals = [1, 2, 3].map(|no| script.connect(no));
+    let audiences: [&[u32]; _] = [&[1, 2], &[1, 2], &[2], &[1, 2], &[2, 3], &[2, 3], &[1, 2]];
+    (1..).zip(audiences).for_each(|(id, targets)| script.deliver(push(id, targets)));
+    script.run();
+    assert_eq!(terminals.each_ref().map(received), [vec![1, 2, 4, 7], (1..=7).collect(), vec![5, 6]]);
+}
+
+#[test]
+fn a_series_stops_at_the_window_and_a_withdrawal_finds_the_rest() {
+    let mut script = Script::new();
+    let [one, _other] = [1, 2].map(|no| script.connect(no));
+    (1..=70).for_each(|id| script.deliver(push(id, &[1, 2])));
+    script.deliver(Deliver::Withdraw { push: PushId(66), targets: TerminalSet::one(TerminalNo(1)) });
+    script.run();
+    assert_eq!(received(&one), Vec::from_iter(1..=64));
+    script.send(&one, &pubacks(1..=3));
+    script.run();
+    assert_eq!(received(&one), [65, 67, 68]);
+    assert_eq!(reported(&script, Outcome::NotWritten), [66]);
+}
+
+#[test]
+fn acknowledgements_count_up_to_a_malformed_one_wherever_the_bytes_are_split() {
+    let bytes = [pubacks([1, 9, 2]), vec![0xc0, 0], pubacks([3, 0, 4])].concat();
+    for at in 0..bytes.len() {
+        let mut script = Script::new();
+        let terminal = script.connect(1);
+        (1..=4).for_each(|id| script.deliver(push(id, &[1])));
+        for part in [&[], &bytes[..at], &bytes[at..]] {
+            script.send(&terminal, part);
+            script.run();
+        }
+        assert_eq!(reported(&script, Outcome::Delivered), [1, 2, 3], "{at}");
+    }
+}
+
+#[test]
+fn a_bind_waits_for_the_receipts_of_its_own_terminal_but_not_for_those_of_connected_others() {
+    for end in [&[][..], &[0xe0, 0]] {
+        let mut script = Script::new();
+        let first = script.connect(1);
+        script.deliver(push(1, &[1]));
+        script.run();
+        script.send(&first, &pubacks([1]));
+        script.connect(2);
+        script.send(&first, end);
+        script.connect(1);
+        assert_eq!(Vec::from_iter(script.binds.iter().map(|bind| bind.after_receipts)), [0, 0, 1]);
+    }
+}

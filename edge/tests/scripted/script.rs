@@ -1,0 +1,205 @@
+//! An edge with one shard, whose leader and terminals the caller plays. No time passes.
+
+use std::{cell::RefCell, io, net::SocketAddr, rc::Rc};
+
+use bytes::BytesMut;
+use cluster_proto::{
+    AppId, EdgeMs, Epoch, LeaderMs, Level, NodeId, TerminalNo,
+    link::{
+        Bind, Bound, Committed, Deliver, EdgeControl, LeaderControl, Owed, Receipts, SessionReply,
+        SessionReplyBody, SessionRequest, SessionRequestBody, Welcome,
+    },
+};
+use edge::{
+    Kind,
+    stepped::{Action, Cause, Now, Options, SteppedEdge, Task, ToLeader, Transport},
+};
+use net::link::FromLeader;
+
+const NOW: Now = Now { ms: EdgeMs(1_000), wall_ms: 1_000 };
+
+pub(crate) struct Script {
+    edge: SteppedEdge<Pipe>,
+    /// What the leader has received. It grants every Bind.
+    pub(crate) binds: Vec<Bind>,
+    pub(crate) receipts: Vec<Receipts>,
+}
+
+pub(crate) struct Terminal {
+    slot: u32,
+    pipe: Pipe,
+}
+
+#[derive(Clone, Default)]
+struct Pipe {
+    to_edge: Rc<RefCell<Vec<u8>>>,
+    from_edge: Rc<RefCell<Vec<u8>>>,
+}
+
+impl Script {
+    /// Returns an edge whose link is live.
+    pub(crate) fn new() -> Self {
+        let (control_seeds, limits) = (vec!["leader:1".to_owned()], Default::default());
+        let options = Options {
+            node: NodeId(2),
+            control_seeds,
+            shards: 1,
+            anonymous: true,
+            limits,
+            inbox_max: 16,
+            seed: 0,
+        };
+        let mut script =
+            Self { edge: SteppedEdge::new(options, NOW), binds: Vec::new(), receipts: Vec::new() };
+        script.run();
+        script
+    }
+
+    /// Connects an MQTT 3.1.1 client, whose id is its number.
+    pub(crate) fn connect(&mut self, no: u32) -> Terminal {
+        let pipe = Pipe::default();
+        let terminal = Terminal { slot: self.edge.accept(NOW, 0, pipe.clone()).expect("room"), pipe };
+        self.send(&terminal, format!("\x10\x10\0\x04MQTT\x04\x02\0\0\0\x04{no:04}").as_bytes());
+        self.run();
+        assert_eq!(terminal.read(), [0x20, 2, 0, 0]);
+        terminal
+    }
+
+    pub(crate) fn send(&mut self, from: &Terminal, bytes: &[u8]) {
+        from.pipe.to_edge.borrow_mut().extend_from_slice(bytes);
+        self.edge.wake(0, from.slot);
+    }
+
+    pub(crate) fn deliver(&mut self, frame: Deliver) {
+        self.edge.receive_delivery(frame);
+    }
+
+    /// Runs the hub and the shard until neither has work.
+    pub(crate) fn run(&mut self) {
+        loop {
+            match [Task::Receive, Task::Serve, Task::Send]
+                .into_iter()
+                .find(|task| self.edge.has_work(0, *task))
+            {
+                Some(task) => self.edge.run_shard(NOW, 0, task),
+                None if self.edge.hub_deadline(NOW.ms) <= NOW.ms => self.run_hub(Cause::Wake),
+                None => return,
+            }
+        }
+    }
+
+    fn run_hub(&mut self, cause: Cause) {
+        for action in self.edge.run_hub(NOW, cause) {
+            match action {
+                Action::Dial(_) => self.run_hub(Cause::Dialled(Some(Level::NEWEST))),
+                Action::Send(ToLeader::Control(frame)) => {
+                    responses_to(&frame)
+                        .into_iter()
+                        .for_each(|frame| self.edge.receive(FromLeader::Control(frame)));
+                }
+                Action::Send(ToLeader::Session(request)) => self.reply(request),
+                Action::Send(ToLeader::Receipts(receipts)) => {
+                    self.edge.receive(FromLeader::Committed(Committed { seq: receipts.seq }));
+                    self.receipts.push(receipts);
+                }
+                _ => {}
+            }
+        }
+    }
+
+    fn reply(&mut self, SessionRequest { request, body }: SessionRequest) {
+        let body = match body {
+            SessionRequestBody::Bind(bind) => SessionReplyBody::Bound(bound(self.binds.push_mut(bind))),
+            SessionRequestBody::Unbind(_) => SessionReplyBody::Unbound,
+            SessionRequestBody::Pull { no, epoch, .. } => {
+                return self.deliver(Deliver::Owed(Owed { no, epoch, pushes: Vec::new(), live: true }));
+            }
+            _ => return,
+        };
+        self.edge.receive(FromLeader::Session(SessionReply { request, body }));
+    }
+}
+
+fn responses_to(frame: &EdgeControl) -> Vec<LeaderControl> {
+    let now_ms = LeaderMs(NOW.wall_ms);
+    match *frame {
+        EdgeControl::Hello(_) => {
+            let (applied, apps) = (Vec::new(), vec![(AppId::DEFAULT, "default".to_owned())]);
+            let welcome = Welcome {
+                leader: NodeId(1),
+                term: 1,
+                lease_ms: 3_000,
+                heartbeat_ms: 500,
+                applied,
+                apps,
+                now_ms,
+            };
+            vec![
+                LeaderControl::Welcome(welcome),
+                LeaderControl::Level(Level::NEWEST),
+                LeaderControl::Keys(Vec::new()),
+            ]
+        }
+        EdgeControl::Heartbeat { nonce, stats } => {
+            vec![LeaderControl::HeartbeatAck { nonce, now_ms, cluster: stats }]
+        }
+        EdgeControl::ResumeDone => vec![LeaderControl::Resumed],
+        _ => Vec::new(),
+    }
+}
+
+fn bound(bind: &Bind) -> Bound {
+    Bound {
+        no: bind.terminal.as_str().parse().ok().map(TerminalNo),
+        epoch: Epoch { term: 1, counter: bind.bind_no },
+        session_present: false,
+        session: None,
+        session_expiry_s: 0,
+        subscriptions: Vec::new(),
+        outbound: Vec::new(),
+        inbound: Vec::new(),
+    }
+}
+
+impl Terminal {
+    /// Takes what the edge has written.
+    pub(crate) fn read(&self) -> Vec<u8> {
+        self.pipe.from_edge.take()
+    }
+}
+
+impl Transport for Pipe {
+    fn kind(&self) -> Kind {
+        Kind::Tcp
+    }
+
+    fn peer(&self) -> SocketAddr {
+        ([127, 0, 0, 1], 1).into()
+    }
+
+    fn try_read(&mut self, buffer: &mut BytesMut, _: usize) -> io::Result<usize> {
+        let bytes = self.to_edge.take();
+        buffer.extend_from_slice(&bytes);
+        if bytes.is_empty() { Err(io::ErrorKind::WouldBlock.into()) } else { Ok(bytes.len()) }
+    }
+
+    fn try_write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.from_edge.borrow_mut().extend_from_slice(bytes);
+        Ok(bytes.len())
+    }
+
+    fn shutdown(&mut self) {}
+
+    fn is_readable(&self) -> bool {
+        !self.to_edge.borrow().is_empty()
+    }
+
+    fn is_writable(&self) -> bool {
+        true
+    }
+}
+
+/// Returns a PUBACK for each packet id.
+pub(crate) fn pubacks(ids: impl IntoIterator<Item = u8>) -> Vec<u8> {
+    ids.into_iter().flat_map(|id| [0x40, 2, 0, id]).collect()
+}
