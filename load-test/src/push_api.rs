@@ -12,10 +12,11 @@ use std::{
 
 use anyhow::{Context as _, Result, bail, ensure};
 use cluster_proto::admin::{
-    ClusterStatusRequest, Credential, DrainRequest, Drains, GetDrainsRequest, IssueCredentialsRequest,
-    NewTerminal, NodeRequest, PushBatchRequest, PushRequest, PushResponse, PushResult, ReceiptsRequest,
-    ReceiptsResponse, RegisterRequest, StatusRequest, StatusResponse, cluster_client::ClusterClient,
-    pushes_client::PushesClient, terminals_client::TerminalsClient,
+    ClusterStatusRequest, CreateAppRequest, Credential, DrainRequest, Drains, GetDrainsRequest,
+    IssueCredentialsRequest, NewTerminal, NodeRequest, PushBatchRequest, PushRequest, PushResponse,
+    PushResult, ReceiptsRequest, ReceiptsResponse, RegisterRequest, StatusRequest, StatusResponse,
+    apps_client::AppsClient, cluster_client::ClusterClient, pushes_client::PushesClient,
+    terminals_client::TerminalsClient,
 };
 use tokio::{
     sync::mpsc,
@@ -128,10 +129,19 @@ impl Api {
         self.repeated.get()
     }
 
+    /// Creates an app, unless it exists.
+    pub(crate) async fn create_app(&self, name: String) -> Result<()> {
+        let request = CreateAppRequest { name, ..Default::default() };
+        let created = self.call("create an app", request, async |channel, request| {
+            AppsClient::new(channel).create(request).await
+        });
+        created.await.map(drop)
+    }
+
     /// Registers terminals, where they are not, and answers what they log in with. At most [`TERMINALS_PER_CALL`].
-    pub(crate) async fn issue_credentials(&self, ids: Vec<String>) -> Result<Vec<Credential>> {
+    pub(crate) async fn issue_credentials(&self, app: String, ids: Vec<String>) -> Result<Vec<Credential>> {
         let terminals = ids.len();
-        let request = IssueCredentialsRequest { ids, ..Default::default() };
+        let request = IssueCredentialsRequest { app, ids, ..Default::default() };
         let issued = self.call("issue credentials", request, async |channel, request| {
             let mut client = TerminalsClient::new(channel).max_decoding_message_size(PAGE_LEN_MAX);
             let mut stream = client.issue_credentials(request).await?.into_inner();

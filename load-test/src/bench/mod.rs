@@ -60,7 +60,7 @@ pub(crate) struct BenchArgs {
     /// Number of rounds for secondary rows, which have no aim and include the slow ones [default: as --rounds]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=100))]
     other_rounds: Option<u32>,
-    /// Seconds that each measurement sends for [default: 10]
+    /// Seconds that each measurement sends for; batches of pushes take three times as long [default: 10]
     #[arg(long, value_name = "S", value_parser = positive)]
     seconds: Option<f64>,
     /// Directory for the results, the report, and the data of running servers
@@ -158,7 +158,7 @@ fn conditions(args: &BenchArgs, lineup: &Lineup, fsync: Duration) -> String {
     let seconds = args.seconds();
     let others = if others == rounds { String::new() } else { format!(" ({others} in secondary rows)") };
     format!(
-        "{}\nRounds: {rounds}{others}, of {seconds} s each. An fsync of 4 KiB: {}. Compared with: {}.",
+        "{}\nRounds: {rounds}{others}, of {seconds} s each (three times that for batches of pushes). An fsync of 4 KiB: {}. Compared with: {}.",
         machine::conditions(),
         report::rounded(fsync.as_secs_f64() * 1e6, "µs"),
         lineup.versions()

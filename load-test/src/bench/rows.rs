@@ -27,6 +27,8 @@ pub(super) struct Row {
     pub(super) measures: &'static [Measure],
     /// Measurements in a round: more where one gives a single sample.
     pub(super) repeats: u32,
+    /// A factor for the duration, where the release needs longer to flush its tables for the first time.
+    pub(super) times_as_long: f64,
 }
 
 impl Row {
@@ -91,8 +93,10 @@ const ROW: Row = Row {
     limit: None,
     measures: &[PER_CPU_SECOND],
     repeats: 1,
+    times_as_long: 1.0,
 };
 const ALONE: Row = Row { peers: &[], ..ROW };
+const BATCHES: Row = Row { times_as_long: 3.0, ..ALONE };
 const MORE: Measure = Measure { figure: "", better: Better::More, aims: &[] };
 const LESS: Measure = Measure { better: Better::Less, ..MORE };
 const PER_CPU_SECOND: Measure = Measure { figure: DELIVERIES_PER_CPU_SECOND, ..MORE };
@@ -164,6 +168,13 @@ pub(super) const ROWS: &[Row] = &[
         ..ALONE
     },
     Row {
+        name: "p2p-qos1-apps",
+        about: "as `p2p-qos1-edges`, in 10 apps",
+        scenario: "p2p --pairs 500 --qos 1 --apps 10",
+        carillon: Carillon::Edges(10),
+        ..ALONE
+    },
+    Row {
         name: "fanin",
         about: "fan-in 100 → 1, QoS 0",
         scenario: "fanin --publishers 100",
@@ -211,7 +222,7 @@ pub(super) const ROWS: &[Row] = &[
             Measure { figure: PUSHES_PER_FSYNC, aims: &[Aim::Value(50.0)], ..MORE },
             Measure { aims: &[Aim::Released(2.3)], ..PER_PUSH },
         ],
-        ..ALONE
+        ..BATCHES
     },
     Row {
         name: "push-keys",
@@ -219,7 +230,16 @@ pub(super) const ROWS: &[Row] = &[
         scenario: "push --clients 10000 --to offline --call batch --batch 100 --in-flight 16 --payload 256 --keys",
         carillon: Carillon::Nodes(3),
         measures: &[ACCEPTED, PER_PUSH],
-        ..ALONE
+        ..BATCHES
+    },
+    Row {
+        name: "push-random",
+        about: "as `push`, with random bytes instead of zeros",
+        scenario: "push --clients 10000 --random-payload \
+                   --to offline --call batch --batch 100 --in-flight 16 --payload 256",
+        carillon: Carillon::Nodes(3),
+        measures: &[ACCEPTED, PER_PUSH],
+        ..BATCHES
     },
     Row {
         name: "push-unary",
@@ -289,7 +309,7 @@ pub(super) const ROWS: &[Row] = &[
         scenario: "push --clients 5000 --to each --call batch --batch 100 --in-flight 16 --payload 256",
         carillon: Carillon::Edges(1),
         measures: &[Measure { aims: &[Aim::Released(2.5)], ..PER_CPU_SECOND }],
-        ..ALONE
+        ..BATCHES
     },
     // What a delivery costs as there are more subscribers.
     Row { name: "fanout-1", about: "fan-out 1 → 1", scenario: "fanout --subscribers 1", ..ALONE },
@@ -309,7 +329,7 @@ pub(super) const ROWS: &[Row] = &[
                    --to offline --call batch --batch 100 --in-flight 16 --payload 256",
         carillon: Carillon::Nodes(3),
         measures: &[ACCEPTED, PER_PUSH],
-        ..ALONE
+        ..BATCHES
     },
     Row {
         name: "push-1000000",
@@ -318,7 +338,7 @@ pub(super) const ROWS: &[Row] = &[
                    --to offline --call batch --batch 100 --in-flight 16 --payload 256",
         carillon: Carillon::Nodes(3),
         measures: &[ACCEPTED, PER_PUSH],
-        ..ALONE
+        ..BATCHES
     },
     // What a delivery of a push to everyone costs as terminals are spread over more edges.
     Row {

@@ -39,7 +39,7 @@ pub(super) fn run(
     let server = start(lineup, row, subject, &args.server_dir())?;
     let scenario = if subject == Subject::Limit { row.limit.unwrap_or(row.scenario) } else { row.scenario };
     let mut arguments: Vec<&str> = scenario.split_whitespace().collect();
-    let seconds = args.seconds().to_string();
+    let seconds = (args.seconds() * row.times_as_long).to_string();
     if !arguments.contains(&"--seconds") {
         arguments.extend(["--seconds", &seconds]);
     }

@@ -33,15 +33,26 @@ impl Credentials {
     }
 
     /// Registers `load-0`, `load-1` and so on, and keeps what they log in with in a file that only its owner can read.
-    pub(crate) async fn issue(api: &Api, clients: u32) -> Result<Self> {
+    /// The clients join the apps in turn; the first app is the default one.
+    pub(crate) async fn issue(api: &Api, clients: u32, apps: u32) -> Result<Self> {
+        let name = |app| if app == 0 { String::new() } else { format!("load-{app}") };
+        for app in 1..apps {
+            api.create_app(name(app)).await?;
+        }
         let path = env::temp_dir().join(format!("carillon-load-{:x}.credentials", now_ns()));
         let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path);
         let mut file = BufWriter::new(file.with_context(|| format!("create {}", path.display()))?);
         let credentials = Self { path, is_ours: true };
         for first in (0..clients).step_by(TERMINALS_PER_CALL) {
             let end = clients.min(first + TERMINALS_PER_CALL as u32);
-            let ids = (first..end).map(|number| format!("load-{number}")).collect();
-            for one in api.issue_credentials(ids).await? {
+            let mut issued = Vec::new();
+            for start in (first..end).take(apps as usize) {
+                let numbers = (start..end).step_by(apps as usize);
+                let ids = numbers.clone().map(|number| format!("load-{number}")).collect();
+                issued.extend(numbers.zip(api.issue_credentials(name(start % apps), ids).await?));
+            }
+            issued.sort_by_key(|(number, _)| *number);
+            for (_, one) in issued {
                 writeln!(file, "{},{},{}", one.terminal, one.username, one.token)?;
             }
         }

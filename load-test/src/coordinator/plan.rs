@@ -42,8 +42,17 @@ pub(crate) fn tag() -> String {
 
 impl Run {
     /// Finds the broker and starts the workers.
-    pub(crate) async fn start(common: &Common, mut plan: Plan) -> Result<Self> {
+    pub(crate) async fn start(common: &Common, plan: Plan) -> Result<Self> {
+        Self::start_in_apps(common, plan, 1).await
+    }
+
+    /// Like [`Self::start`], with clients that are spread over several apps.
+    pub(crate) async fn start_in_apps(common: &Common, mut plan: Plan, apps: u32) -> Result<Self> {
         let site = Site::find(common)?;
+        anyhow::ensure!(
+            apps == 1 || (site.api.is_some() && common.broker.credentials.is_none()),
+            "--apps issues its own credentials: give --cluster or --api, and leave out --credentials"
+        );
         let clients = number(&mut plan.groups);
         let workers = shares::processes(clients, common.load.processes, plan.one_process_because)?;
         let api = match &site.api {
@@ -52,7 +61,7 @@ impl Run {
         };
         let credentials = match (&common.broker.credentials, &api) {
             (Some(path), _) => Some(Credentials::given(path, clients)?),
-            (None, Some(api)) => Some(Credentials::issue(api, clients).await?),
+            (None, Some(api)) => Some(Credentials::issue(api, clients, apps).await?),
             (None, None) => None,
         };
         let target = target(common, &site, credentials.as_ref())?;

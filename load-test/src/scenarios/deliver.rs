@@ -37,6 +37,9 @@ pub(crate) struct P2pArgs {
     /// Number of pairs, each with its own topic
     #[arg(long, value_name = "N", default_value = "500", value_parser = count)]
     pairs: u32,
+    /// Number of Carillon apps to spread the pairs over; the further apps are created
+    #[arg(long, value_name = "N", default_value = "1", value_parser = count)]
+    apps: u32,
     #[command(flatten)]
     pub(super) common: Common,
 }
@@ -69,6 +72,7 @@ pub(crate) struct SharedsubArgs {
 #[derive(Debug)]
 pub(super) struct Shape {
     pub(super) scenario: &'static str,
+    pub(super) apps: u32,
     pub(super) publishers: u32,
     pub(super) subscribers: u32,
     pub(super) topic: String,
@@ -82,6 +86,7 @@ pub(super) async fn fanout(args: &FanoutArgs) -> Result<Outcome> {
     let topic = format!("load/{}", tag());
     let shape = Shape {
         scenario: "fanout",
+        apps: 1,
         publishers: args.publishers,
         subscribers: args.subscribers,
         filter: topic.clone(),
@@ -93,9 +98,11 @@ pub(super) async fn fanout(args: &FanoutArgs) -> Result<Outcome> {
 }
 
 pub(super) async fn p2p(args: &P2pArgs) -> Result<Outcome> {
+    anyhow::ensure!(args.pairs.is_multiple_of(args.apps), "--pairs must be a multiple of --apps");
     let topic = format!("load/{}/{{n}}", tag());
     let shape = Shape {
         scenario: "p2p",
+        apps: args.apps,
         publishers: args.pairs,
         subscribers: args.pairs,
         filter: topic.clone(),
@@ -110,6 +117,7 @@ pub(super) async fn fanin(args: &FaninArgs) -> Result<Outcome> {
     let tag = tag();
     let shape = Shape {
         scenario: "fanin",
+        apps: 1,
         publishers: args.publishers,
         subscribers: args.subscribers,
         topic: format!("load/{tag}/{{n}}"),
@@ -124,6 +132,7 @@ pub(super) async fn sharedsub(args: &SharedsubArgs) -> Result<Outcome> {
     let tag = tag();
     let shape = Shape {
         scenario: "sharedsub",
+        apps: 1,
         publishers: args.publishers,
         subscribers: args.subscribers,
         topic: format!("load/{tag}/{{n}}"),
@@ -135,7 +144,7 @@ pub(super) async fn sharedsub(args: &SharedsubArgs) -> Result<Outcome> {
 }
 
 pub(super) async fn run(common: &Common, shape: &Shape) -> Result<Outcome> {
-    let mut run = Run::start(common, plan(common, shape)).await?;
+    let mut run = Run::start_in_apps(common, plan(common, shape), shape.apps).await?;
     run.connect(run.usual(GroupName::Subscribers)).await?;
     run.connect(run.usual(GroupName::Publishers)).await?;
     let phase = run.publish().await?;

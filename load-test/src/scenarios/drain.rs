@@ -64,7 +64,8 @@ pub(super) async fn run(args: &DrainArgs) -> Result<Outcome> {
     run.aim_at(&others, args.common.broker.transport).await?;
     let topic = format!("load/{}", tag());
     let qos = load.qos.unwrap_or(1);
-    let message = Message { topic, qos, payload_len: load.payload as usize, with_keys: true };
+    let message =
+        Message { topic, qos, payload_len: load.payload as usize, with_keys: true, is_random: false };
     let source: Shared =
         Rc::new(RefCell::new(Source::new(message, Whom::Each(run.terminals()?), run.pushed())));
 

@@ -80,6 +80,7 @@ async fn kill_one(args: &KillArgs, mut run: Run, node: Node) -> Result<Outcome> 
         qos: load.qos.unwrap_or(1),
         payload_len: load.payload as usize,
         with_keys: true,
+        is_random: false,
     };
     let whom = Whom::Each(run.terminals()?);
     let source: Shared = Rc::new(RefCell::new(Source::new(message, whom, run.pushed())));

@@ -43,6 +43,7 @@ pub(super) async fn run(args: &LimitArgs) -> Result<Outcome> {
     let topic = format!("load/{}", tag());
     let shape = Shape {
         scenario: "limit",
+        apps: 1,
         publishers: 1,
         subscribers: args.subscribers,
         filter: topic.clone(),

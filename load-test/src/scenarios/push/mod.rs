@@ -44,6 +44,9 @@ pub(crate) struct PushArgs {
     /// Give each push an idempotency key
     #[arg(long)]
     keys: bool,
+    /// Fill payloads with random bytes, which cannot be compressed, instead of zeros
+    #[arg(long)]
+    random_payload: bool,
     /// Also follow receipts, to measure how long the API takes to report a delivery
     #[arg(long)]
     receipts: bool,
@@ -95,6 +98,7 @@ pub(super) async fn run(args: &PushArgs) -> Result<Outcome> {
         qos: load.qos.unwrap_or(1),
         payload_len: load.payload as usize,
         with_keys: args.keys,
+        is_random: args.random_payload,
     };
     let source: Shared = Rc::new(RefCell::new(Source::new(message, whom, run.pushed())));
     let repeated_before = api.repeated();

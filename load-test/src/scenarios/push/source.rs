@@ -3,6 +3,7 @@
 use std::{cell::Cell, rc::Rc, time::Duration};
 
 use cluster_proto::admin::{Audience, Everyone, PushRequest, TerminalList, audience::Of};
+use rand::{RngCore as _, SeedableRng as _, rngs::StdRng};
 use tokio::time::sleep;
 
 use super::receipts::Receipts;
@@ -20,6 +21,8 @@ pub(crate) struct Message {
     pub(crate) payload_len: usize,
     /// Each push has an idempotency key, so that it is accepted once however often it is repeated.
     pub(crate) with_keys: bool,
+    /// The payload is filled with random bytes instead of zeros.
+    pub(crate) is_random: bool,
 }
 
 #[derive(Debug)]
@@ -129,9 +132,12 @@ impl Source {
     }
 
     pub(super) fn request(&self, due: &Due) -> PushRequest {
-        let Message { topic, qos, payload_len, with_keys } = &self.message;
+        let Message { topic, qos, payload_len, with_keys, is_random } = &self.message;
         let Due { stream, number, due_ns } = *due;
         let mut payload = vec![0; *payload_len];
+        if *is_random {
+            StdRng::seed_from_u64(number << 32 | stream as u64).fill_bytes(&mut payload);
+        }
         Header { stream: stream as u32, number, due_ns }.write(&mut payload);
         let of = match &self.whom {
             Whom::Everyone => Of::All(Everyone {}),
@@ -214,7 +220,8 @@ mod tests {
     use super::*;
 
     fn source(whom: Whom) -> Source {
-        let message = Message { topic: "t".into(), qos: 1, payload_len: 30, with_keys: true };
+        let message =
+            Message { topic: "t".into(), qos: 1, payload_len: 30, with_keys: true, is_random: false };
         Source::new(message, whom, Rc::default())
     }
 
