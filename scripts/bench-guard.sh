@@ -26,7 +26,7 @@ command -v valgrind >/dev/null || { say "valgrind is missing: scripts/setup.sh -
 # built CARGO-ARGUMENT...: where the binary is that this builds.
 built() {
   cargo "$@" --message-format json-render-diagnostics |
-    jq -r 'select(.reason == "compiler-artifact" and .target.name == "guard") | .executable // empty'
+    jq -r 'select(.reason == "compiler-artifact" and (.target.name | endswith("guard"))) | .executable // empty'
 }
 
 # count BINARY CASE: instructions of guard_CASE and of all it calls. Its closures have names that begin alike, and must not
@@ -44,13 +44,14 @@ above() { awk -v a="$1" -v b="$2" 'BEGIN { exit !(a > b) }'; }
 core=$(built bench --profile release --no-run -p fabric-core --bench guard)
 store=$(built bench --profile release --no-run -p raft-store --bench guard)
 edge=$(built build --release -p edge --example guard)
+api=$(built build --release -p api --example api-guard)
 
 scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT
 compiler=$(rustc --version)
 worse=() better=() unknown=()
 printf '%-14s %14s %14s %11s\n' case instructions stored difference
-for binary in "$core" "$store" "$edge"; do
+for binary in "$core" "$store" "$edge" "$api"; do
   for name in $("$binary"); do
     now=$(count "$binary" "$name")
     [ "${now:-0}" -gt 0 ] || { say "callgrind did not find guard_$name in $binary"; exit 1; }

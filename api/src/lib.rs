@@ -20,6 +20,7 @@ mod auth;
 mod console;
 mod events;
 mod forward;
+mod guard;
 mod intake;
 mod json;
 pub mod methods;
@@ -41,6 +42,7 @@ mod tests;
 pub use self::{
     events::event_as_json,
     forward::{CONTROL_API, LOCAL_HEADER, answering::first_to_answer},
+    guard::read_batch,
     json::{from_json, fuzzing::translate_request},
     server::{Console, Options, Role, Server},
     services::{

@@ -1,5 +1,5 @@
 //! The edge's cases for `make bench-guard`: the work for each terminal that gets a message and for each received
-//! packet. They cover the session's logic and the codec, without sockets.
+//! packet. They cover the hub, a shard, the session's logic and the codec, without sockets.
 //!
 //! Callgrind finds the `guard_*` functions by name and counts the instructions of each separately. No two of them may
 //! have the same body, because the compiler would merge them.
@@ -8,22 +8,34 @@
 //! everything again with unwinding panics.
 #![allow(clippy::print_stdout, reason = "it says which cases there are")]
 
+#[path = "../tests/scripted/script.rs"]
+mod script;
+
 use std::{hint::black_box, sync::Arc};
 
 use bytes::BytesMut;
 use cluster_proto::{
-    AppId, EdgeMs, Epoch, Message, MessageProperties, PushHead, PushId, PushKind, Qos, SessionId, TerminalId,
-    TerminalNo, link::Bound,
+    AppId, EdgeMs, Epoch, LeaderMs, Message, MessageProperties, PushHead, PushId, PushKind, Qos, SessionId,
+    TerminalId, TerminalNo, TerminalSet,
+    bundle::OpenBundle,
+    link::{Bound, Deliver, DirectPush, DirectPushes, PushDelivery},
 };
 use edge::codec::{self, Outgoing};
 use fabric_core::mqtt::{
-    Action, Grant, Matching, Moment, Packet, Permissions, ProtocolVersion, Queued, Session, SessionConfig,
-    Shown,
+    Action, Grant, Matching, MessageHandle as _, Moment, Packet, Permissions, ProtocolVersion, Queued,
+    Session, SessionConfig, Shown,
     packet::{Connect, ConnectProperties},
 };
 
-const CASES: [(&str, fn()); 3] =
-    [("fan_out_qos0", fan_out_qos0), ("fan_out_qos1", fan_out_qos1), ("decode", decode)];
+use self::script::{Script, Terminal, pubacks};
+
+const CASES: [(&str, fn()); 5] = [
+    ("fan_out_qos0", fan_out_qos0),
+    ("fan_out_qos1", fan_out_qos1),
+    ("decode", decode),
+    ("hub_bundles", hub_bundles),
+    ("hub_series", hub_series),
+];
 
 /// Terminals that get the message; packets that are decoded.
 const COUNT: u32 = 1_000;
@@ -170,4 +182,71 @@ fn guard_decode(bytes: &mut BytesMut) -> u32 {
         decoded += 1;
     }
     decoded
+}
+
+// ------------------------------------------------------------ from the leader's frames to their receipts
+
+/// Each of so many terminals gets [`EACH`] pushes.
+const TERMINALS: u32 = 50;
+const EACH: u8 = 20;
+const EXPIRES_AT_MS: LeaderMs = LeaderMs(60_000);
+
+/// Every push is for one terminal.
+fn hub_bundles() {
+    let bundle = |round: u8| {
+        let mut open = OpenBundle::default();
+        for no in 1..=TERMINALS {
+            let (push, target) = (PushId((u32::from(round) * TERMINALS + no).into()), TerminalNo(no));
+            let head = DirectPush {
+                push,
+                target,
+                marked: false,
+                best_effort: true,
+                expires_at_ms: EXPIRES_AT_MS,
+                urgent: false,
+            };
+            open.push(head, message(Qos::AtLeastOnce).message());
+        }
+        Deliver::Bundle(DirectPushes { accepted_at_ms: LeaderMs(0), pushes: open.close() })
+    };
+    guard_hub_bundles(&mut connected(), (0..EACH).map(bundle).collect());
+}
+
+#[inline(never)]
+fn guard_hub_bundles(edge: &mut (Script, Vec<Terminal>), frames: Vec<Deliver>) {
+    assert_eq!(deliver(edge, frames), u64::from(COUNT), "bundles");
+}
+
+/// Every push is for all terminals.
+fn hub_series() {
+    let push = |id: u8| {
+        let head = PushHead::new(PushId(id.into()), EXPIRES_AT_MS);
+        let all = TerminalSet::from_iter((1..=TERMINALS).map(TerminalNo));
+        Deliver::Push(PushDelivery {
+            message: Some(message(Qos::AtLeastOnce).message().clone()),
+            ..PushDelivery::new(head, all)
+        })
+    };
+    guard_hub_series(&mut connected(), (1..=EACH).map(push).collect());
+}
+
+#[inline(never)]
+fn guard_hub_series(edge: &mut (Script, Vec<Terminal>), frames: Vec<Deliver>) {
+    assert_eq!(deliver(edge, frames), u64::from(COUNT), "series");
+}
+
+fn connected() -> (Script, Vec<Terminal>) {
+    let mut script = Script::new();
+    let terminals = (1..=TERMINALS).map(|no| script.connect(no)).collect();
+    (script, terminals)
+}
+
+/// Returns how many receipts reach the leader.
+fn deliver((script, terminals): &mut (Script, Vec<Terminal>), frames: Vec<Deliver>) -> u64 {
+    frames.into_iter().for_each(|frame| script.deliver(frame));
+    script.run();
+    let acks = pubacks(1..=EACH);
+    terminals.iter().for_each(|terminal| script.send(terminal, &acks));
+    script.run();
+    script.receipts.iter().flat_map(|batch| &batch.items).map(|receipt| receipt.terminals.len()).sum()
 }

@@ -1,4 +1,4 @@
-//! Measures the cost of apply for `make bench-guard`, by decoding log entries and applying them to real tables.
+//! Measures the proposer, and apply on real tables, for `make bench-guard`.
 //!
 //! Callgrind finds the `guard_*` functions by name and counts the instructions of each, without the database's own
 //! threads. No two of them may have the same body, or the compiler would merge them.
@@ -17,7 +17,7 @@ use raft_store::{
 };
 use tempfile::TempDir;
 
-const CASES: [(&str, fn()); 7] = [
+const CASES: [(&str, fn()); 8] = [
     ("accept", accept),
     ("receipts", receipts),
     ("broad", broad),
@@ -25,6 +25,7 @@ const CASES: [(&str, fn()); 7] = [
     ("settle", settle),
     ("file", file),
     ("purge", purge),
+    ("propose", propose),
 ];
 
 /// Pushes to one terminal each.
@@ -128,18 +129,30 @@ fn bundle() {
     bundled();
 }
 
+fn bundle_to(nos: &[u32]) -> Command {
+    let mut open = OpenBundle::default();
+    nos.iter().for_each(|no| to(Audience::Terminals(vec![id(*no)])).add_to(&mut open));
+    Command::own(CommandBody::AcceptBundle(AcceptBundle { pushes: open.close(), refused: 0 }))
+}
+
+/// Encoding, compressing, batching and decoding those bundles, and a tenth as many single pushes.
+fn propose() {
+    let singles = (1..=SMALL / 10).map(|no| push(Audience::Terminals(vec![id(no)])));
+    guard_propose(&Vec::from_iter(Vec::from_iter(1..=SMALL).chunks(64).map(bundle_to).chain(singles)));
+}
+
+#[inline(never)]
+fn guard_propose(commands: &[Command]) {
+    assert_eq!(raft_store::propose_without_raft(commands), commands.len());
+}
+
 fn bundled() -> (Store, Vec<PushId>) {
     let mut store = Store::new(SMALL);
     let raise = CommandBody::Raise { level: Level::V0_3, settings: ClusterSettings::default() };
     store.apply(&entry(vec![Command::own(raise)]));
-    let command = |nos: &[u32]| {
-        let mut open = OpenBundle::default();
-        nos.iter().for_each(|no| to(Audience::Terminals(vec![id(*no)])).add_to(&mut open));
-        Command::own(CommandBody::AcceptBundle(AcceptBundle { pushes: open.close(), refused: 0 }))
-    };
     let nos: Vec<_> = (1..=SMALL).collect();
     let entries: Vec<_> =
-        nos.chunks(PER_ENTRY).map(|nos| entry(nos.chunks(64).map(command).collect())).collect();
+        nos.chunks(PER_ENTRY).map(|nos| entry(nos.chunks(64).map(bundle_to).collect())).collect();
     let results = guard_bundle(&mut store, &entries);
     let id = |result: &Applied| if let Applied::Accepted { push, .. } = result { Some(*push) } else { None };
     let pushes: Vec<_> = results.iter().flat_map(Applied::each).filter_map(id).collect();
