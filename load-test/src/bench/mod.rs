@@ -51,7 +51,7 @@ pub(crate) struct BenchArgs {
     /// Measure only these rows
     #[arg(long, value_name = "NAME[,...]", value_delimiter = ',')]
     only: Vec<String>,
-    /// Run one round instead of three, of 3 seconds per measurement
+    /// Run one round instead of three, with --seconds 3
     #[arg(long)]
     quick: bool,
     /// Number of rounds, each of which measures every contestant of a row [default: 3]

@@ -160,6 +160,7 @@ fn plan(common: &Common, shape: &Shape) -> Plan {
     let filter = Filter { filter: shape.filter.clone(), qos };
     let mut conditions =
         vec![condition("publishers", shape.publishers), condition("subscribers", shape.subscribers)];
+    conditions.extend((shape.apps > 1).then(|| condition("apps", shape.apps)));
     conditions.extend(load_conditions(&common.load, qos));
     Plan {
         scenario: shape.scenario,

@@ -185,6 +185,8 @@ fn plan(args: &PushArgs) -> Plan {
         Call::Stream => format!("a stream, {} pushes in flight", args.in_flight),
     };
     let pace = load.rate.map_or("as fast as it goes".to_owned(), |rate| format!("{rate} pushes/s"));
+    let random = if args.random_payload { "random " } else { "" };
+    let keys = if args.keys { ", with idempotency keys" } else { "" };
     Plan {
         scenario: "push",
         // Pushes to terminals need no subscription.
@@ -195,10 +197,10 @@ fn plan(args: &PushArgs) -> Plan {
             condition("terminals", args.clients),
             condition("registered", args.registered.unwrap_or(args.clients)),
             condition("pushes to", to),
-            condition("calls", calls),
+            condition("calls", calls + keys),
             condition("pace", pace),
             condition("QoS", load.qos.unwrap_or(1)),
-            condition("payload", format!("{} bytes", load.payload)),
+            condition("payload", format!("{} {random}bytes", load.payload)),
         ],
     }
 }
