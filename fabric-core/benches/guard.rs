@@ -3,7 +3,7 @@
 //! Callgrind finds the `guard_*` functions by name and counts the instructions of each. No two of them may have the
 //! same body, because the compiler would merge them.
 //!
-//! `make bench-guard` runs these cases; the last four rows are defined in `raft-store` and `edge`:
+//! `make bench-guard` runs these cases; those from `accept` on are defined in `raft-store`, `edge` and `api`:
 //!
 //! | case | work |
 //! | --- | --- |
@@ -12,10 +12,13 @@
 //! | `match` | 1,000 topics against 10,000 filters |
 //! | `accept`, `receipts` | 1,000 single-terminal pushes and their receipts, 100 per entry |
 //! | `broad` | a push to 100,000 terminals, with receipts in 10 entries |
+//! | `propose`, `bundle`, `settle`, `file`, `purge` | the steps of 1,000 bundled pushes |
 //! | `fan_out_qos*` | one message to 1,000 terminals |
 //! | `decode` | 1,000 PUBLISH packets |
+//! | `hub_*` | 1,000 deliveries and their receipts, through the hub and a shard |
+//! | `api_batch` | decoding and validating 1,000 pushes |
 //!
-//! The kernel, database threads and the paths between hub, shards and sockets are not counted.
+//! The kernel, database threads, Raft and the network are not counted.
 #![allow(clippy::print_stdout, reason = "it says which cases there are")]
 
 use std::{hint::black_box, sync::Arc};

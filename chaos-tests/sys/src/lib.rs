@@ -1,5 +1,4 @@
-//! System access that the chaos tests need and safe Rust does not offer. Only tests use this crate, and it has the only
-//! unsafe code of the workspace.
+//! System access that the chaos tests need and safe Rust does not offer. Only tests use this crate.
 //!
 //! - `preload`: replaces C library functions in a node, so that the harness controls its disk and clocks; [`LIBRARY`] is
 //!   the file to name in `LD_PRELOAD`.
