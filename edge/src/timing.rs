@@ -11,10 +11,10 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use cluster_proto::{EdgeMs, trace::TraceContext};
+use cluster_proto::{EdgeMs, limits::INFLIGHT_PER_TERMINAL_MAX, trace::TraceContext};
 use net::spans::{self, Span};
 
-use crate::{metrics::WRITTEN_SECONDS, shard::SERIES_LEN_MAX};
+use crate::metrics::WRITTEN_SECONDS;
 
 /// Of one dispatch on one edge, however many terminals and turns it takes.
 const SPANS_MAX: u8 = 16;
@@ -70,7 +70,13 @@ impl Written {
 
     #[cold]
     fn add_traced(&mut self, traced: &Arc<Traced>) {
-        match self.traced.iter_mut().rev().take(SERIES_LEN_MAX).find(|(known, _)| Arc::ptr_eq(known, traced))
+        // The previous terminal may have taken a whole window of the same pushes.
+        match self
+            .traced
+            .iter_mut()
+            .rev()
+            .take(INFLIGHT_PER_TERMINAL_MAX)
+            .find(|(known, _)| Arc::ptr_eq(known, traced))
         {
             Some((_, count)) => *count += 1,
             _ if traced.take_span() => self.traced.push((Arc::clone(traced), 1)),

@@ -76,7 +76,6 @@ use rand::{Rng as _, rngs::StdRng};
 pub(crate) use self::{
     accept::HandshakeThreads,
     run::{ShardParts, spawn},
-    series::SERIES_LEN_MAX,
 };
 use self::{
     burst::Burst,

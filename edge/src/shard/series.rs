@@ -8,7 +8,7 @@ use super::{Shard, Transport};
 use crate::messages::PushPart;
 
 /// A session may queue a whole series before it writes any of it.
-pub(crate) const SERIES_LEN_MAX: usize = QUEUED_PER_TERMINAL_MAX / 2;
+const SERIES_LEN_MAX: usize = QUEUED_PER_TERMINAL_MAX / 2;
 
 impl<T: Transport> Shard<T> {
     /// Returns whether a push may be part of a series. One with best-effort subscribers may not, because they can be among
