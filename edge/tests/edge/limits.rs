@@ -71,9 +71,8 @@ async fn an_app_has_no_more_connections_than_it_may_and_a_takeover_needs_no_new_
     assert_eq!(Client::connect(fixture.mqtt, &v5("c")).await.1, 0x97);
     let (_second, code) = Client::connect(fixture.mqtt, &v5("b")).await;
     assert_eq!(code, 0);
-    let before = fixture.leader.with(|log| log.unbinds.len());
     drop(first);
-    fixture.leader.until("the unbind", |log| log.unbinds.len() > before).await;
+    fixture.leader.until("the unbind", |log| log.unbinds.iter().any(|it| it.terminal.as_str() == "a")).await;
     assert_eq!(Client::connect(fixture.mqtt, &v5("c")).await.1, 0);
 }
 

@@ -60,7 +60,9 @@ qos_both_ways() {
 retained() {
   local qos
   for qos in 0 1 2; do
+    hear "live$qos" 0 "$run/kept$qos" 2 1
     say 0 "kept$qos" kept "$qos" -r
+    heard "live$qos" "$qos 0 kept"
     say 0 behind it 1
     hear "kept$qos" 2 "$run/kept$qos" 2 1
     heard "kept$qos" "$qos 1 kept"

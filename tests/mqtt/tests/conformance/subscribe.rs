@@ -98,8 +98,10 @@ fn no_local_keeps_ones_own_messages_away() {
         let mut client = open(V5);
         client.subscribe(&topic, qos | NO_LOCAL);
         client.publish(&topic, "own", qos);
-        open(V5).publish(&topic, "other's", qos);
-        open(V5).publish(&topic, "fence", qos);
+        // QoS 0 messages are ordered only within one connection.
+        let mut other = open(V5);
+        other.publish(&topic, "other's", qos);
+        other.publish(&topic, "fence", qos);
         assert_eq!(client.texts_until("fence"), ["other's"], "QoS {qos}");
     }
 }
