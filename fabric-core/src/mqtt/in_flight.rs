@@ -8,9 +8,11 @@
 //!
 //! A resumed session continues from `Ready`, which resends PUBLISH, or from `PubRelSent`, which resends PUBREL.
 
+use std::collections::VecDeque;
+
 use cluster_proto::{PushId, Qos, TerminalNo};
 
-use super::{action::RequestNo, lazy_deque::LazyDeque};
+use super::action::RequestNo;
 
 /// How far a delivery is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,7 +62,7 @@ impl InFlight {
 #[derive(Clone, Debug)]
 pub(super) struct Window {
     /// In the order the ids were given. Terminals acknowledge in that order ([MQTT-4.6.0-2]), so a search ends at once.
-    entries: LazyDeque<InFlight>,
+    entries: VecDeque<InFlight>,
     window: u16,
     last_packet_id: u16,
     /// So many ids after the last are known to be free.
@@ -73,7 +75,7 @@ pub(super) struct Window {
 impl Window {
     pub(super) fn new(window: u16) -> Self {
         debug_assert!(window > 0, "Receive Maximum 0 is refused by the decoder");
-        Self { entries: LazyDeque::default(), window, last_packet_id: 0, free_ids: 0, abandoning: None }
+        Self { entries: VecDeque::new(), window, last_packet_id: 0, free_ids: 0, abandoning: None }
     }
 
     /// How many packet ids may still be given.
@@ -86,28 +88,23 @@ impl Window {
         debug_assert!(self.room() > 0);
         let packet_id = self.next_packet_id();
         let (resumed, withdrawn_at_s) = (false, None);
-        self.entries.to_mut().push_back(InFlight {
-            packet_id,
-            push,
-            share,
-            qos,
-            phase,
-            resumed,
-            withdrawn_at_s,
-        });
+        self.entries.push_back(InFlight { packet_id, push, share, qos, phase, resumed, withdrawn_at_s });
         packet_id
     }
 
     /// Takes over what an earlier connection began; in the order it was first sent.
     pub(super) fn resume(&mut self, entry: InFlight) {
         (self.last_packet_id, self.free_ids) = (entry.packet_id, 0);
-        self.entries.to_mut().push_back(entry);
+        self.entries.push_back(entry);
     }
 
     /// Allocates room for up to `count` more deliveries.
     pub(super) fn reserve(&mut self, count: usize) {
         let count = count.min(self.room());
-        self.entries.to_mut().reserve(count);
+        match self.entries.capacity() {
+            0 => self.entries = VecDeque::with_capacity(count),
+            _ => self.entries.reserve(count),
+        }
     }
 
     fn next_packet_id(&mut self) -> u16 {
@@ -144,7 +141,11 @@ impl Window {
 
     pub(super) fn remove(&mut self, packet_id: u16) -> Option<InFlight> {
         let at = self.entries.iter().position(|entry| entry.packet_id == packet_id)?;
-        self.entries.remove(at)
+        let entry = if at == 0 { self.entries.pop_front() } else { self.entries.remove(at) };
+        if self.entries.is_empty() {
+            self.entries = VecDeque::new();
+        }
+        entry
     }
 
     /// The step with this request is on disk: what it was about, in its next phase.

@@ -1,11 +1,11 @@
 //! Tracks the unfinished QoS 1 and 2 exchanges for PUBLISH packets from the terminal.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 
 use cluster_proto::Qos;
 use smallvec::SmallVec;
 
-use super::{action::RequestNo, lazy_deque::LazyDeque, reason::Reason};
+use super::{action::RequestNo, reason::Reason};
 use crate::subscriptions::{Filter, filter};
 
 /// Answers leave in the order the packets came ([MQTT-4.6.0-2], [MQTT-4.6.0-3]). Reading stops while
@@ -14,7 +14,7 @@ use crate::subscriptions::{Filter, filter};
 #[derive(Clone, Debug, Default)]
 pub(super) struct Inbound {
     /// PUBACK or PUBREC is owed.
-    entries: LazyDeque<Entry>,
+    entries: VecDeque<Entry>,
     /// Most terminals never publish with QoS 2.
     exchanges: Option<Box<Exchanges>>,
     /// What the terminal has used of our Receive Maximum, counted as section 4.9 has it count: from 0 on every
@@ -110,17 +110,17 @@ impl Inbound {
 
     /// `answer` is known at once for what never goes to the leader; it still waits for its turn.
     pub(super) fn push(&mut self, packet_id: u16, qos: Qos, request: RequestNo, answer: Option<Reason>) {
-        self.entries.to_mut().push_back(Entry { packet_id, qos, request, answer, topic: SmallVec::new() });
+        self.entries.push_back(Entry { packet_id, qos, request, answer, topic: SmallVec::new() });
         self.used = self.used.saturating_add(1);
     }
 
     /// The same of a message that goes to the leader.
     pub(super) fn push_message(&mut self, packet_id: u16, qos: Qos, request: RequestNo, topic: &str) {
         if self.entries.is_empty() {
-            self.entries.to_mut().reserve_exact(1);
+            self.entries = VecDeque::with_capacity(1);
         }
         let topic = SmallVec::from_slice(topic.as_bytes());
-        self.entries.to_mut().push_back(Entry { packet_id, qos, request, answer: None, topic });
+        self.entries.push_back(Entry { packet_id, qos, request, answer: None, topic });
         self.used = self.used.saturating_add(u16::from(qos != Qos::AtMostOnce));
     }
 
@@ -149,6 +149,9 @@ impl Inbound {
     pub(super) fn pop_answered(&mut self) -> Option<Answer> {
         let reason = self.entries.front()?.answer?;
         let Entry { packet_id, qos, .. } = self.entries.pop_front()?;
+        if self.entries.is_empty() {
+            self.entries = VecDeque::new();
+        }
         if qos == Qos::ExactlyOnce && !reason.is_error() {
             self.exchanges.get_or_insert_default().taken.insert(packet_id);
         } else if qos != Qos::AtMostOnce {
