@@ -34,6 +34,25 @@ impl<T: Transport> Shard<T> {
         result
     }
 
+    /// Passes a QoS 0 PUBLISH to its session. One that is just relayed gives its connection no output and no earlier deadline.
+    #[inline]
+    pub(super) fn take_unanswered(&mut self, slot: u32, publish: Packet) {
+        let at = self.moment(slot);
+        let mut actions = self.take_actions();
+        if let Some(connection) = self.connections.get_mut(slot as usize) {
+            connection.session.handle_packet(at, publish, &mut actions);
+        }
+        if matches!(actions[..], [Action::Relay { .. }])
+            && !self.is_traced
+            && let Some(Action::Relay { message, expires_at_ms }) = actions.pop()
+        {
+            self.relay(slot, message, expires_at_ms);
+        } else {
+            self.perform(slot, &mut actions);
+        }
+        self.return_actions(actions);
+    }
+
     fn perform(&mut self, slot: u32, actions: &mut Actions) {
         if actions.is_empty() {
             return;

@@ -167,8 +167,10 @@ impl<T: Transport> Shard<T> {
                 if is_answered {
                     // The answer comes behind what was published before.
                     self.show_burst();
+                    self.with_session(slot, |session, at, out| session.handle_packet(at, packet, out));
+                } else {
+                    self.take_unanswered(slot, packet);
                 }
-                self.with_session(slot, |session, at, out| session.handle_packet(at, packet, out));
                 true
             }
             Ok(None) => false,

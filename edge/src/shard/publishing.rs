@@ -80,9 +80,10 @@ impl<T: Transport> Shard<T> {
         let Some(connection) = self.connections.get_mut(slot as usize) else { return };
         connection.published.has_forwarded |= is_forwarded;
         let untracked = Untracked { message, expires_at_ms, order: connection.published.order };
-        self.siblings.add(&untracked);
         self.relay_to_hub(slot, &untracked, is_forwarded);
-        self.gather(Transient { untracked, publisher: Some(slot) });
+        if let Some(untracked) = self.siblings.add(untracked) {
+            self.gather(Transient { untracked, publisher: Some(slot) });
+        }
     }
 
     fn relay_to_hub(&mut self, slot: u32, untracked: &Untracked, is_forwarded: bool) {

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use cluster_proto::{AppId, Message};
 use fabric_core::mqtt::MessageHandle as _;
 
 use crate::{
@@ -10,7 +11,12 @@ use crate::{
     shared::EdgeShared,
 };
 
-pub(super) struct Siblings(Vec<Sibling>);
+pub(super) struct Siblings {
+    all: Vec<Sibling>,
+    own: Arc<Interest>,
+    /// The last message's app and topic, with their places. The next message often has the same.
+    last: (AppId, String, Places),
+}
 
 struct Sibling {
     index: u16,
@@ -22,20 +28,40 @@ impl Siblings {
     pub(super) fn of(own: u16, shared: &EdgeShared) -> Self {
         let sibling =
             |index| Sibling { index, interest: Arc::clone(shared.interest(index)), messages: Vec::new() };
-        Self((0u16..).take(shared.shards()).filter(|index| *index != own).map(sibling).collect())
+        Self {
+            all: (0u16..).take(shared.shards()).filter(|index| *index != own).map(sibling).collect(),
+            own: Arc::clone(shared.interest(own)),
+            last: (AppId::DEFAULT, String::new(), Places::at(AppId::DEFAULT, "")),
+        }
     }
 
+    /// Adds a message for the shards that may have subscribers, and returns it if this shard is one of them.
     #[inline]
-    pub(super) fn add(&mut self, untracked: &Untracked) {
-        let places = Places::of(untracked.message.message());
-        for sibling in self.0.iter_mut().filter(|sibling| sibling.interest.may_match(places.as_ref())) {
-            sibling.messages.push(ToShard::Transient(untracked.clone()));
+    pub(super) fn add(&mut self, untracked: Untracked) -> Option<Untracked> {
+        let places = self.places_of(untracked.message.message());
+        let mut wanting = self.all.iter_mut().filter(|sibling| sibling.interest.may_match(places.as_ref()));
+        // One shard takes the original, which saves two atomic operations.
+        let first = (!self.own.may_match(places.as_ref())).then(|| wanting.next());
+        wanting.for_each(|sibling| sibling.messages.push(ToShard::Transient(untracked.clone())));
+        let Some(first) = first else { return Some(untracked) };
+        first?.messages.push(ToShard::Transient(untracked));
+        None
+    }
+
+    /// Like [`Places::of`].
+    #[inline]
+    fn places_of(&mut self, message: &Message) -> Option<Places> {
+        let (app, topic, places) = &mut self.last;
+        if message.retain || *app != message.app || *topic != message.topic {
+            (*places, *app) = (Places::of(message)?, message.app);
+            topic.clone_from(&message.topic);
         }
+        Some(*places)
     }
 
     /// Returns the collected messages, by the index of their shard.
     pub(super) fn take(&mut self) -> impl Iterator<Item = (u16, Vec<ToShard>)> + '_ {
-        let waiting = self.0.iter_mut().filter(|sibling| !sibling.messages.is_empty());
+        let waiting = self.all.iter_mut().filter(|sibling| !sibling.messages.is_empty());
         waiting.map(|sibling| (sibling.index, std::mem::take(&mut sibling.messages)))
     }
 }

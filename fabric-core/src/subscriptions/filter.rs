@@ -71,6 +71,10 @@ pub fn validate_topic(topic: &str) -> Result<(), TopicError> {
     if topic.len() > TOPIC_LEN_MAX {
         return Err(TopicError::TooLong(topic.len()));
     }
+    // Most topics are too short for too many levels, and have no byte as low as a wildcard or NUL.
+    if topic.len() < TOPIC_LEVELS_MAX && topic.bytes().fold(u8::MAX, u8::min) > b'+' {
+        return Ok(());
+    }
     let mut levels = 1;
     for (at, byte) in topic.bytes().enumerate() {
         match byte {
