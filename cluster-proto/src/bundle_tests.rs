@@ -28,12 +28,12 @@ prop_compose! {
 
 prop_compose! {
     fn message()(
-        app in any::<u32>().prop_map(AppId),
+        app in prop_oneof![0..200u32, 0..20_000u32, any::<u32>()].prop_map(AppId),
         kind in prop_oneof![Just(PushKind::Identity), Just(PushKind::Topic)],
         topic in TEXT,
         qos in (0..3u8).prop_filter_map("a QoS", Qos::from_u8),
         payload in bytes(),
-        properties in properties(),
+        properties in prop_oneof![Just(MessageProperties::default()), properties()],
         (retain, tells_expiry) in any::<(bool, bool)>(),
         publisher in option::of(any::<u32>().prop_map(TerminalNo)),
     ) -> Message {
@@ -63,7 +63,7 @@ proptest! {
     }
 
     #[test]
-    fn a_bundle_accepts_damaged_bytes_exactly_if_they_are_a_message(message in message(), byte: u8, nth: Index) {
+    fn a_bundle_accepts_damaged_bytes_exactly_if_they_are_a_message(message in message(), byte in prop_oneof![0..4u8, any::<u8>()], nth in any::<Index>()) {
         let whole = encode_value(&message).unwrap();
         let mut damaged = vec![whole[..nth.index(whole.len())].to_vec(), [&whole[..], &[byte]].concat()];
         damaged.extend((0..whole.len()).map(|at| [&whole[..at], &[byte], &whole[at + 1..]].concat()));

@@ -42,7 +42,9 @@ impl<'a> EncodedMessage<'a> {
 
     /// Parses the message without copying it.
     pub fn fields(self) -> MessageRef<'a> {
-        postcard::from_bytes(self.0).expect("the bytes were encoded here, or parsed when they arrived")
+        MessageRef::without_properties(self.0)
+            .or_else(|| postcard::from_bytes(self.0).ok())
+            .expect("the bytes were encoded here, or parsed when they arrived")
     }
 
     /// Parses only the app.
@@ -82,7 +84,38 @@ impl<'a> EncodedMessage<'a> {
     }
 }
 
-impl MessageRef<'_> {
+impl<'a> MessageRef<'a> {
+    /// Parses the usual message faster than serde does. Returns `None` for all other bytes, valid or not.
+    #[inline]
+    fn without_properties(bytes: &'a [u8]) -> Option<Self> {
+        let (app, rest) = short_varint(bytes)?;
+        let (kind, rest) = match rest {
+            [0, rest @ ..] => (PushKind::Identity, rest),
+            [1, rest @ ..] => (PushKind::Topic, rest),
+            _ => return None,
+        };
+        let (topic, [qos, rest @ ..]) = short_bytes(rest)? else { return None };
+        // The zeros are the five properties and `retain`.
+        let (payload, [0, 0, 0, 0, 0, 0, tells_expiry @ (0 | 1), publisher @ ..]) = short_bytes(rest)? else {
+            return None;
+        };
+        Some(Self {
+            app: AppId(app.into()),
+            kind,
+            topic: str::from_utf8(topic).ok()?,
+            qos: Qos::from_u8(*qos)?,
+            payload,
+            payload_is_utf8: None,
+            content_type: None,
+            response_topic: None,
+            correlation_data: None,
+            user_properties: Vec::new(),
+            retain: false,
+            tells_expiry: *tells_expiry == 1,
+            publisher: if publisher == [0] { None } else { decode_value(publisher).ok()? },
+        })
+    }
+
     /// Returns the same as [`Message::size`].
     pub fn size(&self) -> usize {
         self.topic.len()
@@ -95,6 +128,23 @@ impl MessageRef<'_> {
     }
 }
 
+/// Splits off a varint of one or two bytes.
+#[inline]
+fn short_varint(bytes: &[u8]) -> Option<(u16, &[u8])> {
+    match *bytes {
+        [only @ ..0x80, ref rest @ ..] => Some((only.into(), rest)),
+        [low, high @ ..0x80, ref rest @ ..] => Some((u16::from(high) << 7 | u16::from(low & 0x7f), rest)),
+        _ => None,
+    }
+}
+
+/// Splits off a byte string whose length is such a varint.
+#[inline]
+fn short_bytes(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
+    let (len, rest) = short_varint(bytes)?;
+    rest.split_at_checked(len.into())
+}
+
 impl Serialize for EncodedMessage<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.serialize_bytes(self.0)
@@ -104,7 +154,9 @@ impl Serialize for EncodedMessage<'_> {
 impl<'de> Deserialize<'de> for EncodedMessage<'de> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let bytes = <&[u8]>::deserialize(deserializer)?;
-        decode_value::<MessageRef<'_>>(bytes).map_err(de::Error::custom)?;
+        if MessageRef::without_properties(bytes).is_none() {
+            decode_value::<MessageRef<'_>>(bytes).map_err(de::Error::custom)?;
+        }
         Ok(Self(bytes))
     }
 }

@@ -1,11 +1,12 @@
 //! Identifiers. Each is a newtype, so that two ids of the same integer type cannot be mixed up.
 
-use std::{fmt, num::NonZeroU16, sync::Arc};
+use std::{fmt, num::NonZeroU16};
 
 use serde::{
     Deserialize, Deserializer, Serialize, Serializer,
     de::{self, Visitor},
 };
+use smol_str::SmolStr;
 
 use crate::limits::TERMINAL_ID_LEN_MAX;
 
@@ -141,9 +142,9 @@ impl fmt::Display for Epoch {
 
 /// A terminal's MQTT client id: 1 to [`TERMINAL_ID_LEN_MAX`] bytes, without control characters.
 ///
-/// Clones share the string, because a connected terminal's id is held in several places.
+/// A short id needs no allocation. Clones share a long one, because a connected terminal's id is held in several places.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct TerminalId(Arc<str>);
+pub struct TerminalId(SmolStr);
 
 /// The error for an invalid terminal id.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

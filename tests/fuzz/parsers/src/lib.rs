@@ -13,6 +13,7 @@
 //! - `hook_response`: an error status lets nobody in; rules are bounded and never allow `$SYS`.
 //! - `key_set`: no key verifies a made-up signature.
 //! - `audience`: printing and parsing again gives the same audience.
+//! - `bundle`: every message of a logged bundle can be read, and is the same as when it is decoded alone.
 //! - `json_request`: a request is refused as the caller's mistake, or becomes a valid message.
 //! - `websocket`, `proxy_header`, `client_hello`, `backup`: the result does not depend on how the input is split.
 
@@ -21,6 +22,7 @@
 
 mod audience;
 mod backup;
+mod bundle;
 mod cli;
 mod client_hello;
 mod imports;
@@ -33,10 +35,11 @@ mod shard;
 pub type Target = fn(&[u8]) -> bool;
 
 /// Every target, by name.
-pub const TARGETS: [(&str, Target); 13] = [
+pub const TARGETS: [(&str, Target); 14] = [
     ("acl_file", imports::acl_file),
     ("audience", audience::check),
     ("backup", backup::check),
+    ("bundle", bundle::check),
     ("client_hello", client_hello::check),
     ("emqx_json", imports::emqx_json),
     ("erlang_terms", imports::erlang_terms),
