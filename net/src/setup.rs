@@ -38,6 +38,11 @@ const LINK_IDLE_MAX: Duration = Duration::from_secs(10);
 /// Until it is measured. quinn assumes 333 ms and repeats a lost first packet after three times that; members that
 /// restart are dialled while they are down, and wanted back sooner.
 const INITIAL_RTT: Duration = Duration::from_millis(50);
+/// The largest UDP payload that path MTU discovery tries, for networks with jumbo frames. quinn passes ten datagrams to
+/// the kernel at once, which refuses more than 65,507 bytes.
+pub(crate) const DATAGRAM_LEN_MAX: u16 = 6_500;
+/// The limit of RFC 9002, 7.2. quinn's default holds only one large datagram, whose acknowledgement the peer would delay.
+const INITIAL_WINDOW: u64 = 14_720;
 
 pub(crate) fn roots(certificates: &Certificates) -> Result<RootCertStore, rustls::Error> {
     let mut roots = RootCertStore::empty();
@@ -105,11 +110,17 @@ pub(crate) fn client_config(
     Ok(config)
 }
 
-/// Windows stay at quinn's defaults: larger ones measured slower. Segmentation offload is on by default, and is
+/// Flow control windows stay at quinn's defaults: larger ones measured slower. Segmentation offload is on by default, and is
 /// worth a factor of 2.6.
 fn transport_config(idle_max: Duration) -> quinn::TransportConfig {
+    let mut discovery = quinn::MtuDiscoveryConfig::default();
+    discovery.upper_bound(DATAGRAM_LEN_MAX);
+    let mut congestion = quinn::congestion::CubicConfig::default();
+    congestion.initial_window(INITIAL_WINDOW);
     let mut config = quinn::TransportConfig::default();
     config
+        .congestion_controller_factory(Arc::new(congestion))
+        .mtu_discovery_config(Some(discovery))
         .initial_rtt(INITIAL_RTT)
         .max_concurrent_bidi_streams(VarInt::from_u32(STREAMS_MAX))
         .max_concurrent_uni_streams(VarInt::from_u32(STREAMS_MAX))
@@ -128,6 +139,7 @@ pub(crate) fn endpoint_config(certificates: &Certificates) -> quinn::EndpointCon
     let reset_key = ring::hmac::Key::new(ring::hmac::HMAC_SHA256, secret.as_ref());
     let mut config = quinn::EndpointConfig::new(Arc::new(reset_key));
     config.cid_generator(|| Box::new(RandomConnectionIds(StdRng::from_os_rng())));
+    config.max_udp_payload_size(DATAGRAM_LEN_MAX).expect("the size is within QUIC's limits");
     config
 }
 

@@ -139,6 +139,23 @@ async fn frames_cross_a_connection_in_order_and_end_cleanly() {
     tokio::join!(sending, receiving);
 }
 
+/// Fails if the kernel refuses a full batch of these datagrams, because quinn then falls back to small ones.
+#[tokio::test]
+async fn bulk_data_travels_in_large_datagrams_where_the_path_allows() {
+    let authority = Authority::new();
+    let (_server, _client, dialled, accepted) = connected(&authority).await;
+    let data = vec![7; 100_000];
+    for _ in 0..100 {
+        let mut sent = dialled.quic.open_uni().await.expect("open");
+        sent.write_all(&data).await.expect("write");
+        sent.finish().expect("finish");
+        let mut received = accepted.quic.accept_uni().await.expect("accept");
+        assert_eq!(received.read_to_end(data.len()).await.expect("read"), data);
+    }
+    let path = dialled.quic.stats().path;
+    assert!(path.current_mtu > crate::setup::DATAGRAM_LEN_MAX - 100, "{path:?}");
+}
+
 #[tokio::test]
 async fn a_receiver_cancelled_at_every_step_loses_nothing() {
     let authority = Authority::new();
