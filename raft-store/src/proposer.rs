@@ -2,7 +2,8 @@
 //!
 //! An idle proposer writes a command at once. Two entries may be in flight, so that the second travels to the followers
 //! while the first is being fsynced. Commands that arrive meanwhile are batched into the next entry, up to
-//! [`PROPOSAL_BATCH_LEN_MAX`] bytes. So the batch size follows the load.
+//! [`PROPOSAL_BATCH_LEN_MAX`] bytes. So the batch size follows the load. Every entry has a fixed cost on each member, so a
+//! small batch does not follow a bulk entry that is still in flight, but grows meanwhile.
 //!
 //! Commands enter the log in the order they were queued, also across retries.
 
@@ -40,6 +41,8 @@ const QUEUE_BYTES_MAX: usize = 64 * 1024 * 1024;
 pub const PROPOSAL_LEN_MAX: usize = cluster_proto::limits::FRAME_LEN_MAX - 1024 * 1024;
 /// The maximum number of log entries in flight at once. Beyond that, commands are batched into the next entry.
 const IN_FLIGHT_MAX: usize = 2;
+/// An entry with this many commands or pushes is a *bulk* entry.
+const BULK_FROM: usize = 64;
 /// The interval between retries while the leader's lease has lapsed, as happens right after an election or without
 /// enough CPU.
 const RETRY_EVERY: Duration = Duration::from_millis(15);
@@ -201,6 +204,8 @@ impl Proposer {
             pauses,
             in_flight: VecDeque::new(),
             retry: VecDeque::new(),
+            open: Vec::new(),
+            open_bytes: 0,
             spill: None,
             last_ms: 0,
         };
@@ -255,7 +260,10 @@ struct Task<L> {
     in_flight: VecDeque<InFlight>,
     /// Batches that wait for a retry. While there are any, nothing newer is proposed.
     retry: VecDeque<Batch>,
-    /// A request that was taken from the queue, but did not fit into the previous batch.
+    /// The requests of the next batch.
+    open: Vec<Request>,
+    open_bytes: usize,
+    /// A request that was taken from the queue, and follows those.
     spill: Option<Request>,
     last_ms: u64,
 }
@@ -263,6 +271,8 @@ struct Task<L> {
 struct InFlight {
     batch: Batch,
     outcome: BoxFuture<'static, Outcome>,
+    /// A smaller batch waits for the outcome.
+    next_bytes_min: usize,
 }
 
 struct Batch {
@@ -279,8 +289,8 @@ impl<L: Log> Task<L> {
                 continue;
             }
             let may_submit = self.in_flight.len() < IN_FLIGHT_MAX && self.retry.is_empty();
-            if may_submit && let Some(first) = self.spill.take() {
-                self.submit_with(first).await;
+            if may_submit && (self.spill.is_some() || !self.open.is_empty()) && self.fill_batch() {
+                self.submit_open().await;
                 continue;
             }
             tokio::select! {
@@ -288,7 +298,7 @@ impl<L: Log> Task<L> {
                 outcome = first_outcome(&mut self.in_flight), if !self.in_flight.is_empty() => self.finish(outcome),
                 Some(pause) = self.pauses.recv() => self.pause(pause).await,
                 request = self.requests.recv(), if may_submit => match request {
-                    Some(first) => self.submit_with(first).await,
+                    Some(request) => self.spill = Some(request),
                     None if self.in_flight.is_empty() => return,
                     // The last handle was dropped. Wait for the entries in flight.
                     None => {
@@ -311,19 +321,22 @@ impl<L: Log> Task<L> {
         let _ = resumed.await;
     }
 
-    /// Proposes `first`, together with as many queued requests as fit.
-    async fn submit_with(&mut self, first: Request) {
-        let mut bytes = first.bytes.bytes;
-        let mut requests = vec![first];
-        while bytes < PROPOSAL_BATCH_LEN_MAX {
-            let Ok(next) = self.requests.try_recv() else { break };
-            if bytes + next.bytes.bytes > PROPOSAL_BATCH_LEN_MAX {
+    /// Adds as many queued requests to the open batch as fit, and returns whether to submit it now.
+    fn fill_batch(&mut self) -> bool {
+        while let Some(next) = self.spill.take().or_else(|| self.requests.try_recv().ok()) {
+            if !self.open.is_empty() && self.open_bytes + next.bytes.bytes > PROPOSAL_BATCH_LEN_MAX {
                 self.spill = Some(next);
-                break;
+                return true;
             }
-            bytes += next.bytes.bytes;
-            requests.push(next);
+            self.open_bytes += next.bytes.bytes;
+            self.open.push(next);
         }
+        self.in_flight.back().is_none_or(|entry| self.open_bytes >= entry.next_bytes_min)
+    }
+
+    async fn submit_open(&mut self) {
+        let mut requests = std::mem::take(&mut self.open);
+        self.open_bytes = 0;
         // Skip requests whose callers have stopped waiting.
         requests.retain(|request| !request.reply.is_closed());
         if !requests.is_empty() {
@@ -340,11 +353,14 @@ impl<L: Log> Task<L> {
     async fn submit(&mut self, batch: Batch) {
         self.last_ms = self.log.now_ms().await.max(self.last_ms);
         let parts = batch.requests.iter().map(|request| &request.commands);
-        telemetry::proposed(parts.clone().map(|part| part.unbundled).sum());
+        let count = parts.clone().map(|part| part.unbundled).sum();
+        telemetry::proposed(count);
+        let bytes: usize = parts.clone().map(Encoded::len).sum();
+        let next_bytes_min = if count < BULK_FROM { 0 } else { bytes.min(PROPOSAL_BATCH_LEN_MAX) };
         let pushes = parts.clone().map(|part| part.pushes).sum();
         let proposal = Proposal::join(self.last_ms, parts);
         let outcome = self.log.submit(proposal, pushes).await;
-        self.in_flight.push_back(InFlight { batch, outcome });
+        self.in_flight.push_back(InFlight { batch, outcome, next_bytes_min });
     }
 
     fn finish(&mut self, outcome: Outcome) {

@@ -128,6 +128,26 @@ async fn what_comes_while_two_entries_are_in_flight_shares_the_third() {
 }
 
 #[tokio::test]
+async fn a_batch_behind_a_bulk_entry_waits_until_it_is_as_large_or_that_entry_completes() {
+    let mut world = World::new();
+    let mut calls = vec![world.propose(&["1"; BULK_FROM])];
+    let first = world.next().await;
+    for _ in 0..2 {
+        assert!(world.log.try_recv().is_err());
+        calls.push(world.propose(&["2"; BULK_FROM / 2]));
+        World::settle().await;
+    }
+    let second = world.next().await;
+    assert_eq!(second.names, ["2"; BULK_FROM]);
+    calls.push(world.propose(&["3"]));
+    first.apply();
+    World::settle().await;
+    assert!(world.log.try_recv().is_err());
+    second.apply();
+    assert_eq!(world.next().await.names, ["3"]);
+}
+
+#[tokio::test]
 async fn a_batch_is_closed_before_it_exceeds_its_size() {
     let mut world = World::new();
     let big = "x".repeat(PROPOSAL_BATCH_LEN_MAX / 3);
