@@ -25,6 +25,8 @@ pub struct Options {
     /// The number of entries kept in the log, so that a follower that was down needs no snapshot. At least 100,000
     /// outside tests. Fewer are kept if they exceed a limit in bytes.
     pub log_keep: u64,
+    /// Whether this node, as the leader, compresses the pushes of a batch call.
+    pub compress_batches: bool,
     /// The number of entries between snapshots.
     pub snapshot_every: u64,
     /// The cluster settings until the cluster stores its own, which it takes from the leader. Must be equal on every
@@ -61,6 +63,7 @@ impl Options {
             heartbeat: Duration::from_millis(50),
             election_timeout: (Duration::from_millis(300), Duration::from_millis(400)),
             log_keep: 100_000,
+            compress_batches: true,
             snapshot_every: 200_000,
             settings: tables.settings,
             cache_bytes: tables.cache_bytes,

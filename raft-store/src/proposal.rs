@@ -62,6 +62,8 @@ pub(crate) enum ProposalError {
     Malformed(#[from] ValueError),
     #[error("cannot decompress a part of the command batch to its {0} bytes")]
     Compression(usize),
+    #[error("the parts of the command batch do not add up to its {0} bytes")]
+    Length(usize),
 }
 
 impl From<postcard::Error> for ProposalError {
@@ -98,13 +100,17 @@ impl Proposal {
         if level < Level::V0_3 {
             return Ok(decode_value(body)?);
         }
-        let (Header { at_ms, .. }, mut parts) = take_from_bytes(body)?;
-        let (mut commands, mut buffer) = (Vec::new(), Vec::new());
+        let (Header { at_ms, len }, mut parts) = take_from_bytes(body)?;
+        let (mut commands, mut buffer, mut left) = (Vec::new(), Vec::new(), len);
         while !parts.is_empty() {
             let mut rest = take::<Part<'_>>(&mut parts)?.decompress(&mut buffer)?;
+            left = left.checked_sub(rest.len()).ok_or(ProposalError::Length(len))?;
             while !rest.is_empty() {
                 commands.push(take(&mut rest)?);
             }
+        }
+        if left > 0 {
+            return Err(ProposalError::Length(len));
         }
         Ok(CommandBatch { at_ms, commands })
     }
@@ -189,7 +195,6 @@ impl Encoded {
         let mut bytes = Vec::with_capacity(commands.iter().map(usual_len).sum());
         commands.iter().try_for_each(|command| append_value(command, &mut bytes))?;
         let len = bytes.len();
-        let mut bytes = compress(commands, &bytes).unwrap_or(bytes);
         // The queue's limit counts lengths, not capacities, so release excess capacity.
         bytes.shrink_to(USUAL_COMMAND_LEN.max(2 * len));
         Ok(Self {
@@ -200,6 +205,11 @@ impl Encoded {
             pushes: commands.iter().map(|command| command.body.pushes()).sum(),
             since: commands.iter().map(|command| command.body.since()).max().unwrap_or(Level::V0_1),
         })
+    }
+
+    /// Compresses the encoding of `commands`, where [`compress`] allows it.
+    pub(crate) fn compressed(self, commands: &[Command]) -> Self {
+        Self { bytes: compress(commands, &self.bytes).unwrap_or(self.bytes), ..self }
     }
 
     /// Returns the length without compression.
@@ -259,7 +269,10 @@ mod tests {
     fn of_calls(commands: &[Command]) -> Proposal {
         Proposal::join(
             7,
-            &commands.chunks(1).map(|one| Encoded::new(one).expect("encode")).collect::<Vec<_>>(),
+            &commands
+                .chunks(1)
+                .map(|one| Encoded::new(one).expect("encode").compressed(one))
+                .collect::<Vec<_>>(),
         )
     }
 
@@ -275,7 +288,8 @@ mod tests {
 
     #[test]
     fn commands_that_may_have_several_senders_are_not_compressed() {
-        let encoded = Encoded::new(&[bundle(|| [1; 256]), bundle(|| [1; 256])]).expect("encode");
+        let commands = [bundle(|| [1; 256]), bundle(|| [1; 256])];
+        let encoded = Encoded::new(&commands).expect("encode").compressed(&commands);
         assert_eq!(encoded.bytes.len(), encoded.len());
     }
 
@@ -284,6 +298,16 @@ mod tests {
         let block = lz4::block::compress(&[1; 100], None, false).expect("compress");
         for (len, bytes) in [(99, &block[..]), (101, &block), (usize::MAX, &block), (100, &block[..5])] {
             assert!(Part { len, bytes }.decompress(&mut Vec::new()).is_err(), "{len}");
+        }
+    }
+
+    #[test]
+    fn an_entry_that_is_cut_anywhere_or_has_an_extra_part_is_refused() {
+        let nothing = Command::own(CommandBody::Nothing);
+        let Proposal(whole) = of_calls(&[bundle(|| [1; 256]), nothing]);
+        let longer = [&whole[..], &whole[whole.len() - 4..]].concat().into();
+        for bytes in (0..whole.len()).map(|len| whole.slice(..len)).chain([longer]) {
+            assert!(Proposal(bytes.clone()).decode().is_err(), "{} bytes", bytes.len());
         }
     }
 

@@ -122,6 +122,8 @@ pub(crate) struct Proposer {
     queue: mpsc::Sender<Request>,
     queued_bytes: Arc<AtomicUsize>,
     pauses: mpsc::Sender<Pause>,
+    /// See [`crate::Options::compress_batches`].
+    pub(crate) compresses: bool,
 }
 
 /// Nothing is proposed until this is dropped.
@@ -209,7 +211,7 @@ impl Proposer {
             spill: None,
             last_ms: 0,
         };
-        (Self { queue, queued_bytes: Arc::default(), pauses: pause }, task.run())
+        (Self { queue, queued_bytes: Arc::default(), pauses: pause, compresses: true }, task.run())
     }
 
     /// Stops proposing, and returns when the entries in flight have completed. Their outcome would be unknown after a
@@ -234,10 +236,11 @@ impl Proposer {
     }
 
     fn queue(&self, commands: &[Command]) -> Result<Proposed, ProposeError> {
-        let commands = Encoded::new(commands).map_err(|error| {
+        let encoded = Encoded::new(commands).map_err(|error| {
             tracing::error!(%error, "a command cannot be encoded");
             ProposeError::Stopped
         })?;
+        let commands = if self.compresses { encoded.compressed(commands) } else { encoded };
         let bytes = commands.len();
         if bytes > PROPOSAL_LEN_MAX {
             tracing::warn!(bytes, max = PROPOSAL_LEN_MAX, "refused a proposal that exceeds the maximum size");

@@ -188,6 +188,7 @@ pub struct Raft {
     pub election_timeout_max: Duration,
     pub snapshot_every: u64,
     pub log_keep: u64,
+    pub compress_batches: bool,
 }
 
 /// `[push]`.
@@ -344,6 +345,7 @@ impl Default for Raft {
             election_timeout_max: Duration::from_millis(400),
             snapshot_every: 500_000,
             log_keep: 100_000,
+            compress_batches: true,
         }
     }
 }

@@ -80,6 +80,7 @@ pub(crate) fn group_options(config: &Config) -> Options {
         heartbeat: config.raft.heartbeat,
         election_timeout: (config.raft.election_timeout_min, config.raft.election_timeout_max),
         log_keep: config.raft.log_keep,
+        compress_batches: config.raft.compress_batches,
         snapshot_every: config.raft.snapshot_every,
         settings: cluster_settings::of(config),
         cache_bytes: config.storage.cache.0 as usize,

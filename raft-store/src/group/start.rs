@@ -56,12 +56,13 @@ impl Inner {
         let replicas = Replicas::new(options, raft.clone(), tables.clone(), trust_and_time, differs_since);
         let (changes, leadership) = watch::channel(Leadership::default());
         let (moves, positions) = watch::channel(Positions::default());
-        let (proposer, propose) = Proposer::new(RaftLog {
+        let (mut proposer, propose) = Proposer::new(RaftLog {
             raft: raft.clone(),
             tables: tables.clone(),
             leadership: leadership.clone(),
             clock: clock.clone(),
         });
+        proposer.compresses = options.compress_batches;
         let (reads, read) = Reads::new(raft.clone(), tables.clone());
         runtime.spawn(leadership::follow(raft.clone(), changes, moves, network.book));
         runtime.spawn(heartbeat::beat(raft.clone(), leadership.clone(), options.heartbeat));
