@@ -142,13 +142,43 @@ pub(super) fn resolve(
     audience: &Audience,
     about: &About<'_>,
 ) -> Result<Result<Resolved, Refusal>, StoreError> {
-    if let (Audience::Terminals(ids), PushKind::Identity) = (audience, about.kind)
-        && let [id] = &ids[..]
+    if let Some(id) = only_id(audience).filter(|_| about.kind == PushKind::Identity)
         && let Some(no) = registered_no(source, about.app, id)?
     {
         return Ok(Ok(Resolved::of(TerminalSet::one(no))));
     }
     resolve_any(source, audience, about)
+}
+
+/// Returns the id of an audience that names exactly one terminal.
+pub(super) fn only_id(audience: &Audience) -> Option<&TerminalId> {
+    let Audience::Terminals(ids) = audience else { return None };
+    ids.first().filter(|_| ids.len() == 1)
+}
+
+/// Like [`resolve`]. `cached` is what apply's cache of numbers has for the audience's [only id](only_id).
+#[inline]
+pub(super) fn resolve_cached(
+    txn: &mut Txn<'_>,
+    audience: &Audience,
+    about: &About<'_>,
+    cached: Option<TerminalNo>,
+) -> Result<Result<Resolved, Refusal>, StoreError> {
+    if let Some(id) = only_id(audience).filter(|_| about.kind == PushKind::Identity) {
+        debug_assert!(
+            cached.is_none() || cached == registered_no(txn, about.app, id)?,
+            "the cache is wrong about {id}"
+        );
+        let no = match cached {
+            None => registered_no(txn, about.app, id)?
+                .inspect(|no| txn.memory.numbers.remember(about.app, id, *no)),
+            cached => cached,
+        };
+        if let Some(no) = no {
+            return Ok(Ok(Resolved::of(TerminalSet::one(no))));
+        }
+    }
+    resolve_any(txn, audience, about)
 }
 
 fn resolve_any(

@@ -4,7 +4,7 @@
 //! pushes to one terminal share a hint.
 
 use cluster_proto::{
-    AppId, LeaderMs, Level, PushKind, Qos,
+    AppId, LeaderMs, Level, PushKind, Qos, TerminalNo,
     bundle::Bundle,
     command::{AcceptBundle, BundledPush},
     encoded::{EncodedMessage, MessageRef},
@@ -33,7 +33,18 @@ pub(crate) fn accept(
     origin: Option<&Origin>,
     AcceptBundle { pushes, refused }: &AcceptBundle,
 ) -> Result<Applied, StoreError> {
-    let mut accepting = Accepting { pushes, origin, app: None, direct: Vec::with_capacity(pushes.len()) };
+    // In a loop of their own, the lookups wait for memory side by side.
+    let cached = pushes.iter().map(|(push, message)| {
+        let id = audience::only_id(&push.audience)?;
+        txn.memory.numbers.get(message.app(), id)
+    });
+    let mut accepting = Accepting {
+        pushes,
+        numbers: cached.collect(),
+        origin,
+        app: None,
+        direct: Vec::with_capacity(pushes.len()),
+    };
     let mut results = Vec::with_capacity(pushes.len());
     for (index, (push, message)) in pushes.iter().enumerate() {
         // Periodic tasks size their steps by this counter.
@@ -52,6 +63,8 @@ pub(crate) fn accept(
 /// What the pushes of one bundle share.
 struct Accepting<'a> {
     pushes: &'a Bundle<BundledPush>,
+    /// For each push, the cached number of the terminal that it names.
+    numbers: Vec<Option<TerminalNo>>,
     origin: Option<&'a Origin>,
     /// The app of the previous push.
     app: Option<App>,
@@ -75,7 +88,7 @@ impl Accepting<'_> {
         push: &BundledPush,
         encoded: EncodedMessage<'_>,
     ) -> Result<Applied, StoreError> {
-        let message = encoded.fields();
+        let (message, no) = (encoded.fields(), self.numbers[index]);
         if push.event_of.is_some() || message.retain || message.kind != push.audience.kind() {
             return self.accept_decoded(txn, push, encoded);
         }
@@ -91,7 +104,7 @@ impl Accepting<'_> {
         let MessageRef { kind, topic, publisher, .. } = message;
         let about =
             About { app: app.id, kind, topic, publisher, online: None, now_ms: txn.true_ms(), own: None };
-        let audience = match audience::resolve(txn, &push.audience, &about)? {
+        let audience = match audience::resolve_cached(txn, &push.audience, &about, no)? {
             Ok(audience) => audience,
             Err(refusal) => return Ok(Applied::Refused(refusal)),
         };

@@ -263,6 +263,7 @@ pub(crate) fn remove(
         attributes::follow(txn, app, *no, &row.attributes, &Attributes::default())?;
         opt_out::follow(txn, app, *no, None)?;
         txn.delete(keys::terminal_id(app, &row.id));
+        txn.memory.numbers.forget(&row.id);
         txn.delete(keys::terminal(*no));
         if txn.level() >= Level::V0_3 {
             txn.delete(keys::owner(app, &row.id));

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use cluster_proto::{AppId, TerminalNo, TerminalSet, login::Logins};
 use foldhash::HashMap;
 
-use super::wildcards::Wildcards;
+use super::{numbers::Numbers, wildcards::Wildcards};
 use crate::tables::storage::{
     db::Read,
     error::StoreError,
@@ -42,6 +42,7 @@ pub(crate) struct Memory {
     pub(crate) wildcards: Wildcards,
     /// The decoded login configuration, with the change count at which it was read.
     pub(crate) logins: Option<(u64, Arc<Logins>)>,
+    pub(crate) numbers: Numbers,
     owed: HashMap<u32, Box<[u32; PAGE_LEN as usize]>>,
     /// Subscribers by the key prefix of their filter. Saves a database scan for a publish with few subscribers.
     filters: std::collections::HashMap<Key, Subscribers>,

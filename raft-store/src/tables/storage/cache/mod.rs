@@ -6,6 +6,7 @@
 pub(crate) mod blocks;
 pub(crate) mod digests;
 pub(crate) mod memory;
+mod numbers;
 pub(crate) mod owed;
 pub(crate) mod rows;
 pub(crate) mod runs;

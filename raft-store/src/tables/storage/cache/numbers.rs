@@ -1,0 +1,32 @@
+//! Caches the numbers of the registered terminals that bundles have named.
+//!
+//! The row cache has them too, but a lookup there misses the processor's cache several times.
+
+use cluster_proto::{AppId, TerminalId, TerminalNo};
+
+/// They fill a hash table of 4 MiB. At the limit the cache is cleared.
+const LEN_MAX: usize = if cfg!(debug_assertions) { 56 } else { 114_688 };
+
+/// Of an id that several apps use, only the last terminal is cached.
+#[derive(Debug, Default)]
+pub(crate) struct Numbers(foldhash::HashMap<TerminalId, (AppId, TerminalNo)>);
+
+impl Numbers {
+    #[inline]
+    pub(crate) fn get(&self, app: AppId, id: &TerminalId) -> Option<TerminalNo> {
+        self.0.get(id).filter(|(owner, _)| *owner == app).map(|(_, no)| *no)
+    }
+
+    pub(crate) fn remember(&mut self, app: AppId, id: &TerminalId, no: TerminalNo) {
+        debug_assert!(no.is_registered());
+        if self.0.len() >= LEN_MAX {
+            self.0.clear();
+        }
+        self.0.insert(id.clone(), (app, no));
+    }
+
+    /// Must be called when a terminal is deleted. Until then, a registered terminal keeps its number.
+    pub(crate) fn forget(&mut self, id: &TerminalId) {
+        self.0.remove(id);
+    }
+}
