@@ -2,8 +2,8 @@
 //! bounds how much of this work one entry does.
 //!
 //! # Limit
-//! The sessions that end with their edge in one entry are bounded by their number, not by their subscriptions, so that
-//! entry can take long. `ExpireSessions` and `PublishWills` finish the rest.
+//! A session that ends with its own connection, or by Clean Start, settles its whole backlog at once, and one entry may
+//! have many of them. Below level 8, the sessions that end with their edge are bounded only by their number.
 
 use std::collections::BTreeSet;
 
@@ -95,6 +95,13 @@ pub(crate) fn end_of_edge(txn: &mut Txn<'_>, edge: NodeId, upto: Incarnation) ->
                 session::detach(txn, no, &mut row, expiry_s);
             }
             None => txn.delete(key),
+        }
+    }
+    if txn.level() >= Level::V0_3 {
+        for no in ending.split_off(endable(txn, &ending)?) {
+            if let Some(mut row) = txn.read::<SessionRow>(&keys::session(no))? {
+                session::detach(txn, no, &mut row, 0);
+            }
         }
     }
     end(txn, &ending)?;
