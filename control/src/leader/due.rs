@@ -1,10 +1,10 @@
 //! Builds the commands of the periodic tasks that expire, release and purge items in the tables. Each function returns
 //! the command of one task, if anything is due.
 
-use cluster_proto::{DropReason, PushId, State, TerminalSet, command::EventChange, rows::Sender};
+use cluster_proto::{DropReason, Level, PushId, State, TerminalSet, command::EventChange, rows::Sender};
 use raft_store::{
     CommandBody,
-    tables::{Queue, ROWS_PER_STEP_MAX, rows_of_push},
+    tables::{PURGED_PER_STEP_MAX, Queue, ROWS_PER_STEP_MAX, rows_of_push},
 };
 
 use super::{context::Context, in_flight::InFlightPushes, output::Waiting};
@@ -47,6 +47,7 @@ pub(super) fn publish_wills(cx: &Context, limit: u32) -> Option<CommandBody> {
 pub(super) fn purge_pushes(cx: &Context, limit: u32) -> Option<CommandBody> {
     let settled_before_ms = cx.now.wall_ms.saturating_sub(cx.term.settings.retention_ms);
     cx.tables.earliest(Queue::Settled(Sender::BackEnd), settled_before_ms)?;
+    let limit = if cx.tables.level() < Level::V0_3 { limit.min(PURGED_PER_STEP_MAX) } else { limit };
     Some(CommandBody::PurgePushes { settled_before_ms, limit })
 }
 

@@ -89,13 +89,13 @@ impl PeriodicTask {
         match self {
             Self::ExpirePushes
             | Self::ExpireSessions
-            | Self::PurgePushes
-            | Self::PurgePublishes
             | Self::PublishWills
             | Self::ExpireRetained
             | Self::FreeNumbers
             | Self::ForgetHanded
             | Self::SettleLost => Bounds::from(256),
+            // Bundles are cheap to purge, and each edge may have 65,536 messages ahead of a step.
+            Self::PurgePushes | Self::PurgePublishes => Bounds { most: 512 * 1024, ..Bounds::from(256) },
             // One wave may write rows for many blocks, but as many pushes may be scheduled as are accepted.
             Self::ReleasePushes => Bounds { least: 16, doubled: 2_048, most: 16_384 },
             // These propose a command for each item.

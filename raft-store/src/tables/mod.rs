@@ -65,7 +65,7 @@ pub use cluster_proto::rows::{ReleasePhase, Withdrawn};
 pub(crate) use self::storage::value::with_stored;
 pub use self::{
     app::quotas::AppRecord,
-    backlog::{Queue, ROWS_PER_STEP_MAX, StreamExtremes, rows_of_push},
+    backlog::{PURGED_PER_STEP_MAX, Queue, ROWS_PER_STEP_MAX, StreamExtremes, rows_of_push},
     cluster::signing::KeyRecord,
     events::stream::EventPage,
     load::TablesOptions,

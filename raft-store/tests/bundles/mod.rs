@@ -11,7 +11,7 @@ use cluster_proto::{
 };
 use raft_store::{
     Applied, ClusterSettings, Command, CommandBody,
-    tables::{PendingCount, PushQuery},
+    tables::{PURGED_PER_STEP_MAX, PendingCount, PushQuery},
 };
 
 use crate::world::{
@@ -300,5 +300,50 @@ fn sessions_with_long_backlogs_expire_over_several_entries() {
         assert_eq!(store.tables.sessions_len(), 11);
         store.apply(CommandBody::ExpireSessions { limit: 100 });
         assert_eq!((store.tables.sessions_len(), owed(&store, 30)), (0, Vec::new()));
+    }
+}
+
+#[test]
+fn a_bundle_finds_the_terminal_that_has_an_id_now_and_in_its_own_app() {
+    let mut store = store();
+    store.apply(create("other"));
+    let accepted = |store: &mut Store, app| {
+        let (mut push, mut open) = (to(0, b"x"), OpenBundle::default());
+        push.message.app = app;
+        push.add_to(&mut open);
+        let results =
+            store.apply(CommandBody::AcceptBundle(AcceptBundle { pushes: open.close(), refused: 0 }));
+        matches!(results, Applied::Bundle(all) if matches!(all[..], [Applied::Accepted { .. }]))
+    };
+    assert!(accepted(&mut store, AppId::DEFAULT) && !accepted(&mut store, AppId(2)));
+    store.apply(CommandBody::DeleteTerminals { app: AppId::DEFAULT, terminals: set(1..2) });
+    assert!(!accepted(&mut store, AppId::DEFAULT));
+    store.register(1);
+    assert!(accepted(&mut store, AppId::DEFAULT));
+    assert_eq!(owed(&store, 101).len(), 1);
+}
+
+#[test]
+fn the_sessions_of_a_dead_edge_with_long_backlogs_end_over_several_entries() {
+    let mut store = store();
+    for n in 0..30 {
+        store.subscribe(&connection(n, 1, n.into()), "a");
+    }
+    accept_all(&mut store, vec![accept(message(PushKind::Topic, "a", None), Audience::Topic); 500]);
+    store.apply(CommandBody::EdgeEnded { edge: NodeId(1), incarnation: Incarnation(1) });
+    assert_eq!(store.tables.sessions_len(), 11);
+    store.apply(CommandBody::ExpireSessions { limit: 100 });
+    assert_eq!((store.tables.sessions_len(), store.tables.owed_len(TerminalNo(30), 1)), (0, 0));
+}
+
+#[test]
+fn a_large_purge_stops_early_only_for_pushes_with_rows_of_their_own() {
+    for (collapse_key, left) in [(None, 0), (Some("k".to_owned()), 100)] {
+        let mut store = store();
+        let mut nobody = AcceptPush { audience: Audience::Terminals(Vec::new()), ..to(0, b"x") };
+        nobody.options.collapse_key = collapse_key;
+        accept_all(&mut store, vec![nobody; PURGED_PER_STEP_MAX as usize + 100]);
+        purge(&mut store, u32::MAX);
+        assert_eq!(rows(&store, PUSHES), left);
     }
 }

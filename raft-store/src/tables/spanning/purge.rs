@@ -10,7 +10,7 @@ use crate::{
     Applied,
     tables::{
         app::quotas,
-        backlog::ROWS_PER_STEP_MAX,
+        backlog::{PURGED_PER_STEP_MAX, ROWS_PER_STEP_MAX},
         push::{
             audience_filter, labels, release,
             sets::{self, PushSets},
@@ -43,6 +43,7 @@ pub(crate) fn pushes(
     txn.write_bundles();
     remove_due(txn, sender, settled_before_ms, limit as usize)?;
     find_oldest(txn)?;
+    let limit = if txn.level() >= Level::V0_3 { limit.min(PURGED_PER_STEP_MAX) } else { limit };
     numbers::give_back_purged(txn, limit as usize)?;
     Ok(Applied::Done)
 }
@@ -67,7 +68,9 @@ fn remove_due(
             }
             from = keys::after(key.clone());
             txn.delete(key);
-            if step.pushes >= limit && txn.level() >= Level::V0_3 {
+            if (step.pushes >= limit || step.items >= PURGED_PER_STEP_MAX as usize)
+                && txn.level() >= Level::V0_3
+            {
                 return Ok(());
             }
         }
@@ -79,6 +82,8 @@ fn remove_due(
 #[derive(Debug, Default)]
 pub(super) struct Step {
     pushes: usize,
+    /// See [`PURGED_PER_STEP_MAX`].
+    items: usize,
     /// The rows that it has changed, apart from the few that every push has.
     rows: u64,
 }
@@ -99,6 +104,7 @@ impl Step {
             Some(StoredPush::Row(row)) => {
                 self.rows += remove_alone(txn, &PushSets::of_row(id, row))?;
                 self.pushes += 1;
+                self.items += 1;
             }
             Some(StoredPush::Bundle(bundle)) if !bundle.is_empty() => {
                 self.rows += txn.file_upto(id, (ROWS_PER_STEP_MAX - self.rows) as usize) as u64;
@@ -135,6 +141,10 @@ impl Step {
         let ids = |slots: &[(PushId, &Slot)]| slots.iter().map(|(id, _)| *id).collect::<Vec<_>>();
         txn.remove_from_bundle(bundle, &ids(&due));
         self.pushes += due.len();
+        let has_rows =
+            |slot: &Slot| slot.idempotency.is_some() || slot.has_personal || bundle.are_messages_apart();
+        let may_have_labels = txn.agreed.has_labels && bundle.row().sender == Sender::BackEnd;
+        self.items += due.iter().filter(|(_, slot)| may_have_labels || has_rows(slot)).count().max(1);
         // The slots that stay are written again.
         self.rows += kept.len() as u64;
 

@@ -135,7 +135,7 @@ impl Bundle {
             })
     }
 
-    pub(super) fn row(&self) -> &BundleRow {
+    pub(crate) fn row(&self) -> &BundleRow {
         &self.row
     }
 
