@@ -41,6 +41,10 @@ impl MessageCache {
         }
     }
 
+    pub(crate) fn clear(&mut self) {
+        *self = Self::new(self.bytes_max);
+    }
+
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
