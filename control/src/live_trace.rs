@@ -65,6 +65,10 @@ impl LeaderTracer<'_> {
             }
             Deliver::Bundle(all) => all.pushes.heads().map(|one| (one.push, Whom::One(one.target))).collect(),
             Deliver::Owed(owed) => owed.pushes.iter().map(|one| (one.push, Whom::One(owed.no))).collect(),
+            Deliver::OwedMany(many) => {
+                let pages = many.pages().into_iter().flatten();
+                return pages.flat_map(|page| self.delivered(edge, &Deliver::Owed(page))).collect();
+            }
             Deliver::Shared(delivery) | Deliver::Assigned(delivery, _) => {
                 vec![(delivery.to.push, Whom::One(delivery.to.member))]
             }

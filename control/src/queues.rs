@@ -20,6 +20,8 @@ const PUBLISHED_QUEUE_MAX: usize = 64 * 1024;
 const TRANSIENT_QUEUE_MAX: usize = 4 * 1024;
 /// Behind so many deliveries, a QoS 0 message is dropped and counted.
 const TRANSIENT_AMONG_DELIVERIES_MAX: usize = 8 * 1024;
+/// Behind so many deliveries, pages lose their messages, which the edge then fetches on another stream.
+const MESSAGES_IN_PAGES_MAX: usize = 64;
 
 /// The queues of one link towards its edge. Dropping it lets the writers finish what is queued and closes the
 /// link.
@@ -56,7 +58,12 @@ pub(crate) struct DeliverQueue {
 
 impl DeliverQueue {
     /// Returns whether there was room.
-    pub(crate) fn try_send(&mut self, frame: Deliver) -> bool {
+    pub(crate) fn try_send(&mut self, mut frame: Deliver) -> bool {
+        if let Deliver::OwedMany(many) = &mut frame
+            && self.len() >= MESSAGES_IN_PAGES_MAX
+        {
+            many.messages = Vec::new();
+        }
         let weight = frame.weight();
         let is_queued = self.len() < DELIVER_QUEUE_MAX && self.sender.try_send(frame).is_ok();
         if is_queued {
@@ -102,4 +109,32 @@ pub(crate) fn queues(caller: Caller) -> (LinkSender, Queues) {
         transient: transient_rx,
     };
     (LinkSender { caller, control, session, published, committed, deliver, transient }, queues)
+}
+
+#[cfg(test)]
+mod tests {
+    use cluster_proto::{AppId, Message, PushId, PushKind, Qos, link::OwedMany};
+
+    use super::*;
+
+    #[test]
+    fn pages_on_a_slow_link_hold_only_a_mebibyte_of_messages() {
+        let (mut sender, mut queues) = queues(Caller { level: Level::NEWEST, address: None });
+        let message = Message {
+            app: AppId::DEFAULT,
+            kind: PushKind::Identity,
+            topic: "t".to_owned(),
+            qos: Qos::AtLeastOnce,
+            payload: vec![0; 4 * 1024].into(),
+            properties: Default::default(),
+            retain: false,
+            tells_expiry: false,
+            publisher: None,
+        };
+        let mut many = OwedMany::new(Vec::new(), |_, _| false);
+        many.messages = vec![(PushId(1), message); 64];
+        assert!((0..100).all(|_| sender.deliver.try_send(Deliver::OwedMany(many.clone()))));
+        let frames = std::iter::from_fn(|| queues.deliver.try_recv().ok());
+        assert_eq!(frames.filter(|frame| frame.weight() > 0).count(), 4);
+    }
 }

@@ -9,6 +9,7 @@
 #![allow(clippy::print_stdout, reason = "it says which cases there are")]
 
 #[path = "../tests/scripted/script.rs"]
+#[expect(dead_code, reason = "the tests use the rest")]
 mod script;
 
 use std::{hint::black_box, sync::Arc};

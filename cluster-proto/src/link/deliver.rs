@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Order, Published, SessionReply, SharedInFlight, Transient, UnbindReason};
+use super::{Order, OwedMany, Published, SessionReply, SharedInFlight, Transient, UnbindReason};
 use crate::{
     AppId, Assignment, Epoch, LeaderMs, Message, PushHead, PushId, Qos, TerminalId, TerminalNo, TerminalSet,
     bundle::Bundle,
@@ -81,12 +81,18 @@ pub enum Deliver {
     /// Asks a member to return a push that is still owed to its share, unless its session has written it. Unlike a
     /// withdrawal, this leaves a written push to be completed or redelivered. Needs [`crate::Level::V0_3`].
     Reclaim(SharedInFlight, Option<Assignment>),
+    /// Like one [`Self::Owed`] for each terminal. Needs [`crate::Level::V0_3`].
+    OwedMany(OwedMany),
 }
 
 impl Deliver {
     /// Returns what the frame counts in a queue: a bundle counts like a frame for each push.
     pub fn weight(&self) -> usize {
-        if let Self::Bundle(all) = self { all.pushes.len() } else { 1 }
+        match self {
+            Self::Bundle(all) => all.pushes.len(),
+            Self::OwedMany(many) => many.weight(),
+            _ => 1,
+        }
     }
 }
 

@@ -33,11 +33,12 @@
 mod control;
 mod deliver;
 mod lanes;
+mod pages;
 mod session;
 
 use serde::{Deserialize, Serialize};
 
-pub use self::{control::*, deliver::*, lanes::*, session::*};
+pub use self::{control::*, deliver::*, lanes::*, pages::*, session::*};
 pub use crate::listener::ListenerKind;
 use crate::{Incarnation, Level, NodeId};
 

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{FilterDelta, Unacknowledged};
+use super::{FilterDelta, PageRequest, Unacknowledged};
 use crate::{
     AppId, Epoch, LeaderMs, Message, PushId, Qos, SessionId, TerminalId, TerminalNo, Will,
     login::{LoginAnswer, LoginAsk, OwnRules, WillRight},
@@ -49,6 +49,9 @@ pub enum SessionRequestBody {
     /// Like [`Self::Bind`], with a will that is subject to ACL rules. The cluster, not only the link, must have reached
     /// [`crate::Level::V0_3`].
     BindWithRules(Bind, Box<OwnRules>),
+    /// Like [`Self::Pull`] for each terminal, but the pages may also come in [`super::Deliver::OwedMany`]. Needs
+    /// [`crate::Level::V0_3`].
+    Pulls(Vec<PageRequest>),
 }
 
 impl SessionRequestBody {

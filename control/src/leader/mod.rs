@@ -49,6 +49,7 @@ mod periodic_tasks;
 mod postponed;
 mod precedence;
 mod pull;
+mod questions;
 mod quotas;
 mod recall;
 mod relay;
@@ -103,7 +104,6 @@ use self::{
     unbind::Unbinder,
     withheld::Withheld,
 };
-use crate::Load;
 
 /// The leader's state for one term. It routes each event to the state machines that it owns.
 #[derive(Debug)]
@@ -241,7 +241,7 @@ impl Leader {
         true
     }
 
-    /// Some of the binds that may have nothing more to wait for go on, and a pull that takes long; returns whether there
+    /// Some of the binds that may have nothing more to wait for go on, and some of the pulls; returns whether there
     /// are others.
     pub fn advance_binds(&mut self, now: Now) -> bool {
         self.cx.now = now;
@@ -251,8 +251,8 @@ impl Leader {
         for asked in self.postponed.next_turn() {
             self.binder().bind(asked.link, asked.request, asked.bind, asked.own_rules);
         }
-        if let Some(pull) = self.pulls.next_turn() {
-            self.pull(pull);
+        if self.pulls.wants_turn() {
+            self.advance_pulls();
         }
         self.pulls.wants_turn() || self.binds.wants_turn() || self.postponed.wants_turn()
     }
@@ -338,10 +338,14 @@ impl Leader {
                 lanes.unsubscribe(cx, (roster, binds), link, request, change)
             }
             // Asked again on the link that follows the pause.
-            SessionRequestBody::Pull { .. } | SessionRequestBody::Retained(_) if cx.is_delivery_paused => {}
+            SessionRequestBody::Pull { .. }
+            | SessionRequestBody::Pulls(_)
+            | SessionRequestBody::Retained(_)
+                if cx.is_delivery_paused => {}
             SessionRequestBody::Pull { no, epoch, after, max } => {
                 self.pull(Pull::new(link, no, epoch, after, max));
             }
+            SessionRequestBody::Pulls(requests) => self.pulls.enqueue(link, &requests),
             SessionRequestBody::Retained(ask) => {
                 pull::retained(cx, roster, &mut self.dispatch, (link, request), &ask);
             }
@@ -422,63 +426,6 @@ impl Leader {
             Waiting::PeriodicTask(task) => self.step_answered(task, &result),
             Waiting::Page(task) => self.page_answered(task, &result),
             Waiting::EdgeEnded(..) | Waiting::Retried(_) | Waiting::Nothing => {}
-        }
-    }
-
-    fn answer(&mut self, question: Question) {
-        let Self { cx, roster, handed, shares, .. } = self;
-        let flight = InFlightPushes::new(roster, handed, shares);
-        // A caller that went away does not want its answer.
-        match question {
-            Question::Presence(app, terminal, reply) => {
-                let bound = roster.bound_as(&cx.tables, app, &terminal);
-                let _ = reply.send(bound.map(|(_, binding)| binding.edge));
-            }
-            Question::Online(reply) => {
-                let _ = reply.send(flight.online());
-            }
-            Question::Kick(app, terminal, reason, reply) => {
-                // Left without an answer while edges have not told whom they hold.
-                if roster.edges.all_live() {
-                    let kick = |(_, binding)| roster.shut_out(&mut cx.out, &terminal, binding, reason);
-                    let _ = reply.send(roster.bound_as(&cx.tables, app, &terminal).is_some_and(kick));
-                }
-            }
-            Question::Cancel(app, push, act, reply) => {
-                self.recaller().cancel(app, push, act.map(|act| *act), reply)
-            }
-            Question::LogOut(no, pushes, reply) => self.recaller().log_out(no, pushes, reply),
-            Question::Holding(app, terminal, push, reply) => {
-                let _ = reply.send(flight.holding(&cx.tables, app, &terminal, push));
-            }
-            Question::Admit(app, reply) => {
-                let _ = reply.send(self.quotas.admit(app, cx.now.mono_ms));
-            }
-            Question::Connected(app, reply) => {
-                let _ = reply.send(roster.presence().connected(app));
-            }
-            Question::Unregistered(app, from, limit, reply) => {
-                let _ = reply.send(unregistered::part(roster, app, &from, limit));
-            }
-            Question::Load(reply) => {
-                let _ = reply.send(Load {
-                    dispatched: self.dispatch.last(),
-                    pushes_in_flight: handed.len() as u64,
-                    deliveries_in_flight: handed.deliveries(),
-                    bindings: roster.presence().by_app().clone(),
-                    edges: roster.edge_infos(),
-                    overdue: self.backlog.overdue(cx, &self.settling, &roster.seen),
-                });
-            }
-            Question::Edges(reply) => {
-                let _ = reply.send(roster.edge_infos());
-            }
-            Question::Bridges(reply) => {
-                let _ = reply.send(self.bridges.states());
-            }
-            Question::Moves(reply) => {
-                let _ = reply.send(self.drains.moves(cx, roster));
-            }
         }
     }
 
@@ -608,6 +555,18 @@ impl Leader {
         let reply =
             SessionReply { request: change.request, body: SessionReplyBody::Changed { no, session, index } };
         self.dispatch.reply_after(cx, &roster.edges, last_push, change.link, reply);
+    }
+
+    fn advance_pulls(&mut self) {
+        if let Some(pull) = self.pulls.next_turn() {
+            self.pull(pull);
+        }
+        let offer = self.dispatch.offer(&self.withheld);
+        let Self { cx, roster, handed, .. } = self;
+        for (no, live) in self.pulls.pull_queued(cx, roster, handed, offer) {
+            self.shares.set_live(no, live);
+        }
+        self.serve_shares();
     }
 
     fn pull(&mut self, pull: Pull) {

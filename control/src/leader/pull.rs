@@ -6,36 +6,54 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use cluster_proto::{
-    Epoch, PushId, TerminalNo,
+    Epoch, Message, PushId, TerminalNo,
     limits::OWED_PER_PULL_MAX,
-    link::{After, Deliver, Owed, OwedPush, RefuseReason, RetainedAsk, SessionReply, SessionReplyBody},
+    link::{
+        After, Deliver, Owed, OwedMany, OwedPush, PAGES_MAX, PageRequest, RefuseReason, RetainedAsk,
+        SessionReply, SessionReplyBody,
+    },
 };
 use fabric_core::link::Handed;
-use raft_store::tables::RetainedPage;
+use raft_store::{
+    Tables,
+    tables::{OwedRow, RetainedPage},
+};
 
 use super::{context::Context, dispatch::Dispatch, event::LinkId, roster::Roster, withheld::Offer};
 
-/// A question for the next page.
+/// The most messages that the leader's thread reads for the pages of one turn: all that a single terminal needs. When many
+/// terminals return at once, their edges fetch the rest, which other threads read.
+const MESSAGES_MAX: usize = OWED_PER_PULL_MAX;
+/// A larger message is fetched, so that it does not hold up the deliver stream.
+const MESSAGE_SIZE_MAX: usize = 4 * 1024;
+
+/// A request for the next page.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Pull {
     link: LinkId,
-    no: TerminalNo,
-    epoch: Epoch,
-    after: After,
-    max: u16,
+    request: PageRequest,
     /// Which try this is.
     turn: usize,
 }
 
 impl Pull {
     pub(super) fn new(link: LinkId, no: TerminalNo, epoch: Epoch, after: After, max: u16) -> Self {
-        Self { link, no, epoch, after, max, turn: 1 }
+        let max = max.min(OWED_PER_PULL_MAX as u16);
+        Self { link, request: PageRequest { no, epoch, after, max }, turn: 1 }
+    }
+
+    /// Returns whether the link and the binding that sent this still exist.
+    fn is_current(&self, roster: &Roster) -> bool {
+        let (edge, binding) = (roster.edges.on(self.link), roster.presence().numbered(self.request.no));
+        edge.zip(binding).is_some_and(|((edge, _), it)| it.epoch == self.request.epoch && it.edge == edge)
     }
 }
 
 /// Those that are not answered yet; a terminal has one at a time.
 #[derive(Debug, Default)]
 pub(super) struct Pulls {
+    /// They came in frames of many, and wait for their first turn.
+    queued: VecDeque<Pull>,
     /// They came to a push that is being taken back, and wait until that is decided.
     waiting: BTreeMap<(PushId, TerminalNo), Pull>,
     /// They take more than one turn.
@@ -53,13 +71,69 @@ impl Pulls {
         offer: Offer<'_>,
         pull: Pull,
     ) -> Option<(TerminalNo, bool)> {
-        let Pull { link, no, epoch, after, max, turn } = pull;
-        let (edge, linked) = roster.edges.on(link)?;
-        if roster.presence().numbered(no).is_none_or(|b| b.epoch != epoch || b.edge != edge) {
-            return None; // an old binding's question
+        let PageRequest { no, after, max, .. } = pull.is_current(roster).then_some(pull.request)?;
+        let rows = cx.tables.owed_page(no, after, offer.upto, cx.now.wall_ms, max.into(), pull.turn);
+        let mut page = self.page(cx, roster, offer, pull, rows.as_deref())?;
+        page.pushes.iter_mut().for_each(|owed| owed.dup = handed.add_one(owed.push, no));
+        let live = page.live;
+        cx.out.deliver(pull.link, Deliver::Owed(page));
+        Some((no, live))
+    }
+
+    pub(super) fn enqueue(&mut self, link: LinkId, requests: &[PageRequest]) {
+        self.queued.extend(requests.iter().map(|it| Pull::new(link, it.no, it.epoch, it.after, it.max)));
+    }
+
+    /// Like [`Self::pull`] for one turn's share of the queued pulls, with one frame per link.
+    pub(super) fn pull_queued(
+        &mut self,
+        cx: &mut Context,
+        roster: &mut Roster,
+        handed: &mut Handed,
+        offer: Offer<'_>,
+    ) -> Vec<(TerminalNo, bool)> {
+        let share = self.queued.drain(..self.queued.len().min(PAGES_MAX));
+        let mut pulls: Vec<_> = share.filter(|pull| pull.is_current(roster)).collect();
+        pulls.sort_by_key(|pull| (pull.link, pull.request.no));
+        let mut served = Vec::with_capacity(pulls.len());
+        let mut reads_left = MESSAGES_MAX;
+        for of_link in pulls.chunk_by(|one, other| one.link == other.link) {
+            let requests: Vec<_> = of_link.iter().map(|pull| pull.request).collect();
+            let (mut pages, mut small) = (Vec::new(), Vec::new());
+            for (pull, rows) in
+                of_link.iter().zip(cx.tables.owed_pages(&requests, offer.upto, cx.now.wall_ms))
+            {
+                let Some(page) = self.page(cx, roster, offer, *pull, rows.as_deref()) else { continue };
+                let sent = rows.iter().flatten().take(page.pushes.len());
+                small.extend(
+                    sent.filter(|row| row.is_small).map(|row| row.head.id()).take(reads_left - small.len()),
+                );
+                served.push((page.no, page.live));
+                pages.push(page);
+            }
+            if !pages.is_empty() {
+                let mut many = OwedMany::new(pages, |push, no| handed.add_one(push, no));
+                reads_left -= small.len();
+                many.messages = messages(&cx.tables, small);
+                cx.out.deliver(of_link[0].link, Deliver::OwedMany(many));
+            }
         }
-        let limit = usize::from(max).min(OWED_PER_PULL_MAX);
-        let Some(mut rows) = cx.tables.owed_page(no, after, offer.upto, cx.now.wall_ms, limit, turn) else {
+        served
+    }
+
+    /// Makes a page of the rows that were found, or else keeps the pull for later. The caller must record the page's pushes
+    /// as handed out, and send it before anything else is dispatched.
+    fn page(
+        &mut self,
+        cx: &Context,
+        roster: &mut Roster,
+        offer: Offer<'_>,
+        pull: Pull,
+        rows: Option<&[OwedRow]>,
+    ) -> Option<Owed> {
+        let PageRequest { no, epoch, max, .. } = pull.request;
+        let (_, linked) = roster.edges.on(pull.link)?;
+        let Some(rows) = rows else {
             self.long.push_back(pull);
             return None;
         };
@@ -71,19 +145,16 @@ impl Pulls {
             self.waiting.insert((push, no), pull);
             return None;
         }
-        rows.truncate(undecided.map_or(limit, |(at, _)| at));
-        let live = undecided.is_none() && rows.len() < limit;
-        // What the session goes on with from an earlier connection is among them: it knows, and passes over it.
-        let mut pushes = Vec::with_capacity(rows.len());
-        for row in rows {
-            let dup = handed.add_one(row.head.id(), no);
+        let live = undecided.is_none() && rows.len() < max.into();
+        let owed = |row: &OwedRow| {
             let marked =
                 row.marked && linked.knows_marks(|| cx.tables.push(row.of).map(|it| it.message.kind));
-            pushes.push(OwedPush { marked, dup, ..OwedPush::new(row.head) });
-        }
+            OwedPush { marked, ..OwedPush::new(row.head) }
+        };
+        // What the session goes on with from an earlier connection is among them: it knows, and passes over it.
+        let pushes = undecided.map_or(rows, |(at, _)| &rows[..at]).iter().map(owed).collect();
         roster.set_live(no, epoch, live);
-        cx.out.deliver(link, Deliver::Owed(Owed { no, epoch, pushes, live }));
-        Some((no, live))
+        Some(Owed { no, epoch, pushes, live })
     }
 
     /// The long pull whose turn it is.
@@ -92,7 +163,7 @@ impl Pulls {
     }
 
     pub(super) fn wants_turn(&self) -> bool {
-        !self.long.is_empty()
+        !self.long.is_empty() || !self.queued.is_empty()
     }
 
     /// It is decided whether `push` is taken back: answers the pulls that came to it.
@@ -100,10 +171,18 @@ impl Pulls {
         let waiting = self.waiting.range((push, TerminalNo(0))..=(push, TerminalNo(u32::MAX)));
         let pulls: Vec<_> = waiting.map(|(_, pull)| *pull).collect();
         for pull in &pulls {
-            self.waiting.remove(&(push, pull.no));
+            self.waiting.remove(&(push, pull.request.no));
         }
         pulls
     }
+}
+
+/// Reads the messages of small pushes, which the edge is unlikely to have.
+fn messages(tables: &Tables, mut pushes: Vec<PushId>) -> Vec<(PushId, Message)> {
+    pushes.sort_unstable();
+    pushes.dedup();
+    let read = |push| Some((push, tables.message_within(push, MESSAGE_SIZE_MAX)?));
+    pushes.into_iter().filter_map(read).collect()
 }
 
 /// A page of what a new subscription gets. One request reads a bounded number of topics.

@@ -2,7 +2,10 @@
 
 use cluster_proto::{
     Assignment, Outcome, PushId, TerminalSet,
-    link::{DirectPush, DirectPushes, Owed, OwedPush, PushDelivery, SharedDelivery, SharedInFlight, Timing},
+    link::{
+        DirectPush, DirectPushes, Owed, OwedMany, OwedPush, PushDelivery, SharedDelivery, SharedInFlight,
+        Timing,
+    },
 };
 use fabric_core::mqtt::{MessageHandle as _, Queued, Shared};
 
@@ -76,6 +79,17 @@ impl Deliverer<'_> {
         let Some(shard) = self.bindings.shard_of(no) else { return };
         let pushes = pushes.into_iter().map(|owed| self.owed_part(shard, &owed)).collect();
         self.send(shard, ShardDelivery::Owed { no, epoch, pushes, live });
+    }
+
+    pub(super) fn owed_many(&mut self, many: OwedMany) {
+        let Some(pages) = many.pages() else {
+            tracing::error!("the leader sent malformed pages of owed pushes; reconnecting to it");
+            return self.link.machine.restart(self.cx.now_ms);
+        };
+        for (push, message) in many.messages {
+            self.payloads.keep(push, message, None);
+        }
+        pages.into_iter().for_each(|page| self.owed(page));
     }
 
     fn owed_part(&mut self, shard: u16, owed: &OwedPush) -> OwedPart {

@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 
 use cluster_proto::{
     EdgeMs, Incarnation, PushId,
-    link::{Deliver, LeaderControl, Order, PublishOutcome, Published, RefuseReason, SessionRequestBody},
+    link::{Deliver, LeaderControl, Order, PageRequest, PublishOutcome, Published, RefuseReason},
 };
 use fabric_core::{link::SessionAnswer, mqtt::RequestNo};
 use metrics::counter;
@@ -28,6 +28,7 @@ use super::{
     logins::{self, LoginAsks},
     payloads::Payloads,
     publishes::{Publisher, Publishes},
+    pulls::Pulls,
     resume::Resume,
     retained::RetainedAsks,
     transients::{self, Transients},
@@ -59,6 +60,7 @@ pub(super) struct Linked {
     recording: VecDeque<(u64, ConnId, RequestNo)>,
     // Reset when the link is lost.
     resume: Option<Resume>,
+    pulls: Pulls,
     retained: RetainedAsks,
     pub(super) logins: LoginAsks,
     /// The last push before the latest response that arrived among the deliveries.
@@ -83,6 +85,7 @@ impl Linked {
             transients: Transients::default(),
             recording: VecDeque::new(),
             resume: None,
+            pulls: Pulls::default(),
             retained: RetainedAsks::default(),
             logins: LoginAsks::default(),
             replied_after: PushId(0),
@@ -147,6 +150,7 @@ impl Linked {
         self.link.shared.set_lease(EdgeMs::PAST);
         self.link.shared.set_forward_transient(false);
         self.resume = None;
+        self.pulls = Pulls::default();
         self.retained = RetainedAsks::default();
         self.logins = LoginAsks::default();
         self.replied_after = PushId(0);
@@ -164,6 +168,7 @@ impl Linked {
         self.publishes = Publishes::default();
         self.transients = Transients::default();
         self.recording.clear();
+        self.pulls = Pulls::default();
         self.retained = RetainedAsks::default();
         // The next leader may be that of a restored cluster, which never had events.
         self.link.shared.set_choices(Default::default());
@@ -178,6 +183,7 @@ impl Linked {
     /// Sends what has accumulated during a turn.
     pub(super) fn flush(&mut self, cx: &mut Context) {
         self.filters.send_changes(&mut self.link);
+        self.pulls.send(&mut self.link);
         self.retained.send(cx, &mut self.link.machine, &self.bindings);
         self.link.machine.flush_receipts(cx.now_ms);
         if let Some(ending) = &mut self.ending {
@@ -244,8 +250,7 @@ impl Linked {
                 self.recording.push_back((self.link.machine.await_receipts(), conn, request));
             }
             ToHub::Pull { no, epoch, after, max } => {
-                // Without a live link this is dropped, and the session pulls again on the next one.
-                self.link.machine.request(SessionRequestBody::Pull { no, epoch, after, max });
+                self.pulls.add(&mut self.link, PageRequest { no, epoch, after, max })
             }
             ToHub::FilterAdded(app, filter, used_for) => self.filters.add(app, filter, used_for),
             ToHub::FilterRemoved(app, filter, used_for) => self.filters.remove(app, filter, used_for),
@@ -314,6 +319,7 @@ impl Linked {
             }
             Deliver::Published(published) => self.link.machine.handle_published(published),
             Deliver::Owed(owed) => self.deliverer(cx).owed(owed),
+            Deliver::OwedMany(many) => self.deliverer(cx).owed_many(many),
             Deliver::Behind(targets) => self.deliverer(cx).behind(&targets),
             Deliver::Withdraw { push, targets } => self.deliverer(cx).withdraw(push, &targets),
             Deliver::Shared(delivery) => self.deliverer(cx).shared(delivery, None),

@@ -31,6 +31,7 @@ mod logins;
 mod payloads;
 mod ports;
 mod publishes;
+mod pulls;
 mod resume;
 mod retained;
 pub(crate) mod run;

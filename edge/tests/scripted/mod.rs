@@ -4,14 +4,15 @@ mod script;
 
 use cluster_proto::{
     AppId, LeaderMs, Message, Outcome, PushHead, PushId, PushKind, Qos, TerminalNo, TerminalSet,
-    link::{Deliver, PushDelivery},
+    link::{Deliver, Payload, PushDelivery},
 };
+use net::link::FromLeader;
 
 use self::script::{Script, Terminal, pubacks};
 
 /// The payload is the id.
-fn push(id: u8, targets: &[u32]) -> Deliver {
-    let message = Message {
+fn message(id: u8) -> Message {
+    Message {
         app: AppId::DEFAULT,
         kind: PushKind::Identity,
         topic: "t".to_owned(),
@@ -21,10 +22,13 @@ fn push(id: u8, targets: &[u32]) -> Deliver {
         retain: false,
         tells_expiry: false,
         publisher: None,
-    };
+    }
+}
+
+fn push(id: u8, targets: &[u32]) -> Deliver {
     let head = PushHead::new(PushId(id.into()), LeaderMs(60_000));
     let targets = targets.iter().copied().map(TerminalNo).collect();
-    Deliver::Push(PushDelivery { message: Some(message), ..PushDelivery::new(head, targets) })
+    Deliver::Push(PushDelivery { message: Some(message(id)), ..PushDelivery::new(head, targets) })
 }
 
 fn received(terminal: &Terminal) -> Vec<u8> {
@@ -88,4 +92,25 @@ fn a_bind_waits_for_the_receipts_of_its_own_terminal_but_not_for_those_of_connec
         script.connect(1);
         assert_eq!(Vec::from_iter(script.binds.iter().map(|bind| bind.after_receipts)), [0, 0, 1]);
     }
+}
+
+#[test]
+fn the_messages_that_come_with_a_page_need_no_fetch() {
+    let mut script = Script::new();
+    script.owed = vec![(PushId(1), message(1)), (PushId(2), message(2))];
+    assert_eq!(received(&script.connect(1)), [1, 2]);
+}
+
+#[test]
+fn a_push_id_that_a_new_leader_reuses_does_not_get_the_old_payload() {
+    let mut script = Script::new();
+    script.deliver(push(1, &[7, 8]));
+    script.run();
+    script.redirect();
+    let terminal = script.connect(1);
+    let head = PushHead::new(PushId(1), LeaderMs(60_000));
+    script.deliver(Deliver::Push(PushDelivery::new(head, TerminalSet::one(TerminalNo(1)))));
+    script.run();
+    script.tell(FromLeader::Payload(Payload { push: PushId(1), message: Some(message(2)) }));
+    assert_eq!(received(&terminal), [2]);
 }

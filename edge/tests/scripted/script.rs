@@ -1,13 +1,13 @@
-//! An edge with one shard, whose leader and terminals the caller plays. No time passes.
+//! An edge with one shard, whose leader and terminals the caller plays. Time passes only while it reconnects.
 
 use std::{cell::RefCell, io, net::SocketAddr, rc::Rc};
 
 use bytes::BytesMut;
 use cluster_proto::{
-    AppId, EdgeMs, Epoch, LeaderMs, Level, NodeId, TerminalNo,
+    AppId, EdgeMs, Epoch, LeaderMs, Level, Message, NodeId, PushHead, PushId, TerminalNo,
     link::{
-        Bind, Bound, Committed, Deliver, EdgeControl, LeaderControl, Owed, Receipts, SessionReply,
-        SessionReplyBody, SessionRequest, SessionRequestBody, Welcome,
+        Bind, Bound, Committed, Deliver, EdgeControl, LeaderControl, Owed, OwedMany, OwedPush, Receipts,
+        SessionReply, SessionReplyBody, SessionRequest, SessionRequestBody, Welcome,
     },
 };
 use edge::{
@@ -20,9 +20,12 @@ const NOW: Now = Now { ms: EdgeMs(1_000), wall_ms: 1_000 };
 
 pub(crate) struct Script {
     edge: SteppedEdge<Pipe>,
+    now: Now,
     /// What the leader has received. It grants every Bind.
     pub(crate) binds: Vec<Bind>,
     pub(crate) receipts: Vec<Receipts>,
+    /// What every pull gets, with its messages.
+    pub(crate) owed: Vec<(PushId, Message)>,
 }
 
 pub(crate) struct Terminal {
@@ -49,8 +52,13 @@ impl Script {
             inbox_max: 16,
             seed: 0,
         };
-        let mut script =
-            Self { edge: SteppedEdge::new(options, NOW), binds: Vec::new(), receipts: Vec::new() };
+        let mut script = Self {
+            edge: SteppedEdge::new(options, NOW),
+            now: NOW,
+            binds: Vec::new(),
+            receipts: Vec::new(),
+            owed: Vec::new(),
+        };
         script.run();
         script
     }
@@ -58,10 +66,10 @@ impl Script {
     /// Connects an MQTT 3.1.1 client, whose id is its number.
     pub(crate) fn connect(&mut self, no: u32) -> Terminal {
         let pipe = Pipe::default();
-        let terminal = Terminal { slot: self.edge.accept(NOW, 0, pipe.clone()).expect("room"), pipe };
+        let terminal = Terminal { slot: self.edge.accept(self.now, 0, pipe.clone()).expect("room"), pipe };
         self.send(&terminal, format!("\x10\x10\0\x04MQTT\x04\x02\0\0\0\x04{no:04}").as_bytes());
         self.run();
-        assert_eq!(terminal.read(), [0x20, 2, 0, 0]);
+        assert_eq!(terminal.pipe.from_edge.borrow_mut().drain(..4).as_slice(), [0x20, 2, 0, 0]);
         terminal
     }
 
@@ -74,6 +82,18 @@ impl Script {
         self.edge.receive_delivery(frame);
     }
 
+    pub(crate) fn tell(&mut self, frame: FromLeader) {
+        self.edge.receive(frame);
+        self.run();
+    }
+
+    /// Makes the edge connect to a leader again.
+    pub(crate) fn redirect(&mut self) {
+        self.tell(FromLeader::Control(LeaderControl::Redirect { leader: None }));
+        self.now.ms = self.now.ms.saturating_add(1_000);
+        self.run();
+    }
+
     /// Runs the hub and the shard until neither has work.
     pub(crate) fn run(&mut self) {
         loop {
@@ -81,15 +101,15 @@ impl Script {
                 .into_iter()
                 .find(|task| self.edge.has_work(0, *task))
             {
-                Some(task) => self.edge.run_shard(NOW, 0, task),
-                None if self.edge.hub_deadline(NOW.ms) <= NOW.ms => self.run_hub(Cause::Wake),
+                Some(task) => self.edge.run_shard(self.now, 0, task),
+                None if self.edge.hub_deadline(self.now.ms) <= self.now.ms => self.run_hub(Cause::Wake),
                 None => return,
             }
         }
     }
 
     fn run_hub(&mut self, cause: Cause) {
-        for action in self.edge.run_hub(NOW, cause) {
+        for action in self.edge.run_hub(self.now, cause) {
             match action {
                 Action::Dial(_) => self.run_hub(Cause::Dialled(Some(Level::NEWEST))),
                 Action::Send(ToLeader::Control(frame)) => {
@@ -111,8 +131,18 @@ impl Script {
         let body = match body {
             SessionRequestBody::Bind(bind) => SessionReplyBody::Bound(bound(self.binds.push_mut(bind))),
             SessionRequestBody::Unbind(_) => SessionReplyBody::Unbound,
-            SessionRequestBody::Pull { no, epoch, .. } => {
-                return self.deliver(Deliver::Owed(Owed { no, epoch, pushes: Vec::new(), live: true }));
+            SessionRequestBody::Pulls(pulls) => {
+                let pushes =
+                    self.owed.iter().map(|(id, _)| OwedPush::new(PushHead::new(*id, LeaderMs(60_000))));
+                let pages = pulls.iter().map(|it| Owed {
+                    no: it.no,
+                    epoch: it.epoch,
+                    pushes: pushes.clone().collect(),
+                    live: true,
+                });
+                let mut many = OwedMany::new(pages.collect(), |_, _| false);
+                many.messages.clone_from(&self.owed);
+                return self.deliver(Deliver::OwedMany(many));
             }
             _ => return,
         };

@@ -202,6 +202,7 @@ pub(super) fn is_kept(body: &SessionRequestBody) -> bool {
     !matches!(
         body,
         SessionRequestBody::Pull { .. }
+            | SessionRequestBody::Pulls(_)
             | SessionRequestBody::Retained(_)
             | SessionRequestBody::Login(_)
             | SessionRequestBody::Filters(_)

@@ -37,6 +37,7 @@ branches! {
     ColdReplica: "a replica restarted with cold caches",
     LevelRaised: "the level was raised during the run",
     PayloadFetched: "an edge fetched a payload",
+    MessageInPage: "a page of owed pushes brought a message",
     FellBehind: "a live terminal had to pull after a resume",
     PublishRefused: "a PUBLISH was refused",
     BundlePartlyRefused: "the leader refused a part of a bundle",

@@ -168,7 +168,7 @@ impl Shares {
             let node = roster.edge_of(given.member);
             let is_new = node.is_some_and(|node| kept_by.insert(node));
             let message = is_new.then_some(&*push.message);
-            let row = OwedRow { head: push.head, of: push.of, marked: false };
+            let row = OwedRow { head: push.head, of: push.of, marked: false, is_small: false };
             self.send(cx, roster, handed, delivery(share, &row, given), message);
         }
     }

@@ -13,6 +13,7 @@ mod duplicate_edge;
 mod edges;
 mod lanes;
 mod log_out;
+mod pulls;
 mod releases;
 mod retained;
 mod settle;

@@ -164,6 +164,13 @@ impl Server {
                 let page = self.log().page(no, epoch, after.ordinary, max);
                 return link.deliver.send(&Deliver::Owed(page)).await.ok();
             }
+            SessionRequestBody::Pulls(pulls) => {
+                for pull in pulls {
+                    let page = self.log().page(pull.no, pull.epoch, pull.after.ordinary, pull.max);
+                    link.deliver.send(&Deliver::Owed(page)).await.ok()?;
+                }
+                return Some(());
+            }
             SessionRequestBody::Retained(ask) => {
                 if std::mem::take(&mut self.log().drop_next_retained) {
                     return None;

@@ -21,7 +21,13 @@ use crate::{
 impl Tables {
     /// What a push, or a wave of one, delivers.
     pub fn message(&self, push: PushId) -> Option<Message> {
-        self.ask_push(push, |view, push| push.message(view)).flatten()
+        self.message_within(push, usize::MAX)
+    }
+
+    /// Like [`Self::message`], but does not read one that is larger than `size_max`.
+    pub fn message_within(&self, push: PushId, size_max: usize) -> Option<Message> {
+        let fits = |push: &PushSets| push.row.size <= size_max as u64;
+        self.ask_push(push, |view, push| if fits(push) { push.message(view) } else { Ok(None) }).flatten()
     }
 
     /// The next `limit` pushes and waves in `after+1..=upto`, without those that are pending nowhere or withdrawn: what a

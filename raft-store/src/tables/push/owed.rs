@@ -11,7 +11,11 @@
 //! The first pull after a restart reads, in several turns, every broad push that is still owed to many terminals of its
 //! block. Pushes that are released in waves are visited again for every page.
 
-use cluster_proto::{LeaderMs, PushHead, PushId, TerminalNo, TerminalSet, link::After, rows::OwedValue};
+use cluster_proto::{
+    LeaderMs, PushHead, PushId, TerminalNo, TerminalSet,
+    link::{After, PageRequest},
+    rows::OwedValue,
+};
 
 use super::{
     collapse_keys,
@@ -21,13 +25,16 @@ use super::{
 use crate::tables::{
     Tables,
     storage::{
-        db::{Read, Visit},
+        db::{Read, Steps, Visit},
         error::StoreError,
         keys::{self, Key},
         value::Stored as _,
         view::View,
     },
 };
+
+/// Apply waits while these are read.
+const PAGES_AT_ONCE: usize = 16;
 
 /// A push a terminal must still get.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,6 +45,8 @@ pub struct OwedRow {
     pub of: PushId,
     /// See [`cluster_proto::link::PushDelivery::targets_marked`].
     pub marked: bool,
+    /// Whether the push is known to have a small audience.
+    pub is_small: bool,
 }
 
 impl OwedRow {
@@ -46,6 +55,7 @@ impl OwedRow {
             head: PushHead::new(id, LeaderMs(value.expires_at_ms)).with_urgency(urgent),
             of,
             marked: value.marked,
+            is_small: false,
         }
     }
 }
@@ -83,7 +93,22 @@ impl Tables {
         limit: usize,
         turn: usize,
     ) -> Option<Vec<OwedRow>> {
-        self.ask(|view| page(view, no, (after, upto), now_ms, limit, search::patience(turn)))
+        self.ask(|view| page(view, no, (after, upto), now_ms, limit, search::patience(turn), &mut None))
+    }
+
+    /// Like the first turn of [`Self::owed_page`] for each request. Requests that ascend by terminal share an iterator.
+    pub fn owed_pages(
+        &self,
+        requests: &[PageRequest],
+        upto: PushId,
+        now_ms: u64,
+    ) -> Vec<Option<Vec<OwedRow>>> {
+        let mut pages = Vec::with_capacity(requests.len());
+        while pages.len() < requests.len() && self.failure().is_none() {
+            self.ask(|view| some_pages(view, &requests[pages.len()..], (upto, now_ms), &mut pages));
+        }
+        pages.resize(requests.len(), None);
+        pages
     }
 
     /// How many of those come before `push`, which is one of them, counted up to `limit`.
@@ -146,19 +171,38 @@ fn whom(view: &View, nos: &[TerminalNo]) -> Result<TerminalSet, StoreError> {
 
 /// As [`list`], in the order in which a terminal gets them: urgent ones first, each priority from behind its own `after`.
 /// `None`: `patience` ([`Search`]) was not enough.
-fn page(
-    view: &View,
+fn page<'a>(
+    view: &'a View,
     no: TerminalNo,
     (after, upto): (After, PushId),
     now_ms: u64,
     limit: usize,
     patience: usize,
+    cursor: &mut Option<Steps<'a>>,
 ) -> Result<Option<Vec<OwedRow>>, StoreError> {
-    let own = OwedRows::of(view, &keys::owed_all(no), false)?;
+    let own = OwedRows::of(view, &keys::owed_all(no), false, cursor)?;
     let mut rows = Rows { view, no, now_ms, own, of_block: Search::new(view, no, patience)? };
     let mut owed = rows.of_priority(true, (after.urgent, upto), limit)?;
     owed.extend(rows.of_priority(false, (after.ordinary, upto), limit - owed.len())?);
     Ok((!rows.of_block.has_given_up()).then_some(owed))
+}
+
+/// Adds the pages of the first few requests. Stops after a search that has used up its patience.
+fn some_pages(
+    view: &View,
+    requests: &[PageRequest],
+    (upto, now_ms): (PushId, u64),
+    pages: &mut Vec<Option<Vec<OwedRow>>>,
+) -> Result<(), StoreError> {
+    let few = &requests[..requests.len().min(PAGES_AT_ONCE)];
+    let mut cursor = None;
+    for &PageRequest { no, after, max, .. } in few.chunk_by(|one, next| one.no < next.no).take(1).flatten() {
+        let rows = page(view, no, (after, upto), now_ms, max.into(), search::patience(1), &mut cursor)?;
+        if pages.push_mut(rows).is_none() {
+            break;
+        }
+    }
+    Ok(())
 }
 
 /// How many come before `push`. `None` as of [`page`].
@@ -227,14 +271,14 @@ impl<'a> Rows<'a> {
         owed: &mut Vec<OwedRow>,
     ) -> Result<(), StoreError> {
         let Self { view, no, now_ms, .. } = *self;
-        for key in [keys::owed, keys::owed_broad] {
+        for (key, is_small) in [keys::owed, keys::owed_broad].into_iter().zip([true, false]) {
             let before = owed.len();
             let visit: Visit<'_> = &mut |key, bytes| {
                 let push = keys::push_in(key)?;
                 let value = OwedValue::decode(key, bytes)?;
                 let of = value.wave.map_or(push, |wave| wave.push);
                 if is_live(&value, now_ms) && !is_replaced(view, &value, of, no)? {
-                    owed.push(OwedRow::new(push, of, urgent, value));
+                    owed.push(OwedRow { is_small, ..OwedRow::new(push, of, urgent, value) });
                 }
                 Ok(owed.len() - before < limit)
             };
@@ -253,7 +297,10 @@ impl<'a> Rows<'a> {
     ) {
         let young = self.view.young.owed(self.no, urgent, first..=upto);
         let live = young.filter(|(_, value)| is_live(value, self.now_ms));
-        owed.extend(live.take(limit).map(|(push, value)| OwedRow::new(push, push, urgent, value)));
+        owed.extend(
+            live.take(limit)
+                .map(|(push, value)| OwedRow { is_small: true, ..OwedRow::new(push, push, urgent, value) }),
+        );
     }
 
     /// By the rows of its block: up to `limit` pushes without a plan.

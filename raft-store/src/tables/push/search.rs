@@ -41,7 +41,12 @@ pub(super) struct Search<'a> {
 
 impl<'a> Search<'a> {
     pub(super) fn new(view: &'a View, no: TerminalNo, patience: usize) -> Result<Self, StoreError> {
-        Ok(Self { view, no, rows: OwedRows::of(view, &keys::block_owed_all(no.block()), true)?, patience })
+        Ok(Self {
+            view,
+            no,
+            rows: OwedRows::of(view, &keys::block_owed_all(no.block()), true, &mut None)?,
+            patience,
+        })
     }
 
     /// Whether what was found is not all.
@@ -120,14 +125,25 @@ pub(super) enum OwedRows<'a> {
 
 impl<'a> OwedRows<'a> {
     /// Whoever connects asks for those of a block, nothing or not; that a terminal has nothing is seldom asked twice.
-    pub(super) fn of(view: &'a View, all: &Key, is_kept_empty: bool) -> Result<Self, StoreError> {
+    ///
+    /// Calls for different prefixes can share `cursor`, which is opened on demand.
+    pub(super) fn of(
+        view: &'a View,
+        all: &Key,
+        is_kept_empty: bool,
+        cursor: &mut Option<Steps<'a>>,
+    ) -> Result<Self, StoreError> {
         let end = keys::prefix_end(all);
         let kept = view.owed.lock().get(all);
         let kept = match kept {
             Some(kept) => kept,
             // Read while the caller holds the view, so nothing newer can be kept by now.
             None => {
-                let kept = Kept::read(all, &end, &mut view.db.steps(all, end.clone())?)?;
+                let cursor = match cursor {
+                    Some(open) => open,
+                    None => cursor.insert(view.db.owed_steps()?),
+                };
+                let kept = Kept::read(all, &end, cursor)?;
                 if is_kept_empty || !kept.is_nothing() {
                     view.owed.lock().insert(all, kept.clone());
                 }

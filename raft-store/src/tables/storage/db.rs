@@ -19,7 +19,7 @@ use std::{
 use cluster_proto::PushId;
 use parking_lot::Mutex;
 use rocksdb::{
-    ColumnFamily, DB, DBRawIterator, FlushOptions, ReadOptions, WriteBatch, WriteOptions,
+    ColumnFamily, DB, DBPinnableSlice, DBRawIterator, FlushOptions, ReadOptions, WriteBatch, WriteOptions,
     checkpoint::Checkpoint,
 };
 
@@ -87,6 +87,11 @@ impl Db {
         Ok(self.rocks.get_cf(self.family(Family::of(key))?, key)?)
     }
 
+    /// Like [`Self::get`], without copying a cached value.
+    pub(super) fn get_pinned(&self, key: &[u8]) -> Result<Option<DBPinnableSlice<'_>>, StoreError> {
+        Ok(self.rocks.get_pinned_cf(self.family(Family::of(key))?, key)?)
+    }
+
     /// Returns an iterator at the first key in `from..end`. The range must lie within one family.
     pub(super) fn iterator(&self, from: &[u8], end: Key) -> Result<DBRawIterator<'_>, StoreError> {
         let front = keys::queue_of(from).and_then(|_| self.scan_starts.lock().of(from, &end));
@@ -109,7 +114,7 @@ impl Db {
 
     /// Returns a cursor for ascending lookups of owed rows. Each requested key or range must belong to one terminal or
     /// block: a seek reads only the files that may have its prefix, and stops at the end of the prefix.
-    pub(super) fn owed_steps(&self) -> Result<Steps<'_>, StoreError> {
+    pub(crate) fn owed_steps(&self) -> Result<Steps<'_>, StoreError> {
         let mut options = ReadOptions::default();
         // Otherwise a seek would skip the tombstones of all following prefixes until it finds a row.
         options.set_prefix_same_as_start(true);

@@ -48,6 +48,10 @@ impl Read for View {
         self.db.get(key)
     }
 
+    fn show<T>(&self, key: &Key, look: impl FnOnce(&[u8]) -> T) -> Result<Option<T>, StoreError> {
+        Ok(self.db.get_pinned(key)?.map(|bytes| look(&bytes)))
+    }
+
     fn scan(&self, from: &[u8], end: Key, visit: Visit<'_>) -> Result<(), StoreError> {
         visit_rows(self.db.iterator(from, end)?, visit)
     }

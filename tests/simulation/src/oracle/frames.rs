@@ -133,6 +133,9 @@ pub(super) fn edge_received(frame: &ToEdge, coverage: &mut Coverage) -> Checked 
             coverage.reach(Branch::BundleDelivered)
         }
         ToEdge::Deliver(Deliver::Published(_)) => coverage.reach(Branch::DeferredResponse),
+        ToEdge::Deliver(Deliver::OwedMany(many)) if !many.messages.is_empty() => {
+            coverage.reach(Branch::MessageInPage)
+        }
         ToEdge::Deliver(Deliver::Behind(_)) => coverage.reach(Branch::FellBehind),
         ToEdge::Frame(FromLeader::Control(LeaderControl::LifeOver(_))) => {
             coverage.reach(Branch::NewIncarnation)

@@ -1,0 +1,63 @@
+//! Routes the API's questions to the parts of the leader that can answer them.
+
+use super::{Leader, event::Question, in_flight::InFlightPushes, unregistered};
+use crate::Load;
+
+impl Leader {
+    pub(super) fn answer(&mut self, question: Question) {
+        let Self { cx, roster, handed, shares, .. } = self;
+        let flight = InFlightPushes::new(roster, handed, shares);
+        // A caller that went away does not want its answer.
+        match question {
+            Question::Presence(app, terminal, reply) => {
+                let bound = roster.bound_as(&cx.tables, app, &terminal);
+                let _ = reply.send(bound.map(|(_, binding)| binding.edge));
+            }
+            Question::Online(reply) => {
+                let _ = reply.send(flight.online());
+            }
+            Question::Kick(app, terminal, reason, reply) => {
+                // Left without an answer while edges have not told whom they hold.
+                if roster.edges.all_live() {
+                    let kick = |(_, binding)| roster.shut_out(&mut cx.out, &terminal, binding, reason);
+                    let _ = reply.send(roster.bound_as(&cx.tables, app, &terminal).is_some_and(kick));
+                }
+            }
+            Question::Cancel(app, push, act, reply) => {
+                self.recaller().cancel(app, push, act.map(|act| *act), reply)
+            }
+            Question::LogOut(no, pushes, reply) => self.recaller().log_out(no, pushes, reply),
+            Question::Holding(app, terminal, push, reply) => {
+                let _ = reply.send(flight.holding(&cx.tables, app, &terminal, push));
+            }
+            Question::Admit(app, reply) => {
+                let _ = reply.send(self.quotas.admit(app, cx.now.mono_ms));
+            }
+            Question::Connected(app, reply) => {
+                let _ = reply.send(roster.presence().connected(app));
+            }
+            Question::Unregistered(app, from, limit, reply) => {
+                let _ = reply.send(unregistered::part(roster, app, &from, limit));
+            }
+            Question::Load(reply) => {
+                let _ = reply.send(Load {
+                    dispatched: self.dispatch.last(),
+                    pushes_in_flight: handed.len() as u64,
+                    deliveries_in_flight: handed.deliveries(),
+                    bindings: roster.presence().by_app().clone(),
+                    edges: roster.edge_infos(),
+                    overdue: self.backlog.overdue(cx, &self.settling, &roster.seen),
+                });
+            }
+            Question::Edges(reply) => {
+                let _ = reply.send(roster.edge_infos());
+            }
+            Question::Bridges(reply) => {
+                let _ = reply.send(self.bridges.states());
+            }
+            Question::Moves(reply) => {
+                let _ = reply.send(self.drains.moves(cx, roster));
+            }
+        }
+    }
+}
