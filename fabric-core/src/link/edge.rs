@@ -41,6 +41,15 @@ const RESUMING_TIMEOUT_MS: u64 = 10_000;
 /// For so long after it last heard from a leader, the edge avoids leaders of earlier terms. They were deposed, and step down
 /// well within this time. After it, an earlier term is that of a cluster that has replaced the edge's.
 const DEPOSED_WITHIN_MS: u64 = 10_000;
+/// A smaller advance of the term is always attributed to elections.
+const TERM_JUMP_MIN: u64 = 10;
+
+/// Whether the term has jumped since `before`. A restore and `cluster accept-loss` set the term to the minutes since 1970,
+/// which leave elections far behind. Half of that distance counts, because clocks differ and the edge may learn of it late.
+fn has_term_jumped(before: u64, welcome: &Welcome) -> bool {
+    let distance = (welcome.now_ms.0 / 60_000).saturating_sub(before);
+    distance >= TERM_JUMP_MIN && welcome.term.saturating_sub(before) >= TERM_JUMP_MIN.max(distance / 2)
+}
 /// Heartbeats without an answer before the leader counts as lost.
 const HEARTBEATS_MISSED_MAX: usize = 3;
 
@@ -85,6 +94,8 @@ pub struct EdgeLink {
     last_contact_ms: EdgeMs,
     /// The term of the last leader, and when that leader last responded.
     term: (u64, EdgeMs),
+    /// Whether a leader has welcomed this incarnation.
+    was_welcomed: bool,
     /// The address of this link, or attempt.
     dialled: String,
     /// Whether the leader of this link understands the numbers of a share's assignments. An earlier leader may have
@@ -122,6 +133,7 @@ impl EdgeLink {
             live_since_ms: EdgeMs::PAST,
             last_contact_ms: now_ms,
             term: (0, now_ms),
+            was_welcomed: false,
             dialled: String::new(),
             has_assignments: false,
             lease: Lease::default(),
@@ -502,6 +514,7 @@ impl EdgeLink {
     /// commands of the old incarnation, which were never acknowledged to its terminals.
     pub fn start_new_life(&mut self, now_ms: EdgeMs, incarnation: Incarnation) {
         self.options.incarnation = incarnation;
+        self.was_welcomed = false;
         self.publishes = Lane::new(self.options.publishes_max);
         self.outbox = Outbox::default();
         self.requests = Requests::new(self.options.requests_max);
@@ -519,7 +532,15 @@ impl EdgeLink {
             return self.hang_up(now_ms);
         }
         self.term = (welcome.term, now_ms);
-        // Push ids may then be reused, and sessions would skip those as duplicates.
+        // After a loss, push ids may be reused. Sessions would skip the new pushes as duplicates, and fetches and
+        // receipts of the lost ones would apply to them.
+        if std::mem::replace(&mut self.was_welcomed, true) && has_term_jumped(term, &welcome) {
+            return self.refused(
+                now_ms,
+                "the cluster was restored or has accepted a loss of data".to_owned(),
+                true,
+            );
+        }
         let committed = self.outbox.committed_seq();
         if welcome.applied.iter().any(|(lane, seq)| *lane == LaneName::Receipts && *seq < committed) {
             let reason = "the cluster has lost receipts that it had confirmed to this edge".to_owned();

@@ -145,7 +145,7 @@ impl ControlGroup {
     ///
     /// A lost disk may reappear with a later term than the survivors know, and its node would then win an election. The
     /// new term is the number of minutes since 1970, which no group reaches through elections. This member votes for no
-    /// real node in that term, and the other members continue from it.
+    /// real node in that term, and the other members continue from it. Edges recognise the loss by this jump.
     async fn skip_lost_terms(&self) -> Result<(), MembershipError> {
         let vote = Vote::new(self.inner.clock.read().wall_ms / 60_000, 0);
         let request = VoteRequest {

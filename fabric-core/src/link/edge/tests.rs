@@ -473,6 +473,35 @@ fn a_leader_of_an_earlier_term_is_avoided_until_a_deposed_one_would_have_stepped
 }
 
 #[test]
+fn a_term_that_jumps_to_the_clock_ends_the_incarnation_once_and_elections_do_not() {
+    const MINUTE: u64 = 30_000_000;
+    let (mut link, mut at_ms) = (live_link(), 0);
+    let mut ends = |term, minute: u64| {
+        let LeaderControl::Welcome(welcome) = welcome(Vec::new()) else { unreachable!() };
+        link.handle_disconnected(EdgeMs(at_ms));
+        at_ms += 2_000;
+        link.handle_timeout(EdgeMs(at_ms));
+        link.handle_connected(EdgeMs(at_ms), Level::NEWEST);
+        let welcome = Welcome { term, now_ms: LeaderMs(minute * 60_000), ..welcome };
+        link.handle_control(EdgeMs(at_ms), LeaderControl::Welcome(welcome));
+        let ends = matches!(drain(&mut link).last(), Some(EdgeOutput::StartNewLife { .. }));
+        assert_eq!(link.state() == EdgeState::Resuming, !ends);
+        if ends {
+            link.start_new_life(EdgeMs(at_ms), Incarnation(at_ms));
+        }
+        ends
+    };
+    assert!(!ends(5_000, MINUTE));
+    assert!(ends(MINUTE + 1, MINUTE));
+    assert!(!ends(MINUTE + 1, MINUTE));
+    assert!(!ends(MINUTE + 20, MINUTE + 1));
+    assert!(!ends(MINUTE + 25, MINUTE + 30));
+    assert!(ends(MINUTE + 60, MINUTE + 62));
+    // A new incarnation has nothing from before the jump.
+    assert!(!ends(MINUTE + 600, MINUTE + 600));
+}
+
+#[test]
 fn a_life_begun_while_the_clock_was_ahead_keeps_no_later_one_out() {
     let mut link = live_link();
     assert_eq!(link.next_life(1_000), Incarnation(1_000));
