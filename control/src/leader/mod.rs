@@ -345,7 +345,12 @@ impl Leader {
             SessionRequestBody::Pull { no, epoch, after, max } => {
                 self.pull(Pull::new(link, no, epoch, after, max));
             }
-            SessionRequestBody::Pulls(requests) => self.pulls.enqueue(link, &requests),
+            SessionRequestBody::Pulls(requests) => {
+                self.pulls.enqueue(link, &requests);
+                while self.pulls.is_over_limit() {
+                    self.advance_pulls();
+                }
+            }
             SessionRequestBody::Retained(ask) => {
                 pull::retained(cx, roster, &mut self.dispatch, (link, request), &ask);
             }

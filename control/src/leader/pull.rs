@@ -26,6 +26,8 @@ use super::{context::Context, dispatch::Dispatch, event::LinkId, roster::Roster,
 const MESSAGES_MAX: usize = OWED_PER_PULL_MAX;
 /// A larger message is fetched, so that it does not hold up the deliver stream.
 const MESSAGE_SIZE_MAX: usize = 4 * 1024;
+/// Beyond this many queued pulls, the leader serves them before it takes the next event, which holds back the links.
+pub(super) const QUEUED_MAX: usize = 256 * 1024;
 
 /// A request for the next page.
 #[derive(Clone, Copy, Debug)]
@@ -82,6 +84,10 @@ impl Pulls {
 
     pub(super) fn enqueue(&mut self, link: LinkId, requests: &[PageRequest]) {
         self.queued.extend(requests.iter().map(|it| Pull::new(link, it.no, it.epoch, it.after, it.max)));
+    }
+
+    pub(super) fn is_over_limit(&self) -> bool {
+        self.queued.len() > QUEUED_MAX
     }
 
     /// Like [`Self::pull`] for one turn's share of the queued pulls, with one frame per link.

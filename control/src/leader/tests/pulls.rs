@@ -73,3 +73,15 @@ fn a_pull_that_waits_for_a_recall_holds_up_no_other() {
     w.commit_held();
     assert_eq!(owed(w.page(link)), Some(vec![kept]));
 }
+
+#[test]
+fn pulls_beyond_the_bound_of_the_queue_are_served_before_the_next_event() {
+    let (mut w, link, pulls) = bound(1);
+    let mut is_served = |count| {
+        let body = SessionRequestBody::Pulls(vec![pulls[0]; count]);
+        w.leader.handle(w.now, Event::Session(link, SessionRequest { request: 0, body }));
+        !w.leader.take_actions().is_empty()
+    };
+    assert!(!is_served(crate::leader::pull::QUEUED_MAX));
+    assert!(is_served(1));
+}
