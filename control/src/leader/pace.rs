@@ -33,7 +33,8 @@ pub(super) struct Step {
     pub(super) created: u64,
 }
 
-/// The size of the step after `last`: at least twice what was created meanwhile, so that the backlog shrinks under any load.
+/// The size of the step after `last`: within its bounds, at least twice what was created meanwhile, so that the backlog
+/// shrinks.
 pub(super) fn next_limit(bounds: Bounds, last: Step) -> u32 {
     let by_time = if last.extra_ms <= QUICK_MS { last.limit.saturating_mul(2) } else { last.limit / 2 };
     let by_traffic = u32::try_from(last.created.saturating_mul(2)).unwrap_or(u32::MAX);

@@ -6,7 +6,7 @@ mod same_tables;
 use cluster_proto::{
     AppId, Audience, DropReason, Incarnation, Level, Message, NodeId, PushId, PushKind, State, TerminalNo,
     bundle::OpenBundle,
-    command::{AcceptBundle, AcceptPush, QuotaChange},
+    command::{AcceptBundle, AcceptPush, IdempotencyKey, QuotaChange},
     link::{Lane, Origin},
 };
 use raft_store::{
@@ -337,12 +337,18 @@ fn the_sessions_of_a_dead_edge_with_long_backlogs_end_over_several_entries() {
 }
 
 #[test]
-fn a_large_purge_stops_early_only_for_pushes_with_rows_of_their_own() {
-    for (collapse_key, left) in [(None, 0), (Some("k".to_owned()), 100)] {
+fn a_large_purge_stops_early_only_for_pushes_that_are_not_bundled() {
+    for (collapse_key, has_keys, left) in
+        [(None, false, 0), (None, true, 0), (Some("k".to_owned()), false, 100)]
+    {
         let mut store = store();
         let mut nobody = AcceptPush { audience: Audience::Terminals(Vec::new()), ..to(0, b"x") };
         nobody.options.collapse_key = collapse_key;
-        accept_all(&mut store, vec![nobody; PURGED_PER_STEP_MAX as usize + 100]);
+        let push = |n: u32| AcceptPush {
+            idempotency: has_keys.then(|| IdempotencyKey { key: n.to_string(), digest: 0 }),
+            ..nobody.clone()
+        };
+        accept_all(&mut store, (0..PURGED_PER_STEP_MAX + 100).map(push));
         purge(&mut store, u32::MAX);
         assert_eq!(rows(&store, PUSHES), left);
     }

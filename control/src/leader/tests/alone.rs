@@ -266,6 +266,17 @@ fn a_chore_under_way_waits_for_its_answer_but_not_for_ever() {
 }
 
 #[test]
+fn a_purge_outgrows_all_that_an_edge_can_have_in_flight() {
+    for task in [PeriodicTask::PurgePushes, PeriodicTask::PurgePublishes] {
+        let mut periodic_tasks = PeriodicTasks::new(START);
+        periodic_tasks.under_way(START, Default::default(), task);
+        let applied = raft_store::tables::Position { last_push: PushId(65_536), ..Default::default() };
+        periodic_tasks.answered(after(1_000), applied, task);
+        assert_eq!(periodic_tasks.limit(task), 2 * 65_536);
+    }
+}
+
+#[test]
 fn a_round_begins_again_after_its_last_page() {
     let (mut round, last) = (Round::default(), 257);
     let read = |after: PushId, max| (after.0 + 1..=last).map(PushId).take(max).collect();

@@ -3,7 +3,8 @@
 //!
 //! # Limit
 //! A session that ends with its own connection, or by Clean Start, settles its whole backlog at once, and one entry may
-//! have many of them. Below level 8, the sessions that end with their edge are bounded only by their number.
+//! have many of them. So does a share that loses its last member.
+//! Below level 8, the sessions that end with their edge are bounded only by their number.
 
 use std::collections::BTreeSet;
 

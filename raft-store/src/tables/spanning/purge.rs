@@ -32,6 +32,9 @@ use crate::{
 const DUE_SOON_MS: u64 = 10_000;
 /// The queue is read in pages of this many keys, because a key may stand for a whole bundle.
 const PAGE_LEN: usize = 128;
+/// So many bundled pushes with a row of their own, such as an idempotency key, count as one item of a step. Apply
+/// depends on this.
+const SLOTS_PER_ITEM: usize = 16;
 
 /// Purges about `limit` of a sender's pushes, oldest first. The due pushes of a bundle go together.
 pub(crate) fn pushes(
@@ -144,7 +147,8 @@ impl Step {
         let has_rows =
             |slot: &Slot| slot.idempotency.is_some() || slot.has_personal || bundle.are_messages_apart();
         let may_have_labels = txn.agreed.has_labels && bundle.row().sender == Sender::BackEnd;
-        self.items += due.iter().filter(|(_, slot)| may_have_labels || has_rows(slot)).count().max(1);
+        let with_rows = due.iter().filter(|(_, slot)| may_have_labels || has_rows(slot)).count();
+        self.items += with_rows.div_ceil(SLOTS_PER_ITEM).max(1);
         // The slots that stay are written again.
         self.rows += kept.len() as u64;
 
