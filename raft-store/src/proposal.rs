@@ -230,7 +230,7 @@ fn compress(commands: &[Command], bytes: &[u8]) -> Option<Vec<u8>> {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use cluster_proto::{
         AppId, Audience, Message, PushKind, Qos,
         bundle::OpenBundle,
@@ -240,7 +240,7 @@ mod tests {
 
     use super::*;
 
-    fn bundle(mut payload: impl FnMut() -> [u8; 256]) -> Command {
+    pub(crate) fn bundle(mut payload: impl FnMut() -> [u8; 256]) -> Command {
         let mut open = OpenBundle::default();
         for _ in 0..20 {
             let head = BundledPush {

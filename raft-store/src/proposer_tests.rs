@@ -11,6 +11,7 @@ use crate::CommandBody;
 struct Submitted {
     names: Vec<String>,
     at_ms: u64,
+    stored_len: usize,
     answer: oneshot::Sender<Outcome>,
 }
 
@@ -24,7 +25,9 @@ impl Log for ByHand {
         let batch = proposal.decode().expect("decode");
         let names = batch.commands.into_iter().map(|command| name(&command)).collect();
         let (answer, outcome) = oneshot::channel();
-        self.submitted.send(Submitted { names, at_ms: batch.at_ms, answer }).expect("test is gone");
+        self.submitted
+            .send(Submitted { names, at_ms: batch.at_ms, stored_len: proposal.stored_len(), answer })
+            .expect("test is gone");
         outcome.map(|outcome| outcome.unwrap_or(Err(Refused::Unknown))).boxed()
     }
 
@@ -85,6 +88,7 @@ fn command(name: &str) -> Command {
 fn name(command: &Command) -> String {
     match &command.body {
         CommandBody::CreateApp { name, .. } => name.clone(),
+        CommandBody::AcceptBundle(_) => "bundle".to_owned(),
         other => panic!("unexpected {other:?}"),
     }
 }
@@ -310,4 +314,14 @@ async fn a_pause_begins_when_entries_in_flight_are_answered_and_holds_back_later
     assert!(world.log.try_recv().is_err(), "nothing is proposed during the pause");
     drop(paused);
     assert_eq!(world.next().await.names, ["b"]);
+}
+
+#[tokio::test]
+async fn a_bundle_is_compressed_unless_that_is_turned_off() {
+    for compresses in [true, false] {
+        let mut world = World::new();
+        world.proposer.compresses = compresses;
+        let _call = tokio::spawn(world.proposer.propose(&[crate::proposal::tests::bundle(|| [1; 256])]));
+        assert_eq!(world.next().await.stored_len < 20 * 256, compresses);
+    }
 }
