@@ -31,8 +31,9 @@ use harness::{
 };
 
 const RECEIVERS: u32 = 100;
-const BACK_ENDS: u32 = 8;
-const PUBLISHERS: u32 = 8;
+/// Enough senders that CPU time limits the rate, and not the wait for a commit.
+const BACK_ENDS: u32 = 96;
+const PUBLISHERS: u32 = 96;
 const VISITORS: u32 = 4;
 /// Pushes in a call, and messages that a publisher sends before it waits for their acknowledgements.
 const BATCH: u32 = 50;
