@@ -168,6 +168,7 @@ impl Linked {
         self.publishes = Publishes::default();
         self.transients = Transients::default();
         self.recording.clear();
+        self.payloads.abandon_fetches();
         self.pulls = Pulls::default();
         self.retained = RetainedAsks::default();
         // The next leader may be that of a restored cluster, which never had events.

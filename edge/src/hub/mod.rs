@@ -332,7 +332,10 @@ impl Hub {
                 EdgeOutput::Live => self.went_live(),
                 EdgeOutput::Lost => self.lost(),
                 EdgeOutput::StartNewLife { reason } => {
-                    tracing::warn!(reason, "the leader declared this edge dead; closing all connections");
+                    tracing::warn!(
+                        reason,
+                        "the leader declared this edge dead, or lost data; closing all connections"
+                    );
                     self.close_all(false);
                 }
                 EdgeOutput::Refused { reason } => self.refused(&reason),

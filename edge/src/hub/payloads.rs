@@ -83,6 +83,10 @@ impl Payloads {
         self.fetching.keys().for_each(|push| request(cx, link, *push));
     }
 
+    pub(super) fn abandon_fetches(&mut self) {
+        self.fetching.clear();
+    }
+
     pub(super) fn fetched(&mut self, cx: &mut Context, Payload { push, message }: Payload) {
         let Some(Fetching { shards, stamp }) = self.fetching.remove(&push) else { return };
         let message = message.map(|message| self.keep(push, message, stamp));

@@ -258,6 +258,7 @@ impl<T: Transport> Shard<T> {
         for slot in self.slots() {
             self.with_session(slot, |session, _, out| session.close(cause, out));
         }
+        self.linked.forget_waiting();
         // In order behind the news of every connection's end.
         self.tell_hub(ToHub::AllClosed);
     }

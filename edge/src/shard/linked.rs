@@ -57,4 +57,9 @@ impl Linked {
     pub(super) fn take_waiting(&mut self, push: PushId) -> Option<Waiting> {
         self.waiting.remove(&push)
     }
+
+    /// Called when the incarnation ends: in the next one, these ids may belong to other pushes.
+    pub(super) fn forget_waiting(&mut self) {
+        self.waiting.clear();
+    }
 }

@@ -4,7 +4,7 @@ mod script;
 
 use cluster_proto::{
     AppId, LeaderMs, Message, Outcome, PushHead, PushId, PushKind, Qos, TerminalNo, TerminalSet,
-    link::{Deliver, Payload, PushDelivery},
+    link::{Deliver, LeaderControl, Payload, PushDelivery},
 };
 use net::link::FromLeader;
 
@@ -113,4 +113,19 @@ fn a_push_id_that_a_new_leader_reuses_does_not_get_the_old_payload() {
     script.run();
     script.tell(FromLeader::Payload(Payload { push: PushId(1), message: Some(message(2)) }));
     assert_eq!(received(&terminal), [2]);
+}
+
+#[test]
+fn a_fetch_is_repeated_on_a_new_link_but_not_in_a_new_incarnation() {
+    let mut script = Script::new();
+    script.connect(1);
+    let head = PushHead::new(PushId(1), LeaderMs(60_000));
+    script.deliver(Deliver::Push(PushDelivery::new(head, TerminalSet::one(TerminalNo(1)))));
+    script.run();
+    script.redirect();
+    assert_eq!(script.fetches, [PushId(1); 2]);
+    script
+        .tell(FromLeader::Control(LeaderControl::Refused { reason: String::new(), incarnation_over: true }));
+    script.connect(1);
+    assert_eq!(script.fetches, [PushId(1); 2]);
 }

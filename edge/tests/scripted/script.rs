@@ -24,6 +24,7 @@ pub(crate) struct Script {
     /// What the leader has received. It grants every Bind.
     pub(crate) binds: Vec<Bind>,
     pub(crate) receipts: Vec<Receipts>,
+    pub(crate) fetches: Vec<PushId>,
     /// What every pull gets, with its messages.
     pub(crate) owed: Vec<(PushId, Message)>,
 }
@@ -57,6 +58,7 @@ impl Script {
             now: NOW,
             binds: Vec::new(),
             receipts: Vec::new(),
+            fetches: Vec::new(),
             owed: Vec::new(),
         };
         script.run();
@@ -118,6 +120,7 @@ impl Script {
                         .for_each(|frame| self.edge.receive(FromLeader::Control(frame)));
                 }
                 Action::Send(ToLeader::Session(request)) => self.reply(request),
+                Action::Send(ToLeader::Fetch(fetch)) => self.fetches.push(fetch.push),
                 Action::Send(ToLeader::Receipts(receipts)) => {
                     self.edge.receive(FromLeader::Committed(Committed { seq: receipts.seq }));
                     self.receipts.push(receipts);
