@@ -72,6 +72,7 @@ impl<'a> InFlightPushes<'a> {
             let is_held = |no: &TerminalNo| {
                 self.roster.is_bound(*no)
                     || self.shares.holder(*no, id).is_some_and(|member| self.roster.is_bound(member))
+                    || self.shares.awaits_receipt(*no, id)
             };
             all |= &self.handed.of(id).iter().filter(is_held).collect();
         }

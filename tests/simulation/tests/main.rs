@@ -61,6 +61,7 @@ const KEPT: &[(u64, &str)] = &[
     (337184, "UNSUBACK was sent before the end of a forbidden subscription was committed"),
     (344101, "a retained QoS 2 message that had waited for a pull blocked its connection's queue"),
     (343458, "a leader that had long lost its quorum accepted a clean start, and the session survived"),
+    (1001156, "a new leader reassigned a share's push that a former member had acknowledged"),
 ];
 
 /// The seeds at which a check demanded more than Carillon promises.

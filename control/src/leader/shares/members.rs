@@ -16,6 +16,8 @@ use crate::leader::{context::Context, edges::Edge, event::Now, roster::Roster};
 
 /// An ended connection keeps what it holds for so long: its last receipts travel on another stream than its end.
 const LEAVING_MS: u64 = 400;
+/// The longest wait for a receipt that an edge has reported in its Resume, if no member is known for it.
+const REPORTED_RECEIPT_MS: u64 = 10_000;
 
 /// The connection of a member ended: what it holds stays with it until its last receipts have had time to come.
 #[derive(Clone, Copy, Debug)]
@@ -97,6 +99,11 @@ impl Shares {
         if !cx.tables.is_share(share) || !cx.tables.is_pending(push, share) {
             return true;
         }
+        // The awaited receipt may be about an earlier assignment, so a member that has the push takes precedence.
+        if self.awaits_receipt(share, push) {
+            self.held_in_place.remove(&(push, share));
+            self.turns.give_back(share, push);
+        }
         handed.add_one(push, share);
         self.turns.claim(share, push, member, begun)
     }
@@ -170,8 +177,7 @@ impl Shares {
             reported.iter().map(|(held, _)| (held.push, held.share)).collect();
         // A receipt that is not committed names the share alone.
         for (push, set) in in_flight {
-            let shares = set & self.turns.numbers();
-            told.extend(shares.iter().map(|share| (*push, share)));
+            told.extend(set.iter().filter(|no| cx.tables.is_share(*no)).map(|share| (*push, share)));
         }
         for member in &members {
             self.turns.has_only(*member, |push, share| told.contains(&(push, share)));
@@ -187,8 +193,11 @@ impl Shares {
         for (push, share) in told {
             // Whoever is to answer: until then nobody else gets it.
             let member = members.iter().find(|no| self.turns.shares_of(**no).contains(&share));
-            if let Some(member) = member.filter(|_| self.turns.holder(share, push).is_none()) {
-                self.claim(cx, handed, share, push, *member, false);
+            if self.turns.holder(share, push).is_none() {
+                match member {
+                    Some(member) => drop(self.claim(cx, handed, share, push, *member, false)),
+                    None => self.await_receipt(cx, handed, node, share, push),
+                }
             }
             if self.turns.holder(share, push).is_some_and(|holder| members.contains(&holder)) {
                 // The edge does not report a push for its numbered receipt.
@@ -196,6 +205,29 @@ impl Shares {
             }
         }
         conflicts
+    }
+
+    /// Lets the share hold a push until the receipt of a member that has since unsubscribed or disconnected is committed.
+    fn await_receipt(
+        &mut self,
+        cx: &Context,
+        handed: &mut Handed,
+        edge: NodeId,
+        share: TerminalNo,
+        push: PushId,
+    ) {
+        // A push whose exchange has begun stays with that member anyway.
+        if cx.tables.begun_by(push, share).is_none() {
+            self.claim(cx, handed, share, push, share, false);
+            let at_ms = cx.now.mono_ms + REPORTED_RECEIPT_MS;
+            self.held_in_place.insert((push, share), Leaving { at_ms, edge, has_written_rest: false });
+        }
+    }
+
+    /// Whether [`Self::await_receipt`] holds this push.
+    pub(in crate::leader) fn awaits_receipt(&self, share: TerminalNo, push: PushId) -> bool {
+        self.turns.holder(share, push) == Some(share)
+            && self.held_in_place.get(&(push, share)).is_some_and(|it| !it.has_written_rest)
     }
 
     /// No receipt of its connection is waited for: what it holds goes back.

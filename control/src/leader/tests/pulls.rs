@@ -82,6 +82,6 @@ fn pulls_beyond_the_bound_of_the_queue_are_served_before_the_next_event() {
         w.leader.handle(w.now, Event::Session(link, SessionRequest { request: 0, body }));
         !w.leader.take_actions().is_empty()
     };
-    assert!(!is_served(crate::leader::pull::QUEUED_MAX));
+    assert!(!is_served(pull::QUEUED_MAX));
     assert!(is_served(1));
 }
