@@ -28,6 +28,24 @@ pub(super) struct Leaving {
     has_written_rest: bool,
 }
 
+/// Why a share holds a push in place of a member.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum InPlace {
+    /// The member has reconnected, and the receipts of its last connection may still come.
+    Reconnected(Leaving),
+    /// An edge has reported a receipt in its Resume, and this leader never knew the member.
+    ReportedReceipt { until_ms: u64 },
+}
+
+impl InPlace {
+    fn until_ms(self) -> u64 {
+        match self {
+            Self::Reconnected(leaving) => leaving.at_ms,
+            Self::ReportedReceipt { until_ms } => until_ms,
+        }
+    }
+}
+
 impl Shares {
     /// Deliveries reach a terminal now, or no longer.
     pub(in crate::leader) fn set_live(&mut self, no: TerminalNo, live: bool) {
@@ -128,7 +146,7 @@ impl Shares {
         if let Some(leaving) = self.leaving.remove(&no).filter(|leaving| leaving.has_written_rest) {
             for (push, share) in self.turns.held_with_qos_2(no) {
                 self.turns.hold_in_place(share, push);
-                self.held_in_place.insert((push, share), leaving);
+                self.held_in_place.insert((push, share), InPlace::Reconnected(leaving));
             }
         }
         if present {
@@ -176,8 +194,9 @@ impl Shares {
         let mut told: BTreeSet<(PushId, TerminalNo)> =
             reported.iter().map(|(held, _)| (held.push, held.share)).collect();
         // A receipt that is not committed names the share alone.
+        let shares = cx.tables.share_numbers();
         for (push, set) in in_flight {
-            told.extend(set.iter().filter(|no| cx.tables.is_share(*no)).map(|share| (*push, share)));
+            told.extend((set & &shares).iter().map(|share| (*push, share)));
         }
         for member in &members {
             self.turns.has_only(*member, |push, share| told.contains(&(push, share)));
@@ -196,7 +215,7 @@ impl Shares {
             if self.turns.holder(share, push).is_none() {
                 match member {
                     Some(member) => drop(self.claim(cx, handed, share, push, *member, false)),
-                    None => self.await_receipt(cx, handed, node, share, push),
+                    None => self.await_receipt(cx, handed, share, push),
                 }
             }
             if self.turns.holder(share, push).is_some_and(|holder| members.contains(&holder)) {
@@ -208,26 +227,19 @@ impl Shares {
     }
 
     /// Lets the share hold a push until the receipt of a member that has since unsubscribed or disconnected is committed.
-    fn await_receipt(
-        &mut self,
-        cx: &Context,
-        handed: &mut Handed,
-        edge: NodeId,
-        share: TerminalNo,
-        push: PushId,
-    ) {
+    fn await_receipt(&mut self, cx: &Context, handed: &mut Handed, share: TerminalNo, push: PushId) {
         // A push whose exchange has begun stays with that member anyway.
         if cx.tables.begun_by(push, share).is_none() {
             self.claim(cx, handed, share, push, share, false);
-            let at_ms = cx.now.mono_ms + REPORTED_RECEIPT_MS;
-            self.held_in_place.insert((push, share), Leaving { at_ms, edge, has_written_rest: false });
+            let until_ms = cx.now.mono_ms + REPORTED_RECEIPT_MS;
+            self.held_in_place.insert((push, share), InPlace::ReportedReceipt { until_ms });
         }
     }
 
     /// Whether [`Self::await_receipt`] holds this push.
     pub(in crate::leader) fn awaits_receipt(&self, share: TerminalNo, push: PushId) -> bool {
         self.turns.holder(share, push) == Some(share)
-            && self.held_in_place.get(&(push, share)).is_some_and(|it| !it.has_written_rest)
+            && matches!(self.held_in_place.get(&(push, share)), Some(InPlace::ReportedReceipt { .. }))
     }
 
     /// No receipt of its connection is waited for: what it holds goes back.
@@ -261,10 +273,13 @@ impl Shares {
             self.settle_written(cx, roster, leaving, self.turns.held_with_qos_2(no));
             self.turns.gone(no);
         }
-        let over: Vec<_> = self.held_in_place.extract_if(.., |_, it| it.at_ms <= cx.now.mono_ms).collect();
-        for ((push, share), leaving) in over {
+        let over: Vec<_> =
+            self.held_in_place.extract_if(.., |_, it| it.until_ms() <= cx.now.mono_ms).collect();
+        for ((push, share), reason) in over {
             if self.turns.holder(share, push) == Some(share) {
-                self.settle_written(cx, roster, leaving, vec![(push, share)]);
+                if let InPlace::Reconnected(leaving) = reason {
+                    self.settle_written(cx, roster, leaving, vec![(push, share)]);
+                }
                 self.turns.give_back(share, push);
             }
         }

@@ -38,8 +38,8 @@ pub(super) struct Shares {
     turns: ShareTurns,
     /// Members whose connection ended, and who hold something.
     leaving: BTreeMap<TerminalNo, members::Leaving>,
-    /// The pushes that their share holds in place of a member that has reconnected, or that this leader never knew.
-    held_in_place: BTreeMap<(PushId, TerminalNo), members::Leaving>,
+    /// The pushes that their share holds in place of a member.
+    held_in_place: BTreeMap<(PushId, TerminalNo), members::InPlace>,
     queues: ShareQueues,
     /// See [`Self::take_drops`].
     drops: Vec<Receipt>,

@@ -10,7 +10,7 @@
 //! dropped (`session-gone`).
 
 use cluster_proto::{
-    AppId, Qos, TerminalId, TerminalNo,
+    AppId, Qos, TerminalId, TerminalNo, TerminalSet,
     limits::TERMINAL_ID_LEN_MAX,
     rows::{ShareRow, TerminalRow},
 };
@@ -42,6 +42,11 @@ impl Tables {
     /// Whether a number is a share's.
     pub fn is_share(&self, no: TerminalNo) -> bool {
         !no.is_registered() && self.view().shares.contains(no)
+    }
+
+    /// The numbers of all shares.
+    pub fn share_numbers(&self) -> TerminalSet {
+        self.view().shares.numbers()
     }
 
     /// The shares whose filter matches a topic, by number.

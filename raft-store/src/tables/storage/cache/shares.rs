@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cluster_proto::{AppId, TerminalNo, rows::ShareRow};
+use cluster_proto::{AppId, TerminalNo, TerminalSet, rows::ShareRow};
 use fabric_core::subscriptions::FilterTree;
 
 use crate::tables::storage::{db::Read, error::StoreError, keys, value::Stored as _};
@@ -62,6 +62,10 @@ impl ShareIndex {
 
     pub(crate) fn contains(&self, no: TerminalNo) -> bool {
         self.rows.contains_key(&no)
+    }
+
+    pub(crate) fn numbers(&self) -> TerminalSet {
+        self.rows.keys().copied().collect()
     }
 
     /// Returns the shares whose filter matches `topic`, sorted by number.
