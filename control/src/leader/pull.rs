@@ -58,8 +58,10 @@ pub(super) struct Pulls {
     queued: VecDeque<Pull>,
     /// They came to a push that is being taken back, and wait until that is decided.
     waiting: BTreeMap<(PushId, TerminalNo), Pull>,
-    /// They take more than one turn.
-    long: VecDeque<Pull>,
+    /// They take more than one turn. The pull of a terminal's new connection replaces that of its last one.
+    long: BTreeMap<TerminalNo, Pull>,
+    /// The keys of `long`, in the order of their turns.
+    turns: VecDeque<TerminalNo>,
 }
 
 impl Pulls {
@@ -140,7 +142,7 @@ impl Pulls {
         let PageRequest { no, epoch, max, .. } = pull.request;
         let (_, linked) = roster.edges.on(pull.link)?;
         let Some(rows) = rows else {
-            self.long.push_back(pull);
+            self.defer(pull);
             return None;
         };
         // Passed over, a push could not come later on this connection: where it is not certain yet that it is taken back,
@@ -163,9 +165,15 @@ impl Pulls {
         Some(Owed { no, epoch, pushes, live })
     }
 
+    fn defer(&mut self, pull: Pull) {
+        if self.long.insert(pull.request.no, pull).is_none() {
+            self.turns.push_back(pull.request.no);
+        }
+    }
+
     /// The long pull whose turn it is.
     pub(super) fn next_turn(&mut self) -> Option<Pull> {
-        self.long.pop_front().map(|pull| Pull { turn: pull.turn + 1, ..pull })
+        self.long.remove(&self.turns.pop_front()?).map(|pull| Pull { turn: pull.turn + 1, ..pull })
     }
 
     pub(super) fn wants_turn(&self) -> bool {
@@ -207,4 +215,20 @@ pub(super) fn retained(
     let (RetainedPage { messages, next }, position) = cx.tables.retained_at(ask, cx.now.wall_ms);
     let body = SessionReplyBody::Retained { messages, next };
     dispatch.reply_after(cx, &roster.edges, position, link, SessionReply { request, body });
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_terminal_that_keeps_reconnecting_has_one_long_pull() {
+        let mut pulls = Pulls::default();
+        for (no, counter) in [(2, 1), (1, 2), (2, 3), (2, 4)] {
+            let epoch = Epoch { term: 1, counter };
+            pulls.defer(Pull::new(LinkId(1), TerminalNo(no), epoch, After::default(), 1));
+        }
+        let turns = std::iter::from_fn(|| pulls.next_turn()).map(|pull| pull.request.epoch.counter);
+        assert_eq!(turns.collect::<Vec<_>>(), [4, 2]);
+    }
 }
