@@ -21,7 +21,7 @@ use super::{
 
 /// Rows that one step of background work may change, roughly. A step always takes at least one item.
 pub const ROWS_PER_STEP_MAX: u64 = 32 * 1024;
-/// The most pushes that one step purges. From level 8 apply enforces this, and a whole bundle counts as one to four.
+/// The most pushes that one step purges. From level 8 apply enforces this, and counts a bundle by its rows.
 pub const PURGED_PER_STEP_MAX: u32 = 16 * 1024;
 
 /// Rows that are ordered by a time.

@@ -67,15 +67,16 @@ pub(crate) fn attach(txn: &mut Txn<'_>, app: AppId, push: PushId, labels: &PushL
     txn.insert(keys::push_labels(push), labels);
 }
 
-/// The push is purged.
-pub(crate) fn forget(txn: &mut Txn<'_>, app: AppId, push: PushId) -> Result<(), StoreError> {
+/// Removes the labels of a purged push, and returns how many it had.
+pub(crate) fn forget(txn: &mut Txn<'_>, app: AppId, push: PushId) -> Result<usize, StoreError> {
     if txn.agreed.has_labels
         && let Some(PushLabels(labels)) = txn.read(&keys::push_labels(push))?
     {
         labels.iter().for_each(|label| txn.delete(keys::labelled(app, label, push)));
         txn.delete(keys::push_labels(push));
+        return Ok(labels.len());
     }
-    Ok(())
+    Ok(0)
 }
 
 pub(super) fn of(tables: &impl Read, push: PushId) -> Result<PushLabels, StoreError> {

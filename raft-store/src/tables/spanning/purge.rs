@@ -32,9 +32,9 @@ use crate::{
 const DUE_SOON_MS: u64 = 10_000;
 /// The queue is read in pages of this many keys, because a key may stand for a whole bundle.
 const PAGE_LEN: usize = 128;
-/// So many bundled pushes with a row of their own, such as an idempotency key, count as one item of a step. Apply
+/// So many rows of single pushes in a bundle, such as idempotency keys and labels, count as one item of a step. Apply
 /// depends on this.
-const SLOTS_PER_ITEM: usize = 16;
+const ROWS_PER_ITEM: usize = 16;
 
 /// Purges about `limit` of a sender's pushes, oldest first. The due pushes of a bundle go together.
 pub(crate) fn pushes(
@@ -134,8 +134,9 @@ impl Step {
         let (due, kept): (Vec<_>, Vec<_>) =
             bundle.slots().partition(|(_, slot)| settled_before(slot, settled_before_ms));
         let Some(&(last, _)) = due.last() else { return Ok(()) };
+        let mut labels = 0;
         for &(id, slot) in &due {
-            remove_indexes(txn, bundle.app(), id, slot.idempotency.as_deref())?;
+            labels += remove_indexes(txn, bundle.app(), id, slot.idempotency.as_deref())?;
             if slot.has_personal {
                 txn.delete(keys::personal(id));
             }
@@ -148,7 +149,7 @@ impl Step {
             |slot: &Slot| slot.idempotency.is_some() || slot.has_personal || bundle.are_messages_apart();
         let may_have_labels = txn.agreed.has_labels && bundle.row().sender == Sender::BackEnd;
         let with_rows = due.iter().filter(|(_, slot)| may_have_labels || has_rows(slot)).count();
-        self.items += with_rows.div_ceil(SLOTS_PER_ITEM).max(1);
+        self.items += (with_rows + labels).div_ceil(ROWS_PER_ITEM).max(1);
         // The slots that stay are written again.
         self.rows += kept.len() as u64;
 
@@ -193,8 +194,8 @@ fn remove_alone(txn: &mut Txn<'_>, push: &PushSets) -> Result<u64, StoreError> {
     Ok(rows)
 }
 
-/// Removes the rows by which a push is found.
-fn remove_indexes(txn: &mut Txn<'_>, app: AppId, id: PushId, key: Option<&str>) -> Result<(), StoreError> {
+/// Removes the rows by which a push is found. Returns how many labels it had.
+fn remove_indexes(txn: &mut Txn<'_>, app: AppId, id: PushId, key: Option<&str>) -> Result<usize, StoreError> {
     if let Some(key) = key {
         txn.delete(keys::idempotency(app, key));
     }
