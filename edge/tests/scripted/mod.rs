@@ -129,3 +129,17 @@ fn a_fetch_is_repeated_on_a_new_link_but_not_in_a_new_incarnation() {
     script.connect(1);
     assert_eq!(script.fetches, [PushId(1); 2]);
 }
+
+#[test]
+fn a_new_incarnation_fetches_a_push_that_the_last_one_was_waiting_for() {
+    let mut script = Script::new();
+    for fetches in [1, 2] {
+        script.connect(1);
+        let head = PushHead::new(PushId(1), LeaderMs(60_000));
+        script.deliver(Deliver::Push(PushDelivery::new(head, TerminalSet::one(TerminalNo(1)))));
+        script.run();
+        assert_eq!(script.fetches.len(), fetches);
+        let refusal = LeaderControl::Refused { reason: String::new(), incarnation_over: true };
+        script.tell(FromLeader::Control(refusal));
+    }
+}
