@@ -31,7 +31,7 @@ use harness::{
 };
 
 const RECEIVERS: u32 = 100;
-/// Enough senders that CPU time limits the rate, and not the wait for a commit.
+/// Each sender waits for its commit. Together they can have about [`UNDELIVERED_MAX`] messages in flight.
 const BACK_ENDS: u32 = 96;
 const PUBLISHERS: u32 = 96;
 const VISITORS: u32 = 4;

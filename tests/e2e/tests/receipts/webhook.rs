@@ -49,7 +49,7 @@ async fn a_webhook_gets_every_receipt_signed_and_in_order_over_failures_and_the_
     // A receiver that is down is tried again, and says so; one that is gone is not.
     receiver.answer(503);
     pushes.push(world.push("terminal:tv-60", 600_000, 0).await);
-    until("failures are told", async || {
+    until("failures are reported", async || {
         let webhook = world.webhook().await.unwrap();
         webhook.failures >= 2 && webhook.last_error.contains("503") && webhook.lag_ms > 0
     })
@@ -61,7 +61,7 @@ async fn a_webhook_gets_every_receipt_signed_and_in_order_over_failures_and_the_
     // Set again, it goes on where it was.
     world.set_webhook(set(receiver.url())).await.unwrap();
     let last = *pushes.last().unwrap();
-    until("what was missed is posted", async || receiver.told(last) == world.stands(last).await).await;
+    until("what was missed is posted", async || receiver.posted(last) == world.stands(last).await).await;
     remove_webhook(&world).await;
     for node in &world.cluster.nodes {
         let log = fs::read_to_string(node.log_path()).unwrap();
@@ -70,12 +70,12 @@ async fn a_webhook_gets_every_receipt_signed_and_in_order_over_failures_and_the_
     world.stop().await;
 }
 
-/// The receiver was told all of a push, which the eight terminals that are online have answered.
+/// The receiver has all receipts of a push, which the eight terminals that are online have answered.
 async fn until_posted(world: &World, receiver: &Receiver, push: u64) {
     until(&format!("all receipts of push {push} were posted"), async || {
         let stands = world.stands(push).await;
         let online = stands.get("delivered").map_or(0, |ids| ids.iter().filter(|id| number(id) < 8).count());
-        stands == receiver.told(push) && (online == 8 || stands.contains_key("dropped"))
+        stands == receiver.posted(push) && (online == 8 || stands.contains_key("dropped"))
     })
     .await;
 }
@@ -89,7 +89,7 @@ async fn remove_webhook(world: &World) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_webhook_is_told_the_states_it_wants_as_sets_and_left_alone_for_as_long_as_it_says() {
+async fn a_webhook_gets_the_states_it_wants_as_sets_and_left_alone_for_as_long_as_it_says() {
     let settings = "[webhook]\nretry_min = \"50ms\"\nretry_max = \"100ms\"\n";
     let world = World::start("sets", 1, settings).await;
     world.register(6).await;
@@ -110,9 +110,9 @@ async fn a_webhook_is_told_the_states_it_wants_as_sets_and_left_alone_for_as_lon
             numbers.insert(world.number(n).await);
         }
         let expected = BTreeMap::from([(state.to_owned(), numbers)]);
-        until(&format!("push {push} is told"), async || receiver.told(push) == expected).await;
+        until(&format!("push {push} is posted"), async || receiver.posted(push) == expected).await;
     }
-    assert!(receiver.told(expired).is_empty(), "a state that it does not want");
+    assert!(receiver.posted(expired).is_empty(), "a state that it does not want");
 
     // Far beyond the longest pause of ours, and within the longest that a receiver may ask for.
     for (seconds, at_least_s, at_most_s) in [("600", 500, 600), ("1000000", 3_000, 3_600)] {
@@ -253,7 +253,7 @@ impl Receiver {
         self.posts.lock().unwrap().cursor.clone()
     }
 
-    fn told(&self, push: u64) -> BTreeMap<String, BTreeSet<Id>> {
+    fn posted(&self, push: u64) -> BTreeMap<String, BTreeSet<Id>> {
         by_state(&self.posts.lock().unwrap().ids, push)
     }
 }
@@ -299,7 +299,7 @@ impl Posts {
         for receipt in body["data"]["receipts"].as_array().unwrap() {
             let index = receipt["log_index"].as_u64().unwrap();
             let is_new = self.seen.insert(receipt.to_string());
-            // Told again after the loss of a leader, perhaps; never late.
+            // Posted again after the loss of a leader, perhaps; never late.
             assert!(
                 !is_new || index >= self.last_index,
                 "{receipt} comes after log index {}",
@@ -311,8 +311,8 @@ impl Posts {
             let ids = ids.map(|id| id.as_str().unwrap().to_owned());
             let set = receipt["set"].as_str().map(|set| STANDARD.decode(set).unwrap());
             let set = set.map(|set| RoaringBitmap::deserialize_from(&set[..]).unwrap()).into_iter().flatten();
-            let told = self.ids.entry((push, state.to_owned())).or_default();
-            told.extend(ids.chain(set.map(|no| format!("#{no}"))));
+            let posted = self.ids.entry((push, state.to_owned())).or_default();
+            posted.extend(ids.chain(set.map(|no| format!("#{no}"))));
             if state == "accepted" {
                 self.ids.remove(&(push, state.to_owned()));
             }
