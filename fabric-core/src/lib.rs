@@ -4,6 +4,7 @@
 //! - [`audience`]: the text form of audience expressions.
 //! - [`subscriptions`]: topics, filters, and the tree that finds the filters matching a topic.
 //! - [`link`]: the state machines at both ends of the link between an edge and the leader.
+//! - [`era`]: how a Raft term shows that entries may have been lost.
 //! - [`sys`]: the values of the `$SYS` topics.
 //! - [`token_bucket`]: rate limits.
 //!
@@ -20,6 +21,7 @@
 #![warn(clippy::iter_over_hash_type)]
 
 pub mod audience;
+pub mod era;
 pub mod link;
 pub mod mqtt;
 pub mod subscriptions;

@@ -10,6 +10,7 @@ mod audiences;
 mod bundles;
 mod clocks;
 mod control_group;
+mod eras;
 mod events;
 mod late;
 mod legacy_commands;

@@ -189,7 +189,7 @@ async fn a_leader_whose_followers_were_both_emptied_names_the_command_and_goes_o
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_edge_delivers_again_after_the_cluster_has_lost_its_receipts() {
+async fn after_a_loss_an_edge_delivers_again_and_no_push_id_is_reused() {
     let dir = directory("lost-receipts");
     let listeners = Listeners { anonymous: true, ..Listeners::default() };
     let mut cluster = Cluster::start_with(&dir, 3, 1, listeners).await.unwrap();
@@ -200,12 +200,13 @@ async fn an_edge_delivers_again_after_the_cluster_has_lost_its_receipts() {
         let push = back_end.push(push_to("terminal:tv", text)).await.unwrap().push;
         until(text, async || back_end.status(push).await.unwrap().pending == 0).await;
         assert!(device.received().contains(text));
+        push
     };
     deliver("on all nodes").await;
     cluster.node(3).stop().await.unwrap();
-    for n in 0..3 {
-        deliver(&format!("lost {n}")).await;
-    }
+    deliver("lost first").await;
+    deliver("lost second").await;
+    let lost = deliver("lost last").await;
     for id in [1, 2] {
         cluster.node(id).kill().await.unwrap();
         fs::remove_dir_all(cluster.node(id).data_dir()).unwrap();
@@ -215,7 +216,7 @@ async fn an_edge_delivers_again_after_the_cluster_has_lost_its_receipts() {
     let (code, said) = operate(&dir, cluster.node(1), &["accept-loss"]).await;
     assert_eq!(code, 0, "{said}");
     cluster.wait_ready().await.unwrap();
-    deliver("after the loss").await;
+    assert!(deliver("after the loss").await > lost);
     end(cluster, dir).await;
 }
 

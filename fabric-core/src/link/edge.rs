@@ -32,6 +32,7 @@ use super::{
     report_frames,
     requests::{Requests, TooManyParts, follows_receipts, is_kept},
 };
+use crate::era::Era;
 
 /// A control node answers Hello from memory; one that does not is stopped or overloaded.
 const GREETING_TIMEOUT_MS: u64 = 3_000;
@@ -41,15 +42,6 @@ const RESUMING_TIMEOUT_MS: u64 = 10_000;
 /// For so long after it last heard from a leader, the edge avoids leaders of earlier terms. They were deposed, and step down
 /// well within this time. After it, an earlier term is that of a cluster that has replaced the edge's.
 const DEPOSED_WITHIN_MS: u64 = 10_000;
-/// A smaller advance of the term is always attributed to elections.
-const TERM_JUMP_MIN: u64 = 10;
-
-/// Whether the term has jumped since `before`. A restore and `cluster accept-loss` set the term to the minutes since 1970,
-/// which leave elections far behind. Half of that distance counts, because clocks differ and the edge may learn of it late.
-fn has_term_jumped(before: u64, welcome: &Welcome) -> bool {
-    let distance = (welcome.now_ms.0 / 60_000).saturating_sub(before);
-    distance >= TERM_JUMP_MIN && welcome.term.saturating_sub(before) >= TERM_JUMP_MIN.max(distance / 2)
-}
 /// Heartbeats without an answer before the leader counts as lost.
 const HEARTBEATS_MISSED_MAX: usize = 3;
 
@@ -532,9 +524,8 @@ impl EdgeLink {
             return self.hang_up(now_ms);
         }
         self.term = (welcome.term, now_ms);
-        // After a loss, push ids may be reused. Sessions would skip the new pushes as duplicates, and fetches and
-        // receipts of the lost ones would apply to them.
-        if std::mem::replace(&mut self.was_welcomed, true) && has_term_jumped(term, &welcome) {
+        // The sessions may depend on lost entries. Below level 8, even the ids of lost pushes are reused.
+        if std::mem::replace(&mut self.was_welcomed, true) && Era::of(welcome.term) != Era::of(term) {
             return self.refused(
                 now_ms,
                 "the cluster was restored or has accepted a loss of data".to_owned(),

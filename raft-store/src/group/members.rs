@@ -10,6 +10,7 @@ use cluster_proto::{
     link::NodeAddresses,
     raft_rpc::{LogTrust, LogTrustRequest},
 };
+use fabric_core::era::Era;
 use futures_util::future::{join_all, try_join_all};
 use openraft::raft::VoteRequest;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -141,18 +142,15 @@ impl ControlGroup {
         accepted.map_err(declined(self.own().0))
     }
 
-    /// Advances this member's term far beyond any term that a lost disk can hold.
+    /// Advances this member's term to a new [`Era`], by which apply and the edges recognise the loss.
     ///
-    /// A lost disk may reappear with a later term than the survivors know, and its node would then win an election. The
-    /// new term is the number of minutes since 1970, which no group reaches through elections. This member votes for no
-    /// real node in that term, and the other members continue from it. Edges recognise the loss by this jump.
+    /// A lost disk may also reappear with a later term than the survivors know, and its node must not win an election.
+    /// This member votes for no real node in the era's first term, and the other members continue from it.
     async fn skip_lost_terms(&self) -> Result<(), MembershipError> {
-        let vote = Vote::new(self.inner.clock.read().wall_ms / 60_000, 0);
-        let request = VoteRequest {
-            vote,
-            last_log_id: self.inner.trust.probe_response().last,
-            leadership_transfer: true,
-        };
+        let log = self.inner.trust.probe_response();
+        let era = Era::of(log.vote.map_or(0, |vote| vote.leader_id.term));
+        let vote = Vote::new(era.next(self.inner.clock.read().wall_ms).first_term(), 0);
+        let request = VoteRequest { vote, last_log_id: log.last, leadership_transfer: true };
         self.inner.raft.vote(request).await.map(drop).map_err(|_| MembershipError::Stopped)
     }
 

@@ -24,8 +24,8 @@ use super::{
     retained, saved,
     session::{connect, ending, exchanges, imported, retained_left, subscribe, wills},
     spanning::{
-        accept_bundle, accept_push, admit, bridge_losses, bridges, edge_lives, import, log_out, purge, raise,
-        relay, remove_app, terminals, time,
+        accept_bundle, accept_push, admit, bridge_losses, bridges, edge_lives, import, log_out, lost_entries,
+        purge, raise, relay, remove_app, terminals, time,
     },
     storage::{error::StoreError, position::EntryPosition, txn::Txn},
     terminal::{last_connection, opt_out, registry, seen},
@@ -39,6 +39,7 @@ pub(super) fn entry(
     batch: Option<CommandBatch>,
 ) -> Result<Vec<Applied>, StoreError> {
     debug_assert!(position.index > txn.head.index, "entries are applied in order, once");
+    lost_entries::begin_entry(txn, position)?;
     let mut results = Vec::new();
     if let Some(batch) = batch {
         // Leaders never propose an earlier time. If one did, log time would still not go back.

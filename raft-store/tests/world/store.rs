@@ -69,10 +69,17 @@ impl Store {
         self.entry(vec![Command::own(body)]).pop().unwrap()
     }
 
+    /// Applies the blank entry with which a leader begins its term.
+    pub fn elect(&mut self, term: u64) {
+        let entry = (EntryPosition { term, index: self.machine.applied_position().index + 1 }, None);
+        self.log.push(entry.clone());
+        self.machine.apply(vec![entry], None, &mut self.effects).unwrap();
+    }
+
     /// Several commands in one entry.
     pub fn entry(&mut self, commands: Vec<Command>) -> Vec<Applied> {
-        let EntryPosition { index, .. } = self.machine.applied_position();
-        let position = EntryPosition { term: 1, index: index + 1 };
+        let EntryPosition { term, index } = self.machine.applied_position();
+        let position = EntryPosition { term: term.max(1), index: index + 1 };
         let entry = (position, Some(CommandBatch { at_ms: self.at_ms, commands }));
         self.log.push(entry.clone());
         self.effects.clear();

@@ -1,5 +1,7 @@
 //! Tests of the edge's side of the link against a scripted leader.
 
+mod heartbeats;
+mod incarnations;
 mod lossy;
 
 use cluster_proto::{
@@ -348,169 +350,6 @@ fn no_publish_is_sent_whose_refusal_could_displace_that_of_an_unanswered_one() {
 }
 
 #[test]
-fn heartbeats_keep_the_lease_and_silence_ends_the_link_before_it() {
-    let mut link = live_link();
-    assert_eq!(link.lease_until_ms(), EdgeMs(3_000));
-    for now in [500, 1_000, 1_500].map(EdgeMs) {
-        link.handle_timeout(now);
-        answer_heartbeats(&mut link, now);
-    }
-    assert_eq!(link.lease_until_ms(), EdgeMs(4_500));
-    for now in [2_000, 2_500, 3_000, 3_500].map(EdgeMs) {
-        link.handle_timeout(now);
-    }
-    assert!(drain(&mut link).contains(&EdgeOutput::Lost));
-    assert_eq!(link.state(), EdgeState::Searching);
-}
-
-#[test]
-fn an_edge_waits_for_its_resume_as_long_as_the_leader_answers_heartbeats() {
-    let mut link = EdgeLink::new(options(), EdgeMs(0));
-    link.handle_timeout(EdgeMs(0));
-    link.handle_connected(EdgeMs(0), Level::NEWEST);
-    link.handle_control(EdgeMs(0), welcome(Vec::new()));
-    let mut now_ms = EdgeMs(0);
-    while now_ms < EdgeMs(10 * RESUMING_TIMEOUT_MS) {
-        now_ms += 500;
-        link.handle_timeout(now_ms);
-        answer_heartbeats(&mut link, now_ms);
-        assert_eq!(link.state(), EdgeState::Resuming, "at {now_ms:?}");
-    }
-    link.handle_timeout(now_ms + RESUMING_TIMEOUT_MS);
-    assert_eq!(link.state(), EdgeState::Searching, "nobody answers");
-}
-
-#[test]
-fn a_lease_that_ran_out_while_suspended_ends_the_link_at_the_first_look() {
-    let mut link = live_link();
-    link.handle_timeout(EdgeMs(60_000));
-    let outputs = drain(&mut link);
-    assert_eq!(&outputs[..2], [EdgeOutput::Hangup, EdgeOutput::Lost]);
-}
-
-#[test]
-fn the_control_node_beside_an_edge_is_no_sign_that_it_is_not_cut_off_unless_it_leads() {
-    let own = options().seeds[0].clone();
-    let addresses = NodeAddresses { link: own.clone(), ..options().addresses };
-    let mut link = EdgeLink::new(EdgeLinkOptions { addresses, ..options() }, EdgeMs(0));
-    let (mut heard_own, mut heard_other) = (false, false);
-    for now_ms in (1_000..20_000).step_by(1_000).map(EdgeMs) {
-        link.handle_timeout(now_ms);
-        let dialled = drain(&mut link).into_iter().find_map(|output| match output {
-            EdgeOutput::Dial { address } => Some(address),
-            _ => None,
-        });
-        let Some(address) = dialled else { continue };
-        let before = link.last_contact_ms();
-        link.handle_connected(now_ms, Level::NEWEST);
-        link.handle_control(now_ms, LeaderControl::Redirect { leader: None });
-        assert_eq!(link.last_contact_ms(), if address == own { before } else { now_ms });
-        *(if address == own { &mut heard_own } else { &mut heard_other }) = true;
-    }
-    assert!(heard_own && heard_other);
-}
-
-#[test]
-fn an_edge_that_is_refused_asks_again_after_a_pause_and_keeps_its_life() {
-    let mut link = EdgeLink::new(options(), EdgeMs(0));
-    link.handle_timeout(EdgeMs(0));
-    link.handle_connected(EdgeMs(0), Level::NEWEST);
-    drain(&mut link);
-    let refused = LeaderControl::Refused { reason: "it runs already".to_owned(), incarnation_over: false };
-    link.handle_control(EdgeMs(10), refused);
-    let told = EdgeOutput::Refused { reason: "it runs already".to_owned() };
-    assert_eq!(drain(&mut link), [EdgeOutput::Hangup, told]);
-    link.handle_timeout(EdgeMs(9 + REFUSED_PAUSE_MS));
-    assert_eq!(dialled(&drain(&mut link)), None);
-    link.handle_timeout(EdgeMs(10 + REFUSED_PAUSE_MS));
-    assert_eq!(dialled(&drain(&mut link)), Some("b:1"));
-}
-
-#[test]
-fn an_incarnation_declared_over_dials_again_only_as_a_new_life() {
-    let mut link = live_link();
-    link.publish(|seq| publish(seq, 1));
-    let over = LeaderControl::Refused { reason: "over".to_owned(), incarnation_over: true };
-    link.handle_control(EdgeMs(5), over);
-    assert!(matches!(drain(&mut link).last(), Some(EdgeOutput::StartNewLife { .. })));
-    link.handle_timeout(EdgeMs(100_000));
-    assert_eq!(dialled(&drain(&mut link)), None);
-    link.start_new_life(EdgeMs(100_000), Incarnation(2));
-    link.handle_timeout(EdgeMs(100_000));
-    assert!(dialled(&drain(&mut link)).is_some());
-    assert_eq!(link.publish(|seq| publish(seq, 1)), Some(1), "a new life counts from 1");
-}
-
-#[test]
-fn an_edge_begins_a_new_incarnation_if_the_log_has_lost_its_committed_receipts() {
-    let mut link = live_link();
-    link.receipt(PushId(1), Outcome::Delivered, TerminalNo(1));
-    link.flush_receipts(EdgeMs(100));
-    link.handle_committed(EdgeMs(101), Committed { seq: 1 });
-    link.handle_disconnected(EdgeMs(102));
-    go_live(&mut link, EdgeMs(3_000), vec![(LaneName::Receipts, 1)]);
-    link.handle_disconnected(EdgeMs(3_001));
-    link.handle_timeout(EdgeMs(6_000));
-    link.handle_connected(EdgeMs(6_000), Level::NEWEST);
-    link.handle_control(EdgeMs(6_000), welcome(vec![(LaneName::Receipts, 0)]));
-    assert!(matches!(drain(&mut link).last(), Some(EdgeOutput::StartNewLife { .. })));
-}
-
-#[test]
-fn a_leader_of_an_earlier_term_is_avoided_until_a_deposed_one_would_have_stepped_down() {
-    let mut link = live_link();
-    let mut welcomes = |at_ms, term| {
-        let LeaderControl::Welcome(welcome) = welcome(Vec::new()) else { unreachable!() };
-        link.handle_disconnected(EdgeMs(at_ms - 2_000));
-        link.handle_timeout(EdgeMs(at_ms));
-        link.handle_connected(EdgeMs(at_ms), Level::NEWEST);
-        link.handle_control(EdgeMs(at_ms), LeaderControl::Welcome(Welcome { term, ..welcome }));
-        link.state() == EdgeState::Resuming
-    };
-    assert!(welcomes(2_000, 3));
-    assert!(!welcomes(4_000, 2));
-    assert!(welcomes(2_000 + DEPOSED_WITHIN_MS, 2));
-}
-
-#[test]
-fn a_term_that_jumps_to_the_clock_ends_the_incarnation_once_and_elections_do_not() {
-    const MINUTE: u64 = 30_000_000;
-    let (mut link, mut at_ms) = (live_link(), 0);
-    let mut ends = |term, minute: u64| {
-        let LeaderControl::Welcome(welcome) = welcome(Vec::new()) else { unreachable!() };
-        link.handle_disconnected(EdgeMs(at_ms));
-        at_ms += 2_000;
-        link.handle_timeout(EdgeMs(at_ms));
-        link.handle_connected(EdgeMs(at_ms), Level::NEWEST);
-        let welcome = Welcome { term, now_ms: LeaderMs(minute * 60_000), ..welcome };
-        link.handle_control(EdgeMs(at_ms), LeaderControl::Welcome(welcome));
-        let ends = matches!(drain(&mut link).last(), Some(EdgeOutput::StartNewLife { .. }));
-        assert_eq!(link.state() == EdgeState::Resuming, !ends);
-        if ends {
-            link.start_new_life(EdgeMs(at_ms), Incarnation(at_ms));
-        }
-        ends
-    };
-    assert!(!ends(5_000, MINUTE));
-    assert!(ends(MINUTE + 1, MINUTE));
-    assert!(!ends(MINUTE + 1, MINUTE));
-    assert!(!ends(MINUTE + 20, MINUTE + 1));
-    assert!(!ends(MINUTE + 25, MINUTE + 30));
-    assert!(ends(MINUTE + 60, MINUTE + 62));
-    // A new incarnation has nothing from before the jump.
-    assert!(!ends(MINUTE + 600, MINUTE + 600));
-}
-
-#[test]
-fn a_life_begun_while_the_clock_was_ahead_keeps_no_later_one_out() {
-    let mut link = live_link();
-    assert_eq!(link.next_life(1_000), Incarnation(1_000));
-    link.handle_control(EdgeMs(5), LeaderControl::LifeOver(Incarnation(2_000_000)));
-    assert!(matches!(drain(&mut link).last(), Some(EdgeOutput::StartNewLife { .. })));
-    assert_eq!(link.next_life(1_000), Incarnation(2_000_001));
-}
-
-#[test]
 fn unbound_names_a_sequence_that_covers_the_receipts_before_it() {
     let mut link = live_link();
     link.receipt(PushId(1), Outcome::Delivered, TerminalNo(1));
@@ -550,22 +389,6 @@ fn awaited_receipts_are_recorded_with_their_commit_or_at_once_if_none_is_left() 
     assert_eq!(drain(&mut link), [EdgeOutput::Recorded { seq }]);
     assert_eq!(link.await_receipts(), seq);
     assert_eq!(drain(&mut link), [EdgeOutput::Recorded { seq }]);
-}
-
-#[test]
-fn heartbeats_tell_of_the_edge_and_their_answers_of_the_cluster() {
-    let mut link = live_link();
-    link.set_stats(Stats { connected: 3, ..Stats::default() });
-    link.handle_timeout(EdgeMs(500));
-    let told = drain(&mut link).into_iter().find_map(|output| match output {
-        EdgeOutput::Control(EdgeControl::Heartbeat { nonce, stats }) => Some((nonce, stats.connected)),
-        _ => None,
-    });
-    let (nonce, connected) = told.expect("a heartbeat");
-    assert_eq!(connected, 3);
-    let cluster = Stats { connected: 8, ..Stats::default() };
-    link.handle_control(EdgeMs(500), LeaderControl::HeartbeatAck { nonce, now_ms: LEADER_MS + 500, cluster });
-    assert_eq!(link.cluster_stats(), cluster);
 }
 
 #[test]
@@ -664,35 +487,6 @@ fn the_answer_to_a_bind_given_up_is_still_heard_on_the_same_link() {
     let body = SessionReplyBody::Refused(RefuseReason::Stale);
     link.handle_session_reply(EdgeMs(0), SessionReply { request, body });
     assert!(matches!(drain(&mut link)[..], [EdgeOutput::SessionAnswered { .. }]));
-}
-
-#[test]
-fn a_leader_that_grants_no_lease_is_left_after_some_heartbeats_not_at_once() {
-    let mut link = EdgeLink::new(options(), EdgeMs(0));
-    link.handle_timeout(EdgeMs(0));
-    link.handle_connected(EdgeMs(0), Level::NEWEST);
-    link.handle_control(EdgeMs(0), welcome(Vec::new()));
-    link.resume(Vec::new(), FilterDelta::default(), BTreeMap::new(), Vec::new());
-    link.handle_control(EdgeMs(1), LeaderControl::Resumed);
-    link.handle_timeout(EdgeMs(500));
-    assert!(link.is_live() && !link.may_act(EdgeMs(500)));
-    link.handle_timeout(EdgeMs(1_000));
-    assert!(link.is_live());
-    link.handle_timeout(EdgeMs(1_500));
-    assert!(!link.is_live());
-}
-
-/// On a machine with too few cores it is late itself, and the answers wait where it did not look.
-#[test]
-fn an_edge_that_was_kept_from_its_work_listens_before_it_gives_up() {
-    let mut link = live_link();
-    let first = link.poll_timeout();
-    link.handle_timeout(first);
-    link.handle_timeout(first + 2_000);
-    assert!(link.is_live(), "it has not listened since the first heartbeat");
-    link.handle_timeout(first + 2_500);
-    link.handle_timeout(first + 3_000);
-    assert!(!link.is_live(), "three heartbeats had their time");
 }
 
 #[test]

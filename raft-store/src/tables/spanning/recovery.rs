@@ -5,14 +5,16 @@
 //! records the gap in the data, and sets which traffic starts paused.
 
 use cluster_proto::{
-    Incarnation, Level, PushId, TerminalNo,
+    Incarnation, Level, PushId,
     audit::Act,
     raft_rpc::ClusterId,
     restoration::{Fencing, Gap, OldCluster, Pause, Restoration, RestorationChange},
-    rows::{EdgeRow, Head},
+    rows::EdgeRow,
     settings::ClusterSettings,
 };
+use fabric_core::era::Era;
 
+use super::lost_entries::{beyond, skip_numbers};
 use crate::tables::{
     cluster::{audit, refusals, restoration},
     events::connections,
@@ -21,12 +23,6 @@ use crate::tables::{
     session::ending,
     storage::{db::Read as _, error::StoreError, keys, position::EntryPosition, txn::Txn},
 };
-
-/// Counters skip at least this much, in case the clock is wrong.
-const SKIPPED_MIN: u64 = 1 << 32;
-const APPS_SKIPPED_MIN: u32 = 1 << 16;
-/// Terminal numbers are too scarce to be derived from the clock, so one in this many of the remaining ones is skipped.
-const TERMINALS_SKIPPED_OF: u32 = 32;
 
 /// What the operator asked of a restore or recovery, and what the command found.
 #[derive(Clone, Debug, Default)]
@@ -70,8 +66,7 @@ impl Recovery {
         old: OldCluster,
         plan: Plan,
     ) -> Self {
-        // No group has had an election in every minute since 1970.
-        let term = known.term.max(wall_ms / 60_000) + 1;
+        let term = Era::of(known.term).next(wall_ms).first_term();
         let position = EntryPosition { term, index: beyond(known.index, wall_ms) };
         Self { position, wall_ms, settings, act, old, plan }
     }
@@ -156,27 +151,6 @@ fn end_edges(txn: &mut Txn<'_>) -> Result<(), StoreError> {
     Ok(())
 }
 
-fn skip_numbers(head: &mut Head, wall_ms: u64) {
-    let last_push = beyond(head.last_push, wall_ms);
-    if head.oldest_push > head.last_push {
-        head.oldest_push = last_push + 1;
-    }
-    head.last_push = last_push;
-    head.last_retained = beyond(head.last_retained, wall_ms);
-    head.last_session = beyond(head.last_session, wall_ms);
-    head.commands = beyond(head.commands, wall_ms);
-    // Tokens and credentials name their app by number. No cluster has made an app in every second since 1970.
-    let wall_s = u32::try_from(wall_ms / 1_000).unwrap_or_default();
-    head.last_app = head.last_app.saturating_add(APPS_SKIPPED_MIN).max(wall_s);
-    head.last_registered += (TerminalNo::UNREGISTERED_FIRST.0 - head.last_registered) / TERMINALS_SKIPPED_OF;
-}
-
-/// Returns a value that the old cluster cannot have reached: no cluster has counted once per microsecond since 1970,
-/// and no earlier successor since it began. The value stays below 2⁵³, so that every JSON parser reads it exactly.
-fn beyond(counter: u64, wall_ms: u64) -> u64 {
-    (counter + SKIPPED_MIN).max(wall_ms * 1_000)
-}
-
 #[cfg(test)]
 mod tests {
     use cluster_proto::audit::{Actor, Shelf};
@@ -184,28 +158,6 @@ mod tests {
     use super::*;
 
     const NOW_MS: u64 = 1_800_000_000_000;
-
-    fn skipped(mut head: Head, wall_ms: u64) -> Head {
-        skip_numbers(&mut head, wall_ms);
-        head
-    }
-
-    #[test]
-    fn the_second_heir_of_one_backup_begins_beyond_all_that_the_first_can_have_numbered() {
-        let backup = Head { last_push: 70, oldest_push: 3, last_app: 2, ..Head::default() };
-        let (first, second) = (skipped(backup.clone(), NOW_MS), skipped(backup, NOW_MS + 60_000));
-        assert_eq!(second.last_push - first.last_push, 60_000_000);
-        assert_eq!(second.last_app - first.last_app, 60);
-        assert_eq!(second.oldest_push, 3);
-        assert!(second.last_push < 1 << 53);
-    }
-
-    #[test]
-    fn numbers_are_left_out_also_where_the_clock_says_1970() {
-        let head = skipped(Head { last_push: 70, oldest_push: 71, last_app: 2, ..Head::default() }, 0);
-        assert_eq!((head.last_push, head.oldest_push), (70 + SKIPPED_MIN, 71 + SKIPPED_MIN));
-        assert_eq!((head.last_app, head.last_registered), (2 + APPS_SKIPPED_MIN, 1 << 26));
-    }
 
     fn restoration(plan: Plan, before: Option<&Restoration>) -> Restoration {
         let act = Act {
@@ -237,11 +189,5 @@ mod tests {
         let plan = Plan { never_pauses: true, found: vec![Pause::OldClusterRuns], ..Plan::default() };
         let state = restoration(plan, None);
         assert_eq!((state.has_found_old_cluster, state.outbound), (true, None));
-    }
-
-    #[test]
-    fn twenty_restores_in_a_row_leave_a_billion_terminal_numbers() {
-        let head = (0..20).fold(Head::default(), |head, _| skipped(head, NOW_MS));
-        assert!(TerminalNo::UNREGISTERED_FIRST.0 - head.last_registered > 1_000_000_000);
     }
 }

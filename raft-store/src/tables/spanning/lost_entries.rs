@@ -1,0 +1,88 @@
+//! Keeps what lost log entries had assigned from being assigned again.
+//!
+//! Back-ends, edges and tokens may still hold such ids, and would take a new push, app or terminal for the lost one.
+
+use cluster_proto::{Level, TerminalNo, restoration::Gap, rows::Head};
+use fabric_core::era::Era;
+
+use crate::tables::{
+    cluster::restoration,
+    storage::{error::StoreError, position::EntryPosition, txn::Txn},
+};
+
+/// Counters skip at least this much, in case the clock is wrong.
+const SKIPPED_MIN: u64 = 1 << 32;
+const APPS_SKIPPED_MIN: u32 = 1 << 16;
+/// Terminal numbers are too scarce to be derived from the clock, so one in this many of the remaining ones is skipped.
+const TERMINALS_SKIPPED_OF: u32 = 32;
+
+/// Called before each entry. The first one after `cluster accept-loss` advances the counters, and records the gap for the
+/// readers of events and receipts.
+pub(crate) fn begin_entry(txn: &mut Txn<'_>, position: EntryPosition) -> Result<(), StoreError> {
+    let era = Era::of(position.term);
+    if era <= Era::of(txn.head.term) || txn.level() < Level::V0_3 {
+        return Ok(());
+    }
+    skip_numbers(&mut txn.head, era.began_ms());
+    let (from_ms, event) = (txn.true_ms(), txn.head.commands - 1);
+    restoration::add_gap(
+        txn,
+        Gap { from_ms, until_ms: era.began_ms().max(from_ms), index: position.index, event },
+    )
+}
+
+pub(super) fn skip_numbers(head: &mut Head, wall_ms: u64) {
+    let last_push = beyond(head.last_push, wall_ms);
+    if head.oldest_push > head.last_push {
+        head.oldest_push = last_push + 1;
+    }
+    head.last_push = last_push;
+    head.last_retained = beyond(head.last_retained, wall_ms);
+    head.last_session = beyond(head.last_session, wall_ms);
+    head.commands = beyond(head.commands, wall_ms);
+    // Tokens and credentials name their app by number. No cluster has made an app in every second since 1970.
+    let wall_s = u32::try_from(wall_ms / 1_000).unwrap_or_default();
+    head.last_app = head.last_app.saturating_add(APPS_SKIPPED_MIN).max(wall_s);
+    head.last_registered += (TerminalNo::UNREGISTERED_FIRST.0 - head.last_registered) / TERMINALS_SKIPPED_OF;
+}
+
+/// Returns a value that the old cluster cannot have reached: no cluster has counted once per microsecond since 1970,
+/// and no earlier successor since it began. The value stays below 2⁵³, so that every JSON parser reads it exactly.
+pub(super) fn beyond(counter: u64, wall_ms: u64) -> u64 {
+    (counter + SKIPPED_MIN).max(wall_ms * 1_000)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NOW_MS: u64 = 1_800_000_000_000;
+
+    fn skipped(mut head: Head, wall_ms: u64) -> Head {
+        skip_numbers(&mut head, wall_ms);
+        head
+    }
+
+    #[test]
+    fn the_second_successor_of_one_backup_begins_beyond_all_that_the_first_can_have_numbered() {
+        let backup = Head { last_push: 70, oldest_push: 3, last_app: 2, ..Head::default() };
+        let (first, second) = (skipped(backup.clone(), NOW_MS), skipped(backup, NOW_MS + 60_000));
+        assert_eq!(second.last_push - first.last_push, 60_000_000);
+        assert_eq!(second.last_app - first.last_app, 60);
+        assert_eq!(second.oldest_push, 3);
+        assert!(second.last_push < 1 << 53);
+    }
+
+    #[test]
+    fn numbers_are_left_out_also_where_the_clock_says_1970() {
+        let head = skipped(Head { last_push: 70, oldest_push: 71, last_app: 2, ..Head::default() }, 0);
+        assert_eq!((head.last_push, head.oldest_push), (70 + SKIPPED_MIN, 71 + SKIPPED_MIN));
+        assert_eq!((head.last_app, head.last_registered), (2 + APPS_SKIPPED_MIN, 1 << 26));
+    }
+
+    #[test]
+    fn twenty_restores_in_a_row_leave_a_billion_terminal_numbers() {
+        let head = (0..20).fold(Head::default(), |head, _| skipped(head, NOW_MS));
+        assert!(TerminalNo::UNREGISTERED_FIRST.0 - head.last_registered > 1_000_000_000);
+    }
+}
