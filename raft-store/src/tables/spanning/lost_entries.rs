@@ -10,8 +10,12 @@ use crate::tables::{
     storage::{error::StoreError, position::EntryPosition, txn::Txn},
 };
 
-/// Counters skip at least this much, in case the clock is wrong.
+/// Counters skip at least this much if the clock is wrong.
 const SKIPPED_MIN: u64 = 1 << 32;
+/// A clock that reads less than this, a day in 2020, has not been set.
+const PLAUSIBLE_FROM_MS: u64 = 1_600_000_000_000;
+/// [`Era::next`] advances by one second if the clock is behind, so a lead of that size proves nothing.
+const ERA_STEP_US: u64 = 1_000_000;
 const APPS_SKIPPED_MIN: u32 = 1 << 16;
 /// Terminal numbers are too scarce to be derived from the clock, so one in this many of the remaining ones is skipped.
 const TERMINALS_SKIPPED_OF: u32 = 32;
@@ -40,16 +44,28 @@ pub(super) fn skip_numbers(head: &mut Head, wall_ms: u64) {
     head.last_retained = beyond(head.last_retained, wall_ms);
     head.last_session = beyond(head.last_session, wall_ms);
     head.commands = beyond(head.commands, wall_ms);
-    // Tokens and credentials name their app by number. No cluster has made an app in every second since 1970.
-    let wall_s = u32::try_from(wall_ms / 1_000).unwrap_or_default();
-    head.last_app = head.last_app.saturating_add(APPS_SKIPPED_MIN).max(wall_s);
+    head.last_app = beyond_app(head.last_app, wall_ms);
     head.last_registered += (TerminalNo::UNREGISTERED_FIRST.0 - head.last_registered) / TERMINALS_SKIPPED_OF;
 }
 
-/// Returns a value that the old cluster cannot have reached: no cluster has counted once per microsecond since 1970,
-/// and no earlier successor since it began. The value stays below 2⁵³, so that every JSON parser reads it exactly.
+/// Returns the microseconds since 1970, unless the clock is wrong.
+///
+/// No cluster counts once per microsecond, so neither the old cluster nor an earlier successor has reached that value,
+/// provided that none began ahead of the clock. The value stays below 2⁵³, so that every JSON parser reads it exactly.
 pub(super) fn beyond(counter: u64, wall_ms: u64) -> u64 {
-    (counter + SKIPPED_MIN).max(wall_ms * 1_000)
+    let wall_us = wall_ms * 1_000;
+    let is_plausible = wall_ms >= PLAUSIBLE_FROM_MS && wall_us > counter + ERA_STEP_US;
+    if is_plausible { wall_us } else { (counter + SKIPPED_MIN).max(wall_us) }
+}
+
+/// Like [`beyond`], for the 32-bit numbers by which tokens and credentials name their app.
+///
+/// These count seconds, which a burst of new apps can outrun, so the minimum is always skipped. Adding whole multiples
+/// of the minimum to the clock keeps two successors of the same data apart.
+fn beyond_app(last_app: u32, wall_ms: u64) -> u32 {
+    let wall_s = u32::try_from(wall_ms / 1_000).unwrap_or_default();
+    let shortfall = last_app.saturating_add(APPS_SKIPPED_MIN).saturating_sub(wall_s);
+    wall_s.saturating_add(shortfall.checked_next_multiple_of(APPS_SKIPPED_MIN).unwrap_or(shortfall))
 }
 
 #[cfg(test)]
@@ -74,10 +90,31 @@ mod tests {
     }
 
     #[test]
+    fn two_successors_of_a_recently_restored_cluster_begin_at_different_numbers() {
+        let mut data = Head::default();
+        for generation in 0..5 {
+            let restored_ms = NOW_MS + generation * 600_000;
+            data = skipped(data, restored_ms);
+            let [first, second] = [60_000, 120_000].map(|ms| skipped(data.clone(), restored_ms + ms));
+            assert_eq!(second.last_push - first.last_push, 60_000_000);
+            assert_eq!(second.commands - first.commands, 60_000_000);
+            assert_eq!(second.last_app - first.last_app, 60);
+            assert!(first.last_app >= data.last_app + APPS_SKIPPED_MIN);
+        }
+    }
+
+    #[test]
+    fn an_era_that_began_with_a_slow_clock_skips_the_minimum() {
+        let era = Era::of(7).next(NOW_MS);
+        let counter = beyond(70, era.began_ms());
+        assert_eq!(beyond(counter, era.next(NOW_MS - 60_000).began_ms()), counter + SKIPPED_MIN);
+    }
+
+    #[test]
     fn numbers_are_left_out_also_where_the_clock_says_1970() {
         let head = skipped(Head { last_push: 70, oldest_push: 71, last_app: 2, ..Head::default() }, 0);
         assert_eq!((head.last_push, head.oldest_push), (70 + SKIPPED_MIN, 71 + SKIPPED_MIN));
-        assert_eq!((head.last_app, head.last_registered), (2 + APPS_SKIPPED_MIN, 1 << 26));
+        assert_eq!((head.last_app, head.last_registered), (2 * APPS_SKIPPED_MIN, 1 << 26));
     }
 
     #[test]
