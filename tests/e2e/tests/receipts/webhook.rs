@@ -89,7 +89,7 @@ async fn remove_webhook(world: &World) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_webhook_gets_the_states_it_wants_as_sets_and_left_alone_for_as_long_as_it_says() {
+async fn a_webhook_gets_the_states_it_wants_as_sets_and_is_left_alone_for_as_long_as_it_says() {
     let settings = "[webhook]\nretry_min = \"50ms\"\nretry_max = \"100ms\"\n";
     let world = World::start("sets", 1, settings).await;
     world.register(6).await;
