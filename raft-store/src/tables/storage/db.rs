@@ -189,7 +189,7 @@ impl Db {
 
     /// Returns a consistent view of the database that later writes do not change.
     pub(super) fn snapshot(&self) -> Snapshot<'_> {
-        Snapshot { db: self, rocks: self.rocks.snapshot() }
+        Snapshot { db: self, rocks: self.rocks.snapshot(), last_read: Mutex::default() }
     }
 }
 
@@ -263,6 +263,8 @@ pub(super) fn prefix(key: &[u8]) -> Prefix {
 pub(crate) struct Snapshot<'a> {
     db: &'a Db,
     rocks: rocksdb::Snapshot<'a>,
+    /// Saves decoding a bundle once for each of its pushes.
+    last_read: Mutex<Option<Arc<Bundle>>>,
 }
 
 impl Snapshot<'_> {
@@ -343,11 +345,18 @@ impl Read for Snapshot<'_> {
     }
 
     fn find_push(&self, id: PushId) -> Result<Option<StoredPush>, StoreError> {
-        let key = keys::push(id);
-        match self.get(&key)? {
-            Some(bytes) => StoredPush::decode(&key, &bytes).map(Some),
-            None => first_if_bundle(&self.iterator(&key, end_of_bundles(id))?, id),
+        if let Some(bundle) = self.last_read.lock().clone().filter(|bundle| bundle.covers(id)) {
+            return Ok(Some(StoredPush::Bundle(bundle)));
         }
+        let key = keys::push(id);
+        let found = match self.get(&key)? {
+            Some(bytes) => Some(StoredPush::decode(&key, &bytes)?),
+            None => first_if_bundle(&self.iterator(&key, end_of_bundles(id))?, id)?,
+        };
+        if let Some(StoredPush::Bundle(bundle)) = &found {
+            *self.last_read.lock() = Some(bundle.clone());
+        }
+        Ok(found)
     }
 }
 
