@@ -4,7 +4,7 @@
 //! the leader checks the token again. So a node asks only before it serves a call itself, and before it refuses a token
 //! whose key it does not know. The leader's verdict counts, or else that of the node that has applied most of the log.
 //! If no node responds, this node's own verdict counts, because the status of a cluster is needed most when the cluster
-//! is down.
+//! is down. The exception is an unknown key, which this node may only have missed: the caller is asked to retry.
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
@@ -17,10 +17,13 @@ use tokio::{
     sync::Semaphore,
     time::{Instant, timeout},
 };
-use tonic::{Request, Status, metadata::MetadataMap};
+use tonic::{Code, Request, Status, metadata::MetadataMap};
 
 use super::channels::Channels;
-use crate::{auth::Authorizer, reason::Reason};
+use crate::{
+    auth::{Authorizer, key_id},
+    reason::Reason,
+};
 
 /// Who has not answered by then is not waited for.
 pub(super) const ANSWERS_WITHIN: Duration = Duration::from_secs(1);
@@ -28,7 +31,7 @@ pub(super) const ANSWERS_WITHIN: Duration = Duration::from_secs(1);
 const FRESH: Duration = Duration::from_secs(2);
 /// Of those; over it, all are forgotten.
 const FRESH_MAX: usize = 1_024;
-/// Questions about unknown keys at a time, which anybody can cause; further such tokens are refused unasked.
+/// Questions about unknown keys at a time, which anybody can cause; further callers are asked to retry.
 const STRANGERS_MAX: usize = 64;
 
 /// Whom to ask.
@@ -38,6 +41,18 @@ pub(crate) enum Peers {
     Of(ControlGroup),
     /// The APIs of control nodes, `host:port`.
     Listed(Vec<String>),
+}
+
+/// The result of asking the control nodes about a token.
+enum Outcome {
+    /// The verdict of the leader, or of the node that is ahead of all others.
+    Verdict(Result<(), Status>),
+    /// The verdict of a node that is ahead of this one, while another node did not respond.
+    Provisional(Result<(), Status>),
+    /// No node is ahead of this one.
+    UpToDate,
+    /// A node that may be ahead of this one did not respond.
+    Inconclusive,
 }
 
 /// Checks tokens with the control nodes, and briefly caches the valid ones. Cheap to clone.
@@ -59,6 +74,11 @@ pub(crate) fn leads(group: &ControlGroup) -> bool {
     group.leadership().borrow().is_leader && group.last_led().is_some_and(|(_, ago)| ago < LED_WITHIN)
 }
 
+/// Whether the tables have a token's signing key, which reaches the keyring a moment later.
+pub(crate) fn stores_key(group: &ControlGroup, headers: &HeaderMap) -> bool {
+    key_id(headers).is_some_and(|kid| group.tables().public_keys().iter().any(|key| key.kid == kid))
+}
+
 impl TokenCheck {
     pub(crate) fn new(authorizer: Authorizer, channels: Channels, peers: Peers) -> Self {
         let strangers = Semaphore::new(STRANGERS_MAX);
@@ -67,15 +87,26 @@ impl TokenCheck {
 
     /// Refuses an unauthenticated caller before its request is read. A node without keys leaves that to the leader.
     pub(crate) async fn know(&self, headers: &HeaderMap, extensions: &Extensions) -> Result<(), Status> {
-        let Inner { authorizer, strangers, .. } = &*self.0;
+        let Inner { authorizer, peers, strangers, .. } = &*self.0;
         if !authorizer.has_keys() {
             return Ok(());
         }
-        let Err(refused) = authorizer.caller(headers, extensions) else { return Ok(()) };
-        match strangers.try_acquire() {
-            Ok(_place) if authorizer.lacks_key(headers) => self.ask(headers).await.unwrap_or(Err(refused)),
-            _ => Err(refused),
+        let verify = || authorizer.caller(headers, extensions).map(drop);
+        if verify().is_ok() {
+            return Ok(());
         }
+        if authorizer.lacks_key(headers) {
+            let _place = strangers.try_acquire().map_err(|_| key_unconfirmed())?;
+            match self.ask(headers).await {
+                Outcome::Verdict(verdict) => return verdict,
+                Outcome::Provisional(Ok(())) => return Ok(()),
+                Outcome::UpToDate if !matches!(peers, Peers::Of(group) if stores_key(group, headers)) => {}
+                _ if authorizer.lacks_key(headers) => return Err(key_unconfirmed()),
+                _ => {}
+            }
+        }
+        // The key may have arrived since the first attempt.
+        verify()
     }
 
     /// Before this node answers a call by itself. A token that this node refuses anyway is left to the handler.
@@ -91,7 +122,9 @@ impl TokenCheck {
         };
         let is_fresh = |id: &String| self.fresh().get(id).is_some_and(|at| at.elapsed() < FRESH);
         let Some(id) = id.filter(|id| !is_fresh(id)) else { return Ok(()) };
-        self.ask(headers).await.transpose()?;
+        if let Outcome::Verdict(verdict) | Outcome::Provisional(verdict) = self.ask(headers).await {
+            verdict?;
+        }
         let mut fresh = self.fresh();
         if fresh.len() >= FRESH_MAX {
             fresh.clear();
@@ -100,10 +133,9 @@ impl TokenCheck {
         Ok(())
     }
 
-    /// What a node says that knows better than this one; `None`: no such node answers.
-    async fn ask(&self, headers: &HeaderMap) -> Option<Result<(), Status>> {
+    async fn ask(&self, headers: &HeaderMap) -> Outcome {
         let (others, mut furthest) = match &self.0.peers {
-            Peers::Of(group) if leads(group) => return None,
+            Peers::Of(group) if leads(group) => return Outcome::UpToDate,
             Peers::Of(group) => {
                 let others = group.members().into_iter().filter(|member| member.id != group.own().0);
                 (others.map(|member| member.addresses.api).collect(), group.tables().applied().index)
@@ -111,9 +143,10 @@ impl TokenCheck {
             Peers::Listed(apis) => (apis.clone(), 0),
         };
         let mut answers: FuturesUnordered<_> = others.iter().map(|api| self.ask_one(api, headers)).collect();
-        let mut best = None;
+        let (mut best, mut responded) = (None, 0);
         let gather = async {
             while let Some(answer) = answers.next().await {
+                responded += usize::from(answer.is_some());
                 let Some(answer) = answer.filter(|answer| answer.leads || answer.applied > furthest) else {
                     continue;
                 };
@@ -125,7 +158,15 @@ impl TokenCheck {
         };
         // What has come by then is all there is.
         let _ = timeout(ANSWERS_WITHIN, gather).await;
-        best.map(verdict)
+        // A follower that knows no other member has not replayed the current membership yet.
+        let have_all_responded =
+            responded == others.len() && (responded > 0 || matches!(self.0.peers, Peers::Listed(_)));
+        match best {
+            Some(answer) if answer.leads || have_all_responded => Outcome::Verdict(verdict(answer)),
+            Some(answer) => Outcome::Provisional(verdict(answer)),
+            None if have_all_responded => Outcome::UpToDate,
+            None => Outcome::Inconclusive,
+        }
     }
 
     async fn ask_one(&self, api: &str, headers: &HeaderMap) -> Option<CheckTokenResponse> {
@@ -133,12 +174,25 @@ impl TokenCheck {
         let request =
             Request::from_parts(MetadataMap::from_headers(token), Extensions::new(), CheckTokenRequest {});
         let answer = AccessClient::new(self.0.channels.to(api).ok()?).check_token(request).await;
-        answer.ok().map(tonic::Response::into_inner)
+        match answer {
+            Ok(response) => Some(response.into_inner()),
+            // While a node of 0.1.0 is a member, keys and revocations cannot change, so that node is never ahead.
+            // With index 0, the response is counted, but is never taken as a verdict.
+            Err(status) if status.code() == Code::Unimplemented => Some(CheckTokenResponse::default()),
+            Err(_) => None,
+        }
     }
 
     fn fresh(&self) -> MutexGuard<'_, HashMap<String, Instant>> {
         self.0.fresh.lock()
     }
+}
+
+pub(crate) fn key_unconfirmed() -> Status {
+    Reason::NodeNotReady.status(
+        "this node does not have the token's signing key, and cannot check the token with the other nodes now; \
+         nothing was done: try again, and check that the token is for this cluster",
+    )
 }
 
 fn verdict(answer: CheckTokenResponse) -> Result<(), Status> {
@@ -148,3 +202,7 @@ fn verdict(answer: CheckTokenResponse) -> Result<(), Status> {
     let reason = Reason::ALL.iter().find(|reason| reason.name() == answer.reason);
     Err(reason.unwrap_or(&Reason::TokenInvalid).status(answer.message))
 }
+
+#[cfg(test)]
+#[path = "token_check_tests.rs"]
+mod tests;

@@ -86,7 +86,11 @@ impl Access for Services {
         }
         let leads = token_check::leads(self.group());
         let applied = self.tables.applied().index;
-        let refused = self.authorizer.authenticate(request.metadata().as_ref(), request.extensions()).err();
+        let headers = request.metadata().as_ref();
+        if self.authorizer.lacks_key(headers) && token_check::stores_key(self.group(), headers) {
+            return Err(token_check::key_unconfirmed());
+        }
+        let refused = self.authorizer.authenticate(headers, request.extensions()).err();
         let (reason, message) =
             refused.map(|why| (reason::info(&why).reason, why.message().to_owned())).unwrap_or_default();
         Ok(Response::new(admin::CheckTokenResponse { reason, message, applied, leads }))
