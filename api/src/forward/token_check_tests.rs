@@ -6,6 +6,7 @@ use cluster_proto::credential::{AUDIENCE_API, ApiClaims, Scope};
 use futures_util::FutureExt as _;
 use net::tokens::{Keyring, generate_key, issue_api, public_key};
 use raft_store::{MachineClock as _, SystemClock};
+use tokio::net::TcpSocket;
 
 use super::*;
 
@@ -31,10 +32,11 @@ fn lagging(peers: Vec<String>) -> (TokenCheck, HeaderMap, impl FnOnce()) {
     (check, headers, move || assert!(keyring.replace(vec![public_key(&new)])))
 }
 
-fn silent_peer() -> (std::net::TcpListener, Vec<String>) {
-    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    let address = listener.local_addr().unwrap().to_string();
-    (listener, vec![address])
+fn unreachable_peer() -> (TcpSocket, Vec<String>) {
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let address = socket.local_addr().unwrap().to_string();
+    (socket, vec![address])
 }
 
 async fn refusal(check: &TokenCheck, headers: &HeaderMap) -> Code {
@@ -47,9 +49,9 @@ async fn an_unknown_key_is_refused_if_no_node_is_ahead() {
     assert_eq!(refusal(&check, &headers).await, Code::Unauthenticated);
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test]
 async fn an_unknown_key_may_be_retried_if_a_peer_does_not_respond() {
-    let (_listener, peers) = silent_peer();
+    let (_socket, peers) = unreachable_peer();
     let (check, headers, _) = lagging(peers);
     assert_eq!(refusal(&check, &headers).await, Code::Unavailable);
     assert_eq!(refusal(&check, &HeaderMap::new()).await, Code::Unauthenticated);
@@ -62,9 +64,9 @@ async fn an_unknown_key_may_be_retried_if_too_many_checks_are_in_progress() {
     assert_eq!(refusal(&check, &headers).await, Code::Unavailable);
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test]
 async fn a_key_that_arrives_during_the_check_admits_its_token() {
-    let (_listener, peers) = silent_peer();
+    let (_socket, peers) = unreachable_peer();
     let (check, headers, give_key) = lagging(peers);
     let extensions = Extensions::new();
     let mut checking = pin!(check.know(&headers, &extensions));
