@@ -2,7 +2,11 @@
 
 use cluster_proto::{
     AppId, Audience, DropReason, Level, Outcome, PushId, PushKind, State, TerminalNo, TerminalSet,
-    command::{AcceptOption, AcceptPush, NewTerminal, Pace, PushOptions, ReleasePlan, TerminalChange},
+    access::AccessChange,
+    audience::OptOut,
+    command::{
+        AcceptOption, AcceptPush, AudienceChange, NewTerminal, Pace, PushOptions, ReleasePlan, TerminalChange,
+    },
     link::{OutboundStage, Step},
     wake::{
         Address, Attempt, AttemptResult, Form, InboxAccess, InboxReport, Mark, Registrant, Target,
@@ -40,6 +44,7 @@ impl Store {
             app: APP,
             no: TerminalNo(no),
             by,
+            signed_by: (!matches!(by, Registrant::Inbox(_))).then(|| format!("key-{no}")),
             address,
             secret_hash: Some([no as u8; 32]),
         })
@@ -276,4 +281,51 @@ fn a_qos_2_push_that_was_reported_to_the_inbox_is_not_published_again() {
     store.steps(&holder, &[(2, Step::Begin { push: late, target: no })]);
     let stages: Vec<_> = store.tables.outbound(no).iter().map(|delivery| delivery.stage).collect();
     assert_eq!(stages, [OutboundStage::Received; 2]);
+}
+
+#[test]
+fn retiring_a_key_voids_what_its_tokens_registered_and_nothing_else() {
+    let mut store = store(3);
+    store.set_address(1, "moved", Registrant::Inbox(ACCESS.secret_hash));
+    store.set_address(2, "two", Registrant::Credential(1));
+    store.apply(CommandBody::Access(AccessChange::RetireKey("key-1".to_owned())));
+    assert_eq!([1, 2].map(|no| store.address_version(no).is_some()), [false, true]);
+    assert_eq!(store.tables.inbox_app(&ACCESS), None);
+    for by in [Registrant::BackEnd, Registrant::Credential(1), Registrant::Inbox(ACCESS.secret_hash)] {
+        assert_eq!(store.set_address(1, "again", by), ENDED);
+    }
+}
+
+#[test]
+fn a_logout_before_the_first_use_of_wakes_bars_the_old_credential() {
+    let mut store = Store::new();
+    store.apply(CommandBody::Raise { level: Level::V0_3, settings: Default::default() });
+    store.register(3);
+    store.apply(CommandBody::Terminal(TerminalChange::ClearAlias { app: APP, no: ACCESS.no, only: None }));
+    assert_eq!(store.set_address(1, "one", Registrant::Credential(1)), ENDED);
+}
+
+#[test]
+fn reading_many_addresses_returns_exactly_those_asked_for() {
+    let mut store = store(200);
+    for no in (4..200).step_by(3) {
+        store.set_address(no, &no.to_string(), Registrant::BackEnd);
+    }
+    for step in 1..12 {
+        let asked = (2..=190).step_by(step);
+        let found = store.tables.wake_addresses(APP, asked.clone().map(TerminalNo));
+        let found: Vec<_> =
+            found.iter().map(|(no, row)| (no.0, row.address.target.as_str().to_owned())).collect();
+        assert_eq!(found, asked.filter(|no| no % 3 == 1).map(|no| (no, no.to_string())).collect::<Vec<_>>());
+    }
+}
+
+#[test]
+fn an_opt_out_after_the_release_stops_the_wake() {
+    let mut store = store(3);
+    let push = store.waking_push(None);
+    let names = vec![OptOut::Terminal(id(0))];
+    store.apply(CommandBody::Audience(AudienceChange::SetOptOuts { app: APP, names, is_out: true }));
+    assert_eq!(store.claim(push, set([1, 2])), Applied::Claimed(set([2])));
+    assert_eq!(store.tables.wake_marked(push, Mark::Unwakeable(Unwakeable::OptedOut)), set([1]));
 }

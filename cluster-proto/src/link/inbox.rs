@@ -39,6 +39,8 @@ pub enum InboxCaller {
         no: TerminalNo,
         /// When the credential was issued, in seconds since the Unix epoch.
         issued_at: u64,
+        /// The id of the key that signed the credential.
+        kid: String,
     },
 }
 

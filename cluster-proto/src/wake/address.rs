@@ -49,12 +49,32 @@ pub struct WakeAppRow {
     pub services: Vec<(ServiceRow, u64)>,
     /// The web origins that may call the inbox.
     pub origins: Vec<String>,
+    /// The ids of the signing keys that an operator has retired since this row exists.
+    pub retired_keys: Vec<String>,
+    /// The pauses that a new leader must continue.
+    pub pauses: Vec<WakePause>,
+}
+
+/// A time in which a service or Web Push host gets no requests from an app.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WakePause {
+    /// The kind of service.
+    pub service: Service,
+    /// The sender's name for the service or host.
+    pub destination: String,
+    /// When the pause ends, in log time.
+    pub until_ms: u64,
 }
 
 impl WakeAppRow {
     /// Returns the account at a service, and its version.
     pub fn service(&self, service: Service) -> Option<&(ServiceRow, u64)> {
         self.services.iter().find(|(row, _)| row.service == service)
+    }
+
+    /// Returns the version of the account at a service.
+    pub fn version(&self, service: Service) -> Option<u64> {
+        self.service(service).map(|(_, version)| *version)
     }
 }
 
@@ -127,10 +147,30 @@ pub struct AddressRow {
     pub version: u64,
     /// When the address was registered, in milliseconds since the Unix epoch.
     pub set_at_ms: u64,
-    /// The app's revocation time at registration. A later revocation voids the address.
-    pub app_revoked_until: u64,
+    /// What the registration rests on.
+    pub authority: WakeAuthority,
     /// The version of the account for which the service rejected this address. Setting either again ends the suspension.
     pub suspended_for: Option<u64>,
+    /// The wait after the last failure, which applies to all pushes.
+    pub back_off: Option<BackOff>,
+}
+
+/// A time in which an address gets no wakes. That of a newer account is greater.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct BackOff {
+    /// The version of the account that has to wait.
+    pub account: u64,
+    /// When the wait ends, in log time.
+    pub until_ms: u64,
+}
+
+/// Lets one command void many addresses and inbox secrets without rewriting them.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WakeAuthority {
+    /// The app's revocation time at registration. A later revocation voids the registration.
+    pub app_revoked_until: u64,
+    /// The key that signed the registrant's credential or token. Retiring it voids the registration.
+    pub signed_by: Option<String>,
 }
 
 /// What authorises a terminal's inbox. It outlives a dead address, so that the terminal can register another.
@@ -138,8 +178,8 @@ pub struct AddressRow {
 pub struct InboxRow {
     /// The SHA-256 of the secret.
     pub secret_hash: [u8; 32],
-    /// As in [`AddressRow`].
-    pub app_revoked_until: u64,
+    /// What the secret rests on.
+    pub authority: WakeAuthority,
 }
 
 /// What a caller of the inbox has presented.

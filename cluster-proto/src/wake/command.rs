@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Address, InboxAccess, Mark, Registrant, Service, ServiceRow};
+use super::{Address, InboxAccess, Mark, Registrant, Service, ServiceRow, WakePause};
 use crate::{AppId, PushId, TerminalNo, TerminalSet};
 
 /// A change to wake settings, addresses or results.
@@ -22,6 +22,8 @@ pub enum WakeChange {
         no: TerminalNo,
         /// Who asks.
         by: Registrant,
+        /// The id of the key that signed the registrant's credential or token, if it has one.
+        signed_by: Option<String>,
         /// `None` removes the address and the inbox secret.
         address: Option<Box<Address>>,
         /// The hash of a new inbox secret; `None` keeps the current one.
@@ -44,6 +46,8 @@ pub enum WakeChange {
     Fetch(InboxAccess, Vec<PushId>),
     /// Records what a terminal reports to its inbox. Returns `Applied::Reported`.
     Report(InboxAccess, InboxReport),
+    /// Replaces the stored pauses of an app's sender.
+    SetPauses(AppId, Vec<WakePause>),
 }
 
 /// The versions that an attempt used.
@@ -68,6 +72,8 @@ pub enum AttemptResult {
     Gone(Attempt),
     /// Suspends an address.
     Rejected(Attempt),
+    /// Makes an address wait until this log time.
+    BackOff(Attempt, u64),
 }
 
 /// The pushes that a terminal reports on.

@@ -9,8 +9,8 @@ mod push;
 
 pub use self::{
     address::{
-        Address, AddressRow, InboxAccess, InboxRow, Registrant, Service, ServiceRow, Target, TerminalKey,
-        WakeAppRow,
+        Address, AddressRow, BackOff, InboxAccess, InboxRow, Registrant, Service, ServiceRow, Target,
+        TerminalKey, WakeAppRow, WakeAuthority, WakePause,
     },
     command::{Attempt, AttemptResult, InboxReport, WakeChange},
     push::{Form, JobRow, Mark, NOTIFICATION_TYPE, Unwakeable, WakeOptions, WakePushRow},

@@ -17,13 +17,20 @@ pub enum Form {
     Signal,
     /// The message, which FCM and APNs can read. Web Push is always encrypted.
     Plain,
+    /// Like [`Self::Sealed`], as declarative Web Push where that fits.
+    Declarative,
 }
 
 impl Form {
+    /// Returns whether the message is encrypted at every service.
+    pub fn is_sealed(self) -> bool {
+        matches!(self, Self::Sealed | Self::Declarative)
+    }
+
     /// Returns the form that an address gets. Without a key, a sealed message is left out, never sent readable.
     #[must_use]
     pub fn for_address(self, address: &Address) -> Self {
-        if self == Self::Sealed && address.key.is_none() { Self::Signal } else { self }
+        if self.is_sealed() && address.key.is_none() { Self::Signal } else { self }
     }
 }
 
@@ -55,11 +62,13 @@ pub enum Unwakeable {
     MessageRejected,
     /// Several attempts ended without a response.
     NoResponse,
+    /// The terminal opted out after the push was released.
+    OptedOut,
 }
 
 impl Unwakeable {
     /// All reasons, in stored order.
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 8] = [
         Self::NoAddress,
         Self::NoService,
         Self::AddressGone,
@@ -67,6 +76,7 @@ impl Unwakeable {
         Self::AddressForbidden,
         Self::MessageRejected,
         Self::NoResponse,
+        Self::OptedOut,
     ];
 
     /// Returns the name used in the API, the CLI and metrics.
@@ -79,6 +89,7 @@ impl Unwakeable {
             Self::AddressForbidden => "address-forbidden",
             Self::MessageRejected => "message-rejected",
             Self::NoResponse => "no-response",
+            Self::OptedOut => "opted-out",
         }
     }
 }
@@ -120,15 +131,15 @@ impl Mark {
     }
 }
 
-/// Exists for a push that wakes, that an inbox has returned, or that was recalled.
+/// Exists for a push that wakes, or that an inbox has returned.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WakePushRow {
     /// `None` if the push wakes nobody.
     pub options: Option<WakeOptions>,
     /// How many terminals have each mark, in ascending order and without zeros.
     pub counts: Vec<(Mark, u64)>,
-    /// Whether the push was recalled, even after it had settled or expired.
-    pub is_recalled: bool,
+    /// Whether terminals on the opt-out list are woken too.
+    pub ignores_opt_out: bool,
 }
 
 /// A released push or wave whose terminals may still have to be woken.

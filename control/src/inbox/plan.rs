@@ -93,8 +93,15 @@ fn try_plan(
     }
     rates.admit(app, no, now.mono_ms).map_err(|wait_ms| InboxRefusal::TooOften { wait_ms })?;
     rates.charge(app, no, now.mono_ms, (deduplicate(&mut call) / IDS_PER_REQUEST) as u64);
+    let signed_by = match &caller {
+        InboxCaller::Credential { kid, .. } => Some(kid.clone()),
+        InboxCaller::Secret(_) => None,
+    };
     let set_address = |address, secret_hash| {
-        InboxPlan::Commit(WakeChange::SetAddress { app, no, by, address, secret_hash }, PendingReply::Address)
+        InboxPlan::Commit(
+            WakeChange::SetAddress { app, no, by, signed_by, address, secret_hash },
+            PendingReply::Address,
+        )
     };
     Ok(match (call, caller) {
         (InboxCall::GetAddress, _) => InboxPlan::Reply(describe_address(tables, app, no)),
@@ -146,9 +153,10 @@ fn authenticate(tables: &Tables, caller: &InboxCaller) -> Option<(AppId, Termina
         InboxCaller::Secret(access) => {
             Some((tables.inbox_app(&access)?, access.no, Registrant::Inbox(access.secret_hash)))
         }
-        InboxCaller::Credential { app, ref terminal, no, issued_at } => {
+        InboxCaller::Credential { app, ref terminal, no, issued_at, .. } => {
             // After a restore, the number may belong to another terminal.
             let is_valid = tables.terminal_no(app, terminal) == Some(no)
+                && tables.logged_out_at(no) < Some(issued_at)
                 && matches!(tables.standing(app, terminal, issued_at.max(1)), Standing::Admitted);
             is_valid.then_some((app, no, Registrant::Credential(issued_at)))
         }

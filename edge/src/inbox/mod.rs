@@ -166,6 +166,7 @@ impl InboxServer {
             terminal: TerminalId::new(claims.sub).map_err(|_| InboxRefusal::Unauthorized)?,
             no: TerminalNo(claims.no),
             issued_at: claims.iat,
+            kid: net::tokens::key_id(token).ok_or(InboxRefusal::Unauthorized)?,
         })
     }
 

@@ -166,6 +166,10 @@ fn address(body: &[u8]) -> Result<Address, Failure> {
 }
 
 fn json<T: DeserializeOwned>(body: &[u8], expected: &str) -> Result<T, Failure> {
+    // Serde would also read a struct from an array.
+    if body.trim_ascii_start().starts_with(b"[") {
+        return Err(Failure::Invalid(format!("the JSON body is an array: send {expected}")));
+    }
     serde_json::from_slice(body).map_err(|error| {
         let (line, column) = (error.line(), error.column());
         Failure::Invalid(format!("the JSON body is invalid at line {line}, column {column}: send {expected}"))

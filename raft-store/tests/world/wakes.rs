@@ -6,7 +6,7 @@ use cluster_proto::{
     login::Secret,
     wake::{
         Address, Attempt, AttemptResult, Form, InboxAccess, InboxReport, Mark, Registrant, Service,
-        ServiceRow, Target, WakeChange, WakeOptions,
+        ServiceRow, Target, WakeChange, WakeOptions, WakePause,
     },
 };
 use raft_store::{CommandBody, Tables};
@@ -17,14 +17,14 @@ use super::{
 };
 
 pub(super) fn change(tables: &Tables, turn: u64) -> CommandBody {
-    let (app, round) = (AppId::DEFAULT, turn / 12);
+    let (app, round) = (AppId::DEFAULT, turn / 13);
     let jobs: Vec<_> = tables.wake_jobs(app, PushId(0), 1_000).iter().map(|job| job.id).collect();
     let job = jobs.last().copied().unwrap_or(PushId(1));
     let no = TerminalNo(1 + round as u32 % 5);
     let access = InboxAccess { no, secret_hash: [7; 32] };
     let version = tables.wake_addresses(app, [no]).first().map_or(0, |(_, row)| row.version);
     let attempt = Attempt { no, address: version, account: 1 };
-    CommandBody::Wake(match turn % 12 {
+    CommandBody::Wake(match turn % 13 {
         0 => WakeChange::SetService(
             app,
             ServiceRow { service: Service::Fcm, details: Vec::new(), credentials: Secret(vec![1]) },
@@ -36,6 +36,7 @@ pub(super) fn change(tables: &Tables, turn: u64) -> CommandBody {
                 app,
                 no,
                 by: Registrant::BackEnd,
+                signed_by: None,
                 address,
                 secret_hash: Some(access.secret_hash),
             }
@@ -60,6 +61,7 @@ pub(super) fn change(tables: &Tables, turn: u64) -> CommandBody {
                 AttemptResult::Marked(Mark::Woken, set([1, 2])),
                 AttemptResult::Unclaimed(set([4])),
                 AttemptResult::Rejected(attempt),
+                AttemptResult::BackOff(attempt, turn),
             ],
         ),
         7 => WakeChange::Report(
@@ -69,6 +71,10 @@ pub(super) fn change(tables: &Tables, turn: u64) -> CommandBody {
         8 => WakeChange::Record(job, vec![AttemptResult::Gone(attempt)]),
         9 => WakeChange::Finish(app, jobs),
         10 => WakeChange::SetOrigins(app, vec![format!("https://{round}.example")]),
+        11 => WakeChange::SetPauses(
+            app,
+            vec![WakePause { service: Service::Fcm, destination: "fcm".to_owned(), until_ms: turn }],
+        ),
         _ => WakeChange::RemoveService(app, Service::Fcm),
     })
 }

@@ -87,7 +87,7 @@ impl Services {
         if !confirm {
             let why = format!(
                 "retiring the key invalidates every API token ({listed} listed) and every terminal credential \
-                 that key {id} signed, and \
+                 that key {id} signed, with the wake addresses and inbox secrets that they registered, and \
                  disconnects those terminals: issue new ones first, then confirm it (--confirm)"
             );
             return Err(invalid(Reason::FieldMissing, "confirm", why));

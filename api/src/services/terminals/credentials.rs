@@ -1,7 +1,10 @@
 //! `Terminals/IssueCredentials`: signs the credentials with which terminals connect, and registers unknown terminals
 //! first.
 
-use std::collections::{HashMap, HashSet};
+use std::{
+    collections::{HashMap, HashSet},
+    time::Duration,
+};
 
 use cluster_proto::{
     AppId, TerminalId, TerminalNo, admin,
@@ -48,6 +51,7 @@ impl Services {
         let app = self.app(&name).await?;
         let numbered = self.numbered(app, ids).await?;
         self.add_owners(app, numbered.iter().map(|(id, _)| (id.clone(), Owner::Proven)).collect()).await?;
+        self.outwait_logouts(app, &numbered).await;
         self.still_leads().await?;
         let key = self.tables.signing_key().ok_or_else(status::not_initialised)?;
         let mut edges = self.edges().await;
@@ -60,6 +64,16 @@ impl Services {
         let issuer = Issuer { name, app, ttl_s, publish, subscribe, key, edges, listeners, now_s };
         let issue = Issue { tables: self.tables.clone(), issuer, rest: numbered.into_iter() };
         Ok(unfold(issue, Issue::next).boxed())
+    }
+
+    /// Credentials are dated in seconds, and the inbox takes those from the second of a logout for the previous user's.
+    async fn outwait_logouts(&self, app: AppId, terminals: &[(TerminalId, TerminalNo)]) {
+        let now_ms = self.authorizer.now_ms();
+        if self.tables.waking_apps().contains(&app)
+            && terminals.iter().any(|(_, no)| self.tables.logged_out_at(*no) >= Some(now_ms / 1_000))
+        {
+            tokio::time::sleep(Duration::from_millis(1_000 - now_ms % 1_000)).await;
+        }
     }
 
     /// The numbers of these terminals; registers those that have none.

@@ -89,6 +89,8 @@ impl Wakes for Services {
         request: Request<admin::SetWakeAddressRequest>,
     ) -> Result<Response<admin::SetWakeAddressResponse>, Status> {
         let caller = self.authorizer.allow(&request)?;
+        let signed_by =
+            caller.token_id.as_ref().and_then(|_| crate::auth::key_id(request.metadata().as_ref()));
         let request = request.into_inner();
         let (app, name) = self.app_for(&caller, &request.app).await?;
         let address = Box::new(addresses::read(&request)?);
@@ -104,6 +106,7 @@ impl Wakes for Services {
             app,
             no,
             by: Registrant::BackEnd,
+            signed_by,
             address: Some(address),
             secret_hash: Some(hash),
         };
@@ -118,8 +121,14 @@ impl Wakes for Services {
         let (caller, name, app, id) = self.named_terminal(request).await?;
         let no = self.addressable(app, &id).await?;
         let act = caller.routine("terminal.address", &name, format_args!("{id}: removed"));
-        let change =
-            WakeChange::SetAddress { app, no, by: Registrant::BackEnd, address: None, secret_hash: None };
+        let change = WakeChange::SetAddress {
+            app,
+            no,
+            by: Registrant::BackEnd,
+            signed_by: None,
+            address: None,
+            secret_hash: None,
+        };
         self.commit_as(act, CommandBody::Wake(change)).await?;
         Ok(Response::new(admin::RemoveWakeAddressResponse {}))
     }

@@ -12,8 +12,14 @@ fn world() -> (World, TerminalNo) {
     w.apply(CommandBody::Raise { level: Level::V0_3, settings: ClusterSettings::default() });
     let no = w.register(&["phone", "tv"])[0];
     let address = Some(Box::new(Address { target: Target::FcmToken("token".to_owned()), key: None }));
-    let set =
-        WakeChange::SetAddress { app: APP, no, by: Registrant::BackEnd, address, secret_hash: Some(HASH) };
+    let set = WakeChange::SetAddress {
+        app: APP,
+        no,
+        by: Registrant::BackEnd,
+        signed_by: None,
+        address,
+        secret_hash: Some(HASH),
+    };
     assert_eq!(w.apply(CommandBody::Wake(set)), Applied::Done);
     (w, no)
 }
@@ -80,7 +86,7 @@ fn nothing_is_proposed_for_a_wrong_secret_number_or_origin() {
     let remove = || request(no, InboxCall::RemoveAddress);
     for caller in [
         InboxCaller::Secret(InboxAccess { no, secret_hash: [8; 32] }),
-        InboxCaller::Credential { app: APP, terminal: terminal("tv"), no, issued_at: 1 },
+        InboxCaller::Credential { app: APP, terminal: terminal("tv"), no, issued_at: 1, kid: "k".into() },
     ] {
         assert_eq!(refusal(&w, InboxRequest { caller, ..remove() }), InboxRefusal::Unauthorized);
     }

@@ -2,7 +2,10 @@
 //!
 //! Records expire by log time, so a clock that jumps ahead and back cannot make a revoked token valid again.
 
-use cluster_proto::access::{AccessChange, TokenRow};
+use cluster_proto::{
+    access::{AccessChange, TokenRow},
+    wake::WakeAppRow,
+};
 
 use super::{issuers, revocations, signing};
 use crate::{
@@ -63,10 +66,23 @@ pub(crate) fn change(txn: &mut Txn<'_>, change: AccessChange) -> Result<Applied,
             issuers::note(txn, &token.id, issuer)?;
         }
         AccessChange::AnnounceKey(key) => signing::announce(txn, &key),
-        AccessChange::RetireKey(kid) => signing::retire(txn, &kid)?,
+        AccessChange::RetireKey(kid) => {
+            signing::retire(txn, &kid)?;
+            void_wake_addresses(txn, &kid)?;
+        }
         AccessChange::Expire { limit } => expire(txn, limit as usize)?,
     }
     Ok(Applied::Done)
+}
+
+/// Voids the addresses and inbox secrets that rest on a leaked key. A key that merely expires voids none.
+fn void_wake_addresses(txn: &mut Txn<'_>, kid: &str) -> Result<(), StoreError> {
+    for key in txn.keys(&keys::wake_apps(), usize::MAX)? {
+        let mut row: WakeAppRow = txn.read(&key)?.unwrap_or_default();
+        row.retired_keys.push(kid.to_owned());
+        txn.put(key, &row);
+    }
+    Ok(())
 }
 
 fn note(txn: &mut Txn<'_>, token: &TokenRow) -> Result<(), StoreError> {

@@ -1,9 +1,9 @@
 //! Stores the wake address and the inbox secret of a terminal. A logout, a revocation or a deletion removes both.
 
 use cluster_proto::{
-    AppId, TerminalNo,
+    AppId, Level, TerminalNo,
     rows::TerminalRow,
-    wake::{AddressRow, InboxAccess, InboxRow},
+    wake::{AddressRow, InboxAccess, InboxRow, WakeAppRow, WakeAuthority},
 };
 
 use crate::tables::{
@@ -13,8 +13,14 @@ use crate::tables::{
         error::StoreError,
         keys,
         txn::Txn,
+        value::Stored as _,
     },
 };
+
+/// Scanning past this many rows costs about as much as looking one up.
+const SCAN_GAP_MAX: u32 = 8;
+/// Fewer rows do not repay the start of a scan.
+const SCAN_LEN_MIN: usize = 8;
 
 impl Tables {
     /// Returns the addresses of those of an app's terminals that have one.
@@ -26,17 +32,21 @@ impl Tables {
         if !self.view().agreed.has_wakes {
             return Vec::new();
         }
+        let nos: Vec<_> = nos.into_iter().collect();
         self.ask_snapshot(|tables| {
-            let Some(app) = app::find(tables, app)? else { return Ok(Vec::new()) };
-            let mut found = Vec::new();
-            for no in nos {
-                let row = read::<AddressRow>(tables, &keys::wake_address(no))?;
-                found.extend(
-                    row.filter(|row| row.app_revoked_until == app.revoked_until).map(|row| (no, row)),
-                );
+            let mut found = Vec::with_capacity(nos.len());
+            for run in nos.chunk_by(|a, b| a < b && b.0 - a.0 <= SCAN_GAP_MAX) {
+                read_run(tables, run, &mut found)?;
             }
+            let validity = Validity::of(tables, app)?;
+            found.retain(|(_, row)| validity.covers(&row.authority));
             Ok(found)
         })
+    }
+
+    /// Returns when a terminal's last user left, in seconds since the Unix epoch.
+    pub fn logged_out_at(&self, no: TerminalNo) -> Option<u64> {
+        self.ask(|view| read(view, &keys::logged_out_at(no)))
     }
 
     /// Returns the terminal's app if the inbox secret is valid.
@@ -45,15 +55,65 @@ impl Tables {
     }
 }
 
-pub(crate) fn inbox_app(tables: &impl Read, access: &InboxAccess) -> Result<Option<AppId>, StoreError> {
+/// Reads the addresses of terminals whose numbers are close and ascending.
+fn read_run(
+    tables: &impl Read,
+    run: &[TerminalNo],
+    found: &mut Vec<(TerminalNo, AddressRow)>,
+) -> Result<(), StoreError> {
+    let mut wanted = run.iter().map(|no| (*no, keys::wake_address(*no))).peekable();
+    if run.len() < SCAN_LEN_MIN {
+        for (no, key) in wanted {
+            found.extend(read(tables, &key)?.map(|row| (no, row)));
+        }
+        return Ok(());
+    }
+    let end = keys::prefix_end(&keys::wake_address(run[run.len() - 1]));
+    tables.scan(&keys::wake_address(run[0]), end, &mut |key, bytes| {
+        while let Some((no, its_key)) = wanted.next_if(|(_, its_key)| its_key[..] <= *key) {
+            if its_key[..] == *key {
+                found.push((no, AddressRow::decode(key, bytes)?));
+            }
+        }
+        Ok(true)
+    })
+}
+
+/// Decides which addresses and inbox secrets of an app are still valid.
+pub(crate) struct Validity {
+    /// `None` if the app does not exist.
+    app_revoked_until: Option<u64>,
+    retired_keys: Vec<String>,
+}
+
+impl Validity {
+    pub(crate) fn of(tables: &impl Read, app: AppId) -> Result<Self, StoreError> {
+        Ok(Self {
+            app_revoked_until: app::find(tables, app)?.map(|row| row.revoked_until),
+            retired_keys: read::<WakeAppRow>(tables, &keys::wake_app(app))?.unwrap_or_default().retired_keys,
+        })
+    }
+
+    pub(crate) fn covers(&self, authority: &WakeAuthority) -> bool {
+        self.app_revoked_until == Some(authority.app_revoked_until)
+            && authority.signed_by.as_ref().is_none_or(|kid| !self.retired_keys.contains(kid))
+    }
+}
+
+/// Returns what an inbox secret rests on, if the secret is the terminal's.
+pub(crate) fn inbox_authority(
+    tables: &impl Read,
+    access: &InboxAccess,
+) -> Result<Option<WakeAuthority>, StoreError> {
+    let inbox = read::<InboxRow>(tables, &keys::inbox(access.no))?;
     // The duration of this comparison reveals at most a part of the hash, which does not lead to the secret.
-    let inbox = read::<InboxRow>(tables, &keys::inbox(access.no))?
-        .filter(|row| row.secret_hash == access.secret_hash);
-    let Some(inbox) = inbox else { return Ok(None) };
+    Ok(inbox.filter(|row| row.secret_hash == access.secret_hash).map(|row| row.authority))
+}
+
+pub(crate) fn inbox_app(tables: &impl Read, access: &InboxAccess) -> Result<Option<AppId>, StoreError> {
+    let Some(authority) = inbox_authority(tables, access)? else { return Ok(None) };
     let Some(terminal) = read::<TerminalRow>(tables, &keys::terminal(access.no))? else { return Ok(None) };
-    let is_valid =
-        app::find(tables, terminal.app)?.is_some_and(|app| app.revoked_until == inbox.app_revoked_until);
-    Ok(is_valid.then_some(terminal.app))
+    Ok(Validity::of(tables, terminal.app)?.covers(&authority).then_some(terminal.app))
 }
 
 /// Stores an address. If another terminal had it, the device has changed its identity, and that terminal loses its inbox too.
@@ -88,7 +148,7 @@ pub(crate) fn forget(txn: &mut Txn<'_>, app: AppId, no: TerminalNo) -> Result<()
 
 /// Like [`forget`], and keeps the previous user's credentials from registering again.
 pub(crate) fn log_out(txn: &mut Txn<'_>, app: AppId, no: TerminalNo) -> Result<(), StoreError> {
-    if txn.agreed.has_wakes && txn.get(&keys::terminal(no))?.is_some() {
+    if txn.level() >= Level::V0_3 && txn.get(&keys::terminal(no))?.is_some() {
         txn.put(keys::logged_out_at(no), &(txn.true_ms() / 1_000));
     }
     forget(txn, app, no)

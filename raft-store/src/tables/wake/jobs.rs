@@ -5,7 +5,7 @@
 
 use cluster_proto::{
     AppId, PushId, State, TerminalSet,
-    wake::{JobRow, WakeOptions, WakePushRow},
+    wake::{JobRow, Mark, Unwakeable, WakeOptions, WakePushRow},
 };
 use roaring::RoaringBitmap;
 
@@ -25,6 +25,7 @@ use crate::{
             txn::Txn,
             value::Stored as _,
         },
+        terminal::opt_out,
     },
 };
 
@@ -71,10 +72,14 @@ pub(crate) fn attach(
     app: AppId,
     push: PushId,
     options: WakeOptions,
+    ignores_opt_out: bool,
 ) -> Result<(), StoreError> {
     let Some(sets) = PushSets::open(txn, push)? else { return Ok(()) };
     settings::enable(txn, app)?;
-    txn.put(keys::wake_push(push), &WakePushRow { options: Some(options), ..WakePushRow::default() });
+    txn.put(
+        keys::wake_push(push),
+        &WakePushRow { options: Some(options), counts: Vec::new(), ignores_opt_out },
+    );
     if sets.row.release.is_none() {
         wake_sets::queue(txn, app, push, push, sets.row.options.urgent)?;
     }
@@ -90,8 +95,13 @@ pub(super) fn claim(
     let nobody = Ok(Applied::Claimed(TerminalSet::new()));
     let Some(push) = PushSets::open(txn, job)? else { return nobody };
     let Some(row) = wake_sets::row(txn, push.id)?.filter(|row| row.options.is_some()) else { return nobody };
-    let claimed =
+    let mut claimed =
         marks::unmarked(txn, push.id, &row, deliverable(txn, job, &push, &(with_message | with_signal))?)?;
+    if !row.ignores_opt_out && opt_out::is_used(txn, push.row.app)? {
+        let opted_out = opt_out::among(txn, push.row.app, &claimed.clone().into())?;
+        claimed -= &opted_out;
+        marks::add(txn, push.row.app, push.id, Mark::Unwakeable(Unwakeable::OptedOut), opted_out)?;
+    }
     // An earlier attempt that was not refused may have arrived, whatever becomes of this one.
     let repeated = WakeSet::Claimed.among(txn, push.id, &claimed)?;
     WakeSet::Exposed.add(txn, push.id, &repeated)?;

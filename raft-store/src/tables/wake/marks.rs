@@ -4,7 +4,7 @@ use cluster_proto::{
     AppId, NodeId, PushId, TerminalNo, TerminalSet,
     event::What,
     rows::TerminalRow,
-    wake::{AddressRow, Attempt, AttemptResult, Mark, WakePushRow},
+    wake::{AddressRow, Attempt, AttemptResult, BackOff, Mark, WakePushRow},
 };
 use roaring::RoaringBitmap;
 
@@ -76,19 +76,17 @@ pub(super) fn record(
             }
             AttemptResult::Gone(attempt) => remove_address(txn, attempt)?,
             AttemptResult::Rejected(attempt) => {
-                if let Some(row) = address_of(txn, attempt)? {
-                    txn.put(
-                        keys::wake_address(attempt.no),
-                        &AddressRow { suspended_for: Some(attempt.account), ..row },
-                    );
-                }
+                update_address(txn, attempt, |row| row.suspended_for = Some(attempt.account))?
             }
+            AttemptResult::BackOff(attempt, until_ms) => update_address(txn, attempt, |row| {
+                row.back_off = row.back_off.max(Some(BackOff { account: attempt.account, until_ms }));
+            })?,
         }
     }
     Ok(Applied::Done)
 }
 
-fn add(
+pub(super) fn add(
     txn: &mut Txn<'_>,
     app: AppId,
     push: PushId,
@@ -113,6 +111,18 @@ fn add(
 /// Returns the address that an attempt used, unless the terminal has registered again.
 fn address_of(txn: &Txn<'_>, attempt: Attempt) -> Result<Option<AddressRow>, StoreError> {
     Ok(txn.read::<AddressRow>(&keys::wake_address(attempt.no))?.filter(|row| row.version == attempt.address))
+}
+
+fn update_address(
+    txn: &mut Txn<'_>,
+    attempt: Attempt,
+    change: impl FnOnce(&mut AddressRow),
+) -> Result<(), StoreError> {
+    if let Some(mut row) = address_of(txn, attempt)? {
+        change(&mut row);
+        txn.put(keys::wake_address(attempt.no), &row);
+    }
+    Ok(())
 }
 
 fn remove_address(txn: &mut Txn<'_>, attempt: Attempt) -> Result<(), StoreError> {

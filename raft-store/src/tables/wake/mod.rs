@@ -17,8 +17,9 @@ pub(super) fn change(txn: &mut Txn<'_>, change: WakeChange) -> Result<Applied, S
         }
         WakeChange::RemoveService(app, service) => settings::set_service(txn, app, service, None),
         WakeChange::SetOrigins(app, origins) => settings::update(txn, app, |row| row.origins = origins),
-        WakeChange::SetAddress { app, no, by, address, secret_hash } => {
-            settings::set_address(txn, app, no, by, address.map(|address| *address), secret_hash)
+        WakeChange::SetPauses(app, pauses) => settings::update(txn, app, |row| row.pauses = pauses),
+        WakeChange::SetAddress { app, no, by, signed_by, address, secret_hash } => {
+            settings::set_address(txn, app, no, by, signed_by, address.map(|address| *address), secret_hash)
         }
         WakeChange::Claim { job, with_message, with_signal } => {
             jobs::claim(txn, job, &with_message.bitmap(), &with_signal.bitmap())

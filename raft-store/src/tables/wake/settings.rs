@@ -3,7 +3,10 @@
 use cluster_proto::{
     AppId, TerminalNo,
     rows::TerminalRow,
-    wake::{Address, AddressRow, InboxAccess, InboxRow, Registrant, Service, ServiceRow, WakeAppRow},
+    wake::{
+        Address, AddressRow, InboxAccess, InboxRow, Registrant, Service, ServiceRow, WakeAppRow,
+        WakeAuthority,
+    },
 };
 
 use crate::{
@@ -75,6 +78,7 @@ pub(super) fn set_service(
     let version = txn.head.commands;
     update(txn, app, |row| {
         row.services.retain(|(other, _)| other.service != service);
+        row.pauses.retain(|pause| pause.service != service);
         row.services.extend(account.map(|account| (account, version)));
         row.services.sort_by_key(|(account, _)| account.service);
     })
@@ -85,6 +89,7 @@ pub(super) fn set_address(
     app: AppId,
     no: TerminalNo,
     by: Registrant,
+    signed_by: Option<String>,
     address: Option<Address>,
     secret_hash: Option<[u8; 32]>,
 ) -> Result<Applied, StoreError> {
@@ -94,31 +99,29 @@ pub(super) fn set_address(
     let terminal =
         txn.read::<TerminalRow>(&keys::terminal(no))?.filter(|row| row.app == app && no.is_registered());
     let Some(terminal) = terminal else { return Ok(Applied::Refused(Refusal::TerminalAccessEnded)) };
-    let is_allowed = match by {
-        Registrant::BackEnd => true,
+    let own = WakeAuthority { app_revoked_until, signed_by };
+    let authority = match by {
+        Registrant::BackEnd => Some(own),
         Registrant::Credential(issued_at) => {
             let revoked = txn.read::<u64>(&keys::revoked(app, &terminal.id))?;
             let logged_out = txn.read::<u64>(&keys::logged_out_at(no))?;
-            issued_at > revoked.max(logged_out).unwrap_or(0).max(app_revoked_until)
+            (issued_at > revoked.max(logged_out).unwrap_or(0).max(app_revoked_until)).then_some(own)
         }
         Registrant::Inbox(secret_hash) => {
-            wake_address::inbox_app(txn, &InboxAccess { no, secret_hash })?.is_some()
+            wake_address::inbox_authority(txn, &InboxAccess { no, secret_hash })?
         }
     };
-    if !is_allowed {
+    let validity = wake_address::Validity::of(txn, app)?;
+    let Some(authority) = authority.filter(|authority| validity.covers(authority)) else {
         return Ok(Applied::Refused(Refusal::TerminalAccessEnded));
-    }
+    };
     let Some(address) = address else { return wake_address::forget(txn, app, no).map(|()| Applied::Done) };
     enable(txn, app)?;
     let (version, set_at_ms) = (txn.head.commands, txn.true_ms());
-    wake_address::put(
-        txn,
-        app,
-        no,
-        &AddressRow { address, version, set_at_ms, app_revoked_until, suspended_for: None },
-    )?;
+    let row = AddressRow { address, version, set_at_ms, authority, suspended_for: None, back_off: None };
+    wake_address::put(txn, app, no, &row)?;
     if let Some(secret_hash) = secret_hash {
-        txn.put(keys::inbox(no), &InboxRow { secret_hash, app_revoked_until });
+        txn.put(keys::inbox(no), &InboxRow { secret_hash, authority: row.authority });
     }
     Ok(Applied::Done)
 }
