@@ -1,109 +1,35 @@
-//! What a terminal receives through each service, and whether it fits.
+//! What the wakes of one push share, so that it is encoded once and not for each terminal.
 
-use cluster_proto::wake::Form;
-use serde_json::{Value, json};
+use std::sync::OnceLock;
 
-use crate::{Invalid, encryption::OVERHEAD, endpoint::Endpoint};
+use cluster_proto::wake::{Address, Form, WakeOptions};
 
-/// Mozilla's bridge to Android takes 2,744 bytes, the least of all Web Push services.
-const WEB_PUSH_LEN_MAX: usize = 2744 - OVERHEAD;
-/// The limit of FCM's data and of APNs' body.
-const NATIVE_LEN_MAX: usize = 4096;
+use crate::{Envelope, texts::Texts};
 
-pub(crate) struct Content<'a> {
-    pub(crate) form: Form,
-    /// Null for a signal.
-    pub(crate) envelope: Value,
-    /// What the services may read in every form.
-    pub(crate) signal: Value,
-    pub(crate) tag: String,
-    pub(crate) placeholder: &'a str,
-    /// Whether the terminal shows something. The services penalise high priority otherwise.
-    pub(crate) is_visible: bool,
+/// A message, and how it is sent.
+#[derive(Debug)]
+pub struct Content {
+    /// The message and its metadata.
+    pub envelope: Envelope,
+    /// The push's options.
+    pub options: WakeOptions,
+    with_message: OnceLock<Texts>,
+    with_signal: OnceLock<Texts>,
 }
 
-impl Content<'_> {
-    /// Returns the text to encrypt for Web Push.
-    pub(crate) fn web_push(&self) -> String {
-        if self.form == Form::Signal {
-            return self.signal.to_string();
-        }
-        if self.envelope["notification"]["title"].is_string() {
-            let declarative = self.declarative().filter(|text| text.len() <= WEB_PUSH_LEN_MAX);
-            return declarative.unwrap_or_else(|| self.envelope.to_string());
-        }
-        // A browser must show something for every push.
-        let mut envelope = self.envelope.clone();
-        envelope["placeholder"] = self.placeholder.into();
-        envelope.to_string()
+impl Content {
+    /// Encodes nothing yet.
+    pub fn new(envelope: Envelope, options: WakeOptions) -> Self {
+        Self { envelope, options, with_message: OnceLock::new(), with_signal: OnceLock::new() }
     }
 
-    /// Safari shows this even if the worker fails. Its worker sees only `notification`, so the envelope is in there.
-    fn declarative(&self) -> Option<String> {
-        let link = self.envelope["notification"]["link"].as_str()?;
-        Endpoint::parse(link.split('#').next()?).ok()?;
-        let mut notification = self.title_and_body();
-        notification["navigate"] = link.into();
-        notification["tag"] = self.tag.as_str().into();
-        // Safari 18.4 to 18.6 read this here, and later versions at the top level.
-        notification["mutable"] = true.into();
-        notification["data"] = self.envelope.clone();
-        Some(json!({ "web_push": 8030, "mutable": true, "notification": notification }).to_string())
+    /// Returns whether the wake for an address contains the message, and not only a signal.
+    pub fn has_message_for(&self, address: &Address) -> bool {
+        self.options.form.for_address(address) != Form::Signal
     }
 
-    /// Returns FCM's `message.data`, which may hold only strings.
-    pub(crate) fn fcm(&self, sealed: Option<&str>) -> Value {
-        with_sealed(json!({ "carillon": self.readable().to_string() }), sealed)
+    pub(crate) fn texts(&self, address: &Address) -> &Texts {
+        let cached = if self.has_message_for(address) { &self.with_message } else { &self.with_signal };
+        cached.get_or_init(|| self.envelope.texts(&self.options, self.options.form.for_address(address)))
     }
-
-    /// Returns the body for APNs.
-    pub(crate) fn apns(&self, sealed: Option<&str>) -> String {
-        let alert = |alert| json!({ "alert": alert, "mutable-content": 1, "sound": "default" });
-        let aps = match (self.is_visible, self.form) {
-            (false, _) => json!({ "content-available": 1 }),
-            (true, Form::Plain) => alert(self.title_and_body()),
-            (true, Form::Sealed | Form::Signal) => alert(json!({ "title": self.placeholder })),
-        };
-        with_sealed(json!({ "aps": aps, "carillon": self.readable() }), sealed).to_string()
-    }
-
-    pub(crate) fn check_size(&self) -> Result<(), Invalid> {
-        let sealed = (self.form == Form::Sealed)
-            .then(|| "A".repeat((self.envelope.to_string().len() + OVERHEAD).div_ceil(3) * 4));
-        let sizes = [
-            ("Web Push", self.web_push().len(), WEB_PUSH_LEN_MAX),
-            ("APNs", self.apns(sealed.as_deref()).len(), NATIVE_LEN_MAX),
-            ("FCM", self.fcm(sealed.as_deref()).to_string().len(), NATIVE_LEN_MAX),
-        ];
-        let Some((service, len, max)) = sizes.into_iter().find(|(_, len, max)| len > max) else {
-            return Ok(());
-        };
-        let (field, advice) = match self.form {
-            Form::Signal => ("placeholder", "shorten the placeholder"),
-            Form::Sealed | Form::Plain => ("payload", "shorten the message, or use the wake form `signal`"),
-        };
-        let why =
-            format!("the wake is too large for {service}: {len} bytes with its metadata, of at most {max}");
-        Err(Invalid::new(field, format!("{why}; {advice}")))
-    }
-
-    fn readable(&self) -> &Value {
-        if self.form == Form::Plain { &self.envelope } else { &self.signal }
-    }
-
-    fn title_and_body(&self) -> Value {
-        let notification = &self.envelope["notification"];
-        let mut shown = json!({ "title": notification["title"].as_str().unwrap_or(self.placeholder) });
-        if let Some(body) = notification["body"].as_str() {
-            shown["body"] = body.into();
-        }
-        shown
-    }
-}
-
-fn with_sealed(mut json: Value, sealed: Option<&str>) -> Value {
-    if let Some(sealed) = sealed {
-        json["carillon_sealed"] = sealed.into();
-    }
-    json
 }

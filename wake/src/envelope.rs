@@ -1,6 +1,6 @@
 //! A push as terminals see it in wakes and in the inbox.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use cluster_proto::{
@@ -10,7 +10,7 @@ use cluster_proto::{
 use ring::digest::{SHA256, digest};
 use serde_json::{Value, json};
 
-use crate::{Invalid, content::Content};
+use crate::{Invalid, texts::Texts};
 
 /// A message and its metadata. Times are in milliseconds since the Unix epoch.
 #[derive(Clone, Debug)]
@@ -32,13 +32,12 @@ pub struct Envelope {
 }
 
 impl Envelope {
-    /// Returns the documented JSON. A notification that is not a JSON object is treated like any other payload.
-    pub fn to_json(&self) -> Value {
+    /// Returns the documented JSON without the topic and content, which MQTT carries itself.
+    pub fn metadata(&self) -> Value {
         let mut json = json!({
             "id": self.id.to_string(),
             "time": self.time_ms,
             "expires": self.expires_at_ms,
-            "topic": self.message.topic,
             "urgent": self.urgent,
             "tag": self.tag(),
         });
@@ -48,6 +47,13 @@ impl Envelope {
         if let Some(key) = &self.collapse_key {
             json["collapse_key"] = key.as_str().into();
         }
+        json
+    }
+
+    /// Returns the documented JSON. A notification that is not a JSON object is treated like any other payload.
+    pub fn to_json(&self) -> Value {
+        let mut json = self.metadata();
+        json["topic"] = self.message.topic.as_str().into();
         let content_type = self.message.properties.content_type.as_deref();
         if content_type == Some(NOTIFICATION_TYPE)
             && let Ok(notification @ Value::Object(_)) = serde_json::from_slice(&self.message.payload)
@@ -71,22 +77,23 @@ impl Envelope {
             expires_at_ms: u64::MAX,
             ..self.clone()
         };
-        longest.content(options, options.form).check_size()
+        longest.texts(options, options.form).check_size()
     }
 
-    pub(crate) fn content<'a>(&self, options: &'a WakeOptions, form: Form) -> Content<'a> {
+    pub(crate) fn texts(&self, options: &WakeOptions, form: Form) -> Texts {
         let tag = self.tag();
         let mut signal = json!({ "id": self.id.to_string(), "tag": tag, "placeholder": options.placeholder });
         if self.wave != self.id {
             signal["wave"] = self.wave.to_string().into();
         }
-        Content {
+        Texts {
             form,
-            // A signal's payload may be large, so it is not encoded for each terminal.
+            // A signal's payload may be large, so it is not encoded.
             envelope: if form == Form::Signal { Value::Null } else { self.to_json() },
             signal,
             tag,
-            placeholder: &options.placeholder,
+            placeholder: options.placeholder.clone(),
+            web_push: OnceLock::new(),
             is_visible: self.message.properties.content_type.as_deref() == Some(NOTIFICATION_TYPE),
         }
     }

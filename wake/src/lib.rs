@@ -21,11 +21,13 @@ mod network;
 mod response;
 pub mod schedule;
 mod service;
+mod texts;
 mod transport;
 
 pub use self::{
     address::destination,
     client::{Client, Options},
+    content::Content,
     credentials::Credentials,
     envelope::Envelope,
     invalid::Invalid,

@@ -9,11 +9,13 @@
 //! Every queue holds bitmaps of terminal numbers, so a waiting wake takes about two bytes at most in a broad push.
 
 mod destination;
+mod fcm_quota;
 mod queue;
 #[cfg(test)]
 mod tests;
 
 use std::{
+    cmp::Reverse,
     collections::BTreeMap,
     ops::Bound::{Excluded, Unbounded},
     sync::Arc,
@@ -21,12 +23,12 @@ use std::{
 
 use cluster_proto::{
     TerminalNo,
-    wake::{Mark, Service, Unwakeable},
+    wake::{Mark, Service, Unwakeable, WakePause},
 };
 use roaring::RoaringBitmap;
 
 pub use self::queue::JobKey;
-use self::{destination::Destination, queue::Queue};
+use self::{destination::Destination, fcm_quota::DEVICE_PERIOD_MS, queue::Queue};
 use crate::Verdict;
 
 /// The most attempts without a recorded result, and so the most that a new leader repeats.
@@ -41,6 +43,8 @@ const DESTINATION_JOBS_MAX: usize = 10_000;
 /// Wakes for further Web Push hosts are delayed.
 const DESTINATIONS_MAX: usize = 10_000;
 const NO_ROOM_DELAY_MS: u64 = 5_000;
+/// The most pauses that a new leader learns of.
+const STORED_PAUSES_MAX: usize = 64;
 /// Delays are rounded up to this, so that terminals share bitmaps.
 const DELAY_STEP_MS: u64 = 100;
 const RETRY_MIN_MS: u64 = 1_000;
@@ -48,7 +52,8 @@ const BACK_OFF_MAX_MS: u64 = 300_000;
 /// An attempt without a response may have arrived, so it is repeated only this often.
 const UNANSWERED_RETRIES: usize = 2;
 
-/// Terminals to claim and wake. Each must be passed to [`Schedule::respond`] or [`Schedule::release`].
+/// Terminals to claim and wake. Each must be passed to [`Schedule::respond`], [`Schedule::postpone`] or
+/// [`Schedule::release`].
 #[derive(Debug)]
 pub struct Batch {
     /// See [`crate::destination`].
@@ -82,6 +87,31 @@ pub struct Schedule {
 }
 
 impl Schedule {
+    /// Returns an empty schedule that continues the [`Self::pauses`] of another.
+    pub fn with_pauses(pauses: &[WakePause]) -> Self {
+        let paused = |pause: &WakePause| {
+            let mut destination = Destination::new(pause.service, 0);
+            destination.paused_until_ms = pause.until_ms;
+            (pause.destination.as_str().into(), destination)
+        };
+        Self { destinations: pauses.iter().map(paused).collect(), ..Self::default() }
+    }
+
+    /// Returns the pauses to store: those of FCM and APNs, and the longest of Web Push.
+    pub fn pauses(&self, now_ms: u64) -> Vec<WakePause> {
+        let mut paused: Vec<_> =
+            self.destinations.iter().filter(|(_, it)| it.paused_until_ms > now_ms).collect();
+        paused.sort_by_key(|(_, it)| (it.service == Service::WebPush, Reverse(it.paused_until_ms)));
+        let stored = paused.into_iter().take(STORED_PAUSES_MAX);
+        stored
+            .map(|(name, it)| WakePause {
+                service: it.service,
+                destination: name.to_string(),
+                until_ms: it.paused_until_ms,
+            })
+            .collect()
+    }
+
     /// Returns how many wakes are queued or in flight. An evicted job counts as one.
     pub fn waiting(&self) -> u64 {
         self.waiting + self.destinations.values().map(|destination| destination.evicted.len()).sum::<u64>()
@@ -154,16 +184,34 @@ impl Schedule {
                 batches.push(Batch { destination: Arc::clone(name), job, terminals });
             }
         }
+        for batch in &mut batches {
+            if let Some(quota) =
+                self.destinations.get_mut(&batch.destination).and_then(|it| it.quota.as_mut())
+            {
+                let over = quota.spend(&batch.terminals);
+                self.postpone(batch, over, (now_ms + 1).next_multiple_of(DEVICE_PERIOD_MS));
+            }
+        }
+        batches.retain(|batch| !batch.terminals.is_empty());
         batches
     }
 
-    /// Takes back terminals of a batch that were not sent. Those in `again` are routed anew; `done` others are complete.
-    pub fn release(&mut self, destination: &str, job: JobKey, again: RoaringBitmap, done: u64) {
-        if let Some(destination) = self.destinations.get_mut(destination) {
-            destination.release(again.len() + done);
+    /// Takes some terminals out of a batch, to be routed anew at `until_ms`.
+    pub fn postpone(&mut self, batch: &mut Batch, terminals: RoaringBitmap, until_ms: u64) {
+        if let Some(destination) = self.destinations.get_mut(&batch.destination) {
+            destination.release(&terminals);
         }
-        self.delay(job, again, 0);
-        self.complete(job, done);
+        batch.terminals -= &terminals;
+        self.delay(batch.job, terminals, until_ms);
+    }
+
+    /// Takes back terminals of a batch that were not sent. Those in `again` are routed anew; those in `done` are complete.
+    pub fn release(&mut self, batch: &Batch, again: RoaringBitmap, done: &RoaringBitmap) {
+        if let Some(destination) = self.destinations.get_mut(&batch.destination) {
+            destination.release(&(&again | done));
+        }
+        self.delay(batch.job, again, 0);
+        self.complete(batch.job, done.len());
     }
 
     /// Handles a service's response. Returns the terminal's mark, or `None` if the wake is retried.

@@ -4,7 +4,9 @@ use cluster_proto::{TerminalNo, wake::Service};
 use roaring::RoaringBitmap;
 
 use super::{
-    RETRY_MIN_MS, millis,
+    RETRY_MIN_MS,
+    fcm_quota::FcmQuota,
+    millis,
     queue::{Evicted, JobKey, Queue},
 };
 use crate::Verdict;
@@ -31,8 +33,8 @@ pub(super) struct Destination {
     failures: u32,
     /// The first terminals that failed since the last final response.
     failing: Vec<TerminalNo>,
-    paused_until_ms: u64,
-    quota: Option<FcmQuota>,
+    pub(super) paused_until_ms: u64,
+    pub(super) quota: Option<FcmQuota>,
 }
 
 impl Destination {
@@ -75,20 +77,20 @@ impl Destination {
         let count = taken.iter().map(|(_, terminals)| terminals.len()).sum::<u64>();
         self.in_flight += count;
         self.served_at_ms = Some(now_ms);
-        if let Some(quota) = &mut self.quota {
-            quota.credit -= count as f64;
-        }
         taken
     }
 
-    /// Frees the places of wakes that were not sent.
-    pub(super) fn release(&mut self, count: u64) {
-        self.in_flight -= count;
+    /// Frees the places and quota of wakes that were not sent.
+    pub(super) fn release(&mut self, terminals: &RoaringBitmap) {
+        self.in_flight -= terminals.len();
+        if let Some(quota) = &mut self.quota {
+            quota.refund(terminals);
+        }
     }
 
     /// Returns how long the destination is paused.
     pub(super) fn respond(&mut self, no: TerminalNo, verdict: Verdict, now_ms: u64) -> u64 {
-        self.release(1);
+        self.in_flight -= 1;
         let is_paused = now_ms < self.paused_until_ms;
         match verdict {
             Verdict::Accepted | Verdict::Failed(_) if !is_paused => {
@@ -127,38 +129,5 @@ impl Destination {
         }
         self.paused_until_ms = self.paused_until_ms.max(now_ms + asked_ms);
         self.window = WINDOW_MIN;
-    }
-}
-
-/// FCM allows a project 600,000 messages a minute, and asks senders to take a minute to reach that rate.
-///
-/// This is a token bucket whose rate rises while it is drained, and falls while it is full.
-#[derive(Debug)]
-struct FcmQuota {
-    per_s: f64,
-    credit: f64,
-    at_ms: u64,
-}
-
-impl FcmQuota {
-    const PER_S_MIN: f64 = 500.0;
-    /// Leaves room for one burst within the minute.
-    const PER_S_MAX: f64 = 9_950.0;
-    const RAMP_PER_S: f64 = (Self::PER_S_MAX - Self::PER_S_MIN) / 60.0;
-    const BURST_S: f64 = 0.25;
-
-    fn new(now_ms: u64) -> Self {
-        Self { per_s: Self::PER_S_MIN, credit: Self::PER_S_MIN * Self::BURST_S, at_ms: now_ms }
-    }
-
-    fn available(&mut self, now_ms: u64) -> u64 {
-        let elapsed_s = now_ms.saturating_sub(self.at_ms) as f64 / 1_000.0;
-        self.at_ms = now_ms;
-        self.credit += self.per_s * elapsed_s;
-        let ramp =
-            if self.credit < self.per_s * Self::BURST_S { Self::RAMP_PER_S } else { -Self::RAMP_PER_S };
-        self.per_s = (self.per_s + ramp * elapsed_s).clamp(Self::PER_S_MIN, Self::PER_S_MAX);
-        self.credit = self.credit.min(self.per_s * Self::BURST_S);
-        self.credit as u64
     }
 }

@@ -201,3 +201,29 @@ fn the_backlog_of_a_paused_destination_leaves_room_and_is_sent_later() {
     }
     assert_eq!((world.marks.len() as u64, world.schedule.waiting()), (count, 0));
 }
+
+#[test]
+fn a_device_stays_within_its_fcm_quota_and_delays_no_other() {
+    let mut world = World::new(Service::Fcm, |_| 0);
+    (1..=500).for_each(|id| world.add(id, false, 0..1));
+    world.add(501, false, 1..2);
+    world.run(1_000, |_| ACCEPTED);
+    assert_eq!(world.marks.len(), 81);
+    world.run(400_000, |_| ACCEPTED);
+    assert_eq!(world.marks.len(), 501);
+    assert!(world.attempts.windows(241).all(|window| window[240].0 - window[0].0 > 60_000));
+}
+
+#[test]
+fn a_wake_that_is_not_sent_uses_no_quota() {
+    let mut world = World::new(Service::Fcm, |_| 0);
+    world.add(1, false, 0..1);
+    for _ in 0..200 {
+        let (job, _) = world.schedule.take_unrouted(0, 1).remove(0);
+        world.schedule.route(job, TerminalNo(0), Service::Fcm, "0", 0);
+        let mut batch = world.schedule.take_batches(0).remove(0);
+        world.schedule.postpone(&mut batch, [0].into(), 0);
+    }
+    world.run(50, |_| ACCEPTED);
+    assert_eq!(world.marks, [Mark::Woken]);
+}

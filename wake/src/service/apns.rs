@@ -41,9 +41,9 @@ impl Apns {
         attempt: &Attempt<'_>,
     ) -> Result<Response, Response> {
         let now_s = attempt.now_ms / 1000;
-        let body = Bytes::from(attempt.content.apns(attempt.sealed()?.as_deref()));
+        let body = Bytes::from(attempt.texts.apns(attempt.sealed()?.as_deref()));
         let (push_type, priority) =
-            if attempt.content.is_visible { ("alert", "10") } else { ("background", "5") };
+            if attempt.texts.is_visible { ("alert", "10") } else { ("background", "5") };
         let expiration = if attempt.ttl_s() == 0 { 0 } else { now_s + attempt.ttl_s() };
         let post = |authorization: &str| {
             let request = Request::post(server.url.join(&format!("3/device/{device}")))
@@ -52,7 +52,7 @@ impl Apns {
                 .header("apns-push-type", push_type)
                 .header("apns-priority", priority)
                 .header("apns-expiration", expiration)
-                .header("apns-collapse-id", &attempt.content.tag);
+                .header("apns-collapse-id", &attempt.texts.tag);
             server.pool.send(request, body.clone())
         };
         let authorization = self.authorization(now_s, TOKEN_RENEWAL_S)?;

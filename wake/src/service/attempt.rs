@@ -1,10 +1,10 @@
 //! One wake for one address.
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
-use cluster_proto::wake::{AddressRow, Form, Unwakeable};
+use cluster_proto::wake::{AddressRow, Unwakeable};
 use ring::rand::SystemRandom;
 
-use crate::{Envelope, Response, Verdict, content::Content, encryption};
+use crate::{Envelope, Response, Verdict, encryption, texts::Texts};
 
 /// FCM's limit, which is the shortest.
 const TTL_MAX_S: u64 = 28 * 24 * 3600;
@@ -12,7 +12,7 @@ const TTL_MAX_S: u64 = 28 * 24 * 3600;
 pub(super) struct Attempt<'a> {
     pub(super) to: &'a AddressRow,
     pub(super) envelope: &'a Envelope,
-    pub(super) content: Content<'a>,
+    pub(super) texts: &'a Texts,
     pub(super) now_ms: u64,
 }
 
@@ -34,9 +34,9 @@ impl Attempt<'_> {
 
     /// Returns the encrypted envelope for FCM and APNs, if the form has one.
     pub(super) fn sealed(&self) -> Result<Option<String>, Response> {
-        if self.content.form != Form::Sealed {
+        if !self.texts.form.is_sealed() {
             return Ok(None);
         }
-        Ok(Some(BASE64_STANDARD.encode(self.encrypt(&self.content.envelope.to_string())?)))
+        Ok(Some(BASE64_STANDARD.encode(self.encrypt(&self.texts.envelope.to_string())?)))
     }
 }

@@ -32,7 +32,7 @@ impl Fcm {
     ) -> Result<Response, Response> {
         let authorization = self.oauth.authorization(attempt.now_ms, None).await?;
         // With `notification`, Android could show the message without starting the app.
-        let data = attempt.content.fcm(attempt.sealed()?.as_deref());
+        let data = attempt.texts.fcm(attempt.sealed()?.as_deref());
         let body =
             json!({ "message": { field: address, "data": data, "android": android(attempt) } }).to_string();
         let body = Bytes::from(body);
@@ -55,13 +55,13 @@ impl Fcm {
 }
 
 fn android(attempt: &Attempt<'_>) -> Value {
-    let priority = if attempt.content.is_visible { "high" } else { "normal" };
+    let priority = if attempt.texts.is_visible { "high" } else { "normal" };
     let mut android = json!({ "priority": priority, "ttl": format!("{}s", attempt.ttl_s()) });
     // FCM keeps four keys for a device, and throttles messages that have one. Any signal fetches all that is owed.
-    if attempt.content.form == Form::Signal {
+    if attempt.texts.form == Form::Signal {
         android["collapse_key"] = format!("signal-{priority}").into();
     } else if attempt.envelope.collapse_key.is_some() {
-        android["collapse_key"] = attempt.content.tag.as_str().into();
+        android["collapse_key"] = attempt.texts.tag.as_str().into();
     }
     android
 }

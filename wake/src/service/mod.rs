@@ -9,11 +9,11 @@ mod web_push;
 
 use std::{fmt, sync::Arc};
 
-use cluster_proto::wake::{AddressRow, Target, Unwakeable, WakeOptions};
+use cluster_proto::wake::{AddressRow, Target, Unwakeable};
 
 use self::{apns::Apns, attempt::Attempt, fcm::Fcm, oauth::OAuth, web_push::WebPush};
 use crate::{
-    Envelope, Invalid, Response, Verdict,
+    Content, Invalid, Response, Verdict,
     credentials::{Stored, invalid_key},
     endpoint::Endpoint,
     keys::{EcKey, RsaKey},
@@ -74,15 +74,8 @@ impl Account {
     }
 
     /// Makes one attempt. A request takes at most 20 seconds; with logins, an attempt makes up to four.
-    pub async fn send(
-        &self,
-        to: &AddressRow,
-        envelope: &Envelope,
-        options: &WakeOptions,
-        now_ms: u64,
-    ) -> Response {
-        let content = envelope.content(options, options.form.for_address(&to.address));
-        let attempt = Attempt { to, envelope, content, now_ms };
+    pub async fn send(&self, to: &AddressRow, content: &Content, now_ms: u64) -> Response {
+        let attempt = Attempt { to, envelope: &content.envelope, texts: content.texts(&to.address), now_ms };
         let (Ok(response) | Err(response)) = match (&self.0, &to.address.target) {
             (Kind::WebPush(web), Target::WebPush(url)) => web.send(url, &attempt).await,
             (Kind::Fcm(fcm), Target::FcmToken(token)) => fcm.send("token", token, &attempt).await,

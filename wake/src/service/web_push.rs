@@ -53,9 +53,9 @@ impl WebPush {
         let endpoint = Endpoint::parse_untrusted(url)
             .map_err(|why| Verdict::Failed(Unwakeable::AddressForbidden).because(why))?;
         let (pool, authorization) = self.origin(&endpoint, attempt.now_ms / 1000)?;
-        let body = attempt.encrypt(&attempt.content.web_push())?;
+        let body = attempt.encrypt(attempt.texts.web_push())?;
         // Android holds back messages of normal urgency while it dozes.
-        let is_high = attempt.content.is_visible || attempt.envelope.urgent;
+        let is_high = attempt.texts.is_visible || attempt.envelope.urgent;
         let request = Request::post(endpoint.url())
             .header(header::AUTHORIZATION, authorization)
             .header(header::CONTENT_ENCODING, "aes128gcm")
@@ -63,7 +63,7 @@ impl WebPush {
             // Microsoft's service refuses 0.
             .header("ttl", attempt.ttl_s().max(1))
             .header("urgency", if is_high { "high" } else { "normal" })
-            .header("topic", &attempt.content.tag);
+            .header("topic", &attempt.texts.tag);
         let reply = pool.send(request, body.into()).await?;
         // A terminal chose this server, so only the status is shown.
         Ok(replies::describe("the Web Push service", &reply, "", meaning(&reply, attempt.now_ms)))

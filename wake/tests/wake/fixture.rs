@@ -47,7 +47,8 @@ impl Fixture {
     }
 
     pub(crate) async fn send_to(&self, to: &AddressRow) -> Response {
-        let response = self.account.send(to, &self.envelope, &self.options, self.now_ms).await;
+        let content = wake::Content::new(self.envelope.clone(), self.options.clone());
+        let response = self.account.send(to, &content, self.now_ms).await;
         assert!(!response.text.contains(self.device.token()), "{response:?}");
         response
     }
@@ -118,7 +119,8 @@ pub(crate) fn row(device: &Device) -> AddressRow {
         address: address.unwrap(),
         version: 1,
         set_at_ms: 0,
-        app_revoked_until: 0,
+        authority: Default::default(),
+        back_off: None,
         suspended_for: None,
     }
 }

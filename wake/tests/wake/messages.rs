@@ -6,7 +6,7 @@ use cluster_proto::{
     wake::{Form, NOTIFICATION_TYPE},
 };
 use serde_json::json;
-use wake_mocks::Kind;
+use wake_mocks::{Condition, Kind};
 
 use crate::fixture::{Fixture, SERVICES, message, notification, rfc};
 
@@ -46,8 +46,12 @@ async fn only_the_plain_form_lets_a_service_read_the_text() {
         f.envelope.collapse_key = Some("a private key".into());
         let envelope = f.envelope.to_json();
         let signal = json!({ "id": "7", "tag": envelope["tag"], "placeholder": "New message" });
-        for (form, expected) in [(Form::Sealed, &envelope), (Form::Signal, &signal), (Form::Plain, &envelope)]
-        {
+        for (form, expected) in [
+            (Form::Sealed, &envelope),
+            (Form::Declarative, &envelope),
+            (Form::Signal, &signal),
+            (Form::Plain, &envelope),
+        ] {
             f.options.form = form;
             let wake = f.deliver().await;
             assert_eq!(&wake.envelope, expected, "{kind:?} {form:?}");
@@ -70,8 +74,10 @@ async fn an_address_without_a_key_gets_a_signal() {
 }
 
 #[tokio::test]
-async fn web_push_is_declarative_where_that_fits() {
+async fn web_push_is_declarative_where_that_is_asked_for_and_fits() {
     let mut f = Fixture::new(Kind::WebPush);
+    assert!(f.deliver().await.decrypted["web_push"].is_null());
+    f.options.form = Form::Declarative;
     let text = f.deliver().await.decrypted;
     assert_eq!(text["web_push"], 8030);
     assert_eq!([&text["mutable"], &text["notification"]["mutable"]], [&json!(true); 2]);
@@ -157,4 +163,29 @@ async fn the_ttl_of_web_push_is_at_least_a_second() {
     let mut f = Fixture::new(Kind::WebPush);
     f.envelope.expires_at_ms = f.now_ms + 999;
     assert_eq!(f.deliver().await.headers["ttl"], "1");
+}
+
+#[tokio::test]
+async fn only_a_notification_reaches_a_dozing_or_closed_app() {
+    for (kind, condition) in [(Kind::Fcm, Condition::Dozing), (Kind::Apns, Condition::ForceQuit)] {
+        let mut f = Fixture::new(kind);
+        f.device.set_condition(condition);
+        assert!(!f.deliver().await.is_throttled);
+        f.envelope.message = message("text/plain", "sync".into());
+        assert!(f.deliver().await.is_throttled);
+    }
+}
+
+#[tokio::test]
+async fn fcm_demotes_an_app_that_hides_notifications_but_not_one_that_gets_data() {
+    for (first, is_demoted) in [(notification("hidden"), true), (message("text/plain", "sync".into()), false)]
+    {
+        let mut f = Fixture::new(Kind::Fcm);
+        f.device.set_condition(Condition::DozingSilently);
+        f.envelope.message = first;
+        f.deliver().await;
+        f.mock.advance(std::time::Duration::from_secs(7 * 24 * 3600));
+        (f.now_ms, f.envelope.message) = (f.mock.now_ms(), notification("a week later"));
+        assert_eq!(f.deliver().await.is_throttled, is_demoted);
+    }
 }

@@ -44,7 +44,8 @@ impl Services {
 
         let now_ms = self.authorizer.now_ms();
         let options = WakeOptions { form: Form::Sealed, grace_ms: 0, placeholder: TITLE.to_owned() };
-        let response = account.send(&address, &envelope(app, now_ms), &options, now_ms).await;
+        let content = wake::Content::new(envelope(app, now_ms), options);
+        let response = account.send(&address, &content, now_ms).await;
         self.wakes.observe(app, service, response.clone());
         let result = match response.verdict {
             Verdict::Accepted => "accepted",
