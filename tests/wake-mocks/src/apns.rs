@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use crate::{
-    APNS_KEY_ID, APNS_TEAM_ID, APNS_TOPIC, Kind, Received,
+    APNS_KEY_ID, APNS_TEAM_ID, APNS_TOPIC, Condition, Kind, Received,
     exchange::{Login, Refusal, Request, Valid, refusal, require, sealed, violation},
     state::State,
 };
@@ -39,12 +39,14 @@ pub(crate) fn check(state: &State, login: &mut Login, request: &Request) -> Resu
     let is_recent_background = |wake: &&Received| {
         wake.headers["apns-push-type"] == "background" && wake.at_ms + 3_600_000 > request.at_ms
     };
+    let background_max = if device.record().condition == Condition::ForceQuit { 0 } else { 3 };
     let runs_app = !is_shown || aps["mutable-content"] == 1;
     let received = Received {
         envelope: body["carillon"].clone(),
         // Without the extension, nothing decrypts an alert.
         sealed: sealed(&body).filter(|_| runs_app),
-        is_throttled: !is_shown && device.record().accepted.iter().filter(is_recent_background).count() >= 3,
+        is_throttled: !is_shown
+            && device.record().accepted.iter().filter(is_recent_background).count() >= background_max,
         expires_at_ms: (u64::from(expiry) * 1000).min(request.at_ms + KEPT_MAX_MS),
         collapse_key: collapse_id.map(str::to_owned),
         request: body,

@@ -53,6 +53,20 @@ pub enum Script {
     RefuseStream,
 }
 
+/// The states of a phone in which its service holds back some wakes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Condition {
+    /// Gets all wakes.
+    #[default]
+    Awake,
+    /// Android's Doze, which only high priority ends.
+    Dozing,
+    /// Like [`Self::Dozing`], with an app that shows nothing. FCM demotes it after seven days.
+    DozingSilently,
+    /// The user has closed the iOS app, which then gets only alerts.
+    ForceQuit,
+}
+
 /// A wake that the service accepted.
 #[derive(Clone, Debug, Default)]
 pub struct Received {
@@ -68,7 +82,7 @@ pub struct Received {
     pub headers: BTreeMap<String, String>,
     /// When it arrived, by the mock's clock.
     pub at_ms: u64,
-    /// Whether a real service would delay or drop it: too many collapsible or background messages.
+    /// Whether a real service would delay or drop it, because of its rate or the device's [`Condition`].
     pub is_throttled: bool,
     pub(crate) expires_at_ms: u64,
     pub(crate) collapse_key: Option<String>,
@@ -95,6 +109,7 @@ pub(crate) struct Record {
     pub(crate) vapid_key: Option<String>,
     /// When FCM's allowance of collapsible messages is full again.
     pub(crate) burst_refilled_at_ms: u64,
+    pub(crate) condition: Condition,
     next: VecDeque<Script>,
     always: Script,
 }
@@ -156,6 +171,11 @@ impl Device {
     /// Sets the response for when [`Self::script`] has none left.
     pub fn always(&self, script: Script) {
         self.record().always = script;
+    }
+
+    /// Sets the phone's condition.
+    pub fn set_condition(&self, condition: Condition) {
+        self.record().condition = condition;
     }
 
     /// Ends every [`Script::Hang`], now and later.

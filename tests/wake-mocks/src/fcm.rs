@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::{
-    Device, FCM_PROJECT, Kind, Received, crypto,
+    Condition, Device, FCM_PROJECT, Kind, Received, crypto,
     exchange::{Refusal, Request, Valid, refusal, require, sealed, violation},
     state::State,
 };
@@ -85,7 +85,8 @@ pub(crate) fn check(state: &State, request: &Request) -> Result<Valid, Refusal> 
         envelope: serde_json::from_str(data["carillon"].as_str().unwrap_or_default()).unwrap_or_default(),
         // With `notification`, Android does not start the app that would decrypt.
         sealed: sealed(data).filter(|_| message["notification"].is_null()),
-        is_throttled: collapse_key.is_some() && !take_from_burst(&device, request.at_ms),
+        is_throttled: collapse_key.is_some() && !take_from_burst(&device, request.at_ms)
+            || sleeps_through(&device, &body, request.at_ms),
         expires_at_ms: request.at_ms + (ttl_s * 1000.0) as u64,
         collapse_key,
         request: body,
@@ -125,7 +126,19 @@ fn check_quotas(state: &State, device: &Device, now_ms: u64) -> Result<(), Refus
     let mut google = state.google.lock();
     let of_project = google.requests_by_minute.entry(now_ms / MINUTE_MS).or_default();
     *of_project += 1;
-    require(*of_project <= 600_000, 429, "QUOTA_EXCEEDED")
+    require(*of_project <= 600_000 && state.is_timely(google.ramp.admit(now_ms)), 429, "QUOTA_EXCEEDED")
+}
+
+fn sleeps_through(device: &Device, body: &Value, now_ms: u64) -> bool {
+    let is_high =
+        |body: &Value| matches!(body["message"]["android"]["priority"].as_str(), Some("high" | "HIGH"));
+    let demotes = |wake: &Received| is_high(&wake.request) && wake.at_ms + 7 * 24 * 60 * MINUTE_MS <= now_ms;
+    let record = device.record();
+    match record.condition {
+        Condition::Dozing => !is_high(body),
+        Condition::DozingSilently => !is_high(body) || record.accepted.iter().any(demotes),
+        Condition::Awake | Condition::ForceQuit => false,
+    }
 }
 
 /// A device gets 20 collapsible messages at once, and then one in three minutes.

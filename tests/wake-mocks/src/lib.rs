@@ -10,12 +10,13 @@ mod exchange;
 mod fcm;
 mod first_stream;
 mod mock;
+mod ramp;
 mod server;
 mod state;
 mod web_push;
 
 pub use self::{
-    device::{Device, Kind, Received, Script},
+    device::{Condition, Device, Kind, Received, Script},
     mock::Mock,
     state::{Counts, Settings},
 };

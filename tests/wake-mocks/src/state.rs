@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::sync::Notify;
 
-use crate::{Device, Kind, crypto};
+use crate::{Device, Kind, crypto, ramp::Ramp};
 
 /// How a mock is started.
 #[derive(Clone, Copy, Debug)]
@@ -64,6 +64,7 @@ pub(crate) struct Google {
     pub(crate) public_key: Vec<u8>,
     pub(crate) expiry_by_token: HashMap<String, u64>,
     pub(crate) requests_by_minute: HashMap<u64, u64>,
+    pub(crate) ramp: Ramp,
 }
 
 impl State {
