@@ -53,14 +53,14 @@ ours login       net fabric-core cluster-proto
 ours import      login cluster-proto carillon-text
 ours wake        net fabric-core cluster-proto carillon-text
 ours edge        login wake net fabric-core cluster-proto
-ours control     net raft-store fabric-core cluster-proto
+ours control     wake net raft-store fabric-core cluster-proto
 ours api         control login wake net raft-store fabric-core cluster-proto carillon-text
 ours carillon    api control edge import login wake net raft-store fabric-core cluster-proto carillon-allocator carillon-commit carillon-text
 ours chaos-sys
 ours harness     cluster-proto chaos-sys
 ours wake-mocks
 ours chaos-tests cluster-proto harness wake-mocks
-ours simulation  chaos-tests harness control edge net raft-store fabric-core cluster-proto
+ours simulation  chaos-tests harness control edge wake net raft-store fabric-core cluster-proto
 ours load-test   cluster-proto carillon-text
 ours fuzz-parsers api import login net raft-store fabric-core cluster-proto carillon-text
 free fabric-core tokio quinn tonic rustls socket2 rand openraft rocksdb

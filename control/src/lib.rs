@@ -5,6 +5,7 @@
 //! - `actor`: the task that owns that state while this node is the leader, and executes its decisions.
 //! - `link`, `queues`: the connections from edges, over QUIC or within the process.
 //! - `inbox`: the HTTP requests of terminals, which edges forward.
+//! - `wakes`: which wakes are claimed and sent.
 //! - `leadership`: which node is the leader, as far as recent evidence shows.
 //! - `handle`, `answers`: the API's queries to the leader, and their results.
 //! - `live_trace`: the leader's events for `carillon trace`.
@@ -24,8 +25,9 @@ mod link;
 mod live_trace;
 mod queues;
 pub mod raft;
+mod wakes;
 
-/// The leader's state machine without its task and links, for the simulation.
+/// The leader's state machines without their tasks and links, for the simulation and the sender of wakes.
 pub mod machine {
     pub use crate::{
         inbox::{
@@ -34,6 +36,7 @@ pub mod machine {
         },
         leader::{Action, Answer, Caller, Event, Leader, LinkId, Now, Question, TICK_MS, Token},
         link::read_payload,
+        wakes::{Ticket, Wake, WakeSender},
     };
 }
 

@@ -1,11 +1,9 @@
 //! Sends wakes while this node leads, with one task per app, on threads that do nothing else.
 //!
-//! - `sender`: moves an app's jobs through its [`wake::schedule::Schedule`], the log and the services.
-//! - `results`: collects what the next log entry records.
+//! - `sender`: connects an app's state machine to the log and to the services.
 //! - `accounts`: keeps the connections, tokens and health of each account.
 
 mod accounts;
-mod results;
 mod sender;
 
 use std::{collections::BTreeMap, num::NonZero, sync::Arc, time::Duration};
@@ -13,7 +11,7 @@ use std::{collections::BTreeMap, num::NonZero, sync::Arc, time::Duration};
 use cluster_proto::AppId;
 use control::ControlHandle;
 use tokio::{
-    runtime::{self, Runtime},
+    runtime::{self, Handle, Runtime},
     task::JoinHandle,
     time::MissedTickBehavior,
 };
@@ -42,7 +40,8 @@ impl Wakes {
             self.forget_deleted(&tables);
             senders.retain(term, &apps);
             for app in apps {
-                if let Err(error) = senders.ensure(term, app, || Sender::new(&control, &self, app, term)) {
+                let sender = |requests| Sender::new(&control, &self, app, term, requests);
+                if let Err(error) = senders.ensure(term, app, sender) {
                     tracing::error!(%error, "cannot start the threads that send wakes; retrying");
                     break;
                 }
@@ -60,7 +59,8 @@ impl Wakes {
 /// The running senders, by term and app. A cluster that wakes nobody starts no threads.
 #[derive(Default)]
 struct Senders {
-    runtime: Option<Runtime>,
+    /// Rounds and requests have separate threads, so that the next claims commit while the last wakes are encrypted.
+    runtimes: Option<[Runtime; 2]>,
     running: BTreeMap<(u64, AppId), JoinHandle<()>>,
 }
 
@@ -75,29 +75,41 @@ impl Senders {
         });
     }
 
-    fn ensure(&mut self, term: u64, app: AppId, sender: impl FnOnce() -> Sender) -> std::io::Result<()> {
-        let runtime = match &mut self.runtime {
-            Some(runtime) => runtime,
-            none => {
-                let threads = std::thread::available_parallelism().map_or(1, NonZero::get).min(THREADS_MAX);
-                none.insert(
-                    runtime::Builder::new_multi_thread()
-                        .worker_threads(threads)
-                        .thread_name("wake")
-                        .enable_all()
-                        .build()?,
-                )
-            }
+    fn ensure(
+        &mut self,
+        term: u64,
+        app: AppId,
+        sender: impl FnOnce(Handle) -> Sender,
+    ) -> std::io::Result<()> {
+        let [rounds, requests] = match &mut self.runtimes {
+            Some(runtimes) => runtimes,
+            none => none.insert(start_runtimes()?),
         };
-        self.running.entry((term, app)).or_insert_with(|| runtime.spawn(sender().run()));
+        self.running
+            .entry((term, app))
+            .or_insert_with(|| rounds.spawn(sender(requests.handle().clone()).run()));
         Ok(())
     }
 }
 
 impl Drop for Senders {
     fn drop(&mut self) {
-        if let Some(runtime) = self.runtime.take() {
-            runtime.shutdown_background();
+        self.runtimes.take().into_iter().flatten().for_each(Runtime::shutdown_background);
+    }
+}
+
+fn start_runtimes() -> std::io::Result<[Runtime; 2]> {
+    let threads = std::thread::available_parallelism().map_or(1, NonZero::get).min(THREADS_MAX);
+    let start = |name: &str, threads| {
+        runtime::Builder::new_multi_thread().worker_threads(threads).thread_name(name).enable_all().build()
+    };
+    let rounds = start("wake-rounds", threads.div_ceil(2))?;
+    match start("wake", threads) {
+        Ok(requests) => Ok([rounds, requests]),
+        Err(error) => {
+            // Dropping a runtime inside another one would panic.
+            rounds.shutdown_background();
+            Err(error)
         }
     }
 }

@@ -28,14 +28,19 @@ impl Results {
     }
 
     /// Adds what a verdict means for the claim and the address.
-    pub(super) fn add_verdict(&mut self, job: PushId, attempt: Attempt, verdict: Verdict) {
+    pub(super) fn add_verdict(&mut self, job: PushId, attempt: Attempt, verdict: Verdict, now_ms: u64) {
         let address = match verdict {
-            Verdict::Accepted | Verdict::Unknown(_) | Verdict::Failed(Unwakeable::NoResponse) => return,
+            Verdict::Accepted | Verdict::Failed(Unwakeable::NoResponse) => return,
             Verdict::Failed(Unwakeable::AddressGone) => Some(AttemptResult::Gone(attempt)),
             Verdict::Failed(Unwakeable::AddressRejected) => Some(AttemptResult::Rejected(attempt)),
-            Verdict::Failed(_) | Verdict::RetryAddress(_) | Verdict::RetryService(_) => None,
+            Verdict::Failed(_) => None,
+            Verdict::RetryAddress(wait) | Verdict::RetryService(wait) | Verdict::Unknown(wait) => {
+                Some(AttemptResult::BackOff(attempt, now_ms + wait.as_millis() as u64))
+            }
         };
-        self.unclaim(job, attempt.no);
+        if !matches!(verdict, Verdict::Unknown(_)) {
+            self.unclaim(job, attempt.no);
+        }
         self.0.entry(job).or_default().addresses.extend(address);
     }
 

@@ -1,0 +1,90 @@
+//! Tests the sender of wakes against real tables.
+
+use std::time::Duration;
+
+use cluster_proto::{command::AcceptOption, login::Secret, wake::*};
+use wake::Verdict;
+
+use super::*;
+use crate::machine::{Wake, WakeSender};
+
+const MINUTE: Duration = Duration::from_secs(60);
+
+fn world(phones: &[&str]) -> (World, WakeSender) {
+    let mut w = World::new();
+    w.apply(CommandBody::Raise { level: Level::V0_3, settings: ClusterSettings::default() });
+    set_service(&mut w);
+    for no in w.register(phones) {
+        let address = Some(Box::new(Address { target: Target::Apns(no.0.to_string()), key: None }));
+        let by = Registrant::BackEnd;
+        w.apply(CommandBody::Wake(WakeChange::SetAddress {
+            app: APP,
+            no,
+            by,
+            signed_by: None,
+            address,
+            secret_hash: None,
+        }));
+    }
+    let sender = WakeSender::new(w.tables.clone(), APP);
+    (w, sender)
+}
+
+fn set_service(w: &mut World) {
+    let row = ServiceRow { service: Service::Apns, details: Vec::new(), credentials: Secret(Vec::new()) };
+    w.apply(CommandBody::Wake(WakeChange::SetService(APP, row)));
+}
+
+fn push(w: &mut World, to: &[&str], collapse_key: Option<&str>) {
+    let mut push = accept(Audience::Terminals(to.iter().map(|id| terminal(id)).collect()), Qos::AtLeastOnce);
+    push.options.collapse_key = collapse_key.map(str::to_owned);
+    let options = WakeOptions { form: Form::Plain, grace_ms: 0, placeholder: String::new() };
+    w.apply(CommandBody::accept_push(push, vec![AcceptOption::Wake(options)]));
+}
+
+fn round(w: &mut World, sender: &mut WakeSender, now_ms: u64) -> Vec<Wake> {
+    sender.load_jobs(Some(&TerminalSet::new()));
+    let applied = sender.next_round(now_ms).into_iter().map(|command| w.apply(command.body)).collect();
+    sender.committed(applied)
+}
+
+fn respond(sender: &mut WakeSender, wakes: Vec<Wake>, verdict: Verdict) {
+    wakes.into_iter().for_each(|wake| sender.respond(wake.ticket, verdict));
+}
+
+#[test]
+fn a_wake_waits_for_the_response_to_the_last_one_with_its_collapse_key() {
+    let (mut w, mut sender) = world(&["a"]);
+    push(&mut w, &["a"], Some("score"));
+    let first = round(&mut w, &mut sender, 0);
+    push(&mut w, &["a"], Some("score"));
+    assert_eq!((first.len(), round(&mut w, &mut sender, 100).len()), (1, 0));
+    respond(&mut sender, first, Verdict::Accepted);
+    assert_eq!(round(&mut w, &mut sender, 200).len(), 1);
+}
+
+#[test]
+fn the_wait_of_an_address_holds_for_other_pushes_and_a_new_leader() {
+    let (mut w, mut sender) = world(&["a"]);
+    push(&mut w, &["a"], None);
+    let wakes = round(&mut w, &mut sender, 0);
+    respond(&mut sender, wakes, Verdict::RetryAddress(MINUTE));
+    push(&mut w, &["a"], None);
+    assert!(round(&mut w, &mut sender, 0).is_empty());
+    let mut next = WakeSender::new(w.tables.clone(), APP);
+    assert_eq!([59_999, 60_000].map(|now_ms| round(&mut w, &mut next, now_ms).len()), [0, 2]);
+}
+
+#[test]
+fn a_new_leader_continues_a_pause_until_the_service_is_set_again() {
+    let (mut w, mut sender) = world(&["a", "b", "c", "d"]);
+    push(&mut w, &["a", "b", "c"], None);
+    let wakes = round(&mut w, &mut sender, 0);
+    respond(&mut sender, wakes, Verdict::RetryService(MINUTE));
+    round(&mut w, &mut sender, 0);
+    push(&mut w, &["d"], None);
+    let mut next = WakeSender::new(w.tables.clone(), APP);
+    assert!(round(&mut w, &mut next, 30_000).is_empty());
+    set_service(&mut w);
+    assert_eq!(round(&mut w, &mut next, 30_000).len(), 4);
+}

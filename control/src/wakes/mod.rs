@@ -1,0 +1,225 @@
+//! Decides which wakes of one app are sent, during one term. The only I/O is reading the tables.
+//!
+//! Each round commits one log entry with the results so far and the next claims, and then sends what was claimed. So no
+//! message leaves before its claim is durable, and no more than [`wake::schedule::IN_FLIGHT_MAX`] results are unrecorded.
+//!
+//! - `claims`: turns the schedule's batches into claims, and committed claims into wakes.
+//! - `results`: collects what the next log entry records.
+
+mod claims;
+mod results;
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use cluster_proto::{
+    AppId, PushId, TerminalNo, TerminalSet,
+    wake::{AddressRow, Attempt, Mark, Service, Unwakeable, WakeAppRow, WakeChange},
+};
+use raft_store::{Command, CommandBody, Tables};
+use roaring::RoaringBitmap;
+use wake::{
+    Content, Verdict,
+    schedule::{JobKey, Schedule},
+};
+
+use self::{claims::Claim, results::Results};
+
+const JOBS_PER_ROUND: usize = 1_024;
+const ROUTED_PER_ROUND: u64 = 4_096;
+const SWEEP_EVERY_MS: u64 = 1_000;
+const JOBS_PER_SWEEP: usize = 4_096;
+
+/// An attempt to make now.
+#[derive(Debug)]
+pub struct Wake {
+    /// Must be passed to [`WakeSender::respond`].
+    pub ticket: Ticket,
+    /// Where to send.
+    pub address: AddressRow,
+    /// What to send.
+    pub content: Arc<Content>,
+}
+
+/// Names an attempt in flight.
+#[derive(Debug)]
+pub struct Ticket {
+    /// The terminal, and the versions of its address and of the account.
+    pub attempt: Attempt,
+    /// The address's service.
+    pub service: Service,
+    destination: Arc<str>,
+    job: JobKey,
+    collapse_key: Option<Arc<str>>,
+}
+
+/// The state machine that sends an app's wakes. It runs on log time.
+#[derive(Debug)]
+pub struct WakeSender {
+    tables: Tables,
+    app: AppId,
+    settings: WakeAppRow,
+    schedule: Schedule,
+    /// When the last round began.
+    now_ms: u64,
+    /// All jobs up to this id have entered the schedule.
+    loaded_upto: PushId,
+    sweep_at_ms: u64,
+    /// The claims that are being committed.
+    claims: Vec<Claim>,
+    /// The collapse keys in flight. A service keeps the wake that arrives last, so the next one waits for the response.
+    collapsing: BTreeSet<(TerminalNo, Arc<str>)>,
+    responses: Vec<(Ticket, Verdict)>,
+    results: Results,
+}
+
+impl WakeSender {
+    /// Continues where the tables say that the last leader stopped.
+    pub fn new(tables: Tables, app: AppId) -> Self {
+        let settings = tables.wake_settings(app);
+        Self {
+            tables,
+            app,
+            schedule: Schedule::with_pauses(&settings.pauses),
+            settings,
+            now_ms: 0,
+            loaded_upto: PushId(0),
+            sweep_at_ms: 0,
+            claims: Vec::new(),
+            collapsing: BTreeSet::new(),
+            responses: Vec::new(),
+            results: Results::default(),
+        }
+    }
+
+    /// Returns the settings that the last round used.
+    pub fn settings(&self) -> &WakeAppRow {
+        &self.settings
+    }
+
+    /// Returns how many wakes are queued or in flight.
+    pub fn waiting(&self) -> u64 {
+        self.schedule.waiting()
+    }
+
+    /// Returns whether [`Self::load_jobs`] has work to do.
+    pub fn has_new_jobs(&mut self) -> bool {
+        let last_push = self.tables.applied().last_push;
+        if last_push <= self.loaded_upto || !self.schedule.has_room() {
+            return false;
+        }
+        let has_jobs = !self.tables.wake_jobs(self.app, self.loaded_upto, 1).is_empty();
+        if !has_jobs {
+            self.loaded_upto = last_push;
+        }
+        has_jobs
+    }
+
+    /// Adds new jobs to the schedule. `online` is `None` until every edge has resumed, when anybody may be connected.
+    pub fn load_jobs(&mut self, online: Option<&TerminalSet>) {
+        for job in self.tables.wake_jobs(self.app, self.loaded_upto, JOBS_PER_ROUND) {
+            if !self.schedule.has_room() {
+                break;
+            }
+            let all = self.tables.to_wake(job.id);
+            let connected = &all & online.unwrap_or(&all);
+            let (key, offline) = (JobKey::new(job.id, job.urgent), all - &connected);
+            self.schedule.add(key, offline.into_bitmap(), connected.into_bitmap(), job.grace_until_ms);
+            self.loaded_upto = job.id;
+        }
+    }
+
+    /// Takes the result of an attempt, for the next round.
+    pub fn respond(&mut self, ticket: Ticket, verdict: Verdict) {
+        self.responses.push((ticket, verdict));
+    }
+
+    /// Returns the commands of the next log entry, which are safe to repeat. If there are any, [`Self::committed`] must
+    /// precede the next round.
+    pub fn next_round(&mut self, now_ms: u64) -> Vec<Command> {
+        self.now_ms = now_ms;
+        self.reload_evicted();
+        self.collect();
+        self.load_settings();
+        self.route();
+        if now_ms >= self.sweep_at_ms {
+            self.sweep_at_ms = now_ms + SWEEP_EVERY_MS;
+            self.schedule.sweep(JOBS_PER_SWEEP, |job| self.tables.is_job_live(job.id));
+        }
+        for batch in self.schedule.take_batches(now_ms) {
+            self.prepare(batch);
+        }
+        self.changes().into_iter().map(|change| Command::own(CommandBody::Wake(change))).collect()
+    }
+
+    fn reload_evicted(&mut self) {
+        for _ in 0..JOBS_PER_ROUND {
+            let Some(job) = self.schedule.pop_evicted() else { return };
+            self.schedule.add(job, self.tables.to_wake(job.id).into_bitmap(), RoaringBitmap::new(), 0);
+        }
+    }
+
+    fn collect(&mut self) {
+        for (Ticket { attempt, destination, job, collapse_key, .. }, verdict) in self.responses.drain(..) {
+            if let Some(key) = collapse_key {
+                self.collapsing.remove(&(attempt.no, key));
+            }
+            self.results.add_verdict(job.id, attempt, verdict, self.now_ms);
+            if let Some(mark) = self.schedule.respond(&destination, job, attempt.no, verdict, self.now_ms) {
+                self.results.mark(job.id, attempt.no, mark);
+            }
+        }
+    }
+
+    fn load_settings(&mut self) {
+        let settings = self.tables.wake_settings(self.app);
+        for service in Service::ALL {
+            if settings.version(service) != self.settings.version(service) {
+                self.schedule.resume(service);
+            }
+        }
+        self.settings = settings;
+    }
+
+    /// Queues terminals at their destinations, and marks those that have none.
+    fn route(&mut self) {
+        for (job, terminals) in self.schedule.take_unrouted(self.now_ms, ROUTED_PER_ROUND) {
+            // Most connected terminals have acknowledged by the end of their grace period.
+            let lacking = self.tables.to_wake_among(job.id, &terminals);
+            let mut addresses = self.tables.wake_addresses(self.app, lacking.iter()).into_iter().peekable();
+            let mut done = terminals.len();
+            for no in lacking.iter() {
+                let row = addresses.next_if(|(of, _)| *of == no).ok_or(Unwakeable::NoAddress);
+                match row.and_then(|(_, row)| self.account_for(&row).map(|_| row.address.target)) {
+                    Ok(target) => {
+                        let destination = wake::destination(&target);
+                        self.schedule.route(job, no, target.service(), &destination, self.now_ms);
+                        done -= 1;
+                    }
+                    Err(reason) => self.results.mark(job.id, no, Mark::Unwakeable(reason)),
+                }
+            }
+            self.schedule.complete(job, done);
+        }
+    }
+
+    /// Returns the version of the account that can wake an address.
+    fn account_for(&self, row: &AddressRow) -> Result<u64, Unwakeable> {
+        let version = self.settings.version(row.address.target.service()).ok_or(Unwakeable::NoService)?;
+        if row.suspended_for == Some(version) { Err(Unwakeable::AddressRejected) } else { Ok(version) }
+    }
+
+    /// Results come first, because a refused attempt must lose its claim before it is claimed again.
+    fn changes(&mut self) -> Vec<WakeChange> {
+        let mut changes = self.results.take();
+        let pauses = self.schedule.pauses(self.now_ms);
+        if pauses != self.settings.pauses && self.tables.has_app(self.app) {
+            changes.push(WakeChange::SetPauses(self.app, pauses));
+        }
+        let finished: Vec<_> = self.schedule.take_finished().iter().map(|job| job.id).collect();
+        if !finished.is_empty() {
+            changes.push(WakeChange::Finish(self.app, finished));
+        }
+        changes.extend(self.claims.iter().map(Claim::change));
+        changes
+    }
+}
