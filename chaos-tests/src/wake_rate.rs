@@ -3,7 +3,10 @@
 use std::{fs, path::Path, sync::Arc, time::Duration};
 
 use anyhow::{Context as _, Result, ensure};
-use cluster_proto::admin::{Notification, PushRequest};
+use cluster_proto::admin::{
+    NewTerminal, Notification, PushRequest, RegisterRequest, SetWakeAddressRequest,
+    set_wake_address_request::Address, terminals_client::TerminalsClient, wakes_client::WakesClient,
+};
 use harness::{
     back_end::{BackEnd, expression},
     cluster::{Cluster, Listeners, Node},
@@ -12,21 +15,21 @@ use tokio::{
     task::JoinSet,
     time::{Instant, sleep},
 };
-use wake_mocks::{Kind, Mock, Settings};
+use wake_mocks::{Device, Kind, Mock, Settings};
 
 use crate::phones;
 
-const CALLERS: u64 = 200;
+const CALLERS: usize = 200;
 const ROUNDS: u64 = 2;
 const LIMIT: Duration = Duration::from_secs(1_800);
 
 /// Pushes twice to all addresses: first without connections to the service, and then with them.
 pub async fn run(dir: &Path, addresses: u64, tell: impl Fn(String)) -> Result<()> {
-    let mock = Arc::new(Mock::with(Settings { only_counts: true, ..Settings::default() }));
+    let mock = Mock::with(Settings { only_counts: true, ..Settings::default() });
     let cluster = Cluster::start_tuned(dir, 1, 0, Listeners::default(), &mock.node_config()).await?;
     let (node, back_end) = (&cluster.nodes[0], Arc::new(BackEnd::new(&cluster)?));
     phones::set_services(&cluster, &mock, "default").await?;
-    register_all(&back_end, &mock, addresses).await?;
+    register_all(&back_end, &mock.device(Kind::WebPush), addresses).await?;
     for round in 0..ROUNDS {
         let (cpu_before, resident_before) = (node.cpu()?, resident_mib(node)?);
         let push = back_end.push(request(round)).await?.push;
@@ -56,19 +59,37 @@ pub async fn run(dir: &Path, addresses: u64, tell: impl Fn(String)) -> Result<()
     cluster.stop().await
 }
 
-async fn register_all(back_end: &Arc<BackEnd>, mock: &Arc<Mock>, addresses: u64) -> Result<()> {
+/// The addresses share one key, which saves the node nothing: each wake has its own key agreement.
+async fn register_all(back_end: &Arc<BackEnd>, device: &Device, addresses: u64) -> Result<()> {
+    let ids: Vec<_> = (0..addresses).map(|n| format!("browser-{n}")).collect();
     let mut callers = JoinSet::new();
-    for caller in 0..CALLERS {
-        let (back_end, mock) = (Arc::clone(back_end), Arc::clone(mock));
-        callers.spawn(async move {
-            for n in (caller..addresses).step_by(CALLERS as usize) {
-                phones::register(&back_end, "default", &format!("browser-{n}"), &mock.device(Kind::WebPush))
-                    .await?;
-            }
-            Ok(())
-        });
+    for ids in ids.chunks(ids.len().div_ceil(CALLERS).clamp(1, 10_000)) {
+        let terminals = ids.iter().map(|id| NewTerminal { id: id.clone(), ..Default::default() }).collect();
+        let request = RegisterRequest { app: "default".to_owned(), terminals };
+        back_end
+            .call(
+                request,
+                |channel, request| async move { TerminalsClient::new(channel).register(request).await },
+            )
+            .await?;
+        callers.spawn(set_addresses(Arc::clone(back_end), device.clone(), ids.to_vec()));
     }
     callers.join_all().await.into_iter().collect()
+}
+
+async fn set_addresses(back_end: Arc<BackEnd>, device: Device, ids: Vec<String>) -> Result<()> {
+    let subscription = device.subscription();
+    for id in ids {
+        let address = Some(Address::Webpush(subscription.replace("/push/", &format!("/push/{id}-"))));
+        let request = SetWakeAddressRequest { app: "default".to_owned(), id, address, ..Default::default() };
+        back_end
+            .call(
+                request,
+                |channel, request| async move { WakesClient::new(channel).set_address(request).await },
+            )
+            .await?;
+    }
+    Ok(())
 }
 
 fn request(round: u64) -> PushRequest {
