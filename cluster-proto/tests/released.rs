@@ -61,6 +61,8 @@ fn link() -> String {
         .with::<link::InboxCall>()
         .with::<link::InboxRefusal>()
         .with::<link::InboxReply>()
+        .with::<link::Lookup>()
+        .with::<link::LookupReply>()
         .with::<link::SessionRequestBody>()
         .with::<link::SessionReplyBody>()
         // The top-level frames of each stream.

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Order, OwedMany, Published, SessionReply, SharedInFlight, Transient, UnbindReason};
+use super::{LookupReply, Order, OwedMany, Published, SessionReply, SharedInFlight, Transient, UnbindReason};
 use crate::{
     AppId, Assignment, Epoch, LeaderMs, Message, PushHead, PushId, Qos, TerminalId, TerminalNo, TerminalSet,
     bundle::Bundle,
@@ -83,6 +83,8 @@ pub enum Deliver {
     Reclaim(SharedInFlight, Option<Assignment>),
     /// Like one [`Self::Owed`] for each terminal. Needs [`crate::Level::V0_3`].
     OwedMany(OwedMany),
+    /// The response to [`super::SessionRequestBody::Lookup`].
+    Lookup(LookupReply),
 }
 
 impl Deliver {

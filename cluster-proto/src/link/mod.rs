@@ -34,12 +34,13 @@ mod control;
 mod deliver;
 mod inbox;
 mod lanes;
+mod metadata;
 mod pages;
 mod session;
 
 use serde::{Deserialize, Serialize};
 
-pub use self::{control::*, deliver::*, inbox::*, lanes::*, pages::*, session::*};
+pub use self::{control::*, deliver::*, inbox::*, lanes::*, metadata::*, pages::*, session::*};
 pub use crate::listener::ListenerKind;
 use crate::{Incarnation, Level, NodeId};
 

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{FilterDelta, InboxReply, InboxRequest, PageRequest, Unacknowledged};
+use super::{FilterDelta, InboxReply, InboxRequest, Lookup, PageRequest, Unacknowledged};
 use crate::{
     AppId, Epoch, LeaderMs, Message, PushId, Qos, SessionId, TerminalId, TerminalNo, Will,
     login::{LoginAnswer, LoginAsk, OwnRules, WillRight},
@@ -54,6 +54,8 @@ pub enum SessionRequestBody {
     Pulls(Vec<PageRequest>),
     /// Forwards an HTTP request to a terminal's inbox. It is not resent on a new link. Needs [`crate::Level::V0_3`].
     Inbox(Box<InboxRequest>),
+    /// Requests metadata or recalls. The response is [`super::Deliver::Lookup`]. Needs [`crate::Level::V0_3`].
+    Lookup(Lookup),
 }
 
 impl SessionRequestBody {

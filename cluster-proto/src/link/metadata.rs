@@ -1,0 +1,62 @@
+//! What an edge looks up for MQTT clients that ask for metadata and recalls. Needs [`crate::Level::V0_3`].
+
+use serde::{Deserialize, Serialize};
+
+use crate::{PushId, TerminalNo, TerminalSet};
+
+/// The most push ids in a [`Lookup`].
+pub const LOOKUP_IDS_MAX: usize = 256;
+
+/// A request that the leader serves from its tables. The edge repeats it on a new link.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Lookup {
+    /// The metadata of these pushes or waves.
+    Metadata(Vec<PushId>),
+    /// Which of the pushes that each terminal shows are recalled.
+    Shown(Vec<(TerminalNo, Vec<PushId>)>),
+    /// The recalls after this position. The leader responds once there is one. Without a position, it responds at once
+    /// with the current one.
+    Recalls(Option<u64>),
+}
+
+/// The response to a [`Lookup`]. It travels among the deliveries, so a recall never overtakes older metadata.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum LookupReply {
+    /// An entry for each requested id, without metadata if the push is purged.
+    Metadata(Vec<(PushId, Option<PushMetadata>)>),
+    /// A list for each terminal of the request, in the same order.
+    Shown(Vec<Vec<Recall>>),
+    /// The next recalls.
+    Recalls {
+        /// The position for the next request.
+        upto: u64,
+        /// Each recall with this edge's terminals to which the push had been released.
+        recalls: Vec<(Recall, TerminalSet)>,
+    },
+}
+
+/// What a terminal may learn about a push besides its message. Times are in milliseconds since the Unix epoch.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PushMetadata {
+    /// The id of the whole push.
+    pub id: PushId,
+    /// When the push was accepted.
+    pub time_ms: u64,
+    /// When the push expires.
+    pub expires_at_ms: u64,
+    /// Whether the push is urgent.
+    pub urgent: bool,
+    /// The push's collapse key.
+    pub collapse_key: Option<String>,
+    /// Whether the push is recalled.
+    pub is_recalled: bool,
+}
+
+/// A recalled push.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Recall {
+    /// The id of the whole push, which terminals are told.
+    pub id: PushId,
+    /// The id under which their sessions may have queued it.
+    pub wave: PushId,
+}
