@@ -2,32 +2,18 @@
 //!
 //! A terminal that has the push in flight stays pending until its edge reports the outcome.
 
-use cluster_proto::{AppId, PushId, PushKind, TerminalSet, rows::Withdrawn, wake::WakePushRow};
+use cluster_proto::{AppId, PushId, TerminalSet, rows::Withdrawn};
 
-use super::{sets::PushSets, stored, wake_sets};
+use super::{recalls, sets::PushSets, stored};
 use crate::{
     Applied, Effect, Refusal,
     tables::{
         Tables,
-        storage::{
-            db::{Read as _, read},
-            error::StoreError,
-            keys,
-            txn::Txn,
-        },
+        storage::{db::Read as _, error::StoreError, keys, txn::Txn},
     },
 };
 
 impl Tables {
-    /// Returns whether terminals should stop showing a push.
-    pub fn is_recalled(&self, push: PushId) -> bool {
-        let is_recalled = self.ask_push(push, |view, push| {
-            Ok(push.row.withdrawn == Some(Withdrawn::Cancelled)
-                || read::<WakePushRow>(view, &keys::wake_push(push.id))?.is_some_and(|row| row.is_recalled))
-        });
-        is_recalled.unwrap_or(false)
-    }
-
     /// Pushes whose time to live is over at `now_ms`, and that are not withdrawn.
     pub fn due(&self, now_ms: u64, limit: usize) -> Vec<PushId> {
         self.ask(|view| {
@@ -84,10 +70,7 @@ pub(crate) fn cancel(
     let Some(mut sets) = PushSets::open(txn, push)?.filter(|push| push.row.app == app) else {
         return Ok(Applied::Refused(Refusal::UnknownPush(push)));
     };
-    if txn.agreed.has_wakes && sets.row.kind == PushKind::Identity {
-        let row = wake_sets::row(txn, sets.id)?.unwrap_or_default();
-        txn.put(keys::wake_push(sets.id), &WakePushRow { is_recalled: true, ..row });
-    }
+    recalls::record(txn, sets.id)?;
     if sets.row.settled_at_ms.is_none() {
         sets.withdraw(txn, Withdrawn::Cancelled, &in_flight.bitmap())?;
         txn.effects.push(Effect::Cancelled(sets.id));

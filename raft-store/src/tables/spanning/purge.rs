@@ -11,8 +11,9 @@ use crate::{
     tables::{
         app::quotas,
         backlog::{PURGED_PER_STEP_MAX, ROWS_PER_STEP_MAX},
+        fallback::stream as hand_overs,
         push::{
-            audience_filter, labels, release,
+            audience_filter, labels, recalls, release,
             sets::{self, PushSets},
             stored, wake_sets,
         },
@@ -30,6 +31,8 @@ use crate::{
 
 /// The messages of a bundle stay together if another of its pushes is due within this time. Apply depends on this.
 const DUE_SOON_MS: u64 = 10_000;
+/// The purge of a push whose fallback is unfinished is tried again after this time. Apply depends on this.
+const POSTPONED_MS: u64 = 3_600_000;
 /// The queue is read in pages of this many keys, because a key may stand for a whole bundle.
 const PAGE_LEN: usize = 128;
 /// So many rows of single pushes in a bundle, such as idempotency keys and labels, count as one item of a step. Apply
@@ -46,6 +49,7 @@ pub(crate) fn pushes(
     txn.write_bundles();
     remove_due(txn, sender, settled_before_ms, limit as usize)?;
     find_oldest(txn)?;
+    recalls::forget_purged(txn)?;
     let limit = if txn.level() >= Level::V0_3 { limit.min(PURGED_PER_STEP_MAX) } else { limit };
     numbers::give_back_purged(txn, limit as usize)?;
     Ok(Applied::Done)
@@ -66,11 +70,20 @@ fn remove_due(
         })?;
         keys_left = if page.len() < PAGE_LEN { 0 } else { keys_left - page.len() };
         for key in page {
-            if !step.remove(txn, keys::push_in(&key)?, settled_before_ms)? {
+            let push = keys::push_in(&key)?;
+            let is_postponed = sender == Sender::BackEnd && hand_overs::needs(txn, push)?;
+            if !is_postponed && !step.remove(txn, push, settled_before_ms)? {
                 return Ok(());
             }
             from = keys::after(key.clone());
             txn.delete(key);
+            if is_postponed {
+                txn.put(
+                    keys::retention(sender, settled_before_ms.min(txn.now_ms()) + POSTPONED_MS, push),
+                    &(),
+                );
+                step.items += 1;
+            }
             if (step.pushes >= limit || step.items >= PURGED_PER_STEP_MAX as usize)
                 && txn.level() >= Level::V0_3
             {
@@ -173,6 +186,7 @@ fn remove_alone(txn: &mut Txn<'_>, push: &PushSets) -> Result<u64, StoreError> {
     let PushSets { id, ref row, .. } = *push;
     let mut rows = release::remove_waves(txn, push)?;
     rows += wake_sets::forget(txn, row.app, id)? as u64;
+    rows += hand_overs::forget(txn, push)?;
     audience_filter::forget(txn, push)?;
     if let AudienceRow::Broad(_) = row.audience {
         for key in txn.keys(&keys::set_blocks(id), usize::MAX)? {

@@ -20,7 +20,7 @@ use crate::{
     tables::{
         cluster::{audit, revocations},
         events, login,
-        push::{audience_filter, sets::PushSets, stored},
+        push::{audience_filter, recalls, sets::PushSets, stored},
         receipts::webhooks,
         retained,
         session::ending,
@@ -128,6 +128,7 @@ fn remove_pushes(txn: &mut Txn<'_>, app: AppId, after: PushId, limit: usize) -> 
     }
     let Some(last) = last else {
         purge::find_oldest(txn)?;
+        recalls::forget_purged(txn)?;
         return Ok(Removal::Numbers(PushId(0), TerminalNo(0)));
     };
     Ok(Removal::Pushes(last))
@@ -189,6 +190,8 @@ fn finish(txn: &mut Txn<'_>, app: AppId, name: &str) -> Result<Applied, StoreErr
         txn.delete(keys::unknown_ids(app));
         txn.delete(keys::dropping_app(app));
         revocations::forget_app(txn, app)?;
+        webhooks::remove(txn, app, Feed::Fallback)?;
+        txn.delete(keys::next_hand_over(app));
     }
     if txn.agreed.has_wakes {
         txn.delete(keys::wake_app(app));

@@ -12,6 +12,7 @@ mod app;
 mod audience;
 mod cluster;
 mod event;
+mod fallback;
 mod login;
 mod owed;
 mod push;
@@ -25,8 +26,8 @@ mod wake;
 use cluster_proto::{AppId, PushId, TerminalNo};
 
 pub(crate) use self::{
-    access::*, app::*, audience::*, cluster::*, event::*, login::*, owed::*, push::*, receipts::*,
-    retained::*, session::*, subscription::*, terminal::*, wake::*,
+    access::*, app::*, audience::*, cluster::*, event::*, fallback::*, login::*, owed::*, push::*,
+    receipts::*, retained::*, session::*, subscription::*, terminal::*, wake::*,
 };
 use super::error::StoreError;
 pub(crate) use super::key::Key;
@@ -234,6 +235,20 @@ mod tag {
     pub(super) const WAKE_SET: u8 = 0xb7;
     pub(super) const WAKE_JOB: u8 = 0xb8;
     pub(super) const LOGGED_OUT_AT: u8 = 0xb9;
+    pub(super) const RECALLED: u8 = 0xbe;
+    pub(super) const RECALL: u8 = 0xbf;
+
+    pub(super) const FALLBACK: u8 = 0xc0;
+    pub(super) const FALLBACK_DEADLINE: u8 = 0xc1;
+    pub(super) const HAND_OVER: u8 = 0xc2;
+    pub(super) const HAND_OVER_COUNT: u8 = 0xc3;
+    pub(super) const FALLBACK_KEY: u8 = 0xc4;
+    pub(super) const USER_LEFT: u8 = 0xc5;
+    pub(super) const DEADLINES_RESTARTED: u8 = 0xc6;
+    pub(super) const FALLBACK_WEBHOOK: u8 = 0xc7;
+    pub(super) const FALLBACK_WEBHOOK_PLACE: u8 = 0xc8;
+    pub(super) const FALLBACK_WEBHOOK_OLD_SECRETS: u8 = 0xc9;
+    pub(super) const FALLBACK_WEBHOOK_SKIPPED: u8 = 0xca;
 }
 
 struct Builder(Key);
@@ -297,6 +312,8 @@ pub(crate) fn queue_of(key: &[u8]) -> Option<&[u8]> {
         | tag::COLLAPSING
         | tag::RELEASE_DUE
         | tag::HALTED
+        | tag::FALLBACK_DEADLINE
+        | tag::RECALL
         | tag::RETAINED_EXPIRY => key.get(..1),
         // These have one queue per app or per block.
         tag::TERMINAL_ID
@@ -334,6 +351,9 @@ pub(crate) fn is_read_again(key: &[u8]) -> bool {
                     | tag::WAKE_ADDRESS
                     | tag::WAKE_TARGET
                     | tag::WAKE_JOB
+                    | tag::FALLBACK_DEADLINE
+                    | tag::HAND_OVER
+                    | tag::USER_LEFT
                     | tag::EVENT
                     | tag::OPEN_AT_EDGE)
             )

@@ -49,6 +49,21 @@ pub(crate) fn published(push: PushId) -> Key {
     Builder::new(tag::PUBLISHED).u64(push.0).done()
 }
 
+/// push: the push was recalled, perhaps after it had settled or expired.
+pub(crate) fn recalled(push: PushId) -> Key {
+    Builder::new(tag::RECALLED).u64(push.0).done()
+}
+
+/// (command number, push): that command recalled the push.
+pub(crate) fn recall(position: u64, push: PushId) -> Key {
+    Builder(recalls()).u64(position).u64(push.0).done()
+}
+
+/// The prefix of all [`recall`] keys.
+pub(crate) fn recalls() -> Key {
+    Builder::new(tag::RECALL).done()
+}
+
 /// push: the push is withdrawn, and still pending for some terminal.
 pub(crate) fn withdrawn(push: PushId) -> Key {
     Builder::new(tag::WITHDRAWN).u64(push.0).done()

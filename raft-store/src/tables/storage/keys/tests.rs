@@ -156,6 +156,8 @@ fn stored_keys_stay_as_they_are() {
         (wave(PushId(3)), "390000000000000003"),
         (wave_of(PushId(5), TerminalNo(3), PushId(6)), "3a0000000000000005000000030000000000000006"),
         (halted(PushId(3)), "3b0000000000000003"),
+        (recalled(PushId(3)), "be0000000000000003"),
+        (recall(2, PushId(3)), "bf00000000000000020000000000000003"),
         (will_due(258, TerminalNo(3)), "27000000000000010200000003"),
         (outbound(TerminalNo(3), 4), "2800000003000004"),
         (inbound(TerminalNo(3), 4), "2800000003010004"),
