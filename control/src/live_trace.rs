@@ -88,6 +88,7 @@ impl LeaderTracer<'_> {
             | Deliver::Relayed(..)
             | Deliver::Published(..)
             | Deliver::Reply(..)
+            | Deliver::Lookup(_)
             | Deliver::Close(..) => Vec::new(),
         };
         let detail = format!("{how} node {edge}");

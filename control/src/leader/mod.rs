@@ -41,6 +41,7 @@ mod lanes;
 mod last_connections;
 mod log_out;
 mod logins;
+mod lookups;
 mod missed_logouts;
 mod output;
 mod owners;
@@ -127,6 +128,7 @@ pub struct Leader {
     // What goes out.
     dispatch: Dispatch,
     pulls: Pulls,
+    lookups: lookups::Lookups,
     shares: Shares,
     relay: Relay,
     handed: Handed,
@@ -156,6 +158,7 @@ impl Leader {
             quotas: AppQuotas::new(cx.tables.quotas()),
             dispatch: Dispatch::after(cx.term.inherited),
             pulls: Pulls::default(),
+            lookups: lookups::Lookups::default(),
             shares: Shares::default(),
             relay: Relay::default(),
             handed: Handed::default(),
@@ -361,6 +364,7 @@ impl Leader {
                 }
             }
             SessionRequestBody::Login(ask) => admission::ask(cx, roster, link, request, *ask),
+            SessionRequestBody::Lookup(lookup) => self.lookups.serve(cx, roster, link, lookup),
             // The link passes these to `crate::inbox` instead.
             SessionRequestBody::Inbox(_) => cx.out.refuse(link, request, RefuseReason::Unavailable),
         }
@@ -457,6 +461,7 @@ impl Leader {
         self.logins.follow(cx, roster.edges.welcome_links());
         self.lanes.chosen.follow(cx, roster.edges.welcome_links());
         self.relay.tell_who_forwards(cx, &roster.edges);
+        self.lookups.send_recalls(cx, roster);
         roster.follow_day(cx);
         roster.sweep_overlaps(now);
         cx.timings.tick(now.wall_ms);
@@ -614,6 +619,7 @@ impl Leader {
         if self.recaller().answered(push, result) {
             self.decided(push);
         }
+        self.lookups.send_recalls(&mut self.cx, &self.roster);
     }
 
     fn collapsed(&mut self, by: PushId, result: &Answer) {

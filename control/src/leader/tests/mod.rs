@@ -11,15 +11,18 @@ mod dispatch;
 mod drains;
 mod duplicate_edge;
 mod edges;
+mod fallback;
 mod inbox;
 mod lanes;
 mod log_out;
+mod lookups;
 mod pulls;
 mod releases;
 mod retained;
 mod settle;
 mod shares;
 mod unknown_outcome;
+mod wakes;
 mod world;
 
 use std::collections::BTreeSet;

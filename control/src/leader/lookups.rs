@@ -1,0 +1,67 @@
+//! Serves what edges look up for MQTT clients that ask for metadata and recalls.
+//!
+//! Responses are sent in the order in which they were read. So either a push's metadata says that it is recalled, or the
+//! recall reaches the edge afterwards.
+
+use std::collections::BTreeMap;
+
+use cluster_proto::{
+    PushId, TerminalNo, TerminalSet,
+    link::{Deliver, Lookup, LookupReply, Recall},
+};
+
+use super::{context::Context, event::LinkId, roster::Roster};
+
+#[derive(Debug, Default)]
+pub(super) struct Lookups {
+    /// The links that wait for a recall after a position.
+    waiting: BTreeMap<LinkId, u64>,
+}
+
+impl Lookups {
+    pub(super) fn serve(&mut self, cx: &mut Context, roster: &Roster, link: LinkId, lookup: Lookup) {
+        let tables = &cx.tables;
+        let reply = match lookup {
+            Lookup::Metadata(pushes) => LookupReply::Metadata(
+                pushes.into_iter().map(|push| (push, tables.push_metadata(push))).collect(),
+            ),
+            Lookup::Shown(lists) => {
+                let recalled = |(no, pushes): (TerminalNo, Vec<PushId>)| {
+                    pushes.into_iter().filter_map(|push| tables.recall_for(push, no)).collect()
+                };
+                LookupReply::Shown(lists.into_iter().map(recalled).collect())
+            }
+            Lookup::Recalls(None) => {
+                LookupReply::Recalls { upto: tables.applied().commands, recalls: Vec::new() }
+            }
+            Lookup::Recalls(Some(after)) => {
+                let Some((upto, recalls)) = tables.recalls_after(after) else {
+                    self.waiting.insert(link, after);
+                    return;
+                };
+                page_for(roster, link, upto, &recalls)
+            }
+        };
+        cx.out.deliver(link, Deliver::Lookup(reply));
+    }
+
+    /// Sends new recalls to the links that wait for them, and forgets closed links.
+    pub(super) fn send_recalls(&mut self, cx: &mut Context, roster: &Roster) {
+        self.waiting.retain(|link, _| roster.edges.on(*link).is_some());
+        // One read serves all links, because each of them was up to date when it began to wait.
+        let earliest = self.waiting.values().min();
+        let Some((upto, recalls)) = earliest.and_then(|after| cx.tables.recalls_after(*after)) else {
+            return;
+        };
+        for (link, _) in self.waiting.extract_if(.., |_, after| *after < upto) {
+            cx.out.deliver(link, Deliver::Lookup(page_for(roster, link, upto, &recalls)));
+        }
+    }
+}
+
+/// Cuts a page of recalls to the terminals of one edge.
+fn page_for(roster: &Roster, link: LinkId, upto: u64, recalls: &[(Recall, TerminalSet)]) -> LookupReply {
+    let edge = roster.edges.on(link).and_then(|(node, _)| roster.by_edge().get(&node));
+    let parts = recalls.iter().filter_map(|(recall, released)| Some((*recall, released & &edge?.bound)));
+    LookupReply::Recalls { upto, recalls: parts.filter(|(_, part)| !part.is_empty()).collect() }
+}

@@ -1,0 +1,120 @@
+//! Tests how the leader serves metadata and recalls.
+
+use cluster_proto::command::{Pace, PushOptions, ReleasePlan};
+
+use super::*;
+
+fn replies(w: &mut World, link: LinkId) -> Vec<LookupReply> {
+    let reply = |sent| if let Sent::Deliver(Deliver::Lookup(reply)) = sent { Some(reply) } else { None };
+    w.take(link).into_iter().filter_map(reply).collect()
+}
+
+fn look_up(w: &mut World, link: LinkId, lookup: Lookup) -> Vec<LookupReply> {
+    w.request(link, SessionRequestBody::Lookup(lookup));
+    replies(w, link)
+}
+
+#[track_caller]
+fn page(replies: &[LookupReply]) -> (u64, Vec<(Recall, TerminalSet)>) {
+    let [LookupReply::Recalls { upto, recalls }] = replies else { panic!("{replies:?}") };
+    (*upto, recalls.clone())
+}
+
+fn cancel(w: &mut World, push: PushId) {
+    w.event(Event::Ask(Question::Cancel(APP, push, None, oneshot::channel().0)));
+}
+
+#[test]
+fn a_waiting_edge_gets_the_recall_of_a_settled_push_once_and_only_for_its_audience() {
+    let mut w = World::new();
+    let no = w.register(&["a", "b"])[0];
+    let [link, other] = [1, 2].map(|edge| w.link_edge(edge));
+    w.online(link, "a");
+    w.online(link, "b");
+    let id = w.push_to(&["a"]);
+    w.answer(link, id, no, Outcome::Delivered);
+    let (start, _) = page(&look_up(&mut w, link, Lookup::Recalls(None)));
+    assert_eq!(look_up(&mut w, link, Lookup::Recalls(Some(start))), []);
+    cancel(&mut w, id);
+    let (upto, recalls) = page(&replies(&mut w, link));
+    assert_eq!(recalls, [(Recall { id, wave: id }, TerminalSet::one(no))]);
+    cancel(&mut w, id);
+    assert_eq!(look_up(&mut w, link, Lookup::Recalls(Some(upto))), []);
+    assert_eq!(replies(&mut w, other), [], "that edge has not asked");
+    assert!(w.tables.push_metadata(id).unwrap().is_recalled);
+}
+
+#[test]
+fn edges_that_wait_at_different_positions_each_get_their_own_terminals() {
+    let mut w = World::new();
+    let edges = [(1, "a"), (2, "b")].map(|(edge, name)| {
+        let (no, link) = (w.register(&[name])[0], w.link_edge(edge));
+        w.online(link, name);
+        let (start, _) = page(&look_up(&mut w, link, Lookup::Recalls(None)));
+        look_up(&mut w, link, Lookup::Recalls(Some(start)));
+        (link, no)
+    });
+    let id = w.push_to(&["a", "b"]);
+    cancel(&mut w, id);
+    for (link, no) in edges {
+        assert_eq!(page(&replies(&mut w, link)).1, [(Recall { id, wave: id }, TerminalSet::one(no))]);
+    }
+}
+
+#[test]
+fn a_new_leader_sends_the_recalls_that_an_edge_has_missed_page_by_page() {
+    let mut w = World::new();
+    w.register(&["a"]);
+    let link = w.link_edge(1);
+    let client = w.connect(link, w.bind("a"));
+    let (mut after, _) = page(&look_up(&mut w, link, Lookup::Recalls(None)));
+    let pushes = Vec::from_iter((0..300).map(|_| w.push_to(&["a"])));
+    pushes.iter().for_each(|push| cancel(&mut w, *push));
+    w.change_leader();
+    let link = w.relink(1, vec![client.report(PushId(0), true)], Vec::new());
+    let mut told = Vec::new();
+    for _ in 0..2 {
+        let (upto, recalls) = page(&look_up(&mut w, link, Lookup::Recalls(Some(after))));
+        told.extend(recalls.iter().map(|(recall, _)| recall.id));
+        after = upto;
+    }
+    assert_eq!(told, pushes);
+}
+
+#[test]
+fn only_terminals_of_released_waves_learn_of_a_recall() {
+    let mut w = World::new();
+    let nos = w.register(&["released", "held", "outside"]);
+    let link = w.link_edge(1);
+    w.online(link, "released");
+    w.online(link, "held");
+    let release = Some(ReleasePlan { not_before_ms: 0, pace: Pace::PerSecond(1) });
+    let options = PushOptions { release, ..PushOptions::default() };
+    let push = AcceptPush { options, ..accept(terminals(&["released", "held"]), Qos::AtLeastOnce) };
+    let Applied::Accepted { push: id, .. } = w.apply(CommandBody::AcceptPush(push)) else {
+        panic!("refused")
+    };
+    w.pass(200);
+    let recall = Recall { id, wave: deliveries(&w.take(link))[0].push };
+    cancel(&mut w, id);
+    assert_eq!(
+        page(&look_up(&mut w, link, Lookup::Recalls(Some(0)))).1,
+        [(recall, TerminalSet::one(nos[0]))]
+    );
+    let shown = Lookup::Shown(nos.iter().map(|no| (*no, vec![PushId(0), id, PushId(u64::MAX)])).collect());
+    assert_eq!(look_up(&mut w, link, shown), [LookupReply::Shown(vec![vec![recall], vec![], vec![]])]);
+}
+
+#[test]
+fn recalls_are_purged_with_their_pushes() {
+    let mut w = World::new();
+    w.register(&["a"]);
+    for _ in 0..40 {
+        let push = w.push_to(&["a"]);
+        cancel(&mut w, push);
+    }
+    for left in [Some(20), None] {
+        w.apply(CommandBody::PurgePushes { settled_before_ms: u64::MAX, limit: 20 });
+        assert_eq!(w.tables.recalls_after(0).map(|(_, recalls)| recalls.len()), left);
+    }
+}
