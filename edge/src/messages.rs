@@ -12,8 +12,8 @@ use cluster_proto::{
     last_connection::Peer,
     link::{
         After, AppReceipts, Bound, BundledPublish, ExchangeStep, FilterUse, HeldForShare, Inbound, Order,
-        PublishBody, PublishOutcome, PublishResult, RefuseReason, RetainedAsk, RetainedLeft, RetainedRest,
-        SharedInFlight, Subscription, Unacknowledged, WillFate, WillRenewal,
+        PublishBody, PublishOutcome, PublishResult, PushMetadata, Recall, RefuseReason, RetainedAsk,
+        RetainedLeft, RetainedRest, SharedInFlight, Subscription, Unacknowledged, WillFate, WillRenewal,
     },
     login::OwnRules,
 };
@@ -62,6 +62,12 @@ pub(crate) enum ToShard {
     Recorded(ConnId, RequestNo),
     /// The answer to [`ToHub::Retained`].
     Retained(ConnId, RequestNo, Result<RetainedPage, RefuseReason>),
+    /// The response to [`ToHub::FetchMetadata`]; `None` if the push is purged.
+    Metadata(PushId, Option<PushMetadata>),
+    /// The response to [`ToHub::CheckShown`].
+    ShownChecked(ConnId, Option<RequestNo>, Result<Vec<Recall>, RefuseReason>),
+    /// A push to these terminals is recalled. The hub does not repeat this, so it counts even without a lease.
+    Recalled(Recall, TerminalSet),
     /// Close this connection.
     Close(ConnId, CloseCause),
     /// Close every connection; a new incarnation begins.
@@ -264,6 +270,12 @@ pub(crate) enum ToHub {
     AwaitReceipts(ConnId, RequestNo),
     /// The terminal has room.
     Pull { no: TerminalNo, epoch: Epoch, after: After, max: u16 },
+    /// The terminal of the next [`Self::Bind`] asks for recalls.
+    WatchRecalls,
+    /// Sessions of this shard wait for the metadata of a push.
+    FetchMetadata { shard: u16, push: PushId },
+    /// A terminal asks which of its pushes are recalled.
+    CheckShown(Box<ShownList>),
     /// First subscriber of this shard.
     FilterAdded(AppId, Box<str>, FilterUse),
     /// Last subscriber of this shard.
@@ -274,6 +286,16 @@ pub(crate) enum ToHub {
     LeaseMissed(LinkNo),
     /// Every connection is closed: the answer to [`ToShard::Drain`] and [`ToShard::CloseAll`].
     AllClosed,
+}
+
+/// A PUBLISH to `$carillon/shown`.
+#[derive(Debug)]
+pub(crate) struct ShownList {
+    pub(crate) conn: ConnId,
+    pub(crate) request: Option<RequestNo>,
+    pub(crate) app: AppId,
+    pub(crate) no: TerminalNo,
+    pub(crate) pushes: Vec<PushId>,
 }
 
 /// CONNECT, as the hub needs it.

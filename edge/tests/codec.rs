@@ -368,6 +368,7 @@ fn answers_are_as_long_as_the_session_counts_them() {
     }
     let text = |len| Some("x".repeat(len));
     let everything = |len| ConnAckProperties {
+        grants_metadata: true,
         session_expiry_s: Some(1),
         receive_maximum: Some(2),
         maximum_qos: Some(Qos::AtLeastOnce),
@@ -479,6 +480,7 @@ proptest! {
         retain in any::<bool>(),
         alias in prop::option::of((1..=u16::MAX, any::<bool>())),
         push in prop::option::of(any::<u64>()),
+        masks_metadata in any::<bool>(),
         expiry_s in prop::option::of(any::<u32>()),
         subscription_ids in prop::collection::vec(1..=268_435_455u32, 0..3),
     ) {
@@ -490,18 +492,20 @@ proptest! {
         let push = push.filter(|_| v5).map(PushId);
         let alias = alias.filter(|_| v5).map(|(number, known)| Alias { number, known });
         let delivery = Delivery {
-            message: outgoing, qos, packet_id, dup, expiry_s, retain, alias, push, id: PushId(0),
+            message: outgoing, qos, packet_id, dup, expiry_s, retain, alias, push, masks_metadata, id: PushId(0),
             subscription_ids: subscription_ids.clone().into(),
         };
         let mut buffer = BytesMut::new();
         // Twice: the second comes from the template.
         write_delivery(&delivery, version, &mut buffer);
         write_delivery(&delivery, version, &mut buffer);
-        let own = OwnProperties { subscription_ids: &subscription_ids, alias, push };
+        let own = OwnProperties { subscription_ids: &subscription_ids, alias, push, masks_metadata };
         let len = publish_len(&message, version, qos, expiry_s.is_some(), own);
         prop_assert_eq!(buffer.len(), 2 * len);
 
         let mut properties = if v5 { message.properties } else { MessageProperties::default() };
+        let mask = push.filter(|_| masks_metadata).map(|_| ("carillon-metadata".to_owned(), "{}".to_owned()));
+        properties.user_properties.splice(..0, mask);
         properties.user_properties.splice(..0, push.map(|push| ("carillon-push".to_owned(), push.to_string())));
         let known = alias.is_some_and(|alias| alias.known);
         let expected = Publish {

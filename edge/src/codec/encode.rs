@@ -9,7 +9,7 @@ use cluster_proto::{AppId, Message, PushKind, Qos};
 use fabric_core::mqtt::{
     Packet, ProtocolVersion, Reason,
     packet::{Ack, Auth, Codes, ConnAck, ConnAckProperties, Disconnect, Publish},
-    size::{OwnProperties, varint_len},
+    size::{METADATA_PROPERTY, OwnProperties, varint_len},
 };
 
 use super::{
@@ -90,6 +90,10 @@ fn connack_properties(p: &ConnAckProperties) -> Properties {
     properties.text(0x1A, p.response_information.as_deref());
     properties.text(SERVER_REFERENCE, p.server_reference.as_deref());
     properties.text(properties::AUTHENTICATION_METHOD, p.authentication_method.as_deref());
+    if p.grants_metadata {
+        properties.text(properties::USER_PROPERTY.0, Some(METADATA_PROPERTY));
+        properties.put(b"1");
+    }
     properties
 }
 

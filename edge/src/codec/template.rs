@@ -13,7 +13,9 @@ use bytes::{BufMut, BytesMut};
 use cluster_proto::{Message, Qos};
 use fabric_core::mqtt::{
     Alias, Delivery, MessageHandle, ProtocolVersion,
-    size::{OwnProperties, PUSH_PROPERTY, properties_len, publish_len, varint_len},
+    size::{
+        METADATA_PROPERTY, NO_METADATA, OwnProperties, PUSH_PROPERTY, properties_len, publish_len, varint_len,
+    },
 };
 
 use super::decode::put_varint;
@@ -105,6 +107,7 @@ pub fn write_delivery(
             subscription_ids: &delivery.subscription_ids,
             alias: delivery.alias,
             push: delivery.push,
+            masks_metadata: delivery.masks_metadata,
         },
     };
     // Most messages are for one terminal: the first gets its packet without a template.
@@ -187,7 +190,7 @@ impl PublishTemplate {
 
     /// The head with properties of the terminal's own, and without the topic where its alias is known.
     fn write_longer(&self, buffer: &mut BytesMut, payload_len: usize, own: Own<'_>) {
-        let OwnProperties { subscription_ids, alias, push } = own.properties;
+        let OwnProperties { subscription_ids, alias, push, masks_metadata } = own.properties;
         let Places { topic, packet_id_at, expiry_at, properties: inherited } = &self.places;
         let topic = match alias {
             Some(Alias { known: true, .. }) => &[],
@@ -210,6 +213,11 @@ impl PublishTemplate {
             buffer.put_u8(0x26);
             put_text(buffer, PUSH_PROPERTY);
             put_text(buffer, &push.0.to_string());
+            if masks_metadata {
+                buffer.put_u8(0x26);
+                put_text(buffer, METADATA_PROPERTY);
+                put_text(buffer, NO_METADATA);
+            }
         }
         let from = buffer.len();
         buffer.put_slice(properties);

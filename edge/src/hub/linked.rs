@@ -27,6 +27,7 @@ use super::{
     last_connections::Unreported,
     link::Link,
     logins::{self, LoginAsks},
+    lookups::Lookups,
     payloads::Payloads,
     publishes::{Publisher, Publishes},
     pulls::Pulls,
@@ -54,6 +55,7 @@ pub(super) struct Linked {
     ends: Ends,
     events: Events,
     changes: Changes,
+    lookups: Lookups,
     pub(super) publishes: Publishes,
     pub(super) transients: Transients,
     /// The QoS 2 steps and drops that sessions wait for, by the sequence number that covers them. Bounded by their
@@ -83,6 +85,7 @@ impl Linked {
             ends: Ends::default(),
             events: Events::default(),
             changes: Changes::default(),
+            lookups: Lookups::default(),
             publishes: Publishes::default(),
             transients: Transients::default(),
             recording: VecDeque::new(),
@@ -96,7 +99,7 @@ impl Linked {
     }
 
     /// Returns how many items of each kind wait for the leader.
-    pub(super) fn waiting(&self) -> [(&'static str, usize); 11] {
+    pub(super) fn waiting(&self) -> [(&'static str, usize); 12] {
         let (publishes, receipts, requests) = self.link.machine.waiting();
         [
             ("publish lane", publishes),
@@ -110,6 +113,7 @@ impl Linked {
             ("QoS 2 steps and drops", self.recording.len()),
             ("retained pages", self.retained.len()),
             ("payloads", self.payloads.len()),
+            ("lookups", self.lookups.len()),
         ]
     }
 
@@ -153,6 +157,7 @@ impl Linked {
         self.link.shared.set_lease(EdgeMs::PAST);
         self.link.shared.set_forward_transient(false);
         self.resume = None;
+        self.lookups.link_lost();
         self.pulls = Pulls::default();
         self.retained = RetainedAsks::default();
         self.logins = LoginAsks::default();
@@ -169,6 +174,7 @@ impl Linked {
         self.ends = Ends::default();
         self.events = Events::default();
         self.changes.clear();
+        self.lookups = Lookups::default();
         self.publishes = Publishes::default();
         self.transients = Transients::default();
         self.recording.clear();
@@ -190,6 +196,7 @@ impl Linked {
     pub(super) fn flush(&mut self, cx: &mut Context) {
         self.filters.send_changes(&mut self.link);
         self.pulls.send(&mut self.link);
+        self.lookups.send(&mut self.link);
         self.retained.send(cx, &mut self.link.machine, &self.bindings);
         self.link.machine.flush_receipts(cx.now_ms);
         if let Some(ending) = &mut self.ending {
@@ -258,6 +265,9 @@ impl Linked {
             ToHub::Pull { no, epoch, after, max } => {
                 self.pulls.add(&mut self.link, PageRequest { no, epoch, after, max })
             }
+            ToHub::WatchRecalls => self.lookups.watch_recalls(),
+            ToHub::FetchMetadata { shard, push } => self.lookups.fetch_metadata(shard, push),
+            ToHub::CheckShown(list) => self.lookups.check_shown(cx, *list),
             ToHub::FilterAdded(app, filter, used_for) => self.filters.add(app, filter, used_for),
             ToHub::FilterRemoved(app, filter, used_for) => self.filters.remove(app, filter, used_for),
             ToHub::Report(no, report) if no == self.link.no() => self.reported(*report),
@@ -326,6 +336,7 @@ impl Linked {
             Deliver::Published(published) => self.link.machine.handle_published(published),
             Deliver::Owed(owed) => self.deliverer(cx).owed(owed),
             Deliver::OwedMany(many) => self.deliverer(cx).owed_many(many),
+            Deliver::Lookup(reply) => self.lookups.handle_reply(cx, &self.bindings, reply),
             Deliver::Behind(targets) => self.deliverer(cx).behind(&targets),
             Deliver::Withdraw { push, targets } => self.deliverer(cx).withdraw(push, &targets),
             Deliver::Shared(delivery) => self.deliverer(cx).shared(delivery, None),

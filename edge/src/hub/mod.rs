@@ -29,6 +29,7 @@ mod leaving;
 mod link;
 mod linked;
 mod logins;
+mod lookups;
 mod payloads;
 mod ports;
 mod publishes;

@@ -77,6 +77,8 @@ impl<T: Transport> Shard<T> {
             Action::Deliver(delivery) => self.put_delivery(slot, &delivery),
             Action::Accept(incoming) => self.accept(slot, *incoming),
             Action::AppReceipts { request, receipts } => self.app_receipts(slot, request, receipts),
+            Action::FetchMetadata(push) => self.fetch_metadata(slot, push),
+            Action::CheckShown { request, pushes } => self.check_shown(slot, request, pushes),
             Action::PublishDenied { topic } => self.publish_denied(slot, &topic),
             Action::PubRel { request, packet_id } => self.pubrel(slot, request, packet_id),
             Action::Relay { message, expires_at_ms } => self.relay(slot, message, expires_at_ms),
@@ -162,6 +164,9 @@ impl<T: Transport> Shard<T> {
             will,
             came: (connection.socket.peer(), connection.session.version().level()),
         };
+        if connection.session.wants_metadata() {
+            self.tell_hub(ToHub::WatchRecalls);
+        }
         self.tell_hub(ToHub::Bind(Box::new(ask)));
     }
 
@@ -315,7 +320,7 @@ impl<T: Transport> Shard<T> {
         waits
     }
 
-    fn no_of(&self, slot: u32) -> Option<TerminalNo> {
+    pub(super) fn no_of(&self, slot: u32) -> Option<TerminalNo> {
         self.connections.get(slot as usize)?.no
     }
 

@@ -51,6 +51,9 @@ impl<T: Transport> Shard<T> {
             ToShard::Deliver(link, delivery) => self.deliver(link, delivery),
             ToShard::Withdrawn(push, targets) => self.withdraw(push, &targets),
             ToShard::Payload(push, message) => self.payload(push, message),
+            ToShard::Metadata(push, metadata) => self.metadata_fetched(push, metadata.as_ref()),
+            ToShard::ShownChecked(conn, request, result) => self.shown_checked(conn, request, result),
+            ToShard::Recalled(recall, targets) => self.recalled(recall, &targets),
             ToShard::Transient(message) => self.gather(Transient::from_elsewhere(message)),
             ToShard::TransientTo(message, members) => {
                 self.show_members(Transient::from_elsewhere(message), &members)
@@ -119,6 +122,9 @@ impl<T: Transport> Shard<T> {
         }
         let follows = result.as_ref().is_ok_and(|part| part.follows);
         let result = result.map(|BoundPart { bound, outbound, .. }| (bound, outbound));
+        if !self.linked.shared.has_level_8() {
+            self.with_session(conn.slot, |session, _, _| session.decline_metadata());
+        }
         self.with_session(conn.slot, |session, at, out| session.handle_bound(at, result, out));
         if let Some(connection) = self.connection(conn.slot, conn.serial)
             && connection.session.is_live()

@@ -4,7 +4,10 @@ use std::{collections::HashMap, sync::Arc};
 
 use cluster_proto::{EdgeMs, PushId, TerminalNo};
 
-use crate::{messages::LinkNo, shared_link::SharedLink};
+use crate::{
+    messages::{ConnId, LinkNo},
+    shared_link::SharedLink,
+};
 
 /// Terminal numbers and push ids are valid only together with their link.
 #[derive(Debug)]
@@ -15,6 +18,8 @@ pub(super) struct Linked {
     /// The slot of each terminal's connection.
     by_no: foldhash::HashMap<TerminalNo, u32>,
     waiting: HashMap<PushId, Waiting>,
+    /// The connections that wait for the metadata of each push.
+    pub(super) awaiting_metadata: HashMap<PushId, Vec<ConnId>>,
 }
 
 /// The deliveries that wait for a payload.
@@ -27,7 +32,13 @@ pub(super) struct Waiting {
 
 impl Linked {
     pub(super) fn new(shared: Arc<SharedLink>) -> Self {
-        Self { no: LinkNo::default(), shared, by_no: HashMap::default(), waiting: HashMap::new() }
+        Self {
+            no: LinkNo::default(),
+            shared,
+            by_no: HashMap::default(),
+            waiting: HashMap::new(),
+            awaiting_metadata: HashMap::new(),
+        }
     }
 
     #[inline]
@@ -61,5 +72,6 @@ impl Linked {
     /// Called when the incarnation ends: in the next one, these ids may belong to other pushes.
     pub(super) fn forget_waiting(&mut self) {
         self.waiting.clear();
+        self.awaiting_metadata.clear();
     }
 }

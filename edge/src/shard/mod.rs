@@ -14,6 +14,7 @@
 //! - [`last_packets`]: reads a connection once more before it is closed.
 //! - [`admit`]: authenticates and authorises connections.
 //! - [`fanout`]: passes the leader's deliveries to sessions, which it finds in [`linked`], a [`series`] at once.
+//! - [`metadata`] and [`recalls`]: serve the terminals that ask for them.
 //! - [`transients`]: shows QoS 0 messages, each [`burst`] at once, to [`subscriptions`] and [`siblings`].
 //! - [`inbox`]: handles messages from the hub and from other shards.
 //! - [`leaving`]: chooses the terminals to redirect or disconnect.
@@ -41,6 +42,7 @@ mod last_packets;
 mod leaving;
 mod linked;
 mod live_trace;
+mod metadata;
 mod meter;
 mod nonblocking;
 mod noted;
@@ -50,6 +52,7 @@ mod poller;
 mod proxy;
 mod publishing;
 mod ready;
+mod recalls;
 mod run;
 mod series;
 mod siblings;

@@ -1,5 +1,6 @@
 //! Tests of what an edge does with frames and packets that arrive together.
 
+mod lookups;
 mod script;
 
 use cluster_proto::{

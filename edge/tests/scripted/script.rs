@@ -6,8 +6,8 @@ use bytes::BytesMut;
 use cluster_proto::{
     AppId, EdgeMs, Epoch, LeaderMs, Level, Message, NodeId, PushHead, PushId, TerminalNo,
     link::{
-        Bind, Bound, Committed, Deliver, EdgeControl, LeaderControl, Owed, OwedMany, OwedPush, Receipts,
-        SessionReply, SessionReplyBody, SessionRequest, SessionRequestBody, Welcome,
+        Bind, Bound, Committed, Deliver, EdgeControl, LeaderControl, Lookup, Owed, OwedMany, OwedPush,
+        Receipts, SessionReply, SessionReplyBody, SessionRequest, SessionRequestBody, Welcome,
     },
 };
 use edge::{
@@ -25,6 +25,7 @@ pub(crate) struct Script {
     pub(crate) binds: Vec<Bind>,
     pub(crate) receipts: Vec<Receipts>,
     pub(crate) fetches: Vec<PushId>,
+    pub(crate) lookups: Vec<Lookup>,
     /// What every pull gets, with its messages.
     pub(crate) owed: Vec<(PushId, Message)>,
 }
@@ -59,6 +60,7 @@ impl Script {
             binds: Vec::new(),
             receipts: Vec::new(),
             fetches: Vec::new(),
+            lookups: Vec::new(),
             owed: Vec::new(),
         };
         script.run();
@@ -67,11 +69,17 @@ impl Script {
 
     /// Connects an MQTT 3.1.1 client, whose id is its number.
     pub(crate) fn connect(&mut self, no: u32) -> Terminal {
+        let terminal = self.open(format!("\x10\x10\0\x04MQTT\x04\x02\0\0\0\x04{no:04}").as_bytes());
+        assert_eq!(terminal.pipe.from_edge.borrow_mut().drain(..4).as_slice(), [0x20, 2, 0, 0]);
+        terminal
+    }
+
+    /// Opens a connection with this CONNECT.
+    pub(crate) fn open(&mut self, connect: &[u8]) -> Terminal {
         let pipe = Pipe::default();
         let terminal = Terminal { slot: self.edge.accept(self.now, 0, pipe.clone()).expect("room"), pipe };
-        self.send(&terminal, format!("\x10\x10\0\x04MQTT\x04\x02\0\0\0\x04{no:04}").as_bytes());
+        self.send(&terminal, connect);
         self.run();
-        assert_eq!(terminal.pipe.from_edge.borrow_mut().drain(..4).as_slice(), [0x20, 2, 0, 0]);
         terminal
     }
 
@@ -147,6 +155,7 @@ impl Script {
                 many.messages.clone_from(&self.owed);
                 return self.deliver(Deliver::OwedMany(many));
             }
+            SessionRequestBody::Lookup(lookup) => return self.lookups.push(lookup),
             _ => return,
         };
         self.edge.receive(FromLeader::Session(SessionReply { request, body }));

@@ -19,7 +19,7 @@ pub(super) const SUBSCRIPTIONS_AHEAD_MAX: usize = subscriptions_per_session_max(
 pub struct TooManyParts;
 
 /// Requests kept until answered and sent again, in the order first asked, on a new link. Subscribe and Unsubscribe
-/// are numbered in lane Session besides. Pulls, Retained, Login and Inbox are not kept: on a new link sessions ask again.
+/// are numbered in lane Session besides. Those that only read, and Inbox, are not kept: their senders ask again.
 #[derive(Clone, Debug)]
 pub struct Requests {
     kept: BTreeMap<u64, SessionRequestBody>,
@@ -208,6 +208,7 @@ pub(super) fn is_kept(body: &SessionRequestBody) -> bool {
             | SessionRequestBody::Retained(_)
             | SessionRequestBody::Login(_)
             | SessionRequestBody::Inbox(_)
+            | SessionRequestBody::Lookup(_)
             | SessionRequestBody::Filters(_)
     )
 }

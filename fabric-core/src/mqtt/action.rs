@@ -73,6 +73,16 @@ pub enum Action<M> {
         /// `None`: a report that means nothing, to be counted.
         receipts: Option<Box<AppReceipts>>,
     },
+    /// Fetch the metadata of a queued push, then call `handle_metadata`.
+    FetchMetadata(PushId),
+    /// Find out which of these pushes are recalled, then call `handle_recalls`, and `handle_published` if there is a
+    /// request.
+    CheckShown {
+        /// For the response; `None` with QoS 0.
+        request: Option<RequestNo>,
+        /// The pushes that the terminal shows.
+        pushes: Vec<PushId>,
+    },
     /// The terminal may not publish to the topic of a PUBLISH or of its will: count and log that.
     PublishDenied {
         /// Valid.
@@ -300,6 +310,8 @@ pub struct Delivery<M> {
     pub alias: Option<Alias>,
     /// To be told as the user property [`super::size::PUSH_PROPERTY`], for MQTT 5.
     pub push: Option<PushId>,
+    /// See [`super::size::OwnProperties::masks_metadata`].
+    pub masks_metadata: bool,
     /// The push that it is, told or not; 0 of a message without status.
     pub id: PushId,
 }

@@ -59,6 +59,17 @@ pub(super) struct Waiting<M> {
     /// In the window already: to be recorded first, or of an earlier connection.
     pub(super) packet_id: Option<u16>,
     pub(super) origin: Origin,
+    pub(super) metadata: Metadata,
+}
+
+/// Whether a queued push waits for its metadata.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Metadata {
+    /// The message has it, or needs none.
+    Ready,
+    /// It is requested once the message is here.
+    Missing,
+    Requested,
 }
 
 /// Where something to be written comes from.

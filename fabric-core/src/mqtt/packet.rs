@@ -177,6 +177,8 @@ pub struct ConnAckProperties {
     pub server_reference: Option<String>,
     /// The method of enhanced authentication ([MQTT-4.12.0-5]).
     pub authentication_method: Option<String>,
+    /// Whether it has the user property [`super::size::METADATA_PROPERTY`].
+    pub grants_metadata: bool,
 }
 
 /// PUBLISH.

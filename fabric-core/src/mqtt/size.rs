@@ -16,6 +16,11 @@ pub const ALIAS_LEN: usize = 3;
 pub const PUSH_PROPERTY: &str = "carillon-push";
 /// The user property of a CONNECT that asks for it, if it is `1`.
 pub const PUSH_PROPERTY_ASKED: &str = "carillon-push-id";
+/// The user property that carries a push's metadata in a PUBLISH. With the value `1`, it asks for metadata and recalls in
+/// a CONNECT, and grants them in a CONNACK.
+pub const METADATA_PROPERTY: &str = "carillon-metadata";
+/// The metadata of a message that has none. Some clients would let a sender's property overwrite an empty string.
+pub const NO_METADATA: &str = "{}";
 
 /// What a PUBLISH of MQTT 5 has that is its terminal's own; empty before MQTT 5.
 #[derive(Clone, Copy, Debug, Default)]
@@ -26,6 +31,8 @@ pub struct OwnProperties<'a> {
     pub alias: Option<Alias>,
     /// Told to terminals that ask for it.
     pub push: Option<PushId>,
+    /// Whether [`NO_METADATA`] follows the push id.
+    pub masks_metadata: bool,
 }
 
 impl OwnProperties<'_> {
@@ -36,8 +43,10 @@ impl OwnProperties<'_> {
 
     /// Their bytes.
     pub fn len(&self) -> usize {
-        let push =
-            |push: PushId| 5 + PUSH_PROPERTY.len() + push.0.checked_ilog10().map_or(1, |n| n as usize + 1);
+        let push = |push: PushId| {
+            let mask = usize::from(self.masks_metadata) * (5 + METADATA_PROPERTY.len() + NO_METADATA.len());
+            5 + PUSH_PROPERTY.len() + push.0.checked_ilog10().map_or(1, |n| n as usize + 1) + mask
+        };
         let alias = if self.alias.is_some() { ALIAS_LEN } else { 0 };
         let ids = self.subscription_ids.iter().map(|id| 1 + varint_len(*id as usize)).sum::<usize>();
         ids + alias + self.push.map_or(0, push)
@@ -103,7 +112,8 @@ pub fn connack_len(p: &ConnAckProperties) -> usize {
         + two(p.server_keep_alive_s)
         + text(&p.response_information)
         + text(&p.server_reference)
-        + text(&p.authentication_method);
+        + text(&p.authentication_method)
+        + usize::from(p.grants_metadata) * (6 + METADATA_PROPERTY.len());
     let remaining = 2 + varint_len(properties) + properties;
     1 + varint_len(remaining) + remaining
 }

@@ -162,7 +162,7 @@ pub fn is_sys_topic(topic: &str) -> bool {
     begins_with_level(topic, "$SYS")
 }
 
-/// The first level of the topics that terminals report to; nothing is ever delivered there.
+/// The first level of the topics that terminals report to, and of recall notices. Nobody can subscribe there.
 pub const OWN_LEVEL: &str = "$carillon";
 
 /// Whether a topic, or a plain filter, is one of those that terminals report to.

@@ -9,6 +9,7 @@ mod deliver;
 mod disconnect;
 mod early;
 mod exactly_once;
+mod metadata;
 mod publish;
 mod qos2_in;
 mod qos2_out;

@@ -129,6 +129,7 @@ impl Server {
     async fn session(&self, link: &mut Link, SessionRequest { request, body }: SessionRequest) -> Option<()> {
         let body = match body {
             SessionRequestBody::Login(_) => panic!("this leader has told no logins"),
+            SessionRequestBody::Lookup(_) => panic!("no client of this leader asks for metadata"),
             SessionRequestBody::Inbox(_) => panic!("this leader has no inboxes"),
             SessionRequestBody::Filters(delta) => {
                 self.log().filters.push(delta);

@@ -4,7 +4,13 @@ use super::*;
 
 fn push(id: u64) -> Waiting<()> {
     let queued = Queued::new(PushHead::new(PushId(id), EdgeMs::NEVER), Some(()));
-    Waiting { queued, qos: Qos::AtLeastOnce, packet_id: None, origin: Origin::Push }
+    Waiting {
+        queued,
+        qos: Qos::AtLeastOnce,
+        packet_id: None,
+        origin: Origin::Push,
+        metadata: Metadata::Ready,
+    }
 }
 
 fn urgent(id: u64) -> Waiting<()> {

@@ -2,7 +2,7 @@
 
 use cluster_proto::link::Bound;
 
-use super::{AUTH_METHOD, Context, Farewell, Session, connect::Opening};
+use super::{AUTH_METHOD, Context, Farewell, Session, connect::Opening, extras::Extras};
 use crate::mqtt::{
     action::{Action, MessageHandle},
     packet::{ConnAck, ConnAckProperties, Packet, ProtocolVersion},
@@ -56,6 +56,7 @@ impl Context {
                 // All that the terminal can do without.
                 properties.topic_alias_maximum = None;
                 properties.response_information = None;
+                properties.grants_metadata = false;
             }
             if connack_len(&properties) > opening.packet_len_max as usize {
                 return None;
@@ -94,6 +95,7 @@ impl Context {
             server_reference: None,
             // [MQTT-4.12.0-5].
             authentication_method: self.enhanced.then(|| AUTH_METHOD.to_owned()),
+            grants_metadata: opening.extras == Extras::Metadata && roomy,
         }
     }
 }

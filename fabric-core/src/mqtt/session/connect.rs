@@ -5,13 +5,12 @@ use cluster_proto::{
     link::{Bound, RefuseReason},
 };
 
-use super::{Context, Farewell, Live, Session, Stage, auth, bridge, will};
+use super::{Context, Farewell, Live, Session, Stage, auth, bridge, extras::Extras, will};
 use crate::mqtt::{
     action::{Action, Close, Credentials, Grant, MessageHandle, Moment, Queued},
     aliases,
     packet::{Connect, Malformed, Packet, ProtocolVersion, Will},
     reason::{self, AuthRefusal, CloseCause, Denial, Reason},
-    size::PUSH_PROPERTY_ASKED,
 };
 
 /// What CONNECT asked for, until it is answered.
@@ -30,7 +29,7 @@ pub(super) struct Opening {
     receive_maximum: u16,
     pub(super) packet_len_max: u32,
     alias_maximum: u16,
-    asks_for_push: bool,
+    pub(super) extras: Extras,
     pub(super) response_information: bool,
 }
 
@@ -78,10 +77,7 @@ impl<M: MessageHandle> Session<M> {
             receive_maximum: properties.receive_maximum.unwrap_or(u16::MAX),
             packet_len_max: properties.packet_len_max.unwrap_or(u32::MAX),
             alias_maximum: properties.topic_alias_maximum.unwrap_or(0).min(aliases::GIVEN_MAX),
-            asks_for_push: properties
-                .user_properties
-                .iter()
-                .any(|(name, value)| name == PUSH_PROPERTY_ASKED && value == "1"),
+            extras: Extras::asked(&properties.user_properties),
             response_information: properties.request_response_information.unwrap_or(false),
             will: connect.will.filter(|will| !bridge::is_notice(&will.topic)),
         };
@@ -154,11 +150,16 @@ impl<M: MessageHandle> Session<M> {
             let packet_len_max = opening.packet_len_max;
             return self.refuse(Reason::PACKET_TOO_LARGE, Farewell::default(), packet_len_max, out);
         };
+        let extras = if connack.properties.grants_metadata {
+            Extras::Metadata
+        } else {
+            opening.extras.min(Extras::PushId)
+        };
         out.push(Action::Send(Packet::ConnAck(Box::new(connack))));
         let window = opening.receive_maximum.min(self.cx.config.inflight_max);
         let mut live = Live::new(at, keep_alive_s, window, opening.packet_len_max, &bound);
         live.alias_maximum = opening.alias_maximum;
-        live.asks_for_push = opening.asks_for_push;
+        live.extras = extras;
         live.resume(bound, outbound, out);
         live.give_up_forbidden(&self.cx, out);
         live.flush(&self.cx, at, out);

@@ -14,7 +14,7 @@ use super::{
 };
 use crate::mqtt::{
     action::{Action, MessageHandle, Moment, Queued},
-    deliveries::{BLOCK_LEN, Origin, Waiting},
+    deliveries::{BLOCK_LEN, Metadata, Origin, Waiting},
     held::Matching,
     in_flight::Phase,
 };
@@ -215,7 +215,8 @@ impl<M: MessageHandle> Session<M> {
         let blocks = u16::try_from(message.message().size().div_ceil(BLOCK_LEN)).unwrap_or(u16::MAX);
         let origin = Origin::Shown { own, matching, blocks };
         let queued = Queued::new(head, Some(message.clone()));
-        let waiting = Waiting { queued, qos: Qos::AtMostOnce, packet_id: None, origin };
+        let waiting =
+            Waiting { queued, qos: Qos::AtMostOnce, packet_id: None, origin, metadata: Metadata::Ready };
         live.deliveries.put_shown(order, live.no.is_some(), waiting);
         live.flush(cx, at, out);
     }
@@ -250,7 +251,7 @@ impl<M: MessageHandle> Live<M> {
         }
     }
 
-    fn withdraw(
+    pub(super) fn withdraw(
         &mut self,
         now_ms: EdgeMs,
         push: PushId,

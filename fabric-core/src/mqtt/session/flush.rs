@@ -4,14 +4,14 @@ use std::borrow::Borrow;
 
 use cluster_proto::{DropReason, EdgeMs, Message, Outcome, PushId, PushKind, Qos, link::Step};
 
-use super::{Context, Live, exchange::push_receipt, order::awaits_suback};
+use super::{Context, Live, exchange::push_receipt, extras::Extras, order::awaits_suback};
 use crate::mqtt::{
     action::{Action, Delivery, MessageHandle, Moment, Queued, Shared},
     aliases,
-    deliveries::{Origin, Waiting},
+    deliveries::{Metadata, Origin, Waiting},
     held::View,
     in_flight::Phase,
-    size::{OwnProperties, PUSH_PROPERTY, publish_len},
+    size::{OwnProperties, publish_len},
 };
 
 /// A PUBLISH without status, or with everything decided.
@@ -34,7 +34,7 @@ impl<M: MessageHandle> Live<M> {
         let Some(next) = self.deliveries.queue.front().filter(|next| next.is_here()) else { return false };
         match (next.qos, next.packet_id) {
             _ if awaits_suback(next, &self.pending) || self.deliveries.window.abandoning.is_some() => false,
-            _ if self.awaits_drop(next) => false,
+            _ if self.awaits_drop(next) || next.metadata != Metadata::Ready => false,
             (Qos::AtMostOnce, _) => true,
             (_, Some(packet_id)) => self.deliveries.window.may_write(packet_id),
             (Qos::ExactlyOnce, None) if self.is_recorded() => false,
@@ -66,7 +66,7 @@ impl<M: MessageHandle> Live<M> {
         mut pushes: impl ExactSizeIterator<Item = Queued<M>>,
         out: &mut Vec<Action<M>>,
     ) {
-        let is_open = !cx.awaits_permissions && self.pending.is_empty();
+        let is_open = !cx.awaits_permissions && self.pending.is_empty() && self.extras != Extras::Metadata;
         while let Some(queued) = pushes.next() {
             debug_assert!(queued.shared.is_none());
             let waiting = self.waiting(queued);
@@ -89,6 +89,9 @@ impl<M: MessageHandle> Live<M> {
         // While the end of one skipped delivery is being committed, skipping another would prolong the wait.
         if self.deliveries.window.abandoning.is_none() {
             self.drop_front(cx, at, out);
+        }
+        if self.extras == Extras::Metadata {
+            self.request_metadata(out);
         }
         self.begin_ahead(cx, at, out);
         let mut room = if cx.awaits_permissions { 0 } else { at.room };
@@ -177,14 +180,15 @@ impl<M: MessageHandle> Live<M> {
 
     /// Writes one delivery; says how many bytes it took.
     fn write(&mut self, cx: &Context, at: Moment, waiting: Waiting<M>, out: &mut Vec<Action<M>>) -> usize {
-        let Waiting { queued, qos, packet_id, origin } = waiting;
+        let Waiting { queued, qos, packet_id, origin, .. } = waiting;
         let Queued { head, message: Some(message), dup, shared, marked } = queued else { return 0 };
         let push = head.id();
         let expires_at_ms = head.expires_at_ms().if_ever();
         let Some(view) = self.view(message.message(), origin, push, shared) else { return 0 };
         let share = shared.map(|shared| shared.share);
         let tracked = Some(push).filter(|push| !push.is_retained());
-        let is_refused = is_ruled_out(cx, message.message(), marked);
+        let is_refused =
+            is_ruled_out(cx, message.message(), marked) || self.extras.reserves(&message.message().topic);
         let kind = message.message().kind;
         let outgoing = Outgoing { push: tracked, message, qos, dup, expires_at_ms, view };
         let deliveries = &mut self.deliveries;
@@ -267,12 +271,12 @@ impl<M: MessageHandle> Live<M> {
     ) -> Result<(Delivery<H>, usize), TooLarge> {
         let Outgoing { push, message: handle, qos, dup, expires_at_ms, view } = outgoing;
         let (message, id) = (handle.borrow().message(), push.unwrap_or_default());
-        let push = if self.asks_for_push { push.or_else(|| no_push(message)) } else { None };
+        let (push, masks_metadata) = self.extras.own_properties(push, message);
         let subscription_ids = if cx.version.is_v5() { view.identifiers } else { Box::default() };
         let alias = aliases::find(self.aliases.as_deref(), &message.topic, self.alias_maximum);
         let expires_at_ms = expires_at_ms.filter(|_| message.tells_expiry);
         let has_expiry = expires_at_ms.is_some();
-        let own = OwnProperties { subscription_ids: &subscription_ids, alias, push };
+        let own = OwnProperties { subscription_ids: &subscription_ids, alias, push, masks_metadata };
         let len = publish_len(message, cx.version, qos, has_expiry, own);
         if len > self.packet_len_max as usize {
             return Err(TooLarge);
@@ -283,7 +287,19 @@ impl<M: MessageHandle> Live<M> {
         let dup = dup && packet_id != 0;
         let retain = view.retain;
         Ok((
-            Delivery { message, qos, packet_id, dup, expiry_s, subscription_ids, retain, alias, push, id },
+            Delivery {
+                message,
+                qos,
+                packet_id,
+                dup,
+                expiry_s,
+                subscription_ids,
+                retain,
+                alias,
+                push,
+                masks_metadata,
+                id,
+            },
             len,
         ))
     }
@@ -293,7 +309,8 @@ impl<M: MessageHandle> Live<M> {
         let qos = self.qos_of(&queued);
         // Begun anew it was never sent: QoS 2 is recorded first, and so is sent again with its own packet id only.
         let dup = queued.dup && !(qos == Qos::ExactlyOnce && self.is_recorded());
-        Waiting { queued: Queued { dup, ..queued }, qos, packet_id: None, origin: Origin::Push }
+        let metadata = self.extras.metadata_of(queued.head.id());
+        Waiting { queued: Queued { dup, ..queued }, qos, packet_id: None, origin: Origin::Push, metadata }
     }
 
     pub(super) fn qos_of(&self, queued: &Queued<M>) -> Qos {
@@ -309,11 +326,6 @@ impl<M: MessageHandle> Live<M> {
 pub(super) fn is_ruled_out(cx: &Context, message: &Message, marked: bool) -> bool {
     (message.kind == PushKind::Topic || marked)
         && cx.grant.as_ref().is_some_and(|grant| !grant.permissions.may_receive(&message.topic))
-}
-
-/// The first [`PUSH_PROPERTY`] is always Carillon's own: where a sender has put one into what is no push, it says 0.
-fn no_push(message: &Message) -> Option<PushId> {
-    message.properties.user_properties.iter().any(|(name, _)| name == PUSH_PROPERTY).then_some(PushId(0))
 }
 
 /// The length of a PUBLISH without identifiers and alias: if that is too large, it need not be begun.

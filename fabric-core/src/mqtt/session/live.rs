@@ -7,6 +7,7 @@ use cluster_proto::{
 
 use super::{
     Context,
+    extras::Extras,
     pending::{Pending, PutOff, REQUESTS_MAX},
     sequence::Sequence,
 };
@@ -61,8 +62,7 @@ pub(super) struct Live<M> {
     pub(super) aliases: Option<Box<Aliases>>,
     /// How many topic aliases we may give.
     pub(super) alias_maximum: u16,
-    /// The terminal wants to be told push ids.
-    pub(super) asks_for_push: bool,
+    pub(super) extras: Extras,
     pub(super) renewal: Renewal,
     pub(super) requests: Requests,
 }
@@ -129,7 +129,7 @@ impl<M: MessageHandle> Live<M> {
             has_resumed_retained: false,
             aliases: None,
             alias_maximum: 0,
-            asks_for_push: false,
+            extras: Extras::None,
             renewal: Renewal::None,
             requests: Requests::default(),
         }

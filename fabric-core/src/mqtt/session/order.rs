@@ -146,7 +146,8 @@ impl<M: MessageHandle> Live<M> {
     /// Subscriptions came into effect: what waited for them gets the QoS they grant ([MQTT-3.8.4-8]).
     pub(super) fn decide_again(&mut self, places: Vec<usize>) {
         for place in places {
-            self.deliveries.queue.to_mut()[place] = self.waiting(self.deliveries.queue[place].queued.clone());
+            let Waiting { queued, metadata, .. } = self.deliveries.queue[place].clone();
+            self.deliveries.queue.to_mut()[place] = Waiting { metadata, ..self.waiting(queued) };
             self.deliveries.unbegun = true;
         }
     }

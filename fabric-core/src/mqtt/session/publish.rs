@@ -27,6 +27,10 @@ impl<M: MessageHandle> Live<M> {
     ) -> Result<(), CloseCause> {
         self.resolve_alias(cx, &mut publish).and_then(|()| check(&publish)).map_err(CloseCause::Peer)?;
         if publish.qos == Qos::AtMostOnce {
+            if self.is_shown_list(&publish) {
+                self.check_shown(&publish, None, out);
+                return Ok(());
+            }
             // Neither version can refuse a QoS 0 PUBLISH: accepting it in silence would be a lie ([MQTT-3.3.5-2]
             // allows to close).
             if let Some(reason) = reported_refusal(cx, &publish, out) {
@@ -73,6 +77,11 @@ impl<M: MessageHandle> Live<M> {
         let packet_id = publish.packet_id;
         let qos = publish.qos;
         let request = self.requests.next();
+        if self.is_shown_list(&publish) {
+            let reason = self.check_shown(&publish, Some(request), out);
+            self.inbound.push(packet_id, qos, request, reason);
+            return self.acknowledge(cx, out);
+        }
         match reported_refusal(cx, &publish, out) {
             None if let Some(what) = app_receipt::of_topic(&publish.topic) => {
                 let ignored = self.report(cx, what, &publish, Some(request), out);

@@ -53,7 +53,8 @@ impl<M: MessageHandle> Live<M> {
             };
         }
         let queued = Queued { dup: true, ..queued };
-        let waiting = Waiting { queued, qos, packet_id: Some(packet_id), origin: Origin::Resumed };
+        let metadata = self.extras.metadata_of(push);
+        let waiting = Waiting { queued, qos, packet_id: Some(packet_id), origin: Origin::Resumed, metadata };
         self.deliveries.resume(waiting);
     }
 }

@@ -8,7 +8,7 @@ use cluster_proto::{
 use super::{Live, Session};
 use crate::mqtt::{
     action::{Action, Kept, MessageHandle, Moment, Queued, RequestNo},
-    deliveries::{Origin, Waiting},
+    deliveries::{Metadata, Origin, Waiting},
     held::{Held, is_own},
     retained::Ask,
 };
@@ -136,7 +136,7 @@ impl<M: MessageHandle> Live<M> {
             self.deliveries.put_after(
                 after,
                 self.no.is_some(),
-                Waiting { queued, qos, packet_id: None, origin },
+                Waiting { queued, qos, packet_id: None, origin, metadata: Metadata::Ready },
             );
         }
     }

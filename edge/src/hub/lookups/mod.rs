@@ -1,0 +1,125 @@
+//! Looks up metadata and recalls at the leader. An edge whose clients never ask for them sends nothing.
+//!
+//! Metadata is not cached, because it also says whether the push has been recalled. The position among the recalls
+//! outlives the link, so that terminals that stay connected miss none.
+
+mod shown;
+
+use std::collections::{BTreeMap, VecDeque};
+
+use cluster_proto::{
+    Level, PushId,
+    link::{LOOKUP_IDS_MAX, Lookup, LookupReply, RefuseReason, SessionRequestBody},
+};
+
+use self::shown::ShownQueue;
+use super::{bindings::Bindings, context::Context, link::Link};
+use crate::messages::{ShownList, ToShard};
+
+/// The most lookups of each kind that wait for the leader, whose thread serves them.
+const UNDER_WAY_MAX: usize = 4;
+
+#[derive(Debug, Default)]
+pub(super) struct Lookups {
+    /// The shards that wait for each push's metadata. Bounded by the sessions' queues.
+    awaited: BTreeMap<PushId, Vec<u16>>,
+    /// Those of the pushes that were not requested on this link.
+    unsent: VecDeque<PushId>,
+    metadata_under_way: usize,
+    shown: ShownQueue,
+    /// The leader responds in this order.
+    shown_under_way: VecDeque<Vec<ShownList>>,
+    /// Set once a client has asked for metadata.
+    watch: Option<RecallWatch>,
+}
+
+#[derive(Debug, Default)]
+struct RecallWatch {
+    /// The position up to which the shards have been told.
+    after: Option<u64>,
+    is_requested: bool,
+}
+
+impl Lookups {
+    pub(super) fn len(&self) -> usize {
+        self.awaited.len() + self.shown.len() + self.shown_under_way.len()
+    }
+
+    pub(super) fn watch_recalls(&mut self) {
+        self.watch.get_or_insert_default();
+    }
+
+    pub(super) fn fetch_metadata(&mut self, shard: u16, push: PushId) {
+        let shards = self.awaited.entry(push).or_default();
+        if shards.is_empty() {
+            self.unsent.push_back(push);
+        }
+        shards.push(shard);
+    }
+
+    pub(super) fn check_shown(&mut self, cx: &mut Context, list: ShownList) {
+        let ShownList { conn, request, .. } = list;
+        if !self.shown.admit(cx.now_ms, list) && request.is_some() {
+            cx.respond(conn, ToShard::ShownChecked(conn, request, Err(RefuseReason::Quota)));
+        }
+    }
+
+    /// Queues the unanswered lookups for the next link.
+    pub(super) fn link_lost(&mut self) {
+        self.unsent = self.awaited.keys().copied().collect();
+        self.metadata_under_way = 0;
+        self.shown_under_way.drain(..).flatten().for_each(|list| self.shown.push(list));
+        self.watch.iter_mut().for_each(|watch| watch.is_requested = false);
+    }
+
+    pub(super) fn send(&mut self, link: &mut Link) {
+        let Some(watch) = &mut self.watch else { return };
+        if !link.machine.is_live() || !link.speaks(Level::V0_3) {
+            return;
+        }
+        let mut request = |lookup| link.machine.request(SessionRequestBody::Lookup(lookup));
+        // This goes first, so that the watch covers every recall that the other responses lack.
+        if !std::mem::replace(&mut watch.is_requested, true) {
+            request(Lookup::Recalls(watch.after));
+        }
+        while self.metadata_under_way < UNDER_WAY_MAX && !self.unsent.is_empty() {
+            self.metadata_under_way += 1;
+            request(Lookup::Metadata(self.unsent.drain(..self.unsent.len().min(LOOKUP_IDS_MAX)).collect()));
+        }
+        while self.shown_under_way.len() < UNDER_WAY_MAX
+            && let Some(lists) = self.shown.next_batch()
+        {
+            request(Lookup::Shown(lists.iter().map(|list| (list.no, list.pushes.clone())).collect()));
+            self.shown_under_way.push_back(lists);
+        }
+    }
+
+    pub(super) fn handle_reply(&mut self, cx: &mut Context, bindings: &Bindings, reply: LookupReply) {
+        match reply {
+            LookupReply::Metadata(all) => {
+                self.metadata_under_way = self.metadata_under_way.saturating_sub(1);
+                for (push, metadata) in all {
+                    for shard in self.awaited.remove(&push).unwrap_or_default() {
+                        cx.ports.push(shard, ToShard::Metadata(push, metadata.clone()));
+                    }
+                }
+            }
+            LookupReply::Shown(all) => {
+                let lists = self.shown_under_way.pop_front().unwrap_or_default();
+                for (ShownList { conn, request, .. }, recalls) in lists.into_iter().zip(all) {
+                    cx.respond(conn, ToShard::ShownChecked(conn, request, Ok(recalls)));
+                }
+            }
+            LookupReply::Recalls { upto, recalls } => {
+                self.watch = Some(RecallWatch { after: Some(upto), is_requested: false });
+                for (recall, targets) in recalls {
+                    for (shard, part) in
+                        (0u16..).zip(bindings.split(&targets)).filter(|(_, part)| !part.is_empty())
+                    {
+                        cx.ports.push(shard, ToShard::Recalled(recall, part));
+                    }
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,112 @@
+//! Limits and queues the lists that terminals publish to `$carillon/shown`. Apps take turns.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use cluster_proto::{AppId, EdgeMs, TerminalNo, link::LOOKUP_IDS_MAX};
+use fabric_core::token_bucket::{Rate, TokenBucket};
+
+use crate::messages::ShownList;
+
+const TERMINAL_PER_S: u64 = 1;
+const TERMINAL_BURST: u64 = 32;
+/// The most lists of one app that wait, each of up to about 1 KiB. Further ones are refused.
+const QUEUED_PER_APP_MAX: usize = 32 * 1024;
+/// Full buckets are removed this often.
+const SWEEP_EVERY_MS: u64 = 1_000;
+
+#[derive(Debug, Default)]
+pub(super) struct ShownQueue {
+    by_app: BTreeMap<AppId, VecDeque<ShownList>>,
+    /// The keys of `by_app`, in the order of their turns.
+    turns: VecDeque<AppId>,
+    /// By terminal, so that reconnecting gains nothing.
+    buckets: BTreeMap<TerminalNo, TokenBucket>,
+    sweep_at_ms: u64,
+}
+
+impl ShownQueue {
+    pub(super) fn len(&self) -> usize {
+        self.by_app.values().map(VecDeque::len).sum()
+    }
+
+    /// Queues a list. Returns `false` if its terminal or app is over its limit.
+    pub(super) fn admit(&mut self, now_ms: EdgeMs, list: ShownList) -> bool {
+        let has_room = self.by_app.get(&list.app).is_none_or(|queue| queue.len() < QUEUED_PER_APP_MAX);
+        let is_admitted = has_room && self.take_token(list.no, now_ms.0);
+        if is_admitted {
+            self.push(list);
+        }
+        is_admitted
+    }
+
+    fn take_token(&mut self, no: TerminalNo, now_ms: u64) -> bool {
+        let Some(rate) = Rate::new(TERMINAL_PER_S, TERMINAL_BURST) else { return true };
+        if self.sweep_at_ms <= now_ms {
+            self.sweep_at_ms = now_ms + SWEEP_EVERY_MS;
+            self.buckets.retain(|_, bucket| !bucket.is_full(rate, now_ms));
+        }
+        let bucket = self.buckets.entry(no).or_insert(TokenBucket::full(rate, now_ms));
+        let has_token = bucket.wait_ms(rate, now_ms) == 0;
+        bucket.take(rate, now_ms, u64::from(has_token));
+        has_token
+    }
+
+    /// Queues a list that has been admitted.
+    pub(super) fn push(&mut self, list: ShownList) {
+        let queue = self.by_app.entry(list.app).or_default();
+        if queue.is_empty() {
+            self.turns.push_back(list.app);
+        }
+        queue.push_back(list);
+    }
+
+    /// Takes the lists for one lookup from the app whose turn it is.
+    pub(super) fn next_batch(&mut self) -> Option<Vec<ShownList>> {
+        let app = self.turns.pop_front()?;
+        let queue = self.by_app.get_mut(&app)?;
+        let (mut batch, mut room) = (Vec::new(), LOOKUP_IDS_MAX);
+        while let Some(list) = queue.pop_front_if(|list| list.pushes.len() <= room) {
+            room -= list.pushes.len();
+            batch.push(list);
+        }
+        if queue.is_empty() {
+            self.by_app.remove(&app);
+        } else {
+            self.turns.push_back(app);
+        }
+        Some(batch)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use cluster_proto::{PushId, link::INBOX_IDS_MAX};
+
+    use super::*;
+    use crate::messages::ConnId;
+
+    fn list(app: u32, no: u32) -> ShownList {
+        let (conn, pushes) = (ConnId { shard: 0, slot: 0, serial: 0 }, vec![PushId(1); INBOX_IDS_MAX]);
+        ShownList { conn, request: None, app: AppId(app), no: TerminalNo(no), pushes }
+    }
+
+    #[test]
+    fn a_terminal_gets_its_burst_and_then_its_rate_and_is_forgotten_when_idle() {
+        let mut queue = ShownQueue::default();
+        let mut flood = |no, ms| (0..100).filter(|_| queue.admit(EdgeMs(ms), list(1, no))).count() as u64;
+        assert_eq!(
+            [flood(1, 0), flood(1, 1_000), flood(2, 60_000)],
+            [TERMINAL_BURST, TERMINAL_PER_S, TERMINAL_BURST]
+        );
+        assert_eq!(queue.buckets.len(), 1);
+    }
+
+    #[test]
+    fn an_app_with_a_full_queue_delays_another_by_one_lookup() {
+        let mut queue = ShownQueue::default();
+        assert_eq!((1..).take_while(|no| queue.admit(EdgeMs(0), list(1, *no))).count(), QUEUED_PER_APP_MAX);
+        assert!(queue.admit(EdgeMs(0), list(2, 0)));
+        let batches = [(); 3].map(|()| queue.next_batch().map(|batch| (batch[0].app.0, batch.len())));
+        assert_eq!(batches, [(1, 2), (2, 1), (1, 2)].map(Some));
+    }
+}

@@ -1,0 +1,62 @@
+//! What an MQTT 5 terminal has asked to learn about its pushes, and what keeps senders from forging that.
+
+use cluster_proto::{Message, PushId};
+
+use crate::{
+    mqtt::{
+        deliveries::Metadata,
+        size::{METADATA_PROPERTY, PUSH_PROPERTY, PUSH_PROPERTY_ASKED},
+    },
+    subscriptions::filter,
+};
+
+/// Each includes the one before it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Extras {
+    None,
+    PushId,
+    /// Metadata and recalls.
+    Metadata,
+}
+
+impl Extras {
+    /// Reads the user properties of a CONNECT.
+    pub(super) fn asked(properties: &[(String, String)]) -> Self {
+        let asked = |(name, value): &(String, String)| match (name.as_str(), value.as_str()) {
+            (METADATA_PROPERTY, "1") => Self::Metadata,
+            (PUSH_PROPERTY_ASKED, "1") => Self::PushId,
+            _ => Self::None,
+        };
+        properties.iter().map(asked).max().unwrap_or(Self::None)
+    }
+
+    /// Returns the state in which a push enters the queue.
+    #[inline]
+    pub(super) fn metadata_of(self, push: PushId) -> Metadata {
+        if self == Self::Metadata && !push.is_retained() { Metadata::Missing } else { Metadata::Ready }
+    }
+
+    /// Returns whether the terminal would take a push on this topic for Carillon's own message.
+    #[inline]
+    pub(super) fn reserves(self, topic: &str) -> bool {
+        self == Self::Metadata && filter::is_own_topic(topic)
+    }
+
+    /// Returns the push id to write, and whether empty metadata follows it. The first property of either name must be
+    /// Carillon's, so a message without status gets the id 0 if its sender has added one.
+    #[inline]
+    pub(super) fn own_properties(self, push: Option<PushId>, message: &Message) -> (Option<PushId>, bool) {
+        match (self, push) {
+            (Self::None, _) => (None, false),
+            (_, Some(_)) => (push, false),
+            (_, None) => {
+                let masks = self == Self::Metadata && has_property(message, METADATA_PROPERTY);
+                ((masks || has_property(message, PUSH_PROPERTY)).then_some(PushId(0)), masks)
+            }
+        }
+    }
+}
+
+fn has_property(message: &Message, name: &str) -> bool {
+    message.properties.user_properties.iter().any(|(other, _)| other == name)
+}
