@@ -1,0 +1,191 @@
+//! Metadata and recalls over MQTT 5, in a cluster that does not use wakes.
+
+use harness::{
+    V5,
+    build::{self, Connect, Will},
+    client::Client,
+    eventually,
+    nodes::{EDGE, Nodes, nodes},
+    packet::{PUBACK, Publish},
+    property::{self, Properties as _},
+    unique,
+};
+use serde_json::{Value, json};
+
+const METADATA: &str = "carillon-metadata";
+const RECALLED: &str = "$carillon/recalled";
+const SHOWN: &str = "$carillon/shown";
+const NOT_AUTHORIZED: u8 = 0x87;
+const QUOTA_EXCEEDED: u8 = 0x97;
+
+fn open(nodes: &Nodes, node: u64, connect: Connect) -> Client {
+    let (client, connack) = Client::open_with(nodes.mqtt(node), &connect.with(property::user(METADATA, "1")));
+    assert_eq!(connack.properties.pairs(), [(METADATA, "1")]);
+    client
+}
+
+fn terminal(nodes: &Nodes, node: u64) -> Client {
+    open(nodes, node, Connect::new(V5, &nodes.registered("phone")))
+}
+
+fn push(nodes: &Nodes, to: &str, options: &[&str]) -> u64 {
+    nodes.push(&format!("terminal:{to}"), &[&["--topic", "news"], options].concat())
+}
+
+fn delivered(nodes: &Nodes, client: &mut Client, options: &[&str]) -> String {
+    let id = push(nodes, &client.id, options);
+    assert_eq!(metadata(&client.take())["id"], id.to_string());
+    eventually("the push is delivered", || nodes.count(id, "delivered") == 1);
+    id.to_string()
+}
+
+#[track_caller]
+fn metadata(message: &Publish) -> Value {
+    let [("carillon-push", wave), (METADATA, json), ..] = message.properties.pairs()[..] else {
+        panic!("{message:?}")
+    };
+    let json: Value = serde_json::from_str(json).unwrap();
+    assert_eq!(json.get("wave").unwrap_or(&json["id"]), wave);
+    json
+}
+
+#[track_caller]
+fn notice(client: &mut Client) -> String {
+    let message = client.message();
+    assert_eq!((message.topic.as_str(), message.qos), (RECALLED, 0));
+    message.text()
+}
+
+#[test]
+fn a_push_has_the_same_metadata_live_pulled_and_resent() {
+    let nodes = nodes();
+    let _steady = nodes.steady();
+    for qos in ["1", "2"] {
+        let (mut live, away) = (terminal(&nodes, 1), nodes.registered("away"));
+        let options = ["--qos", qos, "--urgent", "--ttl", "1h", "--collapse-key", "é\""];
+        let id = push(&nodes, &format!("{},{away}", live.id), &options).to_string();
+        let first = metadata(&live.take());
+        let (time, tag) = (first["time"].as_u64().unwrap(), first["tag"].as_str().unwrap());
+        let expires = time + 3_600_000;
+        assert_eq!(
+            first,
+            json!({ "id": id, "time": time, "expires": expires, "urgent": true, "collapse_key": "é\"", "tag": tag })
+        );
+        for (node, dup) in [(EDGE, false), (2, true)] {
+            let mut client = open(&nodes, node, Connect::new(V5, &away).resume());
+            let message = client.message();
+            assert_eq!((message.dup, &metadata(&message)), (dup, &first));
+            client.bye();
+        }
+    }
+}
+
+#[test]
+fn a_batch_and_a_large_push_arrive_in_order_with_their_metadata() {
+    let nodes = nodes();
+    let _steady = nodes.steady();
+    let mut client = terminal(&nodes, EDGE);
+    let mut ids = vec![push(&nodes, &client.id, &["--payload", &"x".repeat(100_000)])];
+    let line = json!({ "to": format!("terminal:{}", client.id), "topic": "n", "payload": "x" });
+    ids.extend(nodes.push_all(&format!("{line}\n").repeat(400)));
+    for id in ids {
+        assert_eq!(metadata(&client.take())["id"], id.to_string());
+    }
+}
+
+#[test]
+fn metadata_and_notices_of_waves_name_the_whole_push() {
+    let nodes = nodes();
+    let _steady = nodes.steady();
+    let mut clients = [1, EDGE].map(|node| terminal(&nodes, node));
+    let id =
+        push(&nodes, &format!("{},{}", clients[0].id, clients[1].id), &["--per-second", "1"]).to_string();
+    let [first, second] = clients.each_mut().map(|client| metadata(&client.take()));
+    assert!(first["id"] == id && second["id"] == id && first["wave"] != second["wave"], "{first} {second}");
+    assert_eq!(clients[1].publish("$carillon/opened", &id, 1), 0);
+    nodes.command(&["cancel", &id]);
+    assert_eq!(clients.each_mut().map(notice), [id.as_str(); 2]);
+}
+
+#[test]
+fn the_recall_of_a_settled_campaign_reaches_only_the_clients_that_asked() {
+    let nodes = nodes();
+    let _steady = nodes.steady();
+    let mut asking = terminal(&nodes, EDGE);
+    let mut plain = Client::open_with(nodes.mqtt(EDGE), &Connect::new(V5, &nodes.registered("tv"))).0;
+    let label = format!("campaign={}", unique("sale"));
+    push(&nodes, &plain.id, &["--label", &label]);
+    assert_eq!(plain.take().properties.pairs(), []);
+    let id = delivered(&nodes, &mut asking, &["--label", &label]);
+    nodes.command(&["cancel", "--label", &label]);
+    assert_eq!(notice(&mut asking), id);
+    push(&nodes, &plain.id, &[]);
+    assert_eq!(plain.take().topic, "news");
+}
+
+#[test]
+fn a_client_that_was_away_learns_which_of_its_own_pushes_are_recalled() {
+    let nodes = nodes();
+    let _steady = nodes.steady();
+    let [mut client, mut other] = [1, EDGE].map(|node| terminal(&nodes, node));
+    let [kept, recalled] = [(); 2].map(|()| delivered(&nodes, &mut client, &[]));
+    let (foreign, name) = (delivered(&nodes, &mut other, &[]), client.id.clone());
+    client.bye();
+    nodes.command(&["cancel", &recalled]);
+    nodes.command(&["cancel", &foreign]);
+    assert_eq!(notice(&mut other), foreign);
+
+    let mut client = open(&nodes, EDGE, Connect::new(V5, &name));
+    assert_eq!(client.publish(SHOWN, &format!("{kept}\n{foreign}\n0\n{}", u64::MAX), 1), 0);
+    for qos in [0, 1] {
+        client.send(&build::Publish::new(SHOWN, &format!("{kept}\n{recalled}")).qos(qos, 9).bytes(V5));
+        assert_eq!(notice(&mut client), recalled);
+    }
+    assert_eq!(client.ack(PUBACK, 9).reason, 0);
+    assert!((0..1_000).any(|_| client.publish(SHOWN, &kept, 1) == QUOTA_EXCEEDED));
+}
+
+#[test]
+fn no_sender_can_forge_metadata() {
+    let nodes = nodes();
+    let _steady = nodes.steady();
+    let (mut client, topic) = (terminal(&nodes, EDGE), unique("forged"));
+    let mut sender = Client::open(nodes.mqtt(EDGE), V5);
+    let forged = build::Publish::new(&topic, "x").with(property::user(METADATA, "forged"));
+    let masked = [("carillon-push", "0"), (METADATA, "{}"), (METADATA, "forged")];
+    sender.publish_this(&forged.clone().qos(1, 1).retain());
+    client.subscribe(&topic, 1);
+    assert_eq!(client.take().properties.pairs(), masked);
+    sender.publish_this(&forged);
+    assert_eq!(client.take().properties.pairs(), masked);
+    sender.publish_this(&forged.qos(1, 2));
+    assert_eq!(metadata(&client.take())["urgent"], false);
+    delivered(&nodes, &mut client, &["--user-property", "carillon-metadata=forged"]);
+}
+
+#[test]
+fn no_sender_can_forge_a_notice() {
+    let nodes = nodes();
+    let _steady = nodes.steady();
+    let mut client = terminal(&nodes, EDGE);
+    assert_eq!(client.publish(RECALLED, "1", 1), NOT_AUTHORIZED);
+    let with_will = Connect::new(V5, &unique("will")).will(Will::new(RECALLED, "1"));
+    assert_eq!(Client::ask(nodes.mqtt(EDGE), &with_will).1.reason, NOT_AUTHORIZED);
+    let forged = nodes.push(&format!("terminal:{}", client.id), &["--topic", RECALLED, "--payload", "1"]);
+    delivered(&nodes, &mut client, &[]);
+    assert_eq!(nodes.count(forged, "dropped"), 1);
+}
+
+#[test]
+fn a_client_that_stays_connected_through_a_failover_learns_of_a_recall() {
+    let nodes = nodes();
+    let mut alone = nodes.alone();
+    let mut client = terminal(&nodes, EDGE);
+    let id = delivered(&nodes, &mut client, &[]);
+    let status: Value = serde_json::from_str(&nodes.command(&["cluster", "status", "--json"])).unwrap();
+    alone.kill(status["leader"].as_u64().unwrap());
+    alone.heal();
+    nodes.command(&["cancel", &id]);
+    assert_eq!(notice(&mut client), id);
+    delivered(&nodes, &mut client, &[]);
+}
