@@ -28,6 +28,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         // Boxed, so that pushes without them stay cheap to move.
         .boxed(".carillon.v1.PushRequest.notification")
         .boxed(".carillon.v1.PushRequest.wake")
+        .boxed(".carillon.v1.PushRequest.fallback")
         .compile_fds(ours)?;
     Ok(())
 }

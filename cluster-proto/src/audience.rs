@@ -65,6 +65,8 @@ pub enum Audience {
     Woken(PushId),
     /// The terminals that this push of the same app could not wake, for any reason.
     Unwakeable(PushId),
+    /// The terminals that this push of the same app handed over to the fallback webhook.
+    HandedOver(PushId),
 }
 
 /// An entry of an app's opt-out list.
@@ -96,7 +98,7 @@ pub enum AudienceTooLarge {
     /// The expression costs more than [`AUDIENCE_SCANS_MAX`] scans.
     #[error(
         "the expression needs {0} scans, the maximum is {AUDIENCE_SCANS_MAX}: sample, delivered, pending, displayed, \
-         opened, woken and unwakeable each count as 1, seen and a comparison as {SEEN_SCANS}, and a \
+         opened, woken, unwakeable and handed-over each count as 1, seen and a comparison as {SEEN_SCANS}, and a \
          push label as {CAMPAIGN_SCANS}"
     )]
     Scans(usize),
@@ -197,7 +199,7 @@ impl Audience {
             Self::Known(_) | Self::Reported(..) | Self::Compared(_) | Self::Saved(_) | Self::Campaign(..) => {
                 Level::V0_2
             }
-            Self::Woken(_) | Self::Unwakeable(_) => Level::V0_3,
+            Self::Woken(_) | Self::Unwakeable(_) | Self::HandedOver(_) => Level::V0_3,
             Self::And(_) | Self::Or(_) | Self::Not(_) => {
                 self.members().iter().map(Self::since).fold(Level::V0_1, Level::max)
             }
@@ -224,7 +226,7 @@ impl Audience {
     fn scans(&self) -> usize {
         match self {
             Self::Sample(_) | Self::Delivered(_) | Self::Pending(_) | Self::Reported(..) => 1,
-            Self::Woken(_) | Self::Unwakeable(_) => 1,
+            Self::Woken(_) | Self::Unwakeable(_) | Self::HandedOver(_) => 1,
             Self::Seen(_) | Self::Compared(_) => SEEN_SCANS,
             Self::Campaign(..) => CAMPAIGN_SCANS,
             _ => self.members().iter().map(Self::scans).sum(),

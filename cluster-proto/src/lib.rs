@@ -16,6 +16,7 @@
 //! - [`login`], [`owner`]: login steps, users, ACL rules, and who may log in as a terminal.
 //! - [`last_connection`]: a terminal's last connection and last refusal.
 //! - [`wake`]: waking terminals through push services, and their inboxes.
+//! - [`fallback`]: handing terminals that a push has not reached to a webhook.
 //! - [`audit`]: the audit log.
 //! - [`link`]: the protocol between an edge and the leader.
 //! - [`command`], [`settings`]: the commands of the Raft log, and the cluster settings.
@@ -49,6 +50,7 @@ pub mod credential;
 pub mod drain;
 pub mod encoded;
 pub mod event;
+pub mod fallback;
 pub mod head;
 pub mod ids;
 pub mod last_connection;

@@ -20,6 +20,8 @@ pub enum ReceiptKind {
     Reported(u8),
     /// Waking the terminals had this result.
     Marked(Mark),
+    /// The terminals were handed over to the fallback webhook.
+    HandedOver,
     /// A notice that has no terminals and is never stored. The reader missed deltas, and any push up to this one whose
     /// current state was not sent instead had already been purged.
     Purged,
@@ -27,6 +29,8 @@ pub enum ReceiptKind {
 
 /// The code of [`ReceiptKind::Purged`], which no state or application receipt uses.
 const PURGED: u8 = 0xfe;
+/// The same for [`ReceiptKind::HandedOver`].
+const HANDED_OVER: u8 = 0xe0;
 
 impl ReceiptKind {
     /// Returns the stored code: [`State::code`] for a state, and 0 for accepted.
@@ -37,6 +41,7 @@ impl ReceiptKind {
             Self::State(state) => state.code(),
             Self::Reported(code) => code,
             Self::Marked(mark) => mark.code(),
+            Self::HandedOver => HANDED_OVER,
             Self::Purged => PURGED,
         }
     }
@@ -47,6 +52,7 @@ impl ReceiptKind {
         match State::from_code(code) {
             Some(State::Pending) => Self::Accepted,
             Some(state) => Self::State(state),
+            None if code == HANDED_OVER => Self::HandedOver,
             None if code == PURGED => Self::Purged,
             None => Mark::from_code(code).map_or(Self::Reported(code), Self::Marked),
         }
@@ -54,7 +60,7 @@ impl ReceiptKind {
 
     /// Returns whether a delta of this kind has a set of terminals.
     pub fn has_set(self) -> bool {
-        matches!(self, Self::State(_) | Self::Reported(_) | Self::Marked(_))
+        matches!(self, Self::State(_) | Self::Reported(_) | Self::Marked(_) | Self::HandedOver)
     }
 
     /// Returns the kind's name in the API, and the reason if it has one.
@@ -67,6 +73,7 @@ impl ReceiptKind {
             Self::Reported(0xf1) => ("opened".to_owned(), None),
             Self::Reported(code) => (format!("reported-{code}"), None),
             Self::Marked(mark) => (mark.names().0.to_owned(), mark.names().1),
+            Self::HandedOver => ("handed-over".to_owned(), None),
             Self::Purged => ("purged".to_owned(), None),
         }
     }
@@ -74,7 +81,9 @@ impl ReceiptKind {
     /// Returns all kinds that a caller selects with this name; none if the name is unknown.
     pub fn named(name: &str) -> Vec<Self> {
         let settled = State::ALL.into_iter().filter(|state| *state != State::Pending).map(Self::State);
-        let all = [Self::Accepted, Self::Reported(0xf0), Self::Reported(0xf1)].into_iter().chain(settled);
+        let all = [Self::Accepted, Self::Reported(0xf0), Self::Reported(0xf1), Self::HandedOver]
+            .into_iter()
+            .chain(settled);
         all.chain(Mark::all().map(Self::Marked)).filter(|kind| kind.names().0 == name).collect()
     }
 }
@@ -86,6 +95,8 @@ pub enum Feed {
     Receipts,
     /// The terminals' [events](crate::event).
     Events,
+    /// The terminals that pushes have [handed over](crate::fallback).
+    Fallback,
 }
 
 impl fmt::Display for Feed {
@@ -93,6 +104,7 @@ impl fmt::Display for Feed {
         f.write_str(match self {
             Self::Receipts => "receipts",
             Self::Events => "events",
+            Self::Fallback => "fallback",
         })
     }
 }
@@ -119,6 +131,8 @@ pub enum At {
     Coalescing { then: u64, upto: PushId, push: PushId, block: u32 },
     /// In the event stream, after the event with this id.
     Events { after: u64 },
+    /// In the fallback stream, at the batch with this number. The cursor skips the terminal numbers below its `skip`.
+    Fallback { batch: u64 },
 }
 
 /// The error for a text that is not a valid cursor.
@@ -144,11 +158,17 @@ impl StreamCursor {
         Self { app, at: At::Events { after }, skip: 0 }
     }
 
+    /// Returns the cursor before a batch of the fallback stream.
+    pub fn fallback(app: AppId, batch: u64) -> Self {
+        Self { app, at: At::Fallback { batch }, skip: 0 }
+    }
+
     /// Returns which stream the cursor points into.
     pub fn feed(&self) -> Feed {
         match self.at {
             At::Deltas { .. } | At::Coalescing { .. } => Feed::Receipts,
             At::Events { .. } => Feed::Events,
+            At::Fallback { .. } => Feed::Fallback,
         }
     }
 
@@ -168,12 +188,13 @@ impl StreamCursor {
         Self { skip, ..self }
     }
 
-    /// Returns the log index at which deltas continue, or the id after which events continue.
+    /// Returns the log index at which deltas continue, the id after which events continue, or the next batch.
     pub fn index(&self) -> u64 {
         match self.at {
             At::Deltas { index, .. } => index,
             At::Coalescing { then, .. } => then,
             At::Events { after } => after,
+            At::Fallback { batch } => batch,
         }
     }
 }

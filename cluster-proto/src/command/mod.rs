@@ -9,6 +9,7 @@
 mod app;
 mod bundle;
 mod domains;
+pub(crate) mod fallback;
 pub mod legacy;
 mod push;
 mod session;
@@ -481,6 +482,8 @@ pub enum CommandBody {
     AfterExchange(Inbound, Box<CommandBody>),
     /// Changes wake settings, addresses or results.
     Wake(crate::wake::WakeChange),
+    /// Changes a fallback webhook, or hands terminals over to it.
+    Fallback(fallback::FallbackChange),
 }
 
 impl CommandBody {
@@ -553,6 +556,7 @@ impl CommandBody {
             Self::AdvanceWebhook { place, .. } => match place.feed() {
                 Feed::Receipts => Level::V0_1,
                 Feed::Events => Level::V0_2,
+                Feed::Fallback => Level::V0_3,
             },
             Self::AcceptPush(push) => push.since(),
             Self::AfterExchange(_, body) => body.since().max(Level::V0_3),
@@ -576,7 +580,7 @@ impl CommandBody {
             Self::AcceptPushNow(_) | Self::AcceptPushOn(..) | Self::AcceptLabelled(..) => Level::V0_2,
             Self::SetTime { .. } | Self::ReleaseReached(_) => Level::V0_2,
             Self::SetUnknownIds(..) | Self::SkipWebhookItem { .. } | Self::Restoration(_) => Level::V0_3,
-            Self::Relay { .. } | Self::Mark | Self::RetainedLeft(_) => Level::V0_3,
+            Self::Relay { .. } | Self::Mark | Self::RetainedLeft(_) | Self::Fallback(_) => Level::V0_3,
             Self::SetPublishTtl(_) | Self::SetDeniedPublish { .. } | Self::Wake(_) => Level::V0_3,
             Self::OpenSessionWithRules(..) | Self::RenewWill(_) | Self::PurgePublishes { .. } => Level::V0_3,
         }

@@ -55,6 +55,8 @@ pub enum AcceptOption {
     Labels(PushLabels),
     /// Terminals that lack the push are woken. Only for [`crate::PushKind::Identity`].
     Wake(crate::wake::WakeOptions),
+    /// Terminals that the push has not reached by a deadline are handed over. Only for [`crate::PushKind::Identity`].
+    Fallback(super::fallback::FallbackOptions),
 }
 
 impl AcceptOption {
@@ -68,9 +70,8 @@ impl AcceptOption {
 
     pub(super) fn since(&self) -> Level {
         match self {
-            Self::NowOrNever | Self::IgnoreOptOut | Self::LateAudience | Self::Labels(_) | Self::Wake(_) => {
-                Level::V0_3
-            }
+            Self::NowOrNever | Self::IgnoreOptOut | Self::LateAudience | Self::Labels(_) => Level::V0_3,
+            Self::Wake(_) | Self::Fallback(_) => Level::V0_3,
         }
     }
 }

@@ -8,7 +8,7 @@
 //!         | "topic" | "all" | "online" | "offline"
 //!         | "delivered:" push | "pending:" push | "sample:" percent "-" percent "%" | "seen:" days "d"
 //!         | "displayed:" push | "opened:" push | "saved:" value | "tag:" value ( "<" | "<=" | ">=" | ">" ) bound
-//!         | "woken:" push | "unwakeable:" push
+//!         | "woken:" push | "unwakeable:" push | "handed-over:" push
 //! value   = characters without spaces, parentheses and commas | '"' any characters, \" and \\ '"'
 //! percent = digits [ "." digit [ digit ] ]
 //! ```

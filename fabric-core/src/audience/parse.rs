@@ -28,7 +28,7 @@ pub struct ParseError {
 
 /// Characters shown on each side of the place.
 const SHOWN_MAX: usize = 60;
-const LEAVES: [&str; 16] = [
+const LEAVES: [&str; 17] = [
     "terminal:",
     "alias:",
     "tag:",
@@ -45,6 +45,7 @@ const LEAVES: [&str; 16] = [
     "saved:",
     "woken:",
     "unwakeable:",
+    "handed-over:",
 ];
 
 /// Reads an audience expression.
@@ -139,7 +140,7 @@ impl<'a> Parser<'a> {
                 self.too_large(self.at, format!("the expression has more than {AUDIENCE_NODES_MAX} parts"))
             );
         }
-        let word = self.word();
+        let word = if self.rest().starts_with("handed-over") { "handed-over" } else { self.word() };
         let bare = match word {
             "topic" => Some(Audience::Topic),
             "all" => Some(Audience::All),
@@ -172,6 +173,7 @@ impl<'a> Parser<'a> {
             "opened" => self.of_pushes(Who::Reported(AppReceipt::Opened)),
             "woken" => self.push().map(Audience::Woken),
             "unwakeable" => self.push().map(Audience::Unwakeable),
+            "handed-over" => self.push().map(Audience::HandedOver),
             "saved" => match self.value(&[])? {
                 (name, _) if name.is_empty() => Err(self.error("expected the name of a saved audience")),
                 (name, _) => Ok(Audience::Saved(name)),
@@ -485,6 +487,7 @@ mod tests {
         reads("tag:expr=a=b", tag("expr", "a=b"));
         reads("woken:7", Audience::Woken(PushId(7)));
         reads("unwakeable:7", Audience::Unwakeable(PushId(7)));
+        reads("handed-over:7", Audience::HandedOver(PushId(7)));
         reads("opened:7", Audience::Reported(PushId(7), AppReceipt::Opened));
         reads("saved:beta", Audience::Saved("beta".to_owned()));
         let label = PushLabel { key: "7".to_owned(), value: "black friday".to_owned() };

@@ -42,6 +42,7 @@ impl fmt::Display for Text<'_> {
             Audience::Pending(push) => write!(f, "pending:{push}"),
             Audience::Woken(push) => write!(f, "woken:{push}"),
             Audience::Unwakeable(push) => write!(f, "unwakeable:{push}"),
+            Audience::HandedOver(push) => write!(f, "handed-over:{push}"),
             Audience::Sample(sample) => {
                 f.write_str("sample:")?;
                 percent(f, sample.from())?;
