@@ -12,6 +12,7 @@ mod clocks;
 mod control_group;
 mod eras;
 mod events;
+mod fallback;
 mod late;
 mod legacy_commands;
 mod levels;

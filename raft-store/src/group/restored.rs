@@ -144,7 +144,8 @@ impl ControlGroup {
                 return Err(OpenError::OldClusterRuns { dir: dir.clone(), nodes: nodes.join(", ") });
             }
         }
-        if !state.sends_overdue && !self.inner.tables.scheduled().is_empty() {
+        let has_deadlines = self.inner.tables.earliest(crate::tables::Queue::Fallback, u64::MAX).is_some();
+        if !state.sends_overdue && (has_deadlines || !self.inner.tables.scheduled().is_empty()) {
             self.change(RestorationChange::HoldOverdue, "hold overdue releases").await?;
         }
         if let Some(reason) = self.inner.tables.restoration().and_then(|state| state.outbound) {

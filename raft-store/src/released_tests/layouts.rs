@@ -77,6 +77,7 @@ fn common() -> Layouts {
         .with::<wake::Form>()
         .with::<wake::Unwakeable>()
         .with::<wake::Mark>()
+        .with::<cluster_proto::fallback::Unless>()
 }
 
 /// The types in log entries.
@@ -118,6 +119,7 @@ fn commands() -> String {
         .with::<wake::Registrant>()
         .with::<wake::AttemptResult>()
         .with::<wake::WakeChange>()
+        .with::<cluster_proto::fallback::FallbackChange>()
         .with::<CommandBody>()
         .with::<CommandBatch>()
         .text()

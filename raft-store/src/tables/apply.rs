@@ -18,7 +18,7 @@ use super::{
     audience,
     cluster::{self, access, audit, drains, edges, refusals, restoration, signing},
     events::{choices, connections, stream},
-    login,
+    fallback, login,
     push::{collapse, release, withdraw},
     receipts::{deltas, reported, webhooks, witnessed},
     retained, saved,
@@ -149,12 +149,11 @@ fn body(txn: &mut Txn<'_>, origin: Option<&Origin>, body: CommandBody) -> Result
             purge::pushes(txn, Sender::Terminal, settled_before_ms, limit)
         }
         CommandBody::Wake(change) => wake::change(txn, change),
+        CommandBody::Fallback(change) => fallback::change(txn, change),
 
         // MQTT sessions and messages.
         CommandBody::OpenSession(open) => connect::open(txn, &open),
-        CommandBody::OpenSessionWithRules(open, own_rules) => {
-            connect::open_with_rules(txn, &open, &own_rules)
-        }
+        CommandBody::OpenSessionWithRules(open, rules) => connect::open_with_rules(txn, &open, &rules),
         CommandBody::DetachSession { holder, expiry_s, will, unacknowledged } => {
             connect::detach(txn, &holder, expiry_s, will, unacknowledged)
         }

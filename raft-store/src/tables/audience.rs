@@ -379,6 +379,10 @@ impl Plan {
             Audience::Unwakeable(push) => {
                 Self::marked(tables, app, *push, &Unwakeable::ALL.map(Mark::Unwakeable))?
             }
+            Audience::HandedOver(push) => {
+                let whole = push_of(tables, app, *push)?.id;
+                Self::Set(not_deleted(tables, app, &WakeSet::HandedOver.all(tables, whole)?)?)
+            }
             Audience::Compared(comparison) => Self::compared(tables, app, comparison)?,
             Audience::Campaign(label, who) => {
                 let meant =

@@ -41,6 +41,8 @@ pub enum Queue {
     Retained,
     /// API tokens, by when they are forgotten.
     Token,
+    /// Fallbacks, by their deadlines.
+    Fallback,
 }
 
 /// The extremes among the receipt streams or event streams of all apps.
@@ -62,6 +64,7 @@ impl Tables {
             Queue::Session => keys::session_expiries(),
             Queue::Will => keys::wills_due(),
             Queue::Retained => keys::retained_expiries(),
+            Queue::Fallback => keys::deadlines(),
             Queue::Token => Key::from(&keys::token_expiry(0, "")[..1]),
         };
         // Without an end, the search would pass over the tombstones of everything that was removed before its time.
@@ -84,6 +87,8 @@ impl Tables {
         let counts = match feed {
             Feed::Receipts => keys::receipt_counts(),
             Feed::Events => keys::event_counts(),
+            // Its rows are purged with their pushes.
+            Feed::Fallback => return None,
         };
         self.ask(|view| {
             let mut streams = Vec::new();
@@ -117,6 +122,7 @@ fn first_number(tables: &impl Read, from: &[u8], end: Key) -> Result<Option<u64>
 /// Decodes the count of one stream. `None` if the stream is empty.
 fn oldest_and_size(feed: Feed, key: &[u8], bytes: &[u8]) -> Result<Option<(u64, u64)>, StoreError> {
     Ok(match feed {
+        Feed::Fallback => None,
         Feed::Receipts => {
             let count = ReceiptCount::decode(key, bytes)?;
             (count.rows > 0).then_some((count.first_at_ms, count.bytes))

@@ -62,6 +62,7 @@ pub(super) fn view(db: Db, options: &TablesOptions) -> Result<View, OpenError> {
             choices_changed: 0,
             has_labels: false,
             has_wakes: false,
+            has_fallbacks: false,
         },
         digests: RecentDigests::new(0, 0),
         cache: Mutex::new(BlockCache::new(options.cache_bytes)),
@@ -82,6 +83,7 @@ pub(super) fn view(db: Db, options: &TablesOptions) -> Result<View, OpenError> {
     view.agreed.choices_changed = super::events::choices::all(&view)?.changes;
     view.agreed.has_labels = read::<()>(&view, &keys::has_labels())?.is_some();
     view.agreed.has_wakes = read::<()>(&view, &keys::has_wakes())?.is_some();
+    view.agreed.has_fallbacks = read::<()>(&view, &keys::has_fallbacks())?.is_some();
     view.agreed.time = read(&view, &keys::time())?.unwrap_or_default();
     match read(&view, &keys::head())? {
         Some(head) => view.head = head,

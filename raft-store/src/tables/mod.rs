@@ -33,7 +33,8 @@
 //! 11. `receipts`: receipts from edges and applications, their streams, and the webhooks of all streams.
 //! 12. `login`: login steps, ACL rules and users.
 //! 13. `wake`: wake settings, jobs and results, and inboxes.
-//! 14. `spanning`: commands that change several domains, such as accepting a push or removing an app.
+//! 14. `fallback`: hands over the terminals that a push has not reached by its deadline.
+//! 15. `spanning`: commands that change several domains, such as accepting a push or removing an app.
 //!
 //! `apply` dispatches each command to its domain. `backlog` finds the oldest background work that is due in any domain,
 //! and bounds each step of it. `compaction` finds disk space to reclaim. The layouts of rows are in
@@ -47,6 +48,7 @@ mod cluster;
 mod compaction;
 mod events;
 mod export;
+mod fallback;
 mod load;
 mod login;
 mod machine;
@@ -70,6 +72,7 @@ pub use self::{
     backlog::{PURGED_PER_STEP_MAX, Queue, ROWS_PER_STEP_MAX, StreamExtremes, rows_of_push},
     cluster::signing::KeyRecord,
     events::stream::EventPage,
+    fallback::stream::{HandOver, HandOverPage},
     load::TablesOptions,
     machine::{Contents, Flusher, StateMachine, open},
     push::{

@@ -140,6 +140,7 @@ fn set(audience: &Audience, facts: &impl Facts, universe: &HashSet<u32>) -> Resu
         | Audience::Reported(..)
         | Audience::Woken(_)
         | Audience::Unwakeable(_)
+        | Audience::HandedOver(_)
         | Audience::Compared(_)
         | Audience::Saved(_)
         | Audience::Campaign(..) => {

@@ -4,6 +4,7 @@
 
 pub mod audience;
 mod events;
+pub mod fallback;
 pub(crate) mod logins;
 mod mqtt;
 mod operations;

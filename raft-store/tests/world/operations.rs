@@ -58,6 +58,7 @@ impl Generator {
                     .iter_mut()
                     .for_each(|command| super::mqtt::name_predecessor(&mut command.body));
                 batch.commands.push(Command::own(super::wakes::change(&self.tables, self.index)));
+                batch.commands.push(Command::own(super::fallback::change(self.index, batch.at_ms)));
             }
             if self.tables.level() >= Level::V0_3 && self.index.is_multiple_of(16) {
                 let app = self.tables.app_by_name("other").unwrap_or(AppId::DEFAULT);

@@ -57,11 +57,21 @@ pub(crate) fn change(txn: &mut Txn<'_>, change: RestorationChange) -> Result<App
         if change == RestorationChange::HoldOverdue {
             state.add_held(&overdue::hold(txn)?);
         }
+        if change == RestorationChange::HoldOverdue || state.is_delivery_paused || state.outbound.is_some() {
+            restart_deadlines(txn);
+        }
         state.change(change);
         txn.put(keys::restoration(), &state);
         txn.effects.push(Effect::AgreementChanged);
     }
     Ok(Applied::Done)
+}
+
+/// Gives terminals the whole time of each open fallback again: their receipts may be lost, or delivery was paused.
+fn restart_deadlines(txn: &mut Txn<'_>) {
+    if txn.agreed.has_fallbacks {
+        txn.put(keys::deadlines_restarted(), &txn.now_ms());
+    }
 }
 
 /// Oldest first.

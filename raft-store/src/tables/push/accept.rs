@@ -7,12 +7,13 @@ use std::sync::Arc;
 use cluster_proto::{
     AppId, LeaderMs, Level, Message, PushHead, PushId, PushKind, TerminalId, TerminalSet,
     command::{IdempotencyKey, PushOptions},
+    fallback::FallbackOptions,
     limits::SMALL_AUDIENCE_MAX,
     rows::{AudienceFilterRow, AudienceRow, IdempotencyRow, PushRow, Sender, Slice},
 };
 
 use super::{
-    audience_filter,
+    audience_filter, deadlines,
     frozen::store,
     release,
     resolved::Resolved,
@@ -40,6 +41,9 @@ pub(crate) struct Call<'a> {
     pub(crate) by_back_end: bool,
     pub(crate) filter: AudienceFilterRow,
     pub(crate) will_of: Option<TerminalId>,
+    pub(crate) fallback: Option<FallbackOptions>,
+    /// The push is dropped for offline terminals.
+    pub(crate) is_online_only: bool,
 }
 
 /// The message of a new push, and what the push's row says about it.
@@ -110,7 +114,7 @@ pub(crate) fn insert(
     audience: Resolved,
     ttl_ms: u64,
     options: PushOptions,
-    Call { idempotency, by_back_end, filter, will_of }: Call<'_>,
+    Call { idempotency, by_back_end, filter, will_of, fallback, is_online_only }: Call<'_>,
 ) -> Result<NewPush, StoreError> {
     let push = txn.take_push_id();
     let release = options.release.as_ref().and_then(|plan| release::begin(txn, plan));
@@ -139,10 +143,21 @@ pub(crate) fn insert(
         if let Some(key) = idempotency {
             remember(txn, app, key, push, row.audience_len);
         }
-        let home = if is_plain(txn, &row) { Home::Bundle { messages: Some(push) } } else { Home::Row };
+        if let Some(options) = fallback {
+            deadlines::attach(txn, push, options, &filter);
+        }
+        // A fallback can delay the purge, which needs a place of its own in the retention queue.
+        let home = if is_plain(txn, &row) && fallback.is_none() {
+            Home::Bundle { messages: Some(push) }
+        } else {
+            Home::Row
+        };
         let mut sets = PushSets { id: push, row, part: Slice::All, home };
         let has_personal = !audience.personal.is_empty();
         let stored = begin(txn, &mut sets, audience, filter)?;
+        if txn.agreed.has_fallbacks && home == Home::Row {
+            update_fallbacks(txn, &sets, &stored.0, is_online_only)?;
+        }
         let sender =
             if by_back_end || txn.level() < Level::V0_3 { Sender::BackEnd } else { Sender::Terminal };
         sets.insert(txn, sender, message, has_personal)?;
@@ -151,6 +166,22 @@ pub(crate) fn insert(
         (not_kept(txn), false)
     };
     Ok(NewPush { head, pending, shown, marked, collapses, will_of, has_waves: release.is_some() })
+}
+
+/// Starts a new push's deadline and ends the fallbacks that it supersedes, unless its waves will do that.
+fn update_fallbacks(
+    txn: &mut Txn<'_>,
+    sets: &PushSets,
+    pending: &TerminalSet,
+    is_online_only: bool,
+) -> Result<(), StoreError> {
+    if sets.row.release.is_some() {
+        return deadlines::start_for_over_quota(txn, sets);
+    }
+    if !is_online_only {
+        deadlines::supersede_older(txn, sets, &pending.bitmap())?;
+    }
+    deadlines::start(txn, sets, Slice::All)
 }
 
 /// Returns whether a bundle can hold all that may happen to a push.

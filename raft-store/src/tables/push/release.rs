@@ -10,7 +10,7 @@
 use std::sync::Arc;
 
 use cluster_proto::{
-    AppId, Level, Message, PushId, State, TerminalNo, TerminalSet,
+    AppId, Level, Message, PushId, Qos, State, TerminalNo, TerminalSet,
     command::{OnLow, Pace, ReleasePlan, Stage},
     rows::{AudienceRow, ReleasePhase, ReleaseRow, Slice, WaveRow},
 };
@@ -18,7 +18,7 @@ use roaring::RoaringBitmap;
 
 use super::{
     audience_filter::{AudienceFilter, Resolve},
-    broad, collapse_keys,
+    broad, collapse_keys, deadlines,
     sets::PushSets,
     spread, wake_sets,
 };
@@ -441,6 +441,7 @@ fn release_wave(
     txn.insert(keys::wave(wave), &row);
     txn.insert(keys::wave_of(sets.id, slice.last(), wave), &row);
     sets.owe_wave(txn, wave, row, &pending)?;
+    deadlines::start(txn, sets, slice)?;
     wake_sets::queue(txn, sets.row.app, sets.id, wave, sets.row.options.urgent)?;
     // Now it has come to them it replaces what is older.
     let collapses = sets.keyed().is_some();
@@ -449,6 +450,9 @@ fn release_wave(
     }
     let marked = slice.of(&sets.marked(txn)?);
     if let Some(message) = txn.read::<Message>(&keys::payload(sets.id))? {
+        if message.qos != Qos::AtMostOnce {
+            deadlines::supersede_older(txn, sets, &pending)?;
+        }
         txn.effects.push(Effect::Accepted(Arc::new(AcceptedPush {
             head: sets.row.options.head(wave, sets.row.expires_at_ms),
             of: sets.id,

@@ -1,7 +1,8 @@
-//! Stores a push's wake marks, and the terminals that its message may have reached outside MQTT.
+//! Stores a push's wake and fallback marks, and the terminals that its message may have reached outside MQTT.
 
 use cluster_proto::{
     AppId, PushId,
+    receipts::ReceiptKind,
     wake::{JobRow, Mark, WakePushRow},
 };
 use roaring::RoaringBitmap;
@@ -24,6 +25,10 @@ pub(crate) enum WakeSet {
     Exposed,
     /// The terminals with this mark.
     Marked(Mark),
+    /// A newer push with the same collapse key was released to the terminal before its fallback deadline.
+    Superseded,
+    /// The terminal was handed over to the fallback webhook.
+    HandedOver,
 }
 
 impl WakeSet {
@@ -32,6 +37,8 @@ impl WakeSet {
             Self::Claimed => 0,
             Self::Exposed => 1,
             Self::Marked(mark) => mark.code(),
+            Self::Superseded => 2,
+            Self::HandedOver => ReceiptKind::HandedOver.code(),
         };
         keys::wake_set(push, kind)
     }

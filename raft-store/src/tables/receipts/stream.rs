@@ -78,7 +78,7 @@ fn page(
             coalesced(tables, from, limits)?
         }
         At::Coalescing { .. } => coalesced(tables, from, limits)?,
-        At::Events { .. } => ReceiptPage::empty(from),
+        At::Events { .. } | At::Fallback { .. } => ReceiptPage::empty(from),
     };
     Ok(ReceiptPage { began_at, ..page })
 }
@@ -196,6 +196,10 @@ fn standing(
     let mut by_state: BTreeMap<u8, RoaringBitmap> = BTreeMap::new();
     let mut more = None;
     let marks = read::<WakePushRow>(tables, &keys::wake_push(sets.id))?.unwrap_or_default().counts;
+    let mut marks: Vec<_> = marks.into_iter().map(|(mark, _)| (mark.code(), WakeSet::Marked(mark))).collect();
+    if tables.get(&keys::fallback(sets.id))?.is_some() {
+        marks.push((ReceiptKind::HandedOver.code(), WakeSet::HandedOver));
+    }
     match &sets.row.audience {
         AudienceRow::Small(_) => {
             for state in settled() {
@@ -204,8 +208,8 @@ fn standing(
             for what in AppReceipt::ALL {
                 by_state.insert(what.code(), sets.reported(tables, what)?);
             }
-            for (mark, _) in marks {
-                by_state.insert(mark.code(), WakeSet::Marked(mark).all(tables, sets.id)?);
+            for (code, set) in marks {
+                by_state.insert(code, set.all(tables, sets.id)?);
             }
         }
         AudienceRow::Broad(_) => {
@@ -214,9 +218,8 @@ fn standing(
             more = blocks.get(BLOCKS_PER_DELTA as usize).map(|next| u32::from(*next));
             blocks.truncate(BLOCKS_PER_DELTA as usize);
             for block in blocks {
-                for (mark, _) in &marks {
-                    *by_state.entry(mark.code()).or_default() |=
-                        WakeSet::Marked(*mark).block(tables, sets.id, block)?;
+                for (code, set) in &marks {
+                    *by_state.entry(*code).or_default() |= set.block(tables, sets.id, block)?;
                 }
                 let block = tables.block(sets.id, block)?;
                 for state in settled() {

@@ -1,4 +1,4 @@
-//! Stores the webhooks to which receipts and events are posted: their settings, their secrets, and their cursors.
+//! Stores the webhooks to which receipts, events and fallbacks are posted: their settings, their secrets, and their cursors.
 //!
 //! A webhook gets a new generation whenever it is set, and progress that is reported for an older generation is
 //! ignored.
@@ -72,11 +72,20 @@ impl Tables {
 
     /// The apps with a webhook that is not gone, each with the generation of it.
     pub fn webhooks(&self, feed: Feed) -> Vec<(AppId, u64)> {
+        self.list_webhooks(feed, false)
+    }
+
+    /// The same for the webhooks that are gone.
+    pub fn gone_webhooks(&self, feed: Feed) -> Vec<(AppId, u64)> {
+        self.list_webhooks(feed, true)
+    }
+
+    fn list_webhooks(&self, feed: Feed, is_gone: bool) -> Vec<(AppId, u64)> {
         self.ask(|view| {
             let mut webhooks = Vec::new();
             view.scan_prefix(&keys::webhooks(feed), &mut |key, bytes| {
                 let row = WebhookRow::decode(key, bytes)?;
-                let app = keys::app_of(key).filter(|_| !row.is_gone);
+                let app = keys::app_of(key).filter(|_| row.is_gone == is_gone);
                 webhooks.extend(app.map(|app| (app, row.generation)));
                 Ok(true)
             })?;
@@ -103,6 +112,7 @@ pub(crate) fn set(
     let now = match feed {
         Feed::Receipts => StreamCursor::deltas(app, txn.head.index + 2, 0),
         Feed::Events => StreamCursor::events(app, events::stream::end(txn, app)?),
+        Feed::Fallback => StreamCursor::fallback(app, txn.read(&keys::next_hand_over(app))?.unwrap_or(0)),
     };
     let place = match (from, &before) {
         (Some(from), _) => Some(from),

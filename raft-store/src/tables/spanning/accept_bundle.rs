@@ -126,7 +126,7 @@ impl Accepting<'_> {
             return Ok(Applied::Accepted { push: direct.push, audience: len, repeated: false });
         }
         let filter = AudienceFilterRow { ignores_opt_out: !app.has_opt_outs, ..AudienceFilterRow::default() };
-        let call = Call { idempotency, by_back_end, filter, will_of: None };
+        let call = Call { idempotency, by_back_end, filter, ..Call::default() };
         let new = accept::insert(txn, content, audience, push.ttl_ms, push.options(), call)?;
         let id = new.head.id();
         match as_direct(&new).filter(|_| message.qos != Qos::AtMostOnce) {

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use cluster_proto::{
-    AppId, DropReason, State, TerminalId, TerminalNo,
+    AppId, DropReason, Qos, State, TerminalId, TerminalNo,
     command::{AcceptOption, AcceptPush, IdempotencyKey, Pace},
     event::What,
     link::{Inbound, Origin},
@@ -43,7 +43,7 @@ pub(crate) fn accept(
     origin: Option<&Origin>,
     accept: AcceptPush,
 ) -> Result<Applied, StoreError> {
-    accept_as(txn, origin, accept, AudienceFilterRow::default())
+    accept_as(txn, origin, accept, Call::default())
 }
 
 /// A PUBLISH is an event as often as it is accepted: not when it is refused, nor when QoS 2 brings it again.
@@ -71,6 +71,7 @@ pub(crate) fn accept_with(
     let mut is_now_or_never = false;
     let mut push_labels = None;
     let mut wake_options = None;
+    let mut fallback = None;
     for option in options {
         match option {
             AcceptOption::NowOrNever => is_now_or_never = true,
@@ -78,16 +79,19 @@ pub(crate) fn accept_with(
             AcceptOption::LateAudience => filter.late = Some(push.audience.clone()),
             AcceptOption::Labels(given) => push_labels = Some(given),
             AcceptOption::Wake(given) => wake_options = Some(given),
+            AcceptOption::Fallback(given) => fallback = Some(given),
         }
     }
     let app = push.message.app;
+    let ignores_opt_out = filter.ignores_opt_out;
+    let call = Call { filter, fallback, is_online_only: is_now_or_never, ..Call::default() };
     let applied =
-        if is_now_or_never { accept_now(txn, push, filter)? } else { accept_as(txn, None, push, filter)? };
+        if is_now_or_never { accept_now(txn, push, call)? } else { accept_as(txn, None, push, call)? };
     if let (Applied::Accepted { push, repeated: false, .. }, Some(push_labels)) = (&applied, push_labels) {
         labels::attach(txn, app, *push, &push_labels);
     }
     if let (Applied::Accepted { push, repeated: false, .. }, Some(options)) = (&applied, wake_options) {
-        wake::jobs::attach(txn, app, *push, options)?;
+        wake::jobs::attach(txn, app, *push, options, ignores_opt_out)?;
     }
     Ok(applied)
 }
@@ -96,7 +100,7 @@ fn accept_as(
     txn: &mut Txn<'_>,
     origin: Option<&Origin>,
     accept: AcceptPush,
-    filter: AudienceFilterRow,
+    call: Call<'_>,
 ) -> Result<Applied, StoreError> {
     let AcceptPush { mut message, audience, online, ttl_ms, options, retained_ttl_ms, exchange, idempotency } =
         accept;
@@ -113,7 +117,7 @@ fn accept_as(
     }
     let has_waves = options.release.as_ref().is_some_and(|plan| plan.pace != Pace::AtOnce);
     if let Err(refusal) =
-        audience::check_campaigns(txn, message.app, &audience, has_waves && filter.late.is_some())?
+        audience::check_campaigns(txn, message.app, &audience, has_waves && call.filter.late.is_some())?
     {
         return Ok(Applied::Refused(refusal));
     }
@@ -137,7 +141,8 @@ fn accept_as(
     {
         return Ok(Applied::Refused(refusal));
     }
-    let call = Call { idempotency: idempotency.as_ref(), by_back_end, filter, will_of: None };
+    let is_online_only = call.is_online_only || message.qos == Qos::AtMostOnce;
+    let call = Call { idempotency: idempotency.as_ref(), by_back_end, is_online_only, ..call };
     let push = accept::push(txn, message, audience, ttl_ms, options, call)?;
     if let Some(exchange) = &exchange {
         exchanges::accept(txn, exchange, &InboundRow { push, audience: len });
@@ -146,9 +151,9 @@ fn accept_as(
 }
 
 /// Now or never. A share has the push's time to live to find a member.
-fn accept_now(txn: &mut Txn<'_>, push: AcceptPush, filter: AudienceFilterRow) -> Result<Applied, StoreError> {
+fn accept_now(txn: &mut Txn<'_>, push: AcceptPush, call: Call<'_>) -> Result<Applied, StoreError> {
     let online = push.online.clone().unwrap_or_default();
-    let answer = accept_as(txn, None, push, filter)?;
+    let answer = accept_as(txn, None, push, call)?;
     let Applied::Accepted { push, repeated: false, .. } = answer else { return Ok(answer) };
     let Some(mut sets) = PushSets::open(txn, push)?.filter(|sets| sets.row.settled_at_ms.is_none()) else {
         return Ok(answer);

@@ -575,4 +575,6 @@ pub(crate) struct Agreed {
     pub(crate) has_labels: bool,
     /// Whether any app has ever used wakes or inboxes. Until then, their rows are not looked up.
     pub(crate) has_wakes: bool,
+    /// The same for fallbacks.
+    pub(crate) has_fallbacks: bool,
 }

@@ -148,6 +148,9 @@ stored! {
     cluster_proto::wake::InboxRow => "inbox",
     cluster_proto::wake::WakePushRow => "wakes of a push",
     cluster_proto::wake::JobRow => "wake job",
+    cluster_proto::fallback::FallbackRow => "fallback of a push",
+    cluster_proto::fallback::DeadlineRow => "fallback deadline",
+    cluster_proto::fallback::HandOverRow => "handed-over terminals",
 }
 
 /// Decodes a stored set.

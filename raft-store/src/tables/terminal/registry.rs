@@ -163,7 +163,7 @@ fn relabel(
     if attributes.alias != row.attributes.alias {
         opt_out::follow(txn, row.app, no, Some((&row.id, attributes.alias.as_ref())))?;
         if row.attributes.alias.is_some() {
-            wake_address::log_out(txn, row.app, no)?;
+            log_out(txn, row.app, no)?;
         }
     }
     txn.put(keys::terminal(no), &TerminalRow { attributes, ..row });
@@ -205,9 +205,18 @@ pub(crate) fn clear_alias(
     }
     // A retry that names the old alias must not remove the next user's address.
     if only.is_none() {
-        wake_address::log_out(txn, app, no)?;
+        log_out(txn, app, no)?;
     }
     Ok(Applied::LastPush(txn.push_id(txn.head.last_push)))
+}
+
+/// Ends the wakes and fallbacks of the user who leaves a terminal.
+fn log_out(txn: &mut Txn<'_>, app: AppId, no: TerminalNo) -> Result<(), StoreError> {
+    if txn.agreed.has_fallbacks && txn.get(&keys::terminal(no))?.is_some() {
+        let commands = txn.head.commands;
+        txn.put(keys::user_left(no), &commands);
+    }
+    wake_address::log_out(txn, app, no)
 }
 
 /// Changes tags and alias.
@@ -275,10 +284,11 @@ pub(crate) fn remove(
         if txn.level() >= Level::V0_3 {
             txn.delete(keys::owner(app, &row.id));
             txn.delete(keys::last_connection(*no));
+            txn.delete(keys::logged_out_at(*no));
         }
         wake_address::forget(txn, app, *no)?;
-        if txn.agreed.has_wakes {
-            txn.delete(keys::logged_out_at(*no));
+        if txn.agreed.has_fallbacks {
+            txn.delete(keys::user_left(*no));
         }
         removed.push((*no, row.id));
     }

@@ -37,27 +37,32 @@ pub(crate) fn webhook(app: AppId, feed: Feed) -> Key {
 
 /// The prefix of all webhooks of one feed.
 pub(crate) fn webhooks(feed: Feed) -> Key {
-    tagged(feed, tag::WEBHOOK, tag::EVENT_WEBHOOK).done()
+    tagged(feed, tag::WEBHOOK, tag::EVENT_WEBHOOK, tag::FALLBACK_WEBHOOK).done()
 }
 
 /// app → the stream cursor of its webhook.
 pub(crate) fn webhook_place(app: AppId, feed: Feed) -> Key {
-    tagged(feed, tag::WEBHOOK_PLACE, tag::EVENT_WEBHOOK_PLACE).u32(app.0).done()
+    tagged(feed, tag::WEBHOOK_PLACE, tag::EVENT_WEBHOOK_PLACE, tag::FALLBACK_WEBHOOK_PLACE).u32(app.0).done()
 }
 
 /// app → the replaced secrets with which its webhook still signs.
 pub(crate) fn webhook_old_secrets(app: AppId, feed: Feed) -> Key {
-    tagged(feed, tag::WEBHOOK_OLD_SECRETS, tag::EVENT_WEBHOOK_OLD_SECRETS).u32(app.0).done()
+    tagged(feed, tag::WEBHOOK_OLD_SECRETS, tag::EVENT_WEBHOOK_OLD_SECRETS, tag::FALLBACK_WEBHOOK_OLD_SECRETS)
+        .u32(app.0)
+        .done()
 }
 
 /// app → the items that its webhook has skipped.
 pub(crate) fn webhook_skipped(app: AppId, feed: Feed) -> Key {
-    tagged(feed, tag::WEBHOOK_SKIPPED, tag::EVENT_WEBHOOK_SKIPPED).u32(app.0).done()
+    tagged(feed, tag::WEBHOOK_SKIPPED, tag::EVENT_WEBHOOK_SKIPPED, tag::FALLBACK_WEBHOOK_SKIPPED)
+        .u32(app.0)
+        .done()
 }
 
-fn tagged(feed: Feed, of_receipts: u8, of_events: u8) -> Builder {
+fn tagged(feed: Feed, of_receipts: u8, of_events: u8, of_fallback: u8) -> Builder {
     Builder::new(match feed {
         Feed::Receipts => of_receipts,
         Feed::Events => of_events,
+        Feed::Fallback => of_fallback,
     })
 }

@@ -1,0 +1,113 @@
+//! Processes fallback deadlines, earliest first. A deadline records its progress, so that a large audience takes many
+//! small log entries, and each terminal is decided once.
+
+use cluster_proto::{
+    PushId, TerminalNo,
+    fallback::{DeadlineRow, FallbackRow},
+    receipts::Feed,
+    rows::{AudienceRow, ReleasePhase},
+};
+use roaring::RoaringBitmap;
+
+use super::{selection::Selection, stream};
+use crate::{
+    Applied,
+    tables::{
+        push::{broad, deadlines, sets::PushSets},
+        storage::{db::Read as _, error::StoreError, keys, txn::Txn, value::Stored as _},
+    },
+};
+
+/// A deadline counts as at least this many terminals of a step. Apply depends on this.
+const DEADLINE_COST: u64 = 8;
+
+pub(super) fn step(txn: &mut Txn<'_>, due_before_ms: u64, limit: u64) -> Result<Applied, StoreError> {
+    let mut due = Vec::new();
+    txn.scan(&keys::deadlines(), keys::deadline(due_before_ms, PushId(0), 0), &mut |key, bytes| {
+        let due_ms = keys::time_of(key).ok_or_else(|| StoreError::damaged("deadline key", key))?;
+        due.push((due_ms, DeadlineRow::decode(key, bytes)?));
+        Ok(due.len() as u64 * DEADLINE_COST < limit)
+    })?;
+    let mut left = limit;
+    for (due_ms, deadline) in due {
+        if left == 0 {
+            break;
+        }
+        left = left.saturating_sub(process(txn, due_ms, deadline, left)?.max(DEADLINE_COST));
+    }
+    Ok(Applied::Done)
+}
+
+/// Decides on up to `limit` terminals, and returns how many they were.
+fn process(txn: &mut Txn<'_>, due_ms: u64, deadline: DeadlineRow, limit: u64) -> Result<u64, StoreError> {
+    let key_at = |due_ms| keys::deadline(due_ms, deadline.push, deadline.ordinal);
+    txn.delete(key_at(due_ms));
+    // The push is gone only if it was recalled, or its app was deleted.
+    let Some((push, mut row)) =
+        PushSets::open_whole(txn, deadline.push)?.zip(deadlines::row(txn, deadline.push)?)
+    else {
+        return Ok(0);
+    };
+    let restarted_ms = txn.read::<u64>(&keys::deadlines_restarted())?.unwrap_or(0);
+    let released_ms = match push.row.release.filter(|_| deadline.is_for_over_quota) {
+        Some(release) if release.phase == ReleasePhase::Done => release.due_ms,
+        Some(release) if !matches!(release.phase, ReleasePhase::Halted(_)) => {
+            release.due_ms.max(txn.now_ms())
+        }
+        _ => 0,
+    };
+    let earliest_ms = restarted_ms.max(released_ms).saturating_add(row.options.after_ms);
+    if due_ms < earliest_ms {
+        txn.put(key_at(earliest_ms), &deadline);
+        return Ok(0);
+    }
+    let selection = Selection { push: &push, row, selected_at: deadline.selected_at };
+    if selection.has_ended(txn)? || txn.get(&keys::webhook(push.row.app, Feed::Fallback))?.is_none() {
+        close(txn, &push, row);
+        return Ok(0);
+    }
+
+    let mut rest = next_terminals(txn, &push, &deadline, limit as usize + 1)?.into_iter();
+    let terminals: RoaringBitmap = rest.by_ref().take(limit as usize).collect();
+    let by_state = selection.choose(txn, &terminals, deadline.is_for_over_quota)?;
+    stream::append(txn, push.row.app, &deadline, &mut row, by_state)?;
+    match rest.next() {
+        Some(next) => {
+            txn.put(key_at(due_ms), &DeadlineRow { next: TerminalNo(next), ..deadline });
+            txn.put(keys::fallback(push.id), &row);
+        }
+        None => close(txn, &push, row),
+    }
+    Ok(terminals.len())
+}
+
+/// Returns the next `limit` terminals of a deadline, loading only their blocks.
+fn next_terminals(
+    txn: &Txn<'_>,
+    push: &PushSets,
+    deadline: &DeadlineRow,
+    limit: usize,
+) -> Result<Vec<u32>, StoreError> {
+    let DeadlineRow { next, slice, .. } = *deadline;
+    let pick = |audience: &RoaringBitmap, limit| -> Vec<u32> {
+        audience.range(next.0..=slice.last().0).filter(|no| slice.contains(*no)).take(limit).collect()
+    };
+    if let AudienceRow::Small(_) = push.row.audience {
+        return Ok(pick(&push.audience(txn)?, limit));
+    }
+    let mut found = Vec::new();
+    for block in broad::blocks(txn, push.id)? {
+        if found.len() < limit && (next.block()..=slice.last().block()).contains(&block) {
+            found.extend(pick(&txn.block(push.id, block)?.audience, limit - found.len()));
+        }
+    }
+    Ok(found)
+}
+
+fn close(txn: &mut Txn<'_>, push: &PushSets, mut row: FallbackRow) {
+    row.open_deadlines = row.open_deadlines.saturating_sub(1);
+    if row.open_deadlines == 0 {
+        deadlines::unindex(txn, push);
+    }
+    txn.put(keys::fallback(push.id), &row);
+}

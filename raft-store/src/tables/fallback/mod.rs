@@ -1,0 +1,48 @@
+//! Hands the terminals that a push has not reached by its deadline to the app's fallback webhook.
+//!
+//! - `selection`: decides who is handed over.
+//! - `due`: processes deadlines in bounded steps.
+//! - `stream`: keeps the results until the webhook has accepted them.
+
+mod due;
+mod selection;
+pub(super) mod stream;
+
+use cluster_proto::{
+    PushId, TerminalNo, TerminalSet,
+    fallback::{FallbackChange, FallbackRow},
+    receipts::Feed,
+};
+
+use super::{
+    Tables,
+    push::wake_sets::WakeSet,
+    receipts::webhooks,
+    storage::{db::read, error::StoreError, keys, txn::Txn},
+};
+use crate::Applied;
+
+impl Tables {
+    /// Returns the fallback of a push, which must be named by its own id.
+    pub fn fallback(&self, push: PushId) -> Option<FallbackRow> {
+        self.ask(|view| if view.agreed.has_fallbacks { read(view, &keys::fallback(push)) } else { Ok(None) })
+    }
+
+    /// Returns the terminals that a push has handed over.
+    pub fn handed_over(&self, push: PushId) -> TerminalSet {
+        self.ask_snapshot(|tables| WakeSet::HandedOver.all(tables, push)).into()
+    }
+
+    /// Returns whether a push has handed this terminal over.
+    pub fn is_handed_over(&self, push: PushId, no: TerminalNo) -> bool {
+        self.ask(|view| WakeSet::HandedOver.block(view, push, no.block())).contains(no.0)
+    }
+}
+
+pub(super) fn change(txn: &mut Txn<'_>, change: FallbackChange) -> Result<Applied, StoreError> {
+    match change {
+        FallbackChange::SetWebhook(app, webhook) => webhooks::set(txn, (app, Feed::Fallback), webhook, None),
+        FallbackChange::RemoveWebhook(app) => webhooks::remove(txn, app, Feed::Fallback),
+        FallbackChange::HandOver { due_before_ms, limit } => due::step(txn, due_before_ms, limit.into()),
+    }
+}

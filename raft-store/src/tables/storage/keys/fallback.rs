@@ -1,0 +1,65 @@
+//! Keys for the fallbacks of pushes, their deadlines, and the terminals that were handed over.
+
+use cluster_proto::{AppId, PushId, TerminalNo};
+
+use super::{Builder, Key, tag};
+
+/// Exists once any push has had a fallback.
+pub(crate) fn has_fallbacks() -> Key {
+    Builder::new(tag::FALLBACK).done()
+}
+
+/// push → its fallback options and progress.
+pub(crate) fn fallback(push: PushId) -> Key {
+    Builder(has_fallbacks()).u64(push.0).done()
+}
+
+/// The prefix of all [`deadline`] keys.
+pub(crate) fn deadlines() -> Key {
+    Builder::new(tag::FALLBACK_DEADLINE).done()
+}
+
+/// (time, push, ordinal) → the deadline.
+pub(crate) fn deadline(due_ms: u64, push: PushId, ordinal: u32) -> Key {
+    Builder(deadlines()).u64(due_ms).u64(push.0).u32(ordinal).done()
+}
+
+/// When delivery last began again after a restore, in log time.
+pub(crate) fn deadlines_restarted() -> Key {
+    Builder::new(tag::DEADLINES_RESTARTED).done()
+}
+
+/// (app, batch) → the terminals that were handed over.
+pub(crate) fn hand_over(app: AppId, batch: u64) -> Key {
+    Builder::new(tag::HAND_OVER).u32(app.0).u64(batch).done()
+}
+
+/// Returns the batch in a [`hand_over`] key.
+pub(crate) fn batch_of(key: &[u8]) -> Option<u64> {
+    key.last_chunk().copied().map(u64::from_be_bytes)
+}
+
+/// app → the number of its next batch.
+pub(crate) fn next_hand_over(app: AppId) -> Key {
+    Builder::new(tag::HAND_OVER_COUNT).u32(app.0).done()
+}
+
+/// The prefix of all [`fallback_key`] keys with one collapse key.
+pub(crate) fn fallback_keys(app: AppId, key: &str) -> Key {
+    Builder::new(tag::FALLBACK_KEY).u32(app.0).text(key).done()
+}
+
+/// The same for one terminal.
+pub(crate) fn fallback_keys_of(app: AppId, key: &str, no: TerminalNo) -> Key {
+    Builder(fallback_keys(app, key)).u32(no.0).done()
+}
+
+/// (app, collapse key, terminal, push): the push has an open deadline. Laid out like the collapse index.
+pub(crate) fn fallback_key(app: AppId, key: &str, no: TerminalNo, push: PushId) -> Key {
+    Builder(fallback_keys_of(app, key, no)).u64(push.0).done()
+}
+
+/// terminal → the count of commands when its last user left.
+pub(crate) fn user_left(no: TerminalNo) -> Key {
+    Builder::new(tag::USER_LEFT).u32(no.0).done()
+}

@@ -1,0 +1,41 @@
+//! Generates the commands for fallbacks, whose kinds take turns.
+
+use cluster_proto::{
+    AppId, Audience, PushKind,
+    command::{AcceptOption, Webhook},
+    fallback::{FallbackChange, FallbackOptions, Unless},
+};
+use raft_store::CommandBody;
+
+use super::{
+    message,
+    store::{accept, terminals},
+};
+
+pub fn set_webhook(app: AppId) -> CommandBody {
+    let webhook = Webhook {
+        url: "https://sms.example".to_owned(),
+        secret: vec![1].into(),
+        expand: false,
+        kinds: Vec::new(),
+    };
+    CommandBody::Fallback(FallbackChange::SetWebhook(app, webhook))
+}
+
+pub(super) fn change(turn: u64, now_ms: u64) -> CommandBody {
+    let round = turn / 16;
+    match turn % 16 {
+        0 => set_webhook(AppId::DEFAULT),
+        1 | 2 => {
+            let audience =
+                if turn.is_multiple_of(3) { Audience::Known(terminals(0..6)) } else { Audience::All };
+            let mut push = accept(message(PushKind::Identity, "a", None), audience);
+            push.options.collapse_key = round.is_multiple_of(2).then(|| "fallback".to_owned());
+            let unless = if round.is_multiple_of(5) { Unless::Opened } else { Unless::Delivered };
+            let options = FallbackOptions { after_ms: 5, unless };
+            CommandBody::accept_push(push, vec![AcceptOption::Fallback(options)])
+        }
+        15 => CommandBody::Fallback(FallbackChange::RemoveWebhook(AppId::DEFAULT)),
+        _ => CommandBody::Fallback(FallbackChange::HandOver { due_before_ms: now_ms, limit: 50 }),
+    }
+}
