@@ -6,7 +6,11 @@ use cluster_proto::{PushId, receipts::Feed, rows::Sender};
 use raft_store::tables::Queue;
 
 use super::{
-    context::Context, due::STREAM_SLACK, periodic_tasks::PeriodicTask, seen::Seen, settle::Settling,
+    context::Context,
+    due::{RECEIPTS_LAG_MS, STREAM_SLACK},
+    periodic_tasks::PeriodicTask,
+    seen::Seen,
+    settle::Settling,
 };
 
 /// The oldest item that waits for a task.
@@ -27,6 +31,9 @@ pub(super) fn oldest(task: PeriodicTask, cx: &Context, settling: &Settling, seen
         PeriodicTask::ExpireSessions => queued(cx, Queue::Session, 0),
         PeriodicTask::ReleasePushes if cx.is_delivery_paused => None,
         PeriodicTask::ReleasePushes => queued(cx, Queue::Release, 0),
+        PeriodicTask::HandOver => {
+            queued(cx, Queue::Fallback, RECEIPTS_LAG_MS).filter(|_| !cx.is_anything_paused())
+        }
         PeriodicTask::PublishWills => queued(cx, Queue::Will, 0),
         PeriodicTask::ExpireRetained => queued(cx, Queue::Retained, 0),
         PeriodicTask::PurgePushes => {

@@ -49,4 +49,9 @@ impl Context {
         let is_delivery_paused = tables.is_delivery_paused();
         Self { now, term, tables, out: Output::default(), timings: Timings::new(), is_delivery_paused }
     }
+
+    /// Returns whether a restore or recovery has paused delivery or outbound traffic, which includes wakes.
+    pub(super) fn is_anything_paused(&self) -> bool {
+        self.is_delivery_paused || self.tables.is_outbound_paused()
+    }
 }

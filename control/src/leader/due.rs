@@ -1,13 +1,16 @@
 //! Builds the commands of the periodic tasks that expire, release and purge items in the tables. Each function returns
 //! the command of one task, if anything is due.
 
-use cluster_proto::{DropReason, Level, PushId, State, TerminalSet, command::EventChange, rows::Sender};
+use cluster_proto::{
+    DropReason, Level, PushId, State, TerminalSet, command::EventChange, fallback::FallbackChange,
+    rows::Sender,
+};
 use raft_store::{
     CommandBody,
     tables::{PURGED_PER_STEP_MAX, Queue, ROWS_PER_STEP_MAX, rows_of_push},
 };
 
-use super::{context::Context, in_flight::InFlightPushes, output::Waiting};
+use super::{context::Context, edges::Edges, in_flight::InFlightPushes, output::Waiting};
 
 /// How far a stream may exceed its age and size.
 pub(super) struct Slack {
@@ -17,6 +20,11 @@ pub(super) struct Slack {
 
 /// Within it a stream has no backlog, so that rows are not removed each by a command of its own.
 pub(super) const STREAM_SLACK: Slack = Slack { ms: 1_000, bytes: 64 * 1024 };
+
+/// An edge with a working link has sent a receipt within this time.
+pub(super) const RECEIPTS_LAG_MS: u64 = 500;
+/// A deadline waits at most this long for edges, so that one with an unstable link cannot stop all fallbacks.
+const EDGES_WAIT_MAX_MS: u64 = 60_000;
 
 pub(super) fn expire_pushes(
     cx: &Context,
@@ -30,6 +38,15 @@ pub(super) fn expire_pushes(
     due.truncate(fitting(cx, due.iter().copied()));
     let pushes = due.iter().map(|push| (*push, flight.holders(&cx.tables, *push))).collect();
     Some((CommandBody::ExpirePushes { pushes }, Waiting::Expired(due)))
+}
+
+/// A deadline waits for the receipts from before it, or a terminal that acknowledged in time would be handed over.
+pub(super) fn hand_over(cx: &Context, edges: &Edges, limit: u32) -> Option<CommandBody> {
+    let wait_ms = edges.longest_silence_ms(cx.now).map_or(EDGES_WAIT_MAX_MS, |ms| ms + RECEIPTS_LAG_MS);
+    let due_before_ms = cx.now.wall_ms.saturating_sub(wait_ms);
+    cx.tables.earliest(Queue::Fallback, due_before_ms)?;
+    (!cx.is_anything_paused())
+        .then_some(CommandBody::Fallback(FallbackChange::HandOver { due_before_ms, limit }))
 }
 
 pub(super) fn expire_sessions(cx: &Context, limit: u32) -> Option<CommandBody> {

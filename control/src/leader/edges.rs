@@ -226,6 +226,14 @@ impl Edges {
         self.edges.values().all(Edge::is_live)
     }
 
+    /// Returns how long ago the most silent edge was heard, or `None` if an edge may hold receipts from a time without a link.
+    pub(super) fn longest_silence_ms(&self, now: Now) -> Option<u64> {
+        self.edges.values().try_fold(0, |longest: u64, edge| {
+            let is_steady = edge.is_live() && !edge.has_just_resumed(now);
+            is_steady.then(|| longest.max(now.mono_ms.saturating_sub(edge.heard_ms)))
+        })
+    }
+
     /// Whether every edge has told this leader whom it holds, even if it has lost its link since.
     pub(super) fn all_told(&self) -> bool {
         self.edges.values().all(|edge| edge.told)

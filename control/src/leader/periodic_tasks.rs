@@ -35,11 +35,12 @@ pub(super) enum PeriodicTask {
     EndLostConnections,
     FreeNumbers,
     PurgePublishes,
+    HandOver,
 }
 
 impl PeriodicTask {
     /// In the order in which a tick begins them.
-    pub(super) const ALL: [Self; 19] = [
+    pub(super) const ALL: [Self; 20] = [
         Self::ExpirePushes,
         Self::ExpireSessions,
         Self::ReleasePushes,
@@ -59,6 +60,7 @@ impl PeriodicTask {
         Self::PurgeEvents,
         Self::EndLostConnections,
         Self::FreeNumbers,
+        Self::HandOver,
     ];
 
     /// Its name in metrics and in `carillon doctor`, if it can have a backlog in the tables.
@@ -81,6 +83,7 @@ impl PeriodicTask {
             Self::PurgeEvents => "purge_events",
             Self::EndLostConnections => "end_lost_connections",
             Self::FreeNumbers => "free_numbers",
+            Self::HandOver => "hand_over",
             Self::ForgetHanded | Self::CountTotals => return None,
         })
     }
@@ -104,7 +107,9 @@ impl PeriodicTask {
             Self::RecallHalted => Bounds::from(1),
             // The cost of an item differs between the phases of a removal, so a quick step says nothing about the next.
             Self::RemoveApps => Bounds { least: 1_000, doubled: 1_000, most: 16_000 },
-            Self::EndLostConnections => Bounds { least: 1_024, doubled: 4_096, most: 16_384 },
+            Self::EndLostConnections | Self::HandOver => {
+                Bounds { least: 1_024, doubled: 4_096, most: 16_384 }
+            }
             // A step also ends after 8 MiB.
             Self::PurgeReceipts | Self::PurgeEvents => Bounds { least: 4_096, doubled: 16_384, most: 65_536 },
             // They take no limit.
@@ -125,6 +130,7 @@ impl PeriodicTask {
             | Self::PurgePushes
             | Self::PurgePublishes
             | Self::RemoveApps
+            | Self::HandOver
             | Self::Collapse => 0,
             Self::ForgetHanded
             | Self::CountTotals

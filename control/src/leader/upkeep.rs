@@ -82,6 +82,7 @@ impl Leader {
             PeriodicTask::PurgeReceipts => due::purge_receipts(cx, limit).map(awaited),
             PeriodicTask::PurgeEvents => due::purge_events(cx, limit).map(awaited),
             PeriodicTask::EndLostConnections => due::end_lost_connections(cx, limit).map(awaited),
+            PeriodicTask::HandOver => due::hand_over(cx, &self.roster.edges, limit).map(awaited),
             PeriodicTask::RemoveApps => self.unbinder().remove_app(limit).map(awaited),
             PeriodicTask::RecordSeen => self.roster.seen.record(cx),
             PeriodicTask::RecallHalted => paged(self.recaller().recall_halted(page)),

@@ -1,0 +1,62 @@
+//! Tests that a fallback deadline waits for the receipts that edges may still hold.
+
+use cluster_proto::{
+    Level,
+    command::{AcceptOption, Webhook},
+    fallback::{FallbackChange, FallbackOptions, Unless},
+};
+
+use super::*;
+
+/// Returns a push to two terminals whose deadline is a second away, and an edge that has been linked for long.
+fn world() -> (World, PushId, Vec<TerminalNo>) {
+    let mut w = World::new();
+    w.apply(CommandBody::Raise { level: Level::V0_3, settings: ClusterSettings::default() });
+    let webhook = Webhook { url: String::new(), secret: vec![1].into(), expand: false, kinds: Vec::new() };
+    w.apply(CommandBody::Fallback(FallbackChange::SetWebhook(APP, webhook)));
+    let nos = w.register(&["tv-1", "tv-2"]);
+    let link = w.link_edge(1);
+    w.pass(10_000);
+    w.online(link, "tv-1");
+    let options = FallbackOptions { after_ms: 1_000, unless: Unless::Delivered };
+    w.apply(CommandBody::accept_push(
+        accept(Audience::All, Qos::AtLeastOnce),
+        vec![AcceptOption::Fallback(options)],
+    ));
+    let push = w.tables.applied().last_push;
+    (w, push, nos)
+}
+
+#[test]
+fn a_receipt_that_an_edge_kept_during_a_failover_prevents_the_hand_over() {
+    let (mut w, push, nos) = world();
+    w.change_leader();
+    w.pass(3_000);
+    let link = w.relink(1, Vec::new(), Vec::new());
+    w.pass(200);
+    w.answer(link, push, nos[0], Outcome::Delivered);
+    w.pass(5_000);
+    assert_eq!(w.tables.handed_over(push), TerminalSet::one(nos[1]));
+}
+
+#[test]
+fn a_deadline_waits_for_a_silent_edge_until_it_is_declared_dead() {
+    let (mut w, push, _) = world();
+    (0..25).for_each(|_| w.pass(200));
+    assert!(w.tables.handed_over(push).is_empty());
+    (0..10).for_each(|_| w.pass(200));
+    assert_eq!(w.tables.handed_over(push).len(), 2);
+}
+
+#[test]
+fn an_edge_that_keeps_losing_its_link_delays_a_deadline_by_a_minute_at_most() {
+    let (mut w, push, _) = world();
+    for (rounds, handed_over) in [(20, 0), (1, 2)] {
+        for _ in 0..rounds {
+            w.change_leader();
+            w.relink(1, Vec::new(), Vec::new());
+            w.pass(3_000);
+        }
+        assert_eq!(w.tables.handed_over(push).len(), handed_over);
+    }
+}
