@@ -6,8 +6,8 @@ use std::{future::Future, sync::Arc, time::Duration};
 use cluster_proto::admin::{
     DESCRIPTORS, access_server::AccessServer, apps_server::AppsServer, archive_server::ArchiveServer,
     audiences_server::AudiencesServer, bridges_server::BridgesServer, cluster_server::ClusterServer,
-    events_server::EventsServer, logins_server::LoginsServer, pushes_server::PushesServer,
-    terminals_server::TerminalsServer, wakes_server::WakesServer,
+    events_server::EventsServer, fallbacks_server::FallbacksServer, logins_server::LoginsServer,
+    pushes_server::PushesServer, terminals_server::TerminalsServer, wakes_server::WakesServer,
 };
 use futures_util::{FutureExt as _, future::try_join_all};
 use net::tls::TlsSlot;
@@ -117,6 +117,7 @@ pub(crate) fn add_services(routes: Routes, services: Services) -> Routes {
         .add_service(AudiencesServer::new(services.clone()))
         .add_service(BridgesServer::new(services.clone()))
         .add_service(EventsServer::new(services.clone()))
+        .add_service(FallbacksServer::new(services.clone()))
         .add_service(WakesServer::new(services.clone()))
         .add_service(ArchiveServer::new(services.clone()))
         .add_service(AppsServer::new(services.clone()))

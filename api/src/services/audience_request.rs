@@ -64,6 +64,7 @@ impl Reader {
             Of::Opened(of) => Ok(Audience::Reported(PushId(of.push), AppReceipt::Opened)),
             Of::Woken(of) => Ok(Audience::Woken(PushId(of.push))),
             Of::Unwakeable(of) => Ok(Audience::Unwakeable(PushId(of.push))),
+            Of::HandedOver(of) => Ok(Audience::HandedOver(PushId(of.push))),
             Of::Compared(comparison) => compared_at(&format!("{path}.compared"), comparison),
             Of::Campaign(of) => campaign_at(&format!("{path}.campaign"), &of),
             Of::Saved(name) => {

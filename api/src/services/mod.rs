@@ -15,6 +15,7 @@ mod bridges;
 pub(crate) mod cluster;
 pub mod diagnosis;
 mod events;
+mod fallbacks;
 mod import;
 mod log_stream;
 mod logins;
@@ -202,6 +203,7 @@ impl Services {
             Feed::Receipts => ("log index", self.tables.receipts_end(app).index()),
             // Not the last event: a cluster that is restored lacks some, and numbers on beyond them.
             Feed::Events => ("event", self.tables.events_end(app).index().max(self.tables.command_index())),
+            Feed::Fallback => return Err(wrong("the fallback stream cannot be read again".to_owned())),
         };
         if cursor.index() > reached {
             return Err(wrong(format!(

@@ -1,9 +1,9 @@
-//! Implements `SetWebhook`, `GetWebhook` and `RemoveWebhook`, for both receipts and events.
+//! Implements `SetWebhook`, `GetWebhook` and `RemoveWebhook`, for receipts, events and fallbacks.
 
 use cluster_proto::{
-    DropReason, Level, State, admin,
+    AppId, DropReason, Level, State, admin,
     command::{EventChange, Webhook},
-    wake::Mark,
+    fallback::FallbackChange,
 };
 use raft_store::{
     CommandBody,
@@ -19,8 +19,7 @@ use crate::{
     webhook::{Secret, oldest_ms},
 };
 
-const STATES: &str =
-    "accepted, delivered, sent, expired, cancelled, collapsed, dropped, displayed, opened, woken, unwakeable";
+const STATES: &str = "accepted, delivered, sent, expired, cancelled, collapsed, dropped, displayed, opened, woken, unwakeable, handed-over";
 
 impl Services {
     pub(super) async fn put_webhook(
@@ -31,7 +30,7 @@ impl Services {
         let caller = self.authorizer.allow(&request)?;
         let request = request.into_inner();
         let (app, name) = self.app_for(&caller, &request.app).await?;
-        if feed == Feed::Events && (request.expand || !request.states.is_empty()) {
+        if feed != Feed::Receipts && (request.expand || !request.states.is_empty()) {
             let field = if request.expand { "expand" } else { "states" };
             return Err(wrong(
                 Reason::FieldInvalid,
@@ -40,6 +39,10 @@ impl Services {
                  leave it out",
             ));
         }
+        if feed == Feed::Fallback && !request.cursor.is_empty() {
+            let why = "the fallback webhook always continues where it stopped: leave the cursor out";
+            return Err(wrong(Reason::FieldInvalid, "cursor", why));
+        }
         if request.new_secret && !request.secret.is_empty() {
             let why = "a generated secret is requested, but secret is also given: leave one out";
             return Err(wrong(Reason::FieldsConflict, "new_secret", why));
@@ -47,7 +50,10 @@ impl Services {
         self.webhooks.check_url(&request.url).map_err(|why| wrong(Reason::FieldInvalid, "url", why))?;
         let kinds = kinds(&request.states)?;
         self.linearize().await?;
-        if self.tables.level() < Level::V0_3 && kinds.iter().any(|code| Mark::from_code(*code).is_some()) {
+        let is_mark = |code: &u8| {
+            matches!(ReceiptKind::from_code(*code), ReceiptKind::Marked(_) | ReceiptKind::HandedOver)
+        };
+        if self.tables.level() < Level::V0_3 && kinds.iter().any(is_mark) {
             return Err(status::upgrade_unfinished(Level::V0_3, ""));
         }
         let from = match request.cursor.as_str() {
@@ -77,6 +83,7 @@ impl Services {
         let body = match feed {
             Feed::Receipts => CommandBody::SetWebhook { app, webhook, from },
             Feed::Events => CommandBody::Events(EventChange::SetWebhook(app, webhook, from)),
+            Feed::Fallback => CommandBody::Fallback(FallbackChange::SetWebhook(app, webhook)),
         };
         self.commit_as(act, body).await?;
         tracing::info!(app = name, caller = caller.name, %feed, "set a webhook");
@@ -93,7 +100,11 @@ impl Services {
         let caller = self.authorizer.allow(&request)?;
         let (app, name) = self.app_for(&caller, &request.get_ref().app).await?;
         self.linearize().await?;
-        let record = self.tables.webhook(app, feed).ok_or_else(|| no_webhook(name, feed))?;
+        self.describe_webhook(app, name, feed).ok_or_else(|| no_webhook(name, feed))
+    }
+
+    pub(super) fn describe_webhook(&self, app: AppId, name: &str, feed: Feed) -> Option<admin::Webhook> {
+        let record = self.tables.webhook(app, feed)?;
         let state = self.webhooks.state_of((app, feed)).filter(|state| state.generation == record.generation);
         // What was taken may not be committed yet.
         let place = state.as_ref().map_or(record.place, |state| state.place);
@@ -102,7 +113,7 @@ impl Services {
         let mut states: Vec<_> =
             record.webhook.kinds.iter().map(|code| ReceiptKind::from_code(*code).names().0).collect();
         states.dedup();
-        Ok(admin::Webhook {
+        Some(admin::Webhook {
             app: name.to_owned(),
             old_secret_until_ms: self.old_secret_until_ms(&record),
             url: record.webhook.url,
@@ -144,6 +155,7 @@ impl Services {
         let body = match feed {
             Feed::Receipts => CommandBody::RemoveWebhook { app },
             Feed::Events => CommandBody::Events(EventChange::RemoveWebhook(app)),
+            Feed::Fallback => CommandBody::Fallback(FallbackChange::RemoveWebhook(app)),
         };
         self.commit_as(caller.act("webhook.remove", name, of(feed).trim_start()), body).await?;
         tracing::info!(app = name, caller = caller.name, %feed, "removed a webhook");
@@ -151,9 +163,13 @@ impl Services {
     }
 }
 
-/// What tells the two webhooks of an app apart in a sentence.
+/// What tells the webhooks of an app apart in a sentence.
 fn of(feed: Feed) -> &'static str {
-    if feed == Feed::Events { " for events" } else { "" }
+    match feed {
+        Feed::Receipts => "",
+        Feed::Events => " for events",
+        Feed::Fallback => " for fallbacks",
+    }
 }
 
 /// Scheme, host and port: any other part of a URL may be a secret.
@@ -165,7 +181,7 @@ fn site(url: &str) -> String {
 
 fn no_webhook(app: &str, feed: Feed) -> Status {
     let what = of(feed);
-    let flag = if feed == Feed::Events { " --events" } else { "" };
+    let flag = if feed == Feed::Receipts { String::new() } else { format!(" --{feed}") };
     Reason::WebhookNotFound
         .status(format!("app {app:?} has no webhook{what}: set one with `carillon webhook set{flag} URL`"))
 }

@@ -24,6 +24,7 @@ pub(super) struct Apps {
 #[derive(Debug)]
 struct Counted {
     pushes: u64,
+    handed_over: u64,
     by_state: BTreeMap<&'static str, u64>,
 }
 
@@ -31,7 +32,7 @@ impl Default for Counted {
     /// Starts every series at 0, because Prometheus would otherwise miss its first increase.
     fn default() -> Self {
         let ends = State::ALL.into_iter().filter(|state| *state != State::Pending);
-        Self { pushes: 0, by_state: ends.map(|state| (state.name(), 0)).collect() }
+        Self { pushes: 0, handed_over: 0, by_state: ends.map(|state| (state.name(), 0)).collect() }
     }
 }
 
@@ -54,6 +55,7 @@ impl Apps {
             match kind {
                 ReceiptKind::Accepted => counted.pushes += count,
                 ReceiptKind::State(state) => *counted.by_state.entry(state.name()).or_default() += count,
+                ReceiptKind::HandedOver => counted.handed_over += count,
                 ReceiptKind::Reported(_) | ReceiptKind::Marked(_) | ReceiptKind::Purged => {}
             }
         }
@@ -62,6 +64,8 @@ impl Apps {
     pub(super) fn show_counted(&self, page: &mut Page) {
         let mut pushes = page.counter("carillon_app_pushes_total");
         self.counted.iter().for_each(|(app, counted)| pushes.with(&[("app", app)], counted.pushes));
+        let mut handed_over = page.counter("carillon_app_handed_over_total");
+        self.counted.iter().for_each(|(app, counted)| handed_over.with(&[("app", app)], counted.handed_over));
         let mut outcomes = page.counter("carillon_app_outcomes_total");
         for (app, counted) in &self.counted {
             for (state, count) in &counted.by_state {

@@ -178,6 +178,11 @@ const APPS: &[Metric] = &[
          does not count.",
     ),
     counter(
+        "carillon_app_handed_over_total",
+        "`app`",
+        "Terminals that pushes have handed over to the fallback webhook.",
+    ),
+    counter(
         "carillon_app_outcomes_total",
         "`app`; `state`: `delivered`, `sent`, `expired`, `cancelled`, `collapsed`, `dropped`",
         "Deliveries, one for each push and terminal, that reached a state while this node was the leader.",
@@ -364,6 +369,22 @@ const STREAMS: &[Metric] = &[
 ];
 
 const WAKES: &[Metric] = &[
+    gauge(
+        "carillon_fallback_webhook_lag_ms",
+        "`app`",
+        "Age in milliseconds of the oldest item that the fallback webhook has not accepted yet; 0 on followers. \
+         `app` is the app's number.",
+    ),
+    gauge(
+        "carillon_fallback_webhook_failures",
+        "`app`",
+        "Consecutive failed requests to the fallback webhook; 0 on followers. `app` is the app's number.",
+    ),
+    counter(
+        "carillon_fallback_webhook_posts_total",
+        "`app`; `outcome`: `taken`, `failed`, `gone`",
+        "Requests to the fallback webhook. `taken` is a 2xx response, and `gone` is 410. `app` is the app's number.",
+    ),
     counter(
         "carillon_wake_attempts_total",
         "`service`, `result`",

@@ -133,6 +133,7 @@ impl Batch {
             Content::Event(_) | Content::Gap => {
                 (data["missed"], data["events"]) = (missed.into(), entries.into())
             }
+            Content::HandOver(_) => data["items"] = entries.into(),
         }
         data
     }
@@ -144,8 +145,11 @@ impl Batch {
         let prefix = match feed {
             Feed::Receipts => "rcpt",
             Feed::Events => "evts",
+            Feed::Fallback => "fbck",
         };
-        let hash = xxh3_128(format!("{app} {generation} {start} {}{purpose}", last.end).as_bytes());
+        // Hand-overs can be withdrawn, so their positions do not identify a post.
+        let content = if feed == Feed::Fallback { data.to_string() } else { String::new() };
+        let hash = xxh3_128(format!("{app} {generation} {start} {}{purpose}{content}", last.end).as_bytes());
         let body =
             format!(r#"{{"type":"carillon.{feed}","timestamp":"{}","data":{data}}}"#, time(last.at_ms));
         Post { id: format!("{prefix}_{hash:032x}"), body: body.into() }

@@ -94,7 +94,7 @@ impl Delivery {
     async fn step(&mut self) -> Result<(), Over> {
         // Marked before the tables are read, so that nothing in between is slept through.
         self.positions.borrow_and_update();
-        if self.batch.is_empty() {
+        if self.source.rewind_if_revocable(self.state.place) || self.batch.is_empty() {
             let start = self.source.place();
             self.batch.fill(start, self.source.read().await.map_err(|_| Over)?);
         }
@@ -102,7 +102,9 @@ impl Delivery {
             Some(post) => self.deliver(&post).await?,
             None => {
                 // Items that the webhook's filter excludes count as delivered.
-                self.state.place = self.source.place();
+                self.state = WebhookState::at(self.state.generation, self.source.place());
+                self.backoff.reset();
+                self.report();
                 self.wait().await?;
             }
         }
@@ -169,6 +171,10 @@ impl Delivery {
                     let pause = self.next_pause();
                     self.back_off(why, pause).await;
                 }
+            }
+            if self.hook.1 == Feed::Fallback {
+                // The next step reads the items again, because some may have been recalled during the pause.
+                return Ok(());
             }
         }
     }
@@ -237,6 +243,7 @@ impl Delivery {
         let name = match self.hook.1 {
             Feed::Receipts => "carillon_webhook_posts_total",
             Feed::Events => "carillon_events_webhook_posts_total",
+            Feed::Fallback => "carillon_fallback_webhook_posts_total",
         };
         metrics::counter!(name, "app" => self.hook.0.to_string(), "outcome" => outcome).increment(1);
         answer
@@ -285,6 +292,7 @@ impl Delivery {
         let name = match self.hook.1 {
             Feed::Receipts => "carillon_webhook_skipped_total",
             Feed::Events => "carillon_events_webhook_skipped_total",
+            Feed::Fallback => return metrics::Counter::noop(),
         };
         metrics::counter!(name, "app" => self.hook.0.to_string())
     }
@@ -293,6 +301,7 @@ impl Delivery {
         let name = match self.hook.1 {
             Feed::Receipts => "carillon_webhook_failures",
             Feed::Events => "carillon_events_webhook_failures",
+            Feed::Fallback => "carillon_fallback_webhook_failures",
         };
         metrics::gauge!(name, "app" => self.hook.0.to_string())
     }

@@ -1,4 +1,4 @@
-//! The items of a webhook request: one receipt or one event, each with the stream position that follows it.
+//! The items of a webhook request: one receipt, event or handed-over terminal, each with the stream position that follows it.
 //!
 //! A receipt for several terminals can be split in two, if the receiver refuses it as too large.
 
@@ -43,6 +43,7 @@ impl fmt::Display for Position {
 pub(super) enum Content {
     Receipt(Receipt),
     Event(Box<admin::Event>),
+    HandOver(Value),
     /// Events before the next item are gone. This sets `missed` in the post, and has no entry in its list.
     Gap,
 }
@@ -88,6 +89,7 @@ impl Item {
         let Receipt { log_index, is_coalesced, delta, .. } = match &self.content {
             Content::Receipt(receipt) => receipt,
             Content::Event(event) => return Some(event_as_json(event)),
+            Content::HandOver(entry) => return Some(entry.clone()),
             Content::Gap => return None,
         };
         let mut json = json!({
@@ -114,7 +116,8 @@ impl Item {
                 format!("the receipt{of} for push {} ({})", delta.push, delta.state)
             }
             Content::Event(event) => format!("event {} of terminal {}", event.id, event.terminal),
-            Content::Gap => return None,
+            // A hand-over is never skipped, because no stream could return it later.
+            Content::HandOver(_) | Content::Gap => return None,
         };
         let mut json = self.json()?;
         let large = ["ids", "set", "topic", "payload", "properties"];

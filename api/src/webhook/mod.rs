@@ -1,4 +1,4 @@
-//! Webhooks: posts the receipts or the events of an app to a URL, in order and at least once.
+//! Webhooks: posts the receipts, events or fallbacks of an app to a URL, in order and at least once.
 //!
 //! The leader runs one task per webhook. The task commits its cursor to the Raft log about once a second, so a new leader
 //! continues from there.
@@ -10,7 +10,7 @@
 //!                          └── back-off, jitter ◄─── anything else; 410 stops the webhook until it is set again
 //! ```
 //! - `sign`: secrets and signatures, following Standard Webhooks.
-//! - `source`, `item`: read the items to post. Only these two differ between receipts and events.
+//! - `source`, `item`, `hand_overs`: read the items to post.
 //! - `batch`: divides items into requests.
 //! - `client`: sends one request.
 //! - `hosts`: the allow list of receivers.
@@ -19,6 +19,7 @@
 mod batch;
 mod client;
 mod delivery;
+mod hand_overs;
 mod hosts;
 mod item;
 mod sign;
@@ -105,7 +106,8 @@ impl Webhooks {
         let mut leadership = control.leadership();
         let mut tick = tokio::time::interval(LOOK_EVERY);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut deliveries = Deliveries { control, webhooks: self, running: BTreeMap::new() };
+        let mut deliveries =
+            Deliveries { control, webhooks: self, running: BTreeMap::new(), gone: BTreeMap::new() };
         loop {
             let leads = leadership.borrow_and_update().is_leader;
             deliveries.follow(leads);
@@ -156,6 +158,8 @@ struct Deliveries {
     webhooks: Arc<Webhooks>,
     /// With the generation each delivers for.
     running: BTreeMap<Hook, (u64, JoinHandle<()>)>,
+    /// The fallback webhooks that a 410 has stopped. Their items wait, so they still have a lag.
+    gone: BTreeMap<Hook, StreamCursor>,
 }
 
 impl Deliveries {
@@ -168,7 +172,12 @@ impl Deliveries {
         metrics::gauge!("carillon_events_bytes").set(tables.events_kept() as f64);
         let mut wanted = BTreeMap::new();
         let posts = leads && !tables.is_outbound_paused();
-        for feed in [Feed::Receipts, Feed::Events].into_iter().filter(|_| posts) {
+        // While delivery is paused, the operator may still be repeating the recalls that a restore has lost.
+        let is_paused = |feed| feed == Feed::Fallback && tables.is_delivery_paused();
+        for feed in [Feed::Receipts, Feed::Events, Feed::Fallback]
+            .into_iter()
+            .filter(|feed| posts && !is_paused(*feed))
+        {
             wanted
                 .extend(tables.webhooks(feed).into_iter().map(|(app, generation)| ((app, feed), generation)));
         }
@@ -179,12 +188,7 @@ impl Deliveries {
             }
             stays
         });
-        for hook in self.running.keys() {
-            let Some(state) = self.webhooks.state_of(*hook) else { continue };
-            let waits = oldest_ms(&tables, state.place);
-            let lag_ms = waits.map_or(0, |at_ms| self.control.group().now_ms().saturating_sub(at_ms));
-            lag(*hook).set(lag_ms as f64);
-        }
+        self.report_lags(leads);
         for (hook, generation) in wanted {
             if self.running.contains_key(&hook) {
                 continue;
@@ -193,6 +197,22 @@ impl Deliveries {
                 continue;
             };
             self.running.insert(hook, (generation, tokio::spawn(delivery.run())));
+        }
+    }
+
+    fn report_lags(&mut self, leads: bool) {
+        let tables = self.control.group().tables();
+        let apps = if leads { tables.gone_webhooks(Feed::Fallback) } else { Vec::new() };
+        let place = |(app, _)| Some(((app, Feed::Fallback), tables.webhook(app, Feed::Fallback)?.place));
+        let before = std::mem::replace(&mut self.gone, apps.into_iter().filter_map(place).collect());
+        before.into_keys().filter(|hook| !self.gone.contains_key(hook)).for_each(|hook| lag(hook).set(0.0));
+
+        let running =
+            self.running.keys().filter_map(|hook| Some((*hook, self.webhooks.state_of(*hook)?.place)));
+        for (hook, place) in running.chain(self.gone.clone()) {
+            let lag_ms = oldest_ms(&tables, place)
+                .map_or(0, |at_ms| self.control.group().now_ms().saturating_sub(at_ms));
+            lag(hook).set(lag_ms as f64);
         }
     }
 }
@@ -213,6 +233,7 @@ fn lag((app, feed): Hook) -> metrics::Gauge {
     let name = match feed {
         Feed::Receipts => "carillon_webhook_lag_ms",
         Feed::Events => "carillon_events_webhook_lag_ms",
+        Feed::Fallback => "carillon_fallback_webhook_lag_ms",
     };
     metrics::gauge!(name, "app" => app.to_string())
 }

@@ -1,4 +1,4 @@
-//! Reads the next items for a webhook from the app's receipt stream or event stream.
+//! Reads the next items for a webhook from the app's stream of receipts, events or fallbacks.
 
 use raft_store::{
     MachineClock as _, SystemClock, Tables,
@@ -6,7 +6,10 @@ use raft_store::{
     tables::WebhookRecord,
 };
 
-use super::item::{Content, Item};
+use super::{
+    hand_overs,
+    item::{Content, Item},
+};
 use crate::{
     events,
     receipts::{BatchDelta, GoingDown, Reader, ReceiptBatch},
@@ -22,6 +25,7 @@ const EVENTS: PageLimits = PageLimits { rows: 1_000, bytes: LEN_MAX };
 pub(super) enum Source {
     Receipts(Box<Reader>),
     Events { tables: Tables, place: StreamCursor },
+    Fallback { tables: Tables, place: StreamCursor },
 }
 
 impl Source {
@@ -32,6 +36,7 @@ impl Source {
                 Self::Receipts(Box::new(Reader::new(tables, place, webhook.expand, webhook.kinds)))
             }
             Feed::Events => Self::Events { tables, place },
+            Feed::Fallback => Self::Fallback { tables, place },
         }
     }
 
@@ -39,8 +44,15 @@ impl Source {
     pub(super) fn place(&self) -> StreamCursor {
         match self {
             Self::Receipts(reader) => reader.place(),
-            Self::Events { place, .. } => *place,
+            Self::Events { place, .. } | Self::Fallback { place, .. } => *place,
         }
+    }
+
+    /// Goes back to `confirmed` and returns `true` if items can leave this stream, so that each post must be read anew.
+    pub(super) fn rewind_if_revocable(&mut self, confirmed: StreamCursor) -> bool {
+        let Self::Fallback { place, .. } = self else { return false };
+        *place = confirmed;
+        true
     }
 
     /// As many items as one post may have; none if the stream has nothing new.
@@ -48,6 +60,7 @@ impl Source {
         match self {
             Self::Receipts(reader) => read_receipts(reader).await,
             Self::Events { tables, place } => read_events(tables, place).await,
+            Self::Fallback { tables, place } => hand_overs::read(tables, place).await,
         }
     }
 }
@@ -93,5 +106,6 @@ pub(crate) fn oldest_ms(tables: &Tables, place: StreamCursor) -> Option<u64> {
     match place.feed() {
         Feed::Receipts => tables.receipts(place, one).rows.first().map(|row| row.at_ms),
         Feed::Events => tables.events(place, one).events.first().map(|(_, event)| event.at_ms),
+        Feed::Fallback => tables.next_hand_over_ms(place),
     }
 }

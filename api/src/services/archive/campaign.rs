@@ -1,6 +1,6 @@
 //! Sums the status of a campaign (all pushes with one label), and recalls it.
 
-use cluster_proto::{AppId, PushId, admin, campaign::PushLabel};
+use cluster_proto::{AppId, Level, PushId, admin, campaign::PushLabel};
 use futures_util::future::join_all;
 use raft_store::{Applied, Refusal};
 use tonic::Status;
@@ -30,11 +30,12 @@ impl Services {
             let label = label.clone();
             let read = self.read_long(move |tables| {
                 let turn = tables.campaign(app, &label, after, READ_MAX);
-                let wakes: Vec<_> = turn.iter().map(|push| tables.wake_status(push.id)).collect();
-                (turn, wakes)
+                let marks: Vec<_> =
+                    turn.iter().map(|push| pushes::marks::Counts::of(tables, push.id)).collect();
+                (turn, marks)
             });
-            let (turn, wakes) = read.await?;
-            wakes.iter().for_each(|row| pushes::marks::count(&mut sums, row));
+            let (turn, marks) = read.await?;
+            marks.iter().for_each(|counts| counts.add_to(&mut sums));
             let Some(last) = turn.last() else { break };
             (after, sums.push, sums.accepted_at_ms) =
                 (last.id, last.id.0, self.tables.true_ms(last.accepted_at_ms));
@@ -55,21 +56,33 @@ impl Services {
     pub(super) async fn recall_campaign(&self, app: AppId, label: &PushLabel) -> Result<(), Status> {
         self.linearize().await?;
         let upto = self.tables.applied().last_push;
+        let of = label.clone();
+        if self.read_long(move |tables| tables.campaign(app, &of, PushId(0), 1)).await?.is_empty() {
+            return Err(status::refusal(&Refusal::UnknownLabel(label.to_string())));
+        }
+        // Pending pushes come first, because they are still going out.
+        self.recall_labelled(app, label, upto, |push| !push.is_settled).await?;
+        if self.tables.level() >= Level::V0_3 {
+            // The recall of a settled push removes its notifications, and ends its fallback.
+            self.recall_labelled(app, label, upto, |push| !self.tables.is_recalled(push.id)).await?;
+        }
+        Ok(())
+    }
+
+    async fn recall_labelled(
+        &self,
+        app: AppId,
+        label: &PushLabel,
+        upto: PushId,
+        is_wanted: impl Fn(&raft_store::tables::CampaignPush) -> bool,
+    ) -> Result<(), Status> {
         let mut after = PushId(0);
-        // Inboxes report the recall of a settled push too, so that terminals remove its notification.
-        let has_inboxes = self.tables.waking_apps().contains(&app);
         while after < upto {
             let of = label.clone();
             let turn = self.read_long(move |tables| tables.campaign(app, &of, after, READ_MAX)).await?;
-            if turn.is_empty() && after == PushId(0) {
-                return Err(status::refusal(&Refusal::UnknownLabel(label.to_string())));
-            }
             after = turn.last().map_or(upto, |last| last.id);
-            let open: Vec<_> = turn
-                .iter()
-                .filter(|push| (has_inboxes || !push.is_settled) && push.id <= upto)
-                .map(|push| push.id)
-                .collect();
+            let open: Vec<_> =
+                turn.iter().filter(|push| push.id <= upto && is_wanted(push)).map(|push| push.id).collect();
             for some in open.chunks(RECALLS_MAX) {
                 for answer in
                     join_all(some.iter().map(|push| self.control.cancel_push(app, *push, None))).await

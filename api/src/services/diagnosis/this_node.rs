@@ -64,6 +64,8 @@ impl ThisNode {
             report.apps = services.tables.apps().len() as u64;
             report.bridge_losses = services.bridge_losses();
             report.failing_wake_services = services.failing_wake_services();
+            report.unreadable_wake_services = services.unreadable_wake_services();
+            report.failing_fallback_webhooks = services.failing_fallback_webhooks();
             report.elections_ago_ms = elections.ago_ms();
             let load = tokio::time::timeout(ASK_LEADER_MAX, services.control.load()).await.ok().flatten();
             let overdue = load.into_iter().flat_map(|load| load.overdue);

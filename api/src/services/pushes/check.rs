@@ -106,8 +106,10 @@ impl<'a> Checker<'a> {
         }
         services.reconcile(&asked, accept).await?;
         for option in &*options {
-            if let AcceptOption::Wake(wake) = option {
-                services.check_wake(accept, wake).await?;
+            match option {
+                AcceptOption::Wake(wake) => services.check_wake(accept, wake).await?,
+                AcceptOption::Fallback(_) => services.check_fallback(accept).await?,
+                _ => {}
             }
         }
         if let Some(plan) = &mut accept.options.release {

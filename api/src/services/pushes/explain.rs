@@ -58,6 +58,7 @@ impl Services {
         if let (Explanation::Replaced, Some(by)) = (explanation, record.replaced_by) {
             words += &format!("; the newest is push {by}");
         }
+        let handed_over = self.explain_fallback(push, no, &mut words);
         let obstacles = self.obstacles(app, no, &holding);
         Ok(ExplainResponse {
             push: push.0,
@@ -75,6 +76,7 @@ impl Services {
             displayed: reported.contains(&AppReceipt::Displayed),
             opened: reported.contains(&AppReceipt::Opened),
             wake,
+            handed_over,
         })
     }
 
@@ -96,12 +98,30 @@ impl Services {
         let mark = self.tables.wake_mark_of(whole, no);
         match mark {
             Some(mark) => *words += &format!("; {}", marks::words(mark)),
+            None if self.tables.state_of(whole, no) == Some(State::Pending) && self.are_wakes_paused() => {
+                *words += "; wakes are paused since a restore: see `carillon cluster status`";
+            }
             None if explanation == Explanation::NotConnected => {
                 *words += "; its wake is waiting: `carillon wake list` shows whether a service is failing";
             }
             None => {}
         }
         mark.map(marks::to_proto)
+    }
+
+    /// Returns whether the terminal was handed over, and adds that to the text, if the push has a fallback.
+    fn explain_fallback(&self, push: PushId, no: TerminalNo, words: &mut String) -> bool {
+        let whole = self.tables.whole_push(push).map_or(push, |(_, whole)| whole);
+        let Some(fallback) = marks::fallback(&self.tables, whole) else { return false };
+        let is_handed_over = self.tables.is_handed_over(whole, no);
+        *words += match (is_handed_over, fallback.open_deadlines) {
+            (true, _) => {
+                "; handed over at its deadline, which does not prove that the fallback webhook received it"
+            }
+            (false, 0) => "; not handed over to the fallback webhook",
+            (false, _) => "; not handed over so far: the push has an open fallback deadline",
+        };
+        is_handed_over
     }
 
     fn obstacles(&self, app: AppId, no: TerminalNo, holding: &Holding) -> Obstacles {

@@ -1,13 +1,40 @@
-//! Reports the results of wakes in statuses, lists and explanations.
+//! Reports the results of wakes and fallbacks in statuses, lists and explanations.
 
 use cluster_proto::{
     PushId, TerminalSet, admin,
+    fallback::FallbackRow,
     wake::{Mark, Unwakeable, WakePushRow},
 };
 use raft_store::Tables;
 
-/// Adds the marks of a push to a status, if the push wakes.
-pub(in crate::services) fn count(status: &mut admin::StatusResponse, row: &WakePushRow) {
+/// How many terminals of one push have each mark.
+pub(in crate::services) struct Counts {
+    wake: WakePushRow,
+    fallback: Option<FallbackRow>,
+}
+
+impl Counts {
+    pub(in crate::services) fn of(tables: &Tables, push: PushId) -> Self {
+        Self { wake: tables.wake_status(push), fallback: fallback(tables, push) }
+    }
+
+    pub(in crate::services) fn add_to(&self, status: &mut admin::StatusResponse) {
+        count_wakes(status, &self.wake);
+        if let Some(row) = self.fallback {
+            let sums = status.fallback.get_or_insert_default();
+            sums.handed_over += row.handed_over;
+            sums.waiting |= row.open_deadlines > 0;
+        }
+    }
+}
+
+/// Returns a push's fallback. The deadlines of a recalled push stay queued, but have no effect.
+pub(super) fn fallback(tables: &Tables, push: PushId) -> Option<FallbackRow> {
+    let row = tables.fallback(push)?;
+    Some(if tables.is_recalled(push) { FallbackRow { open_deadlines: 0, ..row } } else { row })
+}
+
+fn count_wakes(status: &mut admin::StatusResponse, row: &WakePushRow) {
     if row.options.is_none() {
         return;
     }
@@ -48,6 +75,7 @@ pub(super) fn words(mark: Mark) -> String {
         }
         Unwakeable::MessageRejected => "its push service rejected the message",
         Unwakeable::NoResponse => "its push service confirmed none of several attempts",
+        Unwakeable::OptedOut => "it opted out while the wake was waiting",
     };
     format!("unwakeable ({}): {cause}", reason.name())
 }

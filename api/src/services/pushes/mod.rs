@@ -5,6 +5,7 @@ mod check;
 mod conflicts;
 pub(crate) mod default_qos;
 mod explain;
+mod fallback_options;
 pub(super) mod marks;
 pub(super) mod notification;
 mod proposals;
@@ -183,6 +184,9 @@ impl Pushes for Services {
                 targets.fold(TerminalSet::new(), |all, some| all | &some)
             }
             Listed::Marked(wanted) => marks::terminals(tables, push, &wanted),
+            Listed::HandedOver => {
+                tables.handed_over(tables.whole_push(push).map_or(push, |(_, whole)| whole))
+            }
             Listed::Reported(what) => tables.reported(push, what).unwrap_or_default(),
         });
         let mut targets = targets.await?;
@@ -312,7 +316,7 @@ pub(super) fn response(
         ..Default::default()
     };
     count(&mut answer, counts);
-    marks::count(&mut answer, &tables.wake_status(whole.map_or(push, |(_, own)| own)));
+    marks::Counts::of(tables, whole.map_or(push, |(_, own)| own)).add_to(&mut answer);
     answer
 }
 
@@ -342,6 +346,7 @@ enum Listed {
     States(Vec<State>),
     Reported(AppReceipt),
     Marked(Vec<Mark>),
+    HandedOver,
 }
 
 fn listed(asked: TargetState) -> Result<Listed, Status> {
@@ -350,6 +355,7 @@ fn listed(asked: TargetState) -> Result<Listed, Status> {
         TargetState::Opened => return Ok(Listed::Reported(AppReceipt::Opened)),
         TargetState::Woken => return Ok(Listed::Marked(vec![Mark::Woken])),
         TargetState::Unwakeable => return Ok(Listed::Marked(Unwakeable::ALL.map(Mark::Unwakeable).into())),
+        TargetState::HandedOver => return Ok(Listed::HandedOver),
         TargetState::Unspecified => {
             return Err(validate::invalid(
                 Reason::FieldMissing,

@@ -14,7 +14,7 @@ use prost::Message as _;
 use tonic::Status;
 use xxhash_rust::xxh3::xxh3_128;
 
-use super::{notification, release, wake_options};
+use super::{fallback_options, notification, release, wake_options};
 use crate::{
     reason::Reason,
     services::{
@@ -127,7 +127,10 @@ pub(super) fn accept_options(request: &admin::PushRequest) -> Result<Vec<AcceptO
     ];
     let mut options: Vec<_> = options.into_iter().flatten().collect();
     if let Some(asked) = &request.wake {
-        options.push(AcceptOption::Wake(wake_options::read(asked, request.now_or_never)?));
+        options.push(AcceptOption::Wake(wake_options::read(asked, request)?));
+    }
+    if let Some(asked) = &request.fallback {
+        options.push(AcceptOption::Fallback(fallback_options::read(asked, request)?));
     }
     Ok(options)
 }

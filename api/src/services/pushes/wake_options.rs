@@ -23,8 +23,8 @@ const GRACE_MAX_MS: u64 = 3_600_000;
 const PLACEHOLDER_DEFAULT: &str = "New notification";
 const PLACEHOLDER_LEN_MAX: usize = 128;
 
-pub(super) fn read(asked: &admin::WakeOptions, now_or_never: bool) -> Result<WakeOptions, Status> {
-    if now_or_never {
+pub(super) fn read(asked: &admin::WakeOptions, request: &admin::PushRequest) -> Result<WakeOptions, Status> {
+    if request.now_or_never {
         let why = "a now-or-never push (now_or_never, --ttl 0s) is dropped for offline terminals: give it a time to live";
         return Err(wrong(Reason::FieldsConflict, "wake", why));
     }
@@ -32,9 +32,24 @@ pub(super) fn read(asked: &admin::WakeOptions, now_or_never: bool) -> Result<Wak
         Ok(admin::WakeForm::Sealed) => Form::Sealed,
         Ok(admin::WakeForm::Signal) => Form::Signal,
         Ok(admin::WakeForm::Plain) => Form::Plain,
-        Err(_) => return Err(wrong(Reason::FieldInvalid, "wake.form", "must be SEALED, SIGNAL or PLAIN")),
+        Ok(admin::WakeForm::Declarative) => Form::Declarative,
+        Err(_) => {
+            return Err(wrong(
+                Reason::FieldInvalid,
+                "wake.form",
+                "must be SEALED, SIGNAL, PLAIN or DECLARATIVE",
+            ));
+        }
     };
-    let grace_ms = asked.grace_ms.unwrap_or(GRACE_DEFAULT_MS);
+    // A wake is useless once the push has expired or its terminal is handed over.
+    let limits = [request.ttl_ms, request.fallback.as_ref().map_or(0, |fallback| fallback.after_ms)];
+    let limit_ms = limits.into_iter().filter(|ms| *ms > 0).min().unwrap_or(u64::MAX);
+    let grace_ms = asked.grace_ms.unwrap_or(GRACE_DEFAULT_MS.min(limit_ms / 2));
+    if grace_ms >= limit_ms {
+        let why =
+            "must be shorter than ttl_ms and fallback.after_ms, or connected terminals are woken too late";
+        return Err(wrong(Reason::FieldsConflict, "wake.grace_ms", why));
+    }
     if grace_ms > GRACE_MAX_MS {
         return Err(wrong(Reason::FieldInvalid, "wake.grace_ms", "must be at most one hour"));
     }

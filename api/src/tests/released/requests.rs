@@ -18,7 +18,7 @@ use crate::{
 };
 
 /// Together they have every field that a push can have.
-const REQUESTS: [&str; 15] = [
+const REQUESTS: [&str; 16] = [
     r#"{"audience":{"all":{}},"topic":"news","payload":"aGk="}"#,
     r#"{"audience":{"all":{}},"topic":"news","text":"hi"}"#,
     r#"{"app":"shop","audience":{"topic":{}},"topic":"news","qos":2,"ttlMs":"60000","priority":"URGENT","collapseKey":"score"}"#,
@@ -34,6 +34,7 @@ const REQUESTS: [&str; 15] = [
     r#"{"audience":{"terminals":{"ids":["tv-1","tv-2"]}},"topic":"news","skipUnknown":true}"#,
     r#"{"audience":{"terminals":{"ids":["tv-1"]}},"topic":"news","published":true}"#,
     r#"{"audience":{"or":{"members":[{"woken":{"push":"1"}},{"unwakeable":{"push":"1"}}]}},"notification":{"title":"t","body":"b","link":"app:l","image":"app:i","data":{"b":"2","a":"1"}},"wake":{"form":"SIGNAL","graceMs":"1","placeholder":"p"}}"#,
+    r#"{"audience":{"handedOver":{"push":"1"}},"topic":"news","fallback":{"afterMs":"1000","unlessOpened":true}}"#,
 ];
 
 #[test]

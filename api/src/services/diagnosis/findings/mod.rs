@@ -2,7 +2,7 @@
 //!
 //! `group` checks the control group, `differences` compares the nodes with each other, and `machine` checks each node by
 //! itself. `restored` reports what a restore or recovery has paused, `bridges` what bridges have lost, and `wakes` which
-//! push services fail.
+//! push services and fallback webhooks fail.
 
 mod bridges;
 mod differences;

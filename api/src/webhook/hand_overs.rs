@@ -1,0 +1,79 @@
+//! Reads the terminals that pushes have handed over, as items for the fallback webhook.
+
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use cluster_proto::{PushId, State, wake::NOTIFICATION_TYPE};
+use raft_store::{Tables, receipts::StreamCursor, tables::HandOver};
+use serde_json::{Value, json};
+
+use super::item::{Content, Item};
+use crate::receipts::GoingDown;
+
+/// Few, because a receiver may send a message for each item before it responds.
+const ITEMS_MAX: usize = 100;
+/// A larger message is left out, because every item repeats it and no item may be too large to post.
+const MESSAGE_LEN_MAX: usize = 4 * 1024;
+
+/// Returns the items of one post; none at the end of the stream.
+pub(super) async fn read(tables: &Tables, place: &mut StreamCursor) -> Result<Vec<Item>, GoingDown> {
+    loop {
+        let (tables, from) = (tables.clone(), *place);
+        let reading = tokio::task::spawn_blocking(move || page(&tables, from));
+        let (items, next) = reading.await.map_err(|_| GoingDown)?;
+        *place = next;
+        if !items.is_empty() || next == from {
+            return Ok(items);
+        }
+    }
+}
+
+fn page(tables: &Tables, from: StreamCursor) -> (Vec<Item>, StreamCursor) {
+    let page = tables.hand_overs(from, ITEMS_MAX);
+    let mut items = Vec::new();
+    for of_push in page.items.chunk_by(|one, other| one.push == other.push) {
+        let common = describe_push(tables, of_push[0].push);
+        items.extend(of_push.iter().map(|hand_over| item(tables, hand_over, common.clone())));
+    }
+    (items, page.next)
+}
+
+fn describe_push(tables: &Tables, push: PushId) -> Value {
+    let mut entry = json!({ "push": push.0 });
+    let Some(record) = tables.push(push) else { return entry };
+    let message = &record.message;
+    entry["labels"] = record.labels.0.into_iter().map(|label| (label.key, label.value)).collect();
+    entry["expires_at_ms"] = tables.true_ms(record.expires_at_ms).into();
+    if let Some(key) = record.idempotency_key {
+        entry["idempotency_key"] = key.into();
+    }
+    if message.topic.len() + message.payload.len() <= MESSAGE_LEN_MAX {
+        entry["topic"] = json!(message.topic);
+        let is_notification = message.properties.content_type.as_deref() == Some(NOTIFICATION_TYPE);
+        match serde_json::from_slice(&message.payload) {
+            Ok(notification @ Value::Object(_)) if is_notification => entry["notification"] = notification,
+            _ => entry["payload"] = STANDARD.encode(&message.payload).into(),
+        }
+    }
+    entry
+}
+
+fn item(tables: &Tables, hand_over: &HandOver, mut entry: Value) -> Item {
+    let HandOver { push, no, terminal, alias, state, at_ms, end } = hand_over;
+    let at_ms = tables.true_ms(*at_ms);
+    let reason = match state {
+        State::Delivered => "not-opened",
+        State::Dropped(reason) => reason.name(),
+        other => other.name(),
+    };
+    entry["key"] = format!("{push}/{}", terminal.as_str()).into();
+    entry["terminal"] = terminal.as_str().into();
+    entry["reason"] = reason.into();
+    entry["at_ms"] = at_ms.into();
+    if let Some(alias) = alias {
+        entry["alias"] = alias.as_str().into();
+    }
+    if let Some(mark) = tables.wake_mark_of(*push, *no) {
+        let (name, reason) = mark.names();
+        entry["wake"] = reason.unwrap_or(name).into();
+    }
+    Item::new(Content::HandOver(entry), at_ms, (*end).into())
+}
