@@ -449,6 +449,7 @@ type Access = cluster_proto::admin::access_client::AccessClient<Channel>;
 type Audiences = cluster_proto::admin::audiences_client::AudiencesClient<Channel>;
 type Bridges = cluster_proto::admin::bridges_client::BridgesClient<Channel>;
 type Wakes = cluster_proto::admin::wakes_client::WakesClient<Channel>;
+type Fallbacks = cluster_proto::admin::fallbacks_client::FallbacksClient<Channel>;
 type Events = cluster_proto::admin::events_client::EventsClient<Channel>;
 type Archive = cluster_proto::admin::archive_client::ArchiveClient<Channel>;
 type Logins = cluster_proto::admin::logins_client::LoginsClient<Channel>;
@@ -465,6 +466,7 @@ clients! {
     bridges: Bridges;
     events: Events;
     wakes: Wakes;
+    fallbacks: Fallbacks;
     archive: Archive;
     audiences: Audiences;
     cluster: Cluster;

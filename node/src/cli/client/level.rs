@@ -19,6 +19,7 @@ pub(in crate::cli) async fn check_pushes(
     let newest = [
         ("--title", pushes.iter().any(|push| push.notification.is_some())),
         ("--wake", pushes.iter().any(|push| push.wake.is_some())),
+        ("--fallback-after", pushes.iter().any(|push| push.fallback.is_some())),
     ];
     require_level_8(&newest, client).await?;
     match pushes.into_iter().find_map(newer_option) {

@@ -80,7 +80,10 @@ fn in_words(choice: &admin::EventChoice) -> Option<String> {
 }
 
 fn none_chosen(choice: &admin::EventChoice) -> String {
-    format!("app {} records no events: select some with `carillon events choose`", choice.app)
+    format!(
+        "app {} records no connects, disconnects or messages: select some with `carillon events choose`",
+        choice.app
+    )
 }
 
 /// Prints one line per event, or with `--json` one object per message. A broken stream is resumed after the last

@@ -231,11 +231,14 @@ enum Command {
         #[command(flatten)]
         shared: ClientArgs,
     },
-    /// Manage the webhook to which an app's receipts or events are posted
+    /// Manage the webhook to which an app's receipts, events or fallbacks are posted
     Webhook {
         /// Act on the webhook for events instead of the one for receipts
         #[arg(long, global = true)]
         events: bool,
+        /// Act on the webhook that receives the terminals that `push --fallback-after` hands over
+        #[arg(long, global = true, conflicts_with = "events")]
+        fallback: bool,
         #[command(flatten)]
         shared: ClientArgs,
         #[command(subcommand)]
@@ -351,7 +354,9 @@ pub(super) fn run(cli: Cli) -> Result<(), Failure> {
         Command::Import { args, shared } => call(&shared, args, import::run),
         Command::App { shared, command } => call(&shared, command, apps::run),
         Command::Events { args, shared } => call(&shared, args, events::run),
-        Command::Webhook { shared, events, command } => call(&shared, (command, events), webhooks::run),
+        Command::Webhook { shared, events, fallback, command } => {
+            call(&shared, (command, events, fallback), webhooks::run)
+        }
         Command::Token { args, shared } => call(&shared, args, tokens::run),
         Command::Wake { shared, command } => call(&shared, command, wakes::run),
         Command::Key { shared, command } => call(&shared, command, keys::run),

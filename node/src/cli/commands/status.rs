@@ -90,6 +90,8 @@ pub(super) enum TargetState {
     Woken,
     /// The terminal could not be woken
     Unwakeable,
+    /// The terminal was handed over to the fallback webhook
+    HandedOver,
 }
 
 pub(super) async fn status(args: StatusArgs, client: &mut Client, out: &mut Out) -> Result<(), Failure> {
@@ -137,6 +139,7 @@ pub(super) async fn explain(args: ExplainArgs, client: &mut Client, out: &mut Ou
         displayed: answer.displayed,
         opened: answer.opened,
         wake: answer.wake.map(|admin::WakeMark { mark, reason }| WakeMark { mark, reason }),
+        handed_over: answer.handed_over,
         expires_at_ms: answer.expires_at_ms,
         terminal: answer.terminal,
     };
@@ -161,6 +164,8 @@ struct Explained {
     opened: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     wake: Option<WakeMark>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    handed_over: bool,
     expires_at_ms: u64,
 }
 
@@ -268,6 +273,7 @@ fn to_proto(state: TargetState) -> admin::TargetState {
         TargetState::Opened => admin::TargetState::Opened,
         TargetState::Woken => admin::TargetState::Woken,
         TargetState::Unwakeable => admin::TargetState::Unwakeable,
+        TargetState::HandedOver => admin::TargetState::HandedOver,
     }
 }
 

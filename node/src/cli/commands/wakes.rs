@@ -104,7 +104,10 @@ pub(super) async fn run(command: WakeCommand, client: &mut Client, out: &mut Out
         WakeCommand::Test { id } => return test(id, client, out).await,
     };
     let services: Vec<_> = settings.services.iter().map(as_json).collect();
-    out.result(&json!({ "services": services, "origins": settings.origins }), || text(&settings))
+    out.result(
+        &json!({ "services": services, "origins": settings.origins, "paused": settings.paused }),
+        || text(&settings),
+    )
 }
 
 impl SetCommand {
@@ -157,6 +160,9 @@ fn services_text(settings: &admin::WakeSettings) -> String {
         return "the app has no push service: set one with `carillon wake set`".to_owned();
     }
     let mut lines = Vec::new();
+    if settings.paused {
+        lines.push("wakes are paused since a restore: see `carillon cluster status`".to_owned());
+    }
     for admin::WakeService { service, details, failures, last_error, .. } in &settings.services {
         lines.push(match failures {
             0 => format!("{service}: no failures"),

@@ -1,8 +1,7 @@
-//! `carillon webhook`: sets, shows and removes an app's webhook for receipts, or with `--events` its webhook for
-//! events.
+//! `carillon webhook`: sets, shows and removes an app's webhook for receipts, events or fallbacks.
 
 use clap::Subcommand;
-use cluster_proto::admin;
+use cluster_proto::{admin, receipts::Feed};
 use serde_json::json;
 
 use crate::cli::{
@@ -43,10 +42,17 @@ pub(super) enum WebhookCommand {
 }
 
 pub(super) async fn run(
-    (command, of_events): (WebhookCommand, bool),
+    (command, events, fallback): (WebhookCommand, bool, bool),
     client: &mut Client,
     out: &mut Out,
 ) -> Result<(), Failure> {
+    let feed = match (events, fallback) {
+        (false, false) => Feed::Receipts,
+        (true, false) => Feed::Events,
+        (false, true) => Feed::Fallback,
+        // Clap misses the conflict if the subcommand stands between the two.
+        (true, true) => return Err(Failure::Usage("give only one of --events and --fallback".to_owned())),
+    };
     let app = client.app.clone();
     match command {
         WebhookCommand::Set { url, secret, new_secret, expand, states, from } => {
@@ -55,28 +61,28 @@ pub(super) async fn run(
             let cursor = from.unwrap_or_default();
             let request = admin::SetWebhookRequest { app, url, secret, expand, states, cursor, new_secret };
             // This call is not retried: a second response would not contain the secret that the first call generated.
-            let answer = if of_events {
-                client.call(request, rpc!(events.set_webhook)).await?
-            } else {
-                client.call(request, rpc!(apps.set_webhook)).await?
+            let answer = match feed {
+                Feed::Receipts => client.call(request, rpc!(apps.set_webhook)).await?,
+                Feed::Events => client.call(request, rpc!(events.set_webhook)).await?,
+                Feed::Fallback => client.call(request, rpc!(fallbacks.set_webhook)).await?,
             };
             show_set(answer, out)
         }
         WebhookCommand::Show => {
             let request = admin::WebhookRequest { app };
-            let webhook = if of_events {
-                client.call(request, rpc!(events.get_webhook)).await?
-            } else {
-                client.call(request, rpc!(apps.get_webhook)).await?
+            let webhook = match feed {
+                Feed::Receipts => client.call(request, rpc!(apps.get_webhook)).await?,
+                Feed::Events => client.call(request, rpc!(events.get_webhook)).await?,
+                Feed::Fallback => client.call(request, rpc!(fallbacks.get_webhook)).await?,
             };
-            out.result(&as_json(&webhook), || text(&webhook, of_events))
+            out.result(&as_json(&webhook), || text(&webhook, feed))
         }
         WebhookCommand::Remove => {
             let request = admin::WebhookRequest { app };
-            let answer = if of_events {
-                client.call(request, rpc!(events.remove_webhook)).await?
-            } else {
-                client.call(request, rpc!(apps.remove_webhook)).await?
+            let answer = match feed {
+                Feed::Receipts => client.call(request, rpc!(apps.remove_webhook)).await?,
+                Feed::Events => client.call(request, rpc!(events.remove_webhook)).await?,
+                Feed::Fallback => client.call(request, rpc!(fallbacks.remove_webhook)).await?,
             };
             let was_set = answer.was_set;
             out.result(&json!({ "was_set": was_set }), || {
@@ -123,10 +129,10 @@ fn as_json(webhook: &admin::Webhook) -> serde_json::Value {
     })
 }
 
-fn text(webhook: &admin::Webhook, of_events: bool) -> String {
+fn text(webhook: &admin::Webhook, feed: Feed) -> String {
     let what = if webhook.expand { "ids of terminals" } else { "sets of terminal numbers" };
     let states = if webhook.states.is_empty() { "every state".to_owned() } else { webhook.states.join(", ") };
-    let what = if of_events { "events".to_owned() } else { format!("{what}, {states}") };
+    let what = if feed == Feed::Receipts { format!("{what}, {states}") } else { feed.to_string() };
     let mut text = format!("{}\n{what}; set {}", webhook.url, time(webhook.set_at_ms));
     text += &match (webhook.gone, webhook.lag_ms) {
         (true, _) => {
@@ -145,7 +151,12 @@ fn text(webhook: &admin::Webhook, of_events: bool) -> String {
         let n = webhook.skipped;
         let last = &webhook.last_skipped;
         let at = time(webhook.last_skipped_at_ms);
-        text += &format!("\nskipped as too large for the receiver: {n}; the last, at {at}, was {last}");
+        let what = if feed == Feed::Fallback {
+            "pushes whose items were discarded after 30 days"
+        } else {
+            "skipped as too large for the receiver"
+        };
+        text += &format!("\n{what}: {n}; the last, at {at}, was {last}");
     }
     if webhook.old_secret_until_ms > 0 {
         text += &format!("\n{}", signed_twice(webhook.old_secret_until_ms));

@@ -26,6 +26,8 @@ pub(in crate::cli) struct PushStatus {
     opened: u64,
     #[serde(skip_serializing_if = "Option::is_none")]
     wake: Option<WakeCounts>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    fallback: Option<Fallback>,
     accepted_at_ms: u64,
     expires_at_ms: u64,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -56,6 +58,9 @@ impl From<admin::StatusResponse> for PushStatus {
                 unwakeable: wake.unwakeable,
                 unwakeable_by_reason: wake.unwakeable_by_reason.into_iter().collect(),
             }),
+            fallback: answer
+                .fallback
+                .map(|admin::FallbackStatus { handed_over, waiting }| Fallback { handed_over, waiting }),
             accepted_at_ms: answer.accepted_at_ms,
             expires_at_ms: answer.expires_at_ms,
             release: answer.release.map(Released::from),
@@ -86,7 +91,14 @@ impl PushStatus {
         let sum = if states.is_empty() { "nobody".to_owned() } else { states.join(" + ") };
         let wake =
             self.wake.as_ref().map(|wake| format!("; woken {}, unwakeable {}", wake.woken, wake.unwakeable));
-        format!("audience {} = {sum}{}", self.audience, wake.unwrap_or_default())
+        let fallback =
+            self.fallback.as_ref().map(|fallback| format!("; handed-over {}", fallback.handed_over));
+        format!(
+            "audience {} = {sum}{}{}",
+            self.audience,
+            wake.unwrap_or_default(),
+            fallback.unwrap_or_default()
+        )
     }
 
     pub(in crate::cli) fn table(&self) -> String {
@@ -122,6 +134,10 @@ impl PushStatus {
                 wake.unwakeable_by_reason.iter().map(|(why, n)| vec![format!("  {why}"), n.to_string()]),
             );
         }
+        if let Some(Fallback { handed_over, waiting }) = self.fallback {
+            let note = if waiting { " (a deadline is open)" } else { "" };
+            rows.push(vec!["handed-over".to_owned(), format!("{handed_over}{note}")]);
+        }
         table(&["STATE", "TERMINALS"], &rows)
     }
 }
@@ -132,6 +148,13 @@ struct WakeCounts {
     woken: u64,
     unwakeable: u64,
     unwakeable_by_reason: BTreeMap<String, u64>,
+}
+
+/// The progress of a fallback. The count overlaps with the states.
+#[derive(Debug, PartialEq, Eq, Serialize)]
+struct Fallback {
+    handed_over: u64,
+    waiting: bool,
 }
 
 /// How far a push is released.

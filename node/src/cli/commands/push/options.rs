@@ -36,7 +36,7 @@ pub(super) struct PushOptions {
     /// The terms are `terminal:ID[,ID...]`, `alias:NAME[,NAME...]`, `tag:KEY=VALUE`, `tag:KEY<2.3` (also `<=`, `>=`, `>`),
     /// `topic` (the subscribers of --topic), `all`, `online`, `offline`, `delivered:PUSH`, `pending:PUSH`, `displayed:PUSH`,
     /// `opened:PUSH`, `sample:A-B%`, `seen:DAYSd` and `saved:NAME`. A label KEY=VALUE may stand in place of PUSH.
-    /// `woken:PUSH` and `unwakeable:PUSH` take only an id.
+    /// `woken:PUSH`, `unwakeable:PUSH` and `handed-over:PUSH` take only an id.
     ///
     /// Combine terms with `not`, `and`, `or` and parentheses.
     #[arg(long, value_name = "AUDIENCE", value_parser = audience::parse, required_unless_present = "batch")]
@@ -94,6 +94,14 @@ pub(super) struct PushOptions {
     #[arg(long, value_name = "TEXT", requires = "wake")]
     #[serde(alias = "wake_placeholder", alias = "wakePlaceholder")]
     wake_placeholder: Option<String>,
+    /// Hand the terminals that lack the push this long after its release to the fallback webhook
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
+    #[serde(default, alias = "fallback_after", alias = "fallbackAfter", deserialize_with = "read_duration")]
+    fallback_after: Option<Duration>,
+    /// What keeps a terminal from being handed over [default: delivered]
+    #[arg(long, value_name = "RECEIPT", requires = "fallback_after")]
+    #[serde(alias = "fallback_unless", alias = "fallbackUnless")]
+    fallback_unless: Option<FallbackUnless>,
     /// The MIME type of the payload (MQTT 5)
     #[arg(long, value_name = "TYPE")]
     #[serde(alias = "content_type", alias = "contentType")]
@@ -176,6 +184,17 @@ enum WakeForm {
     Signal,
     /// The message, which FCM and APNs can read
     Plain,
+    /// Like `sealed`, but Safari shows a notification with a link by itself, and does not report that it was opened
+    Declarative,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, ValueEnum)]
+#[serde(rename_all = "lowercase")]
+enum FallbackUnless {
+    /// The terminal has the push
+    Delivered,
+    /// The application has reported the push as opened
+    Opened,
 }
 
 impl PushOptions {
@@ -197,6 +216,7 @@ impl PushOptions {
             release: self.release().map_err(Failure::Usage)?,
             notification: self.notification().map_err(Failure::Usage)?.map(Box::new),
             wake: self.wake().map_err(Failure::Usage)?.map(Box::new),
+            fallback: self.fallback().map_err(Failure::Usage)?.map(Box::new),
             audience: self.to.as_ref().map(to_audience),
             topic: self.topic.unwrap_or_default(),
             qos: self.qos,
@@ -260,11 +280,22 @@ impl PushOptions {
             None | Some(WakeForm::Sealed) => admin::WakeForm::Sealed,
             Some(WakeForm::Signal) => admin::WakeForm::Signal,
             Some(WakeForm::Plain) => admin::WakeForm::Plain,
+            Some(WakeForm::Declarative) => admin::WakeForm::Declarative,
         };
         Ok(self.wake.then(|| admin::WakeOptions {
             form: form.into(),
             grace_ms: self.wake_grace.map(millis),
             placeholder: self.wake_placeholder.clone().unwrap_or_default(),
+        }))
+    }
+
+    fn fallback(&self) -> Result<Option<admin::FallbackOptions>, String> {
+        if self.fallback_after.is_none() && self.fallback_unless.is_some() {
+            return Err("fallback-unless needs fallback-after".to_owned());
+        }
+        Ok(self.fallback_after.map(|after| admin::FallbackOptions {
+            after_ms: millis(after),
+            unless_opened: self.fallback_unless == Some(FallbackUnless::Opened),
         }))
     }
 
