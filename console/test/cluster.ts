@@ -23,7 +23,7 @@ export class Fleet {
 
   constructor(private readonly request: APIRequestContext) {}
 
-  private async call<T>(method: string, path: string, data?: object): Promise<T> {
+  async call<T>(method: string, path: string, data?: object): Promise<T> {
     const headers = { authorization: `Bearer ${adminToken}` };
     const response = await this.request.fetch(origin + path, { method, data, headers });
     expect(response.ok(), await response.text()).toBe(true);

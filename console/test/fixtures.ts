@@ -5,7 +5,7 @@ import { adminToken, Fleet, origin } from './cluster';
 export { expect };
 
 /** An audience that is half typed, a webhook that is not set, and a leader that a busy machine has lost for a moment. */
-const ORDINARY = [/^400 \/v1\/pushes:dryRun/, /^404 \/v1\/(events\/)?webhook/, /^503 /];
+const ORDINARY = [/^400 \/v1\/pushes:dryRun/, /^404 \/v1\/(events\/|fallback\/)?webhook/, /^503 /];
 
 interface Fixtures {
   /** Failed requests that a test causes on purpose, as "STATUS PATH". All others fail it. */

@@ -75,7 +75,7 @@ test('apps, webhooks and tokens are administered', async ({ page }) => {
   // Nothing happens in this app, so nothing is ever posted.
   await field(page, 'App').selectOption('shop');
   await link(page, 'Webhooks').click();
-  for (const kind of ['Receipts', 'Events']) {
+  for (const kind of ['Receipts', 'Events', 'Fallbacks']) {
     await card(page, kind).getByRole('button', { name: 'Set' }).click();
     await field(page, 'URL').fill(new URL(`/${kind}`, page.url()).href);
     await confirm(page, 'Save');

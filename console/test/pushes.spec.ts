@@ -148,3 +148,16 @@ test('a campaign is found by its label, recalled and reminded', async ({ page, f
   await expect(card(page, 'Recipients')).toContainText('2 terminals');
   await expect(field(page, 'Labels')).toHaveValue('sale="new year"');
 });
+
+test('the marks of a wake and a fallback are counted, listed and explained', async ({ page, fleet }) => {
+  // No terminal has a wake address, and the webhook points at the cluster itself, so nothing leaves this machine.
+  await fleet.post('/v1/wake/services', { webpush: { subject: 'mailto:ops@example.com' } });
+  await fleet.call('PUT', '/v1/fallback/webhook', { url: `${origin}/fallback` });
+  const push = await fleet.push('terminal:old-20,old-21', 'orders', { wake: {}, fallback: { afterMs: '1000' } });
+  await logIn(page, `pushes/${push}`);
+  await expect(page.getByRole('button', { name: /^Unwakeable 2/ })).toBeVisible();
+  await page.getByRole('button', { name: /^Handed-over 2/ }).click();
+  await card(page, 'Handed-over terminals').getByRole('button', { name: 'old-21' }).click();
+  await expect(field(page, 'Explanation')).toContainText(/Pending.*Unwakeable.*Handed-over/);
+  await fleet.call('DELETE', '/v1/fallback/webhook');
+});

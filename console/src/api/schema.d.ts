@@ -393,6 +393,28 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/fallback/webhook": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** @description Returns the settings and delivery state of the fallback webhook, without its secret. */
+        get: operations["Fallbacks_GetWebhook"];
+        /** @description Sets an app's fallback webhook. It works like the webhook for receipts, but takes no `expand`, `states` or `cursor`. */
+        put: operations["Fallbacks_SetWebhook"];
+        post?: never;
+        /**
+         * @description Removes the fallback webhook, and discards what it has not posted. Until one is set again, deadlines pass without
+         *     handing anybody over.
+         */
+        delete: operations["Fallbacks_RemoveWebhook"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/history": {
         parameters: {
             query?: never;
@@ -1540,6 +1562,11 @@ export interface components {
              */
             expression?: string;
             /**
+             * @description The terminals that a push of the app handed over to the fallback webhook.
+             *     One of the fields of `of`.
+             */
+            handedOver?: components["schemas"]["MarkedOf"];
+            /**
              * @description All registered terminals except these. In a push to subscribers, all subscribers except these.
              *     One of the fields of `of`.
              */
@@ -2147,6 +2174,8 @@ export interface components {
              * @enum {string}
              */
             explanation?: "EXPLANATION_UNSPECIFIED" | "NOT_IN_AUDIENCE" | "GROUP_CHOOSES" | "ACKNOWLEDGED" | "WRITTEN_UNANSWERED" | "TIME_TO_LIVE_OVER" | "RECALLED" | "REPLACED" | "SESSION_ENDED" | "WAS_OFFLINE" | "REFUSED_BY_TERMINAL" | "TOO_LARGE_FOR_TERMINAL" | "OWED_TOO_MUCH" | "TERMINAL_WAS_DELETED" | "NOT_CONNECTED" | "IN_FLIGHT" | "WAITING" | "EDGES_UNKNOWN" | "NOT_RELEASED" | "USER_LOGGED_OUT" | "OPTED_OUT" | "LEFT_AUDIENCE";
+            /** @description The terminal was handed over to the fallback webhook. */
+            handedOver?: boolean;
             /**
              * Format: uint64
              * @description The log index that this response reflects.
@@ -2186,14 +2215,37 @@ export interface components {
              *     OPENED: Not a delivery state: the application reported the push as opened.
              *     WOKEN: Not a delivery state: a push service accepted the wake.
              *     UNWAKEABLE: Not a delivery state: the terminal could not be woken.
+             *     HANDED_OVER: Not a delivery state: the terminal was handed over to the fallback webhook.
              * @enum {string}
              */
-            state?: "TARGET_STATE_UNSPECIFIED" | "PENDING" | "DELIVERED" | "SENT" | "EXPIRED" | "CANCELLED" | "COLLAPSED" | "DROPPED" | "DISPLAYED" | "OPENED" | "WOKEN" | "UNWAKEABLE";
+            state?: "TARGET_STATE_UNSPECIFIED" | "PENDING" | "DELIVERED" | "SENT" | "EXPIRED" | "CANCELLED" | "COLLAPSED" | "DROPPED" | "DISPLAYED" | "OPENED" | "WOKEN" | "UNWAKEABLE" | "HANDED_OVER";
             terminal?: string;
             /** @description Set once waking the terminal has a result. */
             wake?: components["schemas"]["WakeMark"];
             /** @description The explanation as text, for people. */
             words?: string;
+        };
+        /** @description When a push hands terminals over. See docs/backend/fallback.md. */
+        FallbackOptions: {
+            /**
+             * Format: uint64
+             * @description The time from the release to a terminal until its deadline: from 1 second to 30 days.
+             */
+            afterMs?: string;
+            /** @description Hands over at most one terminal of an alias, and none if the push has reached one of them. */
+            perAlias?: boolean;
+            /** @description Also hands over the terminals that have the push, but have not reported it as opened. */
+            unlessOpened?: boolean;
+        };
+        /** @description The progress of a fallback. It is independent of the delivery states. */
+        FallbackStatus: {
+            /**
+             * Format: uint64
+             * @description Terminals that were handed over to the fallback webhook.
+             */
+            handedOver?: string;
+            /** @description The deadline of a released wave is still to be processed. */
+            waiting?: boolean;
         };
         /** @description An account at Firebase Cloud Messaging. */
         FcmAccount: {
@@ -2571,9 +2623,10 @@ export interface components {
              *     OPENED: Not a delivery state: the application reported the push as opened.
              *     WOKEN: Not a delivery state: a push service accepted the wake.
              *     UNWAKEABLE: Not a delivery state: the terminal could not be woken.
+             *     HANDED_OVER: Not a delivery state: the terminal was handed over to the fallback webhook.
              * @enum {string}
              */
-            state?: "TARGET_STATE_UNSPECIFIED" | "PENDING" | "DELIVERED" | "SENT" | "EXPIRED" | "CANCELLED" | "COLLAPSED" | "DROPPED" | "DISPLAYED" | "OPENED" | "WOKEN" | "UNWAKEABLE";
+            state?: "TARGET_STATE_UNSPECIFIED" | "PENDING" | "DELIVERED" | "SENT" | "EXPIRED" | "CANCELLED" | "COLLAPSED" | "DROPPED" | "DISPLAYED" | "OPENED" | "WOKEN" | "UNWAKEABLE" | "HANDED_OVER";
             status?: components["schemas"]["StatusResponse"];
         };
         /** @description The log filters of several nodes. */
@@ -2662,7 +2715,7 @@ export interface components {
             logins?: components["schemas"]["Login"][];
             revoked?: components["schemas"]["RevokedCertificates"][];
         };
-        /** @description Selects terminals by the result of waking them for a push. */
+        /** @description Selects terminals by a mark that a push gave them. */
         MarkedOf: {
             /**
              * Format: uint64
@@ -2775,6 +2828,8 @@ export interface components {
             edge?: boolean;
             /** @description How long ago the node saw each of the latest leader changes. */
             electionsAgoMs?: string[];
+            /** @description From the leader: up to 100 fallback webhooks that fail or are gone, without their settings. */
+            failingFallbackWebhooks?: components["schemas"]["Webhook"][];
             /** @description From the leader: up to 100 push services whose latest requests failed. */
             failingWakeServices?: components["schemas"]["WakeService"][];
             /**
@@ -2811,6 +2866,8 @@ export interface components {
             settings?: {
                 [key: string]: string;
             };
+            /** @description From a control node: up to 100 push services whose keys it cannot decrypt. */
+            unreadableWakeServices?: components["schemas"]["WakeService"][];
         };
         /** @description The state of one node. A field that the responding node does not know is empty, 0 or absent. */
         NodeStatus: {
@@ -2893,9 +2950,10 @@ export interface components {
              *     OPENED: Not a delivery state: the application reported the push as opened.
              *     WOKEN: Not a delivery state: a push service accepted the wake.
              *     UNWAKEABLE: Not a delivery state: the terminal could not be woken.
+             *     HANDED_OVER: Not a delivery state: the terminal was handed over to the fallback webhook.
              * @enum {string}
              */
-            state?: "TARGET_STATE_UNSPECIFIED" | "PENDING" | "DELIVERED" | "SENT" | "EXPIRED" | "CANCELLED" | "COLLAPSED" | "DROPPED" | "DISPLAYED" | "OPENED" | "WOKEN" | "UNWAKEABLE";
+            state?: "TARGET_STATE_UNSPECIFIED" | "PENDING" | "DELIVERED" | "SENT" | "EXPIRED" | "CANCELLED" | "COLLAPSED" | "DROPPED" | "DISPLAYED" | "OPENED" | "WOKEN" | "UNWAKEABLE" | "HANDED_OVER";
         };
         /** @description Selects the terminals that are not connected. */
         Offline: Record<string, never>;
@@ -2971,6 +3029,11 @@ export interface components {
              *     sent the older push. Those settle as `collapsed`. At most 128 bytes; empty means no key.
              */
             collapseKey?: string;
+            /**
+             * @description Hands the terminals that the push has not reached by a deadline to the app's fallback webhook. Needs QoS 1 or 2.
+             *     Not allowed in a push to subscribers.
+             */
+            fallback?: components["schemas"]["FallbackOptions"];
             /**
              * @description Makes retries safe: a repeated request returns the first response. At most 128 bytes. The key is kept as long as
              *     the push.
@@ -3184,7 +3247,8 @@ export interface components {
             set?: string;
             /**
              * @description One of `accepted` (which gives the number of terminals, but does not list them), `delivered`, `sent`, `expired`,
-             *     `cancelled`, `collapsed`, `dropped`, `displayed`, `opened`, `woken`, `unwakeable` and `purged`. More may be added.
+             *     `cancelled`, `collapsed`, `dropped`, `displayed`, `opened`, `woken`, `unwakeable`, `handed-over` and `purged`.
+             *     More may be added.
              *     `purged` has no terminals and ends the coalesced messages: pushes up to this id that those messages did not mention
              *     are removed, and their missed receipts are lost.
              */
@@ -3615,6 +3679,8 @@ export interface components {
             expired?: string;
             /** Format: uint64 */
             expiresAtMs?: string;
+            /** @description Set if the push has a fallback. */
+            fallback?: components["schemas"]["FallbackStatus"];
             idempotencyKey?: string;
             labels?: {
                 [key: string]: string;
@@ -3835,8 +3901,8 @@ export interface components {
             /** Format: uint64 */
             atMs?: string;
             /**
-             * @description How many terminals entered each state since the previous point, including `displayed`, `opened`, `woken` and
-             *     `unwakeable`. A terminal that acknowledged late was counted as `sent` before.
+             * @description How many terminals entered each state since the previous point, including `displayed`, `opened`, `woken`,
+             *     `unwakeable` and `handed-over`. A terminal that acknowledged late was counted as `sent` before.
              */
             gained?: {
                 [key: string]: string;
@@ -4066,6 +4132,8 @@ export interface components {
         WakeSettings: {
             /** @description The web origins that may call the app's inboxes. */
             origins?: string[];
+            /** @description No wakes are sent, because a restore has paused delivery or outbound traffic. */
+            paused?: boolean;
             services?: components["schemas"]["WakeService"][];
         };
         /** @description The results of waking. They are independent of the delivery states: a woken terminal is pending until it reports. */
@@ -5275,6 +5343,109 @@ export interface operations {
             };
         };
     };
+    Fallbacks_GetWebhook: {
+        parameters: {
+            query?: {
+                /** @description The app's name. Empty means the app `default`. */
+                app?: string;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The response. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Webhook"];
+                };
+            };
+            /** @description The call failed. */
+            default: {
+                headers: {
+                    /** @description The seconds to wait before retrying the call. */
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Error"];
+                };
+            };
+        };
+    };
+    Fallbacks_SetWebhook: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: {
+            content: {
+                "application/json": components["schemas"]["SetWebhookRequest"];
+            };
+        };
+        responses: {
+            /** @description The response. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["SetWebhookResponse"];
+                };
+            };
+            /** @description The call failed. */
+            default: {
+                headers: {
+                    /** @description The seconds to wait before retrying the call. */
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Error"];
+                };
+            };
+        };
+    };
+    Fallbacks_RemoveWebhook: {
+        parameters: {
+            query?: {
+                /** @description The app's name. Empty means the app `default`. */
+                app?: string;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The response. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["RemoveWebhookResponse"];
+                };
+            };
+            /** @description The call failed. */
+            default: {
+                headers: {
+                    /** @description The seconds to wait before retrying the call. */
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Error"];
+                };
+            };
+        };
+    };
     Diagnosis_History: {
         parameters: {
             query?: {
@@ -5968,7 +6139,7 @@ export interface operations {
             query?: {
                 /** @description The app's name. Empty means the app `default`. */
                 app?: string;
-                state?: "TARGET_STATE_UNSPECIFIED" | "PENDING" | "DELIVERED" | "SENT" | "EXPIRED" | "CANCELLED" | "COLLAPSED" | "DROPPED" | "DISPLAYED" | "OPENED" | "WOKEN" | "UNWAKEABLE";
+                state?: "TARGET_STATE_UNSPECIFIED" | "PENDING" | "DELIVERED" | "SENT" | "EXPIRED" | "CANCELLED" | "COLLAPSED" | "DROPPED" | "DISPLAYED" | "OPENED" | "WOKEN" | "UNWAKEABLE" | "HANDED_OVER";
                 /** @description Continues after this terminal, spelled as the previous response listed it. */
                 after?: string;
                 /** @description The maximum number of terminals. 0 means all. */
@@ -6010,7 +6181,7 @@ export interface operations {
             query?: {
                 /** @description The app's name. Empty means the app `default`. */
                 app?: string;
-                state?: "TARGET_STATE_UNSPECIFIED" | "PENDING" | "DELIVERED" | "SENT" | "EXPIRED" | "CANCELLED" | "COLLAPSED" | "DROPPED" | "DISPLAYED" | "OPENED" | "WOKEN" | "UNWAKEABLE";
+                state?: "TARGET_STATE_UNSPECIFIED" | "PENDING" | "DELIVERED" | "SENT" | "EXPIRED" | "CANCELLED" | "COLLAPSED" | "DROPPED" | "DISPLAYED" | "OPENED" | "WOKEN" | "UNWAKEABLE" | "HANDED_OVER";
                 /** @description Continues after this terminal, spelled as the previous response listed it. */
                 after?: string;
                 /** @description The maximum number of terminals. 0 means all. */

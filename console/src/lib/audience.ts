@@ -77,6 +77,7 @@ export const TERMS: Suggestion[] = [
   { insert: 'opened:', hint: 'opened a push or campaign' },
   { insert: 'woken:', hint: 'woken for the push with this id' },
   { insert: 'unwakeable:', hint: 'could not be woken for the push with this id' },
+  { insert: 'handed-over:', hint: 'handed over by the fallback of the push with this id' },
   { insert: 'not ', hint: 'all terminals except' },
 ];
 

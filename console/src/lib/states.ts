@@ -4,8 +4,8 @@ import type { Status } from '../api/types';
 export const STATES = ['delivered', 'sent', 'pending', 'expired', 'cancelled', 'collapsed', 'dropped'] as const;
 /** What applications report, beside the states. */
 export const REPORTS = ['displayed', 'opened'] as const;
-/** The results of waking, beside the states. */
-export const MARKS = ['woken', 'unwakeable'] as const;
+/** The results of waking and of a fallback, beside the states. */
+export const MARKS = ['woken', 'unwakeable', 'handed-over'] as const;
 /** What pushes can be searched by. */
 export const OUTCOMES = [...STATES, ...REPORTS];
 export const OUTCOMES_AND_MARKS = [...OUTCOMES, ...MARKS];
@@ -26,6 +26,7 @@ export const MEANING: Record<Outcome, string> = {
   opened: 'The application reported the push as opened.',
   woken: 'A push service accepted the wake. The terminal stays pending until it reports.',
   unwakeable: 'The terminal could not be woken. It can still receive the push by connecting.',
+  'handed-over': 'Not reached by the deadline, and handed over to the fallback webhook.',
 };
 
 export const amount = (counts: Counts, outcome: Outcome) => Number(counts[outcome] ?? 0);

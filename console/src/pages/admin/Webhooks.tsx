@@ -20,6 +20,7 @@ const KINDS = [
     path: '/v1/events/webhook',
     about: 'Messages that terminals publish to selected topics, and their connects and disconnects.',
   },
+  { title: 'Fallbacks', path: '/v1/fallback/webhook', about: 'Terminals that a push has not reached by its deadline.' },
 ] as const;
 
 type Kind = (typeof KINDS)[number];
@@ -27,7 +28,7 @@ type Kind = (typeof KINDS)[number];
 export function Webhooks() {
   const { app } = useSession();
   return (
-    <Page title="Webhooks" lead={`Where the receipts and events of ${app} are posted.`}>
+    <Page title="Webhooks" lead={`Where the receipts, events and fallbacks of ${app} are posted.`}>
       <div class="columns">
         {KINDS.map((kind) => (
           <Hook key={kind.path} kind={kind} />
@@ -87,6 +88,7 @@ function Hook({ kind }: { kind: Kind }) {
                   run={() => api.DELETE(kind.path, { params }).then(() => 'The webhook was removed.')}
                 >
                   <p>Posting will stop. The webhook's secret and its position in the stream will be deleted.</p>
+                  {kind.title === 'Fallbacks' && <p>Items that have not been posted yet will be discarded.</p>}
                 </Action>
               )}
               <SetHook key="set" kind={kind} name={name} hook={hook} />

@@ -38,7 +38,7 @@ export function Campaign({ label }: { label: string }) {
           Remind
         </a>
       )}
-      {data.unsettled !== '0' && (
+      {(data.unsettled !== '0' || data.status.fallback) && (
         <Action
           label="Recall all"
           title={`Recall ${label}?`}

@@ -21,7 +21,7 @@ export function Explanation({ push, terminal }: { push: string; terminal: string
   );
   return (
     <Loaded from={explanation}>
-      {({ state, words, displayed, opened, wake }) => (
+      {({ state, words, displayed, opened, wake, handedOver }) => (
         <div class="explanation" role="group" aria-label="Explanation">
           <div class="row">
             {/^#\d+$/.test(terminal) ? <span class="id">{terminal}</span> : <TerminalLink id={terminal} />}
@@ -29,6 +29,7 @@ export function Explanation({ push, terminal }: { push: string; terminal: string
               {state === 'TARGET_STATE_UNSPECIFIED' ? 'Not in the audience' : <StateName state={state.toLowerCase()} />}
             </span>
             {wake && <StateName state={wake.mark} />}
+            {handedOver && <StateName state="handed-over" />}
             {displayed && <Badge tone="plain">Displayed</Badge>}
             {opened && <Badge tone="plain">Opened</Badge>}
           </div>

@@ -70,7 +70,7 @@ function Details({ status }: { status: Status }) {
       <Card title={`Audience of ${plural(status.audience, 'terminal')}`}>
         <StateBar counts={status} large />
         <StateCounts
-          counts={{ ...status, ...status.wake }}
+          counts={{ ...status, ...status.wake, 'handed-over': status.fallback?.handedOver }}
           chosen={chosen}
           onChoose={(state) => setQuery({ state, terminal: '' })}
         />

@@ -58,7 +58,7 @@ export function PushActions({ status }: { status: Status }) {
           )}
         </Action>
       )}
-      {!status.recalled && (status.pending !== '0' || waits || isHeld) && (
+      {!status.recalled && (status.pending !== '0' || waits || isHeld || status.fallback) && (
         <Action
           label="Recall"
           title={`Recall push ${push}?`}
@@ -73,6 +73,7 @@ export function PushActions({ status }: { status: Status }) {
             The push will be cancelled for all terminals that have not received it yet: currently{' '}
             <strong>{plural(status.pending, 'terminal')}</strong>.
           </p>
+          {status.fallback && <p>Nothing more will be posted to the fallback webhook for this push.</p>}
           <RecallEffect delivered={status.delivered} />
         </Action>
       )}

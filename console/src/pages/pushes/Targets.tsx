@@ -16,7 +16,8 @@ export function Targets({ status, state }: { status: Status; state: Outcome }) {
   const { terminal } = useRoute().query;
   const { push } = status;
   const pages = usePages([state]);
-  const query = { app, state: state.toUpperCase() as Uppercase<Outcome>, after: pages.cursor, limit: 24 };
+  const listed = state === 'handed-over' ? ('HANDED_OVER' as const) : (state.toUpperCase() as Uppercase<typeof state>);
+  const query = { app, state: listed, after: pages.cursor, limit: 24 };
   const list = usePoll(
     (signal) => answer(api.GET('/v1/pushes/{push}/targets:page', { params: { path: { push }, query }, signal })),
     [query],
