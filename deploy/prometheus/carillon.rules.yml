@@ -176,6 +176,14 @@ groups:
           summary: "A webhook of app number {{ $labels.app }} has skipped an item"
           description: "The receiver refused an item as too large. `carillon webhook show` names the item and the cursor from which to read it."
 
+      - alert: CarillonFallbackBehind
+        expr: max by (cluster, app) (carillon_fallback_webhook_lag_ms) / 1000 > 120
+        for: 3m
+        labels: {severity: warning}
+        annotations:
+          summary: "The fallback webhook of app number {{ $labels.app }} is {{ $value | humanizeDuration }} behind"
+          description: "Users whom a push has not reached get their SMS or mail late. Items wait for 30 days. Run `carillon webhook show --fallback`."
+
       - alert: CarillonWakesFailing
         expr: >-
           sum by (cluster, service) (rate(carillon_wake_attempts_total{result=~"retry|unknown|no-response|address-rejected|message-rejected"}[20m]))

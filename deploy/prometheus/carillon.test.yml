@@ -151,6 +151,13 @@ tests:
 
   - interval: 1m
     input_series:
+      - {series: 'carillon_fallback_webhook_lag_ms{app="1"}', values: 0x4 200000x15}
+    promql_expr_test:
+      - {eval_time: 4m, expr: 'ALERTS{alertname="CarillonFallbackBehind"}', exp_samples: []}
+      - {eval_time: 9m, expr: 'count(ALERTS{alertname="CarillonFallbackBehind", alertstate="firing"})', exp_samples: [{value: 1}]}
+
+  - interval: 1m
+    input_series:
       - {series: 'carillon_webhook_lag_ms{app="1"}', values: 0x4 400000x15}
     promql_expr_test:
       - {eval_time: 4m, expr: 'ALERTS{alertname="CarillonWebhookBehind"}', exp_samples: []}
