@@ -19,6 +19,7 @@ mod push_search;
 mod push_status;
 mod push_stream;
 mod receipts;
+mod receiver;
 mod released;
 mod scheduling;
 mod staged_release;

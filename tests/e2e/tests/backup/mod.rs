@@ -9,7 +9,7 @@ mod outbound;
 mod recover;
 mod released_clients;
 mod restore;
-mod site;
+pub(crate) mod site;
 mod whole;
 
 use std::process::Output;

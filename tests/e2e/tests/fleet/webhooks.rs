@@ -1,71 +1,15 @@
 //! Webhooks whose receiver limits the size of a request.
 
-use std::{
-    io::{BufRead as _, BufReader, Read as _, Write as _},
-    net::{TcpListener, TcpStream},
-    sync::{Arc, Mutex, MutexGuard},
-    thread,
-};
-
 use harness::eventually;
 use serde_json::{Value, json};
 
-use crate::fleet::{CONTROL, EDGE, Site};
+use crate::{
+    fleet::{CONTROL, EDGE, Site},
+    receiver::Receiver,
+};
 
 /// The default limit of Express.
 const LIMIT: usize = 100 * 1024;
-
-/// Refuses a body over its limit, and answers 204 to any other.
-struct Receiver {
-    url: String,
-    state: Arc<Mutex<Received>>,
-}
-
-#[derive(Default)]
-struct Received {
-    limit: usize,
-    refusal: u16,
-    refused: usize,
-    /// The `data` of each post.
-    accepted: Vec<Value>,
-}
-
-impl Receiver {
-    fn new(limit: usize) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let url = format!("http://{}/", listener.local_addr().unwrap());
-        let state = Arc::new(Mutex::new(Received { limit, refusal: 413, ..Received::default() }));
-        let shared = Arc::clone(&state);
-        thread::spawn(move || listener.incoming().flatten().filter_map(|tcp| answer(tcp, &shared)).count());
-        Self { url, state }
-    }
-
-    fn state(&self) -> MutexGuard<'_, Received> {
-        self.state.lock().unwrap()
-    }
-
-    /// The entries of this list in all accepted posts.
-    fn entries(&self, list: &str) -> Vec<Value> {
-        self.state().accepted.iter().filter_map(|data| data[list].as_array()).flatten().cloned().collect()
-    }
-}
-
-/// `None` if the connection broke.
-fn answer(tcp: TcpStream, state: &Mutex<Received>) -> Option<()> {
-    let mut tcp = BufReader::new(tcp);
-    let head: Vec<_> = tcp.by_ref().lines().map_while(Result::ok).take_while(|it| !it.is_empty()).collect();
-    let mut body = vec![0; head.iter().find_map(|line| line.strip_prefix("content-length: "))?.parse().ok()?];
-    tcp.read_exact(&mut body).ok()?;
-    let mut state = state.lock().unwrap();
-    let status = if body.len() > state.limit {
-        state.refused += 1;
-        state.refusal
-    } else {
-        state.accepted.push(serde_json::from_slice::<Value>(&body).unwrap()["data"].take());
-        204
-    };
-    write!(tcp.get_mut(), "HTTP/1.1 {status} X\r\nconnection: close\r\ncontent-length: 0\r\n\r\n").ok()
-}
 
 #[test]
 fn the_recall_of_5000_terminals_reaches_a_receiver_that_accepts_less_than_one_delta() {

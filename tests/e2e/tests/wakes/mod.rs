@@ -1,5 +1,7 @@
-//! Notifications, wakes and the inbox.
+//! Notifications, wakes, the inbox and fallbacks.
 
+mod fallback;
 mod inbox;
+mod metadata;
 mod sending;
 mod surface;

@@ -151,11 +151,11 @@ fn the_list_and_the_doctor_report_keys_that_the_node_cannot_read() {
     let site = Site::start("");
     let doctor = || String::from_utf8(site.nodes.run(&["doctor", "--json"]).stdout).unwrap();
     site.text(SET_WEB_PUSH);
-    assert!(!doctor().contains("wake-service"));
+    assert!(!doctor().contains("wake-key"));
     site.file("wake.key", &"2e".repeat(32));
     site.nodes.alone().kill(1);
     assert!(site.text("wake list").contains("wake.key_file"));
-    assert!(doctor().contains("wake-service"));
+    assert!(doctor().contains("wake-key") && !site.nodes.run(&["doctor"]).status.success());
 }
 
 #[test]

@@ -1,0 +1,197 @@
+//! Fallbacks, from the command line to a receiver on loopback. No terminal has a wake address, so no wake is sent.
+
+use std::{collections::BTreeSet, fs};
+
+use harness::eventually;
+use serde_json::{Value, json};
+
+use crate::{backup::site::Site, receiver::Receiver};
+
+/// A receiver with this limit refuses every post.
+const DOWN: usize = 0;
+const UP: usize = usize::MAX;
+
+fn start(control: u64, edges: u64, limit: usize) -> (Site, Receiver) {
+    let (site, receiver) = (Site::start(control, edges), Receiver::new(limit));
+    eventually("the cluster has its level", || {
+        site.run(&format!("webhook set --fallback {}", receiver.url)).status.success()
+    });
+    site.ok("terminal register phone --alias user-1");
+    (site, receiver)
+}
+
+fn push(site: &Site, options: &str) -> u64 {
+    site.json(&format!("push --to all --title Shipped {options}"))["push"].as_u64().unwrap()
+}
+
+/// Waits for the deadline, and returns how many terminals were handed over.
+fn handed_over(site: &Site, push: u64) -> Value {
+    let fallback = || site.json(&format!("status {push}"))["fallback"].take();
+    eventually("the deadline is processed", || fallback()["waiting"] == false);
+    fallback()["handed_over"].take()
+}
+
+/// Waits until everything is posted, and returns the keys.
+fn keys(site: &Site, receiver: &Receiver) -> Vec<String> {
+    eventually("the receiver is up to date", || site.json("webhook show --fallback")["lag_ms"] == 0);
+    receiver.entries("items").iter().map(|item| item["key"].as_str().unwrap().to_owned()).collect()
+}
+
+#[test]
+fn whoever_lacks_the_push_or_has_not_opened_it_is_posted_and_marked() {
+    let (site, receiver) = start(1, 0, UP);
+    site.ok("wake set webpush --subject mailto:ops@example.com");
+    let (mut tv, _) = site.connect(1, &site.login("tv"));
+    let lacking = push(&site, "--fallback-after 5s --wake --label order=7 --idempotency-key k");
+    tv.take();
+    let unopened = push(&site, "--fallback-after 5s --fallback-unless opened --ttl 0s");
+    tv.take();
+    assert_eq!([lacking, unopened].map(|push| handed_over(&site, push)), [1, 2]);
+    assert_eq!(
+        keys(&site, &receiver),
+        [format!("{lacking}/phone"), format!("{unopened}/phone"), format!("{unopened}/tv")]
+    );
+    let items = receiver.entries("items");
+    let expected = json!({
+        "key": format!("{lacking}/phone"), "push": lacking, "terminal": "phone", "alias": "user-1",
+        "reason": "pending", "wake": "no-address", "labels": { "order": "7" }, "idempotency_key": "k",
+        "topic": "notifications", "notification": { "title": "Shipped" },
+        "at_ms": items[0]["at_ms"], "expires_at_ms": site.count(lacking, "expires_at_ms"),
+    });
+    assert_eq!(items[0], expected);
+    assert_eq!([&items[1]["reason"], &items[2]["reason"]], ["offline", "not-opened"]);
+
+    assert_eq!(
+        site.json(&format!("status {lacking} --terminals handed-over"))["terminals"],
+        json!(["phone"])
+    );
+    assert_eq!(site.json(&format!("explain {lacking} phone"))["handed_over"], true);
+    assert!(site.ok(&format!("explain {lacking} tv")).contains("not handed over"));
+    assert!(site.ok("receipts --expand").contains("handed-over 1: phone"));
+    assert_eq!(site.count(site.push(&format!("handed-over:{lacking}"), "again"), "audience"), 1);
+}
+
+#[test]
+fn a_push_that_cannot_have_a_fallback_is_refused_with_the_cause() {
+    let (site, receiver) = start(1, 0, UP);
+    let first = push(&site, "--fallback-after 10m --idempotency-key k");
+    site.ok("webhook remove --fallback");
+    assert_eq!(push(&site, "--fallback-after 10m --idempotency-key k"), first);
+    assert_eq!(site.json(&format!("cancel {first}"))["fallback"]["waiting"], false);
+    for (line, cause) in [
+        ("push --title T --to all --fallback-after 10m", "webhook set --fallback"),
+        ("push --title T --to all --fallback-after 10m --qos 0", "QoS 0"),
+        ("push --title T --to topic --fallback-after 10m", "subscribers"),
+        ("push --title T --to all --fallback-after 0s", "fallback.after_ms"),
+        ("push --title T --to all --fallback-after 31d", "fallback.after_ms"),
+        ("push --title T --to all --fallback-after 10m --wake --wake-grace 10m", "wake.grace_ms"),
+        (
+            "push --title T --to all --fallback-after 10m --fallback-unless opened --wake --wake-form declarative",
+            "unless_opened",
+        ),
+        ("webhook --events remove --fallback", "--events"),
+        (&format!("webhook set --fallback {} --from 00", receiver.url), "leave the cursor out"),
+    ] {
+        let output = site.run(line);
+        assert!(
+            !output.status.success() && String::from_utf8_lossy(&output.stderr).contains(cause),
+            "{line}: {output:?}"
+        );
+    }
+}
+
+#[test]
+fn a_push_that_is_recalled_while_the_receiver_is_down_is_never_posted() {
+    let (site, receiver) = start(1, 0, DOWN);
+    receiver.state().refusal = 503;
+    let recalled = push(&site, "--fallback-after 1s --ttl 1s --label order=7");
+    assert_eq!(handed_over(&site, recalled), 1);
+    eventually("the doctor reports the webhook", || site.doctor().contains("fallback-webhook"));
+    site.ok("cancel --label order=7");
+    eventually("nothing is retried", || site.json("webhook show --fallback")["failures"] == 0);
+    receiver.state().limit = UP;
+    let wanted = push(&site, "--fallback-after 1s");
+    assert_eq!(handed_over(&site, wanted), 1);
+    assert_eq!(keys(&site, &receiver), [format!("{wanted}/phone")]);
+}
+
+#[test]
+fn an_item_waits_while_a_410_has_stopped_the_webhook() {
+    let (site, receiver) = start(1, 0, DOWN);
+    receiver.state().refusal = 410;
+    let waiting = push(&site, "--fallback-after 1s");
+    eventually("the webhook is stopped", || site.json("webhook show --fallback")["gone"] == true);
+    assert!(site.doctor().contains("fallback-webhook"));
+    assert!(!site.run("push --to all --title T --fallback-after 1s").status.success());
+    receiver.state().limit = UP;
+    site.ok(&format!("webhook set --fallback {}", receiver.url));
+    assert_eq!(keys(&site, &receiver), [format!("{waiting}/phone")]);
+}
+
+#[test]
+fn open_deadlines_and_unposted_items_survive_the_loss_of_the_leader() {
+    let (mut site, receiver) = start(3, 1, DOWN);
+    let mut ids: Vec<_> = (0..250).map(|n| format!("phone-{n}")).collect();
+    fs::write(site.dir.join("ids"), ids.join("\n")).unwrap();
+    site.ok("terminal register --from-file ids");
+    ids.push("phone".to_owned());
+    let unposted = push(&site, "--fallback-after 1s");
+    assert_eq!(handed_over(&site, unposted), ids.len());
+
+    let (mut tv, _) = site.connect(4, &site.login("tv"));
+    let leader = site.json("cluster status")["leader"].as_u64().unwrap();
+    let open = push(&site, "--fallback-after 3s");
+    tv.take();
+    site.kill(&[leader]);
+    // Less than a whole post, so that posts are split too.
+    receiver.state().limit = 10_000;
+    assert_eq!(handed_over(&site, open), ids.len());
+    let expected: BTreeSet<_> =
+        ids.iter().flat_map(|id| [unposted, open].map(|push| format!("{push}/{id}"))).collect();
+    assert_eq!(BTreeSet::from_iter(keys(&site, &receiver)), expected);
+}
+
+#[test]
+fn a_restore_repeats_the_keys_of_its_items_and_reuses_no_key_of_a_lost_push() {
+    let (mut site, receiver) = start(1, 0, DOWN);
+    site.ok("wake set webpush --subject mailto:ops@example.com");
+    let kept = push(&site, "--fallback-after 1s");
+    site.back_up("b");
+    receiver.state().limit = UP;
+    let lost = push(&site, "--fallback-after 1s");
+    handed_over(&site, lost);
+    assert_eq!(keys(&site, &receiver).len(), 2);
+
+    restore(&mut site, "--hold", 0);
+    let new = push(&site, "--fallback-after 1s --wake");
+    for line in ["wake list", &format!("explain {new} phone")] {
+        assert!(site.ok(line).contains("wakes are paused"), "{line}");
+    }
+    site.ok("cluster resume");
+    handed_over(&site, new);
+    assert_ne!(new, lost);
+    assert_eq!(keys(&site, &receiver), [kept, lost, kept, new].map(|push| format!("{push}/phone")));
+}
+
+#[test]
+fn a_deadline_that_passed_since_the_backup_starts_again() {
+    let (mut site, receiver) = start(1, 0, UP);
+    let overdue = push(&site, "--fallback-after 10m");
+    site.back_up("b");
+    restore(&mut site, "", 3_600);
+    let new = push(&site, "--fallback-after 1s");
+    handed_over(&site, new);
+    assert_eq!(keys(&site, &receiver), [format!("{new}/phone")]);
+    assert_eq!(site.json(&format!("status {overdue}"))["fallback"]["waiting"], true);
+}
+
+fn restore(site: &mut Site, options: &str, later_s: i64) {
+    site.kill(&[1]);
+    site.empty(1);
+    site.cluster.node(1).shift_clock(later_s).unwrap();
+    let mut command = site.restore_with("b", 1, options);
+    let output = command.envs(site.cluster.node(1).its_machine().unwrap().environment()).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    site.launch(1);
+    site.wait_ready(1);
+}
