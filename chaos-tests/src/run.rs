@@ -18,6 +18,7 @@
 //! - A second app has a token step with `--require`, `--user-claim` and `--relabel`. Its terminals have ids of the first
 //!   app, and subscribe to all of its topics. The app drops forbidden publishes.
 //! - An intruder keeps trying these ids as another user, and with a token that lacks the required claim.
+//! - A third app uses wakes, inboxes, fallbacks, metadata and recall notices.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -96,7 +96,7 @@ pub async fn run(options: &Options, mut tell: impl FnMut(String)) -> Result<Repo
         tell(format!("{step}: {}", healed.map_err(|error| run.explain(error))?));
     }
     if let Some(sleepers) = sleepers {
-        tell(sleepers.finish(&run.cluster).await.context("wakes")?);
+        tell(Box::pin(sleepers.finish(&run.cluster, &run.api)).await.context("wakes")?);
     }
     let report = run.finish().await?;
     tell("all pushes settled".to_owned());
@@ -150,12 +150,12 @@ async fn endure(run: &mut Run, mut sleepers: Option<&mut Sleepers>, step: Step) 
     run.cluster.nodes.iter_mut().for_each(Node::must_stay);
     sleep(step.calm).await;
     if let Some(sleepers) = &mut sleepers {
-        sleepers.push(&run.cluster).await.context("wakes")?;
+        sleepers.before(&run.cluster, &run.api, step.fault).await.context("wakes")?;
     }
     let seen = disturb(run, step.fault, step.lasts).await?;
     let recovered = run.recover().await?;
     if let Some(sleepers) = sleepers {
-        sleepers.probe(&run.cluster).await.context("wakes")?;
+        sleepers.after(&run.cluster, &run.api, step.fault).await.context("wakes")?;
     }
     Ok(format!("{seen}; {recovered}"))
 }

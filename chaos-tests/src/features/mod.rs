@@ -3,7 +3,7 @@
 //! Messages that terminals publish to [`CHAT`] go to a shared subscription, over a bridge to mosquitto, into the event
 //! stream and to a webhook. Messages come in over the same bridge, receipts go to a second webhook, some terminals log in
 //! by password, an ACL rule forbids one topic, and pushes have labels. `Tenants` adds owners and a second app,
-//! and `Sleepers` adds wakes and inboxes.
+//! and `Sleepers` adds wakes, inboxes, fallbacks and recall notices.
 
 mod bridge;
 mod events;
@@ -50,6 +50,11 @@ pub(crate) struct Features {
     _workers: JoinSet<()>,
 }
 
+/// Returns the address at which the nodes reach this process.
+fn host(cluster: &Cluster) -> Ipv4Addr {
+    if cluster.network.is_some() { network::own_address() } else { Ipv4Addr::LOCALHOST }
+}
+
 impl Features {
     /// Turns them on in a running cluster. The checks cover what is proposed after this returns.
     pub(crate) async fn start(
@@ -59,7 +64,7 @@ impl Features {
         terminals: &[Terminal],
         seed: u64,
     ) -> Result<Self> {
-        let host = if cluster.network.is_some() { network::own_address() } else { Ipv4Addr::LOCALHOST };
+        let host = host(cluster);
         logins::configure(cluster, world, terminals).await.context("logins")?;
         let webhooks = Receiver::start(cluster, world, host).await.context("webhooks")?;
         let events = Reader::start(cluster, api, world).await.context("events")?;

@@ -1,4 +1,4 @@
-//! The HTTP server that receives the event webhook and the receipt webhook.
+//! The HTTP server that receives webhooks.
 
 use std::{net::Ipv4Addr, sync::Arc};
 
@@ -17,38 +17,51 @@ use crate::{
 use harness::cluster::Cluster;
 
 #[derive(Debug)]
-pub(super) struct Receiver(JoinSet<()>);
+pub(super) struct Receiver {
+    pub(super) url: String,
+    task: JoinSet<()>,
+}
 
 impl Receiver {
+    /// Receives the events and receipts of the first app.
     pub(super) async fn start(cluster: &Cluster, world: &Arc<World>, host: Ipv4Addr) -> Result<Self> {
+        let world = world.clone();
+        let receiver = Self::listen(host, move |data| record(data, &mut world.evidence().features)).await?;
+        cluster.command(&["webhook", "set", &receiver.url, "--expand", "--state", "delivered"]).await?;
+        cluster.command(&["webhook", "set", &receiver.url, "--events"]).await?;
+        Ok(receiver)
+    }
+
+    /// Passes the `data` of each post to `record`, and then confirms the post.
+    pub(super) async fn listen(
+        host: Ipv4Addr,
+        record: impl Fn(&Value) + Send + Sync + 'static,
+    ) -> Result<Self> {
         let listener = TcpListener::bind((host, 0)).await?;
         let url = format!("http://{}/", listener.local_addr()?);
         let mut task = JoinSet::new();
-        task.spawn(serve(listener, world.clone()));
-        cluster.command(&["webhook", "set", &url, "--expand", "--state", "delivered"]).await?;
-        cluster.command(&["webhook", "set", &url, "--events"]).await?;
-        Ok(Self(task))
+        task.spawn(serve(listener, Arc::new(record)));
+        Ok(Self { url, task })
     }
 
     pub(super) async fn stop(mut self) {
-        self.0.shutdown().await;
+        self.task.shutdown().await;
     }
 }
 
-async fn serve(listener: TcpListener, world: Arc<World>) {
+async fn serve(listener: TcpListener, record: Arc<impl Fn(&Value) + Send + Sync + 'static>) {
     let mut connections = JoinSet::new();
     while let Ok((stream, _)) = listener.accept().await {
         while connections.try_join_next().is_some() {}
-        let world = world.clone();
-        let service = service_fn(move |request| receive(request, world.clone()));
+        let record = record.clone();
+        let service = service_fn(move |request| receive(request, record.clone()));
         connections.spawn(http1::Builder::new().serve_connection(TokioIo::new(stream), service));
     }
 }
 
-/// A post is recorded before it is confirmed.
-async fn receive(request: Request<Incoming>, world: Arc<World>) -> Result<Response<String>> {
+async fn receive(request: Request<Incoming>, record: Arc<impl Fn(&Value)>) -> Result<Response<String>> {
     let post: Value = serde_json::from_slice(&request.into_body().collect().await?.to_bytes())?;
-    record(&post["data"], &mut world.evidence().features);
+    record(&post["data"]);
     Ok(Response::default())
 }
 

@@ -103,6 +103,14 @@ impl Connection {
         Self::V5(client, Box::new(events))
     }
 
+    /// Sets the user property of an MQTT 5 CONNECT.
+    pub(crate) fn with_user_property(mut self, name: &str, value: &str) -> Self {
+        if let Self::V5(_, events) = &mut self {
+            events.options.set_user_properties(vec![(name.to_owned(), value.to_owned())]);
+        }
+        self
+    }
+
     /// The next thing that happens; an error ends the connection. The first is CONNACK.
     pub(crate) async fn next(&mut self) -> Result<Incoming> {
         match self {

@@ -1,0 +1,183 @@
+//! A third app, with phones that never connect, a television that asks for metadata, and a terminal that nothing reaches.
+//!
+//! Three pushes with a fallback precede each fault, so no rollback may lose them, and the fault interrupts what follows:
+//!
+//! - a paced one wakes the phones;
+//! - the television acknowledges the second, so only the absent terminal may be handed over;
+//! - the third is recalled, so nobody may be handed over, and the television must be told.
+
+mod hand_overs;
+mod phone;
+mod television;
+mod wakes;
+
+use std::{collections::BTreeSet, time::Duration};
+
+use anyhow::{Context as _, Result, ensure};
+use harness::cluster::{Cluster, READY_LIMIT, wait_until};
+use serde_json::Value;
+use tokio::sync::watch;
+use wake_mocks::{Kind, Mock};
+
+use self::{hand_overs::HandOvers, phone::Phone, television::Television};
+use super::webhooks::Receiver;
+use crate::{api::Api, faults::Fault, phones};
+
+pub(crate) const APP: &str = "sleepers";
+const PHONES: usize = 6;
+/// It has no address, and never connects.
+const ABSENT: &str = "absent";
+/// Above the longest pause after a failed connection to a service or a webhook.
+const RETRY_LIMIT: Duration = Duration::from_secs(360);
+
+#[derive(Debug)]
+pub(crate) struct Sleepers {
+    mock: Mock,
+    phones: Vec<Phone>,
+    television: Television,
+    hand_overs: watch::Sender<HandOvers>,
+    _webhook: Receiver,
+    /// The pushes that wake, one for each fault.
+    waking: Vec<u64>,
+}
+
+impl Sleepers {
+    /// The nodes must be configured for `mock`.
+    pub(crate) async fn start(cluster: &Cluster, mock: Mock) -> Result<Self> {
+        cluster.command(&["app", "create", APP]).await?;
+        phones::set_services(cluster, &mock, APP).await?;
+        // A Web Push endpoint needs a host name, which the nodes' own network does not have.
+        let third = if cluster.network.is_some() { Kind::ApnsSandbox } else { Kind::WebPush };
+        let kinds = [Kind::Fcm, Kind::Apns, third].into_iter().cycle().take(PHONES).enumerate();
+        let phones =
+            kinds.map(|(n, kind)| Phone::new(format!("phone-{n}"), mock.device(kind), n == 0)).collect();
+        let hand_overs = watch::Sender::new(HandOvers::default());
+        let posted = hand_overs.clone();
+        let webhook =
+            Receiver::listen(super::host(cluster), move |data| posted.send_modify(|it| it.record(data)))
+                .await?;
+        command(cluster, &format!("webhook set --fallback {}", webhook.url)).await?;
+        for id in [ABSENT, television::ID] {
+            command(cluster, &format!("terminal register {id}")).await?;
+        }
+        let television = Television::start(cluster);
+        let mut sleepers =
+            Self { mock, phones, television, hand_overs, _webhook: webhook, waking: Vec::new() };
+        sleepers.sign_in(cluster).await?;
+        Ok(sleepers)
+    }
+
+    async fn sign_in(&mut self, cluster: &Cluster) -> Result<()> {
+        for phone in &mut self.phones {
+            phone.register(cluster).await?;
+        }
+        let issued = command(cluster, &format!("terminal credential {} --ttl 365d", television::ID)).await?;
+        self.television.set_credential(issued["token"].as_str().context("the credential has no token")?);
+        Ok(())
+    }
+
+    /// Sends the pushes that this fault interrupts.
+    pub(crate) async fn before(&mut self, cluster: &Cluster, api: &Api, fault: Fault) -> Result<()> {
+        let options = format!("--to terminal:{ABSENT},{}", television::ID);
+        let acknowledged = self.push(cluster, "acknowledged", &options).await?;
+        let recalled = self.push(cluster, "recalled", &options).await?;
+        let status = wait_until("the television acknowledges", READY_LIMIT, async || {
+            let status = command(cluster, &format!("status {acknowledged}")).await?;
+            Ok((status["delivered"] == 1 && self.television.has_received(recalled)).then_some(status))
+        })
+        .await?;
+        self.expect(acknowledged, &[ABSENT], handed_over(&status)? == 0);
+
+        let term = api.cluster_status().await?.term;
+        let waking = self.push(cluster, "waking", "--to all --wake --over 3s").await?;
+        self.expect(waking, &[ABSENT], false);
+        self.phones.iter_mut().for_each(|phone| phone.expect(waking, term, fault));
+        self.waking.push(waking);
+
+        command(cluster, &format!("recall {recalled}")).await?;
+        self.television.expect_recall(recalled);
+        if handed_over(&command(cluster, &format!("status {recalled}")).await?)? == 0 {
+            self.expect(recalled, &[], true);
+        }
+        // Retiring a key voids the addresses that were registered with it.
+        if fault == Fault::RotateKey { self.wait_woken().await } else { Ok(()) }
+    }
+
+    async fn push(&self, cluster: &Cluster, kind: &str, options: &str) -> Result<u64> {
+        let title = format!("{kind}-{}", self.waking.len());
+        let push = format!("push {options} --title {title} --idempotency-key {title} --fallback-after 2s");
+        let push = command(cluster, &push).await?["push"].as_u64().context("the push has no id")?;
+        self.television.expect(push, title);
+        Ok(push)
+    }
+
+    fn expect(&self, push: u64, terminals: &[&str], is_exact: bool) {
+        self.hand_overs.send_modify(|it| it.expect(push, terminals.iter().copied(), is_exact));
+    }
+
+    /// After each fault, when all nodes are ready.
+    pub(crate) async fn after(&mut self, cluster: &Cluster, api: &Api, fault: Fault) -> Result<()> {
+        if fault == Fault::RotateKey {
+            self.sign_in(cluster).await?;
+        }
+        self.use_inboxes(cluster, api).await
+    }
+
+    async fn use_inboxes(&mut self, cluster: &Cluster, api: &Api) -> Result<()> {
+        for (phone, node) in self.phones.iter_mut().zip(cluster.nodes.iter().cycle()) {
+            phone.use_inbox(node.at(node.ports.ws), api).await?;
+        }
+        Ok(())
+    }
+
+    async fn wait_woken(&self) -> Result<()> {
+        wait_for_none(|| self.phones.iter().flat_map(Phone::missing).collect()).await
+    }
+
+    /// Waits for everything that is owed, runs the checks, and returns the totals.
+    pub(crate) async fn finish(mut self, cluster: &Cluster, api: &Api) -> Result<String> {
+        self.wait_woken().await?;
+        self.use_inboxes(cluster, api).await?;
+        wait_for_none(|| self.television.missing()).await?;
+        let mut listed = BTreeSet::new();
+        for push in &self.waking {
+            let what = format!("push {push} is delivered to all but {ABSENT}, and past its deadlines");
+            let count = wait_until(&what, READY_LIMIT, async || {
+                let status = command(cluster, &format!("status {push}")).await?;
+                let is_done = status["delivered"] == PHONES + 1 && status["fallback"]["waiting"] == false;
+                is_done.then(|| handed_over(&status)).transpose()
+            });
+            listed.insert((*push, count.await?));
+        }
+        wait_for_none(|| self.hand_overs.borrow().missing(&listed)).await?;
+
+        let hand_overs = self.hand_overs.borrow();
+        let mut found =
+            [self.mock.violations(), self.television.violations(), hand_overs.violations()].concat();
+        found.extend(self.phones.iter().flat_map(Phone::violations));
+        ensure!(found.is_empty(), "{}", found.join("; "));
+        let (recalls, wakes) = (self.waking.len(), (self.waking.len() * PHONES) as u64);
+        let repeated = self.mock.counts().accepted.saturating_sub(wakes);
+        Ok(format!("{wakes} wakes and {repeated} repetitions; {}; {recalls} recall notices", *hand_overs))
+    }
+}
+
+async fn wait_for_none(missing: impl Fn() -> Vec<String>) -> Result<()> {
+    let is_complete = async || Ok(missing().is_empty().then_some(()));
+    wait_until("nothing is missing", RETRY_LIMIT, is_complete).await.with_context(|| missing().join("; "))
+}
+
+fn handed_over(status: &Value) -> Result<u64> {
+    status["fallback"]["handed_over"]
+        .as_u64()
+        .with_context(|| format!("the status has no fallback: {status}"))
+}
+
+/// Returns the push id in an envelope or in metadata.
+fn id_of(envelope: &Value) -> Option<u64> {
+    envelope["id"].as_str()?.parse().ok()
+}
+
+async fn command(cluster: &Cluster, words: &str) -> Result<Value> {
+    cluster.command(&words.split(' ').chain(["--app", APP]).collect::<Vec<_>>()).await
+}
