@@ -6,12 +6,14 @@ use cluster_proto::{
     AppId, Audience, Level, Message, MessageProperties, PushId, TerminalNo,
     command::{
         AcceptOption, AcceptPush, AudienceChange, EventChange, IdempotencyKey, NewTerminal, OnLow, Pace,
-        PushOptions, QuotaChange, ReleasePlan, Stage, TerminalChange,
+        PushOptions, QuotaChange, ReleasePlan, Stage, TerminalChange, Webhook,
     },
     credential::SigningKey,
     event::Choice,
+    fallback::FallbackChange,
     link::UnbindReason,
-    login::LoginChange,
+    login::{LoginChange, Secret},
+    wake::{Service, ServiceRow, WakeChange, WakeOptions},
 };
 use control::machine::{Answer, Question};
 use fabric_core::mqtt::rules;
@@ -25,7 +27,7 @@ use crate::{
     links::Links,
     message::{self, INBOX, Key, SAVED, SECRET, TAG},
     plan::{
-        operation::{BackEndOp, Manner, Push, Target},
+        operation::{BackEndOp, Manner, Push, Target, Waking},
         profile::Profile,
     },
     scheduler::{MS, Micros, SECOND},
@@ -100,7 +102,18 @@ pub(crate) fn setup(profile: &Profile, key: SigningKey) -> Vec<CommandBody> {
         let save = AudienceChange::Save { app: APP, name: SAVED.to_owned(), audience: Some(even()) };
         bodies.push(CommandBody::Audience(save));
     }
+    if profile.has_phones {
+        bodies.extend(Service::ALL.map(set_account));
+        let (url, secret) = ("https://sms.example/".to_owned(), Bytes::from_static(b"secret"));
+        let webhook = Webhook { url, secret, expand: false, kinds: Vec::new() };
+        bodies.push(CommandBody::Fallback(FallbackChange::SetWebhook(APP, webhook)));
+    }
     bodies
+}
+
+fn set_account(service: Service) -> CommandBody {
+    let account = ServiceRow { service, details: Vec::new(), credentials: Secret(Vec::new()) };
+    CommandBody::Wake(WakeChange::SetService(APP, account))
 }
 
 fn even() -> Audience {
@@ -156,6 +169,10 @@ impl BackEnd {
                 ];
                 let rules = texts.iter().map(|text| rules::parse(text).expect("a valid rule")).collect();
                 command(CommandBody::Login(LoginChange::SetRules(APP, rules)))
+            }
+            BackEndOp::Account { service, is_set: true } => command(set_account(service)),
+            BackEndOp::Account { service, is_set: false } => {
+                command(CommandBody::Wake(WakeChange::RemoveService(APP, service)))
             }
             BackEndOp::RaiseLevel => command(raise(&cx.profile, Level::NEWEST)),
         };
@@ -339,5 +356,9 @@ fn options(key: Key, push: &Push, level: Level, now_ms: u64) -> (PushOptions, Ve
             options.release = plan(0, pace);
         }
     }
+    if let Some(Waking { form, grace_ms }) = push.wake {
+        more.push(AcceptOption::Wake(WakeOptions { form, grace_ms, placeholder: String::new() }));
+    }
+    more.extend(push.fallback.map(AcceptOption::Fallback));
     (options, more)
 }

@@ -65,6 +65,17 @@ branches! {
     RefusedByRule: "a rule dropped a push",
     LateAcknowledgement: "an acknowledgement turned sent into delivered",
     Revoked: "a revoked credential was refused",
+    Woken: "a terminal was woken",
+    Unwakeable: "a terminal was unwakeable",
+    WakeRetried: "a leader retried a wake",
+    WakeInherited: "a new leader repeated a wake",
+    WakeGivenUp: "a wake was given up after three unknown outcomes",
+    WithdrawnAfterWake: "a push ended as sent after a wake or fetch",
+    Fetched: "an inbox returned a push",
+    SecretVoided: "a void inbox secret was refused",
+    HandedOver: "a terminal was handed over",
+    PostRepeated: "a new leader posted a hand-over again",
+    RecallNotice: "a client was told of a recall",
 }
 
 /// How often each [`Branch`] was reached.

@@ -1,11 +1,15 @@
 //! The events that the scheduler orders. Each belongs to the part of the world that handles it.
 
-use cluster_proto::link::Deliver;
-use control::machine::{Answer, LinkId, Token};
+use cluster_proto::{
+    PushId,
+    link::{Deliver, InboxReply, InboxRequest},
+};
+use control::machine::{Answer, LinkId, PendingReply, Ticket, Token};
 use edge::stepped::{Cause, Task, ToLeader};
 use harness::packet::Packet;
 use net::link::FromLeader;
-use raft_store::Effect;
+use raft_store::{Command, Effect};
+use wake::Verdict;
 
 use crate::{plan::Step, scheduler::Micros};
 
@@ -32,6 +36,9 @@ pub(crate) enum Event {
     /// Something from a terminal arrives at its edge.
     ToSocket(Conn, Segment),
     Terminal(usize, TerminalEvent),
+    Phone(usize, PhoneEvent),
+    /// A request to the inbox arrives at the leader.
+    Inbox(PhoneCall, InboxRequest),
     Control(ControlEvent),
     /// A back-end attempts a call, or looks for its response.
     Call(usize),
@@ -110,4 +117,45 @@ pub(crate) enum TermEvent {
     Answer(Token, Answer),
     /// A partitioned leader learns that it was deposed.
     StepDown,
+    Sender(SenderEvent),
+    InboxAnswer(Box<InboxCommit>, Answer),
+    InboxRetry(Box<InboxCommit>),
+}
+
+/// For the sender of wakes.
+#[derive(Debug)]
+pub(crate) enum SenderEvent {
+    Round,
+    /// The result of one of the round's commands.
+    Answer(Answer),
+    /// Proposes the round's commands again.
+    Retry,
+    Response(Ticket, Verdict),
+}
+
+#[derive(Debug)]
+pub(crate) enum PhoneEvent {
+    /// A wake arrives that contains this push.
+    Message(PushId),
+    /// A wake arrives without its message.
+    Signal,
+    /// The response to the request with this number.
+    Reply(u64, InboxReply),
+    Timeout(u64),
+}
+
+/// Names a request to the inbox.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct PhoneCall {
+    pub(crate) terminal: usize,
+    pub(crate) number: u64,
+}
+
+/// A request to the inbox that waits for the log.
+#[derive(Debug)]
+pub(crate) struct InboxCommit {
+    pub(crate) call: PhoneCall,
+    pub(crate) command: Command,
+    pub(crate) pending: PendingReply,
+    pub(crate) is_repeated: bool,
 }

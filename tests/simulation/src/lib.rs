@@ -3,6 +3,9 @@
 //! ```text
 //!  terminal ══ sockets ══ edges ══ links ══ control ── back_end
 //!  (simulated)          (product)          (product, over a scripted log)
+//!
+//!  phone ◄── service ◄── control ◄── phone
+//!       (wakes)                 (inbox)
 //! ```
 //!
 //! A seed draws a [`Plan`]: a profile, and a list of timed operations. [`run`] executes it in one thread. The parts of
@@ -18,10 +21,12 @@ mod event;
 mod links;
 mod message;
 mod oracle;
+mod phone;
 mod plan;
 mod scheduler;
 mod scratch;
 mod search;
+mod service;
 mod shrink;
 mod sockets;
 mod terminal;

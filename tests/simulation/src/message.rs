@@ -1,6 +1,8 @@
 //! The names and topics of the workload, and the payloads by which every message can be recognised.
 
 pub(crate) use chaos_tests::evidence::Key;
+use harness::{packet::Publish, property::Properties as _};
+use serde_json::Value;
 
 /// Fills a payload to its length.
 pub(crate) const PADDING: char = '~';
@@ -21,6 +23,9 @@ pub(crate) const NEWS_FILTERS: [&str; 3] = ["news/0", "news/+", "news/#"];
 /// The key of the tag that is 0 or 1, and the name under which the terminals with 0 are saved as an audience.
 pub(crate) const TAG: &str = "parity";
 pub(crate) const SAVED: &str = "even";
+
+/// The user property that asks for metadata, and that carries it.
+pub(crate) const METADATA: &str = "carillon-metadata";
 
 /// The most messages that one operation sends.
 pub(crate) const BURST_MAX: u64 = 100;
@@ -44,6 +49,12 @@ pub(crate) fn payload(key: Key, padding: usize) -> Vec<u8> {
 
 pub(crate) fn key_of(payload: &[u8]) -> Option<Key> {
     Key::from_payload(payload.split(|byte| *byte == PADDING as u8).next()?)
+}
+
+/// Returns the metadata of a message, or null.
+pub(crate) fn metadata(publish: &Publish) -> Value {
+    let property = publish.properties.pairs().into_iter().find(|(name, _)| *name == METADATA);
+    property.and_then(|(_, json)| serde_json::from_str(json).ok()).unwrap_or_default()
 }
 
 /// Returns the terminal id of the terminal with this index.

@@ -21,9 +21,11 @@ use crate::{
     links::Links,
     message::{self, Key, STATES},
     oracle::{Oracle, REACHED_WITHIN, Violation},
+    phone::Phone,
     plan::{
         Plan, Step,
         operation::{Manner, Operation, Push, Target, TerminalOp},
+        profile::TerminalKind,
     },
     scheduler::{MS, Micros, SECOND, Scheduler},
     sockets::Sockets,
@@ -64,6 +66,9 @@ struct World {
     edges: Vec<Edge>,
     sockets: Sockets,
     terminals: Vec<Terminal>,
+    phones: Vec<Phone>,
+    /// The sleepers have not connected yet.
+    has_sleepers: bool,
     back_end: BackEnd,
     key: SigningKey,
     settle_by: Micros,
@@ -129,6 +134,8 @@ impl World {
             edges: (0..profile.edges).map(Edge::new).collect(),
             sockets: Sockets::default(),
             terminals: (0..profile.terminals.len()).map(|index| Terminal::new(&mut cx, index)).collect(),
+            phones: (0..profile.terminals.len()).map(Phone::new).collect(),
+            has_sleepers: profile.has_phones,
             back_end: BackEnd::default(),
             key,
             settle_by: plan.calm_at + SETTLES_WITHIN,
@@ -146,7 +153,7 @@ impl World {
                 cx.note(|| "the faults stop".to_owned());
                 cx.is_calm = true;
                 cx.time.after(INSPECT_EVERY, Event::Inspect);
-                (0..self.terminals.len()).for_each(|index| self.terminal(index, Terminal::calm));
+                self.calm_terminals(|kind| !kind.is_sleeper);
             }
             Event::Inspect => self.inspect(),
             Event::Up(link, frame) if links.arrives_up(cx, link, &frame) => {
@@ -171,6 +178,8 @@ impl World {
             Event::Terminal(index, event) => {
                 self.terminal(index, |terminal, around| terminal.handle(around, event))
             }
+            Event::Phone(index, event) => self.phones[index].handle(cx, event),
+            Event::Inbox(call, request) => control.serve_inbox(cx, call, &request),
             Event::Control(event) => control.handle(cx, links, event),
             Event::Call(call) => self.back_end.attempt(cx, control, links, call),
             Event::Response(call, answer) => self.back_end.answered(cx, call, &answer),
@@ -202,6 +211,7 @@ impl World {
             Operation::Terminal(index, op) => {
                 self.terminal(index, |terminal, around| terminal.perform(around, number, op))
             }
+            Operation::Phone(index, op) => self.phones[index].perform(&mut self.cx, op),
             Operation::BackEnd(op) => self.back_end.perform(&mut self.cx, number, op),
             Operation::Edge(index, fault) => self.edge(index, |edge, around| edge.inject(around, fault)),
             Operation::Control(fault) => self.control.inject(&mut self.cx, &mut self.links, fault),
@@ -219,6 +229,14 @@ impl World {
         act(&mut self.terminals[index], &mut terminal::Around { cx, sockets, key });
     }
 
+    fn calm_terminals(&mut self, is_chosen: fn(&TerminalKind) -> bool) {
+        for index in 0..self.terminals.len() {
+            if is_chosen(&self.cx.profile.terminals[index]) {
+                self.terminal(index, Terminal::calm);
+            }
+        }
+    }
+
     /// When the run has settled, sends a probe and reads the retained messages. When it has settled again, ends it.
     fn inspect(&mut self) {
         if self.settle_by <= self.cx.now() + SETTLES_WITHIN / 2 {
@@ -232,6 +250,13 @@ impl World {
                 );
             }
             (Some(_), _) => self.cx.time.after(INSPECT_EVERY, Event::Inspect),
+            // Only now, because a delivery over MQTT would hide a lost wake.
+            (None, _) if self.has_sleepers => {
+                self.cx.note(|| "all wakes and fallbacks are done; the sleepers connect".to_owned());
+                (self.has_sleepers, self.settle_by) = (false, self.cx.now() + SETTLES_WITHIN);
+                self.calm_terminals(|kind| kind.is_sleeper);
+                self.cx.time.after(INSPECT_EVERY, Event::Inspect);
+            }
             (None, None) => {
                 self.cx.note(|| "everything has settled; sending the probe".to_owned());
                 let (key, qos) = (message::key(PROBE, 0, false), Qos::AtLeastOnce);
@@ -243,6 +268,8 @@ impl World {
                     is_urgent: false,
                     ttl_ms: None,
                     manner: Manner::Plain,
+                    wake: None,
+                    fallback: None,
                 };
                 self.back_end.push(&mut self.cx, key, &push);
                 let subscribe = TerminalOp::Subscribe { filter: STATES, qos };
@@ -268,6 +295,11 @@ impl World {
         let Some((leader, _)) = self.control.leader(now) else {
             return Some("there is no leader".to_owned());
         };
+        let for_phones =
+            self.cx.oracle.owed_to_phones().or_else(|| self.phones.iter().find_map(Phone::unsettled));
+        if for_phones.is_some() || self.has_sleepers {
+            return for_phones;
+        }
         let is_misplaced = |(index, terminal): (usize, &Terminal)| {
             let edge = message::edge_id(self.sockets.edge_of(terminal.accepted()?));
             let bound = leader.binding(&Who::Numbered(self.cx.oracle.number_of(index)?));

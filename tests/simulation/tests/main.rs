@@ -2,7 +2,7 @@
 
 use std::time::SystemTime;
 
-use simulation::{Plan, run, search};
+use simulation::{Branch, Coverage, Plan, run, search};
 
 /// The seeds that found a fault in the product.
 const KEPT: &[(u64, &str)] = &[
@@ -88,6 +88,26 @@ fn the_first_seeds_keep_every_invariant() {
 }
 
 #[test]
+fn seeds_with_phones_lose_no_wake_and_hand_over_exactly_who_lacks_a_push() {
+    let mut coverage = Coverage::default();
+    for seed in (27..).step_by(20).take(10) {
+        let report = run(&Plan::draw(seed), false);
+        assert_eq!(report.violation, None, "seed {seed}");
+        coverage += &report.coverage;
+    }
+    for branch in [
+        Branch::Woken,
+        Branch::WakeRetried,
+        Branch::WithdrawnAfterWake,
+        Branch::Fetched,
+        Branch::HandedOver,
+        Branch::RecallNotice,
+    ] {
+        assert!(!coverage.missed().contains(&branch), "no seed reached {branch:?}");
+    }
+}
+
+#[test]
 fn fresh_seeds_keep_every_invariant() {
     assert_passes(SystemTime::UNIX_EPOCH.elapsed().unwrap().as_millis() as u64, 10);
 }
@@ -102,7 +122,7 @@ fn no_fault_that_a_seed_has_found_is_back() {
 
 #[test]
 fn a_seed_gives_the_same_trace_every_time_whether_or_not_it_is_recorded() {
-    let hashes = |is_recorded| [100, 101, 102].map(|seed| run(&Plan::draw(seed), is_recorded).hash);
+    let hashes = |is_recorded| [100, 101, 107, 127].map(|seed| run(&Plan::draw(seed), is_recorded).hash);
     let first = hashes(false);
     assert_eq!(first, hashes(true));
     assert!(first[0] != first[1] && first[1] != first[2]);

@@ -8,7 +8,7 @@ mod term;
 
 use std::collections::BTreeMap;
 
-use cluster_proto::link::{EdgeControl, LeaderControl};
+use cluster_proto::link::{EdgeControl, InboxRequest, LeaderControl};
 use control::machine::{self, Leader, LinkId, Question};
 use edge::stepped::ToLeader;
 use net::link::FromLeader;
@@ -23,7 +23,7 @@ use crate::{
     context::Context,
     coverage::Branch,
     edges::address,
-    event::{ControlEvent, Event, TermEvent, ToEdge},
+    event::{ControlEvent, Event, PhoneCall, TermEvent, ToEdge},
     links::Links,
     plan::operation::{ControlFault, Failure},
     scheduler::{MS, Micros, SECOND},
@@ -116,6 +116,13 @@ impl Control {
         }
     }
 
+    /// A leader without a quorum does not respond, because it cannot confirm that its tables are current.
+    pub(crate) fn serve_inbox(&mut self, cx: &mut Context, call: PhoneCall, request: &InboxRequest) {
+        if let Some(term) = self.current_mut().filter(|term| term.has_quorum(cx.now())) {
+            term.serve_inbox(cx, call, request);
+        }
+    }
+
     pub(crate) fn compare_replicas(&mut self, cx: &mut Context) {
         self.log.compare(cx);
     }
@@ -168,6 +175,9 @@ impl Control {
                     TermEvent::Answer(token, answer) => {
                         term.handle(cx, links, machine::Event::Applied(token, answer))
                     }
+                    TermEvent::Sender(event) => term.run_sender(cx, links, event),
+                    TermEvent::InboxAnswer(commit, answer) => term.inbox_committed(cx, links, commit, answer),
+                    TermEvent::InboxRetry(commit) => term.propose_for_inbox(cx, commit),
                     TermEvent::BatchEnd => term.propose_bundle(cx),
                     TermEvent::Commit => self.commit(cx, links, number),
                     TermEvent::StepDown => {

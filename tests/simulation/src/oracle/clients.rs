@@ -109,6 +109,11 @@ impl Clients {
         }
     }
 
+    /// Returns the index of a registered terminal.
+    pub(super) fn terminal_of(&self, no: TerminalNo) -> Option<usize> {
+        self.terminals.iter().position(|client| client.no == Some(no))
+    }
+
     /// Follows a command.
     pub(super) fn applied(&mut self, since: Since, level: Level, body: &CommandBody, result: &Applied) {
         match (body, result) {

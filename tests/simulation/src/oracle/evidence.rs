@@ -10,6 +10,7 @@ use chaos_tests::{
 use super::{
     clients::Clients,
     ledger::{Ledger, Logged, Sent},
+    phones::Phones,
     receptions::Receptions,
     violation::{Checked, ensure},
 };
@@ -21,7 +22,13 @@ use crate::{
 
 /// `probe`: a push to all registered terminals after the run had settled. The last terminal has then read the retained
 /// messages.
-pub(super) fn check(clients: &Clients, ledger: &Ledger, receptions: &Receptions, probe: Key) -> Checked {
+pub(super) fn check(
+    clients: &Clients,
+    ledger: &Ledger,
+    receptions: &Receptions,
+    phones: &Phones,
+    probe: Key,
+) -> Checked {
     let mut evidence = Evidence::default();
     for (key, sent) in &ledger.messages {
         let logged = sent.logged.as_ref().filter(|logged| logged.id.is_some() && !sent.is_ambiguous());
@@ -29,8 +36,9 @@ pub(super) fn check(clients: &Clients, ledger: &Ledger, receptions: &Receptions,
             logged.map_or(Ok(()), |logged| check_share(clients, *key, sent, logged))?;
             continue;
         }
-        evidence.pushes.insert(*key, push(clients, sent, logged));
-        evidence.finals.extend(logged.map(|logged| (*key, status(logged))));
+        let logged = logged.map(|logged| over_mqtt(ledger, phones, logged));
+        evidence.pushes.insert(*key, push(clients, sent, logged.as_ref()));
+        evidence.finals.extend(logged.as_ref().map(|logged| (*key, status(logged))));
     }
     for &(connection, key, (earliest, latest)) in
         receptions.tracked.iter().filter(|(_, key, _)| evidence.finals.contains_key(key))
@@ -55,6 +63,28 @@ pub(super) fn check(clients: &Clients, ledger: &Ledger, receptions: &Receptions,
         let found = check(&evidence);
         ensure(found.is_empty(), name, || found[0].clone())
     })
+}
+
+/// Leaves out what wakes and inboxes have settled, because the evidence has only receptions over MQTT.
+fn over_mqtt(ledger: &Ledger, phones: &Phones, logged: &Logged) -> Logged {
+    use cluster_proto::State as Stored;
+    let mut logged = logged.clone();
+    for member in logged.members.values_mut() {
+        let Some(record) = logged.id.zip(member.terminal).and_then(|pair| phones.records.get(&pair)) else {
+            continue;
+        };
+        let is_settled_outside = match member.state {
+            Stored::Delivered => record.is_reported,
+            // A claimed push that the quota drops may have arrived.
+            Stored::Sent => record.is_claimed && ledger.may_be_over_quota(),
+            _ => false,
+        };
+        if is_settled_outside {
+            member.state = Stored::Sent;
+            logged.excused.extend(member.terminal);
+        }
+    }
+    logged
 }
 
 fn push(clients: &Clients, sent: &Sent, logged: Option<&Logged>) -> Push {

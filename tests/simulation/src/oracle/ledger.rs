@@ -35,6 +35,7 @@ pub(super) struct Ledger {
     /// When the settled pushes were last read too.
     swept_at: Micros,
     keys: BTreeMap<PushId, Key>,
+    pub(super) purged: BTreeSet<PushId>,
     /// Who has acknowledged what.
     pub(super) acknowledged: BTreeSet<(Key, usize)>,
     /// The number of pushes that a terminal may be owed.
@@ -68,7 +69,7 @@ pub(super) struct Sent {
     pub(super) logged: Option<Logged>,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Logged {
     /// `None` for a QoS 0 message without status.
     pub(super) id: Option<PushId>,
@@ -161,6 +162,7 @@ impl Ledger {
             swept_at: 0,
             keys: BTreeMap::new(),
             acknowledged: BTreeSet::new(),
+            purged: BTreeSet::new(),
             quota,
         }
     }
@@ -232,6 +234,10 @@ impl Ledger {
         self.watched.extend(self.keys.get(&push));
     }
 
+    pub(super) fn note_purged(&mut self, tables: &Tables) {
+        self.purged = self.keys.keys().copied().filter(|push| tables.whole_push(*push).is_none()).collect();
+    }
+
     /// Excuses terminals from the open pushes for which `applies` holds.
     pub(super) fn excuse(
         &mut self,
@@ -261,7 +267,7 @@ impl Ledger {
         } else {
             self.watched.iter().copied().collect()
         };
-        let may_be_over_quota = self.messages.len() as u64 > self.quota;
+        let may_be_over_quota = self.may_be_over_quota();
         for key in keys {
             let Some(sent) = self.messages.get_mut(&key) else { continue };
             let (may_grow, may_be_acknowledged) = (sent.has_late_audience(), sent.qos != Qos::AtMostOnce);
@@ -285,6 +291,10 @@ impl Ledger {
             }
         }
         Ok(())
+    }
+
+    pub(super) fn may_be_over_quota(&self) -> bool {
+        self.messages.len() as u64 > self.quota
     }
 
     /// Returns the pushes whose status may still change.

@@ -6,6 +6,8 @@ mod clients;
 mod evidence;
 mod frames;
 mod ledger;
+mod notices;
+mod phones;
 mod promptness;
 mod receptions;
 mod streams;
@@ -31,6 +33,8 @@ use self::{
     clients::{Clients, Connection, Since},
     frames::Frames,
     ledger::{Ledger, Member, Sent},
+    notices::Notices,
+    phones::Phones,
     promptness::Promptness,
     receptions::Receptions,
     streams::Streams,
@@ -42,7 +46,7 @@ use crate::{
     event::{Conn, Handed, ToEdge},
     message::{self, Key},
     plan::{
-        operation::{Push, Target, Will},
+        operation::{Manner, Push, Target, Will},
         profile::Profile,
     },
     scheduler::{MS, Micros},
@@ -67,6 +71,9 @@ pub(crate) struct Oracle {
     streams: Streams,
     wills: Wills,
     frames: Frames,
+    has_phones: bool,
+    phones: Phones,
+    notices: Notices,
 }
 
 impl Oracle {
@@ -84,6 +91,9 @@ impl Oracle {
             streams: Streams::new(profile),
             wills: Wills::default(),
             frames: Frames::default(),
+            has_phones: profile.has_phones,
+            phones: Phones::default(),
+            notices: Notices::default(),
         }
     }
 
@@ -100,6 +110,10 @@ impl Oracle {
     /// Returns the number of a registered terminal.
     pub(crate) fn number_of(&self, terminal: usize) -> Option<TerminalNo> {
         self.clients.terminals[terminal].no
+    }
+
+    pub(crate) fn terminal_of(&self, no: TerminalNo) -> Option<usize> {
+        self.clients.terminal_of(no)
     }
 
     pub(crate) fn revoked_until(&self, terminal: usize) -> u64 {
@@ -229,8 +243,38 @@ impl Oracle {
     pub(crate) fn received(&mut self, conn: Conn, key: Key, publish: &Publish, handed: Handed) {
         self.promptness.reset(self.clients.connections[conn].terminal);
         self.check(|it| {
-            it.receptions.add(&it.clients, (conn, handed), (key, &it.ledger.messages[&key]), publish)
+            it.receptions.add(&it.clients, (conn, handed), (key, &it.ledger.messages[&key]), publish)?;
+            it.check_metadata(it.clients.connections[conn].terminal, key, publish)
         });
+    }
+
+    fn check_metadata(&mut self, terminal: usize, key: Key, publish: &Publish) -> Checked {
+        let (kind, sent) = (self.clients.terminals[terminal].kind, &self.ledger.messages[&key]);
+        let metadata = message::metadata(publish);
+        if !kind.has_metadata {
+            return ensure(metadata.is_null(), "metadata", || {
+                format!("{key:?} came with metadata that nobody asked for")
+            });
+        }
+        let Some((logged, id)) = sent.logged.as_ref().and_then(|it| Some((it, it.id?))) else {
+            return Ok(());
+        };
+        let may_lack_status = publish.retain
+            || (publish.qos == 0 && sent.topic != message::INBOX)
+            || self.ledger.purged.contains(&id);
+        if sent.is_ambiguous() || (may_lack_status && metadata["id"].is_null()) {
+            return Ok(());
+        }
+        // A share gets no notices, and an anonymous terminal loses its number with its session.
+        if kind.is_registered && logged.member(terminal).is_some() {
+            self.notices.shown.insert((id, terminal));
+        }
+        notices::check_metadata(&metadata, id, key, sent.push.map_or(Manner::Plain, |push| push.manner))
+    }
+
+    pub(crate) fn told_of_recalls(&mut self, terminal: usize, pushes: &[PushId]) {
+        self.coverage.reach(Branch::RecallNotice);
+        self.check(|it| pushes.iter().try_for_each(|push| it.notices.told(terminal, *push)));
     }
 
     pub(crate) fn acknowledged(&mut self, terminal: usize, key: Key) {
@@ -358,8 +402,11 @@ impl Oracle {
                     .for_each(|origin| it.frames.committed(origin));
             }
             it.follow_wills(now, &bodies, hints)?;
-            it.streams.follow(tables);
+            let marks = it.streams.follow(tables);
             it.ledger.follow(now, tables, false, &mut it.coverage)?;
+            if it.has_phones {
+                it.follow_phones(tables, &bodies, results, &marks)?;
+            }
             commands.iter().try_for_each(|command| it.check_not_written(now, tables, command))
         });
     }
@@ -435,7 +482,7 @@ impl Oracle {
                 self.ledger.watch(*push);
             }
             (CommandBody::Terminal(TerminalChange::LogOut { no, pushes }), _) => {
-                let terminal = self.clients.terminals.iter().position(|client| client.no == Some(*no));
+                let terminal = self.terminal_of(*no);
                 self.ledger.excuse(terminal.into_iter(), |id, _| pushes.iter().any(|(push, _)| *push == id));
                 for (push, _) in pushes {
                     if let Some(logged) = self.ledger.logged_mut(*push) {
@@ -501,7 +548,10 @@ impl Oracle {
 
     /// Returns something that is still owed, if there is anything.
     pub(crate) fn unsettled(&self) -> Option<String> {
-        self.ledger.pending().or_else(|| self.wills.overdue(&self.clients, &self.ledger))
+        self.ledger
+            .pending()
+            .or_else(|| self.wills.overdue(&self.clients, &self.ledger))
+            .or_else(|| self.notices.untold(&self.ledger.purged))
     }
 
     /// Runs the checks that need the whole run. `probe`: a push to everybody after the run had settled.
@@ -509,7 +559,7 @@ impl Oracle {
         self.check(|it| {
             it.ledger.follow(now, tables, true, &mut it.coverage)?;
             it.streams.check(&it.ledger, tables)?;
-            evidence::check(&it.clients, &it.ledger, &it.receptions, probe)
+            evidence::check(&it.clients, &it.ledger, &it.receptions, &it.phones, probe)
         });
     }
 }

@@ -47,14 +47,21 @@ impl Streams {
         }
     }
 
-    /// Reads what the last entry has added.
-    pub(super) fn follow(&mut self, tables: &Tables) {
+    /// Reads what the last entry has added, and returns its marks and hand-overs.
+    pub(super) fn follow(&mut self, tables: &Tables) -> Vec<(PushId, TerminalNo, ReceiptKind)> {
+        self.follow_events(tables);
+        let mut marks = Vec::new();
         let page = tables.receipts(self.next_receipt.unwrap_or_else(|| tables.receipts_begin(APP)), PAGE);
         self.next_receipt = Some(page.next);
         for delta in page.rows.iter().flat_map(|row| &row.deltas) {
+            let terminals =
+                || RoaringBitmap::deserialize_from(&delta.set[..]).expect("a delta has a valid set");
+            if matches!(delta.kind, ReceiptKind::Marked(_) | ReceiptKind::HandedOver) {
+                marks.extend(terminals().iter().map(|no| (delta.push, TerminalNo(no), delta.kind)));
+            }
             let ReceiptKind::State(state) = delta.kind else { continue };
             let states = self.receipts.entry(delta.push).or_default();
-            for no in RoaringBitmap::deserialize_from(&delta.set[..]).expect("a delta has a valid set") {
+            for no in terminals() {
                 let known = states.entry(TerminalNo(no)).or_insert(state);
                 // For a consumer, delivered takes precedence over sent.
                 if (*known, state) != (State::Delivered, State::Sent) {
@@ -62,6 +69,10 @@ impl Streams {
                 }
             }
         }
+        marks
+    }
+
+    fn follow_events(&mut self, tables: &Tables) {
         let Some(cursor) = &mut self.next_event else { return };
         let page = tables.events(*cursor, PAGE);
         *cursor = StreamCursor::events(APP, page.upto);

@@ -3,14 +3,18 @@
 //! Each seed turns a random subset of the kinds of operation off, because a fault that is always on hides others. Times
 //! are clustered and terminals are often reused, because races need operations that are close together.
 
-use cluster_proto::Qos;
+use cluster_proto::{
+    Qos,
+    fallback::{FallbackOptions, Unless},
+    wake::{Form, Service},
+};
 use rand::{Rng as _, rngs::StdRng, seq::IndexedRandom as _};
 
 use super::{
     Step,
     operation::{
-        BackEndOp, ControlFault, EdgeFault, Failure, Farewell, Manner, Operation, Push, Target, TerminalOp,
-        Will,
+        BackEndOp, ControlFault, EdgeFault, Failure, Farewell, Manner, Operation, PhoneOp, Push, Target,
+        TerminalOp, Waking, Will,
     },
     profile::{Profile, one_of},
 };
@@ -73,8 +77,27 @@ const KINDS: &[(u32, Kind)] = &[
     (1, |d| Operation::Control(d.one_of(&[ControlFault::Checkpoint, ControlFault::RestartFollower]))),
 ];
 
+/// The additional kinds of a run with phones.
+const PHONE_KINDS: &[(u32, Kind)] = &[
+    (5, |d| Operation::Phone(d.terminal(), PhoneOp::Register)),
+    (6, |d| Operation::Phone(d.terminal(), PhoneOp::Fetch)),
+    (3, |d| Operation::Phone(d.terminal(), PhoneOp::Open)),
+    (3, |d| Operation::Phone(d.terminal(), PhoneOp::IgnoreWakes { for_ms: d.one_of(&[3_000, 600_000]) })),
+    (4, |d| Operation::BackEnd(BackEndOp::Recall { back: d.one_of(&[0, 0, 1, 5]) })),
+    (1, |d| {
+        let (service, is_set) = (d.one_of(&Service::ALL), d.random.random_ratio(2, 3));
+        Operation::BackEnd(BackEndOp::Account { service, is_set })
+    }),
+];
+/// The kind that no run with phones lacks.
+const PHONE_PUSH: (u32, Kind) = (20, |d| Operation::BackEnd(BackEndOp::Push(d.phone_push())));
+
 pub(super) fn steps(random: &mut StdRng, profile: &Profile) -> Vec<Step> {
-    let kinds = some_of(random, KINDS);
+    let mut kinds = some_of(random, KINDS);
+    if profile.has_phones {
+        kinds.extend(some_of(random, PHONE_KINDS));
+        kinds.push(PHONE_PUSH);
+    }
     let qos = some_of(random, &[Qos::AtMostOnce, Qos::AtLeastOnce, Qos::AtLeastOnce, Qos::ExactlyOnce]);
     let news = NEWS_FILTERS.map(|filter| (NEWS[0], filter));
     let others = [(NEWS[1], NEWS_FILTERS[1]), (JOBS, SHARE), (JOBS, SHARE), (SECRET, SECRET)];
@@ -87,6 +110,8 @@ pub(super) fn steps(random: &mut StdRng, profile: &Profile) -> Vec<Step> {
         let connect = TerminalOp::Connect { edge: drawer.edge(), old: Farewell::Close };
         let first = [drawer.will(), connect, drawer.subscribe(), drawer.subscribe()];
         operations.extend(first.map(|op| (SECOND, Operation::Terminal(terminal, op))));
+        operations
+            .extend(profile.has_phones.then_some((SECOND, Operation::Phone(terminal, PhoneOp::Register))));
     }
     let mut at = 2 * SECOND;
     for _ in 0..drawer.random.random_range(40..240) {
@@ -98,6 +123,7 @@ pub(super) fn steps(random: &mut StdRng, profile: &Profile) -> Vec<Step> {
     }
     operations
         .into_iter()
+.filter(|(_, operation)| !matches!(operation, Operation::Terminal(index, _) if profile.terminals[*index].is_sleeper))
         .enumerate()
         .map(|(number, (at, operation))| Step { number, at, operation })
         .collect()
@@ -180,6 +206,28 @@ impl Drawer<'_> {
         TerminalOp::Will(Some(will).filter(|_| self.random.random_ratio(2, 3)))
     }
 
+    /// Returns a push that usually wakes and often has a fallback, without the options that the API refuses then.
+    fn phone_push(&mut self) -> Push {
+        let push = self.push(true);
+        let wake = Waking {
+            form: self.one_of(&[Form::Sealed, Form::Sealed, Form::Signal, Form::Plain]),
+            grace_ms: self.one_of(&[0, 300, 5_000]),
+        };
+        let fallback = FallbackOptions {
+            after_ms: self.one_of(&[1_000, 2_000, 6_000]),
+            unless: self.one_of(&[Unless::Delivered, Unless::Delivered, Unless::Opened]),
+        };
+        Push {
+            to: if matches!(push.to, Target::Topic(_)) { Target::All } else { push.to },
+            qos: push.qos.max(Qos::AtLeastOnce),
+            padding: push.padding.min(600),
+            manner: if push.manner == Manner::NowOrNever { Manner::Plain } else { push.manner },
+            wake: self.random.random_ratio(5, 6).then_some(wake),
+            fallback: self.random.random_ratio(1, 2).then_some(fallback),
+            ..push
+        }
+    }
+
     fn push(&mut self, is_special: bool) -> Push {
         let (terminal, topic) = (self.terminal(), Target::Topic(self.topic().0));
         let own = Target::Terminal(terminal);
@@ -202,6 +250,8 @@ impl Drawer<'_> {
             is_urgent: false,
             ttl_ms: None,
             manner: Manner::Plain,
+            wake: None,
+            fallback: None,
         };
         if !is_special {
             return plain;

@@ -11,6 +11,9 @@ use rand::{SeedableRng as _, rngs::StdRng};
 use self::{operation::Operation, profile::Profile};
 use crate::scheduler::{Micros, SECOND};
 
+/// From this seed on, one in four has phones. Below it, only one in 20 has.
+const MORE_PHONES_FROM: u64 = 2_000_000;
+
 /// What a run does. The same plan gives the same run.
 #[derive(Clone, Debug)]
 pub struct Plan {
@@ -34,9 +37,11 @@ impl Plan {
     pub fn draw(seed: u64) -> Self {
         let random = &mut StdRng::seed_from_u64(seed);
         let mut profile = Profile::draw(random);
-        // Chosen by the seed itself, so that the kept seeds, none of which is among these, draw the same plans.
+        // Chosen by the seed itself, so that the seeds that were kept earlier draw the same plans.
         if seed % 20 == 10 {
             profile.focus_on_share();
+        } else if seed % 20 == 7 || (seed >= MORE_PHONES_FROM && seed % 4 == 3) {
+            profile.add_phones(random);
         }
         let steps = draw::steps(random, &profile);
         let calm_at = steps.last().map_or(0, |step| step.at) + 2 * SECOND;

@@ -1,11 +1,16 @@
 //! The operations of a plan. An operation that does not apply when its time comes does nothing, so any subset of a plan
 //! is a plan.
 
-use cluster_proto::Qos;
+use cluster_proto::{
+    Qos,
+    fallback::FallbackOptions,
+    wake::{Form, Service},
+};
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Operation {
     Terminal(usize, TerminalOp),
+    Phone(usize, PhoneOp),
     BackEnd(BackEndOp),
     Edge(usize, EdgeFault),
     Control(ControlFault),
@@ -43,6 +48,18 @@ pub(crate) enum TerminalOp {
         for_ms: u64,
     },
     StopReading {
+        for_ms: u64,
+    },
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum PhoneOp {
+    /// Registers a new address.
+    Register,
+    Fetch,
+    /// Reports the newest notification as opened.
+    Open,
+    IgnoreWakes {
         for_ms: u64,
     },
 }
@@ -86,6 +103,11 @@ pub(crate) enum BackEndOp {
         deny: bool,
     },
     RaiseLevel,
+    /// Sets or removes the app's account at a push service.
+    Account {
+        service: Service,
+        is_set: bool,
+    },
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -97,6 +119,14 @@ pub(crate) struct Push {
     pub(crate) is_urgent: bool,
     pub(crate) ttl_ms: Option<u64>,
     pub(crate) manner: Manner,
+    pub(crate) wake: Option<Waking>,
+    pub(crate) fallback: Option<FallbackOptions>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Waking {
+    pub(crate) form: Form,
+    pub(crate) grace_ms: u64,
 }
 
 #[derive(Clone, Copy, Debug)]

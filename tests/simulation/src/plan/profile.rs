@@ -22,6 +22,10 @@ pub(crate) struct Profile {
     pub(crate) terminals: Vec<TerminalKind>,
     /// See [`Self::focus_on_share`].
     pub(super) is_share_only: bool,
+    /// See [`Self::add_phones`].
+    pub(crate) has_phones: bool,
+    /// How many wakes the services do not simply accept, until the faults stop.
+    pub(crate) wake_failure_percent: u64,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -64,6 +68,10 @@ pub(crate) struct TerminalKind {
     /// Its Receive Maximum in MQTT 5.
     pub(crate) window: u16,
     pub(crate) ack_delay: Micros,
+    /// It does not connect until the faults have stopped and all wakes and fallbacks are done.
+    pub(crate) is_sleeper: bool,
+    /// It asks for metadata and recall notices.
+    pub(crate) has_metadata: bool,
 }
 
 /// Returns one of the options.
@@ -82,6 +90,8 @@ impl Profile {
             is_durable: false,
             window,
             ack_delay: 0,
+            is_sleeper: false,
+            has_metadata: false,
         });
         Self {
             edges: one_of(random, &[1, 2, 2, 3]),
@@ -113,6 +123,8 @@ impl Profile {
             },
             terminals,
             is_share_only: false,
+            has_phones: false,
+            wake_failure_percent: 0,
         }
     }
 
@@ -123,6 +135,19 @@ impl Profile {
         let active = self.active();
         for kind in &mut self.terminals[1..active] {
             (kind.is_durable, kind.ack_delay) = (false, 80 * MS);
+        }
+    }
+
+    /// Turns on wakes, inboxes, fallbacks and metadata, and adds two terminals that depend on wakes.
+    pub(super) fn add_phones(&mut self, random: &mut StdRng) {
+        (self.has_phones, self.level) = (true, Level::V0_3);
+        self.wake_failure_percent = one_of(random, &[0, 20, 50, 90]);
+        for _ in 0..2 {
+            let sleeper = TerminalKind { is_sleeper: true, ..TerminalKind::draw(random, true) };
+            self.terminals.insert(self.active(), sleeper);
+        }
+        for kind in &mut self.terminals {
+            kind.has_metadata = kind.version == Version::V5 && random.random_ratio(4, 5);
         }
     }
 
@@ -140,6 +165,8 @@ impl TerminalKind {
             is_durable: random.random_ratio(3, 5),
             window: one_of(random, &[1, 3, u16::MAX]),
             ack_delay: one_of(random, &[0, 0, 5 * MS, 80 * MS]),
+            is_sleeper: false,
+            has_metadata: false,
         }
     }
 }
@@ -151,6 +178,9 @@ impl fmt::Display for Profile {
             f,
             "{edges} edges of {shards} shards, level {level}, events: {has_events}\n{timing:?}\n{limits:?}"
         )?;
+        if self.has_phones {
+            writeln!(f, "with phones; {} % of the wakes fail", self.wake_failure_percent)?;
+        }
         let mut kinds = self.terminals.iter().take(self.active()).enumerate();
         kinds.try_for_each(|(index, kind)| writeln!(f, "terminal-{index}: {kind:?}"))
     }

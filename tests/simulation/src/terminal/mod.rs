@@ -1,5 +1,6 @@
 //! A terminal: an MQTT client that connects, gives up on a silent edge, and reconnects. [`session`] has its exchanges.
 
+mod notifications;
 mod session;
 
 use std::collections::VecDeque;
@@ -169,6 +170,7 @@ impl Terminal {
         }
         let wire = &mut Wire { cx: around.cx, sockets: around.sockets, conn: connection.conn };
         self.session.acknowledge(wire);
+        self.session.ask_for_recalls(wire);
         self.backlog.drain(..).for_each(|(number, operation)| self.session.perform(wire, number, operation));
         if connection.pinged_at + PING_EVERY <= now {
             connection.pinged_at = now;
@@ -248,6 +250,9 @@ impl Terminal {
             .keep_alive(KEEP_ALIVE_S)
             .with(property::four(id::SESSION_EXPIRY, expiry_s))
             .with(property::two(id::RECEIVE_MAXIMUM, self.kind.window));
+        if self.kind.has_metadata {
+            connect = connect.with(property::user(message::METADATA, "1"));
+        }
         if let Some((token, _)) = &self.credential {
             connect = connect.login("default", token);
         }

@@ -2,12 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use cluster_proto::Qos;
+use cluster_proto::{PushId, Qos};
 use harness::{
     Version, build,
     packet::{Ack, PUBACK, PUBCOMP, PUBREC, PUBREL, Packet, Publish, Suback},
 };
 
+use super::notifications::{Notifications, RECALLED};
 use crate::{
     context::Context,
     coverage::Branch,
@@ -21,7 +22,8 @@ use crate::{
 /// The lowest reason code that reports a failure.
 const FAILURE: u8 = 0x80;
 /// The reason codes with which the leader refuses a PUBLISH.
-const PUBLISH_REFUSED: [u8; 2] = [0x83, 0x97];
+const PUBLISH_REFUSED: [u8; 2] = [0x83, QUOTA_EXCEEDED];
+const QUOTA_EXCEEDED: u8 = 0x97;
 
 #[derive(Debug)]
 pub(super) struct Session {
@@ -36,6 +38,7 @@ pub(super) struct Session {
     in_flight: BTreeSet<u16>,
     acknowledgements: VecDeque<Acknowledgement>,
     pub(super) acknowledges_from: Micros,
+    notifications: Notifications,
 }
 
 #[derive(Debug)]
@@ -44,6 +47,8 @@ enum Request {
     Unsubscribe(&'static str),
     Publish(Key, build::Publish),
     Release,
+    /// Asks which of these pushes are recalled.
+    Shown(Vec<PushId>),
 }
 
 #[derive(Debug)]
@@ -79,6 +84,7 @@ impl Session {
             in_flight: BTreeSet::new(),
             acknowledgements: VecDeque::new(),
             acknowledges_from: 0,
+            notifications: Notifications::default(),
         }
     }
 
@@ -97,6 +103,7 @@ impl Session {
     pub(super) fn connected(&mut self, wire: &mut Wire<'_>, is_present: bool) {
         self.in_flight.clear();
         self.acknowledgements.clear();
+        self.notifications.connected();
         // Unless the terminal is durable, the session may be one that an attempt without a CONNACK has created.
         if !(is_present && self.kind.is_durable) {
             self.received.clear();
@@ -154,6 +161,14 @@ impl Session {
         }
     }
 
+    pub(super) fn ask_for_recalls(&mut self, wire: &mut Wire<'_>) {
+        if let Some((ids, publish)) = self.notifications.next_question(wire.cx.now()) {
+            wire.cx.note(|| format!("{} asks for recalls among {ids:?}", message::name(self.terminal)));
+            let id = self.request(Request::Shown(ids));
+            wire.send(publish.qos(1, id).bytes(self.kind.version));
+        }
+    }
+
     fn request(&mut self, request: Request) -> u16 {
         self.last_id = self.next_id();
         self.requests.push((self.last_id, request));
@@ -174,6 +189,9 @@ impl Session {
 
     pub(super) fn receive(&mut self, wire: &mut Wire<'_>, packet: &Packet, handed: Handed) {
         match *packet {
+            Packet::Publish(ref notice) if notice.topic == RECALLED && self.kind.has_metadata => {
+                wire.cx.oracle.told_of_recalls(self.terminal, &self.notifications.remove(notice));
+            }
             Packet::Publish(ref publish) => self.receive_publish(wire, publish, handed),
             Packet::Ack(Ack { kind: PUBREL, id, .. }) => {
                 self.received.remove(&id);
@@ -191,6 +209,10 @@ impl Session {
                     self.requests.push((id, Request::Release));
                     wire.send(build::ack(PUBREL, id));
                 }
+                (PUBACK, Some(Request::Shown(ids))) if reason == QUOTA_EXCEEDED => {
+                    self.notifications.ask_again(wire.cx.now(), ids)
+                }
+                (PUBACK, Some(Request::Shown(_))) if reason < FAILURE => {}
                 (PUBCOMP, Some(Request::Release)) => {}
                 _ => {
                     wire.cx.oracle.fail("MQTT", format!("{packet:?} is not a valid response to any request"))
@@ -227,6 +249,7 @@ impl Session {
                 .oracle
                 .fail("I3", format!("a terminal received a message that nobody sent: {publish:?}"));
         };
+        self.notifications.show(publish);
         match (publish.qos == 2).then(|| self.received.insert(publish.id, key)).flatten() {
             None => wire.cx.oracle.received(wire.conn, key, publish, handed),
             Some(first) if first == key && publish.dup => {}

@@ -1,6 +1,10 @@
 //! One leader, from its election until it is gone. This does for the product's [`Leader`] what its task does in a real
 //! node: it passes events in, and carries actions out.
 
+mod fallback;
+mod inbox;
+mod wakes;
+
 use std::collections::VecDeque;
 
 use cluster_proto::{
@@ -8,19 +12,21 @@ use cluster_proto::{
     bundle::OpenBundle,
     command::{AcceptBundle, BundledPush},
     link::{Deliver, EdgeControl, PublishBody},
+    receipts::StreamCursor,
 };
 use control::{
     Settings,
-    machine::{self, Action, Answer, Caller, Leader, LinkId, Now, TICK_MS, Token, read_payload},
+    machine::{self, Action, Answer, Caller, InboxRates, Leader, LinkId, Now, TICK_MS, Token, read_payload},
 };
 use edge::stepped::ToLeader;
 use net::link::FromLeader;
 use raft_store::{Applied, Command, CommandBody, Effect, LED_WITHIN, ProposeError, Tables};
 
+use self::wakes::Sender;
 use crate::{
     context::Context,
     coverage::Branch,
-    event::{ControlEvent, Event, TermEvent, ToEdge},
+    event::{ControlEvent, Event, InboxCommit, SenderEvent, TermEvent, ToEdge},
     links::Links,
     scheduler::{Clock, Fifo, MS, Micros},
 };
@@ -52,6 +58,10 @@ pub(super) struct Term {
     /// As in `ControlGroup::last_hinted_push` and `ControlGroup::take_credentials_unknown`.
     hinted: PushId,
     are_credentials_unknown: bool,
+    sender: Sender,
+    inbox_rates: InboxRates,
+    /// How far this leader has read the stream of hand-overs.
+    posted_upto: Option<StreamCursor>,
 }
 
 /// Commands that enter the log together or not at all.
@@ -69,6 +79,10 @@ pub(crate) enum Proposer {
     BackEnd(usize),
     /// The back-end's call for each push of a bundle.
     Bundle(Vec<usize>),
+    Sender,
+    Inbox(Box<InboxCommit>),
+    /// It needs no result, because it reads its cursor from the tables.
+    Webhook,
 }
 
 impl Term {
@@ -87,6 +101,9 @@ impl Term {
             node,
             leader: Leader::new(NodeId(node as u64 + 1), number, tables.clone(), settings, now(cx, clock)),
             hinted: tables.applied().last_push,
+            sender: Sender::new(tables.clone()),
+            inbox_rates: InboxRates::default(),
+            posted_upto: None,
             tables,
             clock,
             proposals: VecDeque::new(),
@@ -102,6 +119,9 @@ impl Term {
             are_credentials_unknown: false,
         };
         cx.time.after(cx.time.below(TICK_MS * MS, "first tick"), term.event(TermEvent::Tick));
+        if cx.profile.has_phones {
+            term.schedule_sender(cx, 0, SenderEvent::Round);
+        }
         term
     }
 
@@ -251,6 +271,9 @@ impl Term {
         }
         self.leader.set_cut_off(!self.is_confirmed(cx.now()));
         self.handle(cx, links, machine::Event::Tick);
+        if cx.profile.has_phones {
+            self.post_hand_overs(cx);
+        }
         cx.time.after(TICK_MS * MS, self.event(TermEvent::Tick));
     }
 
@@ -347,6 +370,9 @@ impl Term {
         let event = match caller {
             Proposer::Leader(token) => self.event(TermEvent::Answer(token, answer)),
             Proposer::BackEnd(call) => Event::Response(call, answer),
+            Proposer::Sender => self.event(TermEvent::Sender(SenderEvent::Answer(answer))),
+            Proposer::Inbox(commit) => self.event(TermEvent::InboxAnswer(commit, answer)),
+            Proposer::Webhook => return,
             Proposer::Bundle(calls) => {
                 let answers = match answer {
                     Ok(Applied::Bundle(each)) => each.into_iter().map(Ok).collect(),

@@ -1,0 +1,198 @@
+//! Brings the records up to date after each entry, and checks the entry's claims, marks and hand-overs.
+
+use cluster_proto::{
+    PushId, Qos, State, TerminalNo,
+    command::TerminalChange,
+    fallback::FallbackChange,
+    wake::{Mark, Unwakeable, WakeChange},
+};
+use raft_store::{Applied, CommandBody, Tables, receipts::ReceiptKind};
+
+use super::{
+    Record,
+    delivery::{Delivery, require},
+    fallback::Fallback,
+    wakes::Wakes,
+};
+use crate::{
+    coverage::Branch,
+    oracle::{Oracle, violation::Checked},
+    plan::operation::{Manner, Target},
+};
+
+impl Oracle {
+    /// The ledger must have followed the entry. `marks` are its receipts that are not states.
+    pub(in crate::oracle) fn follow_phones(
+        &mut self,
+        tables: &Tables,
+        bodies: &[CommandBody],
+        results: &[Applied],
+        marks: &[(PushId, TerminalNo, ReceiptKind)],
+    ) -> Checked {
+        let position = tables.applied();
+        self.phones.term = position.term;
+        // The states within an entry cannot be seen. So what it did must be allowed before it, and what it left undone
+        // must be needless after it.
+        marks.iter().try_for_each(|mark| self.follow_mark(position.at_ms, *mark))?;
+        for (body, result) in bodies.iter().zip(results) {
+            self.phones.addresses.follow(&self.clients, body, result);
+            self.follow_phone_command(tables, body, result)?;
+        }
+        self.add_records(tables);
+        // Every push and wave takes an id.
+        if std::mem::replace(&mut self.phones.last_push, position.last_push) != position.last_push {
+            self.follow_releases(tables);
+        }
+        self.update_records()?;
+        let hands_over =
+            |body: &CommandBody| matches!(body, CommandBody::Fallback(FallbackChange::HandOver { .. }));
+        if bodies.iter().any(hands_over) { self.check_closed_deadlines(tables) } else { Ok(()) }
+    }
+
+    fn follow_mark(&mut self, now_ms: u64, (push, no, kind): (PushId, TerminalNo, ReceiptKind)) -> Checked {
+        let Some(terminal) = self.terminal_of(no) else { return Ok(()) };
+        let term = self.phones.term;
+        match kind {
+            ReceiptKind::Marked(mark) => {
+                match mark {
+                    Mark::Woken => self.coverage.reach(Branch::Woken),
+                    Mark::Unwakeable(Unwakeable::NoResponse) => self.coverage.reach(Branch::WakeGivenUp),
+                    Mark::Unwakeable(_) => self.coverage.reach(Branch::Unwakeable),
+                }
+                self.phones.get(push, terminal)?.judge("wakes", |it| it.wakes()?.mark(mark, term))
+            }
+            ReceiptKind::HandedOver => {
+                self.coverage.reach(Branch::HandedOver);
+                self.phones.get(push, terminal)?.judge("fallback", |it| {
+                    it.fallback.as_mut().ok_or("has no fallback")?.hand_over(&it.delivery, now_ms)
+                })
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn follow_phone_command(&mut self, tables: &Tables, body: &CommandBody, result: &Applied) -> Checked {
+        let now_ms = tables.applied().at_ms;
+        let whole = |wave: &PushId| tables.whole_push(*wave).map_or(*wave, |(_, push)| push);
+        let terminal = |no| self.clients.terminal_of(no).expect("a registered terminal");
+        match (body, result) {
+            (CommandBody::Wake(WakeChange::Claim { job, .. }), Applied::Claimed(claimed)) => {
+                for no in claimed.iter() {
+                    self.phones.get(whole(job), terminal(no))?.judge("I3", |it| {
+                        it.wakes()?.claims += 1;
+                        it.claim(now_ms)
+                    })?;
+                }
+            }
+            (CommandBody::Wake(WakeChange::Fetch(access, _)), Applied::Fetched(waves)) => {
+                for wave in waves {
+                    self.coverage.reach(Branch::Fetched);
+                    self.phones.get(whole(wave), terminal(access.no))?.judge("I3", |it| it.claim(now_ms))?;
+                }
+            }
+            (CommandBody::Wake(WakeChange::Report(access, report)), Applied::Reported { .. }) => {
+                for it in self.phones.records.values_mut().filter(|it| it.no == access.no) {
+                    it.delivery.is_displayed |= report.displayed.contains(&it.id);
+                    it.delivery.is_opened |= report.opened.contains(&it.id);
+                }
+            }
+            (CommandBody::PurgePushes { .. } | CommandBody::PurgePublishes { .. }, _) => {
+                self.ledger.note_purged(tables)
+            }
+            (CommandBody::CancelPush { push, .. }, Applied::Done) => self.notices.recalled.extend([*push]),
+            (CommandBody::Terminal(TerminalChange::ClearAlias { no, .. }), Applied::LastPush(last)) => {
+                self.phones.logged_out_after.insert(*no, (*last, self.entries));
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn add_records(&mut self, tables: &Tables) {
+        let now_ms = tables.applied().at_ms;
+        for (key, sent) in &self.ledger.messages {
+            let (Some(push), Some(logged)) = (sent.push, &sent.logged) else { continue };
+            let is_in_inbox = push.qos != Qos::AtMostOnce && !matches!(push.to, Target::Topic(_));
+            let begins_at_ms = sent.not_before_ms.filter(|at_ms| *at_ms > 0).unwrap_or(now_ms);
+            for (no, member) in &logged.members {
+                let Some((id, terminal)) = logged.id.zip(member.terminal) else { continue };
+                self.phones.records.entry((id, terminal)).or_insert_with(|| Record {
+                    id,
+                    terminal,
+                    no: *no,
+                    key: *key,
+                    first_entry: self.entries,
+                    manner: push.manner,
+                    is_in_inbox,
+                    is_claimed: false,
+                    is_reported: false,
+                    delivery: Delivery {
+                        may_be_withdrawn: push.manner == Manner::Staged,
+                        ..Delivery::new(begins_at_ms, tables.push(id).map_or(0, |push| push.expires_at_ms))
+                    },
+                    wakes: push.wake.map(|_| Wakes::default()),
+                    fallback: push.fallback.map(Fallback::new),
+                });
+            }
+        }
+    }
+
+    fn follow_releases(&mut self, tables: &Tables) {
+        let mut collapsing = Vec::new();
+        for it in self.phones.records.values_mut().filter(|it| it.delivery.release.is_none()) {
+            it.delivery.release =
+                tables.dispatched_to(it.id, it.no).map(|wave| (wave, tables.applied().at_ms));
+            if matches!(it.manner, Manner::Collapse(_)) {
+                collapsing.push((it.id, it.no, it.manner, it.is_in_inbox));
+            }
+        }
+        for (newer, no, manner, is_kept) in collapsing {
+            let is_pending = tables.state_of(newer, no) == Some(State::Pending);
+            for older in self
+                .phones
+                .records
+                .values_mut()
+                .filter(|it| it.id < newer && (it.no, it.manner) == (no, manner))
+            {
+                older.delivery.may_be_withdrawn = true;
+                older.delivery.is_replaced |= is_kept && is_pending;
+            }
+        }
+    }
+
+    fn update_records(&mut self) -> Checked {
+        for it in self.phones.records.values_mut() {
+            let sent = &self.ledger.messages[&it.key];
+            let Some(member) = sent.logged.as_ref().and_then(|logged| logged.members.get(&it.no)) else {
+                continue;
+            };
+            let delivery = &mut it.delivery;
+            if delivery.is_exposed && (delivery.state, member.state) == (State::Pending, State::Sent) {
+                self.coverage.reach(Branch::WithdrawnAfterWake);
+            }
+            delivery.state = member.state;
+            delivery.is_recalled = self.notices.recalled.contains(&it.id);
+            delivery.is_purged = self.ledger.purged.contains(&it.id);
+            if let Some(&(last_push, entry)) = self.phones.logged_out_after.get(&it.no) {
+                delivery.is_logged_out = match delivery.release {
+                    _ if !sent.has_late_audience() => it.id <= last_push,
+                    Some((wave, _)) => wave <= last_push,
+                    // A late audience was resolved when its terminals appeared.
+                    None => it.first_entry < entry,
+                };
+            }
+            if let Some(wakes) = &mut it.wakes {
+                wakes.note_obstacle(self.phones.addresses.obstacle(it.terminal));
+            }
+            it.judge("status", |it| it.delivery.check_state())?;
+        }
+        Ok(())
+    }
+
+    fn check_closed_deadlines(&mut self, tables: &Tables) -> Checked {
+        self.phones.records.values_mut().filter(|it| it.awaits_hand_over()).try_for_each(|it| {
+            let is_open = tables.fallback(it.id).is_some_and(|row| row.open_deadlines > 0);
+            it.judge("fallback", |_| require(is_open, "was not handed over at its deadline"))
+        })
+    }
+}
